@@ -1,7 +1,6 @@
 package runner
 
 import (
-	"container/heap"
 	"time"
 
 	"weir/internal/base"
@@ -50,14 +49,11 @@ type pendingSet struct {
 	// message's deadline is stale.
 	rising     []deadline
 	risingHead int
-	odd        deadlineHeap
+	odd        base.Heap[uint64]
 }
 
-// deadline is when a message's ack wait ends.
-type deadline struct {
-	at  int64 // unix ns
-	seq uint64
-}
+// deadline is the end of an ack wait, in unix ns, and the stream sequence of its message.
+type deadline = base.HeapEntry[uint64]
 
 // slack is how many stale entries a queue may hold besides the live ones.
 const slack = 1024
@@ -106,12 +102,12 @@ func (s *pendingSet) set(seq uint64, p pendingMsg) {
 	if p.deadline <= 0 {
 		return
 	}
-	d := deadline{p.deadline, seq}
-	if n := len(s.rising); n == s.risingHead || s.rising[n-1].at <= d.at {
+	d := deadline{At: uint64(p.deadline), Value: seq}
+	if n := len(s.rising); n == s.risingHead || s.rising[n-1].At <= d.At {
 		s.rising = append(s.rising, d)
 		return
 	}
-	s.odd.add(d)
+	s.odd.Push(d.At, seq)
 	if len(s.odd) > 2*len(s.msgs)+slack {
 		s.compactOdd()
 	}
@@ -138,26 +134,25 @@ func (s *pendingSet) count(p pendingMsg, isThere bool, n int) {
 }
 
 func (s *pendingSet) stale(d deadline) bool {
-	p, ok := s.msgs[d.seq]
-	return !ok || p.deadline != d.at
+	p, ok := s.msgs[d.Value]
+	return !ok || p.deadline != int64(d.At)
 }
 
 func (s *pendingSet) compactOdd() {
 	kept := s.odd[:0]
 	for _, d := range s.odd {
 		if !s.stale(d) {
-			kept = append(kept, d)
+			kept.Push(d.At, d.Value)
 		}
 	}
 	s.odd = kept
-	heap.Init(&s.odd)
 }
 
 // shift moves all deadlines by a duration, and calls visit for each message that has a deadline.
 func (s *pendingSet) shift(by time.Duration, visit func(seq uint64, p pendingMsg)) {
 	for _, list := range [][]deadline{s.rising[s.risingHead:], s.odd} {
 		for i := range list {
-			list[i].at = base.After(list[i].at, by)
+			list[i].At = uint64(base.After(int64(list[i].At), by))
 		}
 	}
 	for _, seq := range s.order[s.head:] {
@@ -204,17 +199,17 @@ func (s *pendingSet) nextDeadline() int64 {
 		s.rising = append(s.rising[:0], s.rising[s.risingHead:]...)
 		s.risingHead = 0
 	}
-	for len(s.odd) > 0 && s.stale(s.odd[0]) {
-		s.odd.pop()
+	for len(s.odd) > 0 && s.stale(s.odd.Min()) {
+		s.odd.Pop()
 	}
-	var at int64
+	var at uint64
 	if s.risingHead < len(s.rising) {
-		at = s.rising[s.risingHead].at
+		at = s.rising[s.risingHead].At
 	}
-	if len(s.odd) > 0 && (at == 0 || s.odd[0].at < at) {
-		at = s.odd[0].at
+	if len(s.odd) > 0 && (at == 0 || s.odd.Min().At < at) {
+		at = s.odd.Min().At
 	}
-	return at
+	return int64(at)
 }
 
 // popDue returns a message whose deadline is not after now (unix ns), the earliest first.
@@ -223,12 +218,12 @@ func (s *pendingSet) popDue(now int64) (seq uint64, ok bool) {
 	if at == 0 || at > now {
 		return 0, false
 	}
-	if len(s.odd) > 0 && s.odd[0].at == at {
-		seq = s.odd[0].seq
-		s.odd.pop()
+	if len(s.odd) > 0 && int64(s.odd.Min().At) == at {
+		seq = s.odd.Min().Value
+		s.odd.Pop()
 		return seq, true
 	}
-	seq = s.rising[s.risingHead].seq
+	seq = s.rising[s.risingHead].Value
 	s.risingHead++
 	return seq, true
 }
@@ -236,34 +231,4 @@ func (s *pendingSet) popDue(now int64) (seq uint64, ok bool) {
 // large reports whether the set is empty but still holds much memory.
 func (s *pendingSet) large() bool {
 	return len(s.msgs) == 0 && (s.peak > 64 || cap(s.order) > 64 || cap(s.rising) > 64)
-}
-
-// deadlineHeap is a heap by time.
-type deadlineHeap []deadline
-
-func (h *deadlineHeap) add(d deadline) {
-	*h = append(*h, d)
-	s := *h
-	for i := len(s) - 1; i > 0; {
-		up := (i - 1) / 2
-		if s[up].at <= s[i].at {
-			return
-		}
-		s[up], s[i] = s[i], s[up]
-		i = up
-	}
-}
-
-func (h *deadlineHeap) pop() { heap.Pop(h) }
-
-func (h deadlineHeap) Len() int           { return len(h) }
-func (h deadlineHeap) Less(i, j int) bool { return h[i].at < h[j].at }
-func (h deadlineHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
-
-// Push is not used: add does it without boxing.
-func (h *deadlineHeap) Push(any) { panic("bug: deadlineHeap.Push") }
-
-func (h *deadlineHeap) Pop() any {
-	*h = (*h)[:len(*h)-1]
-	return nil
 }
