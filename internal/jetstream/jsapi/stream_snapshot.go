@@ -244,7 +244,7 @@ func (w *snapshotWriter) sendChunk() error {
 	return nil
 }
 
-var errNoInterest = errors.New("nobody listens")
+var errNoInterest = errors.New("no client subscribes to the deliver subject")
 
 // close sends the remaining data and the end marker, or a status for the error that ended the
 // backup.

@@ -127,8 +127,8 @@ func (s *Server) loopSubject(acc *account.Account) (string, error) {
 		return subj, nil
 	}
 	subj := router.LoopPrefix + rand.Text()[:loopLength]
-	nobody := func(*router.Sub, router.Source, *router.Msg) {}
-	if _, err := s.cfg.Router.Subscribe(acc, subj, "", nobody, router.SubOptions{}); err != nil {
+	discard := func(*router.Sub, router.Source, *router.Msg) {}
+	if _, err := s.cfg.Router.Subscribe(acc, subj, "", discard, router.SubOptions{}); err != nil {
 		return "", fmt.Errorf("leaf nodes of account %s: %w", acc.Name(), err)
 	}
 	s.loops[acc] = subj

@@ -85,7 +85,7 @@ func (l *login) ask(ctx context.Context, subject string, body []byte) (json.RawM
 	m, err := l.nc.RequestWithContext(ctx, subject, body)
 	switch {
 	case errors.Is(err, nats.ErrNoResponders):
-		return nil, failure{http.StatusNotFound, "Nobody answers this: JetStream is off, or the user's account may not ask."}
+		return nil, failure{http.StatusNotFound, "No server answers this request: JetStream is off, or the user's account may not ask."}
 	case err != nil:
 		return nil, explain(ctx, err)
 	case !json.Valid(m.Data):

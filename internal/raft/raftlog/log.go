@@ -116,7 +116,7 @@ type Batch struct {
 	// synced before completion anyway, unless the batch is Relaxed.
 	MustSync bool
 	// Relaxed completes the batch as soon as it is written. It is synced with the next batch that
-	// is not relaxed, or after RelaxedDelay. Nobody else may rely on it before that.
+	// is not relaxed, or after RelaxedDelay. No other server may rely on it before that.
 	Relaxed bool
 	// Applied is the index that the replica has applied. Later entries will be read soon.
 	Applied uint64

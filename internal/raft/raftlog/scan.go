@@ -291,7 +291,7 @@ func (s *scanner) finish() {
 	for _, st := range s.states {
 		for _, h := range s.holes {
 			if !st.dead && st.anchored && st.epoch <= h.last {
-				st.lose(base.Corruptf("records of epochs up to %d cannot be read, nobody knows whose", h.last))
+				st.lose(base.Corruptf("records of epochs up to %d cannot be read, and their groups are not known", h.last))
 			}
 		}
 	}
