@@ -62,3 +62,21 @@ func TestSendADeadLetterBack(t *testing.T) {
 		t.Errorf("the newest order is %d", n)
 	}
 }
+
+// TestLetterArrivesOnAnEmptyPage gives a message up while the page says that there are no letters.
+func TestLetterArrivesOnAnEmptyPage(t *testing.T) {
+	c := startCluster(t, 1, accounts)
+	_, js := connect(t, c.Nodes[0], "app")
+	makeStream(t, js, jetstream.StreamConfig{Name: "ORDERS"}, 1)
+	makeStream(t, js, jetstream.StreamConfig{Name: "LETTERS"}, 0)
+	worker := makeConsumer(t, js, "ORDERS", jetstream.ConsumerConfig{
+		Durable: "invoices", Metadata: map[string]string{"weir.dead_letter": "LETTERS.orders"},
+	})
+	p := open(t, c.Nodes[0], 1200)
+	p.login("app")
+	p.visit("#/letters/APP/ORDERS/invoices", "invoices")
+	p.wait("main", "There are none")
+	p.until("wait for the end of the search", `!/Searching|Read older/.test(document.body.innerText)`)
+	take(t, worker, 1, func(m jetstream.Msg) error { return m.TermWithReason("spam") })
+	p.wait("td", "terminated: spam")
+}

@@ -38,3 +38,20 @@ func TestFindAndPublishMessages(t *testing.T) {
 	p.wait("td", "a fresh one")
 	p.shoot("messages-tail")
 }
+
+// TestSearchSeesTheLastMessage opens the list of messages right after a publish. Another page has
+// just asked for the stream's state, and the server shares such answers for a second.
+func TestSearchSeesTheLastMessage(t *testing.T) {
+	c := startCluster(t, 1, accounts)
+	_, js := connect(t, c.Nodes[0], "app")
+	makeStream(t, js, jetstream.StreamConfig{Name: "ORDERS"}, 1)
+	p := open(t, c.Nodes[0], 1200)
+	p.login("app")
+	p.visit("#/messages/APP/ORDERS?text=order", "ORDERS / Messages")
+	p.wait("td", "ORDERS.new")
+	if _, err := js.Publish(t.Context(), "ORDERS.late", nil); err != nil {
+		t.Fatal(err)
+	}
+	p.visit("#/messages/APP/ORDERS", "ORDERS / Messages")
+	p.wait("td", "ORDERS.late")
+}

@@ -28,6 +28,9 @@ type question struct {
 	Body    json.RawMessage `json:"body"`
 	// All waits for the answers of all servers, and not for the first one.
 	All bool `json:"all"`
+	// Fresh rules out a shared answer, which may be sharedTime old. A page that asks only once
+	// needs it.
+	Fresh bool `json:"fresh"`
 }
 
 // answers is the result of a question. Missing lists the servers that answered earlier questions
@@ -46,14 +49,18 @@ func (c *Console) serveAsk(_ http.ResponseWriter, r *http.Request, q *question) 
 		return nil, err
 	}
 	q.Subject = l.inDomain(q.Subject)
-	return c.shared.get(sharedKey{l.identity, q.Subject, string(q.Body), q.All}, func() (*answers, error) {
+	ask := func() (*answers, error) {
 		ctx, cancel := context.WithTimeout(c.life, 2*patience)
 		defer cancel()
 		if q.All {
 			return l.askAll(ctx, q.Subject, q.Body)
 		}
 		return l.askOne(ctx, q.Subject, q.Body)
-	})
+	}
+	if q.Fresh {
+		return ask()
+	}
+	return c.shared.get(sharedKey{l.identity, q.Subject, string(q.Body), q.All}, ask)
 }
 
 // errLoggedOut makes the page ask for a login.

@@ -48,9 +48,10 @@ export function leaveWithPage() {
 // keepTime is well below the time for which a server waits for a page (leaveTime).
 const keepTime = 30000;
 
-// ask makes a request that one server answers. An error in the answer is thrown.
-export async function ask(login, subject, body) {
-  const { answers } = await send("api/ask", { login: login.login, subject, body });
+// ask makes a request that one server answers. An error in the answer is thrown. Without fresh, the
+// answer may be a second old.
+export async function ask(login, subject, body, { fresh } = {}) {
+  const { answers } = await send("api/ask", { login: login.login, subject, body, fresh });
   const doc = answers[0];
   if (doc.error) throw new Failure(doc.error.code, doc.error.description);
   return doc;

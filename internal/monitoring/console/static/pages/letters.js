@@ -1,6 +1,6 @@
 // Dead letters: which consumers store what they give up, and the letters of one, to send back or
 // to discard.
-import { html, useMemo, useState } from "../lib/html.js";
+import { html, useEffect, useMemo, useState } from "../lib/html.js";
 import { choose, to, useChoice } from "../lib/address.js";
 import { act, ask } from "../lib/api.js";
 import { Change } from "../lib/changes.js";
@@ -12,7 +12,7 @@ import { count, plural, visible } from "../lib/text.js";
 import { loginOf } from "../data/ask.js";
 import { letters, storeOf } from "../data/letters.js";
 import { useSearch } from "../data/search.js";
-import { recountLetters } from "../data/status.js";
+import { numberOfLetters, recountLetters } from "../data/status.js";
 import { Attempts, attemptsOf } from "./attempts.js";
 import { ConsumerState } from "./consumers.js";
 import { preview } from "./message.js";
@@ -84,6 +84,10 @@ function List({ session, status, login, title, account, stream, name, subject, s
   const [opened, setOpened] = useState();
   const all = useMemo(() => found.list.map(readLetter)
     .filter(({ header: h }) => h["Weir-Dead-Consumer"] === name && h["Weir-Dead-Stream"] === stream), [found.list]);
+  // An empty list does not stay empty while the menu counts new letters.
+  useEffect(() => {
+    if (found.done && all.length === 0) found.again();
+  }, [status.data && numberOfLetters(status.data.letters)]);
   const list = reason ? all.filter((m) => reasonOf(m) === reason) : all, chosen = list.filter((m) => selected.has(m.seq));
   const select = (letters, on) => setSelected(new Set(on ? [...selected, ...letters.map((m) => m.seq)] : [...selected].filter((seq) => !letters.some((m) => m.seq === seq))));
   const done = () => {
