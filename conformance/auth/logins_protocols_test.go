@@ -249,9 +249,10 @@ func introduceOtherRoute(rw io.ReadWriter, v *visitor, nonce string) (string, er
 // introduceRoute logs in with the route protocol of Weir.
 func introduceRoute(rw io.ReadWriter, v *visitor, _ string) (string, error) {
 	const preamble, lengthSize, hello = "WEIR\x01", 4, 1
+	const protocol = 1000 // so that no release finds the visitor too old
 	text, err := json.Marshal(map[string]any{
-		"info": map[string]any{"node": 1, "id": "VISITOR", "name": "visitor", "cluster": "here", "addr": "127.0.0.1:1"}, "boot": 1, "link": 1,
-		"user": v.user, "password": v.password,
+		"info": map[string]any{"node": 1, "id": "VISITOR", "name": "visitor", "cluster": "here", "addr": "127.0.0.1:1", "log_level": protocol},
+		"boot": 1, "link": 1, "user": v.user, "password": v.password,
 	})
 	if err != nil {
 		return "", err

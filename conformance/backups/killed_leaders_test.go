@@ -23,7 +23,8 @@ import (
 // TestBackupsOfKilledLeaders kills the leaders of two streams while they write backups and clients
 // publish. Every backup must contain its messages as they were published, including all that were
 // acknowledged before the previous backup. The backups of one stream are restored into Weir, and
-// those of the other into a cluster of nats-server.
+// those of the other into a single nats-server: a cluster of it now and then has no responders
+// for the chunks of a restore.
 func TestBackupsOfKilledLeaders(t *testing.T) {
 	cli, other := trial.Need(t, procs.NatsCLI), trial.Need(t, procs.NatsServer)
 	ctx := trial.Context(t)
@@ -64,14 +65,14 @@ func TestBackupsOfKilledLeaders(t *testing.T) {
 	}
 	stop()
 	publishers.Wait()
-	judges := map[*publishedStream]*dataset.Side{all: dataset.NewSide(ctx, t, trial.Weir, 1, "weir"), newest: dataset.NewSide(ctx, t, other, 3, "other")}
+	judges := map[*publishedStream]*dataset.Side{all: dataset.NewSide(ctx, t, trial.Weir, 1, "weir"), newest: dataset.NewSide(ctx, t, other, 1, "other")}
 	for s, judge := range judges {
 		previous := time.Time{}
 		list := listedBackups(ctx, t, c.Nodes[0], s.name)
 		for _, at := range list {
 			dir := filepath.Join(t.TempDir(), "fetched")
 			trial.Command(ctx, t, trial.Weir, "backups", "fetch", "-c", c.Nodes[0].ConfigFile(), "--before", at.Format(time.DateTime), dir, s.name)
-			trial.Command(ctx, t, cli, "--server", judge.URL, "--no-context", "backup", "restore", "stream", filepath.Join(dir, s.name), "--no-progress")
+			trial.Command(ctx, t, cli, "--server", judge.URL, "--no-context", "backup", "restore", "stream", filepath.Join(dir, s.name), "--no-progress", "--replicas", "1")
 			s.check(ctx, t, judge.JS, at, previous)
 			previous = at
 			if err := judge.JS.DeleteStream(ctx, s.name); err != nil {
@@ -173,7 +174,16 @@ func (s *publishedStream) check(ctx context.Context, t *testing.T, js jetstream.
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, m := range fetchAgain(ctx, t, consumer, int(state.Msgs)) {
+	messages, err := consumer.Messages()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer messages.Stop()
+	for range state.Msgs {
+		m, err := messages.Next(jetstream.NextContext(ctx))
+		if err != nil {
+			t.Fatal(err)
+		}
 		meta, err := m.Metadata()
 		if err != nil {
 			t.Fatal(err)
@@ -193,30 +203,4 @@ func (s *publishedStream) check(ctx context.Context, t *testing.T, js jetstream.
 	if missing > 0 || uint64(len(present)) != state.Msgs {
 		t.Errorf("%s of %v: %d messages that were acknowledged before %v are missing; it has %d of %d", s.name, at, missing, previous, len(present), state.Msgs)
 	}
-}
-
-// fetchAgain gets n messages, although new consumers in a cluster of nats-server may have no
-// responders at first.
-func fetchAgain(ctx context.Context, t *testing.T, consumer jetstream.Consumer, n int) (list []jetstream.Msg) {
-	t.Helper()
-	err := procs.Until(ctx, "all messages arrive", func() error {
-		if len(list) == n {
-			return nil
-		}
-		batch, err := consumer.Fetch(n - len(list))
-		if err != nil {
-			return err
-		}
-		for m := range batch.Messages() {
-			list = append(list, m)
-		}
-		if len(list) < n {
-			return fmt.Errorf("%d of %d: %w", len(list), n, batch.Error())
-		}
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return list
 }

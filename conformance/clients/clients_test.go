@@ -45,7 +45,7 @@ func sitesOf(part string) []string {
 	switch part {
 	case "logins", "failover", "websocket", "mqtt":
 		return []string{part}
-	case "objects":
+	case "objects", "large":
 		return []string{"one", "three", "websocket"}
 	}
 	return []string{"one", "three"}
@@ -88,15 +88,20 @@ type result struct {
 	err   error
 }
 
-// compare runs a part on both servers at the same time.
+// compare runs a part on both servers at the same time, or only on Weir if the part has a file with
+// its expected output.
 func compare(t *testing.T, program, part, kind string) {
 	ctx, cancel := context.WithTimeout(t.Context(), partTime)
 	defer cancel()
 	results := make(map[string]chan result)
 	for name, bin := range servers(t) {
-		s := sites[kind](ctx, t, bin)
 		done := make(chan result, 1)
 		results[name] = done
+		if text, err := os.ReadFile(filepath.Join(filepath.Dir(program), part+".want")); err == nil && name == "nats-server" {
+			done <- result{lines: strings.Split(strings.TrimSpace(string(text)), "\n")}
+			continue
+		}
+		s := sites[kind](ctx, t, bin)
 		go func() {
 			lines, err := play(ctx, program, part, &s)
 			done <- result{lines, err}

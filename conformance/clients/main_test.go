@@ -11,6 +11,8 @@
 //   - failover: a line "please WHAT SERVER" asks for a server to be killed, started, or sent into
 //     lame duck mode, and "please restart all" for a restart of all servers. An empty line on the
 //     program's input confirms that the request was carried out.
+//
+// A file PART.want holds the output that nats-server gives. Such a part runs only against Weir.
 package clients
 
 import (

@@ -2,8 +2,8 @@ package failover
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"slices"
 	"testing"
 	"time"
 
@@ -133,17 +133,17 @@ func runsOn(ctx context.Context, t *testing.T, js jetstream.JetStream, node stri
 	return ""
 }
 
-// TestPullAfterCut pauses a client's node until the other nodes see it as offline. When the node
-// resumes, it tells the client that its pull has ended, and the client pulls again into the same
-// inbox, as the stock client does. The client must receive only one batch, because it has no room
-// for more.
+// TestPullAfterCut pauses a client's node until the runner's node has closed its links. When the
+// node resumes, it tells the client that its pull has ended, and the client pulls again into the
+// same inbox, as the stock client does. The client must receive only one batch, because it has no
+// room for more.
 func TestPullAfterCut(t *testing.T) {
 	const batch = 5
 	ctx, cancel := context.WithTimeout(trial.Context(t), time.Minute)
 	defer cancel()
 	c := trial.StartCluster(ctx, t, 3, "")
 	runs, cut := c.Nodes[0], c.Nodes[1]
-	_, js := trial.Connect(t, runs.URL())
+	near, js := trial.Connect(t, runs.URL())
 	if _, err := js.CreateStream(ctx, jetstream.StreamConfig{Name: "M", Subjects: []string{"m.*"}, Replicas: 3}); err != nil {
 		t.Fatal(err)
 	}
@@ -151,6 +151,9 @@ func TestPullAfterCut(t *testing.T) {
 	nc, _ := trial.Connect(t, cut.URL())
 	inbox, came := nc.NewInbox(), make(chan *nats.Msg, 100)
 	_, err := nc.ChanSubscribe(inbox, came)
+	if err == nil {
+		_, err = nc.SubscribeSync("probe")
+	}
 	pull := func() error {
 		return nc.PublishRequest("$JS.API.CONSUMER.MSG.NEXT.M."+name, inbox, fmt.Appendf(nil, `{"batch":%d,"expires":100000000000}`, batch))
 	}
@@ -174,8 +177,11 @@ func TestPullAfterCut(t *testing.T) {
 	}
 	until("the pull waits", func(i *jetstream.ConsumerInfo) bool { return i.NumWaiting == 1 })
 	cut.Pause()
-	until("the node is missed", func(i *jetstream.ConsumerInfo) bool {
-		return slices.ContainsFunc(i.Cluster.Replicas, func(p *jetstream.PeerInfo) bool { return p.Name == cut.Name && p.Offline })
+	// The node counts as offline after the loss of any link, but the pull ends only with the data
+	// link. That link also carries the interest in "probe".
+	until("the data link has ended", func(*jetstream.ConsumerInfo) bool {
+		_, err := near.Request("probe", nil, 100*time.Millisecond)
+		return errors.Is(err, nats.ErrNoResponders)
 	})
 	cut.Resume()
 	select {

@@ -92,7 +92,8 @@ func checkSnapshotTaken(t *testing.T, name, log string) {
 // acks.
 func publishMany(t *testing.T, js jetstream.JetStream, from, to int) {
 	t.Helper()
-	const window = 200
+	// 64 KiB at once would go to a payload file, and the log would never grow to its limit.
+	const window = 32
 	var flying []jetstream.PubAckFuture
 	payload := make([]byte, catchupSize)
 	for i := from; i < to; i++ {

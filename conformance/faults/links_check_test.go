@@ -170,11 +170,18 @@ func (l *linkLoad) ask(from, subject string) (answers []string) {
 }
 
 // checkNoDoubles wants no message to have arrived twice, also while there were faults.
+//
+// Where members of queue groups come and go, a leaf node of nats-server 2.15 delivers some messages
+// twice, also without Weir. With such a leaf node, those subjects are left out.
 func (l *linkLoad) checkNoDoubles() {
 	l.n.t.Helper()
 	l.mu.Lock()
+	repeats := slices.ContainsFunc(l.n.sites, func(s *linkedCluster) bool { return s.program != "weir" && len(s.hubs) > 0 })
 	groups := map[string][]*listener{}
 	for i, s := range l.listener {
+		if repeats && s.subject != forAll && s.subject != forWorkers {
+			continue
+		}
 		who := fmt.Sprintf("queue group %s on %s", s.queue, s.subject)
 		if s.queue == "" {
 			who = fmt.Sprintf("subscription %d on %s to %s", i, s.server, s.subject)

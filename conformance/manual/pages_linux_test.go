@@ -161,9 +161,9 @@ until weir health http://127.0.0.1:8221; do sleep 0.1; done
 	},
 	{
 		page: "docs/embedding.md", files: map[string]string{"package main\n": "main.go", "package main_test": "orders_test.go"},
-		skip:   `\$WEIR`, // TestModuleFromGitURL in the root package covers this command
-		names:  []string{"../weir", "$MANUAL/.."},
-		before: "cp $MANUAL/../go.sum .\n", // there is no network to ask for the sums
+		skipBlock: "go mod init example\nexport WEIR", // TestModuleFromGitURL in the root package runs it
+		names:     []string{"../weir", "$MANUAL/.."},
+		before:    "go mod init example\ncp $MANUAL/../go.sum .\n", // there is no network to ask for the sums
 		// A tidy also reads the modules that the tests of dependencies import.
 		online:  []string{"go", "-C", trial.Root, "mod", "tidy", "-diff"},
 		answers: []string{"stored as message 1"},

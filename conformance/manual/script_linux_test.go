@@ -29,6 +29,7 @@ type walk struct {
 	inline        bool              // commands within sentences and tables are typed, too
 	names         []string          // pairs of a placeholder and its replacement
 	skip          string            // a regexp of commands to leave out; a comment says why
+	skipBlock     string            // the beginning of a block to leave out; a comment says why
 	answers       []string          // texts that the output must contain
 }
 
@@ -175,6 +176,9 @@ func (s *typist) fence() {
 		return
 	}
 	text := strings.Join(s.block, "\n") + "\n"
+	if s.skipBlock != "" && strings.HasPrefix(text, s.skipBlock) {
+		return
+	}
 	for start, name := range s.files {
 		if strings.HasPrefix(text, start) {
 			s.file = name

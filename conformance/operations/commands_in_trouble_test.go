@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"weir/conformance/internal/trial"
 	"weir/conformance/procs"
@@ -49,7 +50,7 @@ func TestOperatorsCommandsInTrouble(t *testing.T) {
 	west.Kill()
 	l.shows(ctx, t, "cluster that cannot be reached", "west")
 	l.failDeadLetters(ctx, t)
-	l.shows(ctx, t, "full stream of dead letters", "dead letters wait")
+	l.shows(ctx, t, "full stream of dead letters", "cannot store 1 dead letter", "maximum messages exceeded")
 	l.joinWithWrongPassword(ctx, t)
 	l.shows(ctx, t, "wrong password between servers", `server "stranger1": the user or password of its route is wrong`)
 	l.commandsWork(ctx, t)
@@ -68,7 +69,9 @@ func TestOperatorsCommandsInTrouble(t *testing.T) {
 // shows waits until the health report has these texts.
 func (l *looked) shows(ctx context.Context, t *testing.T, trouble string, causes ...string) {
 	t.Helper()
-	err := procs.Until(ctx, "the report on a "+trouble, func() error {
+	wait, cancel := context.WithTimeout(ctx, 90*time.Second)
+	defer cancel()
+	err := procs.Until(wait, "the report on a "+trouble, func() error {
 		report := l.run(ctx, t, "server report health")
 		for _, cause := range causes {
 			if !strings.Contains(report, cause) {

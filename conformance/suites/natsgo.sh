@@ -31,7 +31,10 @@ fi
 
 case $mode in
 quick) grep -v '^#' "$list" | awk 'NF == 2 { print $1, $2 }' >"$out/wanted" ;;
-all) grep -v '^#' "$list" | awk '{ print $1, $2 }' >"$out/wanted" ;;
+all)
+    grep -v '^#' "$list" | awk '{ print $1, $2 }' >"$out/wanted"
+    TEST_TIMEOUT=${TEST_TIMEOUT:-10m} # one test waits for 100,001 syncs in turn
+    ;;
 *) echo "unknown mode $mode: quick or all" >&2; exit 2 ;;
 esac
 

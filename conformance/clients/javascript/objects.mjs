@@ -1,31 +1,15 @@
-// Object stores: put, get, links, updates, watch, seal, large objects.
+// Object stores: put, get, links, updates, watch, seal.
 import { jetstream, jetstreamManager } from "@nats-io/jetstream";
 import { headers } from "@nats-io/nats-core";
 import { Objm } from "@nats-io/obj";
-import { createHash } from "node:crypto";
 import { connect, replicas } from "./connect.mjs";
+import { info, read, stream } from "./objectparts.mjs";
 import { pause, step, take } from "./steps.mjs";
 
 const nc = await connect();
 const objm = new Objm(jetstream(nc));
 const jsm = await jetstreamManager(nc);
-const info = (i) => i && { name: i.name, description: i.description, size: i.size, chunks: i.chunks, digest: i.digest, deleted: i.deleted, revision: i.revision, options: i.options, metadata: i.metadata, isUpdate: i.isUpdate };
 const status = ({ streamInfo, si: _, ...rest }) => ({ ...rest, config: streamInfo.config, messages: streamInfo.state.messages });
-const stream = (size, pieces) => new ReadableStream({
-  start(c) {
-    for (let i = 0; i < pieces; i++) c.enqueue(new Uint8Array(size / pieces).fill(i));
-    c.close();
-  },
-});
-const read = async (result) => {
-  const hash = createHash("sha256");
-  let size = 0;
-  for await (const piece of result.data) {
-    hash.update(piece);
-    size += piece.length;
-  }
-  return { size, sha256: hash.digest("base64url"), error: await result.error, info: info(result.info) };
-};
 
 for (const [name, options] of Object.entries({
   "no options": {},
@@ -86,15 +70,6 @@ await step("delete a missing object", () => files.delete("missing"));
 await step("get what was deleted", () => files.getBlob("greeting"));
 await step("info of what was deleted", async () => info(await files.info("greeting")));
 await step("a link to nothing", () => files.getBlob("shortcut"));
-await step("a large object", async () => info(await files.put({ name: "large" }, stream(50_000_000, 100), { timeout: 30_000 })));
-await step("get it", async () => read(await files.get("large")));
-await step("put while another client gets", async () => {
-  const other = await connect();
-  const theirs = await new Objm(jetstream(other)).open("files");
-  const [got] = await Promise.all([theirs.get("large").then(read), files.put({ name: "second" }, stream(5_000_000, 10))]);
-  await other.close();
-  return got.error ?? got.size;
-});
 await step("more than the store may have", async () => {
   const small = await objm.create("little", { replicas, max_bytes: 10_000 });
   return small.put({ name: "much" }, stream(200_000, 2));
