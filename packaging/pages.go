@@ -57,7 +57,7 @@ func (r *release) manual() (list []file, _ error) {
 var installedPage = strings.NewReplacer(
 	"You need Go 1.26 and a clone. Start", "Start",
 	"go run ./cmd/weir dev\n", "weir dev\n",
-	" Run the tests with:\n\n    go test ./...\n", "\n",
+	"Run the tests with:\n\n    go test ./...\n\n", "",
 	"    go run -C packaging .\n    sudo apt install ./dist/weir_*.deb\n", "",
 )
 
