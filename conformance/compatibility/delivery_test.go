@@ -63,7 +63,7 @@ var scenes = []scene{
 	{"max_ack_pending", explicit + `,"max_ack_pending":2`, []string{`pull {"batch":4,"expires":500000000}`, `rest`, `ack 1 +ACK`, `rest`}},
 	{"max_ack_pending, no_wait", explicit + `,"max_ack_pending":2`, []string{`pull {"batch":2}`, `rest`, `ask 1 +ACK`, `pull {"batch":1,"no_wait":true}`, `rest`}},
 	{"headers only", explicit + `,"headers_only":true`, []string{`pull 2`, `rest`}},
-	{"deleted", `"filter_subject":"L.none"`, []string{`pull {"batch":1,"expires":5000000000}`, `api DELETE `, `rest`}},
+	{"deleted", `"filter_subject":"L.none"`, []string{`pull {"batch":1,"expires":5000000000}`, `rest`, `api DELETE `, `rest`}},
 	{"paused", explicit, []string{`api PAUSE {"pause_until":"2120-01-01T00:00:00Z"}`, `pull {"batch":1,"expires":300000000}`, `rest`, `api PAUSE `, `pull {"batch":1,"expires":300000000}`, `rest`}},
 	{"pull of a push consumer", `"deliver_subject":"to.none"`, []string{`pull 1`, `rest`}},
 
@@ -136,6 +136,10 @@ type stage struct {
 
 // restTime is how long no message must arrive for the step rest to end.
 const restTime = 350 * time.Millisecond
+
+// deliveryTime is the pause after a publish. A delivery that comes after the next publish has
+// another number of pending messages, and no client can tell whether a delivery is due.
+const deliveryTime = 40 * time.Millisecond
 
 // TestDeliveryLikeNatsServer plays the same scenes on this server and on nats-server:
 // messages, statuses, advisories and answers are equal.
@@ -210,6 +214,7 @@ func (s *stage) do(ctx context.Context, id, word, arg string) (sub *nats.Subscri
 		sub, err = s.nc.QueueSubscribe(subject, queue, s.receive("queue"))
 	case "pub":
 		trial.Ask(ctx, s.nc, arg, "late")
+		time.Sleep(deliveryTime)
 	case "ack", "ask", "next":
 		s.reply(ctx, id, word, arg)
 	case "flow":

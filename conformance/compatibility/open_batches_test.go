@@ -92,11 +92,9 @@ func TestOpenBatches(t *testing.T) {
 	said := map[string][]string{}
 	other := trial.Need(t, procs.NatsServer)
 	for _, program := range []string{trial.Weir, other} {
-		ctx := trial.Context(t)
-		c := procs.Run(ctx, t, procs.Spec{Bin: program, Nodes: 1})
-		nc, js := trial.Connect(t, c.URLs())
-		b := &batchOpener{ctx: ctx, t: t, nc: nc, js: js}
-		said[program] = b.script(c.URLs())
+		// On a slow machine the first batches would time out before the last ones are open.
+		patient := startBatches(t, program, `limits { batch { timeout: "1h" } }`)
+		said[program] = append(patient.atTheLimit(), startBatches(t, program, "").abandon()...)
 		t.Logf("%s:\n%s", filepath.Base(program), strings.Join(said[program], "\n"))
 	}
 	for i, want := range said[other] {
@@ -104,6 +102,20 @@ func TestOpenBatches(t *testing.T) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
+}
+
+// spareStream is the number of the one stream more than it takes to reach the limit.
+const spareStream = batchesPerServer / batchesPerStream
+
+// startBatches starts a server with these JetStream options, and creates the streams.
+func startBatches(t *testing.T, program, options string) *batchOpener {
+	t.Helper()
+	b := &batchOpener{ctx: trial.Context(t), t: t}
+	b.nc, b.js = trial.Connect(t, procs.Run(b.ctx, t, procs.Spec{Bin: program, Nodes: 1, JetStream: options}).URLs())
+	for i := range spareStream + 1 {
+		b.stream(i)
+	}
+	return b
 }
 
 func (b *batchOpener) stream(i int) {
@@ -114,35 +126,38 @@ func (b *batchOpener) stream(i int) {
 	}
 }
 
-func (b *batchOpener) script(url string) (said []string) {
+// atTheLimit opens all batches that a server takes, and makes room for single ones.
+func (b *batchOpener) atTheLimit() (said []string) {
 	b.t.Helper()
 	note := func(what string, result any) { said = append(said, fmt.Sprintf("%s: %v", what, result)) }
-	// One stream more than it takes to reach the limit.
-	const last = batchesPerServer / batchesPerStream
-	for i := range last + 1 {
-		b.stream(i)
-	}
 	note("all that a server takes", b.fill("first"))
-	note("one more", b.publish(last, "more", 1, ""))
+	note("one more", b.publish(spareStream, "more", 1, ""))
 	note("one more in a stream that has its share", b.publish(0, "more", 1, ""))
-	note("one more, committed at once", b.publish(last, "more", 1, "1"))
+	note("one more, committed at once", b.publish(spareStream, "more", 1, "1"))
 	note("commit", b.publish(0, "first0", 2, "1"))
-	note("after a commit", b.publish(last, "commit", 1, ""))
-	note("one more", b.publish(last, "more", 1, ""))
+	note("after a commit", b.publish(spareStream, "commit", 1, ""))
+	note("one more", b.publish(spareStream, "more", 1, ""))
 	note("a message is missing", b.publish(0, "first1", 3, ""))
-	note("after that", b.publish(last, "gap", 1, ""))
-	note("one more", b.publish(last, "more", 1, ""))
+	note("after that", b.publish(spareStream, "gap", 1, ""))
+	note("one more", b.publish(spareStream, "more", 1, ""))
 	if err := b.js.DeleteStream(b.ctx, "S1"); err != nil {
 		b.t.Fatal(err)
 	}
 	codes := map[int]int{}
-	b.open(codes, last, 100, batchesPerStream-2)
+	b.open(codes, spareStream, 100, batchesPerStream-2)
 	b.open(codes, 0, 100, 2)
 	note("after a stream was deleted", codes)
 	note("one more", b.publish(2, "more", 1, ""))
-	b.stream(1)
+	return said
+}
+
+// abandon leaves batches idle until they time out, and then opens as many again.
+func (b *batchOpener) abandon() (said []string) {
+	b.t.Helper()
+	note := func(what string, result any) { said = append(said, fmt.Sprintf("%s: %v", what, result)) }
+	note("all that a server takes", b.fill("first"))
 	note("all, after those were idle", b.fill("idle"))
-	nc, _ := trial.Connect(b.t, url) // a client that disconnects with open batches
+	nc, _ := trial.Connect(b.t, b.nc.ConnectedUrl()) // a client that disconnects with open batches
 	gone := *b
 	gone.nc = nc
 	note("all of another client, after those were idle", gone.fill("gone"))

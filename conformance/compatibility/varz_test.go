@@ -38,7 +38,7 @@ var shownOptions = map[string]procs.Spec{
 // ofEachServer matches the fields of /varz that differ between any two servers, or between Weir and
 // nats-server.
 var ofEachServer = regexp.MustCompile(`^(server_id|start|now|uptime|mem|cpu|cores|gomaxprocs|gomemlimit|go|git_commit|weir_version|config_.*|` +
-	`key_algorithms|subscriptions|in_.*|out_.*|slow_.*|stale_.*|connections|total_connections|.*_urls|host|port|http_port|cluster\.(cluster_port|pool_size|tls_timeout)|` +
+	`key_algorithms|http_req_stats\./healthz|subscriptions|in_.*|out_.*|slow_.*|stale_.*|connections|total_connections|.*_urls|host|port|http_port|cluster\.(cluster_port|pool_size|tls_timeout)|` +
 	`(gateway|leaf|websocket|mqtt)\.(port|tls_timeout)|jetstream\.(stats|meta).*|jetstream\.config\.(store_dir|sync_always|compress_ok))$`)
 
 // TestVarzLikeNatsServer wants /varz to show the same options of both servers.

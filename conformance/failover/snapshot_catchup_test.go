@@ -164,7 +164,8 @@ func waitForCheckpoint(ctx context.Context, t *testing.T, n *procs.Node, since t
 // the leader and reads every message from it.
 func compareReplicas(ctx context.Context, t *testing.T, c *procs.Cluster, nc *nats.Conn, js jetstream.JetStream, messages int) {
 	t.Helper()
-	trial.Eventually(ctx, t, "monitoring shows equal replicas", func(ctx context.Context) error {
+	// No attempt has a time limit, as a node needs seconds for the hash of its replica.
+	err := procs.Until(ctx, "monitoring shows equal replicas", func() error {
 		var first string
 		for _, n := range c.Nodes {
 			r, err := workload.ReplicaOn(ctx, n, "LAG")
@@ -187,6 +188,9 @@ func compareReplicas(ctx context.Context, t *testing.T, c *procs.Cluster, nc *na
 		}
 		return nil
 	})
+	if err != nil {
+		t.Fatal(err)
+	}
 	var first []workload.Stored
 	for _, n := range c.Nodes {
 		moveLeader(ctx, t, c, nc, js, n)
