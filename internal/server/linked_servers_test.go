@@ -9,7 +9,6 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"weir/internal/base"
 	"weir/internal/base/basetest"
 	"weir/internal/config"
 	"weir/internal/host/virtual/virtualtest"
@@ -19,6 +18,7 @@ import (
 
 // linkedServers is a hub with a second cluster behind a gateway, and with a leaf node.
 type linkedServers struct {
+	log            servertest.LogLines // of hub and far
 	t              *testing.T
 	hub, far, leaf *server.Server
 }
@@ -28,7 +28,7 @@ type linkedServers struct {
 // The leaf node has neither accounts nor JetStream, and logs in as the user leaf.
 func startLinked(t *testing.T, accounts, more, dir string) *linkedServers {
 	t.Helper()
-	at := virtualtest.FreeAddresses(t, 4)
+	x, at := &linkedServers{t: t}, virtualtest.FreeAddresses(t, 4)
 	start := func(name, cluster, route, gate, more string) *server.Server {
 		text := fmt.Sprintf(`server_name: %s, listen: "127.0.0.1:-1", jetstream { domain: hub }
 			cluster { name: %s, listen: %q, routes: ["nats://%[3]s"] }
@@ -41,7 +41,7 @@ func startLinked(t *testing.T, accounts, more, dir string) *linkedServers {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s, err := server.New(cfg, base.NopLogger{}, servertest.Machine(t))
+		s, err := server.New(cfg, &x.log, servertest.Machine(t))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -51,7 +51,6 @@ func startLinked(t *testing.T, accounts, more, dir string) *linkedServers {
 		}
 		return s
 	}
-	x := &linkedServers{t: t}
 	x.hub = start("hub", "NEAR", at[0], at[1], `leafnodes { listen: "127.0.0.1:-1" }`+"\n"+more)
 	x.far = start("far", "FAR", at[2], at[3], more)
 	ctx, cancel := context.WithTimeout(t.Context(), basetest.Patience)
@@ -61,7 +60,8 @@ func startLinked(t *testing.T, accounts, more, dir string) *linkedServers {
 			t.Fatal(err)
 		}
 	}
-	x.leaf = servertest.Start(t, fmt.Sprintf(`server_name: leaf, leafnodes { remotes: [{url: "nats-leaf://leaf:pw@%s"}] }`, x.hub.Leaves().Addr()))
+	// The hub's answers to long requests exceed the default max_payload, which would end the link.
+	x.leaf = servertest.Start(t, fmt.Sprintf(`server_name: leaf, max_payload: 8MB, leafnodes { remotes: [{url: "nats-leaf://leaf:pw@%s"}] }`, x.hub.Leaves().Addr()))
 	linked(t, 1, x.hub, x.leaf)
 	return x
 }

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -167,7 +168,8 @@ func TestOddTextStaysText(t *testing.T) {
 
 		t.Logf("%d requests", count)
 		if now := x.links(); !slices.Equal(now, links) {
-			t.Errorf("the links were %v and are %v", links, now)
+			logged := regexp.MustCompile(`(?im)^.*(leafnode|gateway).*$`).FindAllString(x.log.All(), 20)
+			t.Errorf("the links were %v and are %v:\n%.400q", links, now, logged)
 		}
 		for _, w := range watchers {
 			w.check(t)

@@ -57,6 +57,7 @@ func (c *chaos) run() {
 		time.Sleep(time.Duration(c.rand.IntN(100)) * time.Millisecond)
 	}
 	c.heal()
+	time.Sleep(5 * time.Second) // a leader that was cut off would still take a proposal, and lose it
 	for _, g := range []base.GroupID{7, 8} {
 		c.put(g, "healed")
 		var members []base.NodeID
