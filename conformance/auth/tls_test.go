@@ -6,7 +6,6 @@ import (
 	"crypto/tls"
 	"encoding/json"
 	"fmt"
-	"io"
 	"net"
 	"slices"
 	"strings"
@@ -81,7 +80,7 @@ func tlsSide(ctx context.Context, t *testing.T, program, extra string, certs *pr
 	if err := node.Get(ctx, "/varz", &varz); err != nil {
 		t.Fatal(err)
 	}
-	return append(seen, "varz: "+only(varz, "tls_", "auth_"), "closed: "+closedReasons(ctx, t, node))
+	return append(seen, "varz: "+only(varz, "tls_", "auth_"), "closed: "+closedReasons(ctx, t, node, len(seen)))
 }
 
 // visitTime bounds each wait for the server, which may say nothing.
@@ -142,20 +141,20 @@ func visit(t *testing.T, node *procs.Node, config *tls.Config, first bool) (seen
 	return seen
 }
 
-// closedReasons waits until all connections are closed, and returns the reasons, sorted.
-func closedReasons(ctx context.Context, t *testing.T, node *procs.Node) string {
+// closedReasons waits until n connections are listed as closed, and returns the reasons, sorted.
+func closedReasons(ctx context.Context, t *testing.T, node *procs.Node, n int) string {
 	var reasons []string
 	err := procs.Until(ctx, "all connections are closed", func() error {
 		var connz struct{ Connections []struct{ Reason string } }
-		if err := node.Get(ctx, "/connz?state=any", &connz); err != nil {
+		if err := node.Get(ctx, "/connz?state=closed", &connz); err != nil {
 			return err
 		}
 		reasons = nil
 		for _, c := range connz.Connections {
-			if c.Reason == "" {
-				return io.ErrNoProgress
-			}
 			reasons = append(reasons, c.Reason)
+		}
+		if len(reasons) < n {
+			return fmt.Errorf("%d of %d are: %q", len(reasons), n, reasons)
 		}
 		return nil
 	})

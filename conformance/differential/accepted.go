@@ -103,6 +103,12 @@ var ofRequests = []func(*exchange) bool{
 }
 
 var ofStreams = []func(*exchange) bool{
+	// A cluster of nats-server finds some faults only when its servers create the stream. It then
+	// deletes the stream, and the answer to that deletion may overtake the error.
+	func(x *exchange) bool {
+		return x.cluster && x.to("STREAM.CREATE.") && x.w != 0 && len(x.nats.msgs) == 1 &&
+			strings.Contains(string(x.nats.msgs[0].Data), "stream_delete_response")
+	},
 	// Weir's placement error also names the tags that did not match.
 	func(x *exchange) bool {
 		return x.w == noPeers && x.n == noPeers && x.asks(`"tags"`) && withoutTags(x.weir) == withoutTags(x.nats)

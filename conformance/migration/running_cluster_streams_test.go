@@ -100,7 +100,7 @@ func kindsMove(t *testing.T, from, to string) {
 			t.Fatal(err)
 		}
 		if want > 0 {
-			dataset.Fetch(ctx, t, c, want)
+			(&dataset.Side{Nodes: next.Nodes}).Fetch(ctx, t, c, want)
 		} else if info := c.CachedInfo(); !info.Paused || !info.Config.PauseUntil.Equal(tomorrow) || info.NumPending != 1 {
 			t.Errorf("the paused consumer is %+v", info)
 		}

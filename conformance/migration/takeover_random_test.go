@@ -188,7 +188,7 @@ func (h *history) use(st *pastStream, rng *rand.Rand) {
 	if err != nil {
 		h.t.Fatal(err)
 	}
-	for _, m := range dataset.Fetch(h.ctx, h.t, c, rng.IntN(published+1)) {
+	for _, m := range h.Fetch(h.ctx, h.t, c, rng.IntN(published+1)) {
 		h.eventually("acknowledge", m.DoubleAck)
 	}
 }

@@ -81,7 +81,7 @@ func TestMakeUnfinished(t *testing.T) {
 	for _, deliveries := range []int{3, 2} {
 		s.Publish(ctx, t, "works", 1)
 		for i := range deliveries {
-			if m := dataset.Fetch(ctx, t, worker, 1)[0]; i < deliveries-1 {
+			if m := s.Fetch(ctx, t, worker, 1)[0]; i < deliveries-1 {
 				err = errors.Join(err, m.Nak())
 			}
 		}

@@ -73,7 +73,7 @@ func takeOverFinishedJobs(t *testing.T, killed bool) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, m := range dataset.Fetch(ctx, t, worker, 40+unfinished)[unfinished:] {
+	for _, m := range s.Fetch(ctx, t, worker, 40+unfinished)[unfinished:] {
 		if err := m.DoubleAck(ctx); err != nil {
 			t.Fatal(err)
 		}
@@ -92,7 +92,7 @@ func takeOverFinishedJobs(t *testing.T, killed bool) {
 		if _, err := s.JS.Publish(ctx, subject, []byte("new")); err != nil {
 			t.Fatal(err)
 		}
-		if m := dataset.Fetch(ctx, t, worker, 1)[0]; string(m.Data()) != "new" {
+		if m := s.Fetch(ctx, t, worker, 1)[0]; string(m.Data()) != "new" {
 			t.Fatalf("job %q comes again", m.Data())
 		}
 	}

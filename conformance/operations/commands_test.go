@@ -168,12 +168,13 @@ func (l *looked) fill(ctx context.Context, t *testing.T) {
 	}
 }
 
-// must runs commands that have to succeed.
+// must runs commands that have to succeed. They may wait long, because the first election of a new
+// stream of nats-server can take more than the default of five seconds.
 func (l *looked) must(ctx context.Context, t *testing.T, commands ...string) {
 	t.Helper()
 	for _, command := range commands {
-		if text := l.run(ctx, t, command); !strings.HasSuffix(text, "status 0\n") {
-			t.Errorf("%s: %s", command, text)
+		if text := l.run(ctx, t, command+" --timeout 1m"); !strings.HasSuffix(text, "status 0\n") {
+			t.Errorf("%s: %s\nlog of %s:\n%s", command, text, l.Nodes[0].Name, l.Nodes[0].LogTail(4000))
 			return
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"syscall"
 	"time"
 )
@@ -50,6 +51,12 @@ func (n *Node) LogFile() string { return filepath.Join(n.Dir, "server.log") }
 
 // Replace makes the next Start run another program, on the same store and configuration.
 func (n *Node) Replace(bin string) { n.bin = bin }
+
+// IsNatsServer reports whether the program that the node started last is nats-server.
+func (n *Node) IsNatsServer() bool {
+	log := n.Log()
+	return strings.LastIndex(log, "Starting nats-server") > strings.LastIndex(log, "Starting Weir")
+}
 
 // Start starts the process. It does not wait until the server listens; Ready does.
 func (n *Node) Start() error {

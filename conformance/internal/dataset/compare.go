@@ -170,7 +170,7 @@ func (s *Side) GoOn(ctx context.Context, t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if m := Fetch(ctx, t, fresh, 1)[0]; string(m.Data()) != "after" {
+	if m := s.Fetch(ctx, t, fresh, 1)[0]; string(m.Data()) != "after" {
 		t.Errorf("a consumer of new messages gets %q", m.Data())
 	}
 	for _, name := range []string{"COPY", "SUM"} {

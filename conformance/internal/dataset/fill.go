@@ -131,7 +131,7 @@ func (s *Side) Work(ctx context.Context, t *testing.T, st jetstream.Stream, cfg 
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i, m := range Fetch(ctx, t, c, n) {
+	for i, m := range s.Fetch(ctx, t, c, n) {
 		switch {
 		case cfg.AckPolicy == jetstream.AckNonePolicy:
 		case cfg.AckPolicy == jetstream.AckAllPolicy:
@@ -151,7 +151,7 @@ func (s *Side) Work(ctx context.Context, t *testing.T, st jetstream.Stream, cfg 
 		}
 	}
 	if cfg.AckPolicy == jetstream.AckExplicitPolicy {
-		Fetch(ctx, t, c, 1) // redelivers a message that got a nak
+		s.Fetch(ctx, t, c, 1) // redelivers a message that got a nak
 	}
 }
 

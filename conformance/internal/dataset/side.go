@@ -5,6 +5,7 @@ package dataset
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"testing"
@@ -13,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"weir/conformance/internal/trial"
 	"weir/conformance/procs"
 )
 
@@ -66,8 +68,9 @@ func (s *Side) Publish(ctx context.Context, t *testing.T, subj string, n int) {
 	}
 }
 
-// Fetch waits for n messages of a consumer.
-func Fetch(ctx context.Context, t *testing.T, c jetstream.Consumer, n int) (list []jetstream.Msg) {
+// Fetch waits for n messages of a consumer. In a cluster of nats-server it pulls again after "no
+// responders", which a new consumer gets until all servers know of it.
+func (s *Side) Fetch(ctx context.Context, t *testing.T, c jetstream.Consumer, n int) (list []jetstream.Msg) {
 	t.Helper()
 	for len(list) < n {
 		batch, err := c.Fetch(n-len(list), jetstream.FetchMaxWait(5*time.Second))
@@ -77,7 +80,10 @@ func Fetch(ctx context.Context, t *testing.T, c jetstream.Consumer, n int) (list
 		for m := range batch.Messages() {
 			list = append(list, m)
 		}
-		if err := cmp.Or(batch.Error(), ctx.Err()); err != nil {
+		err = cmp.Or(ctx.Err(), batch.Error())
+		if errors.Is(err, nats.ErrNoResponders) && len(s.Nodes) > 1 && s.Nodes[0].IsNatsServer() {
+			trial.Pause(ctx)
+		} else if err != nil {
 			t.Fatalf("%d messages of %d: %v", len(list), n, err)
 		}
 	}
