@@ -61,8 +61,8 @@ func TestBankUnderFaults(t *testing.T) {
 			staff.Go(func() { workInBank(working, js, stream, i, func(m jetstream.Msg) { step(working, own, m) }) })
 		}
 	}
-	audited := make(chan error, 1)
-	staff.Go(func() { audited <- audit(working, js) })
+	entries, audited := readLedger(ctx, t, js), make(chan error, 1)
+	staff.Go(func() { audited <- audit(working, entries) })
 
 	faults := nemesis.New(t, c, streamStepDowns(nc, "PAYMENTS", "APPROVED", "LEDGER"))
 	faults.Run(ctx, 15*time.Second)
@@ -131,16 +131,23 @@ func book(ctx context.Context, nc *nats.Conn, payment jetstream.Msg) {
 	}
 }
 
-// audit reads the ledger while it is written, until all payments are in it.
-func audit(ctx context.Context, js jetstream.JetStream) error {
+// readLedger begins to read the ledger. The client does not repeat this step, so it must come
+// before the faults.
+func readLedger(ctx context.Context, t *testing.T, js jetstream.JetStream) jetstream.MessagesContext {
+	t.Helper()
 	ledger, err := js.OrderedConsumer(ctx, "LEDGER", jetstream.OrderedConsumerConfig{})
 	if err != nil {
-		return err
+		t.Fatal(err)
 	}
 	entries, err := ledger.Messages()
 	if err != nil {
-		return err
+		t.Fatal(err)
 	}
+	return entries
+}
+
+// audit reads the ledger while it is written, until all payments are in it.
+func audit(ctx context.Context, entries jetstream.MessagesContext) error {
 	defer entries.Stop()
 	sum, next := 0, [bankAccounts]int{}
 	for i := range next {
