@@ -99,8 +99,9 @@ await step("info after the fetches", async () => {
   await settled("fetch", (c) => c.num_ack_pending === 0);
   return info("fetch");
 });
+// No pull of these steps expires at the time of a heartbeat, because either could come first.
 await step("fetch with a heartbeat", async () => {
-  const messages = await fetching.fetch({ max_messages: 10, expires: 3000, idle_heartbeat: 600 });
+  const messages = await fetching.fetch({ max_messages: 10, expires: 2700, idle_heartbeat: 600 });
   const statuses = (async () => { const all = []; for await (const s of messages.status()) all.push(s); return all; })();
   const got = await take(messages, 99, brief);
   return { got, statuses: await Promise.race([statuses, pause(100)]) };
@@ -176,7 +177,7 @@ await step("consume from one that is deleted", async () => {
 await step("heartbeats while nothing comes", async () => {
   await add("quiet", { deliver_policy: "new" });
   const c = await js.consumers.get(stream, "quiet");
-  const messages = await c.consume({ expires: 2000, idle_heartbeat: 500, callback: () => {} });
+  const messages = await c.consume({ expires: 1750, idle_heartbeat: 500, callback: () => {} });
   const types = [];
   for await (const s of messages.status()) {
     types.push(s.type);
