@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"weir/conformance/internal/trial"
+	"weir/conformance/internal/workload"
 	"weir/conformance/procs"
 )
 
@@ -248,6 +249,8 @@ func TestAdvisoriesOfFailure(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantAdvisories(t, a.inSys, "SERVER.REMOVED")
+	// Only a replica reports the loss of quorum, so n1 must have taken the place of n4.
+	workload.LeaderOf(ctx, t, a.Cluster, a.js, "S")
 	a.Nodes[1].Kill()
 	a.Nodes[2].Kill()
 	wantAdvisories(t, a.inApp, "STREAM.QUORUM_LOST.S", "CONSUMER.QUORUM_LOST.S.c")

@@ -171,12 +171,12 @@ func (l *linkLoad) ask(from, subject string) (answers []string) {
 
 // checkNoDoubles wants no message to have arrived twice, also while there were faults.
 //
-// Where members of queue groups come and go, a leaf node of nats-server 2.15 delivers some messages
-// twice, also without Weir. With such a leaf node, those subjects are left out.
+// Where members of queue groups come and go, nats-server 2.15 delivers some messages twice, as a
+// leaf node and as a hub, also without Weir. With it in the network, those subjects are left out.
 func (l *linkLoad) checkNoDoubles() {
 	l.n.t.Helper()
 	l.mu.Lock()
-	repeats := slices.ContainsFunc(l.n.sites, func(s *linkedCluster) bool { return s.program != "weir" && len(s.hubs) > 0 })
+	repeats := slices.ContainsFunc(l.n.sites, func(s *linkedCluster) bool { return s.program != "weir" })
 	groups := map[string][]*listener{}
 	for i, s := range l.listener {
 		if repeats && s.subject != forAll && s.subject != forWorkers {
