@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/conformance/internal/trial"
 	"weir/conformance/procs"
 )
 
@@ -88,32 +89,42 @@ type result struct {
 	err   error
 }
 
+// normal returns the lines without the parts that differ from run to run.
+func (r result) normal() (lines []string) {
+	for _, line := range r.lines {
+		lines = append(lines, normal(line))
+	}
+	return lines
+}
+
 // compare runs a part on both servers at the same time, or only on Weir if the part has a file with
 // its expected output.
 func compare(t *testing.T, program, part, kind string) {
 	ctx, cancel := context.WithTimeout(t.Context(), partTime)
 	defer cancel()
-	results := make(map[string]chan result)
-	for name, bin := range servers(t) {
-		done := make(chan result, 1)
-		results[name] = done
-		if text, err := os.ReadFile(filepath.Join(filepath.Dir(program), part+".want")); err == nil && name == "nats-server" {
-			done <- result{lines: strings.Split(strings.TrimSpace(string(text)), "\n")}
-			continue
-		}
-		s := sites[kind](ctx, t, bin)
+	begin := func(bin string) <-chan result {
+		s, done := sites[kind](ctx, t, bin), make(chan result, 1)
 		go func() {
 			lines, err := play(ctx, program, part, &s)
 			done <- result{lines, err}
 		}()
+		return done
 	}
-	want, got := <-results["nats-server"], <-results["weir"]
+	programs := servers(t)
+	oracle := func() result { return <-begin(programs["nats-server"]) }
+	if text, err := os.ReadFile(filepath.Join(filepath.Dir(program), part+".want")); err == nil {
+		oracle = func() result { return result{lines: strings.Split(strings.TrimSpace(string(text)), "\n")} }
+	}
+	weir := begin(programs["weir"])
+	want, got := oracle(), <-weir
 	skipWithoutTools(t, errors.Join(want.err, got.err))
 	if len(want.lines) == 0 {
 		t.Fatal("no steps were done")
 	}
-	for i := range max(len(want.lines), len(got.lines)) {
-		if w, g := normal(at(want.lines, i)), normal(at(got.lines, i)); w != g {
+	lines := got.normal()
+	wanted := trial.Wanted(t, lines, want.normal(), func() []string { return oracle().normal() })
+	for i := range max(len(wanted), len(lines)) {
+		if w, g := at(wanted, i), at(lines, i); w != g {
 			t.Errorf("%s\nnats-server: %s\n       weir: %s", stepOf(w), from(w, g), from(g, w))
 		} else if strings.HasSuffix(g, "the step never ended") {
 			t.Errorf("on both servers: %s", g)

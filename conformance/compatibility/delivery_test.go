@@ -153,7 +153,8 @@ func TestDeliveryLikeNatsServer(t *testing.T) {
 			both.Go(func() { got = play(ctx, p.weir, &sc) })
 			both.Go(func() { want = play(ctx, p.other, &sc) })
 			both.Wait()
-			if got != want {
+			again := func() []string { return []string{play(ctx, p.other, &sc)} }
+			if want := trial.Wanted(t, []string{got}, []string{want}, again)[0]; got != want {
 				t.Errorf("got\n%s\nwant\n%s", got, want)
 			}
 		})

@@ -96,12 +96,25 @@ func playBoth(t *testing.T, weir, other *player, lines []string, storage string)
 	if err := errors.Join(<-errs, <-errs); err != nil {
 		t.Fatal(err)
 	}
-	for i, a := range told[0] {
-		on := lines[i][0] == '!' || lines[i][0] == '~' && weir.nodes > 1
-		if on && a == told[1][i] {
-			t.Logf("no difference any more: %s", lines[i])
+	got, want := told[0], told[1]
+	for i, line := range lines {
+		if differs := line[0] == '!' || line[0] == '~' && weir.nodes > 1; !differs {
+			continue
 		}
-		if b := told[1][i]; a != b && !on {
+		if got[i] == want[i] {
+			t.Logf("no difference any more: %s", line)
+		}
+		want[i] = got[i]
+	}
+	want = trial.Wanted(t, got, want, func() []string {
+		again, err := other.play(lines, storage)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return again
+	})
+	for i, a := range got {
+		if b := want[i]; a != b {
 			t.Errorf("%s\n  Weir:        %s\n  nats-server: %s", lines[i], without(a, b), without(b, a))
 		}
 	}

@@ -104,6 +104,8 @@ await step("a value that expires", async () => {
   const short = await kvm.create("short", { replicas, ttl: 1000 });
   await short.put("a", "1");
   await until(async () => !(await short.get("a")));
+  // Each replica of nats-server lets it expire by itself.
+  await until(async () => (await jsm.streams.info("KV_short")).state.messages === 0);
   return take(await short.keys(), 99);
 });
 await step("a key that expires and its marker", async () => {
