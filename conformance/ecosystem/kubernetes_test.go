@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"weir/conformance/internal/trial"
+	"weir/conformance/internal/workload"
 	"weir/conformance/procs"
 )
 
@@ -39,6 +40,17 @@ func TestScalerFindsLag(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+	}
+	// /jsz shows a server's own replica. If the leader is killed before that has learned of the
+	// last commit, it lacks the last message until the election.
+	for _, node := range cluster.Nodes {
+		trial.Eventually(ctx, t, node.Name+" has all messages", func(ctx context.Context) error {
+			r, err := workload.ReplicaOn(ctx, node, "R3")
+			if err == nil && r.State.Msgs != 9 {
+				err = fmt.Errorf("it has %d", r.State.Msgs)
+			}
+			return err
+		})
 	}
 	found := func(stream string) {
 		t.Helper()
