@@ -172,7 +172,10 @@ await step("advisories", async () => {
   })();
   await nc.flush();
   await jsm.streams.add({ name: "advised", subjects: ["advised"] });
+  // Weir's advisory follows the answer, and the next change could overtake it.
+  await until(() => seen.some((a) => a.action === "create"));
   await jsm.streams.update("advised", { subjects: ["advised", "twice"] });
+  await until(() => seen.some((a) => a.action === "modify"));
   await jsm.streams.delete("advised");
   await all;
   return seen.filter((a) => a.kind === "stream_action");
