@@ -1,6 +1,6 @@
 // Searching the messages of a stream, a part at a time, so that it can be stopped.
 import { useEffect, useRef, useState } from "../lib/html.js";
-import { ask, messages } from "../lib/api.js";
+import { messages } from "../lib/api.js";
 import { stream } from "./streams.js";
 
 // pageSize is how many messages a search looks for, and tailSize how many the live tail keeps.
@@ -29,8 +29,7 @@ export function useSearch({ session, login, account, name }, query, tail) {
     };
     show({});
     try {
-      const info = `$JS.API.STREAM.INFO.${name}`;
-      const { state, config } = await ask(login, info, undefined, { fresh: true });
+      const { state, config } = await stream(session, account, name, { fresh: true });
       const wanted = now.list.length + (query.size ?? pageSize);
       let at = now.reached === undefined ? up ? { from: query.from, since: query.since } : { before: last(state) + 1n }
         : up ? { from: now.reached } : { before: now.reached };

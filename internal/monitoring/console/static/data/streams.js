@@ -58,10 +58,10 @@ async function pageOfAll(login, { prefix = "", name = "", sort }) {
   return { total: list.length, messages: sum("messages"), bytes: sum("bytes"), health: Object.fromEntries(worst.map((h) => [h, list.filter((s) => s.health === h).length])), streams: list };
 }
 
-// stream describes one stream.
-export async function stream(session, account, name) {
+// stream describes one stream. options are those of ask.
+export async function stream(session, account, name, options) {
   const login = loginOf(session, account);
-  if (login) return { ...await ask(login, `$JS.API.STREAM.INFO.${name}`), account, name };
+  if (login) return { ...await ask(login, `$JS.API.STREAM.INFO.${name}`, undefined, options), account, name };
   const found = await listedStream(session, account, name);
   if (!found) throw new Error("There is no such stream, or you are not logged in to its account.");
   return found;
