@@ -204,9 +204,12 @@ func (m *jobsModel) answer(words ...string) {
 			}
 		}
 	})
+	// The runner gets all answers in one turn. Between two turns it could deliver a message again
+	// whose late answer is still to come, and the model would not see that answer end the delivery.
 	for _, a := range acks {
-		m.w.run.Ack(a)
+		m.w.run.QueueAck(a)
 	}
+	m.w.run.Wake()
 }
 
 func earlier(a, b time.Time) time.Time { return slices.MinFunc([]time.Time{a, b}, time.Time.Compare) }
