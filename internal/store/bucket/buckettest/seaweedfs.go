@@ -47,7 +47,7 @@ func SeaweedFS(t testing.TB) config.Backups {
 	}
 	args := []string{
 		"-logdir=" + dir, "server", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-dir=" + dir, "-filer", "-s3", "-s3.config=" + file("s3.json"), "-s3.port.iceberg=0",
-		"-filer.localSocket=" + file("filer.sock"), "-s3.localSocket=" + file("s3.sock"), "-master.telemetry=false", "-master.volumeSizeLimitMB=64", "-volume.max=100",
+		"-filer.localSocket=" + file("filer.sock"), "-s3.localSocket=" + file("s3.sock"), "-master.peers=none", "-master.telemetry=false", "-master.volumeSizeLimitMB=64", "-volume.max=100",
 	}
 	addresses := basetest.FreeAddresses(t, 8)
 	var sockets []string // which it leaves behind, and which have no option for their place
