@@ -225,6 +225,35 @@ func (w *world) loseLinkShortly() (onTheirWay int) {
 	return onTheirWay
 }
 
+// TestLeaderRestartsAndLeadsAgain restarts a leader so quickly that it is its own successor. The
+// messages that other nodes have held meanwhile must not wait for a timer.
+func TestLeaderRestartsAndLeadsAgain(t *testing.T) {
+	t.Parallel()
+	for seed := range basetest.Rounds(10) {
+		w := newWorld(t, uint64(seed), 4)
+		w.happen("next leader")
+		w.settle(true)
+		old, publisher := w.leader, w.nodes[3]
+		old.dead = true
+		publisher.publish("id") // on its way when the leader is lost
+		for _, n := range w.nodes {
+			if n != old {
+				w.lose(old, n)
+			}
+		}
+		w.settle(false)
+		publisher.publish("id")
+		w.add(old.id)
+		restarted := w.nodes[4]
+		restarted.heard = w.term // it hears of no other leader
+		w.happen("links are back")
+		w.settle(false)
+		w.elect(restarted)
+		w.settle(false)
+		w.report(seed, nil, append(w.check(), w.refused()...))
+	}
+}
+
 // TestShortLossWithRefusals briefly loses the link to a leader that refuses some messages. A
 // message whose refusal was lost must not be stored after a later message.
 func TestShortLossWithRefusals(t *testing.T) {

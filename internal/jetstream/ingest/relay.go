@@ -414,7 +414,9 @@ func (in *Ingest) succeedLocked(lead *rafthost.LeaderInfo) (left []*router.Msg, 
 			former, far, nodes = others[0], true, append(nodes, others...)
 		}
 	}
-	if former == 0 && in.term == 0 && before == 0 {
+	// A replica that was just opened has seen no leader, but it may have led before a restart, and
+	// other nodes may hold messages for its successor.
+	if former == 0 && in.term == 0 && before == 0 && lead.IsFirst() {
 		return nil, 0, nil
 	}
 	in.node.Clock.AfterFunc(2*ForwardTime, func() { in.closeFormer(lead.Term, former) })

@@ -118,6 +118,17 @@ func (e *eras) isLast(id base.GroupID, x era) bool {
 	return l == nil || l.last.term <= x.term
 }
 
+// beganAfter returns the number of the last message before the era of a term, or 0 if that is not
+// the last era.
+func (e *eras) beganAfter(id base.GroupID, term uint64) uint64 {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if l := e.groups[id]; l != nil && l.last.term == term {
+		return l.last.since
+	}
+	return 0
+}
+
 // asked records a leader's FrameAsk, and returns the era before that leader's. If a later leader is
 // known, that leader may have got any message, so the returned era allows no repeats. stale is true
 // if a later leader has asked already.

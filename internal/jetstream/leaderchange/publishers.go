@@ -312,14 +312,14 @@ func (x *sentMessage) mayRepeat(before era, newest uint64) bool {
 // previous era, or older than a message that the former leader may forward, because newer messages
 // may be stored already.
 func (p *Publishers) handOver(group string, next, before era, former []base.NodeID) {
-	newest := before.since
+	newest, lostUpTo := before.since, p.lostAt(group, next)
 	refused := p.each(func(x *sentMessage) bool {
 		if x.group != group {
 			return false
 		}
 		switch fateOf(x.to, x.via, next.node, former) {
 		case awaited:
-			return false
+			return x.via == 0 && x.number <= lostUpTo
 		case lost:
 			return true
 		case forwardedTwice:
@@ -357,6 +357,19 @@ func (p *Publishers) handOver(group string, next, before era, former []base.Node
 	}
 	p.refuseWaiting(group, held[:late])
 	p.forward(group, next, PublishedOnce, held[late:])
+}
+
+// lostAt returns the number of the last message that went to the next leader's node before that
+// node was lost. It returns 0 unless a stand-in waits for the successor of that very node, as after
+// a quick restart.
+func (p *Publishers) lostAt(group string, next era) uint64 {
+	p.mu.Lock()
+	s := p.standIns[group]
+	p.mu.Unlock()
+	if s == nil || s.lost != next.node {
+		return 0
+	}
+	return p.beganAfter(GroupOf(group), next.term)
 }
 
 // Attempt says whether a forwarded message may be stored already. Wire format.

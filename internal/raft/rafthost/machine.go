@@ -86,6 +86,9 @@ type LeaderInfo struct {
 	FormerTerm uint64
 }
 
+// IsFirst reports whether the log has no entry of an earlier leadership. The leader must be Ready.
+func (l *LeaderInfo) IsFirst() bool { return l.FormerTerm <= bootstrapTerm }
+
 // Machine is a group's replicated state machine. Its methods are called on the host's apply
 // goroutines, one at a time per group and in log order, and never under a lock of the host. Only
 // Restore runs on a goroutine of its own, and no other method is called meanwhile. The methods may
