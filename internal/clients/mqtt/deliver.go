@@ -44,17 +44,34 @@ func (c *client) detach(s *subscription) {
 // awaitFeeds waits until no consumer is still sending a batch that it began before the connection
 // ended. Otherwise the next connection would get the rest of that batch first, and the earlier
 // messages after it.
+//
+// It waits by giving the last message back. If a server was lost, that is repeated: the consumer's
+// next runner may not know of the last deliveries, and would send them again without DUP.
 func (c *client) awaitFeeds() {
 	var answered sync.WaitGroup
 	for _, s := range c.subs {
 		for _, f := range s.feeds {
 			if last := f.last.Load(); last != nil {
 				answered.Add(1)
-				c.store.request(last.subject, nak, func(answer) bool { answered.Done(); return true })
+				c.giveBack(last.subject, answered.Done)
 			}
 		}
 	}
 	answered.Wait()
+}
+
+// giveBack sends a nak, and calls done when it has an answer. It repeats the nak until the API
+// timeout after the loss of a server.
+func (c *client) giveBack(subj string, done func()) {
+	s := c.service
+	c.store.request(subj, nak, func(a answer) bool {
+		if a.err != nil && s.cfg.Clock.Now().Sub(s.lostServer()) < s.apiTimeout() {
+			s.cfg.Clock.AfterFunc(retryPause, func() { c.giveBack(subj, done) })
+		} else {
+			done()
+		}
+		return true
+	})
 }
 
 // deliver handles a stored message from a consumer. It runs on the goroutine of the consumer's

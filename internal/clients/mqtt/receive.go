@@ -45,7 +45,8 @@ func (c *client) receive(m *message, id uint16, dup bool, done func(error)) {
 	// Two servers, or two runs of one server, can give connections of one client the same time.
 	m.id = fmt.Sprintf("q2-%s-%x-%d", base.ShortName(c.service.id+c.id), c.since, c.numReceived)
 	r := c.incoming.hold(m, id)
-	if !c.kept && !c.incoming.exceeds(maxHeld) {
+	// The stream may have a copy from before the session was resumed, which must go with this one.
+	if !c.kept && !c.resumed && !c.incoming.exceeds(maxHeld) {
 		close(r.stored)
 		done(nil)
 		return

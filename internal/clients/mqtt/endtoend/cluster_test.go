@@ -156,3 +156,27 @@ func TestMQTTWillComesBeforeNextConnection(t *testing.T) {
 		}
 	})
 }
+
+// A device leaves without an ack just as the server of its consumer dies, which has not replicated
+// the delivery. The message must come again with DUP.
+func TestConsumersServerDiesAsDeviceLeaves(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		c := startCluster(t)
+		device := named(kept, "device")
+		mqtttest.Login(t, c.Servers[0].MQTTAddr(), device).Subscribe(1, "1a").Want("SUBACK 1 [1]").Disconnect()
+		_, js := c.Connect(0)
+		stream, err := js.Stream(t.Context(), "$MQTT_msgs")
+		if err != nil {
+			t.Fatal(err)
+		}
+		runner := int((<-stream.ListConsumers(t.Context()).Info()).Cluster.Leader[1] - '1')
+		other := c.Servers[(runner+1)%3].MQTTAddr()
+		first := mqtttest.Dial(t, other).Connect(device).Want("CONNACK 0 present")
+		mqtttest.Login(t, other, clean).Pub("a", "x", 1).Want("PUBACK 1")
+		id := wantMessage(t, first, `a "x" q1`)
+		virtualtest.Network(t).SetCut(c.Host((runner+1)%3).Name(), c.Host(runner).Name(), true) // loses the nak
+		first.Close()
+		c.Kill(runner)
+		mqtttest.Dial(t, other).Connect(device).Want("CONNACK 0 present", fmt.Sprintf(`PUBLISH a "x" q1 id=%d dup`, id))
+	})
+}

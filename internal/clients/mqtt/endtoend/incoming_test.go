@@ -293,3 +293,19 @@ func TestConnectionsWithTheSameTime(t *testing.T) {
 		}
 	})
 }
+
+// A device has missed PUBREC, and sends its message again in a connection whose session is not
+// kept. The copy of the former connection must not be left for a repeated PUBREL.
+func TestReleaseOfLastConnectionComesTwice(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startMQTT(t)
+		once := listenMQTT(t, s.MQTTAddr(), "2a")
+		message := packet.Publish{Topic: []byte("a"), Payload: []byte("x"), QoS: 2, ID: 1}
+		mqtttest.Login(t, s.MQTTAddr(), named(kept5, "device")).Publish(message).Want("PUBREC 1").Close()
+		message.Dup = true
+		c := wantPresent(t, s, named(resumes5, "device"), true).Publish(message).Want("PUBREC 1")
+		c.Ack(packet.PUBREL, 1).Want("PUBCOMP 1").Ack(packet.PUBREL, 1).Want("PUBCOMP 1")
+		c.Pub("a", "y", 1).Want("PUBACK 1")
+		once.want("x", "y")
+	})
+}
