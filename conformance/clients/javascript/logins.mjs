@@ -109,6 +109,10 @@ await step("more subscriptions than the server allows", told("limits", {}, async
   await nc.flush();
 }));
 await step("more connections than the server allows", async () => {
+  // The client does not handle the failure of its CONNECT if the server has closed by then.
+  process.on("unhandledRejection", (err) => {
+    if (err.code !== "EPIPE" && err.code !== "ECONNRESET") throw err;
+  });
   const all = [];
   // Those of earlier steps count until the server has noticed their end.
   await until(async () => {
