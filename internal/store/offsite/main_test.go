@@ -1,0 +1,9 @@
+package offsite
+
+import (
+	"testing"
+
+	"weir/internal/base/basetest"
+)
+
+func TestMain(m *testing.M) { basetest.RunOnOneProcessor(m) }
