@@ -49,24 +49,25 @@ func (c *client) detach(s *subscription) {
 // next runner may not know of the last deliveries, and would send them again without DUP.
 func (c *client) awaitFeeds() {
 	var answered sync.WaitGroup
+	deadline := c.service.cfg.Clock.Now().Add(c.service.apiTimeout())
 	for _, s := range c.subs {
 		for _, f := range s.feeds {
 			if last := f.last.Load(); last != nil {
 				answered.Add(1)
-				c.giveBack(last.subject, answered.Done)
+				c.giveBack(last.subject, deadline, answered.Done)
 			}
 		}
 	}
 	answered.Wait()
 }
 
-// giveBack sends a nak, and calls done when it has an answer. It repeats the nak until the API
-// timeout after the loss of a server.
-func (c *client) giveBack(subj string, done func()) {
+// giveBack sends a nak, and calls done when it has an answer. If a server was lost within the API
+// timeout, it repeats the nak until the deadline.
+func (c *client) giveBack(subj string, deadline time.Time, done func()) {
 	s := c.service
 	c.store.request(subj, nak, func(a answer) bool {
-		if a.err != nil && s.cfg.Clock.Now().Sub(s.lostServer()) < s.apiTimeout() {
-			s.cfg.Clock.AfterFunc(retryPause, func() { c.giveBack(subj, done) })
+		if now := s.cfg.Clock.Now(); a.err != nil && now.Before(deadline) && now.Sub(s.lostServer()) < s.apiTimeout() {
+			s.cfg.Clock.AfterFunc(retryPause, func() { c.giveBack(subj, deadline, done) })
 		} else {
 			done()
 		}
