@@ -10,8 +10,8 @@ import (
 
 // RunOnOneProcessor is the TestMain of a package whose tests run one after the other in virtual
 // time. Their goroutines mostly wait for each other, and a second processor spends its time on
-// waking up. One processor and rare garbage collections save a quarter of the processor time or
-// more, at a cost of a few hundred MB of memory.
+// waking up. One processor and rare garbage collections save about a quarter of the processor
+// time, at the cost of a larger heap.
 //
 // Runs that search for rare faults keep all processors, and so see more orders of events: those
 // with the race detector or with TEST_ROUNDS. So does a run that sets GOMAXPROCS.
