@@ -23,8 +23,20 @@ func TestFates(t *testing.T) {
 		{"it was forwarded to a former leader", 2, 1, []base.NodeID{1, 2}, forwardedTwice},
 		{"it was forwarded to a lost leader", 2, 1, []base.NodeID{1}, lost},
 	} {
-		if got := fateOf(c.to, c.via, 3, c.former); got != c.want {
+		x := sentMessage{number: 1, to: c.to, via: c.via}
+		if got := x.fate(3, c.former, 0); got != c.want {
 			t.Errorf("%s: fate %d, not %d", c.what, got, c.want)
+		}
+	}
+}
+
+// TestFatesAfterRestart checks messages that went to the next leader's node, which was lost after
+// message 5.
+func TestFatesAfterRestart(t *testing.T) {
+	for number, want := range map[uint64]fate{5: lost, 6: awaited} {
+		x := sentMessage{number: number, to: 3}
+		if got := x.fate(3, nil, 5); got != want {
+			t.Errorf("message %d: fate %d, not %d", number, got, want)
 		}
 	}
 }

@@ -286,15 +286,15 @@ const (
 	lost
 )
 
-// fateOf returns the fate of a message that went to the leader to, by way of the leader via unless
-// that is 0. former lists the leaders that still forward to the leader next.
-func fateOf(to, via, next base.NodeID, former []base.NodeID) fate {
-	switch isFormer := slices.Contains(former, to); {
-	case isFormer && via != 0:
+// fate returns what becomes of a message when the node next begins to lead. former lists the
+// leaders that still forward there. lostUpTo is the result of lostAt.
+func (x *sentMessage) fate(next base.NodeID, former []base.NodeID, lostUpTo uint64) fate {
+	switch isFormer := slices.Contains(former, x.to); {
+	case isFormer && x.via != 0:
 		return forwardedTwice
 	case isFormer:
 		return forwarded
-	case to == next && (via == 0 || slices.Contains(former, via)):
+	case x.to == next && (x.via == 0 && x.number > lostUpTo || slices.Contains(former, x.via)):
 		return awaited
 	}
 	return lost
@@ -317,9 +317,9 @@ func (p *Publishers) handOver(group string, next, before era, former []base.Node
 		if x.group != group {
 			return false
 		}
-		switch fateOf(x.to, x.via, next.node, former) {
+		switch x.fate(next.node, former, lostUpTo) {
 		case awaited:
-			return x.via == 0 && x.number <= lostUpTo
+			return false
 		case lost:
 			return true
 		case forwardedTwice:
