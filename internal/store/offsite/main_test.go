@@ -6,4 +6,4 @@ import (
 	"weir/internal/base/basetest"
 )
 
-func TestMain(m *testing.M) { basetest.RunOnOneProcessor(m) }
+func TestMain(m *testing.M) { basetest.RunWithBallast(m) }

@@ -8,11 +8,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"weir/internal/base"
-	"weir/internal/base/basetest"
 )
 
 // TestOperators performs random operator actions on a bucket for months of virtual time. Operators
@@ -26,24 +24,22 @@ import (
 //   - Later backups do not inherit the damage.
 //   - The backups of replaced clusters are eventually removed.
 func TestOperators(t *testing.T) {
-	for seed := range uint64(basetest.Rounds(6)) {
-		synctest.Test(t, func(t *testing.T) {
-			o := &operators{world: newWorld(t, seed), isTidy: seed%3 == 0, damaged: map[string]bool{}}
-			o.in = o.store(o.bucket)
-			o.production = o.start()
-			for o.step = 0; o.step < 120 && !t.Failed(); o.step++ {
-				o.act()
-				o.pass(o.upTo(20 * time.Hour))
-			}
-			o.checkKept()
-			for range 3 * testKeep / day {
-				o.pass(day)
-			}
-			if ids, _ := o.contents(Query{}).Clusters(o.ctx); o.isTidy && len(ids) > 1 {
-				o.failf("backups of %v are left", ids)
-			}
-		})
-	}
+	eachSeed(t, 6, func(t *testing.T, seed uint64) {
+		o := &operators{world: newWorld(t, seed), isTidy: seed%3 == 0, damaged: map[string]bool{}}
+		o.in = o.store(o.bucket)
+		o.production = o.start()
+		for o.step = 0; o.step < 120 && !t.Failed(); o.step++ {
+			o.act()
+			o.pass(o.upTo(20 * time.Hour))
+		}
+		o.checkKept()
+		for range 3 * testKeep / day {
+			o.pass(day)
+		}
+		if ids, _ := o.contents(Query{}).Clusters(o.ctx); o.isTidy && len(ids) > 1 {
+			o.failf("backups of %v are left", ids)
+		}
+	})
 }
 
 type operators struct {

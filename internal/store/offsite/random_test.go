@@ -30,18 +30,22 @@ import (
 // Sometimes the log is rolled back. Every backup in the bucket must match the stream as it was when
 // the backup was taken.
 func TestRandom(t *testing.T) {
-	backups, total := 2600, 0
+	backups := 2600
 	if testing.Short() {
 		backups = 400
 	}
-	for seed := range uint64(basetest.Rounds(4)) {
-		synctest.Test(t, func(t *testing.T) {
-			w := newWorld(t, seed)
-			w.run(backups)
-			total += w.saved
+	eachSeed(t, 4, func(t *testing.T, seed uint64) { newWorld(t, seed).run(backups) })
+}
+
+// eachSeed runs a test in virtual time with several seeds, each in a parallel subtest.
+func eachSeed(t *testing.T, rounds int, test func(t *testing.T, seed uint64)) {
+	t.Parallel()
+	for seed := range uint64(basetest.Rounds(rounds)) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) { test(t, seed) })
 		})
 	}
-	t.Logf("%d backups", total)
 }
 
 // image is a stream after one entry of its log. It never changes.

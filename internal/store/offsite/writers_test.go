@@ -4,11 +4,9 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"weir/internal/base"
-	"weir/internal/base/basetest"
 	"weir/internal/store/bucket"
 	"weir/internal/store/bucket/buckettest"
 )
@@ -18,18 +16,16 @@ import (
 // The test therefore finds within seconds the faults that TestRandom would find after years. It
 // needs each of the rules in the package comment to pass.
 func TestWriters(t *testing.T) {
-	for seed := range uint64(basetest.Rounds(40)) {
-		synctest.Test(t, func(t *testing.T) {
-			c := &crowd{world: newWorld(t, seed), keep: testKeep}
-			if seed%2 == 0 {
-				c.keep = time.Hour
-			}
-			for range 150 {
-				c.act(t.Context(), 0)
-			}
-			c.check()
-		})
-	}
+	eachSeed(t, 40, func(t *testing.T, seed uint64) {
+		c := &crowd{world: newWorld(t, seed), keep: testKeep}
+		if seed%2 == 0 {
+			c.keep = time.Hour
+		}
+		for range 150 {
+			c.act(t.Context(), 0)
+		}
+		c.check()
+	})
 }
 
 // crowd is a set of servers that take turns at requests.
