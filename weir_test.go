@@ -11,12 +11,12 @@ import (
 	"sync"
 	"testing"
 
-	"weir/internal/base/basetest"
-
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"weir"
+	"weir/internal/base/basetest"
+	"weir/internal/host/virtual/virtualtest"
 )
 
 // A program embeds a server by a text or a file, and reaches it in process as well as
@@ -58,12 +58,6 @@ func TestEmbedded(t *testing.T) {
 		}
 		if _, err := byURL.RequestWithContext(ctx, "s", []byte("hello")); err != nil {
 			t.Errorf("publish by URL: %v", err)
-		}
-		if opts.ConfigFile == "" { // once, as it waits for the first server to end
-			_, err := weir.New(opts)
-			if err == nil || !strings.Contains(err.Error(), "another server uses the store in") {
-				t.Errorf("a second server with the same store: %v", err)
-			}
 		}
 		inProcess.Close()
 		byURL.Close()
@@ -118,22 +112,28 @@ func TestRestartOverlap(t *testing.T) {
 	}
 }
 
+// TestStoreInUse starts a server while another one keeps using the store.
+func TestStoreInUse(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		opts := weir.Options{Config: fmt.Sprintf(`listen: "127.0.0.1:-1", jetstream { store_dir: %q }`, t.TempDir())}
+		start(t, opts).ready()
+		if _, err := build(t, opts); err == nil || !strings.Contains(err.Error(), "another server uses the store in") {
+			t.Errorf("a second server with the same store: %v", err)
+		}
+	})
+}
+
 // TestSharedTemporaryDirectory starts servers that have no store_dir, as test suites do.
 func TestSharedTemporaryDirectory(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
-	for want := range 3 {
-		srv, err := weir.New(weir.Options{Config: `listen: "127.0.0.1:-1", jetstream: enabled`})
-		if err == nil {
-			err = srv.Start()
+	virtualtest.Run(t, func(t *testing.T) {
+		for want := range 3 {
+			start(t, weir.Options{Config: `listen: "127.0.0.1:-1", jetstream: enabled`})
+			if stores, err := os.ReadDir(filepath.Join(os.TempDir(), "weir")); err != nil || len(stores) != want+1 {
+				t.Errorf("%d servers have the stores %v, %v", want+1, stores, err)
+			}
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(srv.Shutdown)
-		if stores, err := os.ReadDir(filepath.Join(os.TempDir(), "weir")); err != nil || len(stores) != want+1 {
-			t.Errorf("%d servers have the stores %v, %v", want+1, stores, err)
-		}
-	}
+	})
 }
 
 // waitLogger is closed when a server logs that it waits for another server to leave the store.

@@ -161,7 +161,7 @@ until weir health http://127.0.0.1:8221; do sleep 0.1; done
 	},
 	{
 		page: "docs/embedding.md", files: map[string]string{"package main\n": "main.go", "package main_test": "orders_test.go"},
-		skipBlock: "go mod init example\nexport WEIR", // TestModuleFromGitURL in the root package runs it
+		skipBlock: "go mod init example\nexport WEIR", // TestModuleFromGitURL runs it
 		names:     []string{"../weir", "$MANUAL/.."},
 		before:    "go mod init example\ncp $MANUAL/../go.sum .\n", // there is no network to ask for the sums
 		// A tidy also reads the modules that the tests of dependencies import.

@@ -1,4 +1,4 @@
-package weir_test
+package manual
 
 import (
 	"os"
@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"weir/conformance/internal/trial"
 )
 
 // reader follows docs/embedding.md in a directory outside of the checkout, without a network.
@@ -17,17 +19,14 @@ type reader struct {
 }
 
 func newReader(t *testing.T) *reader {
-	if testing.Short() {
-		t.Skip("it runs the go command")
-	}
 	if _, err := exec.LookPath("sh"); err != nil {
 		t.Skipf("the page's commands need a shell: %v", err)
 	}
-	checkout, err := os.Getwd()
+	checkout, err := filepath.Abs(trial.Root)
 	if err != nil {
 		t.Fatal(err)
 	}
-	page, err := os.ReadFile("docs/embedding.md")
+	page, err := os.ReadFile(filepath.Join(checkout, "docs", "embedding.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
