@@ -3,6 +3,7 @@ package jetstream_test
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -10,9 +11,13 @@ import (
 	"weir/internal/base"
 	"weir/internal/base/basetest"
 	"weir/internal/jetstream/nodetest"
+	"weir/internal/jetstream/peers"
 	"weir/internal/protocol/api"
 	"weir/internal/state/meta"
 )
+
+// maxAge is long enough for 60 comparisons of the clocks.
+const maxAge = 60 * peers.CompareEvery
 
 // TestLeaderWithAWrongClock moves the clock of a stream's leader by a year. No message expires
 // early, and another server takes over the leadership.
@@ -29,12 +34,12 @@ func TestLeaderWithAWrongClock(t *testing.T) {
 			}
 			c.UntilHealthy()
 			cfg := nodetest.StreamConfig("S", api.FileStorage, 3)
-			cfg.MaxAge = time.Hour
+			cfg.MaxAge = maxAge
 			c.CreateStream(cfg, c.All...)
 			left := func(h *nodetest.Server) uint64 { return h.Stream("S").Store().Reader().State().Msgs }
 			time.Sleep(5 * time.Second) // the first message expires between two comparisons
 			c.Publish("S")
-			time.Sleep(time.Hour - time.Second)
+			time.Sleep(maxAge - time.Second)
 			for range 10 {
 				c.Publish("S")
 			}
@@ -45,7 +50,7 @@ func TestLeaderWithAWrongClock(t *testing.T) {
 			if n := left(first); n != 10 {
 				t.Errorf("clock %s ahead: %d new messages are left of 10", ahead, n)
 			}
-			time.Sleep(time.Hour + time.Minute)
+			time.Sleep(maxAge + time.Minute)
 			if n := left(first); n > 0 {
 				t.Errorf("clock %s ahead: %d messages are left after their time", ahead, n)
 			}
@@ -55,14 +60,14 @@ func TestLeaderWithAWrongClock(t *testing.T) {
 	}
 }
 
-// TestStartWithAWrongClock starts a server with a wrong clock, and delays its contact with the
-// other servers. The messages of its R1 stream must not expire.
+// TestStartWithAWrongClock starts a server with a wrong clock, which opens its streams before the
+// other servers have told it their time. The messages of its R1 stream must not expire.
 func TestStartWithAWrongClock(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := nodetest.StartCluster(t, 3)
 		cfg := nodetest.StreamConfig("S", api.FileStorage, 1)
-		cfg.MaxAge = time.Hour
+		cfg.MaxAge = maxAge
 		h := c.All[0]
 		c.CreateStream(cfg, h)
 		for range 10 {
@@ -75,21 +80,28 @@ func TestStartWithAWrongClock(t *testing.T) {
 		c.Create(h)
 		h.Node.Start()
 		c.Net.Mu.Lock()
-		c.Net.Filter = func(_, _ base.NodeID, kind byte, frame []byte) bool { // other servers are slow
-			if nodetest.Calls(kind, frame, 32) {
-				time.Sleep(time.Second)
+		c.Net.Filter = func(from, to base.NodeID, kind byte, frame []byte) bool {
+			if from != h.Node.ID() || !nodetest.Calls(kind, frame, 32) {
+				return false
 			}
-			return false
+			// The question for the time arrives late, and its sender goes on meanwhile.
+			late := slices.Clone(frame)
+			for _, other := range c.All {
+				if node := other.Node; node.ID() == to {
+					time.AfterFunc(1500*time.Millisecond, func() { node.HandleFrame(from, kind, late) })
+				}
+			}
+			return true
 		}
 		c.Net.Mu.Unlock()
 		c.Net.Join(h.Node)
 		c.UntilHealthy()
-		time.Sleep(30 * time.Minute)
+		time.Sleep(maxAge / 2)
 		left := func() uint64 { return h.Stream("S").Store().Reader().State().Msgs }
 		if n := left(); n != 10 {
 			t.Errorf("%d messages are left of 10", n)
 		}
-		time.Sleep(time.Hour)
+		time.Sleep(maxAge)
 		if n := left(); n > 0 {
 			t.Errorf("%d messages are left after their time", n)
 		}
