@@ -15,10 +15,13 @@ import (
 	"testing"
 
 	"weir/internal/base"
+	"weir/internal/base/basetest"
 	"weir/internal/config"
 	"weir/internal/protocol/wire"
 	"weir/internal/server"
 )
+
+func TestMain(m *testing.M) { basetest.RunWithBallast(m) }
 
 // fakeServer records the calls of its methods.
 type fakeServer struct {

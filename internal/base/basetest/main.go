@@ -1,6 +1,7 @@
 package basetest
 
 import (
+	"flag"
 	"os"
 	"runtime"
 	"runtime/debug"
@@ -12,10 +13,8 @@ import (
 // small a heap, the runtime collects garbage every few megabytes, and returns pages to the system
 // that the next test needs again. A large block that nothing touches prevents both, and takes no
 // physical memory.
-//
-// The race detector needs enough memory as it is, so its runs have no ballast.
 func RunWithBallast(m *testing.M) {
-	if !detectsRaces() {
+	if mayTune() {
 		defer runtime.KeepAlive(make([]byte, 512<<20))
 		debug.SetGCPercent(20)
 	}
@@ -24,15 +23,21 @@ func RunWithBallast(m *testing.M) {
 
 // RunOnOneProcessor is RunWithBallast for a package whose tests run one after the other in virtual
 // time. Their goroutines mostly wait for each other, and a second processor spends its time on
-// waking up.
-//
-// Runs that search for rare faults keep all processors, and so see more orders of events: those
-// with the race detector or with TEST_ROUNDS. So does a run that sets GOMAXPROCS.
+// waking up. Runs with TEST_ROUNDS keep all processors, and so see more orders of events.
 func RunOnOneProcessor(m *testing.M) {
-	if !detectsRaces() && times() == 1 && os.Getenv("GOMAXPROCS") == "" {
+	if mayTune() && times() == 1 {
 		runtime.GOMAXPROCS(1)
 	}
 	RunWithBallast(m)
+}
+
+// mayTune reports whether the runtime's settings may be changed to save time. They stay as they are
+// for benchmarks, for the race detector, and if the environment sets any of them.
+func mayTune() bool {
+	flag.Parse()
+	isSet := func(name string) bool { return os.Getenv(name) != "" }
+	return flag.Lookup("test.bench").Value.String() == "" && !detectsRaces() &&
+		!slices.ContainsFunc([]string{"GOMAXPROCS", "GOGC", "GOMEMLIMIT"}, isSet)
 }
 
 func detectsRaces() bool {

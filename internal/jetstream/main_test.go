@@ -1,0 +1,9 @@
+package jetstream_test
+
+import (
+	"testing"
+
+	"weir/internal/base/basetest"
+)
+
+func TestMain(m *testing.M) { basetest.RunWithBallast(m) }
