@@ -84,7 +84,7 @@ func TestStartWithAWrongClock(t *testing.T) {
 			if from != h.Node.ID() || !nodetest.Calls(kind, frame, 32) {
 				return false
 			}
-			// The question for the time arrives late, and its sender goes on meanwhile.
+			// The request for the time arrives late, and its sender continues meanwhile.
 			late := slices.Clone(frame)
 			for _, other := range c.All {
 				if node := other.Node; node.ID() == to {
