@@ -186,6 +186,8 @@ func (m *Mesh) Announce() {
 	if m.Addr() == nil {
 		return
 	}
+	m.announceMu.Lock()
+	defer m.announceMu.Unlock()
 	frame := appendFrame(nil, frameInfo, base.JSON(announcement{Info: m.Info(), Peers: m.addresses()}))
 	for _, l := range *m.data.Load() {
 		l.sendControl(frame)

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/url"
+	"runtime"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -394,6 +395,42 @@ func TestPeerUpdated(t *testing.T) {
 		urls.Store(&[]string{"a:1", "a:2"})
 		a.mesh.Announce()
 		b.awaitEvent("updated n1 [a:1 a:2]")
+	})
+}
+
+// TestLatestAnnouncementArrivesLast changes a node's description while the node announces the
+// previous one. Nothing repeats an announcement, so peers would keep an outdated one for good.
+func TestLatestAnnouncementArrivesLast(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		var urls atomic.Pointer[[]string]
+		var meanwhile atomic.Pointer[func()]
+		urls.Store(&[]string{"old:1"})
+		a := startNode(t, 1, func(cfg *Config) {
+			cfg.Describe = func(p *PeerInfo) {
+				p.ClientURLs = *urls.Load()
+				if f := meanwhile.Swap(nil); f != nil {
+					(*f)()
+				}
+			}
+		})
+		b := startNode(t, 2, routeTo(a))
+		a.awaitUp(b)
+		deliver()
+		announced := make(chan struct{})
+		meanwhile.Store(new(func() {
+			urls.Store(&[]string{"new:1"})
+			go func() { a.mesh.Announce(); close(announced) }()
+			// That goroutine should wait for a mutex, which synctest.Wait does not notice.
+			for i := 0; i < 10_000 && !base.IsClosed(announced); i++ {
+				runtime.Gosched()
+			}
+		}))
+		a.mesh.Announce()
+		<-announced
+		a.fence(b)
+		if got := b.mesh.Peers()[0].ClientURLs; !slices.Equal(got, []string{"new:1"}) {
+			t.Errorf("client URLs: %q", got)
+		}
 	})
 }
 
