@@ -258,6 +258,7 @@ func (a *admission) link(user *account.User) (*link, error) {
 		server: s, account: user.Account, user: user, credentials: a.credentials, isolated: c.Isolate || s.cfg.Settings().Isolate, proxy: a.proxy,
 		info:        router.PeerInfo{Kind: router.KindLeaf, Name: c.Name, ID: a.id, Cluster: c.Cluster},
 		compression: a.compression, compressed: a.compressed, webSocket: a.webSocket, denyPublish: c.DenyPublish,
+		urls: a.info.urls(),
 	}
 	if c.IsHub {
 		l.info.Kind, l.isolated = router.KindHub, false

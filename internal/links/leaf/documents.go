@@ -108,6 +108,11 @@ func (s *Server) info() info {
 	return doc
 }
 
+// urls returns all addresses of the cluster as one text, to compare them.
+func (doc info) urls() string {
+	return strings.Join(doc.LeafURLs, " ") + "\n" + strings.Join(doc.WSConnectURLs, " ")
+}
+
 // connected turns the first INFO into the INFO that answers CONNECT.
 func (doc info) connected(u *account.User) info {
 	doc.ConnectInfo, doc.Nonce, doc.RemoteAccount, doc.IsSystem = true, "", u.Account.Name(), u.Account.IsSystem()

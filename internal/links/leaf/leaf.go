@@ -106,7 +106,7 @@ type Server struct {
 	loops map[*account.Account]string
 	// elsewhere counts the leaves of accounts on other nodes of the cluster.
 	elsewhere map[*account.Account]int64
-	urls      string // as last sent to leaves
+	announced *info // the INFO of the latest call of Announce
 
 	random base.Random
 	Faults textlink.Faults

@@ -52,7 +52,7 @@ func (l *logLines) has(text string) func() bool {
 }
 
 // start runs the leaf node part of a server, without its other parts.
-func start(t *testing.T, text string) (*Server, *logLines) {
+func start(t *testing.T, text string, options ...func(*Config)) (*Server, *logLines) {
 	t.Helper()
 	cfg, err := config.Parse(text, "")
 	if err != nil {
@@ -64,7 +64,7 @@ func start(t *testing.T, text string) (*Server, *logLines) {
 	}
 	log, id := &logLines{}, uint64(0)
 	var mu sync.Mutex
-	s := New(Config{
+	c := Config{
 		JetStream: func() bool { return false }, FollowOnly: func(bool) {},
 		ServerID: "NHUB", ServerName: "hub", Cluster: cfg.Cluster.Name,
 		Settings: func() *config.LeafNodes { return &cfg.LeafNodes }, Limits: func() *config.Limits { return &cfg.Limits },
@@ -73,7 +73,11 @@ func start(t *testing.T, text string) (*Server, *logLines) {
 		Seed:     2256, // this seed makes the pauses after a loop short
 		NextID:   func() uint64 { mu.Lock(); defer mu.Unlock(); id++; return id },
 		ReadFile: os.ReadFile,
-	})
+	}
+	for _, option := range options {
+		option(&c)
+	}
+	s := New(c)
 	if err := s.Listen(); err != nil {
 		t.Fatal(err)
 	}

@@ -35,6 +35,7 @@ type link struct {
 	compression string               // as agreed on
 	compressed  *textlink.Compressed // nil: not compressed
 	loop        string               // see Server.loopSubject
+	urls        string               // the addresses in the leaf's latest INFO; guarded by Server.mu
 	// loopsThere collects a hub's loop subjects until the hub answers the first ping, which sets
 	// settled. Only the reader uses both fields.
 	loopsThere []string

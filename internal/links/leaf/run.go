@@ -79,6 +79,7 @@ func (s *Server) add(l *link) (err error) {
 		return &textlink.End{Reason: "Maximum Account Connections Exceeded", Text: "maximum account active connections exceeded"}
 	}
 	s.links[l] = true
+	s.announceLocked(l) // the cluster may have changed during the handshake
 	return nil
 }
 

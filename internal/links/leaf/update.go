@@ -3,7 +3,6 @@ package leaf
 import (
 	"maps"
 	"slices"
-	"strings"
 
 	"weir/internal/auth/account"
 	"weir/internal/base"
@@ -81,20 +80,22 @@ func (s *Server) Recheck() {
 	}
 }
 
-// Announce sends leaves the addresses of the cluster, if they have changed.
+// Announce sends leaves the addresses of the cluster, if they have changed. Calls must not overlap.
 func (s *Server) Announce() {
 	doc := s.info()
-	urls := strings.Join(doc.LeafURLs, " ") + "\n" + strings.Join(doc.WSConnectURLs, " ")
-	line := append(append([]byte("INFO "), base.JSON(&doc)...), "\r\n"...)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if urls == s.urls {
+	s.announced = &doc
+	for l := range s.links {
+		s.announceLocked(l)
+	}
+}
+
+// announceLocked sends a leaf the announced addresses, unless its latest INFO had them.
+func (s *Server) announceLocked(l *link) {
+	if l.remote != nil || s.announced == nil || l.urls == s.announced.urls() {
 		return
 	}
-	s.urls = urls
-	for l := range s.links {
-		if l.remote == nil {
-			l.Send(line)
-		}
-	}
+	l.urls = s.announced.urls()
+	l.Send(append(append([]byte("INFO "), base.JSON(s.announced)...), "\r\n"...))
 }
