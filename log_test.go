@@ -46,7 +46,7 @@ func TestKeysWithoutEffect(t *testing.T) {
 		e := start(t, weir.Options{Config: text, DontListen: true})
 		for i, key := range []string{"pid_file", "ports_file_dir", "prof_port", "prof_block_rate", "log_file"} {
 			if want := fmt.Sprintf("WRN Options.Config:%d: key %q has no effect", i+1, key); len(e.log.with(want)) != 1 {
-				t.Errorf("%q is not in %q", want, e.log.with("WRN"))
+				t.Errorf("%q is not in %q", want, e.log.with("WRN "))
 			}
 		}
 		wantEntries(t, dir, 0)

@@ -109,7 +109,7 @@ func TestInMemoryUsesNoDirectory(t *testing.T) {
 			if _, err := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S", Storage: jetstream.FileStorage}); err != nil {
 				t.Error(err)
 			}
-			if warnings := e.log.with("WRN"); len(warnings) > 0 {
+			if warnings := e.log.with("WRN "); len(warnings) > 0 {
 				t.Error(warnings)
 			}
 			wantEntries(t, dir, 0)

@@ -157,7 +157,7 @@ func TestTLSConfigOverBlock(t *testing.T) {
 		for _, text := range []string{mapped, fmt.Sprintf("tls { pinned_certs: [ %q ] }", tlsconf.KeyID(anna.Leaf))} {
 			e = with(text, a.verifying())
 			if !e.admits(a.client(anna)) || e.admits(a.client(bert)) || len(e.log.with("has no certificate")) > 0 {
-				t.Errorf("%s does not hold: %q", text, e.log.with("WRN"))
+				t.Errorf("%s does not hold: %q", text, e.log.with("WRN "))
 			}
 		}
 

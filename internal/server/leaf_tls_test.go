@@ -25,7 +25,7 @@ func TestLeafHandshakeFirst(t *testing.T) {
 					linked(t, 1, leaf.Server, hub)
 					return
 				}
-				basetest.Until(t, "the leaf is refused", func() bool { return leaf.Log.Has("ERR") })
+				basetest.Until(t, "the leaf is refused", func() bool { return leaf.Log.HasLevel("ERR") })
 				if n := len(hub.Leaves().Links()); n > 0 {
 					t.Errorf("%d links", n)
 				}

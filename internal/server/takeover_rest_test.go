@@ -83,7 +83,7 @@ func TestTakeoverOfAccountLater(t *testing.T) {
 		}
 		s.Shutdown()
 		start("enabled")
-		if got := s.names(); strings.Contains(got, "RING") || s.log.Has("WRN") {
+		if got := s.names(); strings.Contains(got, "RING") || s.log.HasLevel("WRN") {
 			t.Errorf("streams %s\n%s", got, s.log.All())
 		}
 	})

@@ -155,7 +155,7 @@ func TestTakeover(t *testing.T) {
 		s := succeed(t, "killed")
 		s.start("")
 		s.until("INF JetStream has taken over all streams of nats-server. You can delete " + s.dir + "/jetstream.")
-		if got := s.names(); got != takenOver || s.log.Has("ERR") || s.log.Has("WRN") {
+		if got := s.names(); got != takenOver || s.log.HasLevel("ERR", "WRN") {
 			t.Errorf("streams %s\n%s", got, s.log.All())
 		}
 		if z := s.takeover(); z == nil || z.Streams != 6 || z.Completed != 6 || z.Messages == 0 || z.Waits != "" {
@@ -171,7 +171,7 @@ func TestTakeover(t *testing.T) {
 			}
 		}
 		s.restart()
-		if got := s.names(); got != "" || s.takeover() != nil || s.log.Has("WRN") {
+		if got := s.names(); got != "" || s.takeover() != nil || s.log.HasLevel("WRN") {
 			t.Errorf("after a restart: %q\n%s", got, s.log.All())
 		}
 		// If nats-server has run again, the operator must decide whether to repeat the takeover.

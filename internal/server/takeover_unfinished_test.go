@@ -148,7 +148,7 @@ func TestTakeoverOfStoreEncryptedLater(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := s.names(); got != takenOver || st.CachedInfo().State.Msgs == 0 || s.log.Has("ERR") {
+		if got := s.names(); got != takenOver || st.CachedInfo().State.Msgs == 0 || s.log.HasLevel("ERR") {
 			t.Errorf("streams %s\n%s", got, s.log.All())
 		}
 	})

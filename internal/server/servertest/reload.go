@@ -51,6 +51,13 @@ func (l *LogLines) Errorf(format string, args ...any) { l.Add("ERR", format, arg
 // Has reports whether a line has the text.
 func (l *LogLines) Has(text string) bool { return l.Count(text) > 0 }
 
+// HasLevel reports whether a line has one of the levels, such as ERR. Has would also find those
+// letters in a random id.
+func (l *LogLines) HasLevel(levels ...string) bool {
+	all := "\n" + l.All()
+	return slices.ContainsFunc(levels, func(level string) bool { return strings.Contains(all, "\n"+level+" ") })
+}
+
 // Count is how often the text was logged.
 func (l *LogLines) Count(text string) int { return strings.Count(l.All(), text) }
 
