@@ -10,6 +10,7 @@ import (
 	"math/rand/v2"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"weir/internal/base"
@@ -359,6 +360,7 @@ func (c *cluster) leader(g base.GroupID) base.NodeID {
 	c.t.Helper()
 	var found base.NodeID
 	c.until("a leader of "+g.String(), func() bool {
+		synctest.Wait() // a leader that is stepping down tells its machine first
 		found = 0
 		for id, n := range c.nodes {
 			if n.host != nil && n.machines[g] != nil && n.machines[g].lead().Ready && n.host.group(g) != nil {
