@@ -30,6 +30,7 @@ type Proposals struct {
 	mu   sync.Mutex
 	next uint64
 	wait map[uint64]*waitingProposal
+	term uint64 // of the latest call of TermStarted
 }
 
 // Done receives the result of a command, or an error. It is called once, and not under a lock.
@@ -40,15 +41,18 @@ type waitingProposal struct {
 	since time.Time
 	// applied means that the command was applied, and that a later entry will produce its result.
 	applied bool
-	// term is the term in which the command was proposed, or a later one. It is 0 until it is
-	// known.
+	// term is the term in which the command was proposed. It is 0 until it is known.
 	term uint64
+}
+
+// isLostIn reports whether the command can no longer be applied once a term has started.
+func (x *waitingProposal) isLostIn(term uint64) bool {
+	return !x.applied && x.term > 0 && x.term < term
 }
 
 // Proposer is the part of Group that Proposals uses.
 type Proposer interface {
-	Propose([]byte) error
-	Leader() LeaderInfo
+	ProposeInTerm([]byte) (term uint64, err error)
 }
 
 // NewProposals returns the Proposals for a replica that is being opened.
@@ -123,7 +127,10 @@ func (w *Proposals) LeadershipLost() {
 // TermStarted is called when an entry of a new term was applied and all earlier entries were
 // answered. No command of an earlier term can follow, so their waiters get ErrNotTaken.
 func (w *Proposals) TermStarted(term uint64) {
-	w.end(ErrNotTaken, func(x *waitingProposal) bool { return !x.applied && x.term > 0 && x.term < term })
+	w.mu.Lock()
+	w.term = term
+	w.mu.Unlock()
+	w.end(ErrNotTaken, func(x *waitingProposal) bool { return x.isLostIn(term) })
 }
 
 // FailAll ends all waiters with ErrLostLeadership.
@@ -156,17 +163,20 @@ func (w *Proposals) Start(g Proposer, encode func(seq uint64) []byte, done Done)
 
 func (w *Proposals) start(g Proposer, encode func(seq uint64) []byte, done Done) (seq uint64, err error) {
 	seq = w.Await(done)
-	if err = g.Propose(encode(seq)); err != nil {
+	term, err := g.ProposeInTerm(encode(seq))
+	if err != nil {
 		if w.take(seq) == nil {
 			return seq, nil
 		}
 		return seq, fmt.Errorf("%w: %w", ErrNotTaken, err)
 	}
-	term := g.Leader().Term
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if x := w.wait[seq]; x != nil {
-		x.term = term
+		if x.term = term; x.isLostIn(w.term) { // TermStarted ran while x.term was not known
+			delete(w.wait, seq)
+			return seq, ErrNotTaken
+		}
 	}
 	return seq, nil
 }

@@ -17,12 +17,11 @@ type someGroup struct {
 	term    uint64
 }
 
-func (g *someGroup) Leader() LeaderInfo { return LeaderInfo{Term: g.term} }
-func (g *someGroup) Propose([]byte) error {
+func (g *someGroup) ProposeInTerm([]byte) (uint64, error) {
 	if g.before != nil {
 		g.before()
 	}
-	return g.refuses
+	return g.term, g.refuses
 }
 
 func noCommand(uint64) []byte { return nil }
@@ -66,6 +65,17 @@ func TestWaiterLearnsWhatCameThrough(t *testing.T) {
 	w.TermStarted(2)
 	if len(heard) != 1 || heard["lost"] != ErrNotTaken {
 		t.Errorf("heard %v", heard)
+	}
+}
+
+// TestTermEndsWhileProposing starts the next term before the proposing goroutine has noted the term
+// of its command. The caller must still get ErrNotTaken, or its client would get no answer.
+func TestTermEndsWhileProposing(t *testing.T) {
+	w := NewProposals(base.SystemClock)
+	g := &someGroup{term: 1, before: func() { w.TermStarted(2) }}
+	err := w.Start(g, noCommand, func(_ any, err error) { t.Errorf("done was called with %v", err) })
+	if !errors.Is(err, ErrNotTaken) || len(w.wait) != 0 {
+		t.Errorf("%v, %d wait", err, len(w.wait))
 	}
 }
 
