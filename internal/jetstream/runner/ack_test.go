@@ -416,9 +416,9 @@ func TestLostMessageMakesRoom(t *testing.T) {
 	bubble(t, cfg, func(w *world) {
 		w.publish("s", "1", "2", "3")
 		w.pull("a", "3")
+		w.run.Gone(3) // was not delivered
 		w.store.remove(2)
 		w.run.Gone(2)
-		w.run.Gone(3) // was not delivered
 		w.want("0 a s 1.1.1.T.2 1", "0 a s 1.2.2.T.1 2", "0 a s 1.3.3.T.0 3")
 		if n := w.state.NumAckPending(); n != 2 {
 			t.Errorf("%d pending, want 2", n)

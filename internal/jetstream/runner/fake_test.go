@@ -238,6 +238,7 @@ func (w *world) takeOver() {
 	next := w.appoint()
 	w.set(func() { w.run = next })
 	next.Wake()
+	w.settle()
 }
 
 // replaceRunner appoints a new runner on the same node.

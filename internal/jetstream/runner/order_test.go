@@ -96,6 +96,9 @@ type orderModel struct {
 	rng  *rand.Rand
 	held map[uint64]heldByClient // by sequence: messages that clients work on
 	seen map[uint64]bool
+	// finishing has the messages whose acks ackSome is sending. A late ack counts, so a redelivery
+	// that crosses it holds up no other message.
+	finishing map[uint64]bool
 }
 
 type heldByClient struct {
@@ -127,7 +130,7 @@ func runOrderModel(t *testing.T, seed uint64) {
 		cfg.Metadata["weir.order_in_flight"] = fmt.Sprint(1 + rng.IntN(5))
 	}
 	w := newWorld(t, cfg)
-	m := &orderModel{w: w, rng: rng, held: map[uint64]heldByClient{}, seen: map[uint64]bool{}}
+	m := &orderModel{w: w, rng: rng, held: map[uint64]heldByClient{}, seen: map[uint64]bool{}, finishing: map[uint64]bool{}}
 	w.onMsg = m.delivered
 	for range 150 {
 		m.event()
@@ -206,6 +209,7 @@ func (m *orderModel) ackSome(words ...string) {
 			}
 		} else {
 			delete(m.held, seq)
+			m.finishing[seq] = !strings.HasPrefix(word, "-NAK")
 		}
 		acks = append(acks, h.ack)
 	}
@@ -213,6 +217,8 @@ func (m *orderModel) ackSome(words ...string) {
 	for _, a := range acks {
 		m.w.run.Ack(a)
 	}
+	m.w.settle()
+	m.w.set(func() { clear(m.finishing) })
 }
 
 // delivered records and checks a message that the runner has sent.
@@ -236,7 +242,11 @@ func (m *orderModel) delivered(to, ack string) {
 		}
 	}
 	m.seen[a.Stream] = true
-	m.held[a.Stream] = heldByClient{client: to, ack: a, until: time.Now().Add(w.cfg.AckWait)}
+	h := heldByClient{client: to, ack: a}
+	if !m.finishing[a.Stream] {
+		h.until = time.Now().Add(w.cfg.AckWait)
+	}
+	m.held[a.Stream] = h
 }
 
 func (m *orderModel) keyOf(seq uint64) string {
@@ -260,7 +270,6 @@ func (m *orderModel) finish() {
 		w.settle()
 		for m.holdsAny() {
 			m.ackSome("")
-			w.settle()
 		}
 		w.after(600 * time.Millisecond)
 	}
