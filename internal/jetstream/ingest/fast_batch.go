@@ -92,21 +92,29 @@ func (in *Ingest) takeFast(node base.NodeID, m *router.Msg) {
 		in.mu.Unlock()
 		return
 	}
-	answer := in.takePartLocked(in.queueOfLocked(node, m), m, &part, ok)
-	if answer == nil {
-		in.proposeSoonLocked()
+	answer, starts := in.takePartLocked(in.queueOfLocked(node, m), m, &part, ok)
+	if starts {
+		in.starting++
+		defer in.startAnswered()
 	}
+	in.proposeSoonLocked()
 	in.mu.Unlock()
-	if answer != nil { // sent before the ack of the message itself
+	if answer != nil {
 		in.reply(string(m.Reply), answer)
-		in.More()
 	}
 }
 
+func (in *Ingest) startAnswered() {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.starting--
+	in.proposeSoonLocked()
+}
+
 // takePartLocked queues a message of a fast batch. It returns an immediate answer for the
-// publisher, or nil. A message for which there is no room is dropped, and the answer to the next
-// one reports the gap.
-func (in *Ingest) takePartLocked(q *queue, m *router.Msg, part *fastPart, valid bool) []byte {
+// publisher, or nil, and whether that answer starts the batch. A message for which there is no room
+// is dropped, and the answer to the next one reports the gap.
+func (in *Ingest) takePartLocked(q *queue, m *router.Msg, part *fastPart, valid bool) (answer []byte, starts bool) {
 	begins := part.Op == stream.FastStart && in.fast[part.ID] == nil
 	e := in.refusePartLocked(q, m, part, valid)
 	if e == nil && begins && !in.admitFastLocked() {
@@ -119,18 +127,18 @@ func (in *Ingest) takePartLocked(q *queue, m *router.Msg, part *fastPart, valid 
 	}
 	switch {
 	case e != nil && (in.rules.NoAck || e == apierr.JSStreamTooManyRequests && part.Seq > 1):
-		return nil
+		return nil, false
 	case e != nil:
-		return in.publishError(e, 0)
+		return in.publishError(e, 0), false
 	}
 	if !begins {
-		return nil
+		return nil, false
 	}
 	f := in.openFastLocked(part, 0)
 	if in.rules.NoAck {
-		return nil
+		return nil, false
 	}
-	return flowAck(f)
+	return flowAck(f), true
 }
 
 // refusePartLocked makes the checks that do not depend on the stream's messages.

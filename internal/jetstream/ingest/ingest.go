@@ -104,6 +104,9 @@ type Ingest struct {
 	staged  map[string]*staged   // atomic batches that are open
 	fast    map[string]*fastFlow // the open fast batches, by their IDs
 	batches accountBatches
+	// starting counts the fast batches whose start is being answered. No command is proposed
+	// meanwhile, so that the ack of a batch's first message cannot overtake that answer.
+	starting int
 
 	// laterTerm is the highest term of a later leader that other nodes have told this replica
 	// about.

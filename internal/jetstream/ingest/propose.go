@@ -81,6 +81,9 @@ func (in *Ingest) propose() (refused []string, leads bool) {
 // and a sync on every replica. So a few small messages wait for the command in flight and share the
 // next one, unless that would take long.
 func (in *Ingest) mayProposeLocked() bool {
+	if in.starting > 0 {
+		return false
+	}
 	n := len(in.inflight.list)
 	if len(in.full) > 0 && in.full[0].urgent {
 		return len(in.urgent.list) < maxUrgent

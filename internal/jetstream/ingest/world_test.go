@@ -297,7 +297,7 @@ func (w *world) linked(a, b *node) bool {
 // The following methods play the replica for an Ingest.
 
 func (n *node) AppliedConfig() api.StreamConfig {
-	return api.StreamConfig{Name: "S", Subjects: []string{"S.>"}, MaxMsgSize: -1, Duplicates: n.w.duplicates}
+	return api.StreamConfig{Name: "S", Subjects: []string{"S.>"}, MaxMsgSize: -1, Duplicates: n.w.duplicates, AllowBatched: true}
 }
 func (n *node) NoAck() bool                  { return false }
 func (n *node) Leader() *rafthost.LeaderInfo { l := n.lead; return &l }
