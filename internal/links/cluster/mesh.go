@@ -213,8 +213,8 @@ type Mesh struct {
 	handshakes handshakes
 
 	eventMu sync.Mutex
-	// announceMu keeps peers from getting an older announcement after a newer one. It is taken before
-	// mu.
+	// announceMu keeps peers from getting an older announcement after a newer one. It is taken
+	// before mu.
 	announceMu sync.Mutex
 
 	mu       sync.RWMutex
