@@ -2,6 +2,7 @@ package rafthost
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"weir/internal/base"
@@ -49,6 +50,7 @@ func TestCommitNews(t *testing.T) {
 func TestCommitNewsBeforeSleep(t *testing.T) {
 	for _, ticks := range []int{1, 2} {
 		simulateRoutine(t, func(c *cluster, lead, _, _ base.NodeID) {
+			synctest.Wait() // until no worker reads the option
 			for _, n := range c.nodes {
 				n.host.o.QuiesceTicks = ticks
 			}
