@@ -106,7 +106,7 @@ type Server struct {
 	loops map[*account.Account]string
 	// elsewhere counts the leaves of accounts on other nodes of the cluster.
 	elsewhere map[*account.Account]int64
-	announced *info // the INFO of the latest call of Announce
+	announced *announcement // nil until Announce is called
 
 	random base.Random
 	Faults textlink.Faults

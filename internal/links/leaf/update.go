@@ -80,12 +80,19 @@ func (s *Server) Recheck() {
 	}
 }
 
+// announcement is an INFO line with the addresses of the cluster.
+type announcement struct {
+	urls string // see info.urls
+	line []byte
+}
+
 // Announce sends leaves the addresses of the cluster, if they have changed. Calls must not overlap.
 func (s *Server) Announce() {
 	doc := s.info()
+	latest := &announcement{doc.urls(), append(append([]byte("INFO "), base.JSON(&doc)...), "\r\n"...)}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.announced = &doc
+	s.announced = latest
 	for l := range s.links {
 		s.announceLocked(l)
 	}
@@ -93,9 +100,8 @@ func (s *Server) Announce() {
 
 // announceLocked sends a leaf the announced addresses, unless its latest INFO had them.
 func (s *Server) announceLocked(l *link) {
-	if l.remote != nil || s.announced == nil || l.urls == s.announced.urls() {
-		return
+	if a := s.announced; a != nil && l.remote == nil && l.urls != a.urls {
+		l.urls = a.urls
+		l.Send(a.line)
 	}
-	l.urls = s.announced.urls()
-	l.Send(append(append([]byte("INFO "), base.JSON(s.announced)...), "\r\n"...))
 }
