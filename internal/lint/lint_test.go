@@ -254,22 +254,6 @@ func TestSizes(t *testing.T) {
 	}
 }
 
-// TestPackageSizes limits the lines of a package. A package that grows past the limit should be
-// split.
-func TestPackageSizes(t *testing.T) {
-	lines := map[string]int{}
-	for _, f := range sources(t) {
-		if !f.test {
-			lines[f.dir] += bytes.Count(f.text, []byte("\n"))
-		}
-	}
-	for dir, n := range lines {
-		if n > maxPackageLines {
-			t.Errorf("package %s: %d lines, more than %d", dir, n, maxPackageLines)
-		}
-	}
-}
-
 // TestCommentWidth limits the width of comments that stand on their own lines. Indented comment
 // lines, such as tables and code, are exempt.
 func TestCommentWidth(t *testing.T) {

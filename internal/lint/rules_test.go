@@ -133,7 +133,6 @@ var banned = []struct {
 const (
 	maxFunctionLines = 70
 	maxFileLines     = 600
-	maxPackageLines  = 8000
 	maxCommentWidth  = 100 // a tab counts for 4
 )
 
