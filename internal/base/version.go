@@ -4,18 +4,18 @@ import "runtime/debug"
 
 // Version is the release of Weir. Clients see the level of the protocol instead, which is a version
 // of nats-server.
-const Version = "0.4.0"
+const Version = "0.5.0"
 
 // Protocol is the version of everything that the servers of a cluster send each other: frames,
 // calls, and the commands in the logs of streams. Each release that adds to them has the next
 // number. A server uses an addition only towards servers whose Protocol has it.
-const Protocol = 5
+const Protocol = 6
 
 // OldestProtocol is the Protocol of OldestPeer, the release before this one. Servers with a lower
 // Protocol cannot join the cluster.
 const (
-	OldestProtocol = 4
-	OldestPeer     = "0.3.0"
+	OldestProtocol = 5
+	OldestPeer     = "0.4.0"
 )
 
 // Commit returns the abbreviated hash of the commit that the program was built from, or "" if it

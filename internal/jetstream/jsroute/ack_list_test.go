@@ -68,7 +68,7 @@ func TestAcksTravelTogether(t *testing.T) {
 
 func TestOlderNodeGetsSingleAcks(t *testing.T) {
 	withAckingClient(t, func(w *world) {
-		w.cluster.Set(func(p *routetest.Places) { p.ReleasesBehind = 1 })
+		w.cluster.Set(func(p *routetest.Places) { p.ReleasesBehind = 2 })
 		w.read(acksOf("C", 3)...)
 		if got := w.forwarded(); !slices.Equal(got, acksOf("C", 3)) {
 			t.Errorf("the node gets %q", got)

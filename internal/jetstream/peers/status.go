@@ -3,7 +3,6 @@ package peers
 import (
 	"context"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -149,11 +148,6 @@ func (t *Table) Greet(node base.NodeID) {
 // handleStatus records the status of another node.
 func (t *Table) handleStatus(_ context.Context, from base.NodeID, s Status) (answer rpc.None, err error) {
 	t.mu.Lock()
-	if t.protocols[from] == base.OldestProtocol { // compat(0.3.0): that release sends only the text
-		for i, f := range s.Failed {
-			s.Failed[i].NoRoom = strings.Contains(f.Why, syscall.ENOSPC.Error())
-		}
-	}
 	known := t.statuses[from]
 	isNews := known == nil || known.Life != s.Life || known.Version < s.Version
 	if isNews {

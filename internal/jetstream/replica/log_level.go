@@ -27,7 +27,7 @@ func (s *Stream) ReadExactly() {
 
 func (env *Services) understands(node base.NodeID, level int) error {
 	switch known := env.Peers.Protocol(node); {
-	case known >= level || level <= base.OldestProtocol || node == env.Self:
+	case known >= level || known < 0 && level <= base.OldestProtocol || node == env.Self:
 		return nil
 	case known < 0:
 		return fmt.Errorf("server %s %w", env.Meta.NodeName(node), errUnknownLevel)

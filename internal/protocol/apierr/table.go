@@ -217,5 +217,5 @@ var (
 	// WeirFilterGone means that a dead letter cannot go back to its consumer alone.
 	WeirFilterGone = withTwo(400, 60010, "the filters of consumer %v do not match %v any more")
 	// WeirNeedsUpgrade means that a server of the stream may not know what the request asks for.
-	WeirNeedsUpgrade = with(503, 60011, "all servers of the stream need release 0.4.0 for this: %v")
+	WeirNeedsUpgrade = with(503, 60011, "all servers of the stream must know this feature: %v")
 )
