@@ -15,7 +15,7 @@ func TestSendADeadLetterBack(t *testing.T) {
 	worker := makeConsumer(t, js, "ORDERS", jetstream.ConsumerConfig{
 		Durable: "invoices", AckPolicy: jetstream.AckExplicitPolicy, Metadata: map[string]string{"weir.dead_letter": "LETTERS.orders"},
 	})
-	for _, reason := range []string{"no such customer", "no such customer", "spam", "spam", "spam"} {
+	for _, reason := range []string{"no customer Müller", "no customer Müller", "spam", "spam", "spam"} {
 		order, err := worker.Next(jetstream.FetchMaxWait(waitLimit))
 		if err != nil {
 			t.Fatal(err)
@@ -35,7 +35,7 @@ func TestSendADeadLetterBack(t *testing.T) {
 	p.visit("#/letters", "Dead letters")
 	p.wait("td", "invoices")
 	p.do("open its letters", click("tbody a"))
-	p.wait("td", "terminated: no such customer")
+	p.wait("td", "terminated: no customer Müller")
 	p.shoot("letters")
 	p.do("choose the commonest reason", click(".reasons button:nth-child(2)"))
 	p.wait(".selection", "Select all 3")

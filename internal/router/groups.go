@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"weir/internal/auth/account"
+	"weir/internal/protocol/ascii"
 	"weir/internal/protocol/subject"
 	"weir/internal/protocol/wire"
 )
@@ -232,7 +233,7 @@ func (r *Router) sendNoResponders(subs *accountSubs, from *Source, m *Msg) {
 func NoResponders(request *Msg) Msg {
 	return Msg{
 		Subject: request.Reply,
-		Header:  wire.StatusBlock(503, "", "Nats-Subject", string(request.Subject)),
+		Header:  wire.StatusBlock(503, "", "Nats-Subject", ascii.Escape(string(request.Subject))),
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"weir/internal/auth/account"
 	"weir/internal/base"
+	"weir/internal/protocol/ascii"
 	"weir/internal/protocol/subject"
 	"weir/internal/protocol/wire"
 )
@@ -209,7 +210,7 @@ func (r *Router) requestService(s *Sub, from *Source, m *Msg) bool {
 	}
 	across.crossings++
 	across.info = describeRequestor(s, from)
-	out.Header = wire.SetHeader(out.Header, RequestInfoHeader, string(r.importing.env.Describe(across.info)))
+	out.Header = wire.SetHeader(out.Header, RequestInfoHeader, ascii.JSON(r.importing.env.Describe(across.info)))
 	if from.trace.Only() { // there is no answer
 		out.Reply = nil
 		return r.Publish(s.service.From, across, &out) > 0

@@ -7,6 +7,7 @@ import (
 
 	"weir/internal/auth/account"
 	"weir/internal/base"
+	"weir/internal/protocol/ascii"
 	"weir/internal/protocol/subject"
 	"weir/internal/protocol/wire"
 	"weir/internal/router"
@@ -22,6 +23,7 @@ type natsClient struct {
 	ponged  bool // the first PONG was sent, so asynchronous INFO may follow
 
 	takesHeaders atomic.Bool // the client accepts HMSG
+	needsASCII   atomic.Bool // the client fails on headers that are not ASCII
 	takesInfo    atomic.Bool // the client accepts asynchronous INFO
 }
 
@@ -132,6 +134,9 @@ func (c *natsClient) AppendMsg(dst []byte, sub *router.Sub, m *router.Msg) (text
 	if len(header) > 0 && !c.takesHeaders.Load() {
 		header = nil
 	}
+	if len(header) > 0 && c.needsASCII.Load() {
+		header = ascii.EscapeAll(header)
+	}
 	// This repeats wire.AppendMsg. That function takes so many arguments that the call costs more
 	// than encoding a short message.
 	text = wire.AppendMsgLine(dst, m.Subject, sub.WireSID(), m.Reply, len(header), len(m.Payload))
@@ -209,6 +214,7 @@ func (c *natsClient) Connect(document []byte) error {
 	options.Headers = options.Headers && !c.server.cfg().Limits.NoHeaders
 	c.options = options
 	c.takesHeaders.Store(options.Headers)
+	c.needsASCII.Store(options.Lang == "java")
 	c.wantsNoResponders.Store(options.NoResponders)
 	if !c.authenticated.Load() {
 		if options.Account != "" || options.NewAccount {

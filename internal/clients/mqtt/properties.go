@@ -12,13 +12,14 @@ import (
 	"weir/internal/base"
 	"weir/internal/clients/mqtt/packet"
 	"weir/internal/clients/mqtt/topic"
+	"weir/internal/protocol/ascii"
 	"weir/internal/protocol/wire"
 	"weir/internal/router"
 )
 
 // The headers that carry the properties of version 5. A user property becomes a header of the same
-// name, unless the name is not a legal header name or means something to the server. Then
-// headerProperty carries both name and value, escaped as in URLs.
+// name, unless name or value are not legal in a header, or the name means something to the server.
+// Then headerProperty carries both name and value, escaped as in URLs.
 const (
 	headerContentType = "Content-Type"
 	headerOddType     = "Nmqtt-Content-Type" // an escaped content type that is not a legal header value
@@ -90,7 +91,7 @@ func isHeader(name, value string) bool {
 			return false
 		}
 	}
-	return name != "" && value == strings.Trim(value, " \t\n\v\f\r") && !strings.ContainsAny(value, "\r\n")
+	return name != "" && ascii.Is(value) && value == strings.Trim(value, " \t\n\v\f\r") && !strings.ContainsAny(value, "\r\n")
 }
 
 // isExpired reports whether a message that was published at the time at has expired (3.3.2.3.3).

@@ -1,10 +1,12 @@
 package mqtt
 
 import (
+	"reflect"
 	"testing"
 	"time"
 
 	"weir/internal/clients/mqtt/packet"
+	"weir/internal/protocol/ascii"
 	"weir/internal/protocol/wire"
 )
 
@@ -30,6 +32,24 @@ func TestContentTypesComeBack(t *testing.T) {
 		found := propertiesOf(wire.HeaderBlock(name, value), time.Time{}, time.Time{})
 		if len(found) != 1 || found[0].ID != packet.ContentType || found[0].Text != text {
 			t.Errorf("%q comes back as %+v", text, found)
+		}
+	}
+}
+
+// Properties become headers in ASCII. Earlier releases stored them as they came.
+func TestPropertiesWithUmlauts(t *testing.T) {
+	for stored, p := range map[string]packet.Property{
+		"room":         {ID: packet.UserProperty, Name: "room", Text: "Küche + 5%25"},
+		"Content-Type": {ID: packet.ContentType, Text: "text/ü"},
+	} {
+		header := wire.HeaderBlock(headerFor(&p))
+		if !ascii.Is(header) {
+			t.Errorf("%+v is written as %q", p, header)
+		}
+		for _, header := range [][]byte{header, wire.HeaderBlock(stored, p.Text)} {
+			if got := propertiesOf(header, time.Time{}, time.Time{}); !reflect.DeepEqual(got, packet.Properties{p}) {
+				t.Errorf("%q is read as %+v", header, got)
+			}
 		}
 	}
 }

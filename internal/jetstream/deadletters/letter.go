@@ -6,8 +6,10 @@ import (
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/protocol/ascii"
 	"weir/internal/protocol/wire"
 	"weir/internal/state/consumer"
+	"weir/internal/state/groupstate"
 	"weir/internal/state/stream"
 )
 
@@ -81,14 +83,24 @@ func (l *letter) addTo(header []byte) []byte {
 	return header
 }
 
+// escapedFor returns the headers of a letter or a returned message in ASCII, for the stream that is
+// to store them.
+func (l *Letters) escapedFor(to base.GroupID, header []byte) []byte {
+	// compat(0.4.0): that release would send a letter back on the escaped subject.
+	if ascii.Is(header) || l.env.AllUnderstand(to, groupstate.EscapedLevel) != nil {
+		return header
+	}
+	return ascii.EscapeOwn(header)
+}
+
 // cutLetter returns the headers of a message without those of letters.
 func cutLetter(header []byte) []byte {
 	for _, name := range deadHeaders {
-		header = wire.DelHeader(header, name)
-		header = wire.DelHeader(header, firstPrefix+strings.TrimPrefix(name, deadPrefix))
+		header = ascii.DelHeader(header, name)
+		header = ascii.DelHeader(header, firstPrefix+strings.TrimPrefix(name, deadPrefix))
 	}
 	for _, name := range []string{deadPrefix + attemptName, firstPrefix + attemptName, stream.ReturnedToHeader} {
-		header = wire.DelHeader(header, name)
+		header = ascii.DelHeader(header, name)
 	}
 	return header
 }
@@ -124,11 +136,11 @@ func attemptsOf(header []byte, prefix string) (values []string) {
 // returns nil if any is missing.
 func valuesOf(header []byte, prefix string) (values []string) {
 	for _, name := range deadHeaders {
-		value, ok := wire.GetHeader(header, prefix+strings.TrimPrefix(name, deadPrefix))
+		value, ok := ascii.GetHeader(header, prefix+strings.TrimPrefix(name, deadPrefix))
 		if !ok {
 			return nil
 		}
-		values = append(values, string(value))
+		values = append(values, value)
 	}
 	return values
 }
@@ -159,7 +171,7 @@ func returnedHeader(header []byte, onlyTo string) []byte {
 // letter. ok is false unless a server has stored the message as a dead letter.
 func origin(header []byte) (from, subject string, ok bool) {
 	_, isLetter := wire.GetHeader(header, stream.LetterHeader)
-	name, ok1 := wire.GetHeader(header, deadStream)
-	subj, ok2 := wire.GetHeader(header, deadSubject)
-	return string(name), string(subj), isLetter && ok1 && ok2 && len(name) > 0 && len(subj) > 0
+	name, ok1 := ascii.GetHeader(header, deadStream)
+	subj, ok2 := ascii.GetHeader(header, deadSubject)
+	return name, subj, isLetter && ok1 && ok2 && len(name) > 0 && len(subj) > 0
 }

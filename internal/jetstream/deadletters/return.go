@@ -8,8 +8,8 @@ import (
 	"weir/internal/base"
 	"weir/internal/jetstream/ackpublish"
 	"weir/internal/protocol/apierr"
+	"weir/internal/protocol/ascii"
 	"weir/internal/protocol/subject"
-	"weir/internal/protocol/wire"
 	"weir/internal/router"
 	"weir/internal/state/groupstate"
 	"weir/internal/state/msg"
@@ -52,17 +52,17 @@ func (l *Letters) message(m *msg.Message, toConsumer bool) (to base.GroupID, pub
 	case !ok:
 		return 0, nil, apierr.WeirSubjectGone(name, literal)
 	}
-	manner, onlyTo := groupstate.Returned, []byte(nil)
+	manner, onlyTo := groupstate.Returned, ""
 	if toConsumer {
 		if err := l.env.AllUnderstand(to, groupstate.JobsLevel); err != nil {
 			return 0, nil, apierr.WeirNeedsUpgrade(err)
 		}
 		manner = groupstate.ReturnedToOne
-		onlyTo, _ = wire.GetHeader(m.Header, deadConsumer)
+		onlyTo, _ = ascii.GetHeader(m.Header, deadConsumer)
 	}
 	return to, &ackpublish.Publish{
 		Moves: &groupstate.Delivery{Group: l.env.Group, Seq: m.Seq}, Manner: manner,
-		Body: groupstate.AppendMessage(nil, literal, returnedHeader(m.Header, string(onlyTo)), m.Data),
+		Body: groupstate.AppendMessage(nil, literal, l.escapedFor(to, returnedHeader(m.Header, onlyTo)), m.Data),
 	}, nil
 }
 

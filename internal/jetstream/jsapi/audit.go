@@ -6,6 +6,7 @@ import (
 
 	"weir/internal/base"
 	"weir/internal/protocol/api"
+	"weir/internal/protocol/ascii"
 	"weir/internal/protocol/wire"
 	"weir/internal/router"
 )
@@ -16,7 +17,7 @@ func (c *call) show() {
 	if c.acc == system || len(c.Client) == 0 || !rt.IsWatched(system, c.Subject) {
 		return
 	}
-	header := wire.SetHeader(c.Header, router.RequestInfoHeader, string(c.Client))
+	header := wire.SetHeader(c.Header, router.RequestInfoHeader, ascii.JSON(c.Client))
 	rt.Publish(system, router.Shown, &router.Msg{Subject: []byte(c.Subject), Header: header, Payload: c.Body})
 }
 

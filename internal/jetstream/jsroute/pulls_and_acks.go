@@ -7,6 +7,7 @@ import (
 	"weir/internal/jetstream/replica"
 	"weir/internal/jetstream/runner"
 	"weir/internal/protocol/api"
+	"weir/internal/protocol/ascii"
 	"weir/internal/protocol/wire"
 	"weir/internal/router"
 )
@@ -171,7 +172,7 @@ func (d *Dispatcher) noConsumer(r *Request) {
 
 // NoResponders answers as the protocol does for a subject without subscriptions.
 func (d *Dispatcher) NoResponders(r *Request) {
-	d.Status(r, wire.StatusBlock(503, "", "Nats-Subject", r.Subject))
+	d.Status(r, wire.StatusBlock(503, "", "Nats-Subject", ascii.Escape(r.Subject)))
 }
 
 // Status answers with a header and nothing else.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/protocol/ascii"
 	"weir/internal/protocol/wire"
 )
 
@@ -437,5 +438,5 @@ func endBlock(w *request, code int, text string) []byte {
 }
 
 func (wp *waitingPulls) sendStatus(reply string, code int, text string) {
-	wp.endPull(nil, reply, wire.StatusBlock(code, text))
+	wp.endPull(nil, reply, wire.StatusBlock(code, ascii.Escape(text)))
 }

@@ -3,7 +3,7 @@ package runner
 import (
 	"bytes"
 
-	"weir/internal/protocol/wire"
+	"weir/internal/protocol/ascii"
 	"weir/internal/state/consumer"
 	"weir/internal/state/msg"
 	"weir/internal/state/stream"
@@ -19,8 +19,8 @@ func (r *Runner) isForAnother(m *msg.Message) bool {
 	if len(m.Header) <= len(returnedTo) || !bytes.Contains(m.Header, returnedTo) {
 		return false
 	}
-	name, ok := wire.GetHeader(m.Header, stream.ReturnedToHeader)
-	return ok && string(name) != r.id.Consumer
+	name, ok := ascii.GetHeader(m.Header, stream.ReturnedToHeader)
+	return ok && name != r.id.Consumer
 }
 
 // passBy finishes the next undelivered message without sending it. It is recorded as delivered and

@@ -9,6 +9,7 @@ import (
 	"weir/internal/auth/account"
 	"weir/internal/base"
 	"weir/internal/links/textlink"
+	"weir/internal/protocol/ascii"
 	"weir/internal/protocol/wire"
 	"weir/internal/router"
 )
@@ -113,7 +114,7 @@ func (l *link) headerFor(header []byte) []byte {
 		return header
 	}
 	fields["acc"] = base.JSON(l.peer.Load().Account)
-	return wire.SetHeader(header, router.RequestInfoHeader, string(base.JSON(fields)))
+	return wire.SetHeader(header, router.RequestInfoHeader, ascii.JSON(base.JSON(fields)))
 }
 
 // Interest sends a change of interest on this side.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"net/url"
 	"slices"
 	"sync"
 	"time"
@@ -146,5 +147,19 @@ func shorten(m *storedMessage) *shownMessage {
 // has reports whether a text in lower case is in the message.
 func (m *storedMessage) has(text []byte) bool {
 	return len(text) == 0 || bytes.Contains(bytes.ToLower(m.Data), text) || bytes.Contains(bytes.ToLower(bytes.TrimPrefix(m.Header, []byte("NATS/1.0"))), text) ||
-		bytes.Contains(bytes.ToLower([]byte(m.Subject)), text)
+		bytes.Contains(bytes.ToLower([]byte(m.Subject)), text) || hasEscaped(m.Header, text)
+}
+
+// hasEscaped reports whether a text in lower case is in a header that is escaped as in URLs, as
+// those of dead letters and of MQTT messages may be.
+func hasEscaped(header, text []byte) bool {
+	for line := range bytes.Lines(header) {
+		if !bytes.ContainsRune(line, '%') {
+			continue
+		}
+		if plain, err := url.QueryUnescape(string(line)); err == nil && bytes.Contains(bytes.ToLower([]byte(plain)), text) {
+			return true
+		}
+	}
+	return false
 }

@@ -11,6 +11,7 @@ import (
 	"weir/internal/base"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
+	"weir/internal/protocol/ascii"
 	"weir/internal/protocol/wire"
 	"weir/internal/state/consumer"
 	"weir/internal/state/msg"
@@ -185,8 +186,13 @@ func (a *applier) storeOf(c *StoreAndAck, pubs []stream.Pub) stream.Published {
 
 // returnToOne stores a dead letter that returns to the consumer that gave it up.
 func (a *applier) returnToOne(now int64, p *stream.Pub, stored *msg.Message) stream.Published {
-	name, _ := wire.GetHeader(p.Header, stream.ReturnedToHeader)
-	switch c := a.byName[string(name)]; {
+	written, _ := wire.GetHeader(p.Header, stream.ReturnedToHeader)
+	name, remove := string(written), wire.DelHeader
+	if text, _ := ascii.GetHeader(p.Header, stream.ReturnedToHeader); text != name {
+		a.raiseLevel(EscapedLevel)
+		name, remove = text, ascii.DelHeader
+	}
+	switch c := a.byName[name]; {
 	case c == nil:
 		return stream.Published{Err: apierr.JSConsumerNotFoundErr}
 	case !c.Filter.Match(p.Subject):
@@ -195,7 +201,7 @@ func (a *applier) returnToOne(now int64, p *stream.Pub, stored *msg.Message) str
 	if a.stream.Config().Retention == api.WorkQueueRetention {
 		// The subject has only one consumer. If that is replaced, the next one must get the
 		// message.
-		p.Header = wire.DelHeader(p.Header, stream.ReturnedToHeader)
+		p.Header = remove(p.Header, stream.ReturnedToHeader)
 	}
 	a.out.ReturnedToOne = true
 	return a.stream.PublishReturned(now, p, stored)

@@ -19,6 +19,7 @@ const (
 	LettersLevel    = 5 // ConsumerCreate.KeepsLetters, and consumer.Dead.To
 	RecentOpsLevel  = 5 // the operations of consumer.HasRecentOps
 	JobsLevel       = 5 // consumer.Jobs, LoadOps and ReturnedToOne
+	EscapedLevel    = 6 // ReturnedToOne with an escaped name; see package ascii
 )
 
 // keyLevel is the key of Machine.level, which is stored as a uvarint. No key of a stream or of a

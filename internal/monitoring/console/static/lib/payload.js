@@ -60,3 +60,11 @@ export function headersOf(hdrs) {
     return [visible(line.slice(0, colon)), line.slice(colon + 1).trim()];
   });
 }
+
+// unescaped returns headers with the original text of those values that the server has escaped.
+export function unescaped(headers) {
+  const encodings = new Set(headers.filter(([name, value]) => /^Weir-.*-Encoding$/.test(name) && value === "percent").map(([name]) => name));
+  const text = (run) => new TextDecoder("utf-8", { ignoreBOM: true }).decode(Uint8Array.from(run.slice(1).split("%"), (digits) => parseInt(digits, 16)));
+  return headers.filter(([name]) => !encodings.has(name))
+    .map(([name, value]) => [name, encodings.has(`${name}-Encoding`) ? value.replace(/(%[0-9A-F]{2})+/g, text) : value]);
+}

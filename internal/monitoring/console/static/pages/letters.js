@@ -6,7 +6,7 @@ import { act, ask } from "../lib/api.js";
 import { Change } from "../lib/changes.js";
 import { useLive } from "../lib/live.js";
 import { Ago, Link, Name, Panel, Problem, Tag, Waiting } from "../lib/parts.js";
-import { headersOf } from "../lib/payload.js";
+import { headersOf, unescaped } from "../lib/payload.js";
 import { Filter, Table, useRows } from "../lib/table.js";
 import { count, plural, visible } from "../lib/text.js";
 import { loginOf } from "../data/ask.js";
@@ -60,7 +60,7 @@ const lettersAtOnce = 500;
 const reasonOf = (m) => m.header["Weir-Dead-Reason"] ?? "";
 
 function readLetter(m) {
-  const headers = headersOf(m.hdrs);
+  const headers = unescaped(headersOf(m.hdrs));
   return { ...m, header: Object.fromEntries(headers), attempts: attemptsOf(headers) };
 }
 

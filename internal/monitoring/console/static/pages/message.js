@@ -3,7 +3,7 @@ import { html } from "../lib/html.js";
 import { payloadAddress } from "../lib/api.js";
 import { Change } from "../lib/changes.js";
 import { Ago, Facts, Name } from "../lib/parts.js";
-import { asText, decode, headersOf, hex, inLines } from "../lib/payload.js";
+import { asText, decode, headersOf, hex, inLines, unescaped } from "../lib/payload.js";
 import { bytes, count, time, visible, visibleLines } from "../lib/text.js";
 import { Publish } from "./publish.js";
 
@@ -18,7 +18,7 @@ export function Message({ of, session, login, stream, done }) {
     <${Facts} of=${[
       ["Received", html`${time(of.time)} (<${Ago} at=${of.time} />)`],
       ["Size", html`${bytes(of.size)}${of.size > 0 && html` · <a href=${payloadAddress(login, stream, of.seq)} download>Download</a>`}`],
-      ...headers.map(([name, value]) => [html`<${Name} of=${name} />`, html`<span class="mono"><${Name} of=${value} most=${1000} /></span>`]),
+      ...unescaped(headers).map(([name, value]) => [html`<${Name} of=${name} />`, html`<span class="mono"><${Name} of=${value} most=${1000} /></span>`]),
     ]} />
     ${of.size > 0 && html`<${Payload} data=${data} cut=${of.size > data.length} />`}
     ${of.size > data.length && html`<p class="soft">These are the first ${bytes(data.length)}.</p>`}</section>`;
