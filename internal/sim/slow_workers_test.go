@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"sync"
@@ -42,7 +43,7 @@ func withSlowWorkers(t *testing.T, seed uint64, consumer api.ConsumerConfig, run
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(Options{Seed: seed, Nodes: 3, Wait: synctest.Wait, Logf: t.Logf, Debug: *debug})
 		w.storage = api.FileStorage
-		consumer.Name, consumer.AckPolicy, consumer.AckWait = "slow", api.AckExplicit, slowAckWait
+		consumer.Name, consumer.AckPolicy, consumer.AckWait = "slow", cmp.Or(consumer.AckPolicy, api.AckExplicit), cmp.Or(consumer.AckWait, slowAckWait)
 		w.history.asks = []*ask{
 			{subject: "STREAM.CREATE.JOBS", body: plainStream("JOBS", "job.>", 3)},
 			{subject: "STREAM.CREATE.DONE", body: plainStream("DONE", "done", 3)},

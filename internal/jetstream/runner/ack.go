@@ -213,7 +213,7 @@ func (r *Runner) nak(a *Ack, now time.Time) {
 	}
 	r.env.Advise(r.id, Event{Kind: EventNak, Stream: a.Stream, Consumer: a.Consumer, Deliveries: uint64(p.deliveries)})
 	delay := nakDelay(a.Payload[len(nakWord):])
-	if p.deadline == heldBack || p.deadline == 0 && delay <= 0 {
+	if p.deadline == heldBack || p.sending != wasSent || p.deadline == 0 && delay <= 0 {
 		return // the message is about to be delivered again anyway
 	}
 	if r.retries() && (p.resting && delay <= 0 || a.Deliveries < uint64(p.deliveries)) {
@@ -248,7 +248,7 @@ func readDelay(arg []byte) time.Duration {
 
 func (r *Runner) progress(a *Ack, now time.Time) {
 	p, ok := r.pending.get(a.Stream)
-	if !ok || p.deadline == heldBack {
+	if !ok || p.deadline == heldBack || p.sending != wasSent {
 		return
 	}
 	at := r.deadline(now.UnixNano(), uint64(p.deliveries))

@@ -53,7 +53,7 @@ func (r *Runner) deliver(now time.Time) (more bool) {
 	}
 	r.sentInTurn = 0
 	for n := 0; n < turnBudget && r.sentInTurn < turnBytes; n++ {
-		if r.deltas.isFull() || r.pace.holds(now) {
+		if r.deltas.isFull() || r.withdrawsAll || r.pace.holds(now) {
 			return false
 		}
 		if r.isAtRate() {
@@ -124,7 +124,7 @@ func (r *Runner) deliverOne(w *request, now time.Time) outcome {
 		r.passBy(m)
 		return moved
 	}
-	p.deliveries++
+	p.deliveries = r.usedDeliveries(p) + 1
 	if p.client, p.resting = (Client{}), false; w != nil {
 		p.client = w.client
 	}
@@ -135,7 +135,7 @@ func (r *Runner) deliverOne(w *request, now time.Time) outcome {
 	if r.cfg.HeadersOnly {
 		m.Header, m.Data = wire.SetHeader(m.Header, "Nats-Msg-Size", strconv.Itoa(len(m.Data))), nil
 	}
-	reply := r.ackReply(m, uint64(p.deliveries), cseq)
+	reply := r.ackReply(m, uint64(p.deliveries), cseq, again)
 	size := len(m.Subject) + len(reply) + len(m.Header) + len(m.Data)
 	if w != nil && w.limited && size > w.maxBytes {
 		r.pulls.queue.remove(w)
@@ -149,12 +149,14 @@ func (r *Runner) deliverOne(w *request, now time.Time) outcome {
 		if r.keys == nil || !r.keys.rule.repeated(m.Seq) {
 			r.dropDue()
 		}
-		r.env.Counts.Redeliveries.Add(1)
-		r.totals.Redelivered++
+		if p.sending != notSent {
+			r.env.Counts.Redeliveries.Add(1)
+			r.totals.Redelivered++
+		}
 	} else if !r.takesAcks {
 		r.totals.Acked++
 	}
-	held := r.mustHold(m.Seq, p.deliveries)
+	held := r.mustHold(m.Seq, again)
 	r.noteDelivery(m, p, cseq, held, now)
 	r.buffers.put(m.Seq, cseq, w)
 	r.workers.deliveredTo(m.Seq, w)
@@ -254,7 +256,13 @@ func (r *Runner) readNew(m *msg.Message) outcome {
 // gets a new consumer sequence, but a pending message keeps the sequence of its first delivery.
 func (r *Runner) noteDelivery(m *msg.Message, p pendingMsg, cseq uint64, held bool, now time.Time) {
 	r.state.Delivered.Consumer = cseq
-	if p.deliveries == 1 {
+	first := p.consumer == cseq
+	inDoubt := held && r.acksAll() && (first || p.sending != wasSent)
+	p.sending = wasSent
+	if inDoubt {
+		p.sending = maybeSent
+	}
+	if first {
 		r.firstInTurn++
 		r.advance(m)
 		if r.takesAcks {
@@ -269,7 +277,7 @@ func (r *Runner) noteDelivery(m *msg.Message, p pendingMsg, cseq uint64, held bo
 		}
 		r.pending.set(m.Seq, p)
 	}
-	r.deltas.recordDelivery(cseq, m.Seq, p.deliveries)
+	r.deltas.recordDelivery(cseq, m.Seq, &p)
 }
 
 // advance takes a message that is delivered for the first time off the undelivered ones.
@@ -336,9 +344,9 @@ func (r *Runner) heartbeat() []byte {
 
 // ackReply returns the subject that acknowledges this delivery of m. The result is in the worker's
 // scratch memory.
-func (r *Runner) ackReply(m *msg.Message, deliveries, cseq uint64) []byte {
+func (r *Runner) ackReply(m *msg.Message, deliveries, cseq uint64, again bool) []byte {
 	pending := r.pendingCount()
-	if deliveries == 1 && pending > 0 {
+	if !again && pending > 0 {
 		pending--
 	}
 	b := appendAckTokens(append(r.scratch.reply[:0], r.ackPrefix...), &Ack{Deliveries: deliveries, Stream: m.Seq, Consumer: cseq, Time: m.Time}, pending)

@@ -100,6 +100,10 @@ func (dw *deltaWriter) closeRun() {
 		s.ops.Ack(s.acks...)
 		s.acks = s.acks[:0]
 	}
+	for _, seq := range s.inDoubt {
+		s.ops.Touch(seq, consumer.MaybeSent)
+	}
+	s.inDoubt = s.inDoubt[:0]
 }
 
 // recorded counts a message, and sends the delta once it has maxDeltaOps messages.
@@ -109,16 +113,16 @@ func (dw *deltaWriter) recorded() {
 	}
 }
 
-func (dw *deltaWriter) recordDelivery(cseq, seq uint64, deliveries uint32) {
-	c, s := &dw.rec, dw.r.scratch
+func (dw *deltaWriter) recordDelivery(cseq, seq uint64, p *pendingMsg) {
+	c, s, first := &dw.rec, dw.r.scratch, p.consumer == cseq
 	switch {
-	case deliveries == 1 && dw.r.keys != nil:
+	case first && dw.r.keys != nil:
 		if len(s.keyed) == 0 {
 			dw.closeRun()
 			c.first = cseq
 		}
 		s.keyed = append(s.keyed, consumer.Keyed{Seq: seq, Key: dw.r.keys.nextKey})
-	case deliveries == 1:
+	case first:
 		if len(s.deliveries) == 0 {
 			dw.closeRun()
 			c.first = cseq
@@ -129,8 +133,11 @@ func (dw *deltaWriter) recordDelivery(cseq, seq uint64, deliveries uint32) {
 			dw.closeRun()
 			c.first = cseq
 		}
-		s.again = append(s.again, consumer.Redelivery{Seq: seq, Deliveries: deliveries})
+		s.again = append(s.again, consumer.Redelivery{Seq: seq, Deliveries: p.deliveries})
 		c.urgency = max(c.urgency, shared)
+	}
+	if p.sending == maybeSent {
+		s.inDoubt = append(s.inDoubt, seq)
 	}
 	dw.recorded()
 }

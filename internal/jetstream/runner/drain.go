@@ -20,7 +20,11 @@ func (r *Runner) Drain(done func()) {
 		r.drainedUntil = r.now.Add(drainTime)
 		r.endReservation()
 		r.deltas.lazyAt = r.now // send kept-back operations in this turn
-		r.deltas.afterCommit(func(*Runner) { done() })
+		r.deltas.afterCommit(func(r *Runner) {
+			// Sending or withdrawing the last gated messages leaves more to record.
+			r.endDoubts(forever)
+			r.deltas.afterCommit(func(*Runner) { done() })
+		})
 	})
 }
 

@@ -67,21 +67,27 @@ func (r *Runner) hold(h *heldMsg, hdr, data []byte) {
 func (r *Runner) release(h *heldMsg) {
 	r.held--
 	r.heldBytes -= h.size
-	sent := r.unhold(h.seq)
+	sent := r.unhold(h)
 	if r.payRates(h.rates, sent); sent {
 		r.send(h.to, h.subj, h.reply, h.hdr, h.data)
 		r.scratch.reuse(h)
 	} else {
 		r.pulls.giveBack(h)
 	}
+	if r.withdrawsAll && r.held == 0 {
+		r.withdrawsAll = false
+		r.sortRedeliver()
+	}
 }
 
 // unhold starts the ack wait of a held message that is about to be sent. It returns false if the
 // message must not be sent any more. That is so if a client has meanwhile acknowledged or
-// terminated an earlier delivery of it, if a publish holds it, or if it has left the stream.
-func (r *Runner) unhold(seq uint64) bool {
+// terminated an earlier delivery of it, if a publish holds it, if it has left the stream, or if
+// its delivery is withdrawn.
+func (r *Runner) unhold(h *heldMsg) bool {
+	seq := h.seq
 	p, ok := r.pending.get(seq)
-	if !ok || p.deadline == givenUp || p.deadline == unsettled {
+	if !ok || p.deadline != heldBack {
 		return false
 	}
 	if p.deliveries == 1 && r.sendsLetters() && r.state.Options.DeadLetterExpired && !has(r.env.Store, seq) {
@@ -93,8 +99,16 @@ func (r *Runner) unhold(seq uint64) bool {
 		}
 		return false
 	}
-	if r.order != nil && p.deliveries > 1 && !r.isPendingInGroup(seq) {
+	if r.order != nil && (p.deliveries > 1 || r.retries()) && !r.isPendingInGroup(seq) {
 		return false // it was deleted while it rested, and its key is about to be free
+	}
+	if r.mustWithdraw(h) {
+		r.withdraw(seq, p)
+		return false
+	}
+	if p.sending == maybeSent {
+		p.sending = wasSent
+		r.doubts = append(r.doubts, doubt{seq, r.elapsed + doubtTime})
 	}
 	recorded := p.sent
 	p.sent = r.now.UnixNano()

@@ -58,13 +58,14 @@ type scratch struct {
 	runBuf  []byte
 	guessed [turnBudget]uint64 // the sequences of a guess
 
-	// ops has the operations of this turn, and the four lists after it the recorder's open run. All
+	// ops has the operations of this turn, and the five lists after it the recorder's open run. All
 	// are empty between turns.
 	ops        consumer.Ops
 	deliveries []uint64
 	keyed      []consumer.Keyed // instead of deliveries, if the consumer has keys
 	again      []consumer.Redelivery
 	acks       []uint64
+	inDoubt    []uint64 // the deliveries of the run that are consumer.MaybeSent
 	// confirmed are the reply subjects of acks that are committed. They are answered together, so
 	// that each receiver wakes up once.
 	confirmed []string

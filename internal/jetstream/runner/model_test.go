@@ -20,6 +20,7 @@ type model struct {
 	w         *world
 	rng       *rand.Rand
 	onWire    map[uint64]int    // deliveries put on the wire, by stream sequence
+	excused   map[uint64]int    // see excuseDoubts
 	committed map[uint64]bool   // acknowledged by a committed ack
 	acks      map[uint64]uint64 // the delivery count last seen, by stream sequence
 }
@@ -49,7 +50,7 @@ func runModel(t *testing.T, seed uint64, policy api.AckPolicy) {
 		cfg.FilterSubjects = []string{"s.0", "s.2"}
 	}
 	w := newWorld(t, cfg)
-	m := &model{w: w, rng: rng, onWire: map[uint64]int{}, committed: map[uint64]bool{}, acks: map[uint64]uint64{}}
+	m := &model{w: w, rng: rng, onWire: map[uint64]int{}, excused: map[uint64]int{}, committed: map[uint64]bool{}, acks: map[uint64]uint64{}}
 	w.reserves = seed%4 == 1 || seed%8 == 3
 	w.onMsg = m.delivered
 	w.applied = m.check
@@ -81,13 +82,25 @@ func (m *model) event() {
 	case 11:
 		switch m.rng.IntN(8) {
 		case 0:
+			m.excuseDoubts()
 			w.takeOver()
 		case 1:
+			m.excuseDoubts()
 			w.replaceRunner()
 		}
 	default:
 		time.Sleep(time.Duration(m.rng.IntN(1500)) * time.Millisecond)
 	}
+}
+
+// excuseDoubts allows the next runner to repeat the last deliveries that are in doubt.
+func (m *model) excuseDoubts() {
+	m.w.state.AscendPending(0, func(p consumer.Pending) bool {
+		if p.Time == consumer.MaybeSent && int(p.Deliveries) == m.w.cfg.MaxDeliver {
+			m.excused[p.Seq]++
+		}
+		return true
+	})
 }
 
 func (m *model) ackSome() {
@@ -128,7 +141,7 @@ func (m *model) delivered(_, ack string) {
 	m.onWire[a.Stream]++
 	m.acks[a.Stream] = a.Deliveries
 	limit := w.cfg.MaxDeliver
-	if limit > 0 && m.onWire[a.Stream] > limit {
+	if limit > 0 && m.onWire[a.Stream] > limit+m.excused[a.Stream] {
 		w.t.Errorf("message %d was delivered %d times, the limit is %d", a.Stream, m.onWire[a.Stream], limit)
 	}
 	if m.committed[a.Stream] {
@@ -179,7 +192,7 @@ func (m *model) heal() {
 	}
 	for _, msg := range w.store.list {
 		wanted := w.state.Filter.Match(msg.Subject)
-		if n := m.onWire[msg.Seq]; wanted && n == 0 && w.cfg.MaxDeliver <= 0 || !wanted && n > 0 {
+		if n := m.onWire[msg.Seq]; wanted && n == 0 && (w.cfg.MaxDeliver <= 0 || w.cfg.AckPolicy == api.AckAll) || !wanted && n > 0 {
 			w.t.Errorf("message %d on %s was delivered %d times", msg.Seq, msg.Subject, n)
 		}
 	}

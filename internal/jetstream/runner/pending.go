@@ -17,6 +17,7 @@ type pendingMsg struct {
 	// resting means that the last delivery has failed. The message waits for its deadline, or is
 	// due.
 	resting bool
+	sending sending
 }
 
 // isInFlight reports whether a client has the message, or is about to get it.

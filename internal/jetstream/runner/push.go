@@ -43,9 +43,20 @@ type pushState struct {
 	// fastest is how long the fastest confirmation took; 0 before the first.
 	fastest  time.Duration
 	nextFlow uint64
+	// listens is the result of hasListener in the turn listensIn.
+	listens   bool
+	listensIn uint64
 }
 
 func (s *pushState) isBound() bool { return s != nil && s.bound }
+
+// hasListener reports whether a client subscribes to the deliver subject. It asks once per turn.
+func (s *pushState) hasListener() bool {
+	if r := s.r; s.listensIn != r.turn {
+		s.listens, s.listensIn = r.env.HasListener(r.cfg.DeliverSubject, r.cfg.DeliverGroup), r.turn
+	}
+	return s.listens
+}
 
 // checkInterest checks whether a client subscribes to the deliver subject. It is called once per
 // turn.
@@ -59,7 +70,7 @@ func (s *pushState) checkInterest(now time.Time) {
 		r.watch(r.cfg.DeliverSubject)
 	}
 	was := s.bound
-	s.bound = r.env.HasListener(r.cfg.DeliverSubject, r.cfg.DeliverGroup)
+	s.bound = s.hasListener()
 	if s.bound || was {
 		r.active = now
 	}

@@ -1,7 +1,6 @@
 package runner
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -65,7 +64,7 @@ func (r *Runner) repeatPending() {
 		}
 	}
 	// Sort the queue, because it may already have had messages that the client's server gave back.
-	slices.SortStableFunc(r.redeliver, func(a, b place) int { return cmp.Compare(a.seq, b.seq) })
+	r.sortRedeliver()
 }
 
 // expireAckWaits fails the deliveries whose ack wait is over, and queues the retries that are due.
@@ -102,9 +101,13 @@ func (r *Runner) due(seq uint64, p pendingMsg) {
 		r.exceed(seq, p)
 		return
 	}
-	if p.deadline == 0 {
-		return // it is in the queue already
+	if p.deadline != 0 {
+		r.enqueue(seq, p)
 	}
+}
+
+// enqueue makes a message due.
+func (r *Runner) enqueue(seq uint64, p pendingMsg) {
 	r.turns++
 	p.deadline, p.turn, p.resting = 0, r.turns, true
 	r.pending.set(seq, p)

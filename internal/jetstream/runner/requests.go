@@ -266,7 +266,7 @@ func (wp *waitingPulls) served(w *request, size int, now time.Time) {
 // delivered.
 func (wp *waitingPulls) giveBack(h *heldMsg) {
 	w := h.pull
-	if w == nil {
+	if w == nil || w.worker != nil && w.worker.endedAt != 0 && wp.r.jobs.WatchesClients {
 		return
 	}
 	w.batch = max(w.batch, 0) + 1

@@ -39,15 +39,15 @@ type reservation struct {
 
 // mustHold reports whether a delivery has to wait for its commit. A message never overtakes one
 // that is held.
-func (r *Runner) mustHold(seq uint64, deliveries uint32) bool {
-	return r.gated && (deliveries > 1 || seq > r.reserved.granted || r.held > 0)
+func (r *Runner) mustHold(seq uint64, again bool) bool {
+	return r.held > 0 || r.gated && (again || seq > r.reserved.granted)
 }
 
 // mayReserve reports whether the consumer's settings allow a reservation. With a limit of 1, a
-// reserved message might never be delivered. An order by key and dead letters need more than a
-// count in the replicated state.
+// reserved message might never be delivered. An order by key, dead letters and the ack policy all
+// need more than a count in the replicated state.
 func (r *Runner) mayReserve() bool {
-	return r.gated && r.cfg.MaxDeliver > 1 && r.state.Options == nil
+	return r.gated && r.cfg.MaxDeliver > 1 && r.state.Options == nil && !r.acksAll()
 }
 
 // reserve renews the reservation or ends it, at the end of a turn with so many first deliveries.
@@ -122,6 +122,9 @@ func (r *Runner) inheritReserved() {
 			break
 		}
 		r.takeDeliveryOfPredecessor(m, r.now)
+	}
+	if r.acksAll() && v.inherited > r.state.AckFloor.Stream {
+		r.doubtPending()
 	}
 	v.inherited = 0
 }

@@ -51,10 +51,11 @@ func TestWhatIsReserved(t *testing.T) {
 		change func(*api.ConsumerConfig)
 		want   int
 	}{
-		"as many as were just delivered": {unchanged, 20},
-		"half the room for pending acks": {func(c *api.ConsumerConfig) { c.MaxAckPending = 21 }, 10},
-		"nothing with a limit of 1":      {func(c *api.ConsumerConfig) { c.MaxDeliver = 1 }, 0},
-		"nothing with dead letters":      {func(c *api.ConsumerConfig) { c.Metadata = map[string]string{"weir.dead_letter": "dead"} }, 0},
+		"as many as were just delivered":  {unchanged, 20},
+		"half the room for pending acks":  {func(c *api.ConsumerConfig) { c.MaxAckPending = 21 }, 10},
+		"nothing with a limit of 1":       {func(c *api.ConsumerConfig) { c.MaxDeliver = 1 }, 0},
+		"nothing with the ack policy all": {func(c *api.ConsumerConfig) { c.AckPolicy = api.AckAll }, 0},
+		"nothing with dead letters":       {func(c *api.ConsumerConfig) { c.Metadata = map[string]string{"weir.dead_letter": "dead"} }, 0},
 	} {
 		rushing(t, c.change, func(w *world) {
 			if got := w.sentOf(100); got != c.want {

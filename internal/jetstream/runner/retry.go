@@ -19,7 +19,7 @@ func (r *Runner) retries() bool { return len(r.jobs.RetryAfter) > 0 }
 
 // isLastDelivery reports whether a message has reached max_deliver.
 func (r *Runner) isLastDelivery(p pendingMsg) bool {
-	return r.cfg.MaxDeliver > 0 && int(p.deliveries) >= r.cfg.MaxDeliver
+	return r.cfg.MaxDeliver > 0 && int(r.usedDeliveries(p)) >= r.cfg.MaxDeliver
 }
 
 // fail ends a delivery that was not acknowledged, and lets the message wait for its retry. delay is

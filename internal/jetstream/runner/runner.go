@@ -171,6 +171,9 @@ type Runner struct {
 	held      int // gated deliveries not on the wire yet
 	heldBytes int // their size
 	reserved  reservation
+	doubts    []doubt // in the order of their sending
+	// withdrawsAll means that a delivery was withdrawn that no other may overtake.
+	withdrawsAll bool
 
 	// drainedUntil is the end of the wait for a successor after Drain. No message is delivered
 	// before it.
@@ -338,6 +341,9 @@ func (r *Runner) adopt(st *State) {
 			r.setGivenUp(p.Stream, adopted)
 		case p.Holder != (consumer.Holder{}):
 			r.settle(p.Stream, p.Consumer, adopted, p.Holder)
+		case sendingOf(p.Time) != wasSent:
+			adopted.sent, adopted.sending = 0, sendingOf(p.Time)
+			r.enqueue(p.Stream, adopted)
 		case p.Resting:
 			adopted.sent = 0
 			r.rest(p.Stream, adopted, max(p.Time, 1))
@@ -412,6 +418,7 @@ func (r *Runner) step(s *scratch) (more bool, wake time.Duration) {
 		}
 	}
 	r.reserve(r.firstInTurn)
+	r.endDoubts(r.elapsed)
 	s.batch.Flush()
 	r.pulls.beat(now)
 	r.pushing.beat(now)

@@ -94,7 +94,7 @@ func (r *Runner) takeHold(a *Ack, by consumer.Holder) error {
 // cseq the consumer sequence of its delivery.
 func (r *Runner) settle(seq, cseq uint64, p pendingMsg, by consumer.Holder) {
 	base.Put(&r.settling, seq, &settling{by: by, consumer: cseq})
-	p.deadline, p.resting = unsettled, false
+	p.deadline, p.resting, p.sending = unsettled, false, wasSent
 	r.pending.set(seq, p)
 	r.note(seq, withClient) // the message may have been due for redelivery
 }

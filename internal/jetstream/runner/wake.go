@@ -28,6 +28,7 @@ func (r *Runner) nextWake(now time.Time) time.Time {
 	sooner(r.deltas.lazyAt)
 	sooner(r.retryAt)
 	sooner(r.reviewAt())
+	sooner(r.doubtEndsAt())
 	sooner(r.shrinkAt)
 	if r.paused(now) {
 		sooner(r.pausedUntil)

@@ -102,7 +102,7 @@ func (o *Ops) beginFor(k Key, narrow, wide byte) {
 // Redelivery is one message delivered again.
 type Redelivery struct {
 	Seq        uint64
-	Deliveries uint32 // including this delivery, so at least 2
+	Deliveries uint32 // including this delivery, which may replace one that was NotSent
 }
 
 // Redeliver records repeated deliveries. Consumer sequences are assigned as in Deliver.
@@ -143,6 +143,13 @@ func (o *Ops) Touch(seq uint64, time int64) {
 	o.buf = binary.AppendUvarint(o.buf, seq)
 	o.buf = binary.AppendVarint(o.buf, time)
 }
+
+// These stand for the time in Touch and Rest, and so in Pending.Time. A runner that does not know
+// them sees a time that is long past, and also delivers the message at once.
+const (
+	NotSent   = 1 // the last delivery was not sent, and does not count
+	MaybeSent = 2 // the last delivery is not known to have been sent
+)
 
 // Skip records that the consumer has nothing to deliver up to a sequence.
 func (o *Ops) Skip(seq uint64) {

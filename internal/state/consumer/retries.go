@@ -101,6 +101,9 @@ func (c *Consumer) NextRetry() (at int64) {
 		return 0
 	}
 	c.pending.ascend(0, func(p Pending) bool {
+		if p.Time == NotSent {
+			p.Time = c.LastDelivered
+		}
 		if p.Resting && (at == 0 || p.Time < at) {
 			at = p.Time
 		}

@@ -1,0 +1,142 @@
+package runner
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"weir/internal/protocol/api"
+	"weir/internal/state/consumer"
+)
+
+// # Deliveries that no client has got
+//
+// A gated delivery is committed before it is sent, and two things can happen in between.
+//
+// Its client may leave. The runner then withdraws the delivery: the message is due at once, and its
+// next delivery has the same number.
+//
+// Or the runner is lost. With explicit acks the message then comes again after its ack wait. With
+// the ack policy all it would never come, because the ack of a later message covers it. So such a
+// delivery is recorded as consumer.MaybeSent, and gets its real time once it was sent. The next
+// runner repeats the deliveries that are still in doubt, even a last one.
+//
+// The invariant, with the ack policy all: no message is sent before all earlier ones were sent.
+
+// sending says whether the last recorded delivery of a message was sent.
+type sending byte
+
+const (
+	wasSent sending = iota
+	maybeSent
+	notSent
+)
+
+// doubtTime is how long a delivery stays in doubt after it was sent. The message may still be in a
+// buffer of this server, and most messages are acknowledged meanwhile and need no second record.
+const doubtTime = 250 * time.Millisecond
+
+// doubt is a message that was sent, and is still recorded as consumer.MaybeSent.
+type doubt struct {
+	seq   uint64
+	until time.Duration // an elapsed time
+}
+
+// sendingOf interprets the replicated time of a pending message.
+func sendingOf(time int64) sending {
+	switch time {
+	case consumer.NotSent:
+		return notSent
+	case consumer.MaybeSent:
+		return maybeSent
+	}
+	return wasSent
+}
+
+func (r *Runner) acksAll() bool { return r.cfg.AckPolicy == api.AckAll }
+
+// usedDeliveries returns how many deliveries of a message count for max_deliver.
+func (r *Runner) usedDeliveries(p pendingMsg) uint32 {
+	if p.sending == notSent || p.sending == maybeSent && int(p.deliveries) == r.cfg.MaxDeliver {
+		return p.deliveries - 1
+	}
+	return p.deliveries
+}
+
+// mustWithdraw reports whether a committed delivery has lost its client, or would overtake a
+// withdrawn one that has to come first.
+func (r *Runner) mustWithdraw(h *heldMsg) bool {
+	switch {
+	case r.withdrawsAll || r.followsUnsentOfKey(h.seq):
+		return true
+	case h.pull != nil:
+		return !r.pulls.clientConnected(h.pull)
+	}
+	return string(h.to) != r.cfg.DeliverSubject || !r.pushing.hasListener()
+}
+
+func (r *Runner) followsUnsentOfKey(seq uint64) bool {
+	if r.order == nil || r.order.failed == 0 || r.order.pending[seq] == nil {
+		return false
+	}
+	return slices.ContainsFunc(r.order.pending[seq].held, func(h heldOfKey) bool {
+		return h.seq < seq && h.state == due && r.pending.msgs[h.seq].sending == notSent
+	})
+}
+
+// withdraw takes back a committed delivery that was not sent.
+func (r *Runner) withdraw(seq uint64, p pendingMsg) {
+	r.deltas.recordAs(shared, func(o *consumer.Ops) {
+		if r.retries() { // it takes no room while it is due
+			o.Rest(seq, consumer.NotSent)
+		} else {
+			o.Touch(seq, consumer.NotSent)
+		}
+	})
+	p.sending = notSent
+	r.enqueue(seq, p)
+	r.withdrawsAll = r.acksAll()
+}
+
+// sortRedeliver puts the due messages into the order of the stream.
+func (r *Runner) sortRedeliver() {
+	slices.SortStableFunc(r.redeliver, func(a, b place) int { return cmp.Compare(a.seq, b.seq) })
+}
+
+// endDoubts records the real times of the deliveries whose doubt is over at an elapsed time.
+func (r *Runner) endDoubts(at time.Duration) {
+	for ; len(r.doubts) > 0 && r.doubts[0].until <= at; r.doubts = r.doubts[1:] {
+		seq := r.doubts[0].seq
+		p, ok := r.pending.get(seq)
+		if !ok || p.sending != wasSent || p.deadline == heldBack {
+			continue // a later record has replaced the doubt
+		}
+		since := cmp.Or(p.deadline, r.now.UnixNano()) - int64(r.ackWait(uint64(p.deliveries)))
+		r.deltas.recordAs(shared, func(o *consumer.Ops) { o.Touch(seq, since) })
+	}
+	if len(r.doubts) == 0 {
+		r.doubts = nil
+	}
+}
+
+// doubtEndsAt returns when endDoubts has work, or zero.
+func (r *Runner) doubtEndsAt() time.Time {
+	if len(r.doubts) == 0 {
+		return time.Time{}
+	}
+	return r.now.Add(r.doubts[0].until - r.elapsed)
+}
+
+// doubtPending repeats all pending messages, and ends the reservation that has left them in doubt.
+// compat(0.4.0): its runners reserve with the ack policy all, and record no doubts.
+func (r *Runner) doubtPending() {
+	for _, seq := range r.pending.order[r.pending.head:] {
+		if p, ok := r.pending.get(seq); ok && p.deadline > 0 {
+			p.sending = maybeSent
+			r.enqueue(seq, p)
+			r.deltas.record(func(o *consumer.Ops) { o.Touch(seq, consumer.MaybeSent) })
+		}
+	}
+	r.sortRedeliver()
+	r.deltas.record(func(o *consumer.Ops) { o.Reserve(0) })
+}

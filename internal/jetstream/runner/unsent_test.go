@@ -1,0 +1,84 @@
+package runner
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"weir/internal/protocol/api"
+)
+
+func ackingAll(maxDeliver int) api.ConsumerConfig {
+	return api.ConsumerConfig{AckPolicy: api.AckAll, MaxDeliver: maxDeliver}
+}
+
+// loseAfterCommit loses the runner between the commit of a pull's deliveries and their sending.
+func (w *world) loseAfterCommit(batch string) {
+	w.set(func() { w.stalled = true })
+	w.pull("a", batch)
+	w.run.Close(CloseSilent)
+	w.settle()
+	w.resume()
+	w.takeOver()
+}
+
+// Deliveries in doubt come before new messages, however often the runner is lost. They count for
+// max_deliver, except for the last one.
+func TestDeliveriesInDoubtComeFirst(t *testing.T) {
+	for limit, number := range map[int]int{1: 1, 2: 2, 5: 3} {
+		bubble(t, ackingAll(limit), func(w *world) {
+			w.publish("s", "x", "y", "z")
+			w.sentOf(1)
+			w.after(time.Second)
+			w.loseAfterCommit("1")
+			w.loseAfterCommit("1")
+			w.pull("a", "2")
+			w.want(fmt.Sprintf("1000 a s %d.2.4.T.1 y", number), "1000 a s 1.3.5.T.0 z")
+		})
+	}
+}
+
+func TestNothingOvertakesWithdrawnDelivery(t *testing.T) {
+	ordered := explicit()
+	ordered.Metadata = map[string]string{"weir.order_by": "subject", "weir.order_in_flight": "2"}
+	for _, cfg := range []api.ConsumerConfig{ackingAll(1), ordered} {
+		bubble(t, cfg, func(w *world) {
+			w.publish("s", "x", "y")
+			w.set(func() { w.stalled = true })
+			w.pull("a", "1")
+			w.pull("a", "1")
+			w.set(func() { w.deaf["a"] = true })
+			w.commitN(1)
+			w.settle()
+			w.set(func() { w.deaf["a"] = false })
+			w.resume()
+			w.want("0 a s 1.1.3.T.0 x", "0 a s 1.2.4.T.0 y")
+		})
+	}
+}
+
+func TestNothingOvertakesWhenMaxDeliverIsRemoved(t *testing.T) {
+	bubble(t, ackingAll(5), func(w *world) {
+		w.publish("s", "x", "y")
+		w.set(func() { w.stalled = true })
+		w.pull("a", "1")
+		cfg := w.cfg
+		cfg.MaxDeliver = -1
+		w.run.Update(&cfg, nil)
+		w.pull("a", "1")
+		w.resume()
+		w.want("0 a s 1.1.1.T.1 x", "0 a s 1.2.2.T.0 y")
+	})
+}
+
+// compat(0.4.0)
+func TestInheritedReservationWithAckAll(t *testing.T) {
+	bubble(t, ackingAll(5), func(w *world) {
+		w.publish("s", "x", "y", "z")
+		w.set(func() { w.state.Reserved = 2 })
+		w.takeOver()
+		w.takeOver()
+		w.pull("a", "3")
+		w.want("0 a s 2.1.3.T.1 x", "0 a s 2.2.4.T.1 y", "0 a s 1.3.5.T.0 z")
+	})
+}
