@@ -12,12 +12,15 @@ import (
 // domain and the account (ADR-15).
 const FlagAckV2 = "js_ack_fc_v2"
 
-// flagDefaults are the default values of nats-server's feature flags (ADR-53). All flags but
-// FlagAckV2 choose between internal formats of nats-server, for storage, for messages between its
-// servers and for replies to mirrors and sources. Weir has none of these formats.
+// FlagReplyV2 is the feature flag for reply subjects of mirrors and sources that name the domain,
+// the account, the origin and the consumer.
+const FlagReplyV2 = "js_api_reply_v2"
+
+// flagDefaults are the default values of nats-server's feature flags (ADR-53). The flags without a
+// constant choose between internal formats of nats-server, which Weir does not have.
 var flagDefaults = map[string]bool{
 	FlagAckV2:              false,
-	"js_api_reply_v2":      false,
+	FlagReplyV2:            false,
 	"js_raft_delete_range": true,
 	"js_snapshot_sources":  false,
 }
@@ -37,7 +40,7 @@ func decodeFeatureFlags(d *decoder, f *field, c *Config) {
 		case !ok:
 		case !known:
 			d.warn(flag, "is no feature flag that is known")
-		case flag.Key != FlagAckV2:
+		case flag.Key != FlagAckV2 && flag.Key != FlagReplyV2:
 			d.warn(flag, "has no effect")
 			fallthrough
 		default:

@@ -37,7 +37,9 @@ type Config struct {
 	// AckV2 reports whether consumers on this node put the domain and the account into their
 	// subjects for acks and flow control. Both forms of subject are always understood.
 	AckV2 func() bool // may be nil
-	Tags  []string
+	// ReplyV2 reports the same for the reply subjects of mirrors and sources.
+	ReplyV2 func() bool // may be nil
+	Tags    []string
 
 	FS  vfs.FS
 	Dir string // of the store
@@ -206,7 +208,7 @@ func (n *Node) initPeers() {
 func (n *Node) initReplicas() {
 	cfg := &n.cfg
 	n.env = &replica.Services{
-		Tasks: n.tasks, Self: n.ID(), Cluster: cfg.Cluster, Domain: cfg.Domain, AckV2: cfg.AckV2, Logger: cfg.Logger, Accounts: cfg.Accounts, Router: cfg.Router,
+		Tasks: n.tasks, Self: n.ID(), Cluster: cfg.Cluster, Domain: cfg.Domain, AckV2: cfg.AckV2, ReplyV2: cfg.ReplyV2, Logger: cfg.Logger, Accounts: cfg.Accounts, Router: cfg.Router,
 		Links: cfg.Links, Calls: n.calls, Peers: n.Table, Clocks: n.clocks, FS: cfg.FS, Dir: cfg.Dir, Disk: n.disk,
 		AckPublishes: n.newAckPublishes(), Events: n.events,
 	}

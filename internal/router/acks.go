@@ -45,14 +45,15 @@ func withoutRights(header []byte) []byte {
 	return wire.SetHeader(header, AckHeader, "from another account")
 }
 
-// withoutAcks applies withoutRights to a message that the server publishes on behalf of a user.
-// Streams remove AckHeader when they store a message, but a backup that a user restores may contain
-// it.
-func withoutAcks(m *Msg) *Msg {
-	if !bytes.Contains(m.Header, ackHeader) {
+// withoutOrders disarms the headers that ask for an ack or a trace, in a message that the server
+// publishes on behalf of a user. Streams do so when they store a publish, but a backup or the
+// origin of a mirror may bring such headers.
+func withoutOrders(m *Msg) *Msg {
+	dest, traced := askedDest(m.Header)
+	if !bytes.Contains(m.Header, ackHeader) && (!traced || dest == traceDisabled) {
 		return m
 	}
 	out := *m
-	out.Header = withoutRights(m.Header)
+	out.Header = withoutRights(WithoutTrace(m.Header))
 	return &out
 }

@@ -7,6 +7,7 @@ import (
 	"weir/internal/auth/account"
 	"weir/internal/base"
 	"weir/internal/protocol/api"
+	"weir/internal/protocol/subject"
 )
 
 // # Commands
@@ -18,8 +19,9 @@ import (
 // this file has two rules that keep them from acting as commands.
 //
 //  1. A message reaches a command's subject only if its Source may give that command. The server's
-//     own messages may not, unless the code that sends them says so (Acknowledging, Requesting).
-//     The rule holds in every account that an import takes the message to.
+//     own messages may not, unless the code that sends them has made the subject (Requesting), or
+//     names the one pattern that the subject may match (Within). The rule holds in every account
+//     that an import takes the message to.
 //  2. No subscriber gets a reply subject that leads to a command, because it would answer there
 //     with its own permissions. Clients that name such a subject are refused (IsReservedReply), and
 //     messages of other servers and accounts lose it (withSafeReply). The exception is the reply
@@ -36,6 +38,8 @@ const (
 	// Acknowledgement confirms messages that a server has delivered. Servers send these subjects
 	// as reply subjects.
 	Acknowledgement
+	// Event is an advisory or a metric of JetStream. Operators and their programs act on those.
+	Event
 	// Request is every other command.
 	Request
 )
@@ -50,8 +54,9 @@ var commands = []struct {
 	{api.AckPrefix, Acknowledgement},
 	{api.FlowPrefix, Acknowledgement},
 	{"$JS.SNAPSHOT.ACK.", Acknowledgement}, // acks for the chunks of a backup
+	{api.EventPrefix, Event},
 	{api.Prefix, Request},
-	{"$JS.SNAPSHOT.RESTORE.", Request}, // the chunks of a restore
+	{api.RestorePrefix, Request},
 	{"$SYS.REQ.", Request},
 	{"$SYS.DEBUG.", Request},
 	{responderSubject, Request},
@@ -83,6 +88,9 @@ func CommandOf(subj string) Command {
 
 // mayPublish implements the first rule at the top of this file.
 func (s *Source) mayPublish(m *Msg) bool {
+	if s.within != "" && !s.Crossed() { // an import gives the subject another name
+		return subject.MatchBytes(m.Route(), s.within)
+	}
 	return s.may == Request || CommandOf(base.View(m.Route())) <= s.may
 }
 

@@ -36,11 +36,28 @@ func (r *Router) NewRequester(acc *account.Account, prefix string) (q *Requester
 // Close ends the subscription for answers.
 func (q *Requester) Close() { q.router.Unsubscribe(q.sub) }
 
+// Request sends m and returns the first answer on m.Reply, or the cause of the end of ctx. Unlike a
+// Requester, it listens to that one subject only.
+func (r *Router) Request(ctx context.Context, acc *account.Account, from Source, m *Msg) (*Msg, error) {
+	in := Inbox{Answers: make(chan *Msg, 1)}
+	sub, err := r.Subscribe(acc, string(m.Reply), "", func(_ *Sub, _ Source, m *Msg) { in.add(m) }, SubOptions{})
+	if err != nil {
+		return nil, err
+	}
+	defer r.Unsubscribe(sub)
+	r.Publish(acc, from, m)
+	return in.first(ctx)
+}
+
 // Request sends m and returns the first answer, or the cause of the end of ctx.
 func (q *Requester) Request(ctx context.Context, from Source, m *Msg) (*Msg, error) {
 	in := q.NewInbox(1)
 	defer in.Close()
 	in.Send(from, m)
+	return in.first(ctx)
+}
+
+func (in *Inbox) first(ctx context.Context) (*Msg, error) {
 	select {
 	case answer := <-in.Answers:
 		return answer, nil
@@ -87,9 +104,12 @@ func (q *Requester) answered(_ *Sub, _ Source, m *Msg) {
 	q.mu.Lock()
 	in := q.inboxes[string(token)]
 	q.mu.Unlock()
-	if in == nil {
-		return
+	if in != nil {
+		in.add(m)
 	}
+}
+
+func (in *Inbox) add(m *Msg) {
 	select {
 	case in.Answers <- &Msg{Header: bytes.Clone(m.Header), Payload: bytes.Clone(m.Payload)}:
 	default:

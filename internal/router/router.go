@@ -184,8 +184,8 @@ func (r *Router) Publish(acc *account.Account, from Source, m *Msg) (delivered i
 	if !from.mayPublish(m) {
 		return 0
 	}
-	if from.may == NoCommand && len(m.Header) > 0 {
-		m = withoutAcks(m)
+	if from.may == NoCommand && len(m.Header) > 0 && from.trace == nil {
+		m = withoutOrders(m)
 	}
 	subs := r.subsOf(acc)
 	if marked := r.markOf(subs, m.Route()); marked != "" {

@@ -90,6 +90,7 @@ type Source struct {
 	kind   Kind
 	may    Command // the highest kind of command that the message may be
 	noEcho bool
+	within string // if set, the message's subject has to match this pattern
 	// returned is set if peer has sent the message back. It says how the message had entered the
 	// cluster.
 	returned  Kind
@@ -112,11 +113,13 @@ type Source struct {
 var (
 	// Internal messages cannot be commands, so it is safe if a user has chosen their subject.
 	Internal = Source{}
-	// Acknowledging messages may also acknowledge deliveries and answer flow control.
-	Acknowledging = Source{may: Acknowledgement}
-	// Requesting messages may be any command. Users must have no say in which command that is.
+	// Requesting messages may be any command. The server's own code must have made their subjects.
 	Requesting = Source{may: Request}
 )
+
+// Within returns the source for a message whose subject the server was told, in a header, a reply
+// subject or an answer. The message reaches no receiver unless its subject matches the pattern.
+func Within(pattern string) Source { return Source{may: CommandOf(pattern), within: pattern} }
 
 // Shown is the source of copies of the server's own messages, which are published for clients that
 // watch the server. Local subscriptions do not get them, because those are the server's own

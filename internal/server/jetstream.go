@@ -192,8 +192,9 @@ func (s *Server) newJetStream(cfg *config.Config, store storeFS, identity stored
 	cfg = js.withCapacity(cfg)
 	nodeConfig := jetstream.Config{
 		Identity: identity, Name: s.name, Cluster: s.meshName(), Domain: cfg.JetStream.Domain,
-		AckV2: func() bool { return s.conf().FeatureFlags[config.FlagAckV2] },
-		FS:    store.fs, Dir: store.dir,
+		AckV2:   func() bool { return s.conf().FeatureFlags[config.FlagAckV2] },
+		ReplyV2: func() bool { return s.conf().FeatureFlags[config.FlagReplyV2] },
+		FS:      store.fs, Dir: store.dir,
 		UniqueTag: cfg.JetStream.UniqueTag, PlainRaft: cfg.JetStream.PlainRaft,
 		Accounts: s.accounts, Router: s.router, Links: s.links(), RTT: s.links().RTT,
 		Roster: s.roster, Unreached: s.mesh.Unreached, Clock: s.clock, Logger: s.log,

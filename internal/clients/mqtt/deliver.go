@@ -65,7 +65,7 @@ func (c *client) awaitFeeds() {
 // timeout, it repeats the nak until the deadline.
 func (c *client) giveBack(subj string, deadline time.Time, done func()) {
 	s := c.service
-	c.store.request(subj, nak, func(a answer) bool {
+	c.store.requestAck(subj, nak, func(a answer) bool {
 		if now := s.cfg.Clock.Now(); a.err != nil && now.Before(deadline) && now.Sub(s.lostServer()) < s.apiTimeout() {
 			s.cfg.Clock.AfterFunc(retryPause, func() { c.giveBack(subj, deadline, done) })
 		} else {
@@ -85,7 +85,7 @@ func (c *client) deliver(s *subscription, a ack, b *router.Batch, m *router.Msg)
 	}
 	acks := []ack{a}
 	subj, ok := bytes.CutPrefix(m.Subject, []byte(subjectMessages))
-	if !ok || subj[0] == '$' && s.HidesInternal() || !c.MayReceive(subj, s.Group) {
+	if !ok || len(subj) == 0 || subj[0] == '$' && s.HidesInternal() || !c.MayReceive(subj, s.Group) {
 		c.out.confirm(acks)
 		return
 	}

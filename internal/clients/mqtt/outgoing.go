@@ -280,7 +280,7 @@ var nak = []byte("-NAK")
 
 func (o *outgoing) tell(subj string, word []byte) {
 	c := o.client
-	c.service.cfg.Router.Publish(c.Account(), router.Acknowledging, &router.Msg{Subject: []byte(subj), Payload: word})
+	c.service.cfg.Router.Publish(c.Account(), acknowledging(subj), &router.Msg{Subject: []byte(subj), Payload: word})
 }
 
 func (o *outgoing) confirm(acks []ack) {

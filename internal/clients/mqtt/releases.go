@@ -186,7 +186,7 @@ func (o *outgoing) settle(d *delivery) {
 func (o *outgoing) settleAck(d *delivery, subj string, deadline time.Time) {
 	c := o.client
 	clock := c.service.cfg.Clock
-	c.store.request(subj, nil, func(answer answer) bool {
+	c.store.requestAck(subj, nil, func(answer answer) bool {
 		switch {
 		case answer.err == nil || clock.Now().After(deadline):
 			o.settled(d)

@@ -14,6 +14,7 @@ import (
 	"weir/internal/auth/account"
 	"weir/internal/base"
 	"weir/internal/base/panics"
+	"weir/internal/jetstream/runner"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
 	"weir/internal/protocol/wire"
@@ -93,10 +94,25 @@ func newStore(s *Service, acc *account.Account) (*store, error) {
 
 // request sends a request, and returns at once.
 func (s *store) request(subj string, payload []byte, take func(answer) (last bool)) {
-	s.send(subj, nil, payload, &call{take: take, repeatable: true})
+	s.send(router.Requesting, subj, nil, payload, &call{take: take, repeatable: true})
 }
 
-func (s *store) send(subj string, header, payload []byte, c *call) {
+// requestAck is like request, for the ack subject of a delivery.
+func (s *store) requestAck(subj string, word []byte, take func(answer) (last bool)) {
+	s.send(acknowledging(subj), subj, nil, word, &call{take: take, repeatable: true})
+}
+
+// acknowledging returns the source for an ack. Other publishers than the consumers can reach a
+// deliver subject, so the ack may go only to the two streams that sessions have consumers on.
+func acknowledging(subj string) router.Source {
+	stream := streamMessages
+	if told, _ := runner.ReadSubject(subj); told.Stream == streamReleased {
+		stream = streamReleased
+	}
+	return router.Within(api.AnswersOf(api.AckPrefix, stream, subj))
+}
+
+func (s *store) send(from router.Source, subj string, header, payload []byte, c *call) {
 	now := s.service.cfg.Clock.Now()
 	timeout := s.service.apiTimeout()
 	s.mu.Lock()
@@ -109,7 +125,7 @@ func (s *store) send(subj string, header, payload []byte, c *call) {
 	}
 	s.mu.Unlock()
 	reply := strconv.AppendUint([]byte(s.inbox), id, 10)
-	if s.service.cfg.Router.Publish(s.account, router.Requesting, &router.Msg{Subject: []byte(subj), Reply: reply, Header: header, Payload: payload}) == 0 {
+	if s.service.cfg.Router.Publish(s.account, from, &router.Msg{Subject: []byte(subj), Reply: reply, Header: header, Payload: payload}) == 0 {
 		s.finish(id, answer{err: errNoAnswer})
 	}
 }
@@ -121,7 +137,7 @@ func (s *Service) apiTimeout() time.Duration {
 }
 
 func (s *store) answered(_ *router.Sub, _ router.Source, m *router.Msg) {
-	if id, err := strconv.ParseUint(string(m.Subject[len(s.inbox):]), 10, 64); err == nil {
+	if id, err := strconv.ParseUint(string(m.Route()[len(s.inbox):]), 10, 64); err == nil {
 		s.finish(id, answer{header: m.Header, payload: m.Payload})
 	}
 }
@@ -292,7 +308,7 @@ func (s *store) publish(subj string, header, payload []byte, done func(api.PubAc
 		done(api.PubAck{}, errHeader)
 		return
 	}
-	s.send(subj, header, payload, &call{take: func(a answer) bool {
+	s.send(router.Requesting, subj, header, payload, &call{take: func(a answer) bool {
 		var ack api.PubAck
 		err := a.err
 		if err == nil {

@@ -47,7 +47,7 @@ func (c *client) request(ctx context.Context, subject string, body []byte, doc a
 		return err
 	}
 	defer stop()
-	answer, err := c.ask(ctx, api.Prefix+subject, body, createPatience, nil)
+	answer, err := c.ask(ctx, router.Requesting, api.Prefix+subject, body, createPatience, nil)
 	if err != nil {
 		return err
 	}
@@ -88,6 +88,7 @@ func (c *client) send(ctx context.Context, deliver string, archive io.Reader, se
 		return cfg, err
 	}
 	defer stop()
+	chunks := router.Within(api.RestorePrefix + ">") // any subscriber may have answered the request
 	chunk := make([]byte, chunkSize)
 	listens := func() bool { return c.cfg.Router.IsSubscribed(c.acc, deliver) }
 	for {
@@ -95,10 +96,10 @@ func (c *client) send(ctx context.Context, deliver string, archive io.Reader, se
 		if err != nil && err != io.EOF {
 			// Ending an incomplete archive makes the leader drop the stream at once. Otherwise the
 			// leader would wait for more, and the stream's name would stay taken.
-			_, _ = c.ask(ctx, deliver, nil, createPatience, listens)
+			_, _ = c.ask(ctx, chunks, deliver, nil, createPatience, listens)
 			return cfg, finalError{bucketError{err}} // the bucket was already retried
 		}
-		answer, err := c.ask(ctx, deliver, chunk[:n], chunkPatience, listens)
+		answer, err := c.ask(ctx, chunks, deliver, chunk[:n], chunkPatience, listens)
 		if err != nil {
 			return cfg, err
 		}
@@ -138,12 +139,12 @@ func created(answer []byte) (cfg api.StreamConfig, err error) {
 
 // ask sends a request and waits for the answer. If listens is not nil, ask gives up when it returns
 // false.
-func (c *client) ask(ctx context.Context, subject string, body []byte, patience time.Duration, listens func() bool) ([]byte, error) {
+func (c *client) ask(ctx context.Context, from router.Source, subject string, body []byte, patience time.Duration, listens func() bool) ([]byte, error) {
 	late, timer := base.Due(c.cfg.Clock, patience)
 	defer timer.Stop()
 	look := c.cfg.Clock.NewTicker(lookInterval)
 	defer look.Stop()
-	c.inbox.Send(router.Requesting, &router.Msg{Subject: []byte(subject), Payload: body})
+	c.inbox.Send(from, &router.Msg{Subject: []byte(subject), Payload: body})
 	for listened := true; ; {
 		select {
 		case answer := <-c.inbox.Answers:

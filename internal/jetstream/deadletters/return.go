@@ -43,7 +43,8 @@ func (l *Letters) Return(seq uint64, toConsumer bool) *apierr.Error {
 // message returns the original message of a dead letter, and the stream that it goes back to.
 func (l *Letters) message(m *msg.Message, toConsumer bool) (to base.GroupID, pub *ackpublish.Publish, refused *apierr.Error) {
 	name, literal, ok := origin(m.Header)
-	if !ok || !subject.ValidLiteral(literal) || router.CommandOf(literal) != router.NoCommand {
+	command := router.CommandOf(literal) // streams may store advisories
+	if !ok || !subject.ValidLiteral(literal) || command != router.NoCommand && command != router.Event {
 		return 0, nil, apierr.WeirNoLetter(m.Seq)
 	}
 	switch to, ok = l.env.Named(name, literal); {

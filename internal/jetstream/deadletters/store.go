@@ -52,7 +52,7 @@ func (l *Letters) store(consumer, seq uint64) error {
 	letter.subject = m.Subject
 	group, name := l.env.Taking(to)
 	// Command subjects are refused, because the stream with the MQTT sessions takes some of them.
-	if group == 0 || router.CommandOf(to) != router.NoCommand {
+	if group == 0 || router.CommandOf(to) == router.Request {
 		return fmt.Errorf("no stream takes the subject %s", to)
 	}
 	result, err := l.env.Store(l.env.Context, group, &ackpublish.Publish{

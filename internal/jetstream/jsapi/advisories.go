@@ -373,5 +373,5 @@ func (s *Service) publishEvent(acc *account.Account, subj string, doc any, heade
 		s.cfg.Logger.Errorf("JetStream: advisory %s cannot be encoded: %v", subj, err)
 		return
 	}
-	s.cfg.Router.Publish(acc, router.Internal, &router.Msg{Subject: []byte(subj), Header: header, Payload: body})
+	s.cfg.Router.Publish(acc, router.Within(api.EventPrefix+">"), &router.Msg{Subject: []byte(subj), Header: header, Payload: body})
 }

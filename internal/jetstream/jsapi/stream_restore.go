@@ -178,7 +178,7 @@ func (in *restoreReceiver) run() {
 		in.svc.dropRestore(in.st)
 		return
 	}
-	deliver := "$JS.SNAPSHOT.RESTORE." + in.st.Name() + "." + randomName(22)
+	deliver := api.RestorePrefix + in.st.Name() + "." + randomName(22)
 	sub, err := in.svc.cfg.Router.Subscribe(in.acc, deliver, "", in.take, router.SubOptions{})
 	if err != nil {
 		in.fail(apierr.JSRestoreSubscribeFailedErrF(deliver, err))

@@ -52,6 +52,9 @@ type fetcher struct {
 	// nats-server before 2.15 does not replace such a consumer.
 	mayHaveOld bool
 	former     *copied // the result of findFormer; nil before it has run
+	// formerSubjects means that the fetcher tries the subjects of earlier releases; see
+	// subjects.go.
+	formerSubjects bool
 
 	inbox inbox
 }
@@ -143,7 +146,7 @@ func (f *fetcher) fetch() error {
 	f.after = position
 	f.inbox.reset(f.Config.Consumer == nil)
 	f.lastStored = delivery{}
-	deliver := f.deliverSubject()
+	deliver := f.deliverSubject(f.formerSubjects)
 	sub, err := f.env.Router.Subscribe(f.env.Account, deliver, "", f.inbox.receive, router.SubOptions{})
 	if err != nil {
 		return err
@@ -328,6 +331,9 @@ func (f *fetcher) storeDelivered(c *consumerInfo) error {
 		if broken == errSilent && f.Config.Consumer != nil && !f.inbox.hasDelivered() {
 			return unusableConsumerError{fmt.Errorf("nothing heard of consumer %q on %q; it delivers to %q in its own account", c.Name,
 				f.Config.Consumer.DeliverSubject, c.Config.DeliverSubject)}
+		}
+		if broken == errSilent && !f.inbox.hasDelivered() {
+			f.tryOtherSubjects()
 		}
 		if broken != nil {
 			return broken

@@ -135,10 +135,14 @@ func (in *inbox) addStatusLocked(code int, m *router.Msg) {
 	}
 }
 
-// addFlowControlLocked queues a flow control request unless it is already the last in the queue.
-// The origin repeats a request until it is answered.
+// addFlowControlLocked queues a flow control request. It replaces a request at the end of the
+// queue, because an origin waits for one answer at a time, and repeats that request.
 func (in *inbox) addFlowControlLocked(reply string) {
-	if n := len(in.queue); n == 0 || in.queue[n-1].flowControl != reply {
+	switch n := len(in.queue); {
+	case reply == "" || len(reply) > router.MaxAckSubject:
+	case n > 0 && in.queue[n-1].flowControl != "":
+		in.queue[n-1].flowControl = reply
+	default:
 		in.queue = append(in.queue, delivery{flowControl: reply})
 	}
 }

@@ -27,6 +27,8 @@ type Env struct {
 	Account *account.Account // the stream's account
 	Domain  string           // this node's JetStream domain; may be empty
 	Stream  string
+	// ReplyV2 reports whether requests have the long reply subjects of subjects.go. It may be nil.
+	ReplyV2 func() bool
 	Replica
 }
 

@@ -72,11 +72,24 @@ func (f *fetcher) createConsumer(deliver string, position uint64) (consumerInfo,
 	if cfg.FilterSubject != "" {
 		request += "." + cfg.Name + "." + cfg.FilterSubject
 	}
-	c, err := f.ask(request, api.ConsumerCreateRequest{Stream: f.Config.Name, Config: cfg})
+	c, err := f.askToDeliver(request, api.ConsumerCreateRequest{Stream: f.Config.Name, Config: cfg})
 	if errors.Is(err, apierr.JSInvalidJSONErr("")) {
 		// nats-server 2.12 refuses fields that it does not know.
 		cfg.Sourcing = false
-		return f.ask(request, api.ConsumerCreateRequest{Stream: f.Config.Name, Config: cfg})
+		return f.askToDeliver(request, api.ConsumerCreateRequest{Stream: f.Config.Name, Config: cfg})
+	}
+	return c, err
+}
+
+// askToDeliver sends the request that starts the deliveries. All rules that let a stream copy allow
+// this request, so a missing answer may mean that they do not allow its reply subject.
+func (f *fetcher) askToDeliver(request string, doc any) (consumerInfo, error) {
+	c, err := f.ask(request, doc)
+	if errors.Is(err, errNoAnswer) && f.ctx.Err() == nil {
+		f.tryOtherSubjects()
+		if f.Config.External != nil {
+			err = fmt.Errorf("%w. Over a leaf node, the permissions must allow answers on $JSC.R.>", err)
+		}
 	}
 	return c, err
 }
@@ -97,7 +110,7 @@ func (f *fetcher) replaceConsumer(c *consumerInfo) {
 func (f *fetcher) dropConsumers() {
 	f.dropConsumer(f.ephemeral)
 	switch {
-	case !f.removed.Load() || f.durable == "":
+	case !f.removed.Load() || !f.isOwnConsumer(f.durable):
 	case f.Config.External == nil:
 		f.dropConsumer(f.durable)
 	default:
@@ -116,10 +129,15 @@ func (f *fetcher) dropDurable() {
 	}
 }
 
+// isOwnConsumer reports whether a name in an answer can be that of the consumer that this source
+// has created. An origin may add a suffix to the name.
+func (f *fetcher) isOwnConsumer(name string) bool {
+	return strings.HasPrefix(name, f.consumerName()) && !strings.ContainsAny(name, ". \t\r\n")
+}
+
 func (f *fetcher) dropConsumer(name string) {
-	if name != "" {
+	if f.isOwnConsumer(name) {
 		from, m := f.request("CONSUMER.DELETE." + f.Config.Name + "." + name)
-		m.Reply = []byte("_INBOX." + nuid.Next()) // the API ignores requests without a reply subject
 		f.env.Router.Publish(f.env.Account, from, m)
 	}
 }
@@ -129,7 +147,7 @@ func (f *fetcher) dropConsumer(name string) {
 // import or in another domain cannot be checked before the reset: the info request may not be
 // allowed, and subjects may have other names there.
 func (f *fetcher) checkConsumer() error {
-	if f.Config.Consumer == nil || f.Config.External != nil {
+	if f.Config.Consumer == nil || !f.hasLocalOrigin() {
 		return nil
 	}
 	c, err := f.ask("CONSUMER.INFO."+f.Config.Name+"."+f.Config.Consumer.Name, struct{}{})
@@ -145,10 +163,17 @@ func (f *fetcher) checkConsumer() error {
 	return nil
 }
 
+// hasLocalOrigin reports whether the origin is in the stream's own account and domain, which an
+// external prefix can name, too.
+func (f *fetcher) hasLocalOrigin() bool {
+	acc, rt, request := f.env.Account, f.env.Router, f.apiPrefix()+"CONSUMER.RESET."+f.Config.Name+"."+f.Config.Consumer.Name
+	return f.Config.External == nil || strings.HasPrefix(rt.WithoutDomain(acc, request), api.Prefix) && !rt.Imports(acc, request)
+}
+
 // resetConsumer makes the existing consumer that the configuration names redeliver all unconfirmed
 // messages. An origin that deletes confirmed messages would otherwise keep them forever.
 func (f *fetcher) resetConsumer() (consumerInfo, error) {
-	c, err := f.ask("CONSUMER.RESET."+f.Config.Name+"."+f.Config.Consumer.Name, api.ConsumerResetRequest{})
+	c, err := f.askToDeliver("CONSUMER.RESET."+f.Config.Name+"."+f.Config.Consumer.Name, api.ConsumerResetRequest{})
 	if err == nil && c.Config.AckPolicy != api.AckFlowControl {
 		err = f.needsFlowControl()
 	}
@@ -173,14 +198,15 @@ func (f *fetcher) needsFlowControl() error {
 // directly in that account: a client that may create a consumer may also confirm its deliveries.
 func (f *fetcher) answerFlowControl(reply string) {
 	acc, rt := f.env.Account, f.env.Router
-	if strings.HasPrefix(reply, api.FlowPrefix) && !rt.Imports(acc, reply) {
+	if !rt.Imports(acc, reply) {
 		acc, _ = rt.Service(acc, f.CreateSubject())
 	}
 	var header []byte
 	if last := &f.lastStored; last.seq > 0 {
 		header = wire.HeaderBlock(lastStreamHeader, strconv.FormatUint(last.seq, 10), lastConsumerHeader, strconv.FormatUint(last.consumerSeq, 10))
 	}
-	rt.Publish(acc, router.Acknowledging, &router.Msg{Subject: []byte(reply), Header: header})
+	from := router.Within(api.AnswersOf(api.FlowPrefix, f.Config.Name, reply))
+	rt.Publish(acc, from, &router.Msg{Subject: []byte(reply), Header: header})
 }
 
 // consumerInfo holds the fields that fetchers use from the answer to a consumer request or a stream
@@ -210,34 +236,30 @@ func (f *fetcher) ask(request string, doc any) (consumerInfo, error) {
 }
 
 func (f *fetcher) askIn(parent context.Context, request string, doc any) (consumerInfo, error) {
-	q, err := f.env.Router.NewRequester(f.env.Account, "")
-	if err != nil {
-		return consumerInfo{}, err
-	}
-	defer q.Close()
 	known := f.identity
 	if f.isMirror {
 		known = "" // a mirror continues with any origin of that name
 	}
-	timeout, problem := requestTimeout, "no answer to "
+	timeout, problem := requestTimeout, fmt.Errorf("%w to", errNoAnswer)
 	if !f.env.Router.HasInterest(f.env.Account, f.apiPrefix()+request) {
-		timeout, problem = unheardTimeout, "no server is connected that answers "
+		timeout, problem = unheardTimeout, errors.New("no server is connected that answers")
 	}
 	ctx, cancel := context.WithCancel(parent)
 	defer cancel()
 	defer f.env.Clock.AfterFunc(timeout, cancel).Stop()
 	from, m := f.request(request)
 	m.Header, m.Payload = wire.HeaderBlock(api.StreamIdentityHeader, known), base.JSON(doc)
-	answer, err := q.Request(ctx, from, m)
+	answer, err := f.env.Router.Request(ctx, f.env.Account, from, m)
 	if err != nil {
-		return consumerInfo{}, errors.New(problem + f.apiPrefix() + request)
+		return consumerInfo{}, fmt.Errorf("%w %s", problem, m.Subject)
 	}
 	return readAnswer(request, answer)
 }
 
 // request returns an empty request to the origin's API, and the source that may publish it.
 func (f *fetcher) request(request string) (router.Source, *router.Msg) {
-	return router.RequestingOnly(f.env.Account, f.apiPrefix(), request), &router.Msg{Subject: []byte(f.apiPrefix() + request)}
+	m := &router.Msg{Subject: []byte(f.apiPrefix() + request), Reply: []byte(f.replyPrefix() + nuid.Next())}
+	return router.RequestingOnly(f.env.Account, f.apiPrefix(), request), m
 }
 
 func readAnswer(request string, m *router.Msg) (consumerInfo, error) {

@@ -4,8 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/nats-io/nuid"
-
 	"weir/internal/base"
 	"weir/internal/protocol/api"
 	"weir/internal/state/stream"
@@ -50,20 +48,6 @@ func (s *Source) apiPrefix() string {
 	return api.Prefix
 }
 
-// deliverSubject returns the subject that the origin's consumer delivers to. Each call returns a
-// new subject, unless the configuration names an existing consumer.
-func (s *Source) deliverSubject() string {
-	switch x := s.Config.External; {
-	case s.Config.Consumer != nil:
-		return s.Config.Consumer.DeliverSubject
-	case x != nil && x.DeliverPrefix != "":
-		return x.DeliverPrefix + "." + nuid.Next()
-	case s.isMirror:
-		return "$JS.M." + nuid.Next()
-	}
-	return "$JS.S." + nuid.Next()
-}
-
 const (
 	heartbeat         = time.Second
 	inactiveThreshold = 10 * time.Second // the origin then deletes an ephemeral consumer
@@ -71,7 +55,7 @@ const (
 
 // Consumer returns the consumer configuration that the source sends to its origin when nothing has
 // been copied yet.
-func (s *Source) Consumer() api.ConsumerConfig { return s.consumer(s.deliverSubject(), 0) }
+func (s *Source) Consumer() api.ConsumerConfig { return s.consumer(s.deliverSubject(false), 0) }
 
 // consumer returns the configuration of a consumer that delivers the origin's messages after the
 // sequence position.

@@ -16,7 +16,7 @@ import (
 func (s *Stream) mirrorsEnv() *mirrors.Env {
 	return &mirrors.Env{
 		Clock: s.env.Clocks.Stamping(), Log: s.env.Logger, Router: s.env.Router, Spawn: s.env.Spawn,
-		Account: s.acc, Domain: s.env.Domain, Stream: s.name,
+		Account: s.acc, Domain: s.env.Domain, Stream: s.name, ReplyV2: s.env.ReplyV2,
 		Replica: copyingReplica{s},
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/nats-io/nuid"
 
 	"weir/internal/jetstream/runner"
+	"weir/internal/protocol/api"
 	"weir/internal/router"
 	"weir/internal/state/consumer"
 	"weir/internal/state/groupstate"
@@ -26,7 +27,8 @@ func (c runnerClients) Publish(subj, reply string, header, payload []byte) {
 }
 
 func (c runnerClients) Ack(subj, reply string, payload []byte) {
-	c.env.Router.Publish(c.acc, router.Acknowledging, &router.Msg{Subject: []byte(subj), Reply: []byte(reply), Payload: payload})
+	from := router.Within(api.AnswersOf(api.AckPrefix, c.name, subj))
+	c.env.Router.Publish(c.acc, from, &router.Msg{Subject: []byte(subj), Reply: []byte(reply), Payload: payload})
 }
 
 func (c runnerClients) Confirm(replies []string) {

@@ -31,6 +31,7 @@ type Services struct {
 	// AckV2 reports whether consumers put the domain and the account into their subjects for acks
 	// and flow control. It may be nil.
 	AckV2    func() bool
+	ReplyV2  func() bool // see mirrors.Env
 	Logger   base.Logger
 	Accounts *account.Registry
 	Router   *router.Router

@@ -7,11 +7,15 @@ import (
 
 // Prefixes of the subjects that clients send to JetStream.
 const (
-	Prefix     = "$JS.API."                    // requests
-	NextPrefix = Prefix + "CONSUMER.MSG.NEXT." // pulls, which are among them
-	AckPrefix  = "$JS.ACK."
-	FlowPrefix = "$JS.FC." // answers to flow control
+	Prefix        = "$JS.API."                    // requests
+	NextPrefix    = Prefix + "CONSUMER.MSG.NEXT." // pulls, which are among them
+	AckPrefix     = "$JS.ACK."
+	FlowPrefix    = "$JS.FC."               // answers to flow control
+	RestorePrefix = "$JS.SNAPSHOT.RESTORE." // the chunks of a restore
 )
+
+// EventPrefix is the prefix of JetStream's advisories and metrics.
+const EventPrefix = "$JS.EVENT."
 
 // StreamIdentityHeader carries the identity of a stream. In a request it is the identity that the
 // client knows, and in a reply it is the stream's current identity. Mirrors and sources recognise

@@ -1,0 +1,62 @@
+package mirrors
+
+import (
+	"errors"
+
+	"github.com/nats-io/nuid"
+
+	"weir/internal/jetstream/runner"
+)
+
+// The permissions of a leaf node and the exports of an account name the subjects on which a copy
+// receives answers and deliveries. So a fetcher uses the subjects of nats-server:
+//
+//	answers      $JSC.R.<id>
+//	             $JSC.R.<domain or _>.<account hash>.<origin>.<consumer>.<id> with js_api_reply_v2
+//	deliveries   <deliver prefix or $JS>.M.<id> for a mirror, and .S.<id> for a source
+//
+// Rules that were written for Weir up to 0.4.0 may allow only the former subjects: answers below
+// _INBOX, and deliveries on <deliver prefix>.<id>. A server cannot read the rules of another one,
+// so a fetcher changes to the other set of subjects when its origin stays silent.
+
+// errNoAnswer means that a server listens to the origin's API, but no answer has arrived.
+var errNoAnswer = errors.New("no answer")
+
+// tryOtherSubjects changes between the subjects of nats-server and the former ones.
+func (f *fetcher) tryOtherSubjects() { f.formerSubjects = !f.formerSubjects }
+
+// replyPrefix returns the reply subject of a request without its last token. An origin in the same
+// account and domain answers to an inbox, because leaf nodes may be allowed to publish below
+// $JSC.R.
+func (f *fetcher) replyPrefix() string {
+	switch {
+	case f.Config.External == nil || f.formerSubjects:
+		return "_INBOX." + nuid.Next() + "."
+	case f.env.ReplyV2 == nil || !f.env.ReplyV2():
+		return "$JSC.R."
+	}
+	consumer := f.consumerName()
+	if f.Config.Consumer != nil {
+		consumer = f.Config.Consumer.Name
+	}
+	return "$JSC.R." + runner.Scope(f.domain, f.env.Account.Hash()) + f.Config.Name + "." + consumer + "."
+}
+
+// deliverSubject returns the subject that the origin's consumer delivers to. Each call returns a
+// new subject, unless the configuration names an existing consumer.
+func (s *Source) deliverSubject(former bool) string {
+	kind := ".S."
+	if s.isMirror {
+		kind = ".M."
+	}
+	switch x := s.Config.External; {
+	case s.Config.Consumer != nil:
+		return s.Config.Consumer.DeliverSubject
+	case x == nil || x.DeliverPrefix == "":
+		return "$JS" + kind + nuid.Next()
+	case former:
+		return x.DeliverPrefix + "." + nuid.Next()
+	default:
+		return x.DeliverPrefix + kind + nuid.Next()
+	}
+}

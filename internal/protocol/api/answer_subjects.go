@@ -1,0 +1,40 @@
+package api
+
+import "strings"
+
+// The subjects of acks and of answers to flow control exist in two versions (ADR-15). Version 2 has
+// two more tokens before the stream's name: the domain and a hash of the account.
+
+// scopeTokens returns how many tokens stand between the prefix and the stream's name in the subject
+// of an ack or of an answer to flow control.
+func scopeTokens(subj string) int {
+	shortest := 11
+	if strings.HasPrefix(subj, FlowPrefix) {
+		shortest = 7
+	}
+	if strings.Count(subj, ".")+1 >= shortest {
+		return 2
+	}
+	return 0
+}
+
+// AnswersOf returns the pattern for the subjects below AckPrefix or FlowPrefix that belong to the
+// consumers of a stream. The pattern has the version of the subject like.
+func AnswersOf(prefix, stream, like string) string {
+	return prefix + strings.Repeat("*.", scopeTokens(like)) + stream + ".>"
+}
+
+// ConsumerPrefix returns the subject of an ack or of an answer to flow control up to the dot after
+// the consumer's name. It returns "" for other subjects.
+func ConsumerPrefix(subj string) string {
+	if !strings.HasPrefix(subj, AckPrefix) && !strings.HasPrefix(subj, FlowPrefix) {
+		return ""
+	}
+	rest, ok := subj, true
+	for range 4 + scopeTokens(subj) {
+		if _, rest, ok = strings.Cut(rest, "."); !ok {
+			return ""
+		}
+	}
+	return subj[:len(subj)-len(rest)]
+}
