@@ -23,6 +23,9 @@ const (
 func (n *node) configuration() string {
 	w := n.world
 	text := fmt.Sprintf("server_name: %s\nport: %d\n%s\n", n.name, clientPort, w.accounts)
+	if n.tag != "" {
+		text += fmt.Sprintf("server_tags: [%s]\n", n.tag)
+	}
 	if w.options.Suspending {
 		text += fmt.Sprintf("ping_interval: %q\n", pingInterval)
 	}

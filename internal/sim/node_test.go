@@ -23,6 +23,7 @@ type node struct {
 	world    *world
 	index    int
 	name     string
+	tag      string // for placement; may be empty
 	disk     *disk
 	life     *life
 	lives    int

@@ -108,7 +108,7 @@ func (c *call) createConsumer(req *api.ConsumerCreateRequest, wrong *apierr.Erro
 		return err
 	}
 	if req.Config.Direct {
-		if err := c.checkIdentity(st); err != nil {
+		if err := c.checkIdentity(st, &req.Config); err != nil {
 			return err
 		}
 	}

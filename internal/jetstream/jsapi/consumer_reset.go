@@ -5,6 +5,7 @@ import (
 
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
+	"weir/internal/protocol/subject"
 	"weir/internal/protocol/wire"
 	"weir/internal/state/groupstate"
 )
@@ -34,7 +35,9 @@ func (c *call) consumerReset() *apierr.Error {
 			return apierr.JSConsumerNotFoundErr
 		}
 		if _, asked := wire.GetHeader(c.Header, api.StreamIdentityHeader); asked {
-			c.identify(st)
+			if _, err := c.identify(st, subject.NewFilter(info.Config.Filters()...)); err != nil {
+				return err
+			}
 		}
 		return c.answer(api.ConsumerResetResponse{Response: c.response(), ConsumerInfo: info, ResetSeq: r.Start})
 	}, func() {})

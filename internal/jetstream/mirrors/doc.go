@@ -58,4 +58,18 @@
 //
 // A mirror also records the sequence at which its origin begins, even if there is no message yet.
 // Otherwise it might reuse a sequence after it is promoted to a normal stream.
+//
+// # Origins that lose messages
+//
+// An origin that restarts empty, or continues after a survey, gives sequences again. Its leader
+// first begins a new life (groupstate.BeginLife), which has a new identity and the former life as
+// an ancestor. That entry also interrupts the consumers of mirrors and sources, so that they ask
+// again.
+//
+// An origin whose server was set back does not know of its loss. So each request has a
+// stream.Bookmark, and the origin answers with the sequence at which the two part, if they do. The
+// same helps a restored copy, which has no identity to compare, and a copy of a mirror.
+//
+// A fetcher never confirms a message that its bookmark shows to be new although its sequence was
+// copied. A source goes back to that message. A mirror cannot, and stops.
 package mirrors

@@ -2,7 +2,6 @@ package mirrors
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,7 +13,6 @@ import (
 	"weir/internal/protocol/subject"
 	"weir/internal/protocol/wire"
 	"weir/internal/router"
-	"weir/internal/state/groupstate"
 	"weir/internal/state/stream"
 )
 
@@ -216,102 +214,6 @@ func (f *fetcher) findFormer() *copied {
 	return former
 }
 
-var errOriginReplaced = errors.New("a new stream has the name of the origin")
-
-// startOver handles an origin that is not the stream that was copied so far. It makes the next
-// consumer begin with the first message that the copying stream lacks.
-func (f *fetcher) startOver(c *consumerInfo, position uint64) error {
-	f.former = new(copied)
-	if err := f.propose(&groupstate.SetOriginIdentity{Origin: f.key, Identity: f.afterAncestor(c, position)}); err != nil {
-		return err
-	}
-	return errOriginReplaced
-}
-
-// afterAncestor returns the identity to record for an origin that was restored from a backup of a
-// stream that was copied before. That identity makes the source continue after the messages that
-// both streams share. For any other origin, afterAncestor returns "".
-func (f *fetcher) afterAncestor(c *consumerInfo, position uint64) string {
-	shared, found := stream.SharedWith(c.ancestors, f.identity)
-	if !found && c.ancestors != "" { // an application may have created the origin before the restore
-		f.env.Headers(func(header []byte) bool {
-			from, _ := wire.GetHeader(header, headerSource)
-			if seq, identity, isCopy := stream.CopyOf(string(from), f.Config); isCopy {
-				position = seq
-				shared, found = stream.SharedWith(c.ancestors, identity)
-			}
-			return !found && f.ctx.Err() == nil
-		})
-	}
-	if !found {
-		return ""
-	}
-	return stream.IdentityAfter(c.identity, min(position, shared))
-}
-
-// checkIdentity records the origin's identity. If the origin of a source has a new identity, its
-// messages are copied from the start, which requires another consumer. A mirror also records the
-// sequence at which the origin begins, because no earlier message will ever arrive.
-func (f *fetcher) checkIdentity(c *consumerInfo, position uint64) error {
-	known, now := f.identity, &groupstate.SetOriginIdentity{Origin: f.key, Identity: f.identity}
-	if c.identity != "" {
-		now.Identity = c.identity
-	}
-	if !f.isMirror && known != "" && known != now.Identity {
-		now.Identity = cmp.Or(f.afterAncestor(c, position), now.Identity)
-	}
-	if f.isMirror && f.Config.Consumer == nil {
-		now.Before = c.start()
-		if f.lacksMessages(c, position) {
-			now.Identity = replacedMark + c.identity
-		}
-	}
-	if last, _ := f.env.Last(); now.Identity == known && now.Before <= last {
-		return nil
-	}
-	f.identity = now.Identity
-	if err := f.propose(now); err != nil || known == "" || known == now.Identity || f.isMirror {
-		return err
-	}
-	return errOriginReplaced
-}
-
-// replacedMark is the prefix of the identity that a mirror records when its origin is not the
-// stream that its messages came from. The mirror uses the origin's sequences, so it continues after
-// its last sequence and lacks the new origin's messages up to there.
-const replacedMark = "-"
-
-// lacksMessages reports whether the mirror's origin was replaced (see replacedMark). From then on,
-// stream info reports that messages are missing.
-func (f *fetcher) lacksMessages(c *consumerInfo, position uint64) bool {
-	isSame := c.identity != "" && c.identity == f.identity
-	isMarked := f.identity == replacedMark+c.identity
-	var lacks *apierr.Error
-	shared, isRestored := stream.SharedWith(c.ancestors, f.identity)
-	if isMarked || isRestored && shared < position || position > 0 && !isSame && !isRestored && f.isOtherStream() {
-		lacks = apierr.JSMirrorConsumerSetupFailedErrF(errMirrorLacks)
-	}
-	if lacks != nil && !isMarked {
-		f.env.Log.Warnf("Stream %s > %s mirrors %s: %v", f.Account, f.stream, f.Config.Name, errMirrorLacks)
-	}
-	f.inbox.setLacks(lacks)
-	return lacks != nil
-}
-
-// isOtherStream reports whether the origin cannot be the stream that the mirror's last message came
-// from. That is the case if the origin has not reached that message's sequence, or if its first
-// message has no higher sequence but is newer. A stream that was moved or restored still counts as
-// the same stream.
-func (f *fetcher) isOtherStream() bool {
-	origin, err := f.ask("STREAM.INFO."+f.Config.Name, struct{}{})
-	last, at := f.env.Last()
-	is := &origin.State
-	return err == nil && (is.LastSeq < last || is.Msgs > 0 && is.FirstSeq <= last && is.FirstTime.UnixNano() > at)
-}
-
-var errMirrorLacks = errors.New("the origin was deleted and created again, or restored from an older backup, and the mirror lacks some of its messages. " +
-	"To copy them, delete the mirror and create it again")
-
 // storeDelivered stores the delivered messages until the consumer fails or the fetcher is
 // cancelled.
 func (f *fetcher) storeDelivered(c *consumerInfo) error {
@@ -325,7 +227,7 @@ func (f *fetcher) storeDelivered(c *consumerInfo) error {
 		case <-f.inbox.wake:
 		}
 		queue, broken := f.inbox.take()
-		if err := f.storeAll(queue); err != nil {
+		if err := f.storeChecked(queue); err != nil {
 			return err
 		}
 		if broken == errSilent && f.Config.Consumer != nil && !f.inbox.hasDelivered() {

@@ -122,14 +122,13 @@ func (in *inbox) addStatusLocked(code int, m *router.Msg) {
 		in.addFlowControlLocked(string(m.Reply))
 	case isHeartbeat:
 		stalled, isStalled := wire.GetHeader(m.Header, "Nats-Consumer-Stalled")
-		if isStalled {
-			in.addFlowControlLocked(string(stalled))
-		}
 		n, err := strconv.ParseUint(string(last), 10, 64)
 		switch {
 		case err == nil && n+1 != in.next:
 			in.failure = fmt.Errorf("the consumer is at %d, %d is due", n, in.next)
-		case in.isEphemeral && !isStalled: // the pending messages were deleted from the origin
+		case isStalled:
+			in.addFlowControlLocked(string(stalled))
+		case in.isEphemeral: // the pending messages were deleted from the origin
 			in.pending = 0
 		}
 	}

@@ -212,8 +212,10 @@ func (f *fetcher) answerFlowControl(reply string) {
 // consumerInfo holds the fields that fetchers use from the answer to a consumer request or a stream
 // info request.
 type consumerInfo struct {
-	identity  string             // the origin's identity; "" if the origin sends none
-	ancestors string             // the origin's ancestors; see stream.SharedWith
+	identity  string // the origin's identity; "" if the origin sends none
+	ancestors string // the origin's ancestors; see stream.SharedWith
+	wentBack  bool   // the origin differs from its copy after the sequence shared
+	shared    uint64
 	Name      string             `json:"name"`
 	Config    api.ConsumerConfig `json:"config"`
 	Delivered api.SequenceInfo   `json:"delivered"`
@@ -249,6 +251,9 @@ func (f *fetcher) askIn(parent context.Context, request string, doc any) (consum
 	defer f.env.Clock.AfterFunc(timeout, cancel).Stop()
 	from, m := f.request(request)
 	m.Header, m.Payload = wire.HeaderBlock(api.StreamIdentityHeader, known), base.JSON(doc)
+	if b := f.bookmark(); b.Seq > 0 {
+		m.Header = wire.SetHeader(m.Header, api.BookmarkHeader, b.String())
+	}
 	answer, err := f.env.Router.Request(ctx, f.env.Account, from, m)
 	if err != nil {
 		return consumerInfo{}, fmt.Errorf("%w %s", problem, m.Subject)
@@ -273,6 +278,10 @@ func readAnswer(request string, m *router.Msg) (consumerInfo, error) {
 	identity, _ := wire.GetHeader(m.Header, api.StreamIdentityHeader)
 	ancestors, _ := wire.GetHeader(m.Header, api.StreamAncestorsHeader)
 	answer.identity, answer.ancestors = string(identity), string(ancestors)
+	shared, _ := wire.GetHeader(m.Header, api.SharedHeader)
+	if seq, err := strconv.ParseUint(string(shared), 10, 64); err == nil {
+		answer.wentBack, answer.shared = true, seq
+	}
 	if answer.Error != nil {
 		return answer.consumerInfo, answer.Error
 	}

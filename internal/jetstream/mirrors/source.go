@@ -118,6 +118,9 @@ func (s *Source) consumerMetadata() map[string]string {
 	return m
 }
 
+// IsOfMirror reports whether a consumer is created for a mirror.
+func IsOfMirror(c *api.ConsumerConfig) bool { return c.Metadata[mirrorMetadata+"stream"] != "" }
+
 // IsOrphan reports whether a consumer was created for a stream of this domain that no longer exists
 // or no longer has that source. find returns a stream's configuration, or nil if the configuration
 // is unknown.

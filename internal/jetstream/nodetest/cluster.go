@@ -241,7 +241,7 @@ func (c *Cluster) CreateStream(cfg api.StreamConfig, on ...*Server) {
 	if err != nil {
 		c.T.Fatal(err)
 	}
-	c.Propose(&meta.StreamCreate{Account: on[0].Account.Name(), Config: raw, Cluster: "test", Nodes: IDs(on)})
+	c.Propose(&meta.StreamCreate{Account: on[0].Account.Name(), Config: raw, Cluster: "test", Nodes: IDs(on), Preferred: on[0].Node.ID()})
 	c.Leader(cfg.Name)
 	c.Until("replicas of "+cfg.Name, func() bool {
 		return !slices.ContainsFunc(on, func(h *Server) bool { return h.Stream(cfg.Name) == nil })

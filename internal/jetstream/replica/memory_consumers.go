@@ -52,15 +52,20 @@ func (s *Stream) savedConsumers() []stores.SavedConsumer {
 	return slices.DeleteFunc(list, func(c stores.SavedConsumer) bool { return c.Stream != "" && c.Stream != owner })
 }
 
-// recreateMemoryStream recreates a memory stream whose replicas have all restarted, with the
-// consumers that this node has kept on disk. They go through the log like the consumers of a
+// beginAgain recreates a stream that has lost all its replicas, in a new life. A memory stream gets
+// the consumers that this node has kept on disk. They go through the log like the consumers of a
 // backup. So no client sees the stream without them, and a new leader can finish the work.
-func (s *Stream) recreateMemoryStream(ctx context.Context, a *meta.Assignment, exists bool) error {
-	list := s.savedConsumers()
+func (s *Stream) beginAgain(ctx context.Context, a *meta.Assignment, exists bool) error {
+	var list []stores.SavedConsumer
+	if s.memory {
+		list = s.savedConsumers()
+	}
 	if !exists {
-		s.env.Logger.Noticef("JetStream memory stream %s > %s lost its messages in a restart; %s again", s.account, s.name,
-			base.Counted(len(list), "consumer starts", "consumers start"))
-		if err := s.proposeOK(ctx, &groupstate.Init{Config: *a.Config, Created: a.Created, Loading: true}); err != nil {
+		if len(list) > 0 {
+			s.env.Logger.Noticef("JetStream memory stream %s > %s lost its messages in a restart; %s again", s.account, s.name,
+				base.Counted(len(list), "consumer starts", "consumers start"))
+		}
+		if err := s.proposeOK(ctx, &groupstate.Init{Config: *a.Config, Created: a.Created, Account: a.Account, Loading: true}); err != nil {
 			return err
 		}
 	}
@@ -79,6 +84,9 @@ func (s *Stream) recreateMemoryStream(ctx context.Context, a *meta.Assignment, e
 		if r.Err != nil {
 			s.env.Logger.Warnf("JetStream consumer %q of memory stream %s > %s cannot be created again: %v", c.Config.Name, s.account, s.name, r.Err)
 		}
+	}
+	if err := s.beginLife(ctx, a); err != nil {
+		return err
 	}
 	return s.proposeOK(ctx, &groupstate.LoadEnd{Last: last})
 }

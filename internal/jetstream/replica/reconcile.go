@@ -55,6 +55,11 @@ func (s *Stream) reconcileStep() (done bool, err error) {
 	if err := s.putConfig(ctx, a); err != nil {
 		return false, err
 	}
+	if s.LifeIsDue() {
+		if err := s.beginLife(ctx, a); err != nil {
+			return false, err
+		}
+	}
 	if err := s.leaveGap(ctx); err != nil {
 		return false, err
 	}
@@ -81,8 +86,8 @@ func (s *Stream) putConfig(ctx context.Context, a *meta.Assignment) error {
 		}
 	})
 	switch {
-	case loading || !exists && s.memory && len(s.savedConsumers()) > 0:
-		if err := s.recreateMemoryStream(ctx, a, exists); err != nil || !loading {
+	case loading || !exists && a.MayHaveRestarted():
+		if err := s.beginAgain(ctx, a, exists); err != nil || !loading {
 			return err
 		}
 		return s.putConfig(ctx, a) // the configuration may have changed since the loading began

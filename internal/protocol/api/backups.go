@@ -7,10 +7,6 @@ import (
 	"time"
 )
 
-// StreamAncestorsHeader comes with StreamIdentityHeader in the answers of a stream that was
-// restored from the bucket. It names the streams whose messages the stream begins with.
-const StreamAncestorsHeader = "Weir-Stream-Ancestors"
-
 // BackupsRestoreRequest asks to restore streams that have backups in the bucket and do not exist.
 // The zero value asks for the latest backups of all such streams. Only the system account may set
 // Account; if it leaves Account empty, the request covers all accounts.

@@ -52,6 +52,7 @@ const (
 	KindTake              Kind = 35
 	KindRaise             Kind = 36
 	KindLoadOps           Kind = 37
+	KindBeginLife         Kind = 38
 )
 
 // Origin says who proposed a command, so that its result reaches the waiting client. Seq numbers

@@ -13,6 +13,8 @@ func (a *applier) copy() error {
 	origin := string(r.Bytes(r.Uvarint()))
 	var refused *apierr.Error
 	var replaces []stream.Replaced
+	before := a.stream.Bookmark(origin)
+	latest := before.Time
 	for len(r.Rest) > 0 && refused == nil {
 		c := decodeCopied(r)
 		if r.Bad {
@@ -22,7 +24,13 @@ func (a *applier) copy() error {
 		if result.Stored {
 			a.stored(result.Previous)
 		}
+		if result.Err == nil && c.Seq > before.Seq {
+			latest = max(latest, c.Time)
+		}
 		refused, replaces = result.Err, append(replaces, result.Replaces...)
+	}
+	if a.level >= LivesLevel && latest > 0 {
+		a.stream.SetBookmark(origin, latest)
 	}
 	return a.reply(Reply{Err: refused, Replaces: replaces})
 }

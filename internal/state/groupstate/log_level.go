@@ -20,6 +20,7 @@ const (
 	RecentOpsLevel  = 5 // the operations of consumer.HasRecentOps
 	JobsLevel       = 5 // consumer.Jobs, LoadOps and ReturnedToOne
 	EscapedLevel    = 6 // ReturnedToOne with an escaped name; see package ascii
+	LivesLevel      = 6 // BeginLife, and the times of stream.Bookmark
 )
 
 // keyLevel is the key of Machine.level, which is stored as a uvarint. No key of a stream or of a

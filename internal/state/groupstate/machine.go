@@ -152,7 +152,7 @@ func (m *Machine) Apply(index uint64, cmd []byte, out *Effects) error {
 		return fmt.Errorf("entry %d: %w", index, err)
 	}
 	a := applier{Machine: m, index: index, origin: origin, mine: origin.Proposer == m.self, body: base.Decoder{Rest: body}}
-	if m.exists == (kind == KindInit) || m.exists && m.stream.Loading() != loads(kind) {
+	if m.exists == (kind == KindInit) || m.exists && m.stream.Loading() != loads(kind) && kind != KindBeginLife {
 		return a.rejectOutOfOrder(kind)
 	}
 	if kind >= KindStoreAndAck {
@@ -244,6 +244,7 @@ var appliers = [...]func(*applier) error{
 	KindAcksDelivered:     (*applier).acksDelivered,
 	KindTake:              (*applier).take,
 	KindRaise:             document((*applier).raise),
+	KindBeginLife:         document((*applier).beginLife),
 }
 
 // document applies a command whose body is JSON.

@@ -150,6 +150,10 @@ func (a *Assignment) ReplicaOn(node base.NodeID) (r base.Replica, wanted, ok boo
 // IsInitial reports whether the replica is one that bootstraps the group.
 func (a *Assignment) IsInitial(id base.ReplicaID) bool { return withID(a.Initial, id) >= 0 }
 
+// MayHaveRestarted reports whether earlier replicas than the initial ones may have had the stream.
+// A restart of the group clears Preferred, and only an update sets it again.
+func (a *Assignment) MayHaveRestarted() bool { return a.Preferred == 0 || a.ConfigVersion > 1 }
+
 // Nodes returns the nodes of the wanted replicas, in order.
 func (a *Assignment) Nodes() []base.NodeID {
 	nodes := make([]base.NodeID, len(a.Replicas))

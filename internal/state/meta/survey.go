@@ -54,6 +54,9 @@ func (a *Assignment) Asks(id base.ReplicaID) bool {
 	return a.Survey != nil && !slices.ContainsFunc(a.Survey.Remains, func(r Remains) bool { return r.Replica == id })
 }
 
+// FollowsSurvey reports whether the group still consists of the replica that a survey has chosen.
+func (a *Assignment) FollowsSurvey() bool { return a.Seed != nil && slices.Equal(a.Members, a.Initial) }
+
 // isGone reports whether a member will never vote again: its data is lost, its node returned with
 // another store, or an operator removed its node while that was down.
 func (t *transition) isGone(a *Assignment, r base.Replica) bool {

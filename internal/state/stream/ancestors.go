@@ -49,14 +49,28 @@ func ExtendAncestors(former map[string]uint64, last, skipped uint64) {
 // sequence up to which this stream has only messages that the ancestor had too.
 func (o *origins) Ancestors() string {
 	var list []string
-	keys := slices.Sorted(maps.Keys(o.known))
-	slices.SortStableFunc(keys, func(a, b string) int { return cmp.Compare(o.known[b].last, o.known[a].last) })
-	for _, key := range keys {
-		if identity, ok := strings.CutPrefix(key, ancestorKey); ok && len(list) < maxAncestors && isToken(identity) {
+	for _, key := range o.ancestorKeys() {
+		if identity := key[len(ancestorKey):]; len(list) < maxAncestors && isToken(identity) {
 			list = append(list, IdentityAfter(identity, o.known[key].last))
 		}
 	}
 	return strings.Join(list, " ")
+}
+
+// ancestorKeys returns the keys of the ancestors. The ancestor that shares most comes first.
+func (o *origins) ancestorKeys() []string {
+	keys := slices.DeleteFunc(slices.Sorted(maps.Keys(o.known)), func(key string) bool { return !strings.HasPrefix(key, ancestorKey) })
+	slices.SortStableFunc(keys, func(a, b string) int { return cmp.Compare(o.known[b].last, o.known[a].last) })
+	return keys
+}
+
+// keepAncestors forgets all but the n ancestors that share most with the stream.
+func (o *origins) keepAncestors(n int) {
+	keys := o.ancestorKeys()
+	for _, key := range keys[min(n, len(keys)):] {
+		delete(o.known, key)
+		o.dirty[key] = struct{}{}
+	}
 }
 
 // isToken reports whether an identity from a backup is safe in a header.

@@ -3,7 +3,6 @@ package stream
 import (
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -85,15 +84,16 @@ func (o *origins) load(store *ApplyStore) error {
 
 func (o *origins) flush(store *ApplyStore) {
 	for _, key := range slices.Sorted(maps.Keys(o.dirty)) {
-		x := o.known[key]
+		x, exists := o.known[key]
+		if !exists {
+			store.Unset(append([]byte{keyOrigin}, key...))
+			continue
+		}
 		value := append(binary.AppendUvarint(nil, x.last), x.identity...)
 		store.Set(append([]byte{keyOrigin}, key...), value)
 	}
 	clear(o.dirty)
 }
-
-// Identity distinguishes the stream from every other one that has or had its name.
-func (s *Stream) Identity() string { return base.ShortName(fmt.Sprint(s.cfg.Name, "\x00", s.created)) }
 
 // OriginIdentity returns the identity of an origin from the last SetOriginIdentity, or "" if it is
 // unknown. origin is an OriginKey.
@@ -141,7 +141,7 @@ func (o *origins) CopiedWhole(src *api.StreamSource) (last uint64, identity stri
 // not name any more.
 func (o *origins) HadOtherOrigins() bool {
 	for origin := range o.known {
-		if _, named := o.named[origin]; !named && !strings.HasPrefix(origin, ancestorKey) {
+		if _, named := o.named[origin]; !named && !strings.HasPrefix(origin, "*") { // an ancestor or a bookmark
 			return true
 		}
 	}

@@ -44,6 +44,7 @@ type Stream struct {
 	store     *ApplyStore
 	cfg       api.StreamConfig
 	created   int64 // Unix nanoseconds
+	life      life
 	transform *subject.Transform
 
 	schedules schedules
@@ -95,6 +96,7 @@ type header struct {
 	Config  api.StreamConfig `json:"config"`
 	Created int64            `json:"created"`
 	Loading bool             `json:"loading,omitempty"`
+	Life    life             `json:"life,omitzero"`
 }
 
 // Open loads the stream from store. ok is false if there is none: the next call must be Init.
@@ -120,7 +122,7 @@ func Open(store *ApplyStore) (s *Stream, ok bool, err error) {
 	if err := json.Unmarshal(value[1:], &h); err != nil {
 		return nil, false, base.Corruptf("stream header: %w", err)
 	}
-	s.created, s.loading = h.Created, h.Loading
+	s.created, s.loading, s.life = h.Created, h.Loading, h.Life
 	if err := s.setConfig(h.Config); err != nil {
 		return nil, false, base.Corruptf("stream header: %w", err)
 	}
@@ -167,7 +169,7 @@ func (s *Stream) restartAging() {
 }
 
 func (s *Stream) saveHeader() {
-	doc := base.JSON(header{s.cfg, s.created, s.loading})
+	doc := base.JSON(header{s.cfg, s.created, s.loading, s.life})
 	s.store.Set([]byte{keyHeader}, append([]byte{headerFormat}, doc...))
 }
 
@@ -209,7 +211,7 @@ func (s *Stream) Flush() {
 // Hash returns a hash of the state that the stream keeps in addition to its messages.
 func (s *Stream) Hash() uint64 {
 	h := fnv.New64a()
-	h.Write(base.JSON(header{s.cfg, s.created, s.loading}))
+	h.Write(base.JSON(header{s.cfg, s.created, s.loading, s.life}))
 	h.Write([]byte(s.ids.last))
 	fmt.Fprint(h, s.ttls.spared, s.ttls.keys, s.ttls.at, s.schedules.active, s.schedules.next)
 	for _, seq := range slices.Sorted(maps.Keys(s.schedules.zoned)) {

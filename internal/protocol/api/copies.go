@@ -1,0 +1,13 @@
+package api
+
+// These headers come with StreamIdentityHeader between a mirror or source and its origin.
+const (
+	// StreamAncestorsHeader is in the answers of a stream that was restored from the bucket, or has
+	// begun a new life. It names the streams whose messages the stream begins with.
+	StreamAncestorsHeader = "Weir-Stream-Ancestors"
+	// BookmarkHeader is in requests, and says how far the origin was copied.
+	BookmarkHeader = "Weir-Bookmark"
+	// SharedHeader is in the answers of a stream that has gone back behind the bookmark. It has the
+	// sequence after which the stream and its copy differ.
+	SharedHeader = "Weir-Shared-Sequence"
+)
