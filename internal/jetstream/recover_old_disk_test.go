@@ -227,10 +227,10 @@ func TestOnlyReplicaIsSetBack(t *testing.T) {
 			t.Errorf("after a restart: sequence %d, warning %t", seq, warns)
 		}
 		older := copyDisk(h)
-		publishMany(c, "S", 5, "lost")
-		time.Sleep(time.Second) // the other servers learn the length of the log
+		publishMany(c, "S", 100, strings.Repeat("lost", 150)) // the log reaches its next file
+		time.Sleep(time.Second)                               // the other servers learn the length of the log
 		first, warns := restartAndPublish(older)
-		if first < 100_000 || !warns {
+		if first < 100_000 || first > 2_000_000 || !warns {
 			t.Errorf("after it was set back: sequence %d, warning %t", first, warns)
 		}
 		time.Sleep(time.Second)

@@ -113,7 +113,7 @@ func TestGapOfAnySize(t *testing.T) {
 		r.Must(r.App, "STREAM.PURGE.LEAP", fmt.Sprintf(`{"seq":%d}`, leap))
 		r.Publish("LEAP.2", 1)
 		servertest.UntilCopied(r.Ctx, t, r.JS, "LEAPM", leap)
-		if a := r.Ask(r.App, "STREAM.INFO.LEAPM", `{"deleted_details":true}`); a.Error == nil || !strings.Contains(a.Error.Description, "too many to list") {
+		if a := r.Ask(r.App, "STREAM.INFO.LEAPM", `{"deleted_details":true}`); a.Error == nil || !strings.Contains(a.Error.Description, "too many to list: the stream has no messages from sequence") {
 			t.Fatalf("%s", a.Raw)
 		}
 		if n := r.Info("LEAPM").State.NumDeleted; n != leap-2 {

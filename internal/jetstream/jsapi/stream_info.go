@@ -1,6 +1,7 @@
 package jsapi
 
 import (
+	"cmp"
 	"fmt"
 
 	"weir/internal/base"
@@ -48,15 +49,15 @@ func (c *call) streamInfo() *apierr.Error {
 	return c.answer(doc)
 }
 
-// errTooManyDeleted is the refusal to list the deleted sequences. A mirror may have a gap of any
-// size.
-var errTooManyDeleted = fmt.Errorf("more than %d deleted messages are too many to list", maxDeleted)
-
-// listDeleted fills in the sequences without a message.
+// listDeleted fills in the sequences without a message. A stream that has skipped sequences may
+// have a gap of any size. The refusal then names the gap, because clients would take a part of the
+// list for the whole.
 func listDeleted(st *replica.Stream, state *api.StreamState) error {
-	fits := true
+	var tooMany error
 	err := st.Store().Reader().Deleted(func(first, last uint64) bool {
-		if fits = last-first < uint64(maxDeleted-len(state.Deleted)); !fits {
+		if last-first >= uint64(maxDeleted-len(state.Deleted)) {
+			tooMany = fmt.Errorf("more than %d deleted messages are too many to list: the stream has no messages from sequence %d to %d, "+
+				"and lacks %d before", maxDeleted, first, last, len(state.Deleted))
 			return false
 		}
 		for seq := first; seq <= last; seq++ {
@@ -64,10 +65,7 @@ func listDeleted(st *replica.Stream, state *api.StreamState) error {
 		}
 		return true
 	})
-	if err == nil && !fits {
-		return errTooManyDeleted
-	}
-	return err
+	return cmp.Or(err, tooMany)
 }
 
 // listSubjects fills in a page of the subjects that the filter matches.

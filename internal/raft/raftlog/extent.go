@@ -20,10 +20,16 @@ func (l *Log) Syncs() <-chan struct{} { return l.syncs }
 
 // Distance returns roughly how many bytes lie between a place and a later place.
 func (l *Log) Distance(from, to uint64) uint64 {
-	if files := to>>offsetBits - from>>offsetBits; files > 0 {
-		return (files + 1) * uint64(l.opts.SegmentSize)
+	const offset = 1<<offsetBits - 1
+	files, bytes := maker{size: l.opts.SegmentSize}, to&offset
+	for number := from >> offsetBits; number < to>>offsetBits; number++ {
+		size := uint64(files.sizeOf(number))
+		if number == from>>offsetBits && from&offset > size { // the file is longer than usual
+			size = max(from&offset, uint64(l.opts.SegmentSize))
+		}
+		bytes += size
 	}
-	return to - from
+	return bytes - from&offset
 }
 
 // HighestReplica returns the highest ID of a replica that the log has, or knows as removed.
