@@ -7,7 +7,8 @@ import "time"
 type Clock interface {
 	Now() time.Time
 	// Elapsed returns the monotonic time since an arbitrary moment, which is always positive.
-	// Setting the clock does not change it.
+	// Setting the clock does not change it. Like timers, it may stand still while the machine
+	// sleeps, which then looks like a clock that was set forward.
 	Elapsed() time.Duration
 	// AfterFunc runs f in its own goroutine after d, unless stopped before.
 	AfterFunc(d time.Duration, f func()) Timer

@@ -216,3 +216,29 @@ func TestWrongClockStartsManyTimes(t *testing.T) {
 		}
 	})
 }
+
+// TestAllClocksAreSet publishes right after all clocks were set, at once or one after the other.
+// The message must stay for its max_age, and no longer.
+func TestAllClocksAreSet(t *testing.T) {
+	t.Parallel()
+	for _, set := range []struct{ by, apart time.Duration }{{2 * time.Hour, 0}, {-2 * time.Hour, 0}, {2 * time.Hour, time.Second}} {
+		synctest.Test(t, func(t *testing.T) {
+			c, clocks := startWithClocks(t, 3)
+			cfg := nodetest.StreamConfig("S", api.FileStorage, 1)
+			cfg.MaxAge = 30 * time.Second
+			c.CreateStream(cfg, c.All[0])
+			time.Sleep(peers.CompareEvery + time.Second)
+			for _, h := range c.All {
+				clocks[h].Set(set.by)
+				time.Sleep(set.apart)
+			}
+			c.Publish("S")
+			for _, want := range []uint64{1, 0} {
+				time.Sleep(20 * time.Second)
+				if n := c.All[0].Stream("S").Store().Reader().State().Msgs; n != want {
+					t.Errorf("%+v: the stream has %d messages, want %d", set, n, want)
+				}
+			}
+		})
+	}
+}

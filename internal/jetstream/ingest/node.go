@@ -29,8 +29,10 @@ type Config struct {
 	Clock     base.Clock
 	// Stamp returns the timestamp for a message that is stored while Clock shows now. If Stamp is
 	// nil, the timestamp is now.
-	Stamp  func(now time.Time) time.Time
-	Logger base.Logger
+	Stamp func(now time.Time) time.Time
+	// TimeInDoubt, unless nil, reports that Stamp cannot tell the time for a moment.
+	TimeInDoubt func() bool
+	Logger      base.Logger
 	// Batches and Backlog are the limits until SetLimits changes them.
 	Batches BatchLimits
 	Backlog BacklogLimits

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"weir/internal/protocol/apierr"
 	"weir/internal/raft/rafthost"
@@ -31,6 +32,9 @@ func (in *Ingest) proposeGathered() bool {
 	return leads
 }
 
+// doubtPause is how long messages wait before the ingest asks again whether the time is known.
+const doubtPause = 10 * time.Millisecond
+
 // propose returns the reply subjects of the messages that the group refused.
 func (in *Ingest) propose() (refused []string, leads bool) {
 	in.mu.Lock()
@@ -38,6 +42,10 @@ func (in *Ingest) propose() (refused []string, leads bool) {
 	in.queued = false
 	if in.role != leading {
 		return nil, false
+	}
+	if in.node.TimeInDoubt != nil && in.node.TimeInDoubt() {
+		in.node.Clock.AfterFunc(doubtPause, in.More)
+		return nil, true
 	}
 	for in.mayProposeLocked() && !in.exceedsInflightLocked() && !in.awaitsHoldLocked() {
 		b := in.nextLocked()

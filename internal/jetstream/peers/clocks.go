@@ -55,6 +55,11 @@ type Clocks struct {
 	// counted are the readings that decide the time. Every publish reads them, without a lock.
 	counted atomic.Pointer[[]reading]
 
+	// readFor is the zero time of this server's clock when the counted readings were requested.
+	readFor atomic.Int64
+	// rereading means that the clocks are being read because this server's clock has jumped.
+	rereading atomic.Bool
+
 	mu      sync.Mutex
 	others  map[base.NodeID]reading
 	verdict verdict
@@ -74,7 +79,6 @@ type reading struct {
 const readingsKept = 24 * time.Hour
 
 // methodClock returns the time of a server's clock.
-// compat(0.3.0): that release answers with an error.
 var methodClock = rpc.Method[rpc.None, time.Time]{Number: 32, Limit: 2 * time.Second}
 
 // NewClocks returns Clocks without any reading, and registers the handler for other servers' calls.
@@ -106,9 +110,47 @@ func (c *Clocks) Compare() {
 	c.comparing.Run(c.cfg.Spawn, func() { c.Read(c.cfg.Context) })
 }
 
-// Read is like Compare, but waits for the answers until ctx ends.
-func (c *Clocks) Read(ctx context.Context) {
-	asked := c.cfg.Clock.Elapsed()
+// zeroTime returns what this server's clock implies for the elapsed time 0, in Unix nanoseconds.
+func (c *Clocks) zeroTime() int64 { return c.cfg.Clock.Now().UnixNano() - int64(c.cfg.Clock.Elapsed()) }
+
+// rereadTime is how long messages wait at most for the other clocks after a jump of this one.
+const rereadTime = 500 * time.Millisecond
+
+// InDoubt reports whether this server's clock has jumped since the others were read, and has them
+// read again if so. Only new readings can tell a wrong clock from clocks that were all set, or from
+// a machine that has slept, which stops its elapsed time.
+func (c *Clocks) InDoubt() bool {
+	if len(*c.counted.Load()) == 0 || time.Duration(c.zeroTime()-c.readFor.Load()).Abs() <= clockTolerance {
+		return false
+	}
+	if c.rereading.CompareAndSwap(false, true) {
+		c.cfg.Spawn(c.reread)
+	}
+	return c.cfg.Context.Err() == nil
+}
+
+// reread ends the doubt. The verdict follows a little later, so that the messages that have waited
+// are stored before leaderships move.
+func (c *Clocks) reread() {
+	ctx, cancel := context.WithTimeout(c.cfg.Context, rereadTime)
+	defer cancel()
+	c.takeReadings(ctx)
+	c.rereading.Store(false)
+	if c.cfg.Pause(rereadTime) {
+		c.Compare()
+	}
+}
+
+// Beat is to be called every PauseBeat. It notices a jump of this server's clock. While the clocks
+// disagree it compares them, because the others may be set a moment later.
+func (c *Clocks) Beat() {
+	if !c.InDoubt() && c.Problem() != nil {
+		c.Compare()
+	}
+}
+
+func (c *Clocks) takeReadings(ctx context.Context) {
+	asked, zero := c.cfg.Clock.Elapsed(), c.zeroTime()
 	methodClock.CallAll(ctx, c.cfg.Calls, rpc.None{}, func(from base.NodeID, shown time.Time, err error) {
 		if err != nil {
 			return
@@ -119,7 +161,15 @@ func (c *Clocks) Read(ctx context.Context) {
 		c.others[from] = reading{shown, (asked + now) / 2}
 	})
 	c.mu.Lock()
+	defer c.mu.Unlock()
 	c.counted.Store(new(c.chooseLocked()))
+	c.readFor.Store(zero)
+}
+
+// Read is like Compare, but waits for the answers until ctx ends.
+func (c *Clocks) Read(ctx context.Context) {
+	c.takeReadings(ctx)
+	c.mu.Lock()
 	before := c.verdict
 	c.verdict.by, c.verdict.majority = median(c.offsets(nil, c.cfg.Clock.Now()))
 	now := c.verdict
@@ -250,8 +300,11 @@ const firstReading = 10 * time.Second
 
 // Wait returns a time for which no message may expire, after which the caller must ask again. That
 // happens at the start, before another clock was read, because this server's clock may not have
-// been set since the machine was switched on.
+// been set since the machine was switched on. It also happens while the time is InDoubt.
 func (c *Clocks) Wait() time.Duration {
+	if c.InDoubt() {
+		return rereadTime
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.cfg.Clustered && len(c.others) == 0 && c.cfg.Clock.Elapsed()-c.started < firstReading {

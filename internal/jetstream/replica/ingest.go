@@ -12,7 +12,8 @@ import (
 func (set *Set) newIngests() *ingest.Node {
 	return ingest.NewNode(ingest.Config{
 		Self: set.env.Self, Clustered: set.env.Cluster != "", Domain: set.env.Domain,
-		Accounts: set.env.Accounts, Router: set.env.Router, Clock: set.env.Clock, Stamp: set.env.Clocks.Stamp, Logger: set.env.Logger,
+		Accounts: set.env.Accounts, Router: set.env.Router, Clock: set.env.Clock, Logger: set.env.Logger,
+		Stamp: set.env.Clocks.Stamp, TimeInDoubt: set.env.Clocks.InDoubt,
 		Send: set.env.Links.SendRequest, Peers: set.env.Peers.Publishers, FarPeers: set.env.Peers.Far, Linked: set.env.Peers.Linked,
 		Find: func(id base.GroupID) *ingest.Ingest {
 			if s := set.ByGroup(id); s != nil {

@@ -61,7 +61,7 @@ const runnerWorkers = 2
 // Start starts the goroutines that the replicas share.
 func (set *Set) Start() {
 	env := set.env
-	env.pauses.Began = env.Clock.Now()
+	env.pauses.Beat(env.Clock.Now())
 	env.sched = runner.NewScheduler(env.Clock, runnerWorkers)
 	env.Router.SetInterestWatcher(func(_, subj string) { env.sched.InterestChanged(subj) })
 	for range flushWorkers {

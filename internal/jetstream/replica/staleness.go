@@ -66,6 +66,7 @@ func (set *Set) detectPauses() {
 			}
 		}
 		set.env.pauses.Beat(now)
+		set.env.Clocks.Beat()
 	})
 }
 
