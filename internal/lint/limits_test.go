@@ -45,6 +45,7 @@ var limitConstants = map[string]string{
 	"name":                            "stream.MaxNameLen=consumer.MaxNameLen",
 	"description":                     "stream.MaxDescriptionLen=consumer.MaxDescriptionLen",
 	"metadata":                        "stream.MaxMetadataLen=consumer.MaxMetadataLen",
+	"subject in a configuration":      "jsapi.maxConfigText",
 	"subject of a stored message":     "stream.MaxSubjectLen",
 	"headers of a stored message":     "stream.MaxHeaderSize",
 	"unstored messages of a stream":   "ingest.defaultBacklogBytes",
@@ -69,6 +70,8 @@ var limitConstants = map[string]string{
 	"messages in a list of pending ones":       "replica.maxPendingPage",
 	"subjects in a stream info":                "jsapi.maxSubjects jsapi.maxSubjectBytes",
 	"deleted messages in a stream info":        "jsapi.maxDeleted",
+	"label of a metric":                        "metrics.maxLabel",
+	"text of a problem":                        "problems.maxText",
 	"subjects of a direct get":                 "jsapi.maxMultiLast",
 	"data of a direct get without `max_bytes`": "jsapi.maxBatchBytes",
 

@@ -75,7 +75,7 @@ func (c *call) readStream() (req api.StreamCreateRequest, err *apierr.Error) {
 		err = decode(c.Body, &req)
 	}
 	if err == nil {
-		err = checkStreamEnums(&req.StreamConfig)
+		err = cmp.Or(checkStreamEnums(&req.StreamConfig), checkStreamLengths(&req.StreamConfig))
 	}
 	return req, err
 }

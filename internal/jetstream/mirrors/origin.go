@@ -256,7 +256,7 @@ func (f *fetcher) askIn(parent context.Context, request string, doc any) (consum
 	}
 	answer, err := f.env.Router.Request(ctx, f.env.Account, from, m)
 	if err != nil {
-		return consumerInfo{}, fmt.Errorf("%w %s", problem, m.Subject)
+		return consumerInfo{}, fmt.Errorf("%w %s", problem, base.Shorten(string(m.Subject), maxQuoted))
 	}
 	return readAnswer(request, answer)
 }
@@ -266,6 +266,9 @@ func (f *fetcher) request(request string) (router.Source, *router.Msg) {
 	m := &router.Msg{Subject: []byte(f.apiPrefix() + request), Reply: []byte(f.replyPrefix() + nuid.Next())}
 	return router.RequestingOnly(f.env.Account, f.apiPrefix(), request), m
 }
+
+// maxQuoted bounds the text of a request or an answer in the error that stream info shows.
+const maxQuoted = 1 << 10
 
 func readAnswer(request string, m *router.Msg) (consumerInfo, error) {
 	var answer struct {
@@ -283,6 +286,7 @@ func readAnswer(request string, m *router.Msg) (consumerInfo, error) {
 		answer.wentBack, answer.shared = true, seq
 	}
 	if answer.Error != nil {
+		answer.Error.Description = base.Shorten(answer.Error.Description, maxQuoted)
 		return answer.consumerInfo, answer.Error
 	}
 	return answer.consumerInfo, nil

@@ -152,10 +152,15 @@ func streamSeries(p *Page, s *Stream, labels Labels) {
 	p.Gauge(name+"subject_count", "Subjects in the stream.", labels, float64(s.State.NumSubjects))
 	p.Gauge(name+"limit_messages", "Messages that the stream may have; -1 is any number.", labels, float64(s.Config.MaxMsgs))
 	p.Gauge(name+"limit_bytes", "Bytes that the stream may have; -1 is any number.", labels, float64(s.Config.MaxBytes))
-	seen := make(map[string]bool) // one stream may be the source several times, with other filters
+	seen := make(map[[3]string]bool) // one stream may be the source several times, with other filters
 	for i := range s.Sources {
-		if from := &s.Sources[i]; !seen[from.Name] {
-			seen[from.Name] = true
+		from := &s.Sources[i]
+		origin := [3]string{from.Name}
+		if x := from.External; x != nil {
+			origin[1], origin[2] = x.APIPrefix, x.DeliverPrefix
+		}
+		if !seen[origin] {
+			seen[origin] = true
 			originSeries(p, "source", from, labels)
 		}
 	}

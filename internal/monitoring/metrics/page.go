@@ -30,6 +30,9 @@ func newPage(prefix string) *Page {
 // Labels are the labels of a series, sorted by name.
 type Labels []*dto.LabelPair
 
+// maxLabel bounds the value of a label, which users may choose and which many series repeat.
+const maxLabel = 512
+
 // With returns these labels and others, given as names and values in turn.
 func (l Labels) With(pairs ...string) Labels {
 	all := make(Labels, len(l), len(l)+len(pairs)/2)
@@ -37,6 +40,9 @@ func (l Labels) With(pairs ...string) Labels {
 	for i := 0; i < len(pairs); i += 2 {
 		// Prometheus refuses a whole page for one wrong byte.
 		value := strings.ToValidUTF8(pairs[i+1], "\uFFFD")
+		if len(value) > maxLabel { // the hash keeps two series apart
+			value = base.Shorten(value, maxLabel) + base.ShortName(value)
+		}
 		all = append(all, &dto.LabelPair{Name: &pairs[i], Value: &value})
 	}
 	slices.SortFunc(all, func(a, b *dto.LabelPair) int { return cmp.Compare(a.GetName(), b.GetName()) })

@@ -212,8 +212,15 @@ func (r *Report) add(listed listing, kind Kind, account string, describe func() 
 	if listed[all]++; own != all {
 		listed[own]++
 	}
-	r.Problems = append(r.Problems, describe())
+	p := describe()
+	for _, text := range []*string{&p.Title, &p.Cause, &p.Action, &p.Detail} {
+		*text = base.Shorten(*text, maxText)
+	}
+	r.Problems = append(r.Problems, p)
 }
+
+// maxText bounds each text of a problem, which may quote a configuration or another server's error.
+const maxText = 2 << 10
 
 func (r *Report) omit(account string, kind Kind, n int) {
 	counts := r.Omitted[account]
