@@ -25,6 +25,15 @@ func (s *Stream) ReadExactly() {
 	}
 }
 
+// raiseIfUnderstood raises the stream's log to a level ahead of the next command, if the servers of
+// all replicas know that level.
+func (s *Stream) raiseIfUnderstood(level int) error {
+	if int(s.level.Load()) >= level || s.Understands(level) != nil {
+		return nil
+	}
+	return s.propose(&groupstate.Raise{Level: level})
+}
+
 func (env *Services) understands(node base.NodeID, level int) error {
 	switch known := env.Peers.Protocol(node); {
 	case known >= level || known < 0 && level <= base.OldestProtocol || node == env.Self:

@@ -52,7 +52,8 @@ func AppendHeader(hdr []byte, key, value string) []byte {
 		hdr = []byte(emptyHeader)
 	}
 	block := make([]byte, 0, len(hdr)+len(key)+len(value)+len(": \r\n"))
-	block = append(block, bytes.TrimSuffix(hdr, []byte(lineEnd))...)
+	// A client may have left out the empty last line of its block, or sent several.
+	block = append(append(block, bytes.TrimRight(hdr, lineEnd)...), lineEnd...)
 	block = appendHeaderLine(block, key, value)
 	return append(block, lineEnd...)
 }

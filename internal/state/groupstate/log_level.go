@@ -19,6 +19,7 @@ const (
 	LettersLevel    = 5 // ConsumerCreate.KeepsLetters, and consumer.Dead.To
 	RecentOpsLevel  = 5 // the operations of consumer.HasRecentOps
 	JobsLevel       = 5 // consumer.Jobs, LoadOps and ReturnedToOne
+	LetterSizeLevel = 6 // stream.Stream.ExemptLetters
 	EscapedLevel    = 6 // ReturnedToOne with an escaped name; see package ascii
 	LivesLevel      = 6 // BeginLife, and the times of stream.Bookmark
 )
@@ -43,6 +44,7 @@ func (m *Machine) raiseLevel(to int) {
 func (m *Machine) setLevel(to int) {
 	m.level = to
 	m.stream.ExactHeaders = to >= ExactLevel
+	m.stream.ExemptLetters = to >= LetterSizeLevel
 }
 
 // Raise raises the level ahead of a message that needs the higher level. It has no result.

@@ -90,7 +90,7 @@ func (s *Stream) checkInBatch(b *batchCheck, m *msg.Message) *apierr.Error {
 	if d.expectedMsgID != "" {
 		return apierr.JSAtomicPublishUnsupportedHeaderBatchErr(headerExpectedMsgID)
 	}
-	if e := d.checkMessage(&s.cfg, m); e != nil {
+	if e := s.checkMessage(d, m); e != nil {
 		return e
 	}
 	if e := d.checkIncrement(&s.cfg); e != nil {

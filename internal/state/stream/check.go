@@ -3,6 +3,7 @@ package stream
 import (
 	"strings"
 
+	"weir/internal/base"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
 	"weir/internal/state/msg"
@@ -17,7 +18,7 @@ import (
 // header, duplicate, expected last ID, rollup, missing increment, invalid TTL. A replicated stream
 // uses a different order; see checkReplicated.
 func (s *Stream) check(now int64, d *directives, m *msg.Message) (earlier uint64, e *apierr.Error) {
-	if e := d.checkMessage(&s.cfg, m); e != nil {
+	if e := s.checkMessage(d, m); e != nil {
 		return 0, e
 	}
 	if s.cfg.Replicas > 1 {
@@ -71,7 +72,8 @@ func (s *Stream) checkReplicated(now int64, d *directives, m *msg.Message) (earl
 }
 
 // checkMessage checks m by itself against the configuration.
-func (d *directives) checkMessage(cfg *api.StreamConfig, m *msg.Message) *apierr.Error {
+func (s *Stream) checkMessage(d *directives, m *msg.Message) *apierr.Error {
+	cfg := &s.cfg
 	if cfg.Sealed {
 		return apierr.JSStreamSealedErr
 	}
@@ -79,7 +81,12 @@ func (d *directives) checkMessage(cfg *api.StreamConfig, m *msg.Message) *apierr
 		return apierr.JSBadRequestErr
 	}
 	header := len(m.Header)
-	if d.copied {
+	switch {
+	case s.ExemptLetters && d.moved: // another stream has accepted these headers
+		header = min(publisherSize(m.Header), MaxHeaderSize)
+	case s.ExemptLetters && d.copied && strings.Contains(base.View(m.Header), "\nWeir-"):
+		header = publisherSize(m.Header)
+	case d.copied:
 		header -= sourceSize(d.streamSource, header)
 	}
 	if cfg.MaxMsgSize >= 0 && header+len(m.Data) > int(cfg.MaxMsgSize) {
@@ -119,6 +126,18 @@ func sourceSize(source string, header int) int {
 		return header
 	}
 	return size
+}
+
+// publisherSize returns the size of a header block without the headers that the server has added
+// to a copy, a dead letter or a message that was sent back.
+func publisherSize(header []byte) (size int) {
+	for line := range strings.Lines(base.View(header)) {
+		if !strings.HasPrefix(line, "Weir-Dead-") && !strings.HasPrefix(line, "Weir-Return") && !strings.HasPrefix(line, headerStreamSource+":") {
+			size += len(line)
+		}
+	}
+	// The block may have been empty, or without its end, before the server added to it.
+	return max(size-len(emptyHeader), 0)
 }
 
 // isForOther reports whether a message names another stream.

@@ -193,7 +193,7 @@ func (s *Stream) RefusesCopy(c *Pub) *apierr.Error {
 	d.forCopy(&s.cfg)
 	m := msg.Message{Seq: s.store.State().LastSeq + 1, Subject: s.subjectOf(c.Subject), Header: c.Header, Data: c.Data}
 	if s.cfg.Mirror == nil {
-		if e := d.checkMessage(&s.cfg, &m); e != nil && mayFitLater(e) {
+		if e := s.checkMessage(&d, &m); e != nil && mayFitLater(e) {
 			return e
 		}
 	}

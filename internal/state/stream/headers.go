@@ -76,6 +76,7 @@ type directives struct {
 	badExpectedSubjSeq bool // the header is not a number
 	hasBatchHeaders    bool
 	copied             bool // the message was copied from an origin
+	moved              bool // the message is a dead letter, or returns from being one
 
 	schedule scheduling
 }

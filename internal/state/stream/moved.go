@@ -32,7 +32,7 @@ func (s *Stream) publishMoved(now int64, p *Pub, stored *msg.Message, how publis
 
 // forMoved drops the directives that were meant only for the message's first publish.
 func (d *directives) forMoved(cfg *api.StreamConfig, how publishKind) {
-	kept := directives{}
+	kept := directives{moved: true}
 	if how == returned && cfg.AllowMsgTTL && validTTL(d.ttl) {
 		kept.ttl = d.ttl
 	}

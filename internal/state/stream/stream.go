@@ -64,6 +64,9 @@ type Stream struct {
 	// replicated state (groupstate.ExactLevel), because older versions also trim other Unicode
 	// white space.
 	ExactHeaders bool
+	// ExemptLetters means that the headers which the server adds to dead letters count for no limit
+	// of a message's size. It is replicated state (groupstate.LetterSizeLevel).
+	ExemptLetters bool
 
 	// StepMost limits how many messages one entry removes, so that no entry takes long to apply. It
 	// must be the same on all replicas, so only tests change it.

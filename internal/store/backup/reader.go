@@ -151,7 +151,7 @@ func checkMessage(h head, last uint64) error {
 		return fmt.Errorf("the backup has message %d behind %d", h.seq, last)
 	case !subject.ValidLiteral(h.name):
 		return fmt.Errorf("message %d of the backup has the subject %q", h.seq, h.name)
-	case h.header > natsfile.MaxHeader || h.data > natsfile.MaxData:
+	case h.header > natsfile.MaxData || h.data > natsfile.MaxData: // letters and copies may exceed MaxHeader
 		return fmt.Errorf("message %d of the backup has a header of %d bytes and data of %d", h.seq, h.header, h.data)
 	}
 	return nil
