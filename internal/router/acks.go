@@ -35,14 +35,17 @@ func (s *SenderNumber) Mark(m *Msg) {
 // withoutRights returns the header for a message that enters another account, where its publisher
 // may not acknowledge deliveries. AckHeader is kept, but with a value that every stream refuses. If
 // it were removed, the message would be stored although its delivery is not acknowledged.
-func withoutRights(header []byte) []byte {
+func withoutRights(header []byte) []byte { return WithoutAck(header, "from another account") }
+
+// WithoutAck replaces the value of AckHeader, if there is one, by the reason why it does not count.
+func WithoutAck(header []byte, reason string) []byte {
 	if !bytes.Contains(header, ackHeader) {
 		return header
 	}
 	if _, ok := wire.GetHeader(header, AckHeader); !ok {
 		return header
 	}
-	return wire.SetHeader(header, AckHeader, "from another account")
+	return wire.SetHeader(header, AckHeader, reason)
 }
 
 // withoutOrders disarms the headers that ask for an ack or a trace, in a message that the server

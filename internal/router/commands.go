@@ -15,8 +15,8 @@ import (
 // A message on some subjects makes a server do something, such as delete a stream, acknowledge a
 // delivery or disconnect a client. Permissions say who may publish to those subjects. But the
 // server also publishes to subjects that users choose: reply subjects, deliver subjects, and the
-// destinations of republishing, traces and wills. No permission is checked for those messages, so
-// this file has two rules that keep them from acting as commands.
+// destinations of republishing, traces and wills. Those messages have no permissions of their own,
+// so this file has two rules that keep them from acting as commands.
 //
 //  1. A message reaches a command's subject only if its Source may give that command. The server's
 //     own messages may not, unless the code that sends them has made the subject (Requesting), or
@@ -97,14 +97,16 @@ func (s *Source) mayPublish(m *Msg) bool {
 // maxAliases bounds how many service imports are followed for one subject.
 const maxAliases = 4 * maxCrossings
 
+// place is a subject in an account.
+type place struct {
+	acc  *account.Account
+	subj string
+}
+
 // reached returns the command subjects that a message on a literal subject may reach through the
 // mappings and service imports of an account. If there are too many paths to follow, the list ends
 // with a subject that stands for any request.
 func reached(acc *account.Account, subj string) (list []string) {
-	type place struct {
-		acc  *account.Account
-		subj string
-	}
 	for i, open := 0, []place{{acc, subj}}; i < len(open); i++ {
 		if i == maxAliases {
 			return append(list, api.Prefix+">")

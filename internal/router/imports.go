@@ -176,6 +176,9 @@ func (r *Router) deliverShadow(s *Sub, from *Source, m *Msg) bool {
 			from = &untraced
 		}
 	}
+	if s.of.client == nil && r.writes(s.of.acc, base.View(Unmarked(out.Reply))) {
+		out.Reply = nil // the exporter has chosen where a stream of the importer would answer
+	}
 	return r.deliver(s.of, from, withSafeReply(s.of.acc, &out))
 }
 
@@ -208,11 +211,14 @@ func (r *Router) requestService(s *Sub, from *Source, m *Msg) bool {
 	if across.trace == nil {
 		out.Header = WithoutTrace(out.Header)
 	}
+	out.Reply = nil // the request gets a reply subject of the exporter's below
+	if !r.authorizeImport(s.acc, s.service.From, &out) {
+		return false
+	}
 	across.crossings++
 	across.info = describeRequestor(s, from)
 	out.Header = wire.SetHeader(out.Header, RequestInfoHeader, ascii.JSON(r.importing.env.Describe(across.info)))
 	if from.trace.Only() { // there is no answer
-		out.Reply = nil
 		return r.Publish(s.service.From, across, &out) > 0
 	}
 	latency := r.measure(s, across.info, m)

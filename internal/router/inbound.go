@@ -76,6 +76,22 @@ func (in *Inbound) Deliver(account []byte, m *Msg, queues []string) {
 	}
 }
 
+// DeliverAck gives an ack or an answer to flow control to JetStream on this node, which otherwise
+// takes no message from a gateway.
+func (in *Inbound) DeliverAck(account []byte, m *Msg) {
+	subs, from := in.subsOf(account), in.from
+	m = in.admit(subs, &from, rerouted(m, Unmarked(m.Route())), true)
+	if m == nil {
+		return
+	}
+	in.router.rememberMark(subs, m)
+	for _, s := range subs.local.MatchBytes(m.Route()).Plain {
+		if s.local && s.handler != nil && s.service == nil {
+			s.handler(s, from, withoutMark(m))
+		}
+	}
+}
+
 // DeliverMapped is like Deliver, for a message whose subject was changed by a mapping on this side.
 // The peer does not know which queue groups listen to the new subject, so all of them get the
 // message.

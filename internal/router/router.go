@@ -62,6 +62,7 @@ type Router struct {
 	// tracing is nil unless ServeTraces was called.
 	tracing  *TraceEnv
 	receipts atomic.Pointer[Receipts] // nil unless ServeReceipts was called
+	streams  Streams                  // nil unless ServeStreams was called
 	// late is nil unless KeepAnswers was called.
 	late *lateAnswers
 

@@ -17,6 +17,20 @@ func (r *Router) Subscribe(acc *account.Account, subj, queue string, h Handler, 
 	return s, r.insert(acc, s)
 }
 
+// Attract adds a member to a queue group of the named account that drops its messages. It only
+// makes other servers send them to this cluster. Attract returns nil for an invalid subject.
+func (r *Router) Attract(account, subj, queue string) *Sub {
+	if !subject.Valid(subj) {
+		return nil
+	}
+	s := &Sub{Subject: subj, Queue: queue, handler: func(*Sub, Source, *Msg) {}, subs: r.named(account)}
+	r.interestMu.Lock()
+	defer r.interestMu.Unlock()
+	s.subs.local.Insert(s.Subject, s.Queue, s)
+	r.changeInterestLocked(s, s.weight())
+	return s
+}
+
 // ClientSub is what a client asks for with SUB.
 type ClientSub struct {
 	Subject, Queue, SID string

@@ -172,6 +172,7 @@ func New(cfg *config.Config, log base.Logger, on Machine) (*Server, error) {
 	}
 	s.use(js)
 	s.takeNodeRequests()
+	s.router.ServeStreams(streamFacts{s})
 	s.router.ServeReceipts(jetStreamClients{s})
 	s.buildMQTT()
 	s.buildLeaves()

@@ -75,6 +75,11 @@ func (p *Permissions) CanPublish(subj string) bool {
 	return !p.publish.none && allowed(p.publish.allow, subj) && !denied(p.publish.deny, subj, "")
 }
 
+// DeniesPublish reports whether a deny rule covers the subject, or all subjects of a pattern.
+func (p *Permissions) DeniesPublish(subj string) bool {
+	return p != nil && denied(p.publish.deny, subj, "")
+}
+
 // CanPublishEither is CanPublish for a message that has two names, as a request has with and
 // without its JetStream domain. One name must be allowed, and neither may be denied.
 func (p *Permissions) CanPublishEither(subj, other string) bool {

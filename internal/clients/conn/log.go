@@ -47,12 +47,7 @@ func (t *transport) prefix() string {
 // has logged in.
 const maxLogged = 160
 
-func shortened(name string) string {
-	if len(name) <= maxLogged {
-		return name
-	}
-	return strings.ToValidUTF8(name[:maxLogged], "") + "..."
-}
+func shortened(name string) string { return base.Shorten(name, maxLogged) }
 
 // Logger returns a logger that prefixes each line with the client's description.
 func (t *transport) Logger() base.Logger {

@@ -246,9 +246,6 @@ func (c *natsClient) Pub(m *wire.Msg) error {
 		return errors.New("headers were not agreed on")
 	}
 	c.countIn(m)
-	if err := c.checkAcks(m.Header); err != nil {
-		return c.refuse(err)
-	}
 	if t := c.router.BeginTrace(c.account.Name(), &c.source, m); t != nil {
 		return c.publishTraced(t, m)
 	}

@@ -4,10 +4,10 @@ import (
 	"bytes"
 	"fmt"
 
+	"weir/internal/auth/account"
 	"weir/internal/base"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/subject"
-	"weir/internal/protocol/wire"
 	"weir/internal/router"
 )
 
@@ -51,58 +51,49 @@ func (s *Session) checkPublish(m *router.Msg) (ok bool, err error) {
 	if ok, err = s.checkSubject(m); !ok {
 		return false, err
 	}
-	if err = s.CheckReply(m.Reply); err == nil && s.user.Permissions != nil {
-		err = s.checkImplied(m)
-	}
+	err = s.checkImplied(m)
 	return err == nil, err
 }
 
-// CheckReply returns a Refusal if the client may not use the subject as a reply subject.
-func (s *Session) CheckReply(reply []byte) error {
-	if router.IsReservedReply(s.account, reply) {
-		return s.refusePublish("Reply", reply, "Permissions Violation for Publish with Reply of %q")
-	}
-	return nil
+// CheckImplied returns the Refusal that Publish would return for the reply subject of a message, or
+// for another subject that the message implies.
+func (s *Session) CheckImplied(m router.Msg) error {
+	router.Map(s.account, &m)
+	return s.checkImplied(&m)
 }
 
-// checkImplied refuses a request that has the effect of other requests which the client may not
-// send.
 func (s *Session) checkImplied(m *router.Msg) error {
-	for _, subj := range s.router.Implied(s.account, m) {
-		if !s.user.Permissions.CanPublishAll(subj, s.router.WithoutDomain(s.account, subj)) {
-			return s.refusePublish("Subject", []byte(subj), publishRefusal)
-		}
+	if router.IsReservedReply(s.account, m.Reply) {
+		return s.refusePublish("Reply", m.Reply, replyRefusal)
 	}
-	return nil
-}
-
-// checkAcks refuses a message that would acknowledge deliveries (package ackpublish) if the client
-// may not do so itself.
-func (s *Session) checkAcks(header []byte) error {
-	if s.user.Permissions == nil || !bytes.Contains(header, ackHeader) {
+	if s.user.Permissions == nil {
 		return nil
 	}
-	var refused error
-	wire.VisitHeaders(header, func(key, value []byte) bool {
-		switch {
-		case string(key) != router.AckHeader:
-		case len(value) > router.MaxAckSubject:
-			refused = s.refusePublish("Acknowledgement", []byte("a subject that is too long"), publishRefusal)
-		case !s.mayAcknowledge(value):
-			refused = s.refusePublish("Acknowledgement", value, publishRefusal)
-		}
-		return refused == nil
-	})
-	return refused
+	switch refused := s.router.Authorize(s.account, sender{s}, m); {
+	case refused == nil:
+		return nil
+	case len(refused.Subject) > router.MaxAckSubject:
+		return s.refusePublish("Subject", []byte("a subject that is too long"), publishRefusal)
+	case refused.Use == router.Acknowledged:
+		return s.refusePublish("Acknowledgement", []byte(refused.Subject), publishRefusal)
+	case refused.Use == router.Answered:
+		return s.refusePublish("Reply", m.Reply, replyRefusal)
+	case refused.Use == router.Renamed:
+		return s.refusePublish("Subject", m.Subject, publishRefusal)
+	default:
+		return s.refusePublish("Subject", []byte(refused.Subject), publishRefusal)
+	}
 }
 
-var ackHeader = []byte(router.AckHeader)
+// sender is a session as a router.Sender.
+type sender struct{ s *Session }
 
-// mayAcknowledge checks the permissions for the ack subject of a delivery. Each delivery has a
-// different subject, so the result is not cached. The check does not use up the permission to
-// reply, as the publish may fail and be repeated.
-func (s *Session) mayAcknowledge(subj []byte) bool {
-	return s.user.Permissions.CanPublish(base.View(subj)) || s.replies.Permits(subj, s.server.clock.Now())
+func (x sender) Permissions() *account.Permissions { return x.s.user.Permissions }
+
+// MayAcknowledge does not cache its result, because each delivery has a different subject. It does
+// not use up the permission to reply, as the publish may fail and be repeated.
+func (x sender) MayAcknowledge(subj string) bool {
+	return x.s.user.Permissions.CanPublish(subj) || x.s.replies.Permits([]byte(subj), x.s.server.clock.Now())
 }
 
 // checkSubject does the checks of checkPublish that concern the subject.
@@ -132,7 +123,10 @@ func (s *Session) refusePublish(which string, subj []byte, text string) Refusal 
 	return Refusal(refusal)
 }
 
-const publishRefusal = "Permissions Violation for Publish to %q"
+const (
+	publishRefusal = "Permissions Violation for Publish to %q"
+	replyRefusal   = "Permissions Violation for Publish with Reply of %q"
+)
 
 // mapSubject replaces the subject. It reports false if the mapping drops the message.
 func (s *Session) mapSubject(m *router.Msg) bool {

@@ -65,7 +65,7 @@ func (c *client) keepWill() error {
 		return nil
 	}
 	m := c.willMessage(c.will)
-	if !c.MayPublish(m.subject) || c.CheckReply(m.reply) != nil {
+	if !c.MayPublish(m.subject) || c.CheckImplied(m.routed()) != nil {
 		c.Logger().Warnf("Will on %q: %v", c.will.Topic, errForbidden)
 		c.will = nil
 		return nil
@@ -163,7 +163,7 @@ func (s *store) publishClaimed(w *delayedWill) {
 	if router.IsReservedReply(s.account, m.reply) { // an earlier release may have stored the will
 		m.reply = nil
 	}
-	routed := router.Msg{Subject: m.subject, Reply: m.reply, Header: m.header, Payload: m.payload}
+	routed := m.routed()
 	if router.Map(s.account, &routed) {
 		s.service.cfg.Router.Publish(s.account, router.Internal, &routed)
 	}

@@ -142,7 +142,7 @@ func (c *client) distribute(m *message, done func(error)) {
 		done(errInternal)
 		return
 	}
-	if err := c.CheckReply(m.reply); err != nil { // before the message is retained
+	if err := c.CheckImplied(m.routed()); err != nil { // before the message is retained
 		done(err)
 		return
 	}
@@ -167,7 +167,7 @@ func (c *client) distribute(m *message, done func(error)) {
 		c.distributeOnce(m, done)
 		return
 	}
-	routed := router.Msg{Subject: m.subject, Reply: m.reply, Header: m.header, Payload: m.payload}
+	routed := m.routed()
 	if _, err := c.Publish(&routed); err != nil {
 		done(err)
 		return
@@ -178,12 +178,17 @@ func (c *client) distribute(m *message, done func(error)) {
 	c.store.keep(m, string(routed.Subject), c.Describe().User, nil, done)
 }
 
+// routed returns the message as the router takes it.
+func (m *message) routed() router.Msg {
+	return router.Msg{Subject: m.subject, Reply: m.reply, Header: m.header, Payload: m.payload}
+}
+
 // distributeOnce is distribute for a message with QoS 2. If this server dies, the client releases
 // the message again on another server, which knows only the stored state. So the message is stored
 // before it is routed. After a second release, NATS clients get the message again, but MQTT
 // subscriptions with QoS 0 do not.
 func (c *client) distributeOnce(m *message, done func(error)) {
-	routed := &router.Msg{Subject: m.subject, Reply: m.reply, Header: m.header, Payload: m.payload}
+	routed := new(m.routed())
 	route, err := c.PublishLater(routed)
 	if err != nil {
 		done(err)

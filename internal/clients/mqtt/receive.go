@@ -29,7 +29,7 @@ func (c *client) receive(m *message, id uint16, dup bool, done func(error)) {
 		done(errForbidden)
 		return
 	}
-	if err := c.CheckReply(m.reply); err != nil {
+	if err := c.CheckImplied(m.routed()); err != nil {
 		done(err)
 		return
 	}

@@ -67,7 +67,7 @@ func (c *call) decodeConsumer() (*api.ConsumerCreateRequest, *apierr.Error) {
 		return req, apierr.JSStreamMismatchErr
 	}
 	dropStatus(req.Config.Metadata)
-	return req, nil
+	return req, checkConsumerLengths(&req.Config)
 }
 
 // nameFromSubject gives the consumer the name in the subject.
@@ -168,6 +168,9 @@ func (c *consumerCreation) begin() *apierr.Error {
 	st, req := c.st, c.req
 	if err := checkTier(c.acc, st.ConsumerTier(&req.Config)); err != nil && !req.Config.Direct {
 		return err // mirrors and sources are exempt from this check
+	}
+	if err := c.checkDestinations(); err != nil {
+		return err
 	}
 	hasOptions := consumer.HasOptions(req.Config.Metadata)
 	if hasOptions {

@@ -54,6 +54,9 @@ func (c *call) streamSnapshot() *apierr.Error {
 	if !subject.ValidLiteral(req.DeliverSubject) || router.LeadsToCommand(c.acc, req.DeliverSubject) {
 		return apierr.JSSnapshotDeliverSubjectInvalidErr
 	}
+	if c.isForbidden(api.DeliverField) {
+		return apierr.WeirForbidden(api.DeliverField, req.DeliverSubject)
+	}
 	if c.svc.snapshots.Add(1) > maxSnapshots {
 		c.svc.snapshots.Add(-1)
 		return apierr.JSStreamSnapshotErrF("too many backups are under way")

@@ -267,6 +267,7 @@ func (a *admission) link(user *account.User) (*link, error) {
 		ServerID: c.ServerID, Name: c.Name, Version: c.Version, Cluster: c.Cluster, Domain: c.Domain, JetStream: c.JetStream,
 		Headers: c.Headers && a.info.Headers, Account: c.RemoteAccount,
 	})
+	l.rights = newRights(user, l.server.cfg.Domain, l.server.cfg.Clock)
 	l.replies.SetPermission(user.Permissions.Responses())
 	l.setRules(rulesOf(user))
 	return l, a.setup.WriteLine("INFO", base.JSON(a.info.connected(user)))

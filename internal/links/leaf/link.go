@@ -28,7 +28,8 @@ type link struct {
 	// user may stay connected.
 	credentials *account.Credentials
 	replies     account.Replies
-	proxy       string // public key of the proxy that the leaf came over
+	rights      *rights // nil unless user has permissions
+	proxy       string  // public key of the proxy that the leaf came over
 	// isolated links get no interest of other leaves.
 	isolated    bool
 	denyPublish []string // subjects that the other side does not want to receive
@@ -93,6 +94,9 @@ func (l *link) deliver(name string, b *router.Batch, m *router.Msg, queues []str
 		out := *m
 		out.Header = l.headerFor(m.Header)
 		m = &out
+	}
+	if l.rights != nil {
+		l.rights.noteDelivery(m.Reply)
 	}
 	l.askForAnswers(m)
 	l.SendMessage(l, b, name, m, l.server.groups.Names(queues))

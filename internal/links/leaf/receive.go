@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"weir/internal/base"
+	"weir/internal/links/sockets"
 	"weir/internal/links/textlink"
 	"weir/internal/protocol/wire"
 	"weir/internal/router"
@@ -23,7 +24,8 @@ type receiver struct {
 	// violates them is disconnected. Other subjects that may not cross the link are only dropped.
 	may, get *filter
 	// knowsPeer is set after the first loop detection subject, which is the peer's own.
-	knowsPeer bool
+	knowsPeer  bool
+	violations sockets.Rarely // limits how often refused messages are logged
 }
 
 func newReceiver(l *link) *receiver {
@@ -162,10 +164,12 @@ func (r *receiver) Message(_ []byte, m *wire.Msg, queues [][]byte) error {
 		r.takeQueues(queues, func(string) bool { return true })
 	}
 	if !plain {
-		r.inbound.DeliverToGroups(r.account, m, r.queues, 1)
+		if r.authorize(m) {
+			r.inbound.DeliverToGroups(r.account, m, r.queues, 1)
+		}
 		return nil
 	}
-	if !router.Map(l.account, m) || !r.mayImply(m) {
+	if !router.Map(l.account, m) || !r.authorize(m) {
 		return nil
 	}
 	if bytes.Equal(subj, m.Route()) {
@@ -174,23 +178,6 @@ func (r *receiver) Message(_ []byte, m *wire.Msg, queues [][]byte) error {
 		r.inbound.DeliverMapped(r.account, m)
 	}
 	return nil
-}
-
-// mayImply reports whether the leaf's user may publish the API requests that a message implies; see
-// Router.Implied. If not, the link stays open, because the leaf cannot know that its hub refuses
-// the message.
-func (r *receiver) mayImply(m *wire.Msg) bool {
-	l := r.link
-	if r.may == nil || l.user.Permissions == nil {
-		return true
-	}
-	for _, subj := range l.server.cfg.Router.Implied(l.account, m) {
-		if !l.user.Permissions.CanPublishAll(subj, subj) {
-			l.server.cfg.Log.Errorf("%s - Publish Violation - Subject %q", l, subj)
-			return false
-		}
-	}
-	return true
 }
 
 // takeQueues sets which of the queue groups that the peer names get a message.

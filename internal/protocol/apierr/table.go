@@ -218,4 +218,7 @@ var (
 	WeirFilterGone = withTwo(400, 60010, "the filters of consumer %v do not match %v any more")
 	// WeirNeedsUpgrade means that a server of the stream may not know what the request asks for.
 	WeirNeedsUpgrade = with(503, 60011, "all servers of the stream must know this feature: %v")
+	// WeirForbidden means that a request would write into a stream that its sender may not publish
+	// to.
+	WeirForbidden = withTwo(403, 60012, "%v: no permission to publish to %v")
 )

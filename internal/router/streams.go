@@ -1,0 +1,96 @@
+package router
+
+import (
+	"strings"
+
+	"weir/internal/auth/account"
+	"weir/internal/protocol/api"
+)
+
+// Streams tells the router about the JetStream of its server.
+type Streams interface {
+	// Storing returns the configuration of the stream that stores a subject, or nil. known is false
+	// if this server does not have the list of streams.
+	Storing(account, subj string) (cfg *api.StreamConfig, known bool)
+	// TakesAck reports whether this server knows a consumer of its own JetStream that an ack on
+	// the subject would reach.
+	TakesAck(acc *account.Account, subj string) bool
+}
+
+// ServeStreams sets the source of facts about streams. Call it once, before the first message.
+func (r *Router) ServeStreams(s Streams) { r.streams = s }
+
+// writes reports whether a message that the server publishes on a subject changes a stream. Streams
+// with no_ack do not count, because they are made to record requests with their answers. Only such
+// streams can have the subjects of acks.
+func (r *Router) writes(acc *account.Account, subj string) (found bool) {
+	if subj == "" || strings.HasPrefix(subj, inboxPrefix) || strings.HasPrefix(subj, api.AckPrefix) {
+		return false
+	}
+	r.follow(acc, subj, func(at place) {
+		stream, noAck := r.streamAt(at)
+		found = found || stream != "" && !noAck
+	})
+	return found
+}
+
+// isStored reports whether a stream of this JetStream stores the messages on a subject.
+func (r *Router) isStored(acc *account.Account, subj string) (found bool) {
+	r.follow(acc, subj, func(at place) {
+		stream, _ := r.streamAt(at)
+		found = found || stream != ""
+	})
+	return found
+}
+
+// inOneStream reports whether a stream that stores the messages on subj also has the subject other.
+func (r *Router) inOneStream(acc *account.Account, subj, other string) (same bool) {
+	r.follow(acc, subj, func(at place) {
+		if stream, _ := r.streamAt(at); stream != "" {
+			second, _ := r.streamAt(place{at.acc, other})
+			same = same || second == stream
+		}
+	})
+	return same
+}
+
+// streamAt identifies the stream that stores a subject, and returns "" if there is none. A server
+// without JetStream knows a stream only by the queue group of its leader.
+func (r *Router) streamAt(at place) (stream string, noAck bool) {
+	if r.streams != nil {
+		switch cfg, known := r.streams.Storing(at.acc.Name(), at.subj); {
+		case cfg != nil:
+			return cfg.Name, cfg.NoAck
+		case known:
+			return "", false
+		}
+	}
+	for _, g := range r.subsOf(at.acc).remote.Match(at.subj).Queues {
+		if strings.HasPrefix(g.Name, LeaderGroup) {
+			return g.Name, false
+		}
+	}
+	return "", false
+}
+
+// follow visits a subject in its account, and under its names in the accounts that service imports
+// take it to.
+func (r *Router) follow(acc *account.Account, subj string, visit func(place)) {
+	open := append(make([]place, 0, 4), place{acc, subj})
+	for i := 0; i < min(len(open), maxAliases); i++ {
+		at := open[i]
+		visit(at)
+		if !at.acc.HasAliases() {
+			continue
+		}
+		for _, s := range r.subsOf(at.acc).local.Match(at.subj).Plain {
+			if s.service == nil {
+				continue
+			}
+			imported, _ := s.service.Mapping.Apply(at.subj)
+			for _, there := range s.service.From.Destinations(imported) {
+				open = append(open, place{s.service.From, there})
+			}
+		}
+	}
+}
