@@ -1,10 +1,14 @@
 package gateways
 
 import (
+	"context"
+	"errors"
 	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"weir/conformance/internal/trial"
@@ -12,7 +16,8 @@ import (
 )
 
 // TestGatewaysKeepStreamsApart joins a cluster of nats-server, which is at work, with one of Weir.
-// Each keeps its own streams, and takes what is published to them in the other one.
+// Each keeps its own streams, and takes what is published to them in the other one. Clients of
+// each can acknowledge the deliveries of the other.
 func TestGatewaysKeepStreamsApart(t *testing.T) {
 	other := trial.Need(t, procs.NatsServer)
 	ctx := trial.Context(t)
@@ -52,6 +57,56 @@ func TestGatewaysKeepStreamsApart(t *testing.T) {
 		}
 		if s, err := js.Stream(ctx, "S"); err != nil || !slices.Equal(s.CachedInfo().Config.Subjects, []string{c.Name}) {
 			t.Errorf("the stream of %s: %+v, %v", c.Name, s, err)
+		}
+	}
+	for i, c := range clusters {
+		acknowledgeFromAfar(ctx, t, c, clusters[1-i])
+	}
+}
+
+// acknowledgeFromAfar lets a consumer of the stream S in one cluster push to a client of each
+// server of the other one. The messages are so large that the client has to answer flow control.
+func acknowledgeFromAfar(ctx context.Context, t *testing.T, near, far *procs.Cluster) {
+	const messages = 12 // two are in the stream already
+	_, js := trial.Connect(t, near.URLs())
+	for range messages - 2 {
+		if _, err := js.Publish(ctx, near.Name, make([]byte, 900<<10)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, n := range far.Nodes {
+		nc, farJS := trial.Connect(t, n.URL())
+		sub, err := nc.SubscribeSync("pushed." + n.Name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		cfg := jetstream.ConsumerConfig{Durable: n.Name, DeliverSubject: sub.Subject, FlowControl: true, IdleHeartbeat: 5 * time.Second}
+		consumer, err := js.CreatePushConsumer(ctx, "S", cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for got := 0; got < messages; {
+			m, err := sub.NextMsgWithContext(ctx)
+			switch {
+			case err != nil || m.Reply == "":
+			case m.Header.Get("Status") != "":
+				err = m.Respond(nil)
+			default:
+				got++
+				if got == 1 && near.Name == "east" { // nats-server checks no permission for the header
+					_, refused := farJS.PublishMsg(ctx, &nats.Msg{Subject: near.Name, Header: nats.Header{"Weir-Ack": {m.Reply}}})
+					if e, ok := errors.AsType[*jetstream.APIError](refused); !ok || e.ErrorCode != 60003 {
+						t.Errorf("Weir-Ack from %s: %v", n.Name, refused)
+					}
+				}
+				_, err = nc.RequestWithContext(ctx, m.Reply, []byte("+ACK"))
+			}
+			if err != nil {
+				t.Fatalf("the client of %s, at message %d: %v", n.Name, got, err)
+			}
+		}
+		if info, err := consumer.Info(ctx); err != nil || info.AckFloor.Stream != messages || info.NumRedelivered > 0 {
+			t.Errorf("the consumer for %s: %+v, %v", n.Name, info, err)
 		}
 	}
 }

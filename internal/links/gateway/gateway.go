@@ -15,6 +15,7 @@
 //	optimistic.go old servers, which tell what they do not want
 //	inbound.go    what comes from there, and the interest that it receives
 //	replies.go    which reply subjects are marked with where they come from
+//	acks.go       how acks come back from a cluster with another JetStream
 //	shared.go     what a stream's leaders are called where clusters share streams
 //	tls.go        certificates that change while connections last
 package gateway
@@ -89,6 +90,7 @@ type Gateways struct {
 	hash, serverHash string
 
 	recent   recentSubs
+	acks     ackSubs
 	refusals sockets.Rarely  // limits how often refusals are logged
 	ctx      context.Context // ends with the server
 	cancel   context.CancelFunc

@@ -113,7 +113,7 @@ func (in *inbound) tellAllLocked(account string, lines []byte) {
 
 // Interest sends a change of interest in this cluster.
 func (in *inbound) Interest(i router.Interest) {
-	if len(in.peer.Nodes) == 0 { // nats-server's gateways send no number of members
+	if in.isNatsServer() { // its gateways send no number of members
 		i.Count = min(i.Count, 1)
 	}
 	if strings.HasPrefix(i.Subject, router.LoopPrefix) {
@@ -162,7 +162,7 @@ func (in inboundReader) Message(account []byte, m *wire.Msg, queues [][]byte) er
 		in.endOptimism(string(account))
 	}
 	leafCluster := ""
-	if len(queues) > 0 && len(in.peer.Nodes) > 0 {
+	if len(queues) > 0 && !in.isNatsServer() {
 		if name, ok := bytes.CutPrefix(queues[0], []byte(leafOrigin)); ok {
 			leafCluster, queues = string(name), queues[1:]
 		}
@@ -170,6 +170,12 @@ func (in inboundReader) Message(account []byte, m *wire.Msg, queues [][]byte) er
 	in.queues = in.queues[:0]
 	for _, queue := range queues {
 		in.queues = append(in.queues, in.gateways.groups.Here(queue))
+	}
+	if in.isNatsServer() { // it has not checked that the publisher may acknowledge
+		m.Header = router.WithoutAck(m.Header, "from a cluster of nats-server")
+	}
+	if in.isAckForHere(m) {
+		in.messages.DeliverAck(account, m)
 	}
 	in.messages.DeliverFromLeaf(leafCluster, account, m, in.queues)
 	return nil

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weir/internal/links/textlink"
@@ -27,7 +28,8 @@ type outbound struct {
 
 	// theirs converts the names of the other cluster's leader groups; see shared.go.
 	theirs     textlink.Groups
-	interestMu sync.Mutex // held while interest in such groups is recorded
+	interestMu sync.Mutex  // held while interest in such groups is recorded
+	shared     atomic.Bool // the last result of isShared
 
 	mu       sync.Mutex
 	accounts map[string]*interestMode // by account, for accounts whose mode is known
@@ -120,6 +122,7 @@ func (o *outbound) deliver(account string, b *router.Batch, m *router.Msg, queue
 
 func (o *outbound) forward(account string, b *router.Batch, m *router.Msg, queues []string) {
 	g := o.gateways
+	o.askForAcks(account, m.Reply)
 	marks := len(m.Reply) > 0 && !router.IsMarked(m.Reply) && g.recent.match(account, m.Reply)
 	if marks || len(m.Header) > 0 && !o.peer.Headers {
 		out := *m

@@ -27,8 +27,13 @@ func (o *outbound) noteInterest(i router.Interest) {
 }
 
 func (o *outbound) isShared() bool {
-	shares := o.gateways.cfg.SharesStreams
-	return shares != nil && shares(o.remote.name)
+	shared := o.gateways.sharesWith(o.remote.name)
+	o.shared.Store(shared)
+	return shared
+}
+
+func (g *Gateways) sharesWith(cluster string) bool {
+	return g.cfg.SharesStreams != nil && g.cfg.SharesStreams(cluster)
 }
 
 // SharingChanged is called when the result of Config.SharesStreams may have changed for a cluster.
