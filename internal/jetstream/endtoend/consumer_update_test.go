@@ -41,7 +41,7 @@ func TestInactiveThresholdBeginsWithTheUpdate(t *testing.T) {
 // operator adds a label with nats consumer edit, which replaces all metadata.
 func TestLettersOutliveTheirOption(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
-		d := newDeadLetters(t, "LABEL", 3, func(c *api.StreamConfig) { c.MaxMsgSize = 10 }) // too small for letters
+		d := newDeadLetters(t, "LABEL", 3, func(c *api.StreamConfig) { c.MaxMsgSize = 1 }) // too small for letters
 		for _, data := range []string{"evicted", "stays"} {
 			d.send(data)
 			d.mustDo(d.next().Term())

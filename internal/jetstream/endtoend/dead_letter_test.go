@@ -236,7 +236,7 @@ func TestDeadLetterStreamRefuses(t *testing.T) {
 		}, "maximum messages exceeded", func(d *deadLetters) { d.Must(d.App, "STREAM.PURGE."+d.dead, nil) }},
 		{"DRD", func(d *deadLetters) { d.Must(d.App, "STREAM.DELETE."+d.dead, nil) }, "no stream takes the subject", func(d *deadLetters) { d.Stream(d.dead, 3) }},
 		{"DRS", func(d *deadLetters) {
-			d.Must(d.App, "STREAM.UPDATE."+d.dead, d.changed(func(c *api.StreamConfig) { c.MaxMsgSize = 10 }))
+			d.Must(d.App, "STREAM.UPDATE."+d.dead, d.changed(func(c *api.StreamConfig) { c.MaxMsgSize = 1 }))
 		}, "message size exceeds maximum", func(d *deadLetters) {
 			d.Must(d.App, "STREAM.UPDATE."+d.dead, d.changed(func(c *api.StreamConfig) { c.MaxMsgSize = -1 }))
 		}},
@@ -377,7 +377,7 @@ func TestDeadLetterOptionChanges(t *testing.T) {
 				continue // an update cannot drop order_by, so this case runs only without it
 			}
 			virtualtest.Case(t, c.name+order, func(t *testing.T) {
-				d := newDeadLetters(t, c.name+strings.ToUpper(order[:min(len(order), 4)]), 3, func(c *api.StreamConfig) { c.MaxMsgSize = 10 })
+				d := newDeadLetters(t, c.name+strings.ToUpper(order[:min(len(order), 4)]), 3, func(c *api.StreamConfig) { c.MaxMsgSize = 1 })
 				d.Stream(d.queue+"OTHER", 1)
 				if order != "" {
 					d.mustDo(d.js.DeleteConsumer(d.ctx, d.queue, "workers"))
