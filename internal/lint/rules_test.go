@@ -113,6 +113,12 @@ var banned = []struct {
 		why:   "take a vfs.FS",
 	},
 	{
+		pkg:   "github.com/cockroachdb/pebble/v2/vfs",
+		names: []string{"IsNoSpaceError"},
+		users: []string{"internal/host/diskwatch/room.go"},
+		why:   "take diskwatch.LacksRoom, which also knows quotas",
+	},
+	{
 		pkg:   "runtime",
 		names: []string{"GOMAXPROCS"},
 		users: []string{"internal/host/limits", "internal/host/scheduler"},

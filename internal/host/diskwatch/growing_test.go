@@ -2,6 +2,7 @@ package diskwatch
 
 import (
 	"errors"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -15,7 +16,8 @@ type largeDisk struct {
 	*vfs.MemFS
 	t        *testing.T
 	reserved int64
-	refuses  bool // the disk refuses to allocate more
+	refuses  bool  // the disk refuses to allocate more
+	quota    int64 // what a quota has left for the reserve; 0 without a quota
 }
 
 func newLargeDisk(t *testing.T) *largeDisk {
@@ -49,6 +51,10 @@ type reserveOnDisk struct {
 func (f reserveOnDisk) Preallocate(offset, length int64) error {
 	if f.disk.refuses {
 		return syscall.ENOSPC
+	}
+	if q := f.disk.quota; q > 0 && offset+length > q {
+		f.disk.reserved = q
+		return syscall.EDQUOT
 	}
 	f.disk.reserved = max(f.disk.reserved, offset+length)
 	return nil
@@ -110,4 +116,20 @@ func TestSmallReserveHelps(t *testing.T) {
 	if fs.Room.Look(); fs.Room.HasSpare() {
 		t.Error("half of the reserve counts as spare")
 	}
+}
+
+// A quota is full while the disk reports plenty of free space.
+func TestReserveHelpsWithQuota(t *testing.T) {
+	disk := newLargeDisk(t)
+	fs := disk.watch()
+	if !fs.Room.helps(syscall.EDQUOT) {
+		t.Fatal("the reserve is not released")
+	}
+	disk.quota = minReserve / 2
+	disk.want(fs, "with a full quota", 0)
+	if err := fs.Room.Err(); err == nil || !strings.Contains(err.Error(), "quota") {
+		t.Errorf("the error is %v", err)
+	}
+	disk.quota = 0
+	disk.want(fs, "without the quota", 1)
 }

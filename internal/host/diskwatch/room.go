@@ -38,6 +38,7 @@ type Room struct {
 	free, total atomic.Uint64
 	lowSince    atomic.Int64 // when the disk became low, in Clock.Elapsed time; 0 if it is not low
 	lacksFiles  atomic.Bool  // free is limited by inodes, not by bytes
+	overQuota   atomic.Bool  // a quota has refused a write, whatever free says
 }
 
 // maxReservedFiles is the most inodes that are kept free for the operations that free space.
@@ -131,10 +132,14 @@ func (r *Room) Look() {
 		if r.isReserved && size <= r.size.Load() {
 			return
 		}
-		if err := r.reserveLocked(size); err == nil {
+		err := r.reserveLocked(size)
+		r.overQuota.Store(errors.Is(err, syscall.EDQUOT))
+		if err == nil {
 			r.isReserved = true
 			r.size.Store(size)
 			r.lowSince.Store(0)
+		} else if !r.isReserved {
+			r.removeReserveLocked() // a part of the reserve would take all that a quota has left
 		}
 	}
 }
@@ -184,10 +189,14 @@ func (r *Room) reserveLocked(size uint64) error {
 	return errors.Join(f.Preallocate(0, int64(size)), f.Close())
 }
 
-func (r *Room) giveBackLocked() {
+func (r *Room) removeReserveLocked() {
 	if err := r.fs.Remove(r.fs.PathJoin(r.dir, reserveFile)); err != nil && !errors.Is(err, os.ErrNotExist) {
 		r.log.Errorf("JetStream cannot release its disk reserve: %v", err)
 	}
+}
+
+func (r *Room) giveBackLocked() {
+	r.removeReserveLocked()
 	r.isReserved = false
 	r.lowSince.Store(int64(r.clock.Elapsed()))
 	r.measure()
@@ -196,7 +205,7 @@ func (r *Room) giveBackLocked() {
 // helps releases the reserve if a write failed for lack of space, and reports whether the write
 // should be tried again.
 func (r *Room) helps(err error) bool {
-	if !vfs.IsNoSpaceError(err) {
+	if !LacksRoom(err) {
 		return false
 	}
 	r.mu.Lock()
@@ -204,6 +213,7 @@ func (r *Room) helps(err error) bool {
 	if r.IsLow() || r.total.Load() == 0 {
 		return false
 	}
+	r.overQuota.Store(errors.Is(err, syscall.EDQUOT))
 	r.giveBackLocked()
 	return true
 }
@@ -212,6 +222,9 @@ func (r *Room) helps(err error) bool {
 func (r *Room) Err() error {
 	if !r.IsLow() {
 		return nil
+	}
+	if r.overQuota.Load() {
+		return fmt.Errorf("the quota of the disk with %s is nearly full: new messages are refused until there is more room", r.dir)
 	}
 	if r.lacksFiles.Load() {
 		files, total := r.files()

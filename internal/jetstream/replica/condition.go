@@ -4,8 +4,6 @@ import (
 	"errors"
 	"syscall"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"weir/internal/base"
 	"weir/internal/host/diskwatch"
 	"weir/internal/jetstream/runner"
@@ -132,7 +130,7 @@ func (s *Stream) Stopped(err error) {
 	s.env.Logger.Errorf("JetStream replica of %s > %s stopped: %v", s.account, s.name, err)
 	_ = s.stop(runner.CloseSilent, func(base.GroupID) error { return nil }) // the group has stopped by itself
 	s.env.Peers.ReplicaFailed(meta.LostReplica{Group: s.id, Replica: s.replica}, err)
-	if vfs.IsNoSpaceError(err) {
+	if diskwatch.LacksRoom(err) {
 		s.env.Events.OutOfSpace(s)
 	}
 	s.env.Recheck.Add()

@@ -5,9 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"weir/internal/base"
+	"weir/internal/host/diskwatch"
 )
 
 // recycler prepares the next file once the current file is partly full, so that it is ready when
@@ -137,9 +136,9 @@ func (w *writer) awaitRoom(err error) bool {
 	return base.Sleep(w.l.opts.Clock, roomPause, nil)
 }
 
-// waitsFor reports whether err means a full disk, and the log should wait for space.
+// waitsFor reports whether err means a full disk or quota, and the log should wait for space.
 func (l *Log) waitsFor(err error) bool {
-	if err == nil || !vfs.IsNoSpaceError(err) {
+	if !diskwatch.LacksRoom(err) {
 		return false
 	}
 	l.mu.Lock()

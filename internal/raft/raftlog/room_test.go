@@ -18,16 +18,18 @@ import (
 // continue when the disk has room. If the log is closed meanwhile, the waiting appends fail.
 func TestFullDiskIsWaitedOut(t *testing.T) {
 	for _, again := range []bool{true, false} {
-		synctest.Test(t, func(t *testing.T) { testFullDisk(t, again) })
+		for _, cause := range []error{syscall.ENOSPC, syscall.EDQUOT} {
+			synctest.Test(t, func(t *testing.T) { testFullDisk(t, cause, again) })
+		}
 	}
 }
 
-func testFullDisk(t *testing.T, again bool) {
+func testFullDisk(t *testing.T, cause error, again bool) {
 	var full atomic.Bool
 	isNew := func(op errorfs.Op) bool {
 		return strings.HasSuffix(op.Path, temporaryName) && op.Kind == errorfs.OpFileWrite
 	}
-	fs := faults(vfs.NewMem(), &full, isNew, syscall.ENOSPC)
+	fs := faults(vfs.NewMem(), &full, isNew, cause)
 	l := mustOpen(t, crashOptions(fs))
 	full.Store(true)
 	done := make(chan error, 1)
@@ -39,7 +41,7 @@ func testFullDisk(t *testing.T, again bool) {
 		done <- err
 	}()
 	synctest.Wait()
-	if err := l.SpaceErr(); !vfs.IsNoSpaceError(err) {
+	if err := l.SpaceErr(); !errors.Is(err, cause) {
 		t.Errorf("appends wait, and the error is %v", err)
 	}
 	if err := l.SealEpoch(); err != nil { // deleting payloads may be the way to get room
@@ -51,7 +53,7 @@ func testFullDisk(t *testing.T, again bool) {
 			t.Error(err)
 		}
 	}
-	if err := l.Close(); err != nil && (again || !vfs.IsNoSpaceError(err)) {
+	if err := l.Close(); err != nil && (again || !errors.Is(err, cause)) {
 		t.Errorf("room again: %v, close: %v", again, err)
 	}
 	if !again {

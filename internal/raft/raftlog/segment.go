@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"weir/internal/base"
+	"weir/internal/host/diskwatch"
 	"weir/internal/host/hostfs"
 )
 
@@ -152,7 +153,7 @@ type maker struct {
 func (m *maker) make(number uint64, recycle string) (*segment, error) {
 	for size := m.sizeOf(number); ; size /= 4 {
 		s, err := m.makeOf(number, recycle, size)
-		if size/4 < firstSize || !vfs.IsNoSpaceError(err) {
+		if size/4 < firstSize || !diskwatch.LacksRoom(err) {
 			return s, err
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"weir/internal/base"
+	"weir/internal/host/diskwatch"
 )
 
 // shortage says whether the index is waiting for disk space. Pebble must not see that error: it
@@ -76,7 +77,7 @@ const roomPause = 200 * time.Millisecond
 // is being opened, it returns the error instead of waiting.
 func (db *DB) withRoom(do func() error) error {
 	err := do()
-	if !vfs.IsNoSpaceError(err) {
+	if !diskwatch.LacksRoom(err) {
 		return err
 	}
 	select {
@@ -87,7 +88,7 @@ func (db *DB) withRoom(do func() error) error {
 	if db.shortage.begin(err) {
 		db.opts.Logger.Errorf("message store in %s waits for room: %v", db.opts.Dir, err)
 	}
-	for vfs.IsNoSpaceError(err) {
+	for diskwatch.LacksRoom(err) {
 		if !base.Sleep(base.SystemClock, roomPause, db.closing) {
 			db.shortage.end()
 			return err

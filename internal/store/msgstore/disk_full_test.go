@@ -21,19 +21,21 @@ import (
 // from its last commit.
 func TestNoRoomForAWhile(t *testing.T) {
 	for _, part := range []string{"/index/", ""} {
-		t.Run("for "+part, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { testNoRoom(t, part) })
-		})
+		for _, cause := range []error{syscall.ENOSPC, syscall.EDQUOT} {
+			t.Run(cause.Error()+" for "+part, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) { testNoRoom(t, part, cause) })
+			})
+		}
 	}
 }
 
-func testNoRoom(t *testing.T, part string) {
+func testNoRoom(t *testing.T, part string, cause error) {
 	var full atomic.Bool
 	fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 		switch op.Kind {
 		case errorfs.OpCreate, errorfs.OpFileWrite, errorfs.OpFileWriteAt:
 			if full.Load() && strings.Contains(op.Path, part) {
-				return syscall.ENOSPC
+				return cause
 			}
 		}
 		return nil
@@ -60,7 +62,7 @@ func testNoRoom(t *testing.T, part string) {
 				}
 			}
 		}
-		if !vfs.IsNoSpaceError(err) {
+		if !errors.Is(err, cause) {
 			t.Fatal(err)
 		}
 		full.Store(false)
