@@ -5,6 +5,7 @@ import (
 
 	"weir/internal/auth/account"
 	"weir/internal/clients/mqtt"
+	"weir/internal/jetstream/peers"
 )
 
 func (s *Server) buildMQTT() {
@@ -14,12 +15,21 @@ func (s *Server) buildMQTT() {
 	s.mqtt = mqtt.New(mqtt.Config{
 		Block: s.cfg.MQTT, TLS: s.mqttTLS, Clients: s.clients, Router: s.router, Clock: s.clock, Logger: s.log,
 		ServerName: s.name, Cluster: s.meshName(), Domain: s.cfg.JetStream.Domain, Size: s.clusterSize, InContact: s.mesh.InContact,
+		Clocks:     s.clusterClocks,
 		MaxPayload: func() int { return s.conf().Limits.MaxPayload },
 		Others:     s.addresses.otherMQTT, AllowNonTLS: func() bool { return s.conf().AllowNonTLS },
 		MayPublish: func(acc *account.Account, user, subj string) bool {
 			return mayStillPublish(s.accounts.Named(user), acc, subj)
 		},
 	})
+}
+
+// clusterClocks returns nil on a server without JetStream.
+func (s *Server) clusterClocks() *peers.Clocks {
+	if n := s.Node(); n != nil {
+		return n.Services().Clocks
+	}
+	return nil
 }
 
 // mayStillPublish reports whether a user may still publish to a subject after a reload. It returns

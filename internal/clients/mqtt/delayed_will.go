@@ -114,7 +114,7 @@ func (s *Service) awaitWill(st *store, w *delayedWill) {
 	}
 	s.cancelWillLocked(key)
 	s.wills[key] = w
-	w.timer = s.cfg.Clock.AfterFunc(max(w.Due.Sub(s.cfg.Clock.Now()), 0), func() {
+	w.timer = s.cfg.Clock.AfterFunc(max(w.Due.Sub(s.now()), 0), func() {
 		s.mu.Lock()
 		due := s.wills[key] == w && !s.stopped
 		if due {
@@ -269,7 +269,7 @@ func (s *store) adoptWills() error {
 			continue
 		}
 		if w.Due == nil {
-			w.Due = new(s.service.cfg.Clock.Now().Add(time.Duration(w.Delay) * time.Second))
+			w.Due = new(s.service.now().Add(time.Duration(w.Delay) * time.Second))
 		}
 		s.service.awaitWill(s, w)
 	}

@@ -111,7 +111,7 @@ func (c *client) complete(p *packet.Publish, subj, header []byte, at time.Time, 
 	if p.Topic, ok = topic.AppendTopic(nil, subj); !ok {
 		return false
 	}
-	now := c.service.cfg.Clock.Now()
+	now := c.service.now()
 	if isExpired(header, at, now) {
 		return false
 	}

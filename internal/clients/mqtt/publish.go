@@ -148,7 +148,7 @@ func (c *client) distribute(m *message, done func(error)) {
 	}
 	kind := sparkplugType(m.topic)
 	if isDeath(kind) {
-		m.payload = stampDeath(m.payload, c.service.cfg.Clock.Now())
+		m.payload = stampDeath(m.payload, c.service.stamp())
 	}
 	if m.retain {
 		done = c.store.retaining.until(done)

@@ -16,6 +16,7 @@ import (
 	"weir/internal/clients/mqtt/packet"
 	"weir/internal/config"
 	"weir/internal/config/tlsconf"
+	"weir/internal/jetstream/peers"
 	"weir/internal/links/sockets"
 	"weir/internal/router"
 )
@@ -45,6 +46,8 @@ type Config struct {
 	MayPublish func(acc *account.Account, user, subj string) bool
 	// AllowNonTLS reports whether clients may connect without TLS although TLS is configured.
 	AllowNonTLS func() bool
+	// Clocks returns the clocks of the cluster, or nil on a server without JetStream.
+	Clocks func() *peers.Clocks
 
 	Router *router.Router
 	Clock  base.Clock
@@ -79,6 +82,9 @@ type clientKey struct {
 
 // New returns a service that does not listen yet.
 func New(cfg Config) *Service {
+	if cfg.Clocks == nil {
+		cfg.Clocks = func() *peers.Clocks { return nil }
+	}
 	s := &Service{
 		cfg: cfg, id: newClientID(), lost: cfg.Clock.Now(),
 		stores:  make(map[*account.Account]*store),

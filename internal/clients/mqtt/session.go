@@ -87,7 +87,7 @@ func (c *client) tryOpen(clean bool, expiry uint32) (present bool, err error) {
 		if old.ID != c.id {
 			return false, errOtherID
 		}
-		over := clean || old.Clean || old.expired(c.service.cfg.Clock.Now())
+		over := clean || old.Clean || old.expired(c.service.now())
 		if old.Will {
 			if err := c.store.settleWill(c.id, over); err != nil {
 				return false, err
@@ -101,7 +101,7 @@ func (c *client) tryOpen(clean bool, expiry uint32) (present bool, err error) {
 		} else {
 			c.record, present = old, true
 			if old.Owner != "" && !c.store.isPresent(old.Owner) {
-				c.serverDied, c.uncertain = true, c.service.lostServer()
+				c.serverDied, c.uncertain = true, c.service.stampOf(c.service.lostServer())
 			}
 		}
 	}
@@ -216,7 +216,7 @@ func (c *client) closeSession(goingDown, changed bool) {
 	}
 	var headers []string
 	if c.record.Expiry != 0 {
-		now := c.service.cfg.Clock.Now()
+		now := c.service.stamp()
 		c.record.Left, headers = &now, []string{headerTTL, ttl(c.record.Expiry)}
 	}
 	if !changed && headers == nil && (goingDown || len(c.record.Cons) == 0) {

@@ -124,7 +124,7 @@ func (s *Service) register(c *client) (old *client, wait time.Duration, err erro
 		}
 		s.shared.Set(key, now, now)
 	}
-	s.latest = max(s.latest+1, base.UnixNano(now))
+	s.latest = max(s.latest+1, base.UnixNano(s.stamp()))
 	c.since = s.latest
 	old = s.clients[key]
 	s.clients[key] = c

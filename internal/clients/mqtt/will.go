@@ -48,7 +48,7 @@ func (c *client) endWill(goingDown bool) {
 		}
 	case goingDown: // another server finds the will, or this one after its restart
 	default:
-		w.Due = new(c.service.cfg.Clock.Now().Add(time.Duration(min(w.Delay, c.expiry)) * time.Second))
+		w.Due = new(c.service.now().Add(time.Duration(min(w.Delay, c.expiry)) * time.Second))
 		if err := c.store.writeWill(w, true); err != nil {
 			if !isWrongSequence(err) {
 				c.Logger().Warnf("Will on %q is not saved: %v", w.Topic, err)
