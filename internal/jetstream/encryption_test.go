@@ -78,32 +78,31 @@ func TestLostKeys(t *testing.T) {
 	})
 }
 
-// TestPlainStoreIsVersion1 checks that an unencrypted store has the format version that older
-// releases can open, even if the store was encrypted for a while.
-func TestPlainStoreIsVersion1(t *testing.T) {
+// TestKeyAddedAndRemoved encrypts a store for a while. Afterwards the store needs no key.
+func TestKeyAddedAndRemoved(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		fs := storeWithStream(t, config.Encryption{})
-		version := func(want int) {
+		hasKeys := func(want bool) {
 			t.Helper()
 			id, err := storedir.OpenIdentity(fs, "store", "n1")
-			if err != nil || id.Version != want || (id.Encryption != nil) != (want == storedir.EncryptedVersion) {
-				t.Errorf("%+v, %v: want version %d", id, err, want)
+			if err != nil || id.Version != storedir.Layout || (id.Encryption != nil) != want {
+				t.Errorf("%+v, %v: want keys: %v", id, err, want)
 			}
 		}
-		version(storedir.PlainVersion)
+		hasKeys(false)
 		for _, c := range []struct {
 			e    config.Encryption
-			want int
-		}{{config.Encryption{Key: "one"}, storedir.EncryptedVersion}, {config.Encryption{PrevKey: "one"}, storedir.PlainVersion}} {
+			want bool
+		}{{config.Encryption{Key: "one"}, true}, {config.Encryption{PrevKey: "one"}, false}} {
 			h := nodetest.StartEncrypted(t, fs, "store", c.e)
 			h.Until("stream", func() bool { return h.Stream("S") != nil && h.Stream("S").Ready() })
 			h.Until("files are rewritten", func() bool {
 				id, err := storedir.OpenIdentity(fs, "store", "n1")
-				return err == nil && id.Version == c.want && (id.Encryption == nil || !id.Encryption.Mixed)
+				return err == nil && (id.Encryption != nil) == c.want && (id.Encryption == nil || !id.Encryption.Mixed)
 			})
 			h.Stop()
-			version(c.want)
+			hasKeys(c.want)
 		}
 		h := nodetest.StartNode(t, fs)
 		h.Until("stream", func() bool { return h.Stream("S") != nil && h.Stream("S").Ready() })

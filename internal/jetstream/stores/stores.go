@@ -117,7 +117,7 @@ func (s *Stores) openFile() (err error) {
 	}
 	if s.FileLog, err = raftlog.Open(raftlog.Options{
 		FS: fs, Dir: fs.PathJoin(dir, storedir.RaftDir), Logger: s.cfg.Logger, Clock: s.cfg.Clock, SegmentSize: s.cfg.LogSegment,
-		Locked:   func() error { return s.cfg.Identity.StoreKeys(fs, dir) },
+		Locked:   func() error { return s.cfg.Identity.Claim(fs, dir) },
 		Payloads: largeEntries{s.payloads, large}, PayloadEntry: s.cfg.LargeFrom, PayloadWrite: s.cfg.LargeFrom,
 	}); err != nil {
 		return fmt.Errorf("open raft log: %w", err)

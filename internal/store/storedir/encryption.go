@@ -12,7 +12,7 @@ import (
 	"weir/internal/store/encryptedfs"
 )
 
-// unlock opens the store's keys with the operator's key. It changes nothing on the disk. StoreKeys
+// unlock opens the store's keys with the operator's key. It changes nothing on the disk. Claim
 // does that, once the store is locked against other processes.
 func (id *Identity) unlock(e config.Encryption) (err error) {
 	secret := encryptedfs.Secret{Key: e.Key, Previous: e.PrevKey, Cipher: encryptedfs.ChaCha20Poly1305}
@@ -22,7 +22,7 @@ func (id *Identity) unlock(e config.Encryption) (err error) {
 	if id.ring, id.rekeyed, err = encryptedfs.Unlock(id.Encryption, secret, id.isNew); err != nil || id.ring == nil {
 		return err
 	}
-	id.setEncryption(id.ring.Stored())
+	id.Encryption = id.ring.Stored()
 	return nil
 }
 
@@ -34,15 +34,6 @@ func checkPlain(fs vfs.FS, dir string) error {
 		err = base.Corruptf("the store is encrypted, and %s, which has its keys, is gone: bring it back from a copy, or begin with an empty directory", fs.PathJoin(dir, IdentityFile))
 	}
 	return err
-}
-
-// setEncryption sets the store's keys and the matching layout version. keys is nil for a plain
-// store.
-func (id *Identity) setEncryption(keys *encryptedfs.Keys) {
-	id.Version, id.Encryption = PlainVersion, keys
-	if keys != nil {
-		id.Version = EncryptedVersion
-	}
 }
 
 // Files returns the file system through which the store's files are read and written.
@@ -83,17 +74,8 @@ func Decrypted(fs vfs.FS, dir string, e config.Encryption, log base.Logger) (vfs
 	return decrypted, err
 }
 
-// StoreKeys saves keys that the operator has changed, before any file uses them. The store must be
-// locked.
-func (id *Identity) StoreKeys(fs vfs.FS, dir string) error {
-	if !id.rekeyed {
-		return nil
-	}
-	return writeIdentity(fs, dir, *id)
-}
-
 // ReplaceKeys saves the keys that all files now use. keys is nil if the files are plain.
 func (id Identity) ReplaceKeys(fs vfs.FS, dir string, keys *encryptedfs.Keys) error {
-	id.setEncryption(keys)
+	id.Encryption = keys
 	return writeIdentity(fs, dir, id)
 }

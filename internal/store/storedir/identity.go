@@ -16,20 +16,14 @@ import (
 	"weir/internal/store/encryptedfs"
 )
 
-// PlainVersion is the version of the store directory's layout. A newer
-// program opens every older one.
-const PlainVersion = 1
-
-// EncryptedVersion is the version of a store whose files may be encrypted. Other stores keep
-// PlainVersion, so that older programs can open them.
-const EncryptedVersion = 2
-
 const IdentityFile = "node.json"
 
 // Identity identifies the node that a store directory belongs to. It is created with the directory,
 // and distinguishes a wiped node from its former self.
 type Identity struct {
+	// Version is the store's Layout, and Release is the release that wrote it.
 	Version int         `json:"version"`
+	Release string      `json:"release,omitempty"`
 	Node    base.NodeID `json:"node"`
 	Name    string      `json:"name"`
 	// Encryption has the keys of the store's files, wrapped by the operator's key; nil if the files
@@ -40,6 +34,8 @@ type Identity struct {
 	// that Encryption must be saved before anything else is written.
 	ring    *encryptedfs.Ring
 	rekeyed bool
+	// isOlder means that the store had an earlier layout when it was opened.
+	isOlder bool
 	// isNew means that the store does not exist yet, so the identity is not saved. Make creates the
 	// store.
 	isNew bool
@@ -66,7 +62,7 @@ func OpenIdentity(fs vfs.FS, dir, name string) (Identity, error) {
 	case errors.Is(err, os.ErrNotExist) && used:
 		return replaceIdentity(fs, dir, name)
 	case errors.Is(err, os.ErrNotExist):
-		return Identity{Version: PlainVersion, Node: NewNodeID(), Name: name, isNew: true}, nil
+		return Identity{Version: Layout, Node: NewNodeID(), Name: name, isNew: true}, nil
 	}
 	if err != nil {
 		return Identity{}, fmt.Errorf("open store identity: %w", err)
@@ -89,9 +85,10 @@ func readIdentity(r io.Reader, path string) (Identity, error) {
 	if err := json.Unmarshal(raw, &id); err != nil {
 		return Identity{}, base.Corruptf("store identity %s: %w", path, err)
 	}
-	if id.Version > EncryptedVersion {
-		return Identity{}, fmt.Errorf("store directory has layout %d, this program knows up to %d", id.Version, EncryptedVersion)
+	if err := id.checkLayout(); err != nil {
+		return Identity{}, err
 	}
+	id.isOlder = id.Version < Layout
 	if id.Node == 0 {
 		return Identity{}, base.Corruptf("store identity %s names no node", path)
 	}
@@ -105,7 +102,7 @@ func replaceIdentity(fs vfs.FS, dir, name string) (Identity, error) {
 	if err := checkPlain(fs, dir); err != nil {
 		return Identity{}, err
 	}
-	id := Identity{Version: PlainVersion, Node: NewNodeID(), Name: name}
+	id := Identity{Version: Layout, Node: NewNodeID(), Name: name}
 	m, err := ReadMembership(fs, dir)
 	if err != nil {
 		return Identity{}, err
@@ -117,6 +114,7 @@ func replaceIdentity(fs vfs.FS, dir, name string) (Identity, error) {
 }
 
 func writeIdentity(fs vfs.FS, dir string, id Identity) error {
+	id.Version, id.Release = Layout, base.Version
 	if err := hostfs.WriteFile(fs, fs.PathJoin(dir, IdentityFile), base.JSON(id)); err != nil {
 		return fmt.Errorf("write store identity: %w", err)
 	}

@@ -12,7 +12,10 @@ import (
 	"weir/internal/host/hostfs"
 )
 
-const membershipFile = "meta.json"
+const (
+	membershipFile    = "meta.json"
+	membershipVersion = 1
+)
 
 // Membership holds a node's durable promises about the meta group. Two meta groups can never form
 // in one cluster, because
@@ -79,14 +82,14 @@ func ReadMembership(fs vfs.FS, dir string) (*Membership, error) {
 	if err := json.Unmarshal(raw, m); err != nil {
 		return nil, base.Corruptf("meta membership: %w", err)
 	}
-	if m.Version > PlainVersion {
-		return nil, fmt.Errorf("meta membership has version %d, this program knows up to %d", m.Version, PlainVersion)
+	if m.Version > membershipVersion {
+		return nil, fmt.Errorf("meta membership has version %d, this program knows up to %d", m.Version, membershipVersion)
 	}
 	return m, nil
 }
 
 func WriteMembership(fs vfs.FS, dir string, m *Membership) error {
-	m.Version = PlainVersion
+	m.Version = membershipVersion
 	if err := hostfs.WriteFile(fs, fs.PathJoin(dir, membershipFile), base.JSON(m)); err != nil {
 		return fmt.Errorf("write meta membership: %w", err)
 	}
