@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -61,6 +62,9 @@ func (d *directory) Put(ctx context.Context, name string, data []byte) error {
 		}
 		return none, err
 	})
+	if errors.Is(err, syscall.EROFS) {
+		return fmt.Errorf("%w. If systemd runs the server, add ReadWritePaths=%s to its service", err, d.root)
+	}
 	return err
 }
 

@@ -7,11 +7,13 @@ import (
 	"math/rand/v2"
 	"os"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"weir/internal/base"
 	"weir/internal/host/faultfs"
@@ -134,4 +136,21 @@ func (h hanging) Stat(name string) (vfs.FileInfo, error) {
 	h.calls <- name
 	<-h.responds
 	return h.FS.Stat(name)
+}
+
+// systemd's ProtectSystem makes a directory read-only for the server alone, which is hard to guess.
+func TestDirectoryIsReadOnly(t *testing.T) {
+	fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if op.Kind == errorfs.OpCreate {
+			return syscall.EROFS
+		}
+		return nil
+	}))
+	if err := fs.MkdirAll("/backups", 0o700); err != nil {
+		t.Fatal(err)
+	}
+	err := bucket.Check(context.Background(), bucket.Directory(fs, base.SystemClock, "/backups"))
+	if err == nil || !strings.Contains(err.Error(), "ReadWritePaths=/backups") {
+		t.Errorf("the error is %v", err)
+	}
 }

@@ -184,7 +184,7 @@ func (s *s3) page(ctx context.Context, prefix, after string) (list []Object, mor
 			return list, true, nil
 		}
 	}
-	return list, false, nil
+	return list, false, ctx.Err() // the client ends the list without an error when ctx is done
 }
 
 // request is one try of a request. Its ctx ends when it takes too long.

@@ -235,3 +235,15 @@ func TestBucketInHost(t *testing.T) {
 		}
 	})
 }
+
+// A list that was cancelled must not look like an empty bucket.
+func TestListAfterCancel(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		b := open(t, service(t, func(http.ResponseWriter, *http.Request) {}))
+		ctx, cancel := context.WithCancel(context.Background())
+		cancel()
+		if err := b.List(ctx, "", func(bucket.Object) error { return nil }); !errors.Is(err, context.Canceled) {
+			t.Errorf("the error is %v", err)
+		}
+	})
+}
