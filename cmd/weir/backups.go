@@ -29,6 +29,8 @@ func (env *environment) backups(args []string) error {
 		return env.restoreBackups(args[1:])
 	case "now":
 		return env.saveNow(args[1:])
+	case "give-up":
+		return env.giveUpLosses(args[1:])
 	case "remove":
 		return env.removeBackups(args[1:])
 	case "-h", "--help", "help":
@@ -111,12 +113,16 @@ func isWanted(saved *offsite.Saved, names []string) bool {
 	return len(names) == 0 || slices.Contains(names, saved.Stream)
 }
 
-// checkFound returns an error if one of the names is not among the streams that were found.
-func checkFound(names []string, found []*offsite.Saved) error {
-	missing := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+// notFound returns the names that are not among the streams that were found.
+func notFound(names []string, found []*offsite.Saved) []string {
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 		return slices.ContainsFunc(found, func(saved *offsite.Saved) bool { return saved.Stream == name })
 	})
-	if len(missing) > 0 {
+}
+
+// checkFound returns an error if one of the names is not among the streams that were found.
+func checkFound(names []string, found []*offsite.Saved) error {
+	if missing := notFound(names, found); len(missing) > 0 {
 		return fmt.Errorf("there is no backup of %s", strings.Join(missing, ", "))
 	}
 	return nil

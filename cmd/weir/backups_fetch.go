@@ -39,14 +39,15 @@ func (env *environment) fetchBackups(args []string) error {
 	if err != nil {
 		return err
 	}
-	found, chosen, deleted, err := chooseBackups(ctx, contents, names)
+	found, deleted, err := chooseBackups(ctx, contents, names)
 	if err != nil {
 		return err
 	}
 	var failed []string
+	var chosen []*offsite.Choice
 	shown := env.newProgress()
-	for i, saved := range found {
-		name, skipped := offsite.Visible(saved.Stream), uint64(0)
+	for _, w := range found {
+		name, skipped := offsite.Visible(w.saved.Stream), uint64(0)
 		var how offsite.Fetching
 		if s.skipDamaged {
 			how.Skipped = func(d *offsite.Damage) {
@@ -54,7 +55,7 @@ func (env *environment) fetchBackups(args []string) error {
 				fmt.Fprintf(env.stdout, "%s: messages %d to %d are left out: %v\n", name, d.First, d.Last, d.Cause)
 			}
 		}
-		b, err := s.fetch(ctx, saved, chosen[i].Entry, dir, how, shown)
+		b, err := s.fetch(ctx, w, dir, how, shown)
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
@@ -62,6 +63,10 @@ func (env *environment) fetchBackups(args []string) error {
 			fmt.Fprintf(env.stdout, "%s FAILED: %v\n", name, withAdvice(err))
 		default:
 			fmt.Fprintf(env.stdout, "%s: %s (%s), as of %s\n", name, base.Counted(b.State.Msgs-skipped, "message"), size(b.State.Bytes), localTime(b.Time))
+			if w.note != "" {
+				fmt.Fprintf(env.stdout, "    %s\n", w.note)
+			}
+			chosen = append(chosen, w.from)
 		}
 		if err != nil || skipped > 0 {
 			failed = append(failed, name)
@@ -81,24 +86,40 @@ func (env *environment) fetchBackups(args []string) error {
 	return nil
 }
 
+// wantedBackup is the backup to fetch of a stream, or the reason why there is none.
+type wantedBackup struct {
+	saved *offsite.Saved
+	from  *offsite.Choice
+	note  string
+	err   error
+}
+
 // chooseBackups returns the streams with the given names, and the backup of each. Without names it
 // returns all streams except the deleted streams, which it only counts.
-func chooseBackups(ctx context.Context, contents *offsite.Contents, names []string) (found []*offsite.Saved, chosen []*offsite.Choice, deleted int, err error) {
+func chooseBackups(ctx context.Context, contents *offsite.Contents, names []string) (list []wantedBackup, deleted int, err error) {
+	var found []*offsite.Saved
 	for _, saved := range contents.Streams {
 		if !isWanted(saved, names) {
 			continue
 		}
-		switch choice, err := contents.Choose(ctx, saved, false); {
-		case err != nil:
-			return nil, nil, 0, err
-		case choice == nil:
-		case choice.Deleted && len(names) == 0:
+		w := wantedBackup{saved: saved}
+		w.from, err = contents.Choose(ctx, saved, false)
+		if err != nil {
+			return nil, 0, err
+		}
+		isAbsent := w.from == nil || w.from.Deleted && len(names) == 0
+		if isAbsent {
+			w.err = contents.CheckAbsent(ctx, saved, w.from)
+		} else {
+			w.from, w.note, w.err = contents.ChooseHistory(ctx, w.from, len(names) > 0)
+		}
+		if !isAbsent || w.err != nil {
+			found, list = append(found, saved), append(list, w)
+		} else if w.from != nil {
 			deleted++
-		default:
-			found, chosen = append(found, saved), append(chosen, choice)
 		}
 	}
-	return found, chosen, deleted, cmp.Or(checkFound(names, found), oneAccount(found))
+	return list, deleted, cmp.Or(checkFound(names, found), oneAccount(found))
 }
 
 // oneAccount refuses streams of several accounts: the nats command restores into one.
@@ -118,11 +139,11 @@ func oneAccount(found []*offsite.Saved) error {
 
 // fetch writes the backup of a stream into a folder of dir. Neither a stream name nor a symbolic
 // link can make it write outside of dir.
-func (s *savedStreams) fetch(ctx context.Context, saved *offsite.Saved, e offsite.Entry, dir string, how offsite.Fetching, shown *progress) (*offsite.Backup, error) {
-	if saved.Err != nil {
-		return nil, saved.Err
+func (s *savedStreams) fetch(ctx context.Context, w wantedBackup, dir string, how offsite.Fetching, shown *progress) (*offsite.Backup, error) {
+	if err := cmp.Or(w.saved.Err, w.err); err != nil {
+		return nil, err
 	}
-	b, err := s.store.Read(ctx, e)
+	b, err := s.store.Read(ctx, w.from.Entry)
 	if err != nil {
 		return nil, err
 	}
@@ -136,7 +157,7 @@ func (s *savedStreams) fetch(ctx context.Context, saved *offsite.Saved, e offsit
 	done := uint64(0)
 	how.Fetched = func(p *offsite.Part) {
 		done += p.Present
-		shown.show(offsite.Visible(saved.Stream), done, b.State.Msgs)
+		shown.show(offsite.Visible(w.saved.Stream), done, b.State.Msgs)
 	}
 	return b, errors.Join(s.write(ctx, b, root, how), root.Close())
 }

@@ -36,7 +36,7 @@ func (env *environment) listBackups(args []string) error {
 	var rows []listedBackup
 	for _, saved := range found {
 		for _, e := range saved.Backups {
-			rows = append(rows, listedBackup{saved: saved, entry: e})
+			rows = append(rows, listedBackup{saved: saved, entry: e, hasLost: e.HasLost || len(s.args) == 0 && slices.ContainsFunc(saved.Backups, hasLost)})
 			if len(s.args) == 0 {
 				break
 			}
@@ -112,6 +112,7 @@ type backupDocument struct {
 	Bytes    *uint64   `json:"bytes,omitempty"`
 	Backups  int       `json:"backups"` // how many the stream has
 	Deleted  bool      `json:"deleted,omitempty"`
+	HasLost  bool      `json:"has_lost_messages,omitempty"`
 	Error    string    `json:"error,omitempty"`
 }
 
@@ -119,7 +120,7 @@ func backupDocuments(rows []listedBackup) []backupDocument {
 	list := make([]backupDocument, len(rows))
 	for i, r := range rows {
 		d := &list[i]
-		*d = backupDocument{Account: r.saved.Account, Stream: r.saved.Stream, Cluster: offsite.ShortID(r.entry.Cluster), Time: r.entry.Time.UTC(), Backups: len(r.saved.Backups), Deleted: r.saved.Deleted}
+		*d = backupDocument{Account: r.saved.Account, Stream: r.saved.Stream, Cluster: offsite.ShortID(r.entry.Cluster), Time: r.entry.Time.UTC(), Backups: len(r.saved.Backups), Deleted: r.saved.Deleted, HasLost: r.hasLost}
 		switch {
 		case r.state != nil:
 			d.Messages, d.Bytes = &r.state.Msgs, &r.state.Bytes
@@ -169,6 +170,9 @@ func printBackups(w io.Writer, rows []listedBackup, isSummary bool) error {
 		if isSummary && r.saved.Deleted {
 			fmt.Fprint(table, "  deleted")
 		}
+		if r.hasLost {
+			fmt.Fprint(table, "  has lost messages")
+		}
 		fmt.Fprintln(table)
 	}
 	return table.Flush()
@@ -180,6 +184,7 @@ func localTime(t time.Time) string { return t.Local().Format(time.DateTime) }
 type listedBackup struct {
 	saved    *offsite.Saved
 	entry    offsite.Entry
+	hasLost  bool             // in a summary, of any backup of the stream
 	contents string           // the columns for messages and size
 	state    *api.StreamState // nil if the backup cannot be read
 	err      error

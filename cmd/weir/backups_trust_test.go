@@ -162,7 +162,7 @@ func TestKeyAddedLater(t *testing.T) {
 		if _, err := fmt.Sscan(group, &id.Group); err != nil {
 			t.Fatal(err)
 		}
-		if err := storeIn(t, s.bucket).MarkDeleted(t.Context(), id); err != nil {
+		if err := storeIn(t, s.bucket).MarkDeleted(t.Context(), id, time.Now()); err != nil {
 			t.Fatal(err)
 		}
 		s = startSite(t, s.bucket, "key: secret")

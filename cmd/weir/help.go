@@ -154,6 +154,8 @@ Usage:
                                                 not exist; see weir backups restore -h
     weir backups now                            have the servers save streams at once,
                                                 and wait; see weir backups now -h
+    weir backups give-up -c FILE STREAM...      do without messages that streams have
+                                                lost, and that only a backup has
     weir backups remove -c FILE --cluster ID    delete all backups of a cluster that no
                                                 longer runs
 

@@ -236,16 +236,18 @@ func (r *restore) conclude(last *api.BackupsRestoreResponse) error {
 		return errors.New("the bucket has no such backups. Check that the backups block names the folder, and that accounts have the same names")
 	}
 	fmt.Fprintf(r.env.stdout, "%s restored, %s already, %d failed\n", base.Counted(restored, "stream"), base.Counted(existing, "exists", "exist"), len(failed))
-	if existing > 0 && len(r.req.Streams) > 0 && r.req.As == "" {
+	if existing > 0 && (len(r.req.Streams) > 0 || r.req.Before != nil) && r.req.As == "" {
 		fmt.Fprintln(r.env.stdout, "What exists stays as it is. To get the backup as a copy beside it: weir backups restore STREAM --as NAME")
 	}
 	if last.Deleted > 0 {
-		fmt.Fprintf(r.env.stdout, "%s deleted before the cluster was lost. To restore one, name it: weir backups restore STREAM\n", base.Counted(last.Deleted, "more was", "more were"))
+		fmt.Fprintf(r.env.stdout, "%s deleted. To restore one, name it: weir backups restore STREAM\n", base.Counted(last.Deleted, "more was", "more were"))
 	}
 	slices.Sort(failed)
 	switch {
 	case len(failed) > 0:
 		return fmt.Errorf("not restored: %s", strings.Join(failed, ", "))
+	case len(r.results) < last.Total && (last.Failed > 0 || r.req.SkipDamaged):
+		return errors.New("some answers were lost, and not everything may be restored. The server's log has the errors")
 	case len(missing) > 0:
 		return fmt.Errorf("there is no such backup of %s", strings.Join(missing, ", "))
 	case skipped > 0:

@@ -61,11 +61,12 @@ func (s *Server) startBackups(n *jetstream.Node) *backups.Saver {
 // backupOf says how the backups of a stream stand that this server leads; nil: it has none.
 func (js *jetStream) backupOf(st *replica.Stream) *monitor.StreamBackup {
 	state, ok, fault := js.backups.State(backups.IDOf(js.node, st))
-	if err := cmp.Or(fault, state.Err); err != nil {
-		return &monitor.StreamBackup{Time: state.Newest, Unsaved: state.Unsaved, Error: err.Error()}
-	}
-	if !ok {
+	if !ok && fault == nil {
 		return nil
 	}
-	return &monitor.StreamBackup{Time: state.Newest, Unsaved: state.Unsaved}
+	b := &monitor.StreamBackup{Time: state.Newest, Unsaved: state.Unsaved, Loss: state.Loss}
+	if err := cmp.Or(fault, state.Err); err != nil {
+		b.Error = err.Error()
+	}
+	return b
 }

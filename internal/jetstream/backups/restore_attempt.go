@@ -79,8 +79,11 @@ func (j *restoreJob) prepare(ctx context.Context, c *client, w *wanted) (b *offs
 		return nil, nil, fmt.Errorf("%w. An earlier backup may be whole: add --before %s", err, w.from.Time.Add(-time.Second).Format(time.RFC3339))
 	}
 	b.Config.Replicas = j.from.WantedReplicas(ctx, w.from, b.Config.Replicas)
+	if w.note != "" {
+		notes = append(notes, w.note)
+	}
 	if j.req.As != "" {
-		notes = j.copyNotes(b)
+		notes = append(notes, j.copyNotes(b)...)
 		return b, notes, b.CopyAs(j.req.As)
 	}
 	last := j.lastCopied(ctx, c, w, b)
@@ -124,7 +127,7 @@ func (j *restoreJob) markRestored(ctx context.Context, w *wanted, b *offsite.Bac
 	}
 	var err error
 	_ = await(func() error { // await keeps the stream's leader waiting; nil prevents a retry
-		err = j.from.MarkRestored(ctx, j.idOf(live), w.from, offsite.Replicas{Got: live.Config.Replicas, Wanted: b.Config.Replicas})
+		err = j.from.MarkRestored(ctx, j.idOf(live), w.from, offsite.Replicas{Got: live.Config.Replicas, Wanted: b.Config.Replicas}, j.cfg.Clock.Now())
 		return nil
 	})
 	if err != nil && !errors.Is(err, bucket.ErrReadOnly) && ctx.Err() == nil {

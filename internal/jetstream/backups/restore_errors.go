@@ -37,7 +37,7 @@ func (r *Request) shown(err error) error {
 		return fmt.Errorf("%w. If this backup is from before the key was added, add --allow-unencrypted", err)
 	case unencrypted:
 		return errors.New("the backup is not encrypted, although the servers have a key. A user of the system account can restore it with --allow-unencrypted")
-	case r.Operator || !errors.As(err, new(bucketError)) || errors.As(err, new(*offsite.WhichCluster)):
+	case r.Operator || !errors.As(err, new(bucketError)) || errors.As(err, new(*offsite.WhichCluster)) || errors.As(err, new(*offsite.Unfit)):
 		return err
 	case errors.As(err, &damage):
 		return errors.New(damage.Advice())

@@ -14,6 +14,7 @@ import (
 	"weir/internal/base"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
+	"weir/internal/store/bucket"
 	"weir/internal/store/offsite"
 )
 
@@ -128,7 +129,7 @@ func (j *restoreJob) restoreAll(ctx context.Context) error {
 	}
 	var chosen []*offsite.Choice
 	for _, w := range all {
-		if !w.named {
+		if !w.named && w.from != nil {
 			chosen = append(chosen, w.from)
 		}
 	}
@@ -148,14 +149,14 @@ func (j *restoreJob) pass(ctx context.Context, list []wanted) (others []wanted) 
 			return
 		}
 		switch live := j.assignment(w.name); {
-		case w.saved.Err != nil:
-			j.end(&api.RestoredStream{Account: w.account, Name: w.stream}, bucketError{w.saved.Err})
+		case w.err != nil:
+			j.end(&api.RestoredStream{Account: w.account, Name: w.stream}, bucketError{w.err})
 		case live != nil && j.isBeingRestored(live):
 			mu.Lock()
 			defer mu.Unlock()
 			others = append(others, *w)
 		case live != nil && !live.Restoring:
-			j.endExisting(w, live)
+			j.endExisting(ctx, w, live)
 		default:
 			j.restore(ctx, w)
 		}
@@ -190,10 +191,32 @@ func (j *restoreJob) restore(ctx context.Context, w *wanted) {
 	j.running = slices.DeleteFunc(j.running, func(other *api.RestoredStream) bool { return other == now })
 	j.mu.Unlock()
 	if live := j.assignment(w.name); live != nil && errors.Is(err, apierr.JSStreamNameExistRestoreFailedErr) {
-		j.endExisting(w, live) // a client created it meanwhile
+		j.endExisting(ctx, w, live) // a client created it meanwhile
 		return
 	}
+	if err == nil && now.Skipped == 0 && now.MaxAge == 0 {
+		j.settle(ctx, w)
+	}
 	j.end(now, err)
+}
+
+// settle notes in the bucket that messages which this cluster had lost are back. A restore into
+// another cluster may be a rehearsal, and settles nothing.
+func (j *restoreJob) settle(ctx context.Context, w *wanted) {
+	var err error
+	switch live := j.assignment(name{w.account, w.saved.Stream}); {
+	case w.from.Cluster != j.cluster:
+	case w.from.HasLost:
+		err = j.from.Settle(ctx, w.from.Entry)
+	case j.req.As != "" && live != nil && uint64(live.Group) != w.from.Group && w.from.IsLastUndeleted():
+		// The cluster has forgotten this stream, and another one has its name now.
+		id := j.idOf(live)
+		id.Group = w.from.Group
+		err = j.from.MarkDeleted(ctx, id, j.cfg.Clock.Now())
+	}
+	if err != nil && !errors.Is(err, bucket.ErrReadOnly) {
+		j.cfg.Logger.Warnf("Restore of stream %v is not noted in the bucket, so its messages still count as lost: %v", w.name, err)
+	}
 }
 
 // end records the outcome for a stream. failure is the reason why it cannot be restored, or nil.

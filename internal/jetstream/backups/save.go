@@ -19,6 +19,11 @@ const (
 	// cleanTime is how long it may take to remove old objects.
 	cleanTime = time.Hour
 	day       = 24 * time.Hour
+	// firstSweep is the longest time from a start to the first sweep. It is short, because a server
+	// may never run for long.
+	firstSweep = time.Minute
+	// lossPause is the longest time between two checks of whether a loss is settled.
+	lossPause = time.Minute
 	// firstRetry is the pause after a failed backup; each failure doubles it, up to the interval.
 	firstRetry = 30 * time.Second
 )
@@ -31,6 +36,10 @@ type Stream interface {
 	Term() uint64
 	// Applied returns the stream's applied index.
 	Applied() uint64
+	// Identity returns the identity of the stream's life.
+	Identity() string
+	// StoredAt returns the time of a message, or zero if the stream does not have it.
+	StoredAt(seq uint64) time.Time
 	// StoredAfter returns when the first message after a sequence was stored, or zero if there is
 	// none.
 	StoredAfter(seq uint64) time.Time
@@ -52,7 +61,9 @@ type Settings struct {
 
 // SaverConfig gives a Saver access to its server.
 type SaverConfig struct {
-	Clock  base.Clock
+	Clock base.Clock
+	// Stamps is the clock that gives messages their times. Backups, marks and signs get its time.
+	Stamps base.Clock
 	Logger base.Logger
 	// Settings returns the current settings. A different Store than before means a different
 	// bucket.
@@ -68,8 +79,10 @@ type SaverConfig struct {
 	// called with whether the sign was stored, and with any problem of the location.
 	Sign   func() *offsite.Sign
 	Signed func(signed bool, problem error)
-	// Sweep removes the expired backups of deleted streams. Only one server of a cluster does that.
-	Sweep func(context.Context, Settings) error
+	// Sweep removes the expired backups of deleted streams. Only one server of a cluster does that,
+	// the one for which Sweeps is true.
+	Sweep  func(context.Context, Settings) error
+	Sweeps func() bool
 }
 
 // Saver saves the streams that this server leads. Stop ends it.
@@ -161,7 +174,7 @@ func (s *Saver) due() (work []func(context.Context)) {
 	s.fault = err
 	if settings.Store != s.now.Store {
 		clear(s.jobs)
-		s.sweepAt = now.Add(spread("", day))
+		s.sweepAt = now.Add(min(settings.Every, firstSweep))
 	}
 	s.now = settings
 	s.differs.note(s.cfg.Logger, s.cfg.Compare(settings.To), now)
@@ -175,13 +188,13 @@ func (s *Saver) due() (work []func(context.Context)) {
 	s.cfg.Streams(func(st Stream) {
 		if j := s.look(st, now); j.isDue(now) {
 			due = append(due, j)
-		} else if j.inherited && !j.busy {
-			j.busy, j.inherited = true, false
-			work = append(work, func(ctx context.Context) { s.dateChanges(ctx, j) })
+		} else if !j.busy && !j.reviewAt.IsZero() && !now.Before(j.reviewAt) {
+			j.busy = true
+			work = append(work, func(ctx context.Context) { s.review(ctx, j) })
 		}
 	})
 	for id, j := range s.jobs {
-		if j.seen {
+		if j.seen || j.busy && !s.cfg.Exists(id) { // the mark has to follow the last backup
 			continue
 		}
 		if delete(s.jobs, id); !s.cfg.Exists(id) { // if the stream exists, another server leads it now
@@ -194,7 +207,7 @@ func (s *Saver) due() (work []func(context.Context)) {
 		j.busy = true
 		work = append(work, func(ctx context.Context) { s.save(ctx, j, settings) })
 	}
-	if !now.Before(s.sweepAt) {
+	if !now.Before(s.sweepAt) && s.cfg.Sweeps() {
 		s.sweepAt = now.Add(day)
 		work = append(work, func(ctx context.Context) { s.sweep(ctx, settings) })
 	}
@@ -212,7 +225,7 @@ func (s *Saver) sweep(ctx context.Context, settings Settings) {
 // markDeleted marks a stream as deleted in the bucket, so that a restore of all streams leaves it
 // out. If that fails, Sweep does it later.
 func (s *Saver) markDeleted(ctx context.Context, id offsite.ID, settings Settings) {
-	if err := settings.Store.MarkDeleted(ctx, id); err != nil {
+	if err := settings.Store.MarkDeleted(ctx, id, s.cfg.Stamps.Now()); err != nil {
 		s.cfg.Logger.Debugf("Backups of deleted stream %s > %s: %v", id.Account, id.Stream, err)
 	}
 }

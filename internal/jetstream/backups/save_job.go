@@ -1,7 +1,6 @@
 package backups
 
 import (
-	"cmp"
 	"context"
 	"hash/fnv"
 	"time"
@@ -19,13 +18,15 @@ type saveJob struct {
 	seen   bool            // the stream was found by the last check
 	busy   bool            // a worker runs the job, or is about to
 	wanted bool            // a user waits for a backup
-	// inherited means that the stream has messages from before this job, and that no worker has run
-	// the job yet.
+	// inherited means that the stream has messages from before this job, and that it is not known
+	// yet which of them are saved.
 	inherited bool
 
-	next    time.Time // when the next backup is due, if the stream has changed by then
-	cleanAt time.Time
-	retry   time.Duration
+	next       time.Time // when the next backup is due, if the stream has changed by then
+	cleanAt    time.Time
+	hasCleaned bool
+	reviewAt   time.Time // zero if no review is needed
+	retry      time.Duration
 
 	saved   time.Time // the time of the newest backup; zero if not known
 	index   uint64    // the applied index of that backup
@@ -33,6 +34,7 @@ type saveJob struct {
 	changed time.Time // the time of the oldest change that is in no backup, or zero
 	tried   time.Time // when the last backup began
 	err     error     // of the last backup
+	lost    time.Time // see offsite.Series.Lost
 }
 
 // look updates and returns the job of a stream. It creates a new job for each new term.
@@ -42,8 +44,8 @@ func (s *Saver) look(st Stream, now time.Time) *saveJob {
 	if j == nil || j.term != term {
 		name := id.String()
 		j = &saveJob{
-			stream: st, term: term, series: s.now.Store.Series(id, s.cfg.Clock, s.cfg.Logger),
-			next: now.Add(spread(name, s.now.Every)), cleanAt: now.Add(spread(name, day)),
+			stream: st, term: term, series: s.now.Store.Series(id, s.cfg.Stamps, s.cfg.Logger),
+			next: now.Add(spread(name, s.now.Every)), cleanAt: now.Add(spread(name, day)), reviewAt: now,
 		}
 		j.series.ProveEvery = 6 * s.now.Every
 		first := st.StoredAfter(0)
@@ -68,24 +70,10 @@ func (j *saveJob) isDue(now time.Time) bool {
 	return !j.busy && (j.wanted || !now.Before(j.next) && (j.applied > j.index || now.Sub(j.saved) >= day))
 }
 
-// dateChanges finds the time of the oldest unsaved message that the stream had before this job, so
-// that a restart or a new leader does not make such messages look new. If the bucket does not
-// answer, all messages count as unsaved.
-func (s *Saver) dateChanges(ctx context.Context, j *saveJob) {
-	saved, err := j.series.SavedUpTo(ctx)
-	since := j.stream.StoredAfter(saved)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if j.busy, j.err = false, cmp.Or(j.err, err); !since.IsZero() && since.Before(j.changed) {
-		j.changed = since
-	}
-}
-
 // save makes a backup, and removes old ones once a day.
 func (s *Saver) save(ctx context.Context, j *saveJob, settings Settings) {
 	s.mu.Lock()
-	began, inherited := s.cfg.Clock.Now(), j.inherited
-	j.inherited = false
+	began := s.cfg.Clock.Now()
 	if j.wanted { // the user is about to rely on the backup
 		j.series.Doubt()
 	}
@@ -102,7 +90,11 @@ func (s *Saver) save(ctx context.Context, j *saveJob, settings Settings) {
 	j.stream.ReportCorruption(err)
 	s.mu.Lock()
 	j.err, j.tried, j.wanted = err, began, j.wanted && err == nil && !complete
-	clean := err == nil && complete && !began.Before(j.cleanAt)
+	// A server that restarts often never reaches cleanAt, so it goes by the backups that it finds.
+	clean := err == nil && complete && (!began.Before(j.cleanAt) || !j.hasCleaned && j.series.IsCleanOverdue(settings.Keep))
+	j.inherited = j.inherited && err != nil
+	inherited := j.inherited
+	s.noteLossLocked(j)
 	switch {
 	case err != nil:
 		j.retry = min(max(2*j.retry, firstRetry), settings.Every)
@@ -112,14 +104,14 @@ func (s *Saver) save(ctx context.Context, j *saveJob, settings Settings) {
 		j.next = began.Add(settings.Every)
 	}
 	if clean {
-		j.cleanAt = began.Add(day)
+		j.cleanAt, j.hasCleaned = began.Add(day), true
 	}
 	s.mu.Unlock()
 	if clean {
 		s.clean(ctx, j, settings)
 	}
-	if err != nil && inherited {
-		s.dateChanges(ctx, j)
+	if inherited {
+		s.review(ctx, j)
 		return
 	}
 	s.mu.Lock()
@@ -145,6 +137,8 @@ type State struct {
 	// change.
 	Unsaved time.Time
 	Err     error // of the last attempt; nil if that succeeded
+	// Loss says how to get messages that the stream has lost and a backup has. It is usually empty.
+	Loss string
 }
 
 // State returns the state of one stream's backups. ok is false if this server does not save the
@@ -157,6 +151,9 @@ func (s *Saver) State(id offsite.ID) (state State, ok bool, fault error) {
 		return state, false, s.fault
 	}
 	state = State{Newest: j.saved, Unsaved: j.changed, Err: j.err}
+	if !j.lost.IsZero() {
+		state.Loss = lossAdvice(id.Stream, j.lost)
+	}
 	if state.Unsaved.IsZero() && j.stream.Applied() > j.index { // changed since the last check
 		state.Unsaved = s.cfg.Clock.Now()
 	}

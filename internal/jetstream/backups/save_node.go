@@ -23,7 +23,7 @@ import (
 // ForNode is a SaverConfig that saves the streams of a node.
 func ForNode(n *jetstream.Node, clock base.Clock, log base.Logger, settings func() (Settings, error)) SaverConfig {
 	return SaverConfig{
-		Clock: clock, Logger: log, Settings: settings,
+		Clock: clock, Stamps: n.Services().Clocks.Stamping(), Logger: log, Settings: settings,
 		Streams: func(visit func(Stream)) {
 			cluster := clusterOf(n)
 			for _, s := range n.AllStreams() {
@@ -38,12 +38,15 @@ func ForNode(n *jetstream.Node, clock base.Clock, log base.Logger, settings func
 		},
 		Sign: func() *offsite.Sign { return signOf(n) }, Signed: n.NoteSigned,
 		Exists: func(id offsite.ID) bool { return exists(n, id.Group) },
-		Sweep:  func(ctx context.Context, settings Settings) error { return sweep(ctx, n, settings) },
+		Sweep: func(ctx context.Context, settings Settings) error {
+			return settings.Store.Sweep(ctx, clusterOf(n), n.Services().Clocks.Stamp(clock.Now()), settings.Keep, mayExist(n))
+		},
+		Sweeps: n.LeadsMeta,
 	}
 }
 
 func signOf(n *jetstream.Node) *offsite.Sign {
-	sign := &offsite.Sign{Cluster: clusterOf(n), Server: fmt.Sprintf("%016x", uint64(n.ID()))}
+	sign := &offsite.Sign{Time: n.Services().Clocks.Stamping().Now().UTC(), Cluster: clusterOf(n), Server: fmt.Sprintf("%016x", uint64(n.ID()))}
 	for _, peer := range n.Signers() {
 		base.Put(&sign.Peers, fmt.Sprintf("%016x", uint64(peer)), n.Peer(peer).Name)
 	}
@@ -69,6 +72,11 @@ func (l led) ID() offsite.ID {
 	return offsite.ID{Account: l.Account(), Stream: l.Name(), Cluster: l.cluster, Group: uint64(l.Assignment().Group)}
 }
 
+func (l led) Identity() (identity string) {
+	l.View(func(m *groupstate.Machine) { identity = m.Stream().Identity() })
+	return identity
+}
+
 func (l led) Term() uint64 { return l.Leader().Term }
 
 var errNotLeading = errors.New("another server leads the stream")
@@ -82,12 +90,15 @@ func (l led) Take(term uint64) (*offsite.Source, error) {
 	if now := l.Leader(); !now.Self || now.Term != term {
 		return nil, errors.Join(errNotLeading, b.Close())
 	}
+	src := &offsite.Source{
+		Config: b.Config, State: b.State, Index: b.Image.Index(), Head: b.WriteHead, Image: b.Image,
+		Created: time.Unix(0, l.Assignment().Created).UTC(), CopiedElsewhere: l.isCopiedElsewhere(),
+	}
 	l.View(func(m *groupstate.Machine) {
-		b.Former = stream.WithAncestor(b.Former, m.Stream().Identity(), b.State.LastSeq)
+		src.Identity, src.Ancestors = m.Stream().Identity(), m.Stream().Ancestors()
 	})
-	return &offsite.Source{
-		Config: b.Config, State: b.State, Index: b.Image.Index(), Head: b.WriteHead, Image: b.Image, CopiedElsewhere: l.isCopiedElsewhere(),
-	}, nil
+	b.Former = stream.WithAncestor(b.Former, src.Identity, b.State.LastSeq)
+	return src, nil
 }
 
 // isCopiedElsewhere reports whether a mirror or source of another account or cluster copies the
@@ -118,6 +129,15 @@ func (l led) isCopiedElsewhere() (yes bool) {
 	return yes
 }
 
+func (l led) StoredAt(seq uint64) time.Time {
+	var m msg.Message
+	found, err := l.Store().Reader().Next(seq, subject.Filter{}, &m, nil)
+	if err != nil || !found || m.Seq != seq {
+		return time.Time{}
+	}
+	return time.Unix(0, m.Time)
+}
+
 func (l led) StoredAfter(seq uint64) time.Time {
 	var m msg.Message
 	found, err := l.Store().Reader().Next(seq+1, subject.Filter{}, &m, nil)
@@ -128,23 +148,17 @@ func (l led) StoredAfter(seq uint64) time.Time {
 	return time.Unix(0, max(m.Time, l.Assignment().Created))
 }
 
-// sweep implements SaverConfig.Sweep. It acts only on the server that leads the meta group.
-func sweep(ctx context.Context, n *jetstream.Node, settings Settings) error {
-	if !n.LeadsMeta() {
-		return nil
-	}
-	return settings.Store.Sweep(ctx, clusterOf(n), settings.Keep, mayExist(n))
-}
-
 // registry is the part of a node that knows the cluster's streams.
 type registry interface {
 	View(func(*meta.State)) bool
 	LeadsMeta() bool
 }
 
+// exists reports whether a stream was not deleted. Servers that were set back to older disks have
+// never known the streams that came later, and a restore has to bring these back.
 func exists(r registry, group uint64) bool {
 	found := true // assumed if the meta state cannot be read
-	r.View(func(s *meta.State) { found = s.ByGroup(base.GroupID(group)) != nil })
+	r.View(func(s *meta.State) { found = s.ByGroup(base.GroupID(group)) != nil || !s.Knows(base.GroupID(group)) })
 	return found
 }
 

@@ -31,10 +31,15 @@ func TestSweepKnowsNewStreams(t *testing.T) {
 		t.Fatal("no stream")
 	}
 	group := uint64(a.Group)
-	if !alive(group) || alive(group+1) {
-		t.Errorf("stream: %t, another one: %t", alive(group), alive(group+1))
+	if !alive(group) || !alive(group+1) {
+		t.Errorf("stream: %t, one that the server has never known: %t", alive(group), alive(group+1))
 	}
-	if s.leads = false; !alive(group + 1) {
+	s.Apply(3, meta.Command{Body: &meta.StreamDelete{Account: "A", Name: "S"}})
+	if alive(group) {
+		t.Error("the deleted stream counts as alive")
+	}
+	s.leads = false
+	if !alive(group) {
 		t.Error("a server that does not lead the meta group takes a stream for deleted")
 	}
 }

@@ -40,9 +40,12 @@ func (s *fakeStream) ID() offsite.ID {
 	return offsite.ID{Account: "A", Stream: s.name, Cluster: "C", Group: s.group}
 }
 
+func (s *fakeStream) Identity() string       { return "" }
 func (s *fakeStream) Term() uint64           { return s.term.Load() }
 func (s *fakeStream) Applied() uint64        { return s.changes.Load() }
 func (s *fakeStream) ReportCorruption(error) {}
+
+func (s *fakeStream) StoredAt(uint64) time.Time { return time.Time{} }
 
 func (s *fakeStream) StoredAfter(seq uint64) time.Time {
 	if at := s.stored.Load(); at > 0 && seq < s.changes.Load() {
@@ -102,7 +105,7 @@ func (w *world) start(streams int, in bucket.Bucket) {
 		w.t.Fatal(err)
 	}
 	w.service = StartSaver(SaverConfig{
-		Clock: base.SystemClock, Logger: errorCount{count: &w.errors},
+		Clock: base.SystemClock, Stamps: base.SystemClock, Logger: errorCount{count: &w.errors},
 		Settings: func() (Settings, error) { return Settings{Store: store, Every: 10 * time.Minute, Keep: 7 * day}, nil },
 		Streams: func(visit func(Stream)) {
 			for _, s := range w.streams {
@@ -114,6 +117,7 @@ func (w *world) start(streams int, in bucket.Bucket) {
 		Sign: func() *offsite.Sign { return new(offsite.Sign) }, Signed: func(bool, error) {},
 		Compare: func(string) error { return w.differs },
 		Exists:  func(id offsite.ID) bool { return id.Group != w.deleted.Load() },
+		Sweeps:  func() bool { return true },
 		Sweep: func(context.Context, Settings) error {
 			w.sweeps.Add(1)
 			return nil
@@ -283,6 +287,24 @@ func TestAgeOutlastsRestart(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A server that runs for a quarter of an hour each day still frees its bucket.
+func TestCleaningWithShortRuns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const days = 20
+		w := &world{t: t, bucket: buckettest.New(base.SystemClock, 1), streams: []*fakeStream{newStream(1)}}
+		for range days {
+			w.streams[0].changes.Add(1)
+			w.start(0, w.bucket)
+			time.Sleep(15 * time.Minute)
+			w.service.Stop()
+			time.Sleep(day)
+		}
+		if objects := len(w.bucket.Names()); objects > 2*10 || w.sweeps.Load() != days {
+			t.Errorf("%d objects, and %d sweeps", objects, w.sweeps.Load())
+		}
+	})
 }
 
 // TestStopDuringUpload: a server does not wait for a bucket that hangs.

@@ -107,6 +107,8 @@ type StreamBackup struct {
 	// there are none.
 	Unsaved time.Time `json:"unsaved_since,omitzero"`
 	Error   string    `json:"error,omitempty"` // why the last attempt failed
+	// Loss says how to get messages that the stream has lost and a backup has.
+	Loss string `json:"loss,omitempty"`
 }
 
 // hideBucket removes the bucket's error text from a document about one account. The account's users

@@ -85,6 +85,7 @@ type Stream struct {
 	Refusals   []Refusal
 	Origins    []Origin // the origins that it cannot copy from
 	Backup     string   // why its last backup failed
+	BackupLoss string   // how to get messages that it has lost and a backup has
 	Unsaved    time.Time
 	// ConsumerOption is a key of its metadata that has an effect only in that of a consumer.
 	ConsumerOption string

@@ -159,11 +159,24 @@ func fold(list []Problem, omitted map[Kind]int) []Group {
 	for i := range groups {
 		if g := &groups[i]; g.Count > 1 {
 			rules, _ := g.Kind.rules()
-			servers := g.names(func(p *Problem) string { return p.Server })
-			g.Title = strings.NewReplacer("%d", number(g.Count), "%s", servers).Replace(rules.several)
+			g.Title = strings.NewReplacer("%d", number(g.Count), "%s", g.servers()).Replace(rules.several)
 		}
 	}
 	return groups
+}
+
+// servers names the servers of the group's problems, each once.
+func (g *Group) servers() string {
+	var list []string
+	for i := range g.Problems {
+		if name := g.Problems[i].Server; !slices.Contains(list, name) {
+			list = append(list, name)
+		}
+	}
+	if len(list) < len(g.Problems) { // then the problems that are not listed are no count of servers
+		return names(list, len(list))
+	}
+	return names(list, g.Count)
 }
 
 func (g *Group) names(of func(*Problem) string) string {

@@ -55,6 +55,10 @@ func (s *search) stream(st *Stream) {
 		add(OptionIgnored, Warning, "has an option that works only for consumers", st.ConsumerOption+" in the metadata of a stream has no effect.",
 			"Move it to the metadata of the stream's consumers.")
 	}
+	if st.BackupLoss != "" {
+		add(DataMissing, Critical, "has lost messages that a backup has", "Its servers were removed, or set back to older disks.", sentence(st.BackupLoss),
+			func(p *Problem) { p.Server = s.Server })
+	}
 	if st.Backup != "" {
 		add(BackupsFail, Warning, "is not backed up", "Its last backup failed. The stream works as always.", "Check the bucket, and the backups block of the configuration.",
 			func(p *Problem) { p.Since, p.Detail = st.Unsaved, st.Backup })

@@ -119,12 +119,12 @@ func (s *server) streamFacts(f *problems.Facts) {
 			x.Used, x.Origins = usedShare(a.Config, state.Msgs, state.Bytes), failedOrigins(st, a)
 			x.ConsumerOption = consumerOption(a.Config)
 			if b := s.Backup(st); b != nil {
-				x.Backup, x.Unsaved = b.Error, b.Unsaved
+				x.Backup, x.BackupLoss, x.Unsaved = b.Error, b.Loss, b.Unsaved
 			}
 		case s.answersForLeaderless(st):
 			x.Leaderless, x.Loss = true, s.Node.Loss(a)
 		}
-		if x.Leaderless || x.Used > 0 || x.Backup+x.ConsumerOption != "" || len(x.Origins)+len(x.Refusals) > 0 {
+		if x.Leaderless || x.Used > 0 || x.Backup+x.BackupLoss+x.ConsumerOption != "" || len(x.Origins)+len(x.Refusals) > 0 {
 			f.Streams = append(f.Streams, x)
 		}
 	}

@@ -56,6 +56,7 @@ func (s *server) notices() (list []monitor.HealthError) {
 			list = append(list, monitor.HealthError{Type: monitor.HealthJetStream, Error: err.Error()})
 		}
 		list = append(list, s.failingBackups()...)
+		list = append(list, s.backupLosses()...)
 	}
 	return list
 }
@@ -88,7 +89,19 @@ func (s *server) failingBackups() (list []monitor.HealthError) {
 	return list
 }
 
-// maxBackupReasons bounds failingBackups: reasons may have the name of the stream in them.
+// backupLosses names the first few streams that have lost messages which a backup has.
+func (s *server) backupLosses() (list []monitor.HealthError) {
+	for _, st := range s.Node.AllStreams() {
+		if b := s.Backup(st); b != nil && b.Loss != "" && len(list) < maxBackupReasons {
+			list = append(list, monitor.HealthError{
+				Type: monitor.HealthStream, Account: st.Account(), Stream: st.Name(), Error: "the stream has lost messages that a backup has. " + b.Loss,
+			})
+		}
+	}
+	return list
+}
+
+// maxBackupReasons bounds both lists about backups: reasons may have the stream's name in them.
 const maxBackupReasons = 5
 
 // missingServers names the servers that should be in the cluster and are not.

@@ -4,13 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"weir/internal/store/bucket"
 )
 
-// Saved is a stream that has backups.
+// Saved is a stream that has backups, or whose first backup was begun.
 type Saved struct {
 	Account, Stream string
 	// Deleted reports that the stream was deleted after its newest backup.
@@ -29,8 +30,14 @@ type Entry struct {
 	Time    time.Time // the time of the stream's state in the backup
 	Index   uint64    // index in the stream's log
 	Cluster string    // the id of the cluster that wrote it
+	// HasLost means that the backup has messages which the stream has lost since, and that the
+	// operator has neither restored them nor given them up.
+	HasLost bool
 
-	name string // the object's name
+	name        string    // the object's name
+	written     time.Time // by the bucket's clock
+	history     uint64
+	endsHistory bool // the next backup has another history
 }
 
 // Of returns the stream with only the backups of one cluster; nil without any.
@@ -60,7 +67,7 @@ func (s *Saved) sum() {
 func (s *Store) Catalog(ctx context.Context, account, stream string, visit func(*Saved) error) error {
 	return s.walk(ctx, prefixOf(account, stream), func(lives []*life) error {
 		saved, err := s.saved(ctx, lives)
-		if err != nil || saved == nil || stream != "" && saved.Stream != stream {
+		if err != nil || saved == nil || len(saved.Backups) == 0 || stream != "" && saved.Stream != stream {
 			return err
 		}
 		return visit(saved)
@@ -77,19 +84,19 @@ func prefixOf(account, stream string) string {
 	return streamDir(account, stream)
 }
 
-// saved combines the incarnations of a stream. It returns nil if they have no backup.
+// saved combines the incarnations of a stream. It returns nil if they have no backup and no part.
 func (s *Store) saved(ctx context.Context, lives []*life) (*Saved, error) {
-	if len(lives[0].backups) == 0 {
+	if len(lives[0].backups) == 0 && !slices.ContainsFunc(lives, (*life).isUnfinished) {
 		return nil, nil
 	}
 	for _, l := range lives {
 		if s.isForged(ctx, l) {
-			l.deleted = bucket.Object{}
+			l.deleted = deletion{}
 		}
 	}
 	out, dir := &Saved{lives: lives}, streamOf(lives[0].dir)
 	out.sum()
-	if out.Account, out.Stream, out.Err = s.namesOf(ctx, dir, out.Backups[0]); out.Err != nil {
+	if out.Account, out.Stream, out.Err = s.namesOf(ctx, dir, out.Backups); out.Err != nil {
 		out.Account, out.Stream, _ = strings.Cut(strings.TrimSuffix(dir, "/"), "/")
 	}
 	if out.Err != nil && !errors.Is(out.Err, errUnreadable) {
@@ -104,7 +111,7 @@ func (s *Store) isForged(ctx context.Context, l *life) bool {
 	if s.aead == nil || len(l.backups) == 0 || !l.isMarkedDeleted() {
 		return false
 	}
-	if _, err := s.get(ctx, l.deleted.Name); !errors.Is(err, errUnreadable) {
+	if _, err := s.get(ctx, l.deleted.name); !errors.Is(err, errUnreadable) {
 		return false
 	}
 	_, err := s.get(ctx, l.backups[0].name)
@@ -113,13 +120,16 @@ func (s *Store) isForged(ctx context.Context, l *life) bool {
 
 // namesOf returns the account and the stream that a folder stands for. Names that were too long for
 // a folder are read from the newest backup.
-func (s *Store) namesOf(ctx context.Context, dir string, newest Entry) (account, stream string, err error) {
+func (s *Store) namesOf(ctx context.Context, dir string, backups []Entry) (account, stream string, err error) {
 	elements := strings.Split(dir, "/")
 	var whole [2]bool
 	account, whole[0] = nameOf(elements[0])
 	stream, whole[1] = nameOf(elements[1])
 	if whole != [2]bool{true, true} {
-		b, err := s.AllowingUnencrypted().Read(ctx, newest) // Read checks the names against the folder
+		if len(backups) == 0 {
+			return "", "", unreadable("the stream has no complete backup")
+		}
+		b, err := s.AllowingUnencrypted().Read(ctx, backups[0]) // Read checks the names against the folder
 		if err != nil {
 			return "", "", err
 		}
@@ -137,22 +147,22 @@ const keySample = 1000
 // CheckKey reads one of the newest backups, and returns an error if it was written with a different
 // key than this store has. It returns nil if the key fits or there is no backup.
 func (s *Store) CheckKey(ctx context.Context) error {
-	var newest bucket.Object
+	var newest Entry
 	seen := 0
 	err := s.bucket.List(ctx, "", func(o bucket.Object) error {
 		_, name, ok := split(o.Name)
-		if kind, _, _ := parseObject(name); ok && kind == kindBackup && o.Modified.After(newest.Modified) {
-			newest = o
+		if kind, p, _ := parseObject(name); ok && kind == kindBackup && !p.Time.Before(newest.Time) {
+			newest = Entry{Time: p.Time, name: o.Name}
 		}
 		if seen++; seen == keySample {
 			return errEnough
 		}
 		return nil
 	})
-	if err != nil && !errors.Is(err, errEnough) || newest.Name == "" {
+	if err != nil && !errors.Is(err, errEnough) || newest.name == "" {
 		return err
 	}
-	if _, err := s.AllowingUnencrypted().get(ctx, newest.Name); errors.Is(err, errUnreadable) {
+	if _, err := s.AllowingUnencrypted().get(ctx, newest.name); errors.Is(err, errUnreadable) {
 		return err
 	}
 	return nil // other errors come from the bucket, or from a concurrent deletion

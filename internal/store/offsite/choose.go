@@ -3,13 +3,13 @@ package offsite
 import (
 	"context"
 	"slices"
-	"strings"
+	"time"
 )
 
 // Choice is the backup of a stream that a query selects.
 type Choice struct {
 	Entry
-	// Deleted reports that the stream was deleted after this backup.
+	// Deleted reports that the stream was deleted after this backup, and before the query's time.
 	Deleted bool
 	// Group is the stream's group in the cluster that wrote the backup.
 	Group uint64
@@ -17,6 +17,7 @@ type Choice struct {
 	Former *Choice
 
 	life *life
+	seen time.Time // until when the cluster that wrote the backup had been running
 }
 
 // young is the age up to which a stream in a new cluster is assumed to have been created by an
@@ -57,7 +58,7 @@ func (c *Contents) Choose(ctx context.Context, s *Saved, isRestored bool) (*Choi
 	switch {
 	case isRestored || !hidden:
 		return own, nil
-	case isClear && own.life.saved.Sub(began) < young:
+	case isClear && own.life.last.Sub(began) < young:
 		return other, nil
 	}
 	return nil, c.askForCluster(ctx, "several clusters have backups of "+Visible(s.Account)+" > "+Visible(s.Stream))
@@ -80,30 +81,17 @@ func (c *Contents) firstOf(s *Saved, line []*cluster) *Choice {
 		var found []*Choice
 		for _, l := range s.lives {
 			if i := l.at(c.query.Before); l.cluster == x.id && i < len(l.backups) {
-				found = append(found, &Choice{Entry: l.backups[i], Deleted: i == 0 && l.isMarkedDeleted(), Group: l.group, life: l})
+				found = append(found, &Choice{Entry: l.backups[i], Deleted: l.wasDeleted(c.query.Before), Group: l.group, life: l, seen: x.seen})
 			}
 		}
 		for i := 1; i < len(found); i++ {
 			found[i-1].Former = found[i]
 		}
 		if len(found) > 0 {
-			// If the name was used again later, the stream was not deleted permanently.
-			found[0].Deleted = found[0].Deleted && found[0].life == s.Of(x.id).lives[0]
 			return found[0]
 		}
 	}
 	return nil
-}
-
-// RestoredFrom returns the cluster from whose backup an incarnation was restored, or "" if the
-// incarnation has no such mark.
-func (s *Saved) RestoredFrom(id ID) string {
-	for _, l := range s.lives {
-		if l.dir == id.dir() {
-			return l.fromCluster()
-		}
-	}
-	return ""
 }
 
 // Previous returns the backup before the chosen backup in the same incarnation.
@@ -114,26 +102,43 @@ func (c *Choice) Previous() (e Entry, ok bool) {
 	return e, false
 }
 
-// Replicas holds the number of replicas that a restored stream got, and the number that it should
-// have had.
-type Replicas struct {
-	Got    int `json:"replicas"`
-	Wanted int `json:"wanted_replicas"`
+// IsLastUndeleted reports whether neither a backup nor a deletion has followed the chosen backup.
+func (c *Choice) IsLastUndeleted() bool {
+	return c.Entry == c.life.backups[0] && !c.life.isMarkedDeleted()
 }
 
-// MarkRestored records that an incarnation continues the incarnation of the backup from. Only this
-// mark lets a stream replace the backups of another cluster.
-func (s *Store) MarkRestored(ctx context.Context, id ID, from *Choice, replicas Replicas) error {
-	incarnation := strings.TrimSuffix(from.life.dir[len(streamOf(from.life.dir)):], "/")
-	return s.putJSON(ctx, id.dir()+kindFrom+"-"+incarnation, replicas)
-}
+// Unfit is the error for a stream of which no backup fits a request. Its text contains no secrets.
+type Unfit struct{ text string }
 
-// WantedReplicas returns how many replicas the stream of a backup should have. That is more than it
-// had if it was itself restored into a smaller cluster.
-func (s *Store) WantedReplicas(ctx context.Context, c *Choice, had int) int {
-	var then Replicas
-	if c.life.from != "" && s.getJSON(ctx, c.life.restored.Name, &then) == nil && then.Got == had {
-		return max(then.Wanted, had)
+func (e *Unfit) Error() string { return e.text }
+
+// CheckAbsent is for a stream for which Choose returns nil, or a deleted backup as from. It returns
+// an *Unfit if the bucket shows that the stream existed at the query's time all the same.
+func (c *Contents) CheckAbsent(ctx context.Context, s *Saved, from *Choice) error {
+	before := c.query.Before
+	for _, l := range s.lives {
+		isMeant := c.chosen == nil && l.cluster == c.own.id || len(c.line) > 0 && l.cluster == c.line[0].id
+		switch {
+		case !isMeant || l.wasDeleted(before):
+		case l.isUnfinished() && (before.IsZero() || !l.first.After(before)):
+			return &Unfit{"the bucket has messages of the stream, but no complete backup. Its first backup was not finished, or objects are missing"}
+		case len(l.backups) > 0 && l.at(before) == len(l.backups):
+			oldest := l.backups[len(l.backups)-1]
+			b, err := c.store.Read(ctx, oldest)
+			if err != nil {
+				return err
+			}
+			since := b.Created
+			if since.IsZero() || l.from != "" && from == nil { // a restored stream is as old as its messages
+				since = b.State.FirstTime
+			}
+			if !since.IsZero() && !since.After(before) {
+				return &Unfit{"the stream existed at that time, but its oldest backup is later. To get that backup, name the stream and use " + Flag(oldest.Time)}
+			}
+		}
 	}
-	return had
+	return nil
 }
+
+// isUnfinished reports whether a stream that was not deleted has parts and no backup.
+func (l *life) isUnfinished() bool { return l.hasParts && len(l.backups) == 0 && !l.isMarkedDeleted() }

@@ -12,22 +12,21 @@ import (
 
 // Clean removes backups that are no longer needed, and parts that no remaining backup refers to. A
 // backup is removed when the next backup is older than keep. None is removed earlier, because any
-// backup may be the last one before a purge. The newest backup is never removed.
+// backup may be the last one before a purge. The newest backup is never removed, and neither is a
+// backup with lost messages.
 func (r *Series) Clean(ctx context.Context, keep time.Duration) error {
 	r.known = time.Time{} // the next backup lists the bucket again
 	var saved, parts []bucket.Object
-	var now time.Time // a lower bound for the current time on the bucket's clock
+	l := &life{dir: r.dir}
 	// List the parts before reading the backups, so that a part that a later backup adds cannot
 	// count as old.
 	err := r.store.bucket.List(ctx, r.dir, func(o bucket.Object) error {
-		if o.Modified.After(now) {
-			now = o.Modified
-		}
+		l.add(o)
 		_, name, _ := split(o.Name)
 		switch kind, _, ok := parseObject(name); {
 		case kind == kindPart:
 			parts = append(parts, o)
-		case ok && kind != kindDeleted:
+		case ok && kind != kindSettled:
 			saved = append(saved, o)
 		}
 		return nil
@@ -35,6 +34,9 @@ func (r *Series) Clean(ctx context.Context, keep time.Duration) error {
 	if err != nil {
 		return err
 	}
+	l.finish()
+	now := l.touched // a lower bound for the current time on the bucket's clock
+	needed := l.neededEnds(now, keep)
 	slices.SortFunc(saved, func(a, b bucket.Object) int { return strings.Compare(orderOf(a.Name), orderOf(b.Name)) })
 	var kept []bucket.Object
 	var next, nextBackup *bucket.Object // next includes incomplete (begun) backups
@@ -47,7 +49,7 @@ func (r *Series) Clean(ctx context.Context, keep time.Duration) error {
 			nextBackup = o
 		}
 		next = o
-		if after == nil || !isPassed(o, after, now, keep) {
+		if after == nil || slices.Contains(needed, o.Name) || !isPassed(o, after, now, keep) {
 			kept = append(kept, *o)
 			continue
 		}
@@ -56,6 +58,34 @@ func (r *Series) Clean(ctx context.Context, keep time.Duration) error {
 		}
 	}
 	return r.removeParts(ctx, kept, slices.DeleteFunc(parts, func(o bucket.Object) bool { return now.Sub(o.Modified) <= day }))
+}
+
+// neededEnds names the last backups of histories that have to stay: those with lost messages, and
+// those that were settled less than keep ago, whose restored copy may not be saved yet.
+func (l *life) neededEnds(now time.Time, keep time.Duration) (names []string) {
+	for _, e := range l.backups {
+		if e.HasLost || e.endsHistory && now.Sub(l.settlement(e).written) <= max(keep, day) {
+			names = append(names, e.name)
+		}
+	}
+	return names
+}
+
+// supersededSince returns since when the oldest backup that Clean may remove has had a successor,
+// or zero if there is no such backup.
+func (l *life) supersededSince() time.Time {
+	for i := len(l.backups) - 1; i > 0; i-- {
+		if !l.backups[i].endsHistory {
+			return l.backups[i-1].written
+		}
+	}
+	return time.Time{}
+}
+
+// IsCleanOverdue reports whether the last listing had a backup that a daily Clean would have
+// removed.
+func (r *Series) IsCleanOverdue(keep time.Duration) bool {
+	return !r.superseded.IsZero() && r.clock.Now().Sub(r.superseded) > max(keep, day)+day
 }
 
 func kindOf(o *bucket.Object) string {

@@ -11,14 +11,13 @@ import (
 	"weir/internal/store/bucket"
 )
 
-// cluster is the information about a cluster that the bucket's listing provides. Its times come
-// from the bucket's clock.
+// cluster is the information about a cluster that the bucket's listing provides.
 type cluster struct {
 	id      string
 	streams int       // number of streams that have backups
-	first   time.Time // when the oldest object of these streams was written
-	saved   time.Time // when the newest backup was written
-	seen    time.Time // when any object was last written
+	first   time.Time // the time of their oldest backup, in whole seconds
+	seen    time.Time // the time of its latest backup or sign
+	touched time.Time // when any object was last written, by the bucket's clock
 	signs   []bucket.Object
 	// parents maps the clusters whose backups this cluster has restored to the time when it first
 	// did so.
@@ -28,17 +27,28 @@ type cluster struct {
 // clusters holds all clusters that have written to the bucket, by ID.
 type clusters map[string]*cluster
 
-// listClusters lists the clusters by their signs of life. The caller then has to call add for every
-// stream.
+// listClusters lists the clusters by their signs of life. It does not read the signs.
 func (s *Store) listClusters(ctx context.Context) (clusters, error) {
 	all := clusters{}
 	return all, s.bucket.List(ctx, signsDir, func(o bucket.Object) error {
 		if id, _, ok := parseSign(o.Name); ok {
 			c := all.of(id)
-			c.signs, c.seen = append(c.signs, o), later(c.seen, o.Modified)
+			c.signs, c.touched = append(c.signs, o), later(c.touched, o.Modified)
 		}
 		return nil
 	})
+}
+
+// readClusters lists the clusters and reads their signs of life. The caller then has to call add
+// for every stream.
+func (s *Store) readClusters(ctx context.Context) (clusters, error) {
+	all, err := s.listClusters(ctx)
+	for _, c := range all {
+		if err == nil {
+			err = s.dateSigns(ctx, c)
+		}
+	}
+	return all, err
 }
 
 func (all clusters) of(id string) *cluster {
@@ -53,18 +63,14 @@ func (all clusters) add(lives []*life) {
 	counted := map[*cluster]bool{}
 	for _, l := range lives {
 		c := all.of(l.cluster)
-		c.seen, c.saved = later(c.seen, l.last), later(c.saved, l.saved)
+		c.seen, c.touched = later(c.seen, l.last), later(c.touched, l.touched)
 		if parent := l.fromCluster(); parent != "" && parent != c.id {
-			if at, known := c.parents[parent]; !known || l.restored.Modified.Before(at) {
-				c.parents[parent] = l.restored.Modified
-			}
+			c.parents[parent] = earlier(c.parents[parent], l.restoredAt)
 		}
 		if len(l.backups) == 0 {
 			continue
 		}
-		if c.first.IsZero() || l.first.Before(c.first) {
-			c.first = l.first
-		}
+		c.first = earlier(c.first, l.first)
 		if !counted[c] {
 			counted[c] = true
 			c.streams++
@@ -75,7 +81,7 @@ func (all clusters) add(lives []*life) {
 // now returns a lower bound for the current time on the bucket's clock.
 func (all clusters) now() (now time.Time) {
 	for _, c := range all {
-		now = later(now, c.seen)
+		now = later(now, c.touched)
 	}
 	return now
 }
@@ -85,9 +91,8 @@ func (all clusters) now() (now time.Time) {
 // running.
 func (all clusters) replaces(c, old *cluster) bool {
 	restored, isParent := c.parents[old.id]
-	// compat(0.3.0): that release writes no signs of life, but saves each stream at least once a
-	// day.
-	isSilent := len(old.signs) > 0 || all.now().Sub(old.seen) > day+saveTime
+	// Release 0.3.0 wrote no signs of life, but saved each stream at least once a day.
+	isSilent := len(old.signs) > 0 || c.seen.Sub(old.seen) > day+saveTime
 	return isParent && !old.seen.After(restored) && isSilent
 }
 

@@ -40,7 +40,7 @@ type Contents struct {
 
 // Contents lists the bucket.
 func (s *Store) Contents(ctx context.Context, q Query) (*Contents, error) {
-	all, err := s.listClusters(ctx)
+	all, err := s.readClusters(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -48,8 +48,8 @@ func (s *Store) Contents(ctx context.Context, q Query) (*Contents, error) {
 	err = s.walk(ctx, prefixOf(q.Account, ""), func(lives []*life) error {
 		all.add(lives)
 		for _, l := range lives {
-			if i := l.at(q.Before); !q.All && len(l.backups) > 3 {
-				l.backups = slices.Concat(l.backups[:min(i, 1)], l.backups[i:min(i+2, len(l.backups))])
+			if !q.All {
+				l.trim(q.Before)
 			}
 		}
 		saved, err := s.saved(ctx, lives)
@@ -64,9 +64,25 @@ func (s *Store) Contents(ctx context.Context, q Query) (*Contents, error) {
 	return c, c.findLine(ctx)
 }
 
+// trim forgets the backups that a query for the time t does not need.
+func (l *life) trim(t time.Time) {
+	var kept []Entry
+	chosen := l.at(t)
+	for i, e := range l.backups {
+		if i == 0 || i == chosen || i == chosen+1 || i == len(l.backups)-1 || e.HasLost {
+			kept = append(kept, e)
+		}
+	}
+	l.backups = kept
+}
+
 // at returns the index of the newest backup that is not later than t, or the number of backups if
 // there is none. The zero time selects the newest backup.
 func (l *life) at(t time.Time) int {
+	// The end of a history can be selected even if the clock went back together with the disk.
+	if i := slices.IndexFunc(l.backups, func(e Entry) bool { return e.endsHistory && e.Time.Equal(t) }); i >= 0 {
+		return i
+	}
 	if i := slices.IndexFunc(l.backups, func(e Entry) bool { return t.IsZero() || !e.Time.After(t) }); i >= 0 {
 		return i
 	}
@@ -100,7 +116,7 @@ func (c *Contents) findLine(ctx context.Context) error {
 		replaced := all.ancestors(x, all.replaces)
 		heads = slices.DeleteFunc(heads, func(old *cluster) bool { return slices.Contains(replaced, old) })
 	}
-	if len(heads) == 1 && (hasParent || c.own.streams == 0 || !heads[0].seen.After(c.own.first)) {
+	if len(heads) == 1 && (hasParent || c.own.streams == 0 || !heads[0].seen.Truncate(time.Second).After(c.own.first)) {
 		c.line = append(heads, all.ancestors(heads[0], all.replaces)...)
 		c.others = c.line
 	}
@@ -150,7 +166,7 @@ func (c *Contents) CheckShared(ctx context.Context, chosen []*Choice) error {
 		}
 		sign, at := c.store.lastSign(ctx, x)
 		if servers := x.missing(sign.Peers, at); len(servers) > 0 {
-			return fmt.Errorf("streams may be missing: server %s of cluster %s did not share this directory. Copy its files here with their times, and repeat the command",
+			return fmt.Errorf("streams may be missing: server %s of cluster %s did not share this directory. Copy its files here, and repeat the command",
 				strings.Join(servers, ", "), ShortID(x.id))
 		}
 	}

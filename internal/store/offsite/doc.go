@@ -6,8 +6,10 @@
 //	<account>/<stream>/<incarnation>/part-<first>-<last>-<random>
 //	<account>/<stream>/<incarnation>/backup-<history>-<index>-<time>-<random>
 //	<account>/<stream>/<incarnation>/begun-<history>-<index>-<time>-<random>
-//	<account>/<stream>/<incarnation>/deleted-<random>
+//	<account>/<stream>/<incarnation>/settled-<history>-<index>-<time>-<random>
+//	<account>/<stream>/<incarnation>/deleted-<time>-<history>-<index>-<time>-<random>
 //	<account>/<stream>/<incarnation>/from-<incarnation>
+//	<account>/<stream>/<incarnation>/restored-<time>
 //	=clusters/<cluster>/<server>
 //
 // A part holds the messages of a range of sequences, as a piece of an archive of package backup. A
@@ -15,13 +17,20 @@
 // consumers, the list of parts with its messages, and the sequences that were deleted. A part that
 // no backup refers to does not count. A "begun" backup does not have all messages yet: the first
 // backup of a large stream is made in several steps, and another server can continue it. The mark
-// "deleted" means that the stream was deleted; its backups are kept for a while.
+// "deleted" says when the stream was deleted, and after which backup.
 //
-// An incarnation is one life of a stream, identified by its cluster and its group there. A stream
+// An incarnation of a stream is identified by its cluster and its group in that cluster. A stream
 // that is deleted and created again is a new incarnation. Within an incarnation, the backup with
 // the highest history and index is the newest, whatever the clocks say. The index is an index of
-// the stream's log. The history grows when the log is found to have gone back, as it does if an
-// operator continues with what is left of lost replicas.
+// the stream's log.
+//
+// # Lost messages
+//
+// The history grows when the stream is found to have gone back (Series.compare): its servers were
+// given up, or set back to older disks. The last backup of the former history may then be the only
+// copy of some messages. It is kept and reported, and no restore passes over it in silence, until
+// the mark "settled" names it. That mark is written when the backup is restored or given up, or at
+// once if the stream has all of its messages.
 //
 // # Several clusters
 //
@@ -48,5 +57,10 @@
 //   - A part is removed only when it is older than a day and no backup refers to it. If any backup
 //     cannot be read, no part is removed.
 //
-// Ages are taken from the bucket's own times, so clocks of servers do not matter.
+// # Two kinds of time
+//
+// Objects are removed by their age on the bucket's clock, so a server's wrong clock removes none.
+// But every object of a copied bucket has a new time. So a restore chooses only by the times that
+// servers have put into names and signs. For marks and signs of releases up to 0.4.0, which have
+// none, the bucket's time counts as an upper bound.
 package offsite

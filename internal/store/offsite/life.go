@@ -11,39 +11,88 @@ import (
 	"weir/internal/store/bucket"
 )
 
-// life is the information about one incarnation of a stream that the bucket's listing provides. Its
-// times come from the bucket's clock.
+// life is the information about one incarnation of a stream that the bucket's listing provides.
+// Call add for each object, and then finish.
 type life struct {
 	dir     string
 	cluster string
 	group   uint64
-	backups []Entry // the newest first
 
-	first   time.Time     // when the oldest object was written
-	last    time.Time     // when the newest object was written
-	saved   time.Time     // when the newest backup was written
-	deleted bucket.Object // the mark that the stream was deleted
+	backups  []Entry // the newest first
+	newest   Entry   // the newest backup, complete or not
+	hasParts bool
+	// first and last are the earliest and the latest time in the names of backups.
+	first, last time.Time
+
+	deletions []deletion
+	deleted   deletion // the mark that no backup has outdated, or zero
+	settled   []Entry  // the marks that losses are settled
 	// restored is the mark that the stream was restored from the incarnation in the folder from.
-	restored bucket.Object
-	from     string
+	restored   bucket.Object
+	from       string
+	restoredAt time.Time // by the clock of the cluster that wrote from
+
+	touched time.Time // when the newest object was written, by the bucket's clock
 }
 
-func (l *life) add(o bucket.Object, name string) {
-	if l.last = later(l.last, o.Modified); l.first.IsZero() || o.Modified.Before(l.first) {
-		l.first = o.Modified
-	}
-	switch kind, point, ok := parseObject(name); {
-	case kind == kindDeleted && o.Modified.After(l.deleted.Modified):
-		l.deleted = o
+func (l *life) add(o bucket.Object) {
+	_, name, _ := split(o.Name)
+	kind, point, ok := parseObject(name)
+	rest := strings.TrimPrefix(name, kind+"-")
+	e := Entry{Time: point.Time, Index: point.Index, Cluster: l.cluster, name: o.Name, history: point.History, written: o.Modified}
+	l.touched = later(l.touched, o.Modified)
+	switch {
+	case kind == kindPart:
+		l.hasParts = true
+	case kind == kindDeleted:
+		l.deletions = append(l.deletions, parseDeletion(o, rest))
 	case kind == kindFrom:
-		l.restored, l.from = o, streamOf(l.dir)+strings.TrimPrefix(name, kindFrom+"-")+"/"
-	case kind == kindBackup && ok:
-		l.backups = append(l.backups, Entry{Time: point.Time, Index: point.Index, Cluster: l.cluster, name: o.Name})
-		l.saved = later(l.saved, o.Modified)
+		l.restored, l.from = o, streamOf(l.dir)+rest+"/"
+	case kind == kindRestored:
+		l.restoredAt, _ = parseStamp(rest) // a wrong name gives 1970, so no cluster is replaced
+	case !ok:
+	case kind == kindSettled:
+		l.settled = append(l.settled, e)
+	default:
+		l.first, l.last = earlier(l.first, e.Time), later(l.last, e.Time)
+		if orderOf(e.name) > orderOf(l.newest.name) {
+			l.newest = e
+		}
+		if kind == kindBackup {
+			l.backups = append(l.backups, e)
+		}
 	}
 }
 
-func (l *life) isMarkedDeleted() bool { return l.deleted.Modified.After(l.saved) }
+func (l *life) finish() {
+	slices.Reverse(l.backups)
+	l.findLosses()
+	if i := slices.IndexFunc(l.deletions, l.endsWith); i >= 0 {
+		l.deleted = l.deletions[i]
+	}
+	if l.from != "" && l.restoredAt.IsZero() {
+		// Releases up to 0.4.0 noted no time. In a copy of the bucket, the first backup bounds it.
+		l.restoredAt = l.restored.Modified
+		if !l.first.IsZero() {
+			l.restoredAt = earlier(l.restoredAt, l.first.Add(time.Second))
+		}
+	}
+}
+
+// listLife lists an incarnation without its parts, and without the marks that only a restore needs.
+func (s *Store) listLife(ctx context.Context, dir string) (*life, error) {
+	l := &life{dir: dir}
+	add := func(o bucket.Object) error {
+		l.add(o)
+		return nil
+	}
+	err := s.bucket.List(ctx, dir+"b", add) // kindBackup and kindBegun
+	if err == nil && l.newest.history > 0 {
+		err = s.bucket.List(ctx, dir+kindSettled, add)
+	}
+	l.finish()
+	return l, err
+}
 
 // fromCluster returns the cluster from whose backup the stream was restored, or "" if there is no
 // mark.
@@ -64,13 +113,13 @@ func (s *Store) walk(ctx context.Context, prefix string, visit func(lives []*lif
 			return nil
 		}
 		for _, l := range lives {
-			slices.Reverse(l.backups)
+			l.finish()
 		}
 		slices.SortStableFunc(lives, func(a, b *life) int { return cmp.Or(b.shows().Compare(a.shows()), cmp.Compare(b.group, a.group)) })
 		return visit(lives)
 	}
 	err := s.bucket.List(ctx, prefix, func(o bucket.Object) error {
-		dir, name, ok := split(o.Name)
+		dir, _, ok := split(o.Name)
 		if !ok {
 			return nil
 		}
@@ -87,7 +136,7 @@ func (s *Store) walk(ctx context.Context, prefix string, visit func(lives []*lif
 			}
 			lives = append(lives, l)
 		}
-		lives[len(lives)-1].add(o, name)
+		lives[len(lives)-1].add(o)
 		return nil
 	})
 	if err != nil {
@@ -127,6 +176,14 @@ func incarnationOf(dir string) (cluster string, group uint64, ok bool) {
 
 func later(a, b time.Time) time.Time {
 	if b.After(a) {
+		return b
+	}
+	return a
+}
+
+// earlier returns the earlier time, or b if a is zero.
+func earlier(a, b time.Time) time.Time {
+	if a.IsZero() || b.Before(a) {
 		return b
 	}
 	return a

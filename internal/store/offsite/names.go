@@ -128,11 +128,13 @@ func nameOf(element string) (string, bool) {
 
 // These are the kinds of objects. An object's name begins with its kind.
 const (
-	kindBackup  = "backup"
-	kindBegun   = "begun"
-	kindPart    = "part"
-	kindDeleted = "deleted"
-	kindFrom    = "from"
+	kindBackup   = "backup"
+	kindBegun    = "begun"
+	kindPart     = "part"
+	kindDeleted  = "deleted"
+	kindFrom     = "from"
+	kindRestored = "restored"
+	kindSettled  = "settled"
 )
 
 // Point is the information in the name of a backup.
@@ -155,14 +157,11 @@ func orderOf(name string) string {
 	return rest
 }
 
-// parseObject parses the name of an object within its incarnation. p is set only for backups.
+// parseObject parses the name of an object within its incarnation. ok says that the name has a
+// point, as those of backups do.
 func parseObject(name string) (kind string, p Point, ok bool) {
 	kind, rest, _ := strings.Cut(name, "-")
-	switch kind {
-	case kindPart, kindDeleted:
-		return kind, p, true
-	case kindBackup, kindBegun:
-	default:
+	if kind != kindBackup && kind != kindBegun && kind != kindSettled {
 		return kind, p, false
 	}
 	fields := strings.Split(rest, "-")
@@ -174,4 +173,12 @@ func parseObject(name string) (kind string, p Point, ok bool) {
 	p.Index, errs[1] = strconv.ParseUint(fields[1], 10, 64)
 	p.Time, errs[2] = time.Parse(timeLayout, fields[2])
 	return kind, p, errs == [3]error{}
+}
+
+// stampOf returns a time for the name of a mark, and parseStamp reads it.
+func stampOf(t time.Time) string { return strconv.FormatInt(t.UnixNano(), 10) }
+
+func parseStamp(text string) (t time.Time, ok bool) {
+	n, err := strconv.ParseInt(text, 10, 64)
+	return time.Unix(0, n), err == nil
 }

@@ -219,7 +219,7 @@ func TestSweep(t *testing.T) {
 		}
 		sweep := func(alive ...uint64) {
 			t.Helper()
-			if err := s.Sweep(context.Background(), "New", testKeep, func(group uint64) bool { return slices.Contains(alive, group) }); err != nil {
+			if err := s.Sweep(context.Background(), "New", time.Now(), testKeep, func(group uint64) bool { return slices.Contains(alive, group) }); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -249,8 +249,8 @@ func TestSweep(t *testing.T) {
 		sweep(1)
 		expect("created by an application", 3, false)
 		_ = s.remove(w.ctx, ID{Account: "A", Stream: "S", Cluster: "New", Group: 1}.dir())
-		old := &Choice{life: &life{dir: ID{Account: "A", Stream: "S", Cluster: "Old", Group: 1}.dir()}}
-		if err := s.MarkRestored(w.ctx, ID{Account: "A", Stream: "S", Cluster: "New", Group: 2}, old, Replicas{}); err != nil {
+		old := &Choice{seen: time.Now(), life: &life{dir: ID{Account: "A", Stream: "S", Cluster: "Old", Group: 1}.dir()}}
+		if err := s.MarkRestored(w.ctx, ID{Account: "A", Stream: "S", Cluster: "New", Group: 2}, old, Replicas{}, time.Now()); err != nil {
 			t.Fatal(err)
 		}
 		save("New", 2)
@@ -287,6 +287,7 @@ func TestOtherMessages(t *testing.T) {
 		w.save(s.Series(testID, base.SystemClock, testLogger{}))
 		time.Sleep(time.Minute)
 		w.stream = before
+		w.life++
 		w.publish(3)
 		w.publish(1)
 		w.save(s.Series(testID, base.SystemClock, testLogger{}))

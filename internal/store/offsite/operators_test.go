@@ -1,6 +1,7 @@
 package offsite
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/store/bucket"
 )
 
 // TestOperators performs random operator actions on a bucket for months of virtual time. Operators
@@ -19,7 +21,7 @@ import (
 // checks these properties:
 //
 //   - A restore uses production's last backups, or asks which cluster is meant. It does not ask if
-//     each cluster simply replaced the previous cluster.
+//     each cluster simply replaced the previous cluster. It reads a copy of the bucket.
 //   - Each backup of production can be fetched for the retention period, unless it was damaged.
 //   - Later backups do not inherit the damage.
 //   - The backups of replaced clusters are eventually removed.
@@ -110,7 +112,7 @@ func (o *operators) create(s *site, name string, from image) {
 
 func (o *operators) delete(s *site, name string) {
 	time.Sleep(time.Second)
-	o.must(o.in.MarkDeleted(o.ctx, s.idOf(name)))
+	o.must(o.in.MarkDeleted(o.ctx, s.idOf(name), time.Now()))
 	delete(s.streams, name)
 }
 
@@ -192,7 +194,7 @@ func (o *operators) pass(d time.Duration) {
 		if s == nil {
 			continue
 		}
-		_, err := s.signer.Sign(o.ctx, &Sign{Cluster: s.id, Server: "n1"})
+		_, err := s.signer.Sign(o.ctx, &Sign{Cluster: s.id, Server: "n1", Time: time.Now()})
 		o.must(err)
 		isDaily := time.Since(s.sweptAt) > day
 		var groups []uint64
@@ -204,7 +206,7 @@ func (o *operators) pass(d time.Duration) {
 		}
 		if isDaily {
 			s.sweptAt = time.Now()
-			o.must(o.in.Sweep(o.ctx, s.id, s.keep, func(group uint64) bool { return slices.Contains(groups, group) }))
+			o.must(o.in.Sweep(o.ctx, s.id, time.Now(), s.keep, func(group uint64) bool { return slices.Contains(groups, group) }))
 		}
 	}
 	time.Sleep(time.Second)
@@ -233,9 +235,22 @@ func (o *operators) loseProduction() {
 }
 
 func (o *operators) contents(q Query) *Contents {
-	c, err := o.in.Contents(o.ctx, q)
+	c, err := o.store(copied{o.bucket, o.world}).Contents(o.ctx, q)
 	o.must(err)
 	return c
+}
+
+// copied is a copy of a bucket, whose objects were uploaded in any order within the last hour.
+type copied struct {
+	bucket.Bucket
+	w *world
+}
+
+func (c copied) List(ctx context.Context, prefix string, visit func(bucket.Object) error) error {
+	return c.Bucket.List(ctx, prefix, func(o bucket.Object) error {
+		o.Modified = time.Now().Add(-c.w.upTo(time.Hour))
+		return visit(o)
+	})
 }
 
 // choose returns the backups that a restore of all streams would use, or nil if the restore would
@@ -277,7 +292,7 @@ func (o *operators) restore(to, from *site) {
 			o.failf("%s gets %s from %s, and not the last backup of %s", to.id, name, chosen[name].name, from.id)
 		}
 		o.create(to, name, *o.taken[found.label])
-		o.must(o.in.MarkRestored(o.ctx, to.idOf(name), chosen[name], Replicas{}))
+		o.must(o.in.MarkRestored(o.ctx, to.idOf(name), chosen[name], Replicas{}, time.Now()))
 	}
 }
 

@@ -160,6 +160,7 @@ type world struct {
 	turn     sync.Mutex     // held by the one goroutine that runs; see away
 
 	checked map[string]*checked // by name
+	losses  map[string]bool     // the backups that had lost messages at any check
 }
 
 const servers = 3
@@ -474,6 +475,12 @@ func (w *world) check() {
 					return fmt.Errorf("%s: its part %s is gone", e.name, part)
 				}
 			}
+			if e.HasLost && w.life == 0 {
+				return fmt.Errorf("%s has lost messages, but the log never went back", e.name)
+			}
+			if e.HasLost {
+				base.Put(&w.losses, e.name, true)
+			}
 			if newest < 0 {
 				newest = c.label
 			}
@@ -482,6 +489,11 @@ func (w *world) check() {
 	})
 	if err != nil {
 		w.t.Errorf("seed %d, after %d backups: %v", w.seed, w.saved, err)
+	}
+	for name := range w.losses {
+		if !there[name] {
+			w.t.Errorf("seed %d: %s had lost messages, and is gone", w.seed, name)
+		}
 	}
 	if newest < w.newest {
 		w.t.Errorf("seed %d: the newest backup is %d, but %d was complete", w.seed, newest, w.newest)

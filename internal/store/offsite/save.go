@@ -10,7 +10,6 @@ import (
 	"weir/internal/base"
 	"weir/internal/protocol/api"
 	"weir/internal/state/msg"
-	"weir/internal/store/bucket"
 )
 
 const (
@@ -33,6 +32,9 @@ type Source struct {
 	Config api.StreamConfig
 	State  api.StreamState
 	Index  uint64 // index in the stream's log
+	// Identity and Ancestors are as in package stream. They and Created may be zero.
+	Identity, Ancestors string
+	Created             time.Time
 	// CopiedElsewhere is as in Backup, but describes only the present.
 	CopiedElsewhere bool
 	// Head writes the start of an archive, with the state and the consumers.
@@ -66,12 +68,18 @@ type Series struct {
 	clock base.Clock
 	log   base.Logger
 
-	known  time.Time // when the newest backup was last read or written, or zero
-	newest Point
-	proved time.Time // when this Series last verified parts, or zero
-	parts  []Part
-	copied bool    // see Backup.CopiedElsewhere
-	found  *Backup // the newest backup, until its history was compared with the stream's
+	known    time.Time // when the newest backup was last read or written, or zero
+	newest   Entry
+	identity string    // of the stream in the newest backup
+	history  uint64    // of the next backup
+	proved   time.Time // when this Series last verified parts, or zero
+	parts    []Part
+	copied   bool    // see Backup.CopiedElsewhere
+	found    *Backup // the newest backup, until its history was compared with the stream's
+
+	// These are from the last listing.
+	lost       time.Time // see Lost
+	superseded time.Time // see life.supersededSince
 }
 
 // Series returns a Series that continues the stream's existing backups in the bucket.
@@ -85,7 +93,8 @@ func (s *Store) Series(id ID, clock base.Clock, log base.Logger) *Series {
 func (r *Series) Save(ctx context.Context, take func() (*Source, error)) (complete bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, saveTime)
 	defer cancel()
-	if r.known.IsZero() || r.clock.Now().Sub(r.known) > staleAfter || r.clock.Now().Sub(r.proved) > r.ProveEvery {
+	isRead := r.known.IsZero() || r.clock.Now().Sub(r.known) > staleAfter || r.clock.Now().Sub(r.proved) > r.ProveEvery
+	if isRead {
 		if err := r.read(ctx); err != nil {
 			return false, err
 		}
@@ -97,9 +106,12 @@ func (r *Series) Save(ctx context.Context, take func() (*Source, error)) (comple
 	}
 	defer func() { err = errors.Join(err, src.Close()) }()
 	if r.found != nil {
-		if err := r.compare(src); err != nil {
+		if err := r.compare(ctx, src); err != nil {
 			return false, err
 		}
+	} else if !isRead && (src.Identity != r.identity || src.Index < r.newest.Index) {
+		r.known = time.Time{} // the next step compares the stream with its newest backup
+		return false, nil
 	}
 	spans, err := survey(src, r.parts, r.newest.Index)
 	if err != nil {
@@ -113,18 +125,30 @@ func (r *Series) Save(ctx context.Context, take func() (*Source, error)) (comple
 	if err := r.name(ctx, src, next, complete); err != nil {
 		return false, err
 	}
-	r.newest, r.known = next, now
+	if next.History > r.newest.history {
+		if _, err := r.list(ctx); err != nil {
+			r.known = time.Time{}
+			return false, err
+		}
+	}
+	r.newest, r.identity, r.known = Entry{Time: next.Time, Index: next.Index, history: next.History}, src.Identity, now
 	return complete, nil
 }
 
 // next returns the point of the next backup, which sorts after the newest.
 func (r *Series) next(index uint64, now time.Time) Point {
-	p := Point{History: r.newest.History, Index: index, Time: now.UTC().Truncate(time.Second)}
-	switch {
-	case index < r.newest.Index:
-		p.History++
-	case index == r.newest.Index && !p.Time.After(r.newest.Time):
+	p := Point{History: max(r.history, r.newest.history), Index: index, Time: now.UTC().Truncate(time.Second)}
+	if index < r.newest.Index {
+		p.History = r.newest.history + 1
+	}
+	// Users select backups by their times. So times do not go back, and two histories share none,
+	// unless a clock was wrong by more than a minute.
+	switch behind, isSame := r.newest.Time.Sub(p.Time), p.History == r.newest.history; {
+	case behind < 0:
+	case isSame && index == r.newest.Index, !isSame && behind < time.Minute:
 		p.Time = r.newest.Time.Add(time.Second)
+	case behind < time.Minute:
+		p.Time = r.newest.Time
 	}
 	return p
 }
@@ -132,7 +156,7 @@ func (r *Series) next(index uint64, now time.Time) Point {
 // name writes the backup object, which refers to all parts.
 func (r *Series) name(ctx context.Context, src *Source, at Point, complete bool) error {
 	b := &Backup{
-		Account: r.id.Account, Stream: r.id.Stream, History: at.History, Index: at.Index, Time: at.Time,
+		Account: r.id.Account, Stream: r.id.Stream, History: at.History, Index: at.Index, Time: at.Time, Identity: src.Identity, Created: src.Created,
 		Config: src.Config, State: src.State, Parts: r.parts, CopiedElsewhere: r.copied || src.CopiedElsewhere,
 	}
 	r.copied = b.CopiedElsewhere
@@ -162,14 +186,14 @@ func (r *Series) name(ctx context.Context, src *Source, at Point, complete bool)
 // read finds the newest backup, and which of its parts are sound.
 func (r *Series) read(ctx context.Context) error {
 	began := r.clock.Now()
-	r.known, r.newest, r.parts, r.found = time.Time{}, Point{}, nil, nil
-	newest, err := r.findNewest(ctx, "b")
+	r.known, r.newest, r.parts, r.found = time.Time{}, Entry{}, nil, nil
+	l, err := r.list(ctx)
 	if err != nil {
 		return err
 	}
-	if newest != "" {
-		_, r.newest, _ = parseObject(newest)
-		b, err := r.store.read(ctx, r.dir+newest)
+	if l.newest.name != "" {
+		r.newest = l.newest
+		b, err := r.store.read(ctx, l.newest.name)
 		switch {
 		case errors.Is(err, errUnreadable):
 			r.log.Warnf("Backups of stream %s > %s: the newest one cannot be read, all messages are uploaded again: %v", r.id.Account, r.id.Stream, err)
@@ -186,29 +210,30 @@ func (r *Series) read(ctx context.Context) error {
 	return nil
 }
 
-// findNewest returns the name of the newest backup among the objects that begin with a prefix.
-func (r *Series) findNewest(ctx context.Context, prefix string) (newest string, err error) {
-	err = r.store.bucket.List(ctx, r.dir+prefix, func(o bucket.Object) error {
-		_, name, _ := split(o.Name)
-		if _, _, ok := parseObject(name); ok && orderOf(name) > orderOf(newest) {
-			newest = name
-		}
-		return nil
-	})
-	return newest, err
+// list lists the backups, and notes the answers for Lost and IsCleanOverdue.
+func (r *Series) list(ctx context.Context) (*life, error) {
+	l, err := r.store.listLife(ctx, r.dir)
+	if err != nil {
+		return nil, err
+	}
+	r.lost, r.superseded = time.Time{}, l.supersededSince()
+	if losses := l.losses(); len(losses) > 0 {
+		r.lost = losses[0].Time
+	}
+	return l, nil
 }
 
-// SavedUpTo returns the last sequence of the newest complete backup, or 0 if there is none.
-func (r *Series) SavedUpTo(ctx context.Context) (uint64, error) {
-	newest, err := r.findNewest(ctx, kindBackup)
-	if newest == "" || err != nil {
-		return 0, err
+// Lost returns the time of the newest backup with lost messages (see Entry.HasLost), as Save or
+// Newest last found it. It is zero if there is none.
+func (r *Series) Lost() time.Time { return r.lost }
+
+// Newest returns the newest complete backup, or nil if there is none.
+func (r *Series) Newest(ctx context.Context) (*Backup, error) {
+	l, err := r.list(ctx)
+	if err != nil || len(l.backups) == 0 {
+		return nil, err
 	}
-	b, err := r.store.read(ctx, r.dir+newest)
-	if err != nil {
-		return 0, err
-	}
-	return b.State.LastSeq, nil
+	return r.store.read(ctx, l.backups[0].name)
 }
 
 // Doubt makes the next backup check the bucket for damage first, as a new Series does.

@@ -1,6 +1,7 @@
 package offsite
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +22,8 @@ type Sign struct {
 	Server  string `json:"-"` // the server's ID
 	// Name is the name of the cluster, or of a standalone server.
 	Name string `json:"name"`
+	// Time is when the server wrote the sign. Signs of releases up to 0.4.0 lack it.
+	Time time.Time `json:"time,omitzero"`
 	// Process is a random value chosen at each start of the server.
 	Process string `json:"process"`
 	// Peers maps the IDs of the other servers that report writing signs to their names.
@@ -84,12 +87,33 @@ func (w *Signer) Sign(ctx context.Context, own *Sign) (found Company, err error)
 	}
 	found.Missing = c.missing(own.Peers, now)
 	for _, other := range all {
-		if other != c && other.seen.After(w.first) && now.Sub(other.seen) < signPatience {
+		if other != c && other.touched.After(w.first) && now.Sub(other.touched) < signPatience {
 			found.Others = append(found.Others, s.label(ctx, other))
 		}
 	}
 	slices.Sort(found.Others)
 	return found, nil
+}
+
+// dateSigns replaces the bucket's times of a cluster's signs with the times in the signs. A sign
+// without a time counts as the latest. If no sign has a time, all keep those of the bucket.
+func (s *Store) dateSigns(ctx context.Context, c *cluster) error {
+	times := make([]time.Time, len(c.signs))
+	for i, o := range c.signs {
+		sign, err := s.readSign(ctx, o.Name)
+		if bucket.MayPass(err) {
+			return err
+		}
+		times[i], c.seen = sign.Time, later(c.seen, sign.Time)
+	}
+	if c.seen.IsZero() {
+		c.seen = c.touched
+		return nil
+	}
+	for i := range c.signs {
+		c.signs[i].Modified = cmp.Or(times[i], c.seen)
+	}
+	return nil
 }
 
 // missing names the servers that had no recent sign at a time.

@@ -10,13 +10,6 @@ import (
 	"weir/internal/store/bucket"
 )
 
-// MarkDeleted records that a stream was deleted, so that a restore of all streams leaves it out.
-func (s *Store) MarkDeleted(ctx context.Context, id ID) error { return s.mark(ctx, id.dir()) }
-
-func (s *Store) mark(ctx context.Context, dir string) error {
-	return s.put(ctx, dir+kindDeleted+"-"+s.random(), make([]byte, headRoom))
-}
-
 // abandoned is how long a cluster must have been silent before another cluster removes the backups
 // of its deleted streams. A running cluster does that itself, and may be configured to keep them
 // longer.
@@ -24,8 +17,9 @@ const abandoned = 7 * day
 
 // Sweep removes the backups of streams that were deleted or replaced more than keep ago. exists
 // reports whether a group exists in the given cluster. The backups of another cluster's stream
-// count as replaced only by a stream that was restored from them.
-func (s *Store) Sweep(ctx context.Context, cluster string, keep time.Duration, exists func(group uint64) bool) error {
+// count as replaced only by a stream that was restored from them. An incarnation with lost messages
+// stays. now is the time for the marks of streams that are found to be deleted.
+func (s *Store) Sweep(ctx context.Context, cluster string, now time.Time, keep time.Duration, exists func(group uint64) bool) error {
 	all, streams, err := s.listLives(ctx)
 	if err != nil {
 		return err
@@ -37,7 +31,8 @@ func (s *Store) Sweep(ctx context.Context, cluster string, keep time.Duration, e
 			switch isOwn := l.cluster == w.own.id; {
 			case isOwn && exists(l.group):
 			case isOwn && !l.isMarkedDeleted():
-				err = s.mark(ctx, l.dir)
+				err = s.markDeleted(ctx, l, now)
+			case len(l.losses()) > 0:
 			case (w.isDeletedLongAgo(l) || w.isContinued(l, lives)) && !w.coversParent(l, lives):
 				err, w.removed[l] = s.remove(ctx, l.dir), true
 			}
@@ -66,13 +61,13 @@ type sweep struct {
 	removed  map[*life]bool
 }
 
-func (w *sweep) isAbandoned(c *cluster) bool { return w.now.Sub(c.seen) > max(w.keep, abandoned) }
+func (w *sweep) isAbandoned(c *cluster) bool { return w.now.Sub(c.touched) > max(w.keep, abandoned) }
 
 // isDeletedLongAgo reports whether a stream was deleted more than keep ago and this cluster may
 // remove its backups. A cluster without its own backups never removes those of others.
 func (w *sweep) isDeletedLongAgo(l *life) bool {
 	mayRemove := l.cluster == w.own.id || w.own.streams > 0 && w.isAbandoned(w.all[l.cluster])
-	return mayRemove && l.isMarkedDeleted() && w.now.Sub(l.last) > w.keep
+	return mayRemove && l.isMarkedDeleted() && w.now.Sub(l.touched) > w.keep
 }
 
 // isContinued reports whether a stream of a replaced cluster was restored more than keep ago, by
@@ -80,7 +75,7 @@ func (w *sweep) isDeletedLongAgo(l *life) bool {
 func (w *sweep) isContinued(old *life, lives []*life) bool {
 	return slices.Contains(w.replaced, w.all[old.cluster]) && slices.ContainsFunc(lives, func(l *life) bool {
 		counts := l.cluster == w.own.id || slices.Contains(w.replaced, w.all[l.cluster])
-		return l.from == old.dir && counts && !l.saved.IsZero() && w.now.Sub(l.restored.Modified) > w.keep
+		return l.from == old.dir && counts && len(l.backups) > 0 && w.now.Sub(l.restored.Modified) > w.keep
 	})
 }
 
@@ -93,15 +88,15 @@ func (w *sweep) coversParent(l *life, lives []*life) bool {
 	})
 }
 
-// listLives lists all clusters, and the incarnations of all streams without their backups.
+// listLives lists all clusters, and the incarnations of all streams with few of their backups.
 func (s *Store) listLives(ctx context.Context) (all clusters, streams [][]*life, err error) {
-	if all, err = s.listClusters(ctx); err != nil {
+	if all, err = s.readClusters(ctx); err != nil {
 		return nil, nil, err
 	}
 	err = s.walk(ctx, "", func(lives []*life) error {
 		all.add(lives)
 		for _, l := range lives {
-			l.backups = nil
+			l.trim(time.Time{})
 		}
 		streams = append(streams, lives)
 		return nil
@@ -112,7 +107,7 @@ func (s *Store) listLives(ctx context.Context) (all clusters, streams [][]*life,
 // Remove removes all backups of the cluster that the query has chosen, for an operator who no
 // longer wants them. now is the present time: a cluster that is running keeps its backups.
 func (c *Contents) Remove(ctx context.Context, now time.Time) error {
-	if now.Sub(c.chosen.seen) < signPatience {
+	if now.Sub(c.chosen.touched) < signPatience {
 		return fmt.Errorf("cluster %s is running, or was within the last %v. Stop it or take away its backups block, and wait", c.store.label(ctx, c.chosen), signPatience)
 	}
 	_, streams, err := c.store.listLives(ctx)
@@ -131,7 +126,7 @@ func (c *Contents) Remove(ctx context.Context, now time.Time) error {
 func (s *Store) remove(ctx context.Context, dir string) error {
 	var names, marks []string
 	err := s.bucket.List(ctx, dir, func(o bucket.Object) error {
-		if kind := kindOf(&o); kind == kindDeleted || kind == kindFrom {
+		if kind := kindOf(&o); kind != kindBackup && kind != kindBegun && kind != kindPart {
 			marks = append(marks, o.Name)
 		} else {
 			names = append(names, o.Name)
