@@ -184,6 +184,8 @@ Flags:
         --before TIME        the last backups before a time, such as "2026-12-24 18:00"
         --account NAME       for the system account: only the streams of this account
         --as NAME            restore one STREAM as a copy, beside the one that exists
+        --from DIR           with --as: not from the bucket, but from a folder with one
+                             backup, such as those in diverged/
         --cluster ID         the cluster whose backups you want, if several have some
         --skip-damaged       restore what can be read of a damaged backup
         --allow-unencrypted  for the system account: also backups from before the key was added

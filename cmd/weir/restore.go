@@ -23,6 +23,7 @@ func (env *environment) restoreBackups(args []string) error {
 	set := flag.NewFlagSet("weir backups restore", flag.ContinueOnError)
 	login.define(set)
 	set.StringVar(&r.req.Account, "account", "", "")
+	dir := set.String("from", "", "")
 	set.StringVar(&r.req.As, "as", "", "")
 	set.BoolVar(&r.req.AllowUnencrypted, "allow-unencrypted", false, "")
 	set.BoolVar(&r.req.SkipDamaged, "skip-damaged", false, "")
@@ -35,7 +36,12 @@ func (env *environment) restoreBackups(args []string) error {
 	if ok, err := env.parse(set, args, restoreUsage); !ok {
 		return err
 	}
-	r.req.Streams = set.Args()
+	if set.NArg() > 0 {
+		r.req.Streams = set.Args()
+	}
+	if *dir != "" {
+		return env.restoreFolder(login, *dir, &r.req)
+	}
 	if err := r.req.Check(); err != nil {
 		return err
 	}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"weir/internal/protocol/api"
 	"weir/internal/state/stream"
 	"weir/internal/store/backup"
 )
@@ -32,17 +31,12 @@ func (b *Backup) Continue(last uint64) error {
 	})
 }
 
-// CopyAs turns the backup into a backup of a stream with another name and the same messages. That
-// stream is passive: it has no consumers, copies nothing, republishes nothing, and expires nothing.
+// CopyAs turns the backup into a backup of a stream with another name and the same messages; see
+// backup.CopyConfig.
 func (b *Backup) CopyAs(name string) error {
-	from := b.Config
 	b.Stream, b.State.Consumers = name, 0
-	b.Config = api.StreamConfig{
-		Name: name, Description: CopyDescription(from.Name, b.Time),
-		Storage: from.Storage, Replicas: from.Replicas, Placement: from.Placement, Compression: from.Compression,
-		MaxBytes: from.MaxBytes, MaxMsgs: -1, MaxMsgsPer: -1, MaxMsgSize: -1, MaxConsumers: -1, AllowDirect: true,
-	}
-	return b.changeHead(func(state *backup.State) { state.Consumers, state.Copied, state.Former = 0, nil, nil })
+	b.Config = backup.CopyConfig(&b.Config, name, CopyDescription(b.Config.Name, b.Time))
+	return b.changeHead((*backup.State).OnlyMessages)
 }
 
 // CopyDescription returns the description of a stream that CopyAs creates.
