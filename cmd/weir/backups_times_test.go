@@ -13,11 +13,11 @@ import (
 
 // asCopies gives the files of a bucket the times that they have in a copy, and calls check after
 // each way to copy: all within a second, in the order of their names, and in the opposite order.
-func asCopies(t *testing.T, dir string, now time.Time, check func()) {
+func asCopies(t *testing.T, dir string, check func()) {
 	t.Helper()
 	for _, step := range []time.Duration{0, time.Minute, -time.Minute} {
 		for i, path := range filesIn(t, dir, "") {
-			at := now.Add(12*time.Hour + time.Duration(i)*step)
+			at := time.Now().Add(12*time.Hour + time.Duration(i)*step)
 			if err := os.Chtimes(path, at, at); err != nil {
 				t.Fatal(err)
 			}
@@ -53,7 +53,7 @@ func TestCopiedBucket(t *testing.T) {
 		second.saved()
 		second.signed()
 		second.Shutdown()
-		asCopies(t, first.bucket, time.Now(), func() {
+		asCopies(t, first.bucket, func() {
 			s := startSite(t, first.bucket, "read_only: true")
 			s.restore("", 0, "1 stream restored", "1 more was deleted")
 			s.has("ORDERS", words{"real": 20, "later": 5})
@@ -72,7 +72,7 @@ func TestCopiedBucketWithStaging(t *testing.T) {
 		prod.Shutdown()
 		staging.Shutdown()
 		s := startSite(t, prod.bucket, "read_only: true")
-		asCopies(t, prod.bucket, time.Now(), func() { s.restore("", 1, "--cluster ID") })
+		asCopies(t, prod.bucket, func() { s.restore("", 1, "--cluster ID") })
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
 	"testing"
 
 	"weir/internal/host/virtual/virtualtest"
@@ -19,6 +20,8 @@ func TestBackupsOfEarlierReleases(t *testing.T) {
 		{"v0.3.0-plain", "", ""},
 		{"v0.3.0-encrypted", "key: upgrade", ""},
 		{"v0.3.0-key-added", "key: upgrade", "--allow-unencrypted"},
+		{"v0.4.0-plain", "", ""},
+		{"v0.4.0-encrypted", "key: upgrade", ""},
 	} {
 		virtualtest.Case(t, c.name, func(t *testing.T) {
 			s := startSite(t, unpackBucket(t, c.name), c.block)
@@ -36,6 +39,21 @@ func TestBackupsOfEarlierReleases(t *testing.T) {
 			s.has("GONE", words{"gone": 3})
 		})
 	}
+}
+
+// The marks and signs of 0.4.0 have no times. In a copy of its bucket, a deleted stream stays
+// deleted all the same, and a staging cluster is not taken for production.
+func TestCopiedBucketOfEarlierRelease(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		dir := unpackBucket(t, "v0.4.0-staging")
+		check := func() {
+			s := startSite(t, dir, "read_only: true")
+			id := regexp.MustCompile(`(\w+) \(prod`).FindStringSubmatch(s.restore("", 1, "--cluster ID", "(prod"))[1]
+			s.restore("--cluster "+id, 0, "4 streams restored", "1 more was deleted")
+		}
+		check()
+		asCopies(t, dir, check)
+	})
 }
 
 // unpackBucket returns a directory with a bucket of testdata. Its files keep their times.

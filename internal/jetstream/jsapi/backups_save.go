@@ -15,8 +15,7 @@ import (
 	"weir/internal/state/meta"
 )
 
-// methodSaveNow asks a server to back up the streams that it leads. compat(0.3.0): that release
-// does not know the method, so its streams count as having no leader that saves them.
+// methodSaveNow asks a server to back up the streams that it leads.
 var methodSaveNow = rpc.Method[backups.Now, backups.Outcomes]{Number: 47, Limit: 3 * time.Second}
 
 // maxUnsaved is how many unsaved streams an answer lists by name.
@@ -87,7 +86,7 @@ func countSaved(count *api.BackupsSaveResponse, a *meta.Assignment, outcomes bac
 		count.InMemory++
 	case !isLed:
 		count.Unled++
-		return "it has no leader, or its leader has no backups block or an older version"
+		return "it has no leader, or its leader has no backups block"
 	case outcome.Saved:
 		count.Saved++
 	case outcome.Error == "":

@@ -54,7 +54,7 @@ type Part struct {
 	LastTime int64  `json:"last_time"`
 	Random   string `json:"random"`
 	// Size is the size of the object, and Checked is when it was last written or read (Unix
-	// seconds). compat(0.3.0): both are missing.
+	// seconds). Backups of 0.3.0 lack both.
 	Size    int64 `json:"size,omitempty"`
 	Checked int64 `json:"checked,omitempty"`
 }

@@ -92,7 +92,7 @@ func (r *Series) readAgain(ctx context.Context, list []*listedPart) error {
 			p.Size, p.Checked = p.object.Size, began.Unix()
 			left -= p.Size
 		case errors.Is(p.fault, ErrUnencrypted):
-			// compat(0.3.0): that release continued backups from before the key was added. The
+			// Release 0.3.0 continued backups from before the key was added. The
 			// oldest part, which is read first, reveals that. No part that the release wrote is
 			// then trusted.
 			for _, other := range list {
