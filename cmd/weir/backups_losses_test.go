@@ -96,6 +96,10 @@ func TestSetBack(t *testing.T) {
 		s.publish("ORDERS", 30, "new")
 		basetest.Until(t, "the loss is reported", func() bool { return reportsLoss(s.Server) })
 		s.read("list", "", 0, "lost messages")
+		basetest.Until(t, "weir status reports the loss", func() bool {
+			status, out := weirStatus(t, "--json", "--server", s.ClientURL(), "--user", "admin", "--password", "pw")
+			return status == 1 && strings.Contains(out, "data_missing") && strings.Contains(out, "weir backups restore ORDERS")
+		})
 		c.Stop(0)
 		c.StartAll()
 		s = siteOf(t, c, s.bucket)

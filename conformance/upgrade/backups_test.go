@@ -1,0 +1,50 @@
+package upgrade
+
+import (
+	"errors"
+	"fmt"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"weir/conformance/internal/trial"
+	"weir/conformance/internal/workload"
+	"weir/conformance/procs"
+)
+
+// TestBackupsDuringUpgrade saves a cluster at each step of its upgrade. Servers of both releases
+// continue each other's backups, and find no loss. Afterwards the last release refuses the store.
+func TestBackupsDuringUpgrade(t *testing.T) {
+	release := trial.BuildRelease(t, trial.LastRelease)
+	ctx := trial.Context(t)
+	c := trial.StartSpec(ctx, t, procs.Spec{Bin: release, Extra: fmt.Sprintf("backups { to: %q, every: 1s }", t.TempDir())})
+	_, js := trial.Connect(t, c.URLs())
+	workload.MakeWork(ctx, t, js)
+	storeAlone(ctx, t, js)
+	first := c.Nodes[0]
+	run := func(command, want string) {
+		t.Helper()
+		out, err := exec.CommandContext(ctx, trial.Weir, "backups", command, "--server", first.URL()).CombinedOutput()
+		if err != nil || !strings.Contains(string(out), want) {
+			t.Fatalf("weir backups %s: %v\n%s", command, err, out)
+		}
+	}
+	for _, node := range c.Nodes {
+		run("now", "2 streams saved")
+		trial.Upgrade(ctx, t, node)
+	}
+	run("now", "2 streams saved")
+	run("restore", "2 exist already")
+
+	if err := first.Stop(ctx); err != nil {
+		t.Fatal(err)
+	}
+	first.Replace(release)
+	if first.Start() == nil && first.Ready(ctx) == nil || !strings.Contains(first.Log(), "store directory has layout") {
+		t.Fatalf("the last release does not refuse the store:\n%s", first.LogTail(1000))
+	}
+	first.Replace(trial.Weir)
+	if err := errors.Join(first.Start(), first.Ready(ctx)); err != nil {
+		t.Fatal(err)
+	}
+}
