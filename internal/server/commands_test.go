@@ -197,12 +197,13 @@ func TestNoWayGivesACommand(t *testing.T) {
 }
 
 // A backup can contain things that no request could create: a consumer that delivers to a command
-// subject, and a message whose header acknowledges a delivery. Neither may take effect after a
-// restore.
+// subject, and a message whose headers acknowledge a delivery and ask for a trace. None may take
+// effect after a restore.
 func TestRestoredBackupGivesNoCommand(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		x := startMisuse(t)
 		x.makeOrders(t)
+		afar := servertest.Subscribe(t, x.connect(x.far, "admin"), "control.0", "") // its server would trace
 		var archive bytes.Buffer
 		w := backup.NewWriter(&archive, 1)
 		err := w.State(&backup.State{StreamState: api.StreamState{Msgs: 1, FirstSeq: 1, LastSeq: 1, Consumers: 2}})
@@ -210,7 +211,7 @@ func TestRestoredBackupGivesNoCommand(t *testing.T) {
 			config := api.ConsumerConfig{Durable: name, Name: name, DeliverSubject: to, AckPolicy: api.AckNone, DeliverPolicy: api.DeliverAll, ReplayPolicy: api.ReplayInstant}
 			err = errors.Join(err, w.Consumer(&backup.Consumer{Config: config}))
 		}
-		ack := wire.HeaderBlock(router.AckHeader, "$JS.ACK.ORDERS.W.1.1.1.1.0")
+		ack := wire.HeaderBlock(router.AckHeader, "$JS.ACK.ORDERS.W.1.1.1.1.0", "Nats-Trace-Dest", "ORDERS")
 		if err = errors.Join(err, w.Message(&msg.Message{Seq: 1, Time: 1, Subject: "MINE", Header: ack}), w.Close()); err != nil {
 			t.Fatal(err)
 		}
@@ -223,6 +224,11 @@ func TestRestoredBackupGivesNoCommand(t *testing.T) {
 			t.Fatalf("%s", answer)
 		}
 		x.await(t, "control.0")
+		if _, err := afar.NextMsg(basetest.Patience); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		untilMessages(t, x.admin, "ORDERS", 1)
 		published(t, x.admin, nats.NewMsg("control.barrier")) // the stream stores it after the delivery
 		x.await(t, "control.barrier")
 		x.checkOrders(t)

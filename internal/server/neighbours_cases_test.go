@@ -2,13 +2,13 @@ package server_test
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/nats-io/nats.go"
 
-	"weir/internal/base"
 	"weir/internal/base/basetest"
 	"weir/internal/clients/mqtt/mqtttest"
 	"weir/internal/clients/mqtt/packet"
@@ -49,7 +49,9 @@ func TestNeighboursChangeNothing(t *testing.T) {
 		"user lets an MQTT session acknowledge": func(x *neighbours) {
 			device := mqtttest.Login(x.t, x.hub.MQTTAddr(), mqtttest.Connect{ID: "device", User: "core", Password: "pw"})
 			device.Subscribe(1, "2t").Want("SUBACK 1 [2]")
-			x.raw("core", "$MQTT.deliver.pubrel."+base.ShortName("device"), "", "\r\nNmqtt-PubRel: 1\r\nNmqtt-PubRel-Acks: "+x.jobs[0], "")
+			// The user could also read the deliver subject from the session, by a subscription.
+			deliver := regexp.MustCompile(`\$MQTT\.deliver[^"]+`).Find(mustAPI(x.t, x.shop, "CONSUMER.LIST.$MQTT_out", ""))
+			x.raw("core", string(deliver), "", "\r\nNmqtt-PubRel: 1\r\nNmqtt-PubRel-Acks: "+x.jobs[0], "")
 		},
 	} {
 		virtualtest.Case(t, name, func(t *testing.T) {
