@@ -16,8 +16,8 @@ import (
 )
 
 // TestRollingUpgrade replaces the last release with this program, one node after the other, while
-// publishers and a consumer work. Between the steps each node leads once, so that old and new nodes
-// follow each other.
+// publishers, a consumer, a mirror and sources work. Between the steps each node leads once, so
+// that old and new nodes follow each other.
 func TestRollingUpgrade(t *testing.T) {
 	release := trial.BuildRelease(t, trial.LastRelease)
 	ctx := trial.Context(t)
@@ -25,6 +25,7 @@ func TestRollingUpgrade(t *testing.T) {
 	nc, js := trial.Connect(t, c.URLs())
 	consumer := workload.MakeWork(ctx, t, js)
 	alone := storeAlone(ctx, t, js)
+	createCopies(ctx, t, js)
 	p := workload.StartPublishers(ctx, t, c.URLs(), "work", workload.PublisherCount)
 	w := workload.StartWorker(ctx, consumer)
 	p.Progress(ctx, t, workload.PhaseAcks)
@@ -43,6 +44,7 @@ func TestRollingUpgrade(t *testing.T) {
 	w.Finish(ctx, t)
 	workload.CheckStream(ctx, t, nc, acked, w)
 	checkAlone(ctx, t, nc, alone)
+	checkCopies(ctx, t, js)
 }
 
 // TestUpgradeOfOlderReleases starts this program in a cluster of a release before the last one. The
