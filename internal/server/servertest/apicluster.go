@@ -73,11 +73,15 @@ func (c *Cluster) startAPICluster(dir string, n int, key string) {
 	c.Servers = make([]*server.Server, n)
 	routes := virtualtest.FreeAddresses(c.T, n)
 	for i, r := range routes {
+		cluster := ""
+		if n > 1 {
+			cluster = fmt.Sprintf(`cluster { name: test, listen: %q, routes: [ "nats://%s" ] }`, r, strings.Join(routes, `", "nats://`))
+		}
 		c.Configs = append(c.Configs, fmt.Sprintf(`
 			server_name: n%d, listen: "127.0.0.1:-1", server_tags: ["n%d", "az:%d"]
 			jetstream { store_dir: %q, max_file: %dGB, max_mem: 10GB%s }
-			cluster { name: test, listen: %q, routes: [ "nats://%s" ] } %s`,
-			i+1, i+1, i%3, filepath.Join(dir, fmt.Sprint(i)), 101+i, key, r, strings.Join(routes, `", "nats://`), apiClusterAccounts))
+			%s %s`,
+			i+1, i+1, i%3, filepath.Join(dir, fmt.Sprint(i)), 101+i, key, cluster, apiClusterAccounts))
 	}
 	for i := range n {
 		c.Start(i)
