@@ -2,11 +2,14 @@ package endtoend
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
 	"weir/internal/host/virtual/virtualtest"
+	"weir/internal/jetstream/replica"
 	"weir/internal/protocol/api"
+	"weir/internal/server"
 	"weir/internal/server/servertest"
 )
 
@@ -28,6 +31,17 @@ func restartServers(t *testing.T, r *servertest.APICluster, servers ...int) {
 		}
 	}
 	r.ConnectAll(t)
+}
+
+// awaitStream waits until a stream of three replicas that has begun again takes messages.
+func awaitStream(r *servertest.APICluster, name string) {
+	r.Until(name+" takes messages", func() bool {
+		return slices.ContainsFunc(r.Servers, func(s *server.Server) bool {
+			st := s.Node().Stream(r.Account, name)
+			return st != nil && st.TakesMessages() && st.Await(replica.Committed) == nil
+		})
+	})
+	r.Settle(r.App)
 }
 
 // wantSourced waits until the stream ALL has copied the last message of O, and counts its messages.
@@ -118,6 +132,7 @@ func TestNewLifeWithoutLoss(t *testing.T) {
 		r.Publish("O.old", 10)
 		wantSourced(r, 10)
 		restartServers(t, r, 1, 2)
+		awaitStream(r, "O")
 		r.Publish("O.new", 3)
 		wantSourced(r, 13)
 		servertest.UntilCopied(r.Ctx, t, r.JS, "M", 13)

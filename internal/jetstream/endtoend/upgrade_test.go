@@ -11,6 +11,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -87,6 +88,44 @@ func openStores(t *testing.T, name string) {
 		t.Errorf("the consumer of new messages got %q", m.Data())
 	}
 	r.Until("the copy has the new message", func() bool { return r.Info("UPGRADECOPY").State.LastSeq == last+1 })
+	if hasSources(r) {
+		continueSources(r, want)
+	}
+}
+
+// hasSources reports whether the store has the streams of addSources. Stores before 0.4.0 do not.
+func hasSources(r *servertest.APICluster) bool {
+	return bytes.Contains(r.Must(r.App, "STREAM.NAMES", nil).Raw, []byte("UPGRADEALL"))
+}
+
+// addSources adds a stream whose sources are a plain stream, a work queue and a memory stream.
+func addSources(r *servertest.APICluster) {
+	r.Stream("UPGRADEQUEUE", 3, func(c *api.StreamConfig) { c.Retention = api.WorkQueueRetention })
+	r.Stream("UPGRADEMEMORY", 3, func(c *api.StreamConfig) { c.Storage = api.MemoryStorage })
+	r.Stream("UPGRADEALL", 3, func(c *api.StreamConfig) {
+		c.Sources = []*api.StreamSource{{Name: "UPGRADE3"}, {Name: "UPGRADEQUEUE"}, {Name: "UPGRADEMEMORY"}}
+	})
+	r.Publish("UPGRADEQUEUE.old", 5)
+	r.Publish("UPGRADEMEMORY.old", 5)
+	servertest.UntilCopied(r.Ctx, r.T, r.JS, "UPGRADEALL", r.Info("UPGRADE3").State.Msgs+10)
+}
+
+// continueSources checks that the stream of addSources copies each new message, and no old one.
+// UPGRADE3 has got one new message already.
+func continueSources(r *servertest.APICluster, stored []byte) {
+	var before map[string]content
+	if err := json.Unmarshal(stored, &before); err != nil {
+		r.T.Fatal(err)
+	}
+	awaitStream(r, "UPGRADEMEMORY")
+	r.Publish("UPGRADEQUEUE.new", 7)
+	r.Publish("UPGRADEMEMORY.new", 7)
+	r.Until("the sources are at the ends of their origins", func() bool {
+		return !slices.ContainsFunc(r.Info("UPGRADEALL").Sources, func(s api.StreamSourceInfo) bool { return s.Sequence != r.Info(s.Name).State.LastSeq })
+	})
+	if got := r.Info("UPGRADEALL").State.LastSeq - before["UPGRADEALL"].State.LastSeq; got != 1+7+7 {
+		r.T.Errorf("the sources have copied %d messages since the upgrade, want 15", got)
+	}
 }
 
 // upgradeContents returns the contents of the streams as JSON.
@@ -96,6 +135,9 @@ func upgradeContents(r *servertest.APICluster) []byte {
 	for _, name := range upgradeStreams {
 		r.Until(name+" has a leader", func() bool { return r.Ask(r.App, "STREAM.INFO."+name, nil).Error == nil })
 		contents[name] = contentOf(r, name)
+	}
+	if hasSources(r) {
+		contents["UPGRADEALL"] = contentOf(r, "UPGRADEALL")
 	}
 	if r.Ask(r.App, "CONSUMER.INFO.UPGRADE3.jobs", nil).Error == nil { // stores of 0.3.0 have none
 		jobs := r.ConsumerInfo("UPGRADE3", "jobs").Jobs
@@ -134,10 +176,13 @@ func writeStores(t *testing.T, name string) {
 	})
 	last := r.Info("UPGRADE3").State.LastSeq
 	r.Until("the copy has all", func() bool { return r.Info("UPGRADECOPY").State.LastSeq == last })
+	addSources(r)
 	for _, consumer := range []string{"busy", "filtered", "fresh"} {
+		r.Consumer("UPGRADEALL", consumer, durable(consumer, ""))
 		r.Consumer("UPGRADECOPY", consumer, durable(consumer, ""))
 	}
 	contents := upgradeContents(r)
+	r.Stop(r.Server(r.Info("UPGRADE1").Cluster.Leader)) // before its idle log releases the payloads
 	r.Shutdown()
 	if files, err := filepath.Glob(filepath.Join(dir, "*", "weir", "payloads", "*", "*.seg")); err != nil || len(files) == 0 {
 		t.Fatalf("the stores have no payloads: %v", err)
