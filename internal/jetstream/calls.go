@@ -141,7 +141,7 @@ var (
 	methodFit = rpc.Method[fitRequest, *apierr.Error]{Number: 15, Limit: replica.CallTimeout}
 	// methodProbe asks a node to prove that it can write to its disk.
 	methodProbe = rpc.Method[rpc.None, rpc.None]{Number: 20}
-	// methodHurry says that a client waits for a stream. compat(0.3.0): that release refuses it.
+	// methodHurry says that a client waits for a stream.
 	methodHurry = rpc.Method[base.GroupID, rpc.None]{Number: 62, Limit: replica.CallTimeout}
 )
 

@@ -19,7 +19,7 @@ func (s *salvager) IsForeign(a *meta.Assignment, r base.ReplicaID) bool {
 }
 
 // HoldsOther is like IsForeign, but for a replica whose log has no label. It reads the store and
-// the start of the log. compat(0.3.0): later releases label every log.
+// the start of the log. Releases after 0.3.0 label every log.
 func (s *salvager) HoldsOther(a *meta.Assignment, r base.ReplicaID) bool {
 	id := msgstore.StoreID{Group: a.Group, Replica: r}
 	if label, _ := s.Host.Origin(a.Group, r); label != "" {

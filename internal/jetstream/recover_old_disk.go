@@ -130,17 +130,10 @@ func (n *Node) raiseIDs() {
 	}
 }
 
-// setBackProtocol is the base.Protocol that introduced meta.ReplicasUsed and ReplicasLost.OfPair.
-const setBackProtocol = 5
-
-// reportSetBack proposes a meta command that releases up to 0.3.0 do not understand. It does
-// nothing if a member runs such a release, or if another report is under way. The caller tries
-// again if it sees no effect.
+// reportSetBack proposes a meta command, unless another report is under way. The caller tries again
+// if it sees no effect.
 func (n *Node) reportSetBack(c meta.Body) {
-	var members []base.Replica
-	n.View(func(s *meta.State) { members = s.MetaReplicas() })
-	known := !slices.ContainsFunc(members, func(r base.Replica) bool { return r.Node != n.ID() && n.Peer(r.Node).Protocol < setBackProtocol })
-	if known && n.setBack.reporting.CompareAndSwap(false, true) {
+	if n.setBack.reporting.CompareAndSwap(false, true) {
 		n.reportToMeta(c, func() { n.setBack.reporting.Store(false) })
 	}
 }

@@ -34,8 +34,7 @@ type watchedRestore struct {
 	Deliver string       `json:"deliver"` // where the client sends the backup
 }
 
-// methodWatchRestore asks the client's server to watch a restore. compat(0.3.0): that release does
-// not know the method.
+// methodWatchRestore asks the client's server to watch a restore.
 var methodWatchRestore = rpc.Method[watchedRestore, rpc.None]{Number: 33, Limit: restoreLook}
 
 const (

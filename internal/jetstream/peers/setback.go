@@ -48,8 +48,7 @@ type logEnd struct {
 }
 
 // methodLogEnd reports the caller's log position, and returns the position that its log had reached
-// before its last start. The method number is part of the wire format. compat(0.3.0): that release
-// answers with an error.
+// before its last start. The method number is part of the wire format.
 var methodLogEnd = rpc.Method[logEnd, uint64]{Number: 40, Limit: time.Second}
 
 // NewWitnesses returns Witnesses that record the log positions that other nodes report.

@@ -28,16 +28,12 @@ type Status struct {
 	// as well.
 	Full  bool `json:"full,omitempty"`
 	Spent bool `json:"spent,omitempty"`
-	// WrongClock means that most other nodes agree on a different time. compat(0.3.0): missing.
-	WrongClock bool `json:"wrong_clock,omitempty"`
-	// Forwards is always sent as true, and never read. compat(0.3.0): that release hands messages
-	// only to a next leader that sets it.
-	Forwards bool            `json:"forwards,omitempty"`
-	Failed   []FailedReplica `json:"failed,omitempty"`
+	// WrongClock means that most other nodes agree on a different time.
+	WrongClock bool            `json:"wrong_clock,omitempty"`
+	Failed     []FailedReplica `json:"failed,omitempty"`
 	// Backups is where the node backs up the streams that it leads; see SaveIn.
 	Backups string `json:"backups,omitempty"`
 	// BackupsSigned means that the node's last sign of life was stored at that location.
-	// compat(0.3.0): missing.
 	BackupsSigned bool `json:"backups_signed,omitempty"`
 	// backupsProblem is the problem that the node has found with that location. It is not sent.
 	backupsProblem error
@@ -75,7 +71,7 @@ func (t *Table) Status(node base.NodeID) (s Status) {
 	defer t.mu.RUnlock()
 	if node == t.cfg.Self {
 		s = t.own
-		s.Forwards, s.Failed = true, slices.Clone(s.Failed)
+		s.Failed = slices.Clone(s.Failed)
 	} else if said := t.statuses[node]; said != nil {
 		s = *said
 	}

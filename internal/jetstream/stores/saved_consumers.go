@@ -40,7 +40,7 @@ type SavedConsumer struct {
 	Created int64              `json:"created"` // Unix nanoseconds
 	Options bool               `json:"options,omitempty"`
 	// Stream identifies the stream, because another stream may have had the same group ID.
-	// compat(0.3.0): the field is empty.
+	// It is empty in the files of 0.3.0.
 	Stream string `json:"stream,omitempty"`
 }
 

@@ -74,7 +74,7 @@ func (s *Service) conclude() error {
 // They matter here because this server's old store may have an intact replica of a stream that was
 // damaged on another server.
 func (s *Service) endMark(m *mark, changed time.Time) (*mark, error) {
-	// compat(0.3.0): marks of that release lack the fingerprint, so add it.
+	// Marks of 0.3.0 lack the fingerprint, so add it.
 	if m.Content == "" && !changed.After(m.Changed) {
 		content, err := s.cfg.From.Fingerprint()
 		if err == nil {

@@ -43,7 +43,7 @@ func FindConflict(fs vfs.FS, dir string, from *natsstore.Store) *Conflict {
 	if content, err := from.Fingerprint(); err != nil || content == m.Content {
 		return nil
 	}
-	// compat(0.3.0): that release only warns. If it has run since the change, the operator has
+	// Release 0.3.0 only warns. If it has run since the change, the operator has
 	// chosen Weir's data.
 	if m.Content == "" && lastWritten(fs, fs.PathJoin(dir, storedir.RaftDir)).After(changed) {
 		return nil

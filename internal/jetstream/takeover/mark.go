@@ -21,7 +21,7 @@ import (
 const markFile = "takeover.json"
 
 // mark is the content of markFile. Every server writes it before the first stream is assigned, so a
-// server without a mark had no part in the takeover. compat(0.3.0): that release writes only the
+// server without a mark had no part in the takeover. Release 0.3.0 writes only the
 // first four fields, and only the meta group's leader writes them before the end.
 type mark struct {
 	From  string    `json:"from"`
@@ -120,7 +120,7 @@ func (s *Service) announce(o outset) error {
 	}
 	var err error
 	methodOutset.CallAll(s.ctx, s.cfg.Node.Calls(), o, func(from base.NodeID, _ rpc.None, failed error) {
-		if failed != nil && !isUnknownMethod(failed) {
+		if failed != nil {
 			err = fmt.Errorf("server %s: %w", s.cfg.Node.NodeName(from), failed)
 		}
 	})
@@ -134,11 +134,11 @@ func (s *Service) handleMark(context.Context, base.NodeID, rpc.None) (*mark, err
 }
 
 // othersMarks returns the marks of the other servers that answer, keyed by their IDs in the old
-// cluster. The value is nil for a server that has no mark or does not know the method.
+// cluster. The value is nil for a server that has no mark.
 func (s *Service) othersMarks() map[string]*mark {
 	marks := map[string]*mark{}
 	methodMark.CallAll(s.ctx, s.cfg.Node.Calls(), rpc.None{}, func(from base.NodeID, m *mark, err error) {
-		if err == nil || isUnknownMethod(err) {
+		if err == nil {
 			marks[base.ShortName(s.cfg.Node.NodeName(from))] = m
 		}
 	})

@@ -87,8 +87,7 @@ func (a *assigner) choose(st *natsstore.Listed) (source oldReplica, unstored boo
 	return source, furthest.Unstored
 }
 
-// compareLast orders replicas by their last sequence. compat(0.3.0): that release does not report
-// the sequence.
+// compareLast orders replicas by their last sequence. A server may have reported none.
 func compareLast(x, y oldReplica) int {
 	if x.Last == nil || y.Last == nil {
 		return 0

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -29,12 +28,6 @@ var (
 	// methodMark asks for a server's mark.
 	methodMark = rpc.Method[rpc.None, *mark]{Number: 61, Limit: time.Minute}
 )
-
-// isUnknownMethod reports whether err means that a server does not know a method. compat(0.3.0):
-// that release knows only methodReport and methodConsumers.
-func isUnknownMethod(err error) bool {
-	return errors.Is(err, rpc.ErrFailed) && strings.HasSuffix(err.Error(), "malformed frame")
-}
 
 type streamName struct {
 	Account string `json:"account"`

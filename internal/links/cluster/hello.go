@@ -22,23 +22,7 @@ type hello struct {
 	User     string    `json:"user,omitempty"`
 	Password string    `json:"password,omitempty"`
 	Peers    []address `json:"peers,omitempty"`
-	helloFlags
 }
-
-// compat(0.3.0): that release learns from these flags which frames a peer understands. They are
-// always sent as true, and never read.
-type (
-	helloFlags struct {
-		Returns   bool `json:"returns"`
-		Leaves    bool `json:"leaves"`
-		Crossings bool `json:"crossings"`
-	}
-	infoFlags struct {
-		Barriers   bool `json:"barriers"`
-		Senders    bool `json:"senders"`
-		LargeLinks bool `json:"large_links"`
-	}
-)
 
 // address is where a node can be dialed.
 type address struct {
@@ -91,7 +75,7 @@ const foreignAnswer = "-ERR 'this port speaks the cluster protocol of Weir'\r\n"
 
 // hello describes this node; kind is 0 from the side that did not dial.
 func (m *Mesh) hello(kind linkKind) *hello {
-	return &hello{Info: m.Info(), Incarnation: m.incarnation, Link: kind, Peers: m.addresses(), helloFlags: helloFlags{true, true, true}}
+	return &hello{Info: m.Info(), Incarnation: m.incarnation, Link: kind, Peers: m.addresses()}
 }
 
 // Info describes this node as its peers see it; only after Start.
@@ -100,7 +84,7 @@ func (m *Mesh) Info() PeerInfo {
 	info := PeerInfo{
 		Node: m.node(), ID: m.cfg.ID, Name: m.cfg.Name, Cluster: m.cfg.Cluster, Version: m.cfg.Version,
 		Addr: m.advertised(), JetStream: cfg.JetStream, Domain: cfg.Domain, Tags: cfg.Tags,
-		Protocol: base.Protocol, infoFlags: infoFlags{true, true, true},
+		Protocol: base.Protocol,
 	}
 	if m.cfg.Describe != nil {
 		m.cfg.Describe(&info)

@@ -130,7 +130,6 @@ type PeerInfo struct {
 	Tags      []string `json:"tags,omitempty"`
 	// Protocol is the node's base.Protocol.
 	Protocol int `json:"log_level,omitempty"`
-	infoFlags
 	// MetaGroup identifies the node's meta group, if the node has gateways. Clusters with the same
 	// meta group share their streams.
 	MetaGroup string `json:"meta_group,omitempty"`

@@ -91,7 +91,7 @@ func appendMessage(dst []byte, group base.GroupID, m *pb.Message) []byte {
 		dst = binary.AppendUvarint(dst, e.GetIndex())
 		dst = base.AppendBlock(dst, e.GetData())
 	}
-	if m.Vote != nil { // see compare.go. compat(0.3.0): that release neither writes nor reads this
+	if m.Vote != nil { // see compare.go
 		dst = base.AppendBlock(binary.AppendUvarint(dst, m.GetVote()), m.GetSnapshot().GetData())
 	}
 	return dst

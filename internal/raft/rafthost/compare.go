@@ -21,7 +21,7 @@ import (
 //     could not follow.
 //
 // Raft does not use the fields Vote and Snapshot in these messages, so they carry the name and the
-// history. compat(0.3.0): messages that have neither are not compared.
+// history. Messages that have neither are not compared.
 
 // comparison is the state with which a replica compares its history with those of the others.
 type comparison struct {

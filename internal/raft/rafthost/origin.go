@@ -25,8 +25,7 @@ func (o *origin) append(dst []byte) []byte {
 	return o.reigns.append(base.AppendBool(dst, o.diverged))
 }
 
-// decodeOrigin decodes the end of a conf mark. compat(0.3.0): the marks of that release end before
-// the origin.
+// decodeOrigin decodes the end of a conf mark. The marks of 0.3.0 end before the origin.
 func decodeOrigin(d *base.Decoder) origin {
 	if len(d.Rest) == 0 || d.Byte() != originVersion {
 		return origin{}

@@ -150,7 +150,7 @@ func (c *Consumer) Take(seq uint64, by Holder) bool {
 }
 
 // GiveUpDead drops the waiting dead letters of a consumer that no longer sends any, and tells
-// stream of each message. compat(0.3.0): only log entries of that release and earlier need it.
+// stream of each message. Only log entries of 0.3.0 and earlier need it.
 func (c *Consumer) GiveUpDead(stream Stream) {
 	a := (*opApplier)(c)
 	c.stream = stream

@@ -98,7 +98,7 @@ func ParseOptions(c *api.ConsumerConfig) (*Options, *apierr.Error) {
 }
 
 // ParseOptionsWithoutJobs is ParseOptions as release 0.3.0 has it, to which the options for jobs
-// are unknown. compat(0.3.0): its log entries must have the same effect on every replica.
+// are unknown. Its log entries must have the same effect on every replica.
 func ParseOptionsWithoutJobs(c *api.ConsumerConfig) (*Options, *apierr.Error) {
 	return parseOptions(c, options)
 }

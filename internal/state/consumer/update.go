@@ -80,7 +80,7 @@ func Same(a, b *api.ConsumerConfig) bool {
 // given up may no longer be valid.
 func (c *Consumer) NeedsNewEpoch(cfg *api.ConsumerConfig, o *Options) bool {
 	was, now := cmp.Or(c.Options, new(Options)), cmp.Or(o, new(Options))
-	if !was.HasJobs() || !now.HasJobs() { // compat(0.3.0): its replicas must count the same epochs
+	if !was.HasJobs() || !now.HasJobs() { // log entries of 0.3.0 must lead to the same epochs
 		return was.DeadLetter != "" || now.DeadLetter != "" || was.InOrder()
 	}
 	newClass := slices.ContainsFunc(now.Priorities, func(name string) bool { return !slices.Contains(was.Classes, name) })

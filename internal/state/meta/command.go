@@ -194,13 +194,11 @@ type ReplicasLost struct {
 	Lost []LostReplica `json:"lost"`
 	// OfPair means that the replicas were set back and hold nothing that their groups lack. A file
 	// group of two members then continues with the other member, which has every committed entry.
-	// compat(0.3.0): it is set only if all members know it.
 	OfPair bool `json:"of_pair,omitempty"`
 }
 
 // ReplicasUsed reports that a node has had replica IDs up to UpTo, in a history that the meta group
-// lost when its servers were set back to older disks. New replicas get higher IDs. compat(0.3.0):
-// it is proposed only if all members know it.
+// lost when its servers were set back to older disks. New replicas get higher IDs.
 type ReplicasUsed struct {
 	UpTo base.ReplicaID `json:"up_to"`
 }
