@@ -114,6 +114,17 @@ func TestSetBack(t *testing.T) {
 	})
 }
 
+// A busy stream passes its backup and deletes the new messages before the server has looked at the
+// bucket. Its state then has no trace of the loss.
+func TestSetBackAndCovered(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s, _ := setBack(t, "24h", loseTen)
+		s.publish("ORDERS", 30, "new")
+		s.must("STREAM.PURGE.ORDERS", "")
+		basetest.Until(t, "the loss is reported", func() bool { return reportsLoss(s.Server) })
+	})
+}
+
 // A new cluster does not choose between two histories. The operator does, or gives one up.
 func TestSetBackAndLost(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {

@@ -65,6 +65,11 @@ func TestBackupsOfKilledLeaders(t *testing.T) {
 	}
 	stop()
 	publishers.Wait()
+	for _, node := range c.Nodes {
+		if strings.Contains(node.Log(), "has lost messages") {
+			t.Errorf("%s takes a change of leader for a loss", node.Name)
+		}
+	}
 	judges := map[*publishedStream]*dataset.Side{all: dataset.NewSide(ctx, t, trial.Weir, 1, "weir"), newest: dataset.NewSide(ctx, t, other, 1, "other")}
 	for s, judge := range judges {
 		previous := time.Time{}

@@ -36,10 +36,8 @@ type Stream interface {
 	Term() uint64
 	// Applied returns the stream's applied index.
 	Applied() uint64
-	// Identity returns the identity of the stream's life.
-	Identity() string
-	// StoredAt returns the time of a message, or zero if the stream does not have it.
-	StoredAt(seq uint64) time.Time
+	// Leadership describes the start of this server's leadership.
+	Leadership() offsite.Leader
 	// StoredAfter returns when the first message after a sequence was stored, or zero if there is
 	// none.
 	StoredAfter(seq uint64) time.Time

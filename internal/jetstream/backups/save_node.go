@@ -72,9 +72,10 @@ func (l led) ID() offsite.ID {
 	return offsite.ID{Account: l.Account(), Stream: l.Name(), Cluster: l.cluster, Group: uint64(l.Assignment().Group)}
 }
 
-func (l led) Identity() (identity string) {
-	l.View(func(m *groupstate.Machine) { identity = m.Stream().Identity() })
-	return identity
+func (l led) Leadership() offsite.Leader { return leaderOf(l.Tenure()) }
+
+func leaderOf(t replica.Tenure) offsite.Leader {
+	return offsite.Leader{ID: t.Began, LastSeq: t.LastSeq}
 }
 
 func (l led) Term() uint64 { return l.Leader().Term }
@@ -87,12 +88,13 @@ func (l led) Take(term uint64) (*offsite.Source, error) {
 		return nil, err
 	}
 	// If this replica still leads in the same term, it also led when the snapshot was taken.
-	if now := l.Leader(); !now.Self || now.Term != term {
+	now, tenure := l.Leader(), l.Tenure()
+	if !now.Self || now.Term != term || tenure.Term != term {
 		return nil, errors.Join(errNotLeading, b.Close())
 	}
 	src := &offsite.Source{
 		Config: b.Config, State: b.State, Index: b.Image.Index(), Head: b.WriteHead, Image: b.Image,
-		Created: time.Unix(0, l.Assignment().Created).UTC(), CopiedElsewhere: l.isCopiedElsewhere(),
+		Created: time.Unix(0, l.Assignment().Created).UTC(), Leader: leaderOf(tenure), CopiedElsewhere: l.isCopiedElsewhere(),
 	}
 	l.View(func(m *groupstate.Machine) {
 		src.Identity, src.Ancestors = m.Stream().Identity(), m.Stream().Ancestors()
@@ -127,15 +129,6 @@ func (l led) isCopiedElsewhere() (yes bool) {
 		})
 	})
 	return yes
-}
-
-func (l led) StoredAt(seq uint64) time.Time {
-	var m msg.Message
-	found, err := l.Store().Reader().Next(seq, subject.Filter{}, &m, nil)
-	if err != nil || !found || m.Seq != seq {
-		return time.Time{}
-	}
-	return time.Unix(0, m.Time)
 }
 
 func (l led) StoredAfter(seq uint64) time.Time {

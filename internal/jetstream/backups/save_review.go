@@ -16,16 +16,13 @@ import (
 // restart or a new leader does not make such messages look new. If the bucket does not answer, all
 // messages count as unsaved.
 //
-// If the stream may have gone back, its backup becomes due, which finds out. New messages could
-// otherwise cover the traces.
+// If the stream may have gone back, its backup becomes due, which finds out. The next leader may
+// no longer see the traces.
 func (s *Saver) review(ctx context.Context, j *saveJob) {
-	applied := j.stream.Applied()
 	b, err := j.series.Newest(ctx)
 	saved, isSuspect := uint64(0), false
 	if b != nil {
-		saved = b.State.LastSeq
-		at := j.stream.StoredAt(saved)
-		isSuspect = b.Index > applied || b.Identity != "" && b.Identity != j.stream.Identity() || !at.IsZero() && !at.Equal(b.State.LastTime)
+		saved, isSuspect = b.State.LastSeq, j.stream.Leadership().BeganBehind(b)
 	}
 	since := j.stream.StoredAfter(saved)
 	s.mu.Lock()

@@ -40,12 +40,11 @@ func (s *fakeStream) ID() offsite.ID {
 	return offsite.ID{Account: "A", Stream: s.name, Cluster: "C", Group: s.group}
 }
 
-func (s *fakeStream) Identity() string       { return "" }
 func (s *fakeStream) Term() uint64           { return s.term.Load() }
 func (s *fakeStream) Applied() uint64        { return s.changes.Load() }
 func (s *fakeStream) ReportCorruption(error) {}
 
-func (s *fakeStream) StoredAt(uint64) time.Time { return time.Time{} }
+func (s *fakeStream) Leadership() offsite.Leader { return offsite.Leader{} }
 
 func (s *fakeStream) StoredAfter(seq uint64) time.Time {
 	if at := s.stored.Load(); at > 0 && seq < s.changes.Load() {

@@ -128,6 +128,7 @@ func (s *Stream) loadMachine() error {
 // replica's term, and wakes the reconciler.
 func (s *Stream) LeaderChange(l rafthost.LeaderInfo) {
 	<-s.opened
+	s.noteTenure(&l)
 	before := s.lead.Swap(&l)
 	if l.Leader == 0 {
 		s.env.leaderless.add(s)

@@ -64,6 +64,7 @@ type Stream struct {
 	askedExact atomic.Uint64 // the last term in which ReadExactly made its proposal
 
 	lead           atomic.Pointer[rafthost.LeaderInfo]
+	tenure         atomic.Pointer[Tenure]
 	leadSince      atomic.Pointer[time.Time] // when the leader or the term last changed
 	status         atomic.Pointer[status]    // see condition.go
 	isCurrent      atomic.Bool               // see SetCurrent

@@ -22,9 +22,10 @@ type Backup struct {
 	History uint64    `json:"history,omitempty"`
 	Index   uint64    `json:"index"` // index in the stream's log
 	Time    time.Time `json:"time"`
-	// Identity and Created are those of the stream. Backups of releases up to 0.4.0 lack them.
+	// Identity, Created and the ID of the Leader are as in Source. Releases up to 0.4.0 wrote none.
 	Identity string    `json:"identity,omitempty"`
 	Created  time.Time `json:"created,omitzero"`
+	Leader   int64     `json:"leader,omitempty"`
 
 	Config api.StreamConfig `json:"config"`
 	State  api.StreamState  `json:"state"`

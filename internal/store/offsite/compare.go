@@ -9,6 +9,17 @@ import (
 	"weir/internal/state/stream"
 )
 
+// Leader describes the leadership under which a stream is saved.
+type Leader struct {
+	ID      int64  // differs from that of all other leaderships; 0 if unknown
+	LastSeq uint64 // of the stream, when the leadership began
+}
+
+// BeganBehind reports whether the leader lacked sequences that an earlier leader had saved in b.
+func (l Leader) BeganBehind(b *Backup) bool {
+	return l.ID != 0 && l.ID != b.Leader && l.LastSeq < b.State.LastSeq
+}
+
 // compare determines which parts of the newest backup still match the stream, and begins a new
 // history if the stream has lost messages of that backup. A log that has gone back has different
 // messages under the same sequences, and may have messages that were deleted before.
@@ -22,7 +33,7 @@ func (r *Series) compare(ctx context.Context, src *Source) error {
 	if err != nil {
 		return err
 	}
-	switch wentBack := !continues || differs || hasBegunAgain(src, b); {
+	switch wentBack := !continues || differs || src.Leader.BeganBehind(b) || hasBegunAgain(src, b); {
 	case wentBack && !hasAll(src, b, shared):
 		r.history = b.History + 1
 	case src.Index < b.Index && r.history <= b.History: // a new history begins, but no message is lost

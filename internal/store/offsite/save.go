@@ -32,9 +32,10 @@ type Source struct {
 	Config api.StreamConfig
 	State  api.StreamState
 	Index  uint64 // index in the stream's log
-	// Identity and Ancestors are as in package stream. They and Created may be zero.
+	// Identity and Ancestors are as in package stream. They, Created and Leader may be zero.
 	Identity, Ancestors string
 	Created             time.Time
+	Leader              Leader
 	// CopiedElsewhere is as in Backup, but describes only the present.
 	CopiedElsewhere bool
 	// Head writes the start of an archive, with the state and the consumers.
@@ -156,7 +157,7 @@ func (r *Series) next(index uint64, now time.Time) Point {
 // name writes the backup object, which refers to all parts.
 func (r *Series) name(ctx context.Context, src *Source, at Point, complete bool) error {
 	b := &Backup{
-		Account: r.id.Account, Stream: r.id.Stream, History: at.History, Index: at.Index, Time: at.Time, Identity: src.Identity, Created: src.Created,
+		Account: r.id.Account, Stream: r.id.Stream, History: at.History, Index: at.Index, Time: at.Time, Identity: src.Identity, Created: src.Created, Leader: src.Leader.ID,
 		Config: src.Config, State: src.State, Parts: r.parts, CopiedElsewhere: r.copied || src.CopiedElsewhere,
 	}
 	r.copied = b.CopiedElsewhere
