@@ -12,7 +12,8 @@
 //     lame duck mode, and "please restart all" for a restart of all servers. An empty line on the
 //     program's input confirms that the request was carried out.
 //
-// A file PART.want holds the output that nats-server gives. Such a part runs only against Weir.
+// A file PART.want holds the expected output. Such a part runs only against Weir. So does the part
+// "steady", which "parts" does not name (steady_test.go).
 package clients
 
 import (

@@ -186,7 +186,7 @@ func TestPullAfterCut(t *testing.T) {
 	cut.Resume()
 	select {
 	case m := <-came:
-		if m.Header.Get("Status") != "409" {
+		if m.Header.Get("Status") != "408" {
 			t.Fatalf("got %v", m.Header)
 		}
 	case <-ctx.Done():

@@ -184,6 +184,9 @@ func (r *Router) changePeerInterestLocked(p *peer, subs *accountSubs, i Interest
 
 // PeerGone forgets all interest of a peer.
 func (r *Router) PeerGone(gone Peer) {
+	if r.peerLost != nil {
+		r.peerLost(gone)
+	}
 	defer r.noteLost(gone)() // runs last, without the lock
 	r.interestMu.Lock()
 	defer r.interestMu.Unlock()

@@ -65,6 +65,8 @@ type Router struct {
 	streams  Streams                  // nil unless ServeStreams was called
 	// late is nil unless KeepAnswers was called.
 	late *lateAnswers
+	// peerLost is nil unless WatchPeers was called.
+	peerLost func(Peer)
 
 	interestMu sync.Mutex
 	listeners  []interestListener

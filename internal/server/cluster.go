@@ -12,6 +12,7 @@ import (
 	"weir/internal/base"
 	"weir/internal/config"
 	"weir/internal/jetstream/metagroup"
+	"weir/internal/jetstream/pulls"
 	"weir/internal/links/cluster"
 	"weir/internal/links/textlink"
 	"weir/internal/protocol/api"
@@ -58,6 +59,7 @@ func (s *Server) buildCluster(node base.NodeID) error {
 		return fmt.Errorf("cluster: %w", err)
 	}
 	s.mesh, s.addresses.mesh = mesh, mesh
+	mesh.HandleRequests("pulls", cluster.RequestKinds{First: pulls.FrameKind, Last: pulls.FrameKind}, s.pulls.HandleFrame)
 	s.counts = cluster.NewCounter(cluster.CounterConfig{
 		Kind: cluster.ClientCounts, Mesh: mesh, Accounts: s.accounts, Clock: s.clock,
 		IsLimited: func(acc *account.Account) bool { return acc.Limits().MaxConnections >= 0 },
@@ -100,6 +102,7 @@ func (h peerHandler) PeerUp(p cluster.PeerInfo) {
 	h.remember(p.Name, "online")
 	h.s.counts.NodeUp(p.Node)
 	h.s.leafCounts.NodeUp(p.Node)
+	h.s.pulls.NodeUp(p.Node, p.Protocol)
 	h.s.js.Load().peerUp(&p, false, p.JetStream)
 	if h.s.resolver != nil {
 		h.s.resolver.PeerUp()
@@ -134,6 +137,7 @@ func (h peerHandler) PeerDown(node base.NodeID) {
 	}
 	h.s.counts.NodeDown(node)
 	h.s.leafCounts.NodeDown(node)
+	h.s.pulls.NodeDown(node)
 	h.s.js.Load().peerDown(node)
 	h.s.addresses.announce()
 	h.s.updateGateways()

@@ -23,6 +23,7 @@ import (
 	"weir/internal/jetstream/jsapi"
 	"weir/internal/jetstream/jsroute"
 	"weir/internal/jetstream/peers"
+	"weir/internal/jetstream/pulls"
 	"weir/internal/jetstream/takeover"
 	"weir/internal/links/cluster"
 	"weir/internal/protocol/subject"
@@ -242,6 +243,14 @@ func (s *Server) routing(domain string) jsroute.Config {
 	return cfg
 }
 
+// newPullTracker is for the clients' pulls, wherever their consumers are.
+func (s *Server) newPullTracker() *pulls.Tracker {
+	return pulls.NewTracker(pulls.Config{
+		Router: s.router, Accounts: s.accounts, Clock: s.clock, Standalone: !s.cfg.Cluster.Enabled(),
+		Send: func(to base.NodeID, frame []byte) error { return s.mesh.SendRequest(to, pulls.FrameKind, frame) },
+	})
+}
+
 // newPublishers is for the clients of a server without JetStream, in a cluster that has it. They
 // publish to streams of other nodes only, so that none is found here.
 func (s *Server) newPublishers(node base.NodeID) *ingest.Node {
@@ -304,6 +313,7 @@ func (js *jetStream) peerUp(p *cluster.PeerInfo, far, shares bool) {
 	if far {
 		peer.Cluster = p.Cluster
 	}
+	js.requests.PeerUp(p.Node, p.ID)
 	js.node.PeerUp(peer)
 }
 

@@ -29,6 +29,7 @@ import (
 	"weir/internal/config/tlsconf"
 	"weir/internal/host/limits"
 	"weir/internal/jetstream"
+	"weir/internal/jetstream/pulls"
 	"weir/internal/jetstream/takeover"
 	"weir/internal/links/cluster"
 	"weir/internal/links/gateway"
@@ -66,6 +67,7 @@ type Server struct {
 	accounts     *account.Registry
 	router       *router.Router
 	clients      *conn.Server
+	pulls        *pulls.Tracker
 	mesh         *cluster.Mesh // nil outside of a cluster
 	far          *farLinks     // nil without gateways
 	js           atomic.Pointer[jetStream]
@@ -143,6 +145,7 @@ func New(cfg *config.Config, log base.Logger, on Machine) (*Server, error) {
 	if err := s.serveImports(); err != nil {
 		return nil, err
 	}
+	s.pulls = s.newPullTracker()
 	s.clients = conn.NewServer(s.clientConfig(), s.accounts, s.router, log, s.clock)
 	s.addresses.conf, s.addresses.clients, s.addresses.network = s.conf, s.clients, s.network
 	if err := s.buildOperator(); err != nil {
@@ -201,7 +204,7 @@ func (s *Server) clientConfig() conn.Config {
 		JetStream: s.cfg.JetStream.Enabled, APILevel: api.Level,
 		TLS: s.tls, AllowNonTLS: s.cfg.AllowNonTLS, ProxyProtocol: s.cfg.ProxyProtocol,
 		Congested: func() <-chan struct{} { return s.mesh.Congested() }, Observer: clientEvents{s}, PendingOfAll: limits.Size() / 4,
-		Identity: func() any { return s.system.Identity() },
+		Identity: func() any { return s.system.Identity() }, Pulls: s.pulls,
 		Unserved: func(account string, subject []byte) {
 			if js := s.js.Load(); js != nil && js.node != nil {
 				js.node.HurrySubject(account, subject) // the subject's stream may lack a leader

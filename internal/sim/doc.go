@@ -37,6 +37,7 @@
 //	dying_test.go       dead letters
 //	jobs_test.go        retries, dead workers, limits, rates, tenants and priorities
 //	leaving_test.go     messages that are removed while their acks are pending
+//	lost_pulls_test.go  workers that react to statuses as the six stock clients do
 //	fleet_test.go       MQTT sessions, QoS 1 and 2, and wills
 //	leaf_test.go        mirrors and sources over the link of a leaf node
 //	interest_test.go    subscriptions and queue groups over routes, gateways and leaf nodes

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/internal/jetstream/replica"
 	"weir/internal/state/meta"
 )
 
@@ -150,6 +151,8 @@ func (w *world) favouredSide() side {
 		return w.sides["jobs"]
 	case o.Rushing && w.chance(20):
 		return w.sides["rush"]
+	case o.Stock && w.chance(40):
+		return w.sides["stock"]
 	case o.Devices && w.chance(70):
 		return w.sides["fleet"]
 	case o.Leaf && w.chance(25):
@@ -252,12 +255,13 @@ func (w *world) settle() string {
 	return cmp.Or(w.unsettled(), w.sidesUnsettled())
 }
 
-// briefGone reports whether the unused ephemeral consumers have been deleted.
+// briefGone reports whether all replicas have deleted the unused ephemeral consumers.
 func (w *world) briefGone() bool {
-	leader := w.leader()
-	return leader != nil && !slices.ContainsFunc(w.history.clients, func(c *client) bool {
-		return c.brief && leader.life.stream().ConsumerInfo(c.name) != nil
+	gone := w.leader() != nil
+	w.eachReplica(streamName, func(_ *node, s *replica.Stream) {
+		gone = gone && !slices.ContainsFunc(w.history.clients, func(c *client) bool { return c.brief && s.ConsumerInfo(c.name) != nil })
 	})
+	return gone
 }
 
 func (w *world) pullAll() {

@@ -67,6 +67,7 @@ func (w *world) drawSides() {
 	add(o.Leaving, "leave", newLeaving)
 	add(o.Rushing, "rush", newRush)
 	add(o.Jobs, "jobs", newJobs)
+	add(o.Stock, "stock", newStock)
 	add(o.Devices, "fleet", newFleet)
 	add(o.Leaf, "edge", newEdge)
 	add(o.Suspending, "interest", newInterest)

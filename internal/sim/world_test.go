@@ -31,6 +31,7 @@ type Options struct {
 	Leaving  bool // most steps work on messages that leave their stream
 	Rushing  bool // clients work fast on a consumer with max_deliver
 	Jobs     bool // most steps work on a consumer with the options for job queues
+	Stock    bool // workers pull as the stock clients do
 	Hanging  bool // most faults are disks that hang during an election
 
 	Devices      bool // most steps are MQTT devices that send each other messages

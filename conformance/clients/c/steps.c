@@ -110,6 +110,7 @@ int main(int argc, char **argv) {
     } parts[] = {
         {"messages", messages}, {"streams", streams}, {"consumers", consumers},
         {"keyvalue", keyvalue}, {"logins", logins},   {"failover", failover},
+        {"steady", steady},
     };
     for (size_t i = 0; argc > 2 && i < sizeof parts / sizeof *parts; i++) {
         if (strcmp(argv[1], parts[i].name) == 0) {

@@ -39,5 +39,6 @@ void consumers(const char *urls);
 void keyvalue(const char *urls);
 void logins(const char *urls);
 void failover(const char *urls);
+void steady(const char *urls);
 
 #endif

@@ -8,6 +8,7 @@ import (
 	"weir/internal/base"
 	"weir/internal/config"
 	"weir/internal/config/tlsconf"
+	"weir/internal/jetstream/pulls"
 )
 
 // Config configures a Server.
@@ -50,6 +51,9 @@ type Config struct {
 	// LeafNodes serves a leaf node that connects over WebSocket, and returns when the connection is
 	// closed. If LeafNodes is nil, such leaf nodes are refused.
 	LeafNodes func(nc net.Conn, id uint64, tls *tls.ConnectionState)
+
+	// Pulls follows the clients' pulls from JetStream. May be nil.
+	Pulls *pulls.Tracker
 
 	// Observer may be nil.
 	Observer Observer

@@ -1,6 +1,9 @@
 package conn
 
-import "weir/internal/router"
+import (
+	"weir/internal/jetstream/pulls"
+	"weir/internal/router"
+)
 
 // The router delivers to a Session.
 var _ router.Client = (*Session)(nil)
@@ -17,6 +20,19 @@ func (s *Session) Flush() <-chan struct{} { return s.out.Flush() }
 
 // Receive queues a message for the client.
 func (s *Session) Receive(sub *router.Sub, b *router.Batch, m *router.Msg) bool {
+	return s.pulls.Intercept(sub, m) || s.receive(sub, b, m)
+}
+
+// Pulls implements pulls.Connection.
+func (s *Session) Pulls() *pulls.Client { return &s.pulls }
+
+// SendStatus implements pulls.Connection.
+func (s *Session) SendStatus(sub *router.Sub, reply string, status []byte) {
+	s.receive(sub, nil, &router.Msg{Subject: []byte(reply), Header: status})
+	s.Flush()
+}
+
+func (s *Session) receive(sub *router.Sub, b *router.Batch, m *router.Msg) bool {
 	if (sub.Filtered || s.refilter.Load()) && s.present.Load().Permissions.DeniesDelivery(m.Route(), sub.Queue) {
 		return false
 	}

@@ -7,6 +7,7 @@ import (
 
 	"weir/internal/auth/account"
 	"weir/internal/base"
+	"weir/internal/jetstream/pulls"
 	"weir/internal/protocol/ascii"
 	"weir/internal/protocol/subject"
 	"weir/internal/protocol/wire"
@@ -261,7 +262,13 @@ func (c *natsClient) publish(m *wire.Msg) error {
 		return c.refuse(err)
 	}
 	c.done() // +OK precedes the message, which the client may get itself
-	if ok && c.router.Publish(c.account, c.source, m) > 0 {
+	served := false
+	if ok && len(m.Reply) > 0 && pulls.IsPull(m.Subject) {
+		served = c.pulls.Publish(c.router, c.source, m)
+	} else if ok {
+		served = c.router.Publish(c.account, c.source, m) > 0
+	}
+	if served {
 		return nil
 	}
 	if unserved := c.server.cfg().Unserved; ok && unserved != nil {

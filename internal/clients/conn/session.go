@@ -10,6 +10,7 @@ import (
 	"weir/internal/auth/account"
 	"weir/internal/base"
 	"weir/internal/base/panics"
+	"weir/internal/jetstream/pulls"
 	"weir/internal/router"
 )
 
@@ -61,6 +62,7 @@ type Session struct {
 	presented atomic.Bool // the client has presented credentials, valid or not
 
 	replies account.Replies
+	pulls   pulls.Client
 
 	// wantsNoResponders means that the client wants a status message when its request has no
 	// responders.
@@ -75,6 +77,7 @@ type Session struct {
 
 func newSession(t *transport) *Session {
 	s := &Session{transport: t, sender: router.SenderNumber{ID: t.id}, router: t.server.router, subs: make(map[string]*router.Sub)}
+	s.pulls.Init(t.server.cfg().Pulls, s)
 	s.protocol = t.listener.newProtocol(s)
 	return s
 }
@@ -210,6 +213,7 @@ func (s *Session) cleanUp() {
 		s.count()
 	}
 	s.expireAt(time.Time{})
+	s.pulls.Close()
 	s.batch.Flush()
 	s.subsMu.Lock()
 	subs := s.subs

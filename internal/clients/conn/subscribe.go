@@ -39,6 +39,7 @@ func (s *Session) SubscribeTagged(subj, queue, sid string, tag any) error {
 	s.subs[sid] = sub
 	s.subsMu.Unlock()
 	s.countSubs(+1)
+	s.pulls.Subscribed(sub)
 	if now := s.present.Load(); now != s.user {
 		s.endIfForbidden(now, sub) // a concurrent recheck may have missed this subscription
 	}
@@ -93,6 +94,7 @@ func (s *Session) Unsubscribe(sid string, most int) {
 // Ended forgets a subscription that is over. The router calls it when a subscription has reached
 // its message limit.
 func (s *Session) Ended(sub *router.Sub) {
+	s.pulls.Unsubscribed(sub)
 	s.subsMu.Lock()
 	defer s.subsMu.Unlock()
 	if s.subs[sub.SID] == sub {

@@ -83,6 +83,7 @@ func TestPinIsKept(t *testing.T) {
 			}
 			defer sub.Unsubscribe()
 			r.Settle(r.App)
+			sent := time.Now()
 			if err := r.App.PublishRequest("$JS.API.CONSUMER.MSG.NEXT.STICKY.c", inbox, []byte(request)); err != nil {
 				t.Fatal(err)
 			}
@@ -90,7 +91,7 @@ func TestPinIsKept(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if m.Header.Get("Description") == "Leadership Change" { // it reached the previous runner
+			if m.Header.Get("Status") == "408" && time.Since(sent) < 100*time.Millisecond { // it reached the previous runner
 				return ask(request)
 			}
 			return m

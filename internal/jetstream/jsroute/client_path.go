@@ -58,13 +58,39 @@ func (p *clientPath) PassOn(rest []byte) {
 // Cut reports whether the link to the client's node was lost since the request arrived.
 func (p *clientPath) Cut() bool { return p.d.losses.of(p.origin) != p.losses }
 
-// Ended reports whether that node is linked again, and so has ended its clients' pulls.
-func (p *clientPath) Ended() bool { return p.Cut() && p.d.at.Linked(p.origin) }
+// Ended reports whether the same process of that node is linked again, and so has ended its
+// clients' pulls. A server that has restarted has told no client.
+func (p *clientPath) Ended() bool {
+	return p.Cut() && p.d.at.Linked(p.origin) && p.losses >= p.d.losses.beforeProcess(p.origin)
+}
 
 // linkLosses counts how often the link to each node was lost.
 type linkLosses struct {
-	mu    sync.RWMutex
-	count map[base.NodeID]uint64
+	mu        sync.RWMutex
+	count     map[base.NodeID]uint64
+	processes map[base.NodeID]process
+}
+
+// process is the latest known process of a node.
+type process struct {
+	serverID string
+	losses   uint64 // when it was first linked
+}
+
+// PeerUp is called before a node counts as linked. A server has a new id after each start.
+func (d *Dispatcher) PeerUp(node base.NodeID, serverID string) {
+	l := &d.losses
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.processes[node].serverID != serverID {
+		base.Put(&l.processes, node, process{serverID, l.count[node]})
+	}
+}
+
+func (l *linkLosses) beforeProcess(node base.NodeID) uint64 {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return l.processes[node].losses
 }
 
 func (l *linkLosses) of(node base.NodeID) uint64 {

@@ -44,7 +44,7 @@ import (
 //
 // A request that was sent to another node has no state here. But sent keeps copies of the latest
 // requests that can be repeated, which become fresh again if that node is lost. It also remembers
-// the inboxes for which clients pull there.
+// the inboxes for which clients pull there; see ../pulls/DESIGN.md.
 //
 // # Who answers
 //

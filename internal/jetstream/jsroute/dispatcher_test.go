@@ -157,8 +157,7 @@ func TestHold(t *testing.T) {
 	})
 }
 
-// TestGiveUp: after holdLimit whoever asked for messages is told that nobody answers, and an ack is
-// dropped.
+// TestGiveUp: after holdLimit a pull ends, and an ack is dropped.
 func TestGiveUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -167,8 +166,14 @@ func TestGiveUp(t *testing.T) {
 			time.Sleep(holdLimit - 2*retryPause)
 			w.expect(subj + " is still held")
 			time.Sleep(4 * retryPause)
-			w.expect(subj, 503)
+			w.expect(subj, 408)
 		}
+		w.send(pullSubject, `{"no_wait":true}`)
+		w.send(pullSubject, `{"expires":2000000000,"idle_heartbeat":1000000000}`)
+		time.Sleep(time.Second + 2*retryPause)
+		w.expect("before a heartbeat is missed", 408)
+		time.Sleep(holdLimit)
+		w.expect("a pull that does not wait", 503)
 		w.send("$JS.ACK.S.C.1.1.1.1.1", "+ACK")
 		time.Sleep(2 * holdLimit)
 		w.expect("ack")
@@ -282,9 +287,10 @@ func TestClientsOfALostNode(t *testing.T) {
 				t.Fatalf("%s is not sent", subj)
 			}
 		}
+		send(2, pullSubject, "over", `{"batch":5,"expires":1}`)
+		time.Sleep(silence)
 		send(2, pullSubject, "inbox", `{"batch":5,"expires":60000000000}`)
 		send(2, "$JS.ACK.S.C.1.7.7.0.0", "other", `+NXT {"expires" : 60000000000}`)
-		send(2, pullSubject, "over", `{"batch":5,"expires":1}`)
 		send(2, pullSubject, "gone", `{"batch":5,"expires":60000000000}`)
 		send(3, "$JS.API.CONSUMER.MSG.NEXT.S.D", "elsewhere", `7`)
 		send(2, "$JS.ACK.S.C.1.8.8.0.0", "confirm", "+ACK")
@@ -296,7 +302,7 @@ func TestClientsOfALostNode(t *testing.T) {
 		before := len(w.forwarded())
 		w.runsOn(3)
 		w.RequestsLost(2)
-		w.expect("pulls", 409, 409)
+		w.expect("pulls", 408, 408)
 		if got := w.forwarded()[before:]; !slices.Equal(got, []string{"$JS.ACK.S.C.1.8.8.0.0"}) {
 			t.Errorf("sent again: %q", got)
 		}
@@ -370,7 +376,7 @@ func TestPullsEndOnce(t *testing.T) {
 		w.send(pullSubject, "2")
 		time.Sleep(time.Second)
 		w.RequestsLost(2)
-		w.expect("two pulls", 409)
+		w.expect("two pulls", 408)
 		w.send(pullSubject, "3")
 		w.cluster.Set(func(p *routetest.Places) { p.NoLink = false })
 		time.Sleep(2 * retryPause)
@@ -379,7 +385,7 @@ func TestPullsEndOnce(t *testing.T) {
 		if r, err := decodeRequest(sent[len(sent)-1].Body); err != nil || len(sent) != 2 || string(r.Body) != "3" {
 			t.Errorf("%d pulls were sent, the last %+v, %v", len(sent), r, err)
 		}
-		w.sent.pulls.forget(w.acc, "inbox") // as it is served here
+		w.sent.pulls.forget(keyOf(&w.cfg, &Request{Account: "A", Subject: pullSubject, Reply: "inbox"})) // as it is served here
 		w.RequestsLost(2)
 		w.expect("the runner is here now")
 	})
@@ -401,6 +407,20 @@ func TestEndedPullIsNotSent(t *testing.T) {
 			t.Errorf("%d pulls were sent", len(w.forwarded()))
 		}
 	})
+}
+
+// A node that is linked again has ended its clients' pulls, unless it has restarted.
+func TestRestartedNodeHasEndedNoPull(t *testing.T) {
+	for id, ended := range map[string]bool{"first": true, "second": false} {
+		w := newWorld(t)
+		w.PeerUp(2, "first")
+		path := w.pathOf(&Request{Origin: 2})
+		w.RequestsLost(2)
+		w.PeerUp(2, id)
+		if !path.Cut() || path.Ended() != ended {
+			t.Errorf("the %s process is linked: cut %t, ended %t", id, path.Cut(), path.Ended())
+		}
+	}
 }
 
 func TestParseData(t *testing.T) {

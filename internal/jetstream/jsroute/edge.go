@@ -78,6 +78,8 @@ func (e *edge) read(sub *router.Sub, from router.Source, m *router.Msg, subj str
 		r.Client = e.describe(c, r.Account)
 	case id != 0 && (strings.HasPrefix(r.Subject, api.NextPrefix) || isAck(r) && needsSender(r.Body)):
 		r.Client = strconv.AppendUint(nil, id, 10)
+	case from.LeafLink() != 0 && strings.HasPrefix(r.Subject, api.NextPrefix):
+		r.Client = strconv.AppendUint([]byte(leafMark), from.LeafLink(), 10)
 	}
 	return r
 }

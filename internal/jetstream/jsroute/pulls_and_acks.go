@@ -53,7 +53,7 @@ func (d *Dispatcher) handleData(r *Request, s dataSubject) {
 		d.noConsumer(r)
 		return
 	}
-	if r.state == retried && wantsMessages(r) && d.sent.pulls.endedSince(d.cfg.Accounts.Account(r.Account), r) {
+	if r.state == retried && wantsMessages(r) && d.sent.pulls.endedSince(keyOf(&d.cfg, r), r) {
 		return
 	}
 	if st, run := d.localRunner(r.Account, s.stream, s.consumer); run != nil {
@@ -115,12 +115,14 @@ func (d *Dispatcher) deliver(st *replica.Stream, run *runner.Runner, r *Request,
 			d.Status(r, wire.StatusBlock(412, "Required Api Level"))
 			return true
 		}
+		key := keyOf(&d.cfg, r)
 		if r.Origin == d.edge.node {
-			d.sent.pulls.forget(d.cfg.Accounts.Account(r.Account), r.Reply)
+			d.sent.pulls.forget(key)
 		}
 		path := d.pathOf(r)
 		return run.Pull(runner.PullRequest{
 			Reply: r.Reply, Body: r.Body, Again: d.onceCaughtUp(st, r), From: path, Client: path.Client(), Connection: path.connection(),
+			Inbox: key.inbox.Subject, LeafLink: r.leafLink(),
 		})
 	case ack:
 		if r.Reply != "" && !run.TakesAcks() {

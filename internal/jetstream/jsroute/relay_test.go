@@ -29,7 +29,7 @@ func TestRelayAnswersForLostNode(t *testing.T) {
 		}
 		relay.PeerDown(2)
 		relay.RequestsLost(2)
-		w.expect("the pull", 409)
+		w.expect("the pull", 408)
 		var to []base.NodeID
 		for _, f := range w.cluster.Sent() {
 			to = append(to, f.To)

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -24,7 +25,7 @@ type Request struct {
 	Body    []byte
 	// Client describes the client in JSON (api.ClientInfo). For a pull, a receipt and some acks
 	// (see needsSender) it is instead the id of the client's connection on Origin, if Origin's
-	// version sends that.
+	// version sends that. For a pull from a leaf node it is leafMark and the id of that link.
 	Client []byte
 	// Origin is the node that the client is connected to.
 	Origin base.NodeID
@@ -88,6 +89,22 @@ func (r *Request) ClientInfo() *api.ClientInfo {
 		return nil
 	}
 	return info
+}
+
+const leafMark = "L"
+
+// connection returns the id of the client's connection on Origin, or 0 if it is not known.
+func (r *Request) connection() uint64 {
+	id, _ := strconv.ParseUint(string(r.Client), 10, 64)
+	return id
+}
+
+// leafLink returns the id of the link over which a leaf node sent a pull to Origin, or 0.
+func (r *Request) leafLink() (id uint64) {
+	if digits, ok := bytes.CutPrefix(r.Client, []byte(leafMark)); ok {
+		id, _ = strconv.ParseUint(string(digits), 10, 64)
+	}
+	return id
 }
 
 var errBadFrame = errors.New("malformed frame")

@@ -1,23 +1,18 @@
 package jsroute
 
 import (
-	"bytes"
 	"maps"
-	"strconv"
 	"sync"
 	"time"
 
-	"weir/internal/auth/account"
 	"weir/internal/base"
-	"weir/internal/jetstream/runner"
-	"weir/internal/protocol/wire"
+	"weir/internal/jetstream/pulls"
 	"weir/internal/router"
 )
 
-// sentPulls records the inboxes of this node's clients whose pulls were sent to runners on other
-// nodes. When such a node is lost, the clients that still listen get status 409 and pull again.
-// This node does not know how many messages a pull has already received. An entry is removed when
-// it expires, or when the next pull for the same inbox goes to another runner.
+// sentPulls records the inboxes whose pulls this node has sent to runners on other nodes. When such
+// a node is lost, the clients that still listen get the status pulls.Lost and pull again. An entry
+// is removed when it expires, or when the next pull for the same inbox goes to another runner.
 //
 // Like lastSent, this state is kept on the client's node, so that it needs no entry in the stream's
 // log. If the client's node is lost, the client's connection is lost as well.
@@ -27,61 +22,72 @@ type sentPulls struct {
 	swept time.Time // when expired pulls were last removed
 }
 
+// pullKey identifies the pulls of one inbox from one consumer.
 type pullKey struct {
-	acc   *account.Account
-	reply string
+	inbox    router.ClientInbox
+	consumer consumerKey
+}
+
+func keyOf(cfg *Config, r *Request) pullKey {
+	key := pullKey{consumer: consumerOf(r)}
+	if acc := cfg.Accounts.Account(r.Account); acc != nil {
+		key.inbox = cfg.Router.InboxOf(acc, r.Reply)
+	}
+	return key
 }
 
 type sentPull struct {
 	to      base.NodeID // the node that received the pull; 0 if none on another node waits
 	expires time.Time
 	ended   time.Time // when the client was last told that its pulls have ended
+	largest pulls.Count
+	// These are of the latest pull.
+	subject, reply string
+	connection     uint64
 }
 
 const (
 	// maxPulls is the maximum number of recorded pulls. Further pulls end only when they expire.
 	maxPulls = 256 << 10
-	// maxPullReply is the maximum length of a recorded pull's reply subject, in bytes.
-	maxPullReply = 512
-	// A pull without an expiry is recorded for openPull, and a no_wait pull for shortPull. No pull
-	// is recorded for longer than longestPull.
-	openPull    = 5 * time.Minute
-	shortPull   = 5 * time.Second
-	longestPull = time.Hour
+	// silence is for how long a pull is recorded after its expiry. A node may have been silent for
+	// so long when its loss is noticed, and then has not sent the status.
+	silence = answerTime
 	// sweepPulls is how often expired pulls are removed.
 	sweepPulls = 10 * time.Second
 )
 
 // note records a pull that is about to be sent to a node. It returns false if the pull must not be
 // sent because it has ended in the meantime (see endedSince).
-func (p *sentPulls) note(acc *account.Account, r *Request, to base.NodeID, now time.Time) bool {
-	if len(r.Reply) > maxPullReply {
+func (p *sentPulls) note(key pullKey, r *Request, to base.NodeID, now time.Time) bool {
+	if max(len(r.Subject), len(r.Reply)) > pulls.MaxSubject {
 		return true
 	}
-	expires := now.Add(min(pullTime(r.Body), longestPull))
+	asked := pulls.Read(r.Body)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if now.Sub(p.swept) >= sweepPulls {
 		p.swept = now
 		maps.DeleteFunc(p.sent, func(_ pullKey, s sentPull) bool { return now.After(s.expires) })
 	}
-	key := pullKey{acc, r.Reply}
 	before, known := p.sent[key]
 	if before.endedSince(r) {
 		return false
 	}
 	if known || len(p.sent) < maxPulls {
-		base.Put(&p.sent, key, sentPull{to: to, expires: expires, ended: before.ended})
+		base.Put(&p.sent, key, sentPull{
+			to: to, expires: now.Add(asked.Lifetime() + silence), ended: before.ended, largest: before.largest.AtLeast(asked.Count),
+			subject: r.Subject, reply: r.Reply, connection: r.connection(),
+		})
 	}
 	return true
 }
 
 // endedSince reports whether the client was told that its pulls have ended while r was waiting. The
 // client has then sent a new pull in place of r.
-func (p *sentPulls) endedSince(acc *account.Account, r *Request) bool {
+func (p *sentPulls) endedSince(key pullKey, r *Request) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.sent[pullKey{acc, r.Reply}].endedSince(r)
+	return p.sent[key].endedSince(r)
 }
 
 func (s sentPull) endedSince(r *Request) bool { return !r.Since.IsZero() && r.Since.Before(s.ended) }
@@ -89,10 +95,9 @@ func (s sentPull) endedSince(r *Request) bool { return !r.Since.IsZero() && r.Si
 // forget removes the record of a pull because a runner on this node now serves its client. If the
 // client were later told that the previous node was lost, it would pull more messages than it has
 // room for.
-func (p *sentPulls) forget(acc *account.Account, reply string) {
+func (p *sentPulls) forget(key pullKey) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	key := pullKey{acc, reply}
 	if s := p.sent[key]; s.ended.IsZero() {
 		delete(p.sent, key)
 	} else { // keep the end time, because older pulls may still be waiting
@@ -101,34 +106,8 @@ func (p *sentPulls) forget(acc *account.Account, reply string) {
 	}
 }
 
-// pullTime extracts how long a pull may wait from its body, without decoding the whole JSON.
-func pullTime(body []byte) time.Duration {
-	rest, ok := field(body, `"expires"`)
-	if !ok {
-		if noWait, _ := field(body, `"no_wait"`); bytes.HasPrefix(noWait, []byte("true")) {
-			return shortPull
-		}
-		return openPull
-	}
-	end := 0
-	for end < len(rest) && '0' <= rest[end] && rest[end] <= '9' {
-		end++
-	}
-	ns, err := strconv.ParseInt(string(rest[:end]), 10, 64)
-	if err != nil {
-		return openPull
-	}
-	return time.Duration(ns)
-}
-
-// field returns the rest of body, starting at the value of the named JSON field.
-func field(body []byte, name string) ([]byte, bool) {
-	_, rest, ok := bytes.Cut(body, []byte(name))
-	return bytes.TrimLeft(rest, " \t\r\n:"), ok
-}
-
 // take marks the unexpired pulls that were sent to node as ended, and returns them.
-func (p *sentPulls) take(node base.NodeID, now time.Time) (lost []pullKey) {
+func (p *sentPulls) take(node base.NodeID, now time.Time) (lost map[pullKey]sentPull) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for key, s := range p.sent {
@@ -139,22 +118,19 @@ func (p *sentPulls) take(node base.NodeID, now time.Time) (lost []pullKey) {
 			delete(p.sent, key)
 			continue
 		}
-		lost = append(lost, key)
-		p.sent[key] = sentPull{ended: now, expires: now.Add(holdLimit)}
+		base.Put(&lost, key, s)
+		p.sent[key] = sentPull{ended: now, expires: now.Add(holdLimit), largest: s.largest}
 	}
 	return lost
 }
 
-// end sends status 409 to the local clients whose pulls were waiting on a lost node.
-func (p *sentPulls) end(rt *router.Router, node base.NodeID, now time.Time) {
-	lost := p.take(node, now)
-	if len(lost) == 0 {
-		return
-	}
-	status := wire.StatusBlock(409, string(runner.CloseLeadership))
-	for _, key := range lost {
-		if rt.HasInterest(key.acc, key.reply) {
-			rt.Publish(key.acc, router.Internal, &router.Msg{Subject: []byte(key.reply), Header: status})
+// end tells the clients whose pulls were waiting on a lost node. A client that has reconnected is
+// told by its new server.
+func (p *sentPulls) end(cfg *Config, node base.NodeID, now time.Time) {
+	for key, s := range p.take(node, now) {
+		acc := cfg.Accounts.Account(key.consumer.account)
+		if acc != nil && (s.connection == 0 || cfg.Connections.Describe(s.connection) != nil) && cfg.Router.HasInterest(acc, s.reply) {
+			cfg.Router.Publish(acc, router.Internal, &router.Msg{Subject: []byte(s.reply), Header: pulls.Lost(s.subject, s.largest)})
 		}
 	}
 }

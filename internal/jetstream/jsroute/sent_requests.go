@@ -44,7 +44,7 @@ type sentRequests struct {
 // are safe to repeat to again. It passes the other requests, which may or may not have been
 // executed, to giveUp.
 func (s *sentRequests) lost(cfg *Config, node base.NodeID, now time.Time, again, giveUp func(*Request)) {
-	s.pulls.end(cfg.Router, node, now)
+	s.pulls.end(cfg, node, now)
 	for _, r := range append(singleAcks(s.acks.take(node, now)), s.reads.take(node, now)...) {
 		again(&r)
 	}
@@ -82,8 +82,8 @@ func singleAcks(sent []Request) (acks []Request) {
 func (s *sentRequests) note(cfg *Config, r *Request, to base.NodeID, now time.Time) bool {
 	switch {
 	case wantsMessages(r):
-		if acc := cfg.Accounts.Account(r.Account); acc != nil && r.Reply != "" {
-			return s.pulls.note(acc, r, to, now)
+		if r.Reply != "" {
+			return s.pulls.note(keyOf(cfg, r), r, to, now)
 		}
 	case isAck(r) && isFinalAck(r.Body):
 		s.acks.note(r, to, now)

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/jetstream/pulls"
+	"weir/internal/router"
 	"weir/internal/base"
 )
 
@@ -15,13 +17,15 @@ func (p *sentPulls) size() int {
 	return len(p.sent)
 }
 
+func keyFor(inbox string) pullKey { return pullKey{inbox: router.ClientInbox{Subject: inbox}} }
+
 // TestPullsAreForgotten checks that the record of sent pulls is bounded and drops expired pulls. A
 // client that repeats no_wait pulls leaves room for pulls that wait.
 func TestPullsAreForgotten(t *testing.T) {
 	var p sentPulls
 	now := time.Now()
 	pull := func(reply, body string, to base.NodeID) {
-		p.note(nil, &Request{Reply: reply, Body: []byte(body)}, to, now)
+		p.note(keyFor(reply), &Request{Reply: reply, Body: []byte(body)}, to, now)
 	}
 	for i := range maxPulls + 10 {
 		body := `{"expires":1000000000}`
@@ -33,7 +37,7 @@ func TestPullsAreForgotten(t *testing.T) {
 	if p.size() != maxPulls {
 		t.Errorf("%d remembered", p.size())
 	}
-	now = now.Add(shortPull / 2)
+	now = now.Add(silence + 2*time.Second)
 	if n := len(p.take(1, now)); n < maxPulls/2/3 || n > maxPulls/2/3+1 {
 		t.Errorf("%d were sent to one of three nodes", n)
 	}
@@ -42,7 +46,7 @@ func TestPullsAreForgotten(t *testing.T) {
 	if p.size() != 1 {
 		t.Errorf("%d are left", p.size())
 	}
-	if lost := p.take(1, now.Add(time.Minute)); len(lost) != 1 || lost[0].reply != "waits" {
+	if lost := p.take(1, now.Add(time.Minute)); len(lost) != 1 || lost[keyFor("waits")].reply != "waits" {
 		t.Errorf("%d are remembered", len(lost))
 	}
 }
@@ -53,17 +57,17 @@ func TestPullEndsWhileItIsTried(t *testing.T) {
 	var p sentPulls
 	now := time.Unix(1000, 0)
 	waited, later := &Request{Reply: "r", Since: now}, &Request{Reply: "r", Since: now.Add(time.Second)}
-	if !p.note(nil, waited, 1, now) {
+	if !p.note(keyFor("r"), waited, 1, now) {
 		t.Error("a pull is not sent though nothing ended")
 	}
 	p.take(1, later.Since)
-	if p.note(nil, waited, 1, later.Since) || !p.endedSince(nil, waited) {
+	if p.note(keyFor("r"), waited, 1, later.Since) || !p.endedSince(keyFor("r"), waited) {
 		t.Error("a pull that has ended is sent")
 	}
-	if !p.note(nil, later, 1, later.Since) || !p.note(nil, &Request{Reply: "r"}, 1, later.Since) {
+	if !p.note(keyFor("r"), later, 1, later.Since) || !p.note(keyFor("r"), &Request{Reply: "r"}, 1, later.Since) {
 		t.Error("the next pull is not sent")
 	}
-	if p.forget(nil, "r"); !p.endedSince(nil, waited) {
+	if p.forget(keyFor("r")); !p.endedSince(keyFor("r"), waited) {
 		t.Error("a pull that has ended is tried again when the next one is served here")
 	}
 }
@@ -73,15 +77,15 @@ func TestPullEndsWhileItIsTried(t *testing.T) {
 func TestHugeRequestsAreNotRemembered(t *testing.T) {
 	var p sentPulls
 	now := time.Now()
-	p.note(nil, &Request{Reply: strings.Repeat("r", maxPullReply+1)}, 1, now)
+	p.note(keyFor("r"), &Request{Reply: strings.Repeat("r", pulls.MaxSubject+1)}, 1, now)
 	if p.size() > 0 {
 		t.Error("a pull with a huge reply subject is remembered")
 	}
-	p.note(nil, &Request{Reply: "r", Body: []byte(`{"expires":9223372036854775807}`)}, 1, now)
+	p.note(keyFor("r"), &Request{Reply: "r", Body: []byte(`{"expires":9223372036854775807}`)}, 1, now)
 	if p.size() != 1 {
 		t.Error("a pull that never expires is not remembered")
 	}
-	if len(p.take(1, now.Add(longestPull+time.Second))) > 0 {
+	if len(p.take(1, now.Add(time.Hour+silence+time.Second))) > 0 {
 		t.Error("a pull is remembered for centuries")
 	}
 	var a lastSent

@@ -1,10 +1,12 @@
 package jsroute
 
 import (
+	"cmp"
 	"sync"
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/jetstream/pulls"
 )
 
 // Held requests are retried every retryPause, until an attempt fails after they have waited for
@@ -103,11 +105,11 @@ func (d *Dispatcher) retry(r *Request) {
 }
 
 // Hold keeps a request for another attempt after an attempt has failed. The request is given up
-// after holdLimit, but only directly after an attempt: if this process or its machine was
+// after holdTime, but only directly after an attempt: if this process or its machine was
 // suspended, the responsible node may have been known for a long time.
 func (d *Dispatcher) Hold(r *Request) {
 	r.wait(d.cfg.Clock)
-	if d.cfg.Clock.Now().Sub(r.Since) < holdLimit {
+	if d.cfg.Clock.Now().Sub(r.Since) < holdTime(r) {
 		if !d.waiting.add(r, held) {
 			d.api.Dropped()
 		}
@@ -117,7 +119,26 @@ func (d *Dispatcher) Hold(r *Request) {
 	case !isData(r.Subject):
 		d.api.GiveUp(r)
 	case wantsMessages(r):
+		d.giveUpPull(r)
+	}
+}
+
+// holdTime returns how long a request may be held. A pull must end before its client misses
+// heartbeats and sends another one.
+func holdTime(r *Request) time.Duration {
+	if !wantsMessages(r) {
+		return holdLimit
+	}
+	return min(cmp.Or(pulls.Read(r.Body).Heartbeat, holdLimit), holdLimit)
+}
+
+// giveUpPull ends a pull whose consumer cannot be reached, so that its client tries again. A client
+// that does not wait would conclude that there are no messages, and gets "no responders" instead.
+func (d *Dispatcher) giveUpPull(r *Request) {
+	if asked := pulls.Read(r.Body); !asked.Waits() {
 		d.noConsumer(r)
+	} else if d.ShallDeny(r, consumerOf(r).stream) {
+		d.Status(r, pulls.Ended(asked.Count))
 	}
 }
 

@@ -43,7 +43,7 @@ func TestPullsArePassedOn(t *testing.T) {
 					t.Errorf("passed on %s, want %s", rest, c.want)
 				}
 				if c.want == "" {
-					w.want("1000 in  NATS/1.0 409 Leadership Change|Nats-Pending-Messages: 4|Nats-Pending-Bytes: 0|")
+					w.want("1000 in  NATS/1.0 408 Request Timeout|Nats-Pending-Messages: 4|Nats-Pending-Bytes: 0|")
 				}
 			})
 		})
@@ -84,6 +84,13 @@ func TestPullAfterCut(t *testing.T) {
 		w.settle()
 		w.run.Close(CloseLeadership)
 		w.want()
+	})
+	bubble(t, api.ConsumerConfig{}, func(w *world) { // the client has moved, and keeps its pull
+		w.run.Pull(PullRequest{Reply: "in", Body: []byte("2"), From: &source{cut: true}})
+		w.publish("s", "1")
+		w.after(returnGrace)
+		w.run.Close(CloseLeadership)
+		w.want("500 in s 1.1.1.T.0 1", "500 in  NATS/1.0 408 Request Timeout|Nats-Pending-Messages: 1|Nats-Pending-Bytes: 0|")
 	})
 }
 

@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -25,6 +26,10 @@ type PullRequest struct {
 	Client Client
 	// Connection is the way to that connection; nil if there is none.
 	Connection Connection
+	// LeafLink is the link of Client.Node over which a leaf node sent the request, or 0.
+	LeafLink uint64
+	// Inbox is the subject of the client's subscription. Empty means Reply.
+	Inbox string
 }
 
 // PullSource is the path from the client's node by which a request came.
@@ -33,8 +38,8 @@ type PullSource interface {
 	PassOn(rest []byte)
 	// Cut reports whether the link to the client's node was lost since the request came.
 	Cut() bool
-	// Ended reports whether that node has been linked again since. It has then ended its clients'
-	// pulls.
+	// Ended reports whether that node has been linked again since, without a restart. It has then
+	// ended its clients' pulls.
 	Ended() bool
 }
 
@@ -137,9 +142,10 @@ func (wp *waitingPulls) enqueue(req PullRequest, n *api.ConsumerNextRequest, now
 			return
 		}
 	}
-	wp.queue.keep(func(w *request) bool { return w.reply != reply || !w.wasCut() && !w.precedes(&req, now) })
+	inbox := cmp.Or(req.Inbox, reply)
+	wp.queue.keep(func(w *request) bool { return w.inbox != inbox || !w.wasCut() && !w.precedes(&req, now) })
 	w := &request{
-		came:  now,
+		came: now, inbox: inbox, leafLink: req.LeafLink,
 		reply: reply, to: []byte(reply),
 		batch: n.Batch, maxBytes: n.MaxBytes, limited: n.MaxBytes > 0, noWait: n.NoWait,
 		id: n.ID, priority: n.Priority, minPending: n.MinPending, minAckPending: n.MinAckPending,

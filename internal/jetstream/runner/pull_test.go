@@ -107,14 +107,15 @@ func TestPullClientReturns(t *testing.T) {
 		w.after(2 * time.Second)
 		there(w, true)
 		w.publish("s", "1")
-		w.want("2000 a s 1.1.1.T.0 1")
+		w.after(returnGrace)
+		w.want("2500 a s 1.1.1.T.0 1")
 		there(w, false)
 		w.publish("s", "2")
 		w.after(time.Second)
 		w.want()
 		there(w, true)
-		w.after(returnPause)
-		w.want("3250 a s 1.2.2.T.0 2")
+		w.after(returnPause + returnGrace)
+		w.want("4000 a  NATS/1.0 100 Idle Heartbeat|Nats-Last-Consumer: 1|Nats-Last-Stream: 1|", "4250 a s 1.2.2.T.0 2")
 		w.pull("a", `{"expires":60000000000}`)
 		there(w, false)
 		w.run.Wake()
@@ -286,7 +287,7 @@ func TestCloseReasons(t *testing.T) {
 	for reason, want := range map[CloseReason][]string{
 		CloseSilent:     nil,
 		CloseDeleted:    {"0 a  NATS/1.0 409 Consumer Deleted|"},
-		CloseLeadership: {"0 a  NATS/1.0 409 Leadership Change|Nats-Pending-Messages: 5|Nats-Pending-Bytes: 100|"},
+		CloseLeadership: {"0 a  NATS/1.0 408 Request Timeout|Nats-Pending-Messages: 5|Nats-Pending-Bytes: 100|"},
 		CloseShutdown:   {"0 a  NATS/1.0 409 Server Shutdown|Nats-Pending-Messages: 5|Nats-Pending-Bytes: 100|"},
 	} {
 		t.Run(string(reason), func(t *testing.T) {
@@ -445,7 +446,7 @@ func TestManyPending(t *testing.T) {
 func TestPullsOfHeldMessages(t *testing.T) {
 	cfg := explicit()
 	cfg.MaxDeliver = 5
-	const changed = "0 a  NATS/1.0 409 Leadership Change|Nats-Pending-Messages: 1|Nats-Pending-Bytes: "
+	const changed = "0 a  NATS/1.0 408 Request Timeout|Nats-Pending-Messages: 1|Nats-Pending-Bytes: "
 	for _, c := range []struct {
 		body, closed string
 		next         []string

@@ -30,16 +30,17 @@ const (
 
 // pushState is the state of a push consumer's deliver subject. It is nil for a pull consumer.
 type pushState struct {
-	r       *Runner
-	to      []byte    // the deliver subject
-	bound   bool      // a client was subscribed at the last check
-	checkAt time.Time // when to check again while no client is subscribed
-	beatAt  time.Time // when the next heartbeat is due
-	window  int       // bytes that may be unconfirmed
-	unacked int       // bytes sent since the last confirmed flow control request
-	asked   string    // reply subject of the request under way; empty: none
-	askedAt int       // the value of unacked when that request was sent
-	askedOn time.Time // the time when that request was sent
+	r            *Runner
+	to           []byte    // the deliver subject
+	bound        bool      // a client was subscribed at the last check
+	checkAt      time.Time // when to check again while no client is subscribed
+	beatAt       time.Time // when the next heartbeat is due
+	window       int       // bytes that may be unconfirmed
+	unacked      int       // bytes sent since the last confirmed flow control request
+	asked        string    // reply subject of the request under way; empty: none
+	askedAt      int       // the value of unacked when that request was sent
+	askedOn      time.Time // the time when that request was sent
+	stalledBeats int       // heartbeats since then that found the consumer stalled
 	// fastest is how long the fastest confirmation took; 0 before the first.
 	fastest  time.Duration
 	nextFlow uint64
@@ -121,8 +122,23 @@ func (s *pushState) ask() {
 	r := s.r
 	s.nextFlow++
 	s.asked = api.FlowPrefix + r.id.Scope + r.id.Stream + "." + r.id.Consumer + "." + strconv.FormatUint(r.id.Epoch, 36) + "-" + strconv.FormatUint(s.nextFlow, 36)
-	s.askedAt, s.askedOn = s.unacked, r.now
-	hdr, to, asked := wire.StatusBlock(100, "FlowControl Request"), r.cfg.DeliverSubject, s.asked
+	s.askedAt, s.askedOn, s.stalledBeats = s.unacked, r.now, 0
+	s.sendRequest(s.asked)
+}
+
+// askAgain repeats the flow control request from the second heartbeat of a stall on, because the
+// request or its answer may be lost. Some clients ignore the subject in a heartbeat, and the Java
+// client answers each subject only once. So the repetition has a suffix.
+func (s *pushState) askAgain() {
+	s.stalledBeats++
+	if s.stalledBeats > 1 {
+		s.sendRequest(s.asked + "-" + strconv.Itoa(s.stalledBeats))
+	}
+}
+
+func (s *pushState) sendRequest(asked string) {
+	r := s.r
+	hdr, to := wire.StatusBlock(100, "FlowControl Request"), r.cfg.DeliverSubject
 	if r.held == 0 {
 		r.env.Publish(to, asked, hdr, nil)
 		return
@@ -134,7 +150,7 @@ func (s *pushState) ask() {
 // before that request. With the ack policy flow_control, stored is the last stream sequence that
 // the client has stored, or 0.
 func (s *pushState) confirm(subj string, stored uint64) {
-	if s == nil || s.asked == "" || s.asked != subj {
+	if s == nil || s.asked == "" || s.asked != subj && !strings.HasPrefix(subj, s.asked+"-") {
 		return
 	}
 	if s.takesAcks() && stored > 0 {
@@ -191,6 +207,9 @@ func (s *pushState) beat(now time.Time) {
 		hdr = wire.SetHeader(hdr, "Nats-Consumer-Stalled", s.asked)
 	}
 	r.publishInOrder(r.cfg.DeliverSubject, hdr)
+	if s.isStalled() && !s.takesAcks() {
+		s.askAgain()
+	}
 	if s.takesAcks() && s.asked == "" && r.pending.len() > 0 {
 		s.ask()
 	}

@@ -176,6 +176,12 @@ func TestFlowControl(t *testing.T) {
 			"|Nats-Last-Stream: " + fmt.Sprint(msgs) + "|Nats-Consumer-Stalled: " + asked + "|")
 		w.run.FlowReply("$JS.FC.S.C.other", nil)
 		w.want()
+		lost := asked
+		w.after(time.Second)
+		take()
+		if asked == "" || asked == lost {
+			t.Fatalf("the request %q is repeated as %q", lost, asked)
+		}
 		for i := 0; asked != "" && i < 100; i++ {
 			w.run.FlowReply(asked, nil)
 			w.settle()

@@ -4,15 +4,15 @@ import (
 	"bytes"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
+	"weir/internal/jetstream/pulls"
 	"weir/internal/protocol/ascii"
 	"weir/internal/protocol/wire"
 )
 
 // CloseReason is the reason why a runner ends. It is the text of the status that waiting clients
-// get.
+// get, except that CloseLeadership gives them pulls.Ended.
 type CloseReason string
 
 // Statuses (409) for waiting clients when a runner ends.
@@ -38,6 +38,9 @@ type request struct {
 	uncheckedBytes int       // bytes sent since its connection was checked for congestion
 	seenTurn       uint64    // the last turn in which its client's subscription was checked
 	goneAt         time.Time // when its client was first found missing; zero while it is subscribed
+	resumeAt       time.Time // see returnGrace; zero until its client has come back
+	inbox          string
+	leafLink       uint64
 	from           PullSource
 	came           time.Time
 	client         Client
@@ -61,10 +64,10 @@ const maxPassOnTime = 250 * time.Millisecond
 // precedes reports whether req replaces this request because the same client has reconnected and
 // pulled again. The client has no room for the messages of both requests. A request that arrived
 // within maxPassOnTime is kept, because it may be the newer of the two if a runner has passed req
-// on. Only a subject below _INBOX is certain to belong to a single client.
+// on.
 func (w *request) precedes(req *PullRequest, now time.Time) bool {
-	return w.client != req.Client && w.client != Client{} && req.Client != Client{} &&
-		strings.HasPrefix(w.reply, "_INBOX") && now.Sub(w.came) > maxPassOnTime
+	return (w.client != req.Client || w.leafLink != req.LeafLink) && w.client != Client{} && req.Client != Client{} &&
+		pulls.IsPrivate(w.inbox) && now.Sub(w.came) > maxPassOnTime
 }
 
 // waitingPulls holds the pulls that wait for messages. A pull ends when it has its messages or when
@@ -177,6 +180,10 @@ const absence = 5 * time.Second
 // to deliver.
 const returnPause = 250 * time.Millisecond
 
+// returnGrace is how long the pull of a client that has come back gets no messages. Most clients
+// replace it meanwhile, and have no room for the messages of both pulls.
+const returnGrace = pulls.ReturnTime + 200*time.Millisecond
+
 // clientConnected reports whether the client of a request is still subscribed. It checks once per
 // turn.
 func (wp *waitingPulls) clientConnected(w *request) bool {
@@ -186,12 +193,20 @@ func (wp *waitingPulls) clientConnected(w *request) bool {
 		case w.from != nil && w.from.Ended():
 			w.goneAt = wp.r.now.Add(-absence) // gone for good, because the client has pulled again
 		case wp.r.env.HasInterest(w.reply):
+			if !w.goneAt.IsZero() || w.resumeAt.IsZero() && w.wasCut() {
+				w.resumeAt = wp.r.now.Add(returnGrace)
+			}
 			w.goneAt = time.Time{}
 		case w.goneAt.IsZero():
 			w.goneAt = wp.r.now
 		}
 	}
 	return w.goneAt.IsZero()
+}
+
+// hasResumed reports whether the client of a request has come back, and has not replaced it.
+func (wp *waitingPulls) hasResumed(w *request) bool {
+	return wp.clientConnected(w) && !wp.r.now.Before(w.resumeAt)
 }
 
 // goneFor reports whether the client of a request has been gone for at least d.
@@ -222,7 +237,7 @@ func (wp *waitingPulls) next(now time.Time) *request {
 			i++
 		case wp.goneFor(w, absence):
 			wp.queue.remove(w)
-		case !wp.clientConnected(w):
+		case !wp.hasResumed(w):
 			away = true
 			i++
 		case wp.r.pin.isLostBy(w):
@@ -375,8 +390,8 @@ func (wp *waitingPulls) endNoWait() {
 	})
 }
 
-// endAll ends all pulls with a status. Each inbox gets only one status, because the stock Go client
-// answers every status with a pull for its whole buffer, and would drop the excess messages.
+// endAll ends all pulls with a status. Each inbox gets only one status, because some clients
+// answer every status with a pull for their whole buffer.
 func (wp *waitingPulls) endAll(reason CloseReason) {
 	if reason == CloseSilent {
 		return
@@ -386,7 +401,7 @@ func (wp *waitingPulls) endAll(reason CloseReason) {
 		if first := ended[w.reply]; first != nil {
 			first.batch += max(w.batch, 0)
 			first.maxBytes += max(w.maxBytes, 0)
-		} else if reason == CloseDeleted || !w.wasCut() { // the node of a cut pull has told the client itself
+		} else if reason == CloseDeleted || !w.wasCut() || wp.hasResumed(w) { // else the client's node has told it
 			ended[w.reply] = w
 		}
 	}
@@ -395,7 +410,10 @@ func (wp *waitingPulls) endAll(reason CloseReason) {
 			continue
 		}
 		hdr := wire.StatusBlock(409, string(reason))
-		if reason != CloseDeleted {
+		switch reason {
+		case CloseLeadership:
+			hdr = pulls.Ended(pulls.Count{Messages: int64(max(w.batch, 0)), Bytes: int64(max(w.maxBytes, 0))})
+		case CloseShutdown:
 			hdr = endBlock(w, 409, string(reason))
 		}
 		wp.r.env.Publish(w.reply, "", hdr, nil)

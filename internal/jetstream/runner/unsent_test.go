@@ -52,7 +52,8 @@ func TestNothingOvertakesWithdrawnDelivery(t *testing.T) {
 			w.settle()
 			w.set(func() { w.deaf["a"] = false })
 			w.resume()
-			w.want("0 a s 1.1.3.T.0 x", "0 a s 1.2.4.T.0 y")
+			w.after(returnGrace)
+			w.want("0 a s 1.1.3.T.0 x", "500 a s 1.2.4.T.0 y")
 		})
 	}
 }

@@ -1,0 +1,232 @@
+package clients
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"fmt"
+	"os/exec"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"weir/conformance/internal/trial"
+	"weir/conformance/procs"
+)
+
+// startClients starts the part "steady" of all clients. It returns why some of them cannot run.
+func (s *scene) startClients(urls string) (missing map[string]error) {
+	missing = map[string]error{}
+	for client, list := range roles {
+		if client == "go" {
+			s.prepare(client, list...)
+			s.startGo(urls)
+			continue
+		}
+		_, missing[client] = exec.Command("./"+client+"/run", "parts").Output()
+		if missing[client] == nil {
+			s.prepare(client, list...)
+			s.startProgram(client, urls)
+		}
+	}
+	s.prepare(poller.client, poller.role)
+	_, js := trial.Connect(s.t, urls, nats.DontRandomize())
+	polled := s.consumer(js, poller)
+	s.repeat(func() {
+		if batch, err := polled.Fetch(100, jetstream.FetchMaxWait(50*time.Millisecond)); err == nil {
+			go s.finishAll(poller, batch) // ends with the pull; the next one must not wait for that
+		}
+	})
+	return missing
+}
+
+// prepare creates the consumers of a client.
+func (s *scene) prepare(client string, roles ...string) {
+	for _, role := range roles {
+		a := actor{client, role}
+		s.progress.expect(a)
+		if role != "watcher" && role != "publisher" {
+			_, err := s.js.CreateConsumer(s.ctx, "JOBS", jetstream.ConsumerConfig{Durable: a.String()})
+			s.must(err)
+			s.consumers = append(s.consumers, a.String())
+		}
+	}
+}
+
+func (s *scene) startProgram(client, urls string) {
+	cmd := exec.CommandContext(s.ctx, "./"+client+"/run", "steady", urls)
+	var complaints bytes.Buffer
+	cmd.SysProcAttr, cmd.Stderr = procs.ChildAttributes(), &complaints
+	lines := bufio.NewScanner(trial.Must(cmd.StdoutPipe()))
+	s.must(cmd.Start())
+	s.background(func() {
+		for lines.Scan() {
+			s.progress.note(actor{client, lines.Text()})
+		}
+		if err := cmd.Wait(); s.ctx.Err() == nil {
+			s.t.Errorf("%s has ended: %v\n%s", client, err, &complaints)
+		}
+	})
+}
+
+// background runs a function that returns when the test's context ends.
+func (s *scene) background(f func()) {
+	var running sync.WaitGroup
+	running.Go(f)
+	s.t.Cleanup(running.Wait)
+}
+
+// repeat calls f up to 25 times in a second, until the test ends.
+func (s *scene) repeat(f func()) {
+	s.background(func() {
+		for tick := time.Tick(40 * time.Millisecond); s.ctx.Err() == nil; <-tick {
+			f()
+		}
+	})
+}
+
+func (s *scene) consumer(js jetstream.JetStream, a actor) jetstream.Consumer {
+	c, err := js.Consumer(s.ctx, "JOBS", a.String())
+	s.must(err)
+	return c
+}
+
+func (s *scene) finish(a actor, m jetstream.Msg) {
+	_ = m.Ack() // the message comes again
+	s.progress.note(a)
+}
+
+func (s *scene) finishAll(a actor, batch jetstream.MessageBatch) {
+	for m := range batch.Messages() {
+		s.finish(a, m)
+	}
+}
+
+// startGo is the part "steady" of the Go client.
+func (s *scene) startGo(urls string) {
+	_, js := trial.Connect(s.t, urls, nats.DontRandomize())
+	for role, limit := range map[string]jetstream.PullConsumeOpt{"worker": jetstream.PullMaxMessages(500), "bytes": jetstream.PullMaxBytes(10_000)} {
+		a := actor{"go", role}
+		_, err := s.consumer(js, a).Consume(func(m jetstream.Msg) { s.finish(a, m) }, limit)
+		s.must(err)
+	}
+	fetched := s.consumer(js, actor{"go", "fetcher"})
+	s.repeat(func() {
+		ctx, cancel := context.WithTimeout(s.ctx, 30*time.Second)
+		defer cancel()
+		batch, err := fetched.Fetch(50, jetstream.FetchContext(ctx))
+		if err == nil {
+			s.finishAll(actor{"go", "fetcher"}, batch)
+			err = batch.Error()
+		}
+		if err != nil {
+			s.progress.note(actor{"go", fmt.Sprint("fetch fails: ", err)})
+		}
+	})
+	kv, err := js.KeyValue(s.ctx, "STATE")
+	s.must(err)
+	watcher, err := kv.WatchAll(s.ctx)
+	s.must(err)
+	s.background(func() {
+		for range watcher.Updates() {
+			s.progress.note(actor{"go", "watcher"})
+		}
+	})
+	s.repeat(func() {
+		ctx, cancel := context.WithTimeout(s.ctx, 500*time.Millisecond)
+		defer cancel()
+		if _, err := js.Publish(ctx, "results", nil); err == nil {
+			s.progress.note(actor{"go", "publisher"})
+		}
+	})
+}
+
+// actor is a role of a client.
+type actor struct{ client, role string }
+
+func (a actor) String() string { return a.client + "-" + a.role }
+
+// poller sends short pulls all the time, and so depends on no status.
+var poller = actor{"any", "poller"}
+
+// progress has the pauses of all actors.
+type progress struct {
+	// cutOff is for how long a route was broken. Some consumers move meanwhile, and others do not.
+	cutOff time.Duration
+
+	mu       sync.Mutex
+	last     map[actor]time.Time
+	longest  map[actor]time.Duration
+	failures map[string]string // the latest of each client
+}
+
+func newProgress() *progress {
+	return &progress{last: map[actor]time.Time{}, longest: map[actor]time.Duration{}, failures: map[string]string{}}
+}
+
+func (p *progress) expect(a actor) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.last[a] = time.Now()
+}
+
+func (p *progress) note(a actor) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if last, expected := p.last[a]; expected {
+		p.last[a], p.longest[a] = time.Now(), max(p.longest[a], time.Since(last))
+	} else {
+		p.failures[a.client] = a.role
+	}
+}
+
+func (p *progress) reset() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	clear(p.longest)
+}
+
+// await waits until every actor has made progress that cannot come from its buffers.
+func (p *progress) await(ctx context.Context, t *testing.T) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
+	defer cancel()
+	drained := time.Now().Add(time.Second)
+	trial.Eventually(ctx, t, "all clients carry on", func(context.Context) error {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		for a, last := range p.last {
+			if last.Before(drained) {
+				return fmt.Errorf("%s stands still", a)
+			}
+		}
+		return nil
+	})
+}
+
+// watcherRetry is the longest that a watcher waits after it has failed to recreate its consumer.
+const watcherRetry = 20 * time.Second
+
+func (p *progress) judge(t *testing.T, client string, margin time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	needed := max(p.longest[poller], p.cutOff)
+	report := fmt.Sprintf("longest pauses: cluster %.2f s", needed.Seconds())
+	for _, role := range roles[client] {
+		pause := p.longest[actor{client, role}]
+		report += fmt.Sprintf(", %s %.2f s", role, pause.Seconds())
+		if role == "watcher" && p.cutOff > 0 {
+			pause -= watcherRetry
+		}
+		if pause > needed+margin {
+			t.Errorf("the %s pauses for too long", role)
+		}
+	}
+	t.Log(report)
+	if failure := p.failures[client]; failure != "" {
+		t.Error(failure)
+	}
+}

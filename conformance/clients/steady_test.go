@@ -1,0 +1,208 @@
+package clients
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"weir/conformance/internal/nemesis"
+	"weir/conformance/internal/trial"
+	"weir/conformance/procs"
+)
+
+// roles has what the part "steady" of each client does. It prints the name of a role whenever that
+// has received a message or an ack. Any other line is a failure.
+//
+//	worker, bytes  consume without end, limited by messages or by bytes
+//	fetcher        fetches one batch after the other
+//	watcher        watches the bucket STATE
+//	publisher      publishes to "results", and waits for each ack
+//
+// The first three use the consumer CLIENT-ROLE of the stream JOBS, and pulls that last 30 seconds.
+var roles = map[string][]string{
+	"go":         {"worker", "bytes", "fetcher", "watcher", "publisher"},
+	"javascript": {"worker", "bytes", "fetcher", "watcher", "publisher"},
+	"java":       {"worker", "bytes", "fetcher", "watcher", "publisher"},
+	"python":     {"fetcher", "watcher", "publisher"},
+	"c":          {"fetcher", "watcher", "publisher"},
+}
+
+// outage is something that happens while all consumers of JOBS run on n1.
+type outage struct {
+	name   string
+	at     string // the server to which clients connect first
+	happen func(*scene)
+}
+
+// outageTime is longer than the servers need to notice a silence, and than they hold a request.
+const outageTime = 6 * time.Second
+
+var outages = []outage{
+	{"kill", "n2", func(s *scene) { s.Nodes[0].Kill() }},
+	{"kill of the own server", "n1", func(s *scene) { s.Nodes[0].Kill() }},
+	{"rolling restart", "n1", func(s *scene) {
+		for _, n := range s.Nodes {
+			s.must(n.Stop(s.ctx))
+			s.restart(n)
+		}
+	}},
+	{"silent server", "n2", func(s *scene) { s.Nodes[0].Pause() }},
+	{"broken route", "n2", func(s *scene) {
+		there, back := s.lines[route{"n1", s.Nodes[1].Route}], s.lines[route{"n2", s.Nodes[0].Route}]
+		began := time.Now()
+		there.Block()
+		back.Block()
+		time.Sleep(outageTime)
+		there.Mend()
+		back.Mend()
+		trial.Eventually(s.ctx, s.t, "the route is back", func(context.Context) error { return trial.Logged(s.Nodes[1], "Route to n1 opened", 2) })
+		s.progress.cutOff = time.Since(began)
+	}},
+	{"lost hub", "leaf", func(s *scene) {
+		for _, n := range s.Nodes {
+			n.Kill()
+			s.progress.await(s.ctx, s.t)
+			s.restart(n)
+		}
+	}},
+}
+
+// TestClientsCarryOn runs all clients through each outage, and logs their longest pauses. It
+// compares them with the pause of a client that polls, which is what the cluster itself needs.
+//
+// A role may take WEIR_PAUSE_MARGIN longer. Set that to 1s on an idle machine. The default suits a
+// busy one, and still fails a worker that carries on only after it has missed heartbeats.
+func TestClientsCarryOn(t *testing.T) {
+	margin := 8 * time.Second
+	if text := os.Getenv("WEIR_PAUSE_MARGIN"); text != "" {
+		margin = trial.Must(time.ParseDuration(text))
+	}
+	for _, o := range outages {
+		t.Run(o.name, func(t *testing.T) {
+			s := newScene(t)
+			missing := s.startClients(s.urlsFrom(o.at))
+			s.progress.await(s.ctx, t)
+			s.gather()
+			s.progress.await(s.ctx, t)
+			s.progress.reset()
+			o.happen(s)
+			s.progress.await(s.ctx, t)
+			for client := range roles {
+				t.Run(client, func(t *testing.T) {
+					skipWithoutTools(t, missing[client])
+					s.progress.judge(t, client, margin)
+				})
+			}
+		})
+	}
+}
+
+// scene is a cluster with a leaf node, whose routes can be broken one by one.
+type scene struct {
+	*procs.Cluster
+	t         *testing.T
+	ctx       context.Context
+	lines     map[route]*nemesis.Line
+	js        jetstream.JetStream
+	consumers []string
+	progress  *progress
+}
+
+// route leads from a server to a port.
+type route struct {
+	from string
+	to   int
+}
+
+func newScene(t *testing.T) *scene {
+	s := &scene{t: t, ctx: trial.Context(t), lines: map[route]*nemesis.Line{}, progress: newProgress()}
+	s.Cluster = procs.Run(s.ctx, t, procs.Spec{
+		Bin: trial.Weir, JetStream: "domain: hub", Extra: "leafnodes { listen: \"127.0.0.1:{mqtt}\" }\n",
+		Cluster: fmt.Sprintf("advertise: %q", procs.FreeAddress(t)), // so that no server finds a way past the lines
+		Prepare: s.layLines,
+	})
+	_, s.js = trial.Connect(t, s.urlsFrom("n3"), nats.DontRandomize())
+	for name, subject := range map[string]string{"JOBS": "jobs", "RESULTS": "results"} {
+		_, err := s.js.CreateStream(s.ctx, jetstream.StreamConfig{Name: name, Subjects: []string{subject}, Replicas: 3})
+		s.must(err)
+	}
+	_, err := s.js.CreateKeyValue(s.ctx, jetstream.KeyValueConfig{Bucket: "STATE", Replicas: 3})
+	s.must(err)
+	s.repeat(func() {
+		_ = s.js.Conn().Publish("jobs", nil) // the next one follows
+		_ = s.js.Conn().Publish("$KV.STATE.key", []byte("value"))
+	})
+	return s
+}
+
+func (s *scene) must(err error) {
+	s.t.Helper()
+	if err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+var routeURL = regexp.MustCompile(`nats://127\.0\.0\.1:\d+`)
+
+// layLines leads the routes of a node to the other nodes through lines.
+func (s *scene) layLines(n *procs.Node) {
+	text := routeURL.ReplaceAllStringFunc(string(trial.Must(os.ReadFile(n.ConfigFile()))), func(url string) string {
+		r := route{from: n.Name}
+		trial.Must(fmt.Sscanf(url, "nats://127.0.0.1:%d", &r.to))
+		if r.to == n.Route {
+			return url
+		}
+		s.lines[r] = nemesis.StartLine(s.t, strings.TrimPrefix(url, "nats://"))
+		return "nats://" + s.lines[r].Addr().String()
+	})
+	s.must(os.WriteFile(n.ConfigFile(), []byte(text), 0o600))
+}
+
+// urlsFrom returns the addresses of the cluster with one server first, or starts the leaf node.
+func (s *scene) urlsFrom(first string) string {
+	var urls, hubs []string
+	for _, n := range s.Nodes {
+		hubs = append(hubs, fmt.Sprintf(`"nats://127.0.0.1:%d"`, n.MQTT))
+		if n.Name != first {
+			urls = append(urls, n.URL())
+		}
+	}
+	if first != "leaf" {
+		return s.Named(first).URL() + "," + strings.Join(urls, ",")
+	}
+	leaf := procs.Run(s.ctx, s.t, procs.Spec{Bin: trial.Weir, Nodes: 1, NodeNames: first, Core: true, Extra: fmt.Sprintf(
+		"default_js_domain { \"$G\": hub }\nleafnodes { remotes: [{ urls: [%s], no_randomize: true }] }\n", strings.Join(hubs, ", "))})
+	_, js := trial.Connect(s.t, leaf.URLs())
+	trial.Eventually(s.ctx, s.t, "the leaf node is linked", func(ctx context.Context) error {
+		_, err := js.Stream(ctx, "JOBS")
+		return err
+	})
+	return leaf.URLs()
+}
+
+// gather moves the consumers of JOBS to n1.
+func (s *scene) gather() {
+	for _, name := range s.consumers {
+		trial.Eventually(s.ctx, s.t, name+" runs on n1", func(ctx context.Context) error {
+			c, err := s.js.Consumer(ctx, "JOBS", name)
+			if err != nil || c.CachedInfo().Cluster.Leader == "n1" {
+				return err
+			}
+			_, err = s.js.Conn().RequestWithContext(ctx, "$JS.API.CONSUMER.LEADER.STEPDOWN.JOBS."+name, []byte(`{"placement":{"preferred":"n1"}}`))
+			return fmt.Errorf("it ran on %s (step down: %v)", c.CachedInfo().Cluster.Leader, err)
+		})
+	}
+}
+
+func (s *scene) restart(n *procs.Node) {
+	s.must(n.Start())
+	s.must(s.Ready(s.ctx))
+	s.progress.await(s.ctx, s.t)
+}

@@ -1,0 +1,231 @@
+package pulls
+
+import (
+	"encoding/binary"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"weir/internal/base"
+	"weir/internal/protocol/subject"
+	"weir/internal/router"
+)
+
+// # Clients that do not pull at a reconnect
+//
+// Such a client subscribes to its inbox again and waits, although its pulls, or their messages, may
+// have been lost with its server. So every server of the cluster keeps a note of what the inbox
+// waits for. The server on which the inbox appears again ends these pulls.
+//
+// A note is sent with each pull, and corrected when no message has come for quietTime. So the
+// messages that were under way when the connection broke still count as open.
+
+const (
+	// FrameKind is the request kind of notes on the links of a cluster.
+	FrameKind = 66
+	// notesProtocol is the base.Protocol from which a node takes notes.
+	notesProtocol = 6
+	// ReturnTime is how long a client has after its subscription to pull by itself.
+	ReturnTime = 300 * time.Millisecond
+	quietTime  = 100 * time.Millisecond
+	maxNotes   = 64 << 10
+	// idLength is the length of the random part of an inbox.
+	idLength = 22
+)
+
+type noteKey struct{ account, inbox string }
+
+// note says what an inbox waits for. A note with nothing open removes the previous one.
+type note struct {
+	reply         string // of the latest pull
+	open, largest Count
+	until         time.Time
+}
+
+// noting is an inbox's part in this.
+type noting struct {
+	inherited note // from the previous connection
+	noted     bool // the servers have a note
+	waiting   bool // a timer will correct it
+	changed   bool // since that timer was set
+}
+
+// IsPrivate reports whether a subject is the inbox of a single client. With another prefix than
+// _INBOX, it needs a token that looks like the random ids of stock clients.
+func IsPrivate(inbox string) bool {
+	if strings.HasPrefix(inbox, "_INBOX") {
+		return true
+	}
+	for token := range strings.SplitSeq(inbox, ".") {
+		if len(token) >= idLength && !strings.ContainsAny(token, "-_") {
+			return true
+		}
+	}
+	return false
+}
+
+// noteLocked tells all servers what an inbox waits for now.
+func (c *Client) noteLocked(in *inbox) {
+	if !IsPrivate(in.sub.Subject) {
+		return
+	}
+	n := in.inherited
+	n.largest = in.largest
+	for _, p := range in.pulls {
+		if !p.open.isZero() && p.last.Waits() && !in.pullsAtReconnect {
+			n.reply, n.open, n.until = p.reply, n.open.plus(p.open), p.until.Add(lateness)
+		}
+	}
+	if in.noted || !n.open.isZero() {
+		c.tracker.share(noteKey{in.sub.Account().Name(), in.sub.Subject}, n)
+	}
+	in.noted = !n.open.isZero()
+}
+
+// noteLaterLocked corrects the note once the inbox is quiet.
+func (c *Client) noteLaterLocked(in *inbox) {
+	in.changed = in.waiting
+	if !in.noted || in.waiting {
+		return
+	}
+	in.waiting = true
+	c.after(quietTime, in.sub, func(in *inbox) {
+		in.waiting = false
+		if in.changed {
+			c.noteLaterLocked(in)
+		} else {
+			c.noteLocked(in)
+		}
+	})
+}
+
+// Subscribed is called for each new subscription of the client.
+func (c *Client) Subscribed(sub *router.Sub) {
+	if c.tracker == nil || sub.Queue != "" || !IsPrivate(sub.Subject) {
+		return
+	}
+	n, ok := c.tracker.noteOf(noteKey{sub.Account().Name(), sub.Subject})
+	if !ok {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.inboxes[sub] != nil {
+		return // the note is about this connection
+	}
+	if in := c.inboxLocked(sub); in != nil {
+		in.inherited, in.largest, in.noted = n, n.largest, true
+		c.after(ReturnTime, sub, c.endInheritedLocked)
+	}
+}
+
+func (c *Client) endInheritedLocked(in *inbox) {
+	if n := in.inherited; !n.open.isZero() {
+		c.conn.SendStatus(in.sub, n.reply, Ended(n.open))
+		c.takeLocked(in, nil, n.open)
+	}
+}
+
+func (t *Tracker) noteOf(key noteKey) (n note, ok bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	n, ok = t.notes[key]
+	return n, ok && t.cfg.Clock.Now().Before(n.until)
+}
+
+// share keeps a note, and sends it to the other nodes.
+func (t *Tracker) share(key noteKey, n note) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.keepLocked(key, n)
+	t.sendLocked(freshNote, key, n, t.nodes...)
+}
+
+func (t *Tracker) keepLocked(key noteKey, n note) {
+	if now := t.cfg.Clock.Now(); now.Sub(t.swept) >= lateness {
+		t.swept = now
+		maps.DeleteFunc(t.notes, func(_ noteKey, n note) bool { return now.After(n.until) })
+	}
+	delete(t.notes, key)
+	if !n.open.isZero() && len(t.notes) < maxNotes {
+		base.Put(&t.notes, key, n)
+	}
+}
+
+// NodeUp gives all notes to a node of the cluster, which may have restarted and lost its own.
+func (t *Tracker) NodeUp(node base.NodeID, protocol int) {
+	if protocol < notesProtocol { // compat(0.4.0)
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.nodes = append(t.nodes, node)
+	for key, n := range t.notes {
+		t.sendLocked(keptNote, key, n, node)
+	}
+}
+
+// NodeDown is called when the link to a node was lost.
+func (t *Tracker) NodeDown(node base.NodeID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.nodes = slices.DeleteFunc(t.nodes, func(n base.NodeID) bool { return n == node })
+}
+
+// The first byte of a frame. Account, inbox and reply subject follow, then the two Counts and the
+// milliseconds for which the note holds.
+const (
+	freshNote byte = 1 // from the client's server
+	keptNote  byte = 2 // from NodeUp; it replaces no other note
+)
+
+func (t *Tracker) sendLocked(kind byte, key noteKey, n note, to ...base.NodeID) {
+	if len(to) == 0 {
+		return
+	}
+	frame := append(make([]byte, 0, 128), kind)
+	for _, text := range [...]string{key.account, key.inbox, n.reply} {
+		frame = base.AppendBlock(frame, text)
+	}
+	left := max(n.until.Sub(t.cfg.Clock.Now()).Milliseconds(), 0)
+	for _, v := range [...]int64{n.open.Messages, n.open.Bytes, n.largest.Messages, n.largest.Bytes, left} {
+		frame = binary.AppendUvarint(frame, uint64(v))
+	}
+	for _, node := range to {
+		_ = t.cfg.Send(node, frame) // without the note, a client waits until it misses heartbeats
+	}
+}
+
+// HandleFrame takes a note from another node.
+func (t *Tracker) HandleFrame(_ base.NodeID, _ byte, frame []byte) {
+	d := base.Decoder{Rest: frame}
+	next := func() int64 { return int64(min(d.Uvarint(), mostCounted)) }
+	kind, key := d.Byte(), noteKey{string(d.Block()), string(d.Block())}
+	n := note{reply: string(d.Block()), open: Count{next(), next()}, largest: Count{next(), next()}}
+	n.until = t.cfg.Clock.Now().Add(time.Duration(next()) * time.Millisecond)
+	if d.Bad || !n.open.isZero() && !subject.ValidLiteral(n.reply) {
+		return
+	}
+	t.mu.Lock()
+	if _, known := t.notes[key]; kind == freshNote || !known {
+		t.keepLocked(key, n)
+	}
+	t.mu.Unlock()
+	if kind == keptNote {
+		t.findReturned(key, n)
+	}
+}
+
+// findReturned looks for a client that has reached this server sooner than its note.
+func (t *Tracker) findReturned(key noteKey, n note) {
+	acc := t.cfg.Accounts.Account(key.account)
+	if acc == nil {
+		return
+	}
+	for _, sub := range t.cfg.Router.Listeners(acc, []byte(n.reply)) {
+		if conn, ok := sub.Client().(Connection); ok && sub.Subject == key.inbox {
+			conn.Pulls().Subscribed(sub)
+		}
+	}
+}

@@ -1,0 +1,84 @@
+package pulls
+
+import (
+	"math"
+	"strconv"
+	"strings"
+	"time"
+
+	"weir/internal/protocol/ascii"
+	"weir/internal/protocol/wire"
+)
+
+// This file has all that the server concludes from the table of clients in DESIGN.md.
+
+const (
+	pendingMessages = "Nats-Pending-Messages"
+	pendingBytes    = "Nats-Pending-Bytes"
+	// lostHeader marks a status whose numbers are a guess. Its value names the consumer.
+	lostHeader  = "Weir-Lost"
+	timeoutText = "Request Timeout"
+)
+
+// Ended returns the status for a pull that will not get the rest of its messages. It is the only
+// status on which every stock client pulls again, and no fetch fails.
+func Ended(rest Count) []byte {
+	return wire.StatusBlock(408, timeoutText,
+		pendingMessages, strconv.FormatInt(min(rest.Messages, math.MaxInt32), 10), // Java reads an int
+		pendingBytes, strconv.FormatInt(rest.Bytes, 10))
+}
+
+// Lost is Ended for all pulls that an inbox has sent to a subject, by a server that does not know
+// their rest. The client's own server puts in the exact numbers, if it runs Weir.
+func Lost(subj string, largest Count) []byte {
+	return wire.AppendHeader(Ended(largest), lostHeader, lostName(subj))
+}
+
+func lostName(subj string) string {
+	_, consumer := splitSubject(subj)
+	return ascii.Escape(consumer)
+}
+
+// restIn returns the numbers of a status. ok is false if it has none.
+func restIn(status []byte) (rest Count, ok bool) {
+	messages, ok := wire.GetHeader(status, pendingMessages)
+	size, _ := wire.GetHeader(status, pendingBytes)
+	return Count{number(messages), number(size)}, ok
+}
+
+// habits are the ways in which a client library differs from others.
+type habits struct {
+	// pullsAtReconnect means that the client gives up its pulls when it loses its connection.
+	pullsAtReconnect bool
+	// countsBelowZero means that the client asks for too much if a status returns more than it has
+	// counted. It never counts more than its largest pull.
+	countsBelowZero bool
+	// needsRepeat means that the client may keep waiting, or end for good, after an early Ended.
+	needsRepeat bool
+}
+
+// habitsOf returns the habits of a client, by the language in its CONNECT, the subject of its
+// subscription, and its pull.
+func habitsOf(lang, inbox string, r Request) habits {
+	switch lang {
+	case "go":
+		olderAPI := strings.HasSuffix(inbox, ".*")
+		return habits{pullsAtReconnect: olderAPI || !isGoFetch(r), needsRepeat: olderAPI}
+	case "nats.js", "nats.ws", "nats.deno":
+		return habits{pullsAtReconnect: true, countsBelowZero: true}
+	case "rust":
+		return habits{pullsAtReconnect: true}
+	case "python3", "C":
+		return habits{needsRepeat: true}
+	}
+	return habits{}
+}
+
+// isGoFetch tells a Fetch of the Go client from a Consume, by their default heartbeats. A Consume
+// that is taken for a Fetch gets no status if it pulls within ReturnTime.
+func isGoFetch(r Request) bool {
+	if r.Expires < 10*time.Second {
+		return r.Expires > 0 && r.Heartbeat == 0
+	}
+	return r.Heartbeat == 5*time.Second
+}
