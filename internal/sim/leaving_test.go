@@ -2,6 +2,7 @@ package sim
 
 import (
 	"encoding/json"
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -171,10 +172,10 @@ func (l *leaving) unsettled(n *node) (left string) {
 
 func (l *leaving) check() {}
 
-// agrees compares the runner of a consumer with the replicated state.
+// agrees compares the runner of a consumer with itself, and with the replicated state.
 func (c *checker) agrees(n *node, s *replica.Stream, x *consumer.Consumer, where string) {
 	if r := s.Runner(x.Name); r != nil && n.runs() {
-		if text := r.Disagreement(x); text != "" {
+		if text := cmp.Or(r.Inconsistency(), r.Disagreement(x)); text != "" {
 			c.world.fail("%s: %s of %s: %s", where, x.Name, s.Name(), text)
 		}
 	}

@@ -2,7 +2,6 @@ package replica
 
 import (
 	"sync"
-	"time"
 
 	"weir/internal/auth/account"
 	"weir/internal/jetstream/balance"
@@ -99,7 +98,7 @@ func (s *Stream) syncRunner(change consumerChange) {
 		s.outbox.Lapse(c.ID)
 	}
 	id := runner.Identity{Stream: s.name, Consumer: c.Name, ID: c.ID, Epoch: c.Epoch, Scope: s.env.scope(s.acc)}
-	st := runnerState(c)
+	st := runner.StateOf(c)
 	if change.Change == groupstate.RunnerChanged {
 		st.Inherits = s.store.Reader().State().LastSeq
 	}
@@ -121,28 +120,6 @@ func (env *Services) scope(acc *account.Account) string {
 		return ""
 	}
 	return runner.Scope(env.Domain, acc.Hash())
-}
-
-// runnerState is the part of a consumer's state that a runner starts from.
-func runnerState(c *consumer.Consumer) runner.State {
-	st := runner.State{
-		Delivered: runner.SeqPair(c.Delivered), AckFloor: runner.SeqPair(c.AckFloor),
-		Ticket: c.Ticket, LastPerSubject: c.LastPerSubject, GivenBefore: c.GivenBefore, Reserved: c.Reserved,
-		LastUsed: time.Unix(0, max(c.LastDelivered, c.LastAcked, c.Created.UnixNano())),
-		Options:  c.Options, Position: c.Position(), Waiting: c.WaitingKeys(),
-	}
-	if p := c.Pin; p != nil {
-		st.Pin = runner.Pin{ID: p.ID, Since: time.Unix(0, p.Since)}
-	}
-	c.AscendPending(0, func(p consumer.Pending) bool {
-		by, _ := c.HolderOf(p.Seq)
-		_, dead := c.DeadOf(p.Seq)
-		st.Pending = append(st.Pending, runner.PendingMsg{
-			Stream: p.Seq, Consumer: p.ConsumerSeq, Deliveries: uint64(p.Deliveries), Time: p.Time, Key: p.Key, Resting: p.Resting, Holder: by, Dead: dead,
-		})
-		return true
-	})
-	return st
 }
 
 func (s *Stream) dropRunner(c *consumer.Consumer) {

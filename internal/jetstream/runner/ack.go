@@ -96,11 +96,11 @@ func (r *Runner) handleAck(a *Ack, now time.Time) {
 		return
 	}
 	r.active = now
-	r.buffers.answered(a, r.cfg, r.elapsed)
+	r.noteAnswer(a)
 	if a.Stream > r.state.Delivered.Stream {
-		r.takeAckOfPredecessor(a, now)
+		r.takeAckOfPredecessor(a)
 	}
-	if len(r.settling) > 0 && r.waitsForOutcome(a) {
+	if len(r.holds) > 0 && r.waitsForOutcome(a) {
 		return
 	}
 	if r.hasLetters && r.isGivenUp(a.Stream) {
@@ -181,8 +181,8 @@ func (r *Runner) ackAll(a *Ack) {
 		return
 	}
 	before := r.pending.len()
-	r.pending.removeTo(a.Stream, func(seq uint64, _ pendingMsg) {
-		r.workers.remove(seq)
+	r.pending.passTo(a.Stream, func(seq uint64, p pendingMsg) {
+		r.forget(seq, p)
 		r.totals.Acked++
 	})
 	if r.pending.len() < before || r.mayBeLate(a) {
@@ -213,10 +213,10 @@ func (r *Runner) nak(a *Ack, now time.Time) {
 	}
 	r.env.Advise(r.id, Event{Kind: EventNak, Stream: a.Stream, Consumer: a.Consumer, Deliveries: uint64(p.deliveries)})
 	delay := nakDelay(a.Payload[len(nakWord):])
-	if p.deadline == heldBack || p.sending != wasSent || p.deadline == 0 && delay <= 0 {
+	if p.state == atGate || p.sending != wasSent || p.state == due && delay <= 0 {
 		return // the message is about to be delivered again anyway
 	}
-	if r.retries() && (p.resting && delay <= 0 || a.Deliveries < uint64(p.deliveries)) {
+	if r.retries() && (p.state == resting && delay <= 0 || a.Deliveries < uint64(p.deliveries)) {
 		return // this delivery has failed before
 	}
 	r.fail(a.Stream, p, endedByNak, delay)
@@ -248,22 +248,21 @@ func readDelay(arg []byte) time.Duration {
 
 func (r *Runner) progress(a *Ack, now time.Time) {
 	p, ok := r.pending.get(a.Stream)
-	if !ok || p.deadline == heldBack || p.sending != wasSent {
+	if !ok || p.state == atGate || p.sending != wasSent {
 		return
 	}
 	at := r.deadline(now.UnixNano(), uint64(p.deliveries))
-	if p.resting && r.retries() { // its room may be taken, so the report only delays the retry
+	if p.state.awaitsRetry() && r.retries() { // its room may be taken, so the report only delays the retry
 		at = max(at, p.deadline)
 		r.recordRest(a.Stream, p, at)
-		r.rest(a.Stream, p, at)
+		r.change(a.Stream, p, p.in(resting, at))
 		return
 	}
+	next := p.in(inFlight, at)
 	if a.Deliveries >= uint64(p.deliveries) {
-		r.claim(a, &p)
+		r.claim(a, &next)
 	}
-	p.deadline, p.resting = r.deadlineAt(a.Stream, at), false
-	r.pending.set(a.Stream, p)
-	r.note(a.Stream, withClient)
+	r.change(a.Stream, p, r.inFlightUntil(next, at))
 	r.deltas.recordTouch(a.Stream, now.UnixNano())
 }
 

@@ -50,6 +50,7 @@ func BenchmarkDeliver(b *testing.B) {
 		{"explicit", api.ConsumerConfig{AckPolicy: api.AckExplicit, AckWait: 30e9, MaxAckPending: 1000}},
 		{"gated", api.ConsumerConfig{AckPolicy: api.AckExplicit, AckWait: 30e9, MaxDeliver: 5}},
 		{"none", api.ConsumerConfig{AckPolicy: api.AckNone}},
+		{"tenants", api.ConsumerConfig{AckPolicy: api.AckExplicit, AckWait: 30e9, MaxAckPending: 1000, Metadata: map[string]string{"weir.fair_by": "subject:1"}}},
 		{"ordered", api.ConsumerConfig{AckPolicy: api.AckExplicit, AckWait: 30e9, MaxAckPending: 1000, Metadata: map[string]string{"weir.order_by": "subject:2"}}},
 	} {
 		b.Run(c.name, func(b *testing.B) { benchmarkDeliver(b, c.cfg) })
@@ -67,7 +68,7 @@ func benchmarkDeliver(b *testing.B, cfg api.ConsumerConfig) {
 	for i := range b.N {
 		store.add(subjects[i%len(subjects)], data)
 	}
-	// Acks and commits are passed to the runner between its turns, on this goroutine, as a worker
+	// Acks and commits are passed to the runner between its turns, on this goroutine, as an executor
 	// would find them in the inbox.
 	sched := NewScheduler(base.SystemClock, 0)
 	defer sched.Stop()

@@ -86,7 +86,7 @@ func TestHeldBytesAreBounded(t *testing.T) {
 		}
 		w.set(func() { w.stalled = true })
 		w.pull("a", "100")
-		if kept := w.run.held * size; kept > maxHeldBytes+size {
+		if kept := w.run.numGated * size; kept > maxGatedBytes+size {
 			t.Errorf("%d bytes are kept", kept)
 		}
 		w.set(func() { w.stalled = false })

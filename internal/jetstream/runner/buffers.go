@@ -25,19 +25,12 @@ import (
 // clients as a single client, whose answers extend the ack waits of every client. That may
 // redeliver late, but never early.
 
-// buffers records which client has each pending message. It is nil without an order by key.
+// buffers has a buffer for each client with pending messages. It is nil without an order by key.
 type buffers struct {
-	places  map[uint64]inBuffer // by stream sequence
-	unknown buffer              // the shared buffer of push subscribers and of earlier runners' clients
+	unknown buffer // the shared buffer of push subscribers and of earlier runners' clients
 	// A client keeps its buffer when it pulls into a new inbox, and when it reconnects.
 	byConnection map[Client]*buffer
 	byInbox      map[string]*buffer
-}
-
-// inBuffer is the location of a message: its buffer, and the consumer sequence of its delivery.
-type inBuffer struct {
-	*buffer
-	delivery uint64
 }
 
 // buffer stands for the messages that one client has received and not yet answered.
@@ -60,26 +53,24 @@ type answers struct {
 const answersPerWait = 32
 
 func newBuffers() *buffers {
-	return &buffers{places: map[uint64]inBuffer{}, byConnection: map[Client]*buffer{}, byInbox: map[string]*buffer{}}
+	return &buffers{byConnection: map[Client]*buffer{}, byInbox: map[string]*buffer{}}
 }
 
-// put records that a message was delivered for the pull w, or to an unknown client if w is nil.
-func (b *buffers) put(seq, delivery uint64, w *request) {
+// unknownRecipient returns the recipient of a message whose client is not known.
+func (b *buffers) unknownRecipient() *recipient {
 	if b == nil {
-		return
+		return nil
 	}
-	b.remove(seq)
-	to := &b.unknown
-	if w != nil {
-		to = b.of(w.client, inboxOf(w.reply))
-	}
-	to.messages++
-	b.places[seq] = inBuffer{to, delivery}
+	return &recipient{buffer: &b.unknown}
 }
 
 // of finds or creates the buffer of a client. For a client behind a leaf node the connection is
 // unknown, and only the inbox identifies it.
-func (b *buffers) of(connection Client, inbox string) *buffer {
+func (b *buffers) of(w *request) *buffer {
+	if b == nil {
+		return nil
+	}
+	connection, inbox := w.client, inboxOf(w.reply)
 	found := b.byConnection[connection]
 	if found == nil {
 		found = b.byInbox[inbox]
@@ -116,37 +107,32 @@ func (b *buffers) unlist(x *buffer) {
 	}
 }
 
-// remove records that no client has the message any more.
-func (b *buffers) remove(seq uint64) {
-	if b == nil {
-		return
+// move takes a message from one buffer to another. Either may be nil.
+func (b *buffers) move(from, to *buffer) {
+	if to != nil {
+		to.messages++
 	}
-	if place, ok := b.places[seq]; ok {
-		delete(b.places, seq)
-		if place.messages--; place.messages == 0 {
-			b.unlist(place.buffer)
+	if from != nil {
+		from.messages--
+		if from.messages == 0 {
+			b.unlist(from)
 		}
 	}
 }
 
-// answered records that a client has sent any kind of ack for a delivery. now is the clock's
-// elapsed time. The answer to a stale copy is credited to the unknown client, because its sender
-// may have current messages further back in its buffer.
-func (b *buffers) answered(a *Ack, cfg *api.ConsumerConfig, now time.Duration) {
-	if b == nil {
+// noteAnswer records that a client has sent any kind of ack for a delivery. The answer to a stale
+// copy is credited to the unknown client, because its sender may have current messages further
+// back in its buffer.
+func (r *Runner) noteAnswer(a *Ack) {
+	if r.buffers == nil {
 		return
 	}
-	from := &b.unknown
-	if place, ok := b.places[a.Stream]; ok && place.delivery == a.Consumer {
-		from = place.buffer
+	p, _ := r.pending.get(a.Stream)
+	from := p.recipient().buffer
+	if from == nil || p.delivery != a.Consumer {
+		from = &r.buffers.unknown
 	}
-	shortest, longest := ackWait(cfg, 1), ackWait(cfg, 1)
-	for _, wait := range cfg.BackOff {
-		shortest, longest = min(shortest, wait), max(longest, wait)
-	}
-	// Choose the interval so that the notes stay bounded even if the waits of a backoff differ
-	// widely.
-	from.note(a.Consumer, now, max(shortest, longest/answersPerWait)/answersPerWait, longest)
+	from.note(a.Consumer, r.cfg, r.elapsed)
 }
 
 // restart gives every message in every buffer a whole ack wait from now. A runner calls it when it
@@ -157,11 +143,18 @@ func (b *buffers) restart(now time.Duration) {
 	}
 }
 
-// note records an answer. It drops the notes about later deliveries, and the notes that are older
-// than keep. If the last note began less than together ago, the answer joins that note.
-func (b *buffer) note(delivery uint64, now, together, keep time.Duration) {
+// note records an answer. It drops the notes about later deliveries, and those older than any ack
+// wait. now is the clock's elapsed time.
+func (b *buffer) note(delivery uint64, cfg *api.ConsumerConfig, now time.Duration) {
+	shortest, longest := ackWait(cfg, 1), ackWait(cfg, 1)
+	for _, wait := range cfg.BackOff {
+		shortest, longest = min(shortest, wait), max(longest, wait)
+	}
+	// Answers within this time share a note. So the notes stay bounded even if the waits of a
+	// backoff differ widely.
+	together := max(shortest, longest/answersPerWait) / answersPerWait
 	list := b.answers[:b.before(delivery)]
-	for len(list) > 0 && now-list[0].last > keep {
+	for len(list) > 0 && now-list[0].last > longest {
 		list = list[1:]
 	}
 	if n := len(list); n > 0 && now-list[n-1].first < together {
@@ -177,20 +170,22 @@ func (b *buffer) before(delivery uint64) int {
 	return sort.Search(len(b.answers), func(i int) bool { return b.answers[i].delivery >= delivery })
 }
 
-// left returns how much longer the ack wait of a message lasts after its deadline has passed,
-// because its client has answered earlier messages.
-func (b *buffers) left(seq uint64, wait, now time.Duration) (left time.Duration) {
-	if b == nil {
+// left returns how much of an ack wait is left of a delivery, counted from the last answer to an
+// earlier one.
+func (b *buffer) left(delivery uint64, wait, now time.Duration) time.Duration {
+	n := b.before(delivery)
+	if n == 0 {
 		return 0
 	}
-	place, ok := b.places[seq]
-	if !ok {
-		return 0
+	return wait - (now - b.answers[n-1].last)
+}
+
+// timeInBuffer returns how much longer the ack wait of a message lasts after its deadline has
+// passed, because its client has answered earlier messages.
+func (r *Runner) timeInBuffer(p pendingMsg) time.Duration {
+	to, wait := p.recipient(), r.ackWait(uint64(p.deliveries))
+	if to.buffer != nil {
+		return max(to.buffer.left(p.delivery, wait, r.elapsed), r.buffers.unknown.left(p.delivery, wait, r.elapsed))
 	}
-	for _, of := range [...]*buffer{place.buffer, &b.unknown} {
-		if n := of.before(place.delivery); n > 0 {
-			left = max(left, wait-(now-of.answers[n-1].last))
-		}
-	}
-	return left
+	return 0
 }

@@ -78,10 +78,10 @@ func TestAckWaitInABuffer(t *testing.T) {
 
 // The record of a fast client's answers stays bounded.
 func TestNotesOfAnswersAreBounded(t *testing.T) {
-	const wait = 30 * time.Second
+	cfg := &api.ConsumerConfig{AckWait: 30 * time.Second}
 	var b buffer
 	for i := range 1_000_000 {
-		b.note(uint64(i), time.Duration(i)*time.Millisecond, wait/answersPerWait, wait)
+		b.note(uint64(i), cfg, time.Duration(i)*time.Millisecond)
 		if len(b.answers) > answersPerWait+2 {
 			t.Fatalf("%d notes after %d answers", len(b.answers), i)
 		}

@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"cmp"
 	"strconv"
 	"time"
 
@@ -11,7 +12,7 @@ import (
 
 const (
 	// turnBudget is how many messages one turn may deliver or skip before another runner gets the
-	// worker.
+	// executor.
 	turnBudget = 256
 	// turnBytes is how many bytes one turn may deliver.
 	turnBytes = 1 << 20
@@ -53,7 +54,7 @@ func (r *Runner) deliver(now time.Time) (more bool) {
 	}
 	r.sentInTurn = 0
 	for n := 0; n < turnBudget && r.sentInTurn < turnBytes; n++ {
-		if r.deltas.isFull() || r.withdrawsAll || r.pace.holds(now) {
+		if r.deltas.isFull() || r.withdrawsAll || r.pace.delays(now) {
 			return false
 		}
 		if r.isAtRate() {
@@ -72,7 +73,7 @@ func (r *Runner) deliver(now time.Time) (more bool) {
 		}
 		found := r.deliverOne(w, now)
 		if found == nothing && r.order != nil && w != nil {
-			found = r.deliverToHolder(now)
+			found = r.deliverReservedKey(now)
 		}
 		switch found {
 		case moved:
@@ -116,26 +117,19 @@ func (r *Runner) receiver(now time.Time) (w *request, ok bool) {
 
 func (r *Runner) deliverOne(w *request, now time.Time) outcome {
 	m := &r.scratch.m
-	p, again, found := r.nextMessage(w, m, now)
+	was, found := r.nextMessage(w, m, now)
 	if found != ready {
 		return found
 	}
+	again := was.state != notPending
 	if !again && r.isForAnother(m) {
 		r.passBy(m)
 		return moved
 	}
-	p.deliveries = r.usedDeliveries(p) + 1
-	if p.client, p.resting = (Client{}), false; w != nil {
-		p.client = w.client
-	}
-	cseq := r.state.Delivered.Consumer + 1
-	if !again {
-		p.consumer = cseq
-	}
 	if r.cfg.HeadersOnly {
 		m.Header, m.Data = wire.SetHeader(m.Header, "Nats-Msg-Size", strconv.Itoa(len(m.Data))), nil
 	}
-	reply := r.ackReply(m, uint64(p.deliveries), cseq, again)
+	reply := r.ackReply(m, uint64(r.usedDeliveries(was))+1, r.state.Delivered.Consumer+1, again)
 	size := len(m.Subject) + len(reply) + len(m.Header) + len(m.Data)
 	if w != nil && w.limited && size > w.maxBytes {
 		r.pulls.queue.remove(w)
@@ -146,21 +140,13 @@ func (r *Runner) deliverOne(w *request, now time.Time) outcome {
 		return moved
 	}
 	if again {
-		if r.keys == nil || !r.keys.rule.repeated(m.Seq) {
-			r.dropDue()
-		}
-		if p.sending != notSent {
-			r.env.Counts.Redeliveries.Add(1)
-			r.totals.Redelivered++
-		}
+		r.noteRetry(m.Seq, was)
 	} else if !r.takesAcks {
 		r.totals.Acked++
 	}
-	held := r.mustHold(m.Seq, again)
-	r.noteDelivery(m, p, cseq, held, now)
-	r.buffers.put(m.Seq, cseq, w)
-	r.workers.deliveredTo(m.Seq, w)
-	r.put(w, reply, m, size, held)
+	gated := r.mustGate(m.Seq, again)
+	r.noteDelivery(m, was, w, gated)
+	r.put(w, reply, m, size, gated)
 	r.active = now
 	r.pace.sent(r, m, size, now, again)
 	r.uncheckedBytes += size
@@ -173,40 +159,60 @@ func (r *Runner) deliverOne(w *request, now time.Time) outcome {
 	return moved
 }
 
-// nextMessage reads the next message to deliver into m. Messages that are due for redelivery come
-// first; for these, again is true and p is their pending state.
-func (r *Runner) nextMessage(w *request, m *msg.Message, now time.Time) (p pendingMsg, again bool, found outcome) {
+// nextMessage reads the next message for the pull w into m. p is its state, which is notPending for
+// a first delivery.
+func (r *Runner) nextMessage(w *request, m *msg.Message, now time.Time) (p pendingMsg, found outcome) {
 	if !r.hasRoomForRetry() {
-		return p, false, nothing
+		return p, nothing
 	}
-	if r.sharing != nil {
-		return r.nextByShare(m)
+	seq := r.nextDue(w)
+	if seq == 0 || !r.retryGoesFirst() {
+		if found = r.nextFirst(m, now); found != nothing || seq == 0 {
+			return p, found
+		}
 	}
-	seq, p, again := r.nextRedelivery()
-	if again {
-		return p, true, r.load(seq, p, m)
-	}
-	if r.order != nil {
-		return r.nextInOrder(w, m, now)
-	}
-	return p, false, r.nextNew(m, now)
+	p, _ = r.pending.get(seq)
+	return p, r.loadDue(seq, p, m)
 }
 
-// load reads a message that is due for redelivery. If the stream has deleted the message, the
+// nextDue returns the next message that the pull w may get again, or 0.
+func (r *Runner) nextDue(w *request) uint64 {
+	if r.keys == nil {
+		return r.redeliver.first(&r.pending)
+	}
+	return cmp.Or(r.redeliver.first(&r.pending), r.keys.rule.nextDue(w))
+}
+
+// retryGoesFirst reports whether the message of nextDue goes before the next first delivery.
+func (r *Runner) retryGoesFirst() bool {
+	s := r.sharing
+	return s == nil || len(s.fresh) == 0 || !s.fresh[0].before(s.again[0].standing)
+}
+
+// noteRetry counts the redelivery of a message whose state was p.
+func (r *Runner) noteRetry(seq uint64, p pendingMsg) {
+	if r.keys != nil {
+		r.keys.rule.repeated(seq)
+	}
+	if p.sending != notSent {
+		r.env.Counts.Redeliveries.Add(1)
+		r.totals.Redelivered++
+	}
+}
+
+// loadDue reads a message that is due for redelivery. If the stream has deleted the message, the
 // runner stops waiting for its ack.
-func (r *Runner) load(seq uint64, p pendingMsg, m *msg.Message) outcome {
+func (r *Runner) loadDue(seq uint64, p pendingMsg, m *msg.Message) outcome {
+	if r.isLastDelivery(p) { // max_deliver was lowered since the message became due
+		r.exceed(seq, p)
+		return moved
+	}
 	ok, err := r.env.Store.Load(seq, m, r.scratch.buf)
 	switch {
 	case err != nil:
 		return r.unreadable(seq, err)
 	case !ok:
-		if !r.note(seq, withClient) {
-			r.dropDue()
-		}
-		if !r.keepForLetter(seq, p) {
-			r.forget(seq, p)
-			r.lose(seq, p)
-		}
+		r.dropMissing(seq, p)
 		return moved
 	}
 	r.scratch.fit()
@@ -221,19 +227,23 @@ func (r *Runner) unreadable(seq uint64, err error) outcome {
 	return waits
 }
 
-// nextNew reads the next message that was never delivered, if max_ack_pending and the replay speed
+// nextFirst reads the next message that was never delivered, if max_ack_pending and the replay speed
 // allow its delivery now.
-func (r *Runner) nextNew(m *msg.Message, now time.Time) outcome {
-	if r.reserved.inherited > 0 {
+func (r *Runner) nextFirst(m *msg.Message, now time.Time) outcome {
+	switch {
+	case r.reserved.inherited > 0:
 		return waits // for the next attempt of inheritReserved
-	}
-	if r.ackRoom() == 0 {
+	case r.ackRoom() == 0:
 		return nothing
+	case r.sharing != nil:
+		return r.nextByShare(m)
+	case r.order != nil:
+		return r.nextInOrder(m, now)
 	}
 	if found := r.readNew(m); found != ready {
 		return found
 	}
-	if r.pace.holdsMsg(r, m, now) {
+	if r.pace.delaysMsg(r, m, now) {
 		return waits
 	}
 	return ready
@@ -252,32 +262,28 @@ func (r *Runner) readNew(m *msg.Message) outcome {
 	return ready
 }
 
-// noteDelivery records a delivery in the runner's own state and in the next delta. Every delivery
-// gets a new consumer sequence, but a pending message keeps the sequence of its first delivery.
-func (r *Runner) noteDelivery(m *msg.Message, p pendingMsg, cseq uint64, held bool, now time.Time) {
-	r.state.Delivered.Consumer = cseq
-	first := p.consumer == cseq
-	inDoubt := held && r.acksAll() && (first || p.sending != wasSent)
-	p.sending = wasSent
-	if inDoubt {
-		p.sending = maybeSent
-	}
+// noteDelivery records a delivery in the runner's own state and in the next delta. was is the state
+// of the message before, and w is nil unless a known pull gets it. Every delivery gets a new
+// consumer sequence.
+func (r *Runner) noteDelivery(m *msg.Message, was pendingMsg, w *request, gated bool) {
+	r.state.Delivered.Consumer++
+	cseq, first := r.state.Delivered.Consumer, was.state == notPending
+	p := pendingMsg{consumer: was.consumer, delivery: cseq, deliveries: r.usedDeliveries(was) + 1, state: atGate}
 	if first {
+		p.consumer = cseq
 		r.firstInTurn++
 		r.advance(m)
-		if r.takesAcks {
-			r.pending.add(m.Seq)
-		}
 	}
 	if r.takesAcks {
-		p.sent = now.UnixNano()
-		p.deadline = r.deadline(p.sent, uint64(p.deliveries))
-		if held {
-			p.deadline = heldBack
+		p.sent, p.to = r.now.UnixNano(), r.recipientOf(w)
+		if !gated {
+			p.state, p.deadline = inFlight, r.deadline(p.sent, uint64(p.deliveries))
+		} else if r.acksAll() && (first || was.sending != wasSent) {
+			p.sending = maybeSent
 		}
-		r.pending.set(m.Seq, p)
+		r.change(m.Seq, was, p)
 	}
-	r.deltas.recordDelivery(cseq, m.Seq, &p)
+	r.deltas.recordDelivery(m.Seq, &p)
 }
 
 // advance takes a message that is delivered for the first time off the undelivered ones.
@@ -294,8 +300,8 @@ func (r *Runner) advance(m *msg.Message) {
 	}
 }
 
-// put sends m to the client, or holds it back until its delivery is committed.
-func (r *Runner) put(w *request, reply []byte, m *msg.Message, size int, held bool) {
+// put sends m to the client, or keeps it at the gate until its delivery is committed.
+func (r *Runner) put(w *request, reply []byte, m *msg.Message, size int, gated bool) {
 	hdr, data := m.Header, m.Data
 	var to []byte
 	if w == nil {
@@ -313,14 +319,15 @@ func (r *Runner) put(w *request, reply []byte, m *msg.Message, size int, held bo
 	s := r.scratch
 	s.subj = append(s.subj[:0], m.Subject...)
 	rates := r.reserveRates(m.Seq)
-	if !held {
+	if !gated {
 		r.payRates(rates, true)
 		r.send(to, s.subj, reply, hdr, data)
 		return
 	}
-	h := s.newHeld()
-	h.seq, h.pull, h.size, h.to, h.rates = m.Seq, w, size, to, rates
-	r.hold(h, hdr, data)
+	g := s.newGated()
+	g.seq, g.delivery = m.Seq, r.state.Delivered.Consumer
+	g.pull, g.size, g.to, g.rates = w, size, to, rates
+	r.gate(g, hdr, data)
 }
 
 func (r *Runner) send(to, subj, reply, hdr, data []byte) {
@@ -342,7 +349,7 @@ func (r *Runner) heartbeat() []byte {
 		"Nats-Last-Stream", strconv.FormatUint(d.Stream, 10))
 }
 
-// ackReply returns the subject that acknowledges this delivery of m. The result is in the worker's
+// ackReply returns the subject that acknowledges this delivery of m. The result is in the executor's
 // scratch memory.
 func (r *Runner) ackReply(m *msg.Message, deliveries, cseq uint64, again bool) []byte {
 	pending := r.pendingCount()

@@ -10,7 +10,7 @@ import (
 // Limits for the operations that are on their way to the group's leader.
 const (
 	maxUncommittedOps = 8192
-	maxHeldBytes      = 8 << 20 // bytes of held messages; one message may exceed it
+	maxGatedBytes     = 8 << 20 // bytes of gated messages; one message may exceed it
 	maxDeltaOps       = 1024
 	// While this many operations are uncommitted, touches are not recorded. A touch only moves a
 	// redelivery after a change of runner, and a client may cause any number of them.
@@ -42,11 +42,11 @@ type commitAction struct {
 	ops    int           // how many operations the commit takes off deltaWriter.uncommitted
 	do     func(*Runner) // may be nil
 	ack    *Ack          // an ack to confirm
-	held   *heldMsg      // a message to deliver
+	gated  *gatedMsg     // a message to deliver
 	end    *pullEnd      // a status to send
 }
 
-// recorder gathers operations for the next delta, in the worker's scratch memory. Consecutive
+// recorder gathers operations for the next delta, in the executor's scratch memory. Consecutive
 // operations of one kind form a run, which stays open until another kind follows or the turn ends.
 // So a batch of messages is encoded as one operation.
 type recorder struct {
@@ -113,8 +113,9 @@ func (dw *deltaWriter) recorded() {
 	}
 }
 
-func (dw *deltaWriter) recordDelivery(cseq, seq uint64, p *pendingMsg) {
-	c, s, first := &dw.rec, dw.r.scratch, p.consumer == cseq
+func (dw *deltaWriter) recordDelivery(seq uint64, p *pendingMsg) {
+	c, s := &dw.rec, dw.r.scratch
+	cseq, first := p.delivery, p.consumer == p.delivery
 	switch {
 	case first && dw.r.keys != nil:
 		if len(s.keyed) == 0 {
@@ -197,8 +198,8 @@ func (dw *deltaWriter) act(a *commitAction) {
 	if a.ack != nil {
 		dw.r.scratch.confirmed = append(dw.r.scratch.confirmed, a.ack.Reply)
 	}
-	if a.held != nil {
-		dw.r.release(a.held)
+	if a.gated != nil {
+		dw.r.release(a.gated)
 	}
 	if a.end != nil {
 		dw.r.pulls.publishPullEnd(a.end)
@@ -277,5 +278,5 @@ func (dw *deltaWriter) commitTo(ticket uint64) {
 // isFull reports whether deliveries must wait for commits. Each commit starts a turn, which
 // continues to deliver.
 func (dw *deltaWriter) isFull() bool {
-	return dw.uncommitted >= maxUncommittedOps || dw.r.heldBytes >= maxHeldBytes
+	return dw.uncommitted >= maxUncommittedOps || dw.r.gatedBytes >= maxGatedBytes
 }

@@ -22,7 +22,7 @@ func (r *Runner) Disagreement(c *consumer.Consumer) (text string) {
 		switch here, ok := r.pending.get(p.Seq); {
 		case !ok:
 			text = fmt.Sprintf("message %d is pending, the runner does not know it", p.Seq)
-		case dead != (here.deadline == givenUp):
+		case dead != (here.state == givenUp):
 			text = fmt.Sprintf("message %d was given up: %t, the runner thinks otherwise", p.Seq, dead)
 		}
 		return text == ""

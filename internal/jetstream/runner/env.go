@@ -9,7 +9,7 @@ import (
 	"weir/internal/state/consumer"
 )
 
-// Env gives a runner access to its node. The methods may be called from any worker, but never while
+// Env gives a runner access to its node. The methods may be called from any executor, but never while
 // a lock of the runner is held.
 type Env struct {
 	Clock base.Clock

@@ -255,17 +255,8 @@ func (w *world) appoint() *Runner {
 	w.unsent = nil
 	c := w.state
 	c.SetRunner(1)
-	st := State{Delivered: SeqPair(c.Delivered), AckFloor: SeqPair(c.AckFloor), Ticket: c.Ticket, LastPerSubject: c.LastPerSubject, Inherits: w.store.State().LastSeq, GivenBefore: c.GivenBefore, Reserved: c.Reserved, LastUsed: w.used,
-		Options: c.Options, Position: c.Position(), Waiting: c.WaitingKeys()}
-	if p := c.Pin; p != nil {
-		st.Pin = Pin{p.ID, time.Unix(0, p.Since)}
-	}
-	c.AscendPending(0, func(p consumer.Pending) bool {
-		by, _ := c.HolderOf(p.Seq)
-		_, dead := c.DeadOf(p.Seq)
-		st.Pending = append(st.Pending, PendingMsg{Stream: p.Seq, Consumer: p.ConsumerSeq, Deliveries: uint64(p.Deliveries), Time: p.Time, Key: p.Key, Resting: p.Resting, Holder: by, Dead: dead})
-		return true
-	})
+	st := StateOf(c)
+	st.Inherits, st.LastUsed = w.store.State().LastSeq, w.used
 	id := Identity{Stream: "S", Consumer: c.Name, ID: 1, Epoch: c.Epoch}
 	r := New(w.env(), w.sched, id, c.Config, st)
 	if w.tune != nil {
@@ -396,8 +387,17 @@ func (o origin) Lost(seq uint64)     { o.w.run.Gone(seq) }
 
 func (w *world) set(f func()) { w.mu.Lock(); f(); w.mu.Unlock() }
 
-// settle waits until the runner has nothing to do before its next deadline.
-func (w *world) settle() { synctest.Wait() }
+// settle waits until the runner has nothing to do before its next deadline. It then checks the
+// runner's parts against each other, unless the stream is so large that this would take long.
+func (w *world) settle() {
+	synctest.Wait()
+	if len(w.store.list) > 3000 {
+		return
+	}
+	if text := w.run.Inconsistency(); text != "" {
+		w.t.Fatal(text)
+	}
+}
 
 // publish stores messages and tells the runner.
 func (w *world) publish(subj string, data ...string) {

@@ -14,9 +14,9 @@ func (r *Runner) needsGate() bool {
 		o != nil && (o.InOrder() || o.DeadLetterExpired || o.Retries() || o.WatchesClients || o.TenantInFlight > 0)
 }
 
-// heldMsg is a delivery that waits for its commit.
-type heldMsg struct {
-	seq                    uint64
+// gatedMsg is a delivery that waits for its commit.
+type gatedMsg struct {
+	seq, delivery          uint64   // the stream and consumer sequences
 	pull                   *request // the pull that gets the message; nil for the deliver subject
 	size                   int      // bytes, as counted for max_bytes and flow control
 	rates                  rateTicket
@@ -26,96 +26,92 @@ type heldMsg struct {
 }
 
 const (
-	maxFreeHeld     = 256
-	maxFreeHeldSize = 2 << 10 // the largest buffer that is kept for reuse, in bytes
+	maxFreeGated     = 256
+	maxFreeGatedSize = 2 << 10 // the largest buffer that is kept for reuse, in bytes
 )
 
-func (s *scratch) newHeld() *heldMsg {
+func (s *scratch) newGated() *gatedMsg {
 	n := len(s.free)
 	if n == 0 {
-		return new(heldMsg)
+		return new(gatedMsg)
 	}
-	h := s.free[n-1]
+	g := s.free[n-1]
 	s.free = s.free[:n-1]
-	return h
+	return g
 }
 
-func (s *scratch) reuse(h *heldMsg) {
-	if len(s.free) < maxFreeHeld && cap(h.buf) <= maxFreeHeldSize {
-		*h = heldMsg{buf: h.buf[:0]}
-		s.free = append(s.free, h)
+func (s *scratch) reuse(g *gatedMsg) {
+	if len(s.free) < maxFreeGated && cap(g.buf) <= maxFreeGatedSize {
+		*g = gatedMsg{buf: g.buf[:0]}
+		s.free = append(s.free, g)
 	}
 }
 
-// hold keeps a message back until all operations recorded so far are committed. It copies the
+// gate keeps a message back until all operations recorded so far are committed. It copies the
 // message's subject and reply subject from the worker's scratch memory.
-func (r *Runner) hold(h *heldMsg, hdr, data []byte) {
+func (r *Runner) gate(g *gatedMsg, hdr, data []byte) {
 	s := r.scratch
-	h.buf = slices.Grow(h.buf, len(s.subj)+len(s.reply)+len(hdr)+len(data))
+	g.buf = slices.Grow(g.buf, len(s.subj)+len(s.reply)+len(hdr)+len(data))
 	keep := func(b []byte) []byte {
-		at := len(h.buf)
-		h.buf = append(h.buf, b...)
-		return h.buf[at:len(h.buf):len(h.buf)]
+		at := len(g.buf)
+		g.buf = append(g.buf, b...)
+		return g.buf[at:len(g.buf):len(g.buf)]
 	}
-	h.subj, h.reply, h.hdr, h.data = keep(s.subj), keep(s.reply), keep(hdr), keep(data)
-	r.held++
-	r.heldBytes += h.size
-	r.deltas.whenCommitted(commitAction{held: h})
+	g.subj, g.reply, g.hdr, g.data = keep(s.subj), keep(s.reply), keep(hdr), keep(data)
+	r.numGated++
+	r.gatedBytes += g.size
+	r.deltas.whenCommitted(commitAction{gated: g})
 }
 
-// release sends a message that was held back, now that its delivery is committed.
-func (r *Runner) release(h *heldMsg) {
-	r.held--
-	r.heldBytes -= h.size
-	sent := r.unhold(h)
-	if r.payRates(h.rates, sent); sent {
-		r.send(h.to, h.subj, h.reply, h.hdr, h.data)
-		r.scratch.reuse(h)
+// release sends a message from the gate, now that its delivery is committed.
+func (r *Runner) release(g *gatedMsg) {
+	r.numGated--
+	r.gatedBytes -= g.size
+	sent := r.passGate(g)
+	if r.payRates(g.rates, sent); sent {
+		r.send(g.to, g.subj, g.reply, g.hdr, g.data)
+		r.scratch.reuse(g)
 	} else {
-		r.pulls.giveBack(h)
+		r.pulls.giveBack(g)
 	}
-	if r.withdrawsAll && r.held == 0 {
+	if r.withdrawsAll && r.numGated == 0 {
 		r.withdrawsAll = false
-		r.sortRedeliver()
+		r.redeliver.sort()
 	}
 }
 
-// unhold starts the ack wait of a held message that is about to be sent. It returns false if the
+// passGate starts the ack wait of a gated message that is about to be sent. It returns false if the
 // message must not be sent any more. That is so if a client has meanwhile acknowledged or
 // terminated an earlier delivery of it, if a publish holds it, if it has left the stream, or if
 // its delivery is withdrawn.
-func (r *Runner) unhold(h *heldMsg) bool {
-	seq := h.seq
+func (r *Runner) passGate(g *gatedMsg) bool {
+	seq := g.seq
 	p, ok := r.pending.get(seq)
-	if !ok || p.deadline != heldBack {
+	if !ok || p.state != atGate || p.delivery != g.delivery {
 		return false
 	}
 	if p.deliveries == 1 && r.sendsLetters() && r.state.Options.DeadLetterExpired && !has(r.env.Store, seq) {
 		// The message has left the stream. If it left before the delivery was committed, no copy
 		// was kept for a dead letter, and a client must not get it.
-		if !r.keepForLetter(seq, p) {
-			r.forget(seq, p)
-			r.lose(seq, p)
-		}
+		r.dropMissing(seq, p)
 		return false
 	}
-	if r.order != nil && (p.deliveries > 1 || r.retries()) && !r.isPendingInGroup(seq) {
+	if r.order != nil && p.delivery != p.consumer && !r.isPendingInGroup(seq) {
 		return false // it was deleted while it rested, and its key is about to be free
 	}
-	if r.mustWithdraw(h) {
+	if r.mustWithdraw(g) {
 		r.withdraw(seq, p)
 		return false
 	}
 	if p.sending == maybeSent {
-		p.sending = wasSent
 		r.doubts = append(r.doubts, doubt{seq, r.elapsed + doubtTime})
 	}
-	recorded := p.sent
-	p.sent = r.now.UnixNano()
-	p.deadline = r.deadlineAt(seq, r.deadline(p.sent, uint64(p.deliveries)))
-	r.pending.set(seq, p)
-	if r.order != nil && p.sent-recorded > int64(lateDelivery) {
-		r.deltas.recordTouch(seq, p.sent) // so that a runner that takes over does not redeliver the message early
+	now := r.now.UnixNano()
+	next := r.inFlightUntil(p, r.deadline(now, uint64(p.deliveries)))
+	next.sent, next.sending = now, wasSent
+	r.change(seq, p, next)
+	if r.order != nil && now-p.sent > int64(lateDelivery) {
+		r.deltas.recordTouch(seq, now) // so that a runner that takes over does not redeliver the message early
 	}
 	return true
 }
@@ -132,10 +128,10 @@ func has(s Store, seq uint64) bool {
 	return first == seq || err != nil
 }
 
-// publishInOrder publishes a status after the messages that are held back.
+// publishInOrder publishes a status after the gated messages.
 func (r *Runner) publishInOrder(to string, hdr []byte) {
 	switch {
-	case r.held == 0:
+	case r.numGated == 0:
 		r.env.Publish(to, "", hdr, nil)
 	case len(r.deltas.onCommit) < maxAwaited:
 		r.deltas.afterCommit(func(r *Runner) { r.env.Publish(to, "", hdr, nil) })

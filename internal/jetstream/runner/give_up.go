@@ -14,9 +14,6 @@ import (
 // stream (package ackpublish). The runner only decides that a message is given up. From then on the
 // runner does nothing with the message, which stays pending until its dead letter is stored.
 
-// givenUp is a special value of pendingMsg.deadline: the message waits for its dead letter.
-const givenUp = -4
-
 // Reasons why a message is given up.
 const (
 	reasonMaxDeliver = "max_deliver"
@@ -32,7 +29,7 @@ func (r *Runner) sendsLetters() bool {
 
 // giveUp records that a message is given up, so that its dead letter gets stored.
 func (r *Runner) giveUp(seq uint64, p pendingMsg, reason string) {
-	r.setGivenUp(seq, p)
+	r.change(seq, p, p.in(givenUp, 0))
 	d := consumer.Dead{Time: r.now.UnixNano(), Reason: reason}
 	r.deltas.record(func(o *consumer.Ops) { o.GiveUp(seq, d) })
 }
@@ -48,23 +45,24 @@ func (r *Runner) GivenUp(seq uint64) {
 }
 
 func (r *Runner) leftStream(seq uint64, p pendingMsg) {
-	if p.deadline != givenUp {
+	if p.state != givenUp {
 		r.adviseDeleted(seq, p)
 	}
-	r.setGivenUp(seq, p)
+	r.change(seq, p, p.in(givenUp, 0))
 }
 
-// keepForLetter keeps a message pending after it has left the stream, if the group has a copy of it
-// for a dead letter. That way max_ack_pending bounds the number of copies.
-func (r *Runner) keepForLetter(seq uint64, p pendingMsg) (keep bool) {
-	if !r.hasLetters {
-		return false
+// dropMissing ends a pending message that has left the stream. If the group has a copy of it for a
+// dead letter, it stays pending. That way max_ack_pending bounds the number of copies.
+func (r *Runner) dropMissing(seq uint64, p pendingMsg) {
+	hasCopy := false
+	if r.hasLetters {
+		r.env.View(r.id.ID, func(c *consumer.Consumer) { hasCopy = c.HasCopy(seq) })
 	}
-	r.env.View(r.id.ID, func(c *consumer.Consumer) { keep = c.HasCopy(seq) })
-	if keep {
+	if hasCopy {
 		r.leftStream(seq, p)
+	} else {
+		r.lose(seq, p)
 	}
-	return keep
 }
 
 // takeBackAck undoes an ack that came too late: the message had left the stream, and its dead
@@ -78,7 +76,8 @@ func (r *Runner) takeBackAck(seq uint64) {
 	}
 	r.env.View(r.id.ID, func(c *consumer.Consumer) {
 		if p, ok := c.PendingOf(seq); ok {
-			r.pending.set(seq, pendingMsg{consumer: p.ConsumerSeq, deliveries: p.Deliveries, sent: p.Time, deadline: givenUp})
+			was, _ := r.pending.get(seq)
+			r.change(seq, was, pendingMsg{consumer: p.ConsumerSeq, deliveries: p.Deliveries, sent: p.Time, state: givenUp})
 		}
 	})
 }
@@ -91,13 +90,7 @@ func newEnded() base.Recent[uint64, struct{}] {
 
 func (r *Runner) isGivenUp(seq uint64) bool {
 	p, ok := r.pending.get(seq)
-	return ok && p.deadline == givenUp
-}
-
-func (r *Runner) setGivenUp(seq uint64, p pendingMsg) {
-	p.deadline, p.resting = givenUp, false
-	r.pending.set(seq, p)
-	r.note(seq, postponed) // the message still blocks its key, but no client has it
+	return ok && p.state == givenUp
 }
 
 // ackOfGivenUp handles an ack of any kind for a message that was given up. The ack comes too late

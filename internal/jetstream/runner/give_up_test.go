@@ -218,3 +218,22 @@ func TestLeftBeforeItsDelivery(t *testing.T) {
 		})
 	}
 }
+
+// An ack turns out to be too late after the idle runner has freed its memory.
+func TestAckIsTakenBackAfterIdleTime(t *testing.T) {
+	bubble(t, expiredToo(api.ConsumerConfig{}), func(w *world) {
+		w.publish("s", make([]string, 100)...)
+		w.pull("a", "100")
+		w.set(func() { w.stalled = true })
+		for seq := range uint64(100) {
+			w.ack(1, seq+1, seq+1, "", "")
+		}
+		w.evict(1)
+		w.set(func() { w.state.Take(1, other) })
+		w.after(idleShrink + time.Second)
+		w.resume()
+		if n := w.run.Status().AckPending; n != 1 {
+			t.Errorf("%d messages are pending", n)
+		}
+	})
+}

@@ -45,7 +45,7 @@ func (l *ackList) release() {
 	}
 }
 
-// scratch is a worker's memory, lent to the runner that it runs.
+// scratch is an executor's memory, lent to the runner that it runs.
 type scratch struct {
 	m           msg.Message
 	buf         []byte // Header and Data of m point into it
@@ -71,10 +71,10 @@ type scratch struct {
 	confirmed []string
 	// synced are the callbacks of Sync, which are called at the end of this turn.
 	synced []func()
-	free   []*heldMsg // held messages that were sent, kept for reuse
+	free   []*gatedMsg // gated messages that were sent, kept for reuse
 }
 
-// The initial and the largest size of a worker's read buffers.
+// The initial and the largest size of an executor's read buffers.
 const (
 	minReadBuf = 256 << 10
 	maxReadBuf = 1 << 20
@@ -161,7 +161,7 @@ func (r *Runner) Close(reason CloseReason) {
 // the waiting pulls and the unconfirmed acks.
 func (r *Runner) ReplaceBy(to *Runner) {
 	r.last(func(r *Runner) {
-		acks := slices.Concat(r.workers.receipts(&r.pending), r.pulls.recall(), r.postponed)
+		acks := slices.Concat(r.workers.receipts(), r.pulls.recall(), r.postponed)
 		pulls, pin := r.pulls.queue.list, r.pin.pinState
 		r.done = true
 		to.post(func(r *Runner) { r.takeOver(pulls, acks, pin) })

@@ -422,7 +422,7 @@ func (m *jobsModel) heal() {
 	w.after(time.Second)
 	w.run.Wake()
 	w.settle()
-	if r := w.run; len(r.workers.of) > 0 || r.rate.reserved != 0 || r.keys != nil && len(r.keys.keys)+r.keys.queued+r.keys.lagging > 0 ||
+	if r := w.run; r.workers.known > 0 || r.rate.reserved != 0 || r.keys != nil && len(r.keys.keys)+r.keys.queued+r.keys.lagging > 0 ||
 		r.sharing != nil && len(r.sharing.tenants)+len(r.sharing.pending)+len(r.sharing.fresh)+len(r.sharing.again) > 0 {
 		w.t.Errorf("the runner keeps state of finished messages")
 	}

@@ -31,31 +31,23 @@ type keyQueues struct {
 }
 
 // keyRule decides which key is served next, and forgets the keys that have no message. It is an
-// order or a sharing. Methods that return a bool return false if the message has no key.
+// order or a sharing.
 type keyRule interface {
 	// offer is called when the waiting messages of a key have changed.
 	offer(q *keyQueue)
-	// hold adds a pending message, which is with a client.
-	hold(seq uint64, key consumer.Key)
-	// delivered records the first delivery of the message that keyQueues.next has.
+	// adopt adds a message that an earlier runner has delivered, and delivered the message that
+	// keyQueues.next has. Both are in flight then.
+	adopt(seq uint64, key consumer.Key)
 	delivered(seq uint64)
-	// note sets the state of a pending message, and repeated records its redelivery.
-	note(seq uint64, s heldState) bool
-	repeated(seq uint64) bool
-	// settle records that a message is no longer pending.
-	settle(seq uint64)
-	// numDue counts the messages that are to be delivered again.
-	numDue() int
+	// nextDue begins the choice of a message for the pull w, which is nil for the deliver subject.
+	// It returns the next message that may be delivered again, or 0.
+	nextDue(w *request) uint64
+	// repeated records that a key was served by a redelivery. change follows.
+	repeated(seq uint64)
+	// change sets the state of a message, as of msgState.forKey. It returns false if the message
+	// has no key.
+	change(seq uint64, s msgState) bool
 }
-
-// heldState is the state of a pending message.
-type heldState byte
-
-const (
-	withClient heldState = iota
-	postponed            // it waits for its retry or its dead letter
-	due                  // to be delivered again
-)
 
 // keyQueue is the state of a key that has pending messages, or messages that wait to be delivered.
 type keyQueue struct {
@@ -86,9 +78,9 @@ func (r *Runner) startKeys(st *State) {
 		r.sharing = newSharing(k, &r.turnClock, st.Waiting)
 	}
 	for _, p := range st.Pending {
-		k.rule.hold(p.Stream, p.Key)
+		k.rule.adopt(p.Seq, p.Key)
 	}
-	// In this order the keys take their turns, so that one scan finds the messages of all.
+	// In this order the keys are served, so that one scan finds the messages of all.
 	slices.SortFunc(st.Waiting, func(a, b consumer.WaitingKey) int { return cmp.Compare(a.First, b.First) })
 	for _, w := range st.Waiting {
 		q := k.queue(w.Key)
@@ -197,16 +189,6 @@ func (r *Runner) loadWaiting(q *keyQueue, m *msg.Message) outcome {
 	r.scratch.fit()
 	k.next, k.nextKey = q, q.key
 	return ready
-}
-
-// loadDue reads a message of a key for its redelivery. max_deliver may have been lowered since the
-// message became due.
-func (r *Runner) loadDue(seq uint64, m *msg.Message) (p pendingMsg, again bool, found outcome) {
-	if p, _ = r.pending.get(seq); r.isLastDelivery(p) {
-		r.exceed(seq, p)
-		return p, true, moved
-	}
-	return p, true, r.load(seq, p, m)
 }
 
 // hasChanged reports whether messages were passed over, or found to be gone, since the last delta.

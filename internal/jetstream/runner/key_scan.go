@@ -10,7 +10,7 @@ const (
 	subjectsForOne  = 4
 )
 
-// endsTurn reports whether this turn has looked at maxReadsPerTurn messages, so that the worker
+// endsTurn reports whether this turn has looked at maxReadsPerTurn messages, so that the executor
 // goes to another runner. It then resets the count for the next turn.
 func (k *keyQueues) endsTurn() bool {
 	if k == nil || k.looked < maxReadsPerTurn {

@@ -72,10 +72,10 @@ func (u *unread) nextLast(m *msg.Message, buf []byte) (bool, error) {
 	return ok, err
 }
 
-// settleLasts drops deleted messages from the list until it is certain whether more than one
+// trimLasts drops deleted messages from the list until it is certain whether more than one
 // message is left. Clients take a pending count of 0 as the sign that they have the last message,
 // so that count must be exact. Larger counts may be too high.
-func (u *unread) settleLasts() error {
+func (u *unread) trimLasts() error {
 	c := &u.lasts
 	for there := 0; there < 2; {
 		if err := u.findLasts(); err != nil {

@@ -26,7 +26,7 @@ func (b *mailbox) takeInbox() (in inbox, ok bool) {
 	return in, !b.closed
 }
 
-// post queues an event and asks for a worker.
+// post queues an event and asks for an executor.
 func (b *mailbox) post(event func(*Runner)) {
 	b.mu.Lock()
 	if b.closed {

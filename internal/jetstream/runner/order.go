@@ -10,7 +10,7 @@ import (
 
 const (
 	// orderStep is how many messages one search reads to find a deliverable message, before other
-	// work gets its turn.
+	// work is done.
 	orderStep = 256
 	// busyInARow is the number of consecutive messages with busy keys after which only subjects are
 	// read.
@@ -19,13 +19,13 @@ const (
 	maxOrderSeqs = 64 << 10
 	// minWaitingKeys is how many keys may have waiting messages even if few messages are pending.
 	minWaitingKeys = 1024
-	// lateDelivery is how long after its recorded time a held message may be sent. If it is sent
+	// lateDelivery is how long after its recorded time a gated message may be sent. If it is sent
 	// later, the new time is recorded. compat(0.3.0): its runners would end the ack wait too early
 	// otherwise.
 	lateDelivery = 100 * time.Millisecond
-	// keysPerTurn is the number of deliveries within which a key is not served twice, as long as
+	// keysPerRound is the number of deliveries within which a key is not served twice, as long as
 	// other keys may have messages.
-	keysPerTurn = 64
+	keysPerRound = 64
 )
 
 // order is the keyRule of weir.order_by. It reads the stream from unread.next on, delivers the
@@ -36,12 +36,11 @@ type order struct {
 	pending map[uint64]*keyQueue // by sequence of the pending message
 	again   lobby                // keys with a message that is to be delivered again
 	ready   lobby                // keys with waiting messages that may be delivered
-	failed  int                  // messages that are to be delivered again
 
 	client  string // the reply subject of the pull that gets the next delivery
 	readsOn bool   // new messages come before the queues in the next delivery
 
-	served     [2 * keysPerTurn]servedKey // recently served keys; keys may collide in a slot
+	served     [2 * keysPerRound]servedKey // recently served keys; keys may collide in a slot
 	deliveries uint64
 }
 
@@ -57,120 +56,98 @@ func newOrder(k *keyQueues) *order {
 	return o
 }
 
-// hold records that the current client was given a message of a key.
-func (o *order) hold(seq uint64, key consumer.Key) {
+// adopt records that the current client was given a message of a key.
+func (o *order) adopt(seq uint64, key consumer.Key) {
 	if key != consumer.NoKey {
 		q := o.queue(key)
-		q.held, q.client = append(q.held, heldOfKey{seq: seq}), o.client
+		q.msgs, q.client = append(q.msgs, pendingOfKey{seq, inFlight}), o.client
 		o.pending[seq] = q
 	}
 }
 
-// settle records that a message is no longer pending, so that the next message of its key may be
-// delivered.
-func (o *order) settle(seq uint64) {
+func (o *order) change(seq uint64, s msgState) bool {
 	q := o.pending[seq]
 	if q == nil {
-		return
-	}
-	o.change(q, seq, withClient)
-	delete(o.pending, seq)
-	q.held = slices.DeleteFunc(q.held, func(h heldOfKey) bool { return h.seq == seq })
-	o.offer(q)
-}
-
-// note sets the state of a pending message. It returns false if the message has no key.
-func (o *order) note(seq uint64, s heldState) bool {
-	if o.pending[seq] == nil {
 		return false
 	}
-	q := o.pending[seq]
-	o.change(q, seq, s)
+	i := slices.IndexFunc(q.msgs, func(m pendingOfKey) bool { return m.seq == seq })
+	q.msgs[i].state = s
+	if s == notPending {
+		delete(o.pending, seq)
+		q.msgs = slices.Delete(q.msgs, i, i+1)
+	}
 	o.offer(q)
 	return true
 }
 
-func (o *order) change(q *keyQueue, seq uint64, s heldState) {
-	for i := range q.held {
-		h := &q.held[i]
-		if h.seq != seq {
-			continue
-		}
-		if h.state == due {
-			o.failed--
-		}
-		if h.state = s; s == due {
-			o.failed++
-		}
+// repeated reserves the key of a message for the current client.
+func (o *order) repeated(seq uint64) {
+	if q := o.pending[seq]; q != nil {
+		q.client = o.client
+		q.leave()
 	}
 }
 
-// repeated records that a message was redelivered to the current client. It returns false if the
-// message has no key.
-func (o *order) repeated(seq uint64) bool {
-	if o.pending[seq] == nil {
-		return false
+func (o *order) nextDue(w *request) uint64 {
+	o.client = ""
+	if w != nil {
+		o.client = w.reply
 	}
-	q := o.pending[seq]
-	q.client = o.client
-	q.leave()
-	return o.note(seq, withClient)
+	if q := o.again.first(o.client, true); q != nil {
+		return q.again()
+	}
+	return 0
 }
 
 // offer puts a key into a lobby if one of its messages may be delivered, and takes it out
 // otherwise. It forgets a key that has no pending or waiting message.
 func (o *order) offer(q *keyQueue) {
-	switch {
-	case q.again() != 0:
-		o.again.enter(q)
-	case q.count > 0 && q.mayGetMore(o.options.OrderInFlight):
-		o.ready.enter(q)
-	default:
+	if l := o.lobbyOf(q); l != nil {
+		l.enter(q)
+	} else {
 		q.leave()
 	}
-	if q.count == 0 && len(q.held) == 0 {
+	if q.count == 0 && len(q.msgs) == 0 {
 		delete(o.keys, q.key)
 	}
 }
 
-func (o *order) numDue() int { return o.failed }
+// lobbyOf returns the lobby in which a key belongs, or nil.
+func (o *order) lobbyOf(q *keyQueue) *lobby {
+	switch {
+	case q.again() != 0:
+		return &o.again
+	case q.count > 0 && q.mayGetMore(o.options.OrderInFlight):
+		return &o.ready
+	}
+	return nil
+}
 
 // isFull reports whether no further key may get waiting messages. Their number is bounded because
 // the replicated state lists every such key.
 func (o *order) isFull() bool { return o.lagging >= max(minWaitingKeys, 2*len(o.pending)) }
 
-// hadTurn reports whether a key was served within the last keysPerTurn deliveries.
-func (o *order) hadTurn(key consumer.Key) bool {
+// wasJustServed reports whether a key was served within the last keysPerRound deliveries.
+func (o *order) wasJustServed(key consumer.Key) bool {
 	t := &o.served[key%consumer.Key(len(o.served))]
-	return t.key == key && key != consumer.NoKey && t.at+keysPerTurn > o.deliveries
+	return t.key == key && key != consumer.NoKey && t.at+keysPerRound > o.deliveries
 }
 
-func (o *order) noteTurn(key consumer.Key) {
+func (o *order) noteServed(key consumer.Key) {
 	o.deliveries++
 	o.served[key%consumer.Key(len(o.served))] = servedKey{key, o.deliveries}
 }
 
-// nextInOrder reads the next message that the pull w may get. Messages that are due for redelivery
-// come first; for these, again is true and p is their pending state.
-func (r *Runner) nextInOrder(w *request, m *msg.Message, now time.Time) (p pendingMsg, again bool, found outcome) {
-	o := r.order
-	if o.client = ""; w != nil {
-		o.client = w.reply
-	}
-	if q := o.again.first(o.client, true); q != nil {
-		return r.loadDue(q.again(), m)
-	}
-	if r.ackRoom() == 0 {
-		return p, false, nothing
-	}
+// nextInOrder reads the next message that the current client may get for the first time.
+func (r *Runner) nextInOrder(m *msg.Message, now time.Time) outcome {
 	first, second := r.nextWaiting, r.readOn
-	if o.readsOn {
+	if r.order.readsOn {
 		first, second = second, first
 	}
-	if found = first(m, now); found == nothing {
-		found = second(m, now)
+	if found := first(m, now); found != nothing {
+		return found
 	}
-	return p, false, found
+	return second(m, now)
 }
 
 // readOn reads the stream from the position on, until it finds a message whose key is free.
@@ -186,8 +163,8 @@ func (r *Runner) readOn(m *msg.Message, now time.Time) outcome {
 		key := o.options.KeyOf(m.Subject, m.Header)
 		q := o.keys[key]
 		free := q == nil || q.count == 0 && q.mayGetMore(o.options.OrderInFlight) && (q.client == o.client || !q.atClient())
-		if free && (!o.hadTurn(key) || o.isFull() || r.countFrom(r.next) <= 1) {
-			if r.pace.holdsMsg(r, m, now) {
+		if free && (!o.wasJustServed(key) || o.isFull() || r.countFrom(r.next) <= 1) {
+			if r.pace.delaysMsg(r, m, now) {
 				return waits
 			}
 			o.next, o.nextKey = nil, key
@@ -227,7 +204,7 @@ func (r *Runner) passBusy() error {
 	return err
 }
 
-// nextWaiting reads the next message of the waiting key whose turn it is.
+// nextWaiting reads the next message of the waiting key that is served next.
 func (r *Runner) nextWaiting(m *msg.Message, now time.Time) outcome {
 	o := r.order
 	q := o.ready.first(o.client, o.deliveries%2 == 0)
@@ -236,7 +213,7 @@ func (r *Runner) nextWaiting(m *msg.Message, now time.Time) outcome {
 	}
 	if len(q.seqs) == 0 {
 		found := r.rescanForKey(q)
-		if len(q.seqs) == 0 && q.count > 0 { // none found yet: let other keys have their turn
+		if len(q.seqs) == 0 && q.count > 0 { // none found yet: serve other keys meanwhile
 			q.leave()
 			o.offer(q)
 			o.readsOn = true
@@ -244,7 +221,7 @@ func (r *Runner) nextWaiting(m *msg.Message, now time.Time) outcome {
 		return found
 	}
 	found := r.loadWaiting(q, m)
-	if found == ready && r.pace.holdsMsg(r, m, now) {
+	if found == ready && r.pace.delaysMsg(r, m, now) {
 		return waits
 	}
 	return found
@@ -252,8 +229,8 @@ func (r *Runner) nextWaiting(m *msg.Message, now time.Time) outcome {
 
 // delivered records the first delivery of the message that nextInOrder found.
 func (o *order) delivered(seq uint64) {
-	o.hold(seq, o.nextKey)
-	o.noteTurn(o.nextKey)
+	o.adopt(seq, o.nextKey)
+	o.noteServed(o.nextKey)
 	if o.readsOn = o.next != nil; o.readsOn {
 		o.next.leave()
 		o.shift(o.next)
@@ -261,9 +238,9 @@ func (o *order) delivered(seq uint64) {
 	}
 }
 
-// deliverToHolder serves a key that is reserved for the client that works on its messages, if a
+// deliverReservedKey serves a key that is reserved for the client that works on its messages, if a
 // pull of that client waits.
-func (r *Runner) deliverToHolder(now time.Time) outcome {
+func (r *Runner) deliverReservedKey(now time.Time) outcome {
 	o, hasRoom := r.order, r.ackRoom() != 0
 	if len(o.again.only) == 0 && len(o.ready.only) == 0 {
 		return nothing

@@ -8,65 +8,65 @@ import (
 
 // keyOrder is what an order by key adds to a keyQueue.
 type keyOrder struct {
-	held   []heldOfKey // pending messages, ascending
-	client string      // the reply subject of the pull that got the last pending message
-	in     *turns      // the list in which the key waits for a client, or nil
-	lobby  *lobby      // the lobby that has this list
-	ticket uint64      // identifies the key's current entry in that list
+	msgs   []pendingOfKey // pending messages, ascending
+	client string         // the reply subject of the pull that got the last pending message
+	in     *line          // the list in which the key waits for a client, or nil
+	lobby  *lobby         // the lobby that has this list
+	stamp  uint64         // identifies the key's current entry in that list
 }
 
-// heldOfKey is a pending message of a key.
-type heldOfKey struct {
+// pendingOfKey is a pending message of a key.
+type pendingOfKey struct {
 	seq   uint64
-	state heldState
+	state msgState
 }
 
 // atClient reports whether a client works on messages of the key. Meanwhile no other client may get
 // a message of the key.
 func (q *keyQueue) atClient() bool {
-	return slices.ContainsFunc(q.held, func(h heldOfKey) bool { return h.state == withClient })
+	return slices.ContainsFunc(q.msgs, func(m pendingOfKey) bool { return m.state == inFlight })
 }
 
 // again returns the key's message that may be redelivered now, or 0. A failed message must be
 // delivered before all later messages of its key. So again waits while a client still works on a
 // later message. Then all messages that are still pending are redelivered in order.
 func (q *keyQueue) again() uint64 {
-	i := slices.IndexFunc(q.held, func(h heldOfKey) bool { return h.state != withClient })
-	if i < 0 || q.held[i].state != due {
+	i := slices.IndexFunc(q.msgs, func(m pendingOfKey) bool { return m.state != inFlight })
+	if i < 0 || q.msgs[i].state != due {
 		return 0
 	}
-	for _, later := range q.held[i:] {
-		if later.state == withClient {
+	for _, later := range q.msgs[i:] {
+		if later.state == inFlight {
 			return 0
 		}
 	}
-	return q.held[i].seq
+	return q.msgs[i].seq
 }
 
 // mayGetMore reports whether the key's next undelivered message may be delivered. limit is the most
 // messages of a key that may be pending.
 func (q *keyQueue) mayGetMore(limit int) bool {
-	return len(q.held) < limit && !slices.ContainsFunc(q.held, func(h heldOfKey) bool { return h.state != withClient })
+	return len(q.msgs) < limit && !slices.ContainsFunc(q.msgs, func(m pendingOfKey) bool { return m.state != inFlight })
 }
 
-// turns lists keys that wait for a client, in the order in which they are served.
-type turns struct {
+// line lists keys that wait for a client, in the order in which they are served.
+type line struct {
 	client string
-	list   []turn
+	list   []lineEntry
 	live   int // entries of list that are not stale
 }
 
-// turn is an entry of turns. It is stale if its key has left the list or has a newer ticket.
-type turn struct {
-	q      *keyQueue
-	ticket uint64
+// lineEntry is an entry of line. It is stale if its key has left the list or has a newer stamp.
+type lineEntry struct {
+	q     *keyQueue
+	stamp uint64
 }
 
 // lobby holds the keys that have a message to deliver. Every client may get a message of the keys
 // in any. A key whose messages a client works on is in only, under that client.
 type lobby struct {
-	any  turns
-	only map[string]*turns
+	any  line
+	only map[string]*line
 }
 
 // enter appends a key to the list that it belongs in, unless it is there already.
@@ -74,7 +74,7 @@ func (l *lobby) enter(q *keyQueue) {
 	t := &l.any
 	if q.atClient() {
 		if t = l.only[q.client]; t == nil {
-			t = &turns{client: q.client}
+			t = &line{client: q.client}
 			base.Put(&l.only, q.client, t)
 		}
 	}
@@ -82,10 +82,10 @@ func (l *lobby) enter(q *keyQueue) {
 		return
 	}
 	q.leave()
-	q.ticket++
+	q.stamp++
 	q.in, q.lobby = t, l
 	t.live++
-	t.list = append(t.list, turn{q, q.ticket})
+	t.list = append(t.list, lineEntry{q, q.stamp})
 }
 
 func (q *keyQueue) leave() {
@@ -102,10 +102,10 @@ func (q *keyQueue) leave() {
 	}
 }
 
-// first returns the key whose turn it is, or nil if no key waits.
-func (t *turns) first() *keyQueue {
+// first returns the key that is served next, or nil if no key waits.
+func (t *line) first() *keyQueue {
 	for t != nil && len(t.list) > 0 {
-		if head := t.list[0]; head.q.in == t && head.q.ticket == head.ticket {
+		if head := t.list[0]; head.q.in == t && head.q.stamp == head.stamp {
 			return head.q
 		}
 		t.list = t.list[1:]

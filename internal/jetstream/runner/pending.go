@@ -1,44 +1,20 @@
 package runner
 
 import (
+	"iter"
+	"slices"
 	"time"
 
 	"weir/internal/base"
 )
 
-// pendingMsg is a delivered message and when its ack wait ends.
-type pendingMsg struct {
-	consumer   uint64
-	deadline   int64 // unix ns; 0 while due for redelivery; or heldBack, never, unsettled, givenUp
-	sent       int64 // the time of the last delivery, unix ns; 0 if that is not known
-	deliveries uint32
-	turn       uint32 // identifies its current entry in the redeliver queue
-	client     Client // the client of the last delivery
-	// resting means that the last delivery has failed. The message waits for its deadline, or is
-	// due.
-	resting bool
-	sending sending
-}
-
-// isInFlight reports whether a client has the message, or is about to get it.
-func (p *pendingMsg) isInFlight() bool { return !p.resting && p.deadline != givenUp }
-
-// heldBack is a special value of pendingMsg.deadline: the delivery waits for its commit. Until then
-// the message cannot become due or be delivered again.
-const heldBack = -1
-
-// never is a special value of pendingMsg.deadline: the message waits for its ack without a time
-// limit.
-const never = -2
-
 // pendingSet holds the messages that were delivered and not acknowledged, and
 // when each is due again. The zero value is empty.
 type pendingSet struct {
 	msgs        map[uint64]pendingMsg
-	redelivered int // messages that were delivered more than once
-	due         int // messages that are due for redelivery (deadline 0)
-	resting     int // messages that are resting, including the due ones
-	peak        int // the largest len(msgs) since the map was made
+	redelivered int            // messages that were delivered more than once
+	count       [numStates]int // messages by their state; that of notPending means nothing
+	peak        int            // the largest len(msgs) since the map was made
 
 	// order has the stream sequences in the order of their first delivery. Entries before head, and
 	// entries that are not in msgs, are stale.
@@ -66,7 +42,7 @@ func (s *pendingSet) get(seq uint64) (pendingMsg, bool) {
 	return p, ok
 }
 
-// add appends a newly pending message to order. The caller must call set next.
+// add appends a newly pending message to order.
 func (s *pendingSet) add(seq uint64) {
 	if s.msgs == nil {
 		s.msgs = make(map[uint64]pendingMsg)
@@ -91,46 +67,60 @@ func (s *pendingSet) compactOrder() {
 	s.order, s.head = kept, 0
 }
 
-// set stores the message and, if it has one, its deadline.
-func (s *pendingSet) set(seq uint64, p pendingMsg) {
-	if p.deliveries > 1 || p.resting || s.resting > 0 { // otherwise no sum can change
-		old, ok := s.msgs[seq]
-		s.count(old, ok, -1)
-		s.count(p, true, 1)
+// replace is the part of Runner.change that concerns this set.
+func (s *pendingSet) replace(seq uint64, was, p *pendingMsg) {
+	s.count[was.state]--
+	s.count[p.state]++
+	if was.deliveries > 1 {
+		s.redelivered--
 	}
-	s.msgs[seq] = p
-	s.peak = max(s.peak, len(s.msgs))
-	if p.deadline <= 0 {
+	if p.state == notPending {
+		delete(s.msgs, seq)
 		return
 	}
-	d := deadline{At: uint64(p.deadline), Value: seq}
+	if p.deliveries > 1 {
+		s.redelivered++
+	}
+	if was.state == notPending {
+		s.add(seq)
+	}
+	s.msgs[seq] = *p
+	s.peak = max(s.peak, len(s.msgs))
+	if p.deadline != 0 && p.deadline != was.deadline {
+		s.schedule(deadline{At: uint64(p.deadline), Value: seq})
+	}
+}
+
+func (s *pendingSet) schedule(d deadline) {
 	if n := len(s.rising); n == s.risingHead || s.rising[n-1].At <= d.At {
 		s.rising = append(s.rising, d)
-		return
+	} else {
+		s.odd.Push(d.At, d.Value)
 	}
-	s.odd.Push(d.At, seq)
 	if len(s.odd) > 2*len(s.msgs)+slack {
 		s.compactOdd()
 	}
+	if len(s.rising)-s.risingHead > 2*s.peak+slack { // a slow message is at the head
+		s.rising, s.risingHead = slices.DeleteFunc(s.rising[s.risingHead:], s.stale), 0
+	}
 }
 
-// setClient changes the client of a pending message.
-func (s *pendingSet) setClient(seq uint64, c Client) {
-	p := s.msgs[seq]
-	p.client = c
-	s.msgs[seq] = p
+// numWithClients and numRetries count the messages for which msgState.isWithClient and
+// msgState.awaitsRetry are true.
+func (s *pendingSet) numWithClients() int {
+	return s.count[atGate] + s.count[inFlight] + s.count[onHold]
 }
+func (s *pendingSet) numRetries() int { return s.count[resting] + s.count[due] }
 
-// count adds a message to the sums redelivered, due and resting, or subtracts it if n is -1.
-func (s *pendingSet) count(p pendingMsg, isThere bool, n int) {
-	if isThere && p.deliveries > 1 {
-		s.redelivered += n
-	}
-	if isThere && p.deadline == 0 {
-		s.due += n
-	}
-	if isThere && p.resting {
-		s.resting += n
+// all visits the messages in the order of their first delivery. It may leave out those that were
+// given up. The caller may change and forget messages meanwhile.
+func (s *pendingSet) all() iter.Seq2[uint64, pendingMsg] {
+	return func(yield func(uint64, pendingMsg) bool) {
+		for _, seq := range s.order[s.head:] {
+			if p, ok := s.msgs[seq]; ok && !yield(seq, p) {
+				return
+			}
+		}
 	}
 }
 
@@ -156,11 +146,7 @@ func (s *pendingSet) shift(by time.Duration, visit func(seq uint64, p pendingMsg
 			list[i].At = uint64(base.After(int64(list[i].At), by))
 		}
 	}
-	for _, seq := range s.order[s.head:] {
-		p, ok := s.msgs[seq]
-		if !ok {
-			continue
-		}
+	for seq, p := range s.all() {
 		if p.sent != 0 {
 			p.sent += int64(by)
 		}
@@ -172,18 +158,12 @@ func (s *pendingSet) shift(by time.Duration, visit func(seq uint64, p pendingMsg
 	}
 }
 
-func (s *pendingSet) remove(seq uint64, p pendingMsg) {
-	delete(s.msgs, seq)
-	s.count(p, true, -1)
-}
-
-// removeTo removes all messages up to a sequence, and calls visit for each.
-func (s *pendingSet) removeTo(seq uint64, visit func(seq uint64, p pendingMsg)) {
+// passTo calls visit for all messages up to a sequence. visit must forget each, or give it up.
+func (s *pendingSet) passTo(seq uint64, visit func(seq uint64, p pendingMsg)) {
 	for s.head < len(s.order) && s.order[s.head] <= seq {
 		at := s.order[s.head]
 		s.head++
 		if p, ok := s.msgs[at]; ok {
-			s.remove(at, p)
 			visit(at, p)
 		}
 	}

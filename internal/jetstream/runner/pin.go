@@ -49,9 +49,9 @@ func (p *pin) differs(n *api.ConsumerNextRequest, inbox string) bool {
 // isLostBy reports whether a waiting request names a pin that is not in force any more.
 func (p *pin) isLostBy(w *request) bool { return p.isOn() && w.id != "" && w.id != p.id }
 
-// isHeldBy reports whether w is a request of the pinned client, and the pin is committed. If no
+// belongsTo reports whether w is a request of the pinned client, and the pin is committed. If no
 // client is pinned and there is a message to deliver, w gets the pin.
-func (p *pin) isHeldBy(w *request, now time.Time) bool {
+func (p *pin) belongsTo(w *request, now time.Time) bool {
 	if p.id == "" {
 		if p.r.numDue() == 0 && (p.r.pendingCount() == 0 || p.r.ackRoom() == 0) {
 			return false

@@ -1,8 +1,6 @@
 package runner
 
 import (
-	"time"
-
 	"weir/internal/state/msg"
 )
 
@@ -19,7 +17,7 @@ const maxInherited = maxUncommittedOps + maxDeltaOps
 // Gated deliveries are committed or reserved before they are sent, so a gated runner needs no such
 // proof. A consumer with keys does not deliver in order, and delivers such messages again. No
 // runner inherits messages that clients may have received before the consumer was created or reset.
-func (r *Runner) takeAckOfPredecessor(a *Ack, now time.Time) {
+func (r *Runner) takeAckOfPredecessor(a *Ack) {
 	if a.Stream <= r.state.GivenBefore || a.Stream > r.state.Inherits || r.gated || r.keys != nil || !r.takesAcks {
 		return
 	}
@@ -37,15 +35,14 @@ func (r *Runner) takeAckOfPredecessor(a *Ack, now time.Time) {
 			return
 		}
 		r.scratch.fit()
-		r.takeDeliveryOfPredecessor(m, now)
+		r.takeDeliveryOfPredecessor(m)
 	}
 }
 
-func (r *Runner) takeDeliveryOfPredecessor(m *msg.Message, now time.Time) {
+func (r *Runner) takeDeliveryOfPredecessor(m *msg.Message) {
 	if r.isForAnother(m) {
 		r.passBy(m)
 		return
 	}
-	cseq := r.state.Delivered.Consumer + 1
-	r.noteDelivery(m, pendingMsg{consumer: cseq, deliveries: 1}, cseq, false, now)
+	r.noteDelivery(m, pendingMsg{}, nil, false)
 }

@@ -63,7 +63,7 @@ func (r *Runner) eligible(w *request, now time.Time) bool {
 	case api.PriorityOverflow:
 		return r.overflows(w)
 	case api.PriorityPinned:
-		return r.pin.isHeldBy(w, now)
+		return r.pin.belongsTo(w, now)
 	}
 	return true
 }

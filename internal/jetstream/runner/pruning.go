@@ -8,8 +8,8 @@ import (
 	"weir/internal/state/consumer"
 )
 
-// pruning drops deleted messages from the front of a sharing's queues. A queue would do that in its
-// turn, but a tenant whose backlog was purged must not look like the largest until then.
+// pruning drops deleted messages from the front of a sharing's queues. A queue would do that when it
+// is served, but a tenant whose backlog was purged must not look like the largest until then.
 type pruning struct {
 	keys    []consumer.Key // that are left of the current pass
 	removed uint64         // how many messages the stream had removed when the last pass began

@@ -139,7 +139,7 @@ func (s *pushState) askAgain() {
 func (s *pushState) sendRequest(asked string) {
 	r := s.r
 	hdr, to := wire.StatusBlock(100, "FlowControl Request"), r.cfg.DeliverSubject
-	if r.held == 0 {
+	if r.numGated == 0 {
 		r.env.Publish(to, asked, hdr, nil)
 		return
 	}

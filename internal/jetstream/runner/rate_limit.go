@@ -19,11 +19,11 @@ type rateLimit struct {
 	lastAt  time.Time // when it was delivered
 }
 
-func (p *rateLimit) holds(now time.Time) bool { return p != nil && now.Before(p.until) }
+func (p *rateLimit) delays(now time.Time) bool { return p != nil && now.Before(p.until) }
 
-// holdsMsg reports whether m must wait for its time in a replay at the original speed, and sets
+// delaysMsg reports whether m must wait for its time in a replay at the original speed, and sets
 // until if so.
-func (p *rateLimit) holdsMsg(r *Runner, m *msg.Message, now time.Time) bool {
+func (p *rateLimit) delaysMsg(r *Runner, m *msg.Message, now time.Time) bool {
 	if p == nil || r.cfg.ReplayPolicy != api.ReplayOriginal || p.lastMsg == 0 {
 		return false
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // minInterval is the shortest ack wait, heartbeat interval or inactive threshold that a runner
-// uses. Clients choose these times, and a nanosecond would keep a worker busy with one consumer.
+// uses. Clients choose these times, and a nanosecond would keep an executor busy with one consumer.
 const minInterval = time.Millisecond
 
 // ackWait returns the ack wait of a message that has been delivered the given number of times.
@@ -28,7 +28,7 @@ func ackWait(cfg *api.ConsumerConfig, deliveries uint64) time.Duration {
 // redelivered only after a reset.
 func (r *Runner) deadline(sent int64, deliveries uint64) int64 {
 	if r.cfg.AckPolicy == api.AckFlowControl {
-		return never
+		return 0
 	}
 	return sent + int64(r.ackWait(deliveries))
 }
@@ -44,10 +44,14 @@ func (r *Runner) reconsiderPending(before *api.ConsumerConfig) {
 	if before.AckWait == r.cfg.AckWait && slices.Equal(before.BackOff, r.cfg.BackOff) {
 		return
 	}
-	for _, seq := range r.pending.order[r.pending.head:] {
-		if p, ok := r.pending.get(seq); ok && p.deadline > 0 && !(p.resting && r.state.Options.HasJobs()) {
-			p.deadline = r.deadlineAt(seq, p.deadline+int64(r.ackWait(uint64(p.deliveries))-ackWait(before, uint64(p.deliveries))))
-			r.pending.set(seq, p)
+	for seq, p := range r.pending.all() {
+		at := p.deadline + int64(r.ackWait(uint64(p.deliveries))-ackWait(before, uint64(p.deliveries)))
+		switch {
+		case p.deadline == 0:
+		case p.state == inFlight:
+			r.change(seq, p, r.inFlightUntil(p, max(at, 1)))
+		case !r.state.Options.HasJobs():
+			r.change(seq, p, p.in(resting, max(at, 1)))
 		}
 	}
 }
@@ -58,13 +62,13 @@ func (r *Runner) reconsiderPending(before *api.ConsumerConfig) {
 // connection's subscription may end after the new one has begun, and messages that were sent to the
 // old connection meanwhile are lost.
 func (r *Runner) repeatPending() {
-	for _, seq := range r.pending.order[r.pending.head:] {
-		if p, ok := r.pending.get(seq); ok && p.deadline >= 0 && !(p.resting && r.retries()) {
-			r.due(seq, p)
+	for seq, p := range r.pending.all() {
+		if p.deadline != 0 && !(p.state == resting && r.retries()) {
+			r.makeDue(seq, p)
 		}
 	}
 	// Sort the queue, because it may already have had messages that the client's server gave back.
-	r.sortRedeliver()
+	r.redeliver.sort()
 }
 
 // expireAckWaits fails the deliveries whose ack wait is over, and queues the retries that are due.
@@ -74,19 +78,15 @@ func (r *Runner) expireAckWaits(now time.Time) {
 		if !ok {
 			return
 		}
-		p, ok := r.pending.get(seq)
-		if !ok {
-			continue
-		}
-		if left := r.buffers.left(seq, r.ackWait(uint64(p.deliveries)), r.elapsed); left > 0 {
-			p.deadline = base.After(now.UnixNano(), left)
-			r.pending.set(seq, p)
+		p, _ := r.pending.get(seq)
+		if left := r.timeInBuffer(p); left > 0 {
+			r.change(seq, p, p.in(inFlight, base.After(now.UnixNano(), left)))
 			continue
 		}
 		r.noteWorkEnds(p)
-		switch x := r.workers.holder(seq); {
-		case p.resting:
-			r.due(seq, p)
+		switch x := p.worker(); {
+		case p.state == resting:
+			r.makeDue(seq, p)
 		case x != nil && x.endedAt != 0 && r.jobs.WatchesClients:
 			r.fail(seq, p, endedByDisconnect, 0)
 		default:
@@ -95,62 +95,14 @@ func (r *Runner) expireAckWaits(now time.Time) {
 	}
 }
 
-// due puts a pending message into the redeliver queue, unless it has reached max_deliver.
-func (r *Runner) due(seq uint64, p pendingMsg) {
+// makeDue lets a message wait for a client, unless it has reached max_deliver.
+func (r *Runner) makeDue(seq uint64, p pendingMsg) {
 	if r.isLastDelivery(p) {
 		r.exceed(seq, p)
-		return
-	}
-	if p.deadline != 0 {
-		r.enqueue(seq, p)
+	} else {
+		r.change(seq, p, p.in(due, 0))
 	}
 }
-
-// enqueue makes a message due.
-func (r *Runner) enqueue(seq uint64, p pendingMsg) {
-	r.turns++
-	p.deadline, p.turn, p.resting = 0, r.turns, true
-	r.pending.set(seq, p)
-	if r.note(seq, due) {
-		return
-	}
-	if len(r.redeliver) > 2*r.pending.len()+slack {
-		r.compactRedeliver()
-	}
-	r.redeliver = append(r.redeliver, place{seq, p.turn})
-}
-
-// note tells the parts that follow the pending messages of a message's new state. It returns false
-// if the message has no key.
-func (r *Runner) note(seq uint64, s heldState) bool {
-	if s != withClient {
-		r.buffers.remove(seq)
-		r.workers.remove(seq)
-	}
-	return r.keys != nil && r.keys.rule.note(seq, s)
-}
-
-// forget removes a message from the pending messages, and frees its key.
-func (r *Runner) forget(seq uint64, p pendingMsg) {
-	r.pending.remove(seq, p)
-	r.buffers.remove(seq)
-	r.workers.remove(seq)
-	if r.hasLetters {
-		r.ended.Set(seq, struct{}{}, r.now)
-	}
-	if r.keys != nil {
-		r.keys.rule.settle(seq)
-	}
-}
-
-// place is an entry of the redeliver queue. The entry becomes stale if its message gets more time
-// while it is queued. The message then gets a new entry when it is due again.
-type place struct {
-	seq  uint64
-	turn uint32
-}
-
-func (p *pendingMsg) isQueuedAt(at place) bool { return p.deadline == 0 && p.turn == at.turn }
 
 // exceed gives up a message that has reached max_deliver without an ack.
 func (r *Runner) exceed(seq uint64, p pendingMsg) {
@@ -165,49 +117,8 @@ func (r *Runner) exceed(seq uint64, p pendingMsg) {
 	r.env.Advise(r.id, Event{Kind: EventMaxDeliveries, Stream: seq, Consumer: p.consumer, Deliveries: uint64(p.deliveries)})
 }
 
-// compactRedeliver drops stale entries.
-func (r *Runner) compactRedeliver() {
-	kept := r.redeliver[:0:0]
-	for _, at := range r.redeliver {
-		if p, ok := r.pending.get(at.seq); ok && p.isQueuedAt(at) {
-			kept = append(kept, at)
-		}
-	}
-	r.redeliver = kept
-}
-
-// nextRedelivery returns the first message that is due again.
-func (r *Runner) nextRedelivery() (seq uint64, p pendingMsg, ok bool) {
-	for len(r.redeliver) > 0 {
-		seq = r.redeliver[0].seq
-		p, ok = r.pending.get(seq)
-		if !ok || !p.isQueuedAt(r.redeliver[0]) {
-			r.dropDue()
-			continue
-		}
-		// max_deliver may have been lowered since the message was queued.
-		if r.isLastDelivery(p) {
-			r.dropDue()
-			r.exceed(seq, p)
-			continue
-		}
-		return seq, p, true
-	}
-	r.redeliver = nil
-	return 0, pendingMsg{}, false
-}
-
-// numDue returns how many messages are due for redelivery. Stale entries can make it a little too
-// high.
-func (r *Runner) numDue() int {
-	n := len(r.redeliver)
-	if r.keys != nil {
-		n += r.keys.rule.numDue()
-	}
-	return n
-}
-
-func (r *Runner) dropDue() { r.redeliver = r.redeliver[1:] }
+// numDue returns how many messages are due for redelivery.
+func (r *Runner) numDue() int { return r.pending.count[due] }
 
 // dropGone drops the pending messages before the stream's first sequence, because they need no ack
 // any more. The replicated state may have dropped them already. A consumer with keys is told
@@ -220,17 +131,13 @@ func (r *Runner) dropGone() {
 	if first == 0 {
 		return
 	}
-	r.pending.removeTo(first-1, func(seq uint64, p pendingMsg) {
-		r.workers.remove(seq)
-		if !r.keepForLetter(seq, p) {
-			r.lose(seq, p)
-		}
-	})
+	r.pending.passTo(first-1, r.dropMissing)
 }
 
-// lose notes that a message left the stream before it was acknowledged, and publishes the advisory.
+// lose ends a message that left the stream before it was acknowledged, and publishes the advisory.
 func (r *Runner) lose(seq uint64, p pendingMsg) {
-	if p.deadline == givenUp {
+	r.forget(seq, p)
+	if p.state == givenUp {
 		return
 	}
 	r.noteWorkEnds(p)

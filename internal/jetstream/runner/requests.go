@@ -45,7 +45,8 @@ type request struct {
 	came           time.Time
 	client         Client
 	conn           Connection
-	worker         *worker // nil unless the connection is watched
+	worker         *worker    // nil unless the connection is watched
+	recipient      *recipient // of its last message
 
 	// For priority groups.
 	id                        string // the pin that the request names
@@ -277,16 +278,16 @@ func (wp *waitingPulls) served(w *request, size int, now time.Time) {
 	}
 }
 
-// giveBack returns a held message's share of the batch to its pull, because the message was not
+// giveBack returns a gated message's share of the batch to its pull, because the message was not
 // delivered.
-func (wp *waitingPulls) giveBack(h *heldMsg) {
-	w := h.pull
+func (wp *waitingPulls) giveBack(g *gatedMsg) {
+	w := g.pull
 	if w == nil || w.worker != nil && w.worker.endedAt != 0 && wp.r.jobs.WatchesClients {
 		return
 	}
 	w.batch = max(w.batch, 0) + 1
 	if w.limited {
-		w.maxBytes += h.size
+		w.maxBytes += g.size
 	}
 	open := w.expires.IsZero() || wp.r.now.Before(w.expires)
 	if open && !slices.Contains(wp.queue.list, w) {
@@ -295,25 +296,25 @@ func (wp *waitingPulls) giveBack(h *heldMsg) {
 }
 
 // recall resolves the actions that wait for commits, because the runner is ending and will see no
-// more commits. Pulls get back the share of their held messages, and statuses that end pulls are
+// more commits. Pulls get back the share of their gated messages, and statuses that end pulls are
 // sent. It returns the unconfirmed acks.
 func (wp *waitingPulls) recall() (acks []*Ack) {
 	for _, a := range wp.r.deltas.onCommit {
 		switch {
 		case a.ack != nil:
 			acks = append(acks, a.ack)
-		case a.held != nil:
-			wp.giveBack(a.held)
+		case a.gated != nil:
+			wp.giveBack(a.gated)
 		case a.end != nil:
 			wp.publishPullEnd(a.end)
 		}
 	}
-	return append(acks, wp.r.settlingAcks()...)
+	return append(acks, wp.r.acksOnHold()...)
 }
 
 // passOn sends unconfirmed acks to the next runner on another node, so that it confirms them.
 // Repeating an ack or a termination is harmless. Naks and progress reports would count twice, so
-// they are sent only if they were postponed. Receipts go first, and say who holds which message.
+// they are sent only if they were postponed. Receipts go first, and say who has which message.
 func (wp *waitingPulls) passOn(acks []*Ack) {
 	again := func(a *Ack) {
 		if a.From != nil {
@@ -322,7 +323,7 @@ func (wp *waitingPulls) passOn(acks []*Ack) {
 			wp.r.env.Ack(a.Subject(wp.r.ackPrefix), a.Reply, a.Payload)
 		}
 	}
-	for _, a := range wp.r.workers.receipts(&wp.r.pending) {
+	for _, a := range wp.r.workers.receipts() {
 		again(a)
 	}
 	for _, a := range acks {
@@ -425,7 +426,7 @@ func (wp *waitingPulls) endStatus(w *request, code int, text string) {
 	wp.endPull(w, w.reply, endBlock(w, code, text))
 }
 
-// pullEnd is a status that ends a pull. It waits until the messages that are held back are sent.
+// pullEnd is a status that ends a pull. It waits until the gated messages are sent.
 type pullEnd struct {
 	pull *request // nil if the request was refused at once
 	to   string
@@ -434,7 +435,7 @@ type pullEnd struct {
 
 func (wp *waitingPulls) endPull(w *request, to string, hdr []byte) {
 	switch {
-	case wp.r.held == 0:
+	case wp.r.numGated == 0:
 		wp.r.env.Publish(to, "", hdr, nil)
 	case len(wp.r.deltas.onCommit) < maxAwaited:
 		wp.r.deltas.whenCommitted(commitAction{end: &pullEnd{w, to, hdr}})
@@ -442,7 +443,7 @@ func (wp *waitingPulls) endPull(w *request, to string, hdr []byte) {
 }
 
 // publishPullEnd publishes the status that ends a pull. It does not if the pull is waiting again
-// because a held message was given back.
+// because a gated message was given back.
 func (wp *waitingPulls) publishPullEnd(e *pullEnd) {
 	if e.pull == nil || !slices.Contains(wp.queue.list, e.pull) {
 		wp.r.env.Publish(e.to, "", e.hdr, nil)

@@ -21,7 +21,7 @@ const (
 // The invariant: before a gated runner sends a message, the replicated state has that delivery, or
 // it is the message's first delivery and the replicated reservation covers it. So no message is
 // delivered more often than max_deliver. The price is paid if the runner is lost: the reserved
-// messages that it has not sent lose one delivery, as held messages do. That is why a reservation
+// messages that it has not sent lose one delivery, as gated messages do. That is why a reservation
 // is short, and ends as soon as the consumer slows down or is about to move.
 type reservation struct {
 	// asked is the end of the latest reservation that was recorded, and granted the end of the
@@ -37,10 +37,10 @@ type reservation struct {
 	current, previous int
 }
 
-// mustHold reports whether a delivery has to wait for its commit. A message never overtakes one
-// that is held.
-func (r *Runner) mustHold(seq uint64, again bool) bool {
-	return r.held > 0 || r.gated && (again || seq > r.reserved.granted)
+// mustGate reports whether a delivery has to wait for its commit. A message never overtakes one
+// that is at the gate.
+func (r *Runner) mustGate(seq uint64, again bool) bool {
+	return r.numGated > 0 || r.gated && (again || seq > r.reserved.granted)
 }
 
 // mayReserve reports whether the consumer's settings allow a reservation. With a limit of 1, a
@@ -121,7 +121,7 @@ func (r *Runner) inheritReserved() {
 		if found == nothing || m.Seq > v.inherited {
 			break
 		}
-		r.takeDeliveryOfPredecessor(m, r.now)
+		r.takeDeliveryOfPredecessor(m)
 	}
 	if r.acksAll() && v.inherited > r.state.AckFloor.Stream {
 		r.doubtPending()

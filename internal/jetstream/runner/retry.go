@@ -34,9 +34,9 @@ func (r *Runner) fail(seq uint64, p pendingMsg, how string, delay time.Duration)
 		r.recordRest(seq, p, base.UnixNano(r.now.Add(delay)))
 	}
 	if delay > 0 {
-		r.rest(seq, p, base.UnixNano(r.now.Add(delay)))
+		r.change(seq, p, p.in(resting, base.UnixNano(r.now.Add(delay))))
 	} else {
-		r.due(seq, p)
+		r.makeDue(seq, p)
 	}
 }
 
@@ -49,31 +49,24 @@ func retryDelay(after []time.Duration, seq uint64, deliveries uint32) time.Durat
 	return d + time.Duration(float64(d/10)*float64(h>>40)/(1<<24))
 }
 
-// rest lets a message wait with no client until a time (unix ns).
-func (r *Runner) rest(seq uint64, p pendingMsg, until int64) {
-	p.deadline, p.resting = until, true
-	r.pending.set(seq, p)
-	r.note(seq, postponed)
-}
-
 // recordRest replicates when a message is due again. p is its state before. Only the first record
 // for a delivery is sure to be made, because a client can cause any number of further ones.
 func (r *Runner) recordRest(seq uint64, p pendingMsg, until int64) {
 	switch {
 	case !r.state.Options.HasJobs():
 		r.deltas.recordTouch(seq, until-int64(r.ackWait(uint64(p.deliveries))))
-	case !p.resting || r.deltas.uncommitted < maxUncommittedTouches:
+	case !p.state.awaitsRetry() || r.deltas.uncommitted < maxUncommittedTouches:
 		r.deltas.recordAs(shared, func(o *consumer.Ops) { o.Rest(seq, until) })
 	}
 }
 
 // recordAttempt replicates how a delivery has ended, if a dead letter may need to say so.
 func (r *Runner) recordAttempt(seq uint64, p pendingMsg, how string) {
-	if !r.sendsLetters() || p.resting || !r.env.KnowsRecentOps() {
+	if !r.sendsLetters() || p.state.awaitsRetry() || !r.env.KnowsRecentOps() {
 		return
 	}
 	a := consumer.Attempt{Delivery: p.deliveries, Time: r.now.UnixNano(), Ended: how}
-	if x := r.workers.holder(seq); x != nil {
+	if x := p.worker(); x != nil {
 		a.Client = x.name
 	}
 	r.deltas.recordAs(shared, func(o *consumer.Ops) { o.Failed(seq, a) })
@@ -93,11 +86,11 @@ func (r *Runner) numAckPending() int {
 	if !r.retries() {
 		return r.pending.len()
 	}
-	return r.pending.len() - min(r.pending.resting, r.maxRetries)
+	return r.pending.len() - min(r.pending.numRetries(), r.maxRetries)
 }
 
 // hasRoomForRetry reports whether max_ack_pending allows a redelivery. The retries beyond
 // maxRetries do not count here, or none of them could ever be delivered.
 func (r *Runner) hasRoomForRetry() bool {
-	return !r.retries() || r.cfg.MaxAckPending <= 0 || r.pending.len()-r.pending.resting < r.cfg.MaxAckPending
+	return !r.retries() || r.cfg.MaxAckPending <= 0 || r.pending.len()-r.pending.numRetries() < r.cfg.MaxAckPending
 }

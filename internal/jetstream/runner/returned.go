@@ -30,7 +30,7 @@ func (r *Runner) passBy(m *msg.Message) {
 	r.advance(m)
 	now, cseq := r.now.UnixNano(), r.state.Delivered.Consumer
 	if r.keys != nil {
-		r.keys.rule.settle(m.Seq)
+		r.keys.rule.change(m.Seq, notPending)
 	}
 	r.deltas.recordAs(shared, func(o *consumer.Ops) {
 		if r.keys != nil {

@@ -50,61 +50,10 @@ type Identity struct {
 	Scope string
 }
 
-// State is the part of a consumer's replicated state that a runner starts from.
-type State struct {
-	Delivered, AckFloor SeqPair
-	Pending             []PendingMsg // by ascending stream sequence
-	Ticket              uint64       // of the last delta applied in the runner's epoch
-	// LastPerSubject bounds a last_per_subject start: up to this sequence, only
-	// messages that are the last of their subject are delivered. 0: no bound.
-	LastPerSubject uint64
-	// Inherits is the highest sequence that an earlier runner may have delivered without committing
-	// the delivery.
-	Inherits uint64
-	// Reserved is the end of the previous runner's reservation, or 0.
-	Reserved uint64
-	// GivenBefore is the highest sequence that clients may have received before the consumer was
-	// reset, or from an earlier consumer of the same name. An ack of such a message does not prove
-	// a delivery by this consumer.
-	GivenBefore uint64
-	Pin         Pin
-	// Options are the consumer's weir.* options, or nil. If it has keys, Position is the
-	// sequence up to which messages were delivered or passed over, and Waiting lists the keys that
-	// have messages that were passed over.
-	Options  *consumer.Options
-	Position uint64
-	Waiting  []consumer.WaitingKey
-	// LastUsed is when the consumer was last used, as far as the group knows.
-	LastUsed time.Time
-}
-
-// Pin is the pinned client of a consumer's priority group; the zero value is none.
-type Pin struct {
-	ID    string
-	Since time.Time
-}
-
-// SeqPair is a consumer sequence and the stream sequence it stands for.
-type SeqPair struct{ Consumer, Stream uint64 }
-
-// PendingMsg is a message that was delivered and not yet acknowledged.
-type PendingMsg struct {
-	Stream, Consumer uint64
-	Deliveries       uint64
-	Time             int64 // of the last delivery, unix ns
-	Key              consumer.Key
-	// Resting means that no client has the message. Time is then when it is due.
-	Resting bool
-	// Dead means that the message was given up, and waits for its dead letter.
-	Dead bool
-	// Holder is the publish that holds the delivery; the zero value is none.
-	Holder consumer.Holder
-}
-
 // Runner delivers the messages of one consumer.
 //
 // Events (pulls, acks, wake-ups, commits) arrive from any goroutine and go to the mailbox. All
-// other fields belong to the Scheduler's worker that runs the current turn. No two workers run the
+// other fields belong to the Scheduler's executor that runs the current turn. No two executors run the
 // same runner at a time.
 type Runner struct {
 	env *Env
@@ -130,8 +79,8 @@ type Runner struct {
 	watched     string // deliver subject whose interest the scheduler watches
 
 	unread
-	pending  pendingSet
-	settling map[uint64]*settling // by stream sequence; nil: none
+	pending pendingSet
+	holds   map[uint64]*hold // by stream sequence; nil: none
 	// ended has the messages that recently stopped being pending without a dead letter. It is used
 	// only if the consumer has dead letters. Any other message that is not pending may have become
 	// a dead letter, so its ack is not confirmed. After a change of runner the set is empty, and a
@@ -140,9 +89,8 @@ type Runner struct {
 	// hasLetters means that messages may be waiting for their dead letters. That can be so even
 	// after an update has removed the option.
 	hasLetters bool
-	redeliver  []place // messages due for redelivery, in order; entries may be stale
-	turns      uint32
-	maxRetries int // consumer.MaxRetries
+	redeliver  dueQueue // the due messages that have no key
+	maxRetries int      // consumer.MaxRetries
 	// keys is nil unless the consumer has keys. Its rule is then either order or sharing.
 	keys          *keyQueues
 	order         *order
@@ -167,18 +115,18 @@ type Runner struct {
 	rate    bucket
 	pin     pin
 
-	deltas    deltaWriter
-	held      int // gated deliveries not on the wire yet
-	heldBytes int // their size
-	reserved  reservation
-	doubts    []doubt // in the order of their sending
+	deltas     deltaWriter
+	numGated   int // gated deliveries not on the wire yet
+	gatedBytes int // their size
+	reserved   reservation
+	doubts     []doubt // in the order of their sending
 	// withdrawsAll means that a delivery was withdrawn that no other may overtake.
 	withdrawsAll bool
 
 	// drainedUntil is the end of the wait for a successor after Drain. No message is delivered
 	// before it.
 	drainedUntil time.Time
-	postponed    []*Ack // acks that arrived after Drain, for the successor
+	postponed    []*Ack // acks that arrived after Drain, for the successor, or during a hold that has ended
 	// inCharge means that this is the consumer's only runner as far as this node can tell, and that
 	// no successor is about to be appointed. Only then does the runner deliver, or make decisions
 	// such as giving a message up.
@@ -193,7 +141,7 @@ type Runner struct {
 	done        bool // closed during this turn
 	// shrinkAt is when an idle runner gives its memory back.
 	shrinkAt time.Time
-	// scratch is the memory of the worker that runs the current turn.
+	// scratch is the memory of the executor that runs the current turn.
 	scratch *scratch
 }
 
@@ -227,6 +175,7 @@ func New(env *Env, sched *Scheduler, id Identity, cfg *api.ConsumerConfig, st St
 		ackPrefix: api.AckPrefix + id.Scope + id.Stream + "." + id.Consumer + ".",
 		takesAcks: cfg.AckPolicy != api.AckNone,
 		unread:    newUnread(env.Store, &st),
+		redeliver: dueQueue{state: due},
 		ended:     newEnded(),
 		reserved:  reservation{inherited: st.Reserved},
 		jobs:      &noJobs, maxRetries: consumer.MaxRetries,
@@ -319,40 +268,6 @@ func (r *Runner) watch(subj string) {
 	}
 }
 
-// adopt takes over the pending messages of earlier runners. The ack wait of each message counts
-// from its last delivery, except with an order by key: see buffers. With
-// weir.ack_wait_after_disconnect it begins again, because progress reports may have been lost, and
-// the option promises that no message comes back early.
-func (r *Runner) adopt(st *State) {
-	for _, p := range st.Pending {
-		at, delivery := r.deadline(p.Time, p.Deliveries), p.Consumer
-		if p.Deliveries > 1 { // the state has only the consumer sequence of the first delivery
-			delivery = st.Delivered.Consumer
-		}
-		if r.jobs.WatchesClients {
-			at = max(at, r.deadline(r.now.UnixNano(), p.Deliveries))
-		}
-		r.buffers.put(p.Stream, delivery, nil)
-		r.hasLetters = r.hasLetters || p.Dead
-		r.pending.add(p.Stream)
-		adopted := pendingMsg{consumer: p.Consumer, deliveries: uint32(p.Deliveries), deadline: at, sent: p.Time}
-		switch {
-		case p.Dead:
-			r.setGivenUp(p.Stream, adopted)
-		case p.Holder != (consumer.Holder{}):
-			r.settle(p.Stream, p.Consumer, adopted, p.Holder)
-		case sendingOf(p.Time) != wasSent:
-			adopted.sent, adopted.sending = 0, sendingOf(p.Time)
-			r.enqueue(p.Stream, adopted)
-		case p.Resting:
-			adopted.sent = 0
-			r.rest(p.Stream, adopted, max(p.Time, 1))
-		default:
-			r.pending.set(p.Stream, adopted)
-		}
-	}
-}
-
 // Epoch returns the epoch in which the runner was appointed.
 func (r *Runner) Epoch() uint64 { return r.id.Epoch }
 
@@ -440,7 +355,7 @@ func (r *Runner) step(s *scratch) (more bool, wake time.Duration) {
 // recordShifted replicates a deadline that a jump of the clock has moved, for a runner that takes
 // over.
 func (r *Runner) recordShifted(seq uint64, p pendingMsg) {
-	if p.resting {
+	if p.state == resting {
 		r.recordRest(seq, p, p.deadline)
 	} else {
 		r.deltas.recordTouch(seq, p.deadline-int64(r.ackWait(uint64(p.deliveries))))
@@ -473,7 +388,6 @@ func (r *Runner) handle(in *inbox) {
 	}
 	for _, seq := range in.gone {
 		if p, ok := r.pending.get(seq); ok {
-			r.forget(seq, p)
 			r.lose(seq, p)
 		}
 	}
@@ -501,7 +415,7 @@ func (r *Runner) closeNow() {
 	r.watch("")
 	r.workers.stopWatching()
 	r.keys, r.order, r.sharing, r.workers = nil, nil, nil, nil
-	r.pulls.queue, r.deltas.onCommit, r.pending, r.redeliver = requestQueue{}, nil, pendingSet{}, nil
+	r.pulls.queue, r.deltas.onCommit, r.pending, r.redeliver = requestQueue{}, nil, pendingSet{}, dueQueue{}
 	r.scratch, r.ahead, r.postponed, r.buffers = nil, run{}, nil, nil
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -510,8 +424,8 @@ func (r *Runner) closeNow() {
 
 func (r *Runner) publishStatus() {
 	s := Status{
-		Waiting: r.pulls.queue.present(), PushBound: r.pushing.isBound(), AckPending: r.numAckPending(), Redelivered: r.pending.redelivered, Due: r.pending.due,
-		LastUsed: r.active, Totals: r.totals, HeldBack: r.heldBy(),
+		Waiting: r.pulls.queue.present(), PushBound: r.pushing.isBound(), AckPending: r.numAckPending(), Redelivered: r.pending.redelivered, Due: r.numDue(),
+		LastUsed: r.active, Totals: r.totals, HeldBack: r.throttledBy(),
 	}
 	r.mu.Lock()
 	s.Began = r.status.Began

@@ -10,7 +10,7 @@ import (
 	"weir/internal/protocol/subject"
 )
 
-// Scheduler runs runners on a few goroutines, and wakes them at their deadlines. An idle runner
+// Scheduler runs runners on a few goroutines, its executors, and wakes them at their deadlines. An idle runner
 // costs it nothing.
 type Scheduler struct {
 	clock base.Clock
@@ -19,8 +19,8 @@ type Scheduler struct {
 
 	mu     sync.Mutex
 	cond   *sync.Cond
-	queue  []*Runner // runners that wait for a worker, each at most once
-	busy   int       // workers that are in a turn
+	queue  []*Runner // runners that wait for an executor, each at most once
+	busy   int       // executors that are in a turn
 	idle   *sync.Cond
 	timers timerHeap
 	timer  base.Timer
@@ -32,7 +32,7 @@ type Scheduler struct {
 // runState is the scheduler's state for one runner.
 type runState struct {
 	queued  bool // in queue
-	running bool // on a worker
+	running bool // on an executor
 	again   bool // woken while running
 	timer   int  // index in timers + 1; 0: none
 	at      time.Duration
@@ -42,18 +42,18 @@ type runState struct {
 // wall clock may jump.
 const forever = time.Duration(math.MaxInt64)
 
-// NewScheduler starts workers goroutines.
-func NewScheduler(clock base.Clock, workers int) *Scheduler {
+// NewScheduler starts so many goroutines.
+func NewScheduler(clock base.Clock, executors int) *Scheduler {
 	s := &Scheduler{clock: clock, interest: subject.NewIndex[*Runner](), armed: forever}
 	s.cond, s.idle = sync.NewCond(&s.mu), sync.NewCond(&s.mu)
-	s.done.Add(workers)
-	for range workers {
-		go s.work()
+	s.done.Add(executors)
+	for range executors {
+		go s.execute()
 	}
 	return s
 }
 
-// Stop ends the workers, and waits until they have finished their current turns.
+// Stop ends the executors, and waits until they have finished their current turns.
 func (s *Scheduler) Stop() {
 	s.mu.Lock()
 	s.closed = true
@@ -94,7 +94,7 @@ func (s *Scheduler) InterestChanged(subj string) {
 	})
 }
 
-func (s *Scheduler) work() {
+func (s *Scheduler) execute() {
 	defer s.done.Done()
 	scratch := newScratch()
 	s.mu.Lock()

@@ -31,8 +31,7 @@ type sharing struct {
 	// fresh ranks the keys with waiting messages, and again those with messages that are due. Only
 	// first deliveries need room under max_ack_pending.
 	fresh, again ranking
-	failed       int                // messages that are due
-	ticks        uint64             // the counter of standing.since and dueMsg.tick
+	ticks        uint64             // the counter of standing.since and dueEntry.stamp
 	timers       base.Heap[*tenant] // by tenant.reviewAt; entries may be stale
 	recount      *recount           // nil unless the first turns have one to do
 	guess        guess
@@ -57,20 +56,15 @@ type share struct {
 	since        uint64 // 0 while the key has nothing to deliver
 	pending      int
 	numDue       int
-	due          []dueMsg // in the order in which they became due; entries may be stale
-	fresh, again int      // see ranked.place
+	due          []dueEntry // in the order in which they became due; entries may be stale
+	fresh, again int        // see ranked.place
 }
 
 // sharedMsg is a pending message.
 type sharedMsg struct {
 	q     *keyQueue
-	tick  uint32 // identifies its current entry in share.due
-	state heldState
-}
-
-type dueMsg struct {
-	seq  uint64
-	tick uint32
+	stamp uint32 // identifies its current entry in share.due
+	state msgState
 }
 
 func newSharing(k *keyQueues, clock *turnClock, waiting []consumer.WaitingKey) *sharing {
@@ -119,7 +113,7 @@ func (s *sharing) offer(q *keyQueue) {
 func (s *sharing) review(t *tenant) {
 	now := s.clock.elapsed
 	at := t.rate.readyAt(s.options.TenantRate, now)
-	admitted := at <= now && (s.options.TenantInFlight == 0 || t.inFlight < s.options.TenantInFlight)
+	admitted := s.admits(t)
 	for _, q := range t.queues {
 		s.rank(q, admitted)
 	}
@@ -136,6 +130,12 @@ func (s *sharing) review(t *tenant) {
 		t.reviewAt = at
 		s.timers.Push(uint64(at), t)
 	}
+}
+
+// admits reports whether a tenant is below its limit and its rate.
+func (s *sharing) admits(t *tenant) bool {
+	now, limit := s.clock.elapsed, s.options.TenantInFlight
+	return (limit == 0 || t.inFlight < limit) && t.rate.readyAt(s.options.TenantRate, now) <= now
 }
 
 func (s *sharing) rank(q *keyQueue, admitted bool) {
@@ -170,7 +170,7 @@ func (s *sharing) runTimers() time.Duration {
 	return forever
 }
 
-func (s *sharing) hold(seq uint64, key consumer.Key) {
+func (s *sharing) adopt(seq uint64, key consumer.Key) {
 	q := s.queue(key)
 	s.join(seq, q)
 	s.offer(q)
@@ -179,7 +179,7 @@ func (s *sharing) hold(seq uint64, key consumer.Key) {
 func (s *sharing) join(seq uint64, q *keyQueue) {
 	s.tenantOf(q).inFlight++
 	q.share.pending++
-	s.pending[seq] = sharedMsg{q: q}
+	s.pending[seq] = sharedMsg{q: q, state: inFlight}
 }
 
 func (s *sharing) delivered(seq uint64) {
@@ -190,59 +190,61 @@ func (s *sharing) delivered(seq uint64) {
 	s.offer(q)
 }
 
-func (s *sharing) repeated(seq uint64) bool {
-	s.pending[seq].q.share.since = 0
-	return s.note(seq, withClient)
-}
+func (s *sharing) repeated(seq uint64) { s.pending[seq].q.share.since = 0 }
 
-func (s *sharing) note(seq uint64, state heldState) bool {
+func (s *sharing) change(seq uint64, state msgState) bool {
 	m, ok := s.pending[seq]
-	if !ok || m.state == state {
-		return ok
+	if !ok {
+		return false
 	}
+	x := &m.q.share
 	s.count(m, -1)
-	if m.state = state; state == due {
+	m.state = state
+	if state == due {
 		s.ticks++
-		m.tick = uint32(s.ticks)
-		x := &m.q.share
+		m.stamp = uint32(s.ticks)
 		if len(x.due) > 2*x.numDue+minKeySeqs {
 			x.due = slices.DeleteFunc(x.due, s.isStale)
 		}
-		x.due = append(x.due, dueMsg{seq, m.tick})
+		x.due = append(x.due, dueEntry{seq, m.stamp})
 	}
-	s.count(m, 1)
-	s.pending[seq] = m
+	if state == notPending {
+		delete(s.pending, seq)
+		x.pending--
+	} else {
+		s.count(m, 1)
+		s.pending[seq] = m
+	}
 	s.offer(m.q)
 	return true
 }
 
-func (s *sharing) settle(seq uint64) {
-	if m, ok := s.pending[seq]; ok {
-		delete(s.pending, seq)
-		s.count(m, -1)
-		m.q.share.pending--
-		s.offer(m.q)
+func (s *sharing) nextDue(*request) uint64 {
+	if len(s.again) == 0 {
+		return 0
 	}
+	x := &s.again[0].q.share
+	for s.isStale(x.due[0]) {
+		x.due = x.due[1:]
+	}
+	return x.due[0].seq
 }
 
 // count adds a pending message to the sums for its state, or subtracts it if n is -1.
 func (s *sharing) count(m sharedMsg, n int) {
 	switch x := &m.q.share; m.state {
-	case withClient:
+	case inFlight:
 		x.tenant.inFlight += n
 	case due:
-		s.failed += n
 		if x.numDue += n; x.numDue == 0 {
 			x.due = nil
 		}
 	}
 }
 
-func (s *sharing) numDue() int { return s.failed }
-
-func (s *sharing) isStale(d dueMsg) bool {
+func (s *sharing) isStale(d dueEntry) bool {
 	m := s.pending[d.seq]
-	return m.state != due || m.tick != d.tick
+	return m.state != due || m.stamp != d.stamp
 }
 
 // isFull reports whether no further key may get waiting messages.
@@ -287,25 +289,16 @@ func (r *Runner) readBacklog() outcome {
 	return ready
 }
 
-// nextByShare reads the next message of the key with the best standing. If that message is due for
-// redelivery, again is true and p is its pending state.
-func (r *Runner) nextByShare(m *msg.Message) (p pendingMsg, again bool, found outcome) {
-	s := r.sharing
-	hasFresh := len(s.fresh) > 0 && r.ackRoom() != 0
-	if len(s.again) > 0 && !(hasFresh && s.fresh[0].before(s.again[0].standing)) {
-		x := &s.again[0].q.share
-		for s.isStale(x.due[0]) {
-			x.due = x.due[1:]
-		}
-		return r.loadDue(x.due[0].seq, m)
-	}
+// nextByShare reads the next waiting message of the key with the best standing.
+func (r *Runner) nextByShare(m *msg.Message) outcome {
+	fresh := r.sharing.fresh
 	switch {
-	case hasFresh && len(s.fresh[0].q.seqs) == 0:
-		return p, false, r.rescanForKey(s.fresh[0].q)
-	case hasFresh:
-		return p, false, r.loadWaiting(s.fresh[0].q, m)
+	case len(fresh) == 0:
+		return nothing
+	case len(fresh[0].q.seqs) == 0:
+		return r.rescanForKey(fresh[0].q)
 	}
-	return p, false, nothing
+	return r.loadWaiting(fresh[0].q, m)
 }
 
 // awaitsDelivery reports whether a message was passed over and is still to be delivered. An earlier

@@ -19,7 +19,7 @@ type unread struct {
 }
 
 // run has the next matching messages, which were read together, and the number of all later ones.
-// It is valid only during one turn, because the messages are in the worker's scratch memory. A
+// It is valid only during one turn, because the messages are in the executor's scratch memory. A
 // change of the store after the run was read starts another turn.
 type run struct {
 	known bool
@@ -101,7 +101,7 @@ func (r *Runner) pendingCount() uint64 {
 	if r.next > bound {
 		return r.countFrom(r.next)
 	}
-	if err := r.settleLasts(); err != nil {
+	if err := r.trimLasts(); err != nil {
 		return 0
 	}
 	return r.lasts.len() + r.countFrom(bound+1)

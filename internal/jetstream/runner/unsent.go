@@ -65,22 +65,22 @@ func (r *Runner) usedDeliveries(p pendingMsg) uint32 {
 
 // mustWithdraw reports whether a committed delivery has lost its client, or would overtake a
 // withdrawn one that has to come first.
-func (r *Runner) mustWithdraw(h *heldMsg) bool {
+func (r *Runner) mustWithdraw(g *gatedMsg) bool {
 	switch {
-	case r.withdrawsAll || r.followsUnsentOfKey(h.seq):
+	case r.withdrawsAll || r.followsUnsentOfKey(g.seq):
 		return true
-	case h.pull != nil:
-		return !r.pulls.clientConnected(h.pull)
+	case g.pull != nil:
+		return !r.pulls.clientConnected(g.pull)
 	}
-	return string(h.to) != r.cfg.DeliverSubject || !r.pushing.hasListener()
+	return string(g.to) != r.cfg.DeliverSubject || !r.pushing.hasListener()
 }
 
 func (r *Runner) followsUnsentOfKey(seq uint64) bool {
-	if r.order == nil || r.order.failed == 0 || r.order.pending[seq] == nil {
+	if r.order == nil || r.numDue() == 0 || r.order.pending[seq] == nil {
 		return false
 	}
-	return slices.ContainsFunc(r.order.pending[seq].held, func(h heldOfKey) bool {
-		return h.seq < seq && h.state == due && r.pending.msgs[h.seq].sending == notSent
+	return slices.ContainsFunc(r.order.pending[seq].msgs, func(m pendingOfKey) bool {
+		return m.seq < seq && m.state != inFlight && r.pending.msgs[m.seq].sending == notSent
 	})
 }
 
@@ -93,14 +93,14 @@ func (r *Runner) withdraw(seq uint64, p pendingMsg) {
 			o.Touch(seq, consumer.NotSent)
 		}
 	})
-	p.sending = notSent
-	r.enqueue(seq, p)
+	r.change(seq, p, p.unsent(notSent))
 	r.withdrawsAll = r.acksAll()
 }
 
-// sortRedeliver puts the due messages into the order of the stream.
-func (r *Runner) sortRedeliver() {
-	slices.SortStableFunc(r.redeliver, func(a, b place) int { return cmp.Compare(a.seq, b.seq) })
+// unsent returns the message as due, because its last delivery was not sent or is in doubt.
+func (p pendingMsg) unsent(s sending) pendingMsg {
+	p.sending = s
+	return p.in(due, 0)
 }
 
 // endDoubts records the real times of the deliveries whose doubt is over at an elapsed time.
@@ -108,7 +108,7 @@ func (r *Runner) endDoubts(at time.Duration) {
 	for ; len(r.doubts) > 0 && r.doubts[0].until <= at; r.doubts = r.doubts[1:] {
 		seq := r.doubts[0].seq
 		p, ok := r.pending.get(seq)
-		if !ok || p.sending != wasSent || p.deadline == heldBack {
+		if !ok || p.sending != wasSent || p.state == atGate {
 			continue // a later record has replaced the doubt
 		}
 		since := cmp.Or(p.deadline, r.now.UnixNano()) - int64(r.ackWait(uint64(p.deliveries)))
@@ -130,13 +130,12 @@ func (r *Runner) doubtEndsAt() time.Time {
 // doubtPending repeats all pending messages, and ends the reservation that has left them in doubt.
 // compat(0.4.0): its runners reserve with the ack policy all, and record no doubts.
 func (r *Runner) doubtPending() {
-	for _, seq := range r.pending.order[r.pending.head:] {
-		if p, ok := r.pending.get(seq); ok && p.deadline > 0 {
-			p.sending = maybeSent
-			r.enqueue(seq, p)
+	for seq, p := range r.pending.all() {
+		if p.state == inFlight {
+			r.change(seq, p, p.unsent(maybeSent))
 			r.deltas.record(func(o *consumer.Ops) { o.Touch(seq, consumer.MaybeSent) })
 		}
 	}
-	r.sortRedeliver()
+	r.redeliver.sort()
 	r.deltas.record(func(o *consumer.Ops) { o.Reserve(0) })
 }

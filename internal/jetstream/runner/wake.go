@@ -20,7 +20,7 @@ func (r *Runner) nextWake(now time.Time) time.Time {
 			sooner(s.beatAt)
 		}
 	}
-	if r.pace.holds(now) {
+	if r.pace.delays(now) {
 		sooner(r.pace.until)
 	}
 	sooner(r.rateWake())
@@ -93,7 +93,7 @@ func (r *Runner) checkInactive(now time.Time) {
 	}
 	// Restart the threshold, so that the request is repeated if it is lost.
 	r.unusedSince = now
-	if !r.inCharge || len(r.settling) > 0 || r.held > 0 {
+	if !r.inCharge || len(r.holds) > 0 || r.numGated > 0 {
 		return // clients may use the consumer at another node, or wait for a commit
 	}
 	r.pulls.queue.keep(func(w *request) bool { return !r.pulls.goneFor(w, r.cfg.InactiveThreshold) })

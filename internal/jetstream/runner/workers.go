@@ -1,8 +1,6 @@
 package runner
 
 import (
-	"cmp"
-	"maps"
 	"slices"
 	"strings"
 
@@ -34,13 +32,13 @@ var ReceiptWord = []byte("+GOT")
 // maxWorkerName bounds the name of a client that is kept, in bytes.
 const maxWorkerName = 128
 
-// workers records which connection has each message in flight. It is nil for a consumer without
+// workers has the connections that take the messages. It is nil for a consumer without
 // options that need this. Unlike buffers, it never takes two connections for one client, because
 // the end of one must not take messages from the other.
 type workers struct {
-	byKey map[workerKey]*worker
-	// of is by stream sequence. It is nil while no option needs more than the names of workers.
-	of map[uint64]*worker
+	byKey   map[workerKey]*worker
+	pending *pendingSet
+	known   int // messages whose worker is known
 }
 
 // workerKey identifies a worker by its connection. If that is not known, as behind a leaf node, the
@@ -58,28 +56,34 @@ type worker struct {
 	name     string
 	conn     Connection // nil if it is not watched
 	stop     func()     // ends the watch
-	messages map[uint64]struct{}
-	endedAt  int64 // when its connection ended, unix ns; 0 if that is not known to have happened
+	messages int
+	seqs     []uint64 // of its messages; entries may be stale or repeated
+	endedAt  int64    // when its connection ended, unix ns; 0 if that is not known to have happened
 }
 
-// followWorkers begins to keep as much about workers as the consumer's options need.
+// followWorkers begins to keep track of workers if the consumer's options need that.
 func (r *Runner) followWorkers() {
-	if r.workers == nil && r.takesAcks && (r.state.Options.HasJobs() || r.sendsLetters()) {
-		r.workers = &workers{byKey: map[workerKey]*worker{}}
-		for _, w := range r.pulls.queue.list {
-			w.worker = r.workerOf(w.conn)
-		}
-	}
-	ws := r.workers
-	if ws == nil || ws.of != nil || !r.jobs.WatchesClients && r.jobs.WorkerInFlight == 0 && !r.sendsLetters() {
+	if r.workers != nil || !r.takesAcks || !r.state.Options.HasJobs() && !r.sendsLetters() {
 		return
 	}
-	ws.of = map[uint64]*worker{}
-	for seq, p := range r.pending.msgs {
-		if x := ws.byKey[workerKey{Client: p.client}]; x != nil && p.isInFlight() {
-			ws.put(seq, x)
+	r.workers = &workers{byKey: map[workerKey]*worker{}, pending: &r.pending}
+	for _, w := range r.pulls.queue.list {
+		w.worker = r.workerOf(w.conn)
+	}
+	for seq, p := range r.pending.all() {
+		if x := r.workers.byKey[workerKey{Client: p.recipient().client}]; x != nil && p.state.isWithClient() {
+			r.change(seq, p, p.with(x))
 		}
 	}
+}
+
+// with returns the message as one that a worker has, or an unknown client if x is nil.
+func (p pendingMsg) with(x *worker) pendingMsg {
+	p.to = &recipient{worker: x, buffer: p.recipient().buffer}
+	if x != nil {
+		p.to.client = x.key.Client
+	}
+	return p
 }
 
 // workerOf returns the worker of a connection, and begins to watch a new one. It returns nil if the
@@ -115,27 +119,60 @@ func (r *Runner) isWorkerFull(w *request) bool {
 	}
 	n := 0
 	if w.worker != nil {
-		n = len(w.worker.messages)
+		n = w.worker.messages
 	}
 	if n < r.jobs.WorkerInFlight { // it may have more from a time when it was not watched
 		if x := r.workers.byKey[w.workerKey()]; x != nil {
-			n += len(x.messages)
+			n += x.messages
 		}
 	}
 	return n >= r.jobs.WorkerInFlight
 }
 
-// deliveredTo records that a message goes to the client of a pull. w is nil for a pushed message,
-// whose client is not known before its receipt.
-func (ws *workers) deliveredTo(seq uint64, w *request) {
-	if ws.remove(seq); ws == nil || ws.of == nil || w == nil {
+// of returns the worker of a pull that is about to get a message.
+func (ws *workers) of(w *request) *worker {
+	if ws == nil || w.worker != nil {
+		return w.worker
+	}
+	return ws.unwatched(w.workerKey())
+}
+
+// move takes a message from one worker to another. Either may be nil.
+func (ws *workers) move(seq uint64, from, to *worker) {
+	if from == to {
 		return
 	}
-	if w.worker != nil {
-		ws.put(seq, w.worker)
-	} else {
-		ws.put(seq, ws.unwatched(w.workerKey()))
+	if to != nil {
+		ws.known++
+		to.messages++
+		to.seqs = append(to.seqs, seq)
+		if len(to.seqs) > 2*to.messages+minKeySeqs {
+			to.seqs = ws.messagesOf(to)
+		}
 	}
+	if from == nil {
+		return
+	}
+	ws.known--
+	from.messages--
+	switch {
+	case from.messages == 0 && from.conn == nil:
+		delete(ws.byKey, from.key)
+	case from.messages == 0:
+		from.seqs = from.seqs[:0]
+	case from.seqs[0] == seq: // most workers answer in order, and so leave no stale entries
+		from.seqs = from.seqs[1:]
+	}
+}
+
+// messagesOf returns the sequences of a worker's messages, in ascending order.
+func (ws *workers) messagesOf(x *worker) []uint64 {
+	seqs := slices.DeleteFunc(slices.Clone(x.seqs), func(seq uint64) bool {
+		p, _ := ws.pending.get(seq)
+		return p.worker() != x
+	})
+	slices.Sort(seqs)
+	return slices.Compact(seqs)
 }
 
 func (ws *workers) unwatched(key workerKey) *worker {
@@ -145,51 +182,11 @@ func (ws *workers) unwatched(key workerKey) *worker {
 	return ws.byKey[key]
 }
 
-func (ws *workers) put(seq uint64, x *worker) {
-	if ws.of != nil {
-		base.Put(&x.messages, seq, struct{}{})
-		ws.of[seq] = x
-	}
-}
-
-// remove records that no known client has a message.
-func (ws *workers) remove(seq uint64) {
-	x := ws.holder(seq)
-	if x == nil {
-		return
-	}
-	delete(ws.of, seq)
-	if delete(x.messages, seq); len(x.messages) == 0 && x.conn == nil {
-		delete(ws.byKey, x.key)
-	}
-}
-
-// holder returns the worker that has a message, or nil.
-func (ws *workers) holder(seq uint64) *worker {
-	if ws == nil {
-		return nil
-	}
-	return ws.of[seq]
-}
-
-// nameOf returns the name of a client that is connected, or "" if it is not known.
-func (ws *workers) nameOf(c Client) string {
-	if ws == nil || ws.byKey[workerKey{Client: c}] == nil {
-		return ""
-	}
-	return ws.byKey[workerKey{Client: c}].name
-}
-
 // claim records that the sender of a receipt or of a progress report has the message now. A client
 // that has reconnected takes its messages along in this way.
 func (r *Runner) claim(a *Ack, p *pendingMsg) {
-	x := r.workerOf(a.From)
-	if old := r.workers.holder(a.Stream); x != old && (x != nil || old.conn != nil) {
-		r.workers.remove(a.Stream)
-		if p.client = (Client{}); x != nil {
-			r.workers.put(a.Stream, x)
-			p.client = x.key.Client
-		}
+	if x, old := r.workerOf(a.From), p.worker(); x != old && (x != nil || old.conn != nil) {
+		*p = p.with(x)
 	}
 }
 
@@ -197,17 +194,18 @@ func (r *Runner) claim(a *Ack, p *pendingMsg) {
 // because a late receipt may be for an earlier consumer of the same name.
 func (r *Runner) takeReceipt(a *Ack) {
 	p, ok := r.pending.get(a.Stream)
-	if !ok || !p.isInFlight() || uint64(p.deliveries) != a.Deliveries || p.client.ID != 0 {
+	if !ok || !p.state.isWithClient() || uint64(p.deliveries) != a.Deliveries || p.recipient().client.ID != 0 {
 		return
 	}
-	r.claim(a, &p)
-	r.pending.setClient(a.Stream, p.client)
+	next := p
+	r.claim(a, &next)
+	r.change(a.Stream, p, next)
 }
 
 // awaitsReceipts reports whether a new runner must not deliver yet, because its predecessor may
 // still say which workers have messages. They would get more than weir.worker_in_flight otherwise.
 func (r *Runner) awaitsReceipts() bool {
-	if r.elapsed >= r.receiptsUntil || len(r.workers.of) >= r.pending.len()-r.pending.resting {
+	if r.elapsed >= r.receiptsUntil || r.workers.known >= r.pending.numWithClients() {
 		r.receiptsUntil = 0
 		return false
 	}
@@ -216,13 +214,12 @@ func (r *Runner) awaitsReceipts() bool {
 }
 
 // receipts tell the next runner which connections have messages.
-func (ws *workers) receipts(pending *pendingSet) (acks []*Ack) {
+func (ws *workers) receipts() (acks []*Ack) {
 	if ws == nil {
 		return nil
 	}
-	for seq, p := range pending.msgs {
-		x := cmp.Or(ws.of[seq], ws.byKey[workerKey{Client: p.client}])
-		if x != nil && x.conn != nil && p.isInFlight() && p.deadline != heldBack {
+	for seq, p := range ws.pending.all() {
+		if x := p.worker(); x != nil && x.conn != nil && p.state != atGate {
 			acks = append(acks, &Ack{Stream: seq, Deliveries: uint64(p.deliveries), Payload: ReceiptWord, From: x.conn})
 		}
 	}
@@ -249,23 +246,27 @@ func (r *Runner) hear(x *worker, n News) {
 	}
 	// If the client has reconnected, its old pulls would get messages that count as lost at once.
 	r.pulls.queue.keep(func(w *request) bool { return w.worker != x })
-	seqs := slices.Sorted(maps.Keys(x.messages))
+	seqs, withoutBuffer := r.workers.messagesOf(x), &recipient{client: x.key.Client, worker: x}
 	for i, seq := range seqs {
-		r.buffers.remove(seq)
-		if p, _ := r.pending.get(seq); p.deadline > 0 {
-			p.deadline = r.deadlineAt(seq, p.deadline) - int64(len(seqs)-i) // the nanoseconds keep their order
-			r.pending.set(seq, p)
+		p, _ := r.pending.get(seq)
+		next := p
+		if p.state == inFlight {
+			next = r.inFlightUntil(p, p.deadline)
+			next.deadline -= int64(len(seqs) - i) // the nanoseconds keep their order
 		}
+		next.to = withoutBuffer
+		r.change(seq, p, next)
 	}
 }
 
 // stopFollowing turns a worker whose node is lost into one that is not watched. Its messages still
 // count for weir.worker_in_flight, because the connection may be the same when the node is back.
 func (r *Runner) stopFollowing(x *worker) {
-	for seq := range x.messages {
+	for _, seq := range r.workers.messagesOf(x) {
 		to := r.workers.unwatched(workerKey{Client: x.key.Client, unwatched: true})
 		to.name = x.name
-		r.workers.put(seq, to)
+		p, _ := r.pending.get(seq)
+		r.change(seq, p, p.with(to))
 	}
 	for _, w := range r.pulls.queue.list {
 		if w.worker == x {
@@ -274,13 +275,13 @@ func (r *Runner) stopFollowing(x *worker) {
 	}
 }
 
-// deadlineAt returns the end of a message's ack wait: at, or earlier if its client has
-// disconnected.
-func (r *Runner) deadlineAt(seq uint64, at int64) int64 {
-	if x := r.workers.holder(seq); x != nil && x.endedAt != 0 && r.jobs.WatchesClients {
-		return min(at, base.After(x.endedAt, r.jobs.AfterDisconnect))
+// inFlightUntil returns a message in flight whose ack wait ends at a time, or earlier if its client
+// has disconnected.
+func (r *Runner) inFlightUntil(p pendingMsg, at int64) pendingMsg {
+	if x := p.worker(); x != nil && x.endedAt != 0 && r.jobs.WatchesClients {
+		at = min(at, base.After(x.endedAt, r.jobs.AfterDisconnect))
 	}
-	return at
+	return p.in(inFlight, at)
 }
 
 // stopWatching ends the watches of all workers.

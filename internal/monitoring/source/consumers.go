@@ -109,7 +109,7 @@ func (s *server) holders(account, stream, consumer string) (list []monitor.Holde
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), holdersTime)
 	defer cancel()
-	for _, h := range run.Holdings(ctx) {
+	for _, h := range run.Loads(ctx) {
 		holder := monitor.Holder{Messages: h.Messages, Oldest: h.Oldest, Sent: time.Unix(0, h.Sent).UTC()}
 		if h.ID != 0 {
 			holder.Server, holder.CID = s.Node.NodeName(h.Node), h.ID

@@ -196,8 +196,8 @@ func TestHoldComesTooLate(t *testing.T) {
 			t.Errorf("held by %v, the publisher is told %s", by, said)
 		}
 		w.outcome(1, other, true)
-		if n := w.run.Status().AckPending + w.state.NumAckPending(); n != 0 || len(w.run.settling) != 0 {
-			t.Errorf("%d messages pending, %d settling", n, len(w.run.settling))
+		if n := w.run.Status().AckPending + w.state.NumAckPending(); n != 0 || len(w.run.holds) != 0 {
+			t.Errorf("%d messages pending, %d settling", n, len(w.run.holds))
 		}
 	})
 }

@@ -6,9 +6,9 @@ import (
 	"weir/internal/protocol/api"
 )
 
-// heldBy returns what keeps a consumer with options for jobs from delivering its next message, or
+// throttledBy returns what keeps a consumer with options for jobs from delivering its next message, or
 // "" if only a pull is missing or nothing is left to do. It is called at the end of a turn.
-func (r *Runner) heldBy() api.HeldBack {
+func (r *Runner) throttledBy() api.HeldBack {
 	s, pulls := r.sharing, r.pulls.queue.list
 	switch {
 	case !r.state.Options.HasJobs() || r.paused(r.now):
@@ -16,7 +16,7 @@ func (r *Runner) heldBy() api.HeldBack {
 	case s != nil && !s.caughtUp:
 		return api.HeldByReading
 	case r.numDue() == 0 && r.pendingCount() == 0:
-		if r.retries() && r.pending.resting > 0 {
+		if r.retries() && r.pending.numRetries() > 0 {
 			return api.HeldByRetries
 		}
 		return ""

@@ -15,20 +15,20 @@ type Client struct {
 	ID   uint64 // of the connection, on that node
 }
 
-// Holding describes the messages that one client has received and not acknowledged. The client is
+// Load describes the messages that one client has received and not acknowledged. The client is
 // unknown for pushed messages, and for messages that an earlier runner delivered.
-type Holding struct {
+type Load struct {
 	Client
 	Messages int
 	Oldest   uint64 // the stream sequence of the oldest message
 	Sent     int64  // the time of its last delivery, unix ns
 }
 
-// Holdings lists the clients that have unacknowledged messages, those with the most first. It
+// Loads lists the clients that have unacknowledged messages, those with the most first. It
 // visits every pending message. Messages that wait for their retries belong to no client.
-func (r *Runner) Holdings(ctx context.Context) []Holding {
-	found := make(chan []Holding, 1)
-	r.post(func(r *Runner) { found <- r.pending.holdings(!r.retries()) })
+func (r *Runner) Loads(ctx context.Context) []Load {
+	found := make(chan []Load, 1)
+	r.post(func(r *Runner) { found <- r.pending.loads(!r.retries()) })
 	select {
 	case list := <-found:
 		return list
@@ -37,26 +37,28 @@ func (r *Runner) Holdings(ctx context.Context) []Holding {
 	}
 }
 
-func (s *pendingSet) holdings(withResting bool) []Holding {
-	byClient := map[Client]*Holding{}
+func (s *pendingSet) loads(withResting bool) []Load {
+	byClient := map[Client]*Load{}
 	for seq, p := range s.msgs {
-		if p.resting && !withResting {
+		if p.state.awaitsRetry() && !withResting {
 			continue
 		}
-		h := byClient[p.client]
-		if h == nil {
-			h = &Holding{Client: p.client, Oldest: seq, Sent: p.sent}
-			byClient[p.client] = h
+		client := p.recipient().client
+		l := byClient[client]
+		if l == nil {
+			l = &Load{Client: client, Oldest: seq, Sent: p.sent}
+			byClient[client] = l
 		}
-		if h.Messages++; seq < h.Oldest {
-			h.Oldest, h.Sent = seq, p.sent
+		l.Messages++
+		if seq < l.Oldest {
+			l.Oldest, l.Sent = seq, p.sent
 		}
 	}
-	list := make([]Holding, 0, len(byClient))
-	for _, h := range byClient {
-		list = append(list, *h)
+	list := make([]Load, 0, len(byClient))
+	for _, l := range byClient {
+		list = append(list, *l)
 	}
-	slices.SortFunc(list, func(a, b Holding) int {
+	slices.SortFunc(list, func(a, b Load) int {
 		return cmp.Or(cmp.Compare(b.Messages, a.Messages), cmp.Compare(a.Oldest, b.Oldest))
 	})
 	return list
@@ -95,16 +97,19 @@ func (r *Runner) Find(ctx context.Context, seqs []uint64) (list []Whereabouts, o
 }
 
 func (r *Runner) whereabouts(seq uint64, p pendingMsg) Whereabouts {
-	w := Whereabouts{Seq: seq, State: api.PendingInFlight, Deliveries: p.deliveries, Sent: p.sent, Due: max(p.deadline, 0)}
-	switch {
-	case p.deadline == givenUp:
+	w := Whereabouts{Seq: seq, State: api.PendingInFlight, Deliveries: p.deliveries, Sent: p.sent, Due: p.deadline}
+	switch p.state {
+	case givenUp:
 		w.State = api.PendingGivenUp
-	case p.deadline == 0:
+	case due:
 		w.State = api.PendingDue
-	case p.resting:
+	case resting:
 		w.State = api.PendingRetry
 	default:
-		w.Client, w.Name = p.client, r.workers.nameOf(p.client)
+		w.Client = p.recipient().client
+		if x := p.worker(); x != nil {
+			w.Name = x.name
+		}
 	}
 	return w
 }

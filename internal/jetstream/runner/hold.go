@@ -11,21 +11,18 @@ import (
 )
 
 // A publish may acknowledge deliveries in the same step (package ackpublish). Until its outcome is
-// known, the delivery is settling: it is not redelivered, and acks of it wait.
+// known, the delivery is on hold: it is not redelivered, and acks of it wait.
 
-// unsettled is a special value of pendingMsg.deadline: the delivery is settling.
-const unsettled = -3
-
-// settling is a delivery that a publish holds.
-type settling struct {
+// hold is a delivery that a publish holds.
+type hold struct {
 	by       consumer.Holder
 	consumer uint64 // the consumer sequence of the delivery
 	// acks are the acks that have arrived during the hold. They count if the publish is refused.
 	acks []Ack
 }
 
-// maxSettlingAcks bounds the acks that wait for one delivery. Further ones are dropped.
-const maxSettlingAcks = 16
+// maxAcksOnHold bounds the acks that wait for one delivery. Further ones are dropped.
+const maxAcksOnHold = 16
 
 // ErrBusy means that a delivery cannot be held at the moment. The caller should try again soon.
 var ErrBusy = errors.New("the delivery cannot be held at the moment")
@@ -68,35 +65,38 @@ func (r *Runner) takeHold(a *Ack, by consumer.Holder) error {
 		return ErrBusy
 	}
 	r.active = r.now
-	r.buffers.answered(a, r.cfg, r.elapsed)
+	r.noteAnswer(a)
 	if r.cfg.AckPolicy != api.AckExplicit {
 		return apierr.WeirAckInvalid("the consumer " + r.id.Consumer + " does not have ack policy explicit")
 	}
 	if a.Stream > r.state.Delivered.Stream {
-		r.takeAckOfPredecessor(a, r.now)
+		r.takeAckOfPredecessor(a)
 	}
 	p, ok := r.pending.get(a.Stream)
-	s := r.settling[a.Stream]
+	h := r.holds[a.Stream]
 	switch {
-	case !ok || p.deadline == givenUp:
+	case !ok || p.state == givenUp:
 		return apierr.WeirAckLost("it was acknowledged, or given up")
-	case s != nil && s.by != by:
+	case h != nil && h.by != by:
 		return ErrBusy
-	case s != nil:
+	case h != nil:
 		return nil
 	}
-	r.settle(a.Stream, a.Consumer, p, by)
+	base.Put(&r.holds, a.Stream, &hold{by: by, consumer: a.Consumer})
+	next := p.in(onHold, 0)
+	next.sending = wasSent // the client has the message
+	r.change(a.Stream, p, next)
 	r.deltas.record(func(o *consumer.Ops) { o.Hold(a.Stream, by) })
 	return nil
 }
 
-// settle starts the wait for the outcome of a publish. seq is the message's stream sequence, and
-// cseq the consumer sequence of its delivery.
-func (r *Runner) settle(seq, cseq uint64, p pendingMsg, by consumer.Holder) {
-	base.Put(&r.settling, seq, &settling{by: by, consumer: cseq})
-	p.deadline, p.resting, p.sending = unsettled, false, wasSent
-	r.pending.set(seq, p)
-	r.note(seq, withClient) // the message may have been due for redelivery
+// endHold forgets the hold of a message. The acks that have waited for it are handled later in the
+// turn.
+func (r *Runner) endHold(seq uint64) {
+	for _, a := range r.holds[seq].acks {
+		r.postpone(a)
+	}
+	delete(r.holds, seq)
 }
 
 // Settled tells the runner that the replicated state has ended a hold. If stored is true, the
@@ -106,37 +106,29 @@ func (r *Runner) Settled(seq uint64, by consumer.Holder, stored bool) {
 }
 
 func (r *Runner) settled(seq uint64, by consumer.Holder, stored bool) {
-	s := r.settling[seq]
-	if p, ok := r.pending.get(seq); ok && p.deadline == givenUp && stored {
+	p, _ := r.pending.get(seq)
+	switch h := r.holds[seq]; {
+	case p.state == givenUp && stored:
 		r.forget(seq, p)
 		r.ended.Delete(seq)
-	}
-	if s == nil || s.by != by {
-		return
-	}
-	delete(r.settling, seq)
-	if p, ok := r.pending.get(seq); ok && stored {
-		r.sample(&Ack{Stream: seq, Consumer: s.consumer}, p, r.now)
+	case h == nil || h.by != by:
+	case stored:
+		r.sample(&Ack{Stream: seq, Consumer: h.consumer}, p, r.now)
 		r.forget(seq, p)
 		r.totals.Acked++
-	} else if ok && p.deadline == unsettled {
-		p.deadline = r.deadlineAt(seq, r.deadline(r.now.UnixNano(), uint64(p.deliveries)))
-		r.pending.set(seq, p)
+	default:
+		r.change(seq, p, r.inFlightUntil(p, r.deadline(r.now.UnixNano(), uint64(p.deliveries))))
 	}
-	for i := range s.acks {
-		r.handleAck(&s.acks[i], r.now)
+	if !r.isDrained(r.now) {
+		r.takePostponed()
 	}
 }
 
-// waitsForOutcome keeps an ack for later if its message's delivery is settling. It returns false if
-// the delivery is not settling.
+// waitsForOutcome keeps an ack for later if its message's delivery is on hold. It returns false if
+// the delivery is not on hold.
 func (r *Runner) waitsForOutcome(a *Ack) bool {
-	s := r.settling[a.Stream]
-	if s == nil {
-		return false
-	}
-	if _, ok := r.pending.get(a.Stream); !ok { // the message was removed
-		delete(r.settling, a.Stream)
+	h := r.holds[a.Stream]
+	if h == nil {
 		return false
 	}
 	kept := *a
@@ -144,17 +136,17 @@ func (r *Runner) waitsForOutcome(a *Ack) bool {
 		r.pulls.take(a.pull(rest), r.now)
 		kept.Reply, kept.Payload = "", nil
 	}
-	if len(s.acks) < maxSettlingAcks {
-		s.acks = append(s.acks, kept)
+	if len(h.acks) < maxAcksOnHold {
+		h.acks = append(h.acks, kept)
 	}
 	return true
 }
 
-// settlingAcks returns the acks that wait for the outcomes of publishes, for the next runner.
-func (r *Runner) settlingAcks() (acks []*Ack) {
-	for _, s := range r.settling {
-		for i := range s.acks {
-			acks = append(acks, &s.acks[i])
+// acksOnHold returns the acks that wait for the outcomes of publishes, for the next runner.
+func (r *Runner) acksOnHold() (acks []*Ack) {
+	for _, h := range r.holds {
+		for i := range h.acks {
+			acks = append(acks, &h.acks[i])
 		}
 	}
 	return acks

@@ -1,0 +1,104 @@
+package runner
+
+import (
+	"time"
+
+	"weir/internal/base"
+	"weir/internal/state/consumer"
+)
+
+// State is the part of a consumer's replicated state that a runner starts from.
+type State struct {
+	Delivered, AckFloor consumer.Pair
+	Pending             []PendingMsg // by ascending stream sequence
+	Ticket              uint64       // of the last delta applied in the runner's epoch
+	// LastPerSubject bounds a last_per_subject start: up to this sequence, only
+	// messages that are the last of their subject are delivered. 0: no bound.
+	LastPerSubject uint64
+	// Inherits is the highest sequence that an earlier runner may have delivered without committing
+	// the delivery.
+	Inherits uint64
+	// Reserved is the end of the previous runner's reservation, or 0.
+	Reserved uint64
+	// GivenBefore is the highest sequence that clients may have received before the consumer was
+	// reset, or from an earlier consumer of the same name. An ack of such a message does not prove
+	// a delivery by this consumer.
+	GivenBefore uint64
+	Pin         Pin
+	// Options are the consumer's weir.* options, or nil. If it has keys, Position is the
+	// sequence up to which messages were delivered or passed over, and Waiting lists the keys that
+	// have messages that were passed over.
+	Options  *consumer.Options
+	Position uint64
+	Waiting  []consumer.WaitingKey
+	// LastUsed is when the consumer was last used, as far as the group knows.
+	LastUsed time.Time
+}
+
+// Pin is the pinned client of a consumer's priority group; the zero value is none.
+type Pin struct {
+	ID    string
+	Since time.Time
+}
+
+// PendingMsg is a message that was delivered and not yet acknowledged.
+type PendingMsg struct {
+	consumer.Pending
+	// Dead means that the message was given up, and waits for its dead letter.
+	Dead bool
+	// Holder is the publish that holds the delivery; the zero value is none.
+	Holder consumer.Holder
+}
+
+// StateOf copies the state of a consumer for New. The caller sets what only the stream knows.
+func StateOf(c *consumer.Consumer) State {
+	st := State{
+		Delivered: c.Delivered, AckFloor: c.AckFloor, Pending: make([]PendingMsg, 0, c.NumPending()),
+		Ticket: c.Ticket, LastPerSubject: c.LastPerSubject, GivenBefore: c.GivenBefore, Reserved: c.Reserved,
+		LastUsed: time.Unix(0, max(c.LastDelivered, c.LastAcked, c.Created.UnixNano())),
+		Options:  c.Options, Position: c.Position(), Waiting: c.WaitingKeys(),
+	}
+	if p := c.Pin; p != nil {
+		st.Pin = Pin{ID: p.ID, Since: time.Unix(0, p.Since)}
+	}
+	c.AscendPending(0, func(p consumer.Pending) bool {
+		by, _ := c.HolderOf(p.Seq)
+		_, dead := c.DeadOf(p.Seq)
+		st.Pending = append(st.Pending, PendingMsg{Pending: p, Holder: by, Dead: dead})
+		return true
+	})
+	return st
+}
+
+// adopt takes over the pending messages of earlier runners. The ack wait of each message counts
+// from its last delivery, except with an order by key: see buffers. With
+// weir.ack_wait_after_disconnect it begins again, because progress reports may have been lost, and
+// the option promises that no message comes back early.
+func (r *Runner) adopt(st *State) {
+	unknown := r.buffers.unknownRecipient()
+	for _, stored := range st.Pending {
+		p := pendingMsg{consumer: stored.ConsumerSeq, delivery: stored.ConsumerSeq, deliveries: stored.Deliveries, sent: stored.Time, to: unknown}
+		if p.deliveries > 1 { // the state has only the consumer sequence of the first delivery
+			p.delivery = st.Delivered.Consumer
+		}
+		if stored.Resting || sendingOf(stored.Time) != wasSent {
+			p.sent = 0
+		}
+		switch {
+		case stored.Dead:
+			p.state, r.hasLetters = givenUp, true
+		case stored.Holder != (consumer.Holder{}):
+			p.state = onHold
+			base.Put(&r.holds, stored.Seq, &hold{by: stored.Holder, consumer: p.consumer})
+		case sendingOf(stored.Time) != wasSent:
+			p = p.unsent(sendingOf(stored.Time))
+		case stored.Resting:
+			p.state, p.deadline = resting, max(stored.Time, 1)
+		case r.jobs.WatchesClients:
+			p.state, p.deadline = inFlight, r.deadline(max(p.sent, r.now.UnixNano()), uint64(p.deliveries))
+		default:
+			p.state, p.deadline = inFlight, r.deadline(p.sent, uint64(p.deliveries))
+		}
+		r.change(stored.Seq, pendingMsg{}, p)
+	}
+}

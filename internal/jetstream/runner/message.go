@@ -1,0 +1,121 @@
+package runner
+
+import "cmp"
+
+// msgState is the state of a message that was delivered. DESIGN.md has the transitions.
+type msgState byte
+
+const (
+	notPending msgState = iota // it was never delivered, or is finished
+	atGate                     // its delivery waits for its commit
+	inFlight                   // a client has it, until its deadline
+	onHold                     // a publish that acknowledges it waits for its outcome
+	resting                    // its delivery has failed, and it is due at its deadline
+	due                        // it waits for a client
+	givenUp                    // it waits until its dead letter is stored
+	numStates
+)
+
+// isWithClient reports whether a client has the message, or is about to get it.
+func (s msgState) isWithClient() bool { return s == atGate || s == inFlight || s == onHold }
+
+// awaitsRetry reports whether the message is to be delivered again, now or later.
+func (s msgState) awaitsRetry() bool { return s == resting || s == due }
+
+// forKey reduces the states to those that a keyRule tells apart: notPending, inFlight, due, and
+// resting for a message that no client has and that the rule must not offer.
+func (s msgState) forKey() msgState {
+	switch {
+	case s.isWithClient():
+		return inFlight
+	case s == notPending || s == due:
+		return s
+	}
+	return resting
+}
+
+// pendingMsg is what a runner knows of a delivered message. The zero value is not pending.
+type pendingMsg struct {
+	// consumer and delivery are the consumer sequences of its first delivery and of its last.
+	consumer, delivery uint64
+	deadline           int64      // the end of its ack wait or of its rest, unix ns; 0 if it has none
+	sent               int64      // the time of the last delivery, unix ns; 0 if that is not known
+	to                 *recipient // of the last delivery; nil if nothing is known of it
+	deliveries         uint32
+	stamp              uint32 // identifies its current entry in a dueQueue
+	state              msgState
+	sending            sending
+}
+
+// recipient is the client of a delivery. The messages of a pull share one, so it is never changed.
+type recipient struct {
+	client Client
+	worker *worker // nil without Runner.workers, or if the worker is not known
+	buffer *buffer // nil without Runner.buffers
+}
+
+// recipient returns the last client of the message. Its worker and its buffer count only while
+// the message is with that client.
+func (p *pendingMsg) recipient() recipient {
+	switch {
+	case p.to == nil:
+		return recipient{}
+	case !p.state.isWithClient():
+		return recipient{client: p.to.client}
+	}
+	return *p.to
+}
+
+// worker returns the worker that has the message, or nil.
+func (p *pendingMsg) worker() *worker { return p.recipient().worker }
+
+// in returns the message in another state. deadline is 0 if that state has none.
+func (p pendingMsg) in(state msgState, deadline int64) pendingMsg {
+	if state.isWithClient() && !p.state.isWithClient() && p.to != nil {
+		p.to = new(p.recipient()) // a late answer has revived a delivery that its worker had lost
+	}
+	p.state, p.deadline = state, deadline
+	return p
+}
+
+// recipientOf returns the recipient of a delivery for the pull w, or for the deliver subject if w
+// is nil.
+func (r *Runner) recipientOf(w *request) *recipient {
+	if w == nil {
+		return r.buffers.unknownRecipient()
+	}
+	to := recipient{w.client, r.workers.of(w), r.buffers.of(w)}
+	if w.recipient == nil || *w.recipient != to {
+		w.recipient = new(to)
+	}
+	return w.recipient
+}
+
+// change replaces was, which must be the present state of a message, by p. No other function
+// changes the state or the client of a message, and so none has to tell the parts that follow
+// these. The caller records the change in a delta. A message that becomes pending must have joined
+// its key, by keyRule.delivered or keyRule.adopt.
+func (r *Runner) change(seq uint64, was, p pendingMsg) {
+	hasKey := false
+	if r.keys != nil && p.state.forKey() != cmp.Or(was.state.forKey(), inFlight) { // it joins in flight
+		hasKey = r.keys.rule.change(seq, p.state.forKey())
+	}
+	if p.state == due && was.state != due && !hasKey {
+		p.stamp = r.redeliver.push(seq, &r.pending)
+	}
+	r.pending.replace(seq, &was, &p)
+	if r.workers != nil || r.buffers != nil {
+		from, to := was.recipient(), p.recipient()
+		r.buffers.move(from.buffer, to.buffer)
+		r.workers.move(seq, from.worker, to.worker)
+	}
+	if was.state == onHold && p.state != onHold {
+		r.endHold(seq)
+	}
+	if p.state == notPending && r.hasLetters {
+		r.ended.Set(seq, struct{}{}, r.now)
+	}
+}
+
+// forget ends a pending message.
+func (r *Runner) forget(seq uint64, p pendingMsg) { r.change(seq, p, pendingMsg{}) }
