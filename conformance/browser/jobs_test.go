@@ -300,6 +300,39 @@ func TestWhyAJobDoesNotRun(t *testing.T) {
 	}
 }
 
+// TestRetryButtons reads why jobs have failed, and retries one of them and then all.
+func TestRetryButtons(t *testing.T) {
+	c := startCluster(t, 1, accounts+"console { actions: true }\n")
+	nc, js := connect(t, c.Nodes[0], "app")
+	makeStream(t, js, jetstream.StreamConfig{Name: "JOBS"}, 3)
+	failing := makeConsumer(t, js, "JOBS", jetstream.ConsumerConfig{Durable: "mailer", Metadata: map[string]string{"weir.retry_after": "1h"}})
+	take(t, failing, 3, func(m jetstream.Msg) error {
+		return nc.Publish(m.Reply(), fmt.Appendf(nil, `-NAK {"reason":%q}`, "Müller "+markup))
+	})
+	const pending = "table[aria-label='Pending messages']"
+	p := open(t, c.Nodes[0], 1280)
+	waiting := func(n int) {
+		p.until(fmt.Sprint(n, " jobs wait"), fmt.Sprintf(`!document.querySelector("dialog") && document.querySelector(%q)?.innerText.split("waits for retry").length === %d`, pending, n+1))
+	}
+	p.login("app")
+	p.visit("#/consumers/APP/JOBS/mailer", "mailer")
+	waiting(3)
+	p.shoot("jobs-retry")
+	p.do("open the attempts", click(pending+" tbody button.plain"))
+	p.wait(".attempts", "nak: Müller <img")
+	p.wantOnlyText(1280)
+	p.do("close them", click(".attempts button.main"))
+	p.press("Retry now")
+	p.do("allow changes", click(".confirm button.main"))
+	p.wait(".confirm", "goes to the next free client")
+	p.do("retry one", click(".confirm button.main"))
+	waiting(2)
+	p.press("Retry all now")
+	p.do("retry all", click(".confirm button.main"))
+	waiting(0)
+	take(t, failing, 3, jetstream.Msg.Ack)
+}
+
 // TestPlannedWaitsAreHealthy looks at a consumer that keeps to its rate, and at one whose only
 // message waits for its retry.
 func TestPlannedWaitsAreHealthy(t *testing.T) {

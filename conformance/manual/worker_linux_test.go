@@ -223,7 +223,7 @@ func (p *pool) failedJobsBecomeLetters() {
 	p.add("jobs.malformed", "no JSON")
 	p.checkLetter(1, "jobs.malformed", 1, "terminated: permanent")
 	p.add("jobs.failing", `{"fail": true}`)
-	p.checkLetter(2, "jobs.failing", workerAttempts, "nak")
+	p.checkLetter(2, "jobs.failing", workerAttempts, "nak: the service is down")
 }
 
 // checkLetter waits for a letter, and compares its attempts with how the job has failed.

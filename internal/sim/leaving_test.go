@@ -1,8 +1,8 @@
 package sim
 
 import (
-	"encoding/json"
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"strconv"
 	"strings"

@@ -89,7 +89,7 @@ func TestRetriesHoldUpNothing(t *testing.T) {
 		q.arrived(first[:1], next, 0, 0)
 		// The first third of the retries is spread over about a third of the second.
 		q.arrived(first[room-1:], first[0].at, 200*time.Millisecond, 500*time.Millisecond)
-		q.counts(0, room, n-room)
+		q.counts(0, n, 0) // the others are due
 		q.heldBack(api.HeldByMaxAckPending)
 		q.ack(first[:7]...)
 		if got := w.await(n, moment); len(got) != 7 {
@@ -170,7 +170,7 @@ func TestRetryAfterIsChanged(t *testing.T) {
 		q.ack(q.expect(w.await(2, moment), "b2")...)
 		q.change("retry_after=1s")
 		got = q.expect(w.await(1, 3*time.Second), "a1#2")
-		q.waited(got, failed, 2*time.Second)
+		q.waited(got, failed, time.Second)
 
 		failed = q.nak(got...)
 		time.Sleep(moment)

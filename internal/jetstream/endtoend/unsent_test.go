@@ -72,7 +72,12 @@ func TestWorkerLeavesDuringCommit(t *testing.T) {
 				q.moveTo(0)
 				leaving := q.worker("leaving", 0)
 				q.withoutCommits(func() {
-					leaving.consume()
+					if leaving.pulls != nil {
+						leaving.consume()
+					} else { // Consume would ask for the consumer's info, which needs a majority
+						_, err := leaving.QueueSubscribeSync("pushed", c.cfg.DeliverGroup)
+						q.must(err)
+					}
 					time.Sleep(moment)
 					q.must(leaving.Drain())
 					time.Sleep(moment)

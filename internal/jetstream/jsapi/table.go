@@ -76,6 +76,7 @@ func consumerTable() []*endpoint {
 			failure: func(r api.Response) any { return api.ConsumerPauseResponse{Response: r} }},
 		{subject: "CONSUMER.RESET.*.*", by: jsroute.StreamLeader, writes: true, response: "consumer_reset", handle: (*call).consumerReset,
 			failure: func(r api.Response) any { return api.ConsumerResetResponse{Response: r} }},
+		{subject: "CONSUMER.RETRY.*.*", by: jsroute.ConsumerRunner, writes: true, response: "io.weir.jetstream.api.v1.consumer_retry_response", handle: (*call).consumerRetry},
 		{subject: "CONSUMER.UNPIN.*.*", by: jsroute.ConsumerRunner, writes: true, response: "consumer_unpin", handle: (*call).consumerUnpin},
 		{subject: "CONSUMER.PEER.EVACUATE.*.*", by: jsroute.StreamLeader, clustered: true, writes: true, response: "consumer_evacuate_peer", handle: (*call).consumerPeerEvacuate},
 		{subject: "CONSUMER.LEADER.STEPDOWN.*.*", by: jsroute.StreamLeader, clustered: true, writes: true, response: "consumer_leader_stepdown", handle: (*call).consumerStepdown},

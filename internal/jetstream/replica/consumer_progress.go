@@ -50,13 +50,14 @@ func (s *Stream) ConsumersAtWork() []ConsumerWork {
 	s.runners.mu.RUnlock()
 	work := make([]ConsumerWork, 0, len(names))
 	counter := newPendingCounter(s.store.Reader())
+	now := s.env.Clock.Now()
 	var places [workChunk]consumerPlace
 	for chunk := range slices.Chunk(names, workChunk) {
 		first := len(work)
 		s.View(func(m *groupstate.Machine) {
 			for _, name := range chunk {
 				if c := m.Consumer(name); c != nil && !c.Config.Direct {
-					places[len(work)-first] = placeOf(c)
+					places[len(work)-first] = placeOf(c, now)
 					work = append(work, ConsumerWork{
 						Name: c.Name, Config: c.Config, AckPending: c.NumAckPending(), Redelivered: c.NumRedelivered(), Held: c.NumHeld(),
 						MostDelivered: mostDelivered(c), DeadLetters: s.describeLetters(c),
@@ -72,6 +73,7 @@ func (s *Stream) ConsumersAtWork() []ConsumerWork {
 				w.Runner = r.Status()
 			}
 			w.Jobs = counter.Jobs(place, &w.Runner)
+			w.AckPending += w.Jobs.NumDueRetries()
 		}
 	}
 	return work

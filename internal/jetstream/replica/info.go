@@ -123,7 +123,7 @@ func (s *Stream) ConsumerInfo(name string) *api.ConsumerInfo {
 	var place consumerPlace
 	s.View(func(m *groupstate.Machine) {
 		if c := m.Consumer(name); c != nil {
-			id, runsOn, place = c.ID, c.Runner, placeOf(c)
+			id, runsOn, place = c.ID, c.Runner, placeOf(c, now)
 			s.fillConsumer(info, c, now)
 		}
 	})
@@ -137,6 +137,7 @@ func (s *Stream) ConsumerInfo(name string) *api.ConsumerInfo {
 	info.NumWaiting, info.PushBound = run.Waiting, run.PushBound
 	counter := newPendingCounter(s.store.Reader())
 	info.NumPending, info.Order, info.Jobs = counter.Pending(&place), counter.Order(&place), counter.Jobs(&place, &run)
+	info.NumAckPending += info.Jobs.NumDueRetries()
 	if s.LacksLeader() {
 		runsOn = 0 // the consumer may run elsewhere by now
 	}

@@ -3,7 +3,9 @@ package replica
 import (
 	"context"
 	"strings"
+	"time"
 
+	"weir/internal/base"
 	"weir/internal/jetstream/runner"
 	"weir/internal/protocol/api"
 	"weir/internal/state/consumer"
@@ -12,13 +14,14 @@ import (
 )
 
 // jobsOf describes the retries of a consumer, or returns nil if it has no options for jobs.
-func jobsOf(c *consumer.Consumer) *api.ConsumerJobs {
+func jobsOf(c *consumer.Consumer, now time.Time) *api.ConsumerJobs {
 	if !c.Options.HasJobs() {
 		return nil
 	}
 	doc := new(api.ConsumerJobs)
 	if n := c.NumRetries(); c.Options.Retries() {
-		doc.Retries = &api.ConsumerRetries{Waiting: n, Next: optionalTime(c.NextRetry()), OverLimit: max(n-consumer.MaxRetries, 0)}
+		next, due := c.NextRetry(now.UnixNano())
+		doc.Retries = &api.ConsumerRetries{Waiting: n, Due: due, Next: optionalTime(next), OverLimit: max(n-consumer.MaxRetries, 0)}
 	}
 	return doc
 }
@@ -75,8 +78,8 @@ func (c *pendingCounter) tenantOf(p *consumerPlace, w consumer.WaitingKey) strin
 const (
 	pendingPage    = 100
 	maxPendingPage = 1000
-	// maxPageSubjects bounds the bytes of a page's subjects, so that clients can receive it.
-	maxPageSubjects = 256 << 10
+	// maxPageBytes bounds the JSON of a page, so that clients can receive it.
+	maxPageBytes = 512 << 10
 )
 
 // ListPending returns a page of the pending messages of a consumer that runs on this node. It
@@ -92,6 +95,7 @@ func (s *Stream) ListPending(name string, req *api.ConsumerPendingRequest) (*api
 	}
 	doc := &api.ConsumerPendingResponse{Messages: []api.PendingMessage{}}
 	var seqs []uint64
+	attempts := map[uint64][]consumer.Attempt{}
 	s.View(func(m *groupstate.Machine) {
 		if c := m.ConsumerByID(run.ConsumerID()); c != nil {
 			doc.Total = c.NumPending()
@@ -100,7 +104,7 @@ func (s *Stream) ListPending(name string, req *api.ConsumerPendingRequest) (*api
 					doc.Next = p.Seq
 					return false
 				}
-				seqs = append(seqs, p.Seq)
+				seqs, attempts[p.Seq] = append(seqs, p.Seq), c.AttemptsOf(p.Seq)
 				return true
 			})
 		}
@@ -113,7 +117,7 @@ func (s *Stream) ListPending(name string, req *api.ConsumerPendingRequest) (*api
 	}
 	size := 0
 	for _, w := range list {
-		if size > maxPageSubjects {
+		if size > maxPageBytes {
 			doc.Next = w.Seq
 			break
 		}
@@ -121,7 +125,10 @@ func (s *Stream) ListPending(name string, req *api.ConsumerPendingRequest) (*api
 		if err != nil {
 			return nil, err
 		}
-		doc.Messages, size = append(doc.Messages, m), size+len(m.Subject)
+		for _, a := range attempts[w.Seq] {
+			m.Attempts = append(m.Attempts, api.Attempt{Delivery: a.Delivery, Time: time.Unix(0, a.Time).UTC(), Client: a.Client, Ended: a.Ended})
+		}
+		doc.Messages, size = append(doc.Messages, m), size+len(base.JSON(m))
 	}
 	return doc, nil
 }

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"strings"
+	"time"
 
 	"weir/internal/base"
 	"weir/internal/protocol/api"
@@ -28,10 +29,10 @@ type consumerPlace struct {
 }
 
 // placeOf returns the place of a consumer.
-func placeOf(c *consumer.Consumer) consumerPlace {
+func placeOf(c *consumer.Consumer, now time.Time) consumerPlace {
 	return consumerPlace{
 		filter: c.Filter, next: c.Position() + 1, bound: c.LastPerSubject, floor: c.AckFloor.Stream, passedOver: c.NumPassedOver(),
-		options: c.Options, order: c.OrderStatus(), jobs: jobsOf(c), backlog: c.Backlog(),
+		options: c.Options, order: c.OrderStatus(), jobs: jobsOf(c, now), backlog: c.Backlog(),
 	}
 }
 

@@ -99,6 +99,7 @@ func (s *Stream) syncRunner(change consumerChange) {
 	}
 	id := runner.Identity{Stream: s.name, Consumer: c.Name, ID: c.ID, Epoch: c.Epoch, Scope: s.env.scope(s.acc)}
 	st := runner.StateOf(c)
+	st.RemovesAcked = s.machine.RemovesAcked()
 	if change.Change == groupstate.RunnerChanged {
 		st.Inherits = s.store.Reader().State().LastSeq
 	}

@@ -91,7 +91,7 @@ var (
 )
 
 func (r *Runner) handleAck(a *Ack, now time.Time) {
-	if a.From != nil && bytes.Equal(a.Payload, ReceiptWord) {
+	if a.Reply == "" && bytes.HasPrefix(a.Payload, ReceiptWord) {
 		r.takeReceipt(a)
 		return
 	}
@@ -212,38 +212,38 @@ func (r *Runner) nak(a *Ack, now time.Time) {
 		return
 	}
 	r.env.Advise(r.id, Event{Kind: EventNak, Stream: a.Stream, Consumer: a.Consumer, Deliveries: uint64(p.deliveries)})
-	delay := nakDelay(a.Payload[len(nakWord):])
-	if p.state == atGate || p.sending != wasSent || p.state == due && delay <= 0 {
+	delay, reason := readNak(a.Payload[len(nakWord):])
+	if p.state == atGate || p.sending != wasSent || p.state.isDue() && delay <= 0 {
 		return // the message is about to be delivered again anyway
 	}
-	if r.retries() && (p.state == resting && delay <= 0 || a.Deliveries < uint64(p.deliveries)) {
+	if r.retries() && p.state == resting && delay <= 0 || r.state.Options != nil && a.Deliveries < uint64(p.deliveries) {
 		return // this delivery has failed before
 	}
-	r.fail(a.Stream, p, endedByNak, delay)
+	r.fail(a.Stream, p, withReason(endedByNak, reason), delay)
 }
 
-// nakDelay reads the delay of a nak: {"delay": ns}, or a Go duration. A negative delay counts as 0.
-func nakDelay(arg []byte) time.Duration { return max(readDelay(arg), 0) }
-
-func readDelay(arg []byte) time.Duration {
+// readNak reads what follows the word of a nak: {"delay": ns, "reason": text}, a Go duration, or
+// any other text as the reason. A delay that is negative or cannot be read counts as 0.
+func readNak(arg []byte) (delay time.Duration, reason string) {
 	arg = bytes.TrimSpace(arg)
 	if len(arg) == 0 {
-		return 0
+		return 0, ""
 	}
-	if arg[0] == '{' {
-		var body struct {
-			Delay time.Duration `json:"delay"`
+	if arg[0] != '{' {
+		if delay, err := time.ParseDuration(string(arg)); err == nil {
+			return max(delay, 0), ""
 		}
-		if json.Unmarshal(arg, &body) != nil {
-			return 0
-		}
-		return body.Delay
+		return 0, string(arg)
 	}
-	d, err := time.ParseDuration(string(arg))
-	if err != nil {
-		return 0
+	var body struct {
+		Delay  time.Duration `json:"delay"`
+		Reason any           `json:"reason"` // one that is no text must not cost the delay
 	}
-	return d
+	if json.Unmarshal(arg, &body) != nil {
+		return 0, ""
+	}
+	reason, _ = body.Reason.(string)
+	return max(body.Delay, 0), reason
 }
 
 func (r *Runner) progress(a *Ack, now time.Time) {
@@ -253,7 +253,7 @@ func (r *Runner) progress(a *Ack, now time.Time) {
 	}
 	at := r.deadline(now.UnixNano(), uint64(p.deliveries))
 	if p.state.awaitsRetry() && r.retries() { // its room may be taken, so the report only delays the retry
-		at = max(at, p.deadline)
+		at = max(ownTime(at), p.deadline)
 		r.recordRest(a.Stream, p, at)
 		r.change(a.Stream, p, p.in(resting, at))
 		return
@@ -277,8 +277,8 @@ func (r *Runner) term(a *Ack) {
 	case r.cfg.AckPolicy == api.AckAll:
 		r.ackAll(a)
 	case r.sendsLetters():
-		r.recordAttempt(a.Stream, p, terminationReason(reason))
-		r.giveUp(a.Stream, p, terminationReason(reason))
+		r.recordAttempt(a.Stream, p, withReason(reasonTerminated, reason))
+		r.giveUp(a.Stream, p, withReason(reasonTerminated, reason))
 		r.totals.GivenUp++
 	default:
 		r.forget(a.Stream, p)

@@ -31,6 +31,13 @@ type State struct {
 	Options  *consumer.Options
 	Position uint64
 	Waiting  []consumer.WaitingKey
+	// Endings says how the last attempt but one has ended, for the messages that have come so far.
+	Endings map[uint64]string
+	// RemovesAcked means that the stream has no message that the consumer has acknowledged.
+	// Refiltered and Abandoned are as in consumer.Consumer. See recount for all three.
+	RemovesAcked bool
+	Refiltered   uint64
+	Abandoned    []uint64
 	// LastUsed is when the consumer was last used, as far as the group knows.
 	LastUsed time.Time
 }
@@ -58,6 +65,9 @@ func StateOf(c *consumer.Consumer) State {
 		LastUsed: time.Unix(0, max(c.LastDelivered, c.LastAcked, c.Created.UnixNano())),
 		Options:  c.Options, Position: c.Position(), Waiting: c.WaitingKeys(),
 	}
+	if c.Options.TakesTurns() && c.Refiltered > c.AckFloor.Stream {
+		st.Refiltered, st.Abandoned = c.Refiltered, c.AllAbandoned()
+	}
 	if p := c.Pin; p != nil {
 		st.Pin = Pin{ID: p.ID, Since: time.Unix(0, p.Since)}
 	}
@@ -65,6 +75,11 @@ func StateOf(c *consumer.Consumer) State {
 		by, _ := c.HolderOf(p.Seq)
 		_, dead := c.DeadOf(p.Seq)
 		st.Pending = append(st.Pending, PendingMsg{Pending: p, Holder: by, Dead: dead})
+		if limit := c.Config.MaxDeliver; limit > 1 && int(p.Deliveries)+1 >= limit {
+			if list := c.AttemptsOf(p.Seq); len(list) > 0 && int(list[len(list)-1].Delivery)+1 == limit {
+				base.Put(&st.Endings, p.Seq, list[len(list)-1].Ended)
+			}
+		}
 		return true
 	})
 	return st
@@ -84,6 +99,7 @@ func (r *Runner) adopt(st *State) {
 		if stored.Resting || sendingOf(stored.Time) != wasSent {
 			p.sent = 0
 		}
+		p.alone = r.mustRunAlone(uint32(r.cfg.MaxDeliver-1), st.Endings[stored.Seq])
 		switch {
 		case stored.Dead:
 			p.state, r.hasLetters = givenUp, true

@@ -68,8 +68,8 @@ func benchmarkDeliver(b *testing.B, cfg api.ConsumerConfig) {
 	for i := range b.N {
 		store.add(subjects[i%len(subjects)], data)
 	}
-	// Acks and commits are passed to the runner between its turns, on this goroutine, as an executor
-	// would find them in the inbox.
+	// Acks and commits are passed to the runner between its turns, on this goroutine, as an
+	// executor would find them in the inbox.
 	sched := NewScheduler(base.SystemClock, 0)
 	defer sched.Stop()
 	node := &benchNode{acksAll: cfg.AckPolicy != api.AckNone}

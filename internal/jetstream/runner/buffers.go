@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/base"
 	"weir/internal/protocol/api"
 )
 
@@ -24,6 +25,10 @@ import (
 // nor when that client last answered. It gives each message a whole ack wait. It treats all unknown
 // clients as a single client, whose answers extend the ack waits of every client. That may
 // redeliver late, but never early.
+//
+// A job queue without an order gives the same time, but only to the jobs of a known worker, and not
+// to those that the worker has begun or passed. Its jobs may run in parallel, and a long one must
+// not keep another that hangs.
 
 // buffers has a buffer for each client with pending messages. It is nil without an order by key.
 type buffers struct {
@@ -124,10 +129,20 @@ func (b *buffers) move(from, to *buffer) {
 // copy is credited to the unknown client, because its sender may have current messages further
 // back in its buffer.
 func (r *Runner) noteAnswer(a *Ack) {
-	if r.buffers == nil {
+	if r.buffers == nil && r.workers == nil {
 		return
 	}
 	p, _ := r.pending.get(a.Stream)
+	if x := p.worker(); x != nil && a.Deliveries == uint64(p.deliveries) {
+		x.reached = max(x.reached, p.delivery)
+		if x.answeredAt != r.elapsed {
+			x.answeredAt = r.elapsed
+			r.workers.silent.Delete(x.key)
+		}
+	}
+	if r.buffers == nil {
+		return
+	}
 	from := p.recipient().buffer
 	if from == nil || p.delivery != a.Consumer {
 		from = &r.buffers.unknown
@@ -180,12 +195,42 @@ func (b *buffer) left(delivery uint64, wait, now time.Duration) time.Duration {
 	return wait - (now - b.answers[n-1].last)
 }
 
-// timeInBuffer returns how much longer the ack wait of a message lasts after its deadline has
-// passed, because its client has answered earlier messages.
+// timeInBuffer returns how much longer the ack wait of a message lasts at least, because its
+// client has answered earlier messages.
 func (r *Runner) timeInBuffer(p pendingMsg) time.Duration {
 	to, wait := p.recipient(), r.ackWait(uint64(p.deliveries))
 	if to.buffer != nil {
 		return max(to.buffer.left(p.delivery, wait, r.elapsed), r.buffers.unknown.left(p.delivery, wait, r.elapsed))
 	}
+	if x := to.worker; r.isJobQueue && x != nil && x.endedAt == 0 && x.reached > 0 && p.delivery > x.reached {
+		return wait - (r.elapsed - x.answeredAt)
+	}
 	return 0
+}
+
+// extendInBuffer gives a message in flight its timeInBuffer. It reports whether that has moved the
+// deadline.
+func (r *Runner) extendInBuffer(seq uint64, p pendingMsg) bool {
+	left := r.timeInBuffer(p)
+	next := p.in(p.state, base.After(r.now.UnixNano(), left))
+	if p.state != inFlight || left <= 0 || next.deadline <= p.deadline {
+		return false
+	}
+	r.change(seq, p, next)
+	if r.order == nil { // otherwise the next runner restarts all ack waits
+		r.recordShifted(seq, next)
+	}
+	return true
+}
+
+// extendForSuccessor replicates the time that jobs have gained in the buffers of their workers.
+func (r *Runner) extendForSuccessor() {
+	if !r.isJobQueue {
+		return
+	}
+	for _, x := range r.workers.byKey {
+		for _, seq := range r.workers.messagesOf(x) {
+			r.extendInBuffer(seq, r.pending.msgs[seq])
+		}
+	}
 }

@@ -1,7 +1,6 @@
 package runner
 
 import (
-	"cmp"
 	"strconv"
 	"time"
 
@@ -24,10 +23,11 @@ const (
 type outcome byte
 
 const (
-	moved   outcome = iota // a message was delivered or skipped, or a pull ended
-	nothing                // no message can be delivered until an event arrives
-	waits                  // there is a message, but it must wait for a timer
-	ready                  // a message was read, and can be delivered now
+	moved      outcome = iota // a message was delivered or skipped, or a pull ended
+	nothing                   // no message can be delivered until an event arrives
+	waits                     // there is a message, but it must wait for a timer
+	notForPull                // this pull gets no message now, but another one may
+	ready                     // a message was read, and can be delivered now
 )
 
 // deliver sends messages for as long as clients want them. It reports whether it stopped only
@@ -53,6 +53,7 @@ func (r *Runner) deliver(now time.Time) (more bool) {
 		r.dropGone() // messages that a limit removes wake no runner
 	}
 	r.sentInTurn = 0
+	r.pulls.round++
 	for n := 0; n < turnBudget && r.sentInTurn < turnBytes; n++ {
 		if r.deltas.isFull() || r.withdrawsAll || r.pace.delays(now) {
 			return false
@@ -86,6 +87,8 @@ func (r *Runner) deliver(now time.Time) (more bool) {
 			}
 			r.pulls.endNoWait()
 			return false
+		case notForPull:
+			n-- // the next turn would begin with the same pulls
 		case waits:
 			return false
 		}
@@ -118,6 +121,9 @@ func (r *Runner) receiver(now time.Time) (w *request, ok bool) {
 func (r *Runner) deliverOne(w *request, now time.Time) outcome {
 	m := &r.scratch.m
 	was, found := r.nextMessage(w, m, now)
+	if found == notForPull {
+		w.skippedIn, r.retryAt = r.pulls.round, now.Add(returnPause)
+	}
 	if found != ready {
 		return found
 	}
@@ -139,8 +145,10 @@ func (r *Runner) deliverOne(w *request, now time.Time) outcome {
 		}
 		return moved
 	}
-	if again {
-		r.noteRetry(m.Seq, was)
+	r.noteChoice(m.Seq, &was)
+	if again && was.sending != notSent {
+		r.env.Counts.Redeliveries.Add(1)
+		r.totals.Redelivered++
 	} else if !r.takesAcks {
 		r.totals.Acked++
 	}
@@ -157,47 +165,6 @@ func (r *Runner) deliverOne(w *request, now time.Time) outcome {
 		r.pushing.sent(size, now)
 	}
 	return moved
-}
-
-// nextMessage reads the next message for the pull w into m. p is its state, which is notPending for
-// a first delivery.
-func (r *Runner) nextMessage(w *request, m *msg.Message, now time.Time) (p pendingMsg, found outcome) {
-	if !r.hasRoomForRetry() {
-		return p, nothing
-	}
-	seq := r.nextDue(w)
-	if seq == 0 || !r.retryGoesFirst() {
-		if found = r.nextFirst(m, now); found != nothing || seq == 0 {
-			return p, found
-		}
-	}
-	p, _ = r.pending.get(seq)
-	return p, r.loadDue(seq, p, m)
-}
-
-// nextDue returns the next message that the pull w may get again, or 0.
-func (r *Runner) nextDue(w *request) uint64 {
-	if r.keys == nil {
-		return r.redeliver.first(&r.pending)
-	}
-	return cmp.Or(r.redeliver.first(&r.pending), r.keys.rule.nextDue(w))
-}
-
-// retryGoesFirst reports whether the message of nextDue goes before the next first delivery.
-func (r *Runner) retryGoesFirst() bool {
-	s := r.sharing
-	return s == nil || len(s.fresh) == 0 || !s.fresh[0].before(s.again[0].standing)
-}
-
-// noteRetry counts the redelivery of a message whose state was p.
-func (r *Runner) noteRetry(seq uint64, p pendingMsg) {
-	if r.keys != nil {
-		r.keys.rule.repeated(seq)
-	}
-	if p.sending != notSent {
-		r.env.Counts.Redeliveries.Add(1)
-		r.totals.Redelivered++
-	}
 }
 
 // loadDue reads a message that is due for redelivery. If the stream has deleted the message, the
@@ -227,8 +194,8 @@ func (r *Runner) unreadable(seq uint64, err error) outcome {
 	return waits
 }
 
-// nextFirst reads the next message that was never delivered, if max_ack_pending and the replay speed
-// allow its delivery now.
+// nextFirst reads the next message that was never delivered, if max_ack_pending and the replay
+// speed allow its delivery now.
 func (r *Runner) nextFirst(m *msg.Message, now time.Time) outcome {
 	switch {
 	case r.reserved.inherited > 0:
@@ -268,7 +235,7 @@ func (r *Runner) readNew(m *msg.Message) outcome {
 func (r *Runner) noteDelivery(m *msg.Message, was pendingMsg, w *request, gated bool) {
 	r.state.Delivered.Consumer++
 	cseq, first := r.state.Delivered.Consumer, was.state == notPending
-	p := pendingMsg{consumer: was.consumer, delivery: cseq, deliveries: r.usedDeliveries(was) + 1, state: atGate}
+	p := pendingMsg{consumer: was.consumer, delivery: cseq, deliveries: r.usedDeliveries(was) + 1, state: atGate, alone: was.alone}
 	if first {
 		p.consumer = cseq
 		r.firstInTurn++
@@ -349,8 +316,8 @@ func (r *Runner) heartbeat() []byte {
 		"Nats-Last-Stream", strconv.FormatUint(d.Stream, 10))
 }
 
-// ackReply returns the subject that acknowledges this delivery of m. The result is in the executor's
-// scratch memory.
+// ackReply returns the subject that acknowledges this delivery of m. The result is in the
+// executor's scratch memory.
 func (r *Runner) ackReply(m *msg.Message, deliveries, cseq uint64, again bool) []byte {
 	pending := r.pendingCount()
 	if !again && pending > 0 {

@@ -41,6 +41,7 @@ type commitAction struct {
 	ticket uint64
 	ops    int           // how many operations the commit takes off deltaWriter.uncommitted
 	do     func(*Runner) // may be nil
+	abort  func()        // is called instead if the runner ends first; may be nil
 	ack    *Ack          // an ack to confirm
 	gated  *gatedMsg     // a message to deliver
 	end    *pullEnd      // a status to send

@@ -19,6 +19,10 @@ func (r *Runner) Drain(done func()) {
 	r.post(func(r *Runner) {
 		r.drainedUntil = r.now.Add(drainTime)
 		r.endReservation()
+		r.extendForSuccessor()
+		for more := r.sweep != nil; more; {
+			more = r.sweepOn()
+		}
 		r.deltas.lazyAt = r.now // send kept-back operations in this turn
 		r.deltas.afterCommit(func(r *Runner) {
 			// Sending or withdrawing the last gated messages leaves more to record.

@@ -9,8 +9,8 @@ import (
 	"weir/internal/state/consumer"
 )
 
-// Env gives a runner access to its node. The methods may be called from any executor, but never while
-// a lock of the runner is held.
+// Env gives a runner access to its node. The methods may be called from any executor, but never
+// while a lock of the runner is held.
 type Env struct {
 	Clock base.Clock
 	Log   base.Logger

@@ -34,6 +34,6 @@ func FuzzBodies(f *testing.F) {
 		if err == nil && next.Batch < 0 {
 			t.Fatalf("a pull of %d messages", next.Batch)
 		}
-		nakDelay(body)
+		readNak(body)
 	})
 }

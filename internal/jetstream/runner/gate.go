@@ -2,6 +2,7 @@ package runner
 
 import (
 	"slices"
+	"time"
 
 	"weir/internal/state/consumer"
 )
@@ -24,6 +25,10 @@ type gatedMsg struct {
 	subj, reply, hdr, data []byte // slices of buf
 	buf                    []byte
 }
+
+// lateDelivery is how long after its recorded time a message of a consumer with options may be
+// sent. If it is sent later, the new time is recorded.
+const lateDelivery = 100 * time.Millisecond
 
 const (
 	maxFreeGated     = 256
@@ -110,7 +115,7 @@ func (r *Runner) passGate(g *gatedMsg) bool {
 	next := r.inFlightUntil(p, r.deadline(now, uint64(p.deliveries)))
 	next.sent, next.sending = now, wasSent
 	r.change(seq, p, next)
-	if r.order != nil && now-p.sent > int64(lateDelivery) {
+	if r.state.Options != nil && now-p.sent > int64(lateDelivery) {
 		r.deltas.recordTouch(seq, now) // so that a runner that takes over does not redeliver the message early
 	}
 	return true

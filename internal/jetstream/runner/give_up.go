@@ -20,7 +20,7 @@ const (
 	reasonTerminated = "terminated"
 )
 
-// maxReason bounds the reason that a client gives with +TERM, in bytes.
+// maxReason bounds the reason that a client gives with +TERM or -NAK, in bytes.
 const maxReason = 512
 
 func (r *Runner) sendsLetters() bool {
@@ -103,8 +103,8 @@ func (r *Runner) ackOfGivenUp(a *Ack) {
 	}
 }
 
-// terminationReason turns the text of a client's +TERM into the one-line reason of a dead letter.
-func terminationReason(text string) string {
+// withReason appends a client's text, as one line, to the word for how a delivery has ended.
+func withReason(how, text string) string {
 	text = strings.Map(func(c rune) rune {
 		if unicode.IsControl(c) {
 			return ' '
@@ -112,7 +112,7 @@ func terminationReason(text string) string {
 		return c
 	}, strings.ToValidUTF8(text[:min(len(text), maxReason)], ""))
 	if text = strings.TrimSpace(text); text == "" {
-		return reasonTerminated
+		return how
 	}
-	return reasonTerminated + ": " + text
+	return how + ": " + text
 }

@@ -24,8 +24,8 @@ type hold struct {
 // maxAcksOnHold bounds the acks that wait for one delivery. Further ones are dropped.
 const maxAcksOnHold = 16
 
-// ErrBusy means that a delivery cannot be held at the moment. The caller should try again soon.
-var ErrBusy = errors.New("the delivery cannot be held at the moment")
+// ErrBusy means that the runner cannot take a request now. The caller should try again soon.
+var ErrBusy = errors.New("the consumer is busy at the moment")
 
 // Hold puts the delivery that a names on hold for the publish by. done is called with nil once the
 // hold is part of the replicated state, with an *apierr.Error if the delivery cannot be

@@ -117,10 +117,11 @@ func (r *Runner) FlowReply(subj string, header []byte) {
 // Update changes the configuration and the options.
 func (r *Runner) Update(cfg *api.ConsumerConfig, o *consumer.Options) {
 	r.post(func(r *Runner) {
-		before := r.cfg
+		before, retryAfter := r.cfg, r.jobs.RetryAfter
 		r.endReservation() // it was made for other limits
 		r.setOptions(o)
 		r.configure(cfg)
+		r.shortenRests(retryAfter)
 		if before.InactiveThreshold != cfg.InactiveThreshold {
 			r.unusedSince = r.now // a new threshold counts from now, because clients could not know of it before
 		}
@@ -162,9 +163,15 @@ func (r *Runner) Close(reason CloseReason) {
 func (r *Runner) ReplaceBy(to *Runner) {
 	r.last(func(r *Runner) {
 		acks := slices.Concat(r.workers.receipts(), r.pulls.recall(), r.postponed)
-		pulls, pin := r.pulls.queue.list, r.pin.pinState
+		pulls, pin, retryAfter := r.pulls.queue.list, r.pin.pinState, r.jobs.RetryAfter
+		if r.sweep != nil && r.sweep.before != nil {
+			retryAfter = r.sweep.before
+		}
 		r.done = true
-		to.post(func(r *Runner) { r.takeOver(pulls, acks, pin) })
+		to.post(func(r *Runner) {
+			r.takeOver(pulls, acks, pin)
+			r.shortenRests(retryAfter)
+		})
 	})
 }
 
@@ -179,7 +186,7 @@ func (r *Runner) takeOver(pulls []*request, acks []*Ack, pin pinState) {
 	}
 	r.pin.inherit(pin)
 	for _, w := range pulls {
-		w.seenTurn, w.worker = 0, r.workerOf(w.conn)
+		w.seenTurn, w.skippedIn, w.worker = 0, 0, r.workerOf(w.conn)
 		r.pulls.queue.add(w)
 	}
 }

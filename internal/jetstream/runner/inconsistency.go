@@ -91,7 +91,7 @@ func (a *audit) checkIndexes() {
 			timed[d.Value] = true
 		}
 	}
-	for _, q := range []*dueQueue{&a.redeliver} {
+	for _, q := range []*dueQueue{&a.redeliver, &a.alone.dueQueue} {
 		for _, e := range q.list {
 			if !q.isStale(e, s) {
 				queued[e.seq]++
@@ -102,7 +102,7 @@ func (a *audit) checkIndexes() {
 		hasKey := a.sharing != nil || a.order != nil && a.order.pending[seq] != nil
 		a.want(listed[seq] == 1 || p.state == givenUp, "the order of deliveries lacks or repeats message", seq)
 		a.want(timed[seq] == (p.deadline != 0), "no timer for message", seq)
-		a.want((queued[seq] == 1) == (p.state == due && !hasKey), "the queue of due messages is wrong about message", seq)
+		a.want((queued[seq] == 1) == (p.state == due && !hasKey || p.state == dueAlone), "the queue of due messages is wrong about message", seq)
 	}
 }
 
@@ -132,7 +132,7 @@ func (a *audit) checkGate() {
 }
 
 func (a *audit) checkWorkers() {
-	ws, messages, known := a.workers, map[*worker]int{}, 0
+	ws, messages, alone, known := a.workers, map[*worker]int{}, map[*worker]int{}, 0
 	for _, x := range ws.byKey {
 		messages[x] = 0
 	}
@@ -145,11 +145,15 @@ func (a *audit) checkWorkers() {
 		if x := p.worker(); x != nil {
 			messages[x]++
 			known++
+			if p.alone {
+				alone[x]++
+			}
 		}
 	}
 	a.recounted("messages with known workers", ws.known, known)
 	for x, n := range messages {
 		a.recounted("messages of a worker", x.messages, n)
+		a.recounted("last attempts of a worker", x.alone, alone[x])
 		a.recounted("listed messages of a worker", len(ws.messagesOf(x)), n)
 		a.want((ws.byKey[x.key] == x) == (x.endedAt == 0), "the list of workers is wrong about connection", x.key.ID)
 		a.want(x.conn != nil || n > 0, "an unwatched worker stays without messages: connection", x.key.ID)

@@ -17,26 +17,33 @@ import (
 )
 
 // TestJobsModel runs random schedules against consumers with random options for jobs. Limits are so
-// low that queues forget messages, and that there are too many tenants and retries.
+// low that queues forget messages, and that there are too many tenants and retries. Each run
+// begins with events in any order, and ends with a pool of workers that behave like real ones.
 func TestJobsModel(t *testing.T) {
 	for seed := range uint64(48 * basetest.Rounds(1)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				m := newJobsModel(t, seed)
+				t.Logf("%v, max_deliver %d, max_ack_pending %d", m.w.cfg.Metadata, m.w.cfg.MaxDeliver, m.w.cfg.MaxAckPending)
 				for range 250 {
 					m.event()
-					m.w.settle()
-					if text := m.w.run.Disagreement(m.w.state); text != "" {
-						t.Fatal(text)
-					}
+					m.check()
 				}
 				m.heal()
-				if m.w.run.Close(CloseSilent); t.Failed() {
-					t.Logf("%v, max_deliver %d, max_ack_pending %d", m.w.state.Config.Metadata, m.w.cfg.MaxDeliver, m.w.cfg.MaxAckPending)
-				}
+				m.runPool()
+				m.heal()
+				m.w.run.Close(CloseSilent)
 				m.w.settle()
 			})
 		})
+	}
+}
+
+// check waits for the runner, and compares it with itself and with the replicated state.
+func (m *jobsModel) check() {
+	m.w.settle()
+	if text := m.w.run.Disagreement(m.w.state); text != "" {
+		m.w.t.Fatal(text)
 	}
 }
 
@@ -58,8 +65,10 @@ type jobsModel struct {
 type modelJob struct {
 	tenant, priority string
 	deleted          bool
-	sends            int
-	ack              Ack // of the last delivery
+	retriedNow       bool // since its last delivery
+	poolJob
+	sends int
+	ack   Ack // of the last delivery
 	// with has the last delivery, unless it was answered. Its ack wait ends at failsAt.
 	with    *fakeConnection
 	failsAt time.Time
@@ -68,13 +77,14 @@ type modelJob struct {
 
 // fakeConnection is a worker. It implements Connection.
 type fakeConnection struct {
-	w       *world
-	id      uint64
-	ended   bool
+	w     *world
+	id    uint64
+	ended bool
+	poolWorker
 	watches []func(News)
 }
 
-func (c *fakeConnection) Client() Client                   { return Client{Node: 1, ID: c.id} }
+func (c *fakeConnection) Client() Client                   { return Client{Node: 1, ID: c.id + 1} }
 func (c *fakeConnection) PassOnAck(string, string, []byte) {}
 
 func (c *fakeConnection) Watch(tell func(News)) (stop func()) {
@@ -93,7 +103,9 @@ func newJobsModel(t *testing.T, seed uint64) *jobsModel {
 		}
 		return meta["weir."+key] != ""
 	}
-	if !maybe(6, "order_by", "subject:2") {
+	if maybe(4, "order_by", "subject:2", "header:Tenant") {
+		maybe(2, "order_in_flight", "3")
+	} else {
 		if maybe(2, "fair_by", "subject:2", "header:Tenant") {
 			maybe(3, "tenant_in_flight", "1", "3")
 			maybe(3, "tenant_rate", "5/s", "40/s")
@@ -104,10 +116,16 @@ func newJobsModel(t *testing.T, seed uint64) *jobsModel {
 	}
 	maybe(3, "ack_wait_after_disconnect", "0s", "300ms")
 	maybe(2, "retry_after", "100ms,3s", "0s,1s,10s")
+	if maybe(2, "dead_letter", "dead") {
+		maybe(2, "dead_letter_expired", "true")
+	}
 	maybe(3, "rate", "8/s", "100/s")
 	maybe(1, "worker_in_flight", "2", "5", "1000")
 	cfg := api.ConsumerConfig{AckPolicy: api.AckExplicit, AckWait: modelAckWait, Metadata: meta, MaxAckPending: []int{-1, 4, 30}[rng.IntN(3)]}
-	if rng.IntN(4) == 0 {
+	if meta["weir.dead_letter"] != "" && cfg.MaxAckPending < 0 {
+		cfg.MaxAckPending = 1000
+	}
+	if rng.IntN(2) == 0 {
 		cfg.MaxDeliver = 2 + rng.IntN(3)
 	}
 	if rng.IntN(3) == 0 {
@@ -152,13 +170,13 @@ func (m *jobsModel) pull(c *fakeConnection, batch int) {
 
 func (m *jobsModel) event() {
 	w := m.w
-	switch m.rng.IntN(20) {
+	switch m.rng.IntN(23) {
 	case 0, 1:
 		m.publish(1+m.rng.IntN(1+60*m.rng.IntN(2)), 1+m.rng.IntN(5))
 	case 2, 3, 4, 5, 6:
 		m.pull(m.worker(), 1+m.rng.IntN(20))
 	case 7, 8, 9, 10:
-		m.answer("+ACK", "+ACK", "+ACK", "-NAK", "-NAK", "+WPI", "+TERM", "", "")
+		m.answer("+ACK", "+ACK", "+ACK", "-NAK", `-NAK {"reason":"x"}`, "+WPI", "+TERM", "", "")
 	case 11:
 		w.set(func() { w.stalled = m.rng.IntN(3) == 0 })
 		w.commitN(m.rng.IntN(4))
@@ -168,6 +186,10 @@ func (m *jobsModel) event() {
 		m.disconnect(m.worker())
 	case 14:
 		[]func(){m.crash, m.crash, m.replace, m.changePriorities, m.delete, m.delete}[m.rng.IntN(6)]()
+	case 15, 16:
+		[]func(){m.evict, m.evict, m.hold, m.hold, m.retryNow, m.loseLink, m.move, m.commitLate}[m.rng.IntN(8)]()
+	case 17:
+		m.finishPublishes(2)
 	default:
 		time.Sleep(time.Duration(m.rng.IntN(900)) * time.Millisecond)
 	}
@@ -191,9 +213,9 @@ func (m *jobsModel) publish(n, tenants int) {
 func (m *jobsModel) answer(words ...string) {
 	var acks []Ack
 	m.w.set(func() {
-		for _, seq := range slices.Sorted(maps.Keys(m.jobs)) {
+		for _, seq := range m.withWorkers() {
 			j, word := m.jobs[seq], words[m.rng.IntN(len(words))]
-			if j.with == nil || j.with.ended || word == "" {
+			if word == "" {
 				continue
 			}
 			a := j.ack
@@ -210,6 +232,17 @@ func (m *jobsModel) answer(words ...string) {
 		m.w.run.QueueAck(a)
 	}
 	m.w.run.Wake()
+}
+
+// withWorkers returns the messages that connected workers have not answered.
+func (m *jobsModel) withWorkers() (seqs []uint64) {
+	for seq, j := range m.jobs {
+		if j.with != nil && !j.with.ended {
+			seqs = append(seqs, seq)
+		}
+	}
+	slices.Sort(seqs)
+	return seqs
 }
 
 func earlier(a, b time.Time) time.Time { return slices.MinFunc([]time.Time{a, b}, time.Time.Compare) }
@@ -278,17 +311,8 @@ func (m *jobsModel) changePriorities() {
 }
 
 func (m *jobsModel) delete() {
-	w := m.w
-	for range min(10, len(w.store.list)) {
-		seq := uint64(1 + m.rng.IntN(len(w.store.list)))
-		w.set(func() {
-			if w.store.remove(seq); m.jobs[seq] != nil {
-				m.jobs[seq].deleted = true
-			}
-			if w.state.Removed(seq) {
-				w.run.Gone(seq)
-			}
-		})
+	for range min(10, len(m.w.store.list)) {
+		m.remove(uint64(1+m.rng.IntN(len(m.w.store.list))), false)
 	}
 }
 
@@ -305,7 +329,7 @@ func (m *jobsModel) delivered(to, ack string) {
 	}
 	if j.sends > 0 && (o.Retries() || o.WatchesClients) {
 		wait := time.Duration(0)
-		if o.Retries() {
+		if o.Retries() && !j.retriedNow {
 			wait = o.RetryAfter[min(int(j.ack.Deliveries), len(o.RetryAfter))-1]
 		}
 		if j.crashes != m.crashes && !o.WatchesClients { // the ack wait then counts from the commit
@@ -322,6 +346,7 @@ func (m *jobsModel) delivered(to, ack string) {
 	if j.with.ended && o.WatchesClients { // it has ended while the delivery was committed
 		j.failsAt = now
 	}
+	j.retriedNow, j.isExcused = false, m.excuses(j.with)
 	m.checkLimits(j)
 	if a.Deliveries == 1 && o.TakesTurns() {
 		m.checkTurn(a.Stream, j)
@@ -367,7 +392,7 @@ func (m *jobsModel) checkTurn(seq uint64, j *modelJob) {
 	key := func(j *modelJob) consumer.Key {
 		return o.KeyOf("s."+j.tenant+"."+j.priority, wire.HeaderBlock("Tenant", j.tenant))
 	}
-	gated := o.Retries() || o.WatchesClients || o.TenantInFlight > 0 || w.cfg.MaxDeliver > 0
+	gated := o.DeadLetterExpired || o.Retries() || o.WatchesClients || o.TenantInFlight > 0 || w.cfg.MaxDeliver > 0
 	for at, other := range m.jobs {
 		if other.sends > 0 || other.deleted || gated && m.crashes > 0 { // a commit may have been its only delivery
 			continue
@@ -387,7 +412,7 @@ func (m *jobsModel) checkTurn(seq uint64, j *modelJob) {
 // checkState checks the replicated state after each delta. The caller holds the world's lock.
 func (m *jobsModel) checkState(c *consumer.Consumer) {
 	c.Flush(m.keys)
-	if limit := m.w.cfg.MaxAckPending; limit > 0 && c.NumAckPending() > limit {
+	if limit := m.w.cfg.MaxAckPending; limit > 0 && c.NumAckPending()-c.NumDead() > limit {
 		m.w.t.Errorf("%d messages count as pending, the limit is %d", c.NumAckPending(), limit)
 	}
 	for seq, j := range m.jobs {
@@ -415,6 +440,7 @@ func (m *jobsModel) heal() {
 		w.after(250 * time.Millisecond)
 		m.answer("+ACK")
 		w.settle()
+		m.finishPublishes(1)
 	}
 	if n := left(); n > 0 || w.state.AckFloor != w.state.Delivered {
 		w.t.Errorf("%d messages are left; ack floor %v, delivered %v", n, w.state.AckFloor, w.state.Delivered)

@@ -42,6 +42,8 @@ type keyRule interface {
 	// nextDue begins the choice of a message for the pull w, which is nil for the deliver subject.
 	// It returns the next message that may be delivered again, or 0.
 	nextDue(w *request) uint64
+	// allows reports whether a message that the rule takes for resting may be delivered now.
+	allows(seq uint64) bool
 	// repeated records that a key was served by a redelivery. change follows.
 	repeated(seq uint64)
 	// change sets the state of a message, as of msgState.forKey. It returns false if the message
@@ -75,7 +77,7 @@ func (r *Runner) startKeys(st *State) {
 	if st.Options.InOrder() {
 		r.order, r.buffers = newOrder(k), newBuffers()
 	} else {
-		r.sharing = newSharing(k, &r.turnClock, st.Waiting)
+		r.sharing = newSharing(k, &r.turnClock, newRecount(st))
 	}
 	for _, p := range st.Pending {
 		k.rule.adopt(p.Seq, p.Key)
@@ -157,8 +159,13 @@ func (k *keyQueues) setCount(q *keyQueue, n uint64) {
 // shift takes the first waiting message off a key's queue.
 func (k *keyQueues) shift(q *keyQueue) {
 	q.seqs = q.seqs[1:]
-	k.queued--
-	n := max(q.count, 1) - 1
+	k.noteDropped(q, 1)
+}
+
+// noteDropped corrects the counts after sequences were taken out of a key's queue.
+func (k *keyQueues) noteDropped(q *keyQueue, dropped int) {
+	k.queued -= dropped
+	n := q.count - min(q.count, uint64(dropped))
 	if q.more == 0 {
 		n = uint64(len(q.seqs))
 	} else {

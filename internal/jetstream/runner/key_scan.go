@@ -147,11 +147,15 @@ func (k *keyQueues) foundAll(q *keyQueue) {
 type recount struct {
 	at   uint64
 	keys map[consumer.Key]*consumer.WaitingKey
+	// delivered is set in a work queue whose filters have changed. All stored messages but these
+	// are undelivered there. So each key waits with all that follow its last delivered message,
+	// although the consumer is far ahead of them for other keys.
+	delivered map[uint64]bool
 }
 
 // newRecount returns a recount for the keys that lack their last message, or nil if none does.
-func newRecount(waiting []consumer.WaitingKey) (c *recount) {
-	for _, w := range waiting {
+func newRecount(st *State) (c *recount) {
+	for _, w := range st.Waiting {
 		if w.Last != 0 {
 			continue
 		}
@@ -160,17 +164,35 @@ func newRecount(waiting []consumer.WaitingKey) (c *recount) {
 		}
 		c.at, c.keys[w.Key] = min(c.at, w.First), &consumer.WaitingKey{First: w.First}
 	}
+	if c != nil && st.RemovesAcked && st.Refiltered >= c.at {
+		c.delivered = map[uint64]bool{}
+		for _, p := range st.Pending {
+			c.delivered[p.Seq] = true
+		}
+		for _, seq := range st.Abandoned {
+			c.delivered[seq] = true
+		}
+	}
 	return c
 }
 
 // countOn continues a recount, and reports whether it is done.
 func (r *Runner) countOn(c *recount) (done bool, err error) {
 	c.at, err = r.scanKeys(c.at, r.next-1, func(seq uint64, key consumer.Key) bool {
-		if w := c.keys[key]; w != nil && seq >= w.First {
-			if w.Count++; w.Count == 1 {
+		w := c.keys[key]
+		if q := r.keys.keys[key]; w == nil && c.delivered != nil && (q == nil || q.count == 0) && len(c.keys) < maxBacklogs {
+			w = new(consumer.WaitingKey)
+			c.keys[key] = w
+		}
+		switch {
+		case w == nil:
+		case c.delivered[seq]:
+			*w = consumer.WaitingKey{}
+		case seq >= w.First || c.delivered != nil:
+			if w.Count == 0 {
 				w.First = seq
 			}
-			w.Last = seq
+			w.Count, w.Last = w.Count+1, seq
 		}
 		return true
 	})
@@ -178,8 +200,12 @@ func (r *Runner) countOn(c *recount) (done bool, err error) {
 		return false, err
 	}
 	for key, w := range c.keys {
-		q := r.keys.keys[key]
-		if q.more, q.last = w.First, w.Last; w.Count == 0 {
+		q := r.keys.queue(key)
+		if q.count == 0 && w.Count > 0 {
+			r.keys.lagging++
+		}
+		q.more, q.last = w.First, w.Last
+		if w.Count == 0 {
 			q.more = 0
 		}
 		r.keys.setCount(q, w.Count)

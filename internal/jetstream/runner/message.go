@@ -12,6 +12,7 @@ const (
 	onHold                     // a publish that acknowledges it waits for its outcome
 	resting                    // its delivery has failed, and it is due at its deadline
 	due                        // it waits for a client
+	dueAlone                   // it waits for a worker that has no other job
 	givenUp                    // it waits until its dead letter is stored
 	numStates
 )
@@ -20,7 +21,9 @@ const (
 func (s msgState) isWithClient() bool { return s == atGate || s == inFlight || s == onHold }
 
 // awaitsRetry reports whether the message is to be delivered again, now or later.
-func (s msgState) awaitsRetry() bool { return s == resting || s == due }
+func (s msgState) awaitsRetry() bool { return s == resting || s.isDue() }
+
+func (s msgState) isDue() bool { return s == due || s == dueAlone }
 
 // forKey reduces the states to those that a keyRule tells apart: notPending, inFlight, due, and
 // resting for a message that no client has and that the rule must not offer.
@@ -45,6 +48,7 @@ type pendingMsg struct {
 	stamp              uint32 // identifies its current entry in a dueQueue
 	state              msgState
 	sending            sending
+	alone              bool // its last attempt runs alone
 }
 
 // recipient is the client of a delivery. The messages of a pull share one, so it is never changed.
@@ -78,6 +82,14 @@ func (p pendingMsg) in(state msgState, deadline int64) pendingMsg {
 	return p
 }
 
+// asDue returns the message as one that waits for a client.
+func (p pendingMsg) asDue() pendingMsg {
+	if p.alone {
+		return p.in(dueAlone, 0)
+	}
+	return p.in(due, 0)
+}
+
 // recipientOf returns the recipient of a delivery for the pull w, or for the deliver subject if w
 // is nil.
 func (r *Runner) recipientOf(w *request) *recipient {
@@ -100,14 +112,24 @@ func (r *Runner) change(seq uint64, was, p pendingMsg) {
 	if r.keys != nil && p.state.forKey() != cmp.Or(was.state.forKey(), inFlight) { // it joins in flight
 		hasKey = r.keys.rule.change(seq, p.state.forKey())
 	}
-	if p.state == due && was.state != due && !hasKey {
+	switch {
+	case p.state == was.state:
+	case p.state == due && !hasKey:
 		p.stamp = r.redeliver.push(seq, &r.pending)
+	case p.state == dueAlone:
+		p.stamp = r.alone.push(seq, &r.pending)
 	}
 	r.pending.replace(seq, &was, &p)
 	if r.workers != nil || r.buffers != nil {
 		from, to := was.recipient(), p.recipient()
 		r.buffers.move(from.buffer, to.buffer)
 		r.workers.move(seq, from.worker, to.worker)
+		if was.alone && from.worker != nil {
+			from.worker.alone--
+		}
+		if p.alone && to.worker != nil {
+			to.worker.alone++
+		}
 	}
 	if was.state == onHold && p.state != onHold {
 		r.endHold(seq)

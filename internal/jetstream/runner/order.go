@@ -19,10 +19,6 @@ const (
 	maxOrderSeqs = 64 << 10
 	// minWaitingKeys is how many keys may have waiting messages even if few messages are pending.
 	minWaitingKeys = 1024
-	// lateDelivery is how long after its recorded time a gated message may be sent. If it is sent
-	// later, the new time is recorded. compat(0.3.0): its runners would end the ack wait too early
-	// otherwise.
-	lateDelivery = 100 * time.Millisecond
 	// keysPerRound is the number of deliveries within which a key is not served twice, as long as
 	// other keys may have messages.
 	keysPerRound = 64
@@ -36,6 +32,7 @@ type order struct {
 	pending map[uint64]*keyQueue // by sequence of the pending message
 	again   lobby                // keys with a message that is to be delivered again
 	ready   lobby                // keys with waiting messages that may be delivered
+	unsure  []*keyQueue          // see finishScans
 
 	client  string // the reply subject of the pull that gets the next delivery
 	readsOn bool   // new messages come before the queues in the next delivery
@@ -86,6 +83,12 @@ func (o *order) repeated(seq uint64) {
 		q.client = o.client
 		q.leave()
 	}
+}
+
+// allows is true for the first message of a key of which no client has any.
+func (o *order) allows(seq uint64) bool {
+	q := o.pending[seq]
+	return q == nil || q.msgs[0].seq == seq && !q.atClient()
 }
 
 func (o *order) nextDue(w *request) uint64 {
@@ -235,6 +238,9 @@ func (o *order) delivered(seq uint64) {
 		o.next.leave()
 		o.shift(o.next)
 		o.offer(o.next)
+		if len(o.next.seqs) == 0 && o.next.count == 1 && len(o.unsure) < o.lagging {
+			o.unsure = append(o.unsure, o.next)
+		}
 	}
 }
 
@@ -247,9 +253,26 @@ func (r *Runner) deliverReservedKey(now time.Time) outcome {
 	}
 	for _, w := range r.pulls.queue.list {
 		waits := o.again.only[w.reply].first() != nil || hasRoom && o.ready.only[w.reply].first() != nil
-		if waits && !r.isWorkerFull(w) && r.pulls.clientConnected(w) && r.eligible(w, now) && !r.congested(w, now) {
+		if waits && r.pulls.takesMore(w) && r.pulls.clientConnected(w) && r.eligible(w, now) && !r.congested(w, now) {
 			return r.deliverOne(w, now)
 		}
 	}
 	return nothing
+}
+
+// finishScans searches on for the keys that count one waiting message only because their scan has
+// not ended. It reports whether it has more to do at once.
+func (r *Runner) finishScans() (more bool) {
+	o := r.order
+	for len(o.unsure) > 0 {
+		switch q := o.unsure[0]; {
+		case q.more == 0 || len(q.seqs) > 0:
+			o.unsure = o.unsure[1:]
+		case r.rescanForKey(q) != moved:
+			return false
+		case o.endsTurn():
+			return true
+		}
+	}
+	return false
 }

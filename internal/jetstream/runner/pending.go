@@ -110,7 +110,7 @@ func (s *pendingSet) schedule(d deadline) {
 func (s *pendingSet) numWithClients() int {
 	return s.count[atGate] + s.count[inFlight] + s.count[onHold]
 }
-func (s *pendingSet) numRetries() int { return s.count[resting] + s.count[due] }
+func (s *pendingSet) numRetries() int { return s.count[resting] + s.count[due] + s.count[dueAlone] }
 
 // all visits the messages in the order of their first delivery. It may leave out those that were
 // given up. The caller may change and forget messages meanwhile.

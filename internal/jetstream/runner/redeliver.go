@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/base"
 	"weir/internal/protocol/api"
 )
 
@@ -79,8 +78,7 @@ func (r *Runner) expireAckWaits(now time.Time) {
 			return
 		}
 		p, _ := r.pending.get(seq)
-		if left := r.timeInBuffer(p); left > 0 {
-			r.change(seq, p, p.in(inFlight, base.After(now.UnixNano(), left)))
+		if r.extendInBuffer(seq, p) {
 			continue
 		}
 		r.noteWorkEnds(p)
@@ -90,6 +88,7 @@ func (r *Runner) expireAckWaits(now time.Time) {
 		case x != nil && x.endedAt != 0 && r.jobs.WatchesClients:
 			r.fail(seq, p, endedByDisconnect, 0)
 		default:
+			r.noteSilence(p)
 			r.fail(seq, p, endedByAckWait, 0)
 		}
 	}
@@ -100,7 +99,7 @@ func (r *Runner) makeDue(seq uint64, p pendingMsg) {
 	if r.isLastDelivery(p) {
 		r.exceed(seq, p)
 	} else {
-		r.change(seq, p, p.in(due, 0))
+		r.change(seq, p, p.asDue())
 	}
 }
 
@@ -118,7 +117,7 @@ func (r *Runner) exceed(seq uint64, p pendingMsg) {
 }
 
 // numDue returns how many messages are due for redelivery.
-func (r *Runner) numDue() int { return r.pending.count[due] }
+func (r *Runner) numDue() int { return r.pending.count[due] + r.pending.count[dueAlone] }
 
 // dropGone drops the pending messages before the stream's first sequence, because they need no ack
 // any more. The replicated state may have dropped them already. A consumer with keys is told

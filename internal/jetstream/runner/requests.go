@@ -2,6 +2,7 @@ package runner
 
 import (
 	"bytes"
+	"math"
 	"slices"
 	"strconv"
 	"time"
@@ -36,6 +37,7 @@ type request struct {
 	noWait         bool      // the pull ends as soon as no message is left
 	served         bool      // the pull has got at least one message
 	uncheckedBytes int       // bytes sent since its connection was checked for congestion
+	skippedIn      uint64    // the pull gets no message while this equals waitingPulls.round
 	seenTurn       uint64    // the last turn in which its client's subscription was checked
 	goneAt         time.Time // when its client was first found missing; zero while it is subscribed
 	resumeAt       time.Time // see returnGrace; zero until its client has come back
@@ -76,6 +78,7 @@ func (w *request) precedes(req *PullRequest, now time.Time) bool {
 type waitingPulls struct {
 	r     *Runner
 	queue requestQueue
+	round uint64 // see request.skippedIn
 }
 
 // requestQueue holds waiting pulls, sorted by priority. Pulls of the same priority take turns: each
@@ -215,14 +218,27 @@ func (wp *waitingPulls) goneFor(w *request, d time.Duration) bool {
 	return !wp.clientConnected(w) && wp.r.now.Sub(w.goneAt) >= d
 }
 
-// wanted is how many messages all requests of connected clients wait for together.
+// wanted is how many messages all requests of connected clients wait for together, as far as their
+// workers have room.
 func (wp *waitingPulls) wanted() (n uint64) {
+	counted := map[workerKey]int{}
 	for _, w := range wp.queue.list {
-		if wp.clientConnected(w) {
-			n += uint64(max(w.batch, 1))
+		if !wp.clientConnected(w) || w.skippedIn == wp.round {
+			continue
 		}
+		batch := max(w.batch, 1)
+		if room := wp.r.workerRoom(w); room != math.MaxInt {
+			batch = min(batch, room-counted[w.workerKey()])
+			counted[w.workerKey()] += batch
+		}
+		n += uint64(batch)
 	}
 	return n
+}
+
+// takesMore reports whether the worker of a pull may get another message now.
+func (wp *waitingPulls) takesMore(w *request) bool {
+	return w.skippedIn != wp.round && wp.r.workerRoom(w) > 0
 }
 
 func (wp *waitingPulls) dropUninterested() { wp.queue.keep(wp.clientConnected) }
@@ -234,7 +250,7 @@ func (wp *waitingPulls) next(now time.Time) *request {
 	for i := 0; i < len(wp.queue.list); {
 		w := wp.queue.list[i]
 		switch {
-		case wp.r.isWorkerFull(w):
+		case !wp.takesMore(w):
 			i++
 		case wp.goneFor(w, absence):
 			wp.queue.remove(w)

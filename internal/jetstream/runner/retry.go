@@ -1,13 +1,14 @@
 package runner
 
 import (
+	"strings"
 	"time"
 
 	"weir/internal/base"
 	"weir/internal/state/consumer"
 )
 
-// How a delivery has ended, for consumer.Attempt. A termination is named by terminationReason.
+// How a delivery has ended, for consumer.Attempt. A nak may be followed by its reason.
 const (
 	endedByNak        = "nak"
 	endedByAckWait    = "ack_wait"
@@ -26,18 +27,47 @@ func (r *Runner) isLastDelivery(p pendingMsg) bool {
 // the time that the client has asked for, or 0.
 func (r *Runner) fail(seq uint64, p pendingMsg, how string, delay time.Duration) {
 	r.recordAttempt(seq, p, how)
-	if delay == 0 && r.retries() && !r.isLastDelivery(p) {
-		delay = retryDelay(r.jobs.RetryAfter, seq, p.deliveries)
+	now := r.now.UnixNano()
+	until := base.After(now, delay)
+	switch {
+	case r.isLastDelivery(p) && r.state.Options != nil:
+		until = now // no retry follows. A plain consumer waits for the delay, as on nats-server.
+	case delay > 0 && r.isJobQueue:
+		until = ownTime(until)
+	case r.retries():
+		until = r.retryTime(seq, p, now)
 	}
 	// A runner that takes over finds out by itself that an ack wait has ended.
-	if how == endedByNak || r.state.Options.HasJobs() {
-		r.recordRest(seq, p, base.UnixNano(r.now.Add(delay)))
+	if how != endedByAckWait || r.state.Options.HasJobs() {
+		r.recordRest(seq, p, until)
 	}
-	if delay > 0 {
-		r.change(seq, p, p.in(resting, base.UnixNano(r.now.Add(delay))))
-	} else {
-		r.makeDue(seq, p)
+	next := p
+	next.alone = p.alone && p.state.awaitsRetry() || r.mustRunAlone(p.deliveries, how)
+	if r.retries() {
+		next.to = nil // a million retries must not keep as many recipients
 	}
+	switch {
+	case until > now:
+		r.change(seq, p, next.in(resting, until))
+	case r.isLastDelivery(p):
+		r.exceed(seq, p)
+	default:
+		r.change(seq, p, next.asDue())
+	}
+}
+
+// ownTime rounds up the end of a rest that a worker has asked for. Such a time is a whole
+// microsecond, and one by weir.retry_after never is. So every runner can tell from the replicated
+// time which rests a change of that option concerns.
+func ownTime(at int64) int64 { return base.After(at, time.Microsecond-1) / 1000 * 1000 }
+
+// retryTime returns when weir.retry_after makes a message due whose delivery has failed at a time.
+func (r *Runner) retryTime(seq uint64, p pendingMsg, failed int64) int64 {
+	at := failed + int64(retryDelay(r.jobs.RetryAfter, seq, p.deliveries))
+	if at > failed && at == ownTime(at) {
+		at++
+	}
+	return at
 }
 
 // retryDelay returns how long a message waits after so many deliveries have failed. It adds up to a
@@ -60,9 +90,14 @@ func (r *Runner) recordRest(seq uint64, p pendingMsg, until int64) {
 	}
 }
 
-// recordAttempt replicates how a delivery has ended, if a dead letter may need to say so.
+// maxPendingForAttempts is the number of pending messages beyond which a job queue without dead
+// letters keeps only naks with reasons. Each message with attempts costs a key in the store.
+const maxPendingForAttempts = 10_000
+
+// recordAttempt replicates how a delivery has ended. A plain consumer keeps only naks with reasons.
 func (r *Runner) recordAttempt(seq uint64, p pendingMsg, how string) {
-	if !r.sendsLetters() || p.state.awaitsRetry() || !r.env.KnowsRecentOps() {
+	isShown := strings.HasPrefix(how, endedByNak+":") || r.isJobQueue && r.pending.len() <= maxPendingForAttempts
+	if !r.sendsLetters() && !isShown || p.state.awaitsRetry() || !r.env.KnowsRecentOps() {
 		return
 	}
 	a := consumer.Attempt{Delivery: p.deliveries, Time: r.now.UnixNano(), Ended: how}

@@ -53,8 +53,8 @@ type Identity struct {
 // Runner delivers the messages of one consumer.
 //
 // Events (pulls, acks, wake-ups, commits) arrive from any goroutine and go to the mailbox. All
-// other fields belong to the Scheduler's executor that runs the current turn. No two executors run the
-// same runner at a time.
+// other fields belong to the Scheduler's executor that runs the current turn. No two executors run
+// the same runner at a time.
 type Runner struct {
 	env *Env
 	id  Identity
@@ -70,8 +70,10 @@ type Runner struct {
 	scheduling runState // guarded by Scheduler.mu
 
 	cfg   *api.ConsumerConfig // shared with the replicated state; never changed
-	state State               // without Pending and Waiting
+	state State               // without its lists
 	jobs  *consumer.Jobs      // of state.Options; never nil
+	// isJobQueue means that the consumer has options for jobs, and explicit acks.
+	isJobQueue bool
 	// gated means that a message is sent only after its delivery is committed or reserved; see
 	// needsGate.
 	gated       bool
@@ -90,7 +92,10 @@ type Runner struct {
 	// after an update has removed the option.
 	hasLetters bool
 	redeliver  dueQueue // the due messages that have no key
-	maxRetries int      // consumer.MaxRetries
+	alone      lastAttempts
+	retryLead  retryLead
+	sweep      *restSweep // nil unless one is under way
+	maxRetries int        // consumer.MaxRetries
 	// keys is nil unless the consumer has keys. Its rule is then either order or sharing.
 	keys          *keyQueues
 	order         *order
@@ -176,6 +181,8 @@ func New(env *Env, sched *Scheduler, id Identity, cfg *api.ConsumerConfig, st St
 		takesAcks: cfg.AckPolicy != api.AckNone,
 		unread:    newUnread(env.Store, &st),
 		redeliver: dueQueue{state: due},
+		alone:     lastAttempts{dueQueue: dueQueue{state: dueAlone}},
+		pulls:     waitingPulls{round: 1},
 		ended:     newEnded(),
 		reserved:  reservation{inherited: st.Reserved},
 		jobs:      &noJobs, maxRetries: consumer.MaxRetries,
@@ -198,7 +205,7 @@ func New(env *Env, sched *Scheduler, id Identity, cfg *api.ConsumerConfig, st St
 	if st.Pin.ID != "" {
 		r.pin.pinState = pinState{id: st.Pin.ID, since: st.Pin.Since, seen: r.now}
 	}
-	st.Pending, st.Waiting = nil, nil
+	st.Pending, st.Waiting, st.Endings, st.Abandoned = nil, nil, nil, nil
 	r.state = st
 	return r
 }
@@ -243,7 +250,7 @@ func (r *Runner) configure(cfg *api.ConsumerConfig) {
 	}
 	r.cfg = cfg
 	r.filter = subject.NewFilter(cfg.Filters()...)
-	r.gated = r.needsGate()
+	r.gated, r.isJobQueue = r.needsGate(), r.state.Options.HasJobs() && cfg.AckPolicy == api.AckExplicit
 	r.ahead, r.lasts = run{}, lastPerSubject{}
 	r.pausedUntil = time.Time{}
 	if cfg.PauseUntil != nil && cfg.PauseUntil.After(r.now) {
@@ -294,7 +301,7 @@ func (r *Runner) step(s *scratch) (more bool, wake time.Duration) {
 	}
 	r.scratch = s
 	if by := r.begin(r.env.Clock); by != 0 {
-		r.pending.shift(by, r.recordShifted)
+		r.pending.shift(by.Round(time.Microsecond), r.recordShifted) // see ownTime
 	}
 	now := r.now
 	r.retryAt = time.Time{}
@@ -315,7 +322,8 @@ func (r *Runner) step(s *scratch) (more bool, wake time.Duration) {
 		return false, forever
 	}
 	was := r.inCharge
-	if r.inCharge = r.env.Live() && !r.isDrained(now); r.inCharge {
+	r.inCharge = r.env.Live() && !r.isDrained(now)
+	if r.inCharge {
 		if !was {
 			r.buffers.restart(r.elapsed)
 		}
@@ -326,12 +334,8 @@ func (r *Runner) step(s *scratch) (more bool, wake time.Duration) {
 	r.pulls.expire(now)
 	r.pin.expire(now)
 	r.pushing.checkInterest(now)
-	if r.firstInTurn = 0; r.inCharge {
-		more = r.deliver(now)
-		if r.sharing != nil && r.sharing.caughtUp && r.prune() {
-			more = true
-		}
-	}
+	r.firstInTurn = 0
+	more = r.inCharge && r.work()
 	r.reserve(r.firstInTurn)
 	r.endDoubts(r.elapsed)
 	s.batch.Flush()
@@ -352,8 +356,21 @@ func (r *Runner) step(s *scratch) (more bool, wake time.Duration) {
 	return false, forever
 }
 
-// recordShifted replicates a deadline that a jump of the clock has moved, for a runner that takes
-// over.
+// work delivers messages, and continues the passes that take several turns. It reports whether it
+// has more to do at once.
+func (r *Runner) work() (more bool) {
+	sweeps := r.sweep != nil && r.sweepOn()
+	more = r.deliver(r.now)
+	switch {
+	case r.sharing != nil && r.sharing.caughtUp:
+		more = r.prune() || more
+	case r.order != nil && !more:
+		more = r.finishScans()
+	}
+	return more || sweeps
+}
+
+// recordShifted replicates a deadline that has moved, for a runner that takes over.
 func (r *Runner) recordShifted(seq uint64, p pendingMsg) {
 	if p.state == resting {
 		r.recordRest(seq, p, p.deadline)
@@ -414,6 +431,8 @@ func (r *Runner) handle(in *inbox) {
 func (r *Runner) closeNow() {
 	r.watch("")
 	r.workers.stopWatching()
+	r.abortRequests()
+	r.sweep, r.alone, r.doubts = nil, lastAttempts{}, nil
 	r.keys, r.order, r.sharing, r.workers = nil, nil, nil, nil
 	r.pulls.queue, r.deltas.onCommit, r.pending, r.redeliver = requestQueue{}, nil, pendingSet{}, dueQueue{}
 	r.scratch, r.ahead, r.postponed, r.buffers = nil, run{}, nil, nil

@@ -10,8 +10,8 @@ import (
 	"weir/internal/protocol/subject"
 )
 
-// Scheduler runs runners on a few goroutines, its executors, and wakes them at their deadlines. An idle runner
-// costs it nothing.
+// Scheduler runs runners on a few goroutines, its executors, and wakes them at their deadlines. An
+// idle runner costs it nothing.
 type Scheduler struct {
 	clock base.Clock
 	// interest holds the push consumers' runners by deliver subject.

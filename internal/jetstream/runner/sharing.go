@@ -53,6 +53,7 @@ type tenant struct {
 type share struct {
 	tenant       *tenant
 	rank         int32
+	retryLead    retryLead
 	since        uint64 // 0 while the key has nothing to deliver
 	pending      int
 	numDue       int
@@ -67,10 +68,10 @@ type sharedMsg struct {
 	state msgState
 }
 
-func newSharing(k *keyQueues, clock *turnClock, waiting []consumer.WaitingKey) *sharing {
+func newSharing(k *keyQueues, clock *turnClock, count *recount) *sharing {
 	s := &sharing{
 		keyQueues: k, clock: clock, tenants: map[consumer.Key]*tenant{}, pending: map[uint64]sharedMsg{},
-		recount: newRecount(waiting), maxBacklogs: maxBacklogs,
+		recount: count, maxBacklogs: maxBacklogs,
 	}
 	k.rule, k.maxSeqs = s, maxSharedSeqs
 	return s
@@ -187,10 +188,17 @@ func (s *sharing) delivered(seq uint64) {
 	s.join(seq, q)
 	s.shift(q)
 	q.share.since = 0
+	q.share.retryLead.note(false)
 	s.offer(q)
 }
 
-func (s *sharing) repeated(seq uint64) { s.pending[seq].q.share.since = 0 }
+func (s *sharing) repeated(seq uint64) {
+	x := &s.pending[seq].q.share
+	x.since = 0
+	x.retryLead.note(true)
+}
+
+func (s *sharing) allows(seq uint64) bool { return s.admits(s.pending[seq].q.share.tenant) }
 
 func (s *sharing) change(seq uint64, state msgState) bool {
 	m, ok := s.pending[seq]

@@ -6,8 +6,8 @@ import (
 	"weir/internal/protocol/api"
 )
 
-// throttledBy returns what keeps a consumer with options for jobs from delivering its next message, or
-// "" if only a pull is missing or nothing is left to do. It is called at the end of a turn.
+// throttledBy returns what keeps a consumer with options for jobs from delivering its next message,
+// or "" if only a pull is missing or nothing is left to do. It is called at the end of a turn.
 func (r *Runner) throttledBy() api.HeldBack {
 	s, pulls := r.sharing, r.pulls.queue.list
 	switch {
@@ -33,7 +33,7 @@ func (r *Runner) throttledBy() api.HeldBack {
 			return api.HeldByTenantRate
 		}
 		return api.HeldByTenantInFlight
-	case len(pulls) > 0 && !slices.ContainsFunc(pulls, func(w *request) bool { return !r.isWorkerFull(w) }):
+	case len(pulls) > 0 && !slices.ContainsFunc(pulls, func(w *request) bool { return r.pulls.takesMore(w) }):
 		return api.HeldByWorkerInFlight
 	}
 	return ""

@@ -100,7 +100,7 @@ func (r *Runner) withdraw(seq uint64, p pendingMsg) {
 // unsent returns the message as due, because its last delivery was not sent or is in doubt.
 func (p pendingMsg) unsent(s sending) pendingMsg {
 	p.sending = s
-	return p.in(due, 0)
+	return p.asDue()
 }
 
 // endDoubts records the real times of the deliveries whose doubt is over at an elapsed time.

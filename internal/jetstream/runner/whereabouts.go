@@ -101,7 +101,7 @@ func (r *Runner) whereabouts(seq uint64, p pendingMsg) Whereabouts {
 	switch p.state {
 	case givenUp:
 		w.State = api.PendingGivenUp
-	case due:
+	case due, dueAlone:
 		w.State = api.PendingDue
 	case resting:
 		w.State = api.PendingRetry

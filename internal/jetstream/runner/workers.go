@@ -1,8 +1,10 @@
 package runner
 
 import (
+	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"weir/internal/base"
 )
@@ -25,10 +27,6 @@ type News struct {
 	Ended, Lost bool
 }
 
-// ReceiptWord is the payload of an ack that only says that Ack.From has the delivery. See
-// router.ReceiptHeader.
-var ReceiptWord = []byte("+GOT")
-
 // maxWorkerName bounds the name of a client that is kept, in bytes.
 const maxWorkerName = 128
 
@@ -39,14 +37,17 @@ type workers struct {
 	byKey   map[workerKey]*worker
 	pending *pendingSet
 	known   int // messages whose worker is known
+	// silent has the workers that have let an ack wait end and have not answered since, with the
+	// elapsed time until which retries wait for other workers.
+	silent base.Recent[workerKey, time.Duration]
 }
 
 // workerKey identifies a worker by its connection. If that is not known, as behind a leaf node, the
-// reply subject of its pulls takes its place.
+// inbox of its pulls takes its place.
 type workerKey struct {
 	Client
 	unwatched bool
-	reply     string
+	inbox     string
 }
 
 // worker is a connection that takes the consumer's messages. A watched worker is listed until its
@@ -59,6 +60,12 @@ type worker struct {
 	messages int
 	seqs     []uint64 // of its messages; entries may be stale or repeated
 	endedAt  int64    // when its connection ended, unix ns; 0 if that is not known to have happened
+	alone    int      // how many of its messages are last attempts that run alone
+	// reached is the highest consumer sequence that it has answered, and answeredAt the elapsed
+	// time of its last answer.
+	reached    uint64
+	answeredAt time.Duration
+	silentIn   uint64 // the last turn in which one of its ack waits has ended
 }
 
 // followWorkers begins to keep track of workers if the consumer's options need that.
@@ -67,6 +74,7 @@ func (r *Runner) followWorkers() {
 		return
 	}
 	r.workers = &workers{byKey: map[workerKey]*worker{}, pending: &r.pending}
+	r.workers.silent.Keep, r.workers.silent.Max = time.Hour, 1<<12
 	for _, w := range r.pulls.queue.list {
 		w.worker = r.workerOf(w.conn)
 	}
@@ -104,29 +112,61 @@ func (r *Runner) workerOf(conn Connection) *worker {
 	return x
 }
 
-// workerKey returns the key of the pull's worker while that is not watched.
+// workerKey returns the key of the pull's worker.
 func (w *request) workerKey() workerKey {
 	if w.client.ID != 0 {
-		return workerKey{Client: w.client, unwatched: true}
+		return workerKey{Client: w.client, unwatched: w.worker == nil}
 	}
-	return workerKey{reply: w.reply}
+	return workerKey{inbox: lastingInbox(w.reply), unwatched: true}
 }
 
-// isWorkerFull reports whether the client of a pull has as many messages as it may have.
-func (r *Runner) isWorkerFull(w *request) bool {
-	if r.jobs.WorkerInFlight == 0 {
-		return false
+// uniqueTokenLen is the length of the token that makes the inbox of a stock client unique.
+const uniqueTokenLen = 22
+
+// lastingInbox returns the part of a reply subject that is the same in all pulls of a subscription.
+// After their inbox, the clients for Java and C count their pulls, and the older one for Go has a
+// random token. The prefix before the unique token may have any number of tokens. Reply subjects
+// that a server has made for an import say nothing of the client.
+func lastingInbox(reply string) string {
+	end := strings.LastIndexByte(reply, '.')
+	begin := strings.LastIndexByte(reply[:max(end, 0)], '.') + 1
+	if begin == 0 || strings.HasPrefix(reply, "_R_.") {
+		return reply
 	}
-	n := 0
-	if w.worker != nil {
-		n = w.worker.messages
+	isNumber := strings.Trim(reply[end+1:], "0123456789") == ""
+	if isNumber || end-begin == uniqueTokenLen && !strings.ContainsAny(reply[begin:end], "-_") {
+		return reply[:end]
 	}
-	if n < r.jobs.WorkerInFlight { // it may have more from a time when it was not watched
-		if x := r.workers.byKey[w.workerKey()]; x != nil {
-			n += x.messages
+	return reply
+}
+
+// workerRoom returns how many more messages the worker of a pull may get, or math.MaxInt.
+func (r *Runner) workerRoom(w *request) int {
+	limit := r.jobs.WorkerInFlight
+	if limit == 0 && !r.jobs.WatchesClients {
+		return math.MaxInt
+	}
+	if w.worker != nil && limit > 0 && w.worker.messages >= limit {
+		return 0 // without a lookup, because most pulls of a busy pool end here
+	}
+	room, watched, key := limit, w.worker, w.workerKey()
+	if watched == nil { // a later pull may have begun to watch it again
+		watched = r.workers.byKey[workerKey{Client: w.client}]
+	}
+	key.unwatched = true // it may have messages from a time when it was not watched
+	for _, x := range [...]*worker{watched, r.workers.byKey[key]} {
+		if x == nil {
+			continue
 		}
+		if x.alone > 0 {
+			return 0
+		}
+		room -= x.messages
 	}
-	return n >= r.jobs.WorkerInFlight
+	if limit == 0 {
+		return math.MaxInt
+	}
+	return max(room, 0)
 }
 
 // of returns the worker of a pull that is about to get a message.
@@ -182,50 +222,6 @@ func (ws *workers) unwatched(key workerKey) *worker {
 	return ws.byKey[key]
 }
 
-// claim records that the sender of a receipt or of a progress report has the message now. A client
-// that has reconnected takes its messages along in this way.
-func (r *Runner) claim(a *Ack, p *pendingMsg) {
-	if x, old := r.workerOf(a.From), p.worker(); x != old && (x != nil || old.conn != nil) {
-		*p = p.with(x)
-	}
-}
-
-// takeReceipt handles an ack with ReceiptWord. It never takes a message from a known worker,
-// because a late receipt may be for an earlier consumer of the same name.
-func (r *Runner) takeReceipt(a *Ack) {
-	p, ok := r.pending.get(a.Stream)
-	if !ok || !p.state.isWithClient() || uint64(p.deliveries) != a.Deliveries || p.recipient().client.ID != 0 {
-		return
-	}
-	next := p
-	r.claim(a, &next)
-	r.change(a.Stream, p, next)
-}
-
-// awaitsReceipts reports whether a new runner must not deliver yet, because its predecessor may
-// still say which workers have messages. They would get more than weir.worker_in_flight otherwise.
-func (r *Runner) awaitsReceipts() bool {
-	if r.elapsed >= r.receiptsUntil || r.workers.known >= r.pending.numWithClients() {
-		r.receiptsUntil = 0
-		return false
-	}
-	r.retryAt = r.now.Add(r.receiptsUntil - r.elapsed)
-	return true
-}
-
-// receipts tell the next runner which connections have messages.
-func (ws *workers) receipts() (acks []*Ack) {
-	if ws == nil {
-		return nil
-	}
-	for seq, p := range ws.pending.all() {
-		if x := p.worker(); x != nil && x.conn != nil && p.state != atGate {
-			acks = append(acks, &Ack{Stream: seq, Deliveries: uint64(p.deliveries), Payload: ReceiptWord, From: x.conn})
-		}
-	}
-	return acks
-}
-
 // hear takes news about the connection of a worker.
 func (r *Runner) hear(x *worker, n News) {
 	if n.Name != "" {
@@ -271,6 +267,11 @@ func (r *Runner) stopFollowing(x *worker) {
 	for _, w := range r.pulls.queue.list {
 		if w.worker == x {
 			w.worker = nil
+		}
+	}
+	for _, a := range r.deltas.onCommit { // these pulls may wait again
+		if g := a.gated; g != nil && g.pull != nil && g.pull.worker == x {
+			g.pull.worker = nil
 		}
 	}
 }

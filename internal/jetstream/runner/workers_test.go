@@ -43,3 +43,17 @@ func TestReceiptsComeBeforePulls(t *testing.T) {
 		w.want()
 	})
 }
+
+func TestLastingInbox(t *testing.T) {
+	const unique = "4Zx0qLr7TbWm2Kd9VnC5aE"
+	for _, c := range [][2]string{ // the inbox, and what a pull appends
+		{"_INBOX." + unique, ""}, {"_INBOX." + unique, ".17"}, {"_INBOX." + unique, "." + unique},
+		{"my.own.prefix." + unique, ""}, {"my.own.prefix." + unique, ".17"},
+		{"_INBOX.billing-service-europe." + unique, ""},
+		{"worker.1", ""}, {"in", ""}, {"_R_." + unique + ".17", ""},
+	} {
+		if got := lastingInbox(c[0] + c[1]); got != c[0] {
+			t.Errorf("%s%s has the inbox %s", c[0], c[1], got)
+		}
+	}
+}

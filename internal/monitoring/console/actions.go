@@ -26,6 +26,7 @@ var actionsAPI = []string{
 	"CONSUMER.LEADER.STEPDOWN.*.*",
 	"CONSUMER.PAUSE.*.*",
 	"CONSUMER.RESET.*.*",
+	"CONSUMER.RETRY.*.*",
 	"CONSUMER.UNPIN.*.*",
 	"CONSUMER.DELETE.*.*",
 	"CONSUMER.CREATE.*.*", // also updates consumers

@@ -128,7 +128,7 @@ func (c *Consumer) backlog() uint64 {
 // lacksAcks reports whether the consumer is at max_ack_pending and receives no acks. The limit
 // alone says little: clients with large buffers keep a consumer there all the time.
 func (c *Consumer) lacksAcks(now time.Time) bool {
-	return c.MaxAckPending > 0 && c.NumAckPending >= c.MaxAckPending && now.Sub(c.LastAcked) >= c.workTime()
+	return c.MaxAckPending > 0 && c.NumAckPending-c.Jobs.NumDueRetries() >= c.MaxAckPending && now.Sub(c.LastAcked) >= c.workTime()
 }
 
 func (c *Consumer) hasClient(now time.Time) bool {

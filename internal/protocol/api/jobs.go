@@ -23,13 +23,24 @@ func (j *ConsumerJobs) NumRetries() int {
 	if j == nil || j.Retries == nil {
 		return 0
 	}
-	return j.Retries.Waiting - j.Retries.OverLimit
+	return j.Retries.Waiting - j.Retries.OverLimit - j.NumDueRetries()
+}
+
+// NumDueRetries returns how many messages count as ack pending only because their retries are due,
+// so that autoscalers see them. They do not count for max_ack_pending. j may be nil.
+func (j *ConsumerJobs) NumDueRetries() int {
+	if j == nil || j.Retries == nil {
+		return 0
+	}
+	return max(j.Retries.Due-j.Retries.OverLimit, 0)
 }
 
 // ConsumerRetries describes the messages that wait for their retries.
 type ConsumerRetries struct {
 	Waiting int        `json:"waiting"`
 	Next    *time.Time `json:"next,omitempty"` // in the past if a retry is due and no client takes it
+	// Due is how many of them only wait for a client.
+	Due int `json:"due,omitempty"`
 	// OverLimit is how many of them count for max_ack_pending, because too many wait.
 	OverLimit int `json:"over_limit,omitempty"`
 }
@@ -82,6 +93,26 @@ type PendingMessage struct {
 	Client     *PendingClient `json:"client,omitempty"`    // nil unless a known client has the message
 	Delivered  *time.Time     `json:"delivered,omitempty"` // the time of its last delivery
 	Due        *time.Time     `json:"due,omitempty"`       // when it is delivered again, unless it is acknowledged
+	Attempts   []Attempt      `json:"attempts,omitempty"`  // the last ones that have failed, oldest first
+}
+
+// Attempt is a delivery that has failed.
+type Attempt struct {
+	Delivery uint32    `json:"delivery"`
+	Time     time.Time `json:"time"`
+	Client   string    `json:"client,omitempty"`
+	Ended    string    `json:"ended"`
+}
+
+// ConsumerRetryRequest asks to end the wait for the retry of a message, or of all if Seq is 0.
+type ConsumerRetryRequest struct {
+	Seq uint64 `json:"seq,omitempty"`
+}
+
+// ConsumerRetryResponse says how many messages have become due.
+type ConsumerRetryResponse struct {
+	Response
+	Retried int `json:"retried"`
 }
 
 // PendingClient is the connection that has a message.

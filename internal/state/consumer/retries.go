@@ -6,8 +6,8 @@ import (
 	"weir/internal/base"
 )
 
-// Attempt is a delivery that has failed. A consumer with dead letters keeps the last attempts of
-// each pending message for its letter.
+// Attempt is a delivery that has failed. A consumer keeps the last attempts of a pending message
+// for operators and for its dead letter.
 type Attempt struct {
 	Delivery uint32 // counts the message's deliveries from 1
 	Time     int64  // when it ended, in Unix nanoseconds
@@ -95,19 +95,26 @@ func (c *Consumer) NumRetries() int {
 	return c.resting
 }
 
-// NextRetry returns when the next retry is due, in Unix nanoseconds, or 0 if no message waits.
-func (c *Consumer) NextRetry() (at int64) {
+// NextRetry returns when the next retry is due, or 0 if no message waits, and how many retries are
+// due at the time now. Times are in Unix nanoseconds.
+func (c *Consumer) NextRetry(now int64) (at int64, due int) {
 	if c.NumRetries() == 0 {
-		return 0
+		return 0, 0
 	}
 	c.pending.ascend(0, func(p Pending) bool {
+		if !p.Resting {
+			return true
+		}
+		if p.Time <= now {
+			due++
+		}
 		if p.Time == NotSent {
 			p.Time = c.LastDelivered
 		}
-		if p.Resting && (at == 0 || p.Time < at) {
+		if at == 0 || p.Time < at {
 			at = p.Time
 		}
 		return true
 	})
-	return at
+	return at, due
 }

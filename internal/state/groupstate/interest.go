@@ -40,6 +40,11 @@ func (m *Machine) removeUnwanted(seq uint64) {
 // can share messages with other consumers.
 func (m *Machine) copied() bool { return len(m.byID) > m.counted }
 
+// RemovesAcked reports whether the entry that acknowledges a message also removes it.
+func (m *Machine) RemovesAcked() bool {
+	return m.stream.Config().Retention == api.WorkQueueRetention && !m.copied()
+}
+
 func (m *Machine) wantedByOthers(c *consumer.Consumer, seq uint64) bool {
 	if len(m.byID) == 1 {
 		return false

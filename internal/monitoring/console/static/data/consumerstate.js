@@ -33,7 +33,10 @@ export const levelOfState = (c) => c.state === "falling_behind" && c.problem?.se
 const keepsToRate = (c) => ["rate", "tenant_rate"].includes(c.jobs?.held_back);
 
 // numRetries is how many messages wait for their retries and do not count as ack pending.
-export const numRetries = ({ jobs }) => (jobs?.retries?.waiting ?? 0) - (jobs?.retries?.over_limit ?? 0);
+export const numRetries = ({ jobs }) => (jobs?.retries?.waiting ?? 0) - (jobs?.retries?.over_limit ?? 0) - numDueRetries({ jobs });
+
+// numDueRetries is how many messages count as ack pending, but not for max_ack_pending.
+const numDueRetries = ({ jobs }) => Math.max((jobs?.retries?.due ?? 0) - (jobs?.retries?.over_limit ?? 0), 0);
 
 // heldBack says in a sentence what keeps a consumer with options for jobs from delivering its next
 // message. Only users of its account know its metadata.
@@ -75,9 +78,9 @@ export function statusOf(account, info) {
   };
   const unattended = !info.num_waiting && !info.push_bound && now - used >= 60000;
   status.num_due = config.ack_wait && now - used >= Number(config.ack_wait) / 1e6 ? info.num_ack_pending : 0;
-  if (Date.parse(info.jobs?.retries?.next) <= now) status.num_due++; // at least this retry
+  if (Date.parse(info.jobs?.retries?.next) <= now) status.num_due = Math.max(status.num_due, info.jobs.retries.due ?? 1);
   status.state = info.paused ? "paused" : unattended && status.num_due > 0 ? "no_client"
-    : config.max_ack_pending > 0 && info.num_ack_pending >= config.max_ack_pending ? "acks_full"
+    : config.max_ack_pending > 0 && info.num_ack_pending - numDueRetries(info) >= config.max_ack_pending ? "acks_full"
       : info.num_pending > 0 && unattended ? "no_client"
         : info.num_pending > 0 || info.num_ack_pending + numRetries(info) > 0 ? "active" : "caught_up";
   return status;

@@ -1,4 +1,4 @@
-// The last attempts of a dead letter: when each ended, which client had the message, and how it
+// The last attempts of a message: when each ended, which client had the message, and how it
 // failed.
 import { html } from "../lib/html.js";
 import { Dialog } from "../lib/changes.js";
@@ -22,13 +22,14 @@ export function attemptsOf(headers) {
 }
 
 const endings = new Map([["nak", "nak"], ["ack_wait", "ack wait ended"], ["disconnect", "client disconnected"]]);
+export const endingOf = ({ ended }) => endings.get(ended) ?? ended;
 
-export const Attempts = ({ of: letter, close }) => html`<${Dialog} title="Attempts" close=${close}><form class="attempts" method="dialog">
-  <h2>The last attempts of message <${Name} of=${letter.header["Weir-Dead-Sequence"]} /></h2>
-  <${Table} name="Attempts" rows=${letter.attempts} ordered whole id=${(a) => a.position} columns=${[
+export const Attempts = ({ seq, attempts, close }) => html`<${Dialog} title="Attempts" close=${close}><form class="attempts" method="dialog">
+  <h2>The last attempts of message <${Name} of=${seq} /></h2>
+  <${Table} name="Attempts" rows=${attempts} ordered whole id=${(a) => a.position} columns=${[
     { title: "Delivery", show: (a) => count(a.delivery) },
     { title: "Ended", show: (a) => visible(time(a.at)) },
     { title: "Client", show: (a) => a.client ? html`<${Name} of=${a.client} most=${40} />` : html`<span class="soft">unknown</span>` },
-    { title: "How", show: (a) => html`<${Name} of=${endings.get(a.ended) ?? a.ended} most=${200} />` },
+    { title: "How", show: (a) => html`<${Name} of=${endingOf(a)} most=${200} />` },
   ]} />
   <div class="row"><button type="submit" class="main right">Close</button></div></form><//>`;

@@ -2,11 +2,13 @@
 import { html, useState } from "../lib/html.js";
 import { to, useChoice } from "../lib/address.js";
 import { ask } from "../lib/api.js";
+import { Change } from "../lib/changes.js";
 import { parse } from "../lib/json.js";
 import { useLive } from "../lib/live.js";
 import { Ago, Name, Panel, Tag } from "../lib/parts.js";
 import { Table } from "../lib/table.js";
 import { count, due, plural, time, visible } from "../lib/text.js";
+import { Attempts, endingOf } from "./attempts.js";
 
 // Due says when something is due.
 export const Due = ({ at }) => html`<span title=${time(at)}>${due(at)}</span>`;
@@ -38,11 +40,16 @@ const pendingStates = {
   given_up: { name: "given up", level: "bad" },
 };
 
+// Retry ends the wait for the retry of the message seq, or of all messages.
+export const Retry = ({ session, login, of, seq, done }) => html`<${Change} session=${session} login=${login} done=${done} title=${seq ? "Retry now" : "Retry all now"}
+  question=${seq ? `Message ${count(seq)} goes to the next free client. Its attempts so far still count.` : "All messages that wait for a retry go to the next free clients. Their attempts so far still count."}
+  request=${() => ({ subject: `$JS.API.CONSUMER.RETRY.${of.stream}.${of.name}`, body: seq ? { seq } : {} })} />`;
+
 // Pending lists the messages that were delivered and are not finished, page by page. The address
 // has the sequence at which the page begins.
 export function Pending({ session, login, of: { account, stream, name } }) {
   const [chosen, setFrom] = useChoice("from"), from = /^[1-9]\d{0,18}$/.test(chosen) ? chosen : "";
-  const [earlier, setEarlier] = useState([]);
+  const [earlier, setEarlier] = useState([]), [opened, setOpened] = useState();
   const live = useLive(() => ask(login, `$JS.API.CONSUMER.PENDING.${stream}.${name}`, { from_seq: parse(from || "0"), limit: pendingAtOnce }), [session, account, stream, name, from]);
   const title = "Pending messages";
   if (live.error) return html`<${Panel} title=${title}><p class="soft">They cannot be listed. ${visible(live.error.message)}</p><//>`;
@@ -61,7 +68,10 @@ export function Pending({ session, login, of: { account, stream, name } }) {
       { title: "Deliveries", number: true, show: (m) => count(m.deliveries) },
       { title: "Delivered", number: true, show: (m) => m.delivered ? html`<${Ago} at=${m.delivered} />` : "–" },
       { title: "Due again", number: true, show: (m) => m.due ? html`<${Due} at=${m.due} />` : m.state === "due" ? "now" : "–" },
+      { title: "Last failure", show: (m) => m.attempts ? html`<button type="button" class="plain" onClick=${() => setOpened(m)}><${Name} of=${endingOf(m.attempts.at(-1))} most=${32} /></button>` : "–" },
+      { title: "Change", bare: true, show: (m) => m.state === "retry" && html`<${Retry} session=${session} login=${login} of=${{ stream, name }} seq=${m.seq} done=${live.again} />` },
     ]} />
+    ${opened && html`<${Attempts} seq=${String(opened.seq)} attempts=${opened.attempts.map((a, position) => ({ ...a, position, at: a.time }))} close=${() => setOpened(undefined)} />`}
     ${(from || next) && html`<nav class="row" aria-label="Pages of pending messages">
       <button type="button" disabled=${!from} onClick=${turn(earlier.slice(0, -1), earlier.at(-1) ?? "")}>${from && earlier.length === 0 ? "First" : "Previous"}</button>
       <button type="button" disabled=${!next || String(next) === from} onClick=${turn([...earlier, from], next)}>Next</button></nav>`}<//>`;

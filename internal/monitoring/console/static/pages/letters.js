@@ -123,7 +123,7 @@ function List({ session, status, login, title, account, stream, name, subject, s
       { title: "Payload", bare: true, wide: true, fill: true, show: (m) => html`<span class="mono soft">${preview(m)}</span>` },
     ]} />
     ${!found.done && !found.busy && html`<div class="row"><button type="button" onClick=${found.more}>Read older letters</button></div>`}<//>
-    ${opened && html`<${Attempts} of=${opened} close=${() => setOpened(undefined)} />`}`;
+    ${opened && html`<${Attempts} seq=${opened.header["Weir-Dead-Sequence"]} attempts=${opened.attempts} close=${() => setOpened(undefined)} />`}`;
 }
 
 // mostReasons bounds the buttons for reasons, which may differ in each letter.

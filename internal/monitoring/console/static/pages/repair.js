@@ -10,6 +10,7 @@ import { Table } from "../lib/table.js";
 import { count, localTime } from "../lib/text.js";
 import { holders } from "../data/holders.js";
 import { EditConsumer } from "./consumerform.js";
+import { Retry } from "./jobs.js";
 
 // Holders lists the clients with unacknowledged messages, and lets the oldest one be skipped.
 export function Holders({ session, login, of, done }) {
@@ -44,6 +45,7 @@ export function Repair({ session, login, of, info, done }) {
       : html`<${Change} key="pause" ...${common} title="Pause" question="The consumer delivers nothing until then. The stream keeps its messages."
           request=${({ until }) => ({ subject: subject("PAUSE"), body: { pause_until: new Date(until).toISOString() } })}>
           <label>Until <input type="datetime-local" name="until" step="1" required defaultValue=${localTime(Date.now() + 3600000)} /></label><//>`}
+    ${of.jobs?.retries?.waiting > 0 && html`<${Retry} ...${common} of=${of} />`}
     ${groups.map((group) => html`<${Change} key=${group} ...${common} title="Unpin" question="The next client that asks becomes the pinned one." request=${() => ({ subject: subject("UNPIN"), body: { group } })} />`)}
     ${info && html`<${EditConsumer} ...${common} stream=${of.stream} config=${info.config} />`}
     <${Change} ...${common} title="Delete" typed=${of.name} question="This deletes the consumer and its position. The stream keeps its messages."

@@ -1,0 +1,75 @@
+package runner
+
+import "fmt"
+
+// ReceiptWord is the payload of an ack that only says that Ack.From has the delivery. See
+// router.ReceiptHeader.
+var ReceiptWord = []byte("+GOT")
+
+// unwatchedReceipt is the format of a receipt for a worker that is not watched, with its workerKey.
+// compat(0.4.0): its runners ignore it, like any ack with an unknown payload.
+const unwatchedReceipt = "+GOT %d %d %q"
+
+// maxReceipt bounds the payload of a receipt, in bytes.
+const maxReceipt = 8 << 10
+
+// receipts tell the next runner which workers have messages.
+func (ws *workers) receipts() (acks []*Ack) {
+	if ws == nil {
+		return nil
+	}
+	for seq, p := range ws.pending.msgs {
+		x := p.worker()
+		if x == nil || p.state == atGate {
+			continue
+		}
+		a := &Ack{Stream: seq, Consumer: p.delivery, Deliveries: uint64(p.deliveries), Payload: ReceiptWord, From: x.conn}
+		if x.conn == nil {
+			a.Payload = fmt.Appendf(nil, unwatchedReceipt, x.key.Node, x.key.ID, x.key.inbox)
+		}
+		acks = append(acks, a)
+	}
+	return acks
+}
+
+// takeReceipt handles an ack that begins with ReceiptWord. It never takes a message from a known
+// worker, because a late receipt may be for an earlier consumer of the same name.
+func (r *Runner) takeReceipt(a *Ack) {
+	p, _ := r.pending.get(a.Stream)
+	if r.workers == nil || p.state != inFlight && p.state != onHold || uint64(p.deliveries) != a.Deliveries || p.worker() != nil {
+		return
+	}
+	next, key := p, workerKey{unwatched: true}
+	if a.Consumer >= p.consumer {
+		next.delivery = min(a.Consumer, p.delivery) // adopt has only an upper bound
+	}
+	if a.From != nil {
+		r.claim(a, &next)
+	} else if _, err := fmt.Sscanf(string(a.Payload[:min(len(a.Payload), maxReceipt)]), unwatchedReceipt, &key.Node, &key.ID, &key.inbox); err == nil {
+		next = next.with(r.workers.unwatched(key))
+	}
+	r.change(a.Stream, p, next)
+}
+
+// claim records that the sender of a receipt or of a progress report has the message now. A client
+// that has reconnected takes its messages along in this way.
+func (r *Runner) claim(a *Ack, p *pendingMsg) {
+	x, old := r.workerOf(a.From), p.worker()
+	if x == nil && a.From != nil && r.workers != nil {
+		x = r.workers.unwatched(workerKey{Client: a.From.Client(), unwatched: true})
+	}
+	if x != old && (x != nil || old.conn != nil) {
+		*p = p.with(x)
+	}
+}
+
+// awaitsReceipts reports whether a new runner must not deliver yet, because its predecessor may
+// still say which workers have messages. They would get more than weir.worker_in_flight otherwise.
+func (r *Runner) awaitsReceipts() bool {
+	if r.elapsed >= r.receiptsUntil || r.workers.known >= r.pending.numWithClients() {
+		r.receiptsUntil = 0
+		return false
+	}
+	r.retryAt = r.now.Add(r.receiptsUntil - r.elapsed)
+	return true
+}
