@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
 	"weir/internal/protocol/wire"
 	"weir/internal/state/groupstate"
@@ -122,8 +123,8 @@ func (f *fetcher) storeChecked(queue []delivery) error {
 	return f.goBack(f.identity, b.Seq, max(queue[i].seq, 1)-1)
 }
 
-var errMirrorStopped = errors.New("the origin has given the sequences of lost messages to new ones, so the mirror lacks some of its messages. " +
-	"The mirror has stopped, and they stay in the origin. To copy them, create another mirror or a source")
+var errMirrorStopped = errors.New("the origin has given the sequences of lost messages to new ones, so " + api.MirrorLacks +
+	". The mirror has stopped, and they stay in the origin. To copy them, create another mirror or a source")
 
 // replacedMark is the prefix of the identity that a mirror records when its origin is not the
 // stream that its messages came from. The mirror uses the origin's sequences, so it continues after
@@ -160,5 +161,5 @@ func (f *fetcher) isOtherStream() bool {
 	return err == nil && (is.LastSeq < last || is.Msgs > 0 && is.FirstSeq <= last && is.FirstTime.UnixNano() > at)
 }
 
-var errMirrorLacks = errors.New("the origin was deleted and created again, was restored from an older backup or lost messages, and the mirror lacks some of its messages. " +
-	"To copy them, delete the mirror and create it again")
+var errMirrorLacks = errors.New("the origin was deleted and created again, was restored from an older backup or lost messages, and " + api.MirrorLacks +
+	". To copy them, create another mirror")

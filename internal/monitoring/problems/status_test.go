@@ -72,6 +72,8 @@ func TestWhatFactsMean(t *testing.T) {
 		{"a large message", refused(apierr.JSStreamMessageExceedsMaximumErr, 0, 0), "warning: Stream S refuses messages", "max_msg_size"},
 		{"a stream near its limit", stream(Stream{Used: 0.93}), "warning: Stream S is at 93 % of its limit", ""},
 		{"an option in the wrong place", stream(Stream{ConsumerOption: "weir.order_by"}), "warning: Stream S has an option that works only for consumers", "weir.order_by"},
+		{"an origin that began again", stream(Stream{Origins: []Origin{{"O", apierr.JSMirrorConsumerSetupFailedErrF("the mirror lacks some of its messages")}}}),
+			"critical: Stream S lacks messages of O", "Back it up first"},
 		{"a missing origin", stream(Stream{Origins: []Origin{{"O", apierr.JSStreamNotFoundErr}}}), "critical: Stream S cannot copy from O", "does not exist"},
 		{"ranked and folded", one(withStreams(withoutN3,
 			Stream{Name: "B1", Backup: "x"}, Stream{Name: "B2", Backup: "y"}, Stream{Name: "M", Origins: []Origin{{"O", apierr.JSStreamNotFoundErr}}}, Stream{Name: "L", Loss: "gone"})),

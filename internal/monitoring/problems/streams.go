@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
 )
 
@@ -45,6 +46,11 @@ func (s *search) stream(st *Stream) {
 			"Purge messages that are not needed, or raise the limit.")
 	}
 	for _, o := range st.Origins {
+		if strings.Contains(o.Err.Description, api.MirrorLacks) {
+			add(OriginLost, Critical, "lacks messages of "+o.Name, sentence(o.Err.Description),
+				"Replace the mirror. Back it up first: it may have the only copy of messages that its origin has lost.")
+			continue
+		}
 		cause, action := sentence(o.Err.Description), "Check the link to the origin, and that this stream has room. It continues by itself."
 		if errors.Is(o.Err, apierr.JSStreamNotFoundErr) {
 			cause, action = "The origin does not exist.", "Create or restore the origin. If it is gone for good, remove it from the stream's configuration."

@@ -11,3 +11,7 @@ const (
 	// sequence after which the stream and its copy differ.
 	SharedHeader = "Weir-Shared-Sequence"
 )
+
+// MirrorLacks is a part of the error in the info of a mirror that will never get some messages of
+// its origin. The error's code is that of any failure of a mirror.
+const MirrorLacks = "the mirror lacks some of its messages"
