@@ -22,7 +22,7 @@ import (
 //
 //   - a source has every acknowledged message of its origin's last life;
 //   - a mirror has them too, or reports that it lacks some;
-//   - an origin does not delete a message as handed over that its copy lacks;
+//   - an origin that deletes messages as handed over deletes exactly those that its copy has;
 //   - no message is copied twice, and a mirror whose origin has lost nothing reports nothing.
 func TestOriginsBeginAgain(t *testing.T) {
 	eachSeed(t, *seeds/2, func(t *testing.T, seed uint64) {
@@ -336,6 +336,9 @@ func (r *relapse) differs(p *copyPair) string {
 	}
 	// A consumer that the configuration names may be lost with the origin's server.
 	isCutOff := status.Error != nil && strings.Contains(status.Error.Description, "consumer not found") && !origin.HasConsumer("named")
+	if p.origin.Retention != api.LimitsRetention && status.Error == nil && len(kept) > 0 {
+		return fmt.Sprintf("its origin still keeps %d messages", len(kept))
+	}
 	for _, a := range p.acked {
 		switch {
 		case copied[a.text] > 0 || a.seq > origin.Info().State.LastSeq:

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/nats-io/nats.go/jetstream"
+
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/jetstream/replica"
 	"weir/internal/protocol/api"
@@ -33,7 +35,7 @@ func restartServers(t *testing.T, r *servertest.APICluster, servers ...int) {
 	r.ConnectAll(t)
 }
 
-// awaitStream waits until a stream of three replicas that has begun again takes messages.
+// awaitStream waits until a replicated stream that has begun again takes messages.
 func awaitStream(r *servertest.APICluster, name string) {
 	r.Until(name+" takes messages", func() bool {
 		return slices.ContainsFunc(r.Servers, func(s *server.Server) bool {
@@ -139,5 +141,30 @@ func TestNewLifeWithoutLoss(t *testing.T) {
 		if err := r.Info("M").Mirror.Error; err != nil {
 			t.Error(err)
 		}
+	})
+}
+
+// TestLeaderChangesInNewLife restarts both servers of a memory stream, whose Raft terms then begin
+// again. The third server remembers higher terms, and its clients must still get their acks.
+func TestLeaderChangesInNewLife(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		r := servertest.StartAPICluster(t, 3)
+		members := servertest.Members(r.Stream("O", 2, keptInMemory).Cluster)
+		a, b := r.Server(members[0]), r.Server(members[1])
+		js, err := jetstream.New(r.At(t, 3-a-b))
+		if err != nil {
+			t.Fatal(err)
+		}
+		changeLeader := func(times int) {
+			for range times {
+				r.Until("both replicas vote", func() bool { return r.Ask(r.App, "STREAM.LEADER.STEPDOWN.O", nil).Error == nil })
+				awaitStream(r, "O")
+				servertest.Publish(r.Ctx, t, js, "O.x")
+			}
+		}
+		changeLeader(5)
+		restartServers(t, r, a, b)
+		awaitStream(r, "O")
+		changeLeader(2)
 	})
 }

@@ -53,7 +53,19 @@ type change struct {
 
 // LeaderCame is called when this node learns of a new leader, before any message is sent there.
 func (p *Publishers) LeaderCame(node base.NodeID, group string, rank int32) {
-	p.eras.heard(GroupOf(group), era{uint64(rank), node, p.last.Load()})
+	id, x := GroupOf(group), era{uint64(rank), node, p.last.Load()}
+	p.eras.forgetFormerLife(id, x, p.Clock.Now())
+	p.eras.heard(id, x)
+}
+
+// forgetFormerLife accepts a leader with a lower term if the last leader has been gone for
+// answerTime, because terms go back when a group begins again. No earlier message is repeated.
+func (e *eras) forgetFormerLife(id base.GroupID, x era, now time.Time) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if l := e.groups[id]; l != nil && x.term < l.last.term && !l.left.IsZero() && now.Sub(l.left) >= answerTime {
+		*l = leaders{last: x, before: era{since: x.since}}
+	}
 }
 
 func (e *eras) heard(id base.GroupID, x era) {

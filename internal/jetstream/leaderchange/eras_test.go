@@ -42,3 +42,17 @@ func TestDeletedStreamsAreForgotten(t *testing.T) {
 		}
 	})
 }
+
+// TestTermsGoBack checks that a lower term counts only when the last leader is long gone.
+func TestTermsGoBack(t *testing.T) {
+	e, gone := eras{groups: map[base.GroupID]*leaders{}}, time.Unix(1, 0)
+	e.asked(1, era{term: 9, node: 1})
+	e.lost(1, gone)
+	for _, after := range []time.Duration{time.Second, answerTime} {
+		next := era{term: 2, node: 2, since: 7}
+		e.forgetFormerLife(1, next, gone.Add(after))
+		if before, stale := e.asked(1, next); stale != (after < answerTime) || !stale && before.since != next.since {
+			t.Errorf("after %v: stale is %t, and the era before is %+v", after, stale, before)
+		}
+	}
+}

@@ -248,12 +248,14 @@ func (p *Publishers) TakeAsk(leader base.NodeID, frame []byte) {
 	p.returning.Lock()
 	before, stale := p.asked(id, era{term, leader, p.last.Load()})
 	p.returning.Unlock()
+	p.Router.AwaitSent()
 	if stale { // a later leader has asked, and messages forwarded to this one will not reach it
 		p.refuse(p.each(func(x *sentMessage) bool { return x.group == group && x.to == leader && x.via != 0 }))
-		return
+	} else {
+		p.handOver(group, era{term: term, node: leader}, before, slices.DeleteFunc(slices.Clone(former), func(f base.NodeID) bool { return !p.Linked(f) }))
 	}
-	p.Router.AwaitSent()
-	p.handOver(group, era{term: term, node: leader}, before, slices.DeleteFunc(slices.Clone(former), func(f base.NodeID) bool { return !p.Linked(f) }))
+	// A leader that seems stale gets its barriers, too. Its group may have begun again with lower
+	// terms, and it would hold this node's messages for ever.
 	p.send(leader, FrameForward, (&Barrier{Node: p.Self, Term: term}).Encode(id))
 	for _, f := range former {
 		if p.Linked(f) {
