@@ -46,7 +46,7 @@ func TestMQTTPropertiesAreHeaders(t *testing.T) {
 		c.WantAnyOrder("PUBACK 1", `PUBLISH a "x" q0`+want+" 11=7")
 		stored.Want(`PUBLISH a "x" q1 id=1` + want)
 		m, err := sub.NextMsg(basetest.Patience)
-		if err != nil || m.Reply != "answers.1" || len(m.Header["k"]) != 2 || m.Header.Get("Nats-Msg-Id") != "" || m.Header.Get("Content-Type") != "\u00a0text/plain" {
+		if err != nil || m.Reply != "answers.1" || len(m.Header["k"]) != 2 || m.Header.Get("Nats-Msg-Id") != "" || m.Header.Get("Nmqtt-Content-Type") != "%C2%A0text%2Fplain" {
 			t.Errorf("got %+v, %v", m, err)
 		}
 		if err := nc.PublishMsg(&nats.Msg{Subject: "a", Reply: "_INBOX.1", Header: nats.Header{"h": {"v"}}}); err != nil {
