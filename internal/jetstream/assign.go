@@ -12,6 +12,7 @@ import (
 	"weir/internal/jetstream/metagroup"
 	"weir/internal/jetstream/replica"
 	"weir/internal/protocol/api"
+	"weir/internal/raft/rafthost"
 	"weir/internal/raft/raftlog"
 	"weir/internal/state/meta"
 	"weir/internal/store/msgstore"
@@ -29,7 +30,7 @@ type assignments struct {
 	// asked has the groups whose other replicas askOthers is querying. The value becomes true when
 	// none of these replicas has any entries.
 	asked         sync.Map
-	collected     bool        // the files of all unwanted replicas are deleted; only followAssignments uses it
+	collected     bool        // removeStray has nothing to do; only followAssignments uses it
 	reportingLost atomic.Bool // lost replicas are being reported
 	reportingLogs atomic.Bool // surveys are being answered
 }
@@ -107,7 +108,8 @@ func (n *Node) assign() {
 			}
 			remains = append(remains, answer)
 		default:
-			if n.bringUp(next, a, r); confirmed {
+			n.bringUp(next, a, r)
+			if confirmed {
 				n.compareMembers(a, r)
 			}
 		}
@@ -199,10 +201,14 @@ func (n *Node) shelve(id base.GroupID) {
 	if s == nil {
 		return
 	}
+	n.closeReplica(s)
+	n.assignments.collected = false // remove sees only open replicas, so removeStray has to delete this one later
+}
+
+func (n *Node) closeReplica(s *replica.Stream) {
 	if err := n.Shelve(s); err != nil {
 		n.cfg.Logger.Errorf("JetStream cannot close the log of %s > %s: %v", s.Account(), s.Name(), err)
 	}
-	n.assignments.collected = false // remove sees only open replicas, so removeStray has to delete this one later
 }
 
 // noteEarlier records that this node's replica of a stream may have run before the process
@@ -238,9 +244,7 @@ func (n *Node) bringUp(next action, a *meta.Assignment, r base.Replica) bool {
 		}
 		n.remove(s)
 	case replace:
-		if n.remove(s); s.Condition() == replica.Outgrown {
-			n.stores.Checkpoint() // frees the disk space, or the new replica would find the disk full, too
-		}
+		n.remove(s)
 	}
 	s, err := n.openReplica(a, r)
 	if base.IsCorrupt(err) && !errors.Is(err, errForeignStore) {
@@ -304,11 +308,12 @@ func (n *Node) openReplica(a *meta.Assignment, r base.Replica) (*replica.Stream,
 }
 
 // openFailed logs and reports that a replica cannot be opened. A corrupt replica is replaced by a
-// fresh one, which its peers fill; its files stay on disk until then. Without enough peers, the
-// files stay for an operator to examine.
+// fresh one, which its peers fill; its files stay on disk until the peers confirm that they work.
+// Without enough peers, the files stay for an operator to examine.
 func (n *Node) openFailed(a *meta.Assignment, r base.Replica, err error) {
 	if errors.Is(err, raftlog.ErrRemoved) {
-		if !n.meta.Confirmed() || n.cfg.Cluster == "" {
+		// The assignment is read again, because a may be from before the state was confirmed.
+		if !n.meta.Confirmed() || n.cfg.Cluster == "" || !n.assigns(n.AssignmentByGroup(a.Group), r.ID) {
 			return // the meta log is being replayed, and a later entry removes this replica
 		}
 		err = base.Corruptf("this server had another replica with its id before servers were set back to older disks")
@@ -333,12 +338,7 @@ func (n *Node) stillFails(f meta.LostReplica) bool {
 	if s := n.ByGroup(f.Group); s != nil && s.Replica() == f.Replica && s.Failure() == nil && s.InstallFailure() == nil {
 		return false
 	}
-	a := n.AssignmentByGroup(f.Group)
-	if a == nil {
-		return false
-	}
-	r, _, here := a.ReplicaOn(n.cfg.Identity.Node)
-	return here && r.ID == f.Replica
+	return n.assigns(n.AssignmentByGroup(f.Group), f.Replica)
 }
 
 // answerFailed answers the waiting requests for a stream whose only replica cannot be opened. If a
@@ -360,13 +360,27 @@ func (n *Node) answerFailed(a *meta.Assignment, why error) {
 	})
 }
 
-// remove closes a replica that is no longer assigned to this node, and deletes its log and its
-// store.
+// remove closes a replica that is no longer assigned to this node. It deletes the replica's log and
+// store at once if they are in memory, if their stream was deleted, or if they fill the disk with
+// purged messages. Otherwise dispose decides.
 func (n *Node) remove(s *replica.Stream) {
-	if !s.InMemory() && n.mayBeLastCopy(msgstore.StoreID{Group: s.GroupID(), Replica: s.Replica()}) {
-		n.shelve(s.GroupID()) // removeStray saves it before it is deleted
-		return
+	id := msgstore.StoreID{Group: s.GroupID(), Replica: s.Replica()}
+	switch {
+	case s.InMemory(), n.AssignmentByGroup(id.Group) == nil && !n.mayBeLastCopy(id):
+		n.discard(s)
+	case s.Condition() == replica.Outgrown && !n.mayBeLastCopy(id): // its leader has just answered
+		n.discard(s)
+		n.stores.Checkpoint() // frees the disk space, or the new replica would find the disk full, too
+	case n.meta.Confirmed(), errors.Is(s.Failure(), rafthost.ErrDiverged):
+		n.closeReplica(s)
+		n.dispose(id)
+	default:
+		n.shelve(id.Group)
 	}
+}
+
+// discard closes a replica, and deletes its log and its store.
+func (n *Node) discard(s *replica.Stream) {
 	if err := n.Discard(s); err != nil {
 		n.cfg.Logger.Errorf("JetStream cannot delete the log of %s > %s: %v", s.Account(), s.Name(), err)
 	}
@@ -389,49 +403,27 @@ func (n *Node) reportToMeta(c meta.Body, done func()) {
 	})
 }
 
-// removeStray deletes the logs and stores of replicas that are neither open nor assigned to this
+// removeStray removes the logs and stores of replicas that are neither open nor assigned to this
 // node. Their entries would otherwise keep the shared log from being released. The meta state must
-// be confirmed. A replica that may be the last copy is saved first. done is true if only open
-// replicas are left.
+// be confirmed. done is false if a later call has more to do.
 func (n *Node) removeStray(g *metagroup.Replica) (done bool) {
 	done = true
-	isStray := func(memory bool, group base.GroupID, replica base.ReplicaID) (stray bool) {
-		if group == base.MetaGroup {
-			return replica != g.ID()
-		}
-		if s := n.ByGroup(group); s != nil && s.Replica() == replica {
-			return false
-		}
-		g.View(func(s *meta.State) {
-			a := s.ByGroup(group)
-			stray = a == nil
-			if !stray {
-				r, _, here := a.ReplicaOn(n.cfg.Identity.Node)
-				// A damaged replica stays on disk until its replacement has become a member.
-				stray = !here || r.ID != replica && slices.Contains(a.Members, r)
-			}
-		})
-		if id := (msgstore.StoreID{Group: group, Replica: replica}); stray && !memory && n.mayBeLastCopy(id) {
-			n.keeper.Keep(id)
-			stray = false
-		}
-		done = done && stray
-		return stray
-	}
 	for _, memory := range []bool{false, true} {
-		log, db := n.stores.Log(memory), n.stores.DB(memory)
-		for _, i := range log.Groups() {
-			if isStray(memory, i.Group, i.Replica) {
-				if err := log.Group(i.Group, i.Replica).Remove(); err != nil {
-					n.cfg.Logger.Errorf("JetStream cannot delete the log of a replica that moved away: %v", err)
+		for _, id := range n.stores.Replicas(memory) {
+			var a *meta.Assignment
+			g.View(func(s *meta.State) { a = s.ByGroup(id.Group) }) // an empty replica may replace g meanwhile
+			switch {
+			case id.Group == base.MetaGroup && id.Replica == g.ID(), n.ByStore(id) != nil:
+			case n.assigns(a, id.Replica):
+				done = false
+			case memory || id.Group == base.MetaGroup:
+				if err := n.stores.Remove(memory, id); err != nil {
+					n.cfg.Logger.Errorf("JetStream cannot delete a replica that moved away: %v", err)
 				}
-			}
-		}
-		for _, id := range db.Stores() {
-			if isStray(memory, id.Group, id.Replica) {
-				if err := db.Remove(id.Group, id.Replica); err != nil {
-					n.cfg.Logger.Errorf("JetStream cannot delete the store of a replica that moved away: %v", err)
-				}
+			default:
+				n.dispose(id)
+				// The mark of a diverged meta state must last until its replicas are saved.
+				done = done && !(n.meta.Diverged() && n.holds(id))
 			}
 		}
 	}

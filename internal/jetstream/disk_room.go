@@ -8,6 +8,7 @@ import (
 	"weir/internal/base"
 	"weir/internal/jetstream/peers"
 	"weir/internal/jetstream/replica"
+	"weir/internal/state/meta"
 )
 
 // A full disk would stop everything, even the operations that free space: a purge is an entry in
@@ -37,7 +38,7 @@ func (n *Node) watchRoom() {
 		isKnown := low && was
 		switch {
 		case low && !was:
-			n.cfg.Logger.Errorf("JetStream: %v. Purge or delete streams, or give the server a larger disk", r.Err())
+			n.cfg.Logger.Errorf("JetStream: %v. Purge or delete streams, or give the server a larger disk", n.withKept(r.Err()))
 		case was && !low:
 			n.cfg.Logger.Noticef("JetStream: the disk with %s has room again", n.cfg.Dir)
 		}
@@ -49,6 +50,14 @@ func (n *Node) watchRoom() {
 			n.stopSpareReplicas()
 		}
 	})
+}
+
+// withKept adds to an error about a full disk which copies take room there.
+func (n *Node) withKept(err error) error {
+	if kept := n.KeptRoom(); kept != "" && err != nil {
+		return fmt.Errorf("%w. %s", err, kept)
+	}
+	return err
 }
 
 // stopSpareReplicas stops the followers whose groups have a majority without them, before they use
@@ -76,6 +85,17 @@ func (n *Node) askForReplacement(s *replica.Stream) {
 	})
 }
 
+// makeWay asks for a fresh replica in place of s, which needs a snapshot that does not fit beside
+// it. It does so only while all other replicas work, because s loses its vote.
+func (n *Node) makeWay(s *replica.Stream) {
+	n.watch.comparing.Run(n.tasks.Spawn, s.GroupID(), func() {
+		if a := s.Assignment(); isReplaceable(a, s.Replica()) && n.confirmReplicas(a) == nil && s.IsInOwnWay() {
+			n.cfg.Logger.Noticef("JetStream stream %s > %s: the outdated replica on this server is replaced, because a current copy does not fit beside it", a.Account, a.Name)
+			n.reportToMeta(&meta.ReplicasLost{Lost: []meta.LostReplica{{Group: a.Group, Replica: s.Replica()}}}, func() {})
+		}
+	})
+}
+
 // reopenEvery is how often the node checks whether stopped replicas can be opened again.
 const reopenEvery = 2 * time.Second
 
@@ -86,6 +106,8 @@ func (n *Node) reopenStopped() {
 	low := n.IsDiskFull()
 	for _, s := range n.AllStreams() {
 		switch c := s.Condition(); {
+		case c == replica.Working && s.IsInOwnWay():
+			n.makeWay(s)
 		case c != replica.OutOfRoom && c != replica.Outgrown:
 		case low && s.OthersHaveRoom(false):
 			n.askForReplacement(s)

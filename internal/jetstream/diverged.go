@@ -1,7 +1,6 @@
 package jetstream
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"io"
@@ -19,40 +18,41 @@ import (
 	"weir/internal/host/hostfs"
 	"weir/internal/jetstream/replica"
 	"weir/internal/jetstream/stores"
-	"weir/internal/state/groupstate"
+	"weir/internal/store/backup"
 	"weir/internal/store/msgstore"
 	"weir/internal/store/storedir"
 )
 
-// keeper removes replicas that may hold the last copy of acknowledged messages because the other
-// servers were set back to older disks. It first saves each replica as a backup that the nats
-// command can restore. The backups stay in the store directory until an operator deletes them.
+// keeper removes replicas that may hold acknowledged messages which their streams have lost. It
+// first saves each replica as a backup that the nats command can restore. The backups stay in the
+// store directory until an operator deletes them. A replica whose backup does not fit on the disk
+// stays as it is.
 type keeper struct {
 	*salvager
-	FS    vfs.FS
-	Clock base.Clock
-	// Disk gets no backup while it is nearly full.
-	Disk *stores.Disk
+	FS     vfs.FS
+	Clock  base.Clock
+	Disk   *stores.Disk
+	Stores *stores.Stores
 	// Recheck is told when a replica was saved and removed.
 	Recheck *replica.ChangedGroups
-	// Wake must have a buffer of one.
-	Wake chan struct{}
 
-	mu sync.Mutex
-	// waiting are the replicas to save, with the error of the last attempt.
-	waiting map[msgstore.StoreID]error
-	kept    []string // names of the backups
+	waiting *heldReplicas // the replicas to save
+
+	mu    sync.Mutex
+	kept  []string          // names of the backups
+	sizes map[string]uint64 // see Directories
 }
 
 // Keep schedules a replica to be saved and removed. The replica must not be open, and is never
-// opened again.
-func (k *keeper) Keep(id msgstore.StoreID) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if _, known := k.waiting[id]; !known {
-		base.Put(&k.waiting, id, nil)
-		base.Wake(k.Wake)
+// opened again. cause says why its stream may lack messages.
+func (k *keeper) Keep(id msgstore.StoreID, cause string) {
+	h := heldReplica{id: id, stream: fmt.Sprint(k.accountOf(id), " > ", id.Group), cause: cause, claim: k.Disk.NewClaim()}
+	// The backup gets its room before a fresh replica does. The stream is then on the disk twice at
+	// most, and not three times. The attempt to save the replica reports any error.
+	if store, err := k.DB.Store(id.Group, id.Replica); err == nil {
+		_ = h.claim.Set(store.Reader().State().Bytes, k.Disk.Margin())
 	}
+	k.waiting.add(h)
 }
 
 // keepAgain is the pause before another attempt, and between two checks for deleted backups.
@@ -60,51 +60,66 @@ const keepAgain = 10 * time.Second
 
 // Run saves replicas until the node stops.
 func (k *keeper) Run() {
-	again := k.Clock.NewTicker(keepAgain)
-	defer again.Stop()
-	for k.list(); ; {
-		select {
-		case <-k.Context.Done():
-			return
-		case <-k.Wake:
-		case <-again.C():
+	k.list()
+	k.waiting.follow(k.Context, k.Clock, keepAgain, func(list []heldReplica) {
+		for _, h := range list {
+			k.attempt(h)
 		}
-		k.mu.Lock()
-		todo := maps.Clone(k.waiting)
-		k.mu.Unlock()
-		for id, before := range todo {
-			k.attempt(id, before)
-		}
-		if k.HasBackups() {
+		if len(k.Directories()) > 0 {
 			k.list()
 		}
-	}
+	})
 }
 
-func (k *keeper) attempt(id msgstore.StoreID, before error) {
-	err := k.save(id)
+func (k *keeper) attempt(h heldReplica) {
+	defer h.claim.Release()
+	var err error
+	if k.isDiscarded(h.id) {
+		k.Logger.Noticef("JetStream stream %s: its former replica on this server is deleted", h.stream)
+	} else {
+		err = k.save(&h)
+	}
 	if err == nil {
 		k.list()
-		err = errors.Join(k.Log.Group(id.Group, id.Replica).Remove(), k.DB.Remove(id.Group, id.Replica))
+		err = k.erase(h.id)
 	}
-	if err != nil {
-		err = fmt.Errorf("JetStream cannot save replica %v, which may have messages that the other servers lack. It stays in the store: %w", id, err)
-		if before == nil && k.Context.Err() == nil {
-			k.Logger.Errorf("%v", err)
-		}
-	}
-	k.mu.Lock()
-	if k.waiting[id] = err; err == nil {
-		delete(k.waiting, id)
-	}
-	k.mu.Unlock()
 	if err == nil {
+		k.waiting.remove(h.id)
 		k.Recheck.Add()
+		return
 	}
+	h.problem = fmt.Errorf("JetStream stream %s may lack acknowledged messages, because %s. The replica of this server stays in the store: "+
+		"read it with weir scrub --export, or create the file %s to delete it. It cannot be saved here: %w", h.stream, h.cause, k.discardFile(h.id), err)
+	if !h.failed && k.Context.Err() == nil {
+		k.Logger.Errorf("%v", h.problem)
+	}
+	h.failed = true
+	k.waiting.update(h)
+}
+
+// discardFile returns the file with which an operator gives up a replica that stays in the store.
+func (k *keeper) discardFile(id msgstore.StoreID) string {
+	return k.FS.PathJoin(k.Dir, fmt.Sprintf("discard-%d-%d", uint64(id.Group), uint64(id.Replica)))
+}
+
+func (k *keeper) isDiscarded(id msgstore.StoreID) bool {
+	_, err := k.FS.Stat(k.discardFile(id))
+	return err == nil
+}
+
+// erase deletes the log and the store of a file replica that is not open.
+func (k *keeper) erase(id msgstore.StoreID) error {
+	err := k.Stores.Remove(false, id)
+	if err == nil && k.isDiscarded(id) {
+		err = hostfs.RemoveFile(k.FS, k.discardFile(id))
+	}
+	k.Stores.CheckpointSoon() // another copy may wait for the room
+	return err
 }
 
 func (k *keeper) dir() string { return k.FS.PathJoin(k.Dir, storedir.DivergedDir) }
 
+// list finds the backups, and the former stores that lie beside this store.
 func (k *keeper) list() {
 	names, err := k.FS.List(k.dir())
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -112,9 +127,27 @@ func (k *keeper) list() {
 		return
 	}
 	slices.Sort(names)
+	dirs := storedir.Aside(k.FS, k.Dir)
+	for _, name := range names {
+		dirs = append(dirs, k.FS.PathJoin(k.dir(), name))
+	}
+	known, sizes := k.Directories(), map[string]uint64{}
+	for _, dir := range dirs {
+		sizes[dir] = known[dir]
+		if sizes[dir] == 0 {
+			sizes[dir] = storedir.Size(k.Disk.FS, dir) // not through k.FS, as a former store has other keys
+		}
+	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.kept = names
+	k.kept, k.sizes = names, sizes
+}
+
+// Directories returns the sizes in bytes of the backups and of the former stores, by their paths.
+func (k *keeper) Directories() map[string]uint64 {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return maps.Collect(maps.All(k.sizes))
 }
 
 // HasBackups reports whether the store directory has saved replicas.
@@ -124,126 +157,95 @@ func (k *keeper) HasBackups() bool {
 	return len(k.kept) > 0
 }
 
-// maxListed is how many backups an error from Problems lists by name.
-const maxListed = 5
-
-// Problems returns an error if there are backups that an operator should look at, and an error if a
-// backup cannot be written.
+// Problems returns an error if there are backups that an operator should look at, and errors for
+// the replicas that are not saved yet.
 func (k *keeper) Problems() (list []error) {
+	waiting := k.waiting.problems() // first, so that a replica that is saved meanwhile is not missed
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if n := len(k.kept); n > 0 {
-		list = append(list, fmt.Errorf("JetStream: acknowledged messages may be missing, because servers were set back to older disks. "+
+		list = append(list, fmt.Errorf("JetStream: acknowledged messages may be missing, because servers were set back to older disks, or replicas were given up. "+
 			"%s has %s of this server, such as %s. Restore what you need, then delete the directory",
 			k.dir(), base.Counted(n, "copy of a stream", "copies of streams"), strings.Join(k.kept[:min(n, maxListed)], ", ")))
 	}
-	for _, err := range k.waiting {
-		if err != nil {
-			return append(list, err)
-		}
-	}
-	return list
+	return append(list, waiting...)
 }
 
-// save writes a replica into a backup, unless it has no messages.
-func (k *keeper) save(id msgstore.StoreID) error {
-	store, err := k.DB.Store(id.Group, id.Replica)
-	if err != nil {
-		return err
-	}
-	m, err := groupstate.New(store, id.Replica)
+// save writes a replica into a backup, unless it has no messages. It adds to h what it learns of
+// the replica.
+func (k *keeper) save(h *heldReplica) error {
+	stored, err := replica.OpenStored(k.Log, k.DB, h.id)
 	if err == nil {
-		err = k.applyRest(id, store, m)
+		err = stored.ApplyAll(k.Context)
 	}
-	if err != nil || !m.Exists() {
+	if err != nil || !stored.Machine.Exists() {
 		return err
 	}
-	image, err := store.Snapshot()
+	b, err := stored.Backup(k.Clock.Now())
 	if err != nil {
 		return err
 	}
-	defer image.Close()
-	b := &replica.Backup{
-		Image: image, Time: k.Clock.Now(), Config: *m.Stream().Config(), State: replica.StreamState(image.State()),
-		Copied: m.Stream().Copied(), Former: m.Stream().FormerOrigins(),
-	}
-	b.State.Consumers = m.NumListed()
-	account := k.accountOf(id)
+	defer b.Close()
+	folder := backup.Folder{Account: k.accountOf(h.id), Config: b.Config, State: b.State}
+	h.stream, h.bytes = folder.Account+" > "+b.Config.Name, b.State.Bytes
 	if b.State.Msgs == 0 {
-		k.Logger.Warnf("JetStream stream %s > %s: the replica here has a history that the other servers lack. It has no messages, and is deleted", account, b.Config.Name)
+		k.Logger.Warnf("JetStream stream %s: the replica here has a history that the other servers lack. It has no messages, and is deleted", h.stream)
 		return nil
 	}
-	name := url.QueryEscape(account + "." + b.Config.Name)
-	dir := k.FS.PathJoin(k.dir(), fmt.Sprintf("%.150s.%d-%d-%d", name, uint64(id.Group), uint64(id.Replica), b.State.LastTime.Unix()))
-	if err := k.write(dir, account, b); err != nil {
-		return errors.Join(err, k.FS.RemoveAll(dir))
+	if !h.failed {
+		h.problem = fmt.Errorf("JetStream stream %s may lack acknowledged messages, because %s. The replica of this server is being saved", h.stream, h.cause)
+		k.waiting.update(*h)
 	}
-	k.Logger.Errorf("JetStream stream %s > %s may lack acknowledged messages, because servers were set back to older disks. "+
-		"The replica of this server, with %s up to sequence %d, is saved in %s", account, b.Config.Name, base.Counted(b.State.Msgs, "message"), b.State.LastSeq, dir)
+	name := url.QueryEscape(folder.Account + "." + b.Config.Name)
+	dir := k.FS.PathJoin(k.dir(), fmt.Sprintf("%.150s.%d-%d-%d", name, uint64(h.id.Group), uint64(h.id.Replica), b.State.LastTime.Unix()))
+	if err := k.FS.RemoveAll(dir); err != nil { // an attempt before a crash may have left it
+		return err
+	}
+	if err := k.claimArchive(h, b); err != nil {
+		return err
+	}
+	err = folder.Write(k.FS, dir, func(w io.Writer) error { return b.WriteTo(&whileRoom{Writer: w, k: k, claim: h.claim}, true) })
+	if err != nil {
+		return err
+	}
+	k.Logger.Errorf("JetStream stream %s may lack acknowledged messages, because %s. "+
+		"The replica of this server, with %s up to sequence %d, is saved in %s", h.stream, h.cause, base.Counted(b.State.Msgs, "message"), b.State.LastSeq, dir)
 	return nil
 }
 
-// applyRest applies the rest of a replica's log, because the replica may not know which of these
-// entries were committed.
-func (k *keeper) applyRest(id msgstore.StoreID, store *msgstore.Store, m *groupstate.Machine) error {
-	log := k.Log.Group(id.Group, id.Replica)
-	first, err := log.FirstIndex()
-	if err != nil {
-		return nil // the log is damaged or removed, and the store is all that is left
+// claimArchive sets room aside for the archive of b. An archive is compressed, so it may fit
+// although its messages do not. Its size is then measured, once.
+func (k *keeper) claimArchive(h *heldReplica, b *replica.Backup) error {
+	err := h.claim.Set(h.bytes, k.Disk.Margin())
+	if err == nil || k.Disk.IsFull() {
+		return err
 	}
-	last, err := log.LastIndex()
-	var effects groupstate.Effects
-	for next := max(first, store.Applied()+1); err == nil && next <= last; {
-		entries, err := log.Entries(next, last+1, 1<<20)
-		if err != nil {
+	if h.archive == 0 {
+		counter := &whileRoom{Writer: io.Discard, k: k}
+		if err := b.WriteTo(counter, true); err != nil {
 			return err
 		}
-		for _, e := range entries {
-			if next++; len(e.Data) > 0 && e.GetType() == 0 {
-				m.Term = e.GetTerm()
-				store.Applying(e.GetIndex(), e.Data)
-				err = m.Apply(e.GetIndex(), e.Data, &effects)
-			}
-			if err != nil {
-				return err
-			}
-			if err := store.Commit(e.GetIndex()); err != nil {
-				return err
-			}
-		}
+		h.archive = counter.written
 	}
-	return err
-}
-
-// write writes a backup durably. The file backup.json is written last and marks the backup as
-// complete.
-func (k *keeper) write(dir, account string, b *replica.Backup) error {
-	if err := errors.Join(hostfs.MakeDir(k.FS, k.dir(), 0o700), hostfs.MakeDir(k.FS, dir, 0o700)); err != nil {
-		return err
-	}
-	f, err := k.FS.Create(k.FS.PathJoin(dir, "stream.arc.s2"), vfs.WriteCategoryUnspecified)
-	if err != nil {
-		return err
-	}
-	out := bufio.NewWriterSize(whileRoom{f, k}, 256<<10)
-	if err := errors.Join(b.WriteTo(out, true), out.Flush(), f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	return hostfs.WriteFile(k.FS, k.FS.PathJoin(dir, "backup.json"), base.JSON(map[string]any{"account": account, "config": b.Config, "state": b.State}))
+	return h.claim.Set(h.archive, k.Disk.Margin())
 }
 
 // whileRoom writes until the disk is nearly full or the node stops.
 type whileRoom struct {
 	io.Writer
-	k *keeper
+	k       *keeper
+	claim   *stores.Claim
+	written uint64
 }
 
-func (w whileRoom) Write(p []byte) (int, error) {
+func (w *whileRoom) Write(p []byte) (int, error) {
 	if err := w.k.Context.Err(); err != nil {
 		return 0, err
 	}
 	if w.k.Disk.IsFull() {
 		return 0, errors.New("the disk is nearly full")
 	}
+	w.written += uint64(len(p))
+	w.claim.Wrote(len(p))
 	return w.Writer.Write(p)
 }

@@ -6,6 +6,7 @@ import (
 	"weir/internal/base"
 	"weir/internal/jetstream/replica"
 	"weir/internal/raft/rafthost"
+	"weir/internal/state/meta"
 )
 
 const (
@@ -23,3 +24,5 @@ func (n *Node) HandleMetaApplied(ctx context.Context, from base.NodeID, r replic
 }
 
 func (n *Node) Host() *rafthost.Host { return n.host }
+
+func (n *Node) OpenAssigned(a *meta.Assignment, r base.Replica) bool { return n.bringUp(open, a, r) }

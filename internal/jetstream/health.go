@@ -139,6 +139,7 @@ func (n *Node) Failure() error {
 //   - Its clock is wrong or a route is missing. Other servers lead its streams.
 //   - Not all servers save their backups in the same place.
 //   - Messages were lost, or replicas diverged, because servers were set back to older disks.
+//   - It keeps former replicas, because not all replicas of their streams work.
 func (n *Node) Warnings() (list []Warning) {
 	add := func(about Topic, errs ...error) {
 		for _, err := range errs {
@@ -148,7 +149,7 @@ func (n *Node) Warnings() (list []Warning) {
 		}
 	}
 	if err := n.disk.FS.Room.Err(); err != nil {
-		add(AboutRoom, fmt.Errorf("JetStream: %w", err))
+		add(AboutRoom, fmt.Errorf("JetStream: %w", n.withKept(err)))
 	} else if err := n.stores.Failure(); diskwatch.LacksRoom(err) {
 		add(AboutRoom, fmt.Errorf("JetStream checkpoint: %w", err))
 	} else if err := n.stores.FileLog.SpaceErr(); diskwatch.LacksRoom(err) {
@@ -160,6 +161,7 @@ func (n *Node) Warnings() (list []Warning) {
 		add(AboutBackups, fmt.Errorf("backups: %w", err))
 	}
 	add(AboutOlderDisks, slices.Concat(n.setBackWarnings(), n.keeper.Problems())...)
+	add(AboutKeptCopies, n.surplus.problems()...)
 	return list
 }
 
@@ -179,6 +181,7 @@ const (
 	AboutRoutes
 	AboutBackups
 	AboutOlderDisks
+	AboutKeptCopies
 )
 
 // Problems lists the problems of the streams that are assigned to this node. The arguments narrow

@@ -31,7 +31,7 @@ const (
 	open    action = "open"    // open the replica from its log and its store
 	reopen  action = "reopen"  // close the open replica, keep its data, and open it again
 	shelve  action = "shelve"  // close the open replica, and keep its data
-	replace action = "replace" // delete the open replica, and open the assigned one
+	replace action = "replace" // remove the open replica, and open the assigned one
 	inherit action = "inherit" // like replace, but the assigned replica gets the data first
 	// reportLost asks the meta group for a fresh replica. The data stays until that is assigned.
 	reportLost action = "report lost"

@@ -117,6 +117,7 @@ type Node struct {
 	host    *rafthost.Host
 	salvage salvager
 	keeper  keeper
+	surplus *heldReplicas // see surplus.go
 	setBack setBack
 
 	calls        *rpc.Endpoint
@@ -221,7 +222,8 @@ func (n *Node) initRecovery() {
 	n.salvage = salvager{
 		Node: n.ID(), Dir: n.cfg.Dir, Context: n.ctx, Host: n.host, Log: n.stores.FileLog, DB: n.stores.FileDB, Accounts: n.cfg.Accounts, Logger: n.cfg.Logger,
 	}
-	n.keeper = keeper{salvager: &n.salvage, FS: n.cfg.FS, Clock: n.cfg.Clock, Disk: n.disk, Recheck: &n.env.Recheck, Wake: make(chan struct{}, 1)}
+	n.keeper = keeper{salvager: &n.salvage, FS: n.cfg.FS, Clock: n.cfg.Clock, Disk: n.disk, Stores: n.stores, Recheck: &n.env.Recheck, waiting: newHeldReplicas()}
+	n.surplus, n.disk.Kept = newHeldReplicas(), n.KeptRoom
 	n.setBack.witnesses = n.newWitnesses()
 }
 
@@ -257,6 +259,7 @@ func (n *Node) Start() {
 	n.tasks.Spawn(func() { n.tasks.Every(peers.LookEvery, func(time.Time) { n.routes.Look() }) })
 	n.tasks.Spawn(n.stores.Watch)
 	n.tasks.Spawn(n.keeper.Run)
+	n.tasks.Spawn(n.followSurplus)
 	if n.cfg.Cluster != "" {
 		n.tasks.Spawn(n.reportLogEnds)
 	}

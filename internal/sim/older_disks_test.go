@@ -39,7 +39,7 @@ func TestOlderDisks(t *testing.T) {
 	eachSeed(t, 2**seeds, func(t *testing.T, seed uint64) {
 		cryptotest.SetGlobalRandom(t, seed)
 		synctest.Test(t, func(t *testing.T) {
-			r := newRollback(t, seed)
+			r := newRollback(t, seed, 3)
 			defer r.stopAll()
 			r.run()
 			for _, f := range r.failures() {
@@ -89,8 +89,8 @@ type diskCopy struct {
 	held map[string]bool
 }
 
-func newRollback(t *testing.T, seed uint64) *rollback {
-	w := newCluster(Options{Seed: seed, Nodes: 3, Wait: synctest.Wait, Logf: t.Logf, Debug: *debug, Plain: seed%5 == 0})
+func newRollback(t *testing.T, seed uint64, nodes int) *rollback {
+	w := newCluster(Options{Seed: seed, Nodes: nodes, Wait: synctest.Wait, Logf: t.Logf, Debug: *debug, Plain: seed%5 == 0})
 	w.checkpoints, w.logTail = time.Duration(1+w.rand.IntN(30))*time.Second, uint64(1+w.rand.IntN(20))
 	w.accounts = `accounts {
 		A { jetstream: on, users: [ { user: A, password: A } ] }

@@ -173,5 +173,8 @@ func (s *Stores) compact(memory bool, id msgstore.StoreID, index uint64, pressed
 // checkpoint is due.
 func (s *Stores) NoteApplied(n int) { s.unsaved.Add(int64(n)) }
 
+// CheckpointSoon makes a checkpoint due, which frees the disk space of removed replicas.
+func (s *Stores) CheckpointSoon() { s.NoteApplied(maxUnsaved) }
+
 // Failure returns the error of the last checkpoint, or nil if it succeeded.
 func (s *Stores) Failure() error { return *s.saveFailure.Load() }

@@ -2,6 +2,7 @@ package stores
 
 import (
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -16,6 +17,11 @@ import (
 type Disk struct {
 	// FS is the file system through which all operations on the disk go, so that they are timed.
 	FS *diskwatch.FS
+	// Kept, if set, returns a sentence about the copies that take room beside the streams, or "".
+	Kept func() string
+
+	claims  sync.Mutex
+	claimed uint64 // bytes of all claims
 
 	server string
 	clock  base.Clock

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -186,6 +187,24 @@ func (s *Stores) Log(memory bool) *raftlog.Log {
 	return s.FileLog
 }
 
+// Replicas lists the replicas that have a log or a store, in memory or in files, in the order of
+// their ids.
+func (s *Stores) Replicas(memory bool) []msgstore.StoreID {
+	ids := s.DB(memory).Stores()
+	for _, g := range s.Log(memory).Groups() {
+		ids = append(ids, msgstore.StoreID{Group: g.Group, Replica: g.Replica})
+	}
+	slices.SortFunc(ids, func(a, b msgstore.StoreID) int {
+		return cmp.Or(cmp.Compare(a.Group, b.Group), cmp.Compare(a.Replica, b.Replica))
+	})
+	return slices.Compact(ids)
+}
+
+// Remove deletes the log and the store of a replica that is not open.
+func (s *Stores) Remove(memory bool, id msgstore.StoreID) error {
+	return errors.Join(s.Log(memory).Group(id.Group, id.Replica).Remove(), s.DB(memory).Remove(id.Group, id.Replica))
+}
+
 // Watch runs until the node stops, and reports when a log or database can no longer be written.
 func (s *Stores) Watch() {
 	fileLog, memLog, files := s.FileLog.Failed(), s.MemLog.Failed(), s.FileDB.Failed()
@@ -257,11 +276,8 @@ func (s *Stores) logEnds(id msgstore.StoreID) (first, last uint64) {
 
 func (s *Stores) dropStrayPayloads() error {
 	known := map[msgstore.StoreID]bool{}
-	for _, id := range s.FileDB.Stores() {
+	for _, id := range s.Replicas(false) {
 		known[id] = true
-	}
-	for _, g := range s.FileLog.Groups() {
-		known[msgstore.StoreID{Group: g.Group, Replica: g.Replica}] = true
 	}
 	return s.payloads.Keep(func(id msgstore.StoreID) bool { return known[id] })
 }

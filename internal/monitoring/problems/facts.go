@@ -34,6 +34,8 @@ type Facts struct {
 
 	Clock, BackupsDiffer string
 	OlderDisks           []string // the messages that were lost because servers were set back
+	KeptCopies           []string // the former replicas that wait until their streams work
+	KeptRoom             string   // the copies that take room on the disk beside the streams
 	Takeover             *Takeover
 
 	// Streams lists the streams that may have a problem.

@@ -155,17 +155,25 @@ func (s *search) store() {
 		s.here(ServerFailed, Critical, "JetStream has failed on %s", "The server cannot use its store.", "Remove the cause that the error names. The server's log has more.", s.Failure)
 	}
 	const makeRoom = "Purge or delete streams, give them limits, or "
+	freeDisk := makeRoom + "give the server a larger disk."
+	if s.KeptRoom != "" {
+		freeDisk = sentence(s.KeptRoom) + " Move or delete these copies, or give the server a larger disk."
+	}
 	switch {
 	case s.DiskFull != "":
-		s.here(DiskFull, Critical, "The disk of %s is full", "Its streams refuse messages.", makeRoom+"give the server a larger disk. It continues by itself.", s.DiskFull)
+		s.here(DiskFull, Critical, "The disk of %s is full", "Its streams refuse messages.", freeDisk+" It continues by itself.", s.DiskFull)
 	case float64(s.DiskFree) < (1-nearlyFull)*float64(s.DiskSize):
-		s.here(StorageLow, Warning, "The disk of %s is nearly full", size(s.DiskFree)+" of "+size(s.DiskSize)+" are free.", makeRoom+"give the server a larger disk.", "")
+		s.here(StorageLow, Warning, "The disk of %s is nearly full", size(s.DiskFree)+" of "+size(s.DiskSize)+" are free.", freeDisk, "")
 	case s.MaxStored > 0 && float64(s.Stored) >= nearlyFull*float64(s.MaxStored):
 		s.here(StorageLow, Warning, "%s has little storage left for streams", size(s.Stored)+" of "+size(uint64(s.MaxStored))+" are used.", makeRoom+"raise max_file_store.", "")
 	}
 	if len(s.OlderDisks) > 0 {
-		s.here(DataMissing, Critical, "Acknowledged messages may be missing on %s", "Servers were set back to older disks, and streams have continued without some messages.",
+		s.here(DataMissing, Critical, "Acknowledged messages may be missing on %s", "Servers were set back to older disks or replicas were given up, and streams have continued without some messages.",
 			"The error names the streams, and any copies that the server has saved. Restore what you need, then delete the copies.", strings.Join(s.OlderDisks, "\n"))
+	}
+	if len(s.KeptCopies) > 0 {
+		s.here(CopyKept, Warning, "%s keeps former replicas that may be the last copies", "Their streams have moved to other replicas, and not all of these work.",
+			`Start the servers of these streams, and the copies are deleted. If the servers are lost, stop this one and run "weir scrub -c FILE --export DIR".`, strings.Join(s.KeptCopies, "\n"))
 	}
 	if s.BackupsDiffer != "" {
 		s.add(Problem{

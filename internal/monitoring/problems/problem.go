@@ -90,6 +90,7 @@ const (
 	Certificate      Kind = "certificate"
 	ClockWrong       Kind = "clock_wrong"
 	ServerRemoved    Kind = "server_removed"
+	CopyKept         Kind = "copy_kept"
 	BackupsFail      Kind = "backups_fail"
 	BackupsDiffer    Kind = "backups_differ"
 	StorageLow       Kind = "storage_low"
@@ -144,6 +145,7 @@ var kinds = []kindRules{
 	{Certificate, 0, "Certificates on %s need to be replaced"},
 	{ClockWrong, 0, "The clocks of %s are wrong"},
 	{ServerRemoved, 0, "Servers %s were removed from the cluster"},
+	{CopyKept, 0, "%s keep former replicas that may be the last copies"},
 	{BackupsFail, 0, "The backups of %d streams fail"},
 	{BackupsDiffer, 0, "The servers save their backups in different places"},
 	{StorageLow, 0, "%s have little storage left"},

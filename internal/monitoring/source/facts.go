@@ -81,7 +81,7 @@ func (s *server) storeFacts(f *problems.Facts) {
 	if free, size, err := s.Node.DiskUsage(); err == nil { // a store in memory has no disk
 		f.DiskFree, f.DiskSize = free, size
 	}
-	f.MaxStored = s.Node.Room().MaxStore
+	f.MaxStored, f.KeptRoom = s.Node.Room().MaxStore, s.Node.KeptRoom()
 	for _, w := range s.Node.Warnings() {
 		switch w.About {
 		case jetstream.AboutRoom:
@@ -94,6 +94,8 @@ func (s *server) storeFacts(f *problems.Facts) {
 			f.BackupsDiffer = w.Error()
 		case jetstream.AboutOlderDisks:
 			f.OlderDisks = append(f.OlderDisks, w.Error())
+		case jetstream.AboutKeptCopies:
+			f.KeptCopies = append(f.KeptCopies, w.Error())
 		}
 	}
 }

@@ -42,6 +42,8 @@ type Group struct {
 	// streaming counts the goroutines that are sending or restoring a snapshot of the state
 	// machine.
 	streaming int
+	// nextWarning is the clock's elapsed time from which logTransfer warns again.
+	nextWarning time.Duration
 	// err is set once, when the group is closed or its replica fails. The group accepts no input
 	// afterwards.
 	err error

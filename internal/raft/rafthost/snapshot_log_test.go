@@ -19,13 +19,18 @@ func (w *countedWarnings) Warnf(string, ...any) { w.n++ }
 // it failed because its group was stopped.
 func TestDeletedGroupIsNoWarning(t *testing.T) {
 	var log countedWarnings
-	h := &Host{o: Options{Logger: &log}}
-	h.logTransfer(fmt.Errorf("write: %w", ErrStopped), "")
+	g := new(Group)
+	g.h = &Host{o: Options{Logger: &log, Clock: base.SystemClock}}
+	g.logTransfer(fmt.Errorf("write: %w", ErrStopped), "")
 	if log.n != 0 {
 		t.Error("a deleted group is a warning")
 	}
-	h.logTransfer(errors.New("the disk is full"), "")
+	g.logTransfer(errors.New("the disk is full"), "")
 	if log.n != 1 {
 		t.Error("a fault is no warning")
+	}
+	g.logTransfer(errors.New("the disk is full"), "")
+	if log.n != 1 {
+		t.Error("each attempt is a warning")
 	}
 }

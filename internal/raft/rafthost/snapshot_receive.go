@@ -99,7 +99,7 @@ func (g *Group) beginRestore(s *snapshotStream) error {
 		status := snapDone
 		if err != nil {
 			status = snapFailed
-			g.h.logTransfer(err, "%s: snapshot from %s: %v", g.name, g.h.o.NodeName(s.peer), err)
+			g.logTransfer(err, "%s: snapshot from %s: %v", g.name, g.h.o.NodeName(s.peer), err)
 		} else {
 			g.h.o.Logger.Noticef("%s caught up by snapshot from %s", g.name, g.h.o.NodeName(s.peer))
 		}

@@ -91,19 +91,21 @@ func (g *Group) finishSend(s *snapshotStream, err error) {
 	status := raft.SnapshotFinish
 	if err != nil {
 		status = raft.SnapshotFailure
-		g.h.logTransfer(err, "%s: snapshot to %s: %v", g.name, g.h.o.NodeName(s.peer), err)
+		g.logTransfer(err, "%s: snapshot to %s: %v", g.name, g.h.o.NodeName(s.peer), err)
 	}
 	g.control(func() { g.node.rn.ReportSnapshot(uint64(s.remote), status) })
 }
 
 // logTransfer logs a warning for a snapshot that was not transferred. It logs at debug level if the
 // group has ended meanwhile, because it was deleted, or because of a failure that is logged
-// elsewhere.
-func (h *Host) logTransfer(err error, format string, args ...any) {
-	log := h.o.Logger.Warnf
-	if errors.Is(err, ErrStopped) {
-		log = h.o.Logger.Debugf
+// elsewhere. A refused snapshot is offered again and again, so a group warns once a minute at most.
+func (g *Group) logTransfer(err error, format string, args ...any) {
+	log, now := g.h.o.Logger.Debugf, g.h.o.Clock.Elapsed()
+	g.mu.Lock()
+	if !errors.Is(err, ErrStopped) && now >= g.nextWarning {
+		log, g.nextWarning = g.h.o.Logger.Warnf, now+time.Minute
 	}
+	g.mu.Unlock()
 	log(format, args...)
 }
 

@@ -2,6 +2,7 @@ package msgstore
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -81,20 +82,34 @@ func (s *Store) stage(r io.Reader) (*Store, error) {
 	return staged, nil
 }
 
+// readHeader reads the first frame of a snapshot.
+func readHeader(in *bufio.Reader) (meta, error) {
+	kind, payload, _, err := readFrame(in, nil)
+	if err != nil {
+		return meta{}, err
+	}
+	if kind != frameHeader || len(payload) == 0 || payload[0] != snapshotVersion {
+		return meta{}, base.Corruptf("not a snapshot of version %d", snapshotVersion)
+	}
+	return decodeMeta(payload[1:])
+}
+
+// PeekSnapshot returns the state that the snapshot in r has, and a reader of the whole snapshot.
+func PeekSnapshot(r io.Reader) (msg.State, io.Reader, error) {
+	var read bytes.Buffer
+	m, err := readHeader(bufio.NewReader(io.TeeReader(r, &read)))
+	return m.state, io.MultiReader(&read, r), err
+}
+
 // fill reads a snapshot into an empty store.
 func (s *Store) fill(r io.Reader) error {
 	in := bufio.NewReaderSize(r, 64<<10)
-	kind, payload, buf, err := readFrame(in, nil)
+	want, err := readHeader(in)
 	if err != nil {
 		return err
 	}
-	if kind != frameHeader || len(payload) == 0 || payload[0] != snapshotVersion {
-		return base.Corruptf("not a snapshot of version %d", snapshotVersion)
-	}
-	want, err := decodeMeta(payload[1:])
-	if err != nil {
-		return err
-	}
+	var kind byte
+	var payload, buf []byte
 	sealed := 0 // segments whose tables have been dropped
 	for keys, records := uint64(0), uint64(0); ; {
 		var n uint64

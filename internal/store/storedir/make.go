@@ -80,7 +80,7 @@ func Discard(fs vfs.FS, dir string) error {
 
 // PutAside renames the closed store in dir to make room for a new store, and returns its new path.
 func PutAside(fs vfs.FS, dir string, now time.Time) (kept string, err error) {
-	kept = dir + ".removed-" + now.UTC().Format("20060102T150405")
+	kept = dir + removed + now.UTC().Format("20060102T150405")
 	if err = fs.Rename(dir, kept); err == nil {
 		err = hostfs.SyncDir(fs, fs.PathDir(dir))
 	}

@@ -1,0 +1,86 @@
+package stores
+
+import (
+	"fmt"
+	"syscall"
+)
+
+// Claim is disk space that is set aside for the copy of a stream, so that copies which begin
+// together do not count on the same free bytes. The nil Claim sets nothing aside.
+type Claim struct {
+	disk *Disk
+	left uint64 // bytes that are not written yet; guarded by disk.claims
+}
+
+// NoRoomError is the error for a copy that does not fit on the disk.
+type NoRoomError struct {
+	// Needed and Available are in bytes.
+	Needed, Available uint64
+	// Contended means that other copies are being written, after which there may be more room.
+	Contended bool
+	kept      string
+}
+
+func (e *NoRoomError) Error() string {
+	text := fmt.Sprintf("a copy of the stream needs %s, and the disk has room for %s", Megabytes(e.Needed), Megabytes(e.Available))
+	if e.kept != "" {
+		text += ". " + e.kept
+	}
+	return text
+}
+
+func (e *NoRoomError) Unwrap() error { return syscall.ENOSPC }
+
+// Megabytes formats a size for operators. It rounds up.
+func Megabytes(bytes uint64) string { return fmt.Sprintf("%d MB", (bytes+1<<20-1)>>20) }
+
+// Margin returns how many bytes an additional copy must leave free. The server refuses messages
+// below the size of its reserve, and the other streams get as much again.
+func (d *Disk) Margin() uint64 {
+	_, reserve := d.FS.Room.Free()
+	return 2 * reserve
+}
+
+// NewClaim returns a claim of no bytes. The caller must release it.
+func (d *Disk) NewClaim() *Claim { return &Claim{disk: d} }
+
+// Set changes the size of the claim if margin bytes stay free. Otherwise it returns a *NoRoomError,
+// and the claim stays as it is. A disk that does not report its size has room for everything.
+func (c *Claim) Set(bytes, margin uint64) error {
+	d := c.disk
+	d.FS.Room.Look() // other copies may have been written since the last look
+	free, reserve := d.FS.Room.Free()
+	d.claims.Lock()
+	others := d.claimed - c.left
+	available := free - min(free, others+margin)
+	fits := bytes <= available || reserve == 0
+	if fits {
+		c.left, d.claimed = bytes, others+bytes
+	}
+	d.claims.Unlock()
+	if fits {
+		return nil
+	}
+	err := &NoRoomError{Needed: bytes, Available: available, Contended: others > 0}
+	if d.Kept != nil {
+		err.kept = d.Kept()
+	}
+	return err
+}
+
+// Wrote records that a part of the copy is on the disk, where it no longer counts as free.
+func (c *Claim) Wrote(bytes int) { c.reduce(uint64(bytes)) }
+
+// Release gives back the rest of the claim. It may be called again.
+func (c *Claim) Release() { c.reduce(^uint64(0)) }
+
+func (c *Claim) reduce(bytes uint64) {
+	if c == nil {
+		return
+	}
+	c.disk.claims.Lock()
+	defer c.disk.claims.Unlock()
+	bytes = min(bytes, c.left)
+	c.left -= bytes
+	c.disk.claimed -= bytes
+}
