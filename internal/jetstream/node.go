@@ -131,6 +131,8 @@ type Node struct {
 	handingOver  base.Coalescer                // see handOver
 	hurrying     base.Coalescers[base.GroupID] // see HurrySubject
 
+	isNewStore bool // the log was empty when the node was made, so there is no stream to open
+
 	turnedOff atomic.Bool // see TurnOff
 	stopping  sync.Once
 	stopped   chan struct{} // closed when stopErr is set
@@ -181,6 +183,7 @@ func New(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	n.env.Stores, n.env.Host, n.env.Meta = n.stores, n.host, n.meta
+	n.isNewStore = len(n.stores.FileLog.Groups()) == 0
 	n.initRecovery()
 	n.handleCalls()
 	return n, nil

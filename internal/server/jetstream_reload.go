@@ -173,16 +173,14 @@ func (s *Server) rejoin(meanwhile func() (base.NodeID, bool)) {
 	s.mesh.Rejoin(meanwhile)
 }
 
-// openingTime is how long a reload that turns JetStream on waits for the streams to open.
-const openingTime = 10 * time.Second
-
-// awaitStreams waits up to openingTime until the streams are open, because a message for a stream
+// awaitStreams waits until the streams are open, because a message for a stream
 // that is not open yet would be lost. In a cluster it does not wait, because other servers lead the
 // streams.
 func (s *Server) awaitStreams() {
 	if s.mesh != nil {
 		return
 	}
+	s.awaitOpening()
 	ctx, cancel := context.WithTimeout(context.Background(), openingTime)
 	defer cancel()
 	if err := s.Ready(ctx); err != nil && !errors.Is(err, ErrClosed) {

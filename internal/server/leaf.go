@@ -27,7 +27,7 @@ func (s *Server) buildLeaves() {
 		Limits:   func() *config.Limits { return &s.conf().Limits },
 		TLS:      s.revocations.newPeerTLS(s.cfg.LeafNodes.TLS, ocsp.Client),
 		NewTLS:   func(block *config.TLS) *tlsconf.Endpoint { return s.revocations.newPeerTLS(block, ocsp.Hub) },
-		Accounts: s.accounts, Router: s.router, Network: s.network, Clock: s.clock, Log: s.log,
+		Accounts: s.accounts, Router: s.router, Network: gatedNetwork{s.network, s.opened}, Clock: s.clock, Log: s.log,
 		NextID: s.clients.NextID, Seed: randomSeed(), ReadFile: func(name string) ([]byte, error) { return hostfs.ReadFile(vfs.Default, name) }, URLs: s.addresses.forLeaves, Answers: runner.AnswerPatterns,
 		FollowOnly: func(on bool) {
 			if node := s.Node(); node != nil {

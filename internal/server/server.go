@@ -96,8 +96,8 @@ type Server struct {
 	memoryStore vfs.FS
 	// temporaryStore is where the data is without a store_dir; empty until it is chosen.
 	temporaryStore string
-	// renewing counts the goroutines that give the server a new store; see startAnew and
-	// takeovers.start.
+	// renewing counts the goroutines that give the server a new store or wait for its streams; see
+	// startAnew, takeovers.start and openGate.
 	renewing sync.WaitGroup
 
 	takeovers takeovers
@@ -106,6 +106,7 @@ type Server struct {
 	starting       base.LongMutex
 	started        chan struct{} // closed when Start is done
 	startErr       error         // of Start; set before started is closed
+	opened         chan struct{} // closed when clients are served; see openGate
 	closing        chan struct{} // closed when Shutdown begins
 	stopped        chan struct{} // closed when Shutdown is done
 	shutdownCalled atomic.Bool
@@ -125,7 +126,7 @@ func New(cfg *config.Config, log base.Logger, on Machine) (*Server, error) {
 	s := &Server{
 		cfg: cfg, log: log, network: on.Network, clock: on.Clock, disk: on.Disk, backupsDisk: on.BackupsDisk, adjust: on.AdjustJetStream,
 		events: monitor.NewEvents(on.Clock), keys: keys, id: keys.ID, name: cfg.ServerName, start: on.Clock.Now(),
-		started: make(chan struct{}), closing: make(chan struct{}), stopped: make(chan struct{}),
+		started: make(chan struct{}), opened: make(chan struct{}), closing: make(chan struct{}), stopped: make(chan struct{}),
 	}
 	s.starting, s.live.reloading = base.NewLongMutex(), base.NewLongMutex()
 	if s.name == "" {
@@ -198,7 +199,7 @@ func (s *Server) Name() string { return s.name }
 
 func (s *Server) clientConfig() conn.Config {
 	c := conn.Config{
-		Network: s.network, Host: s.cfg.Host, Port: max(s.cfg.Port, 0),
+		Network: gatedNetwork{s.network, s.opened}, Host: s.cfg.Host, Port: max(s.cfg.Port, 0),
 		ServerID: s.id, ServerName: s.name,
 		Cluster: s.cfg.Cluster.Name, Domain: s.cfg.JetStream.Domain,
 		JetStream: s.cfg.JetStream.Enabled, APILevel: api.Level,
@@ -284,6 +285,7 @@ func (s *Server) startAll() error {
 	if err := s.leaves.Listen(); err != nil {
 		return err
 	}
+	s.openGate()
 	s.leaves.Dial()
 	s.takeovers.start()
 	s.mesh.Announce()
@@ -354,6 +356,9 @@ func (s *Server) unready() error {
 	unfinished := js.takeover.Unfinished()
 	if t := js.takeover.Status(); unfinished != nil && t != nil {
 		return unfinished
+	}
+	if unfinished == nil && !base.IsClosed(s.opened) {
+		unfinished = errors.New("JetStream is opening its streams")
 	}
 	return cmp.Or(js.node.Healthy(), unfinished)
 }
