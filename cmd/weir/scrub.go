@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -18,16 +19,22 @@ import (
 	"weir/internal/store/storedir"
 )
 
-// scrub checks what a stopped server has stored.
+// scrub checks or exports what a stopped server has stored.
 func (env *environment) scrub(args []string) error {
 	set := flag.NewFlagSet("weir scrub", flag.ContinueOnError)
 	file, data := set.String("c", "", ""), set.String("data", "", "")
 	diverged := set.String("copy-diverged", "", "")
+	export, only := set.String("export", "", ""), set.String("for", "", "")
 	if ok, err := env.parse(set, args, scrubUsage); !ok {
 		return err
 	}
-	if (*file == "") == (*data == "") || set.NArg() > 0 {
-		return errors.New("scrub takes either -c FILE or --data DIR")
+	switch {
+	case *file == "" && *data == "" || set.NArg() > 0:
+		return errors.New("scrub takes -c FILE or --data DIR")
+	case *export != "" && *diverged != "":
+		return errors.New("scrub takes either --export or --copy-diverged")
+	case *export == "" && *only != "":
+		return errors.New("--for needs --export DIR")
 	}
 	var encryption config.Encryption
 	if *file != "" {
@@ -35,11 +42,17 @@ func (env *environment) scrub(args []string) error {
 		if err != nil {
 			return err
 		}
-		*data, encryption = cfg.JetStream.StorePath(), cfg.JetStream.Encryption
+		*data, encryption = cmp.Or(*data, cfg.JetStream.StorePath()), cfg.JetStream.Encryption
 	}
 	dir := filepath.Join(*data, "weir")
+	if exists(vfs.Default, filepath.Join(*data, storedir.IdentityFile)) { // the store itself, such as a former one
+		dir = filepath.Clean(*data)
+	}
 	if _, err := os.Stat(dir); err != nil {
 		return fmt.Errorf("nothing is stored in %s: %w", *data, err)
+	}
+	if *export != "" {
+		return env.export(dir, *export, *only, encryption)
 	}
 	files, err := storedir.Decrypted(vfs.Default, dir, encryption, base.NopLogger{})
 	if err != nil {

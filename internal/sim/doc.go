@@ -45,7 +45,8 @@
 // Some tests use a world without such a schedule. In metamorphic_test.go, a list of operations must
 // give equal results on different clusters. In older_disks_test.go, servers return with older
 // copies of their disks. In lives_test.go, the origins of mirrors and sources lose their messages
-// and begin again. Others play one story each, such as full_disks_test.go.
+// and begin again. In last_copy_test.go, a server returns with a replica that has moved away.
+// Others play one story each, such as full_disks_test.go.
 //
 // # Running and repeating
 //

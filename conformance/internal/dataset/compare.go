@@ -158,12 +158,32 @@ func (x *Sight) Differ(t *testing.T, name string, got *Sight) {
 	}
 }
 
+// DifferButForGap is like Differ, but the stream may have skipped sequences after its last message.
+func (x *Sight) DifferButForGap(t *testing.T, name string, got *Sight) {
+	t.Helper()
+	want := *x
+	gap := got.State.LastSeq - min(x.State.LastSeq, got.State.LastSeq)
+	want.State.LastSeq += gap
+	if x.State.Msgs > 0 {
+		want.State.NumDeleted += int(gap)
+	} else if gap > 0 {
+		want.State.FirstSeq = want.State.LastSeq + 1
+	}
+	want.Differ(t, name, got)
+}
+
 // GoOn checks that the streams, consumers and buckets of Fill still work. It can run on either side
 // of a migration.
 func (s *Side) GoOn(ctx context.Context, t *testing.T) {
 	t.Helper()
+	s.GoOnAt(ctx, t, migratedMsgs+1)
+}
+
+// GoOnAt is like GoOn, for a stream ORDERS that continues at the sequence next.
+func (s *Side) GoOnAt(ctx context.Context, t *testing.T, next uint64) {
+	t.Helper()
 	ack, err := s.JS.Publish(ctx, "orders.3", []byte("after"))
-	if err != nil || ack.Sequence != migratedMsgs+1 {
+	if err != nil || ack.Sequence != next {
 		t.Errorf("published as %+v: %v", ack, err)
 	}
 	fresh, err := s.JS.Consumer(ctx, "ORDERS", "fresh")

@@ -327,7 +327,8 @@ func (m *Member) GroupID() string {
 // NoLeader returns the error to report when the meta group has no known leader.
 func (m *Member) NoLeader(voters int) error {
 	if m.cfg.Cluster == "" && voters > 1 {
-		return fmt.Errorf("JetStream store belongs to one of %d servers of a cluster, and this server is in none: configure the cluster, or another store_dir", voters)
+		return fmt.Errorf("JetStream store belongs to one of %d servers of a cluster, and this server is in none: configure the cluster, or another store_dir. "+
+			"If the other servers are lost, weir scrub --export gets the streams out", voters)
 	}
 	return errors.New("JetStream has not established contact with a meta leader")
 }

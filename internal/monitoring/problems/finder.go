@@ -63,6 +63,10 @@ func (s *search) here(kind Kind, severity Severity, title, cause, action, detail
 	s.add(Problem{Kind: kind, Severity: severity, Subject: Subject{Server: s.Server}, Title: fmt.Sprintf(title, s.Server), Cause: cause, Action: action, Detail: detail})
 }
 
+// exportAdvice is for a cluster that may never have a majority again.
+const exportAdvice = `If most servers have lost their disks, delete no store: stop a server that has its disk, and run "weir scrub -c FILE --export DIR" ` +
+	"for backups of its streams. They may lack the last messages."
+
 // cluster finds missing servers. A route that fails to such a server is the same problem.
 func (s *search) cluster() {
 	offline := slices.Clone(s.Offline)
@@ -86,7 +90,7 @@ func (s *search) cluster() {
 			p.Severity = Critical
 			p.Cause = fmt.Sprintf("Only %d of %d servers %s online, which is no majority. Streams with replicas store no messages, and streams cannot be created or edited.",
 				online, s.Voters, oneOr(online, "is", "are"))
-			p.Action = fmt.Sprintf("Start the servers that are offline. %d servers are enough.", s.Voters/2+1)
+			p.Action = fmt.Sprintf("Start the servers that are offline. %d servers are enough. ", s.Voters/2+1) + exportAdvice
 		}
 		s.add(p)
 	}
@@ -108,7 +112,7 @@ func (s *search) membership() {
 	if s.NoLeader != "" && !s.report.NoMajority {
 		s.add(Problem{
 			Kind: NoMetaLeader, Severity: Critical, Title: "The cluster has no leader", Cause: "Streams cannot be created or edited.", Detail: s.NoLeader,
-			Action: "The servers elect a leader within seconds. If they do not, check the network between them, and their logs.",
+			Action: "Servers that have their stores elect a leader within seconds. If they do not, check the network between them, and their logs. " + exportAdvice,
 		})
 	}
 	if s.Removed {
