@@ -68,9 +68,9 @@ func New(opts Options) (*Server, error) {
 // server does not start again: make a new one.
 var ErrClosed = server.ErrClosed
 
-// Start opens the listeners and begins to serve. Clients can connect when it returns, but JetStream
-// may need a moment more: see [Server.Ready]. After an error, Shutdown ends what was started. A
-// second call is an error.
+// Start opens the listeners and begins to serve. Clients can connect when it returns. A server
+// without a cluster opens its stored streams before that. JetStream may need a moment more: see
+// [Server.Ready]. After an error, Shutdown ends what was started. A second call is an error.
 func (s *Server) Start() error { return s.inner.Start() }
 
 // Ready waits until the server was started and JetStream serves its streams. That includes the

@@ -6,7 +6,7 @@ Usage:
     weir [serve] [flags]   run one server
     weir dev [flags]       run a cluster on this machine; see weir dev -h
     weir status [URL]      list what is wrong in a cluster; see weir status -h
-    weir scrub [flags]     check the stored data of a stopped server; see weir scrub -h
+    weir scrub [flags]     check or export a stopped server's streams; see weir scrub -h
     weir takeover [flags]  list the streams that come over from nats-server; see weir takeover -h
     weir backups COMMAND   save streams in the bucket, or restore them; see weir backups -h
     weir health [URL]      ask a server whether it is healthy (http://127.0.0.1:8222)
@@ -136,7 +136,14 @@ status is 1 if there is any.
 
 Usage:
     weir scrub -c FILE      the server's configuration file
-    weir scrub --data DIR   its store_dir, unless it is encrypted
+    weir scrub --data DIR   its store_dir, or a directory weir.removed-TIME.
+                            Add -c FILE if the store is encrypted
+
+With --export DIR it writes every file stream, with its consumers, as backups
+into a new directory, and says what may be missing. The backups are not
+encrypted. The store stays as it is, and no other server is needed. Each stream
+is written twice, for "weir backups restore" and for "nats backup restore".
+--for weir or --for nats writes only one of the two.
 
 With --copy-diverged DIR it only copies into DIR, decrypted, the replicas that
 the server has saved after other servers were set back to older disks.

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -99,7 +100,12 @@ func readMessages(ctx context.Context, t *testing.T, st jetstream.Stream) map[ui
 	}
 	var mu sync.Mutex
 	var failed error
+	var found atomic.Uint64
+	skipsEnd := state.NumDeleted >= 10_000 // a restore has left a gap there, which is slow to read
 	trial.InParallel(32, int(state.LastSeq-state.FirstSeq+1), func(i int) {
+		if skipsEnd && found.Load() == state.Msgs {
+			return
+		}
 		m, err := st.GetMsg(ctx, state.FirstSeq+uint64(i))
 		for isUnavailable(err) {
 			trial.Pause(ctx)
@@ -108,6 +114,7 @@ func readMessages(ctx context.Context, t *testing.T, st jetstream.Stream) map[ui
 		mu.Lock()
 		defer mu.Unlock()
 		if err == nil {
+			found.Add(1)
 			messages[m.Sequence] = fmt.Sprintf("%s %v %v %x", m.Subject, m.Time.UnixNano(), m.Header, sha256.Sum256(m.Data))
 		} else if !errors.Is(err, jetstream.ErrMsgNotFound) {
 			failed = err

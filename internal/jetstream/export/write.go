@@ -131,7 +131,7 @@ func (w *writer) writeForms(c *streamCopy, b *replica.Backup, im *image) (err er
 	series := w.bucket.Series(offsite.ID{Account: c.Account, Stream: c.Stream, Cluster: clusterID, Group: uint64(c.id.Group)}, w.cfg.Clock, base.NopLogger{})
 	for complete := false; !complete && err == nil; {
 		complete, err = series.Save(w.ctx, func() (*offsite.Source, error) {
-			return &offsite.Source{Config: b.Config, State: b.State, Index: im.Index(), Head: b.WriteHead, Image: im}, nil
+			return &offsite.Source{Config: b.Config, State: b.State, Index: im.Index(), Head: b.WriteHead, Image: im, Created: c.stored.Machine.Stream().Created()}, nil
 		})
 	}
 	return err
