@@ -11,6 +11,7 @@ import (
 
 	"weir/internal/base"
 	"weir/internal/config"
+	"weir/internal/host/diskwatch"
 	"weir/internal/jetstream/export"
 	"weir/internal/raft/raftlog"
 	"weir/internal/store/storedir"
@@ -80,6 +81,9 @@ func (e *exportReport) show(r *export.Result) {
 	}
 	if r.Err != nil {
 		fmt.Fprintf(out, "%s FAILED: %v\n", name, r.Err)
+		if diskwatch.LacksRoom(r.Err) {
+			fmt.Fprintln(out, "    Export to a larger disk. With --for weir or --for nats, half the room is enough")
+		}
 		return
 	}
 	e.exported++

@@ -107,7 +107,9 @@ func (s *heldReplicas) problems() (list []error) {
 // disk beside the streams. It is empty if there are none. KeptRoom does not wait for the disk.
 func (n *Node) KeptRoom() string {
 	sizes := n.keeper.Directories()
-	for _, h := range slices.Concat(n.surplus.list(), n.keeper.waiting.list()) {
+	// A replica that is being saved frees its room by itself.
+	unsaved := slices.DeleteFunc(n.keeper.waiting.list(), func(h heldReplica) bool { return !h.failed })
+	for _, h := range slices.Concat(n.surplus.list(), unsaved) {
 		if h.bytes > 0 {
 			sizes[fmt.Sprintf("a former replica of %s (create the file %s to delete it)", h.stream, n.keeper.discardFile(h.id))] = h.bytes
 		}

@@ -2,7 +2,9 @@ package server_test
 
 import (
 	"fmt"
+	"net"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -27,6 +29,44 @@ func TestFirstMessagesAfterRestartAreStored(t *testing.T) {
 	})
 	t.Run("in a cluster", func(t *testing.T) {
 		virtualtest.Run(t, func(t *testing.T) { publishAfterRestarts(t, servertest.StartCluster(t, 3)) })
+	})
+}
+
+// A server that starts without its cluster opens its streams after some seconds. No listener
+// answers before that, and all do afterwards.
+func TestAllListenersWaitForStreams(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		c := servertest.StartClusterWith(t, 2, `
+			websocket { listen: "127.0.0.1:-1", no_tls: true }, mqtt { listen: "127.0.0.1:-1" }, leafnodes { listen: "127.0.0.1:-1" }`)
+		_, js := c.Connect(0)
+		s, err := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		i := map[string]int{"n1": 0, "n2": 1}[s.CachedInfo().Cluster.Leader]
+		c.Stop(0)
+		c.Stop(1)
+		c.Start(i)
+		at := c.Servers[i]
+		clients, _, _ := at.Addrs()
+		leaves, _ := at.LinkAddrs()
+		var all sync.WaitGroup
+		for name, addr := range map[string]net.Addr{"NATS": clients, "WebSocket": at.WebSocketAddr(), "MQTT": at.MQTTAddr(), "leaf nodes": leaves} {
+			all.Go(func() {
+				nc, err := c.Host(i).Dial(t.Context(), addr.String())
+				if err != nil {
+					t.Error(err)
+					return
+				}
+				defer nc.Close()
+				fmt.Fprint(nc, "\x00\x00\r\n\r\n")
+				_, _ = nc.Read(make([]byte, 1)) // returns with a greeting, an error text or the end
+				if s := at.Node().Stream("$G", "S"); s == nil || !s.TakesMessages() {
+					t.Errorf("the listener for %s answers before the stream is open", name)
+				}
+			})
+		}
+		all.Wait()
 	})
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"weir/internal/base"
+	"weir/internal/host/diskwatch"
 	"weir/internal/jetstream/metagroup"
 	"weir/internal/jetstream/replica"
 	"weir/internal/jetstream/stores"
@@ -155,7 +156,7 @@ func (s *store) complete(ctx context.Context, c *streamCopy) bool {
 	damage := s.repairLog(c.id, c.stored.Store.Applied())
 	damage = cmp.Or(damage, c.stored.ApplyAll(ctx))
 	m := c.stored.Machine
-	if !m.Exists() || m.Stream().Loading() {
+	if !m.Exists() || m.Stream().Loading() || diskwatch.LacksRoom(damage) {
 		c.Err = damage
 		return damage != nil
 	}
