@@ -181,9 +181,6 @@ type Report struct {
 	Problems []Problem `json:"problems"`
 	// Omitted counts the problems that are not listed, by account and kind.
 	Omitted map[string]map[Kind]int `json:"omitted,omitempty"`
-	// Older means that the server runs a release which makes no reports. Problems then has only
-	// what its health probe says.
-	Older bool `json:"older,omitempty"`
 	// NoMajority means that this server reaches too few others for a meta leader.
 	NoMajority bool `json:"no_majority,omitempty"`
 }

@@ -59,31 +59,14 @@ func Silent(server string, now time.Time) Report {
 	}}}
 }
 
-// OfOlder returns the report for a server of a release that makes none. unhealthy is the error of
-// its health probe.
-func OfOlder(server, unhealthy string, now time.Time) Report {
-	r := Report{Server: server, Older: true}
-	if unhealthy != "" {
-		r.Problems = []Problem{{
-			Kind: ServerFailed, Severity: Warning, Subject: Subject{Server: server}, Since: now, Title: "Server " + server + " is not healthy",
-			Cause: sentence(unhealthy), Action: "Its /healthz?details=1 and its log have more.",
-		}}
-	}
-	return r
-}
-
 // Merge joins the reports of a cluster's servers.
 func Merge(reports []Report, now time.Time) Status {
 	st := Status{Status: OK, Now: now.UTC(), Servers: []string{}, Groups: []Group{}}
 	var all []Problem
-	var older []string
 	omitted, noMajority := map[Kind]int{}, false
 	for _, r := range reports {
 		if r.Server != "" {
 			st.Servers = append(st.Servers, r.Server)
-		}
-		if r.Older {
-			older = append(older, r.Server)
 		}
 		all, noMajority = append(all, r.Problems...), noMajority || r.NoMajority
 		for _, counts := range r.Omitted {
@@ -93,7 +76,6 @@ func Merge(reports []Report, now time.Time) Status {
 		}
 	}
 	slices.Sort(st.Servers)
-	slices.Sort(older)
 	st.Groups = absorb(fold(distinct(all, st.Servers), omitted), noMajority)
 	slices.SortStableFunc(st.Groups, func(a, b Group) int { return cmp.Compare(a.Rank, b.Rank) })
 	for _, g := range st.Groups {
@@ -106,9 +88,6 @@ func Merge(reports []Report, now time.Time) Status {
 	}
 	if noMajority {
 		st.Unknown = append(st.Unknown, "Without a majority, consumers that ran on the missing servers are not listed, and the numbers of the others may be out of date.")
-	}
-	if len(older) > 0 {
-		st.Unknown = append(st.Unknown, fmt.Sprintf("The streams and consumers on %s are not checked: an older release runs there.", names(older, len(older))))
 	}
 	return st
 }

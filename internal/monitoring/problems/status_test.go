@@ -104,9 +104,8 @@ func TestProblemsHaveABeginning(t *testing.T) {
 }
 
 func TestServersThatMakeNoReport(t *testing.T) {
-	st := Merge([]Report{{Server: "n1", Problems: []Problem{{Kind: "of_a_newer_release", Severity: Warning, Title: "News"}}}, OfOlder("n2", "it fails", noon), Silent("n3", noon)}, noon)
-	if rows(st) != "warning: Server n3 does not answer; warning: Server n2 is not healthy; warning: News" || !strings.Contains(fmt.Sprint(st.Unknown), "on n2 are not checked") ||
-		!strings.Contains(fmt.Sprint(st.Unknown), "problems of n3 are missing") {
+	st := Merge([]Report{{Server: "n1", Problems: []Problem{{Kind: "of_a_newer_release", Severity: Warning, Title: "News"}}}, Silent("n3", noon)}, noon)
+	if rows(st) != "warning: Server n3 does not answer; warning: News" || !strings.Contains(fmt.Sprint(st.Unknown), "problems of n3 are missing") {
 		t.Errorf("%+v", st)
 	}
 }

@@ -9,7 +9,6 @@ import (
 
 	"weir/internal/auth/account"
 	"weir/internal/base/panics"
-	"weir/internal/monitoring/monitor"
 	"weir/internal/monitoring/problems"
 	"weir/internal/router"
 )
@@ -46,12 +45,6 @@ func (s *Service) Reports() []problems.Report {
 func (s *Service) reportOf(ctx context.Context, id, name string) problems.Report {
 	if report := askServer[problems.Report](ctx, s, id, "PROBLEMZ"); report != nil {
 		return *report
-	}
-	// compat(0.3.0): that release does not listen to that request.
-	if ctx.Err() == nil {
-		if health := askServer[monitor.Healthz](ctx, s, id, "HEALTHZ"); health != nil {
-			return problems.OfOlder(name, health.Error, s.cfg.Clock.Now().UTC())
-		}
 	}
 	return problems.Silent(name, s.cfg.Clock.Now().UTC())
 }
