@@ -83,3 +83,17 @@ func TestInheritedReservationWithAckAll(t *testing.T) {
 		w.want("0 a s 2.1.3.T.1 x", "0 a s 2.2.4.T.1 y", "0 a s 1.3.5.T.0 z")
 	})
 }
+
+// A withdrawn delivery comes before later messages that were due already.
+func TestWithdrawnDeliveryKeepsItsPlace(t *testing.T) {
+	bubble(t, ackingAll(5), func(w *world) {
+		w.publish("s", "x", "y")
+		w.loseAfterCommit("2")
+		w.set(func() { w.stalled = true })
+		w.pull("a", "1")
+		w.set(func() { w.deaf["a"] = true })
+		w.resume()
+		w.pull("b", "2")
+		w.want("0 b s 2.1.4.T.0 x", "0 b s 2.2.5.T.0 y")
+	})
+}
