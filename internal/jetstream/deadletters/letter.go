@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/protocol/api"
 	"weir/internal/protocol/ascii"
 	"weir/internal/protocol/wire"
 	"weir/internal/state/consumer"
@@ -30,14 +31,6 @@ const (
 // returnsHeader counts how often a message was sent back. It stays on the message's next letter.
 // The first return to one consumer adds it, because a return to all restores the original headers.
 const returnsHeader = "Weir-Returns"
-
-// attempt is a consumer.Attempt as users read it.
-type attempt struct {
-	Delivery uint32    `json:"delivery"`
-	Time     time.Time `json:"time"`
-	Client   string    `json:"client,omitempty"`
-	Ended    string    `json:"ended"`
-}
 
 // firstPrefix is the prefix of the headers that describe the first dead letter, when a dead letter
 // is itself given up.
@@ -72,7 +65,7 @@ func (l *letter) addTo(header []byte) []byte {
 		header = wire.AppendHeader(header, deadHeaders[i], value)
 	}
 	for _, a := range l.attempts {
-		header = wire.AppendHeader(header, deadPrefix+attemptName, string(base.JSON(attempt{a.Delivery, time.Unix(0, a.Time).UTC(), a.Client, a.Ended})))
+		header = wire.AppendHeader(header, deadPrefix+attemptName, string(base.JSON(api.Attempt{Delivery: a.Delivery, Time: time.Unix(0, a.Time).UTC(), Client: a.Client, Ended: a.Ended})))
 	}
 	for i, value := range first {
 		header = wire.AppendHeader(header, firstPrefix+strings.TrimPrefix(deadHeaders[i], deadPrefix), value)

@@ -117,24 +117,26 @@ func (w *request) workerKey() workerKey {
 	if w.client.ID != 0 {
 		return workerKey{Client: w.client, unwatched: w.worker == nil}
 	}
-	return workerKey{inbox: lastingInbox(w.reply), unwatched: true}
+	return workerKey{inbox: lastingInbox(w.reply, w.inbox), unwatched: true}
 }
 
 // uniqueTokenLen is the length of the token that makes the inbox of a stock client unique.
 const uniqueTokenLen = 22
 
 // lastingInbox returns the part of a reply subject that is the same in all pulls of a subscription.
-// After their inbox, the clients for Java and C count their pulls, and the older one for Go has a
-// random token. The prefix before the unique token may have any number of tokens. Reply subjects
-// that a server has made for an import say nothing of the client.
-func lastingInbox(reply string) string {
+// The subscription's subject tells, if this server knows it. Otherwise the form does: after their
+// inbox, the clients for Java and C count their pulls, and the older one for Go has a random token.
+// The prefix before the unique token may have any number of tokens. Reply subjects that a server
+// has made for an import say nothing of the client.
+func lastingInbox(reply, subscription string) string {
 	end := strings.LastIndexByte(reply, '.')
 	begin := strings.LastIndexByte(reply[:max(end, 0)], '.') + 1
 	if begin == 0 || strings.HasPrefix(reply, "_R_.") {
 		return reply
 	}
 	isNumber := strings.Trim(reply[end+1:], "0123456789") == ""
-	if isNumber || end-begin == uniqueTokenLen && !strings.ContainsAny(reply[begin:end], "-_") {
+	isWildcard := len(subscription) == end+2 && subscription[:end] == reply[:end] && subscription[end+1] == '*'
+	if isWildcard || isNumber || end-begin == uniqueTokenLen && !strings.ContainsAny(reply[begin:end], "-_") {
 		return reply[:end]
 	}
 	return reply

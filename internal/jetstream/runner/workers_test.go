@@ -52,8 +52,31 @@ func TestLastingInbox(t *testing.T) {
 		{"_INBOX.billing-service-europe." + unique, ""},
 		{"worker.1", ""}, {"in", ""}, {"_R_." + unique + ".17", ""},
 	} {
-		if got := lastingInbox(c[0] + c[1]); got != c[0] {
+		if got := lastingInbox(c[0]+c[1], ""); got != c[0] {
 			t.Errorf("%s%s has the inbox %s", c[0], c[1], got)
 		}
 	}
+	if got := lastingInbox("own.inbox.any", "own.inbox.*"); got != "own.inbox" {
+		t.Errorf("a subscription with a wildcard has the inbox %s", got)
+	}
+}
+
+// A last attempt waits for the only worker to become idle, but not for a job that runs on and on.
+func TestLastAttemptBesideLongJob(t *testing.T) {
+	cfg := withOption("worker_in_flight", "4")
+	cfg.MaxDeliver = 2
+	bubble(t, cfg, func(w *world) {
+		w.publish("s", "lost", "long")
+		w.pull("dead", "1")
+		w.sentOf(9)
+		for i := range 6 {
+			w.after(400 * time.Millisecond)
+			w.ack(1, 2, 2, "+WPI", "")
+			if i == 2 {
+				w.publish("s", "new")
+			}
+		}
+		w.ack(2, 1, 3, "", "")
+		w.want("2000 a s 2.1.3.T.1 lost", "2400 a s 1.3.4.T.0 new")
+	})
 }
