@@ -245,8 +245,8 @@ nats consumer add S C --pull --ack explicit --defaults
 `,
 		names: []string{"nats server", "nats --context admin server", "NAME", "n2 --force", "--replicas 3", "--replicas 3 --force", "STREAM --cluster NEW", "S --cluster c1 --force"},
 		// The page shows some commands without the name of a stream. The fourth server is removed
-		// at the end.
-		skip:  "rescue|peer-remove|^nats (stream|consumer) (info|add)$|cancel-move",
+		// at the end. TestLastServer follows the steps for a cluster that has lost most servers.
+		skip:  "rescue|peer-remove|/mnt/saved|^weir backups|^nsc push|^nats (stream|consumer) (info|add)$|cancel-move",
 		after: "nats --context admin server cluster peer-remove n4 --force\n",
 	},
 	{
@@ -256,7 +256,7 @@ nats consumer add S C --pull --ack explicit --defaults
 		page: "docs/upgrading.md", inline: true, hosts: []string{"host1"},
 		before: "mkdir -p /run/weir\necho 'pidfile: /run/weir/weir.pid' > weir.conf\nserve host1 weir.conf\n",
 		names:  []string{"ldm=PID", "ldm=/run/weir/weir.pid"},
-		skip:   "^nats stream info$", // the page shows it without the name of a stream
+		skip:   "^nats stream info$|^weir backups now$", // the page shows them without a stream or a bucket
 		after:  "wait\ngrep 'lame duck' host1.log\n",
 	},
 	{
