@@ -161,8 +161,9 @@ func (s *stock) runOn(n *node) {
 	}
 }
 
-// play lets the loss happen to partly served pulls. Within a second all workers receive messages
-// again, and then exactly as many as each believes to have asked for.
+// play lets the loss happen to partly served pulls. When the stream takes messages again, all
+// workers receive them within a second, and then exactly as many as each believes to have asked
+// for.
 func (s *stock) play(l loss) {
 	w, publisher := s.world, s.world.nodes[2]
 	s.runOn(w.nodes[0])
@@ -171,7 +172,14 @@ func (s *stock) play(l loss) {
 	s.publish(publisher, stockBuffer+3)
 	sleep(time.Second)
 	l.happen(s, w.servers())
-	next := s.published + 1
+	next, stored := s.published+1, w.lastOf(stockStream)
+	stores := func() bool {
+		s.publish(publisher, 1)
+		return w.lastOf(stockStream) > stored
+	}
+	if !w.eventually(formTime, stores) {
+		w.fail("the stream takes no messages")
+	}
 	flows := func() bool {
 		s.publish(publisher, 1)
 		return behind(s.workers, next) == nil

@@ -85,8 +85,7 @@ func (c *Client) Unsubscribed(sub *router.Sub) {
 	defer c.mu.Unlock()
 	if in := c.inboxes[sub]; in != nil {
 		delete(c.inboxes, sub)
-		in.pulls, in.inherited = nil, note{}
-		c.noteLocked(in)
+		c.dropNoteLocked(in)
 	}
 }
 
@@ -145,7 +144,7 @@ func (c *Client) add(sub *router.Sub, m *router.Msg, r Request, link router.Peer
 		c.tracker.link(c, p)
 	}
 	in.inherited.open = in.inherited.open.atMost(in.largest.minus(in.open()))
-	c.noteLocked(in)
+	c.notePullLocked(in)
 	return p
 }
 
@@ -280,8 +279,8 @@ func (c *Client) repeat(sub *router.Sub, p *pull, rest Count) bool {
 }
 
 // after calls f with the lock held, unless the inbox has ended by then.
-func (c *Client) after(d time.Duration, sub *router.Sub, f func(*inbox)) {
-	c.tracker.cfg.Clock.AfterFunc(d, func() {
+func (c *Client) after(d time.Duration, sub *router.Sub, f func(*inbox)) base.Timer {
+	return c.tracker.cfg.Clock.AfterFunc(d, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if in := c.inboxes[sub]; in != nil {

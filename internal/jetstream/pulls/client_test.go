@@ -227,6 +227,7 @@ func TestReconnect(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			run(t, c.lang, "a", func(w *world) {
 				w.pull("a", c.body)
+				time.Sleep(2 * firstNoteDelay)
 				w.deliver("a", c.delivered)
 				time.Sleep(c.quiet)
 				w.connect(c.lang, "a")

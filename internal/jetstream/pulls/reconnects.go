@@ -28,8 +28,10 @@ const (
 	notesProtocol = 6
 	// ReturnTime is how long a client has after its subscription to pull by itself.
 	ReturnTime = 300 * time.Millisecond
-	quietTime  = 100 * time.Millisecond
-	maxNotes   = 64 << 10
+	// firstNoteDelay spares the notes for a fetch that is served at once.
+	firstNoteDelay = 2 * time.Millisecond
+	quietTime      = 100 * time.Millisecond
+	maxNotes       = 64 << 10
 	// idLength is the length of the random part of an inbox.
 	idLength = 22
 )
@@ -45,10 +47,11 @@ type note struct {
 
 // noting is an inbox's part in this.
 type noting struct {
-	inherited note // from the previous connection
-	noted     bool // the servers have a note
-	waiting   bool // a timer will correct it
-	changed   bool // since that timer was set
+	inherited note       // from the previous connection
+	first     base.Timer // sends the note of the first pull
+	noted     bool       // the servers have a note
+	waiting   bool       // a timer will correct it
+	changed   bool       // since that timer was set
 }
 
 // IsPrivate reports whether a subject is the inbox of a single client. With another prefix than
@@ -63,6 +66,24 @@ func IsPrivate(inbox string) bool {
 		}
 	}
 	return false
+}
+
+// notePullLocked is called after each pull.
+func (c *Client) notePullLocked(in *inbox) {
+	if in.first == nil && !in.pullsAtReconnect {
+		in.first = c.after(firstNoteDelay, in.sub, c.noteLocked)
+	} else {
+		c.noteLocked(in)
+	}
+}
+
+// dropNoteLocked is called when the client has given up an inbox.
+func (c *Client) dropNoteLocked(in *inbox) {
+	if in.first != nil {
+		in.first.Stop()
+	}
+	in.pulls, in.inherited = nil, note{}
+	c.noteLocked(in)
 }
 
 // noteLocked tells all servers what an inbox waits for now.
