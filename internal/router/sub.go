@@ -32,8 +32,8 @@ type Sub struct {
 	// Tag holds data of the client's protocol about the subscription.
 	Tag any
 
-	sid     []byte // SID as written in each message
-	acc     *account.Account
+	sid     []byte           // SID as written in each message
+	acc     *account.Account // nil for a subscription of Attract
 	subs    *accountSubs
 	client  Client  // nil for an internal subscription
 	handler Handler // nil for a client's subscription

@@ -96,7 +96,7 @@ func (r *Router) updateStreams(acc *account.Account) {
 	defer r.interestMu.Unlock()
 	var subs []*Sub
 	r.subsOf(acc).local.All(func(_, _ string, s *Sub) bool {
-		if !s.local && s.of == nil && (len(s.shadows) > 0 || len(acc.StreamImports()) > 0) {
+		if !s.local && s.of == nil && s.acc != nil && (len(s.shadows) > 0 || len(acc.StreamImports()) > 0) {
 			subs = append(subs, s)
 		}
 		return true

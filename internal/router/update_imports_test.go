@@ -47,6 +47,7 @@ func TestImportsChangeForLiveSubscriptions(t *testing.T) {
 		importer := define(config.Account{Name: "I"})
 		subscribe(importer, "in.>")
 		subscribe(exporter, "help")
+		r.Attract("I", "in.news.a", "group") // it has no part in imports
 		expect := func(what string, want int) {
 			t.Helper()
 			got = nil
