@@ -38,7 +38,9 @@ func (w *world) form() bool {
 		return false
 	}
 	first := len(w.history.asks) - 1 - w.rand.IntN(2) // the remaining requests are sent later
-	if w.options.Faults && !w.options.Jobs && w.chance(50) {
+	if w.options.Stock {
+		first = len(w.history.asks) // stock workers start only when their consumers exist
+	} else if w.options.Faults && !w.options.Jobs && w.chance(50) {
 		return true
 	}
 	if !w.eventually(formTime, func() bool { w.history.askNext(w.someNode(), first); return w.history.made(first) }) {
