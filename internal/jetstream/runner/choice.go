@@ -28,7 +28,9 @@ func (r *Runner) nextMessage(w *request, m *msg.Message, now time.Time) (p pendi
 			}
 		}
 	}
-	if seq == 0 || !r.retryGoesFirst(seq) {
+	if withdrawn := r.nextWithdrawn(); withdrawn != 0 {
+		seq = withdrawn
+	} else if seq == 0 || !r.retryGoesFirst(seq) {
 		if found = r.nextFirst(m, now); found != nothing {
 			return p, found
 		}
@@ -73,9 +75,9 @@ func (r *Runner) retryGoesFirst(seq uint64) bool {
 	case p.state == dueAlone:
 		return !r.alone.wasLast
 	case s == nil:
-		return r.retryLead < maxRetryLead || p.sending == notSent
+		return r.retryLead < maxRetryLead
 	case len(s.fresh) > 0 && s.fresh[0].q == s.again[0].q:
-		return s.fresh[0].q.share.retryLead < maxRetryLead || p.sending == notSent
+		return s.fresh[0].q.share.retryLead < maxRetryLead
 	default:
 		return len(s.fresh) == 0 || !s.fresh[0].before(s.again[0].standing)
 	}

@@ -241,16 +241,20 @@ func (r *Runner) noteDelivery(m *msg.Message, was pendingMsg, w *request, gated 
 		r.firstInTurn++
 		r.advance(m)
 	}
+	inDoubt := r.acksAll() && (first || was.sending != wasSent)
+	if inDoubt && !gated {
+		r.beginDoubt(m.Seq)
+	}
 	if r.takesAcks {
 		p.sent, p.to = r.now.UnixNano(), r.recipientOf(w)
 		if !gated {
 			p.state, p.deadline = inFlight, r.deadline(p.sent, uint64(p.deliveries))
-		} else if r.acksAll() && (first || was.sending != wasSent) {
+		} else if inDoubt {
 			p.sending = maybeSent
 		}
 		r.change(m.Seq, was, p)
 	}
-	r.deltas.recordDelivery(m.Seq, &p)
+	r.deltas.recordDelivery(m.Seq, &p, inDoubt)
 }
 
 // advance takes a message that is delivered for the first time off the undelivered ones.

@@ -88,6 +88,11 @@ func (c *recorder) empty() bool { return c.count == 0 }
 func (dw *deltaWriter) closeRun() {
 	first, s, now := dw.rec.first, dw.r.scratch, dw.r.now.UnixNano()
 	switch {
+	case len(s.deliveries) > 0 && dw.r.acksAll():
+		// All are in doubt. Naming the first one again only sets the time of the last delivery.
+		s.ops.Deliver(consumer.MaybeSent, first, s.deliveries)
+		s.ops.Deliver(now, first, s.deliveries[:1])
+		s.deliveries = s.deliveries[:0]
 	case len(s.deliveries) > 0:
 		s.ops.Deliver(now, first, s.deliveries)
 		s.deliveries = s.deliveries[:0]
@@ -114,7 +119,7 @@ func (dw *deltaWriter) recorded() {
 	}
 }
 
-func (dw *deltaWriter) recordDelivery(seq uint64, p *pendingMsg) {
+func (dw *deltaWriter) recordDelivery(seq uint64, p *pendingMsg, inDoubt bool) {
 	c, s := &dw.rec, dw.r.scratch
 	cseq, first := p.delivery, p.consumer == p.delivery
 	switch {
@@ -138,7 +143,7 @@ func (dw *deltaWriter) recordDelivery(seq uint64, p *pendingMsg) {
 		s.again = append(s.again, consumer.Redelivery{Seq: seq, Deliveries: p.deliveries})
 		c.urgency = max(c.urgency, shared)
 	}
-	if p.sending == maybeSent {
+	if inDoubt && !first {
 		s.inDoubt = append(s.inDoubt, seq)
 	}
 	dw.recorded()

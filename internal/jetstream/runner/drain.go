@@ -19,6 +19,7 @@ func (r *Runner) Drain(done func()) {
 	r.post(func(r *Runner) {
 		r.drainedUntil = r.now.Add(drainTime)
 		r.endReservation()
+		r.endDoubts(forever)
 		r.extendForSuccessor()
 		for more := r.sweep != nil; more; {
 			more = r.sweepOn()

@@ -78,10 +78,15 @@ func (r *Runner) release(g *gatedMsg) {
 		r.scratch.reuse(g)
 	} else {
 		r.pulls.giveBack(g)
+		if r.withdrawsAll && g.pull != nil {
+			r.pulls.queue.owe(g.pull)
+		}
 	}
 	if r.withdrawsAll && r.numGated == 0 {
 		r.withdrawsAll = false
-		r.redeliver.sort()
+		if r.acksAll() {
+			r.redeliver.sort()
+		}
 	}
 }
 
@@ -109,7 +114,7 @@ func (r *Runner) passGate(g *gatedMsg) bool {
 		return false
 	}
 	if p.sending == maybeSent {
-		r.doubts = append(r.doubts, doubt{seq, r.elapsed + doubtTime})
+		r.beginDoubt(seq)
 	}
 	now := r.now.UnixNano()
 	next := r.inFlightUntil(p, r.deadline(now, uint64(p.deliveries)))

@@ -65,7 +65,7 @@ type scratch struct {
 	keyed      []consumer.Keyed // instead of deliveries, if the consumer has keys
 	again      []consumer.Redelivery
 	acks       []uint64
-	inDoubt    []uint64 // the deliveries of the run that are consumer.MaybeSent
+	inDoubt    []uint64 // the redeliveries of the run that are consumer.MaybeSent
 	// confirmed are the reply subjects of acks that are committed. They are answered together, so
 	// that each receiver wakes up once.
 	confirmed []string

@@ -101,6 +101,7 @@ func (a *audit) checkIndexes() {
 	for seq, p := range s.msgs {
 		hasKey := a.sharing != nil || a.order != nil && a.order.pending[seq] != nil
 		a.want(listed[seq] == 1 || p.state == givenUp, "the order of deliveries lacks or repeats message", seq)
+		a.want(!a.keepsPlace(p) || slices.Contains(a.withdrawn, seq), "the withdrawn messages lack", seq)
 		a.want(timed[seq] == (p.deadline != 0), "no timer for message", seq)
 		a.want((queued[seq] == 1) == (p.state == due && !hasKey || p.state == dueAlone), "the queue of due messages is wrong about message", seq)
 	}

@@ -397,9 +397,6 @@ func (m *jobsModel) checkTurn(seq uint64, j *modelJob) {
 		if other.sends > 0 || other.deleted || gated && m.crashes > 0 { // a commit may have been its only delivery
 			continue
 		}
-		if p, ok := w.state.PendingOf(at); ok && p.ConsumerSeq < j.ack.Consumer {
-			continue // it had its turn before, and was withdrawn
-		}
 		if at < seq && key(other) == key(j) {
 			w.t.Errorf("message %d has overtaken %d of the same tenant and priority", seq, at)
 		}

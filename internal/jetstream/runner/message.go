@@ -119,6 +119,9 @@ func (r *Runner) change(seq uint64, was, p pendingMsg) {
 	case p.state == dueAlone:
 		p.stamp = r.alone.push(seq, &r.pending)
 	}
+	if r.keepsPlace(p) {
+		r.withdrawn = append(r.withdrawn, seq)
+	}
 	r.pending.replace(seq, &was, &p)
 	if r.workers != nil || r.buffers != nil {
 		from, to := was.recipient(), p.recipient()

@@ -35,6 +35,7 @@ type request struct {
 	heartbeat      time.Duration
 	beatAt         time.Time // when the next heartbeat is due
 	noWait         bool      // the pull ends as soon as no message is left
+	owed           int       // see requestQueue.owe
 	served         bool      // the pull has got at least one message
 	uncheckedBytes int       // bytes sent since its connection was checked for congestion
 	skippedIn      uint64    // the pull gets no message while this equals waitingPulls.round
@@ -147,9 +148,19 @@ func (q *requestQueue) remove(w *request) {
 // rotate puts a request that was served behind the others of its priority, so
 // that clients that pull at the same time share the messages.
 func (q *requestQueue) rotate(w *request) {
-	if len(q.list) > 1 {
+	w.owed = max(w.owed-1, 0)
+	if len(q.list) > 1 && w.owed == 0 {
 		q.remove(w)
 		q.add(w)
+	}
+}
+
+// owe puts a request whose delivery was withdrawn before the others of its priority, until it has
+// that message back. Otherwise a client that keeps leaving could get ahead of it each time.
+func (q *requestQueue) owe(w *request) {
+	w.owed++
+	for i := slices.Index(q.list, w); i > 0 && q.list[i-1].priority == w.priority; i-- {
+		q.list[i-1], q.list[i] = w, q.list[i-1]
 	}
 }
 

@@ -126,7 +126,9 @@ type Runner struct {
 	reserved   reservation
 	doubts     []doubt // in the order of their sending
 	// withdrawsAll means that a delivery was withdrawn that no other may overtake.
-	withdrawsAll bool
+	withdrawsAll    bool
+	withdrawn       []uint64 // see nextWithdrawn; entries may be stale
+	withdrawnSorted uint64   // the last turn that has sorted them
 
 	// drainedUntil is the end of the wait for a successor after Drain. No message is delivered
 	// before it.

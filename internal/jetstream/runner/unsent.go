@@ -16,10 +16,11 @@ import (
 // Its client may leave. The runner then withdraws the delivery: the message is due at once, and its
 // next delivery has the same number.
 //
-// Or the runner is lost. With explicit acks the message then comes again after its ack wait. With
-// the ack policy all it would never come, because the ack of a later message covers it. So such a
-// delivery is recorded as consumer.MaybeSent, and gets its real time once it was sent. The next
-// runner repeats the deliveries that are still in doubt, even a last one.
+// Or the runner is lost, which also loses ungated messages in the buffers of its server. With
+// explicit acks the message then comes again after its ack wait. With the ack policy all it would
+// never come, because the ack of a later message covers it. So such a delivery is recorded as
+// consumer.MaybeSent, and gets its real time once it was sent. The next runner repeats the
+// deliveries that are still in doubt, even a last one.
 //
 // The invariant, with the ack policy all: no message is sent before all earlier ones were sent.
 
@@ -94,13 +95,51 @@ func (r *Runner) withdraw(seq uint64, p pendingMsg) {
 		}
 	})
 	r.change(seq, p, p.unsent(notSent))
-	r.withdrawsAll = r.acksAll()
+	r.withdrawsAll = r.order == nil
+}
+
+// keepsPlace reports whether a message belongs in Runner.withdrawn, because it is due after its
+// first delivery was withdrawn. An order by key and the ack policy all keep all due messages in
+// order anyway.
+func (r *Runner) keepsPlace(p pendingMsg) bool {
+	return p.state == due && p.sending == notSent && p.deliveries == 1 && r.order == nil && !r.acksAll()
+}
+
+// nextWithdrawn returns the next message of Runner.withdrawn that may be delivered, or 0. Only more
+// urgent messages go before it, so that first deliveries stay in the order of the stream.
+func (r *Runner) nextWithdrawn() uint64 {
+	if len(r.withdrawn) == 0 {
+		return 0
+	}
+	s := r.sharing
+	rank := func(seq uint64) int32 {
+		if s == nil {
+			return 0
+		}
+		return s.pending[seq].q.share.rank
+	}
+	isStale := func(seq uint64) bool { return !r.keepsPlace(r.pending.msgs[seq]) }
+	if r.withdrawnSorted != r.turn { // messages are withdrawn and priorities changed before a turn delivers
+		r.withdrawn, r.withdrawnSorted = slices.DeleteFunc(r.withdrawn, isStale), r.turn
+		slices.SortFunc(r.withdrawn, func(a, b uint64) int { return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a, b)) })
+		r.withdrawn = slices.Compact(r.withdrawn)
+	}
+	i := slices.IndexFunc(r.withdrawn, func(seq uint64) bool { return !isStale(seq) && (s == nil || s.allows(seq)) })
+	if i < 0 || s != nil && len(s.fresh) > 0 && r.ackRoom() != 0 && s.fresh[0].rank < rank(r.withdrawn[i]) {
+		return 0
+	}
+	return r.withdrawn[i]
 }
 
 // unsent returns the message as due, because its last delivery was not sent or is in doubt.
 func (p pendingMsg) unsent(s sending) pendingMsg {
 	p.sending = s
 	return p.asDue()
+}
+
+// beginDoubt is called when a message is sent whose delivery is in doubt.
+func (r *Runner) beginDoubt(seq uint64) {
+	r.doubts = append(r.doubts, doubt{seq, r.elapsed + doubtTime})
 }
 
 // endDoubts records the real times of the deliveries whose doubt is over at an elapsed time.
@@ -114,7 +153,7 @@ func (r *Runner) endDoubts(at time.Duration) {
 		since := cmp.Or(p.deadline, r.now.UnixNano()) - int64(r.ackWait(uint64(p.deliveries)))
 		r.deltas.recordAs(shared, func(o *consumer.Ops) { o.Touch(seq, since) })
 	}
-	if len(r.doubts) == 0 {
+	if len(r.doubts) == 0 || r.pending.len() == 0 {
 		r.doubts = nil
 	}
 }

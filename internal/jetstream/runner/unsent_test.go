@@ -41,7 +41,7 @@ func TestDeliveriesInDoubtComeFirst(t *testing.T) {
 func TestNothingOvertakesWithdrawnDelivery(t *testing.T) {
 	ordered := explicit()
 	ordered.Metadata = map[string]string{"weir.order_by": "subject", "weir.order_in_flight": "2"}
-	for _, cfg := range []api.ConsumerConfig{ackingAll(1), ordered} {
+	for _, cfg := range []api.ConsumerConfig{ackingAll(1), ordered, withOption("retry_after", "1h")} {
 		bubble(t, cfg, func(w *world) {
 			w.publish("s", "x", "y")
 			w.set(func() { w.stalled = true })
@@ -95,5 +95,22 @@ func TestWithdrawnDeliveryKeepsItsPlace(t *testing.T) {
 		w.resume()
 		w.pull("b", "2")
 		w.want("0 b s 2.1.4.T.0 x", "0 b s 2.2.5.T.0 y")
+	})
+}
+
+// A client whose pulls never outlast a commit does not keep messages from a patient one.
+func TestLeavingClientStarvesNoOther(t *testing.T) {
+	bubble(t, withOption("retry_after", "1h"), func(w *world) {
+		w.publish("s", "x", "y", "z")
+		w.set(func() { w.stalled = true })
+		w.pull("hasty1", "1")
+		w.pull("patient", "2")
+		w.pull("hasty2", "1")
+		for _, inbox := range []string{"hasty1", "hasty2"} {
+			w.set(func() { w.deaf[inbox] = true })
+			w.commit()
+			w.settle()
+		}
+		w.want("0 patient s 1.1.4.T.0 x", "0 patient s 1.2.5.T.0 y")
 	})
 }

@@ -144,8 +144,8 @@ func (o *Ops) Touch(seq uint64, time int64) {
 	o.buf = binary.AppendVarint(o.buf, time)
 }
 
-// These stand for the time in Touch and Rest, and so in Pending.Time. A runner that does not know
-// them sees a time that is long past, and also delivers the message at once.
+// These stand for the time in Deliver, Touch and Rest, and so in Pending.Time. A runner that does
+// not know them sees a time that is long past, and also delivers the message at once.
 const (
 	NotSent   = 1 // the last delivery was not sent, and does not count
 	MaybeSent = 2 // the last delivery is not known to have been sent
