@@ -64,6 +64,9 @@ func (n *Node) isSuperseded(a *meta.Assignment, id msgstore.StoreID, last uint64
 		return !slices.ContainsFunc(a.Initial, func(r base.Replica) bool { return r.ID <= id.Replica })
 	}
 	term, err := n.stores.FileLog.Group(id.Group, id.Replica).Term(last)
+	if id.Replica < a.Seed.Fresh && id.Replica != a.Seed.Replica && term > a.Seed.Term {
+		return true // the survivor had missed a whole term
+	}
 	return err == nil && last > a.Seed.Index && term <= a.Seed.Term // entries after a survey have later terms
 }
 

@@ -37,6 +37,35 @@ func TestLastCopy(t *testing.T) {
 	})
 }
 
+// TestCopyIsAheadOfTheSurvivor moves a replica off while another one is down and misses a term. The
+// stream then has to continue from that stale replica, so the former replica must be saved.
+func TestCopyIsAheadOfTheSurvivor(t *testing.T) {
+	eachSeed(t, max(*seeds/8, 2), func(t *testing.T, seed uint64) {
+		cryptotest.SetGlobalRandom(t, seed)
+		synctest.Test(t, func(t *testing.T) {
+			l := &lastCopy{rollback: newRollback(t, seed, 7), stream: tenantStream{"A", "S"}}
+			defer l.stopAll()
+			l.fill()
+			stale := slices.DeleteFunc(l.holders(), func(n *node) bool { return n == l.first })[0]
+			l.kill(stale)
+			sleep(8 * time.Second)
+			l.must(apiPrefix+"STREAM.LEADER.STEPDOWN.S", "")
+			sleep(5 * time.Second)
+			l.publish()
+			l.evacuate()
+			l.dead = slices.DeleteFunc(l.holders(), func(n *node) bool { return n == stale })
+			for _, n := range l.dead {
+				l.kill(n)
+			}
+			l.start(stale)
+			l.giveUpDead()
+			for _, f := range l.failures() {
+				t.Error(f)
+			}
+		})
+	})
+}
+
 // lastCopy is one run of TestLastCopy.
 type lastCopy struct {
 	*rollback
@@ -69,24 +98,37 @@ func (l *lastCopy) holders() []*node {
 	return slices.DeleteFunc(l.shuffled(), func(n *node) bool { return !slices.Contains(nodes, l.ids[n]) })
 }
 
-func (l *lastCopy) moveOff() {
+func (l *lastCopy) publish() {
+	for range 1 + l.rand.IntN(20) {
+		text := fmt.Sprint(l.stream.prefix(), len(l.acks), ">")
+		l.must("S", text)
+		l.acks = append(l.acks, tenantAck{text: text})
+	}
+}
+
+// fill creates the stream with some messages, and chooses the first server.
+func (l *lastCopy) fill() {
 	l.start(l.nodes...)
 	l.awaitHealth()
 	for _, n := range l.nodes {
 		base.Put(&l.ids, n, n.life.js().ID())
 	}
 	l.must(apiPrefix+"STREAM.CREATE.S", `{"name":"S","num_replicas":3}`)
-	for i := range 1 + l.rand.IntN(20) {
-		text := fmt.Sprint(l.stream.prefix(), i, ">")
-		l.must("S", text)
-		l.acks = append(l.acks, tenantAck{text: text})
-	}
+	l.publish()
 	sleep(l.between(100*time.Millisecond, 5*time.Second))
 	l.first = l.holders()[0]
 	r, _, _ := l.assignment().ReplicaOn(l.ids[l.first])
 	l.copy = msgstore.StoreID{Group: l.assignment().Group, Replica: r.ID}
+}
+
+func (l *lastCopy) moveOff() {
+	l.fill()
 	l.first.crash(l.chance(50), 0)
 	sleep(8 * time.Second)
+	l.evacuate()
+}
+
+func (l *lastCopy) evacuate() {
 	l.must(apiPrefix+"STREAM.PEER.EVACUATE.S", `{"peer":"`+l.first.name+`"}`)
 	l.await("the move", func() bool { return len(l.assignment().Leaving) == 0 })
 }
@@ -144,6 +186,11 @@ func (l *lastCopy) streamMovesBack() {
 
 func (l *lastCopy) othersAreGivenUp() {
 	l.returnAlone(3)
+	l.giveUpDead()
+}
+
+// giveUpDead lets the stream continue without the dead servers, and checks the saved copy.
+func (l *lastCopy) giveUpDead() {
 	for _, n := range l.dead {
 		n.disk = newDisk(l.newRand())
 		l.start(n)

@@ -47,6 +47,9 @@ type Seed struct {
 	Remains
 	// Since is the meta index at which the seed was chosen.
 	Since uint64 `json:"since"`
+	// Fresh is the lowest ID of the replicas that have joined the group since. It is 0 in a
+	// snapshot that 0.4.0 or an earlier release has written, so no command may depend on it.
+	Fresh base.ReplicaID `json:"fresh,omitempty"`
 }
 
 // Asks reports whether a survey waits for the answer of a replica.
@@ -122,12 +125,12 @@ func (t *transition) conclude(a *Assignment) {
 			node = r.Node
 		}
 	}
-	reconfig := a.Reconfig
+	reconfig, fresh := a.Reconfig, t.nextReplica
 	t.restart(a)
 	if best.Index == 0 {
 		return
 	}
-	a.Reconfig, a.Seed = reconfig, &Seed{best, t.index}
+	a.Reconfig, a.Seed = reconfig, &Seed{best, t.index, fresh}
 	first, heir := onNode(a.Replicas, node), base.Replica{ID: best.Replica, Node: node}
 	switch {
 	case a.Storage() != api.MemoryStorage:
