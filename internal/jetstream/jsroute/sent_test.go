@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/base"
 	"weir/internal/jetstream/pulls"
 	"weir/internal/router"
-	"weir/internal/base"
 )
 
 func (p *sentPulls) size() int {
