@@ -35,6 +35,7 @@ type request struct {
 	heartbeat      time.Duration
 	beatAt         time.Time // when the next heartbeat is due
 	noWait         bool      // the pull ends as soon as no message is left
+	end            *pullEnd  // the status that is about to end it, or nil
 	owed           int       // see requestQueue.owe
 	served         bool      // the pull has got at least one message
 	uncheckedBytes int       // bytes sent since its connection was checked for congestion
@@ -316,8 +317,8 @@ func (wp *waitingPulls) giveBack(g *gatedMsg) {
 	if w.limited {
 		w.maxBytes += g.size
 	}
-	open := w.expires.IsZero() || wp.r.now.Before(w.expires)
-	if open && !slices.Contains(wp.queue.list, w) {
+	w.end = nil // a pull that has expired ends again, with the right counts
+	if !slices.Contains(wp.queue.list, w) {
 		wp.queue.add(w)
 	}
 }
@@ -465,14 +466,18 @@ func (wp *waitingPulls) endPull(w *request, to string, hdr []byte) {
 	case wp.r.numGated == 0:
 		wp.r.env.Publish(to, "", hdr, nil)
 	case len(wp.r.deltas.onCommit) < maxAwaited:
-		wp.r.deltas.whenCommitted(commitAction{end: &pullEnd{w, to, hdr}})
+		end := &pullEnd{w, to, hdr}
+		if w != nil {
+			w.end = end
+		}
+		wp.r.deltas.whenCommitted(commitAction{end: end})
 	}
 }
 
 // publishPullEnd publishes the status that ends a pull. It does not if the pull is waiting again
 // because a gated message was given back.
 func (wp *waitingPulls) publishPullEnd(e *pullEnd) {
-	if e.pull == nil || !slices.Contains(wp.queue.list, e.pull) {
+	if e.pull == nil || e.pull.end == e {
 		wp.r.env.Publish(e.to, "", e.hdr, nil)
 	}
 }

@@ -114,3 +114,24 @@ func TestLeavingClientStarvesNoOther(t *testing.T) {
 		w.want("0 patient s 1.1.4.T.0 x", "0 patient s 1.2.5.T.0 y")
 	})
 }
+
+// A pull that expires while its deliveries are withdrawn gets one status with all that it lacks.
+// Clients pull again by that count.
+func TestExpiredPullLearnsOfWithdrawnDeliveries(t *testing.T) {
+	for _, batch := range []int{2, 3} {
+		bubble(t, ackingAll(5), func(w *world) {
+			w.set(func() { w.stalled = true })
+			w.pull("gone", "1")
+			w.pull("a", fmt.Sprintf(`{"batch":%d,"expires":1000000000}`, batch))
+			for range 3 {
+				w.publish("s", "x")
+			}
+			w.after(time.Second)
+			w.set(func() { w.deaf["gone"] = true })
+			w.commitN(2)
+			w.settle()
+			w.resume()
+			w.want(fmt.Sprintf("1000 a  NATS/1.0 408 Request Timeout|Nats-Pending-Messages: %d|Nats-Pending-Bytes: 0|", batch))
+		})
+	}
+}
