@@ -64,10 +64,9 @@ func (n *Node) isSuperseded(a *meta.Assignment, id msgstore.StoreID, last uint64
 		return !slices.ContainsFunc(a.Initial, func(r base.Replica) bool { return r.ID <= id.Replica })
 	}
 	term, err := n.stores.FileLog.Group(id.Group, id.Replica).Term(last)
-	if id.Replica < a.Seed.Fresh && id.Replica != a.Seed.Replica && term > a.Seed.Term {
-		return true // the survivor had missed a whole term
-	}
-	return err == nil && last > a.Seed.Index && term <= a.Seed.Term // entries after a survey have later terms
+	// Entries after a survey have later terms. So do those of a term that the survivor had missed.
+	leftBefore := term <= a.Seed.Term || id.Replica < a.Seed.Fresh && id.Replica != a.Seed.Replica
+	return err == nil && last > a.Seed.Index && leftBefore
 }
 
 // holds reports whether a replica waits to be deleted or saved. A replica may pass from the surplus
