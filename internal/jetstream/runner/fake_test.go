@@ -421,6 +421,7 @@ func (w *world) ack(deliveries, seq, cseq uint64, word, reply string) {
 
 // after lets time pass.
 func (w *world) after(d time.Duration) {
+	w.set(func() {}) // orders what the test has read before the turns that timers start
 	time.Sleep(d)
 	w.settle()
 }
