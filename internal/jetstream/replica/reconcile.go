@@ -43,7 +43,9 @@ func (s *Stream) reconcileSoon() {
 
 // reconcileStep performs the leader's next duty. done is true if no duty is left.
 func (s *Stream) reconcileStep() (done bool, err error) {
-	if !s.Leads() {
+	// A sole voter leads as soon as it is open. Until Admit, the node would not find it for the
+	// barriers that it asks for, and it would hold the messages of publishers for ever.
+	if !s.Leads() || !s.admitted.Load() {
 		return true, nil
 	}
 	ctx, cancel := context.WithTimeout(s.env.Context, ProposalTimeout)

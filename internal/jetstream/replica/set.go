@@ -124,6 +124,7 @@ func (set *Set) Admit(s *Stream) {
 	set.byName[streamKey{s.account, s.name}] = s
 	set.byGroup[s.id] = s
 	set.mu.Unlock()
+	s.admitted.Store(true)
 	s.checkSoon()
 	s.requestAppointments()
 	s.reconcileSoon()

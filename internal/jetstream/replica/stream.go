@@ -48,9 +48,10 @@ type Stream struct {
 	// lastLeader is the node of the last known leader, which may be this one.
 	lastLeader atomic.Uint64
 
-	store  *msgstore.Store
-	group  *rafthost.Group // set once, before opened
-	opened chan struct{}   // closed once group is set; the group's first calls wait for it
+	store    *msgstore.Store
+	group    *rafthost.Group // set once, before opened
+	opened   chan struct{}   // closed once group is set; the group's first calls wait for it
+	admitted atomic.Bool     // set by Set.Admit
 
 	// applying is held from the first change of an Apply until the store has committed it. A
 	// goroutine that holds it sees the state machine and the store at the same index.
