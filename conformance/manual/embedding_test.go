@@ -98,10 +98,8 @@ func TestModuleFromGitURL(t *testing.T) {
 		export GIT_DIR="$REPOSITORY" GIT_WORK_TREE="$CHECKOUT"
 		git add -A && git -c user.name=test -c user.email=test@example.com commit -qm all`)
 	said := r.run(r.block("go mod init example") + `
-		for module in weir github.com/DataDog/zstd github.com/cockroachdb/errors; do
-			go mod download $module && ls "$(go list -m -f '{{.Dir}}' $module)"
-		done`)
-	if !strings.Contains(said, "\nweirtest\n") || strings.Count(said, "go.mod\n") < 3 {
-		t.Errorf("the modules have:\n%s", said)
+		go mod download weir && ls "$(go list -m -f '{{.Dir}}' weir)"`)
+	if !strings.Contains(said, "\nweirtest\n") {
+		t.Errorf("the module has:\n%s", said)
 	}
 }

@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/sstable/block"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
@@ -110,31 +109,6 @@ func TestPebbleFiles(t *testing.T) {
 			}
 		}
 	}
-}
-
-// Pebble takes its compression from internal/modules/zstd where Go can compile C.
-func TestPebbleCompressesWithZstd(t *testing.T) {
-	opts := &pebble.Options{FS: vfs.NewMem()}
-	opts.ApplyCompressionSettings(func() pebble.DBCompressionSettings {
-		return pebble.UniformDBCompressionSettings(block.ZstdCompression)
-	})
-	p, err := pebble.Open("", opts)
-	if err != nil {
-		t.Fatal(err)
-	}
-	d := &driver{t: t}
-	want := bytes.Repeat([]byte("many words "), 10_000)
-	d.must(p.Set([]byte("key"), want, pebble.NoSync))
-	d.must(p.Flush())
-	if m := p.Metrics(); m.Table.CompressedCountZstd != 1 || m.Total().TablesSize > 10_000 {
-		t.Errorf("compressed %d tables, to %d bytes", m.Table.CompressedCountZstd, m.Total().TablesSize)
-	}
-	got, closer, err := p.Get([]byte("key"))
-	if err != nil || !bytes.Equal(got, want) {
-		t.Fatalf("read %d bytes, %v", len(got), err)
-	}
-	d.must(closer.Close())
-	d.must(p.Close())
 }
 
 // TestDamagedIndexIsReported removes or overwrites a file of the index. The error must be marked as
