@@ -97,7 +97,8 @@ func TestMethodsWhileNotRunning(t *testing.T) {
 func get(h http.Handler, path string) int {
 	request, answer := httptest.NewRequest("GET", "http://127.0.0.1"+path, nil), httptest.NewRecorder()
 	request.RemoteAddr = "127.0.0.1:1000"
-	if h.ServeHTTP(answer, request); answer.Code/100 == 3 {
+	h.ServeHTTP(answer, request)
+	if answer.Code/100 == 3 {
 		return get(h, answer.Header().Get("Location"))
 	}
 	return answer.Code
@@ -119,7 +120,8 @@ func TestMonitoringHandlerHasNoConsole(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if answer.Body.Close(); answer.StatusCode != 200 {
+				answer.Body.Close()
+				if answer.StatusCode != 200 {
 					t.Errorf("the port answers %s with %d", prefix+path, answer.StatusCode)
 				}
 			}

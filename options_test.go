@@ -130,7 +130,8 @@ func TestWrongFields(t *testing.T) {
 		"Options.TLSConfig has no certificate":               {TLSConfig: &tls.Config{}},
 	} {
 		_, err := weir.New(opts)
-		if wantError(t, err, want); err != nil && strings.Contains(err.Error(), "secret") {
+		wantError(t, err, want)
+		if err != nil && strings.Contains(err.Error(), "secret") {
 			t.Errorf("a password is in %q", err)
 		}
 	}

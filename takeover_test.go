@@ -95,7 +95,8 @@ func TestReadySaysWhyTakeoverCannotContinue(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			err := start(t, weir.Options{Config: c.config, JetStream: true, StoreDir: dir}).Ready(ctx)
-			if wantError(t, err, c.want); ctx.Err() != nil {
+			wantError(t, err, c.want)
+			if ctx.Err() != nil {
 				t.Errorf("Ready has waited for its context: %v", err)
 			}
 		})

@@ -135,7 +135,8 @@ func TestTLSConfigRenewsCertificate(t *testing.T) {
 			a := newAuthority(t)
 			present.Store(&a.Server(t).Certificate)
 			old := a.client()
-			if old.MaxVersion = tls.VersionTLS12; !e.admits(a.client()) || e.admits(old) {
+			old.MaxVersion = tls.VersionTLS12
+			if !e.admits(a.client()) || e.admits(old) {
 				t.Error("the certificate or the least version is not the program's")
 			}
 		}

@@ -34,7 +34,8 @@ func build(t *testing.T, opts weir.Options) (*embedded, error) {
 	host := virtualtest.Network(t).NewHost("server", virtual.Loopback)
 	opts.Logger = server.LoggerOn{Logger: e.log, Machine: server.Machine{Network: watchedNetwork{host, e.listened}}}
 	var err error
-	if e.Server, err = weir.New(opts); err == nil {
+	e.Server, err = weir.New(opts)
+	if err == nil {
 		t.Cleanup(e.Shutdown)
 	}
 	return e, err

@@ -97,12 +97,18 @@ func (s *Server) LameDuck(ctx context.Context) {
 	case <-ctx.Done():
 		return
 	}
-	defer func() { s.stop(); <-s.turn }()
+	defer func() {
+		s.stop()
+		<-s.turn
+	}()
 	if !s.inner.IsRunning() || base.IsClosed(s.stopping) {
 		return
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	go func() { <-s.stopping; cancel() }()
+	go func() {
+		<-s.stopping
+		cancel()
+	}()
 	s.inner.LameDuck(ctx)
 }
 

@@ -91,7 +91,8 @@ func (o *options) one(ctx context.Context, spec procs.Spec, r row) (f figure, er
 	if err := o.settle(ctx); err != nil {
 		return figure{}, err
 	}
-	if spec.Dir, err = os.MkdirTemp(o.dir, "row-"); err != nil {
+	spec.Dir, err = os.MkdirTemp(o.dir, "row-")
+	if err != nil {
 		return figure{}, err
 	}
 	defer os.RemoveAll(spec.Dir)

@@ -144,7 +144,8 @@ func (o *consuming) compareCells(ctx context.Context, servers int) (all lines, e
 
 // runCells returns a figure for each cell, from new servers.
 func (o *consuming) runCells(ctx context.Context, name string, spec procs.Spec) (figures []figure, err error) {
-	if spec.Dir, err = os.MkdirTemp(o.dir, "cells-"); err != nil {
+	spec.Dir, err = os.MkdirTemp(o.dir, "cells-")
+	if err != nil {
 		return nil, err
 	}
 	defer os.RemoveAll(spec.Dir)

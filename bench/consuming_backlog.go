@@ -183,7 +183,8 @@ func (t *trial) push() error {
 	}
 	var members [4]jetstream.JetStream
 	for i := range members {
-		if members[i], err = t.client(c.CachedInfo().Cluster); err != nil {
+		members[i], err = t.client(c.CachedInfo().Cluster)
+		if err != nil {
 			return err
 		}
 	}

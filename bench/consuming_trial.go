@@ -38,7 +38,8 @@ func (t *trial) run(ctx context.Context, c cell) (_ figure, err error) {
 	defer cancel()
 	t.ctx, t.fail = context.WithCancelCause(ctx)
 	defer t.fail(nil)
-	if t.js, err = t.client(nil); err != nil {
+	t.js, err = t.client(nil)
+	if err != nil {
 		return figure{}, err
 	}
 	defer t.js.Conn().Close()
@@ -204,7 +205,8 @@ func (t *trial) publish(js jetstream.JetStream, subjects []string, n, window int
 		if f, err = js.PublishAsync(subjects[sent%len(subjects)], t.payload); err != nil {
 			return 0, err
 		}
-		if unanswered <- f; len(unanswered) == window {
+		unanswered <- f
+		if len(unanswered) == window {
 			err = await()
 		}
 	}
@@ -237,7 +239,8 @@ func (t *trial) consumers(s jetstream.Stream, n, clients int, cfg consumerConfig
 			key += info.Cluster.Leader
 		}
 		if shared[key] == nil {
-			if shared[key], err = t.client(info.Cluster); err != nil {
+			shared[key], err = t.client(info.Cluster)
+			if err != nil {
 				return nil, err
 			}
 		}

@@ -20,7 +20,8 @@ func (w *work) core() (figure, error) {
 	arrived := make(chan struct{}, coreWindow)
 	received := 0 // needs no lock, as the subscription's callbacks run one after another
 	sub, err := to.Subscribe("core", func(*nats.Msg) {
-		if received++; received%coreChunk == 0 {
+		received++
+		if received%coreChunk == 0 {
 			arrived <- struct{}{}
 		}
 	})

@@ -72,7 +72,8 @@ type jobTrial struct {
 }
 
 func (t *jobTrial) begin() (err error) {
-	if t.js, err = t.client(nil); err != nil {
+	t.js, err = t.client(nil)
+	if err != nil {
 		return err
 	}
 	t.stream, _, err = t.trial.stream(jobStream, t.creating(jetstream.StreamConfig{Name: jobStream, Subjects: []string{"jobs.>"}}))
@@ -170,7 +171,8 @@ func (t *jobTrial) measureCase(row *jobCaseRow, c *jobCase) (err error) {
 	}
 	before := map[string]int64{}
 	for _, n := range t.cluster.Nodes {
-		if before[n.Name], err = t.memoryOf(n); err != nil {
+		before[n.Name], err = t.memoryOf(n)
+		if err != nil {
 			return err
 		}
 	}
@@ -179,16 +181,19 @@ func (t *jobTrial) measureCase(row *jobCaseRow, c *jobCase) (err error) {
 	if err != nil {
 		return err
 	}
-	if c.first, err = t.awaitSmall(w, begun, false); err != nil {
+	c.first, err = t.awaitSmall(w, begun, false)
+	if err != nil {
 		return err
 	}
 	if err := pause(t.ctx, time.Second); err != nil { // the consumer's records reach all replicas
 		return err
 	}
-	if c.next, err = t.awaitSmall(w, time.Now(), true); err != nil {
+	c.next, err = t.awaitSmall(w, time.Now(), true)
+	if err != nil {
 		return err
 	}
-	if c.memory, err = t.memoryOf(runsOn); err != nil {
+	c.memory, err = t.memoryOf(runsOn)
+	if err != nil {
 		return err
 	}
 	c.memory -= before[runsOn.Name]
@@ -217,7 +222,8 @@ func (t *jobTrial) startWorker(row *jobCaseRow) (w *jobWorker, runsOn *procs.Nod
 	}
 	info := created.CachedInfo()
 	w = &jobWorker{small: make(chan struct{}, 16)}
-	if w.js, err = t.client(info.Cluster); err != nil {
+	w.js, err = t.client(info.Cluster)
+	if err != nil {
 		return nil, nil, err
 	}
 	handle, err := w.js.Consumer(t.ctx, jobStream, info.Name)

@@ -89,7 +89,8 @@ func askLimit(leader string, clients int, length time.Duration) (rate float64, e
 		asking.Go(func() {
 			buf := make([]byte, limitRecord)
 			for time.Since(begun) < length && errs[i] == nil {
-				if _, errs[i] = nc.Write(buf); errs[i] == nil {
+				_, errs[i] = nc.Write(buf)
+				if errs[i] == nil {
 					_, errs[i] = io.ReadFull(nc, buf[:1])
 				}
 				counts[i]++
@@ -219,7 +220,8 @@ func (n *limitNode) round(record []byte) error {
 	if _, err := io.ReadFull(n.followers[0], make([]byte, 1)); err != nil {
 		return err
 	}
-	if n.unread++; n.unread < 1000 {
+	n.unread++
+	if n.unread < 1000 {
 		return nil
 	}
 	// These answers must not pile up.

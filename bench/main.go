@@ -121,7 +121,8 @@ func (o *options) beginRows(ctx context.Context, flags *flag.FlagSet, args []str
 		return nil, errors.New("wrong usage; see -h")
 	}
 	o.length = time.Duration(seconds * float64(time.Second))
-	if o.rows, err = selectRows(all, *names); err != nil {
+	o.rows, err = selectRows(all, *names)
+	if err != nil {
 		return nil, err
 	}
 	return o.prepare(ctx)
@@ -181,7 +182,8 @@ func (o *options) programs(ctx context.Context) error {
 	if err := os.MkdirAll(cache, 0o755); err != nil {
 		return err
 	}
-	if o.peer, err = procs.InstallNatsServer(ctx, cache); err != nil {
+	o.peer, err = procs.InstallNatsServer(ctx, cache)
+	if err != nil {
 		return fmt.Errorf("no comparison; -peer may name a nats-server: %w", err)
 	}
 	return nil

@@ -63,7 +63,8 @@ func runNeighbours(ctx context.Context) error {
 	flags.IntVar(&o.data, "data", 500, "`MiB` that are restored, copied to a replica or mirror, or read")
 	three := func(list *[]string) func(string) error {
 		return func(text string) error {
-			if *list = strings.Split(text, ","); len(*list) != 3 {
+			*list = strings.Split(text, ",")
+			if len(*list) != 3 {
 				return errors.New("want three, with commas between them")
 			}
 			return nil

@@ -44,7 +44,8 @@ func (o *neighbours) makeBulk(w *work, keeps int64) (*bulk, error) {
 	if _, err := js.CreateStream(w.ctx, jetstream.StreamConfig{Name: bulkStream, Subjects: []string{bulkSubject}, Replicas: 3, MaxBytes: keeps}); err != nil {
 		return nil, err
 	}
-	if b.leader, err = w.awaitReplicas(js, bulkStream); err != nil {
+	b.leader, err = w.awaitReplicas(js, bulkStream)
+	if err != nil {
 		return nil, err
 	}
 	if err := b.reconnect(); err != nil || o.hosts == nil {
@@ -59,7 +60,8 @@ func (b *bulk) reconnect() error {
 	if err != nil {
 		return err
 	}
-	if b.js, err = jetstream.New(clients[0]); err != nil {
+	b.js, err = jetstream.New(clients[0])
+	if err != nil {
 		return err
 	}
 	return b.awaitStream(bulkSubject, clients)

@@ -103,28 +103,34 @@ func (o *consuming) measurePage(ctx context.Context) (p *page, err error) {
 		Date: time.Now().Format(time.DateOnly), Machine: machine(), Rounds: o.rounds,
 		Length: o.length, Steady: scaled(pageSteady), Limit: o.limit, Consumers: commas(int64(consumers)),
 	}
-	if p.Peer, err = versionOf(ctx, o.peer); err != nil {
+	p.Peer, err = versionOf(ctx, o.peer)
+	if err != nil {
 		return nil, err
 	}
-	if p.Weir, err = versionOf(ctx, o.weir); err != nil {
+	p.Weir, err = versionOf(ctx, o.weir)
+	if err != nil {
 		return nil, err
 	}
-	if p.Publishing, err = o.compareRows(ctx, rows(), p.Steady); err != nil {
+	p.Publishing, err = o.compareRows(ctx, rows(), p.Steady)
+	if err != nil {
 		return nil, err
 	}
 	short := *o.options
 	short.length /= 4
-	if p.Others, err = short.compareRows(ctx, []row{
+	p.Others, err = short.compareRows(ctx, []row{
 		{name: "killed", clients: 1, size: 128, stream: true, run: loseLeader((*procs.Node).Kill)},
 		{name: "silent", clients: 1, size: 128, stream: true, run: loseLeader((*procs.Node).Pause)},
 		{name: "create", run: func(w *work) (figure, error) { return w.createConsumers(consumers) }},
-	}, 0); err != nil {
+	}, 0)
+	if err != nil {
 		return nil, err
 	}
-	if p.Three, err = o.compareCells(ctx, 3); err != nil {
+	p.Three, err = o.compareCells(ctx, 3)
+	if err != nil {
 		return nil, err
 	}
-	if p.One, err = o.compareCells(ctx, 1); err != nil {
+	p.One, err = o.compareCells(ctx, 1)
+	if err != nil {
 		return nil, err
 	}
 	p.Jobs, err = o.measureJobs(ctx, regexp.MustCompile(""), jobRounds)

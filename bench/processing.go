@@ -116,7 +116,10 @@ func (b *processing) startAlone(ctx context.Context, bin, dir string) (nc *nats.
 		c.Kill()
 		return nil, 0, nil, err
 	}
-	return nc, c.Nodes[0].PID(), func() { nc.Close(); c.Kill() }, nil
+	return nc, c.Nodes[0].PID(), func() {
+		nc.Close()
+		c.Kill()
+	}, nil
 }
 
 // process stores a backlog and measures how all workers process it.

@@ -80,7 +80,8 @@ func (w *scaleWork) makeStream() error {
 	if err != nil {
 		return err
 	}
-	if w.js, err = jetstream.New(nc); err != nil {
+	w.js, err = jetstream.New(nc)
+	if err != nil {
 		return err
 	}
 	_, err = w.js.CreateStream(w.ctx, jetstream.StreamConfig{
@@ -143,7 +144,8 @@ func (w *scaleWork) create() error {
 		}
 		w.runners[leader]++
 		<-room
-		if made++; made == w.n {
+		made++
+		if made == w.n {
 			close(done)
 		}
 	})
@@ -212,7 +214,8 @@ func (w *scaleWork) attach() error {
 		}
 	}
 	var err error
-	if w.js, err = jetstream.New(w.conns[0]); err != nil {
+	w.js, err = jetstream.New(w.conns[0])
+	if err != nil {
 		return err
 	}
 	for i := range w.n {
@@ -264,7 +267,8 @@ func (w *scaleWork) arrived(nc *nats.Conn, m *nats.Msg) {
 	defer w.mu.Unlock()
 	if round == w.round && w.got[i] != round {
 		w.got[i] = round
-		if w.missing--; w.missing == 0 {
+		w.missing--
+		if w.missing == 0 {
 			close(w.all)
 		}
 	}

@@ -62,7 +62,8 @@ func (w *work) operations(clients []*nats.Conn, begin beginner) ([]operation, er
 		if err != nil {
 			return nil, err
 		}
-		if all[i], err = begin(w, js, i); err != nil {
+		all[i], err = begin(w, js, i)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -48,7 +48,8 @@ func runStreams(ctx context.Context) error {
 		return err
 	}
 	defer cleanUp()
-	if w.cluster, err = procs.New(procs.Spec{Bin: o.weir, Dir: o.dir, Extra: *extra + "\n"}); err != nil {
+	w.cluster, err = procs.New(procs.Spec{Bin: o.weir, Dir: o.dir, Extra: *extra + "\n"})
+	if err != nil {
 		return err
 	}
 	defer w.cluster.Kill()

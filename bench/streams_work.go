@@ -301,7 +301,8 @@ func (w *streamsWork) ask(ctx context.Context, n, window int, what question) err
 		}
 		answered[i] = true
 		<-room
-		if left--; left == 0 {
+		left--
+		if left == 0 {
 			close(done)
 		}
 	})

@@ -34,7 +34,8 @@ func runTurns(ctx context.Context) error {
 		return errors.New("wrong usage; see -h")
 	}
 	var err error
-	if o.rows, err = selectRows(turnRows(), *names); err != nil {
+	o.rows, err = selectRows(turnRows(), *names)
+	if err != nil {
 		return err
 	}
 	o.length, o.peer = time.Duration(*seconds*float64(time.Second)), noPeer

@@ -78,7 +78,8 @@ func newWork(ctx context.Context, c *procs.Cluster, r row, length time.Duration)
 	if err != nil {
 		return nil, err
 	}
-	if w.stream, err = js.Stream(ctx, name); err != nil {
+	w.stream, err = js.Stream(ctx, name)
+	if err != nil {
 		return nil, fmt.Errorf("look up the stream: %w", err)
 	}
 	if r.makes == nil {

@@ -110,7 +110,8 @@ func build(ctx context.Context, root, out string, wanted []target) error {
 func newRelease(ctx context.Context, root, out string) (*release, error) {
 	var err error
 	r := &release{root: root, time: time.Unix(0, 0)}
-	if r.out, err = filepath.Abs(out); err != nil {
+	r.out, err = filepath.Abs(out)
+	if err != nil {
 		return nil, err
 	}
 	if err := r.clear(); err != nil {

@@ -310,7 +310,8 @@ func TestThreeServers(t *testing.T) {
 		s.restore("", 0)
 		s.has("THREE", words{"three": 5, "last": 1})
 		var info api.StreamInfo
-		if s.ask("STREAM.INFO.THREE", "", &info); info.Config.Replicas != 3 {
+		s.ask("STREAM.INFO.THREE", "", &info)
+		if info.Config.Replicas != 3 {
 			t.Errorf("%d replicas", info.Config.Replicas)
 		}
 	})

@@ -48,7 +48,8 @@ func (env *environment) listBackups(args []string) error {
 		}
 	}
 	slices.SortStableFunc(rows, func(a, b listedBackup) int { return b.entry.Time.Compare(a.entry.Time) })
-	if readAll(ctx, s.store, rows); ctx.Err() != nil {
+	readAll(ctx, s.store, rows)
+	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
 	switch {
@@ -57,7 +58,8 @@ func (env *environment) listBackups(args []string) error {
 	case len(rows) == 0:
 		fmt.Fprintln(env.stdout, "There are no backups")
 	default:
-		if err = printBackups(env.stdout, rows, len(s.args) == 0); len(clusters) > 1 {
+		err = printBackups(env.stdout, rows, len(s.args) == 0)
+		if len(clusters) > 1 {
 			fmt.Fprintf(env.stdout, "\nSeveral clusters have backups here:\n    %s\n", strings.Join(described, "\n    "))
 		}
 	}
@@ -163,7 +165,8 @@ func printBackups(w io.Writer, rows []listedBackup, isSummary bool) error {
 	fmt.Fprintln(table, "\tCLUSTER")
 	for _, r := range rows {
 		fmt.Fprintf(table, "%s\t%s\t%s\t%s", offsite.Visible(r.saved.Account), offsite.Visible(r.saved.Stream), localTime(r.entry.Time), r.contents)
-		if all := r.saved.Backups; isSummary {
+		all := r.saved.Backups
+		if isSummary {
 			fmt.Fprintf(table, "\t%d\t%s", len(all), localTime(all[len(all)-1].Time))
 		}
 		fmt.Fprint(table, "\t", offsite.ShortID(r.entry.Cluster))
@@ -202,7 +205,8 @@ func readAll(ctx context.Context, store *offsite.Store, rows []listedBackup) {
 			return
 		}
 		var b *offsite.Backup
-		switch b, r.err = store.Read(ctx, r.entry); {
+		b, r.err = store.Read(ctx, r.entry)
+		switch {
 		case r.err == nil:
 			r.contents = fmt.Sprintf("%d\t%s", b.State.Msgs, size(b.State.Bytes))
 			r.state = new(b.State)

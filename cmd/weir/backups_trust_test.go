@@ -117,7 +117,8 @@ func TestNamesFromTheBucket(t *testing.T) {
 		}
 		linked, elsewhere := t.TempDir(), t.TempDir()
 		if os.Symlink(elsewhere, filepath.Join(linked, "GOOD")) == nil {
-			if s.read("fetch", linked+" GOOD", 1); len(filesIn(t, elsewhere, "")) > 0 {
+			s.read("fetch", linked+" GOOD", 1)
+			if len(filesIn(t, elsewhere, "")) > 0 {
 				t.Error("fetch followed a link out of its directory")
 			}
 		}

@@ -27,7 +27,8 @@ func TestBackupsOfEarlierReleases(t *testing.T) {
 			s := startSite(t, unpackBucket(t, c.name), c.block)
 			s.restore(c.flags, 0, "4 streams restored", "Shop > cart restored: 7 messages", "1 more was deleted")
 			var consumer api.ConsumerInfo
-			if s.ask("CONSUMER.INFO.ORDERS.C", "", &consumer); consumer.AckFloor.Stream != 10 || consumer.NumPending != 94 {
+			s.ask("CONSUMER.INFO.ORDERS.C", "", &consumer)
+			if consumer.AckFloor.Stream != 10 || consumer.NumPending != 94 {
 				t.Errorf("the consumer is %+v", consumer)
 			}
 			s.publish("orders.x", 2, "later")
@@ -77,7 +78,8 @@ func unpackBucket(t *testing.T, name string) string {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if path := filepath.Join(dir, h.Name); h.Typeflag == tar.TypeReg {
+		path := filepath.Join(dir, h.Name)
+		if h.Typeflag == tar.TypeReg {
 			data, err := io.ReadAll(files)
 			err = errors.Join(err, os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, data, 0o600), os.Chtimes(path, h.ModTime, h.ModTime))
 			if err != nil {

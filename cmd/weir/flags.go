@@ -95,7 +95,8 @@ func (f *serveFlags) define() {
 func (f *serveFlags) defineServer() {
 	f.text(func(c *config.Config, v string) { c.Host = v }, "a", "addr", "net")
 	f.port(func(c *config.Config, n int) {
-		if c.Port = n; n == 0 {
+		c.Port = n
+		if n == 0 {
 			c.Port = config.DefaultPort
 		}
 	}, "p", "port")

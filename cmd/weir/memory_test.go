@@ -15,11 +15,13 @@ func TestLimitMemory(t *testing.T) {
 	before := debug.SetMemoryLimit(-1)
 	t.Cleanup(func() { debug.SetMemoryLimit(before) })
 	t.Setenv("GOMEMLIMIT", "off")
-	if limitMemory(); debug.SetMemoryLimit(-1) != before {
+	limitMemory()
+	if debug.SetMemoryLimit(-1) != before {
 		t.Error("the operator's limit was changed")
 	}
 	t.Setenv("GOMEMLIMIT", "")
-	if limitMemory(); debug.SetMemoryLimit(-1) >= size {
+	limitMemory()
+	if debug.SetMemoryLimit(-1) >= size {
 		t.Errorf("the limit is %d of %d bytes", debug.SetMemoryLimit(-1), size)
 	}
 }

@@ -269,7 +269,8 @@ func TestHourOfHealthyWork(t *testing.T) {
 		s.worker("ORDERS", jetstream.ConsumerConfig{Durable: "buffered", MaxAckPending: 1}, 5, func(m jetstream.Msg) error { held = m; return nil })
 		n := 0
 		s.worker("ORDERS", jetstream.ConsumerConfig{Durable: "ordered", Metadata: map[string]string{"weir.order_by": "subject"}}, 4, func(m jetstream.Msg) error {
-			switch n++; {
+			n++
+			switch {
 			case n%100 == 1:
 				return m.Term()
 			case n%5 == 0:

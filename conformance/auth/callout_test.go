@@ -123,7 +123,8 @@ func (k *calloutKeys) answer(r *jwt.AuthorizationRequestClaims, change func(*cal
 		response: jwt.NewAuthorizationResponseClaims(r.UserNkey), user: jwt.NewUserClaims(r.UserNkey), signs: k.issuer, signsFor: k.issuer,
 	}
 	a.response.Audience, a.user.Audience, a.user.Name = r.Server.ID, "APP", "known as "+r.ConnectOptions.Username
-	switch change(a); {
+	change(a)
+	switch {
 	case a.silent:
 		return nil
 	case a.raw != nil:

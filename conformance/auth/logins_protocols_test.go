@@ -129,7 +129,8 @@ func (m *messages) Write(b []byte) (int, error) {
 
 func (m *messages) Read(b []byte) (n int, err error) {
 	for len(m.rest) == 0 {
-		if _, m.rest, err = m.ReadMessage(); err != nil {
+		_, m.rest, err = m.ReadMessage()
+		if err != nil {
 			return 0, err
 		}
 	}
@@ -171,7 +172,8 @@ func (v *visitor) introduce(w io.Writer, nonce string, connect map[string]any, m
 			return err
 		}
 		set("sig", base64.RawURLEncoding.EncodeToString(signature))
-		if set("jwt", v.jwt); v.jwt == "" {
+		set("jwt", v.jwt)
+		if v.jwt == "" {
 			public, err := v.key.PublicKey()
 			if err != nil {
 				return err

@@ -79,7 +79,8 @@ func newPeople(t *testing.T) *people {
 	}
 	p.key, p.public = user()
 	_, p.other = user()
-	if p.credentials, err = jwt.NewUserClaims(p.public).Encode(account); err != nil {
+	p.credentials, err = jwt.NewUserClaims(p.public).Encode(account)
+	if err != nil {
 		t.Fatal(err)
 	}
 	return p

@@ -156,7 +156,8 @@ func (s *publishedStream) publish(ctx context.Context, js jetstream.JetStream, p
 		s.mu.Unlock()
 		patience, cancel := context.WithTimeout(ctx, workload.AckWait)
 		ack, err := js.Publish(patience, m.subject, []byte(m.data))
-		if cancel(); err == nil {
+		cancel()
+		if err == nil {
 			m.at = time.Now()
 			s.mu.Lock()
 			s.acked[ack.Sequence] = m

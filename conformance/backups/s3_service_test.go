@@ -50,7 +50,8 @@ func seaweedFS(ctx context.Context, t *testing.T) string {
 	}
 	t.Cleanup(func() {
 		_ = server.Process.Kill()
-		if _ = server.Wait(); t.Failed() {
+		_ = server.Wait()
+		if t.Failed() {
 			t.Logf("the S3 service says:\n%s", output.String()[max(0, output.Len()-4000):])
 		}
 	})

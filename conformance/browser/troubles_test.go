@@ -89,7 +89,8 @@ func makeTroubles(t *testing.T, n *procs.Node) {
 	fraud := makeConsumer(t, js, "PAYMENTS", jetstream.ConsumerConfig{Durable: "fraud", Metadata: map[string]string{"weir.dead_letter": "LETTERS.fraud"}})
 	taken := 0
 	work(t, fraud, 100*time.Millisecond, func(m jetstream.Msg) error {
-		if taken++; taken > 44 {
+		taken++
+		if taken > 44 {
 			return m.Ack()
 		}
 		return m.TermWithReason([]string{"card expired", "card expired", "unknown currency"}[taken%3])

@@ -73,7 +73,8 @@ func newKeys(t *testing.T) *keys {
 	t.Helper()
 	k := &keys{dir: t.TempDir()}
 	var err error
-	if k.certs, err = procs.NewCertificates(k.dir); err != nil {
+	k.certs, err = procs.NewCertificates(k.dir)
+	if err != nil {
 		t.Fatal(err)
 	}
 	user := newPair(t, nkeys.CreateUser)

@@ -66,7 +66,8 @@ func (s *scene) startProgram(client, urls string) {
 		for lines.Scan() {
 			s.progress.note(actor{client, lines.Text()})
 		}
-		if err := cmd.Wait(); s.ctx.Err() == nil {
+		err := cmd.Wait()
+		if s.ctx.Err() == nil {
 			s.t.Errorf("%s has ended: %v\n%s", client, err, &complaints)
 		}
 	})

@@ -199,7 +199,8 @@ func (s *stage) do(ctx context.Context, id, word, arg string) (sub *nats.Subscri
 	case "pull":
 		s.inbox = s.nc.NewInbox()
 		sub, err = s.nc.Subscribe(s.inbox, s.receive("pull "+id))
-		if s.sub = sub; err == nil {
+		s.sub = sub
+		if err == nil {
 			err = s.nc.PublishRequest("$JS.API.CONSUMER.MSG.NEXT.L.D", s.inbox, []byte(arg))
 		}
 	case "more":

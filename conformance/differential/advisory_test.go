@@ -116,7 +116,8 @@ func startAdvised(ctx context.Context, t *testing.T, nodes int) *advised {
 	}
 	a.app, a.inApp = connect("app")
 	a.sys, a.inSys = connect("sys")
-	if a.js, err = jetstream.New(a.app); err != nil {
+	a.js, err = jetstream.New(a.app)
+	if err != nil {
 		t.Fatal(err)
 	}
 	return a

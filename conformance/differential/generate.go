@@ -106,7 +106,8 @@ func (g *generator) next() []*step {
 	}
 	n := g.IntN(total)
 	for _, k := range kinds {
-		if n -= k.weight; n < 0 {
+		n -= k.weight
+		if n < 0 {
 			return []*step{k.make()}
 		}
 	}

@@ -125,7 +125,8 @@ func (g *talk) next() *step {
 	}
 	n := g.IntN(total)
 	for _, k := range kinds {
-		if n -= k.weight; n < 0 {
+		n -= k.weight
+		if n < 0 {
 			return k.make()
 		}
 	}
@@ -264,7 +265,8 @@ func (g *talk) keepFields(name string, cfg document) {
 		g.created[name] = maps.Clone(cfg)
 	}
 	for _, field := range keptFields {
-		if cfg[field] = g.created[name][field]; cfg[field] == nil {
+		cfg[field] = g.created[name][field]
+		if cfg[field] == nil {
 			delete(cfg, field)
 		}
 	}

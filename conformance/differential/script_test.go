@@ -170,7 +170,8 @@ func (p *player) play(lines []string, storage string) ([]string, error) {
 			break
 		}
 		var err error
-		if told[i], err = p.do(strings.TrimLeft(line, "!~")); err != nil {
+		told[i], err = p.do(strings.TrimLeft(line, "!~"))
+		if err != nil {
 			return told, fmt.Errorf("%s: %w", line, err)
 		}
 	}

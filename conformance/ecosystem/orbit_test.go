@@ -113,7 +113,8 @@ func TestOrbit(t *testing.T) {
 				mu.Lock()
 				defer mu.Unlock()
 				got[m.Subject()] = append(got[m.Subject()], member+string(m.Data()))
-				if left--; left == 0 {
+				left--
+				if left == 0 {
 					close(done)
 				}
 				_ = m.Ack()

@@ -126,7 +126,8 @@ func ackSome(t *testing.T, c jetstream.Consumer, n int) {
 	}
 	acked := 0
 	for m := range batch.Messages() {
-		if acked++; acked%3 == 0 {
+		acked++
+		if acked%3 == 0 {
 			continue // stays pending
 		}
 		if err := m.Ack(); err != nil {

@@ -166,7 +166,8 @@ func audit(ctx context.Context, entries jetstream.MessagesContext) error {
 			return err
 		}
 		sum += amount
-		if n++; n%2 == 1 {
+		n++
+		if n%2 == 1 {
 			if number != next[payer] {
 				return fmt.Errorf("entry %d is of payment %d, and %d is the next of payer %d", n, number, next[payer], payer)
 			}

@@ -317,7 +317,8 @@ func (f *follower) check(t *testing.T, acked map[string]uint64) {
 		if partOf(id) != f.part || f.seen[id] > 0 || f.cfg.AckPolicy == jetstream.AckNonePolicy || f.cfg.MaxDeliver > 0 {
 			continue
 		}
-		if missing++; missing <= 3 {
+		missing++
+		if missing <= 3 {
 			t.Errorf("%s: %s, stored at %d, never came", f.cfg.Durable, id, seq)
 		}
 	}

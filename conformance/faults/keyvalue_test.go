@@ -138,7 +138,8 @@ func (h *keyHistory) end(c *keyCall, outcome keyOutcome) {
 	case outcome == keyDone && !c.direct:
 		h.known[c.key] = entry{c.revision, c.value}
 	case outcome == keyUnknown && !c.read:
-		if h.unknown[c.key]++; h.unknown[c.key] == maxUnknown {
+		h.unknown[c.key]++
+		if h.unknown[c.key] == maxUnknown {
 			for i, key := range h.keys {
 				if key == c.key {
 					h.keys[i] = fmt.Sprint("k", keysInUse+h.last)

@@ -67,7 +67,8 @@ no_auth_user: a
 func (n *network) build(shape, program string) {
 	n.t.Helper()
 	names := slices.Sorted(maps.Keys(linkShapes))
-	if n.shape = names[n.faults.Rand.IntN(len(names))]; shape != "" {
+	n.shape = names[n.faults.Rand.IntN(len(names))]
+	if shape != "" {
 		n.shape = shape
 	}
 	sites := linkShapes[n.shape]()

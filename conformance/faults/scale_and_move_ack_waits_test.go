@@ -54,14 +54,16 @@ func (w *waits) judge(ctx context.Context, nc *nats.Conn, who int, tries []workl
 			since = 0
 			continue
 		}
-		if since += try.To.Sub(try.From); i > 0 {
+		since += try.To.Sub(try.From)
+		if i > 0 {
 			since += try.From.Sub(tries[i-1].To)
 		}
 		most = max(most, since)
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.longest = max(w.longest, most); most > looksFrom {
+	w.longest = max(w.longest, most)
+	if most > looksFrom {
 		w.t.Logf("%s %s took nothing for %v with most of %v up", time.Now().Format("15:04:05.000"), stream, most, voters)
 	}
 }

@@ -133,7 +133,8 @@ func (ch *churn) one(ctx context.Context, name string, fs []*follower) (string, 
 		return fmt.Sprintf("scale %s to %d", name, cfg.Replicas), ch.update(ctx, cfg)
 	case dice < 45:
 		tag := []string{"", "blue", "green"}[ch.rand.IntN(3)]
-		if cfg.Placement = nil; tag != "" {
+		cfg.Placement = nil
+		if tag != "" {
 			cfg.Placement, cfg.Replicas = &jetstream.Placement{Tags: []string{tag}}, min(cfg.Replicas, 3)
 		}
 		err := ch.update(ctx, cfg)

@@ -58,7 +58,8 @@ func (b *buffered) setup(js jetstream.JetStream, replicas func() int) error {
 
 // watch makes the ephemeral consumer. Its client has the default of minutes between pings.
 func (b *buffered) watch() (err error) {
-	if b.patient, err = nats.Connect("nats://"+addr(1)+":4222", nats.NoReconnect()); err != nil {
+	b.patient, err = nats.Connect("nats://"+addr(1)+":4222", nats.NoReconnect())
+	if err != nil {
 		return err
 	}
 	js, err := b.patient.JetStream()

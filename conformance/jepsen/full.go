@@ -157,7 +157,8 @@ func (s *fullStream) publish(js jetstream.JetStream, publisher, n, size, key int
 	ctx, cancel := context.WithTimeout(context.Background(), 4*time.Second)
 	defer cancel()
 	ack, err := js.Publish(ctx, p.Subject, payload(p.Label, size), jetstream.WithRetryAttempts(0))
-	if p.Outcome = outcomeOf(err); p.Outcome == acked {
+	p.Outcome = outcomeOf(err)
+	if p.Outcome == acked {
 		p.Seq = ack.Sequence
 	}
 	s.mu.Lock()
@@ -209,14 +210,16 @@ func (f *full) check(r *run, js jetstream.JetStream) string {
 	for _, s := range f.streams {
 		name := string(s.Kind)
 		var err error
-		if s.Stored, err = getAll(js, name); err != nil {
+		s.Stored, err = getAll(js, name)
+		if err != nil {
 			r.bad("final read failed", "%s: %v", name, err)
 			continue
 		}
 		s.judge(r)
 		count, size := map[outcome]int{}, 0
 		for _, p := range s.Sent {
-			if count[p.Outcome]++; p.Outcome == acked {
+			count[p.Outcome]++
+			if p.Outcome == acked {
 				size += p.Size
 			}
 		}

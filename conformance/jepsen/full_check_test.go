@@ -19,7 +19,8 @@ func correctHistory(kind fullKind) *fullStream {
 	for n := range 12 {
 		p := sizedPublish{labelOf(1, n, largestMessage), largestMessage, fmt.Sprint(kind, ".", n%2), acked, uint64(n + 1)}
 		s.Sent = append(s.Sent, p)
-		if e := (entry{p.Seq, p.Subject, p.Label}); n < 12-kept {
+		e := entry{p.Seq, p.Subject, p.Label}
+		if n < 12-kept {
 			s.Seen, s.Acked[p.Label] = append(s.Seen, e), kind == discardNew
 		} else {
 			s.Stored = append(s.Stored, e)
@@ -73,7 +74,8 @@ func TestDamagedPayloadsAreNoticed(t *testing.T) {
 		}
 		for _, at := range []int{0, size / 2, size - 1} {
 			damaged := bytes.Clone(data)
-			if damaged[at] ^= 1; contentOf(damaged) == label {
+			damaged[at] ^= 1
+			if contentOf(damaged) == label {
 				t.Errorf("%s passes with a wrong bit in byte %d", label, at)
 			}
 		}

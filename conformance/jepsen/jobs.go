@@ -196,7 +196,8 @@ func (j *jobs) serve(r *run, nc *nats.Conn, c *workerConn, rng *rand.Rand, stop 
 			j.ok(r)
 			answer, took := rng.IntN(50), time.Duration(rng.IntN(200))*time.Millisecond
 			busy.Go(func() {
-				if time.Sleep(took); !nc.IsClosed() {
+				time.Sleep(took)
+				if !nc.IsClosed() {
 					j.answer(r, m, a, answer)
 				}
 			})

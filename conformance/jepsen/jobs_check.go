@@ -197,7 +197,8 @@ func (h *jobHistory) checkRate(r *run, option string, perSecond int, list []*job
 		if !counts(first) {
 			continue
 		}
-		if count++; count > perSecond/10+int((last.At-first.sent)*time.Duration(perSecond)/time.Second) {
+		count++
+		if count > perSecond/10+int((last.At-first.sent)*time.Duration(perSecond)/time.Second) {
 			r.bad(option+" exceeded", "%d deliveries from %v to %v", count, first, last)
 			return
 		}
@@ -247,8 +248,10 @@ func (h *jobHistory) checkEnds(r *run, bySeq map[uint64][]*jobAttempt) {
 		last[a.Job] = max(last[a.Job], a.Seq)
 	}
 	for seq, list := range bySeq {
-		if job := list[0].Job; slices.ContainsFunc(list, func(a *jobAttempt) bool { return a.Confirmed != 0 }) {
-			if ends[job]++; seq != last[job] {
+		job := list[0].Job
+		if slices.ContainsFunc(list, func(a *jobAttempt) bool { return a.Confirmed != 0 }) {
+			ends[job]++
+			if seq != last[job] {
 				r.bad("job sent back after its ack was confirmed", "%v", list)
 			}
 		}

@@ -72,7 +72,10 @@ func both(a, b []int) (pairs [][2]int) {
 
 func (m *nemesis) partition(what string, pairs [][2]int) (string, func() string) {
 	m.c.cut(pairs, 1)
-	return what, func() string { m.c.cut(pairs, -1); return "" }
+	return what, func() string {
+		m.c.cut(pairs, -1)
+		return ""
+	}
 }
 
 // watch records the servers of each stream, once a second.

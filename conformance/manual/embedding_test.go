@@ -32,7 +32,8 @@ func newReader(t *testing.T) *reader {
 	}
 	r := &reader{t: t, checkout: checkout, dir: t.TempDir()}
 	for i, part := range strings.Split(string(page), "```") {
-		if _, block, _ := strings.Cut(part, "\n"); i%2 == 1 {
+		_, block, _ := strings.Cut(part, "\n")
+		if i%2 == 1 {
 			r.blocks = append(r.blocks, block)
 		}
 	}

@@ -168,7 +168,8 @@ func (s *typist) line(line string) {
 
 // fence begins a block, or ends it.
 func (s *typist) fence() {
-	if s.fenced = !s.fenced; s.fenced {
+	s.fenced = !s.fenced
+	if s.fenced {
 		s.block, s.file = nil, ""
 		if m := fileName.FindStringSubmatch(s.before); m != nil {
 			s.file = m[1]

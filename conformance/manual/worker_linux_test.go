@@ -106,7 +106,8 @@ func (p *pool) start(program, url string) {
 	p.workers[name] = w
 	p.t.Cleanup(func() {
 		w.Wait() // the end of the context has killed it
-		if text := w.log(); p.t.Failed() {
+		text := w.log()
+		if p.t.Failed() {
 			p.t.Logf("%s:\n%s", name, text[max(0, len(text)-2000):])
 		}
 	})
@@ -187,7 +188,8 @@ func (p *pool) pending() []pendingJob {
 	}
 	held := map[string]int{}
 	for _, job := range page.Messages {
-		if held[job.Client.Name]++; job.Client.Name != "" && held[job.Client.Name] > workerInFlight {
+		held[job.Client.Name]++
+		if job.Client.Name != "" && held[job.Client.Name] > workerInFlight {
 			p.t.Fatalf("%s has too many jobs: %s", job.Client.Name, m.Data)
 		}
 	}
@@ -265,7 +267,8 @@ func (p *pool) killedWorkerLosesItsJob() {
 	p.holder(seq, 2)
 	// The worker's last "in progress" is at most two seconds old, so the ack wait would end later.
 	took := time.Since(killed)
-	if p.t.Logf("the job of the killed worker has returned after %v", took); took > workerAckWait-5*time.Second {
+	p.t.Logf("the job of the killed worker has returned after %v", took)
+	if took > workerAckWait-5*time.Second {
 		p.t.Error("the job has waited for its ack wait")
 	}
 	p.awaitLog("jobs.orphan: done")

@@ -142,7 +142,8 @@ func (h *history) change(st *pastStream, rng *rand.Rand) {
 		do("delete", func(ctx context.Context) error {
 			return unless(h.JS.DeleteStream(ctx, st.name), jetstream.ErrStreamNotFound)
 		})
-		if st.replicas = 0; choice == 0 {
+		st.replicas = 0
+		if choice == 0 {
 			return
 		}
 	}
@@ -196,7 +197,8 @@ func (h *history) use(st *pastStream, rng *rand.Rand) {
 // settle waits until a stream and its consumer have their replicas, and notes the servers that they
 // cannot do without.
 func (h *history) settle(st *pastStream) {
-	if st.needs = nil; st.replicas == 0 {
+	st.needs = nil
+	if st.replicas == 0 {
 		return
 	}
 	h.eventually(st.name+" has its replicas", func(ctx context.Context) error {

@@ -36,7 +36,8 @@ func TestMakeEncryptedLater(t *testing.T) {
 	}
 	plain := map[string][]byte{}
 	for _, path := range blocks {
-		if plain[path], err = os.ReadFile(path); err != nil {
+		plain[path], err = os.ReadFile(path)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -81,7 +82,8 @@ func TestMakeUnfinished(t *testing.T) {
 	for _, deliveries := range []int{3, 2} {
 		s.Publish(ctx, t, "works", 1)
 		for i := range deliveries {
-			if m := s.Fetch(ctx, t, worker, 1)[0]; i < deliveries-1 {
+			m := s.Fetch(ctx, t, worker, 1)[0]
+			if i < deliveries-1 {
 				err = errors.Join(err, m.Nak())
 			}
 		}

@@ -158,7 +158,8 @@ func TestTakeoverOfOrigins(t *testing.T) {
 			comesTo(ctx, t, edge, name, last)
 			edge.Publish(ctx, t, name, 10)
 		}
-		if last += 10; !hub.Nodes[0].Running() {
+		last += 10
+		if !hub.Nodes[0].Running() {
 			comesTo(ctx, t, edge, "NEAR", last)
 			if info, err := interest.Info(ctx); err != nil || info.State.Consumers < 2 {
 				t.Fatalf("INTEREST keeps no messages for the hub: %+v %v", info, err)

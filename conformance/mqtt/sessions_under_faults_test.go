@@ -71,7 +71,8 @@ func TestMQTTSessionsNeverGoSilent(t *testing.T) {
 	round, longest := 0, time.Duration(0)
 	for began := time.Now(); time.Since(began) < length || round < 4; round++ {
 		faulted := time.Now()
-		if node := c.Nodes[round/2%3]; round%2 == 0 {
+		node := c.Nodes[round/2%3]
+		if round%2 == 0 {
 			node.Kill()
 			everybodyHears(fmt.Sprintf("round %d, without %s", round, node.Name))
 			longest = max(longest, time.Since(faulted))

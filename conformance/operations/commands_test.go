@@ -60,7 +60,8 @@ func TestOperatorsCommandsLikeNatsServer(t *testing.T) {
 			l.fill(ctx, t)
 		})
 	}
-	if starting.Wait(); t.Failed() {
+	starting.Wait()
+	if t.Failed() {
 		t.FailNow()
 	}
 	for _, command := range operatorsDocuments {

@@ -168,7 +168,8 @@ type zeros struct{ left int }
 func (z *zeros) Read(p []byte) (int, error) {
 	n := min(len(p), z.left)
 	clear(p[:n])
-	if z.left -= n; n == 0 {
+	z.left -= n
+	if n == 0 {
 		return 0, io.EOF
 	}
 	return n, nil

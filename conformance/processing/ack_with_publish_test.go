@@ -145,7 +145,8 @@ func checkOnePerTask(ctx context.Context, t *testing.T, js jetstream.JetStream, 
 			t.Fatalf("after %d results: %v", len(results), err)
 		}
 		task := m.Headers().Get("Task")
-		if results[task]++; results[task] > 1 {
+		results[task]++
+		if results[task] > 1 {
 			t.Errorf("task %s has %d results", task, results[task])
 		}
 		if meta, err := m.Metadata(); err != nil || meta.NumPending == 0 {

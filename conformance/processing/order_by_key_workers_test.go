@@ -115,7 +115,8 @@ func orderState(o *orderTrial) {
 			o.Fatal(err)
 		}
 		for m := range batch.Messages() {
-			if got++; got <= held {
+			got++
+			if got <= held {
 				continue
 			}
 			if err := m.Ack(); err != nil {

@@ -48,7 +48,8 @@ func claim(port int) bool {
 	}
 	given.Lock()
 	defer given.Unlock()
-	if given.claims = append(given.claims, udp); len(given.claims) > maxGiven {
+	given.claims = append(given.claims, udp)
+	if len(given.claims) > maxGiven {
 		given.claims[0].Close()
 		given.claims = given.claims[1:]
 	}

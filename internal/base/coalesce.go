@@ -56,7 +56,8 @@ func (c *Coalescers[K]) continues(key K) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	again := c.again[key]
-	if c.again[key] = false; !again {
+	c.again[key] = false
+	if !again {
 		delete(c.again, key)
 	}
 	return again

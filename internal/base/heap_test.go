@@ -11,7 +11,8 @@ func TestHeap(t *testing.T) {
 	var h Heap[uint64]
 	var all []uint64
 	for range 3000 {
-		if at := rng.Uint64N(500); len(all) == 0 || rng.IntN(5) > 1 {
+		at := rng.Uint64N(500)
+		if len(all) == 0 || rng.IntN(5) > 1 {
 			h.Push(at, at+1)
 			all = append(all, at)
 			continue

@@ -63,7 +63,8 @@ func decodeAccountJetStream(d *decoder, f *field, a *Account) {
 		return
 	}
 	if on, ok := readEnabled(d, f); ok {
-		if a.JetStream = nil; on {
+		a.JetStream = nil
+		if on {
 			a.JetStream = unlimited
 		}
 	}

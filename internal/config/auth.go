@@ -181,7 +181,8 @@ const (
 func decodeResponses(d *decoder, f *field, p *Permissions) {
 	r := &ResponsePermission{MaxMsgs: defaultResponses, Expires: defaultResponseExpires}
 	if f.Value.Kind == syntax.KindBool {
-		if p.Responses = nil; f.Value.Bool {
+		p.Responses = nil
+		if f.Value.Bool {
 			p.Responses = r
 		}
 		return

@@ -22,7 +22,8 @@ func decodeCallout(d *decoder, f *field, a *Authorization) {
 	c := &AuthCallout{Account: GlobalAccount}
 	faults := len(d.faults)
 	schemaOf[AuthCallout](blockCallout, nil).decode(d, f.Value.Fields, c)
-	switch a.Callout = c; {
+	a.Callout = c
+	switch {
 	case len(d.faults) > faults:
 	case c.Issuer == "":
 		d.faults.Addf(f.Pos, "Authorization callouts require an issuer to be specified")

@@ -189,14 +189,16 @@ type Authorization struct {
 
 // OverrideUser replaces the file's single user or token with a user. Users is not changed.
 func (a *Authorization) OverrideUser(name string) {
-	if a.Username = name; name != "" {
+	a.Username = name
+	if name != "" {
 		a.Token, a.given = "", true
 	}
 }
 
 // OverrideToken replaces the file's single user or token with a token. Users is not changed.
 func (a *Authorization) OverrideToken(token string) {
-	if a.Token = token; token != "" {
+	a.Token = token
+	if token != "" {
 		a.Username, a.Password, a.given = "", "", true
 	}
 }

@@ -104,7 +104,8 @@ func (d *decoder) decodeField(option string, f *field, into reflect.Value, handl
 		trial, before := decoder{cfg: d.cfg}, reflect.New(into.Type()).Elem()
 		before.Set(into)
 		handle(&trial, f)
-		if into.Set(before); len(trial.faults) > 0 {
+		into.Set(before)
+		if len(trial.faults) > 0 {
 			return
 		}
 	}
@@ -185,7 +186,8 @@ func noEffect[T, V any](read func(*decoder, *field) (V, bool)) handler[T] {
 func onlyShown[T any](put handler[T], instead string) handler[T] {
 	return func(d *decoder, f *field, t *T) {
 		faults := len(d.faults)
-		if put(d, f, t); len(d.faults) == faults {
+		put(d, f, t)
+		if len(d.faults) == faults {
 			d.warn(f, "has no effect: %s", instead)
 		}
 	}

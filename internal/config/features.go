@@ -57,7 +57,8 @@ func (c *Config) DescribeFlags() string {
 	for _, name := range slices.Sorted(slices.Values(c.configuredFlags)) {
 		how := "default"
 		if on := c.FeatureFlags[name]; on != flagDefaults[name] {
-			if how = "opt-out"; on {
+			how = "opt-out"
+			if on {
 				how = "opt-in"
 			}
 		}
@@ -76,7 +77,8 @@ func checkAlgorithms(d *decoder, f *field, _ *Config) {
 	usable := false
 	for _, name := range names {
 		has, known := keyAlgorithms[name]
-		if usable = usable || has; !known {
+		usable = usable || has
+		if !known {
 			d.fault(f, "has the unknown algorithm %q", name)
 			return
 		}

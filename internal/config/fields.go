@@ -92,7 +92,8 @@ func readerOf(f reflect.StructField) reader {
 	}
 	return func(d *decoder, f *field, into reflect.Value) {
 		v := reflect.New(into.Type()).Elem()
-		if read(d, f, v); !v.IsZero() {
+		read(d, f, v)
+		if !v.IsZero() {
 			into.Set(v)
 		}
 	}

@@ -54,7 +54,8 @@ func (g *Gateway) Enabled() bool { return g.Name != "" && g.Port != 0 }
 func gatewaySchema() schema[Gateway] {
 	return schemaOf(blockGateway, map[string]handler[Gateway]{
 		"name": func(d *decoder, f *field, g *Gateway) {
-			if g.Name, _ = readString(d, f); strings.ContainsAny(g.Name, " \t\r\n") {
+			g.Name, _ = readString(d, f)
+			if strings.ContainsAny(g.Name, " \t\r\n") {
 				d.faults.Addf(f.Value.Pos, "gateway name cannot contain spaces")
 			}
 		},

@@ -58,7 +58,8 @@ func decodeStrict(d *decoder, f *field, j *JetStream) {
 	if !ok {
 		return
 	}
-	if j.Strict = strict; !strict {
+	j.Strict = strict
+	if !strict {
 		d.warn(f, "has no effect: requests with unknown fields are refused")
 	}
 }

@@ -192,7 +192,8 @@ func readCompression(d *decoder, f *field) (c Compression, ok bool) {
 	if !ok {
 		return c, false
 	}
-	switch c.Mode = strings.ToLower(mode); c.Mode {
+	c.Mode = strings.ToLower(mode)
+	switch c.Mode {
 	case "off", "accept", "s2_fast", "s2_better", "s2_best", "s2_uncompressed", compressionAuto:
 	case "disabled":
 		c.Mode = "off"

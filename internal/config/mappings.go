@@ -73,7 +73,8 @@ func (d *decoder) readDestinations(f *field, m *Mapping) {
 	read := func(v *value) {
 		dest := Destination{Weight: -1}
 		before := len(d.faults)
-		if schemaOf[Destination](blockMappings, nil).decode(d, v.Fields, &dest); len(d.faults) > before {
+		schemaOf[Destination](blockMappings, nil).decode(d, v.Fields, &dest)
+		if len(d.faults) > before {
 			return
 		}
 		if dest.Subject == "" || dest.Weight < 0 {
@@ -110,7 +111,8 @@ func (d *decoder) checkDestinations(f *field, m *Mapping) {
 		if _, err := subject.NewRandomTransform(m.Subject, dest.Subject, func(int) int { return 0 }); err != nil {
 			d.faults.Addf(f.Pos, "mapping of %q to %q: %v", m.Subject, dest.Subject, err)
 		}
-		if weights[dest.Cluster] += dest.Weight; weights[dest.Cluster] > 100 {
+		weights[dest.Cluster] += dest.Weight
+		if weights[dest.Cluster] > 100 {
 			d.faults.Addf(f.Pos, "mapping of %q: the weights are more than 100%%", m.Subject)
 		}
 		same := Destination{Subject: dest.Subject, Cluster: dest.Cluster}

@@ -85,7 +85,8 @@ func readOperator(text string) (o TrustedOperator, err error) {
 		if err != nil {
 			return o, err
 		}
-		if o.Token, err = jwt.ParseDecoratedJWT(raw); err != nil {
+		o.Token, err = jwt.ParseDecoratedJWT(raw)
+		if err != nil {
 			return o, err
 		}
 		o.Token = strings.TrimSpace(o.Token)

@@ -63,8 +63,11 @@ func decodeResolver(d *decoder, f *field, r *Resolver) {
 		text := strings.TrimSpace(f.Value.Text)
 		if address, ok := cutCall(text, "URL"); ok {
 			decodeResolverURL(d, f, address, r)
-		} else if r.Type, r.URL = resolverType(text), ""; r.Type != ResolverMemory {
-			d.faults.Addf(f.Value.Pos, badResolver)
+		} else {
+			r.Type, r.URL = resolverType(text), ""
+			if r.Type != ResolverMemory {
+				d.faults.Addf(f.Value.Pos, badResolver)
+			}
 		}
 	case syntax.KindBlock:
 		decodeResolverBlock(d, f, r)

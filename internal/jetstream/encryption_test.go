@@ -131,7 +131,8 @@ func crashFirstKey(t *testing.T, before, after config.Encryption) {
 		if op.Kind.ReadOrWrite() == errorfs.OpIsWrite {
 			mu.Lock()
 			defer mu.Unlock()
-			if writes++; writes < 30 || writes%25 == 0 {
+			writes++
+			if writes < 30 || writes%25 == 0 {
 				crashes = append(crashes, fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 50, RNG: random}))
 			}
 		}
@@ -146,7 +147,8 @@ func crashFirstKey(t *testing.T, before, after config.Encryption) {
 	for i := len(crashes) - 1; i >= 0; i -= basetest.OneIn(5) {
 		h := nodetest.StartEncrypted(t, crashes[i], "store", after)
 		h.Until("stream", func() bool { return h.Stream("S") != nil && h.Stream("S").Ready() })
-		if h.Stop(); t.Failed() {
+		h.Stop()
+		if t.Failed() {
 			t.Fatalf("crash %d of %d", i, len(crashes))
 		}
 	}

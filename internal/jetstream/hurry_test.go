@@ -34,7 +34,8 @@ func TestPublisherHurriesItsStream(t *testing.T) {
 			isLed := func() bool {
 				return slices.ContainsFunc(left[:2], func(h *nodetest.Server) bool { return h.Stream("S").Leads() })
 			}
-			if time.Sleep(5 * time.Second); isLed() {
+			time.Sleep(5 * time.Second)
+			if isLed() {
 				t.Fatal("the stream has not waited for its turn")
 			}
 			client := left[2]
@@ -42,7 +43,8 @@ func TestPublisherHurriesItsStream(t *testing.T) {
 				client = left[0]
 			}
 			client.Node.HurrySubject(client.Account.Name(), []byte(cfg.Subjects[0]))
-			if time.Sleep(time.Second); !isLed() {
+			time.Sleep(time.Second)
+			if !isLed() {
 				t.Errorf("no leader for a client on a server with a replica: %v", hasReplica)
 			}
 		})

@@ -190,7 +190,8 @@ func TestNoQuorumBeforeCatchingUp(t *testing.T) {
 		for _, h := range others {
 			c.Kill(h)
 		}
-		if time.Sleep(time.Minute); warnings.count.Load() != 1 {
+		time.Sleep(time.Minute)
+		if warnings.count.Load() != 1 {
 			t.Errorf("%d warnings", warnings.count.Load())
 		}
 	})

@@ -165,7 +165,8 @@ func New(cfg Config) (*Node, error) {
 	n.rng.Rand = rand.New(rand.NewPCG(uint64(cfg.Identity.Node), uint64(cfg.Clock.Now().UnixNano())))
 	n.disk = stores.WatchDisk(cfg.FS, cfg.Dir, cfg.Name, cfg.Clock, cfg.Logger)
 	var err error
-	if n.cfg.FS, n.files, err = cfg.Identity.Files(n.disk.FS, cfg.Dir, cfg.Logger); err != nil {
+	n.cfg.FS, n.files, err = cfg.Identity.Files(n.disk.FS, cfg.Dir, cfg.Logger)
+	if err != nil {
 		return nil, err
 	}
 	n.tasks = base.NewTasks(context.Background(), cfg.Clock)
@@ -199,7 +200,10 @@ func (n *Node) initPeers() {
 	})
 	n.Table = peers.New(peers.Config{
 		Tasks: n.tasks, Self: n.ID(), Life: n.rng.Uint64(), Calls: n.calls,
-		News: func() { n.ReconcileLed(); n.env.Balancer.Soon() },
+		News: func() {
+			n.ReconcileLed()
+			n.env.Balancer.Soon()
+		},
 	})
 	n.clocks = peers.NewClocks(peers.ClocksConfig{
 		Tasks: n.tasks, Logger: cfg.Logger, Calls: n.calls, Peers: n.Table, Clustered: cfg.Cluster != "",

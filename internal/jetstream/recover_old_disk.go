@@ -95,7 +95,8 @@ func (n *Node) noteLoss(gaps map[base.GroupID]uint64, why error) {
 	n.cfg.Logger.Errorf("%v", why)
 	n.setBack.mu.Lock()
 	defer n.setBack.mu.Unlock()
-	if n.setBack.at = n.cfg.Clock.Elapsed(); len(n.setBack.losses) < maxLosses {
+	n.setBack.at = n.cfg.Clock.Elapsed()
+	if len(n.setBack.losses) < maxLosses {
 		n.setBack.losses = append(n.setBack.losses, why)
 	}
 	for id, seqs := range gaps {

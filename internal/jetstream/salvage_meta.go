@@ -210,7 +210,8 @@ func (s *salvager) loggedConfig(id msgstore.StoreID) (cfg *api.StreamConfig, acc
 			return nil, "", readErr
 		}
 		for _, e := range entries {
-			if first++; len(e.Data) == 0 || e.GetType() != 0 {
+			first++
+			if len(e.Data) == 0 || e.GetType() != 0 {
 				continue
 			}
 			made, in, err := groupstate.Configured(e.Data)

@@ -101,7 +101,8 @@ func parse(t *testing.T, name string) *sourceFile {
 		t.Fatal(err)
 	}
 	f := &sourceFile{path: filepath.ToSlash(rel), text: text, fset: token.NewFileSet(), imports: map[string]string{}}
-	if f.dir = path.Dir(f.path); f.dir == "." {
+	f.dir = path.Dir(f.path)
+	if f.dir == "." {
 		f.dir = ""
 	}
 	f.test = strings.HasSuffix(f.path, "_test.go") || strings.HasSuffix(f.dir, "test")

@@ -27,7 +27,8 @@ type SenderNumber struct {
 // Mark sets Msg.Sender.
 func (s *SenderNumber) Mark(m *Msg) {
 	s.acks = s.acks || len(m.Header) > 0 && bytes.Contains(m.Header, ackHeader)
-	if m.Sender = 0; s.acks {
+	m.Sender = 0
+	if s.acks {
 		m.Sender = uint32(s.ID)
 	}
 }

@@ -202,7 +202,8 @@ func TestChangingLinks(t *testing.T) {
 			var err error
 			for step := 0; step < 200 && err == nil; step++ {
 				x.log = append(x.log, x.one())
-				if names := slices.Sorted(maps.Keys(x.servers)); x.rand.IntN(3) == 0 {
+				names := slices.Sorted(maps.Keys(x.servers))
+				if x.rand.IntN(3) == 0 {
 					err = x.publishes(names[x.rand.IntN(len(names))], x.subject(), false)
 				}
 				if step%40 == 39 && err == nil {

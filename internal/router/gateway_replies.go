@@ -169,7 +169,8 @@ func (r *Router) answer(subs *accountSubs, from *Source, m *Msg, marked string) 
 	out := rerouted(m, []byte(marked))
 	cluster, _, _, _ := splitMark(out.Route())
 	to := *from
-	if to.answered = r.gateways.Gateway(cluster); to.answered == nil {
+	to.answered = r.gateways.Gateway(cluster)
+	if to.answered == nil {
 		// This server's hub may have a gateway to that cluster.
 		if n := r.forwardMarked(subs, from, out); n > 0 {
 			return n

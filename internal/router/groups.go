@@ -47,7 +47,8 @@ func (r *Router) chooseMember(here []*Sub, there []*peerInterest, from *Source, 
 		return true, nil
 	}
 	if elsewhere > 0 {
-		if at -= len(here); at < 0 { // no member here took it
+		at -= len(here)
+		if at < 0 { // no member here took it
 			at = r.random.IntN(elsewhere)
 		}
 		return false, memberAt(there, from, m, inCluster, at)
@@ -93,7 +94,8 @@ func memberAt(there []*peerInterest, from *Source, m *Msg, t tier, at int) (last
 	for _, in := range there {
 		if in.tier() == t && from.mayGet(in, m) {
 			last = in.peer
-			if at -= int(in.count.Load()); at < 0 {
+			at -= int(in.count.Load())
+			if at < 0 {
 				break
 			}
 		}
@@ -155,7 +157,8 @@ func (in *Inbound) DeliverToGroups(account []byte, m *Msg, queues []string, atte
 // queue groups.
 func (in *Inbound) Returned(account []byte, m *Msg, queues []string, attempt int) {
 	subs, from := in.subsOf(account), in.from
-	if from.returned, from.cluster, queues = readEntry(queues); len(queues) == 0 {
+	from.returned, from.cluster, queues = readEntry(queues)
+	if len(queues) == 0 {
 		return // an older peer returned only the entry, and has served all real groups
 	}
 	from.entry = entryOf(from.returned, from.cluster)

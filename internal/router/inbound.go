@@ -51,7 +51,8 @@ func (in *Inbound) Deliver(account []byte, m *Msg, queues []string) {
 	r.leaders.answered(m)
 	r.rememberMark(subs, m)
 	if len(m.Header) > 0 {
-		if from.trace = r.BeginTrace(subs.name, &from, m); from.trace != nil {
+		from.trace = r.BeginTrace(subs.name, &from, m)
+		if from.trace != nil {
 			defer from.trace.End()
 		}
 	}
@@ -130,7 +131,8 @@ func leadsElsewhere(here []*Sub, there []*peerInterest) bool {
 // named cluster.
 func (in *Inbound) DeliverFromLeaf(cluster string, account []byte, m *Msg, queues []string) {
 	before := in.from
-	if in.from.cluster = cluster; cluster != "" {
+	in.from.cluster = cluster
+	if cluster != "" {
 		in.from.entry = entryOf(in.from.kind, cluster)
 	}
 	in.Deliver(account, m, queues)

@@ -125,7 +125,8 @@ func (r *Router) replayLocked(l *interestListener) {
 type members struct{ near, far int }
 
 func (in *peerInterest) members() members {
-	if n := int(in.count.Load()); in.isNear() {
+	n := int(in.count.Load())
+	if in.isNear() {
 		return members{near: n}
 	} else {
 		return members{far: n}

@@ -194,7 +194,8 @@ func (r *Router) deliverLate(subs *accountSubs, subj string) {
 	if !ok {
 		return
 	}
-	if r.late.subscribed.Add(1); r.late.count.Load() == 0 {
+	r.late.subscribed.Add(1)
+	if r.late.count.Load() == 0 {
 		return
 	}
 	for _, a := range r.late.claim(inbox{subs.name, tokens}, subj) {
@@ -209,14 +210,16 @@ func (l *lateAnswers) claim(at inbox, subj string) []*lateAnswer {
 	l.forgetLocked(l.clock.Now())
 	var claimed, rest []*lateAnswer
 	for _, a := range l.held[at] {
-		if a.taken = subject.MatchBytes(a.msg.Subject, subj); a.taken {
+		a.taken = subject.MatchBytes(a.msg.Subject, subj)
+		if a.taken {
 			claimed = append(claimed, a)
 		} else {
 			rest = append(rest, a)
 		}
 	}
 	l.count.Add(-int32(len(claimed)))
-	if l.held[at] = rest; len(rest) == 0 {
+	l.held[at] = rest
+	if len(rest) == 0 {
 		delete(l.held, at)
 	}
 	return claimed

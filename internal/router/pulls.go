@@ -114,7 +114,8 @@ func (x *pullInboxes) sweepLocked() {
 			}
 			return p.goneFor > 1
 		})
-		if x.all[key] = list; len(list) == 0 {
+		x.all[key] = list
+		if len(list) == 0 {
 			delete(x.all, key)
 		}
 	}

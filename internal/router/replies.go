@@ -75,7 +75,8 @@ func (p *replies) add(e *replyRoute) string {
 	defer p.mu.Unlock()
 	for len(p.ending) > 0 && (len(p.ending) >= maxReplies || !p.ending[0].until.After(now)) {
 		first := p.ending[0]
-		if p.removeLocked(first); first.until.After(now) {
+		p.removeLocked(first)
+		if first.until.After(now) {
 			first.latency.abandon()
 		}
 	}

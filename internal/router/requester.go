@@ -27,7 +27,8 @@ type Requester struct {
 // empty prefix stands for a new one below _INBOX. The caller must close the Requester.
 func (r *Router) NewRequester(acc *account.Account, prefix string) (q *Requester, err error) {
 	q = &Requester{router: r, account: acc, prefix: cmp.Or(prefix, "_INBOX."+nuid.Next()+"."), inboxes: make(map[string]*Inbox)}
-	if q.sub, err = r.Subscribe(acc, q.prefix+"*", "", q.answered, SubOptions{}); err != nil {
+	q.sub, err = r.Subscribe(acc, q.prefix+"*", "", q.answered, SubOptions{})
+	if err != nil {
 		return nil, err
 	}
 	return q, nil

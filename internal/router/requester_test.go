@@ -38,7 +38,8 @@ func TestRequester(t *testing.T) {
 	if _, err := q.Request(ctx, Requesting, &Msg{Subject: []byte("silent")}); err != io.EOF {
 		t.Errorf("a request without an answer ends with %v", err)
 	}
-	if q.Close(); len(q.inboxes) > 0 || r.HasInterest(acc, string(replies[0])) {
+	q.Close()
+	if len(q.inboxes) > 0 || r.HasInterest(acc, string(replies[0])) {
 		t.Errorf("%d inboxes or the subscription are left", len(q.inboxes))
 	}
 }

@@ -136,7 +136,8 @@ func (r *Router) subsOf(acc *account.Account) *accountSubs {
 		subs = r.namedLocked(acc.Name())
 		base.Put(&r.recent, acc, subs)
 	}
-	if r.searched++; r.searched > len(*r.accounts.Load()) {
+	r.searched++
+	if r.searched > len(*r.accounts.Load()) {
 		r.mergeRecentLocked()
 	}
 	return subs

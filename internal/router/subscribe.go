@@ -77,7 +77,8 @@ func (r *Router) insert(acc *account.Account, s *Sub) error {
 func (r *Router) SetRank(s *Sub, rank int32) {
 	r.interestMu.Lock()
 	defer r.interestMu.Unlock()
-	if before := s.weight(); !s.closed.Load() {
+	before := s.weight()
+	if !s.closed.Load() {
 		s.rank.Store(rank)
 		r.changeInterestLocked(s, s.weight()-before)
 	}

@@ -53,7 +53,8 @@ func TestServersThatRanAloneFormCluster(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if c.Servers[i], err = server.New(cfg, noErrors{t: t}, c.Machine(i)); err != nil {
+				c.Servers[i], err = server.New(cfg, noErrors{t: t}, c.Machine(i))
+				if err != nil {
 					t.Fatal(err)
 				}
 				t.Cleanup(c.Servers[i].Shutdown)

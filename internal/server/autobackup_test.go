@@ -104,7 +104,8 @@ func startSaved(t *testing.T) *saved {
 		t.Fatal(err)
 	}
 	t.Cleanup(nc.Close)
-	if s.js, err = jetstream.New(nc); err != nil {
+	s.js, err = jetstream.New(nc)
+	if err != nil {
 		t.Fatal(err)
 	}
 	cfg := jetstream.StreamConfig{Name: "S", Subjects: []string{"s.>"}, Replicas: 3}

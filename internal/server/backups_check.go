@@ -22,7 +22,8 @@ func (c *bucketCheck) begin(check func(context.Context)) {
 	if c.cancel != nil {
 		c.cancel()
 	}
-	if c.cancel = nil; check != nil {
+	c.cancel = nil
+	if check != nil {
 		var ctx context.Context
 		ctx, c.cancel = context.WithCancel(context.Background())
 		c.runs.Go(func() { check(ctx) })

@@ -357,7 +357,8 @@ func (x *misuse) asLeaf(t *testing.T, text string) {
 	fmt.Fprintf(nc, "CONNECT {\"user\":\"leaf\",\"pass\":\"pw\",\"name\":%q,\"server_id\":%[1]q,\"headers\":true}\r\n%sPING\r\n", x.newName(), text)
 	for got, buf := "", make([]byte, 4096); !strings.Contains(got, "PONG\r\n"); {
 		n, err := nc.Read(buf)
-		if got += string(buf[:n]); err != nil {
+		got += string(buf[:n])
+		if err != nil {
 			t.Fatalf("%v after %q", err, got)
 		}
 	}

@@ -359,7 +359,8 @@ func testSystemRequests(t *testing.T, x *superCluster) {
 				t.Errorf("%s counts %d servers", answer.Server.Name, answer.Statsz.Active)
 			}
 		}
-		if slices.Sort(names); !slices.Equal(names, want) {
+		slices.Sort(names)
+		if !slices.Equal(names, want) {
 			t.Errorf("%s: %v answer", filter, names)
 		}
 	}

@@ -60,7 +60,8 @@ func openGate(t *testing.T, text string) *gate {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if g.Server, err = server.New(cfg, g.log, servertest.Machine(t)); err != nil {
+	g.Server, err = server.New(cfg, g.log, servertest.Machine(t))
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(g.Shutdown)

@@ -33,7 +33,8 @@ func getsOnly(t *testing.T, from *nats.Conn, sub *nats.Subscription, subjects, w
 		if string(m.Data) == hello { // a late probe from reaches
 			continue
 		}
-		if got = append(got, m.Subject); m.Subject == subjects[len(subjects)-1] {
+		got = append(got, m.Subject)
+		if m.Subject == subjects[len(subjects)-1] {
 			break
 		}
 	}

@@ -36,7 +36,8 @@ func TestClusterGetsTLSWhileItRuns(t *testing.T) {
 			t.Helper()
 			_, js := c.Connect(i)
 			ack, err := js.Publish(ctx, "s", nil)
-			if sent++; err != nil || ack.Sequence != sent {
+			sent++
+			if err != nil || ack.Sequence != sent {
 				t.Fatalf("message %d through n%d: %+v, %v", sent, i+1, ack, err)
 			}
 		}

@@ -46,7 +46,8 @@ func TestMetricsOfPublicDashboardsExist(t *testing.T) {
 					continue
 				}
 				name := fields[0]
-				if old, rest, _ := strings.Cut(name, "_"); prefix != "" {
+				old, rest, _ := strings.Cut(name, "_")
+				if prefix != "" {
 					name = replaced.Replace(old+"_") + rest
 				}
 				f := families[name]

@@ -25,7 +25,8 @@ func (s *Server) buildMonitoring() {
 	})
 	s.metrics = metrics.New(source.NewMetrics(s.seen(), s.monitor), s.clock, s.log)
 	s.monitor.Handle("/metrics", "Metrics", s.metrics)
-	if s.console = s.newConsole(); s.console != nil {
+	s.console = s.newConsole()
+	if s.console != nil {
 		s.monitor.Handle("/console/", "Console", s.console)
 	} else {
 		s.monitor.Handle("/console/", "", http.HandlerFunc(serveConsoleOff))

@@ -64,7 +64,8 @@ func TestOnlyTheServersUserReadsItsStore(t *testing.T) {
 			if err != nil || info.Size() == 0 { // lock files are empty
 				return err
 			}
-			if files++; info.Mode().Perm()&0o077 != 0 && runtime.GOOS != "windows" {
+			files++
+			if info.Mode().Perm()&0o077 != 0 && runtime.GOOS != "windows" {
 				t.Errorf("%s has the mode %v", path, info.Mode())
 			}
 			return nil

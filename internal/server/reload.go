@@ -75,7 +75,10 @@ func (s *Server) reload() error {
 		return errNoFile
 	}
 	var cfg *config.Config
-	err := panics.ContainRequest(s.log, func() (err error) { cfg, err = p.Load(); return err })
+	err := panics.ContainRequest(s.log, func() (err error) {
+		cfg, err = p.Load()
+		return err
+	})
 	if err != nil {
 		return err
 	}
@@ -111,15 +114,7 @@ func (s *Server) reload() error {
 	s.clients.Update(func(c *conn.Config) { configureClients(c, cfg) })
 	s.clients.UpdateTLS(cfg.TLS, cfg.AllowNonTLS)
 	s.revocations.replace(next)
-	s.webSocketTLS.Update(cfg.WebSocket.TLS)
-	s.updateGatewayTLS(&cfg.Gateway)
-	s.leaves.TLS().Update(cfg.LeafNodes.TLS)
-	s.leaves.Update()
-	s.leaves.Recheck()
-	s.mqttTLS.Update(cfg.MQTT.TLS)
-	if s.mqtt != nil {
-		s.mqtt.Update(&cfg.MQTT)
-	}
+	s.updateOtherPorts(cfg)
 	s.warnOfCertificates(true)
 	s.clients.Recheck()
 	s.checkBucket(old)
@@ -134,6 +129,19 @@ func (s *Server) reload() error {
 	}
 	s.log.Noticef("Reloaded server configuration (%s)", cfg.Digest)
 	return nil
+}
+
+// updateOtherPorts applies a configuration to WebSocket, gateways, leaf nodes and MQTT.
+func (s *Server) updateOtherPorts(cfg *config.Config) {
+	s.webSocketTLS.Update(cfg.WebSocket.TLS)
+	s.updateGatewayTLS(&cfg.Gateway)
+	s.leaves.TLS().Update(cfg.LeafNodes.TLS)
+	s.leaves.Update()
+	s.leaves.Recheck()
+	s.mqttTLS.Update(cfg.MQTT.TLS)
+	if s.mqtt != nil {
+		s.mqtt.Update(&cfg.MQTT)
+	}
 }
 
 // updateAccounts changes the process and the accounts, or neither.

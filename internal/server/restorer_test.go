@@ -42,7 +42,8 @@ func newBucket(r *servertest.APICluster) *bucketOf {
 	r.T.Helper()
 	b := &bucketOf{r: r, Bucket: buckettest.New(base.SystemClock, 1), read: func(string) {}}
 	var err error
-	if b.Store, err = offsite.Open(b, ""); err != nil {
+	b.Store, err = offsite.Open(b, "")
+	if err != nil {
 		r.T.Fatal(err)
 	}
 	return b

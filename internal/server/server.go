@@ -133,11 +133,10 @@ func New(cfg *config.Config, log base.Logger, on Machine) (*Server, error) {
 		s.name = s.id
 	}
 	s.revocations.clock, s.takeovers.server = s.clock, s
-	s.tls = s.revocations.newPeerTLS(cfg.TLS, ocsp.Client)
-	s.webSocketTLS = s.revocations.newPeerTLS(cfg.WebSocket.TLS, ocsp.Client)
-	s.mqttTLS = s.revocations.newPeerTLS(cfg.MQTT.TLS, ocsp.Client)
+	s.buildClientTLS(cfg)
 	s.adopt(cfg)
-	if s.accounts, err = account.NewRegistry(cfg); err != nil {
+	s.accounts, err = account.NewRegistry(cfg)
+	if err != nil {
 		return nil, err
 	}
 	s.accounts.CheckCertificates(s.revocations.checkCarried)
@@ -186,6 +185,12 @@ func New(cfg *config.Config, log base.Logger, on Machine) (*Server, error) {
 	}
 	s.serveTraces()
 	return s, nil
+}
+
+func (s *Server) buildClientTLS(cfg *config.Config) {
+	s.tls = s.revocations.newPeerTLS(cfg.TLS, ocsp.Client)
+	s.webSocketTLS = s.revocations.newPeerTLS(cfg.WebSocket.TLS, ocsp.Client)
+	s.mqttTLS = s.revocations.newPeerTLS(cfg.MQTT.TLS, ocsp.Client)
 }
 
 func randomSeed() uint64 {

@@ -85,7 +85,8 @@ func TestLastServerStopsAtOnce(t *testing.T) {
 		}
 		basetest.Until(t, "the answer waits for its requestor", func() bool { return s.Router().WaitingAnswers() > 0 })
 		began := time.Now()
-		if s.Shutdown(); time.Since(began) >= router.Away {
+		s.Shutdown()
+		if time.Since(began) >= router.Away {
 			t.Errorf("it took %v", time.Since(began))
 		}
 	})

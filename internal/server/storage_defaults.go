@@ -69,11 +69,13 @@ func (c *capacity) grow() bool {
 	if err != nil || !c.measured {
 		return false
 	}
-	if c.free = min(c.free, disk.AvailBytes); disk.AvailBytes-c.free <= uint64(c.store/4) {
+	c.free = min(c.free, disk.AvailBytes)
+	if disk.AvailBytes-c.free <= uint64(c.store/4) {
 		return false
 	}
 	var store int64
-	if _, store, c.free = c.at.measureCapacity(); store-c.store <= c.store/8 {
+	_, store, c.free = c.at.measureCapacity()
+	if store-c.store <= c.store/8 {
 		return false
 	}
 	c.store = store

@@ -50,7 +50,8 @@ func TestDefaultStoreGrowsWithTheDisk(t *testing.T) {
 		disk.free.Store(100 << 30)
 		basetest.Until(t, "streams may use the new room", func() bool { return s.Node().Room().MaxStore > 70<<30 })
 		disk.free.Store(1 << 30)
-		if time.Sleep(time.Minute); s.Node().Room().MaxStore < 70<<30 {
+		time.Sleep(time.Minute)
+		if s.Node().Room().MaxStore < 70<<30 {
 			t.Errorf("the limit has shrunk to %d", s.Node().Room().MaxStore)
 		}
 	})

@@ -424,7 +424,8 @@ func TestStreamMovesToAnotherClusterUnderLoad(t *testing.T) {
 			if err != nil {
 				t.Fatalf("message %d: %v", seq, err)
 			}
-			if stored[string(m.Data)]++; stored[string(m.Data)] > 1 {
+			stored[string(m.Data)]++
+			if stored[string(m.Data)] > 1 {
 				t.Errorf("%q is stored twice", m.Data)
 			}
 		}

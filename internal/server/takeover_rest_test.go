@@ -212,7 +212,8 @@ func TestSecondTakeover(t *testing.T) {
 				t.Fatal(err)
 			}
 			s.Shutdown()
-			if now := time.Now().Format(time.RFC3339Nano); tc.older {
+			now := time.Now().Format(time.RFC3339Nano)
+			if tc.older {
 				mark := fmt.Sprintf(`{"from":%q,"begun":%q,"ended":%[2]q,"changed":%[2]q}`, filepath.Join(s.dir, "jetstream"), now)
 				if err := os.WriteFile(filepath.Join(s.dir, "weir/takeover.json"), []byte(mark), 0o600); err != nil {
 					t.Fatal(err)

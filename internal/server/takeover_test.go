@@ -84,7 +84,8 @@ func (s *successor) startWith(text string) {
 		s.t.Fatal(err)
 	}
 	s.log = &servertest.LogLines{}
-	if s.Server, err = server.New(cfg, s.log, servertest.Machine(s.t)); err != nil {
+	s.Server, err = server.New(cfg, s.log, servertest.Machine(s.t))
+	if err != nil {
 		s.t.Fatal(err)
 	}
 	s.t.Cleanup(s.Shutdown)
@@ -96,7 +97,8 @@ func (s *successor) startWith(text string) {
 		s.t.Fatal(err)
 	}
 	s.t.Cleanup(nc.Close)
-	if s.js, err = jetstream.New(nc); err != nil {
+	s.js, err = jetstream.New(nc)
+	if err != nil {
 		s.t.Fatal(err)
 	}
 }

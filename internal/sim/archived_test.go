@@ -158,7 +158,8 @@ func (a *archived) chunk(b *backup, m *message) func() {
 	code, _, isStatus := wire.Status(m.Header)
 	switch {
 	case isStatus:
-		if b.over = true; code == 204 {
+		b.over = true
+		if code == 204 {
 			a.last = b
 		}
 		a.world.logf("backup %d ends with %d, %d chunks", b.number, code, len(b.chunks))
@@ -202,14 +203,17 @@ func (a *archived) goOn(r *restoring, kind string, body []byte) func() {
 			a.say(r.of, apiPrefix+"STREAM.RESTORE.ZR", inbox, api.StreamRestoreRequest{Config: cfg, State: *r.from.told.State})
 		}
 	case "ready":
-		if r.to = answer.DeliverSubject; answer.Error != nil {
+		r.to = answer.DeliverSubject
+		if answer.Error != nil {
 			a.world.logf("restore %d: %v", r.number, answer.Error)
 			a.work = nil
 			return nil
 		}
 	case "chunk":
-		if r.next++; r.next > len(r.from.chunks) {
-			if a.work = nil; answer.Error == nil {
+		r.next++
+		if r.next > len(r.from.chunks) {
+			a.work = nil
+			if answer.Error == nil {
 				a.holds = r.from
 			}
 			a.world.logf("restore %d of backup %d: %v", r.number, r.from.number, answer.Error)

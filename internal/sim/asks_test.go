@@ -27,7 +27,8 @@ func (h *history) prepare() {
 	for _, k := range h.world.drawKinds() {
 		c := &k.config
 		c.Name = k.name
-		if c.Durable = k.name; k.brief {
+		c.Durable = k.name
+		if k.brief {
 			c.Durable = ""
 		}
 		if c.AckPolicy == "" {

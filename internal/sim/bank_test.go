@@ -212,7 +212,8 @@ func (b *bank) check() {
 			payment, balance := b.read(&list[i])
 			sum += balance - balances[list[i].Subject]
 			balances[list[i].Subject] = balance
-			if booked[payment]++; i%2 == 1 && sum != 0 {
+			booked[payment]++
+			if i%2 == 1 && sum != 0 {
 				b.world.fail("%s: the sum is %d behind message %d", n.name, sum, list[i].Seq)
 			}
 		}

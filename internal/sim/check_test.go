@@ -126,7 +126,8 @@ func (c *checker) lookAtStream(n *node, s *replica.Stream, where string) {
 	life := 0
 	if i := slices.IndexFunc(c.world.holdings, func(h *holding) bool { return h.config.Name == s.Name() }); i >= 0 {
 		h := c.world.holdings[i]
-		if life = h.losses; h.lost {
+		life = h.losses
+		if h.lost {
 			return // the group may or may not have started over
 		}
 	}

@@ -49,7 +49,8 @@ func (w *world) connectWith(conn net.Conn, options map[string]any, mayEnd func()
 	c.send("CONNECT %s\r\n", base.JSON(options))
 	w.background.Go(c.write)
 	w.background.Go(func() {
-		if err := c.read(); !c.closed.Load() && !mayEnd() {
+		err := c.read()
+		if !c.closed.Load() && !mayEnd() {
 			w.fail("a client's connection ends: %v", err)
 		}
 		c.close()

@@ -43,7 +43,8 @@ func TestListsWaitForSlowDisks(t *testing.T) {
 			var info *api.ConsumerInfo
 			if round%2 == 0 {
 				var list api.ConsumerListResponse
-				if p.answerWithin("$JS.API.CONSUMER.LIST."+streamName, &list); list.Error == nil {
+				p.answerWithin("$JS.API.CONSUMER.LIST."+streamName, &list)
+				if list.Error == nil {
 					info = list.Consumers[round%3]
 				}
 			} else {
@@ -54,7 +55,8 @@ func TestListsWaitForSlowDisks(t *testing.T) {
 			if info == nil {
 				continue
 			}
-			if answered++; info.Delivered.Stream < received {
+			answered++
+			if info.Delivered.Stream < received {
 				p.t.Errorf("round %d: %s has delivered %d messages, and the client has received %d", round, name, info.Delivered.Stream, received)
 			}
 		}

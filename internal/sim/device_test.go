@@ -114,7 +114,8 @@ func (d *device) leave(link *deviceLink, closes bool, why string) {
 	}
 	d.fleet.world.logf("%s leaves %s, and closes the connection: %t: %s", link.name, link.node.name, closes, why)
 	link.ended, link.closed = now(), closes
-	if link.conn.SetReadDeadline(now()); closes {
+	link.conn.SetReadDeadline(now())
+	if closes {
 		link.conn.Close()
 	}
 }

@@ -109,7 +109,8 @@ func (f *fleet) received(d *device, link *deviceLink, p *packet.Publish) {
 	if f.world.options.Debug {
 		f.world.logf("%s receives %s with QoS %d and identifier %d", link.name, m.text, p.QoS, p.ID)
 	}
-	if m.received++; m.qos == 2 && m.received > 1 {
+	m.received++
+	if m.qos == 2 && m.received > 1 {
 		f.world.fail("%s receives %s with QoS 2 again, with identifier %d", link.name, m.text, p.ID)
 	}
 }

@@ -274,7 +274,8 @@ func (h *jobHistory) checkEnds(letters []msg.Message, bySeq map[uint64][]*attemp
 	}
 	for _, list := range bySeq {
 		if a := list[0]; slices.ContainsFunc(list, func(a *attempt) bool { return a.confirmed != notYet }) {
-			if ends[a.job]++; a.seq != last[a.job] {
+			ends[a.job]++
+			if a.seq != last[a.job] {
 				h.fail("a job is sent back whose ack was confirmed: %v", list)
 			}
 		}
@@ -335,7 +336,8 @@ func (h *jobHistory) checkLetter(header []byte, bySeq map[uint64][]*attempt) {
 func (h *jobHistory) checkOthers() {
 	got := make([]bool, len(h.jobs))
 	for _, a := range h.others {
-		if got[a.job] = true; a.returned || a.seq != h.jobs[a.job].seq {
+		got[a.job] = true
+		if a.returned || a.seq != h.jobs[a.job].seq {
 			h.fail("the second consumer gets a letter that was sent back: %v of %+v", a, h.jobs[a.job])
 		}
 	}
@@ -349,12 +351,14 @@ func (h *jobHistory) checkOthers() {
 func (h *jobHistory) checkCoverage(bySeq map[uint64][]*attempt) {
 	var retries, returned, dropped, early int
 	for _, list := range bySeq {
-		if retries += len(list) - 1; list[0].returned {
+		retries += len(list) - 1
+		if list[0].returned {
 			returned++
 		}
 		for i, a := range list[:len(list)-1] {
 			if a.word == "" && len(a.conns) == 1 && h.dropped(a) < a.at+h.ackWait/4 {
-				if dropped++; list[i+1].at < a.at+h.ackWait {
+				dropped++
+				if list[i+1].at < a.at+h.ackWait {
 					early++
 				}
 			}

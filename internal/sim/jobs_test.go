@@ -87,7 +87,8 @@ func drawJobRules(w *world) jobRules {
 		r.perSecond = 25
 	}
 	r.priorities = has()
-	if r.fair = has(); r.fair && has() {
+	r.fair = has()
+	if r.fair && has() {
 		r.tenantInFlight = 3
 	}
 	if r.fair && has() {
@@ -296,7 +297,8 @@ func (j *jobs) disconnect(x *jobWorker) {
 	j.world.logf("%s disconnects from %s", x.name, x.node.name)
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.closed[x.id] = j.now(); j.rand.IntN(4) > 0 {
+	j.closed[x.id] = j.now()
+	if j.rand.IntN(4) > 0 {
 		x.todo = nil
 	}
 	x.conn.close()

@@ -71,7 +71,8 @@ func newEdge(w *world) side {
 		return &api.StreamSource{Name: name, External: &api.ExternalStream{APIPrefix: domainPrefix(domain)}}
 	}
 	e.localPrices.Subjects, e.localPrices.Mirror = nil, from(hubDomain, e.prices.Name)
-	if e.allSales.Subjects = nil; w.chance(50) {
+	e.allSales.Subjects = nil
+	if w.chance(50) {
 		e.sales.Retention, e.allSales.Sources = api.WorkQueueRetention, []*api.StreamSource{from(edgeDomain, e.sales.Name)}
 	} else {
 		e.allSales.Mirror = from(edgeDomain, e.sales.Name)
@@ -87,7 +88,8 @@ func (e *edge) streams() []api.StreamConfig { return []api.StreamConfig{e.prices
 func (e *edge) step(n *node) {
 	u := &e.priceSetter
 	if e.world.chance(60) {
-		if u = &e.seller; e.world.leaf.runs() {
+		u = &e.seller
+		if e.world.leaf.runs() {
 			n = e.world.leaf
 		}
 	}

@@ -159,7 +159,8 @@ func (l *leaving) unsettled(n *node) (left string) {
 		known := false
 		l.world.eachReplica(l.stream.Name, func(_ *node, s *replica.Stream) {
 			info := s.ConsumerInfo(c.Name)
-			if known = known || info != nil; info != nil && (info.NumPending > 0 || info.NumAckPending > 0) {
+			known = known || info != nil
+			if info != nil && (info.NumPending > 0 || info.NumAckPending > 0) {
 				left = fmt.Sprintf("%s has %d messages to come and %d acks pending", c.Name, info.NumPending, info.NumAckPending)
 			}
 		})

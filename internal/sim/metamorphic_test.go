@@ -160,7 +160,8 @@ func (p *player) playAll(list []operation) (seen []string) {
 		sleep(p.slot.Sub(now()))
 		seen = append(seen, p.play(o))
 		began := p.slot
-		if p.slot = p.slot.Add(slotTime + o.takes); o.unsettles {
+		p.slot = p.slot.Add(slotTime + o.takes)
+		if o.unsettles {
 			p.gap(began, o.pick)
 		}
 	}

@@ -116,7 +116,8 @@ func (r *rollback) run() {
 			r.work()
 		}
 	}
-	if others := r.shuffled(); r.chance(70) {
+	others := r.shuffled()
+	if r.chance(70) {
 		if i := slices.IndexFunc(others, func(n *node) bool { return n != back[0] }); others[i].up() {
 			r.kill(others[i]) // this server misses the following work
 		}
@@ -134,10 +135,14 @@ func (r *rollback) run() {
 		if n.up() {
 			continue
 		}
-		if r.start(n); together {
+		r.start(n)
+		if together {
 			sleep(r.between(0, 100*time.Millisecond))
-		} else if sleep(r.between(2*time.Second, 8*time.Second)); len(r.upNodes()) == 2 {
-			r.work()
+		} else {
+			sleep(r.between(2*time.Second, 8*time.Second))
+			if len(r.upNodes()) == 2 {
+				r.work()
+			}
 		}
 	}
 	r.awaitHealth()
@@ -187,7 +192,8 @@ func (r *rollback) copyDisk(n *node) {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	if r.copies[n] = (diskCopy{fs, held}); stopped {
+	r.copies[n] = diskCopy{fs, held}
+	if stopped {
 		r.start(r.nodes...)
 		r.awaitHealth()
 	}
@@ -278,7 +284,8 @@ func (r *rollback) work() {
 		}
 	}
 	if len(r.tenants) > 0 && r.chance(50) {
-		if s := r.tenants[r.rand.IntN(len(r.tenants))]; r.chance(70) {
+		s := r.tenants[r.rand.IntN(len(r.tenants))]
+		if r.chance(70) {
 			r.configure("UPDATE", s)
 		} else {
 			r.fates[s].deleted = true
@@ -340,7 +347,8 @@ func (r *rollback) held(n *node) map[string]bool {
 			r.t.Fatal(err)
 		}
 		err = image.Messages(func(m *msg.Message) error {
-			if all[string(m.Data)] = true; !strings.HasPrefix(string(m.Data), tenantStream{s.Account(), s.Name()}.prefix()) {
+			all[string(m.Data)] = true
+			if !strings.HasPrefix(string(m.Data), tenantStream{s.Account(), s.Name()}.prefix()) {
 				r.fail("%s: stream %s > %s has the foreign message %s", n.name, s.Account(), s.Name(), m.Data)
 			}
 			return nil

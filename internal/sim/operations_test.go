@@ -68,7 +68,8 @@ func choose[T any](g *operations, values ...T) T { return values[g.rand.IntN(len
 
 func (g *operations) next() operation {
 	if g.sealed > 0 {
-		if g.sealed--; g.sealed == 0 {
+		g.sealed--
+		if g.sealed == 0 {
 			return g.remove("S")
 		}
 	}
@@ -121,7 +122,8 @@ func (g *operations) backup() operation {
 			return
 		}
 		var deleted api.Response
-		if p.api("STREAM.DELETE.S", nil, &deleted); deleted.Error != nil {
+		p.api("STREAM.DELETE.S", nil, &deleted)
+		if deleted.Error != nil {
 			p.note(fmt.Sprint("delete: ", deleted.Error))
 		}
 		p.restore(a)
@@ -185,7 +187,8 @@ func (g *operations) withLimits(subject string) operation {
 	c.Discard, c.DiscardNewPer = choose(g, api.DiscardOld, api.DiscardOld, api.DiscardNew), g.oneIn(5)
 	c.AllowRollup, c.DenyDelete, c.DenyPurge = g.oneIn(2), g.oneIn(10), g.oneIn(10)
 	c.MaxMsgSize = choose(g, int32(-1), -1, 40)
-	if c.SubjectDeleteMarkerTTL = 0; c.AllowMsgTTL && g.oneIn(3) {
+	c.SubjectDeleteMarkerTTL = 0
+	if c.AllowMsgTTL && g.oneIn(3) {
 		c.SubjectDeleteMarkerTTL, c.AllowRollup = 4*time.Second, true
 	}
 	return g.ask(subject, *c)

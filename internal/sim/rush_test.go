@@ -54,7 +54,8 @@ func (r *rush) step(n *node) {
 		r.pull(n, 2)
 		sleep(4 * time.Millisecond)
 	}
-	if r.pull(n, 5); w.options.Faults && w.chance(50) {
+	r.pull(n, 5)
+	if w.options.Faults && w.chance(50) {
 		w.fault()
 	}
 }
@@ -87,7 +88,8 @@ func (r *rush) unsettled(n *node) string {
 	left, exists := "", false
 	r.world.eachReplica(r.stream.Name, func(_ *node, s *replica.Stream) {
 		if info := s.ConsumerInfo(rushConsumer); info != nil {
-			if exists = true; info.NumPending > 0 || info.NumAckPending > 0 {
+			exists = true
+			if info.NumPending > 0 || info.NumAckPending > 0 {
 				left = fmt.Sprintf("%s has %d messages to come and %d acks pending", rushConsumer, info.NumPending, info.NumAckPending)
 			}
 		}

@@ -119,7 +119,8 @@ func (w *world) apart(cfg api.StreamConfig) string {
 		if s == nil {
 			continue
 		}
-		if replicas++; applied == 0 {
+		replicas++
+		if applied == 0 {
 			applied = s.Applied()
 		}
 		st := s.Group().Status()

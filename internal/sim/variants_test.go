@@ -72,12 +72,14 @@ func scale(p *player, pick uint64) {
 	p.replicas = map[int]int{1: 3, 3: 5, 5: 1}[p.replicas]
 	for _, name := range streamsOf {
 		var info api.StreamInfoResponse
-		if p.api("STREAM.INFO."+name, nil, &info); info.Error != nil {
+		p.api("STREAM.INFO."+name, nil, &info)
+		if info.Error != nil {
 			continue // there is none
 		}
 		info.Config.Replicas = p.replicas
 		var updated api.StreamInfoResponse
-		if p.api("STREAM.UPDATE."+name, info.Config, &updated); updated.Error != nil {
+		p.api("STREAM.UPDATE."+name, info.Config, &updated)
+		if updated.Error != nil {
 			p.world.fail("scale %s to %d: %v", name, p.replicas, updated.Error)
 		}
 	}

@@ -201,7 +201,8 @@ func firing(t *testing.T, engine *promql.Engine, expr, series string) time.Durat
 	for _, s := range result {
 		run, last := time.Duration(0), int64(-1)
 		for _, p := range s.Floats {
-			if run += step; last >= 0 && p.T != last+step.Milliseconds() {
+			run += step
+			if last >= 0 && p.T != last+step.Milliseconds() {
 				run = step
 			}
 			last, longest = p.T, max(longest, run)

@@ -147,7 +147,8 @@ func (x *Sight) Differ(t *testing.T, name string, got *Sight) {
 	wrong := 0
 	for seq, m := range x.Messages {
 		if got.Messages[seq] != m {
-			if wrong++; wrong < 5 {
+			wrong++
+			if wrong < 5 {
 				t.Errorf("%s: message %d is %q of %q", name, seq, got.Messages[seq], m)
 			}
 		}

@@ -135,7 +135,8 @@ func configureEntrances(c *config.Config) []configured {
 		e := &entrances[i]
 		list[i] = configured{entrance: e, carried: e.carrier.tls(c), tls: e.certificate.tls(c), single: e.login.single(c)}
 		for _, b := range e.noAuthUser {
-			if list[i].noAuthUser = b.ownNoAuthUser(c); list[i].noAuthUser != "" {
+			list[i].noAuthUser = b.ownNoAuthUser(c)
+			if list[i].noAuthUser != "" {
 				break
 			}
 		}

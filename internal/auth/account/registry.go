@@ -126,7 +126,8 @@ func (b *builder) build(cfg *config.Config) error {
 	if s := b.settings[global]; only && s.jetStream == nil && system != GlobalName && !cfg.Operator.Enabled() {
 		s.jetStream = config.UnlimitedJetStream()
 	}
-	if b.state.system = b.state.accounts[system]; b.state.system == nil {
+	b.state.system = b.state.accounts[system]
+	if b.state.system == nil {
 		b.state.system = b.account(system)
 	}
 	b.change(b.state.system).system = true
@@ -258,7 +259,8 @@ func (b *builder) noAuthUser(cfg *config.Config, global *Account) error {
 	s.open = len(s.users) == 0 && len(s.nkeys) == 0 && s.token == ""
 	s.required = !s.open && cfg.NoAuthUser == ""
 	if cfg.NoAuthUser != "" {
-		if s.noAuth = s.users[cfg.NoAuthUser]; s.noAuth == nil {
+		s.noAuth = s.users[cfg.NoAuthUser]
+		if s.noAuth == nil {
 			s.noAuth = s.nkeys[cfg.NoAuthUser]
 		}
 		if s.noAuth == nil {

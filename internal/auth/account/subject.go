@@ -67,7 +67,8 @@ func parseSubject(text string) (parts []subjectPart, ok bool) {
 		if !ok {
 			return nil, false
 		}
-		if values = append(values, kind+"="+value); end != '+' {
+		values = append(values, kind+"="+value)
+		if end != '+' {
 			parts, values = append(parts, newSubjectPart(values)), nil
 		}
 		text = after

@@ -181,7 +181,8 @@ func TestPrivateExport(t *testing.T) {
 		activation := jwt.NewActivationClaims(a.Public)
 		activation.ImportSubject, activation.ImportType = "news.>", jwt.Stream
 		activation.Expires = time.Now().Add(time.Hour).Unix()
-		if im.Token, err = activation.Encode(b.KeyPair); err != nil {
+		im.Token, err = activation.Encode(b.KeyPair)
+		if err != nil {
 			t.Fatal(err)
 		}
 		x.Push(a)

@@ -60,7 +60,8 @@ func TestLimitsByReplicas(t *testing.T) {
 				break
 			}
 		}
-		if expect("a full tier", err, 10002); n != 3 {
+		expect("a full tier", err, 10002)
+		if n != 3 {
 			t.Errorf("%d messages fit", n)
 		}
 		info, err := js.AccountInfo(ctx)

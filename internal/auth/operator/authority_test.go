@@ -42,7 +42,8 @@ func newWorld(t *testing.T, edit func(*jwt.OperatorClaims), change func(*Config)
 		edit(w.operator.Claims)
 	}
 	var err error
-	if w.accounts, err = account.NewRegistry(&config.Config{}); err != nil {
+	w.accounts, err = account.NewRegistry(&config.Config{})
+	if err != nil {
 		t.Fatal(err)
 	}
 	cfg := Config{

@@ -49,11 +49,13 @@ func (a *Authority) Authenticate(ctx context.Context, c *account.Credentials) (*
 func (a *Authority) authenticate(ctx context.Context, c *account.Credentials) (*account.User, error) {
 	in := &Login{Credentials: c, Token: c.JWT}
 	var err error
-	if in.Claims, err = jwt.DecodeUserClaims(c.JWT); config.IsPostQuantumError(err) {
+	in.Claims, err = jwt.DecodeUserClaims(c.JWT)
+	if config.IsPostQuantumError(err) {
 		return nil, refusal("The user JWT is signed with a post-quantum key, which this version does not support")
 	} else if err != nil {
 		in.Token = a.operator.Load().DefaultSentinel
-		if in.Claims, err = jwt.DecodeUserClaims(in.Token); err != nil {
+		in.Claims, err = jwt.DecodeUserClaims(in.Token)
+		if err != nil {
 			return nil, refusal("Authentication requires a user JWT")
 		}
 	}
@@ -183,7 +185,8 @@ func (a *Authority) standing(claims *jwt.UserClaims, l *loaded) (*standing, erro
 		}
 		return s, nil
 	}
-	if s.scope, _ = l.claims.SigningKeys.GetScope(claims.Issuer); s.scope == nil {
+	s.scope, _ = l.claims.SigningKeys.GetScope(claims.Issuer)
+	if s.scope == nil {
 		return s, nil
 	}
 	if err := s.scope.ValidateScopedSigner(claims); err != nil {
@@ -196,10 +199,12 @@ func (a *Authority) standing(claims *jwt.UserClaims, l *loaded) (*standing, erro
 	s.limits = template.Template
 	w := words{claims, l.claims}
 	var err error
-	if s.limits.Pub, err = w.fill(template.Template.Pub); err != nil {
+	s.limits.Pub, err = w.fill(template.Template.Pub)
+	if err != nil {
 		return nil, err
 	}
-	if s.limits.Sub, err = w.fill(template.Template.Sub); err != nil {
+	s.limits.Sub, err = w.fill(template.Template.Sub)
+	if err != nil {
 		return nil, err
 	}
 	return s, nil

@@ -19,7 +19,8 @@ func (w *world) reissue(a *operatortest.Account, u *operatortest.User) *operator
 		w.t.Fatal(err)
 	}
 	again := *u
-	if again.Token, err = claims.Encode(a.KeyPair); err != nil {
+	again.Token, err = claims.Encode(a.KeyPair)
+	if err != nil {
 		w.t.Fatal(err)
 	}
 	return &again

@@ -89,7 +89,8 @@ func openDirectory(fs vfs.FS, clock base.Clock, log base.Logger, cfg *config.Res
 			}
 		}
 	}
-	if d.deleted, err = readTombstones(fs, fs.PathJoin(d.path, tombstoneFile)); err != nil {
+	d.deleted, err = readTombstones(fs, fs.PathJoin(d.path, tombstoneFile))
+	if err != nil {
 		return nil, err
 	}
 	_, _, err = d.scanLocked()
@@ -307,7 +308,8 @@ func (d *directory) page(req *syncRequest) (*syncAnswer, error) {
 		if key <= req.After {
 			continue
 		}
-		if answer.More = size >= syncPage; answer.More {
+		answer.More = size >= syncPage
+		if answer.More {
 			break
 		}
 		d.mu.Lock()

@@ -54,7 +54,8 @@ func crashDirectory(t *testing.T, hard bool, seed uint64) {
 	})), cfg)
 	step := func(key, token string, do func() error) {
 		next = maps.Clone(model)
-		if next[key] = token; token == "" {
+		next[key] = token
+		if token == "" {
 			delete(next, key)
 		}
 		if err := do(); err != nil {

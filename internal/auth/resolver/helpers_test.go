@@ -67,7 +67,8 @@ func (s *signer) versions(key string, n int) []*claims {
 
 func openTest(t testing.TB, fs vfs.FS, cfg config.Resolver) *directory {
 	t.Helper()
-	if cfg.Dir = "accounts"; cfg.Type == "" {
+	cfg.Dir = "accounts"
+	if cfg.Type == "" {
 		cfg.Type = config.ResolverFull
 	}
 	d, err := openDirectory(fs, base.SystemClock, base.NopLogger{}, &cfg)

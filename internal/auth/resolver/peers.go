@@ -87,7 +87,10 @@ func (r *Resolver) work() {
 func (r *Resolver) within(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	timer := r.cfg.Clock.AfterFunc(r.settings.Load().Timeout, func() { cancel(errTimeout) })
-	return ctx, func() { timer.Stop(); cancel(nil) }
+	return ctx, func() {
+		timer.Stop()
+		cancel(nil)
+	}
 }
 
 func (r *Resolver) others() (Operator, Peers) {
@@ -159,7 +162,8 @@ func (r *Resolver) Sync(body []byte) (any, error) {
 
 // syncWithOne compares directories with one other server, a different one on each turn.
 func (r *Resolver) syncWithOne(turn int) {
-	if _, peers := r.others(); r.Type() == config.ResolverFull {
+	_, peers := r.others()
+	if r.Type() == config.ResolverFull {
 		if servers := peers.Servers(); len(servers) > 0 {
 			r.syncWith(servers[turn%len(servers)])
 		}
@@ -167,7 +171,8 @@ func (r *Resolver) syncWithOne(turn int) {
 }
 
 func (r *Resolver) syncWithAll() {
-	if _, peers := r.others(); r.Type() == config.ResolverFull {
+	_, peers := r.others()
+	if r.Type() == config.ResolverFull {
 		for _, server := range peers.Servers() {
 			r.syncWith(server)
 		}

@@ -64,11 +64,13 @@ func (r *Resolver) store(operator Operator, c *claims) (message string, err erro
 	case config.ResolverFull:
 		message = "jwt updated"
 	case config.ResolverCache:
-		if message = "jwt updated cache"; !inUse && !r.dir.has(c.key) {
+		message = "jwt updated cache"
+		if !inUse && !r.dir.has(c.key) {
 			return "jwt update cache skipped", nil
 		}
 	default:
-		if message = "jwt updated"; !inUse {
+		message = "jwt updated"
+		if !inUse {
 			return "jwt update skipped", nil
 		}
 		// A JWT that is kept only in memory is useless unless it is valid now.

@@ -92,7 +92,8 @@ func New(cfg Config) (*Resolver, error) {
 		return r, err
 	case config.ResolverFull, config.ResolverCache:
 		var err error
-		if r.dir, err = openDirectory(cfg.FS, cfg.Clock, cfg.Logger, &cfg.Conf); err != nil {
+		r.dir, err = openDirectory(cfg.FS, cfg.Clock, cfg.Logger, &cfg.Conf)
+		if err != nil {
 			return nil, fmt.Errorf("account resolver: %w", err)
 		}
 		_, err = r.preload(cfg.Conf.Preload)

@@ -26,10 +26,12 @@ func NewKeys() (*Keys, error) {
 		return nil, fmt.Errorf("make the server's xkey: %w", err)
 	}
 	k := &Keys{signing: signing, curve: curve}
-	if k.ID, err = signing.PublicKey(); err != nil {
+	k.ID, err = signing.PublicKey()
+	if err != nil {
 		return nil, fmt.Errorf("server's nkey: %w", err)
 	}
-	if k.XKey, err = curve.PublicKey(); err != nil {
+	k.XKey, err = curve.PublicKey()
+	if err != nil {
 		return nil, fmt.Errorf("server's xkey: %w", err)
 	}
 	return k, nil

@@ -132,7 +132,8 @@ func (r *Requester) encode(claims *jwt.AuthorizationRequestClaims, xkey string) 
 	if xkey == "" {
 		return m, nil
 	}
-	if m.Payload, err = r.cfg.Keys.curve.Seal(m.Payload, xkey); err != nil {
+	m.Payload, err = r.cfg.Keys.curve.Seal(m.Payload, xkey)
+	if err != nil {
 		return nil, fmt.Errorf("encrypt auth callout request: %w", err)
 	}
 	m.Header = wire.HeaderBlock("Nats-Server-Xkey", r.cfg.Keys.XKey)

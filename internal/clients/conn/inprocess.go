@@ -50,7 +50,8 @@ func (h *Handshake) offerTLS(block *config.TLS, accepting *tls.Config) error {
 	close(queued.written)
 	h.Conn = queued
 	err := h.Upgrade(accepting)
-	if queued.queuing = false; err != nil {
+	queued.queuing = false
+	if err != nil {
 		<-queued.written // wait for the alert that tells the client the reason
 	}
 	return err
@@ -86,7 +87,10 @@ func (q *queuedWrites) NetConn() net.Conn { return q.Conn }
 // ConsoleConn is InProcessConn for a user of the web console. from is the browser's address, and
 // state is the TLS state of its connection, or nil without TLS.
 func (s *Server) ConsoleConn(from net.Addr, state *tls.ConnectionState) (net.Conn, error) {
-	present := func(h *Handshake) error { h.Presented.TLS = state; return nil }
+	present := func(h *Handshake) error {
+		h.Presented.TLS = state
+		return nil
+	}
 	return s.connectWithin(&Listener{
 		Entrance: account.EntranceConsole, ClientType: clientTypeNATS, Handshake: present, AuthTimeout: consoleTime,
 	}, from)

@@ -438,7 +438,8 @@ func TestSlowConsumer(t *testing.T) {
 				t.Fatal(err)
 			}
 			// Keep the other subscriber's pending bytes below half of its limit.
-			if sent++; sent%8 == 0 {
+			sent++
+			if sent%8 == 0 {
 				basetest.Until(t, "the other subscriber got all so far", caughtUp)
 			}
 		}

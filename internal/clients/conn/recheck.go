@@ -59,7 +59,8 @@ func (s *Server) recheck(concerns func(*account.Account) bool) {
 		if session == nil || !session.authenticated.Load() || !concerns(session.account) {
 			continue
 		}
-		if session.recheck(); !session.ending() {
+		session.recheck()
+		if !session.ending() {
 			byAccount[session.account] = append(byAccount[session.account], session)
 		}
 	}

@@ -199,7 +199,10 @@ func (s *Session) End(reason Reason, text string) {
 // Contain calls f, which serves this client alone, and ends the connection if f panics. Any
 // goroutine may call it.
 func (s *Session) Contain(f func()) {
-	if panics.Contain(s.Logger(), func() error { f(); return nil }) != nil {
+	if panics.Contain(s.Logger(), func() error {
+		f()
+		return nil
+	}) != nil {
 		s.end(ReasonInternalError, nil)
 	}
 }

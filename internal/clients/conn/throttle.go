@@ -37,7 +37,8 @@ func (r *handshakeRate) allow(limit int) bool {
 		r.taken++
 		return true
 	}
-	if r.refused++; r.refused == 1 {
+	r.refused++
+	if r.refused == 1 {
 		r.report = r.clock.AfterFunc(time.Second, r.log)
 	}
 	return false

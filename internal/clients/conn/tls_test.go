@@ -213,7 +213,8 @@ func TestHandshakeFirst(t *testing.T) {
 	} {
 		virtualtest.Case(t, name, func(t *testing.T) {
 			s := startTLS(t, "", func(b *config.TLS) {
-				if b.HandshakeFirst = true; c.fallback {
+				b.HandshakeFirst = true
+				if c.fallback {
 					// A long fallback keeps a slow client from being mistaken for a client that
 					// waits for INFO.
 					b.HandshakeFallback = basetest.Patience
@@ -223,7 +224,8 @@ func TestHandshakeFirst(t *testing.T) {
 				t.Errorf("TLS first: %v", err)
 			}
 			impatient := *s.block
-			if impatient.Timeout = 100 * time.Millisecond; c.fallback {
+			impatient.Timeout = 100 * time.Millisecond
+			if c.fallback {
 				impatient.Timeout, impatient.HandshakeFallback = basetest.Patience, time.Millisecond
 			}
 			s.UpdateTLS(&impatient, c.allowNonTLS)

@@ -80,7 +80,8 @@ func TestWebSocketClientsShowKeysAndCertificates(t *testing.T) {
 			if err := s.registry.Update(again); err != nil {
 				t.Fatal(err)
 			}
-			if s.Recheck(); nc.Flush() != nil {
+			s.Recheck()
+			if nc.Flush() != nil {
 				t.Errorf("%s has to go though nothing has changed", want)
 			}
 			nc.Close()

@@ -110,7 +110,8 @@ func (c *client) offer(p *packet.Connect) packet.Properties {
 
 // enter ends the client's previous connection, and opens its session.
 func (c *client) enter(clean bool, expiry uint32) (present bool, err error) {
-	if c.store, err = c.service.storeOf(c.Account()); err != nil {
+	c.store, err = c.service.storeOf(c.Account())
+	if err != nil {
 		return false, err
 	}
 	if err := c.store.prepare(); err != nil {

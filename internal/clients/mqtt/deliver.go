@@ -108,7 +108,8 @@ func (c *client) deliver(s *subscription, a ack, b *router.Batch, m *router.Msg)
 // larger than the client accepts.
 func (c *client) complete(p *packet.Publish, subj, header []byte, at time.Time, ids packet.Properties) bool {
 	var ok bool
-	if p.Topic, ok = topic.AppendTopic(nil, subj); !ok {
+	p.Topic, ok = topic.AppendTopic(nil, subj)
+	if !ok {
 		return false
 	}
 	now := c.service.now()

@@ -98,7 +98,8 @@ func (in *incoming) exceeds(limit int) bool {
 func (in *incoming) isStored(r *received, seq uint64) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if r.seq = seq; in.bytes > maxHeld {
+	r.seq = seq
+	if in.bytes > maxHeld {
 		in.bytes -= r.size()
 		r.message, r.held = message{}, false
 	}

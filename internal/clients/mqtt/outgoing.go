@@ -305,7 +305,8 @@ func (o *outgoing) abandon(consumer string) {
 		if !only(d) {
 			return false
 		}
-		if o.bytes -= d.length(); d.acks[0].group {
+		o.bytes -= d.length()
+		if d.acks[0].group {
 			o.repeat(d.acks) // so that other members of the group get the message
 		}
 		return true

@@ -145,7 +145,8 @@ type combination struct {
 // to s.
 func (s *subscription) combined(subj string, header []byte) (all combination) {
 	o := s.options.Load()
-	if all.settings = *o; o.isOwn(header) {
+	all.settings = *o
+	if o.isOwn(header) {
 		all.unwanted = true
 		return all
 	}

@@ -48,7 +48,8 @@ func TestRivalsOfManyFilters(t *testing.T) {
 		want := 0
 		for _, other := range c.subs {
 			if other != s && s.overlaps(other) {
-				if want++; !slices.Contains(s.rivalList(), other) {
+				want++
+				if !slices.Contains(s.rivalList(), other) {
 					t.Errorf("%s lacks the rival %s", text, other.Subject)
 				}
 			}

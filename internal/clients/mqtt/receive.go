@@ -77,7 +77,8 @@ func (c *client) storeReceived(r *received, id uint16, attempts int, done func(e
 	subj, header := c.receivedSubject(id), r.storedHeader()
 	finish := func(seq uint64, err error) {
 		r.err = err
-		if c.incoming.isStored(r, seq); err != nil {
+		c.incoming.isStored(r, seq)
+		if err != nil {
 			c.incoming.end(r, id)
 		}
 		done(err)
@@ -208,7 +209,8 @@ func (c *client) readReceived(id uint16) (*received, error) {
 	subj, _ := wire.GetHeader(found.header, headerSubject)
 	name, _ := wire.GetHeader(found.header, headerRetainedTopic)
 	m := message{topic: string(name), subject: subj, payload: found.payload, qos: 2, retain: len(digits) > 1 && (digits[1]-'0')&1 == 1, again: known == nil}
-	if m.header = qosHeaders[2]; m.retain {
+	m.header = qosHeaders[2]
+	if m.retain {
 		m.header = ownHeaders(found.header, headerQoS, "21")
 	} else if more := ownHeaders(found.header, headerQoS, "2"); len(more) > len(m.header)+1 {
 		m.header = more

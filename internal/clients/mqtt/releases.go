@@ -173,7 +173,8 @@ const (
 // redeliver the message.
 func (o *outgoing) settle(d *delivery) {
 	o.mu.Lock()
-	if d.unsettled = len(d.acks); d.unsettled > 0 {
+	d.unsettled = len(d.acks)
+	if d.unsettled > 0 {
 		base.Put(&o.settling, d.seq, d)
 	}
 	o.mu.Unlock()
@@ -206,7 +207,8 @@ func (o *outgoing) isOver() bool {
 func (o *outgoing) settled(d *delivery) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if d.unsettled--; d.unsettled == 0 {
+	d.unsettled--
+	if d.unsettled == 0 {
 		delete(o.settling, d.seq)
 		o.forgetLocked(d)
 	}

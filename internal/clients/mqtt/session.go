@@ -93,7 +93,8 @@ func (c *client) tryOpen(clean bool, expiry uint32) (present bool, err error) {
 				return false, err
 			}
 		}
-		if c.recordSeq = last.seq; over {
+		c.recordSeq = last.seq
+		if over {
 			c.deleteConsumers(&old)
 			if err := c.dropReceived(); err != nil {
 				return false, err
@@ -118,7 +119,8 @@ func (c *client) tryOpen(clean bool, expiry uint32) (present bool, err error) {
 
 // setExpiry sets how long the session is kept after the connection ends, and saves the session.
 func (c *client) setExpiry(seconds uint32) error {
-	if c.expiry, c.record.Expiry = seconds, seconds; seconds == neverExpires {
+	c.expiry, c.record.Expiry = seconds, seconds
+	if seconds == neverExpires {
 		c.record.Expiry = 0
 	}
 	if err := c.limitConsumers(); err != nil {
@@ -222,7 +224,8 @@ func (c *client) closeSession(goingDown, changed bool) {
 	if !changed && headers == nil && (goingDown || len(c.record.Cons) == 0) {
 		return // all servers will know that this server is gone, or there are no consumers
 	}
-	if c.record.Owner = ""; !goingDown {
+	c.record.Owner = ""
+	if !goingDown {
 		c.dropIdleFeeds()
 	}
 	if err := c.save(headers...); err != nil && !isWrongSequence(err) {

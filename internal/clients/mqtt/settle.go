@@ -46,7 +46,8 @@ func (p *pendingRetained) finish(c *changes) {
 	p.mu.Lock()
 	var then []func()
 	for ; c != nil; c = c.next {
-		if c.left--; c.left > 0 {
+		c.left--
+		if c.left > 0 {
 			break
 		}
 		then = append(then, c.then...)

@@ -159,10 +159,16 @@ func (s *store) finish(id uint64, a answer) {
 		return
 	}
 	log := s.service.cfg.Logger
-	err := panics.Contain(log, func() error { c.ended = c.take(a) || a.err != nil; return nil })
+	err := panics.Contain(log, func() error {
+		c.ended = c.take(a) || a.err != nil
+		return nil
+	})
 	if err != nil { // a session may wait for the call
 		c.ended = true
-		_ = panics.Contain(log, func() error { c.take(answer{err: err}); return nil })
+		_ = panics.Contain(log, func() error {
+			c.take(answer{err: err})
+			return nil
+		})
 	}
 	if c.ended {
 		s.mu.Lock()
@@ -343,8 +349,11 @@ func (s *store) replace(subj string, last uint64, doc []byte, headers ...string)
 		read := s.last
 		if isWrongSequence(err) {
 			read = s.lastKnown // a replica may lag behind the leader
-		} else if seq = ack.Sequence; !isTemporary(err) {
-			return err
+		} else {
+			seq = ack.Sequence
+			if !isTemporary(err) {
+				return err
+			}
 		}
 		found, errRead := read(streamSessions, subj)
 		// The document may have been written despite the error, by this attempt or an earlier one.

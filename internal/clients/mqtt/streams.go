@@ -69,7 +69,8 @@ func (s *store) prepare() error {
 	case s.failure != nil && s.failedAt.After(began):
 		return s.failure
 	}
-	if s.failure = s.makeStreams(); s.failure == nil {
+	s.failure = s.makeStreams()
+	if s.failure == nil {
 		s.service.mu.Lock()
 		s.service.adoptWillsLocked(s, maxAdoptions) // for servers that stopped while no other server ran
 		s.service.mu.Unlock()

@@ -119,7 +119,8 @@ func (c *client) subscribe(first byte, body []byte) error {
 	}
 	codes := make([]packet.Code, len(wishes))
 	for i, w := range wishes {
-		if codes[i] = w.code; !w.code.Failed() {
+		codes[i] = w.code
+		if !w.code.Failed() {
 			w.sub.options.Store(c.settingsOf(w.QoS, c.record.Cons[w.sub.key()] != nil, w.options))
 		}
 	}
@@ -154,7 +155,8 @@ func (c *client) prepareFilter(w *wish) packet.Code {
 	}
 	key := keyOf(filter.Subject, filter.Group)
 	w.sub = c.subs[key]
-	if w.isNew = w.sub == nil; w.isNew {
+	w.isNew = w.sub == nil
+	if w.isNew {
 		w.sub = &subscription{Filter: filter}
 		w.sub.options.Store(c.settingsOf(w.QoS, w.QoS > 0, w.options))
 		if code := c.listenAll(w.sub); code.Failed() {
@@ -164,7 +166,8 @@ func (c *client) prepareFilter(w *wish) packet.Code {
 		c.subs[key] = w.sub
 	}
 	base.Put(&c.record.Subs, key, w.QoS)
-	if delete(c.record.Options, key); w.options != (options{}) {
+	delete(c.record.Options, key)
+	if w.options != (options{}) {
 		base.Put(&c.record.Options, key, w.options)
 	}
 	if w.QoS > 0 && c.record.Cons[key] == nil {

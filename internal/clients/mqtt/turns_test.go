@@ -10,7 +10,8 @@ func TestTurnsThatEndAtOnce(t *testing.T) {
 	turns.take(func() {})
 	for range 1000 {
 		turns.take(func() {
-			if depth++; depth > 1 {
+			depth++
+			if depth > 1 {
 				t.Fatal("one begins inside of another")
 			}
 			turns.done()
@@ -18,7 +19,8 @@ func TestTurnsThatEndAtOnce(t *testing.T) {
 			over++
 		})
 	}
-	if turns.done(); over != 1000 {
+	turns.done()
+	if over != 1000 {
 		t.Errorf("%d of 1000 had their turn", over)
 	}
 }

@@ -43,7 +43,8 @@ func (c *client) endWill(goingDown bool) {
 	case w == nil && !goingDown && c.isBack():
 		c.Logger().Noticef("The client is back on another server, so its will is not published")
 	case w == nil:
-		if stored := c.publishWill(); goingDown {
+		stored := c.publishWill()
+		if goingDown {
 			<-stored // JetStream stops on this server when all clients are gone
 		}
 	case goingDown: // another server finds the will, or this one after its restart

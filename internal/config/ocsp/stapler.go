@@ -99,8 +99,10 @@ func (s *Stapler) Add(kind string, block *config.TLS, endpoint Endpoint) (staple
 	if len(c.addresses) == 0 {
 		c.addresses = slices.DeleteFunc(slices.Clone(cert.Leaf.OCSPServer), func(a string) bool { return !isResponder(a) })
 	}
-	if c.issuer, err = findIssuer(cert, block.CAs); err == nil {
-		if c.status = s.load(c); c.status == nil {
+	c.issuer, err = findIssuer(cert, block.CAs)
+	if err == nil {
+		c.status = s.load(c)
+		if c.status == nil {
 			c.status, err = s.ask(c)
 		}
 	}

@@ -127,10 +127,12 @@ func (p *parser) lines() (string, error) {
 		}
 		p.next()
 		end := p.off
-		if p.skipBlanks(); !p.accept(')') {
+		p.skipBlanks()
+		if !p.accept(')') {
 			continue
 		}
-		if p.skipBlanks(); p.done() || p.peek() == '\n' {
+		p.skipBlanks()
+		if p.done() || p.peek() == '\n' {
 			text := p.src[start:end]
 			return text, checkUTF8(open, text)
 		}

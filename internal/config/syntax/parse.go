@@ -61,7 +61,8 @@ func syntaxError(pos Pos, format string, args ...any) error {
 }
 
 func (p *parser) enter(pos Pos) error {
-	if p.depth++; p.depth > maxDepth {
+	p.depth++
+	if p.depth > maxDepth {
 		return syntaxError(pos, "nested deeper than %d levels", maxDepth)
 	}
 	return nil
@@ -135,7 +136,8 @@ func (p *parser) field() error {
 	defer func(was bool) { text.secret = was }(text.secret)
 	text.secret = text.secret || IsSecretName(key)
 	bare := strings.IndexByte("\"'([{", p.peek()) < 0
-	if f.Value, err = p.value(); err != nil {
+	f.Value, err = p.value()
+	if err != nil {
 		return err
 	}
 	if IsSecretName(key) || holdsUsers(key) {
@@ -195,7 +197,8 @@ func (p *parser) key() (string, error) {
 // skipToBrace passes line ends if a block starts after them.
 func (p *parser) skipToBrace() {
 	mark := *p.scanner
-	if p.skipVoid(""); p.peek() != '{' {
+	p.skipVoid("")
+	if p.peek() != '{' {
 		*p.scanner = mark
 	}
 }
@@ -248,7 +251,8 @@ func (p *parser) include(pos Pos) error {
 		return err
 	}
 	defer p.leave()
-	if p.includes++; p.includes > maxIncludes {
+	p.includes++
+	if p.includes > maxIncludes {
 		return syntaxError(pos, "files are included more than %d times", maxIncludes)
 	}
 	text, err := p.source.ReadFile(path)

@@ -55,14 +55,16 @@ func (p *parser) environmentValue(pos Pos, name, text string) (*Value, error) {
 	p.scanner = newScanner("$"+name, text)
 	p.secret = outer.secret || IsSecretName(name)
 	defer func() { p.scanner = outer }()
-	if p.skipBlanks(); p.done() {
+	p.skipBlanks()
+	if p.done() {
 		return &Value{Kind: KindString}, nil
 	}
 	v, err := p.value()
 	if err != nil {
 		return nil, syntaxError(pos, "the environment's %s: %v", name, err)
 	}
-	if p.skipVoid(""); !p.done() {
+	p.skipVoid("")
+	if !p.done() {
 		return nil, syntaxError(pos, `the environment's %s has text after its value: put quotes into it, as in %s='"…"'`, name, name)
 	}
 	return v, nil

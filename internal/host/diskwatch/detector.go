@@ -56,8 +56,10 @@ func (d *Detector) Beat(a Ages) {
 	d.since++
 	switch {
 	case !d.Stalled && a.Hang():
-		if d.Stalled = true; !d.Avoided {
-			if d.Avoided = true; d.need == 0 || d.since > forgiven {
+		d.Stalled = true
+		if !d.Avoided {
+			d.Avoided = true
+			if d.need == 0 || d.since > forgiven {
 				d.need = trusted
 			} else {
 				d.need = min(2*d.need, trustedMost)

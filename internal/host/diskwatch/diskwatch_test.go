@@ -64,10 +64,12 @@ func TestStallDetector(t *testing.T) {
 		})
 	}
 	var d Detector
-	if d.Beat(Ages{Bulk: 10 * second}); d.Stalled {
+	d.Beat(Ages{Bulk: 10 * second})
+	if d.Stalled {
 		t.Error("the sync of a large file for 10 s counts as a disk that hangs")
 	}
-	if d.Beat(Ages{Bulk: 16 * second}); !d.Stalled {
+	d.Beat(Ages{Bulk: 16 * second})
+	if !d.Stalled {
 		t.Error("a sync that does not end counts as nothing")
 	}
 }

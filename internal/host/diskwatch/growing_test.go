@@ -64,7 +64,8 @@ func (d *largeDisk) watch() *FS { return Watch(d, "store", base.SystemClock, mak
 
 func (d *largeDisk) want(fs *FS, when string, mb int64) {
 	d.t.Helper()
-	if fs.Room.Look(); d.reserved != mb<<20 || fs.Room.IsLow() != (mb == 0) {
+	fs.Room.Look()
+	if d.reserved != mb<<20 || fs.Room.IsLow() != (mb == 0) {
 		d.t.Errorf("%s, the reserve has %d MB, not %d: %v", when, d.reserved>>20, mb, fs.Room.Err())
 	}
 }
@@ -113,7 +114,8 @@ func TestSmallReserveHelps(t *testing.T) {
 	}
 	disk.want(fs, "on a full disk", 0)
 	disk.setFree(minReserve / 2)
-	if fs.Room.Look(); fs.Room.HasSpare() {
+	fs.Room.Look()
+	if fs.Room.HasSpare() {
 		t.Error("half of the reserve counts as spare")
 	}
 }

@@ -144,7 +144,8 @@ func (fs *FS) Rename(from, to string) error {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
 	err := fs.mem.Rename(from, to)
-	if p := fs.files[from]; err == nil && from != to {
+	p := fs.files[from]
+	if err == nil && from != to {
 		delete(fs.files, from)
 		delete(fs.files, to)
 		if p != nil {
@@ -262,7 +263,8 @@ func (f *file) read(page int64) ([]byte, error) {
 func (f *file) Close() error {
 	f.pages.mu.Lock()
 	defer f.pages.mu.Unlock()
-	if f.pages.open--; f.pages.open == 0 {
+	f.pages.open--
+	if f.pages.open == 0 {
 		f.writeBack()
 		f.pages.errors.forget()
 	}

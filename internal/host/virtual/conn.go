@@ -80,7 +80,8 @@ func (c *conn) Write(b []byte) (written int, err error) {
 		if c.out.isReset || !c.out.endAt.IsZero() || hasPassed(c.out.refusedAt) {
 			return written, c.fail("write", os.NewSyscallError("write", syscall.EPIPE))
 		}
-		if written += c.out.put(b[written:]); written == len(b) {
+		written += c.out.put(b[written:])
+		if written == len(b) {
 			return written, nil
 		}
 		c.out.changed.Broadcast()

@@ -34,10 +34,12 @@ func withTwoHosts(t *testing.T, test func(t *testing.T, h *twoHosts)) {
 		h := &twoHosts{Network: virtualtest.Network(t)}
 		h.client, h.server = h.NewHost("client", netip.MustParseAddr("10.0.0.1")), h.NewHost("server", serverIP)
 		var err error
-		if h.listener, err = h.server.Listen(":1"); err != nil {
+		h.listener, err = h.server.Listen(":1")
+		if err != nil {
 			t.Fatal(err)
 		}
-		if h.atClient, err = h.dial(); err != nil {
+		h.atClient, err = h.dial()
+		if err != nil {
 			t.Fatal(err)
 		}
 		h.atServer = accept(t, h.listener)

@@ -94,7 +94,8 @@ func (p *pipe) take(b []byte) (n int) {
 		first := &p.chunks[0]
 		copied := copy(b[n:], first.data)
 		n += copied
-		if first.data = first.data[copied:]; len(first.data) == 0 {
+		first.data = first.data[copied:]
+		if len(first.data) == 0 {
 			*first = chunk{}
 			p.chunks = p.chunks[1:]
 		}

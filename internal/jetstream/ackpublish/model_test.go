@@ -90,9 +90,11 @@ func newWorld(t *testing.T, seed uint64, groups int) *world {
 func (w *world) step() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.steps++; w.steps == w.crashAt {
+	w.steps++
+	if w.steps == w.crashAt {
 		for _, g := range w.crashing {
-			if g.gone = w.deletes; g.gone {
+			g.gone = w.deletes
+			if g.gone {
 				g.end()
 			} else {
 				g.crash()

@@ -194,7 +194,8 @@ func (p *Party) ask(of base.GroupID) (more bool) {
 	}
 	settle := &groupstate.Settle{Time: p.env.Clock.Now().UnixNano()}
 	for i, s := range held {
-		if s.Stored = outcomes[i] == Stored; outcomes[i] != Open {
+		s.Stored = outcomes[i] == Stored
+		if outcomes[i] != Open {
 			settle.List = append(settle.List, s)
 		}
 	}

@@ -209,7 +209,8 @@ func (p *Party) StoreAll(ctx context.Context, list []*Publish) []*stream.Publish
 	for i, pub := range list {
 		wg.Go(func() {
 			h, refused, err := p.Hold(ctx, pub)
-			if holds[i] = h; h == nil && err == nil {
+			holds[i] = h
+			if h == nil && err == nil {
 				results[i] = &refused
 			}
 		})

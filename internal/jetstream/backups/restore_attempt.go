@@ -56,10 +56,12 @@ func (j *restoreJob) attempt(ctx context.Context, acc *account.Account, w *wante
 	archive.CloseWithError(context.Canceled)
 	reading.Wait()
 	change(func() {
-		if now.Replicas = is.Replicas; err == nil && is.Replicas < b.Config.Replicas {
+		now.Replicas = is.Replicas
+		if err == nil && is.Replicas < b.Config.Replicas {
 			now.HadReplicas = b.Config.Replicas
 		}
-		if now.MaxAge = 0; j.isTooOld(b) {
+		now.MaxAge = 0
+		if j.isTooOld(b) {
 			now.MaxAge = b.Config.MaxAge
 		}
 	})

@@ -28,7 +28,8 @@ func (j *restoreJob) choose(ctx context.Context) (list []wanted, err error) {
 	if j.req.Before != nil {
 		q.Before = *j.req.Before
 	}
-	if j.contents, err = j.from.Contents(ctx, q); err != nil {
+	j.contents, err = j.from.Contents(ctx, q)
+	if err != nil {
 		return nil, bucketError{err}
 	}
 	deleted := 0
@@ -38,7 +39,8 @@ func (j *restoreJob) choose(ctx context.Context) (list []wanted, err error) {
 			continue
 		}
 		live := j.assignment(name{s.Account, s.Stream})
-		if w.from, err = j.contents.Choose(ctx, s, isRestored(live)); err != nil {
+		w.from, err = j.contents.Choose(ctx, s, isRestored(live))
+		if err != nil {
 			return nil, err
 		}
 		isAbsent := w.from == nil || w.from.Deleted && !w.named && live == nil

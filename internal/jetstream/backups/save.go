@@ -144,7 +144,8 @@ func (s *Saver) run(ctx context.Context) {
 		case <-s.wake:
 		case <-ctx.Done():
 		}
-		if timer.Stop(); ctx.Err() != nil {
+		timer.Stop()
+		if ctx.Err() != nil {
 			return
 		}
 	}
@@ -195,7 +196,8 @@ func (s *Saver) due() (work []func(context.Context)) {
 		if j.seen || j.busy && !s.cfg.Exists(id) { // the mark has to follow the last backup
 			continue
 		}
-		if delete(s.jobs, id); !s.cfg.Exists(id) { // if the stream exists, another server leads it now
+		delete(s.jobs, id)
+		if !s.cfg.Exists(id) { // if the stream exists, another server leads it now
 			work = append(work, func(ctx context.Context) { s.markDeleted(ctx, id, settings) })
 		}
 	}

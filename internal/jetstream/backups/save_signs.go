@@ -63,7 +63,8 @@ func (w *signs) step(ctx context.Context, settings Settings) {
 	problem := problemOf(found, settings.To)
 	w.cfg.Signed(true, problem)
 	if text := fmt.Sprint(problem); text != w.problem {
-		if w.problem = text; problem != nil {
+		w.problem = text
+		if problem != nil {
 			w.cfg.Logger.Errorf("Backups: %v", problem)
 		}
 	}

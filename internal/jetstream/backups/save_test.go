@@ -313,7 +313,8 @@ func TestStopDuringUpload(t *testing.T) {
 		w.bucket.SetFaults(buckettest.Faults{Hang: 1})
 		time.Sleep(11 * time.Minute)
 		began := time.Now()
-		if w.service.Stop(); time.Since(began) > time.Second {
+		w.service.Stop()
+		if time.Since(began) > time.Second {
 			t.Errorf("it took %v", time.Since(began))
 		}
 	})

@@ -116,7 +116,8 @@ func (l *Letters) run(consumer uint64) {
 		if from == 0 && r.err == nil {
 			l.noteFailure(consumer, "")
 		}
-		if from = 0; r.tried < len(list) || len(list) == maxListed {
+		from = 0
+		if r.tried < len(list) || len(list) == maxListed {
 			from = list[r.tried-1] + 1
 		}
 		if r.stored > 0 {
@@ -137,7 +138,8 @@ func (l *Letters) run(consumer uint64) {
 func (l *Letters) noteFailure(consumer uint64, why string) {
 	l.mu.Lock()
 	isNew := l.failed[consumer] != why
-	if base.Put(&l.failed, consumer, why); why == "" {
+	base.Put(&l.failed, consumer, why)
+	if why == "" {
 		delete(l.failed, consumer)
 	}
 	l.mu.Unlock()

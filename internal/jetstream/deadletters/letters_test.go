@@ -52,7 +52,8 @@ func newWorld(t *testing.T, dead int) (w *world, l *Letters, end func()) {
 	w = &world{t: t}
 	store := storetest.New()
 	var err error
-	if w.machine, err = groupstate.New(store, 1); err != nil {
+	w.machine, err = groupstate.New(store, 1)
+	if err != nil {
 		t.Fatal(err)
 	}
 	cfg, refused := stream.Check(api.StreamConfig{Name: "S", Subjects: []string{"s"}, Retention: api.WorkQueueRetention}, stream.Limits{}, false)

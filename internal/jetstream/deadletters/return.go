@@ -162,7 +162,8 @@ func (l *Letters) returnList(j *returning, list []msg.Message, down map[base.Gro
 		if refused != nil && errors.Is(refused, apierr.WeirAckLost("")) { // another request has sent it back
 			continue
 		}
-		if j.count(seq, refused); refused == nil {
+		j.count(seq, refused)
+		if refused == nil {
 			last = seq
 		}
 	}

@@ -28,7 +28,8 @@ func fastBatchOf(r *servertest.APICluster, id string, flow int, gap string) *fas
 	inbox := nats.NewInbox()
 	f := &fastBatch{r: r, prefix: fmt.Sprintf("%s.%s.%d.%s", inbox, id, flow, gap)}
 	var err error
-	if f.sub, err = r.App.SubscribeSync(inbox + ".>"); err != nil {
+	f.sub, err = r.App.SubscribeSync(inbox + ".>")
+	if err != nil {
 		r.T.Fatal(err)
 	}
 	r.T.Cleanup(func() { f.sub.Unsubscribe() })

@@ -58,7 +58,8 @@ func (q *jobQueue) sendBack(toConsumer bool, want int) *api.StreamMsgReturnRespo
 	q.t.Helper()
 	doc := new(api.StreamMsgReturnResponse)
 	a := q.Must(q.App, "STREAM.MSG.RETURN.DEAD", api.StreamMsgReturnRequest{ToConsumer: toConsumer})
-	if a.Into(q.t, doc); doc.Returned != want {
+	a.Into(q.t, doc)
+	if doc.Returned != want {
 		q.t.Fatalf("answer %s, want %d letters returned", a.Raw, want)
 	}
 	return doc

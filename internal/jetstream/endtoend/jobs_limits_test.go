@@ -39,7 +39,8 @@ func TestRate(t *testing.T) {
 			log := &jobWorker{inbox: make(chan delivery, 1000)}
 			for i := range 3 {
 				q.worker("w", i).handle(func(d delivery) {
-					if log.inbox <- d; d.count == 1 {
+					log.inbox <- d
+					if d.count == 1 {
 						d.Nak()
 					} else {
 						d.Ack()

@@ -283,7 +283,8 @@ func TestBusyJobsAreChanged(t *testing.T) {
 			for i := range 3 {
 				q.worker("w", i).handle(func(d delivery) {
 					log.inbox <- d
-					if time.Sleep(time.Duration(d.seq%7) * 1100 * time.Microsecond); d.count == 1 && d.seq%2 == 0 {
+					time.Sleep(time.Duration(d.seq%7) * 1100 * time.Microsecond)
+					if d.count == 1 && d.seq%2 == 0 {
 						d.Nak()
 					} else {
 						d.Ack()
@@ -291,7 +292,8 @@ func TestBusyJobsAreChanged(t *testing.T) {
 				})
 			}
 			for i := range 15 {
-				switch time.Sleep(13 * time.Millisecond); i % 3 {
+				time.Sleep(13 * time.Millisecond)
+				switch i % 3 {
 				case 0:
 					q.change(fmt.Sprint("rate=", 10_000+i, "/s"))
 				case 1:
@@ -304,7 +306,8 @@ func TestBusyJobsAreChanged(t *testing.T) {
 			var want []string
 			for seq := 1; seq <= 150; seq++ {
 				name := fmt.Sprintf("%c%d", 'a'+(seq-1)/50, seq)
-				if want = append(want, name); seq%2 == 0 {
+				want = append(want, name)
+				if seq%2 == 0 {
 					want = append(want, name+"#2")
 				}
 			}

@@ -118,7 +118,8 @@ func TestRetriesSurvive(t *testing.T) {
 			q.add("d")
 			w = q.worker("w", 2)
 			w.handle(func(d delivery) {
-				if w.inbox <- d; d.count == 2 && d.seq == 1 {
+				w.inbox <- d
+				if d.count == 2 && d.seq == 1 {
 					d.Nak()
 				} else {
 					d.Ack()

@@ -49,7 +49,8 @@ func TestPendingJobs(t *testing.T) {
 			list := q.pending(nil).Messages
 			var got []string
 			for _, m := range list {
-				if got = append(got, fmt.Sprint(m.Seq, " ", m.Subject, " ", m.Deliveries, " ", m.State)); m.Client != nil {
+				got = append(got, fmt.Sprint(m.Seq, " ", m.Subject, " ", m.Deliveries, " ", m.State))
+				if m.Client != nil {
 					got = append(got, m.Client.Name+"@"+m.Client.Server)
 				}
 			}

@@ -50,7 +50,8 @@ func withOptions(cfg jetstream.ConsumerConfig, options string) jetstream.Consume
 	maps.Copy(metadata, cfg.Metadata)
 	for _, option := range strings.Fields(options) {
 		name, value, _ := strings.Cut(option, "=")
-		if metadata["weir."+name] = value; value == "" {
+		metadata["weir."+name] = value
+		if value == "" {
 			delete(metadata, "weir."+name)
 		}
 	}
@@ -61,7 +62,8 @@ func withOptions(cfg jetstream.ConsumerConfig, options string) jetstream.Consume
 // create creates the consumer, with an ack wait of an hour unless cfg has one.
 func (q *jobQueue) create(cfg jetstream.ConsumerConfig, options string) {
 	q.t.Helper()
-	if cfg.Durable = "pool"; cfg.AckWait == 0 {
+	cfg.Durable = "pool"
+	if cfg.AckWait == 0 {
 		cfg.AckWait = time.Hour
 	}
 	q.cfg = cfg
@@ -204,7 +206,8 @@ var (
 			if a := q.Update("JOBS", func(c *api.StreamConfig) { c.Replicas = n }); a.Error != nil {
 				q.t.Fatalf("update: %s", a.Raw)
 			}
-			if leader := settled(q.APICluster, "JOBS", n).Leader; n == 1 {
+			leader := settled(q.APICluster, "JOBS", n).Leader
+			if n == 1 {
 				kept = leader
 			}
 		}
@@ -304,7 +307,8 @@ func (w *jobWorker) handle(each func(delivery)) *jobWorker {
 	w.q.t.Helper()
 	var running jetstream.ConsumeContext
 	var err error
-	if handler := func(m jetstream.Msg) { each(received(m)) }; w.pulls != nil {
+	handler := func(m jetstream.Msg) { each(received(m)) }
+	if w.pulls != nil {
 		running, err = w.pulls.Consume(handler)
 	} else {
 		var c jetstream.PushConsumer

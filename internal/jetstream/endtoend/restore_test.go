@@ -125,7 +125,8 @@ func TestRestore(t *testing.T) {
 				t.Fatalf("%s", a.Raw)
 			}
 			after := contentOf(r, "BACKUP")
-			if after.State.Bytes = before.State.Bytes; storage == api.FileStorage && !reflect.DeepEqual(after, before) {
+			after.State.Bytes = before.State.Bytes
+			if storage == api.FileStorage && !reflect.DeepEqual(after, before) {
 				t.Errorf("R%d: restored %+v\nof %+v", replicas, after, before)
 			}
 			if !reflect.DeepEqual(after.Messages, before.Messages) || !reflect.DeepEqual(after.Consumers, before.Consumers) {
@@ -353,7 +354,8 @@ func TestInterruptedRestore(t *testing.T) {
 		other := (receiver + 1) % 3
 		r.Sys, r.App = r.As(t, "sys", other), r.At(t, other)
 		var err error
-		if r.JS, err = jetstream.New(r.App, jetstream.WithDefaultTimeout(basetest.Patience)); err != nil {
+		r.JS, err = jetstream.New(r.App, jetstream.WithDefaultTimeout(basetest.Patience))
+		if err != nil {
 			t.Fatal(err)
 		}
 		if a := restore(r, r.App, b); a.Error != nil { // at once
@@ -522,7 +524,8 @@ func TestRestoreOfAnOldBackup(t *testing.T) {
 		if err := json.Unmarshal(doc, b); err != nil {
 			t.Fatal(err)
 		}
-		if b.archive, err = os.ReadFile(filepath.Join(dir, "stream.tar.s2")); err != nil {
+		b.archive, err = os.ReadFile(filepath.Join(dir, "stream.tar.s2"))
+		if err != nil {
 			t.Fatal(err)
 		}
 		broken := *b

@@ -32,7 +32,8 @@ func fillUp(r *servertest.APICluster, nc *nats.Conn, subj string, size int) (sto
 		if ack.Error != nil {
 			return stored, errCode(ack)
 		}
-		if stored++; stored > 100 {
+		stored++
+		if stored > 100 {
 			r.T.Fatalf("%d messages were stored on %s", stored, subj)
 		}
 	}
@@ -54,7 +55,8 @@ func TestAccountIsFull(t *testing.T) {
 				// A stream that was deleted on another server may still count for a moment.
 				r.Until("the account is full", func() bool {
 					n, code := fillUp(r, nc, name+".x", 100_000)
-					if stored += n; stored > want || code != 10002 {
+					stored += n
+					if stored > want || code != 10002 {
 						t.Fatalf("%s, %d replicas: %d messages, then %d; want %d and 10002", storage, replicas, stored, code, want)
 					}
 					return stored == want

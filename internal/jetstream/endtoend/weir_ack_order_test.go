@@ -38,7 +38,8 @@ func (w *workload) publishInOrder(t *testing.T, server int) {
 	send := func(m *nats.Msg, stored bool) {
 		n++
 		m.Data = fmt.Appendf(nil, "%d.%d", server, n)
-		if m.Reply = answers.Subject; stored {
+		m.Reply = answers.Subject
+		if stored {
 			want = append(want, string(m.Data))
 		}
 		w.must(nc.PublishMsg(m))
@@ -66,7 +67,8 @@ func (w *workload) publishInOrder(t *testing.T, server int) {
 			refused[servertest.Parse(t, m).Code()]++
 		}
 	}
-	if delete(refused, 0); len(refused) != 2 || refused[10071] != rounds || refused[60001] != rounds {
+	delete(refused, 0)
+	if len(refused) != 2 || refused[10071] != rounds || refused[60001] != rounds {
 		t.Errorf("errors %v, want 10071 and 60001 %d times each", refused, rounds)
 	}
 	w.storedInOrder(want)

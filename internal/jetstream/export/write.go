@@ -79,7 +79,8 @@ const (
 // skipSequences sets the sequence after which the restored stream continues.
 func skipSequences(c *streamCopy, b *replica.Backup) {
 	// A mirror gets its missing messages from its origin.
-	if last := b.State.LastSeq; !c.isWhole() && b.Config.Mirror == nil && !b.Config.Sealed {
+	last := b.State.LastSeq
+	if !c.isWhole() && b.Config.Mirror == nil && !b.Config.Sealed {
 		b.State.LastSeq += minSkip
 		recent, err := c.stored.Store.Reader().SeqAtTime(b.State.LastTime.Add(-skipTime).UnixNano())
 		if err == nil && b.State.Msgs > 0 { // damage is reported when the messages are read

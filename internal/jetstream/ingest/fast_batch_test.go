@@ -13,7 +13,8 @@ func TestFastBatchIsAnsweredInOrder(t *testing.T) {
 	n, answers := w.leader, 0
 	_, err := n.rt.Subscribe(w.acc, "fast.>", "", func(_ *router.Sub, _ router.Source, m *router.Msg) {
 		answers++
-		if n.in.ProposeGathered(); len(n.pending) > 0 {
+		n.in.ProposeGathered()
+		if len(n.pending) > 0 {
 			t.Errorf("the first message was proposed before %s was sent", m.Payload)
 		}
 	}, router.SubOptions{})
@@ -21,7 +22,8 @@ func TestFastBatchIsAnsweredInOrder(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.rt.Publish(w.acc, router.Requesting, &router.Msg{Subject: []byte("S.x"), Reply: []byte("fast.id.10.ok.1.0.$FI")})
-	if n.in.ProposeGathered(); answers != 1 || !n.due || len(n.pending) != 1 {
+	n.in.ProposeGathered()
+	if answers != 1 || !n.due || len(n.pending) != 1 {
 		t.Errorf("%d answers, %d commands, a worker was asked: %t", answers, len(n.pending), n.due)
 	}
 }

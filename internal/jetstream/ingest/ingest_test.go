@@ -232,7 +232,8 @@ func TestLittleSharesTheNextCommand(t *testing.T) {
 			if len(b.inflight.list) != test.inflight {
 				t.Errorf("%d commands are under way, want %d: %+v", len(b.inflight.list), test.inflight, test)
 			}
-			if b.commit(); b.lastSeq != 2*maxInflight {
+			b.commit()
+			if b.lastSeq != 2*maxInflight {
 				t.Errorf("%d messages are stored: %+v", b.lastSeq, test)
 			}
 		}
@@ -255,7 +256,8 @@ func TestStreamsShareTheirBounds(t *testing.T) {
 			if got, slowed := len(b.inflight.list), b.Flush() != nil; got != inflight || !slowed {
 				t.Errorf("messages of %d bytes: %d commands are in flight, want %d; slowed down: %v", size, got, inflight, slowed)
 			}
-			if b.commit(); b.lastSeq != 2*maxInflight || b.node.inflight.Load() != maxInflightOfAll {
+			b.commit()
+			if b.lastSeq != 2*maxInflight || b.node.inflight.Load() != maxInflightOfAll {
 				t.Errorf("messages of %d bytes: %d are stored, %d bytes are in flight", size, b.lastSeq, b.node.inflight.Load())
 			}
 		}
@@ -280,7 +282,8 @@ func TestLostProposalsAreRepeated(t *testing.T) {
 			t.Fatal(err)
 		}
 		b.TermBegan(b.lead.Term)
-		if b.proposed = 0; len(b.inflight.list) != 0 || len(b.full) != maxInflight || !slices.Equal(b.full[0].replies, first) {
+		b.proposed = 0
+		if len(b.inflight.list) != 0 || len(b.full) != maxInflight || !slices.Equal(b.full[0].replies, first) {
 			t.Fatalf("%d are under way, %d wait", len(b.inflight.list), len(b.full))
 		}
 		b.commit()
@@ -400,7 +403,8 @@ func TestStalledResult(t *testing.T) {
 			t.Errorf("%d commands are under way", n)
 		}
 		b.held(nil, stream.Published{Err: apierr.WeirAckTimeout})
-		if b.commit(); b.lastSeq != 3 || len(b.lines) != 0 {
+		b.commit()
+		if b.lastSeq != 3 || len(b.lines) != 0 {
 			t.Errorf("%d messages are stored, %d lines are left", b.lastSeq, len(b.lines))
 		}
 	})

@@ -45,7 +45,8 @@ func (d deliveries) add(b *batch, sign int) (known bool) {
 		known = known || d[ack] > 0
 	}
 	for _, ack := range b.result.publish.Acks {
-		if d[ack] += sign; d[ack] == 0 {
+		d[ack] += sign
+		if d[ack] == 0 {
 			delete(d, ack)
 		}
 	}

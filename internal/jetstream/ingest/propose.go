@@ -69,7 +69,8 @@ func (in *Ingest) propose() (refused []string, leads bool) {
 		b.sent = in.node.Clock.Now()
 		cmd := b.command(groupstate.Origin{Proposer: in.Replica, Seq: b.first}, in.node.Stamp(b.sent).UnixNano(), in.node.limits.Load().batches.timeout())
 		term, err := in.replica.Propose(cmd)
-		switch b.term = term; {
+		b.term = term
+		switch {
 		case err == nil:
 			in.underWayOf(b).add(b)
 		case isOverloaded(err), errors.Is(err, rafthost.ErrTooLarge):

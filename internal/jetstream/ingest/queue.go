@@ -97,7 +97,8 @@ func (in *Ingest) gatherLocked(q *queue, m *router.Msg, part *fastPart, trace *t
 	b := q.open
 	if b == nil {
 		b = in.newBatch()
-		if q.open = b; part != nil {
+		q.open = b
+		if part != nil {
 			b.kind = groupstate.KindFastPublish
 		}
 	}

@@ -242,7 +242,8 @@ func decodeForwarded(what byte, d *base.Decoder) *batch {
 }
 
 func decodePart(d *base.Decoder) (p fastPart) {
-	if p.ID = string(d.Block()); p.ID != "" {
+	p.ID = string(d.Block())
+	if p.ID != "" {
 		p.Seq = d.Uvarint()
 		flags := d.Byte()
 		p.Op, p.GapOK = stream.FastOp(flags>>1), flags&1 != 0

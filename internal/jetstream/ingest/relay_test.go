@@ -24,7 +24,8 @@ func TestForwardFrames(t *testing.T) {
 		d := base.Decoder{Rest: b.encode(5, 6)}
 		id, term, what := d.Uvarint(), d.Uvarint(), d.Byte()
 		got := decodeForwarded(what, &d)
-		if b.size = len(b.cmd); id != 5 || term != 6 || !reflect.DeepEqual(got, b) {
+		b.size = len(b.cmd)
+		if id != 5 || term != 6 || !reflect.DeepEqual(got, b) {
 			t.Errorf("%+v came as %+v of group %d", b, got, id)
 		}
 	}

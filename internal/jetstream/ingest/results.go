@@ -119,7 +119,8 @@ func (in *Ingest) addResultLocked(node base.NodeID, m *router.Msg, b *batch) *ap
 	in.reserve(b.size)
 	q.push(b)
 	if l != nil {
-		if in.lineBytes += b.size; !l.acks.add(b, 1) {
+		in.lineBytes += b.size
+		if !l.acks.add(b, 1) {
 			in.holdLocked(from, b, holdTime)
 		}
 	}
@@ -179,7 +180,8 @@ func (b *batch) drop() {
 	if r == nil {
 		return
 	}
-	if r.attempt++; r.hold != nil {
+	r.attempt++
+	if r.hold != nil {
 		r.hold.Release()
 	}
 	r.hold, r.holding = nil, false

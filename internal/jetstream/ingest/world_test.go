@@ -378,7 +378,8 @@ func (w *world) commit(e entry) {
 		d.Bytes(subjectLen)
 		id, data := string(d.Bytes(headerLen)), string(d.Bytes(dataLen))
 		p := stream.Published{Stored: true}
-		if p.Seq = w.ids[id]; id != "" && p.Seq > 0 && w.duplicates >= time.Minute {
+		p.Seq = w.ids[id]
+		if id != "" && p.Seq > 0 && w.duplicates >= time.Minute {
 			p.Duplicate, p.Stored = true, false
 		} else {
 			w.lastSeq++
@@ -460,7 +461,8 @@ func (n *node) publish(client string) {
 		m.Header = fmt.Appendf(nil, "NATS/1.0\r\nNats-Msg-Id: %s\r\n\r\n", p.data)
 	}
 	if client == "results" {
-		if m.Sender = 1; n.sent[client]%3 > 0 {
+		m.Sender = 1
+		if n.sent[client]%3 > 0 {
 			m.Header = wire.AppendHeader(m.Header, router.AckHeader, "$JS.ACK.S.c.1.1.1.1.0")
 		}
 	}

@@ -31,7 +31,8 @@ func (s *Service) StreamReady(st *replica.Stream, origin meta.Origin, created bo
 		action = api.CreateAction
 	}
 	s.whenSettled(func() {
-		if s.node.AwaitInterestKnown(s.ctx, st); !st.Leads() {
+		s.node.AwaitInterestKnown(s.ctx, st)
+		if !st.Leads() {
 			return // the next leader answers
 		}
 		s.answerOrigin(st, origin, created)

@@ -178,7 +178,8 @@ func TestRestoreAnswersChunks(t *testing.T) {
 		if err != nil || string(got) != "onetwo" || !in.ended || in.bytes != 6 {
 			t.Errorf("%q, %v", got, err)
 		}
-		if b.mu.Lock(); len(b.answers) != 2 || len(b.answers[0].Payload) != 0 {
+		b.mu.Lock()
+		if len(b.answers) != 2 || len(b.answers[0].Payload) != 0 {
 			t.Errorf("answers %v", b.answers)
 		}
 		b.mu.Unlock()
@@ -282,7 +283,8 @@ func TestRestoreTellsOfAFailure(t *testing.T) {
 			synctest.Wait()
 			in.take(nil, router.Source{}, &router.Msg{Reply: []byte("inbox"), Payload: []byte(part)})
 			<-over
-			if b.mu.Lock(); len(b.answers) != 1 || !strings.Contains(string(b.answers[0].Payload), want) {
+			b.mu.Lock()
+			if len(b.answers) != 1 || !strings.Contains(string(b.answers[0].Payload), want) {
 				t.Errorf("answers %v", b.answers)
 			}
 			b.mu.Unlock()

@@ -193,7 +193,8 @@ func (c *consumerCreation) begin() *apierr.Error {
 	}
 	removed := removalBy(st, &req.Config)
 	var refused *apierr.Error
-	if cmd.KeepsLetters, refused = removed.keepsLetters(st); refused != nil {
+	cmd.KeepsLetters, refused = removed.keepsLetters(st)
+	if refused != nil {
 		return refused
 	}
 	st.RetireForUpdate(cmd)

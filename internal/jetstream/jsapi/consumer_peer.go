@@ -24,7 +24,8 @@ func (c *call) consumerPeerEvacuate() *apierr.Error {
 	if replicas == 0 {
 		return apierr.JSConsumerNotFoundErr
 	}
-	if a.Runner, err = c.svc.runnerOff(st, a.Runner, replicas, req.Peer); err != nil {
+	a.Runner, err = c.svc.runnerOff(st, a.Runner, replicas, req.Peer)
+	if err != nil {
 		return err
 	}
 	return c.appoint(st, a)

@@ -56,7 +56,8 @@ func (c *call) directGetLast() *apierr.Error {
 	if len(c.Body) > 0 && (json.Unmarshal(c.Body, req) != nil || !reflect.DeepEqual(*req, api.StreamMsgGetRequest{NoHeaders: req.NoHeaders})) {
 		return c.status(408, "Bad Request")
 	}
-	if req.LastFor = c.arg(1); isScan(req) && c.movesToScanners() {
+	req.LastFor = c.arg(1)
+	if isScan(req) && c.movesToScanners() {
 		return nil
 	}
 	return d.one()

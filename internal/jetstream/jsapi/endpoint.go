@@ -132,11 +132,13 @@ func (e *endpoint) fits(tail string) bool {
 		if tail == "" {
 			return false
 		}
-		if tail = tail[1:]; e.rest && i == e.args-1 {
+		tail = tail[1:]
+		if e.rest && i == e.args-1 {
 			return tail != ""
 		}
 		arg, _, _ := strings.Cut(tail, ".")
-		if tail = tail[len(arg):]; arg == "" {
+		tail = tail[len(arg):]
+		if arg == "" {
 			return false
 		}
 	}

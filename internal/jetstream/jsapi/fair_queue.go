@@ -75,7 +75,8 @@ func (q *fairQueue) next(last *accountWork) (*accountWork, func()) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if last != nil {
-		if last.running--; last.running == 0 && len(last.waiting) == 0 {
+		last.running--
+		if last.running == 0 && len(last.waiting) == 0 {
 			delete(q.accounts, last.name)
 		}
 		q.lineUpLocked(last)

@@ -14,7 +14,8 @@ func TestAccountsTakeTurns(t *testing.T) {
 		q.push(name[:1], func() { got = append(got, name) })
 	}
 	q.work(func(f func()) {
-		if f(); q.waiting == 0 {
+		f()
+		if q.waiting == 0 {
 			q.close()
 		}
 	})
@@ -43,7 +44,8 @@ func TestOneAccountLeavesRoom(t *testing.T) {
 		}
 		done := false
 		q.push("other", func() { done = true })
-		if synctest.Wait(); taken != limit+workers-1 || !done {
+		synctest.Wait()
+		if taken != limit+workers-1 || !done {
 			t.Errorf("%d functions of one account were taken; the other account's has run: %v", taken, done)
 		}
 	})

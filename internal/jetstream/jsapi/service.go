@@ -179,7 +179,10 @@ func (s *Service) Stop() {
 // contain calls f for one request or advisory, and recovers if f panics. If a client is waiting for
 // an answer, use call.contain instead.
 func (s *Service) contain(f func()) {
-	_ = panics.ContainRequest(s.cfg.Logger, func() error { f(); return nil }) // ContainRequest has logged the error
+	_ = panics.ContainRequest(s.cfg.Logger, func() error {
+		f()
+		return nil
+	}) // ContainRequest has logged the error
 }
 
 // Take puts a request into the queue of its endpoint.

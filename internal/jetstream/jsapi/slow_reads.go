@@ -53,7 +53,8 @@ func (c *call) movesToScanners() bool {
 	if c.scans {
 		return false
 	}
-	if c.scans = true; !c.enqueue(c.svc.scanners) {
+	c.scans = true
+	if !c.enqueue(c.svc.scanners) {
 		c.svc.Dropped()
 		c.refuseScan()
 	}

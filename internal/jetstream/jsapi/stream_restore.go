@@ -71,7 +71,8 @@ func (c *call) placeRestored(cfg api.StreamConfig) (*meta.StreamCreate, *apierr.
 	cmd, err := c.placed(&cfg, encodeConfig(&cfg), 0)
 	noPlace := apierr.JSClusterNoPeersErrF("").ErrCode
 	for first := err; err != nil && err.ErrCode == noPlace; {
-		if cfg.Replicas--; cfg.Replicas < 1 {
+		cfg.Replicas--
+		if cfg.Replicas < 1 {
 			return nil, first
 		}
 		cmd, err = c.placed(&cfg, encodeConfig(&cfg), 0)

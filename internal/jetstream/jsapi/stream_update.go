@@ -84,7 +84,8 @@ func (c *call) plannedUpdate() ([]*meta.StreamUpdate, *apierr.Error) {
 	}
 	if cmd.Limits != nil && cmd.Limits.Tiered && cfg.Replicas != have.Config.Replicas {
 		// The stream moves to another tier, where it counts as a new stream.
-		if c.node.View(func(s *meta.State) { err = s.CheckLimits(c.Account, &cfg, cmd.Limits) }); err != nil {
+		c.node.View(func(s *meta.State) { err = s.CheckLimits(c.Account, &cfg, cmd.Limits) })
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -105,7 +105,8 @@ func (l *ackList) add(numbers string) bool {
 	l.acks = binary.AppendVarint(l.acks, int64(a.Stream-l.last.Stream))
 	l.acks = binary.AppendVarint(l.acks, int64(a.Consumer-l.last.Consumer))
 	l.acks = binary.AppendVarint(l.acks, a.Time-l.last.Time)
-	if l.last = a; len(l.acks) >= maxAckListBytes {
+	l.last = a
+	if len(l.acks) >= maxAckListBytes {
 		l.send()
 	}
 	return true
@@ -118,7 +119,8 @@ func eachAck(acks []byte, visit func(runner.Ack)) {
 		a.Deliveries += uint64(in.Varint())
 		a.Stream += uint64(in.Varint())
 		a.Consumer += uint64(in.Varint())
-		if a.Time += in.Varint(); in.Bad {
+		a.Time += in.Varint()
+		if in.Bad {
 			return
 		}
 	}

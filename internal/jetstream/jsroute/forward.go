@@ -46,7 +46,8 @@ func (d *Dispatcher) SendToAll(r *Request) {
 func (d *Dispatcher) forward(to base.NodeID, r *Request) bool {
 	now := d.cfg.Clock.Now()
 	fromHere := r.Origin == d.edge.node
-	if r.Hops++; r.Hops > maxHops {
+	r.Hops++
+	if r.Hops > maxHops {
 		if fromHere && r.age(now) < loopTime {
 			r.Hops = maxHops / 2 // allows more hops after the request has waited
 		}
@@ -76,8 +77,11 @@ func (d *Dispatcher) redirected(frame []byte) {
 	}
 	if to == d.edge.node { // the other node may be behind
 		d.hints.forget(consumerOf(r))
-	} else if d.hints.learn(consumerOf(r), to); d.forward(to, r) {
-		return
+	} else {
+		d.hints.learn(consumerOf(r), to)
+		if d.forward(to, r) {
+			return
+		}
 	}
 	d.Handle(r)
 }

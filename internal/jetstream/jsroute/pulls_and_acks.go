@@ -133,7 +133,8 @@ func (d *Dispatcher) deliver(st *replica.Stream, run *runner.Runner, r *Request,
 		if !ok {
 			return true // not an ack: ignored
 		}
-		if a.Reply, a.Payload = r.Reply, r.Body; len(r.Client) > 0 {
+		a.Reply, a.Payload = r.Reply, r.Body
+		if len(r.Client) > 0 {
 			a.From = d.pathOf(r).connection()
 		}
 		return run.Ack(a)

@@ -67,7 +67,8 @@ func TestPullEndsWhileItIsTried(t *testing.T) {
 	if !p.note(keyFor("r"), later, 1, later.Since) || !p.note(keyFor("r"), &Request{Reply: "r"}, 1, later.Since) {
 		t.Error("the next pull is not sent")
 	}
-	if p.forget(keyFor("r")); !p.endedSince(keyFor("r"), waited) {
+	p.forget(keyFor("r"))
+	if !p.endedSince(keyFor("r"), waited) {
 		t.Error("a pull that has ended is tried again when the next one is served here")
 	}
 }

@@ -53,7 +53,8 @@ func (w *waiting) add(r *Request, as state) bool {
 	r.state = as
 	w.list = append(w.list, r)
 	if w.timer == nil && !w.trying {
-		if w.pause = firstRetryPause; r.Hops > 0 { // other nodes do not know the leader either
+		w.pause = firstRetryPause
+		if r.Hops > 0 { // other nodes do not know the leader either
 			w.pause = retryPause
 		}
 		w.timer = w.clock.AfterFunc(w.pause, w.tryAll)

@@ -94,7 +94,8 @@ func (ws *watches) add(c runner.Client, w *watch) (stop func()) {
 	return func() {
 		ws.mu.Lock()
 		defer ws.mu.Unlock()
-		if delete(ws.of[c], w); len(ws.of[c]) == 0 {
+		delete(ws.of[c], w)
+		if len(ws.of[c]) == 0 {
 			delete(ws.of, c)
 		}
 	}

@@ -151,7 +151,8 @@ func (e *eras) asked(id base.GroupID, x era) (before era, stale bool) {
 	if x.term < l.asked {
 		return before, true
 	}
-	if l.asked = x.term; x.term < l.last.term {
+	l.asked = x.term
+	if x.term < l.last.term {
 		return era{since: math.MaxUint64}, false
 	}
 	return l.before, false

@@ -331,7 +331,8 @@ func (o *Order) releaseLocked(node base.NodeID, x *origin) {
 			o.bytes -= size
 		}
 	}
-	if x.releasing = false; !x.waits() && x.stage == early {
+	x.releasing = false
+	if !x.waits() && x.stage == early {
 		x.stage = current
 	}
 }

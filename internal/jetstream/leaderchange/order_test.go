@@ -94,7 +94,8 @@ func (h *held) step(line string) string {
 	case "lost":
 		fmt.Sscan(words[1], &node)
 		_, ask := h.Lost(node, true)
-		if slices.Sort(ask); len(ask) > 0 {
+		slices.Sort(ask)
+		if len(ask) > 0 {
 			h.taken = append(h.taken, "ask "+strings.Trim(strings.ReplaceAll(fmt.Sprint(ask), " ", ","), "[]"))
 		}
 		done = 2

@@ -143,7 +143,8 @@ func TestStepsKeepMajority(t *testing.T) {
 		if w := m.advance(t); w == nil != m.isDone() {
 			t.Fatalf("%+v waits for %+v", m, w)
 		}
-		if m.down = nil; m.advance(t) != nil || !m.isDone() {
+		m.down = nil
+		if m.advance(t) != nil || !m.isDone() {
 			t.Fatalf("%+v does not get there", m)
 		}
 	}

@@ -385,7 +385,8 @@ func (b *bootstrap) handlePlan(_ context.Context, from base.NodeID, p plan) (ans
 		return answer, errors.New("this node has already promised to join another meta group")
 	}
 	m := &storedir.Membership{ClusterID: p.ClusterID, Coordinator: from, Initial: p.Initial, Names: p.Names}
-	if m.Replica = m.ReplicaOf(b.cfg.Identity.Node); m.Replica == 0 || p.Coordinator != from {
+	m.Replica = m.ReplicaOf(b.cfg.Identity.Node)
+	if m.Replica == 0 || p.Coordinator != from {
 		return answer, errors.New("the plan does not name this node")
 	}
 	for _, node := range slices.Concat(r.Nodes, r.Far) {
@@ -498,7 +499,8 @@ func (b *bootstrap) writeLocked(m *storedir.Membership) error {
 func (b *bootstrap) logWaiting(text string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.waited++; b.waited > quietAttempts && text != b.said {
+	b.waited++
+	if b.waited > quietAttempts && text != b.said {
 		b.said = text
 		b.cfg.Log.Noticef("JetStream waits for %s to form the meta group", text)
 	}

@@ -87,7 +87,8 @@ func (m *Member) UpdateSelf() {
 func (m *Member) selfCorrection() meta.Body {
 	name, self := m.cfg.Name, m.cfg.Server.Self()
 	if x := m.NodeByID(self.Node); x != nil {
-		if name = x.Name; m.misnamed(x) {
+		name = x.Name
+		if m.misnamed(x) {
 			return &meta.NodeRename{Node: self.Node, Name: m.cfg.Name}
 		}
 	}

@@ -35,7 +35,8 @@ func (m *Member) FailedReplicas(a *meta.Assignment) error {
 		if why == nil {
 			continue
 		}
-		if why = fmt.Errorf("on %s: %w", m.NodeName(r.Node), why); all != nil {
+		why = fmt.Errorf("on %s: %w", m.NodeName(r.Node), why)
+		if all != nil {
 			why = fmt.Errorf("%w; %w", all, why)
 		}
 		all, failed = why, failed+1

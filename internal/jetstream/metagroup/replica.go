@@ -87,7 +87,8 @@ func newReplica(cfg replicaConfig, id base.ReplicaID) (*Replica, error) {
 
 // Open starts the Raft group from its log. After an error it may be called again.
 func (r *Replica) Open(m *storedir.Membership) (err error) {
-	if r.replayed, err = r.cfg.Log.Group(base.MetaGroup, r.id).LastIndex(); err != nil {
+	r.replayed, err = r.cfg.Log.Group(base.MetaGroup, r.id).LastIndex()
+	if err != nil {
 		return fmt.Errorf("open meta log: %w", err)
 	}
 	if m.Replaced {

@@ -50,11 +50,13 @@ func newMember(t *testing.T) *member {
 	m := &member{t: t}
 	fs := vfs.NewMem()
 	var err error
-	if m.cfg.Log, err = raftlog.Open(raftlog.Options{FS: fs, Dir: "raft"}); err != nil {
+	m.cfg.Log, err = raftlog.Open(raftlog.Options{FS: fs, Dir: "raft"})
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { closed(t, m.cfg.Log) })
-	if m.cfg.DB, err = msgstore.Open(msgstore.Options{FS: fs, Dir: "streams"}); err != nil {
+	m.cfg.DB, err = msgstore.Open(msgstore.Options{FS: fs, Dir: "streams"})
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { closed(t, m.cfg.DB) })
@@ -69,7 +71,8 @@ func (m *member) start() {
 	m.t.Helper()
 	m.earlier = nil
 	var err error
-	if m.Replica, err = newReplica(m.cfg, replica); err != nil {
+	m.Replica, err = newReplica(m.cfg, replica)
+	if err != nil {
 		m.t.Fatal(err)
 	}
 }

@@ -26,7 +26,8 @@ func TestRequestsWaitForTheirRevision(t *testing.T) {
 		if due := w.Take(3, 12); len(due) != 0 {
 			t.Fatalf("due: %+v", due)
 		}
-		if w.DropOld(); len(w.of) != 0 {
+		w.DropOld()
+		if len(w.of) != 0 {
 			t.Fatalf("left: %+v", w.of)
 		}
 	})

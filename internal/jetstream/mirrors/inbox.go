@@ -96,7 +96,8 @@ func (in *inbox) receive(_ *router.Sub, _ router.Source, m *router.Msg) {
 	if in.failure != nil {
 		return
 	}
-	if in.lastActive = in.clock.Now(); !in.isActive {
+	in.lastActive = in.clock.Now()
+	if !in.isActive {
 		in.isActive, in.problem = true, nil
 	}
 	// A message's header may look like a status, so check the reply subject first.
@@ -156,7 +157,8 @@ func (in *inbox) addMessageLocked(d delivery, m *router.Msg) {
 		in.failure = fmt.Errorf("message %d of the consumer, %d is due", d.consumerSeq, in.next)
 	}
 	d.subject, d.header, d.data = string(m.Subject), bytes.Clone(m.Header), bytes.Clone(m.Payload)
-	if in.bytes += d.size(); in.bytes > maxInboxBytes {
+	in.bytes += d.size()
+	if in.bytes > maxInboxBytes {
 		in.failure = errors.New("too much waits to be stored")
 	}
 	if in.failure != nil {
@@ -283,7 +285,8 @@ func (in *inbox) hasCaughtUp() bool {
 func (in *inbox) setProblem(e *apierr.Error) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if in.problem = e; e != nil {
+	in.problem = e
+	if e != nil {
 		in.releaseReadersLocked()
 	}
 }

@@ -101,7 +101,8 @@ func (f *fetcher) replaceConsumer(c *consumerInfo) {
 	if f.ephemeral != c.Name {
 		f.dropConsumer(f.ephemeral)
 	}
-	if f.durable, f.ephemeral = c.Config.Durable, ""; f.durable == "" {
+	f.durable, f.ephemeral = c.Config.Durable, ""
+	if f.durable == "" {
 		f.ephemeral = c.Name
 	}
 }

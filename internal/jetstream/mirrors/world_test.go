@@ -55,7 +55,8 @@ func run(t *testing.T, cfg api.StreamConfig, test func(w *world)) {
 		}
 		w.origin = newOrigin(w)
 		var err error
-		if w.state, err = groupstate.New(w.store, self); err != nil {
+		w.state, err = groupstate.New(w.store, self)
+		if err != nil {
 			t.Fatal(err)
 		}
 		cfg.Name = "C"

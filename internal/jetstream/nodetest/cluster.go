@@ -222,7 +222,10 @@ func (c *Cluster) MetaLeader() *Server {
 func (c *Cluster) Propose(body meta.Body) {
 	c.T.Helper()
 	var leader *Server
-	c.Until("a meta leader", func() bool { leader = c.MetaLeader(); return leader != nil })
+	c.Until("a meta leader", func() bool {
+		leader = c.MetaLeader()
+		return leader != nil
+	})
 	leader.Propose(body)
 }
 

@@ -211,7 +211,8 @@ func (l *loader) messages(in backup.Archive) error {
 			break
 		}
 		body = groupstate.AppendCopied(body, m.Seq, m.Time, m.Subject, m.Header, m.Data)
-		if count++; len(body) < maxLoadBytes && count < ingest.MaxCommandMsgs {
+		count++
+		if len(body) < maxLoadBytes && count < ingest.MaxCommandMsgs {
 			continue
 		}
 		if err := flush(); err != nil {

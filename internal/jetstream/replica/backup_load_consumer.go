@@ -60,7 +60,8 @@ func loadCommands(c *backup.Consumer, now int64, last uint64, limits consumer.Li
 	case st.Own != nil:
 		cmd.LastPerSubject, cmd.Refiltered = st.Own.LastPerSubject, st.Own.Refiltered
 		cmd.Options, cmd.Skipped = st.Own.Options, st.Own.Skipped
-		if cmd.Jobs, cmd.Classes = hasJobs(c), st.Own.Classes; !cmd.Jobs {
+		cmd.Jobs, cmd.Classes = hasJobs(c), st.Own.Classes
+		if !cmd.Jobs {
 			for _, w := range st.Own.Waiting {
 				cmd.Waiting = append(cmd.Waiting, waitingKey(w))
 			}

@@ -121,7 +121,8 @@ func archivedAttempts(c *consumer.Consumer, room int) (all map[uint64][]backup.A
 		if len(list) == 0 {
 			return true
 		}
-		if room -= len(base.JSON(list)); room >= 0 {
+		room -= len(base.JSON(list))
+		if room >= 0 {
 			base.Put(&all, p.Seq, list)
 		}
 		return room > 0

@@ -201,9 +201,11 @@ func (o *deltaOutbox) Settled(d groupstate.DeltaResult) {
 		for len(u.list) > 0 && u.list[0].Ticket <= d.Ticket {
 			done, u.list = u.list[0].Ticket, u.list[1:]
 		}
-		if now := o.clock.Now(); done > 0 {
+		now := o.clock.Now()
+		if done > 0 {
 			o.took.Store(int64(now.Sub(u.moved)))
-			if o.settledAt = now; u.moved.After(o.settledSent) {
+			o.settledAt = now
+			if u.moved.After(o.settledSent) {
 				o.settledSent = u.moved
 			}
 			u.moved = now

@@ -100,7 +100,8 @@ func TestPrematureDeltasAreRepeatedOnce(t *testing.T) {
 	for ticket := range uint64(50) {
 		r.verdict(9, 1, ticket+51, consumer.Premature)
 	}
-	if r.Flush(); len(r.sent) != 100 || r.sent[0].Ticket != 1 {
+	r.Flush()
+	if len(r.sent) != 100 || r.sent[0].Ticket != 1 {
 		t.Fatalf("%d deltas go out again", len(r.sent))
 	}
 }
@@ -118,7 +119,8 @@ func TestDeltasWaitForLeaderOnce(t *testing.T) {
 			}
 		}
 		r.lead.Leader = 2
-		if r.Flush(); len(r.sent) != 1 {
+		r.Flush()
+		if len(r.sent) != 1 {
 			t.Fatalf("%d deltas waited for a leader in place of one", len(r.sent))
 		}
 	})
@@ -155,11 +157,13 @@ func TestOneCommandIsUnderWay(t *testing.T) {
 	if r.commands != 1 || len(r.queue.waiting) != 2 {
 		t.Errorf("%d commands, %d deltas wait", r.commands, len(r.queue.waiting))
 	}
-	if r.queue.Applied(); r.commands != 2 || len(r.queue.waiting) != 0 || r.queue.size != 0 {
+	r.queue.Applied()
+	if r.commands != 2 || len(r.queue.waiting) != 0 || r.queue.size != 0 {
 		t.Errorf("%d commands, %d deltas wait", r.commands, len(r.queue.waiting))
 	}
 	r.lead.Self = false
-	if r.queue.Take(list); len(r.queue.waiting) != 0 {
+	r.queue.Take(list)
+	if len(r.queue.waiting) != 0 {
 		t.Error("a replica that does not lead takes deltas")
 	}
 }

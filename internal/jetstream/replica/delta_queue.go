@@ -69,7 +69,8 @@ func (q *deltaQueue) Propose() {
 		return // the outboxes send the deltas again
 	}
 	clear(q.waiting[:n])
-	if q.waiting = q.waiting[n:]; len(q.waiting) == 0 {
+	q.waiting = q.waiting[n:]
+	if len(q.waiting) == 0 {
 		q.waiting = nil
 	}
 	q.size -= size

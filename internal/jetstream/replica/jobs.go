@@ -19,7 +19,8 @@ func jobsOf(c *consumer.Consumer, now time.Time) *api.ConsumerJobs {
 		return nil
 	}
 	doc := new(api.ConsumerJobs)
-	if n := c.NumRetries(); c.Options.Retries() {
+	n := c.NumRetries()
+	if c.Options.Retries() {
 		next, due := c.NextRetry(now.UnixNano())
 		doc.Retries = &api.ConsumerRetries{Waiting: n, Due: due, Next: optionalTime(next), OverLimit: max(n-consumer.MaxRetries, 0)}
 	}
@@ -33,7 +34,8 @@ func (c *pendingCounter) Jobs(p *consumerPlace, run *runner.Status) *api.Consume
 	if doc == nil {
 		return nil
 	}
-	if doc.HeldBack = run.HeldBack; p.backlog == nil {
+	doc.HeldBack = run.HeldBack
+	if p.backlog == nil {
 		return doc
 	}
 	for rank, n := range p.backlog.ByRank {

@@ -44,7 +44,8 @@ func (w *quorumWatch) take() []*Stream {
 	defer w.mu.Unlock()
 	n := min(len(w.waiting), maxQuorumChecks)
 	next := w.waiting[:n:n]
-	if w.waiting = w.waiting[n:]; len(w.waiting) == 0 {
+	w.waiting = w.waiting[n:]
+	if len(w.waiting) == 0 {
 		w.waiting = nil
 	}
 	for _, s := range next {

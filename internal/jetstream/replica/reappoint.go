@@ -40,11 +40,13 @@ const leaderRetryPause = 200 * time.Millisecond
 func (s *Stream) noteLogEnd() (err error) {
 	b := &s.runners.reappointment
 	g := s.env.Stores.Log(s.memory).Group(s.id, s.replica)
-	if b.foundIndex, err = g.LastIndex(); err != nil {
+	b.foundIndex, err = g.LastIndex()
+	if err != nil {
 		return err
 	}
 	if b.foundIndex > 0 {
-		if b.foundTerm, err = g.Term(b.foundIndex); err != nil {
+		b.foundTerm, err = g.Term(b.foundIndex)
+		if err != nil {
 			return err
 		}
 	}

@@ -20,7 +20,8 @@ func (s ingestReplica) PurgeReplaced(p groupstate.Published, ack func(*groupstat
 		s.env.Logger.Debugf("Purge %s for a rollup in stream %s: %v", first.Subject, s.name, why)
 	}
 	err := s.ProposeFunc(&groupstate.Purge{Filter: first.Subject, Below: first.Below}, func(r groupstate.Reply, err error) {
-		switch p.Replaces = p.Replaces[1:]; {
+		p.Replaces = p.Replaces[1:]
+		switch {
 		case err != nil:
 			failed(err)
 		case r.Err != nil:

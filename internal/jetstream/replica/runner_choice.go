@@ -131,10 +131,12 @@ func (s *Stream) checkLag(now time.Time) (more bool) {
 			slow = append(slow, p.ID)
 		}
 	}
-	if w.slow.Store(&slow); len(slow) > 0 {
+	w.slow.Store(&slow)
+	if len(slow) > 0 {
 		s.reconcileSoon()
 	}
-	if w.looked, w.suspect = now, suspect; more {
+	w.looked, w.suspect = now, suspect
+	if more {
 		w.on.Store(true)
 	}
 	return more

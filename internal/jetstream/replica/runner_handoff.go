@@ -156,7 +156,8 @@ func (s *Stream) handOffInChunks(ctx context.Context, list groupstate.Runners, w
 			return false, err
 		}
 		s.env.Counters.Moves[why].Add(int64(len(part)))
-		if list = list[len(part):]; s.reconciler.turns.IsAsked() {
+		list = list[len(part):]
+		if s.reconciler.turns.IsAsked() {
 			break
 		}
 	}

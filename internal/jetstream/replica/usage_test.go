@@ -48,7 +48,8 @@ func TestRoomAtNewLeader(t *testing.T) {
 		held, lead := int64(s.Store().Reader().State().Bytes), s.Leader()
 		for range 2 {
 			for _, l := range []rafthost.LeaderInfo{{Term: lead.Term}, lead} {
-				if s.LeaderChange(l); s.Usage().Account().Sum(false) != held {
+				s.LeaderChange(l)
+				if s.Usage().Account().Sum(false) != held {
 					t.Errorf("the account holds %d bytes, not %d; led here: %v", s.Usage().Account().Sum(false), held, l.Self)
 				}
 			}

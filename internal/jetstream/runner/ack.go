@@ -43,7 +43,8 @@ func (a Ack) Subject(prefix string) string { return string(appendAckTokens([]byt
 func ParseAckTokens(tokens string) (a Ack, ok bool) {
 	var n [3]uint64
 	for i := range n {
-		if n[i], tokens, ok = cutNumber(tokens); !ok || tokens == "" {
+		n[i], tokens, ok = cutNumber(tokens)
+		if !ok || tokens == "" {
 			return a, false
 		}
 		tokens = tokens[1:]
@@ -51,7 +52,8 @@ func ParseAckTokens(tokens string) (a Ack, ok bool) {
 	a = Ack{Deliveries: n[0], Stream: n[1], Consumer: n[2]}
 	stamp, negative := strings.CutPrefix(tokens, "-")
 	if at, _, ok := cutNumber(stamp); ok && at <= math.MaxInt64 {
-		if a.Time = int64(at); negative {
+		a.Time = int64(at)
+		if negative {
 			a.Time = -a.Time
 		}
 	}

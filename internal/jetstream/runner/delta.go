@@ -114,7 +114,8 @@ func (dw *deltaWriter) closeRun() {
 
 // recorded counts a message, and sends the delta once it has maxDeltaOps messages.
 func (dw *deltaWriter) recorded() {
-	if dw.rec.count++; dw.rec.count >= maxDeltaOps {
+	dw.rec.count++
+	if dw.rec.count >= maxDeltaOps {
 		dw.send()
 	}
 }

@@ -39,7 +39,8 @@ func TestPullsArePassedOn(t *testing.T) {
 				w.settle()
 				w.lines()
 				w.run.Close(CloseLeadership)
-				if w.settle(); rest != c.want {
+				w.settle()
+				if rest != c.want {
 					t.Errorf("passed on %s, want %s", rest, c.want)
 				}
 				if c.want == "" {

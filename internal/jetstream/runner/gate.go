@@ -73,7 +73,8 @@ func (r *Runner) release(g *gatedMsg) {
 	r.numGated--
 	r.gatedBytes -= g.size
 	sent := r.passGate(g)
-	if r.payRates(g.rates, sent); sent {
+	r.payRates(g.rates, sent)
+	if sent {
 		r.send(g.to, g.subj, g.reply, g.hdr, g.data)
 		r.scratch.reuse(g)
 	} else {
@@ -134,7 +135,10 @@ func (r *Runner) isPendingInGroup(seq uint64) (is bool) {
 // has reports whether a message is in the stream. If the store cannot be read, it reports true.
 func has(s Store, seq uint64) bool {
 	first := uint64(0)
-	err := s.SkipWhile(seq, func(seq uint64, _ string) bool { first = seq; return false })
+	err := s.SkipWhile(seq, func(seq uint64, _ string) bool {
+		first = seq
+		return false
+	})
 	return first == seq || err != nil
 }
 

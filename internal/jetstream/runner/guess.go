@@ -23,10 +23,12 @@ type guess struct {
 func (r *Runner) readGuessed(q *keyQueue, m *msg.Message) bool {
 	g, seq := &r.sharing.guess, q.seqs[0]
 	sameKey := q == g.of
-	if g.streak++; !sameKey && seq != g.last+1 {
+	g.streak++
+	if !sameKey && seq != g.last+1 {
 		g.streak = 0
 	}
-	if g.last, g.of = seq, q; g.turn != r.turn {
+	g.last, g.of = seq, q
+	if g.turn != r.turn {
 		g.turn, g.msgs = r.turn, nil
 	}
 	for len(g.msgs) > 0 && g.msgs[0].Seq < seq {
@@ -36,7 +38,8 @@ func (r *Runner) readGuessed(q *keyQueue, m *msg.Message) bool {
 	if n := min(g.streak, turnBudget); n > 1 && (len(g.msgs) == 0 || g.msgs[0].Seq != seq) {
 		s := r.scratch
 		seqs := s.guessed[:0]
-		if n = min(n, r.runLength()); sameKey {
+		n = min(n, r.runLength())
+		if sameKey {
 			seqs = q.seqs[:min(n, len(q.seqs))]
 		}
 		for i := 0; !sameKey && i < n; i++ {

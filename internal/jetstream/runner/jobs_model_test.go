@@ -136,7 +136,8 @@ func newJobsModel(t *testing.T, seed uint64) *jobsModel {
 	w.settle()
 	w.reserves, w.onMsg, w.applied = true, m.delivered, m.checkState
 	w.tune = func(r *Runner) {
-		if r.maxRetries = 20; r.keys != nil {
+		r.maxRetries = 20
+		if r.keys != nil {
 			r.keys.maxSeqs = 8
 		}
 		if r.sharing != nil && m.isFull {

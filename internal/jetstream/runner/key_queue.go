@@ -140,7 +140,8 @@ func (r *Runner) passOver(q *keyQueue, seq uint64) {
 		q.more = seq
 	}
 	r.next, q.last = seq+1, seq
-	if k.setCount(q, q.count+1); q.count == 1 {
+	k.setCount(q, q.count+1)
+	if q.count == 1 {
 		k.lagging++
 		k.rule.offer(q)
 	}

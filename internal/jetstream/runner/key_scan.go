@@ -42,7 +42,8 @@ func (r *Runner) scanKeys(from, upTo uint64, visit func(seq uint64, key consumer
 		next = min(next, seq)
 		return false
 	})
-	if k.looked += n / subjectsForOne; err != nil {
+	k.looked += n / subjectsForOne
+	if err != nil {
 		return from, err
 	}
 	return next, nil
@@ -111,7 +112,8 @@ func (r *Runner) rescanForKey(q *keyQueue) outcome {
 		case found == nil || found.more == 0 || found.more > seq || found.more < scan.from || found.skipped == scan.id:
 		case k.hasRoom(found):
 			k.add(found, seq)
-			if found.more = seq + 1; seq == found.last {
+			found.more = seq + 1
+			if seq == found.last {
 				k.foundAll(found)
 			}
 		case found == q:
@@ -136,7 +138,8 @@ func (r *Runner) rescanForKey(q *keyQueue) outcome {
 
 // foundAll notes that a key's queue has all its waiting messages.
 func (k *keyQueues) foundAll(q *keyQueue) {
-	if q.more = 0; q.count != uint64(len(q.seqs)) {
+	q.more = 0
+	if q.count != uint64(len(q.seqs)) {
 		k.setCount(q, uint64(len(q.seqs)))
 	}
 }

@@ -174,7 +174,8 @@ func (m *model) heal() {
 	w.settle()
 	quiet := 0
 	for range 2000 {
-		if quiet++; w.run.Status().AckPending > 0 || w.run.pendingCount() > 0 {
+		quiet++
+		if w.run.Status().AckPending > 0 || w.run.pendingCount() > 0 {
 			quiet = 0
 		} else if quiet > 2 {
 			break

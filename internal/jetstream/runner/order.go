@@ -193,7 +193,8 @@ func (r *Runner) readOn(m *msg.Message, now time.Time) outcome {
 func (r *Runner) passBusy() error {
 	o, n := r.order, 0
 	err := r.env.Store.SkipWhile(r.next, func(seq uint64, literal string) bool {
-		if n++; n > subjectsAtATime || !r.filter.Match(literal) {
+		n++
+		if n > subjectsAtATime || !r.filter.Match(literal) {
 			return false
 		}
 		q := o.keys[o.options.KeyOf(literal, nil)]
@@ -234,7 +235,8 @@ func (r *Runner) nextWaiting(m *msg.Message, now time.Time) outcome {
 func (o *order) delivered(seq uint64) {
 	o.adopt(seq, o.nextKey)
 	o.noteServed(o.nextKey)
-	if o.readsOn = o.next != nil; o.readsOn {
+	o.readsOn = o.next != nil
+	if o.readsOn {
 		o.next.leave()
 		o.shift(o.next)
 		o.offer(o.next)

@@ -94,10 +94,12 @@ func (q *keyQueue) leave() {
 		return
 	}
 	q.in = nil
-	if t.live--; t.live > 0 {
+	t.live--
+	if t.live > 0 {
 		return
 	}
-	if t.list = nil; t != &q.lobby.any {
+	t.list = nil
+	if t != &q.lobby.any {
 		delete(q.lobby.only, t.client)
 	}
 }

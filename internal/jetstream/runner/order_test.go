@@ -202,7 +202,8 @@ func (m *orderModel) ackSome(words ...string) {
 			continue
 		}
 		word := words[m.rng.IntN(len(words))]
-		if h.ack.Payload = []byte(word); word == "+WPI" {
+		h.ack.Payload = []byte(word)
+		if word == "+WPI" {
 			if time.Now().Before(h.until) {
 				h.until = time.Now().Add(m.w.cfg.AckWait)
 				m.held[seq] = h

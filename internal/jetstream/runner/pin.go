@@ -95,7 +95,8 @@ func (p *pin) set(to pinState) {
 		since = p.since.UnixNano()
 	}
 	deltas.record(func(o *consumer.Ops) { o.Pin(since, p.r.group(), p.id) })
-	if p.ticket = deltas.sent; !deltas.rec.empty() {
+	p.ticket = deltas.sent
+	if !deltas.rec.empty() {
 		p.ticket++
 	}
 }

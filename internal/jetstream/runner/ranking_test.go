@@ -29,7 +29,8 @@ func TestRanking(t *testing.T) {
 	for since := range uint64(5000) {
 		i, st, isIn := rng.IntN(len(places)), standing{rng.Int32N(3), rng.Int32N(4), since}, rng.IntN(3) > 0
 		h.set(ranked{standing: st, place: &places[i]}, isIn)
-		if in[i] = st; !isIn {
+		in[i] = st
+		if !isIn {
 			delete(in, i)
 		}
 		if len(h) != len(in) {

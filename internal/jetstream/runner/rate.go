@@ -40,7 +40,8 @@ func (b *bucket) fullAt() time.Duration {
 
 // end ends the reservation of a delivery, and pays for it if it was sent.
 func (b *bucket) end(rate consumer.Rate, now time.Duration, sent bool) {
-	if b.reserved--; sent {
+	b.reserved--
+	if sent {
 		b.full = max(b.full, now) + rate.Interval
 	}
 }

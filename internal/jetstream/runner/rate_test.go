@@ -33,7 +33,8 @@ func TestBucket(t *testing.T) {
 	}
 	hourly, fast := consumer.Rate{Interval: time.Hour}, consumer.Rate{Interval: time.Second}
 	b := bucket{full: now + time.Hour/2}
-	if b.change(hourly, fast, now); b.readyAt(fast, now) != now+500*ms {
+	b.change(hourly, fast, now)
+	if b.readyAt(fast, now) != now+500*ms {
 		t.Errorf("a rate that was raised is ready after %v", b.readyAt(fast, now)-now)
 	}
 }

@@ -57,7 +57,8 @@ func (r *Runner) reserve(delivered int) {
 	}
 	v := &r.reserved
 	if over := r.elapsed - v.periodEnd; over >= 0 {
-		if v.previous = v.current; over >= reservePeriod {
+		v.previous = v.current
+		if over >= reservePeriod {
 			v.previous = 0
 		}
 		v.current, v.periodEnd = 0, r.elapsed+reservePeriod

@@ -217,7 +217,8 @@ var noJobs consumer.Jobs
 // setOptions applies the consumer's options. The caller must call configure next.
 func (r *Runner) setOptions(o *consumer.Options) {
 	before := r.jobs
-	if r.state.Options, r.jobs = o, &noJobs; o != nil {
+	r.state.Options, r.jobs = o, &noJobs
+	if o != nil {
 		r.jobs = &o.Jobs
 	}
 	r.followWorkers()
@@ -272,7 +273,8 @@ func (r *Runner) watch(subj string) {
 	if r.watched != "" {
 		r.sched.interest.Remove(r.watched, "", r)
 	}
-	if r.watched = subj; subj != "" {
+	r.watched = subj
+	if subj != "" {
 		r.sched.interest.Insert(subj, "", r)
 	}
 }

@@ -164,7 +164,8 @@ func (s *sharing) runTimers() time.Duration {
 		if at == t.reviewAt && at > s.clock.elapsed {
 			return at
 		}
-		if s.timers.Pop(); at == t.reviewAt {
+		s.timers.Pop()
+		if at == t.reviewAt {
 			s.review(t)
 		}
 	}
@@ -244,7 +245,8 @@ func (s *sharing) count(m sharedMsg, n int) {
 	case inFlight:
 		x.tenant.inFlight += n
 	case due:
-		if x.numDue += n; x.numDue == 0 {
+		x.numDue += n
+		if x.numDue == 0 {
 			x.due = nil
 		}
 	}

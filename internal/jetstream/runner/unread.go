@@ -65,7 +65,8 @@ func (r *Runner) readNext(m *msg.Message) (bool, error) {
 		if err != nil {
 			return false, err
 		}
-		if *a = (run{known: true, from: r.next, end: r.next, msgs: msgs, left: left}); len(msgs) > 0 {
+		*a = run{known: true, from: r.next, end: r.next, msgs: msgs, left: left}
+		if len(msgs) > 0 {
 			a.end = msgs[len(msgs)-1].Seq + 1
 		}
 	}

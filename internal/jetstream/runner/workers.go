@@ -105,7 +105,8 @@ func (r *Runner) workerOf(conn Connection) *worker {
 		return x
 	}
 	x := &worker{key: key, conn: conn}
-	if x.stop = conn.Watch(func(n News) { r.post(func(r *Runner) { r.hear(x, n) }) }); x.stop == nil {
+	x.stop = conn.Watch(func(n News) { r.post(func(r *Runner) { r.hear(x, n) }) })
+	if x.stop == nil {
 		return nil
 	}
 	r.workers.byKey[key] = x

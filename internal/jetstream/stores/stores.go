@@ -113,23 +113,27 @@ func (s *Stores) openFile() (err error) {
 		return err
 	}
 	large := cmp.Or(s.cfg.LargeFrom, largeMessage)
-	if s.payloads, err = msgfile.OpenPayloads(fs, fs.PathJoin(dir, storedir.PayloadsDir), s.cfg.LogSegment/8); err != nil {
+	s.payloads, err = msgfile.OpenPayloads(fs, fs.PathJoin(dir, storedir.PayloadsDir), s.cfg.LogSegment/8)
+	if err != nil {
 		return fmt.Errorf("open payloads: %w", err)
 	}
-	if s.FileLog, err = raftlog.Open(raftlog.Options{
+	s.FileLog, err = raftlog.Open(raftlog.Options{
 		FS: fs, Dir: fs.PathJoin(dir, storedir.RaftDir), Logger: s.cfg.Logger, Clock: s.cfg.Clock, SegmentSize: s.cfg.LogSegment,
 		Locked:   func() error { return s.cfg.Identity.Claim(fs, dir) },
 		Payloads: largeEntries{s.payloads, large}, PayloadEntry: s.cfg.LargeFrom, PayloadWrite: s.cfg.LargeFrom,
-	}); err != nil {
+	})
+	if err != nil {
 		return fmt.Errorf("open raft log: %w", err)
 	}
-	if s.FileDB, err = msgstore.Open(msgstore.Options{
+	s.FileDB, err = msgstore.Open(msgstore.Options{
 		FS: fs, Dir: fs.PathJoin(dir, storedir.StreamsDir), Logger: s.cfg.Logger, BeforeSync: s.FileLog.SyncRelaxed, Damaged: s.cfg.Replicas.Damaged,
 		Payloads: s.payloads, LinkLeast: large, LogEnds: s.logEnds, SealEpoch: s.FileLog.SealEpoch,
-	}); err != nil {
+	})
+	if err != nil {
 		return fmt.Errorf("open message store: %w", err)
 	}
-	if s.Saved, err = openSavedConsumers(fs, dir); err != nil {
+	s.Saved, err = openSavedConsumers(fs, dir)
+	if err != nil {
 		return err
 	}
 	return s.dropStrayPayloads()
@@ -137,10 +141,12 @@ func (s *Stores) openFile() (err error) {
 
 func (s *Stores) openMemory() (err error) {
 	mem := vfs.NewMem()
-	if s.MemLog, err = raftlog.Open(raftlog.Options{FS: mem, Dir: "raft", Logger: s.cfg.Logger, SegmentSize: memorySegment}); err != nil {
+	s.MemLog, err = raftlog.Open(raftlog.Options{FS: mem, Dir: "raft", Logger: s.cfg.Logger, SegmentSize: memorySegment})
+	if err != nil {
 		return fmt.Errorf("open raft log in memory: %w", err)
 	}
-	if s.MemDB, err = msgstore.Open(msgstore.Options{FS: mem, Dir: "streams", Memory: true, Logger: s.cfg.Logger}); err != nil {
+	s.MemDB, err = msgstore.Open(msgstore.Options{FS: mem, Dir: "streams", Memory: true, Logger: s.cfg.Logger})
+	if err != nil {
 		return fmt.Errorf("open message store in memory: %w", err)
 	}
 	return nil

@@ -88,7 +88,10 @@ func (s *Service) endMark(m *mark, changed time.Time) (*mark, error) {
 		return m, nil
 	}
 	others := s.othersMarks()
-	answered := func(id string) bool { _, ok := others[id]; return ok }
+	answered := func(id string) bool {
+		_, ok := others[id]
+		return ok
+	}
 	if err := s.awaitServers(m.Servers, answered); err != nil {
 		return nil, err
 	}

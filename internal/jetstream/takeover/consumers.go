@@ -54,7 +54,8 @@ func (s *Service) handleConsumers(_ context.Context, _ base.NodeID, name streamN
 	for _, c := range list {
 		one := heldConsumer{Consumer: c, Created: c.Created}
 		if i := slices.IndexFunc(h.Listed, func(l *natsstore.ListedConsumer) bool { return l.Config.Name == c.Config.Name }); i >= 0 {
-			if one.At, err = s.cfg.From.Position(cluster, h.Listed[i].Group); err != nil {
+			one.At, err = s.cfg.From.Position(cluster, h.Listed[i].Group)
+			if err != nil {
 				return nil, err
 			}
 		} else if cluster == nil {
@@ -79,7 +80,8 @@ func (s *Service) newestConsumers(name streamName) ([]*backup.Consumer, error) {
 				err = fmt.Errorf("ask server %s for consumers: %w", s.cfg.Node.NodeName(from), failed)
 				return
 			}
-			if answers[base.ShortName(s.cfg.Node.NodeName(from))] = h; h.At.Compare(newest.At) > 0 {
+			answers[base.ShortName(s.cfg.Node.NodeName(from))] = h
+			if h.At.Compare(newest.At) > 0 {
 				newest = h
 			}
 		})

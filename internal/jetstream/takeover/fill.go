@@ -105,7 +105,8 @@ func (s *Service) copy(st *replica.Stream) (*counted, error) {
 	}
 	in := &counted{Archive: old.Open(), s: s}
 	if s.cfg.Cluster != "" {
-		if in.consumers, err = s.newestConsumers(streamName{st.Account(), st.Name()}); err != nil {
+		in.consumers, err = s.newestConsumers(streamName{st.Account(), st.Name()})
+		if err != nil {
 			return nil, err
 		}
 		in.gathered = true

@@ -61,7 +61,8 @@ func (o *outset) lose(list ...string) {
 // describe records the current state of the old store in the mark.
 func (m *mark) describe(from *natsstore.Store) (err error) {
 	m.From = from.Path()
-	if m.Changed, err = from.Changed(); err == nil {
+	m.Changed, err = from.Changed()
+	if err == nil {
 		m.Content, err = from.Fingerprint()
 	}
 	return err

@@ -39,7 +39,8 @@ func Survey(store *natsstore.Store, account func(name string) error) (*Plan, err
 		return nil, err
 	}
 	p := &Plan{Accounts: map[string]error{}}
-	if p.Cluster, err = store.Cluster(); err != nil {
+	p.Cluster, err = store.Cluster()
+	if err != nil {
 		return nil, err
 	}
 	for _, name := range accounts {

@@ -152,10 +152,12 @@ func (s *Service) read(r *report, accounts []string) error {
 		h := held{streamName: streamName{st.Account, st.Config.Name}, Config: st.Config, Created: st.Created, Unstored: slices.Contains(unstored, st)}
 		if l := r.listed(&h); l != nil && r.Cluster != nil {
 			h.Last = new(uint64)
-			if *h.Last, err = st.LastSeq(); err != nil {
+			*h.Last, err = st.LastSeq()
+			if err != nil {
 				return err
 			}
-			if h.At, err = from.Position(r.Cluster, l.Group); err != nil {
+			h.At, err = from.Position(r.Cluster, l.Group)
+			if err != nil {
 				return err
 			}
 		}

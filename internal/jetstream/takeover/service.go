@@ -189,7 +189,8 @@ func (s *Service) awaitBeginning() bool {
 			told = err.Error()
 			s.cfg.Logger.Errorf("JetStream cannot take over the streams of nats-server, and waits: %v. To start without these streams, move %s away", err, s.cfg.From.Path())
 		}
-		if s.wait(err); err != nil {
+		s.wait(err)
+		if err != nil {
 			s.cfg.Node.Hold(err)
 		}
 		for end := s.cfg.Clock.Now().Add(retryEvery); s.cfg.Clock.Now().Before(end) && !s.hasHadStreams() && s.cfg.Node.LeadsMeta() == leads; {
@@ -252,7 +253,8 @@ func (s *Service) follow() {
 func (s *Service) wait(why error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.waits, s.status.Waits = why, ""; why != nil {
+	s.waits, s.status.Waits = why, ""
+	if why != nil {
 		s.status.Waits = why.Error()
 	}
 }

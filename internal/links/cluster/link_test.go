@@ -107,7 +107,8 @@ func TestPublisherWaitsForSlowLink(t *testing.T) {
 		for range messages {
 			a.router.Publish(a.acc, from, m)
 			if caughtUp := batch.Flush().Peer; caughtUp != nil {
-				if asked++; asked == 1 {
+				asked++
+				if asked == 1 {
 					close(release)
 				}
 				<-caughtUp

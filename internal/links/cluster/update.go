@@ -73,7 +73,8 @@ func (l *link) recheck() {
 	if l.kind == linkData {
 		l.updatePermissions()
 	}
-	if cfg := l.mesh.present.Load(); l.dialed || l.mesh.admits(l.conn, l.user, l.password) {
+	cfg := l.mesh.present.Load()
+	if l.dialed || l.mesh.admits(l.conn, l.user, l.password) {
 		l.admitted.Store(cfg)
 	} else {
 		l.fail(errors.New(violation))

@@ -28,7 +28,10 @@ func (g *Gateways) serve(conn net.Conn) {
 	}
 	stop := context.AfterFunc(g.ctx, func() { conn.Close() })
 	var in *inbound
-	err := panics.Contain(g.cfg.Log, func() (err error) { in, err = g.welcome(conn); return err })
+	err := panics.Contain(g.cfg.Log, func() (err error) {
+		in, err = g.welcome(conn)
+		return err
+	})
 	if err != nil {
 		conn.Close()
 	}

@@ -74,7 +74,8 @@ func (g *Gateways) runOutbound(o *outbound) {
 func (g *Gateways) setOutbound(r *remote, o *outbound) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if r.out = o; o == nil {
+	r.out = o
+	if o == nil {
 		delete(g.outbound, router.GatewayHash(r.name))
 	} else if !g.closed {
 		g.outbound[router.GatewayHash(r.name)] = o

@@ -50,12 +50,14 @@ func (g *Gateways) keepConnected(r *remote) {
 		}
 		if connected && g.cfg.Clock.Now().Sub(begun) > retryPause {
 			wait = 0 // another server of the cluster may be reachable
-		} else if failures++; g.giveUp(r, failures) {
-			if g.cfg.NodesChanged != nil && g.ctx.Err() == nil {
-				g.cfg.NodesChanged()
-			}
-			return
 		} else {
+			failures++
+			if g.giveUp(r, failures) {
+				if g.cfg.NodesChanged != nil && g.ctx.Err() == nil {
+					g.cfg.NodesChanged()
+				}
+				return
+			}
 			wait += pause
 			if g.cfg.Settings.ConnectBackoff {
 				pause = min(2*pause, longestPause)

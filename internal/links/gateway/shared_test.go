@@ -47,7 +47,8 @@ func TestConnectionEndsWhileGroupsAreRenamed(t *testing.T) {
 		p.expect("PONG")
 		renamed := 0
 		x.router.SetLeaderWatcher(leaderCame{f: func() {
-			if renamed++; renamed == 1 {
+			renamed++
+			if renamed == 1 {
 				p.Close()
 				time.Sleep(virtual.Latency)
 				// Time stands still from here on, as the connection waits for the renaming's mutex.

@@ -75,7 +75,10 @@ func (s *Server) serve(nc net.Conn) {
 func (s *Server) admit(nc net.Conn, a *admission) {
 	stop := context.AfterFunc(s.ctx, func() { nc.Close() })
 	var l *link
-	err := panics.Contain(s.cfg.Log, func() (err error) { l, err = a.admit(); return err })
+	err := panics.Contain(s.cfg.Log, func() (err error) {
+		l, err = a.admit()
+		return err
+	})
 	if err == nil {
 		stop()
 		err = s.run(l, a.setup)

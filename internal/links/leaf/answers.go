@@ -91,7 +91,8 @@ func sameConsumer(a, b []byte) bool {
 			return false
 		}
 		if a[i] == '.' {
-			if dots++; dots == 4 {
+			dots++
+			if dots == 4 {
 				return true
 			}
 		}

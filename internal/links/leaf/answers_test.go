@@ -25,7 +25,8 @@ func TestPatternsOfDeletedStreamsEnd(t *testing.T) {
 			stream = fmt.Sprint(i)
 		}
 		for _, pattern := range a.ask([]byte("$JS.ACK."+stream+".c."), patterns, tell) {
-			if delete(known, pattern); a.wants(pattern) {
+			delete(known, pattern)
+			if a.wants(pattern) {
 				t.Errorf("%s has ended, and is wanted", pattern)
 			}
 		}

@@ -26,7 +26,8 @@ func (d *dialling) logIn(c *connect) error {
 			return fmt.Errorf("credentials of the remote: %w", err)
 		}
 		defer clear(text)
-		if c.JWT, err = jwt.ParseDecoratedJWT(text); err != nil {
+		c.JWT, err = jwt.ParseDecoratedJWT(text)
+		if err != nil {
 			return fmt.Errorf("credentials of the remote: %w", err)
 		}
 		pair, err := jwt.ParseDecoratedUserNKey(text)
@@ -39,7 +40,8 @@ func (d *dialling) logIn(c *connect) error {
 		if err != nil {
 			return fmt.Errorf("nkey of the remote: %w", err)
 		}
-		if c.NKey, err = pair.PublicKey(); err != nil {
+		c.NKey, err = pair.PublicKey()
+		if err != nil {
 			return fmt.Errorf("nkey of the remote: %w", err)
 		}
 		return d.sign(c, pair)

@@ -54,7 +54,8 @@ func TestClustersThatDialEachOther(t *testing.T) {
 			leaf := router.Interest{Account: "$G", Subject: "$LDS.theirs", Queue: originPrefix + base.ShortName("h"), Count: 1}
 			s.cfg.Router.PeerInterest(other, leaf)
 			close(crossing)
-			if <-ended; t.Failed() {
+			<-ended
+			if t.Failed() {
 				return
 			}
 			s.cfg.Router.PeerGone(other)

@@ -53,7 +53,10 @@ func (r *remote) connect() error {
 	defer nc.Close()
 	stop := context.AfterFunc(s.ctx, func() { nc.Close() })
 	var l *link
-	err = panics.Contain(s.cfg.Log, func() (err error) { l, err = d.agree(nc); return err })
+	err = panics.Contain(s.cfg.Log, func() (err error) {
+		l, err = d.agree(nc)
+		return err
+	})
 	stop()
 	if err == nil {
 		err = s.run(l, d.setup)

@@ -89,10 +89,12 @@ func (s *Server) info() info {
 	if at := s.Addr(); at != nil {
 		host, port, _ := net.SplitHostPort(at.String())
 		doc.Port, _ = strconv.Atoi(port)
-		if doc.Host = settings.Host; doc.Host == "" {
+		doc.Host = settings.Host
+		if doc.Host == "" {
 			doc.Host = host
 		}
-		if doc.IP = settings.Advertise; doc.IP == "" {
+		doc.IP = settings.Advertise
+		if doc.IP == "" {
 			doc.IP = net.JoinHostPort(doc.Host, port)
 		}
 	}

@@ -49,7 +49,8 @@ type byteByByte struct {
 }
 
 func (b *byteByByte) Read(p []byte) (int, error) {
-	if b.left--; b.left < 0 {
+	b.left--
+	if b.left < 0 {
 		return 0, errors.New("the answer is too long")
 	}
 	return b.Conn.Read(p[:1])

@@ -138,7 +138,8 @@ func (r *remote) run() {
 			r.failures = 0
 			r.complaints.Reached()
 		default:
-			if r.failures++; r.complaints.New("", err) {
+			r.failures++
+			if r.complaints.New("", err) {
 				s.cfg.Log.Errorf("Error trying to connect as leafnode to remote server (attempt %d): %v", r.failures, tlsconf.Blame(err, r.tls.Server(), nil))
 			}
 			if r.failures%r.numAddresses() == 0 {
@@ -178,7 +179,8 @@ func (s *Server) restBriefly(r *remote, pause *time.Duration) bool {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if *pause -= first; r.isCrossed != nil || len(s.Links()) == 0 {
+	*pause -= first
+	if r.isCrossed != nil || len(s.Links()) == 0 {
 		*pause, r.isCrossed = 0, nil
 	}
 	return true

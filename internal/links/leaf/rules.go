@@ -67,7 +67,8 @@ func (l *link) expand(denied []string) []string {
 		if expanded, err := accounts.Expand(pattern); err == nil {
 			pattern = expanded
 		}
-		if list[i] = pattern; grouped {
+		list[i] = pattern
+		if grouped {
 			list[i] += " " + queue
 		}
 	}

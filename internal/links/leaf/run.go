@@ -57,7 +57,8 @@ func asEnd(err error) *textlink.End {
 // add registers the link with the server. A leaf that reconnects replaces its previous link, whose
 // loss may not have been noticed yet.
 func (s *Server) add(l *link) (err error) {
-	if l.loop, err = s.loopSubject(l.account); err != nil {
+	l.loop, err = s.loopSubject(l.account)
+	if err != nil {
 		return err
 	}
 	s.mu.Lock()

@@ -34,7 +34,8 @@ func (a *Ahead) Speaks(until, deadline time.Time) (bool, error) {
 	defer a.SetReadDeadline(deadline)
 	buf := make([]byte, 1)
 	n, err := a.Conn.Read(buf)
-	if a.Unread = buf[:n]; n > 0 {
+	a.Unread = buf[:n]
+	if n > 0 {
 		return true, nil
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {

@@ -24,7 +24,8 @@ func TestDirectWritesNeverWait(t *testing.T) {
 	chunk := bytes.Repeat([]byte("0123456789"), 10_000)
 	sent := 0
 	for n := len(chunk); n > 0; sent += n { // until the socket is full
-		if n = w.write(chunk); sent > 1<<30 {
+		n = w.write(chunk)
+		if sent > 1<<30 {
 			t.Fatal("the socket takes more than it can hold")
 		}
 	}

@@ -34,7 +34,8 @@ func Read(from io.Reader, least int, handle func(data []byte) (rest []byte, ok b
 		case len(rest) > 0 || filled >= size/2 || size == least:
 			short = 0
 		default:
-			if short++; short > shortReads {
+			short++
+			if short > shortReads {
 				size, short = max(least, min(size/2, maxReadBuffer)), 0
 			}
 		}

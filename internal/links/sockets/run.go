@@ -77,7 +77,8 @@ func (s *Sender) setDeadlineLocked(t *taken) {
 	s.begun = now
 	limit, patient := s.options.Timeout()
 	var until time.Time
-	switch t.limit = 0; {
+	t.limit = 0
+	switch {
 	case s.phase == finishing:
 		// The time starts only now, so that the peer is not charged for a writer that had to wait
 		// on a busy machine.

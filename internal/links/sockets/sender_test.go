@@ -298,7 +298,8 @@ type failing struct {
 }
 
 func (f *failing) Accept() (net.Conn, error) {
-	if f.times--; f.times > 0 {
+	f.times--
+	if f.times > 0 {
 		return nil, errors.New("too many open files")
 	}
 	return nil, net.ErrClosed

@@ -35,7 +35,10 @@ func (l *Link) Run(h Handler) *End {
 
 // Contain calls f, which serves this link alone, and ends the link if f panics.
 func (l *Link) Contain(f func()) {
-	if panics.Contain(l.cfg.Log, func() error { f(); return nil }) != nil {
+	if panics.Contain(l.cfg.Log, func() error {
+		f()
+		return nil
+	}) != nil {
 		l.Close(&End{Reason: ReasonInternalError})
 	}
 }
@@ -85,9 +88,15 @@ type operations struct {
 	link *Link
 }
 
-func (o *operations) Ping() error { o.link.Send([]byte(wire.Pong)); return nil }
-func (o *operations) Pong() error { o.link.answered(); return nil }
-func (o *operations) OK() error   { return nil }
+func (o *operations) Ping() error {
+	o.link.Send([]byte(wire.Pong))
+	return nil
+}
+func (o *operations) Pong() error {
+	o.link.answered()
+	return nil
+}
+func (o *operations) OK() error { return nil }
 
 func (o *operations) Message(account []byte, m *wire.Msg, queues [][]byte) error {
 	o.link.stats.inMsgs.Add(1)

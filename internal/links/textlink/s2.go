@@ -73,7 +73,8 @@ func (d *decoder) Read(b []byte) (int, error) {
 		}
 	}
 	n := copy(b, d.left)
-	if d.left = d.left[n:]; len(d.left) == 0 {
+	d.left = d.left[n:]
+	if len(d.left) == 0 {
 		base.FreeBuffer(d.block)
 		d.block = nil
 	}
@@ -92,7 +93,8 @@ func (d *decoder) next(b []byte) (int, error) {
 		_, err := d.from.Discard(size)
 		return 0, err
 	}
-	if size -= checksumSize; kind > chunkPlain || size < 0 || size > s2.MaxEncodedLen(longestBlock) {
+	size -= checksumSize
+	if kind > chunkPlain || size < 0 || size > s2.MaxEncodedLen(longestBlock) {
 		return 0, s2.ErrCorrupt
 	}
 	if head, err = d.from.Peek(checksumSize); err != nil {

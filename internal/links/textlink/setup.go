@@ -76,7 +76,8 @@ func (s *Setup) BeginsWith(want string) (bool, error) {
 func (s *Setup) readMore(size int) error {
 	buf := make([]byte, size)
 	n, err := s.Conn.Read(buf)
-	if s.Unread = append(s.Unread, buf[:n]...); n > 0 {
+	s.Unread = append(s.Unread, buf[:n]...)
+	if n > 0 {
 		return nil
 	}
 	return err

@@ -253,7 +253,8 @@ func TestPingsWhileMessagesAreWritten(t *testing.T) {
 	nc := &raw{in: strings.NewReader(frame(opPing, bitFinal, "here?"))}
 	c := newConn(nc, newReader(nc), role{masksIn: true})
 	c.SetWriteDeadline(begun)
-	if c.Read(make([]byte, 1)); !strings.HasSuffix(nc.out.String(), "here?") || !nc.writeBy.Equal(begun) {
+	c.Read(make([]byte, 1))
+	if !strings.HasSuffix(nc.out.String(), "here?") || !nc.writeBy.Equal(begun) {
 		t.Errorf("it answers %q, and the deadline is %v later", nc.out.String(), nc.writeBy.Sub(begun))
 	}
 
@@ -292,7 +293,8 @@ func TestIdleConnectionKeepsNoCompressor(t *testing.T) {
 		if _, err := client.Write(make([]byte, 10_000)); err != nil {
 			t.Fatal(err)
 		}
-		if synctest.Wait(); server.inflater != nil {
+		synctest.Wait()
+		if server.inflater != nil {
 			t.Error("it waits for the next message with one")
 		}
 	})

@@ -66,7 +66,8 @@ func (c *Conn) writeFrames(h header, payload []byte, limit int) error {
 	buf := buffers.Get().(*[]byte)
 	b := (*buf)[:0]
 	defer func() {
-		if *buf = b; cap(b) <= 2*batchedFrames {
+		*buf = b
+		if cap(b) <= 2*batchedFrames {
 			buffers.Put(buf)
 		}
 	}()
@@ -88,7 +89,8 @@ func (c *Conn) writeFrames(h header, payload []byte, limit int) error {
 
 func (c *Conn) appendFrame(b []byte, h header, payload []byte) []byte {
 	h.length = int64(len(payload))
-	if h.masked = c.role.masksOut; h.masked {
+	h.masked = c.role.masksOut
+	if h.masked {
 		rand.Read(h.key[:])
 	}
 	b = append(h.append(b), payload...)

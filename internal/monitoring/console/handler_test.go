@@ -47,7 +47,8 @@ func TestPasswordsDoNotCrossTheNetworkInClear(t *testing.T) {
 		{"192.0.2.7:4000", "weir.example", false, true, 200},
 	} {
 		r := httptest.NewRequest(http.MethodGet, "/console/api/session", nil)
-		if r.RemoteAddr, r.Host = c.from, c.host; c.encrypted {
+		r.RemoteAddr, r.Host = c.from, c.host
+		if c.encrypted {
 			r.TLS = &tls.ConnectionState{}
 		}
 		w := httptest.NewRecorder()

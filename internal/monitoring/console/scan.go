@@ -33,7 +33,8 @@ func (s *streamReader) scan(ctx context.Context, from, to uint64, q *searched) (
 		}
 		next := to // where to continue if no message arrives
 		err := s.getMany(ctx, request, func(seq uint64, m *nats.Msg) bool {
-			if next = min(seq+1, to); seq < to && hasText(m, text) {
+			next = min(seq+1, to)
+			if seq < to && hasText(m, text) {
 				suits = append(suits, seq)
 			}
 			return seq < to

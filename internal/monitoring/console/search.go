@@ -36,7 +36,8 @@ func (s *streamReader) search(ctx context.Context, clock base.Clock, q *searched
 			if err != nil {
 				return nil, err
 			}
-			if low = high; first != nil {
+			low = high
+			if first != nil {
 				low = first.Seq
 			}
 		}
@@ -52,20 +53,23 @@ func (s *streamReader) search(ctx context.Context, clock base.Clock, q *searched
 		if err != nil {
 			return nil, err
 		}
-		if low = to; !up {
+		low = to
+		if !up {
 			low, high = max(q.First, 1), from
 			slices.Reverse(found)
 		}
 		if left := q.Limit - len(doc.Messages); len(found) >= left {
 			found = found[:left]
-			if low = found[left-1].Seq + 1; !up {
+			low = found[left-1].Seq + 1
+			if !up {
 				low, high = max(q.First, 1), found[left-1].Seq
 			}
 		}
 		doc.Messages = append(doc.Messages, found...)
 		width = nextWidth(width, clock.Now().Sub(started), len(found))
 	}
-	if doc.Reached, doc.Done = high, low >= high; up {
+	doc.Reached, doc.Done = high, low >= high
+	if up {
 		doc.Reached = low
 	}
 	return doc, nil
@@ -102,7 +106,8 @@ func (s *streamReader) window(ctx context.Context, from, to uint64, q *searched)
 		reading.Go(func() {
 			begin := from + uint64(i)*size
 			var err error
-			if found[i], err = s.piece(ctx, begin, min(begin+size, to), q); err != nil {
+			found[i], err = s.piece(ctx, begin, min(begin+size, to), q)
+			if err != nil {
 				cancel(err)
 			}
 		})

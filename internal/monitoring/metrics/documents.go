@@ -224,7 +224,8 @@ func (h *Handler) gatewayz(p *Page) {
 	links := 0
 	for _, remote := range slices.Sorted(maps.Keys(doc.Inbound)) {
 		for _, g := range doc.Inbound[remote] {
-			if links++; links <= maxAccounts {
+			links++
+			if links <= maxAccounts {
 				h.gateway(p, "gatewayz_inbound_gateway_", doc, remote, g)
 			}
 		}

@@ -56,7 +56,8 @@ func (m *Monitor) Accountz(opts AccountzOptions) (*Accountz, error) {
 		z.Accounts = names
 		return z, nil
 	}
-	if z.Account = m.source().Account(opts.Account); z.Account == nil {
+	z.Account = m.source().Account(opts.Account)
+	if z.Account == nil {
 		return nil, complaint("Account " + opts.Account + " does not exist")
 	}
 	return z, nil

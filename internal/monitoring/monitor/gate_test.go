@@ -33,7 +33,8 @@ func TestFewLargeDocumentsAtATime(t *testing.T) {
 			for range 16 {
 				go func() {
 					w := httptest.NewRecorder()
-					if h.ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodGet, "/jsz?consumers=1", nil)); w.Code == http.StatusServiceUnavailable {
+					h.ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodGet, "/jsz?consumers=1", nil))
+					if w.Code == http.StatusServiceUnavailable {
 						refused.Add(1)
 					}
 				}()
@@ -46,12 +47,14 @@ func TestFewLargeDocumentsAtATime(t *testing.T) {
 			}
 		}
 		leave()
-		if synctest.Wait(); refused.Load() != 16 {
+		synctest.Wait()
+		if refused.Load() != 16 {
 			t.Errorf("%d requests have ended with their clients", refused.Load())
 		}
 		time.Sleep(maxDocumentWait + time.Second)
 		close(finish)
-		if synctest.Wait(); built.Load() != maxDocuments || refused.Load() != 32-maxDocuments {
+		synctest.Wait()
+		if built.Load() != maxDocuments || refused.Load() != 32-maxDocuments {
 			t.Errorf("%d documents were built, %d refused", built.Load(), refused.Load())
 		}
 		if got := get(h, "/jsz?consumers=1"); !strings.HasPrefix(got, "200") {

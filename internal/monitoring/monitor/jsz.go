@@ -178,7 +178,10 @@ func (m *Monitor) accountDetails(names []string, opts JszOptions) []*AccountDeta
 		slots <- struct{}{}
 		asked.Go(func() {
 			defer func() { <-slots }()
-			_ = panics.Contain(m.logger, func() error { details[i] = m.source().JetStreamAccount(name, opts); return nil })
+			_ = panics.Contain(m.logger, func() error {
+				details[i] = m.source().JetStreamAccount(name, opts)
+				return nil
+			})
 		})
 	}
 	asked.Wait()

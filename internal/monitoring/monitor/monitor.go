@@ -144,7 +144,10 @@ func (m *Monitor) source() *Source { return m.seen.Load() }
 func (m *Monitor) Handler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Server", "Weir/"+base.Version)
-		if panics.Contain(m.logger, func() error { m.mux.ServeHTTP(w, r); return nil }) != nil {
+		if panics.Contain(m.logger, func() error {
+			m.mux.ServeHTTP(w, r)
+			return nil
+		}) != nil {
 			panic(http.ErrAbortHandler) // this closes the connection silently
 		}
 	})

@@ -132,7 +132,8 @@ func flowErrors(list []problems.Problem) (errors []HealthError) {
 		if p.Kind == problems.BacklogGrows && p.Severity == problems.Warning {
 			continue // the consumer keeps to the pace that the operator has set
 		}
-		if listed[p.Kind]++; !p.Kind.IsFlow() || listed[p.Kind] > mostOfAKind {
+		listed[p.Kind]++
+		if !p.Kind.IsFlow() || listed[p.Kind] > mostOfAKind {
 			continue
 		}
 		e := HealthError{Type: HealthStream, Account: p.Account, Stream: p.Stream, Consumer: p.Consumer, Error: p.Title + ". " + p.Cause}

@@ -55,7 +55,8 @@ func (m *Monitor) rememberTrends() {
 func (m *Monitor) sampleStreamsLocked(now time.Time) {
 	h := &m.trends
 	before := h.led
-	if h.led = h.older; h.led == nil {
+	h.led = h.older
+	if h.led == nil {
 		h.led = map[trendName]ledStream{}
 	}
 	clear(h.led)
@@ -282,7 +283,8 @@ func (t *trends) end(at []time.Time, since hereSince) {
 		t.known[c.name] = &trend{values: append(values, c.value), weight: c.value}
 	}
 	t.candidates, t.skipped = t.candidates[:0], 0
-	if t.least = 0; len(t.known) == maxTrends {
+	t.least = 0
+	if len(t.known) == maxTrends {
 		t.least = t.known[t.byWeight()[0]].weight
 	}
 }
@@ -312,7 +314,8 @@ func (t *trend) add(value float32) {
 	}
 	t.values = append(t.values, value)
 	t.weight = trendInertia*t.weight + (1-trendInertia)*max(value, 0)
-	if t.idle++; value > 0 {
+	t.idle++
+	if value > 0 {
 		t.idle = 0
 	}
 }

@@ -63,7 +63,8 @@ func TestStatesOfConsumers(t *testing.T) {
 	} {
 		var cs Consumers
 		cs.Begin(noon)
-		if cs.Judge(&c.is); c.is.State != c.want {
+		cs.Judge(&c.is)
+		if c.is.State != c.want {
 			t.Errorf("%+v: want %s", c.is, c.want)
 		}
 	}

@@ -22,8 +22,11 @@ const mostLead = 3
 func (h *history) noteLimit(limit api.HeldBack) api.HeldBack {
 	if limit == h.limit {
 		h.limitLead = min(h.limitLead+1, mostLead)
-	} else if h.limitLead--; h.limitLead <= 0 {
-		h.limit, h.limitLead = limit, 1
+	} else {
+		h.limitLead--
+		if h.limitLead <= 0 {
+			h.limit, h.limitLead = limit, 1
+		}
 	}
 	return h.limit
 }

@@ -39,7 +39,8 @@ func TestStatesOfJobQueues(t *testing.T) {
 		var cs Consumers
 		cs.Begin(noon)
 		retrying(&c.is, 3)
-		if cs.Judge(&c.is); c.is.State != c.want {
+		cs.Judge(&c.is)
+		if c.is.State != c.want {
 			t.Errorf("%s: %s, want %s", c.name, c.is.State, c.want)
 		}
 	}
@@ -74,17 +75,20 @@ func TestJobQueuesOverTime(t *testing.T) {
 		{"more than the rate", func(c *Consumer, s int) { growing(c, s, api.HeldByRate) },
 			"180: warning backlog_grows", "keeps to weir.rate (5/s). Raise weir.rate"},
 		{"a rate that some surveys miss", func(c *Consumer, s int) {
-			if growing(c, s, api.HeldByRate); s%50 >= 30 && s > 100 {
+			growing(c, s, api.HeldByRate)
+			if s%50 >= 30 && s > 100 {
 				c.Jobs.HeldBack = ""
 			}
 		}, "180: warning backlog_grows", "weir.rate (5/s)"},
 		{"slow clients that seldom reach the rate", func(c *Consumer, s int) {
-			if growing(c, s, ""); s%60 == 0 {
+			growing(c, s, "")
+			if s%60 == 0 {
 				c.Jobs.HeldBack = api.HeldByRate
 			}
 		}, "180: critical backlog_grows", "Start more clients"},
 		{"the rate is raised, and clients are too slow", func(c *Consumer, s int) {
-			if growing(c, s, ""); s < 300 {
+			growing(c, s, "")
+			if s < 300 {
 				c.Jobs.HeldBack = api.HeldByRate
 			}
 		}, "180: warning backlog_grows, 320: critical backlog_grows", "Start more clients"},

@@ -208,7 +208,8 @@ func (r *Report) add(listed listing, kind Kind, account string, describe func() 
 		r.omit(account, kind, 1)
 		return
 	}
-	if listed[all]++; own != all {
+	listed[all]++
+	if own != all {
 		listed[own]++
 	}
 	p := describe()

@@ -122,7 +122,8 @@ func fold(list []Problem, omitted map[Kind]int) []Group {
 			})
 		}
 		g := &groups[i]
-		if g.Count++; len(g.Problems) < maxListed {
+		g.Count++
+		if len(g.Problems) < maxListed {
 			g.Problems = append(g.Problems, p)
 		}
 		if p.Since.Before(g.Since) {

@@ -53,7 +53,8 @@ func (s *server) facts() *problems.Facts {
 }
 
 func (s *server) metaFacts(f *problems.Facts) {
-	if f.Removed = s.Node.Meta().Removed() != nil; f.Removed {
+	f.Removed = s.Node.Meta().Removed() != nil
+	if f.Removed {
 		return
 	}
 	if m := s.metaCluster(); m != nil {

@@ -50,7 +50,8 @@ func (s *server) jetStreamStats(streams []*replica.Stream) monitor.JetStreamStat
 }
 
 func addBytes(stats *monitor.JetStreamStats, st *replica.Stream) {
-	if bytes := st.Store().Reader().State().Bytes; st.InMemory() {
+	bytes := st.Store().Reader().State().Bytes
+	if st.InMemory() {
 		stats.Memory += bytes
 	} else {
 		stats.Store += bytes

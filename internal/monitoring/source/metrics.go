@@ -54,7 +54,8 @@ func (s *server) measuredStream(st *replica.Stream) *metrics.Stream {
 	out := &metrics.Stream{StreamDetail: &monitor.StreamDetail{Name: st.Name()}, AccountID: st.Account(), AccountName: s.accountName(st.Account())}
 	status := st.Group().Status()
 	out.HasLeader = status.Leader.Leader != 0 && status.Err == nil
-	if out.Leads = status.Leader.Self; out.Leads {
+	out.Leads = status.Leader.Self
+	if out.Leads {
 		out.Backup = s.Backup(st)
 		for _, p := range status.Peers {
 			out.Lag = max(out.Lag, p.Lag)

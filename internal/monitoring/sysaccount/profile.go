@@ -35,7 +35,8 @@ func (s *Service) profilez(body []byte) (any, error) {
 		return nil, err
 	}
 	var z profilez
-	if z.Profile, err = s.profile(&req); err != nil {
+	z.Profile, err = s.profile(&req)
+	if err != nil {
 		z = profilez{Error: err.Error()}
 	}
 	return dataReply{Server: s.Identity(), Data: z}, nil

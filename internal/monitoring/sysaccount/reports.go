@@ -71,7 +71,10 @@ func (s *Service) takeOwnStatus(sub *router.Sub, _ router.Source, m *router.Msg)
 	}
 	s.enqueue(s.relayed, sub, m, func(acc *account.Account, _, reply string, _ []byte) {
 		answer := dataReply{Server: s.Identity()}
-		if err := panics.ContainRequest(s.cfg.Logger, func() error { answer.Data = s.cfg.Monitor.AccountStatus(acc.Name()); return nil }); err != nil {
+		if err := panics.ContainRequest(s.cfg.Logger, func() error {
+			answer.Data = s.cfg.Monitor.AccountStatus(acc.Name())
+			return nil
+		}); err != nil {
 			answer.Error = &replyError{http.StatusInternalServerError, err.Error()}
 		}
 		s.send(acc, reply, answer)

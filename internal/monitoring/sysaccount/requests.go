@@ -129,7 +129,10 @@ func (s *Service) enqueue(queue *jobs, sub *router.Sub, m *router.Msg, do func(a
 // answer handles a request and sends the result.
 func (s *Service) answer(acc *account.Account, subject, reply string, body []byte) {
 	var doc any
-	err := panics.ContainRequest(s.cfg.Logger, func() (err error) { doc, err = s.serve(acc, subject, body); return err })
+	err := panics.ContainRequest(s.cfg.Logger, func() (err error) {
+		doc, err = s.serve(acc, subject, body)
+		return err
+	})
 	if err == nil {
 		s.send(acc, reply, doc)
 		return

@@ -194,7 +194,8 @@ func (s *Service) Identity() *Identity {
 	l := s.labels.Load()
 	id.Tags, id.Metadata = l.tags, l.metadata
 	id.Sequence, id.Time = s.sequence.Add(1), s.cfg.Clock.Now().UTC()
-	if id.JetStream = s.cfg.JetStream(); id.JetStream {
+	id.JetStream = s.cfg.JetStream()
+	if id.JetStream {
 		id.Flags |= flagJetStream
 	}
 	return &id
@@ -278,7 +279,10 @@ func (j *jobs) add(bytes int, job func()) bool {
 	size := int64(bytes)
 	if j.bytes.Add(size) <= maxJobBytes {
 		select {
-		case j.waiting <- func() { j.bytes.Add(-size); job() }:
+		case j.waiting <- func() {
+			j.bytes.Add(-size)
+			job()
+		}:
 			return true
 		default:
 		}

@@ -105,7 +105,8 @@ func (m *Mapping) pair(places []int) error {
 		return nil
 	}
 	var err error
-	if m.forward, err = NewTransform(m.from, strings.Join(toTokens, ".")); err != nil {
+	m.forward, err = NewTransform(m.from, strings.Join(toTokens, "."))
+	if err != nil {
 		return err
 	}
 	m.back, err = NewTransform(m.to, strings.Join(fromTokens, "."))

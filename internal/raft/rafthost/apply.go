@@ -209,7 +209,8 @@ func (g *Group) applyBatch() error {
 		}
 		g.batchApplied(a.batch[n-1].Index)
 		clear(a.batch)
-		if a.batch = a.batch[:0]; cap(a.batch) > 1024 {
+		a.batch = a.batch[:0]
+		if cap(a.batch) > 1024 {
 			a.batch = nil
 		}
 	}

@@ -52,7 +52,8 @@ func (n *raftNode) learnCommit(m *pb.Message) {
 	if m.GetType() != pb.MsgApp || m.GetTerm() < n.hard.GetTerm() || p.informed && m.GetCommit() <= p.known {
 		return
 	}
-	if now := n.h.o.Clock.Now(); p.informed {
+	now := n.h.o.Clock.Now()
+	if p.informed {
 		p.advance(n.g.applied.Load(), m.GetCommit(), now)
 	} else {
 		p.inform(n.g.applied.Load(), m.GetCommit(), now)

@@ -233,7 +233,8 @@ func (d *disk) wrap(fs vfs.FS) vfs.FS {
 		switch op.Kind {
 		case errorfs.OpFileSync, errorfs.OpFileSyncData, errorfs.OpFileSyncTo:
 			d.mu.Lock()
-			if d.left--; d.left == 0 {
+			d.left--
+			if d.left == 0 {
 				d.stuck = make(chan struct{})
 			}
 			wait := d.stuck

@@ -35,7 +35,8 @@ func decodeAll(frame []byte) (out []*pb.Message, err error) {
 	err = decodeFrame(frame, func(kind recordKind, g base.GroupID, to base.ReplicaID, d *base.Decoder) {
 		switch kind {
 		case recordMessage:
-			if m := decodeMessage(d, uint64(to)); !d.Bad {
+			m := decodeMessage(d, uint64(to))
+			if !d.Bad {
 				out = append(out, m)
 			}
 		case recordSnapBegin:

@@ -110,7 +110,8 @@ func (n *raftNode) sign(m *pb.Message) bool {
 	default:
 		return true
 	}
-	if m.Vote = new(n.current.name); h != nil {
+	m.Vote = new(n.current.name)
+	if h != nil {
 		m.Snapshot = &pb.Snapshot{Data: h.encode()}
 	}
 	return true

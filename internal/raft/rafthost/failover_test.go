@@ -213,7 +213,8 @@ func TestFirstLeaderWithoutARival(t *testing.T) {
 				time.Sleep(time.Duration(random.IntN(5000)) * time.Microsecond)
 			}
 			opened := time.Now()
-			if c.leader(g); time.Since(opened) >= campaignRetry {
+			c.leader(g)
+			if time.Since(opened) >= campaignRetry {
 				t.Errorf("%v has a leader %v after the last of its members opened it", g, time.Since(opened))
 			}
 		}

@@ -32,7 +32,8 @@ func TestOverload(t *testing.T) {
 				break
 			}
 			c.must(err)
-			if taken++; taken > 1000 {
+			taken++
+			if taken > 1000 {
 				t.Fatal("takes everything")
 			}
 		}

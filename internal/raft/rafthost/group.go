@@ -276,7 +276,8 @@ func (g *Group) tick() {
 // scheduleLocked has a Raft worker run the group.
 func (g *Group) scheduleLocked() {
 	if !g.queued && !g.running {
-		if g.queued = true; g.id == base.MetaGroup {
+		g.queued = true
+		if g.id == base.MetaGroup {
 			g.h.ready.PushFirst(g) // its heartbeats must not wait for thousands of streams
 		} else {
 			g.h.ready.Push(g)

@@ -347,7 +347,8 @@ func (n *raftNode) makeNode(applied uint64) error {
 	n.ledTerm = n.storage.hard.GetTerm()
 	n.reads.id = uint64(o.Clock.Now().UnixNano()) // see reads
 	n.g.applied.Store(applied)
-	if n.g.apply.term, err = n.log.Term(applied); err != nil {
+	n.g.apply.term, err = n.log.Term(applied)
+	if err != nil {
 		return err
 	}
 	n.g.appliedTerm = n.g.apply.term

@@ -85,7 +85,8 @@ func (o *outboxes) sendLocked(b *outbox) bool {
 	} else {
 		sent = o.transport.Send(b.to.node, b.buf)
 	}
-	if b.buf = b.buf[:0]; cap(b.buf) > frameKept {
+	b.buf = b.buf[:0]
+	if cap(b.buf) > frameKept {
 		b.buf = nil
 	}
 	return sent

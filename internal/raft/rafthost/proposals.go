@@ -173,7 +173,8 @@ func (w *Proposals) start(g Proposer, encode func(seq uint64) []byte, done Done)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if x := w.wait[seq]; x != nil {
-		if x.term = term; x.isLostIn(w.term) { // TermStarted ran while x.term was not known
+		x.term = term
+		if x.isLostIn(w.term) { // TermStarted ran while x.term was not known
 			delete(w.wait, seq)
 			return seq, ErrNotTaken
 		}

@@ -86,7 +86,8 @@ func TestWaitersOfLostLeader(t *testing.T) {
 		w := NewProposals(base.SystemClock)
 		ended := 0
 		count := func(_ any, err error) {
-			if ended++; err != ErrLostLeadership {
+			ended++
+			if err != ErrLostLeadership {
 				t.Error(err)
 			}
 		}
@@ -104,7 +105,8 @@ func TestWaitersOfLostLeader(t *testing.T) {
 		if w.take(next) == nil || w.take(next) != nil {
 			t.Fatal("a waiter was not taken once")
 		}
-		if w.FailAll(); ended != 2 || len(w.wait) != 0 {
+		w.FailAll()
+		if ended != 2 || len(w.wait) != 0 {
 			t.Fatalf("%d ended, %d wait", ended, len(w.wait))
 		}
 	})

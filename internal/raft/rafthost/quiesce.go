@@ -38,11 +38,13 @@ func (n *raftNode) doTick() {
 	if n.quiesced || n.waitsForTurn() || n.needsTurn() && !n.hasTurn() {
 		return
 	}
-	if n.idle++; n.idle > 1 {
+	n.idle++
+	if n.idle > 1 {
 		n.saveCommit()
 	}
 	if n.grace > 0 {
-		if n.grace--; n.news.owed {
+		n.grace--
+		if n.news.owed {
 			n.beat()
 		}
 		return

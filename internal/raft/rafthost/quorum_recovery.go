@@ -65,7 +65,8 @@ func (h *Host) inherit(old *raftlog.Group, to base.Replica, applied uint64) erro
 func withoutMembers(entries []*pb.Entry) []*pb.Entry {
 	list := make([]*pb.Entry, len(entries))
 	for i, e := range entries {
-		if list[i] = e; e.GetType() != pb.EntryNormal {
+		list[i] = e
+		if e.GetType() != pb.EntryNormal {
 			list[i] = &pb.Entry{Term: e.Term, Index: e.Index, Type: pb.EntryNormal.Enum()}
 		}
 	}

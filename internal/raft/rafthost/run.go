@@ -447,7 +447,8 @@ func (g *Group) appended(err error) {
 	g.mu.Lock()
 	responses := g.appends[0]
 	g.appends[0] = nil
-	if g.appends = g.appends[1:]; len(g.appends) == 0 {
+	g.appends = g.appends[1:]
+	if len(g.appends) == 0 {
 		g.appends = nil
 	}
 	if g.closed {

@@ -94,7 +94,8 @@ func (h *Host) repair(log *raftlog.Group, r base.Replica, applied uint64, end fu
 			continue
 		}
 		found, applied = true, from
-		if left.Last, err = lastCommitted(&s, r.ID, from); err != nil {
+		left.Last, err = lastCommitted(&s, r.ID, from)
+		if err != nil {
 			return left, err
 		}
 		left.Whole = s.ToEnd

@@ -65,7 +65,8 @@ func (g *Group) takeSnapshot(s *snapshotStream) error {
 	begun := g.h.o.Clock.Now()
 	go func() {
 		err := s.write(snap)
-		if cerr := snap.Close(); err == nil {
+		cerr := snap.Close()
+		if err == nil {
 			err = cerr
 		}
 		s.transfers().ended(g.h.o.Clock.Now().Sub(begun), err)

@@ -38,7 +38,8 @@ func (n *raftNode) waitsForTurn() bool { return n.election >= electionWaits }
 
 func (n *raftNode) setElection(stage electionStage) {
 	waited := n.waitsForTurn()
-	if n.election = stage; waited != n.waitsForTurn() {
+	n.election = stage
+	if waited != n.waitsForTurn() {
 		n.h.setAwake(n.g, waited)
 	}
 }
@@ -196,7 +197,8 @@ func (h *Host) OpenMany(ids []base.GroupID, open func(i int)) {
 	defer h.unopened.expect(nil)
 	base.Parallel(limits.Processors(), len(ids), func(int) {
 		i, isAwaited := h.unopened.take()
-		if open(i); isAwaited {
+		open(i)
+		if isAwaited {
 			if g := h.group(ids[i]); g != nil {
 				g.hurry()
 			}
@@ -232,7 +234,8 @@ func (u *unopened) hurry(id base.GroupID, byClient bool) {
 		return
 	}
 	before, again := u.asked[id]
-	if base.Put(&u.asked, id, before || byClient); !again {
+	base.Put(&u.asked, id, before || byClient)
+	if !again {
 		u.first = append(u.first, id)
 	}
 }

@@ -41,7 +41,8 @@ func (c *cluster) untilAllSleep(ids []base.GroupID) (most int) {
 		return !busy
 	})
 	for _, g := range ids {
-		if c.leader(g); !c.asleep(g, 1, 2, 3) {
+		c.leader(g)
+		if !c.asleep(g, 1, 2, 3) {
 			c.t.Fatalf("group %v is awake without ticks", g)
 		}
 	}

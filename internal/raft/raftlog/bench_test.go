@@ -128,7 +128,8 @@ func BenchmarkReadBack(b *testing.B) {
 			b.Fatal(err)
 		}
 		total += len(es)
-		if lo += uint64(len(es)); lo >= n-1 {
+		lo += uint64(len(es))
+		if lo >= n-1 {
 			lo = first
 		}
 	}

@@ -59,7 +59,8 @@ func (c *crasher) MaybeError(op errorfs.Op) error {
 	if !c.on {
 		return nil
 	}
-	if c.ops++; c.ops%max(c.oneIn, 1) > 0 {
+	c.ops++
+	if c.ops%max(c.oneIn, 1) > 0 {
 		return nil
 	}
 	// Capture the model before cloning, so that every acknowledged batch is in the clone.

@@ -251,7 +251,8 @@ func (g *Group) appendTermLocked(index, term uint64) {
 func (g *Group) dropTailLocked(n int) {
 	g.countTailLocked(g.tail[:n], -1)
 	clear(g.tail[:n])
-	if g.tail = g.tail[n:]; len(g.tail) == 0 {
+	g.tail = g.tail[n:]
+	if len(g.tail) == 0 {
 		g.tail = nil
 	}
 }
@@ -292,7 +293,8 @@ func (g *Group) compactLocked(to position) {
 		g.dropTailLocked(int(min(drop, int64(len(g.tail)))))
 	}
 	i := sort.Search(len(g.terms), func(i int) bool { return g.terms[i].index > to.index })
-	if g.terms = slices.Delete(g.terms, 0, i); len(g.terms) == 0 {
+	g.terms = slices.Delete(g.terms, 0, i)
+	if len(g.terms) == 0 {
 		g.terms = nil
 	}
 	g.base, g.writtenBase = to, to
@@ -440,7 +442,8 @@ func (g *Group) Entries(lo, hi, maxSize uint64) ([]*pb.Entry, error) {
 func limited(entries []*pb.Entry, maxSize uint64) []*pb.Entry {
 	n, size := 0, uint64(0)
 	for n < len(entries) {
-		if size += entrySize(len(entries[n].Data)); size > maxSize && n > 0 {
+		size += entrySize(len(entries[n].Data))
+		if size > maxSize && n > 0 {
 			break
 		}
 		n++

@@ -316,7 +316,8 @@ func (w *writer) openLog() error {
 		return err
 	}
 	w.sync = true
-	if w.flush(); w.l.err != nil {
+	w.flush()
+	if w.l.err != nil {
 		return w.l.err
 	}
 	w.l.reclaim.Store(true)

@@ -142,7 +142,8 @@ func (s *scanner) settle() error {
 		if err := s.apply(s.limbo.seg, &h, item.body); err != nil {
 			return err
 		}
-		if s.limbo.at = h.at + h.size(); i == len(items)-1 {
+		s.limbo.at = h.at + h.size()
+		if i == len(items)-1 {
 			s.limbo = limbo{}
 		}
 	}

@@ -125,7 +125,8 @@ func (r *entryReader) collect(c *contents, end uint64) error {
 		if isRef {
 			size, data = cutLength(data)
 		}
-		if r.full = index < end && len(r.entries) > 0 && r.size+entrySize(size) > r.maxSize; r.full || index >= end {
+		r.full = index < end && len(r.entries) > 0 && r.size+entrySize(size) > r.maxSize
+		if r.full || index >= end {
 			return false
 		}
 		if isRef {

@@ -78,7 +78,8 @@ func (w *writer) reclaimFile(oldest *segment) error {
 	w.buf = appendCheckpoint(w.buf, &checkpoint{low: w.low}, nil)
 	w.end(begin, kindMark, nil)
 	w.sync = true
-	if w.flush(); w.l.err != nil {
+	w.flush()
+	if w.l.err != nil {
 		return w.l.err
 	}
 	w.l.segmentsMu.Lock()

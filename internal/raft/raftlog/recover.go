@@ -49,7 +49,8 @@ func (st *replicaState) lose(why error) {
 func (st *replicaState) remains(why error) []stretch {
 	lost := len(st.stretches)
 	toEnd := st.g.hard.commit <= st.g.last
-	if st.lose(why); len(st.stretches) > lost {
+	st.lose(why)
+	if len(st.stretches) > lost {
 		st.stretches[lost].toEnd = toEnd
 	}
 	return st.stretches

@@ -156,7 +156,8 @@ func (w *writer) repair(g *Group, r *Repair) error {
 	w.buf = appendPosition(appendPosition(w.buf, a.base), a.last)
 	w.end(begin, kindBatch, g)
 	w.sync = true
-	if w.flush(); w.l.err != nil {
+	w.flush()
+	if w.l.err != nil {
 		return w.l.err
 	}
 	g.mu.Lock()

@@ -15,7 +15,8 @@ func (g *Group) Renew() { g.log.enqueue(pending{g: g, renew: true}) }
 // renew rewrites the entries of g in a single record, so that a crash leaves either the old or the
 // new entries.
 func (w *writer) renew(g *Group) error {
-	if w.flush(); w.l.err != nil { // the buffered batches of g have to be in the files first
+	w.flush()
+	if w.l.err != nil { // the buffered batches of g have to be in the files first
 		return w.l.err
 	}
 	g.mu.Lock()

@@ -176,7 +176,8 @@ func (m *maker) makeOf(number uint64, recycle string, size int64) (_ *segment, e
 		}
 	}()
 	s := &segment{number: number, stamp: m.stamp(), links: true, path: m.fs.PathJoin(m.dir, segmentName(number)), file: f}
-	if s.size, err = fill(f, size); err != nil {
+	s.size, err = fill(f, size)
+	if err != nil {
 		return nil, fmt.Errorf("allocate log file of %d bytes: %w", size, err)
 	}
 	page := make([]byte, dataStart)

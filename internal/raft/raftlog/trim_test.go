@@ -44,7 +44,8 @@ func TestTrim(t *testing.T) {
 		t.Fatal(err)
 	}
 	for end := time.Now().Add(time.Minute); files() > 2; {
-		if l.Trim(0); time.Now().After(end) {
+		l.Trim(0)
+		if time.Now().After(end) {
 			t.Fatalf("%d files, %d before", files(), before)
 		}
 		// This batch stores nothing. If the current file were nearly full, the next file would be
@@ -57,7 +58,8 @@ func TestTrim(t *testing.T) {
 		t.Errorf("%d files before", before)
 	}
 	for end := time.Now().Add(time.Minute); files() > 1; {
-		if l.Trim(0); time.Now().After(end) {
+		l.Trim(0)
+		if time.Now().After(end) {
 			t.Fatalf("%d files of a log that is not used", files())
 		}
 	}

@@ -120,7 +120,8 @@ func (w *writer) run() {
 
 // take returns the queued batches, and reuses the slice from the previous call as the new queue.
 func (w *writer) take(used []pending) (items []pending, closed bool) {
-	if clear(used); cap(used) > maxSpareItems {
+	clear(used)
+	if cap(used) > maxSpareItems {
 		used = nil
 	}
 	l := w.l
@@ -231,7 +232,8 @@ func (w *writer) reserve(bodyLen int) error {
 	}
 	if at := w.off + int64(len(w.buf)); at > dataStart && at+need > w.seg.size {
 		w.sync = w.sync || w.unsynced || len(w.buf) > 0
-		if w.flush(); w.l.err != nil {
+		w.flush()
+		if w.l.err != nil {
 			return w.l.err
 		}
 		if err := w.rotate(); err != nil {

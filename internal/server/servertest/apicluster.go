@@ -112,7 +112,8 @@ func (r *APICluster) ConnectAll(t *testing.T) {
 	base.Default(&r.Account, "APP")
 	r.Sys, r.App = r.As(t, "sys", 0), r.At(t, 0)
 	var err error
-	if r.JS, err = jetstream.New(r.App, jetstream.WithDefaultTimeout(basetest.Patience)); err != nil {
+	r.JS, err = jetstream.New(r.App, jetstream.WithDefaultTimeout(basetest.Patience))
+	if err != nil {
 		t.Fatal(err)
 	}
 }

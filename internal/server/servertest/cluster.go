@@ -86,7 +86,8 @@ func (c *Cluster) Start(i int) {
 	if c.log == nil {
 		c.log = newClusterLog(c.T)
 	}
-	if c.Servers[i], err = server.New(cfg, serverLog{all: c.log, name: cfg.ServerName}, c.Machine(i)); err != nil {
+	c.Servers[i], err = server.New(cfg, serverLog{all: c.log, name: cfg.ServerName}, c.Machine(i))
+	if err != nil {
 		c.T.Fatal(err)
 	}
 	if err := c.Servers[i].Start(); err != nil {

@@ -89,7 +89,8 @@ func LaunchReloaded(t *testing.T, text string, flags ...config.Override) *Reload
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r.Server, err = server.New(cfg, r.Log, Machine(t)); err != nil {
+	r.Server, err = server.New(cfg, r.Log, Machine(t))
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(r.Shutdown)

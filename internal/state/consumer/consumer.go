@@ -153,7 +153,8 @@ func (c *Consumer) setConfig(cfg api.ConsumerConfig) {
 // SetOptions replaces the options. Unless the consumer is new, they must have passed FollowOptions.
 func (c *Consumer) SetOptions(o *Options) {
 	before := c.Options
-	switch c.Options = o; {
+	c.Options = o
+	switch {
 	case c.order == nil && o.HasKeys():
 		c.order = new(order)
 	case c.order != nil && before.HasJobs():

@@ -376,7 +376,8 @@ func TestAbandoned(t *testing.T) {
 	c.KeepAbandoned(func(seq uint64) bool { return seq != 7 })
 	apply(func(o *Ops) { o.Exceeded(8) })
 	wanted(8)
-	if c.Erase(store); len(store) > 0 {
+	c.Erase(store)
+	if len(store) > 0 {
 		t.Errorf("%d keys are left", len(store))
 	}
 }
@@ -398,7 +399,8 @@ func TestReserved(t *testing.T) {
 		if c = reload(t, c, store); c.Reserved != 300 || (c.Pin != nil) != (pin != "") {
 			t.Errorf("reserved up to %d, pinned %+v", c.Reserved, c.Pin)
 		}
-		if c.Reset(1, 0); reload(t, c, store).Reserved != 0 {
+		c.Reset(1, 0)
+		if reload(t, c, store).Reserved != 0 {
 			t.Error("the reservation survives a reset")
 		}
 	}

@@ -73,7 +73,8 @@ func (k *KeyBy) String() string {
 func (k *KeyBy) Text(subject string, header []byte) (text string) {
 	parts := 0
 	ok := k.set() && k.visit(subject, header, func(part string) {
-		if parts++; parts > 1 {
+		parts++
+		if parts > 1 {
 			part = text + "." + part
 		}
 		text = part

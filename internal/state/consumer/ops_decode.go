@@ -54,15 +54,18 @@ func decodeOps(buf []byte, v opVisitor) error {
 		case opExceeded:
 			decodeSeqs(&r, v.exceeded)
 		case opAckAll:
-			if seq := r.Uvarint(); !r.Bad {
+			seq := r.Uvarint()
+			if !r.Bad {
 				v.ackAll(seq)
 			}
 		case opTouch:
-			if seq, time := r.Uvarint(), r.Varint(); !r.Bad {
+			seq, time := r.Uvarint(), r.Varint()
+			if !r.Bad {
 				v.touch(seq, time)
 			}
 		case opSkip:
-			if seq := r.Uvarint(); !r.Bad {
+			seq := r.Uvarint()
+			if !r.Bad {
 				v.skip(seq)
 			}
 		case opPin:
@@ -91,31 +94,38 @@ func decodeOptionOp(op byte, r *base.Decoder, v opVisitor) bool {
 	case opDeliverWide:
 		decodeKeyed(r, wideKeys, v)
 	case opKeyWaits:
-		if w := decodeWaitingKey(narrowKeys.decode(r), r); !r.Bad {
+		w := decodeWaitingKey(narrowKeys.decode(r), r)
+		if !r.Bad {
 			v.keyWaits(w)
 		}
 	case opWideKeyWaits:
-		if w := decodeWaitingKey(wideKeys.decode(r), r); !r.Bad {
+		w := decodeWaitingKey(wideKeys.decode(r), r)
+		if !r.Bad {
 			v.keyWaits(w)
 		}
 	case opHold:
-		if seq, by := r.Uvarint(), DecodeHolder(r); !r.Bad {
+		seq, by := r.Uvarint(), DecodeHolder(r)
+		if !r.Bad {
 			v.hold(seq, by)
 		}
 	case opGiveUp:
-		if seq, d := r.Uvarint(), decodeDead(r); !r.Bad {
+		seq, d := r.Uvarint(), decodeDead(r)
+		if !r.Bad {
 			v.giveUp(seq, d)
 		}
 	case opReserve:
-		if seq := r.Uvarint(); !r.Bad {
+		seq := r.Uvarint()
+		if !r.Bad {
 			v.reserve(seq)
 		}
 	case opRest:
-		if seq, until := r.Uvarint(), r.Varint(); !r.Bad {
+		seq, until := r.Uvarint(), r.Varint()
+		if !r.Bad {
 			v.rest(seq, until)
 		}
 	case opFailed:
-		if seq, a := r.Uvarint(), decodeAttempt(r); !r.Bad {
+		seq, a := r.Uvarint(), decodeAttempt(r)
+		if !r.Bad {
 			v.failed(seq, a)
 		}
 	default:
@@ -128,7 +138,8 @@ func decodeKeyed(r *base.Decoder, keys keySize, v opVisitor) {
 	time, consumerSeq, seq := r.Varint(), r.Uvarint(), uint64(0)
 	for n := r.Uvarint(); n > 0 && !r.Bad; n-- {
 		seq += uint64(r.Varint())
-		if key := keys.decode(r); !r.Bad {
+		key := keys.decode(r)
+		if !r.Bad {
 			v.deliverByKey(time, consumerSeq, seq, key)
 		}
 		consumerSeq++

@@ -87,7 +87,8 @@ func (o *order) cutAt(first, position uint64) {
 			o.set(WaitingKey{Key: w.Key})
 			continue
 		}
-		if w.Count = min(w.Count, position-w.First+1); w != was {
+		w.Count = min(w.Count, position-w.First+1)
+		if w != was {
 			o.set(w)
 		}
 	}

@@ -64,7 +64,8 @@ func TestOrderAgainstModel(t *testing.T) {
 				c = reload(t, c, store)
 			}
 		}
-		if c.Erase(store); len(store) != 0 {
+		c.Erase(store)
+		if len(store) != 0 {
 			t.Fatalf("seed %d: %d keys are left", seed, len(store))
 		}
 	}
@@ -136,7 +137,8 @@ func (s *keyedStream) deliverWaiting(c *Consumer, ops *Ops) (after func()) {
 			continue
 		}
 		ops.DeliverByKey(7, c.Delivered.Consumer+1, []Keyed{{seq, key}})
-		if w.First, w.Count = s.next(key, seq+1, c.Position()), w.Count-1; w.First == 0 {
+		w.First, w.Count = s.next(key, seq+1, c.Position()), w.Count-1
+		if w.First == 0 {
 			w.Count = 0
 		}
 		ops.KeyWaits(w)

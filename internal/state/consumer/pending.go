@@ -34,7 +34,8 @@ func (s *Spans) Used(seq uint64) bool { return s.users[chunkBase(seq)] > 0 }
 func (s *Spans) add(base uint64) { s.users[base]++ }
 
 func (s *Spans) drop(base uint64) {
-	if s.users[base]--; s.users[base] == 0 {
+	s.users[base]--
+	if s.users[base] == 0 {
 		delete(s.users, base)
 	}
 }

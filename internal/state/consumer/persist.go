@@ -77,7 +77,8 @@ func (c *Consumer) SaveConfig(keys Keys) {
 func (c *Consumer) Flush(keys Keys) {
 	c.flushSet(keys, keyPending, &c.pending)
 	if c.abandoned != nil {
-		if c.flushSet(keys, keyAbandon, c.abandoned); c.abandoned.n == 0 {
+		c.flushSet(keys, keyAbandon, c.abandoned)
+		if c.abandoned.n == 0 {
 			c.abandoned = nil
 		}
 	}

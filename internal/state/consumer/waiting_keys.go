@@ -139,7 +139,8 @@ func (k *waitingKeys) remove(at keyPlace) {
 	gone, last := p.keys[at.index], len(p.keys)-1
 	p.keys[at.index], k.places[p.keys[last].Key] = p.keys[last], at
 	delete(k.places, gone.Key)
-	if p.keys = p.keys[:last]; last == 0 {
+	p.keys = p.keys[:last]
+	if last == 0 {
 		p.keys = nil
 	}
 	k.hasRoom = min(k.hasRoom, int(at.page))
@@ -180,7 +181,8 @@ func (k *waitingKeys) flush(prefix []byte, keys Keys) {
 	var value []byte
 	for _, i := range k.changedPages {
 		p, key := &k.pages[i], binary.BigEndian.AppendUint32(prefix, uint32(i))
-		if p.changed = false; len(p.keys) == 0 {
+		p.changed = false
+		if len(p.keys) == 0 {
 			keys.Unset(key)
 			continue
 		}
@@ -190,7 +192,8 @@ func (k *waitingKeys) flush(prefix []byte, keys Keys) {
 		}
 		keys.Set(key, value)
 	}
-	if k.changedPages = k.changedPages[:0]; k.len() == 0 && len(k.pages) > 1 {
+	k.changedPages = k.changedPages[:0]
+	if k.len() == 0 && len(k.pages) > 1 {
 		*k = waitingKeys{} // frees the memory of a large backlog
 	}
 }

@@ -353,7 +353,8 @@ func (a *applier) deltas() error {
 		}
 		result := DeltaResult{Consumer: a.byID[d.Consumer], ID: d.Consumer, Epoch: d.Epoch, Ticket: d.Ticket, Verdict: consumer.Stale}
 		if c := result.Consumer; c != nil {
-			if result.Verdict, err = a.delta(c, now, d); err != nil {
+			result.Verdict, err = a.delta(c, now, d)
+			if err != nil {
 				return err
 			}
 			result.TooLate = a.from.tooLate

@@ -235,7 +235,8 @@ func (m *Machine) unlink(c *consumer.Consumer) {
 	delete(m.byID, c.ID)
 	delete(m.holding, c.ID)
 	m.unlinkFilters(c)
-	if m.unlinked++; m.unlinked%tidyAfter == 0 {
+	m.unlinked++
+	if m.unlinked%tidyAfter == 0 {
 		m.index.Tidy()
 	}
 }

@@ -170,7 +170,8 @@ func TestReleaseInSteps(t *testing.T) {
 		t.Fatalf("after the first entry: %+v, next %d", st, s.m.NextExpiry())
 	}
 	hash := s.m.Hash()
-	if s.restart(); s.m.Hash() != hash {
+	s.restart()
+	if s.m.Hash() != hash {
 		t.Fatal("loaded anew, the machine has another hash")
 	}
 	s.raw(AppendMessage(AppendPublish(nil, Origin{2, 5}, 2), "s.0.7", nil, nil))
@@ -185,7 +186,8 @@ func TestReleaseInSteps(t *testing.T) {
 	if st := s.store.State(); st.Msgs != 0 || s.m.NextExpiry() == stream.Now {
 		t.Fatalf("without consumers %+v are left, next %d", st, s.m.NextExpiry())
 	}
-	if s.restart(); s.m.NextExpiry() == stream.Now {
+	s.restart()
+	if s.m.NextExpiry() == stream.Now {
 		t.Fatal("something is left of the release")
 	}
 }
@@ -212,7 +214,8 @@ func TestAckAllInSteps(t *testing.T) {
 	ops.AckAll(1990)
 	s.apply(Origin{}, &Deltas{Time: 2, List: []Delta{{Consumer: c.ID, Epoch: c.Epoch, Ticket: 1, Ops: ops.Bytes()}}})
 	hash := s.m.Hash()
-	if s.restart(); s.m.Hash() != hash || s.m.Consumer("all").NumAckPending() != 10 {
+	s.restart()
+	if s.m.Hash() != hash || s.m.Consumer("all").NumAckPending() != 10 {
 		t.Fatal("loaded anew, the machine is another one")
 	}
 	for s.m.NextExpiry() == stream.Now {
@@ -329,7 +332,8 @@ func TestLoweredLimitKeepsCopies(t *testing.T) {
 	s.apply(Origin{}, &Update{Time: 2, Config: cfg})
 	for s.m.NextExpiry() == stream.Now {
 		hash := s.m.Hash()
-		if s.restart(); s.m.Hash() != hash {
+		s.restart()
+		if s.m.Hash() != hash {
 			t.Fatal("loaded anew, the machine is another one")
 		}
 		s.apply(Origin{}, &Expire{Time: 5})

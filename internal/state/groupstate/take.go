@@ -82,7 +82,8 @@ func (a *applier) settleTaken(s Settled) {
 		return
 	}
 	delete(a.taken, s.Seq)
-	if a.store.Unset(takenKey(s.Seq)); !s.Stored {
+	a.store.Unset(takenKey(s.Seq))
+	if !s.Stored {
 		return
 	}
 	a.out.Trimmed = true

@@ -242,7 +242,8 @@ func (s *Stream) duplicate(d *directives, now int64) uint64 {
 	if s.cfg.Duplicates <= 0 {
 		return 0
 	}
-	if s.ids.forget(now, forgetMost); d.msgID == "" {
+	s.ids.forget(now, forgetMost)
+	if d.msgID == "" {
 		return 0
 	}
 	if seq, used := s.ids.used(d.msgID, now); used {

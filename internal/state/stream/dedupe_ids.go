@@ -176,7 +176,8 @@ func (d *dedupeIDs) drop(hash uint64, p place) {
 	}
 	d.at(p).seq = 0
 	for d.begin != d.end && d.at(d.begin).seq == 0 {
-		if d.begin++; d.begin%blockSize == 0 {
+		d.begin++
+		if d.begin%blockSize == 0 {
 			d.blocks[0] = nil
 			d.blocks = d.blocks[1:]
 		}

@@ -63,7 +63,8 @@ func TestIDsAreNotCopied(t *testing.T) {
 		}
 		d.add(fmt.Sprint(seq), dedupeEntry{seq: seq + 1})
 		if seq%100 == 99 {
-			if runtime.ReadMemStats(&after); after.TotalAlloc-before.TotalAlloc > 1<<20 {
+			runtime.ReadMemStats(&after)
+			if after.TotalAlloc-before.TotalAlloc > 1<<20 {
 				t.Fatalf("adding 100 ids to %d takes %d KiB of memory", seq-99, (after.TotalAlloc-before.TotalAlloc)>>10)
 			}
 		}

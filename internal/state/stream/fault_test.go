@@ -22,7 +22,8 @@ type failingStore struct {
 }
 
 func (s *failingStore) fails() error {
-	if s.n--; s.n == 0 {
+	s.n--
+	if s.n == 0 {
 		return errDisk
 	}
 	return nil

@@ -38,7 +38,8 @@ func TestBlockWithoutEnd(t *testing.T) {
 			h.wantTaken(p.Err)
 		}
 		fired := 0
-		if s.Fire(h.now+20*second, nil, func(*msg.Message, uint64) { fired++ }); fired != 1 {
+		s.Fire(h.now+20*second, nil, func(*msg.Message, uint64) { fired++ })
+		if fired != 1 {
 			t.Errorf("end %q: the schedule made %d messages", end, fired)
 		}
 		var m msg.Message

@@ -60,7 +60,8 @@ func (s *Stream) Purge(r PurgeRequest) (n uint64, done bool, refused *apierr.Err
 			f = subject.NewFilter(r.Filter)
 		}
 		ok := false
-		if w.Below, ok = s.store.NthLast(f, below-1, r.Keep); !ok {
+		w.Below, ok = s.store.NthLast(f, below-1, r.Keep)
+		if !ok {
 			return 0, true, nil
 		}
 	}

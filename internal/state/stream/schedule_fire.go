@@ -98,7 +98,8 @@ func (s *Stream) fire(f *firing, visit func(*msg.Message, uint64)) {
 // replan sets a schedule's next due time. 0 ends the schedule.
 func (s *Stream) replan(f *firing, due int64) {
 	z := s.schedules.zoned[f.seq]
-	if s.schedules.unplan(f.seq); due == 0 {
+	s.schedules.unplan(f.seq)
+	if due == 0 {
 		return
 	}
 	if z == nil {

@@ -185,7 +185,8 @@ func (l *sweeps) hash(h hash.Hash) {
 // client.
 func (s *Stream) purgeMatching(pattern, from string, below, keep uint64, evicts bool) (next string) {
 	var leaving func(uint64)
-	if now := s.store.State().LastTime; evicts {
+	now := s.store.State().LastTime
+	if evicts {
 		leaving = func(seq uint64) { s.leaving(seq, now, Evicted) }
 	}
 	var gone []uint64

@@ -304,7 +304,8 @@ func (st *stage) sleep(d *datadriven.TestData) string {
 	var b strings.Builder
 	end := st.now + int64(st.number(d.CmdArgs[0].Key))*int64(time.Millisecond)
 	for due := st.s.NextExpiry(); due != 0 && due <= end; due = st.s.NextExpiry() {
-		if st.now = max(st.now+int64(time.Millisecond), due); st.now > end {
+		st.now = max(st.now+int64(time.Millisecond), due)
+		if st.now > end {
 			break
 		}
 		st.expire(&b)

@@ -80,7 +80,8 @@ func (l *ttls) load() error {
 	}
 	r := base.Decoder{Rest: value}
 	l.keys = r.Uvarint()
-	if l.at = r.Rest; len(l.at) == 0 {
+	l.at = r.Rest
+	if len(l.at) == 0 {
 		l.at = nil
 	}
 	if r.Bad || l.at != nil && l.at[0] != keyExpiry && l.at[0] != keyForever {

@@ -81,7 +81,8 @@ func readAll(data []byte) (content, error) {
 }
 
 func readFrom(r Archive) (c content, err error) {
-	if c.state, err = r.State(); err != nil {
+	c.state, err = r.State()
+	if err != nil {
 		return c, err
 	}
 	for {

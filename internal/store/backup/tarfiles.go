@@ -77,7 +77,8 @@ func isSparse(h *tar.Header) bool {
 
 // fault adds the name of the current file to an error.
 func (f *tarFiles) fault(err error) error {
-	if err = cut(err); f.name == "" {
+	err = cut(err)
+	if f.name == "" {
 		return err
 	}
 	return fmt.Errorf("%q of the backup: %w", f.name, err)

@@ -24,7 +24,10 @@ func Check(ctx context.Context, b Bucket) error {
 		return fmt.Errorf("cannot write: %w", err)
 	}
 	found := false
-	err := b.List(ctx, name, func(o Object) error { found = found || o.Name == name; return nil })
+	err := b.List(ctx, name, func(o Object) error {
+		found = found || o.Name == name
+		return nil
+	})
 	if err == nil && !found {
 		err = fmt.Errorf("%s is not in the list", name)
 	}

@@ -182,7 +182,8 @@ func within[T any](ctx context.Context, d *directory, size int, op func() (T, er
 	go func() {
 		defer func() { <-d.slots }()
 		var a answer
-		if _, a.err = d.fs.Stat(d.root); errors.Is(a.err, os.ErrNotExist) {
+		_, a.err = d.fs.Stat(d.root)
+		if errors.Is(a.err, os.ErrNotExist) {
 			a.err = fmt.Errorf("directory %s does not exist: create it, or mount its disk", d.root)
 		} else if a.err == nil {
 			a.result, a.err = op()

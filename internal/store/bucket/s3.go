@@ -65,7 +65,8 @@ func newS3(c *config.Backups, clock base.Clock, login *credentials.Credentials, 
 		return nil, err
 	}
 	s := &s3{client: *client, clock: clock}
-	if s.bucket, s.folder = c.S3(); s.folder != "" {
+	s.bucket, s.folder = c.S3()
+	if s.folder != "" {
 		s.folder += "/"
 	}
 	return s, nil

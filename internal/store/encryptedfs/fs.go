@@ -114,7 +114,8 @@ func (fs *FS) load(name string, below vfs.File) (*file, error) {
 	if err != nil {
 		return nil, err
 	}
-	if f.size = info.Size(); f.size == 0 || info.IsDir() {
+	f.size = info.Size()
+	if f.size == 0 || info.IsDir() {
 		return f, nil
 	}
 	head := make([]byte, dataStart)
@@ -122,7 +123,8 @@ func (fs *FS) load(name string, below vfs.File) (*file, error) {
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}
-	if f.aead, f.form, f.lost, err = fs.ring.parseHeader(head[:n]); err != nil {
+	f.aead, f.form, f.lost, err = fs.ring.parseHeader(head[:n])
+	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	if f.lost {

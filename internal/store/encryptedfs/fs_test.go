@@ -201,7 +201,8 @@ func TestDamage(t *testing.T) {
 		write(t, below, "store/d/a", b)
 	}
 	for off := range dataStart {
-		if flip(off); !bytes.Equal(read(t, fs, "store/d/a"), want) {
+		flip(off)
+		if !bytes.Equal(read(t, fs, "store/d/a"), want) {
 			t.Fatalf("a header with a damage at %d is not read", off)
 		}
 	}
@@ -212,7 +213,8 @@ func TestDamage(t *testing.T) {
 			t.Errorf("damage at %d of a block is not that block's", off)
 		}
 	}
-	if flip(20, headerStep+20); !isZero(read(t, fs, "store/d/a")) {
+	flip(20, headerStep+20)
+	if !isZero(read(t, fs, "store/d/a")) {
 		t.Error("a file without a header can be read")
 	}
 }

@@ -182,7 +182,8 @@ func (r *Ring) adjust(c Cipher, off bool) bool {
 }
 
 func (r *Ring) aim() {
-	if r.want = (form{}); !r.stored.Off {
+	r.want = form{}
+	if !r.stored.Off {
 		r.want = form{r.stored.Cipher, r.stored.Data[len(r.stored.Data)-1].ID}
 	}
 }

@@ -48,7 +48,8 @@ func (fs *FS) copyOf(ctx context.Context, f *file) (r replacement, err error) {
 	if err != nil {
 		return r, err
 	}
-	if r.file, err = fs.begin(r.path, below); err != nil {
+	r.file, err = fs.begin(r.path, below)
+	if err != nil {
 		return r, errors.Join(err, fs.FS.Remove(r.path))
 	}
 	if err = r.copyFrom(ctx, f, size); err == nil {

@@ -258,7 +258,8 @@ func (f *File) Release() {
 }
 
 func (d *Dir) releaseLocked(f *File) {
-	if f.refs--; f.refs > 0 {
+	f.refs--
+	if f.refs > 0 {
 		return
 	}
 	if f.stale {

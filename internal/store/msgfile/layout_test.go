@@ -49,7 +49,8 @@ func TestLayouts(t *testing.T) {
 		for body := range slices.Chunk(entry, 100) {
 			head := fmt.Appendf(nil, "head %d.", len(body))
 			records, rest = append(append(records, head...), body...), append(rest, head...)
-			if k := payload.Link(nil, body, 1); rng.IntN(4) > 0 {
+			k := payload.Link(nil, body, 1)
+			if rng.IntN(4) > 0 {
 				k.At = len(rest)
 				links = append(links, k)
 			} else {

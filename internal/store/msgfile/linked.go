@@ -179,7 +179,8 @@ func (w *windowReader) read(off int64, n int) ([]byte, error) {
 	if off < w.off || off+int64(n) > w.off+int64(len(w.b)) {
 		w.b = slices.Grow(w.b[:0], max(n, 16<<10))
 		got, err := w.f.ReadAt(w.b[:cap(w.b)], off)
-		if w.b, w.off = w.b[:got], off; got < n {
+		w.b, w.off = w.b[:got], off
+		if got < n {
 			if err == nil || errors.Is(err, io.EOF) {
 				return nil, io.EOF
 			}

@@ -63,7 +63,8 @@ func wantFiles(t *testing.T, fs vfs.FS, when string, ids ...int) {
 		want = append(want, fmt.Sprintf("%08d.seg", id))
 	}
 	names, err := fs.List("payloads/3-4")
-	if slices.Sort(names); err != nil || !slices.Equal(names, want) {
+	slices.Sort(names)
+	if err != nil || !slices.Equal(names, want) {
 		t.Errorf("%s: files %v, %v; want %v", when, names, err, want)
 	}
 }

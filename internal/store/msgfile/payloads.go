@@ -55,7 +55,8 @@ func OpenPayloads(fs vfs.FS, dir string, fileSize int64) (*Payloads, error) {
 	}
 	p := &Payloads{fileSize: cmp.Or(fileSize, 8<<20), replicas: map[StoreID]*Replica{}, rewritten: map[Key]bool{}}
 	var err error
-	if p.files, err = Open(fs, dir, Options{MaxOpen: payloadsOpen, ManyDirty: payloadsOpen / 2, plain: true}); err != nil {
+	p.files, err = Open(fs, dir, Options{MaxOpen: payloadsOpen, ManyDirty: payloadsOpen / 2, plain: true})
+	if err != nil {
 		return nil, err
 	}
 	p.files.dirName = p.dirName

@@ -204,7 +204,8 @@ func (r *Replica) spare(unused []uint64, applied, logBase, logLast uint64) (free
 			continue
 		}
 		f.state = fileFree
-		if free = append(free, f); f.id == r.newest {
+		free = append(free, f)
+		if f.id == r.newest {
 			r.end = 0 // the next entry begins a new file
 		}
 	}

@@ -49,7 +49,8 @@ func (db *DB) appliedNow() (applied map[StoreID]uint64, unused map[StoreID][]uin
 		applied[id] = e.applied
 		if s := db.open[id]; s != nil {
 			var files []uint64
-			if applied[id], files = s.usage(); len(files) > 0 {
+			applied[id], files = s.usage()
+			if len(files) > 0 {
 				unused[id] = files
 			}
 			if err := s.lookup.close(); err != nil {

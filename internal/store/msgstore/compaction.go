@@ -317,14 +317,16 @@ func (c *compaction) copyTo(w *segmentWriter, g *segment) error {
 	}
 	pos := -1
 	return c.walk(g, func(_ int64, rec record) error {
-		if pos++; dead.isDead(pos) {
+		pos++
+		if dead.isDead(pos) {
 			return nil
 		}
 		if err := rec.checkBody(); err != nil {
 			return err
 		}
 		w.fresh.add(w.t, rec)
-		if w.buf = append(w.buf, rec.bytes()...); len(w.buf) < scanWindow {
+		w.buf = append(w.buf, rec.bytes()...)
+		if len(w.buf) < scanWindow {
 			return nil
 		}
 		return w.flush()

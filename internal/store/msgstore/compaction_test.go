@@ -207,7 +207,8 @@ func TestTidy(t *testing.T) {
 		t.Fatalf("share of dead records is %.3f while the store is in use", before)
 	}
 	for end := time.Now().Add(time.Minute); share() > 1.0/12; {
-		if db.Tidy(); time.Now().After(end) {
+		db.Tidy()
+		if time.Now().After(end) {
 			t.Fatalf("share of dead records is %.3f", share())
 		}
 	}

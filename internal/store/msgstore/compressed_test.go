@@ -160,7 +160,8 @@ func TestEraseCompressed(t *testing.T) {
 			old, err := fs.Open(db.files.Path(d.s.file(g)))
 			d.must(err)
 			_, ok, err := d.s.Delete(3, true)
-			if d.must(err); !ok {
+			d.must(err)
+			if !ok {
 				t.Fatal("message 3 is not there")
 			}
 			d.must(d.s.Commit(1001))
@@ -241,7 +242,8 @@ func TestEraseWhileCopying(t *testing.T) {
 		fresh, err := c.copyLive()
 		d.must(err)
 		_, ok, err := s.Delete(5, true)
-		if d.must(err); !ok {
+		d.must(err)
+		if !ok {
 			t.Fatal("message 5 is not there")
 		}
 		d.must(s.Commit(101))

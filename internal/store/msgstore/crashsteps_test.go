@@ -128,7 +128,8 @@ func (s *crashSteps) erase() {
 	for range 3 {
 		seq := s.m.msgs[s.rng.IntN(len(s.m.msgs))].Seq
 		_, ok, err := s.s.Delete(seq, true)
-		if s.must(err); !ok || !s.m.delete(seq) {
+		s.must(err)
+		if !ok || !s.m.delete(seq) {
 			s.t.Fatalf("message %d is not there", seq)
 		}
 	}
@@ -186,7 +187,8 @@ func (s *crashSteps) purges() {
 func (s *crashSteps) reset() {
 	s.commits(2, int(s.db.resetFrom))
 	n, done, err := s.s.Purge(s.m.last+1, 1)
-	if s.must(err); !done || int(n) != len(s.m.msgs) {
+	s.must(err)
+	if !done || int(n) != len(s.m.msgs) {
 		s.t.Fatalf("%d of %d messages purged, done %v", n, len(s.m.msgs), done)
 	}
 	s.m.msgs = nil

@@ -159,7 +159,8 @@ func Open(o Options) (*DB, error) {
 		}
 	}
 	var err error
-	if db.files, err = msgfile.Open(o.FS, segments, msgfile.Options{MaxOpen: o.MaxOpenFiles, ManyDirty: o.manyDirty, Payloads: o.Payloads}); err != nil {
+	db.files, err = msgfile.Open(o.FS, segments, msgfile.Options{MaxOpen: o.MaxOpenFiles, ManyDirty: o.manyDirty, Payloads: o.Payloads})
+	if err != nil {
 		return nil, err
 	}
 	db.files.MarkDir(o.FS.PathDir(o.Dir))

@@ -47,7 +47,8 @@ func (s *shortage) next() <-chan struct{} {
 func (s *shortage) begin(err error) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.waiting++; s.waiting > 1 {
+	s.waiting++
+	if s.waiting > 1 {
 		return false
 	}
 	s.cause.Store(&err)
@@ -62,7 +63,8 @@ func (s *shortage) begin(err error) bool {
 func (s *shortage) end() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.waiting--; s.waiting > 0 {
+	s.waiting--
+	if s.waiting > 0 {
 		return false
 	}
 	s.cause.Store(nil)

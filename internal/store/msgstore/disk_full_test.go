@@ -74,7 +74,8 @@ func testNoRoom(t *testing.T, part string, cause error) {
 		d.must(db.CloseStore(1, 2))
 		d.s, err = db.Store(1, 2)
 		d.must(err)
-		if d.m = before; d.s.Applied() != before.applied {
+		d.m = before
+		if d.s.Applied() != before.applied {
 			t.Fatalf("round %d: applied %d, want %d", round, d.s.Applied(), before.applied)
 		}
 		d.found = nil

@@ -50,7 +50,8 @@ func appendPostingKey(dst []byte, store uint32, subject string, chunk uint64) []
 func upperBound(prefix []byte) []byte {
 	end := append([]byte(nil), prefix...)
 	for i := len(end) - 1; i >= 0; i-- {
-		if end[i]++; end[i] != 0 {
+		end[i]++
+		if end[i] != 0 {
 			return end[:i+1]
 		}
 	}

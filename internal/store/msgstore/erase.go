@@ -69,7 +69,8 @@ func (s *Store) eraseLater(b batch, v pendingDelete, g *segment, t *table, pos i
 	if s.copying != nil && slices.Contains(s.copying.run, g) {
 		s.copying.erased = true
 	}
-	if x.whole = g.packed > 0; x.whole {
+	x.whole = g.packed > 0
+	if x.whole {
 		g.erasures = append(g.erasures, x)
 		s.askCompactor()
 	} else {

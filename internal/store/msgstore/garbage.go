@@ -71,7 +71,8 @@ func (g *garbage) pin(number uint32, by int) {
 	if g.pins == nil {
 		g.pins = map[uint32]int{}
 	}
-	if g.pins[number] += by; g.pins[number] == 0 {
+	g.pins[number] += by
+	if g.pins[number] == 0 {
 		delete(g.pins, number)
 	}
 }

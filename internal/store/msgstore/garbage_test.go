@@ -142,7 +142,8 @@ func TestRemovalWhileReading(t *testing.T) {
 		var remove func()
 		fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if op.Kind == errorfs.OpFileReadAt && strings.HasSuffix(op.Path, ".seg") && remove != nil {
-				if reads++; reads == at {
+				reads++
+				if reads == at {
 					remove()
 				}
 			}

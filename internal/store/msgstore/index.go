@@ -126,7 +126,8 @@ func (v view) collect(area *openArea, g *segment) error {
 	}
 	pos := t.seek(g.base, max(area.base, v.first))
 	return v.s.walkHeads(g, int64(t.offs[pos]), func(_ int64, rec record) error {
-		if pos++; pos > t.len() || t.seq(g.base, pos-1) != rec.seq {
+		pos++
+		if pos > t.len() || t.seq(g.base, pos-1) != rec.seq {
 			return base.Corruptf("record %d is not where it should be", rec.seq)
 		}
 		if t.isDead(pos - 1) {
@@ -135,7 +136,8 @@ func (v view) collect(area *openArea, g *segment) error {
 		e := area.subjects[rec.subject()]
 		if e == nil {
 			e = &entry{subject: strings.Clone(rec.subject())}
-			if e.total, err = v.total(e.subject); err != nil {
+			e.total, err = v.total(e.subject)
+			if err != nil {
 				return err
 			}
 			area.subjects[e.subject] = e
@@ -295,7 +297,8 @@ func (v view) lastSealed(subj string, total subjectTotal, seq uint64) (found uin
 				ok = true
 				return false
 			}
-			if off--; off < 0 {
+			off--
+			if off < 0 {
 				break
 			}
 			off = p.prev(off)

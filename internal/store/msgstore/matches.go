@@ -160,7 +160,8 @@ func (r Reader) searchUnlocked(v view, from uint64, f subject.Filter) (found sel
 		throughAll := f.NumWildcards() > r.s.committed.state.NumSubjects/wildcardCost
 		scan, done := v.forScan(f)
 		found, err = scan.searchIndex(from, f, limit, throughAll)
-		if closed := done(); !errors.Is(err, selection.ErrTooCostly) {
+		closed := done()
+		if !errors.Is(err, selection.ErrTooCostly) {
 			return found, errors.Join(err, closed)
 		}
 		found, err = selection.Found{Cost: found.Cost}, nil
@@ -216,7 +217,8 @@ func (v view) searchIndex(from uint64, f subject.Filter, limit uint64, throughAl
 			return true, nil
 		}
 		n, err := v.countFrom(subj, t, open, from)
-		if v.search.Count(n); n == 0 || err != nil || t.count > 0 && !v.search.Wants(t.first) {
+		v.search.Count(n)
+		if n == 0 || err != nil || t.count > 0 && !v.search.Wants(t.first) {
 			return true, err
 		}
 		return true, v.ascend(subj, t, open, from, v.search.Offer)

@@ -82,7 +82,8 @@ func (k keyStore) replay(from uint64, f subject.Filter) (n uint64) {
 	buf := make([]byte, 64<<10)
 	for {
 		run, _, err := k.s.Reader().ReadRun(from, f, make([]msg.Message, 0, 3), buf)
-		if k.must(err); len(run) == 0 {
+		k.must(err)
+		if len(run) == 0 {
 			return n
 		}
 		n, from = n+uint64(len(run)), run[len(run)-1].Seq+1

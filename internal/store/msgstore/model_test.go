@@ -136,7 +136,8 @@ func (d *driver) appendAs(seq uint64, subj string) {
 	if d.rng.IntN(3) == 0 {
 		x.Header = []byte("NATS/1.0\r\nA: b\r\n\r\n")
 	}
-	if stored := x; d.large {
+	stored := x
+	if d.large {
 		entry := slices.Concat([]byte("entry"), x.Header, x.Data)
 		stored.Header, stored.Data = entry[5:][:len(x.Header)], entry[5+len(x.Header):]
 		d.put(entry)
@@ -231,7 +232,8 @@ func (d *driver) purgeMatching() {
 func (d *driver) inSteps(remove func(most int) (uint64, bool)) (n uint64) {
 	for most := []int{1, 7, 100, math.MaxInt}[d.rng.IntN(4)]; ; most *= 2 {
 		k, done := remove(most)
-		if n += k; done {
+		n += k
+		if done {
 			return n
 		}
 		if int(k) != most {
@@ -286,7 +288,8 @@ func (d *driver) entry() {
 		case n < 865:
 			to := d.m.last + uint64(d.rng.IntN(3000))
 			d.now += int64(d.rng.IntN(3))
-			if d.s.SetLast(to, d.now); to > d.m.last && d.now > 0 {
+			d.s.SetLast(to, d.now)
+			if to > d.m.last && d.now > 0 {
 				d.m.lastT = d.now
 			}
 			d.m.last = to

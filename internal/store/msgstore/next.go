@@ -140,7 +140,8 @@ func (v view) scanHeads(from uint64, window int, visit func(seq uint64, literal 
 				return 0, cost, err
 			}
 		}
-		if cost += headCost(uint64(at.size)); !visit(at.seq, rec.subject()) {
+		cost += headCost(uint64(at.size))
+		if !visit(at.seq, rec.subject()) {
 			return 0, cost, nil
 		}
 	}

@@ -46,7 +46,8 @@ func (s *Store) PurgeMatching(pattern, from string, below, keep uint64, most int
 		if w.total.count == 0 && len(w.open) == 0 || undone && w.entry != nil && s.live(w.entry) == 0 {
 			continue
 		}
-		if visits++; visits > s.db.purgeVisits {
+		visits++
+		if visits > s.db.purgeVisits {
 			return strings.Clone(w.name), nil
 		}
 		seqs = seqs[:0]
@@ -173,7 +174,8 @@ func (r Reader) NthLast(f subject.Filter, upTo, n uint64) (uint64, bool, error) 
 	if err != nil {
 		return 0, false, err
 	}
-	if upTo = min(upTo, v.last); f.All() {
+	upTo = min(upTo, v.last)
+	if f.All() {
 		defer r.s.mu.RUnlock()
 		return v.nthLastOfAll(upTo, n)
 	}
@@ -187,7 +189,8 @@ func (r Reader) NthLast(f subject.Filter, upTo, n uint64) (uint64, bool, error) 
 		return 0, false, err
 	}
 	counts, err := scan.chunkCounts(f, upTo)
-	if e := done(); err == nil {
+	e := done()
+	if err == nil {
 		err = e
 	}
 	if err != nil {
@@ -242,7 +245,8 @@ func (v view) nthLastNear(f subject.Filter, upTo, n uint64, budget int) (seq uin
 			return 0, false, false, err
 		}
 		if f.Match(info.Subject) {
-			if n--; n == 0 {
+			n--
+			if n == 0 {
 				return at.seq, true, false, nil
 			}
 		}

@@ -47,7 +47,8 @@ func (s *Store) sealSome(b batch, n int) error {
 		}
 		s.writeTotal(b, e)
 	}
-	if s.sealing = s.sealing[n:]; len(s.sealing) > 0 {
+	s.sealing = s.sealing[n:]
+	if len(s.sealing) > 0 {
 		return nil
 	}
 	s.sealing = nil

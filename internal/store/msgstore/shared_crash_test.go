@@ -239,7 +239,8 @@ func TestStartAfterLostWrite(t *testing.T) {
 	failing.Store(true)
 	done := make(chan error, 1)
 	r := x.replicas[0]
-	if x.store(r, 1, []string{large()}, done); <-done == nil {
+	x.store(r, 1, []string{large()}, done)
+	if <-done == nil {
 		t.Fatal("stored")
 	}
 	if x.close() == nil {

@@ -87,15 +87,17 @@ func openShared(fs vfs.FS, rng *rand.Rand, of map[StoreID]promise, large int) (*
 	if err != nil {
 		return nil, err
 	}
-	if x.payloads, err = msgfile.OpenPayloads(fs, "node/payloads", 8<<10); err != nil {
+	x.payloads, err = msgfile.OpenPayloads(fs, "node/payloads", 8<<10)
+	if err != nil {
 		return nil, err
 	}
-	if x.log, err = raftlog.Open(raftlog.Options{
+	x.log, err = raftlog.Open(raftlog.Options{
 		FS: fs, Dir: "node/raft", SegmentSize: 64 << 10, GroupCacheBytes: 8 << 10, Payloads: x.payloads, PayloadEntry: large, PayloadWrite: large,
-	}); err != nil {
+	})
+	if err != nil {
 		return nil, err
 	}
-	if x.db, err = Open(Options{
+	x.db, err = Open(Options{
 		FS: fs, Dir: "node/streams", SegmentSize: 8 << 10, MemTableSize: 1 << 20, MaxOpenFiles: 8, LinkLeast: max(large/3, 1),
 		BeforeSync: x.log.SyncRelaxed, Payloads: x.payloads, SealEpoch: x.log.SealEpoch,
 		LogEnds: func(id StoreID) (first, last uint64) {
@@ -106,12 +108,14 @@ func openShared(fs vfs.FS, rng *rand.Rand, of map[StoreID]promise, large int) (*
 			}
 			return g.Released(), last
 		},
-	}); err != nil {
+	})
+	if err != nil {
 		return nil, err
 	}
 	for id := range of {
 		r := &sharedReplica{id: id, log: x.log.Group(id.Group, id.Replica)}
-		if r.s, err = x.db.Store(id.Group, id.Replica); err != nil {
+		r.s, err = x.db.Store(id.Group, id.Replica)
+		if err != nil {
 			return nil, err
 		}
 		r.term = r.log.HardState().GetTerm() + 1
@@ -220,7 +224,8 @@ func (x *shared) publish() error {
 		if err != nil {
 			return err
 		}
-		if applied := r.s.Applied(); x.rng.IntN(8) == 0 {
+		applied := r.s.Applied()
+		if x.rng.IntN(8) == 0 {
 			r.term++
 			last = applied + x.rng.Uint64N(last-applied+1)
 		}
@@ -308,7 +313,8 @@ func (x *shared) move(from *sharedReplica) error {
 	}
 	x.last++
 	to := &sharedReplica{id: storeID(from.id.Group, x.last), log: x.log.Group(from.id.Group, x.last), term: from.term}
-	if to.s, err = x.db.Store(to.id.Group, to.id.Replica); err != nil {
+	to.s, err = x.db.Store(to.id.Group, to.id.Replica)
+	if err != nil {
 		return err
 	}
 	if err := to.s.Restore(&b); err != nil {

@@ -98,7 +98,8 @@ func (i *Snapshot) ErasedSince(index uint64, visit func(seq uint64)) error {
 		if d.Bad {
 			return false, base.Corruptf("mark of an erased message does not decode")
 		}
-		if seq, _ := uintOfKey(prefix, key); at > index {
+		seq, _ := uintOfKey(prefix, key)
+		if at > index {
 			visit(seq)
 		}
 		return true, nil

@@ -287,7 +287,8 @@ func TestEraseBeforePurge(t *testing.T) {
 		f, err := fs.Open(db.files.Path(s.file(s.segs[0])))
 		d.must(err)
 		_, ok, err := s.Delete(5, true)
-		if d.must(err); !ok {
+		d.must(err)
+		if !ok {
 			t.Fatal("message 5 is not there")
 		}
 		_, _, err = s.Purge(s.State().LastSeq+1, 1)

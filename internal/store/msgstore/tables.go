@@ -40,7 +40,8 @@ func (b *tableBudget) add(s *Store, g *segment, t *table) {
 func (b *tableBudget) storeClosed() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.closed++; 4*b.closed < len(b.loaded) {
+	b.closed++
+	if 4*b.closed < len(b.loaded) {
 		return
 	}
 	b.closed = 0

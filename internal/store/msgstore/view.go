@@ -50,7 +50,10 @@ func (r Reader) scanView(f subject.Filter) (v view, done func() error, err error
 
 // forScan is scanView for a caller that has locked the store for v. It takes over the lock.
 func (v view) forScan(f subject.Filter) (scan view, done func() error) {
-	unlock := func() error { v.s.mu.RUnlock(); return nil }
+	unlock := func() error {
+		v.s.mu.RUnlock()
+		return nil
+	}
 	// Cheap enough to be done with the lock.
 	if !f.HasWildcards() && len(f.Subjects()) <= fewLiterals {
 		return v, unlock

@@ -97,7 +97,8 @@ func (v view) walk(pattern, from string) (*walk, error) {
 	w.skip = len(begin) - len(prefix)
 	lower := append(begin[:w.skip:w.skip], max(prefix, from)...)
 	var err error
-	if w.it, err = newIter(v.index, &pebble.IterOptions{LowerBound: lower, UpperBound: upper}); err != nil {
+	w.it, err = newIter(v.index, &pebble.IterOptions{LowerBound: lower, UpperBound: upper})
+	if err != nil {
 		return nil, indexError("read subjects", err)
 	}
 	w.valid = w.it.First()
@@ -156,7 +157,8 @@ func (w *walk) matches() bool {
 		w.misses = 0
 		return true
 	}
-	if w.misses++; w.misses == leapAfter {
+	w.misses++
+	if w.misses == leapAfter {
 		w.misses = 0
 		w.leap()
 	}

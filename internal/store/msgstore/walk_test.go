@@ -69,7 +69,8 @@ func TestWalkLeaps(t *testing.T) {
 	seq := uint64(0)
 	store := func(name string) {
 		t.Helper()
-		if seq++; seq%1000 == 0 {
+		seq++
+		if seq%1000 == 0 {
 			if err := s.Commit(seq); err != nil {
 				t.Fatal(err)
 			}
@@ -118,7 +119,8 @@ func TestWalkLeaps(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if seq++; s.Commit(seq) != nil {
+		seq++
+		if s.Commit(seq) != nil {
 			t.Fatal("commit fails")
 		}
 		if n != len(want) {

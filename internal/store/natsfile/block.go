@@ -121,7 +121,8 @@ func (b *BlockReader) Next(m *Record) (bool, error) {
 		b.hash.Write(part)
 	}
 	var sum Checksum
-	if b.hash.Sum(sum[:0]); sum != m.Sum {
+	b.hash.Sum(sum[:0])
+	if sum != m.Sum {
 		return false, RecordError{fmt.Errorf("message %d: %w", m.Seq, ErrSum)}
 	}
 	switch {

@@ -60,9 +60,15 @@ const (
 )
 
 // Begin must be called at the start of each block, and Pass for each of its records.
-func (x *Index) Begin(block uint64) { x.block, x.sum = block, Checksum{}; x.match() }
+func (x *Index) Begin(block uint64) {
+	x.block, x.sum = block, Checksum{}
+	x.match()
+}
 
-func (x *Index) Pass(sum Checksum) { x.sum = sum; x.match() }
+func (x *Index) Pass(sum Checksum) {
+	x.sum = sum
+	x.match()
+}
 
 func (x *Index) match() {
 	if x.blocks != nil && x.block == x.of.block && x.sum == x.of.sum {
@@ -191,7 +197,8 @@ func (x *Index) ReadBlock(r io.Reader, number uint64, fits func(Checksum) bool) 
 	last, time := in.uvarint(), in.varint()
 	deleted := in.uvarint()
 	var sum Checksum
-	if in.read(sum[:]); in.err == nil && !fits(sum) {
+	in.read(sum[:])
+	if in.err == nil && !fits(sum) {
 		return errOutdated
 	}
 	for ; deleted > 0 && in.err == nil; deleted-- {

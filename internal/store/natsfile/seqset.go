@@ -48,7 +48,8 @@ func (s *SeqSet) Add(seq uint64) error {
 //	for each node its first sequence (8 bytes), 2048 bits of which each is a sequence, and two bytes without a meaning here
 func (s *SeqSet) read(in *fields) error {
 	var head [10]byte
-	if in.read(head[:]); in.err != nil {
+	in.read(head[:])
+	if in.err != nil {
 		return in.err
 	}
 	if head[0] != fileMagic || head[1] != 2 {
@@ -56,7 +57,8 @@ func (s *SeqSet) read(in *fields) error {
 	}
 	var node [8 + seqsInPart/8 + 2]byte
 	for n := binary.LittleEndian.Uint32(head[2:]); n > 0; n-- {
-		if in.read(node[:]); in.err != nil {
+		in.read(node[:])
+		if in.err != nil {
 			return in.err
 		}
 		first := binary.LittleEndian.Uint64(node[:])

@@ -65,7 +65,8 @@ func (a *Archive) Missing() uint64 { return 0 }
 // Copied is complete only once Message has returned false.
 func (a *Archive) State() (*backup.State, error) {
 	var err error
-	if a.blocks, err = a.st.blocks(); err != nil {
+	a.blocks, err = a.st.blocks()
+	if err != nil {
 		return nil, err
 	}
 	index, err := a.st.index()
@@ -217,7 +218,8 @@ func (a *Archive) readBlockIndexes() error {
 			records, _ := a.content.read(a.st, b) // Message reports the error.
 			return sum == lastSum(records)
 		}) == nil
-		if found = found || fits; !fits {
+		found = found || fits
+		if !fits {
 			if err := x.Trust(b.number); err != nil {
 				return err
 			}

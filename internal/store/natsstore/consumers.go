@@ -71,7 +71,8 @@ func (st *Stream) consumer(name string) (*backup.Consumer, error) {
 	if data == nil || err != nil {
 		return c, err
 	}
-	if c.State.Positions, err = natsfile.DecodePositions(key.small(data)); err != nil {
+	c.State.Positions, err = natsfile.DecodePositions(key.small(data))
+	if err != nil {
 		return nil, fmt.Errorf("o.dat: %w", err)
 	}
 	return c, nil

@@ -22,7 +22,8 @@ func (a *Archive) copied() (headers []string, err error) {
 	if err != nil || len(a.st.Config.Sources) == 0 {
 		return nil, err
 	}
-	if a.copies = map[string]string{}; data == nil {
+	a.copies = map[string]string{}
+	if data == nil {
 		return nil, nil
 	}
 	sources, err := natsfile.DecodeSources(data)
@@ -72,7 +73,10 @@ func (a *Archive) concludeCopies() {
 		a.state.Copied = append(a.state.Copied, a.copies[key])
 	}
 	for _, src := range a.st.Config.Sources {
-		isOf := func(header string) bool { _, _, ok := stream.CopyOf(header, src); return ok }
+		isOf := func(header string) bool {
+			_, _, ok := stream.CopyOf(header, src)
+			return ok
+		}
 		// If the blocks have all messages that the stream ever had, the source has brought none.
 		if a.copies != nil && a.noted < a.last && src.OptStartSeq == 0 && !slices.ContainsFunc(a.state.Copied, isOf) {
 			a.damages = append(a.damages, *a.damage(a.st.dir, fmt.Errorf("no file tells how far source %q was copied, so it is copied from its "+

@@ -106,7 +106,8 @@ func trim(name string, x seen, want map[uint64]string) {
 	bySubject := map[string]int{}
 	for seq := x.Last; seq > 0; seq-- {
 		subject, _, _ := strings.Cut(x.Messages[seq], " ")
-		if bySubject[subject]++; name == "RING" && bySubject["ring"] > 10 || name == "KEYS" && bySubject[subject] > 3 {
+		bySubject[subject]++
+		if name == "RING" && bySubject["ring"] > 10 || name == "KEYS" && bySubject[subject] > 3 {
 			delete(x.Messages, seq)
 		}
 		if name == "KEYS" && want[seq] == "" {
@@ -160,7 +161,8 @@ func TestDamagedStores(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			fs := recorded(t, "2.15.4", "plain")
-			if path := dir + tc.stream + "/" + tc.file; tc.change != nil {
+			path := dir + tc.stream + "/" + tc.file
+			if tc.change != nil {
 				edit(t, fs, path, tc.change)
 			} else if err := fs.RemoveAll(path); err != nil {
 				t.Fatal(err)
@@ -281,7 +283,8 @@ func FuzzStore(f *testing.F) {
 			if err == nil {
 				err = hostfs.WriteFile(mem, path, data)
 			}
-			if sum := natsfile.SumOf(sums, data); err == nil && sums != "" {
+			sum := natsfile.SumOf(sums, data)
+			if err == nil && sums != "" {
 				err = hostfs.WriteFile(mem, filepath.Dir(path)+"/meta.sum", []byte(hex.EncodeToString(sum[:])))
 			}
 			if err != nil {

@@ -48,7 +48,8 @@ func (s *Saved) Of(cluster string) *Saved {
 			out.lives = append(out.lives, l)
 		}
 	}
-	if out.sum(); len(out.Backups) == 0 {
+	out.sum()
+	if len(out.Backups) == 0 {
 		return nil
 	}
 	return out
@@ -96,7 +97,8 @@ func (s *Store) saved(ctx context.Context, lives []*life) (*Saved, error) {
 	}
 	out, dir := &Saved{lives: lives}, streamOf(lives[0].dir)
 	out.sum()
-	if out.Account, out.Stream, out.Err = s.namesOf(ctx, dir, out.Backups); out.Err != nil {
+	out.Account, out.Stream, out.Err = s.namesOf(ctx, dir, out.Backups)
+	if out.Err != nil {
 		out.Account, out.Stream, _ = strings.Cut(strings.TrimSuffix(dir, "/"), "/")
 	}
 	if out.Err != nil && !errors.Is(out.Err, errUnreadable) {
@@ -154,7 +156,8 @@ func (s *Store) CheckKey(ctx context.Context) error {
 		if kind, p, _ := parseObject(name); ok && kind == kindBackup && !p.Time.Before(newest.Time) {
 			newest = Entry{Time: p.Time, name: o.Name}
 		}
-		if seen++; seen == keySample {
+		seen++
+		if seen == keySample {
 			return errEnough
 		}
 		return nil

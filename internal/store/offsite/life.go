@@ -131,7 +131,8 @@ func (s *Store) walk(ctx context.Context, prefix string, visit func(lives []*lif
 		}
 		if len(lives) == 0 || lives[len(lives)-1].dir != dir {
 			l := &life{dir: dir}
-			if l.cluster, l.group, ok = incarnationOf(dir); !ok {
+			l.cluster, l.group, ok = incarnationOf(dir)
+			if !ok {
 				return nil
 			}
 			lives = append(lives, l)

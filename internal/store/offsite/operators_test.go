@@ -200,7 +200,8 @@ func (o *operators) pass(d time.Duration) {
 		var groups []uint64
 		for _, name := range slices.Sorted(maps.Keys(s.streams)) {
 			groups = append(groups, s.streams[name].group)
-			if o.save(s, name); isDaily {
+			o.save(s, name)
+			if isDaily {
 				o.must(s.streams[name].series.Clean(o.ctx, s.keep))
 			}
 		}
@@ -262,7 +263,8 @@ func (o *operators) choose(q Query) map[string]*Choice {
 		if errors.As(err, new(*WhichCluster)) {
 			return nil
 		}
-		if o.must(err); choice != nil && !choice.Deleted && choice.Cluster != q.Own {
+		o.must(err)
+		if choice != nil && !choice.Deleted && choice.Cluster != q.Own {
 			chosen[saved.Stream] = choice
 		}
 	}
@@ -288,7 +290,8 @@ func (o *operators) restore(to, from *site) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(chosen)) {
 		found, err := o.checkOne(o.in, chosen[name].Entry)
-		if o.must(err); found.label != from.streams[name].label {
+		o.must(err)
+		if found.label != from.streams[name].label {
 			o.failf("%s gets %s from %s, and not the last backup of %s", to.id, name, chosen[name].name, from.id)
 		}
 		o.create(to, name, *o.taken[found.label])

@@ -34,7 +34,8 @@ func (r *Series) sound(ctx context.Context, parts []Part) ([]Part, error) {
 	}
 	err := r.store.bucket.List(ctx, r.dir+kindPart+"-", func(o bucket.Object) error {
 		if p := byName[o.Name]; p != nil {
-			if p.object, p.fault = o, nil; p.Size != 0 && p.Size != o.Size {
+			p.object, p.fault = o, nil
+			if p.Size != 0 && p.Size != o.Size {
 				p.fault = fmt.Errorf("%s has %d bytes, and had %d", o.Name, o.Size, p.Size)
 			}
 		}
@@ -49,7 +50,8 @@ func (r *Series) sound(ctx context.Context, parts []Part) ([]Part, error) {
 	var out []Part
 	var first error
 	for _, p := range list {
-		if first = cmp.Or(first, p.fault); p.fault == nil {
+		first = cmp.Or(first, p.fault)
+		if p.fault == nil {
 			out = append(out, *p.Part)
 		}
 	}

@@ -285,7 +285,8 @@ func (w *world) change() {
 		next.last++
 	}
 	w.stream = &next
-	if w.recent = append(w.recent, &next); len(w.recent) > 100 {
+	w.recent = append(w.recent, &next)
+	if len(w.recent) > 100 {
 		w.recent = w.recent[1:]
 	}
 }
@@ -317,7 +318,8 @@ type process struct {
 var errCrashed = errors.New("the server has crashed")
 
 func (p *process) request() error {
-	if p.requests--; p.requests < 0 || p.life != p.w.life {
+	p.requests--
+	if p.requests < 0 || p.life != p.w.life {
 		return errCrashed
 	}
 	return nil
@@ -332,7 +334,8 @@ func (p *process) Put(ctx context.Context, name string, data []byte) error {
 	defer func() { p.w.puts-- }()
 	if err != nil || p.w.chance(0.02) { // the request is carried out later, or never
 		data = slices.Clone(data)
-		if wait := p.w.upTo(time.Hour); p.w.chance(0.7) {
+		wait := p.w.upTo(time.Hour)
+		if p.w.chance(0.7) {
 			p.w.late.Go(func() {
 				time.Sleep(wait)
 				p.w.turn.Lock()

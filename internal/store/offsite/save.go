@@ -202,7 +202,8 @@ func (r *Series) read(ctx context.Context) error {
 			return err
 		default:
 			r.found, r.copied = b, b.CopiedElsewhere
-			if r.parts, err = r.sound(ctx, b.Parts); err != nil {
+			r.parts, err = r.sound(ctx, b.Parts)
+			if err != nil {
 				return err
 			}
 		}

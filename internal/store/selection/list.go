@@ -108,7 +108,8 @@ func (l *List) note(c change) {
 	if c == l.latest || c.seq < l.start {
 		return
 	}
-	if l.latest = c; l.complete {
+	l.latest = c
+	if l.complete {
 		l.apply(c)
 	} else {
 		l.missed = append(l.missed, c)

@@ -40,7 +40,8 @@ func (s *Search) Spend(cost uint64) error {
 	if s == nil {
 		return nil
 	}
-	if s.found.Cost += cost; s.found.Cost > s.costLimit {
+	s.found.Cost += cost
+	if s.found.Cost > s.costLimit {
 		return ErrTooCostly
 	}
 	return nil
@@ -55,7 +56,8 @@ func (s *Search) Wants(seq uint64) bool { return seq <= s.upTo }
 // Offer takes a matching sequence. It returns false if no higher sequence is wanted.
 func (s *Search) Offer(seq uint64) bool {
 	if s.Wants(seq) {
-		if s.found.Seqs = append(s.found.Seqs, seq); len(s.found.Seqs) == 2*s.length {
+		s.found.Seqs = append(s.found.Seqs, seq)
+		if len(s.found.Seqs) == 2*s.length {
 			s.cut()
 		}
 	}
@@ -65,7 +67,8 @@ func (s *Search) Offer(seq uint64) bool {
 // cut sorts the sequences, and drops all but the first length.
 func (s *Search) cut() {
 	seqs := s.found.Seqs
-	if slices.Sort(seqs); len(seqs) >= s.length {
+	slices.Sort(seqs)
+	if len(seqs) >= s.length {
 		s.found.Seqs, s.upTo = seqs[:s.length], seqs[s.length-1]
 	}
 }

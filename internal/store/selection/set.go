@@ -112,7 +112,8 @@ func (s *Set) Begin(f subject.Filter, from uint64) *List {
 	if old := s.nearestLocked(f, from); old != nil {
 		s.dropLocked(old)
 	}
-	if s.begun++; s.begun%checkEvery == 0 {
+	s.begun++
+	if s.begun%checkEvery == 0 {
 		s.shrinkLocked()
 	}
 	if s.bySubject == nil {
@@ -154,7 +155,8 @@ func (s *Set) dropLocked(l *List) {
 		s.bySubject.Remove(pattern, "", l)
 	}
 	key := l.filter.Key()
-	if s.byFilter[key] = slices.DeleteFunc(s.byFilter[key], func(x *List) bool { return x == l }); len(s.byFilter[key]) == 0 {
+	s.byFilter[key] = slices.DeleteFunc(s.byFilter[key], func(x *List) bool { return x == l })
+	if len(s.byFilter[key]) == 0 {
 		delete(s.byFilter, key)
 	}
 	if len(s.byFilter) == 0 {
@@ -215,7 +217,8 @@ func (s *Set) Tidy() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, l := range s.allLocked() {
-		if l.idle++; l.idle > maxIdle {
+		l.idle++
+		if l.idle > maxIdle {
 			s.dropLocked(l)
 		}
 	}

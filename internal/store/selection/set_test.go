@@ -118,7 +118,8 @@ func TestReadersShareASearch(t *testing.T) {
 			t.Fatal("a reader does not wait for the search from its own position only")
 		}
 		end(&s, l)
-		if <-searched; s.Searching(overlapping, 5) != nil {
+		<-searched
+		if s.Searching(overlapping, 5) != nil {
 			t.Error("a reader waits for a search that has ended")
 		}
 	}

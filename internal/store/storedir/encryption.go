@@ -19,7 +19,8 @@ func (id *Identity) unlock(e config.Encryption) (err error) {
 	if e.Cipher == config.CipherAES {
 		secret.Cipher = encryptedfs.AES256GCM
 	}
-	if id.ring, id.rekeyed, err = encryptedfs.Unlock(id.Encryption, secret, id.isNew); err != nil || id.ring == nil {
+	id.ring, id.rekeyed, err = encryptedfs.Unlock(id.Encryption, secret, id.isNew)
+	if err != nil || id.ring == nil {
 		return err
 	}
 	id.Encryption = id.ring.Stored()

@@ -170,7 +170,8 @@ func TestMQTTRestart(t *testing.T) {
 		for next := reader.Next(); next != "PINGRESP"; next = reader.Next() {
 			got = append(got, next)
 		}
-		if slices.Sort(got); len(slices.Compact(got)) != count {
+		slices.Sort(got)
+		if len(slices.Compact(got)) != count {
 			t.Errorf("%d of %d retained messages after the restart", len(got), count)
 		}
 		again := mqtttest.Dial(t, s.MQTTAddr()).Connect(device).Want("CONNACK 0 present")

@@ -22,7 +22,8 @@ func TestClientsConnectWhileNothingCanBeStored(t *testing.T) {
 			t.Fatal(err)
 		}
 		for n := 0; err == nil; n++ {
-			if _, err = js.Publish(context.Background(), "s", make([]byte, 1<<16)); n > 100 {
+			_, err = js.Publish(context.Background(), "s", make([]byte, 1<<16))
+			if n > 100 {
 				t.Fatal("the store takes more than it may")
 			}
 		}

@@ -267,7 +267,8 @@ func (d *device) receive(text string) {
 	if e.epoch != d.epoch || e.connection != d.connections || e.faults != d.w.faults {
 		most += e.copies * e.rivals // the server may send a copy for each subscription (3.3.4)
 	}
-	if e.count++; e.count > most {
+	e.count++
+	if e.count > most {
 		d.w.fail("%s gets %s once more than it should", d.id, text)
 	}
 	if e.count > 1 || retain || e.retained > 0 || qos == 0 {

@@ -194,7 +194,8 @@ func (w *world) settle() {
 
 // begin is called when a message may be delivered from now on.
 func (w *world) begin(m *message) {
-	if m.copies++; m.copies > 1 {
+	m.copies++
+	if m.copies > 1 {
 		return
 	}
 	w.clock++

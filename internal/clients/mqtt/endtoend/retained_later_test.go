@@ -60,7 +60,8 @@ func TestRetainedMessagesForManyFilters(t *testing.T) {
 			for level := range levels {
 				filter += [...]string{"/a", "/+"}[n>>level&1]
 			}
-			if c.Subscribe(1, filter).Want("SUBACK 1 [1]"); n == 0 {
+			c.Subscribe(1, filter).Want("SUBACK 1 [1]")
+			if n == 0 {
 				first = c.Next()
 			}
 		}
@@ -96,7 +97,8 @@ func TestLargeRetainedMessages(t *testing.T) {
 		s := startMQTT(t)
 		var topics []string
 		for i := range 40 {
-			if topics = append(topics, fmt.Sprintf("r/%d", i)); i == 20 {
+			topics = append(topics, fmt.Sprintf("r/%d", i))
+			if i == 20 {
 				topics = append(topics, "r")
 			}
 		}

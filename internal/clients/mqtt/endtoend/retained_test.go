@@ -43,7 +43,8 @@ func TestMQTTRetainedWhileSubscribing(t *testing.T) {
 				if len(text) < 4 || text[0] != "PUBLISH" || text[2] != `"x"` || text[3] != "q0" || subscriber[text[1]] != to {
 					t.Fatalf("%d: %s", i, got)
 				}
-				if copies[text[1]]++; copies[text[1]] > 2 {
+				copies[text[1]]++
+				if copies[text[1]] > 2 {
 					t.Fatalf("%d: %s comes again and again", i, got)
 				}
 			}

@@ -42,7 +42,8 @@ func TestUnreadRetainedMessagesEndTheConnection(t *testing.T) {
 			t.Errorf("the resumed session gets %s", got)
 		}
 		c = mqtttest.Login(t, s.MQTTAddr(), clean)
-		if c.Subscribe(1, "0r/#").Want("SUBACK 1 [0]"); nextTopic(t, c) != "r/0" {
+		c.Subscribe(1, "0r/#").Want("SUBACK 1 [0]")
+		if nextTopic(t, c) != "r/0" {
 			t.Error("another message has arrived")
 		}
 	})

@@ -250,7 +250,8 @@ func TestMQTTFlowIsChecked(t *testing.T) {
 			c.Subscribe(1, "2b").Want("SUBACK 1 [2]")
 			c.Pub("b", "", 2).Want("PUBREC 2").Ack(packet.PUBREL, 2).WantAnyOrder("PUBCOMP 2", `PUBLISH b "" q2 id=1`)
 			for i, answer := range answers {
-				if c.Ack(answer, 1); i+1 < len(answers) {
+				c.Ack(answer, 1)
+				if i+1 < len(answers) {
 					c.Want("PUBREL 1")
 				}
 			}

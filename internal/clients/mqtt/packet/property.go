@@ -161,7 +161,8 @@ func (r *reader) property(id PropertyID) Property {
 	p, rule := Property{ID: id}, &propertyRules[id]
 	switch rule.encoding {
 	case flag:
-		if p.Number = uint32(r.byte()); p.Number > 1 {
+		p.Number = uint32(r.byte())
+		if p.Number > 1 {
 			r.fail(violation("property %d is %d", id, p.Number))
 		}
 	case number16:

@@ -47,7 +47,8 @@ func ParseFilter(filter string) (f Filter, err error) {
 		return f, ErrInvalid
 	}
 	subj, err := filterLevels(above)
-	if f.Subject = subj + ".>"; above != "" {
+	f.Subject = subj + ".>"
+	if above != "" {
 		f.Parent = subj
 	}
 	return f, err

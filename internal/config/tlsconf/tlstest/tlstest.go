@@ -106,7 +106,8 @@ func sign(t testing.TB, template *x509.Certificate, ca *CA) *Cert {
 	c := &Cert{CertFile: filepath.Join(dir, "cert.pem"), KeyFile: filepath.Join(dir, "key.pem")}
 	write(t, c.CertFile, "CERTIFICATE", der)
 	write(t, c.KeyFile, "PRIVATE KEY", keyDER)
-	if c.Certificate, err = tls.LoadX509KeyPair(c.CertFile, c.KeyFile); err != nil {
+	c.Certificate, err = tls.LoadX509KeyPair(c.CertFile, c.KeyFile)
+	if err != nil {
 		t.Fatal(err)
 	}
 	return c

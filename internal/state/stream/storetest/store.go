@@ -215,7 +215,8 @@ func (s *Store) NthLast(f subject.Filter, upTo, n uint64) (uint64, bool, error) 
 		if m.Seq > upTo || !f.Match(m.Subject) {
 			continue
 		}
-		if n--; n == 0 {
+		n--
+		if n == 0 {
 			return m.Seq, true, nil
 		}
 	}

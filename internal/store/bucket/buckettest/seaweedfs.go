@@ -67,7 +67,8 @@ func SeaweedFS(t testing.TB) config.Backups {
 	}
 	t.Cleanup(func() {
 		_ = server.Process.Kill()
-		if _ = server.Wait(); t.Failed() {
+		_ = server.Wait()
+		if t.Failed() {
 			t.Logf("the S3 service says:\n%s", output.Bytes()[max(0, output.Len()-4<<10):])
 		}
 		for _, file := range sockets {
