@@ -23,7 +23,7 @@ var licenceFile = regexp.MustCompile(`(?i)^(licen[cs]e|copying|notice|patents)([
 // are Go's licence and, for each third-party module, the licence files in the folders of the used
 // packages and in the folders above them.
 func (r *release) licences(ctx context.Context, t target) ([]byte, error) {
-	const format = `{{with .Module}}{{if not (or .Main (and .Replace (not .Replace.Version)))}}{{.Path}} {{.Version}}{{"\t"}}{{.Dir}}{{"\t"}}{{$.Dir}}{{end}}{{end}}`
+	const format = `{{with .Module}}{{if not .Main}}{{.Path}} {{.Version}}{{"\t"}}{{.Dir}}{{"\t"}}{{$.Dir}}{{end}}{{end}}`
 	cmd := exec.CommandContext(ctx, "go", "list", "-deps", "-f", format, "./cmd/weir")
 	cmd.Dir, cmd.Env = r.root, t.environment()
 	list, err := cmd.Output()

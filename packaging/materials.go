@@ -60,12 +60,6 @@ func (r *release) writeMaterials(bin, name string) error {
 		Components: []component{{Type: "library", Name: "std", Version: info.GoVersion, PURL: "pkg:golang/std@" + strings.TrimPrefix(info.GoVersion, "go")}},
 	}
 	for _, m := range info.Deps {
-		if m.Replace != nil {
-			m = m.Replace
-		}
-		if strings.HasPrefix(m.Path, ".") {
-			continue // a part of Weir
-		}
 		doc.Components = append(doc.Components, component{Type: "library", Name: m.Path, Version: m.Version, PURL: "pkg:golang/" + m.Path + "@" + m.Version})
 	}
 	text, err := json.MarshalIndent(doc, "", "  ")
