@@ -64,7 +64,7 @@ func (js *jetStream) backupOf(st *replica.Stream) *monitor.StreamBackup {
 	if !ok && fault == nil {
 		return nil
 	}
-	b := &monitor.StreamBackup{Time: state.Newest, Unsaved: state.Unsaved, Loss: state.Loss}
+	b := &monitor.StreamBackup{Time: state.Newest, Unsaved: state.Unsaved, Loss: state.Loss, Unread: state.Unread && fault == nil}
 	if err := cmp.Or(fault, state.Err); err != nil {
 		b.Error = err.Error()
 	}

@@ -41,6 +41,10 @@ type Stream interface {
 	// StoredAfter returns when the first message after a sequence was stored, or zero if there is
 	// none.
 	StoredAfter(seq uint64) time.Time
+	// Created returns when the stream was created.
+	Created() time.Time
+	// HasDeleted reports whether the stream has stored a sequence and has it no more.
+	HasDeleted(seq uint64) bool
 	// Take takes a snapshot of the stream, if this server still leads it in that term.
 	Take(term uint64) (*offsite.Source, error)
 	// ReportCorruption is called with every error of a backup. It acts on errors that say that the

@@ -28,13 +28,19 @@ type saveJob struct {
 	reviewAt   time.Time // zero if no review is needed
 	retry      time.Duration
 
-	saved   time.Time // the time of the newest backup; zero if not known
+	saved   time.Time // the time of the newest backup that this job has made, or zero
 	index   uint64    // the applied index of that backup
 	applied uint64    // the stream's applied index at the last check
 	changed time.Time // the time of the oldest change that is in no backup, or zero
 	tried   time.Time // when the last backup began
 	err     error     // of the last backup
 	lost    time.Time // see offsite.Series.Lost
+	unread  bool      // err is the stream's, and not the bucket's
+
+	found time.Time // the time of the newest backup that a review has found, or zero
+	// earliest is set if the oldest unsaved message was deleted before this job could read its
+	// time. That message was not stored before earliest.
+	earliest time.Time
 }
 
 // look updates and returns the job of a stream. It creates a new job for each new term.
@@ -49,7 +55,7 @@ func (s *Saver) look(st Stream, now time.Time) *saveJob {
 		}
 		j.series.ProveEvery = 6 * s.now.Every
 		first := st.StoredAfter(0)
-		j.inherited = !first.IsZero() && now.Sub(first) > s.pauseLocked()
+		j.inherited = !first.IsZero() && now.Sub(first) > s.pauseLocked() || st.HasDeleted(1)
 		s.jobs[id] = j
 	}
 	j.seen, j.applied = true, st.Applied()
@@ -79,9 +85,11 @@ func (s *Saver) save(ctx context.Context, j *saveJob, settings Settings) {
 	}
 	s.mu.Unlock()
 	var index uint64
+	var unread bool
 	complete, err := j.series.Save(ctx, func() (*offsite.Source, error) {
 		began = s.cfg.Clock.Now() // the backup has all messages that were acknowledged until now
 		src, err := j.stream.Take(j.term)
+		unread = err != nil
 		if err == nil {
 			index = src.Index
 		}
@@ -92,6 +100,7 @@ func (s *Saver) save(ctx context.Context, j *saveJob, settings Settings) {
 	j.err, j.tried, j.wanted = err, began, j.wanted && err == nil && !complete
 	// A server that restarts often never reaches cleanAt, so it goes by the backups that it finds.
 	clean := err == nil && complete && (!began.Before(j.cleanAt) || !j.hasCleaned && j.series.IsCleanOverdue(settings.Keep))
+	j.unread = unread
 	j.inherited = j.inherited && err != nil
 	inherited := j.inherited
 	s.noteLossLocked(j)
@@ -130,13 +139,14 @@ func (s *Saver) clean(ctx context.Context, j *saveJob, settings Settings) {
 
 // State describes the backups of a stream.
 type State struct {
-	// Newest is the time of the newest backup. It is zero until this server has made a backup in
-	// its current term.
+	// Newest is the time of the newest backup. It is zero if there is none, or if the bucket has
+	// not answered since this server became the leader.
 	Newest time.Time
 	// Unsaved is the time of the oldest change that is in no backup. It is zero if there is no such
 	// change.
 	Unsaved time.Time
 	Err     error // of the last attempt; nil if that succeeded
+	Unread  bool  // Err is the stream's, and not the bucket's
 	// Loss says how to get messages that the stream has lost and a backup has. It is usually empty.
 	Loss string
 }
@@ -150,7 +160,14 @@ func (s *Saver) State(id offsite.ID) (state State, ok bool, fault error) {
 	if j == nil {
 		return state, false, s.fault
 	}
-	state = State{Newest: j.saved, Unsaved: j.changed, Err: j.err}
+	state = State{Newest: j.saved, Unsaved: j.changed, Err: j.err, Unread: j.unread}
+	if j.saved.IsZero() {
+		state.Newest = j.found
+		// earliest may be far too early, which would be a false alarm while backups work.
+		if j.err != nil && !j.earliest.IsZero() {
+			state.Unsaved = j.earliest
+		}
+	}
 	if !j.lost.IsZero() {
 		state.Loss = lossAdvice(id.Stream, j.lost)
 	}

@@ -141,6 +141,17 @@ func (l led) StoredAfter(seq uint64) time.Time {
 	return time.Unix(0, max(m.Time, l.Assignment().Created))
 }
 
+func (l led) Created() time.Time { return time.Unix(0, l.Assignment().Created) }
+
+func (l led) HasDeleted(seq uint64) bool {
+	reader := l.Store().Reader()
+	if seq > reader.State().LastSeq {
+		return false
+	}
+	found, err := reader.Load(seq, new(msg.Message), nil)
+	return err == nil && !found
+}
+
 // registry is the part of a node that knows the cluster's streams.
 type registry interface {
 	View(func(*meta.State)) bool

@@ -14,21 +14,27 @@ import (
 //
 // It finds the time of the oldest unsaved message that the stream had before this job, so that a
 // restart or a new leader does not make such messages look new. If the bucket does not answer, all
-// messages count as unsaved.
+// messages count as unsaved, also those that the stream has deleted.
 //
 // If the stream may have gone back, its backup becomes due, which finds out. The next leader may
 // no longer see the traces.
 func (s *Saver) review(ctx context.Context, j *saveJob) {
 	b, err := j.series.Newest(ctx)
 	saved, isSuspect := uint64(0), false
+	var found, earliest time.Time
 	if b != nil {
+		found = b.Time
 		saved, isSuspect = b.State.LastSeq, j.stream.Leadership().BeganBehind(b)
 	}
 	since := j.stream.StoredAfter(saved)
+	if j.stream.HasDeleted(saved + 1) {
+		earliest = cmp.Or(found, j.stream.Created())
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	j.found = cmp.Or(found, j.found)
 	if j.inherited {
-		j.err = cmp.Or(j.err, err)
+		j.err, j.earliest = cmp.Or(j.err, err), earliest
 		if !since.IsZero() && since.Before(j.changed) {
 			j.changed = since
 		}

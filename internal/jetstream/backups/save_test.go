@@ -23,6 +23,8 @@ import (
 type fakeStream struct {
 	name    string
 	group   uint64
+	created time.Time
+	deleted atomic.Uint64 // the sequence up to which HasDeleted reports true
 	term    atomic.Uint64 // 0 if another server leads the stream
 	changes atomic.Uint64
 	taken   atomic.Int64
@@ -30,7 +32,7 @@ type fakeStream struct {
 }
 
 func newStream(n int) *fakeStream {
-	s := &fakeStream{name: "S" + strconv.Itoa(n), group: uint64(n)}
+	s := &fakeStream{name: "S" + strconv.Itoa(n), group: uint64(n), created: time.Now()}
 	s.term.Store(1)
 	s.changes.Store(1)
 	return s
@@ -45,6 +47,9 @@ func (s *fakeStream) Applied() uint64        { return s.changes.Load() }
 func (s *fakeStream) ReportCorruption(error) {}
 
 func (s *fakeStream) Leadership() offsite.Leader { return offsite.Leader{} }
+
+func (s *fakeStream) Created() time.Time         { return s.created }
+func (s *fakeStream) HasDeleted(seq uint64) bool { return seq <= s.deleted.Load() }
 
 func (s *fakeStream) StoredAfter(seq uint64) time.Time {
 	if at := s.stored.Load(); at > 0 && seq < s.changes.Load() {
@@ -283,6 +288,35 @@ func TestAgeOutlastsRestart(t *testing.T) {
 			}
 			if since := w.state(1).Unsaved; fail == 0 && time.Since(since) > time.Minute {
 				t.Errorf("a stream that was saved is unsaved since %v", since)
+			}
+		})
+	}
+}
+
+// A stream with a short retention has only young messages when its leader changes. The new leader
+// knows the newest backup all the same, and for how long backups have failed.
+func TestNewLeaderOfStreamWithShortRetention(t *testing.T) {
+	for _, fail := range []float64{0, 1} {
+		synctest.Test(t, func(t *testing.T) {
+			w := start(t, 1, nil)
+			time.Sleep(11 * time.Minute)
+			newest := w.state(0).Newest
+			w.service.Stop()
+			time.Sleep(3 * time.Hour)
+			s := w.streams[0]
+			s.deleted.Store(s.changes.Add(100) - 1)
+			s.stored.Store(time.Now().Unix())
+			w.bucket.SetFaults(buckettest.Faults{Fail: fail})
+			w.start(0, w.bucket)
+			defer w.service.Stop()
+			synctest.Wait()
+			if got := w.state(0); fail == 0 && (got.Newest.Sub(newest).Abs() > time.Second || time.Since(got.Unsaved) > time.Minute) {
+				t.Errorf("%+v, want the backup of %v and no alarm", got, newest)
+			}
+			w.bucket.SetFaults(buckettest.Faults{Fail: 1})
+			time.Sleep(20 * time.Minute)
+			if got := w.state(0); time.Since(got.Unsaved) < 3*time.Hour || got.Unread {
+				t.Errorf("after three hours without a backup: %+v", got)
 			}
 		})
 	}

@@ -100,13 +100,13 @@ type StreamDetail struct {
 
 // StreamBackup is the state of a stream's backups.
 type StreamBackup struct {
-	// Time is the time of the newest backup, if this server has made one since it became the
-	// stream's leader.
+	// Time is the time of the newest backup. It is zero if the stream's leader knows of none.
 	Time time.Time `json:"time,omitzero"`
 	// Unsaved is the time since which the stream has changes that no backup contains. It is zero if
 	// there are none.
 	Unsaved time.Time `json:"unsaved_since,omitzero"`
 	Error   string    `json:"error,omitempty"` // why the last attempt failed
+	Unread  bool      `json:"-"`               // Error is the stream's, and not the bucket's
 	// Loss says how to get messages that the stream has lost and a backup has.
 	Loss string `json:"loss,omitempty"`
 }
