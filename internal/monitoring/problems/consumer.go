@@ -234,7 +234,7 @@ func (c *Consumer) describe(now time.Time) (what, cause, action string) {
 	case LettersWaiting:
 		return "cannot store " + counted(c.DeadLetters.Waiting, "dead letter", "dead letters"),
 			fmt.Sprintf("%s The letters count as ack pending until they are stored.", sentence(c.DeadLetters.Error)),
-			"Create a stream for the subject of the letters, or make room in it. The consumer tries again by itself."
+			adviceForLetters(c.DeadLetters.Error) + " The consumer tries again by itself."
 	case GivingUp:
 		fate := "No dead letters keep them: set weir.dead_letter."
 		if c.DeadLetter != "" {

@@ -89,6 +89,8 @@ type Stream struct {
 	Backup     string   // why its last backup failed
 	BackupLoss string   // how to get messages that it has lost and a backup has
 	Unsaved    time.Time
+	// BackupUnread means that the backup failed in the stream, and not in the bucket.
+	BackupUnread bool
 	// ConsumerOption is a key of its metadata that has an effect only in that of a consumer.
 	ConsumerOption string
 }

@@ -10,11 +10,13 @@ import (
 // Finder finds the problems of one server. It remembers since when each of them has lasted.
 type Finder struct {
 	began map[Key]time.Time
+	disk  diskHistory
 }
 
 // Find returns the problems that the facts show.
 func (fd *Finder) Find(f *Facts, now time.Time) Report {
-	s := search{Facts: f, now: now, before: fd.began, began: map[Key]time.Time{}, listed: listing{}}
+	fd.disk.note(f, now)
+	s := search{Facts: f, disk: &fd.disk, now: now, before: fd.began, began: map[Key]time.Time{}, listed: listing{}}
 	s.report = Report{Server: f.Server, Problems: []Problem{}}
 	s.report.include(&f.Consumers, func(string) bool { return true })
 	s.cluster()
@@ -33,6 +35,7 @@ func (fd *Finder) Find(f *Facts, now time.Time) Report {
 // search is one call of Find.
 type search struct {
 	*Facts
+	disk          *diskHistory
 	now           time.Time
 	before, began map[Key]time.Time // when the conditions of the last search and of this one began
 	listed        listing
@@ -60,7 +63,7 @@ func (s *search) add(p Problem) {
 
 // here adds a problem of this server. The title's %s stands for the server's name.
 func (s *search) here(kind Kind, severity Severity, title, cause, action, detail string) {
-	s.add(Problem{Kind: kind, Severity: severity, Subject: Subject{Server: s.Server}, Title: fmt.Sprintf(title, s.Server), Cause: cause, Action: action, Detail: detail})
+	s.add(Problem{Kind: kind, Severity: severity, Subject: Subject{Server: s.Server}, Title: fmt.Sprintf(title, serverName(s.Server)), Cause: cause, Action: action, Detail: detail})
 }
 
 // exportAdvice is for a cluster that may never have a majority again.
@@ -79,7 +82,7 @@ func (s *search) cluster() {
 	s.report.NoMajority = s.Voters > 0 && online <= s.Voters/2
 	for _, peer := range offline {
 		p := Problem{
-			Kind: ServerOffline, Severity: Warning, Subject: Subject{Server: peer.Name}, Since: s.now.Add(-peer.Away), Title: "Server " + peer.Name + " is offline",
+			Kind: ServerOffline, Severity: Warning, Subject: Subject{Server: peer.Name}, Since: s.now.Add(-peer.Away), Title: "Server " + serverName(peer.Name) + " is offline",
 			Cause:  "The other servers keep running. Streams with a replica there have one copy less.",
 			Action: `Start it again, and restart no other server before. If it will never return, remove it with "nats server cluster peer-remove".`,
 		}
@@ -137,12 +140,17 @@ func (s *search) connections() {
 	const replace = "Replace the file and reload the servers that use it."
 	for _, c := range s.Certificates {
 		if c.Invalid {
-			s.here(Certificate, Critical, "A certificate of %s is not valid", sentence(c.Warning), replace, "")
+			s.here(Certificate, Critical, "A certificate of %s is not valid", c.cause(), replace, "")
 		}
 	}
 	for _, c := range s.Certificates {
-		s.here(Certificate, Warning, "A certificate of %s expires soon", sentence(c.Warning), replace, "")
+		s.here(Certificate, Warning, "A certificate of %s expires soon", c.cause(), replace, "")
 	}
+}
+
+// cause is the certificate's warning without the advice that it has for the log.
+func (c ExpiringCertificate) cause() string {
+	return sentence(strings.TrimSuffix(strings.TrimSuffix(c.Warning, ". Replace the file and reload"), ", or replace the file and reload"))
 }
 
 // nearlyFull is the share of a disk or a limit from which on it needs attention.
@@ -170,6 +178,9 @@ func (s *search) store() {
 		s.here(StorageLow, Warning, "The disk of %s is nearly full", size(s.DiskFree)+" of "+size(s.DiskSize)+" are free.", freeDisk, "")
 	case s.MaxStored > 0 && float64(s.Stored) >= nearlyFull*float64(s.MaxStored):
 		s.here(StorageLow, Warning, "%s has little storage left for streams", size(s.Stored)+" of "+size(uint64(s.MaxStored))+" are used.", makeRoom+"raise max_file_store.", "")
+	case s.disk.fullIn(s.Facts, s.now) > 0:
+		s.here(StorageLow, Warning, "The disk of %s is filling up",
+			size(s.DiskFree)+" are free, which lasts "+Duration(s.disk.fullIn(s.Facts, s.now))+" at the present rate.", freeDisk, "")
 	}
 	if len(s.OlderDisks) > 0 {
 		s.here(DataMissing, Critical, "Acknowledged messages may be missing on %s", "Servers were set back to older disks or replicas were given up, and streams have continued without some messages.",

@@ -54,7 +54,7 @@ func graver(a, b Problem) int {
 // Silent returns the report for a server that has a link to this one and does not answer.
 func Silent(server string, now time.Time) Report {
 	return Report{Problems: []Problem{{
-		Kind: ServerSilent, Severity: Warning, Subject: Subject{Server: server}, Since: now, Title: "Server " + server + " does not answer",
+		Kind: ServerSilent, Severity: Warning, Subject: Subject{Server: server}, Since: now, Title: "Server " + serverName(server) + " does not answer",
 		Cause: "It is overloaded or suspended, or its network is.", Action: "Check its machine and its log.",
 	}}}
 }
@@ -84,7 +84,7 @@ func Merge(reports []Report, now time.Time) Status {
 		}
 	}
 	if i := slices.IndexFunc(st.Groups, func(g Group) bool { return g.Kind == ServerSilent }); i >= 0 {
-		st.Unknown = append(st.Unknown, "The problems of "+st.Groups[i].names(func(p *Problem) string { return p.Server })+" are missing from this list.")
+		st.Unknown = append(st.Unknown, "The problems of "+st.Groups[i].names(func(p *Problem) string { return serverName(p.Server) })+" are missing from this list.")
 	}
 	if noMajority {
 		st.Unknown = append(st.Unknown, "Without a majority, consumers that ran on the missing servers are not listed, and the numbers of the others may be out of date.")
@@ -149,7 +149,7 @@ func fold(list []Problem, omitted map[Kind]int) []Group {
 func (g *Group) servers() string {
 	var list []string
 	for i := range g.Problems {
-		if name := g.Problems[i].Server; !slices.Contains(list, name) {
+		if name := serverName(g.Problems[i].Server); !slices.Contains(list, name) {
 			list = append(list, name)
 		}
 	}

@@ -29,7 +29,7 @@ func (s *search) stream(st *Stream) {
 		add(StreamLeaderless, Critical, "has no leader", "It stores and delivers no messages.", "Start the servers that have its replicas: it needs a majority.")
 	}
 	if st.Failed != "" && st.Loss == "" {
-		add(ReplicaFailed, Warning, "has failed on "+s.Server, "That replica has stopped.", "Remove the cause that the error names. The server's log has more.",
+		add(ReplicaFailed, Warning, "has failed on "+serverName(s.Server), "That replica has stopped.", "Remove the cause that the error names. The server's log has more.",
 			func(p *Problem) { p.Server, p.Detail = s.Server, st.Failed })
 	}
 	refuses := false
@@ -66,8 +66,11 @@ func (s *search) stream(st *Stream) {
 			func(p *Problem) { p.Server = s.Server })
 	}
 	if st.Backup != "" {
-		add(BackupsFail, Warning, "is not backed up", "Its last backup failed. The stream works as always.", "Check the bucket, and the backups block of the configuration.",
-			func(p *Problem) { p.Since, p.Detail = st.Unsaved, st.Backup })
+		cause, action := "Backups cannot be written. Messages are stored and delivered as always.", "Check the bucket or directory, and the backups block of the configuration."
+		if st.BackupUnread {
+			cause, action = "The server could not take a snapshot for the backup.", "The server tries again by itself. If the error stays, check the replicas and their disks."
+		}
+		add(BackupsFail, Warning, "is not backed up", cause, action, func(p *Problem) { p.Since, p.Detail = st.Unsaved, st.Backup })
 	}
 }
 
@@ -94,7 +97,11 @@ func (s *search) refusal(st *Stream, r *Refusal) (p Problem, ok bool) {
 		p.Cause, p.Action = "The streams of a server use all of its max_file_store or max_memory_store.", "Purge or delete streams, or raise that limit."
 	case errors.Is(r.Err, apierr.JSStreamStoreFailedF("")) && (text == "maximum messages exceeded" || text == "maximum bytes exceeded"):
 		p.Cause, p.Action = "It is full, and keeps its old messages (discard: new).", "Purge messages that are not needed, or raise the limit. For a work queue, check its consumers."
-	case errors.Is(r.Err, apierr.JSStreamStoreFailedF("")) && s.DiskFull == "" && s.DiskStalled == "" && text != "maximum messages per subject exceeded":
+	case errors.Is(r.Err, apierr.JSStreamStoreFailedF("")) && text != "maximum messages per subject exceeded":
+		// A disk that is full or hangs is a problem of its own, with which these refusals end.
+		if s.disk.failed || !r.Last.After(s.disk.failedUntil) || s.now.Sub(r.Last) > refusedTime {
+			return p, false
+		}
 		p.Cause, p.Action = sentence(text), "Check the disks of its servers."
 	case errors.Is(r.Err, apierr.JSStreamSealedErr):
 		p.Severity, p.Cause, p.Action = Warning, "It is sealed.", "Stop the clients that still publish to it."

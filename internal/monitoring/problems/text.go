@@ -61,6 +61,15 @@ func decimal(n float64) string {
 	return number(int64(math.Round(n)))
 }
 
+// serverName writes the name of a server. A server without a server_name goes by its id, of which
+// the first letters are enough for a reader.
+func serverName(name string) string {
+	if len(name) == 56 && name[0] == 'N' && strings.Trim(name, "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567") == "" {
+		return "unnamed-" + name[:6]
+	}
+	return name
+}
+
 // names writes up to three names. total is how many there are.
 func names(list []string, total int) string {
 	switch {

@@ -122,7 +122,7 @@ func (s *server) streamFacts(f *problems.Facts) {
 			x.Used, x.Origins = usedShare(a.Config, state.Msgs, state.Bytes), failedOrigins(st, a)
 			x.ConsumerOption = consumerOption(a.Config)
 			if b := s.Backup(st); b != nil {
-				x.Backup, x.BackupLoss, x.Unsaved = b.Error, b.Loss, b.Unsaved
+				x.Backup, x.BackupLoss, x.Unsaved, x.BackupUnread = b.Error, b.Loss, b.Unsaved, b.Unread
 			}
 		case s.answersForLeaderless(st):
 			x.Leaderless, x.Loss = true, s.Node.Loss(a)
