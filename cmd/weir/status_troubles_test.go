@@ -128,7 +128,8 @@ func (s *shop) wantAlerts(t *testing.T, minutes []int, alerts ...string) {
 		t.Skip("no promtool: .ci/tools installs it")
 	}
 	type doc = map[string]any
-	var input, tests []doc
+	var tests []doc
+	input := []doc{{"series": `up{job="weir",instance="n1"}`, "values": fmt.Sprint("1+0x", s.second/60)}}
 	for _, name := range slices.Sorted(maps.Keys(s.series)) {
 		input = append(input, doc{"series": name, "values": strings.Join(s.series[name], " ")})
 	}

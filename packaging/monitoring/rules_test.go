@@ -39,6 +39,11 @@ var alertCases = map[string]struct{ fires, quiet string }{
 		`weir_stream_has_leader{job="weir",instance="n1",account="A",stream="S"} 0x120
 		 weir_stream_has_leader{job="weir",instance="n2",account="A",stream="S"} 1x120`,
 	},
+	"WeirNoServers":            {`up{job="weir",instance="n1"} 1x60 stale`, `up{job="weir",instance="n1"} 1x60 0x60`},
+	"WeirServerOffline":        problemCase(`kind="server_offline"`, `kind="draining"`),
+	"WeirLinkDown":             problemCase(`kind="link_down"`, `kind="route_failed"`),
+	"WeirCriticalProblem":      problemCase(`kind="jetstream_waits",level="critical"`, `kind="clock_wrong",level="warning"`),
+	"WeirProblem":              problemCase(`kind="clock_wrong",level="warning"`, `kind="backlog_grows",level="warning"`),
 	"WeirDataLost":             problemCase(`kind="stream_lost",level="critical"`, `kind="data_missing",level="warning"`),
 	"WeirAccountFull":          problemCase(`kind="account_full"`, `kind="stream_nearly_full"`),
 	"WeirPublishesRefused":     problemCase(`kind="publishes_refused",level="critical"`, `kind="publishes_refused",level="warning"`),
@@ -154,11 +159,12 @@ func TestOneFaultIsOneAlert(t *testing.T) {
 	engine := promqltest.NewTestEngine(t, false, 0, promqltest.DefaultMaxSamplesPerQuery)
 	for _, c := range []struct{ servers, ofStream, want string }{
 		{`up{job="weir",instance="n3"} 0x120`, `weir_stream_replicas_unavailable{job="weir",instance="n1",stream="%s"} 1x120`, "WeirNodeUnhealthy"},
+		{`weir_problem{job="weir",instance="n1",kind="server_offline",level="warning",server="n3"} 1x120`, `weir_stream_replicas_unavailable{job="weir",instance="n1",stream="%s"} 1x120`, "WeirServerOffline"},
 		{`up{job="weir",instance="n1"} 1x120`, `weir_stream_replicas_unavailable{job="weir",instance="n1",stream="%s"} 1x120`, "WeirReplicaMissing"},
 		{`weir_raft_groups{job="weir",instance="n1",group="meta",state="leader"} 0x120`, `weir_stream_has_leader{job="weir",instance="n1",stream="%s"} 0x120`, "WeirNoMetaLeader"},
 		{`weir_raft_groups{job="weir",instance="n1",group="meta",state="leader"} 1x120`, `weir_stream_has_leader{job="weir",instance="n1",stream="%s"} 0x120`, "WeirStreamWithoutLeader"},
 	} {
-		series := c.servers
+		series := `up{job="weir",instance="n2"} 1x120` + "\n" + c.servers
 		for _, stream := range []string{"A", "B", "C"} {
 			series += "\n" + fmt.Sprintf(c.ofStream, stream)
 		}

@@ -9,6 +9,23 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is down or unhealthy"
           description: "weir status says why."
+      # Prometheus has no target for a pod that waits for its node or volume, so up is not 0 for it.
+      - alert: WeirServerOffline
+        expr: >-
+          max by (job, server) (weir_problem{kind="server_offline"})
+          unless on (job) (up{job="weir"} == 0 or weir_healthy == 0)
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Server {{ $labels.server }} is offline"
+          description: "Start it, and restart no other server before. In Kubernetes, kubectl describe pod says what it waits for."
+      - alert: WeirNoServers
+        expr: absent(up{job="weir"})
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Prometheus finds no server of Weir"
+          description: "In Kubernetes, kubectl describe pod says what the pods wait for. If the servers run, check that the scrape job is called weir."
       - alert: WeirNoMetaLeader
         expr: max by (job) (weir_raft_groups{group="meta", state=~"leader|follower"}) == 0
         for: 1m
@@ -53,6 +70,13 @@ groups:
         annotations:
           summary: "{{ $labels.account }} > {{ $labels.stream }} cannot copy from its origin"
           description: "weir status names the origin and the cause. Restore the origin, or the link to it."
+      - alert: WeirLinkDown
+        expr: max by (job, server) (weir_problem{kind="link_down"})
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.server }} cannot reach another cluster or its hub"
+          description: "Messages do not cross that link. weir status has the error."
       - alert: WeirDeadLettersNotStored
         expr: max by (job, account, stream, consumer) (weir_problem{kind="letters_not_stored"})
         for: 5m
@@ -124,7 +148,7 @@ groups:
         expr: >-
           count by (job) (max by (job, account, stream) (weir_stream_replicas_unavailable) > 0
           or max by (job, account, stream) (weir_stream_replica_lag_entries) > 10000)
-          unless on (job) (up{job="weir"} == 0 or weir_healthy == 0)
+          unless on (job) (up{job="weir"} == 0 or weir_healthy == 0 or weir_problem{kind="server_offline"})
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -165,3 +189,29 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} disconnects slow clients"
           description: "nats server report connections --state closed names them."
+      # The last two rules cover every problem that has no rule above, also those of later releases.
+      # WeirNodeUnhealthy speaks for an unhealthy server.
+      - alert: WeirCriticalProblem
+        expr: >-
+          count by (job, kind) (weir_problem{level="critical",
+          kind!~"server_offline|link_down|disk_full|stream_offline|stream_leaderless|stream_lost|data_missing",
+          kind!~"account_full|publishes_refused|origin_lost|backups_fail",
+          kind!~"letters_not_stored|messages_given_up|keys_blocked|backlog_grows|consumer_stalled|consumer_unused"}
+          unless on (job, instance) weir_healthy == 0)
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Weir has a critical problem: {{ $labels.kind }}"
+          description: "weir status says where, why, and what to do."
+      - alert: WeirProblem
+        expr: >-
+          count by (job, kind) (weir_problem{level="warning",
+          kind!~"server_offline|link_down|disk_full|stream_offline|stream_leaderless",
+          kind!~"account_full|origin_lost|backups_fail",
+          kind!~"letters_not_stored|messages_given_up|keys_blocked|backlog_grows|consumer_stalled|consumer_unused"}
+          unless on (job, instance) weir_healthy == 0)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Weir needs attention: {{ $labels.kind }}"
+          description: "weir status says where, why, and what to do."
