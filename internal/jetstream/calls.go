@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/jetstream/metagroup"
 	"weir/internal/jetstream/replica"
 	"weir/internal/links/rpc"
 	"weir/internal/protocol/api"
@@ -147,6 +148,7 @@ var (
 
 func (n *Node) handleCalls() {
 	replica.MethodApplied.Handle(n.calls, n.handleApplied)
+	metagroup.MethodReport.Handle(n.calls, n.handleReport)
 	methodFit.Handle(n.calls, n.handleFit)
 	methodProbe.Handle(n.calls, n.handleProbe)
 	methodHurry.Handle(n.calls, n.handleHurry)

@@ -32,6 +32,7 @@ func (n *Node) watchRoom() {
 	was, spent := false, false
 	n.tasks.Every(roomBeat, func(time.Time) {
 		r.Look()
+		n.SetSpaces(n.Spaces())
 		low, nowSpent := r.IsLow(), n.disk.IsSpent()
 		// Wait one beat, so that the other nodes know that this disk is nearly full. If two disks
 		// fill up at once, their replicas must not both stop.

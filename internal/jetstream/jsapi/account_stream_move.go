@@ -49,7 +49,7 @@ func (c *call) move(account, name string, req *api.StreamMoveRequest) *apierr.Er
 	if req.Cluster == "" && len(req.Tags) == 0 {
 		return c.moveOff(account, name, req.Server, true)
 	}
-	return c.proposePlanned(account, name, func(p *meta.Planner, a *meta.Assignment) (meta.Body, *apierr.Error) {
+	return c.proposePlanned(account, name, c.sizes(), func(p *meta.Planner, a *meta.Assignment) (meta.Body, *apierr.Error) {
 		var away base.NodeID
 		if req.Server != "" {
 			if away = memberNode(p.State, a, req.Server); away == 0 {

@@ -17,13 +17,16 @@ const planAttempts = 5
 // planner builds a command from a stream's assignment.
 type planner func(p *meta.Planner, a *meta.Assignment) (meta.Body, *apierr.Error)
 
+// sizes asks all servers how large their replicas are, for a plan that copies streams.
+func (c *call) sizes() *meta.Sizes { return c.node.Meta().GatherSizes(c.svc.ctx) }
+
 // proposePlanned proposes the command that plan builds for a stream to the meta group. It plans
 // again if another change was applied first.
-func (c *call) proposePlanned(account, name string, plan planner) *apierr.Error {
+func (c *call) proposePlanned(account, name string, sizes *meta.Sizes, plan planner) *apierr.Error {
 	for range planAttempts {
 		var cmd meta.Body
 		err := apierr.JSClusterNotAvailErr
-		c.node.Meta().Plan(func(p *meta.Planner) {
+		c.node.Meta().PlanMoves(sizes, func(p *meta.Planner) {
 			if a := p.State.Stream(account, name); a == nil {
 				err = apierr.JSStreamNotFoundErr
 			} else {

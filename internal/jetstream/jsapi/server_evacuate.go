@@ -26,7 +26,8 @@ func (c *call) serverEvacuate() *apierr.Error {
 	}
 	var streams []*meta.Assignment
 	to := make(map[base.GroupID]meta.PeerRemove)
-	c.node.Meta().Plan(func(p *meta.Planner) {
+	sizes := c.sizes()
+	c.node.Meta().PlanMoves(sizes, func(p *meta.Planner) {
 		n := p.State.NodeByPeer(peer)
 		if n == nil {
 			return
@@ -43,7 +44,7 @@ func (c *call) serverEvacuate() *apierr.Error {
 		turns <- struct{}{}
 		moves.Go(func() {
 			defer func() { <-turns }()
-			err := c.evacuate(a, to[a.Group], peer)
+			err := c.evacuate(a, to[a.Group], peer, sizes)
 			// These two errors mean that the stream is no longer on the server.
 			if err != nil && err != apierr.JSStreamNotFoundErr && err != apierr.JSClusterPeerNotMemberErr {
 				failed.Store(err)
@@ -63,12 +64,13 @@ const evacuateTurns = 64
 
 // evacuate moves a stream off a server, following the plan that was made for all streams. If the
 // stream has changed since, it is planned again on its own.
-func (c *call) evacuate(a *meta.Assignment, cmd meta.PeerRemove, peer string) *apierr.Error {
-	if cmd.Replacement != 0 {
-		cmd.Account, cmd.Name, cmd.IfRevision = a.Account, a.Name, a.Revision
-		if r, err := c.svc.proposePart(&cmd); err == nil && !r.Stale {
-			return r.Err
-		}
+func (c *call) evacuate(a *meta.Assignment, cmd meta.PeerRemove, peer string, sizes *meta.Sizes) *apierr.Error {
+	if cmd.Replacement == 0 { // a plan of its own would count on the room that other streams get
+		return apierr.JSPeerRemapErr
 	}
-	return c.moveOff(a.Account, a.Name, peer, true)
+	cmd.Account, cmd.Name, cmd.IfRevision = a.Account, a.Name, a.Revision
+	if r, err := c.svc.proposePart(&cmd); err == nil && !r.Stale {
+		return r.Err
+	}
+	return c.proposePlanned(a.Account, a.Name, sizes, planMoveOff(peer, true))
 }

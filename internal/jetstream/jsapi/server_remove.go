@@ -23,7 +23,7 @@ func (c *call) serverRemove() *apierr.Error {
 		return apierr.JSClusterServerNotMemberErr
 	}
 	cmd := &meta.NodeRemove{Node: n.ID, Gone: !c.node.Answers(n.ID)}
-	c.node.Meta().Plan(func(p *meta.Planner) { cmd.Remaps = p.RemoveNode(n.ID) })
+	c.node.Meta().PlanMoves(c.sizes(), func(p *meta.Planner) { cmd.Remaps = p.RemoveNode(n.ID) })
 	if result, ok := c.proposeMeta(cmd); !ok {
 		return result.Err
 	}

@@ -39,7 +39,11 @@ func (c *call) readPeer(req *api.StreamPeerRequest) *apierr.Error {
 // moveOff replaces a stream's member on the server peer, which is a name or a peer ID. If needed is
 // true, it fails unless there is a replacement.
 func (c *call) moveOff(account, name, peer string, needed bool) *apierr.Error {
-	return c.proposePlanned(account, name, func(p *meta.Planner, a *meta.Assignment) (meta.Body, *apierr.Error) {
+	return c.proposePlanned(account, name, c.sizes(), planMoveOff(peer, needed))
+}
+
+func planMoveOff(peer string, needed bool) planner {
+	return func(p *meta.Planner, a *meta.Assignment) (meta.Body, *apierr.Error) {
 		from := memberNode(p.State, a, peer)
 		if from == 0 {
 			return nil, apierr.JSClusterPeerNotMemberErr
@@ -48,8 +52,8 @@ func (c *call) moveOff(account, name, peer string, needed bool) *apierr.Error {
 		if needed && to == 0 {
 			return nil, apierr.JSPeerRemapErr
 		}
-		return &meta.PeerRemove{Account: account, Name: name, Node: from, Replacement: to, IfRevision: a.Revision}, nil
-	})
+		return &meta.PeerRemove{Account: a.Account, Name: a.Name, Node: from, Replacement: to, IfRevision: a.Revision}, nil
+	}
 }
 
 // memberNode returns the node of the stream's member with the given server name or peer ID, or 0 if

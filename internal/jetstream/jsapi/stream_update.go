@@ -141,7 +141,11 @@ func (c *call) planNodes(cmd *meta.StreamUpdate, have *meta.Assignment, cfg *api
 	if st := c.node.Stream(c.Account, have.Name); st != nil {
 		leader = st.LeaderNode()
 	}
-	c.node.Meta().Plan(func(p *meta.Planner) {
+	var sizes *meta.Sizes
+	if meta.MayCopy(have, cfg) {
+		sizes = c.sizes()
+	}
+	c.node.Meta().PlanMoves(sizes, func(p *meta.Planner) {
 		p.Clusters, p.Placed = c.clusters(p.State), c.svc.placements.list()
 		cmd.Cluster, cmd.Nodes, err = p.Update(have, c.svc.placement(cfg), leader)
 	})

@@ -112,7 +112,7 @@ func (m *Member) status(x *meta.Node) meta.NodeStatus {
 	}
 	return meta.NodeStatus{
 		Online: m.cfg.Peers.Linked(x.ID) && (!status.Draining || status.Follows), Older: m.cfg.Peers.Protocol(x.ID) < base.Protocol,
-		WrongClock: status.WrongClock, MaxMemory: room.MaxMemory, MaxStore: room.MaxStore,
+		WrongClock: status.WrongClock, MaxMemory: room.MaxMemory, MaxStore: room.MaxStore, Spaces: status.Spaces, Full: status.Full,
 	}
 }
 
@@ -169,9 +169,13 @@ func (m *Member) restoreAllReplicas() {
 			return true
 		})
 	})
+	if len(list) == 0 {
+		return
+	}
+	sizes := m.GatherSizes(m.cfg.Context)
 	for _, a := range list {
 		var c meta.Body
-		m.Plan(func(p *meta.Planner) {
+		m.PlanMoves(sizes, func(p *meta.Planner) {
 			if now := p.State.ByGroup(a.Group); now != nil {
 				c = p.Refill(now)
 			}

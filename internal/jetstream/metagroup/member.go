@@ -48,6 +48,8 @@ type Server interface {
 	Self() JoinRequest
 	// Planner returns the planner for Plan, which fills in State and Status.
 	Planner() meta.Planner
+	// Report returns what this node stores.
+	Report() meta.Report
 	// OpenAlone opens the replica of a standalone server.
 	OpenAlone(*Replica, *storedir.Membership) error
 	// Earlier is called with each stream that the node may have had before it started.

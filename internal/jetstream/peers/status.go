@@ -28,6 +28,8 @@ type Status struct {
 	// as well.
 	Full  bool `json:"full,omitempty"`
 	Spent bool `json:"spent,omitempty"`
+	// Spaces is how much the node stores and could store; see SetSpaces.
+	Spaces meta.Spaces `json:"spaces,omitzero"`
 	// WrongClock means that most other nodes agree on a different time.
 	WrongClock bool            `json:"wrong_clock,omitempty"`
 	Failed     []FailedReplica `json:"failed,omitempty"`
@@ -151,7 +153,7 @@ func (t *Table) handleStatus(_ context.Context, from base.NodeID, s Status) (ans
 		t.noteFullLocked()
 	}
 	t.mu.Unlock()
-	if isNews {
+	if isNews && (known == nil || !onlySpacesDiffer(*known, s)) {
 		t.cfg.News()
 	}
 	return answer, nil

@@ -82,3 +82,10 @@ func (s *Stream) Close() {
 	s.mu.Unlock()
 	s.Update()
 }
+
+// Bytes returns the size with which the replica counts towards the server's total.
+func (s *Stream) Bytes() int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.counted.Bytes
+}

@@ -22,6 +22,9 @@ func (s *Stream) quotaUsage() quota.Replica {
 	return quota.Replica{Bytes: int64(s.store.Reader().State().Bytes), Replicas: s.copies(), Leads: s.lead.Load().Self}
 }
 
+// StoredBytes returns the size of the replica's messages.
+func (s *Stream) StoredBytes() int64 { return s.usage.Bytes() }
+
 // CheckStorage returns an error if there is no room for a message. subject and data are
 // lengths in bytes. As with nats-server, one message may exceed the server's limit, but no message
 // may exceed the account's.

@@ -41,6 +41,13 @@ func (d *Disk) Margin() uint64 {
 	return 2 * reserve
 }
 
+// Available returns how many bytes copies of streams may take on the disk. known is false if the
+// disk does not report its size.
+func (d *Disk) Available() (bytes uint64, known bool) {
+	free, reserve := d.FS.Room.Free()
+	return min(free-min(free, d.Margin()), 1<<62), reserve > 0
+}
+
 // NewClaim returns a claim of no bytes. The caller must release it.
 func (d *Disk) NewClaim() *Claim { return &Claim{disk: d} }
 

@@ -22,6 +22,16 @@ type NodeStatus struct {
 	WrongClock bool
 	MaxMemory  int64
 	MaxStore   int64
+	// Spaces is the node's last report. Full means that its disk is too full to take messages.
+	Spaces Spaces
+	Full   bool
+}
+
+// spaces returns the reported spaces, with the limits in place of a room that is not reported.
+func (st *NodeStatus) spaces() Spaces {
+	s := st.Spaces
+	s.Memory.Room, s.File.Room = cmp.Or(s.Memory.Room, st.MaxMemory), cmp.Or(s.File.Room, st.MaxStore)
+	return s
 }
 
 // Candidate is a node as placement sees it.
@@ -31,8 +41,9 @@ type Candidate struct {
 	Cluster string
 	Tags    []string
 	Online  bool
-	// Older and WrongClock are as in NodeStatus.
-	Older, WrongClock bool
+	// Older, WrongClock, Full and Spaces are as in NodeStatus.
+	Older, WrongClock, Full bool
+	Spaces                  Spaces
 	// AvailableMemory and AvailableStore are the configured maximum minus what is
 	// reserved, in bytes.
 	AvailableMemory int64
@@ -54,6 +65,8 @@ func (s *State) Candidates(status func(*Node) NodeStatus) []Candidate {
 			Online:          st.Online,
 			Older:           st.Older,
 			WrongClock:      st.WrongClock,
+			Full:            st.Full,
+			Spaces:          st.spaces(),
 			AvailableMemory: st.MaxMemory - load.ReservedMemory,
 			AvailableStore:  st.MaxStore - load.ReservedStore,
 			NoMemory:        st.MaxMemory == 0,
@@ -91,6 +104,11 @@ type PlacementRequest struct {
 	Ignore []base.NodeID
 	// IsNew means that the stream has no log yet, so an older node can take it.
 	IsNew bool
+	// Bytes is the size of the stream, which has to fit on each node that gets a copy.
+	Bytes int64
+	// OnlineOnly means that no offline node gets a copy. Strict implies that, and also refuses the
+	// nodes that the copy would leave crowded.
+	OnlineOnly, Strict bool
 	// MaxHAAssets refuses nodes with more HA assets than that; 0: no limit.
 	MaxHAAssets int
 	// UniqueTag is a tag prefix. No two chosen nodes may have the same tag with that prefix.
@@ -203,8 +221,22 @@ func (p *placer) suits(c *Candidate) bool {
 	case p.MaxHAAssets > 0 && c.HAAssets > p.MaxHAAssets:
 		p.causes.Misc = true
 		return false
+	case slices.Contains(p.Prefer, c.Node): // it needs no copy
+	case !c.Online && (p.OnlineOnly || p.Strict):
+		p.causes.Offline = true
+		return false
+	case !p.space(c).Fits(p.Bytes), p.Strict && p.isCrowded(c):
+		p.causes.NoStorage = true
+		return false
 	}
 	return true
+}
+
+func (p *placer) space(c *Candidate) Space { return *c.Spaces.Of(p.Config.Storage) }
+
+// isCrowded reports whether the node would have little room left with the stream.
+func (p *placer) isCrowded(c *Candidate) bool {
+	return p.space(c).IsCrowdedWith(p.Bytes) || c.Full && p.Config.Storage != api.MemoryStorage
 }
 
 // takesNone reports whether the node takes no streams of this storage at all.
@@ -243,9 +275,10 @@ func (p *placer) available(c *Candidate) int64 {
 }
 
 // compare orders the suitable nodes, best first. It prefers, in this order: online nodes, preferred
-// nodes, nodes of the current version, nodes with a correct clock, the fewest HA assets (for a
-// replicated stream), and the fewest streams relative to the free room. Free room alone would not
-// do: nodes usually differ slightly in room, so one node would get all streams.
+// nodes, nodes of the current version, nodes that are not crowded, and nodes with a correct clock.
+// A large stream then goes to the emptiest node. Other streams go by the fewest HA assets (if they
+// are replicated) and the fewest streams, both relative to the free room. Free room alone would not
+// do for them: nodes usually differ slightly in room, so one node would get all streams.
 func (p *placer) compare(a, b *Candidate) int {
 	first := func(x, y bool) int {
 		switch {
@@ -265,18 +298,34 @@ func (p *placer) compare(a, b *Candidate) int {
 	if c := first(a.Older, b.Older); c != 0 && !p.IsNew {
 		return -c
 	}
+	if c := first(p.isCrowded(a), p.isCrowded(b)); c != 0 {
+		return -c
+	}
 	if c := first(a.WrongClock, b.WrongClock); c != 0 {
 		return -c
 	}
-	if p.Replicas > 1 && a.HAAssets != b.HAAssets {
-		return cmp.Compare(a.HAAssets, b.HAAssets)
+	if c := cmp.Compare(p.space(a).percentWith(p.Bytes), p.space(b).percentWith(p.Bytes)); c != 0 && p.Bytes >= largeStream {
+		return c
+	}
+	if c := cmp.Compare(a.HAAssets*p.freeTenths(b), b.HAAssets*p.freeTenths(a)); c != 0 && p.Replicas > 1 {
+		return c
 	}
 	return cmp.Compare(p.crowding(a), p.crowding(b))
 }
 
+// largeStream is the size from which a stream's bytes matter more than the number of streams.
+const largeStream = 4 << 20
+
+// freeTenths returns how many tenths of the node's room are free, rounded up, and at least 1.
+func (p *placer) freeTenths(c *Candidate) int { return max(10-p.space(c).Percent()/10, 1) }
+
 // crowding returns the node's number of streams, including the new one, per byte of free room.
 func (p *placer) crowding(c *Candidate) float64 {
-	return float64(c.Streams+1) / float64(max(p.available(c), 1))
+	free := p.available(c)
+	if s := p.space(c); s.Room > 0 {
+		free = min(free, s.Room-s.Stored)
+	}
+	return float64(c.Streams+1) / float64(max(free, 1))
 }
 
 // unique drops the nodes whose unique tag is already taken by a kept or better node. The rule does

@@ -25,6 +25,8 @@ type Planner struct {
 	// their nodes, because otherwise streams that are created at the same time would all be given
 	// the same room.
 	Placed []Placed
+	// Sizes has the sizes of the streams. If it is nil, every stream counts as empty.
+	Sizes *Sizes
 }
 
 // Placed is a new stream with the nodes that were chosen for it.
@@ -73,7 +75,7 @@ func (p *Planner) fromHome(a *Assignment) []string {
 // A scale may omit the stream's placement. No entry may both move and scale, so such an update has
 // to be preceded by the command from Unplace.
 func (p *Planner) Update(a *Assignment, next *api.StreamConfig, leader base.NodeID) (cluster string, nodes []base.NodeID, err *apierr.Error) {
-	req, clusters := p.request(next), []string{p.home(a)}
+	req, clusters := p.copyRequest(a, next), []string{p.home(a)}
 	scales := next.Replicas != a.Config.Replicas
 	moves := !samePlacement(a.Config.Placement, next.Placement) && !LosesPlacement(a, next)
 	if moves && scales {
@@ -99,6 +101,11 @@ func (p *Planner) Update(a *Assignment, next *api.StreamConfig, leader base.Node
 		return "", nil, apierr.JSClusterNoPeersErrF(failed)
 	}
 	return cluster, nodes, nil
+}
+
+// MayCopy reports whether an update to the configuration next may copy the stream to other nodes.
+func MayCopy(a *Assignment, next *api.StreamConfig) bool {
+	return next.Replicas > len(a.Replicas) || !samePlacement(a.Config.Placement, next.Placement)
 }
 
 // LosesPlacement reports whether an update scales a stream and omits its placement.
@@ -140,22 +147,31 @@ func (p *Planner) checkGrowth(a *Assignment, next *api.StreamConfig) *apierr.Err
 // Move chooses the nodes for a move that does not change the configuration. away is a node to
 // leave, or 0. cluster is the target cluster, or "" for any. tags are the tags that the nodes must
 // have; if there are none, the stream's placement tags apply. Current nodes that fit are kept.
+// If the request names a node to leave and too few nodes have the tags for all replicas, only the
+// replica on that node moves.
 func (p *Planner) Move(a *Assignment, away base.NodeID, cluster string, tags []string) (string, []base.NodeID, *apierr.Error) {
 	config, placement := *a.Config, api.Placement{Cluster: cluster, Tags: tags}
 	if own := a.Config.Placement; own != nil && len(tags) == 0 {
 		placement.Tags = own.Tags
 	}
 	config.Placement = &placement
-	req := p.request(&config)
+	req, candidates := p.copyRequest(a, &config), p.candidates()
+	req.OnlineOnly = true
 	req.Prefer = slices.DeleteFunc(a.Nodes(), func(n base.NodeID) bool { return n == away })
 	if away != 0 {
 		req.Ignore = []base.NodeID{away}
 	}
-	cluster, nodes, failed := PlaceIn(p.fromHome(a), req, p.candidates(), p.Rand)
-	if failed != nil {
-		return "", nil, apierr.JSClusterNoPeersErrF(failed)
+	target, nodes, failed := PlaceIn(p.fromHome(a), req, candidates, p.Rand)
+	if failed == nil {
+		return target, nodes, nil
 	}
-	return cluster, nodes, nil
+	if home := p.home(a); away != 0 && (cluster == "" || cluster == home) {
+		req.Keep, req.Replicas = req.Prefer, len(req.Prefer)+1
+		if nodes, failed := Place(home, req, candidates, p.Rand); failed == nil {
+			return home, nodes, nil
+		}
+	}
+	return "", nil, apierr.JSClusterNoPeersErrF(failed)
 }
 
 // shrink chooses the nodes to keep: first the leader, then the online members, then the others. A
@@ -176,7 +192,7 @@ func (p *Planner) shrink(a *Assignment, replicas int, leader base.NodeID) []base
 }
 
 // Replacement returns a node to take over a stream's replica from the node from, or 0 if there is
-// none. The node is in the stream's cluster and matches its placement.
+// none. The node is online, is in the stream's cluster, matches its placement and has room.
 func (p *Planner) Replacement(a *Assignment, from base.NodeID) base.NodeID {
 	return p.replacement(a, from, p.candidates())
 }
@@ -198,12 +214,12 @@ func (p *Planner) Refill(a *Assignment) Body {
 		if !p.State.isRemoved(r.Node) {
 			continue
 		}
-		if to := p.replacement(a, r.Node, candidates); to != 0 && !slices.Contains(offline, to) {
+		if to := p.replacement(a, r.Node, candidates); to != 0 {
 			return &PeerRemove{Account: a.Account, Name: a.Name, Node: r.Node, Replacement: to, IfRevision: a.Revision}
 		}
 		return nil
 	}
-	req := p.request(a.Config)
+	req := p.copyRequest(a, a.Config)
 	for req.Keep, req.Ignore = a.Nodes(), slices.Concat(a.Avoid, offline); req.Replicas > len(req.Keep); req.Replicas-- {
 		if nodes, failed := Place(p.home(a), req, candidates, p.Rand); failed == nil {
 			return &StreamUpdate{Account: a.Account, Name: a.Name, Config: a.RawConfig, IfRevision: a.Revision, Nodes: nodes, Cluster: a.Cluster}
@@ -228,7 +244,7 @@ func (p *Planner) RemoveNode(from base.NodeID) []Remap {
 		remaps = append(remaps, Remap{Group: id, Node: to})
 		for i := range candidates {
 			if candidates[i].Node == to {
-				candidates[i].assign(a)
+				candidates[i].assign(a, p.Sizes.Of(id))
 			}
 		}
 	}
@@ -236,7 +252,8 @@ func (p *Planner) RemoveNode(from base.NodeID) []Remap {
 }
 
 // assign adds a planned replica of a stream to the candidate's load.
-func (c *Candidate) assign(a *Assignment) {
+func (c *Candidate) assign(a *Assignment, bytes int64) {
+	c.Spaces.Of(a.Storage()).Stored += bytes
 	c.Streams++
 	if len(a.Replicas) > 1 {
 		c.HAAssets++
@@ -246,8 +263,8 @@ func (c *Candidate) assign(a *Assignment) {
 }
 
 func (p *Planner) replacement(a *Assignment, from base.NodeID, candidates []Candidate) base.NodeID {
-	req := p.request(a.Config)
-	req.Ignore = []base.NodeID{from}
+	req := p.copyRequest(a, a.Config)
+	req.Ignore, req.OnlineOnly = []base.NodeID{from}, true
 	for _, node := range a.Nodes() {
 		if node != from {
 			req.Keep = append(req.Keep, node)
@@ -265,8 +282,16 @@ func (p *Planner) request(config *api.StreamConfig) PlacementRequest {
 	return PlacementRequest{Replicas: config.Replicas, Config: config, MaxHAAssets: p.MaxHAAssets, UniqueTag: p.UniqueTag}
 }
 
+// copyRequest is a request for nodes that get a copy of an existing stream.
+func (p *Planner) copyRequest(a *Assignment, config *api.StreamConfig) PlacementRequest {
+	req := p.request(config)
+	req.Bytes = p.Sizes.Of(a.Group)
+	return req
+}
+
 func (p *Planner) candidates() []Candidate {
 	list := p.State.Candidates(p.Status)
+	p.Sizes.correct(p.State, list)
 	for _, s := range p.Placed {
 		if p.State.Stream(s.Account, s.Config.Name) != nil {
 			continue

@@ -1,0 +1,32 @@
+package peers
+
+import (
+	"reflect"
+
+	"weir/internal/state/meta"
+)
+
+// SetSpaces puts new measurements into this node's status if they differ noticeably from the ones
+// that the other nodes have.
+func (t *Table) SetSpaces(now meta.Spaces) {
+	told := t.Status(t.cfg.Self).Spaces
+	if differs(told.Memory, now.Memory) || differs(told.File, now.File) {
+		t.Change(func(own *Status) { own.Spaces = now })
+	}
+}
+
+// differs reports whether a figure has changed by more than a hundredth of the room.
+func differs(a, b meta.Space) bool {
+	change := max(a.Stored-b.Stored, b.Stored-a.Stored, a.Room-b.Room, b.Room-a.Room)
+	return change > b.Room/100 || a.IsCrowdedWith(0) != b.IsCrowdedWith(0)
+}
+
+// onlySpacesDiffer reports whether a node has sent a status just for its new measurements, which
+// give leaders nothing to do.
+func onlySpacesDiffer(before, now Status) bool {
+	if before.Spaces == now.Spaces {
+		return false
+	}
+	before.Version, before.Spaces = now.Version, now.Spaces
+	return reflect.DeepEqual(before, now)
+}
