@@ -26,6 +26,8 @@ func (w *world) fault() {
 		w.startNode(n)
 	case w.options.Hanging && w.chance(70):
 		w.loseCandidate(n)
+	case w.options.SlowDisks && w.chance(50):
+		w.outrunDisk(n)
 	case w.options.Suspending && w.chance(25):
 		w.suspendForAWhile(n)
 	case p < 17 && w.storage == api.MemoryStorage && !w.spares():
@@ -66,6 +68,8 @@ func (w *world) fault() {
 		n.life.host.Clock().SetAhead(ahead)
 	case p < 64 && w.storage == api.FileStorage:
 		w.loseCandidate(n)
+	case p < 66 && w.storage == api.FileStorage:
+		w.outrunDisk(n)
 	default:
 		w.mend(n)
 	}

@@ -213,6 +213,9 @@ func (l serverLog) print(level, format string, args []any) {
 	if strings.Contains(text, "set back") && !n.disk.mayForget.Load() && !w.setsBack.Load() {
 		w.fail("%s, but no disk was set back: %s", n.name, text)
 	}
+	if strings.Contains(text, "but the log ends at") && !n.disk.mayForget.Load() && !w.setsBack.Load() {
+		w.fail("%s lacks entries, but its disk has lost nothing that it had synced: %s", n.name, text)
+	}
 	if strings.HasPrefix(text, "shut down JetStream") {
 		w.fail("stop %s: %s", n.name, text)
 	}

@@ -34,6 +34,7 @@ type Options struct {
 	Stock    bool // workers pull as the stock clients do
 	Hanging  bool // most faults are disks that hang during an election
 
+	SlowDisks    bool // many faults are slow disks that then lose power
 	Devices      bool // most steps are MQTT devices that send each other messages
 	Leaf         bool // the cluster has a leaf node
 	Suspending   bool // many faults are servers that are suspended for a while
@@ -98,7 +99,7 @@ func newWorld(o Options) *world {
 	w.scales = o.Faults && w.chance(30)
 	w.wiped = w.scales // the disk of a stream's only replica must not be wiped
 	w.storage = api.FileStorage
-	if !w.scales && w.chance(12) && !o.Hanging {
+	if !w.scales && w.chance(12) && !o.Hanging && !o.SlowDisks {
 		w.storage, w.wiped = api.MemoryStorage, true
 	}
 	if o.Clusters > 1 {

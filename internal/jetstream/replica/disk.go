@@ -5,6 +5,7 @@ import (
 
 	"weir/internal/protocol/apierr"
 	"weir/internal/protocol/wire"
+	"weir/internal/state/groupstate"
 )
 
 // fullPatience is how long a leader whose disk is nearly full still accepts messages, while another
@@ -66,3 +67,11 @@ func (s *Stream) refusesStalled() *apierr.Error {
 // drainPatience is how long publishes wait for another server to take over from a disk that hangs.
 // Then they are refused.
 const drainPatience = 5 * time.Second
+
+// mayApplyEarly reports whether a committed command may be applied before this disk has it. An
+// appointment may not, because the replica must find it in its log after a crash; see
+// reappointment. On a nearly full disk nothing may, so that the checkpoints which make room do not
+// wait for a log which waits for room.
+func (s *Stream) mayApplyEarly(cmd []byte) bool {
+	return !groupstate.MayAppoint(cmd, s.replica) && !s.env.Disk.IsFull()
+}

@@ -126,7 +126,7 @@ func (s *Stores) openFile() (err error) {
 		return fmt.Errorf("open raft log: %w", err)
 	}
 	s.FileDB, err = msgstore.Open(msgstore.Options{
-		FS: fs, Dir: fs.PathJoin(dir, storedir.StreamsDir), Logger: s.cfg.Logger, BeforeSync: s.FileLog.SyncRelaxed, Damaged: s.cfg.Replicas.Damaged,
+		FS: fs, Dir: fs.PathJoin(dir, storedir.StreamsDir), Logger: s.cfg.Logger, BeforeSync: s.FileLog.SyncApplied, Damaged: s.cfg.Replicas.Damaged,
 		Payloads: s.payloads, LinkLeast: large, LogEnds: s.logEnds, SealEpoch: s.FileLog.SealEpoch,
 	})
 	if err != nil {

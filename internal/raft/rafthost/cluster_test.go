@@ -155,8 +155,8 @@ type cluster struct {
 	net   *network
 	nodes map[base.NodeID]*testNode
 	tune  func(*Options)
-	// relaxed is GroupConfig.Relaxed for groups that are opened later.
-	relaxed func([]byte) bool
+	// relaxed and early are GroupConfig.Relaxed and Early for groups that are opened later.
+	relaxed, early func([]byte) bool
 	// routine and awaited are GroupConfig.Routine and Awaited for groups that are opened later.
 	routine func([]byte) bool
 	awaited func(base.ReplicaID) bool
@@ -338,7 +338,7 @@ func (c *cluster) open(node base.NodeID, g base.GroupID, members []base.Replica)
 	m.mu.Lock()
 	m.leader = LeaderInfo{} // the machine may have served a group that was closed
 	m.mu.Unlock()
-	group, err := n.host.Open(GroupConfig{ID: g, Replica: replica(g, node).ID, Members: members, Machine: m, Relaxed: c.relaxed, Routine: c.routine, Awaited: c.awaited, Campaign: node == c.first})
+	group, err := n.host.Open(GroupConfig{ID: g, Replica: replica(g, node).ID, Members: members, Machine: m, Relaxed: c.relaxed, Early: c.early, Routine: c.routine, Awaited: c.awaited, Campaign: node == c.first})
 	c.must(err)
 	return group
 }

@@ -24,6 +24,7 @@ type Group struct {
 	identity
 	machine Machine
 	relaxed func(data []byte) bool    // GroupConfig.Relaxed
+	early   func(data []byte) bool    // GroupConfig.Early
 	routine func(data []byte) bool    // GroupConfig.Routine
 	awaited func(base.ReplicaID) bool // GroupConfig.Awaited
 	node    raftNode

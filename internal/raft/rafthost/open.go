@@ -50,6 +50,10 @@ type GroupConfig struct {
 	// then lose the entries of the last raftlog.RelaxedDelay. The state that Machine makes durable
 	// must not be ahead of the log. Relaxed must be fast.
 	Relaxed func(data []byte) bool
+	// Early, if set, reports whether a committed entry with this data may be applied before this
+	// replica's disk has it. Machine must then call raftlog.Log.SyncApplied before it makes any
+	// state durable. Early must be fast.
+	Early func(data []byte) bool
 	// Routine, if set, reports whether the commit of an entry matters only to replicas on which a
 	// client waits for commits. Awaited reports whether a client waits on a replica. Other replicas
 	// may apply a routine entry a few ticks later than the leader. Both functions must be fast, and
@@ -109,7 +113,7 @@ func (h *Host) Open(c GroupConfig) (*Group, error) {
 	}
 	g := &Group{
 		identity: identity{h: h, id: c.ID, name: cmp.Or(c.Name, c.ID.String()), replica: c.Replica, logs: logs, log: logs.Group(c.ID, c.Replica)},
-		machine:  c.Machine, relaxed: c.Relaxed, routine: c.Routine, awaited: c.Awaited,
+		machine:  c.Machine, relaxed: c.Relaxed, early: c.Early, routine: c.Routine, awaited: c.Awaited,
 	}
 	g.cond.L = &g.mu
 	g.node.identity, g.node.g = g.identity, g

@@ -43,6 +43,7 @@ type raftNode struct {
 	others   []base.Replica
 	progress progress
 	commits  commitTimes
+	early    earlyApply
 }
 
 // leadership is state that is reset when the replica stops leading.
@@ -204,6 +205,9 @@ func (n *raftNode) step(m *pb.Message, w *worker) {
 		n.send(m, w)
 		return
 	}
+	if isAppendResult(m) {
+		n.early.noteStored(m)
+	}
 	if !raft.IsLocalMsg(m.GetType()) && from != uint64(n.replica) {
 		h := historyOf(m)
 		if n.leaving || n.isForeign(h) {
@@ -299,7 +303,7 @@ func (n *raftNode) propose(ps []proposal) {
 // entries. So requests for votes are sent like responses: only when all of this replica's appends
 // are durable.
 func (n *raftNode) drain(w *worker) error {
-	for n.rn.HasReady() {
+	for n.rn.HasReady() || n.releaseCommitted() {
 		rd := n.rn.Ready()
 		commits := rd.HardState.GetCommit() > n.hard.GetCommit() && n.soft.RaftState == raft.StateLeader
 		if rd.HardState != nil && !raft.IsEmptyHardState(rd.HardState) {
@@ -411,6 +415,7 @@ func (n *raftNode) append(m *pb.Message, w *worker) error {
 			}
 		}
 	}
+	n.fenceAppend(&b, m.GetResponses())
 	n.g.write(b, m.GetResponses())
 	return nil
 }

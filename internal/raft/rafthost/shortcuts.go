@@ -18,6 +18,8 @@ const (
 	// relaxedEntries lets a group of one member apply some entries before they are durable; see
 	// GroupConfig.Relaxed.
 	relaxedEntries
+	// earlyEntries applies committed entries that only other disks have yet; see earlyApply.
+	earlyEntries
 )
 
 // takes reports whether the host uses a shortcut.

@@ -43,7 +43,7 @@ type PeerStatus struct {
 	// the leader's log it lacks. Both are 0 unless this replica leads.
 	Match, Lag uint64
 	// Applied is the applied index that the replica last reported, if this replica leads. It is 0
-	// for releases that do not report it.
+	// for releases that do not report it. It may be beyond Match; see earlyApply.
 	Applied uint64
 	// Trails is the age of the oldest commit that the replica has not stored or not applied, if
 	// this replica leads. It may be a few ticks too short.
@@ -62,10 +62,10 @@ type PeerStatus struct {
 }
 
 // IsAheadOf reports whether p could lead sooner than q. A new leader first applies its log, which
-// takes longer than receiving it.
+// takes longer than receiving it. Applied entries count only once they are stored.
 func (p *PeerStatus) IsAheadOf(q *PeerStatus) bool {
-	if p.Applied > 0 && q.Applied > 0 && p.Applied != q.Applied {
-		return p.Applied > q.Applied
+	if a, b := min(p.Applied, p.Match), min(q.Applied, q.Match); a > 0 && b > 0 && a != b {
+		return a > b
 	}
 	return p.Match > q.Match
 }

@@ -15,9 +15,9 @@ import (
 // Group is the log of one replica of one group. It implements raft.Storage (embed it to override
 // Snapshot) and is safe for concurrent use.
 //
-// Entries are visible as soon as Append is called, before they are durable. That is allowed with
-// raft's asynchronous storage writes, under which raft reads from Storage only entries whose writes
-// were acknowledged. HardState and ConfState return the values that have been written to the file.
+// Entries are visible as soon as Append is called, before they are durable. With asynchronous
+// storage writes, raft reads them only when its owner says so; see AllowEarlyApply. HardState and
+// ConfState return the values that have been written to the file.
 type Group struct {
 	log *Log
 	key groupKey
@@ -58,6 +58,9 @@ type Group struct {
 	// they need.
 	stretches []stretch
 	held      *segment
+
+	// queued and completed count the replica's batches. Log.mu guards them.
+	queued, completed uint64
 
 	// The following fields belong to the writer goroutine.
 

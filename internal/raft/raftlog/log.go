@@ -68,6 +68,9 @@ type Options struct {
 	Locked func() error
 }
 
+// LargeEntry is the default of Options.PayloadEntry.
+const LargeEntry = 16 << 10
+
 func (o Options) withDefaults() Options {
 	if o.SegmentSize == 0 {
 		o.SegmentSize, o.KeepSegments, o.PressureSegments = 16<<20, cmp.Or(o.KeepSegments, 4), cmp.Or(o.PressureSegments, 16)
@@ -77,7 +80,7 @@ func (o Options) withDefaults() Options {
 	o.PressureSegments = cmp.Or(o.PressureSegments, 4)
 	o.CacheBytes = cmp.Or(o.CacheBytes, 64<<20)
 	o.GroupCacheBytes = cmp.Or(o.GroupCacheBytes, 8<<20)
-	o.PayloadEntry = cmp.Or(o.PayloadEntry, 16<<10)
+	o.PayloadEntry = cmp.Or(o.PayloadEntry, LargeEntry)
 	o.PayloadWrite = cmp.Or(o.PayloadWrite, 64<<10)
 	if o.Logger == nil {
 		o.Logger = base.NopLogger{}
@@ -179,6 +182,10 @@ type Log struct {
 	impatient bool // see StopWaiting
 	err       error
 	proofs    []chan error // the callers that wait in SealEpoch
+	// early says how many batches of a replica must be completed until all entries that it may have
+	// applied are durable. progress is signalled, on mu, after each write.
+	early    map[*Group]uint64
+	progress sync.Cond
 
 	backlog atomic.Int64 // see Backlog
 
@@ -277,8 +284,8 @@ func (l *Log) Append(b Batch, done func(error)) {
 	}
 }
 
-// SyncRelaxed makes all completed relaxed batches durable.
-func (l *Log) SyncRelaxed() error {
+// syncRelaxed makes all completed relaxed batches durable.
+func (l *Log) syncRelaxed() error {
 	if !l.relaxed.Load() {
 		return nil
 	}
@@ -302,6 +309,9 @@ func (l *Log) enqueue(p pending) bool {
 	}
 	l.queue = append(l.queue, p)
 	l.backlog.Add(p.size)
+	if p.g != nil {
+		p.g.queued++
+	}
 	if len(l.queue) == 1 {
 		l.wakeWriter()
 	}

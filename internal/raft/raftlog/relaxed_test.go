@@ -62,7 +62,7 @@ func lastIntact(t *testing.T, l *Log, group base.GroupID) uint64 {
 }
 
 // A relaxed batch completes without a sync and survives a crash of the process. It becomes durable
-// with the next batch that needs a sync, on SyncRelaxed, or after RelaxedDelay.
+// with the next batch that needs a sync, on SyncApplied, or after RelaxedDelay.
 func TestRelaxed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := vfs.NewCrashableMem()
@@ -94,7 +94,7 @@ func TestRelaxed(t *testing.T) {
 		if last := lastAfterCrash(t, fs, 1, 100, rand.New(rand.NewPCG(1, 1))); last != 6 {
 			t.Fatalf("%d entries after the end of the process, want 6", last)
 		}
-		must(l.SyncRelaxed())
+		must(l.SyncApplied())
 		want(6, "asked for")
 		must(appendWait(l, relaxedBatch(1, 7)))
 		want(6, "one more")

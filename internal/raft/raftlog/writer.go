@@ -308,6 +308,7 @@ func (w *writer) flush() {
 	if cap(w.buf) > 2*maxWrite {
 		w.buf = nil
 	}
+	w.l.noteCompleted(w.batches)
 	err := w.l.err
 	for i, p := range w.batches {
 		w.batches[i] = nil

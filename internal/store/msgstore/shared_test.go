@@ -99,7 +99,7 @@ func openShared(fs vfs.FS, rng *rand.Rand, of map[StoreID]promise, large int) (*
 	}
 	x.db, err = Open(Options{
 		FS: fs, Dir: "node/streams", SegmentSize: 8 << 10, MemTableSize: 1 << 20, MaxOpenFiles: 8, LinkLeast: max(large/3, 1),
-		BeforeSync: x.log.SyncRelaxed, Payloads: x.payloads, SealEpoch: x.log.SealEpoch,
+		BeforeSync: x.log.SyncApplied, Payloads: x.payloads, SealEpoch: x.log.SealEpoch,
 		LogEnds: func(id StoreID) (first, last uint64) {
 			g := x.log.Group(id.Group, id.Replica)
 			last, err := g.LastIndex()

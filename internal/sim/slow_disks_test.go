@@ -1,0 +1,57 @@
+package sim
+
+import (
+	"testing"
+	"time"
+)
+
+// outrunDisk makes the log of a node so slow that its replicas apply entries which only the other
+// nodes have stored. Clients continue while the node may make a checkpoint and hand over its work.
+// Then the power fails, there or everywhere.
+func (w *world) outrunDisk(n *node) {
+	if leader := w.leader(); leader != nil && w.chance(50) {
+		n = leader
+	}
+	slow := w.between(200*time.Millisecond, 1500*time.Millisecond)
+	w.logf("disk of %s takes up to %v, then the power fails", n.name, slow)
+	n.disk.setSlow(slow)
+	for range 1 + w.rand.IntN(8) {
+		w.act()
+		sleep(w.between(0, time.Second))
+	}
+	w.publishDuringCheckpoint(n)
+	everywhere := w.chance(30)
+	for _, x := range w.nodes {
+		if x.up() && (x == n || everywhere) {
+			x.crash(true, 0)
+		}
+	}
+	n.disk.setSlow(time.Millisecond)
+	w.startAll()
+}
+
+// publishDuringCheckpoint publishes until a node has made a checkpoint, for three seconds at most.
+func (w *world) publishDuringCheckpoint(n *node) {
+	stores := n.life.js().Services().Stores
+	before := stores.Timings.LastCheckpoint.Load()
+	stores.CheckpointSoon()
+	for range 20 {
+		if at := w.someNode(); at != nil {
+			w.history.publisher.publish(at)
+		}
+		sleep(150 * time.Millisecond)
+		if stores.Timings.LastCheckpoint.Load() != before {
+			return
+		}
+	}
+}
+
+// TestSlowDisksLosePower runs schedules in which slow disks lose power just after a checkpoint. No
+// store may then be ahead of its log. It runs a fifth as many as TestSchedules.
+func TestSlowDisksLosePower(t *testing.T) {
+	eachSeed(t, *seeds/5, func(t *testing.T, seed uint64) {
+		o := schedule(seed)
+		o.SlowDisks, o.Steps = true, 150
+		simulate(t, o)
+	})
+}
