@@ -70,11 +70,7 @@ func (m *Member) catchUp(g *Replica) {
 	f.confirmed.Store(true)
 	m.cfg.Server.Changed()
 	// A node that was removed before it started may still have replicas to hand over.
-	for m.Removed() != nil && !f.dispensable.Load() && m.cfg.Pause(removedPause) {
-		if _, err := m.askMembership(g); err != nil {
-			m.cfg.Logger.Debugf("Ask whether the store of this removed node is needed: %v", err)
-		}
-	}
+	m.awaitDispensable(g)
 }
 
 // isCaughtUp waits up to a second for this member to apply everything that the group had committed

@@ -93,6 +93,7 @@ func NewMember(view *Viewer, cfg Config) (m *Member, err error) {
 	m = &Member{Viewer: view, cfg: cfg, AskTime: callTimeout, Requests: Requests{tasks: cfg.Tasks, calls: cfg.Calls, meta: view}}
 	MethodJoin.Handle(cfg.Calls, m.handleJoin)
 	MethodPropose.Handle(cfg.Calls, m.handlePropose)
+	methodIsGone.Handle(cfg.Calls, m.handleIsGone)
 	methodAnswered.Handle(cfg.Calls, m.Requests.handleAnswered)
 	m.boot, err = newBootstrap(bootConfig{
 		FS: cfg.FS, Dir: cfg.Dir, Identity: cfg.Identity, Log: cfg.Logger, Self: cfg.Server.Self, Roster: cfg.Roster,
@@ -148,6 +149,7 @@ func (m *Member) Join() {
 	m.cfg.Server.Changed()
 	m.Reconcile()
 	m.catchUp(g)
+	m.watchRemoval()
 }
 
 // open opens the replica that a membership names and starts its group.
