@@ -361,19 +361,20 @@ func (n *Node) answerFailed(a *meta.Assignment, why error) {
 }
 
 // remove closes a replica that is no longer assigned to this node. It deletes the replica's log and
-// store at once if they are in memory, if their stream was deleted, or if they fill the disk with
-// purged messages. Otherwise dispose decides.
+// store at once if their stream was deleted, if they are in memory and have failed or were
+// compared by a survey, or if they must make room. Otherwise dispose decides.
 func (n *Node) remove(s *replica.Stream) {
 	id := msgstore.StoreID{Group: s.GroupID(), Replica: s.Replica()}
+	isDeleted := n.AssignmentByGroup(id.Group) == nil
 	switch {
-	case s.InMemory(), n.AssignmentByGroup(id.Group) == nil && !n.mayBeLastCopy(id):
+	case s.InMemory() && (isDeleted || s.Failure() != nil), isDeleted && !n.mayBeLastCopy(id):
 		n.discard(s)
-	case s.Condition() == replica.Outgrown && !n.mayBeLastCopy(id): // its leader has just answered
+	case s.Condition() == replica.Outgrown && n.mustMakeRoom(heldReplica{id: id}):
 		n.discard(s)
 		n.stores.Checkpoint() // frees the disk space, or the new replica would find the disk full, too
 	case n.meta.Confirmed(), errors.Is(s.Failure(), rafthost.ErrDiverged):
 		n.closeReplica(s)
-		n.dispose(id)
+		n.dispose(id, s.InMemory())
 	default:
 		n.shelve(id.Group)
 	}
@@ -416,12 +417,12 @@ func (n *Node) removeStray(g *metagroup.Replica) (done bool) {
 			case id.Group == base.MetaGroup && id.Replica == g.ID(), n.ByStore(id) != nil:
 			case n.assigns(a, id.Replica):
 				done = false
-			case memory || id.Group == base.MetaGroup:
+			case id.Group == base.MetaGroup:
 				if err := n.stores.Remove(memory, id); err != nil {
 					n.cfg.Logger.Errorf("JetStream cannot delete a replica that moved away: %v", err)
 				}
 			default:
-				n.dispose(id)
+				n.dispose(id, memory)
 				// The mark of a diverged meta state must last until its replicas are saved.
 				done = done && !(n.meta.Diverged() && n.holds(id))
 			}

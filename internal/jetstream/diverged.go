@@ -45,11 +45,14 @@ type keeper struct {
 
 // Keep schedules a replica to be saved and removed. The replica must not be open, and is never
 // opened again. cause says why its stream may lack messages.
-func (k *keeper) Keep(id msgstore.StoreID, cause string) {
-	h := heldReplica{id: id, stream: fmt.Sprint(k.accountOf(id), " > ", id.Group), cause: cause, claim: k.Disk.NewClaim()}
+func (k *keeper) Keep(h heldReplica, cause string) {
+	if !h.memory { // files name their owner, which may not be the one that the meta state knows
+		h.account = k.accountOf(h.id)
+	}
+	h.stream, h.cause, h.claim, h.problem = fmt.Sprint(h.account, " > ", h.id.Group), cause, k.Disk.NewClaim(), nil
 	// The backup gets its room before a fresh replica does. The stream is then on the disk twice at
 	// most, and not three times. The attempt to save the replica reports any error.
-	if store, err := k.DB.Store(id.Group, id.Replica); err == nil {
+	if store, err := k.Stores.DB(h.memory).Store(h.id.Group, h.id.Replica); err == nil {
 		_ = h.claim.Set(store.Reader().State().Bytes, k.Disk.Margin())
 	}
 	k.waiting.add(h)
@@ -81,15 +84,19 @@ func (k *keeper) attempt(h heldReplica) {
 	}
 	if err == nil {
 		k.list()
-		err = k.erase(h.id)
+		err = k.erase(h)
 	}
 	if err == nil {
 		k.waiting.remove(h.id)
 		k.Recheck.Add()
 		return
 	}
-	h.problem = fmt.Errorf("JetStream stream %s may lack acknowledged messages, because %s. The replica of this server stays in the store: "+
-		"read it with weir scrub --export, or create the file %s to delete it. It cannot be saved here: %w", h.stream, h.cause, k.discardFile(h.id), err)
+	place := "the store: read it with weir scrub --export"
+	if h.memory {
+		place = "memory until the server stops: make room on the disk"
+	}
+	h.problem = fmt.Errorf("JetStream stream %s may lack acknowledged messages, because %s. The replica of this server stays in %s, "+
+		"or create the file %s to delete it. It cannot be saved here: %w", h.stream, h.cause, place, k.discardFile(h.id), err)
 	if !h.failed && k.Context.Err() == nil {
 		k.Logger.Errorf("%v", h.problem)
 	}
@@ -107,11 +114,15 @@ func (k *keeper) isDiscarded(id msgstore.StoreID) bool {
 	return err == nil
 }
 
-// erase deletes the log and the store of a file replica that is not open.
-func (k *keeper) erase(id msgstore.StoreID) error {
-	err := k.Stores.Remove(false, id)
-	if err == nil && k.isDiscarded(id) {
-		err = hostfs.RemoveFile(k.FS, k.discardFile(id))
+func (k *keeper) open(h heldReplica) (*replica.Stored, error) {
+	return replica.OpenStored(k.Stores.Log(h.memory), k.Stores.DB(h.memory), h.id)
+}
+
+// erase deletes the log and the store of a replica that is not open.
+func (k *keeper) erase(h heldReplica) error {
+	err := k.Stores.Remove(h.memory, h.id)
+	if err == nil && k.isDiscarded(h.id) {
+		err = hostfs.RemoveFile(k.FS, k.discardFile(h.id))
 	}
 	k.Stores.CheckpointSoon() // another copy may wait for the room
 	return err
@@ -174,7 +185,7 @@ func (k *keeper) Problems() (list []error) {
 // save writes a replica into a backup, unless it has no messages. It adds to h what it learns of
 // the replica.
 func (k *keeper) save(h *heldReplica) error {
-	stored, err := replica.OpenStored(k.Log, k.DB, h.id)
+	stored, err := k.open(*h)
 	if err == nil {
 		err = stored.ApplyAll(k.Context)
 	}
@@ -186,7 +197,7 @@ func (k *keeper) save(h *heldReplica) error {
 		return err
 	}
 	defer b.Close()
-	folder := backup.Folder{Account: k.accountOf(h.id), Config: b.Config, State: b.State}
+	folder := backup.Folder{Account: h.account, Config: b.Config, State: b.State}
 	h.stream, h.bytes = folder.Account+" > "+b.Config.Name, b.State.Bytes
 	if b.State.Msgs == 0 {
 		k.Logger.Warnf("JetStream stream %s: the replica here has a history that the other servers lack. It has no messages, and is deleted", h.stream)

@@ -15,9 +15,11 @@ import (
 	"weir/internal/store/msgstore"
 )
 
-// heldReplica is a file replica that stays in the store although it is not assigned to this node.
+// heldReplica is a replica that stays in the store although it is not assigned to this node.
 type heldReplica struct {
 	id      msgstore.StoreID
+	memory  bool
+	account string // empty if the meta state does not say
 	stream  string // account and name, for operators
 	bytes   uint64 // of its messages; 0 until they are counted
 	problem error  // the report for operators, or nil
@@ -110,7 +112,7 @@ func (n *Node) KeptRoom() string {
 	// A replica that is being saved frees its room by itself.
 	unsaved := slices.DeleteFunc(n.keeper.waiting.list(), func(h heldReplica) bool { return !h.failed })
 	for _, h := range slices.Concat(n.surplus.list(), unsaved) {
-		if h.bytes > 0 {
+		if h.bytes > 0 && !h.memory {
 			sizes[fmt.Sprintf("a former replica of %s (create the file %s to delete it)", h.stream, n.keeper.discardFile(h.id))] = h.bytes
 		}
 	}

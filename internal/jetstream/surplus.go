@@ -8,17 +8,18 @@ import (
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/jetstream/members"
 	"weir/internal/jetstream/replica"
 	"weir/internal/raft/raftlog"
 	"weir/internal/state/meta"
 	"weir/internal/store/msgstore"
 )
 
-// A file replica is surplus if the meta state no longer assigns it to this node. The meta state
+// A replica is surplus if the meta state no longer assigns it to this node. The meta state
 // only says that other replicas had the stream at some time. They may all have died since, so the
 // node deletes a surplus replica only after they have confirmed that they work.
 
-// fate is what becomes of a file replica that is not open.
+// fate is what becomes of a replica that is not open.
 type fate int
 
 const (
@@ -29,20 +30,21 @@ const (
 	superseded             // it is saved first, because its stream has continued without its data
 )
 
-// fateOf decides about a file replica, and returns the assignment of its group if there is one.
-func (n *Node) fateOf(id msgstore.StoreID) (fate, *meta.Assignment) {
-	a := n.AssignmentByGroup(id.Group)
-	last, err := n.stores.FileLog.Group(id.Group, id.Replica).LastIndex()
+// fateOf decides about a replica, and returns the assignment of its group if there is one.
+func (n *Node) fateOf(h heldReplica) (fate, *meta.Assignment) {
+	id, a := h.id, n.AssignmentByGroup(h.id.Group)
+	log := n.stores.Log(h.memory).Group(id.Group, id.Replica)
+	last, err := log.LastIndex()
 	switch {
 	case n.assigns(a, id.Replica):
 		return stays, a
 	case errors.Is(err, raftlog.ErrRemoved): // a crash has interrupted the deletion
 		return deleted, a
-	case n.mayBeLastCopy(id):
+	case !h.memory && n.mayBeLastCopy(id):
 		return diverged, a
-	case a == nil, err == nil && last == 0 && !n.stores.FileLog.LostUnknown():
+	case a == nil, err == nil && last == 0 && !n.stores.Log(h.memory).LostUnknown():
 		return deleted, a
-	case n.isSuperseded(a, id, last):
+	case isSuperseded(a, lastCommand(log, id.Replica, last)):
 		return superseded, a
 	}
 	return awaits, a
@@ -57,43 +59,65 @@ func (n *Node) assigns(a *meta.Assignment, id base.ReplicaID) bool {
 	return here && r.ID == id
 }
 
-// isSuperseded reports whether a stream has begun again after a replica had left it, either empty
-// or from a log that ended before the replica's last entry.
-func (n *Node) isSuperseded(a *meta.Assignment, id msgstore.StoreID, last uint64) bool {
-	if a.Seed == nil { // ids only grow, and a stream begins again with fresh replicas
-		return !slices.ContainsFunc(a.Initial, func(r base.Replica) bool { return r.ID <= id.Replica })
+// lastCommand returns the position of a log's last entry, not counting the empty entries with which
+// terms begin. A replica that was set back may have written those on its own.
+func lastCommand(log *raftlog.Group, id base.ReplicaID, last uint64) meta.Remains {
+	for ; last > 0; last-- {
+		entries, err := log.Entries(last, last+1, 1)
+		if err != nil || len(entries) == 0 || len(entries[0].Data) > 0 {
+			break
+		}
 	}
-	term, err := n.stores.FileLog.Group(id.Group, id.Replica).Term(last)
-	// Entries after a survey have later terms. So do those of a term that the survivor had missed.
-	leftBefore := term <= a.Seed.Term || id.Replica < a.Seed.Fresh && id.Replica != a.Seed.Replica
-	return err == nil && last > a.Seed.Index && leftBefore
+	term, err := log.Term(last)
+	if err != nil {
+		return meta.Remains{Replica: id}
+	}
+	return meta.Remains{Replica: id, Term: term, Index: last}
+}
+
+// isSuperseded reports whether a stream has begun again after a replica had left it, either empty
+// or from a log that lacks the replica's last command, whose position is end.
+func isSuperseded(a *meta.Assignment, end meta.Remains) bool {
+	switch seed := a.Seed; {
+	case seed == nil: // ids only grow, and a stream begins again with fresh replicas
+		return !slices.ContainsFunc(a.Initial, func(r base.Replica) bool { return r.ID <= end.Replica })
+	case end.Index <= seed.Index: // the survivor's longer log may end in entries that were overwritten
+		return end.Term > seed.Term
+	default: // entries after a survey have later terms; so do those of a term that the survivor missed
+		return end.Term <= seed.Term || end.Replica < seed.Fresh && end.Replica != seed.Replica
+	}
 }
 
 // holds reports whether a replica waits to be deleted or saved. A replica may pass from the surplus
 // to the keeper meanwhile, so the keeper is asked last.
 func (n *Node) holds(id msgstore.StoreID) bool { return n.surplus.has(id) || n.keeper.waiting.has(id) }
 
-// dispose begins to remove a file replica that is not open. The meta state must be confirmed,
-// unless the replica has diverged.
-func (n *Node) dispose(id msgstore.StoreID) {
+// dispose begins to remove a replica that is not open. The meta state must be confirmed, unless the
+// replica has diverged.
+func (n *Node) dispose(id msgstore.StoreID, memory bool) {
 	if n.holds(id) {
 		return
 	}
-	if fate, a := n.fateOf(id); fate == awaits {
-		n.surplus.add(heldReplica{id: id, stream: a.Account + " > " + a.Name, since: n.cfg.Clock.Elapsed()})
+	h := heldReplica{id: id, memory: memory, since: n.cfg.Clock.Elapsed()}
+	fate, a := n.fateOf(h)
+	if a != nil {
+		h.account, h.stream = a.Account, a.Account+" > "+a.Name
+	}
+	if fate == awaits {
+		n.surplus.add(h)
 	} else {
-		n.carryOut(fate, id)
+		n.carryOut(fate, h)
 	}
 }
 
-func (n *Node) carryOut(f fate, id msgstore.StoreID) {
+func (n *Node) carryOut(f fate, h heldReplica) {
 	switch f {
 	case diverged:
-		n.keeper.Keep(id, "servers were set back to older disks")
+		n.keeper.Keep(h, "servers were set back to older disks")
 	case superseded:
-		n.keeper.Keep(id, "it has continued without its lost replicas")
+		n.keeper.Keep(h, "it has continued without its lost replicas")
 	case deleted:
-		if err := n.keeper.erase(id); err != nil {
+		if err := n.keeper.erase(h); err != nil {
 			n.cfg.Logger.Errorf("JetStream cannot delete a replica that moved away: %v", err)
 		}
 	}
@@ -120,10 +144,10 @@ func (n *Node) followSurplus() {
 }
 
 func (n *Node) reviewSurplus(h heldReplica) {
-	fate, a := n.fateOf(h.id)
+	fate, a := n.fateOf(h)
 	if fate == awaits {
 		why := n.confirmReplicas(a)
-		if why != nil && !n.keeper.isDiscarded(h.id) {
+		if why != nil && !n.keeper.isDiscarded(h.id) && !n.mustMakeRoom(h) {
 			n.holdSurplus(h, why)
 			return
 		}
@@ -132,8 +156,20 @@ func (n *Node) reviewSurplus(h heldReplica) {
 	if fate == deleted && h.problem != nil {
 		n.cfg.Logger.Noticef("JetStream stream %s: its former replica on this server is deleted", h.stream)
 	}
-	n.carryOut(fate, h.id)
+	n.carryOut(fate, h)
 	n.surplus.remove(h.id)
+}
+
+// mustMakeRoom reports whether a surplus replica fills the disk that its own successor needs, while
+// a majority of the stream's members works. Two such nodes would otherwise wait for each other.
+func (n *Node) mustMakeRoom(h heldReplica) bool {
+	fate, a := n.fateOf(h)
+	if fate != awaits || h.memory || !n.IsDiskFull() {
+		return false
+	}
+	_, wanted, _ := a.ReplicaOn(n.ID())
+	works := func(r base.Replica) bool { return r.Node != n.ID() && n.hasApplied(a, r) }
+	return wanted && members.IsMajority(a.Members, works)
 }
 
 // holdSurplus records why a surplus replica has to stay.
@@ -146,7 +182,7 @@ func (n *Node) holdSurplus(h heldReplica, why error) {
 	if isNews {
 		n.cfg.Logger.Warnf("%v", h.problem)
 		// Entries that the store lacks would keep the log of all streams from being released.
-		stored, err := replica.OpenStored(n.stores.FileLog, n.stores.FileDB, h.id)
+		stored, err := n.keeper.open(h)
 		if err == nil {
 			err = stored.ApplyCommitted(n.ctx)
 			h.bytes = stored.Store.Reader().State().Bytes

@@ -10,7 +10,7 @@ import (
 	"weir/internal/store/msgstore"
 )
 
-// Stored is a file replica that takes no part in its group, and whose data is to be saved or
+// Stored is a replica that takes no part in its group, and whose data is to be saved or
 // exported.
 type Stored struct {
 	Store   *msgstore.Store
