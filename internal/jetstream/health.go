@@ -44,8 +44,8 @@ func (a *Problem) Error() string {
 const healthyLag = 5 * time.Second
 
 // Healthy returns nil if this node is a member of the meta group, has caught up with it, and all
-// replicas that are assigned to it work. A replica that lacks only disk space counts as working.
-// Healthy does not block.
+// replicas that are assigned to it work. A replica that lacks only disk space counts as working,
+// unless it waits to be filled again. Healthy does not block.
 func (n *Node) Healthy() error {
 	if err := n.MetaHealth(); err != nil {
 		return err
@@ -54,7 +54,7 @@ func (n *Node) Healthy() error {
 		return err
 	}
 	for _, p := range n.problems("", "") {
-		if !diskwatch.LacksRoom(p.Err) {
+		if !p.Lasting || !diskwatch.LacksRoom(p.Err) {
 			return p
 		}
 	}
@@ -220,15 +220,21 @@ func (n *Node) problems(account, stream string) (list []*Problem) {
 			continue
 		}
 		if err := n.replicaHealth(a, r); err != nil {
-			list = append(list, &Problem{Account: a.Account, Stream: a.Name, Err: err, Lasting: diskwatch.LacksRoom(err) || n.isLasting(a, r)})
+			list = append(list, &Problem{Account: a.Account, Stream: a.Name, Err: err, Lasting: n.isLasting(a, r, err)})
 		}
 	}
 	return list
 }
 
 // isLasting reports whether the problem of a replica lasts until an operator acts: the stream has
-// lost too many replicas, or its only replica is damaged.
-func (n *Node) isLasting(a *meta.Assignment, r base.Replica) bool {
+// lost too many replicas, its only replica is damaged, or there is no room.
+//
+// The exception is a lost replica that cannot be filled again on a disk that is not full. It fails
+// the probe, because an operator who replaces disks one by one must not go on to the next.
+func (n *Node) isLasting(a *meta.Assignment, r base.Replica, err error) bool {
+	if diskwatch.LacksRoom(err) {
+		return slices.Contains(a.Members, r) || a.Receives(r) || n.IsDiskFull()
+	}
 	return a.Loss() != "" && a.Survey == nil || len(a.Replicas) == 1 && base.IsCorrupt(n.FailureOf(a.Group, r))
 }
 
@@ -259,8 +265,9 @@ func (n *Node) NeedsRestart() error {
 }
 
 // replicaHealth returns why the replica r, which is assigned to this node, is not healthy, or nil.
+// The replica of a new stream, or the target of a move, is healthy unless it has failed.
 func (n *Node) replicaHealth(a *meta.Assignment, r base.Replica) error {
-	s, isNew := n.ByGroup(a.Group), n.isNew(a, r)
+	s, isNew := n.ByGroup(a.Group), n.isNew(a, r) || n.isArriving(a, r)
 	if s == nil || s.Replica() != r.ID {
 		if why := n.FailureOf(a.Group, r); why != nil {
 			return fmt.Errorf("is not open on this server: %w", why)
@@ -316,4 +323,14 @@ const createTime = 10 * time.Second
 func (n *Node) isNew(a *meta.Assignment, r base.Replica) bool {
 	created, now := time.Unix(0, a.Created), n.cfg.Clock.Now()
 	return !created.Before(n.started) && now.Sub(created).Abs() < createTime && slices.Contains(a.Initial, r)
+}
+
+// isArriving reports whether a move or a scale is filling r, or has just filled it. As with isNew,
+// that does not apply to a change from before the server's start: a rolling restart waits for it.
+func (n *Node) isArriving(a *meta.Assignment, r base.Replica) bool {
+	if a.Reconfig != nil && a.Reconfig.Started < n.started.UnixNano() {
+		return false
+	}
+	s := n.ByGroup(a.Group)
+	return a.Receives(r) || s != nil && s.Replica() == r.ID && s.IsArriving()
 }

@@ -152,6 +152,9 @@ func TestFormerStoreIsNamedWhenRoomLacks(t *testing.T) {
 		if said := fmt.Sprint(n1.Node.Problems("", "", "")); !strings.Contains(said, "2 MB in "+former) {
 			t.Errorf("problems: %s", said)
 		}
+		if n1.Node.Healthy() == nil {
+			t.Error("the server is healthy, although its replica is not filled")
+		}
 		if err := n1.FS.RemoveAll(former); err != nil {
 			t.Fatal(err)
 		}

@@ -1,5 +1,5 @@
 // Package balance spreads stream leaderships and consumers over the servers again after a server
-// has come back.
+// has come back, or has received replicas.
 package balance
 
 import (
@@ -97,7 +97,8 @@ func New(cfg Config) *Balancer {
 // isWorth reports whether the difference between the loads most and least is worth a move.
 func isWorth(most, least int) bool { return most-least > max(1, most/worthPart) }
 
-// Soon schedules a balancing, Config.After after the last call. Call it when a node has come back.
+// Soon schedules a balancing, Config.After after the last call. Call it when a node has come back,
+// or a stream has a new member.
 func (b *Balancer) Soon() {
 	b.linked.Store(int64(b.cfg.Clock.Elapsed()))
 	b.ask()

@@ -32,7 +32,8 @@ func (b *Bytes) Of(memory bool) *atomic.Int64 {
 
 // Server counts the bytes that the replicas on this server hold, and the bytes of each account.
 type Server struct {
-	Here Bytes // held by the replicas on this server
+	Here     Bytes // held by the replicas on this server
+	Incoming Bytes // of the copies that other servers are sending for new replicas
 
 	mu       sync.Mutex
 	accounts map[string]*Account

@@ -3,6 +3,7 @@ package replica
 import (
 	"errors"
 	"io"
+	"sync/atomic"
 	"time"
 
 	"weir/internal/base"
@@ -38,7 +39,8 @@ func (s *Stream) installSnapshot(r io.Reader) error {
 	if before != nil && now.Sub(before.at) < before.pause() {
 		return before.err
 	}
-	in := &sourceReader{Reader: r}
+	in := &sourceReader{Reader: r, read: &s.arrival.received}
+	defer in.read.Store(0)
 	err := s.restoreIfRoom(in)
 	switch {
 	case err == nil && before != nil:
@@ -54,14 +56,19 @@ func (s *Stream) installSnapshot(r io.Reader) error {
 	return err
 }
 
-// restoreIfRoom stores a snapshot unless it cannot fit on the disk.
+// restoreIfRoom stores a snapshot unless it cannot fit on this server.
 func (s *Stream) restoreIfRoom(in *sourceReader) error {
-	if s.memory {
-		return s.store.Restore(in)
-	}
 	state, whole, err := msgstore.PeekSnapshot(in)
 	if err != nil {
 		return err
+	}
+	release, err := s.claimLimit(int64(state.Bytes))
+	if err != nil {
+		return err
+	}
+	defer release()
+	if s.memory {
+		return s.store.Restore(whole)
 	}
 	// A nearly full disk must still take the snapshot that brings it a purge, or that restores the
 	// majority which a purge needs.
@@ -81,7 +88,7 @@ func (s *Stream) restoreIfRoom(in *sourceReader) error {
 // outdated messages.
 func (s *Stream) IsInOwnWay() bool {
 	var room *stores.NoRoomError
-	if !errors.As(s.InstallFailure(), &room) || room.Contended || room.Available == 0 {
+	if !errors.As(s.InstallFailure(), &room) || room.Contended || room.Limit != "" || room.Available == 0 {
 		return false
 	}
 	return room.Needed <= room.Available+s.store.Reader().State().Bytes
@@ -91,11 +98,13 @@ func (s *Stream) IsInOwnWay() bool {
 type sourceReader struct {
 	io.Reader
 	err   error
+	read  *atomic.Int64 // counts the bytes
 	claim *stores.Claim // shrinks as the snapshot is read
 }
 
 func (r *sourceReader) Read(p []byte) (int, error) {
 	n, err := r.Reader.Read(p)
+	r.read.Add(int64(n))
 	r.claim.Wrote(n)
 	if err != nil && err != io.EOF {
 		r.err = err

@@ -70,6 +70,7 @@ type Stream struct {
 	status         atomic.Pointer[status]    // see condition.go
 	isCurrent      atomic.Bool               // see SetCurrent
 	installFailure atomic.Pointer[installFailure]
+	arrival        arrival
 
 	receiving atomic.Bool // this node is loading a backup into the stream; see restore.go
 
@@ -255,7 +256,9 @@ func (s *Stream) Exists() bool { return s.made.Load() }
 
 // Reassign gives the replica its current assignment.
 func (s *Stream) Reassign(a *meta.Assignment) {
-	if s.assignment.Swap(a) != a {
+	if before := s.Assignment(); before != a {
+		s.noteArrivals(before, a)
+		s.assignment.Store(a)
 		s.reconcileSoon()
 	}
 }

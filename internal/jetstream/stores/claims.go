@@ -1,6 +1,7 @@
 package stores
 
 import (
+	"cmp"
 	"fmt"
 	"syscall"
 )
@@ -12,17 +13,19 @@ type Claim struct {
 	left uint64 // bytes that are not written yet; guarded by disk.claims
 }
 
-// NoRoomError is the error for a copy that does not fit on the disk.
+// NoRoomError is the error for a copy that does not fit on a server.
 type NoRoomError struct {
 	// Needed and Available are in bytes.
 	Needed, Available uint64
 	// Contended means that other copies are being written, after which there may be more room.
 	Contended bool
-	kept      string
+	// Limit is the configuration key whose value is in the way, or "" if the disk is.
+	Limit string
+	kept  string
 }
 
 func (e *NoRoomError) Error() string {
-	text := fmt.Sprintf("a copy of the stream needs %s, and the disk has room for %s", Megabytes(e.Needed), Megabytes(e.Available))
+	text := fmt.Sprintf("a copy of the stream needs %s, and %s has room for %s", Megabytes(e.Needed), cmp.Or(e.Limit, "the disk"), Megabytes(e.Available))
 	if e.kept != "" {
 		text += ". " + e.kept
 	}
