@@ -85,13 +85,12 @@ func (n *Node) assign() {
 	confirmed, apart, diverged := n.meta.Confirmed() && g.Failure() == nil, n.meta.Partitioned(), n.meta.Diverged()
 	wanted, unwanted := n.takeChanged(g)
 	n.raiseIDs()
-	n.closeForeign(wanted)
 	n.openMany(wanted)
 	var lost []meta.LostReplica
 	var remains []meta.ReplicaRemains
 	for _, a := range wanted {
 		r, _, _ := a.ReplicaOn(n.cfg.Identity.Node)
-		switch next := nextAction(n.situationOf(a, r)); next {
+		switch next := n.clearWay(a, r); next {
 		case wait:
 		case shelve:
 			n.shelve(a.Group)
@@ -137,12 +136,31 @@ func (n *Node) assign() {
 	}
 }
 
+// clearWay closes the group's open replica if nextAction says that it is in the way of r. It
+// returns the action for r itself.
+func (n *Node) clearWay(a *meta.Assignment, r base.Replica) action {
+	switch next := nextAction(n.situationOf(a, r)); next {
+	case setAside:
+		n.shelve(a.Group)
+	case discard:
+		n.discard(n.ByGroup(a.Group))
+	case remove:
+		n.remove(n.ByGroup(a.Group))
+	default:
+		return next
+	}
+	return nextAction(n.situationOf(a, r))
+}
+
 // situationOf gathers the facts that decide about this node's replica r of the assignment a.
 func (n *Node) situationOf(a *meta.Assignment, r base.Replica) situation {
+	s := n.ByGroup(a.Group)
+	if s != nil && (s.Account() != a.Account || s.Name() != a.Name || s.Assignment().Created != a.Created) {
+		return situation{condition: s.Condition(), foreign: true, memory: s.InMemory()}
+	}
 	if a.Unsupported(api.Level) != "" {
 		return situation{unsupported: true}
 	}
-	s := n.ByGroup(a.Group)
 	now := situation{
 		condition: s.Condition(), memory: a.Storage() == api.MemoryStorage, replaceable: isReplaceable(a, r.ID),
 		surveyed: a.Survey != nil, asked: a.Asks(r.ID),
@@ -243,8 +261,6 @@ func (n *Node) bringUp(next action, a *meta.Assignment, r base.Replica) bool {
 			return false
 		}
 		n.remove(s)
-	case replace:
-		n.remove(s)
 	}
 	s, err := n.openReplica(a, r)
 	if base.IsCorrupt(err) && !errors.Is(err, errForeignStore) {
@@ -327,7 +343,9 @@ func (n *Node) openFailed(a *meta.Assignment, r base.Replica, err error) {
 	if len(a.Replicas) == 1 {
 		n.answerFailed(a, err)
 	}
-	if base.IsCorrupt(err) && (len(a.Replicas) > 1 || a.Storage() == api.MemoryStorage) && !a.Needs(r.ID) {
+	now := n.situationOf(a, r)
+	now.openError = err
+	if nextAction(now) == reportLost {
 		n.reportToMeta(&meta.ReplicasLost{Lost: []meta.LostReplica{{Group: a.Group, Replica: r.ID}}}, func() {})
 	}
 }

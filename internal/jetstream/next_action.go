@@ -1,6 +1,9 @@
 package jetstream
 
-import "weir/internal/jetstream/replica"
+import (
+	"weir/internal/base"
+	"weir/internal/jetstream/replica"
+)
 
 // situation has all facts that decide about a replica which the meta state assigns to this node.
 type situation struct {
@@ -9,6 +12,11 @@ type situation struct {
 	// replaced means that the assignment names another replica than the open one. seeds means that,
 	// in addition, a survey has chosen the open replica's data for the assigned replica.
 	replaced, seeds bool
+	// foreign means that the open replica belongs to another stream, because a meta group that was
+	// set back has given the group's id out again. memory then describes the open replica.
+	foreign bool
+	// openError is why the assigned replica could not be opened just now, or nil.
+	openError error
 	// unsupported means that the stream needs a newer version of the server.
 	unsupported bool
 	memory      bool
@@ -26,13 +34,17 @@ type situation struct {
 type action string
 
 const (
-	wait    action = "wait"    // leave the replica as it is until the survey ends
+	wait    action = "wait"    // leave the replica as it is until something changes
 	keep    action = "keep"    // give the open replica its current assignment
 	open    action = "open"    // open the replica from its log and its store
 	reopen  action = "reopen"  // close the open replica, keep its data, and open it again
 	shelve  action = "shelve"  // close the open replica, and keep its data
-	replace action = "replace" // remove the open replica, and open the assigned one
-	inherit action = "inherit" // like replace, but the assigned replica gets the data first
+	inherit action = "inherit" // open the assigned replica with the data of the open one
+	// These three close an open replica that is in the way, after which the node decides again.
+	// setAside keeps its data, discard deletes it, and remove leaves that to Node.remove.
+	setAside action = "set aside"
+	discard  action = "discard"
+	remove   action = "remove"
 	// reportLost asks the meta group for a fresh replica. The data stays until that is assigned.
 	reportLost action = "report lost"
 	// answerSurvey stops the replica, and reports where its log ends. openAndAnswer opens it first,
@@ -45,10 +57,20 @@ const (
 // has put another one in its place.
 func nextAction(now situation) action {
 	switch {
+	case now.foreign && now.memory:
+		return discard
+	case now.foreign:
+		return setAside
 	case now.unsupported:
 		return shelve
+	case base.IsCorrupt(now.openError) && (now.replaceable || now.memory):
+		return reportLost
+	case now.openError != nil:
+		return wait
 	case now.erased, !now.replaced && now.replaceable && needsReplacement(now.condition):
 		return reportLost
+	case now.asked && now.replaced:
+		return remove
 	case now.asked && !now.memory && now.condition == replica.NotOpen:
 		return openAndAnswer
 	case now.asked:
@@ -60,7 +82,7 @@ func nextAction(now situation) action {
 	case now.seeds:
 		return inherit
 	case now.replaced:
-		return replace
+		return remove
 	case now.condition == replica.Surveyed: // the survey was dropped
 		return reopen
 	case now.condition == replica.DamagedStore, now.soleDamagedLog:

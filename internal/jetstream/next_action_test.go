@@ -1,8 +1,10 @@
 package jetstream
 
 import (
+	"syscall"
 	"testing"
 
+	"weir/internal/base"
 	"weir/internal/jetstream/replica"
 )
 
@@ -29,16 +31,25 @@ func TestNextAction(t *testing.T) {
 		{"disk full, and the leader was purged", situation{condition: replica.Outgrown, replaceable: true}, reportLost},
 		{"I/O error", situation{condition: replica.Broken, replaceable: true}, keep},
 
-		{"its replacement is assigned", situation{condition: replica.Corrupt, replaceable: true, replaced: true}, replace},
-		{"moved away and back", situation{condition: replica.Working, replaced: true}, replace},
+		{"its replacement is assigned", situation{condition: replica.Corrupt, replaceable: true, replaced: true}, remove},
+		{"moved away and back", situation{condition: replica.Working, replaced: true}, remove},
 
+		{"files of another stream", situation{condition: replica.Working, foreign: true}, setAside},
+		{"memory of another stream", situation{condition: replica.Working, foreign: true, memory: true}, discard},
+
+		{"too damaged to open", situation{openError: base.ErrCorrupt, replaceable: true}, reportLost},
+		{"too damaged to open, and needed for the majority", situation{openError: base.ErrCorrupt}, wait},
+		{"too damaged to open in memory", situation{openError: base.ErrCorrupt, memory: true}, reportLost},
+		{"no descriptors to open it", situation{openError: syscall.EMFILE, replaceable: true}, wait},
+
+		{"its replacement is asked", situation{condition: replica.Corrupt, replaced: true, surveyed: true, asked: true}, remove},
 		{"asked", situation{condition: replica.Working, surveyed: true, asked: true}, answerSurvey},
 		{"asked after a restart", situation{surveyed: true, asked: true}, openAndAnswer},
 		{"asked before it was opened in memory", situation{memory: true, surveyed: true, asked: true}, answerSurvey},
 		{"has answered", situation{condition: replica.Surveyed, surveyed: true}, wait},
 		{"survey dropped", situation{condition: replica.Surveyed}, reopen},
 		{"chosen by a survey", situation{condition: replica.Surveyed, memory: true, replaced: true, seeds: true}, inherit},
-		{"not chosen by a survey", situation{condition: replica.Surveyed, memory: true, replaced: true}, replace},
+		{"not chosen by a survey", situation{condition: replica.Surveyed, memory: true, replaced: true}, remove},
 	} {
 		if got := nextAction(c.now); got != c.want {
 			t.Errorf("%s: %s, want %s", c.name, got, c.want)
@@ -51,14 +62,19 @@ func TestNextAction(t *testing.T) {
 // only if other replicas can take its place.
 func TestNoConditionDeletesData(t *testing.T) {
 	for condition := replica.NotOpen; condition <= replica.Broken; condition++ {
-		for facts := range 1 << 9 {
+		for facts := range 1 << 11 {
 			is := func(bit int) bool { return facts>>bit&1 == 1 }
 			now := situation{
 				condition: condition, replaced: is(0), seeds: is(0) && is(1), unsupported: is(2), memory: is(3), erased: is(3) && is(4),
-				replaceable: is(5), soleDamagedLog: is(6), surveyed: is(7), asked: is(7) && is(8),
+				replaceable: is(5), soleDamagedLog: is(6), surveyed: is(7), asked: is(7) && is(8), foreign: is(9),
 			}
+			if is(10) {
+				now.openError = base.ErrCorrupt
+			}
+			hasNoData := now.erased || now.memory && now.openError != nil
 			switch next := nextAction(now); {
-			case (next == replace || next == inherit) && !now.replaced, next == reportLost && !now.erased && !now.replaceable:
+			case (next == remove || next == inherit) && !now.replaced, next == discard && !(now.foreign && now.memory),
+				next == reportLost && !hasNoData && !now.replaceable:
 				t.Errorf("%s in the situation %+v", next, now)
 			}
 		}

@@ -164,21 +164,6 @@ func (n *Node) isForeign(a *meta.Assignment, r base.ReplicaID) bool {
 	return n.cfg.Cluster != "" && a.Storage() != api.MemoryStorage && (n.salvage.IsForeign(a, r) || n.meta.Diverged() && n.salvage.HoldsOther(a, r))
 }
 
-// closeForeign closes open replicas whose group id the meta state has given to another stream.
-func (n *Node) closeForeign(wanted []*meta.Assignment) {
-	for _, a := range wanted {
-		s := n.ByGroup(a.Group)
-		if s == nil || s.Account() == a.Account && s.Name() == a.Name && s.Assignment().Created == a.Created {
-			continue
-		}
-		if s.InMemory() {
-			n.remove(s)
-		} else {
-			n.shelve(s.GroupID())
-		}
-	}
-}
-
 // compareMembers handles a file replica whose members contradict the confirmed meta state. That
 // happens only if the replica or the meta state was set back to before the stream was scaled or
 // moved.

@@ -13,9 +13,7 @@ import (
 // stopAndReportLog stops the replica r and returns where its log ends, as the answer to a survey.
 // The replica stays stopped unless the survey is dropped.
 func (n *Node) stopAndReportLog(a *meta.Assignment, r base.Replica) (answer meta.ReplicaRemains, err error) {
-	if s := n.ByGroup(a.Group); s != nil && s.Replica() != r.ID {
-		n.remove(s)
-	} else if s != nil {
+	if s := n.ByGroup(a.Group); s != nil {
 		s.StopForSurvey()
 	}
 	log := n.stores.Log(a.Storage() == api.MemoryStorage).Group(a.Group, r.ID)

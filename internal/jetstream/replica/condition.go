@@ -12,8 +12,8 @@ import (
 )
 
 // Condition says whether a replica works, and otherwise why it has stopped. A replica that has
-// stopped never works again: the node closes it, and opens another Stream in its place. The node's
-// decision depends on the condition alone (jetstream.nextAction).
+// stopped never works again: the node closes it, and opens another Stream in its place. The
+// condition is one of the facts by which the node decides (jetstream.nextAction).
 //
 //	Working ─┬─▶ Stopping ─▶ DamagedStore, ForgotMembers    the replica stops its Raft group
 //	         ├─▶ Corrupt, Broken, OutOfRoom ─▶ Outgrown     the Raft group fails
