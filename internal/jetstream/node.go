@@ -62,6 +62,8 @@ type Config struct {
 	// Unreached returns the names of the servers that other servers have a route to and this one
 	// has not. See peers.Routes.
 	Unreached func() []string
+	// IsSilent reports whether a linked node has sent nothing for about a second. It may be nil.
+	IsSilent func(base.NodeID) bool
 
 	Clock  base.Clock
 	Logger base.Logger
@@ -218,7 +220,7 @@ func (n *Node) initReplicas() {
 	n.env = &replica.Services{
 		Tasks: n.tasks, Self: n.ID(), Cluster: cfg.Cluster, Domain: cfg.Domain, AckV2: cfg.AckV2, ReplyV2: cfg.ReplyV2, Logger: cfg.Logger, Accounts: cfg.Accounts, Router: cfg.Router,
 		Links: cfg.Links, Calls: n.calls, Peers: n.Table, Clocks: n.clocks, FS: cfg.FS, Dir: cfg.Dir, Disk: n.disk,
-		AckPublishes: n.newAckPublishes(), Events: n.events,
+		AckPublishes: n.newAckPublishes(), Events: n.events, IsSilent: cfg.IsSilent,
 	}
 	n.Set = replica.NewSet(n.env, cfg.BalanceAfter)
 	n.SetLimits(n.Room(), cfg.Batches, cfg.Backlog)

@@ -22,7 +22,7 @@ func (n *Node) HandleFrame(from base.NodeID, kind byte, frame []byte) {
 		n.calls.HandleReply(frame)
 	case replica.FrameDeltas:
 		n.TakeDeltas(frame)
-	case leaderchange.FrameForward, leaderchange.FrameAsk, leaderchange.FrameBarrier, ingest.FrameCrowded:
+	case leaderchange.FrameForward, leaderchange.FrameAsk, leaderchange.FrameBarrier, ingest.FrameCrowded, ingest.FrameAwaited:
 		n.env.Ingests.HandleFrame(from, kind, frame)
 	}
 }
@@ -59,6 +59,12 @@ func (n *Node) PeerDown(node base.NodeID) {
 	n.PublishersLost(node)
 }
 
+// PeerSilent is called repeatedly while a linked node is silent.
+func (n *Node) PeerSilent(node base.NodeID) { n.env.Ingests.PeerSilent(node) }
+
+// RouteBroken reports that this node has lost its link to a server that others still hear.
+func (n *Node) RouteBroken(name string) { n.routes.Broken(name) }
+
 // RequestKinds is the range of request kinds on the data link that belongs to this package. Lower
 // kinds belong to jsroute.
 var RequestKinds = cluster.RequestKinds{First: FrameCall, Last: 63}
@@ -68,7 +74,7 @@ var RequestKinds = cluster.RequestKinds{First: FrameCall, Last: 63}
 const (
 	FrameCall  byte = 3 // a call from node to node
 	frameReply byte = 4 // its answer
-	// 5 belongs to package replica, 6 to 8 to package leaderchange, and 9 to package ingest.
+	// 5 belongs to package replica, 6 to 8 to package leaderchange, and 9 and 10 to package ingest.
 )
 
 // Links sends frames to other nodes. Requests that one goroutine sends to one node arrive in order,

@@ -51,7 +51,7 @@ func (s *Server) buildCluster(node base.NodeID) error {
 		Host: c.Host, Port: max(c.Port, 0), TLS: s.revocations.newServerTLS(c.TLS, kindRouter),
 		JetStream: s.takeovers.startsWithJetStream(), Domain: s.cfg.JetStream.Domain, Describe: s.describeToPeers,
 		Listen: s.network.Listen, Dial: s.network.Dial, Resolve: s.network.LookupHost,
-		Clock: s.clock, Log: s.log, Seed: randomSeed(),
+		Clock: s.clock, Log: s.log, Seed: randomSeed(), Watcher: peerHandler{s},
 	}
 	s.configureCluster(&cfg, s.cfg)
 	mesh, err := cluster.New(cfg, s.router, peerHandler{s})
@@ -143,6 +143,20 @@ func (h peerHandler) PeerDown(node base.NodeID) {
 	h.s.updateGateways()
 	if h.s.mqtt != nil {
 		h.s.mqtt.PeerDown()
+	}
+}
+
+func (h peerHandler) PeerSilent(node base.NodeID) {
+	if js := h.s.js.Load(); js.node != nil {
+		js.node.PeerSilent(node)
+	} else {
+		js.publishers.PeerSilent(node)
+	}
+}
+
+func (h peerHandler) RouteBroken(name string) {
+	if n := h.s.Node(); n != nil {
+		n.RouteBroken(name)
 	}
 }
 

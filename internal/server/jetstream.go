@@ -198,7 +198,7 @@ func (s *Server) newJetStream(cfg *config.Config, store storeFS, identity stored
 		FS:      store.fs, Dir: store.dir,
 		UniqueTag: cfg.JetStream.UniqueTag, PlainRaft: cfg.JetStream.PlainRaft,
 		Accounts: s.accounts, Router: s.router, Links: s.links(), RTT: s.links().RTT,
-		Roster: s.roster, Unreached: s.mesh.Unreached, Clock: s.clock, Logger: s.log,
+		Roster: s.roster, Unreached: s.mesh.Unreached, IsSilent: s.mesh.IsSilent, Clock: s.clock, Logger: s.log,
 	}
 	if s.cfg.Gateway.Enabled() {
 		nodeConfig.Joined = s.joinedMetaGroup
@@ -256,6 +256,12 @@ func (s *Server) newPullTracker() *pulls.Tracker {
 func (s *Server) newPublishers(node base.NodeID) *ingest.Node {
 	return ingest.NewNode(ingest.Config{
 		Self: node, Clustered: true, Accounts: s.accounts, Router: s.router, Clock: s.clock, Logger: s.log, Send: s.mesh.SendRequest, Linked: s.mesh.Has,
+		Peers: func() (nodes []base.NodeID) {
+			for _, p := range s.mesh.Peers() {
+				nodes = append(nodes, p.Node)
+			}
+			return nodes
+		},
 		Find:       func(base.GroupID) *ingest.Ingest { return nil },
 		StreamName: func(base.GroupID) string { return "" },
 	})

@@ -214,6 +214,7 @@ func (in *Ingest) Start() error {
 	in.mu.Unlock()
 	in.refuseAll(left)
 	in.ask(lead.Term, former, nodes)
+	in.watchFormer(lead.Term, former, formerTime)
 	if began {
 		in.More()
 	}

@@ -42,6 +42,10 @@ type Config struct {
 	// FarPeers returns the linked nodes of other clusters.
 	FarPeers func() []base.NodeID
 	Linked   func(node base.NodeID) bool // also true for this node
+	// IsSilent reports whether a linked node has sent nothing for about a second. ReplaceLeader
+	// starts an election if such a node leads the group. Both may be nil.
+	IsSilent      func(node base.NodeID) bool
+	ReplaceLeader func(id base.GroupID, silent base.NodeID)
 
 	Find       func(base.GroupID) *Ingest // the ingest of the group's replica on this node, or nil
 	StreamName func(base.GroupID) string  // empty if this node does not know the stream
@@ -77,6 +81,9 @@ func NewNode(cfg Config) *Node {
 	if cfg.Stamp == nil {
 		cfg.Stamp = func(now time.Time) time.Time { return now }
 	}
+	if cfg.IsSilent == nil {
+		cfg.IsSilent = func(base.NodeID) bool { return false }
+	}
 	n := &Node{Config: cfg}
 	n.SetLimits(cfg.Batches, cfg.Backlog)
 	n.publishers = leaderchange.NewPublishers(leaderchange.Env{
@@ -97,6 +104,8 @@ func (n *Node) HandleFrame(from base.NodeID, kind byte, frame []byte) {
 		n.publishers.TakeAsk(from, frame)
 	case leaderchange.FrameBarrier:
 		n.takeBarrier(from, frame)
+	case FrameAwaited:
+		n.takeAwaited(frame)
 	case FrameCrowded:
 		n.crowds.heard(from, frame)
 	}

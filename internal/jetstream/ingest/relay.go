@@ -420,18 +420,9 @@ func (in *Ingest) succeedLocked(lead *rafthost.LeaderInfo) (left []*router.Msg, 
 	if former == 0 && in.term == 0 && before == 0 && lead.IsFirst() {
 		return nil, 0, nil
 	}
-	in.node.Clock.AfterFunc(2*ForwardTime, func() { in.closeFormer(lead.Term, former) })
 	return in.order.Begin(leaderchange.Leadership{
 		Term: lead.Term, Former: former, Far: far, Nodes: nodes, LedBefore: in.term != 0,
 	}), former, nodes
-}
-
-// closeFormer stops waiting for a former leader whose time to forward is over, although it has not
-// said that it is done. Leaders in other clusters never say so.
-func (in *Ingest) closeFormer(term uint64, former base.NodeID) {
-	if in.order.Awaits(term, former) {
-		in.Lost(former, false)
-	}
 }
 
 // supersede stops waiting for a former leader, because a later leader has replaced this replica.

@@ -46,6 +46,7 @@ type world struct {
 	lastSeq      uint64
 	storedTwice  []string
 	publishLimit int
+	notices      bool          // a paused node counts as silent
 	refuses      bool          // leaders refuse some messages for lack of room
 	duplicates   time.Duration // the stream's duplicate window
 }
@@ -133,7 +134,7 @@ func newWorld(t *testing.T, seed uint64, size int) *world {
 	}
 	w := &world{
 		T: t, rng: rand.New(rand.NewPCG(seed, 2)), now: time.Unix(1e9, 0), accounts: accounts, acc: accounts.Global(),
-		stored: map[string]uint64{}, ids: map[string]uint64{}, publishLimit: 20, duplicates: time.Minute,
+		stored: map[string]uint64{}, ids: map[string]uint64{}, publishLimit: 20, duplicates: time.Minute, notices: seed%3 > 0,
 	}
 	for i := range size {
 		w.add(base.NodeID(i + 1))
@@ -165,7 +166,8 @@ func (w *world) add(id base.NodeID) {
 			}
 			return fmt.Errorf("no link")
 		},
-		Find: func(base.GroupID) *ingest.Ingest { return n.in }, StreamName: func(base.GroupID) string { return "S" },
+		IsSilent: func(id base.NodeID) bool { return w.notices && w.nodes[id-1].paused },
+		Find:     func(base.GroupID) *ingest.Ingest { return n.in }, StreamName: func(base.GroupID) string { return "S" },
 	})
 	n.rt.SetLeaderWatcher(n.env.LeaderWatcher())
 	n.rt.AddInterestListener(router.Audience{Kind: router.KindRoute}, n)

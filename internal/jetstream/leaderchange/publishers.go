@@ -89,13 +89,7 @@ func (p *Publishers) LeadersLost(node base.NodeID, groups []router.LostGroup) {
 	if len(groups) == 0 {
 		return
 	}
-	waiting := make(map[string]bool)
-	p.each(func(x *sentMessage) bool {
-		if x.to == node {
-			waiting[x.group] = true
-		}
-		return false
-	})
+	waiting := p.groupsAt(node)
 	for _, g := range groups {
 		acc := p.Accounts.Account(g.Account)
 		if acc == nil || !waiting[g.Group] && !isOfMQTT(&g) {
@@ -112,6 +106,26 @@ func (p *Publishers) LeadersLost(node base.NodeID, groups []router.LostGroup) {
 			s.begin()
 		}
 	}
+}
+
+// groupsAt returns the queue groups of the streams for which a node owes this node answers.
+func (p *Publishers) groupsAt(node base.NodeID) map[string]bool {
+	groups := make(map[string]bool)
+	p.each(func(x *sentMessage) bool {
+		if x.to == node {
+			groups[x.group] = true
+		}
+		return false
+	})
+	return groups
+}
+
+// AwaitedAt returns the streams whose publishers on this node wait for an answer from a node.
+func (p *Publishers) AwaitedAt(node base.NodeID) (ids []base.GroupID) {
+	for group := range p.groupsAt(node) {
+		ids = append(ids, GroupOf(group))
+	}
+	return ids
 }
 
 // LeadersForgotten is called when the router sends no more messages to a lost node. Unanswered

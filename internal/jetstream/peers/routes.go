@@ -31,9 +31,26 @@ const LookEvery = 5 * time.Second
 
 // Look checks the routes and logs any change.
 func (r *Routes) Look() {
-	if r.Unreached == nil || !r.look(r.Unreached()) {
-		return
+	if r.Unreached != nil && r.look(r.Unreached()) {
+		r.report()
 	}
+}
+
+// Broken notes a server whose route is known to be broken, so that it needs no second Look.
+func (r *Routes) Broken(name string) {
+	r.mu.Lock()
+	known := slices.Contains(r.lasting, name)
+	if !known {
+		r.missing, r.lasting = append(r.missing, name), append(r.lasting, name)
+		slices.Sort(r.lasting)
+	}
+	r.mu.Unlock()
+	if !known {
+		r.report()
+	}
+}
+
+func (r *Routes) report() {
 	if err := r.Problem(); err != nil {
 		r.Log.Errorf("JetStream: %v", err)
 	} else {

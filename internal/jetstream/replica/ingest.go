@@ -15,6 +15,8 @@ func (set *Set) newIngests() *ingest.Node {
 		Accounts: set.env.Accounts, Router: set.env.Router, Clock: set.env.Clock, Logger: set.env.Logger,
 		Stamp: set.env.Clocks.Stamp, TimeInDoubt: set.env.Clocks.InDoubt,
 		Send: set.env.Links.SendRequest, Peers: set.env.Peers.Publishers, FarPeers: set.env.Peers.Far, Linked: set.env.Peers.Linked,
+		IsSilent:      set.env.IsSilent,
+		ReplaceLeader: func(id base.GroupID, silent base.NodeID) { set.env.Host.ReplaceLeader(id, silent) },
 		Find: func(id base.GroupID) *ingest.Ingest {
 			if s := set.ByGroup(id); s != nil {
 				return s.ingest

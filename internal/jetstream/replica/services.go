@@ -41,6 +41,8 @@ type Services struct {
 	Peers  *peers.Table
 	Clocks *peers.Clocks
 	Meta   *metagroup.Member
+	// IsSilent may be nil; see ingest.Config.
+	IsSilent func(base.NodeID) bool
 
 	FS     vfs.FS
 	Dir    string // of the store

@@ -29,6 +29,8 @@ type address struct {
 	Node base.NodeID `json:"node"`
 	Name string      `json:"name"`
 	Addr string      `json:"addr"`
+	// Silent means that the sender has links to the node, but hears nothing from it.
+	Silent bool `json:"silent,omitempty"`
 }
 
 // refusal is why a connection does not become a link. The reason is sent to the peer, which

@@ -99,6 +99,6 @@ func (m *Mesh) reportedLocked(cfg *Config) map[string]address {
 // noteSilentLocked records the peer as silent if its link ended because no data arrived.
 func (m *Mesh) noteSilentLocked(l *link, p *peer) {
 	if l.isSilent() && m.isCurrentLocked(l, m.present.Load()) {
-		m.silent[p.info.Node] = silentPeer{address{p.info.Node, p.info.Name, p.info.Addr}, m.cfg.Clock.Now().Add(silentTime)}
+		m.silent[p.info.Node] = silentPeer{address{Node: p.info.Node, Name: p.info.Name, Addr: p.info.Addr}, m.cfg.Clock.Now().Add(silentTime)}
 	}
 }

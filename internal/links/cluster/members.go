@@ -139,6 +139,7 @@ func (m *Mesh) report(node base.NodeID, change func(p *peer)) (lost bool) {
 	switch {
 	case len(p.links()) == 0:
 		delete(m.peers, node)
+		m.noteLostRouteLocked(p)
 	case p.data == nil && p.raft == nil:
 		p.large.fail(errOtherEnded)
 	}
@@ -204,7 +205,7 @@ func (m *Mesh) addresses() []address {
 	defer m.mu.RUnlock()
 	for _, p := range m.peers {
 		if p.up && m.isCurrentLocked(p.data, m.present.Load()) {
-			list = append(list, address{Node: p.info.Node, Name: p.info.Name, Addr: p.info.Addr})
+			list = append(list, address{Node: p.info.Node, Name: p.info.Name, Addr: p.info.Addr, Silent: p.hearing.reported})
 		}
 	}
 	return list

@@ -91,6 +91,8 @@ type Config struct {
 	Tags      []string
 	// Describe adds URLs, gateways and the meta group to this node's PeerInfo. It may be nil.
 	Describe func(*PeerInfo)
+	// Watcher may be nil. Then no peer counts as silent.
+	Watcher Watcher
 
 	Clock base.Clock  // nil means the system clock
 	Log   base.Logger // nil means no logging
@@ -156,6 +158,15 @@ type Handler interface {
 	Raft(from base.NodeID, frame []byte)
 }
 
+// Watcher learns of faults that Handler shows late, or not at all. Its methods must not block long.
+type Watcher interface {
+	// PeerSilent is called every checkEvery while a peer that is up is silent; see silence.go.
+	PeerSilent(base.NodeID)
+	// RouteBroken is called once when this node has lost a server that others still hear; see
+	// broken_routes.go.
+	RouteBroken(name string)
+}
+
 // Mesh holds three TCP connections to every other node of the cluster. The data link carries
 // interest, messages and requests, strictly in order. The Raft link ensures that Raft never waits
 // behind messages. The large link carries large Raft frames, so that small frames do not wait
@@ -181,9 +192,9 @@ type Handler interface {
 // # Goroutines
 //
 // The mesh owns all of its goroutines, in group, and Shutdown ends them. One goroutine accepts
-// connections, one sends heartbeats, and one dials each address. A link has a writer and a reader,
-// which handles every frame of the peer and finally takes the link down. Other goroutines only
-// append to the link's queue, so sending never blocks.
+// connections, one sends heartbeats, one looks for silence, and one dials each address. A link has
+// a writer and a reader, which handles every frame of the peer and finally takes the link down.
+// Other goroutines only append to the link's queue, so sending never blocks.
 //
 // # Locks
 //
@@ -229,6 +240,7 @@ type Mesh struct {
 	// refusedNodes holds the time of the latest refusal of a dialing node, by the text of the
 	// refusal; see Problems.
 	refusedNodes map[string]time.Time
+	lostRoutes   map[base.NodeID]*lostRoute
 
 	// data holds the data links, which receive changes of interest. The slice is replaced as a
 	// whole under mu.
@@ -243,7 +255,8 @@ type peer struct {
 	large *link // may be missing while the peer is up
 	up    bool  // as reported to the handler
 	// rival is the latest other run of this node that tried to connect while the peer was linked.
-	rival rival
+	rival   rival
+	hearing hearing
 }
 
 // links returns the peer's existing links.
@@ -329,6 +342,9 @@ func (m *Mesh) Start() error {
 	}
 	m.group.Go(func() { sockets.Accept(listener, m.cfg.Clock, m.cfg.Log, "Cluster connections", m.accept) })
 	m.group.Go(m.heartbeat)
+	if m.cfg.Watcher != nil {
+		m.group.Go(m.watchPeers)
+	}
 	for _, r := range routes {
 		m.resolveLoop(r)
 	}

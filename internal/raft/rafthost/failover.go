@@ -232,8 +232,10 @@ func (n *raftNode) leaveLostLeader(from uint64) {
 // turn returns how long this replica waits before it campaigns. The turns are far enough apart for
 // the previous replica's request for a vote to arrive, which takes one and a half round trips. A
 // replica that has begun its own campaign by then votes for itself.
-func (n *raftNode) turn() time.Duration {
-	return campaignFirst + time.Duration(n.rank())*(campaignStep+n.roundTrip()*3/2+n.h.backlog()) + n.h.random(campaignStep/2)
+func (n *raftNode) turn() time.Duration { return n.turnAmong(n.onlineVoters()) }
+
+func (n *raftNode) turnAmong(voters []base.ReplicaID) time.Duration {
+	return campaignFirst + time.Duration(n.rankAmong(voters))*(campaignStep+n.roundTrip()*3/2+n.h.backlog()) + n.h.random(campaignStep/2)
 }
 
 // roundTrip returns the longest round-trip time to a voter that is online, up to a second.
@@ -247,17 +249,22 @@ func (n *raftNode) roundTrip() (longest time.Duration) {
 }
 
 // rank is how many replicas have their turn before this one.
-func (n *raftNode) rank() int {
-	var alive []base.ReplicaID
-	for _, r := range n.members.voters() {
-		if n.up(r.ID) {
-			alive = append(alive, r.ID)
-		}
-	}
-	if i := slices.Index(alive, n.replica); i >= 0 {
-		return (i + int(n.id)) % len(alive)
+func (n *raftNode) rank() int { return n.rankAmong(n.onlineVoters()) }
+
+func (n *raftNode) rankAmong(voters []base.ReplicaID) int {
+	if i := slices.Index(voters, n.replica); i >= 0 {
+		return (i + int(n.id)) % len(voters)
 	}
 	return 0
+}
+
+func (n *raftNode) onlineVoters() (ids []base.ReplicaID) {
+	for _, r := range n.members.voters() {
+		if n.up(r.ID) {
+			ids = append(ids, r.ID)
+		}
+	}
+	return ids
 }
 
 // backlog estimates how long a group waits for a Raft worker. While thousands of groups elect
