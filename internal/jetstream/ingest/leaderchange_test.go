@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weir/internal/base/basetest"
+	"weir/internal/raft/rafthost"
 )
 
 // check compares the answers that publishers received with the stored messages.
@@ -249,6 +250,33 @@ func TestLeaderRestartsAndLeadsAgain(t *testing.T) {
 		w.happen("links are back")
 		w.settle(false)
 		w.elect(restarted)
+		w.settle(false)
+		w.report(seed, nil, append(w.check(), w.refused()...))
+	}
+}
+
+// TestLeaderIsElectedAgain lets a leader lose a link and its leadership, and win the next term. The
+// messages that wait for it are stored, whether the link returns before the election or with it.
+func TestLeaderIsElectedAgain(t *testing.T) {
+	t.Parallel()
+	for seed := range basetest.Rounds(10) {
+		w := newWorld(t, uint64(seed), 4)
+		leader, publisher := w.leader, w.nodes[3]
+		w.lose(leader, publisher)
+		publisher.publish("id") // lost with the link
+		w.settle(false)
+		publisher.publish("id")
+		publisher.publish("")
+		leader.lead = rafthost.LeaderInfo{Term: w.term}
+		leader.in.LeadershipLost()
+		w.happen("links are back")
+		if seed%2 == 0 {
+			w.settle(false)
+		} else { // the publisher's node hears of the new term before it reports the link
+			e := leader.endTo(publisher.id)
+			e.queue = e.queue[:len(e.queue)-1]
+		}
+		w.elect(leader)
 		w.settle(false)
 		w.report(seed, nil, append(w.check(), w.refused()...))
 	}

@@ -335,7 +335,10 @@ func (in *Ingest) takeAgain(from base.NodeID, term uint64, m *router.Msg, how le
 // published since.
 func (in *Ingest) takeStoredBefore(from base.NodeID, term uint64, list []*router.Msg) {
 	in.mu.Lock()
-	takes := in.role == leading && term == in.term && in.rules.Duplicates >= minDuplicateWindow
+	// A leader that has stepped down for lack of a majority may be elected again, and otherwise
+	// forwards the messages. Once it has forwarded any, it no longer knows which of them it had.
+	lacksSuccessor := in.role == relaying && in.relay.to == 0 && in.laterTerm <= in.term
+	takes := (in.role == leading || lacksSuccessor) && term == in.term && in.rules.Duplicates >= minDuplicateWindow
 	in.mu.Unlock()
 	if !takes || in.order.Holds() {
 		for _, m := range list {
@@ -400,8 +403,7 @@ func (in *Ingest) room() int { return in.node.limits.Load().backlog.bytes() }
 // barriers.
 func (in *Ingest) succeedLocked(lead *rafthost.LeaderInfo) (left []*router.Msg, former base.NodeID, nodes []base.NodeID) {
 	if !in.node.Clustered || lead.FormerTerm == in.term { // no other replica has led since this one
-		in.order.Resume()
-		return nil, 0, nil
+		return nil, 0, in.resumeLocked(lead.Term)
 	}
 	rank := int32(min(lead.FormerTerm, router.MaxRank))
 	for _, node := range in.node.Router.GroupNodes(in.Account, in.rules.Subjects, in.queueGroup(), rank) {
@@ -423,6 +425,19 @@ func (in *Ingest) succeedLocked(lead *rafthost.LeaderInfo) (left []*router.Msg, 
 	return in.order.Begin(leaderchange.Leadership{
 		Term: lead.Term, Former: former, Far: far, Nodes: nodes, LedBefore: in.term != 0,
 	}), former, nodes
+}
+
+// resumeLocked continues the Order of this replica's last leadership. It returns the nodes to ask
+// for barriers: a node that has lost its link to this one may hold messages for the next term. If
+// the last change of leader is not over, its barriers still count, and no node is asked.
+func (in *Ingest) resumeLocked(term uint64) (nodes []base.NodeID) {
+	in.order.Resume()
+	if !in.node.Clustered || in.term == 0 || in.order.Holds() {
+		return nil
+	}
+	nodes = in.node.forwarders()
+	in.order.Begin(leaderchange.Leadership{Term: term, Nodes: nodes})
+	return nodes
 }
 
 // supersede stops waiting for a former leader, because a later leader has replaced this replica.
