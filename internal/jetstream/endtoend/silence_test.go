@@ -108,8 +108,8 @@ func TestLeaderOutlastsASilence(t *testing.T) {
 		virtualtest.Case(t, name, func(t *testing.T) {
 			w := startWired(t, 3)
 			for _, other := range c.towards {
-				virtualtest.Network(t).SetDelay("n1", other, c.roundTrip/2)
-				virtualtest.Network(t).SetDelay(other, "n1", c.roundTrip/2)
+				virtualtest.Network(t).SetLag("n1", other, c.roundTrip/2)
+				virtualtest.Network(t).SetLag(other, "n1", c.roundTrip/2)
 			}
 			for range 5 {
 				time.Sleep(2030 * time.Millisecond) // each silence begins at another point between two pings
