@@ -94,7 +94,7 @@ func (s *Stream) open(a *meta.Assignment, initial []base.Replica, campaign bool)
 	}
 	g := rafthost.GroupConfig{
 		ID: a.Group, Name: "JetStream stream " + s.account + " > " + s.name, Replica: s.replica,
-		Owner: OwnerOf(a), Returning: !s.env.Meta.IsCurrent(), Others: a.Members,
+		Account: s.account, Owner: OwnerOf(a), Returning: !s.env.Meta.IsCurrent(), Others: a.Members,
 		Members: initial, Memory: s.memory, Machine: s, Campaign: campaign, Early: s.mayApplyEarly,
 		Routine: groupstate.IsRoutine, Awaited: func(r base.ReplicaID) bool { return s.runners.load.Of(r) > 0 },
 	}

@@ -3,9 +3,11 @@ package rafthost
 import (
 	"context"
 	"fmt"
+	"math"
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/base/fair"
 
 	pb "go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
@@ -49,30 +51,26 @@ func (g *Group) enqueueApply(t applyTask) bool {
 func (g *Group) scheduleApplyLocked() {
 	if !g.applyQueued && !g.applying && g.holds == 0 && len(g.tasks) > 0 && !g.closed {
 		g.applyQueued = true
-		g.applyQueue().Push(g)
+		g.applyQueue().Push(g.account, g)
 	}
 }
 
 // applyQueue returns the queue in which the group waits for an apply worker. State machines that
 // write files may wait for the disk. They have separate workers, so that they do not delay memory
 // groups and the meta group.
-func (g *Group) applyQueue() *base.Queue[*Group] {
+func (g *Group) applyQueue() *fair.Queue[*Group] {
 	if g.isStored() && g.id != base.MetaGroup {
 		return g.h.applies
 	}
 	return g.h.unstored
 }
 
-func applyWorker(queue *base.Queue[*Group]) {
-	var groups []*Group
-	for {
-		var ok bool
-		if groups, ok = queue.Pop(groups[:0], 1); !ok {
-			return
-		}
-		groups[0].runApply()
-	}
-}
+// spareApplyWorkers are the workers of each queue beyond one account's share. They keep the groups
+// of other accounts running while entries are slow to apply, such as those that search a stream.
+const spareApplyWorkers = 2
+
+// newApplyQueue returns a queue without a limit, because each group is in it at most once.
+func newApplyQueue(share int) *fair.Queue[*Group] { return fair.NewQueue[*Group](math.MaxInt, share) }
 
 func (g *Group) runApply() {
 	g.mu.Lock()

@@ -161,6 +161,7 @@ type cluster struct {
 	routine func([]byte) bool
 	awaited func(base.ReplicaID) bool
 	first   base.NodeID // the preferred first leader of groups that are opened
+	account string      // of groups that are opened later
 }
 
 type testNode struct {
@@ -338,7 +339,7 @@ func (c *cluster) open(node base.NodeID, g base.GroupID, members []base.Replica)
 	m.mu.Lock()
 	m.leader = LeaderInfo{} // the machine may have served a group that was closed
 	m.mu.Unlock()
-	group, err := n.host.Open(GroupConfig{ID: g, Replica: replica(g, node).ID, Members: members, Machine: m, Relaxed: c.relaxed, Early: c.early, Routine: c.routine, Awaited: c.awaited, Campaign: node == c.first})
+	group, err := n.host.Open(GroupConfig{ID: g, Replica: replica(g, node).ID, Members: members, Machine: m, Account: c.account, Relaxed: c.relaxed, Early: c.early, Routine: c.routine, Awaited: c.awaited, Campaign: node == c.first})
 	c.must(err)
 	return group
 }

@@ -83,6 +83,7 @@ type identity struct {
 	h       *Host
 	id      base.GroupID
 	name    string // in log lines
+	account string
 	replica base.ReplicaID
 	logs    *raftlog.Log
 	log     *raftlog.Group

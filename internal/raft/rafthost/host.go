@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/base/fair"
 	"weir/internal/host/limits"
 	"weir/internal/raft/raftlog"
 )
@@ -96,10 +97,10 @@ type Host struct {
 	o Options
 
 	ready   *base.Queue[*Group] // groups with input, for the Raft workers
-	applies *base.Queue[*Group] // groups with something to apply, for the apply workers
+	applies *fair.Queue[*Group] // groups with something to apply, for the apply workers
 	// unstored replaces applies for groups whose state machines write no files. It has its own
 	// workers.
-	unstored *base.Queue[*Group]
+	unstored *fair.Queue[*Group]
 	stalled  atomic.Bool // see SetStalled
 	busy     atomic.Bool // so many groups are awake that each gets only some of the ticks
 	peers    outboxes
@@ -138,8 +139,8 @@ func New(o Options) (*Host, error) {
 	h := &Host{
 		o:        o,
 		ready:    base.NewQueue[*Group](),
-		applies:  base.NewQueue[*Group](),
-		unstored: base.NewQueue[*Group](),
+		applies:  newApplyQueue(o.ApplyWorkers),
+		unstored: newApplyQueue(o.ApplyWorkers),
 		groups:   map[base.GroupID]*Group{},
 		opening:  map[base.GroupID]bool{},
 		down:     map[base.NodeID]bool{},
@@ -159,9 +160,9 @@ func (h *Host) Start() {
 	for range h.o.Workers {
 		h.wg.Go(h.runWorker)
 	}
-	for range h.o.ApplyWorkers {
-		h.wg.Go(func() { applyWorker(h.applies) })
-		h.wg.Go(func() { applyWorker(h.unstored) })
+	for range h.o.ApplyWorkers + spareApplyWorkers {
+		h.wg.Go(func() { h.applies.Work((*Group).runApply) })
+		h.wg.Go(func() { h.unstored.Work((*Group).runApply) })
 	}
 	h.wg.Go(h.tickLoop)
 }

@@ -25,6 +25,8 @@ type GroupConfig struct {
 	ID      base.GroupID
 	Name    string // for log lines; default: the ID
 	Replica base.ReplicaID
+	// Account names the groups that together occupy at most Options.ApplyWorkers.
+	Account string
 	// Members are the initial voters of a new group, including this replica. They must be the same
 	// on all replicas, and are ignored if the log knows the group. If Members is empty, the replica
 	// waits until the group's leader adds it, and never campaigns before. A memory replica loses
@@ -112,7 +114,7 @@ func (h *Host) Open(c GroupConfig) (*Group, error) {
 		return nil, fmt.Errorf("open %v: group, replica, machine and log are required", c.ID)
 	}
 	g := &Group{
-		identity: identity{h: h, id: c.ID, name: cmp.Or(c.Name, c.ID.String()), replica: c.Replica, logs: logs, log: logs.Group(c.ID, c.Replica)},
+		identity: identity{h: h, id: c.ID, name: cmp.Or(c.Name, c.ID.String()), account: c.Account, replica: c.Replica, logs: logs, log: logs.Group(c.ID, c.Replica)},
 		machine:  c.Machine, relaxed: c.Relaxed, early: c.Early, routine: c.Routine, awaited: c.Awaited,
 	}
 	g.cond.L = &g.mu
