@@ -21,6 +21,31 @@ const (
 // messages may be far apart in the files.
 const headsMax = 64 << 10
 
+// quickCost is the cost at which a quick reader gives a search up: about a thousand subjects.
+const quickCost = 4096
+
+// Quick returns a reader for goroutines that other accounts wait for. Its NumPending, ReadRun, Next
+// and Lasts return selection.ErrTooCostly if they would have to make a long search, or to wait for
+// the search of another reader.
+func (r Reader) Quick() Reader { return Reader{s: r.s, quick: true} }
+
+// costLimit returns how much a search of this reader may cost.
+func (r Reader) costLimit() uint64 {
+	if r.quick {
+		return quickCost
+	}
+	return math.MaxUint64
+}
+
+// await waits for the search of another reader, unless this reader is quick.
+func (r Reader) await(searched <-chan struct{}) error {
+	if r.quick {
+		return selection.ErrTooCostly
+	}
+	<-searched
+	return nil
+}
+
 // Searched sums up the costs of all searches for the messages of a filter. A reader that repeats
 // its question, or follows the stream, should add nothing to it.
 func (r Reader) Searched() uint64 { return r.s.searchCost.Load() }
@@ -53,8 +78,14 @@ func (r Reader) matches(from uint64, f subject.Filter, dst []uint64) (seqs []uin
 		}
 		if searched := r.s.selections.Searching(f, from); searched != nil {
 			r.s.mu.RUnlock()
-			<-searched
+			if err := r.await(searched); err != nil {
+				return nil, 0, err
+			}
 			continue
+		}
+		if spent > r.costLimit() {
+			r.s.mu.RUnlock()
+			return nil, 0, selection.ErrTooCostly
 		}
 		gap, ok := r.s.selections.Gap(f, from)
 		if !ok || spent > gap.Cost || !v.headsAreCheaper(gap, from) {
@@ -119,7 +150,7 @@ func (r Reader) search(v view, from uint64, f subject.Filter, dst []uint64) (seq
 	var list *selection.List
 	if isFewLiterals(f) {
 		defer r.s.mu.RUnlock()
-		if found, err = v.searchIndex(from, f, math.MaxUint64, false); found.Total <= fewMatches || err != nil {
+		if found, err = v.searchIndex(from, f, r.costLimit(), false); found.Total <= fewMatches || err != nil {
 			return found.First(dst), found.Total, err
 		}
 		list = r.s.selections.Begin(f, from)
@@ -159,9 +190,9 @@ func (r Reader) searchUnlocked(v view, from uint64, f subject.Filter) (found sel
 		}
 		throughAll := f.NumWildcards() > r.s.committed.state.NumSubjects/wildcardCost
 		scan, done := v.forScan(f)
-		found, err = scan.searchIndex(from, f, limit, throughAll)
+		found, err = scan.searchIndex(from, f, min(limit, r.costLimit()), throughAll)
 		closed := done()
-		if !errors.Is(err, selection.ErrTooCostly) {
+		if !errors.Is(err, selection.ErrTooCostly) || limit > r.costLimit() {
 			return found, errors.Join(err, closed)
 		}
 		found, err = selection.Found{Cost: found.Cost}, nil
@@ -239,7 +270,11 @@ func (s *Store) reportChanges() {
 			changes.Stored(m.entry.subject, m.seq)
 		}
 		for _, e := range s.shrunk {
-			changes.Removed(e.subject, e.gone)
+			first := max(e.from, s.cur.state.FirstSeq)
+			if s.live(e) == 0 {
+				first = math.MaxUint64
+			}
+			changes.Removed(e.subject, e.gone, first)
 		}
 	})
 	clear(s.appended)

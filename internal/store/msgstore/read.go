@@ -12,10 +12,13 @@ var errRecordCut = base.Corruptf("record is cut")
 
 // Reader is the read side of a store. It sees the state as of the last Commit, and is safe for
 // concurrent use. A read may still find a message that is deleted during the call.
-type Reader struct{ s *Store }
+type Reader struct {
+	s     *Store
+	quick bool // see Quick
+}
 
 // Reader returns the read side.
-func (s *Store) Reader() Reader { return Reader{s} }
+func (s *Store) Reader() Reader { return Reader{s: s} }
 
 // view locks the store for reading; the caller unlocks s.mu.
 func (r Reader) view() (view, error) {

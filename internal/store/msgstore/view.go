@@ -55,7 +55,7 @@ func (v view) forScan(f subject.Filter) (scan view, done func() error) {
 		return nil
 	}
 	// Cheap enough to be done with the lock.
-	if !f.HasWildcards() && len(f.Subjects()) <= fewLiterals {
+	if !f.All() && !f.HasWildcards() && len(f.Subjects()) <= fewLiterals {
 		return v, unlock
 	}
 	defer unlock()

@@ -2,6 +2,7 @@ package msgstore
 
 import (
 	"errors"
+	"runtime"
 	"slices"
 	"strings"
 
@@ -15,6 +16,11 @@ import (
 // seeks to the next possible match. A step costs only a small part of a seek.
 const leapAfter = 8
 
+// yieldAfter is after how many subjects a walk lets other goroutines run. Go would let it keep its
+// processor for 10 ms or more, and a message passes several goroutines that would each wait so
+// long.
+const yieldAfter = 1024
+
 // matching visits the subjects that match a pattern, alphabetically.
 func (v view) matching(pattern string, visit func(string, subjectTotal, []uint64) (bool, error)) (err error) {
 	if !subject.HasWildcard(pattern) {
@@ -22,6 +28,9 @@ func (v view) matching(pattern string, visit func(string, subjectTotal, []uint64
 		if err == nil {
 			_, err = visit(pattern, total, open)
 		}
+		return err
+	}
+	if err := v.search.Spend(wildcardCost * subjectCost); err != nil {
 		return err
 	}
 	w, err := v.walk(pattern, "")
@@ -55,6 +64,7 @@ type walk struct {
 	v       view
 	pattern string
 	misses  int      // consecutive subjects that did not match
+	steps   int      // calls of next
 	names   []string // the remaining subjects in memory, sorted
 	it      iterator // nil if Pebble need not be read
 	valid   bool     // the iterator is positioned on a subject
@@ -116,6 +126,10 @@ func (w *walk) close() error {
 func (w *walk) next() (bool, error) {
 	if err := w.v.search.Spend(subjectCost); err != nil {
 		return false, err
+	}
+	w.steps++
+	if w.steps%yieldAfter == 0 {
+		runtime.Gosched()
 	}
 	if w.used {
 		w.used, w.valid = false, w.it.Next()

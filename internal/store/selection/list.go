@@ -36,6 +36,7 @@ type List struct {
 	start, end uint64
 	seqs       []uint64
 	more       uint64
+	lasts      *lasts // nil unless the list has only the last message of each subject
 
 	length int    // the most sequences that seqs gets ahead of readAt
 	cost   uint64 // of the search that made the list
@@ -56,6 +57,23 @@ type List struct {
 type change struct {
 	seq     uint64
 	removed bool
+	oldest  bool // no earlier message of the removed one's subject is left
+}
+
+// listKey is equal for the lists that answer the same kind of question about the same filter.
+type listKey struct {
+	filter subject.FilterKey
+	lasts  bool
+}
+
+func (l *List) key() listKey { return listKey{l.filter.Key(), l.lasts != nil} }
+
+// patterns returns the subjects whose changes concern the list.
+func (l *List) patterns() []string {
+	if l.filter.All() {
+		return []string{">"}
+	}
+	return l.filter.Subjects()
 }
 
 // index returns the position in seqs of the first sequence that is at least seq.
@@ -86,6 +104,10 @@ func (l *List) fill(found Found) {
 	if len(l.seqs) > 0 {
 		l.end = l.seqs[len(l.seqs)-1]
 	}
+	if l.lasts != nil {
+		l.fillLasts()
+		return
+	}
 	// The changes are applied before the list is cut to its length. A search that lists every match
 	// may or may not have seen a removal, and only the whole list tells which.
 	for _, c := range l.missed {
@@ -105,7 +127,7 @@ func (l *List) fill(found Found) {
 
 // note takes a change of a message that the filter matches.
 func (l *List) note(c change) {
-	if c == l.latest || c.seq < l.start {
+	if c == l.latest || c.seq < l.start || l.lasts != nil && c.seq > l.lasts.upTo {
 		return
 	}
 	l.latest = c
@@ -117,9 +139,12 @@ func (l *List) note(c change) {
 }
 
 func (l *List) apply(c change) {
-	if c.removed {
+	switch {
+	case l.lasts != nil:
+		l.removeLast(c)
+	case c.removed:
 		l.remove(c.seq)
-	} else {
+	default:
 		l.add(c.seq)
 	}
 }

@@ -1,7 +1,6 @@
 package selection
 
 import (
-	"cmp"
 	"slices"
 	"sync"
 
@@ -9,8 +8,8 @@ import (
 )
 
 const (
-	// maxBytes bounds the memory of a set's lists. It is checked by Tidy, and after every
-	// checkEvery new lists.
+	// maxBytes bounds the memory of a set's lists. It is checked by Tidy, after every
+	// checkEvery new lists, and after each long list of last messages.
 	maxBytes   = 32 << 20
 	checkEvery = 256
 	// maxIdle is the number of calls of Tidy after which a list that was not read is dropped.
@@ -21,7 +20,7 @@ const (
 // the store must keep its commits out while it calls Begin, and from Gap until Extend.
 type Set struct {
 	mu        sync.Mutex
-	byFilter  map[subject.FilterKey][]*List
+	byFilter  map[listKey][]*List
 	bySubject subject.Index[*List] // nil while there is no list
 	begun     int                  // counts the lists
 	uses      uint64               // counts the reads
@@ -34,7 +33,7 @@ func (s *Set) Find(f subject.Filter, from uint64, dst []uint64) (seqs []uint64, 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	room := cap(dst) - len(dst)
-	for _, l := range s.byFilter[f.Key()] {
+	for _, l := range s.byFilter[listKey{filter: f.Key()}] {
 		if l.answers(from, room > 0) {
 			s.useLocked(l, from)
 			ahead := l.seqs[l.index(from):]
@@ -54,7 +53,7 @@ func (s *Set) useLocked(l *List, from uint64) {
 func (s *Set) Searching(f subject.Filter, from uint64) <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, l := range s.byFilter[f.Key()] {
+	for _, l := range s.byFilter[listKey{filter: f.Key()}] {
 		if !l.complete && l.start == from {
 			return l.searched
 		}
@@ -85,7 +84,7 @@ func (s *Set) Gap(f subject.Filter, from uint64) (g Gap, ok bool) {
 }
 
 func (s *Set) nearestLocked(f subject.Filter, from uint64) (nearest *List) {
-	for _, l := range s.byFilter[f.Key()] {
+	for _, l := range s.byFilter[listKey{filter: f.Key()}] {
 		if l.complete && l.more > 0 && l.start <= from && (nearest == nil || l.end > nearest.end) {
 			nearest = l
 		}
@@ -112,17 +111,21 @@ func (s *Set) Begin(f subject.Filter, from uint64) *List {
 	if old := s.nearestLocked(f, from); old != nil {
 		s.dropLocked(old)
 	}
+	return s.addLocked(&List{filter: f, start: from})
+}
+
+func (s *Set) addLocked(l *List) *List {
 	s.begun++
 	if s.begun%checkEvery == 0 {
 		s.shrinkLocked()
 	}
 	if s.bySubject == nil {
-		s.byFilter, s.bySubject = map[subject.FilterKey][]*List{}, subject.NewIndex[*List]()
+		s.byFilter, s.bySubject = map[listKey][]*List{}, subject.NewIndex[*List]()
 	}
-	l := &List{filter: f, start: from, searched: make(chan struct{})}
-	s.useLocked(l, from)
-	s.byFilter[f.Key()] = append(s.byFilter[f.Key()], l)
-	for _, pattern := range f.Subjects() {
+	l.searched = make(chan struct{})
+	s.useLocked(l, l.start)
+	s.byFilter[l.key()] = append(s.byFilter[l.key()], l)
+	for _, pattern := range l.patterns() {
 		s.bySubject.Insert(pattern, "", l)
 	}
 	return l
@@ -134,9 +137,13 @@ func (s *Set) Complete(l *List, found Found) {
 	defer s.mu.Unlock()
 	l.fill(found)
 	close(l.searched)
+	if len(l.seqs) > MaxLength {
+		s.useLocked(l, l.start)
+		s.shrinkLocked()
+	}
 }
 
-// End removes a list unless it is complete, because its search has failed.
+// End removes a list unless it is complete, because its search has failed or is not worth keeping.
 func (s *Set) End(l *List) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -151,10 +158,10 @@ func (s *Set) dropLocked(l *List) {
 		return
 	}
 	l.dropped = true
-	for _, pattern := range l.filter.Subjects() {
+	for _, pattern := range l.patterns() {
 		s.bySubject.Remove(pattern, "", l)
 	}
-	key := l.filter.Key()
+	key := l.key()
 	s.byFilter[key] = slices.DeleteFunc(s.byFilter[key], func(x *List) bool { return x == l })
 	if len(s.byFilter[key]) == 0 {
 		delete(s.byFilter, key)
@@ -191,12 +198,13 @@ func (c Changes) Stored(literal string, seq uint64) {
 	}
 }
 
-// Removed reports messages of one subject that were removed.
-func (c Changes) Removed(literal string, seqs []uint64) {
+// Removed reports messages of one subject that were removed. The subject has no message left below
+// the sequence first.
+func (c Changes) Removed(literal string, seqs []uint64, first uint64) {
 	lists := c.index.Match(literal).Plain
 	for _, seq := range seqs {
 		for _, l := range lists {
-			l.note(change{seq: seq, removed: true})
+			l.note(change{seq: seq, removed: true, oldest: seq <= first})
 		}
 	}
 }
@@ -237,7 +245,7 @@ func (s *Set) shrinkLocked() {
 	if bytes <= maxBytes {
 		return
 	}
-	slices.SortFunc(all, func(x, y *List) int { return cmp.Compare(x.usedAt, y.usedAt) })
+	slices.SortFunc(all, byUse)
 	for ; bytes > maxBytes; all = all[1:] {
 		bytes -= all[0].bytes()
 		s.dropLocked(all[0])

@@ -37,7 +37,7 @@ func (s *store) commit(most int) {
 		for _, seq := range stored {
 			c.Stored("a.b", seq)
 		}
-		c.Removed("a.b", removed)
+		c.Removed("a.b", removed, 0)
 	})
 }
 
