@@ -30,7 +30,7 @@ func (s *Service) StreamReady(st *replica.Stream, origin meta.Origin, created bo
 	if created {
 		action = api.CreateAction
 	}
-	s.whenSettled(func() {
+	s.whenSettled(ownWork, func() {
 		s.node.AwaitInterestKnown(s.ctx, st)
 		if !st.Leads() {
 			return // the next leader answers
@@ -43,9 +43,9 @@ func (s *Service) StreamReady(st *replica.Stream, origin meta.Origin, created bo
 }
 
 // whenSettled runs f on a worker that may block. f waits for other nodes and then answers.
-func (s *Service) whenSettled(f func()) {
-	if !s.waiters.push(ownWork, f) {
-		s.later(f)
+func (s *Service) whenSettled(account string, f func()) {
+	if !s.waiters.Push(account, f) {
+		s.laterFor(account, f)
 	}
 }
 

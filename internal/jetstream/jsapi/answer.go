@@ -119,7 +119,7 @@ func (c *call) proposeTurn(st *replica.Stream, cmd groupstate.Command, settle fu
 	err := st.ProposeFunc(cmd, func(r groupstate.Reply, err error) {
 		if err != nil {
 			c.fail(c.notDone(err))
-			c.svc.later(over)
+			c.svc.laterFor(c.Account, over)
 			return
 		}
 		answer := func() {
@@ -132,10 +132,10 @@ func (c *call) proposeTurn(st *replica.Stream, cmd groupstate.Command, settle fu
 			over()
 		}
 		if settle == nil || r.Err != nil {
-			c.svc.later(answer)
+			c.svc.laterFor(c.Account, answer)
 			return
 		}
-		c.svc.whenSettled(func() {
+		c.svc.whenSettled(c.Account, func() {
 			settle()
 			answer()
 		})

@@ -22,7 +22,7 @@ func (c *call) answerCutOff() bool {
 		return false
 	}
 	c.scans = true // the call must not move to the scanners, which would route it again
-	return c.endpoint.queue(c.svc, c).push(c.Account, func() { c.fail(c.handle()) })
+	return c.endpoint.queue(c.svc, c).Push(c.Account, func() { c.fail(c.handle()) })
 }
 
 // minority returns the error for a call that cannot be answered because no majority of the servers

@@ -200,11 +200,12 @@ func (c *consumerCreation) begin() *apierr.Error {
 	st.RetireForUpdate(cmd)
 	answer := func(r groupstate.Reply) *apierr.Error {
 		c.reportRemoval(&removed)
-		info := c.svc.describeConsumer(st, r.Consumer.Name)
-		if info == nil { // the consumer was created, but is already deleted
-			info = c.svc.asMade(st, r.Consumer)
-		}
-		return c.answer(api.ConsumerCreateResponse{Response: c.response(), ConsumerInfo: info})
+		return c.describeConsumer(st, r.Consumer.Name, func(info *api.ConsumerInfo) *apierr.Error {
+			if info == nil { // the consumer was created, but is already deleted
+				info = c.svc.asMade(st, r.Consumer)
+			}
+			return c.answer(api.ConsumerCreateResponse{Response: c.response(), ConsumerInfo: info})
+		})
 	}
 	return c.proposeChange(st, req.Config.Name, cmd, func(r groupstate.Reply) *apierr.Error {
 		if keepsThreshold(st, &req.Config) {

@@ -16,10 +16,11 @@ func (c *call) consumerInfo() *apierr.Error {
 	if !st.AwaitCurrent(c.consumer()) {
 		return apierr.JSClusterNotAvailErr
 	}
-	info := c.svc.describeConsumer(st, c.consumer())
-	if info == nil {
-		return apierr.JSConsumerNotFoundErr
-	}
-	addStatus(info)
-	return c.answer(api.ConsumerCreateResponse{Response: c.response(), ConsumerInfo: info})
+	return c.describeConsumer(st, c.consumer(), func(info *api.ConsumerInfo) *apierr.Error {
+		if info == nil {
+			return apierr.JSConsumerNotFoundErr
+		}
+		addStatus(info)
+		return c.answer(api.ConsumerCreateResponse{Response: c.response(), ConsumerInfo: info})
+	})
 }

@@ -33,11 +33,9 @@ func (c *call) consumerList() *apierr.Error {
 	if !current {
 		return apierr.JSClusterNotAvailErr
 	}
-	for _, name := range names[from:to] {
-		if info := c.svc.ConsumerInfo(st, name); info != nil {
-			clients.Complete(info)
-			doc.Consumers = append(doc.Consumers, info)
-		}
+	take := func(info *api.ConsumerInfo) {
+		clients.Complete(info)
+		doc.Consumers = append(doc.Consumers, info)
 	}
-	return c.answer(doc)
+	return c.describeConsumers(st, names[from:to], take, func() *apierr.Error { return c.answer(doc) })
 }

@@ -25,7 +25,7 @@ func (c *call) consumerPending() *apierr.Error {
 	switch {
 	case err != nil:
 		return c.readFailed(st, err)
-	case doc == nil && st.ConsumerInfo(c.consumer()) == nil:
+	case doc == nil && !st.HasConsumer(c.consumer()):
 		return apierr.JSConsumerNotFoundErr
 	case doc == nil:
 		return apierr.JSClusterNotAvailErr

@@ -30,15 +30,16 @@ func (c *call) consumerReset() *apierr.Error {
 		cmd.Lasts = x != nil && x.Config.DeliverPolicy == api.DeliverLastPerSubject
 	})
 	return c.proposeChange(st, c.consumer(), cmd, func(r groupstate.Reply) *apierr.Error {
-		info := c.svc.describeConsumer(st, c.consumer())
-		if info == nil {
-			return apierr.JSConsumerNotFoundErr
-		}
-		if _, asked := wire.GetHeader(c.Header, api.StreamIdentityHeader); asked {
-			if _, err := c.identify(st, subject.NewFilter(info.Config.Filters()...)); err != nil {
-				return err
+		return c.describeConsumer(st, c.consumer(), func(info *api.ConsumerInfo) *apierr.Error {
+			if info == nil {
+				return apierr.JSConsumerNotFoundErr
 			}
-		}
-		return c.answer(api.ConsumerResetResponse{Response: c.response(), ConsumerInfo: info, ResetSeq: r.Start})
+			if _, asked := wire.GetHeader(c.Header, api.StreamIdentityHeader); asked {
+				if _, err := c.identify(st, subject.NewFilter(info.Config.Filters()...)); err != nil {
+					return err
+				}
+			}
+			return c.answer(api.ConsumerResetResponse{Response: c.response(), ConsumerInfo: info, ResetSeq: r.Start})
+		})
 	}, func() {})
 }

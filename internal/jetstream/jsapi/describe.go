@@ -7,6 +7,7 @@ import (
 	"weir/internal/base"
 	"weir/internal/jetstream/replica"
 	"weir/internal/protocol/api"
+	"weir/internal/protocol/apierr"
 	"weir/internal/state/meta"
 )
 
@@ -52,20 +53,45 @@ func (s *Service) CompleteCluster(c *api.ClusterInfo) {
 	}
 }
 
-// describeConsumer returns a consumer's info as it appears in an answer about that one consumer, or
-// nil if the consumer does not exist.
-func (s *Service) describeConsumer(st *replica.Stream, name string) *api.ConsumerInfo {
-	info := s.ConsumerInfo(st, name)
-	if info != nil {
+// describeConsumer calls answer with a consumer's info as it appears in an answer about that one
+// consumer, or with nil if the consumer does not exist. See describeConsumers.
+func (c *call) describeConsumer(st *replica.Stream, name string, answer func(*api.ConsumerInfo) *apierr.Error) *apierr.Error {
+	var found *api.ConsumerInfo
+	take := func(info *api.ConsumerInfo) {
 		info.Config.Metadata = withVersion(info.Config.Metadata)
+		found = info
 	}
-	return info
+	return c.describeConsumers(st, []string{name}, take, func() *apierr.Error { return answer(found) })
+}
+
+// describeConsumers calls take with the info of each named consumer that exists, and then answer.
+// Each count that needs a long search is a scan of its own, so both may be called later.
+func (c *call) describeConsumers(st *replica.Stream, names []string, take func(*api.ConsumerInfo), answer func() *apierr.Error) *apierr.Error {
+	for i, name := range names {
+		info, ok := st.QuickConsumerInfo(name)
+		if !ok {
+			return c.scan(st, func() *apierr.Error {
+				if info := c.svc.ConsumerInfo(st, name); info != nil {
+					take(info)
+				}
+				return c.describeConsumers(st, names[i+1:], take, answer)
+			})
+		}
+		if info != nil {
+			take(c.svc.completeConsumer(st, info))
+		}
+	}
+	return answer()
 }
 
 // ConsumerInfo returns a consumer's info as it appears in lists, or nil if the consumer does not
 // exist.
 func (s *Service) ConsumerInfo(st *replica.Stream, name string) *api.ConsumerInfo {
-	info := st.ConsumerInfo(name)
+	return s.completeConsumer(st, st.ConsumerInfo(name))
+}
+
+// completeConsumer adds the cluster fields to info, which may be nil.
+func (s *Service) completeConsumer(st *replica.Stream, info *api.ConsumerInfo) *api.ConsumerInfo {
 	if info == nil || info.Cluster == nil {
 		return info
 	}

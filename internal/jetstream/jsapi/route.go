@@ -26,7 +26,7 @@ func (c *call) contain(f func() *apierr.Error) (ok bool) {
 }
 
 // later runs f, which answers the call, on one of the reader goroutines.
-func (c *call) later(f func() *apierr.Error) { c.svc.later(func() { c.contain(f) }) }
+func (c *call) later(f func() *apierr.Error) { c.svc.laterFor(c.Account, func() { c.contain(f) }) }
 
 func (c *call) routeNow() *apierr.Error {
 	if err := c.authorise(); err != nil {

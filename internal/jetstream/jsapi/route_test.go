@@ -249,10 +249,10 @@ func TestQueueLimits(t *testing.T) {
 		}
 		write := 0
 		for _, q := range s.writers {
-			write += q.waiting
+			write += q.Len()
 		}
-		if s.readers.waiting != tt.reads || write != tt.write {
-			t.Errorf("%+v: %d reads and %d writes wait", tt, s.readers.waiting, write)
+		if s.readers.Len() != tt.reads || write != tt.write {
+			t.Errorf("%+v: %d reads and %d writes wait", tt, s.readers.Len(), write)
 		}
 	}
 }
@@ -280,7 +280,7 @@ func TestLargeRequestsFillNoMemory(t *testing.T) {
 			s.Take(&jsroute.Request{Account: "A", Subject: "$JS.API.STREAM.CREATE.S", Reply: "inbox", Body: body})
 		}
 		for _, q := range s.writers {
-			waiting += q.waiting
+			waiting += q.Len()
 		}
 		return waiting
 	}

@@ -13,6 +13,7 @@ import (
 
 	"weir/internal/auth/account"
 	"weir/internal/base"
+	"weir/internal/base/fair"
 	"weir/internal/base/panics"
 	"weir/internal/config"
 	"weir/internal/jetstream"
@@ -93,13 +94,20 @@ var (
 	_ jsroute.API      = (*Service)(nil)
 )
 
+type fairQueue = fair.Queue[func()]
+
 // These are the numbers of workers and the sizes of their queues.
 const (
 	numWriters  = 4
-	numReaders  = 4
+	numReaders  = 6
 	numScanners = 4
 	numWaiters  = 20
-	// One account may occupy only this share of the workers whose work is slow.
+	// accountsPerWriter is the number of workers of each writers' queue. An account occupies only
+	// one of them, which keeps its requests in order.
+	accountsPerWriter = 3
+	// One account may occupy only this share of the other workers. Even a reader may have to wait,
+	// while its stream applies an entry.
+	readersOfAccount  = numReaders - 2
 	scannersOfAccount = numScanners - 1
 	waitersOfAccount  = numWaiters - 4
 
@@ -140,13 +148,15 @@ func newService(requests *jsroute.Dispatcher, cfg Config) *Service {
 	infoBacklog := cmp.Or(cfg.JetStream.InfoQueueLimit, requestBacklog)
 	s := &Service{
 		cfg: cfg, requests: requests,
-		readers: newFairQueue(infoBacklog, numReaders), scanners: newFairQueue(infoBacklog, scannersOfAccount), waiters: newFairQueue(waitBacklog, waitersOfAccount),
+		readers:  fair.NewQueue[func()](infoBacklog, readersOfAccount),
+		scanners: fair.NewQueue[func()](infoBacklog, scannersOfAccount),
+		waiters:  fair.NewQueue[func()](waitBacklog, waitersOfAccount),
 	}
 	s.allowed.Store(&s.cfg.JetStream.Limits)
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	perWriter := (requestBacklog + numWriters - 1) / numWriters
 	for range numWriters {
-		s.writers = append(s.writers, newFairQueue(perWriter, 1))
+		s.writers = append(s.writers, fair.NewQueue[func()](perWriter, 1))
 	}
 	s.creates.limit = perWriter
 	return s
@@ -155,12 +165,12 @@ func newService(requests *jsroute.Dispatcher, cfg Config) *Service {
 func (s *Service) start() {
 	pools := map[*fairQueue]int{s.readers: numReaders, s.scanners: numScanners, s.waiters: numWaiters}
 	for _, q := range s.writers {
-		pools[q] = 1
+		pools[q] = accountsPerWriter
 	}
 	for q, workers := range pools {
-		context.AfterFunc(s.ctx, q.close)
+		context.AfterFunc(s.ctx, q.Close)
 		for range workers {
-			s.wg.Go(func() { q.work(s.contain) })
+			s.wg.Go(func() { q.Work(s.contain) })
 		}
 	}
 }
@@ -198,7 +208,7 @@ func (s *Service) Take(r *jsroute.Request) {
 		s.requests.Hold(r)
 		return
 	}
-	if !c.enqueue(c.endpoint.queue(s, c)) {
+	if !c.enqueue(c.endpoint.queue(s, c), c.routeNow) {
 		s.Dropped()
 	}
 }
@@ -211,8 +221,11 @@ const ownWork = ""
 
 // later runs f on a reader goroutine, for work that should not run on a Raft group's goroutine. If
 // the readers' queue is full, f runs on the caller's goroutine.
-func (s *Service) later(f func()) {
-	if !s.readers.push(ownWork, f) {
+func (s *Service) later(f func()) { s.laterFor(ownWork, f) }
+
+// laterFor is later for work that counts against the share of an account.
+func (s *Service) laterFor(account string, f func()) {
+	if !s.readers.Push(account, f) {
 		s.contain(f)
 	}
 }

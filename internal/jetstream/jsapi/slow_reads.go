@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/internal/jetstream/replica"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
 	"weir/internal/protocol/subject"
@@ -24,8 +25,8 @@ const (
 	fewMessages = 16
 )
 
-// enqueue has a worker of q route the call. It returns false if there is no room.
-func (c *call) enqueue(q *fairQueue) bool {
+// enqueue has a worker of q continue the call with next. It returns false if there is no room.
+func (c *call) enqueue(q *fairQueue, next func() *apierr.Error) bool {
 	s, size := c.svc, int64(len(c.Header)+len(c.Body))
 	fits := s.queued.Add(size) <= max(maxQueued, size) || size <= smallRequest
 	since := s.cfg.Clock.Elapsed()
@@ -36,10 +37,10 @@ func (c *call) enqueue(q *fairQueue) bool {
 		case waited >= maxScanWait && c.scans:
 			c.refuseScan()
 		default:
-			c.route()
+			c.contain(next)
 		}
 	}
-	if !fits || !q.push(c.Account, work) {
+	if !fits || !q.Push(c.Account, work) {
 		s.queued.Add(-size)
 		return false
 	}
@@ -53,12 +54,28 @@ func (c *call) movesToScanners() bool {
 	if c.scans {
 		return false
 	}
+	c.enqueueScan(c.routeNow)
+	return true
+}
+
+// scan continues the call with next on a scanner. It is for a handler that has changed something or
+// waited for other nodes, and so must not run again. next reads from st.
+func (c *call) scan(st *replica.Stream, next func() *apierr.Error) *apierr.Error {
+	c.enqueueScan(func() *apierr.Error {
+		if c.node.Stream(c.Account, st.Name()) != st { // a closed store would seem to be empty
+			return apierr.JSClusterNotAvailErr
+		}
+		return next()
+	})
+	return nil
+}
+
+func (c *call) enqueueScan(next func() *apierr.Error) {
 	c.scans = true
-	if !c.enqueue(c.svc.scanners) {
+	if !c.enqueue(c.svc.scanners, next) {
 		c.svc.Dropped()
 		c.refuseScan()
 	}
-	return true
 }
 
 func (c *call) refuseScan() {

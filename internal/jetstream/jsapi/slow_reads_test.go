@@ -19,7 +19,7 @@ func TestScansWaitApart(t *testing.T) {
 		b.leadsMeta(jetstream.Place{Here: true})
 		finish := make(chan struct{})
 		for range scannersOfAccount {
-			b.scanners.push("A", func() { <-finish })
+			b.scanners.Push("A", func() { <-finish })
 		}
 		for range 100 {
 			b.requests.Handle(&jsroute.Request{Account: "A", Subject: "$JS.API.STREAM.NAMES", Reply: "gone", Origin: 1})
@@ -27,8 +27,8 @@ func TestScansWaitApart(t *testing.T) {
 		b.request("A", "$JS.API.STREAM.NAMES")
 		b.request("N", "$JS.API.STREAM.INFO.S")
 		b.expect(t, "another account", int(apierr.JSNotEnabledForAccountErr.ErrCode))
-		if b.scanners.waiting != 101 || len(b.readers.accounts) > 0 {
-			t.Errorf("%d scans wait, %d accounts occupy readers", b.scanners.waiting, len(b.readers.accounts))
+		if b.scanners.Len() != 101 || !b.readers.IsIdle() {
+			t.Errorf("%d scans wait, the readers are idle: %v", b.scanners.Len(), b.readers.IsIdle())
 		}
 		time.Sleep(maxScanWait)
 		close(finish)

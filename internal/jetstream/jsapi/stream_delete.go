@@ -19,7 +19,7 @@ func (c *call) streamDelete() *apierr.Error {
 	if !ok {
 		return result.Err
 	}
-	c.svc.whenSettled(func() {
+	c.svc.whenSettled(ownWork, func() {
 		if result.Assignment != nil {
 			c.node.AwaitDeletionKnown(c.svc.ctx, result.Assignment)
 		}

@@ -22,8 +22,15 @@ func (c *call) streamMsgGet() *apierr.Error {
 	if st == nil {
 		return wrong
 	}
+	if isScan(&req) {
+		return c.scan(st, func() *apierr.Error { return c.answerWithMessage(st, &req) })
+	}
+	return c.answerWithMessage(st, &req)
+}
+
+func (c *call) answerWithMessage(st *replica.Stream, req *api.StreamMsgGetRequest) *apierr.Error {
 	var m msg.Message
-	ok, err := loadMessage(st, &req, &m)
+	ok, err := loadMessage(st, req, &m)
 	switch {
 	case err != nil:
 		return c.readFailed(st, err)

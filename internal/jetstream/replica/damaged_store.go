@@ -2,7 +2,6 @@ package replica
 
 import (
 	"io"
-	"slices"
 
 	"weir/internal/base"
 	"weir/internal/jetstream/members"
@@ -44,20 +43,9 @@ func (r readStore) ReadListed(seqs []uint64, dst []msg.Message, buf []byte) ([]m
 }
 
 func (r readStore) Lasts(from, upTo uint64, f subject.Filter, limit int) (seqs []uint64, n uint64, err error) {
-	err = r.AllLast(f, upTo, func(_ string, seq uint64) bool {
-		if seq < from {
-			return true
-		}
-		n++
-		if seqs = append(seqs, seq); len(seqs) == 2*limit {
-			slices.Sort(seqs)
-			seqs = seqs[:limit]
-		}
-		return true
-	})
+	seqs, n, err = r.Reader.Lasts(from, upTo, f, limit)
 	r.s.ReportCorruption(err)
-	slices.Sort(seqs)
-	return seqs[:min(len(seqs), limit)], n, err
+	return seqs, n, err
 }
 
 // readSnapshot is a snapshot that is being sent to another replica. A leader that finds damage in

@@ -13,6 +13,7 @@ import (
 	"weir/internal/state/groupstate"
 	"weir/internal/state/meta"
 	"weir/internal/state/msg"
+	"weir/internal/store/msgstore"
 )
 
 // Info describes the stream as of now.
@@ -113,8 +114,18 @@ func (s *Stream) peerInfo(name string, r base.Replica, st *rafthost.Status, vote
 }
 
 // ConsumerInfo describes a consumer, or returns nil if it does not exist. NumWaiting and PushBound
-// are filled in only on the node that runs the consumer.
+// are filled in only on the node that runs the consumer. It may search the stream for seconds.
 func (s *Stream) ConsumerInfo(name string) *api.ConsumerInfo {
+	info, _ := s.consumerInfo(name, s.store.Reader())
+	return info
+}
+
+// QuickConsumerInfo is like ConsumerInfo, but returns false instead of making a long search.
+func (s *Stream) QuickConsumerInfo(name string) (*api.ConsumerInfo, bool) {
+	return s.consumerInfo(name, s.store.Reader().Quick())
+}
+
+func (s *Stream) consumerInfo(name string, store msgstore.Reader) (*api.ConsumerInfo, bool) {
 	info := &api.ConsumerInfo{Stream: s.name, Name: name}
 	now := s.env.Clock.Now().UTC()
 	info.Timestamp = now
@@ -128,21 +139,21 @@ func (s *Stream) ConsumerInfo(name string) *api.ConsumerInfo {
 		}
 	})
 	if id == 0 {
-		return nil
+		return nil, true
 	}
 	var run runner.Status
 	if r := s.runners.get(id); r != nil {
 		run = r.Status()
 	}
 	info.NumWaiting, info.PushBound = run.Waiting, run.PushBound
-	counter := newPendingCounter(s.store.Reader())
+	counter := newPendingCounter(store)
 	info.NumPending, info.Order, info.Jobs = counter.Pending(&place), counter.Order(&place), counter.Jobs(&place, &run)
 	info.NumAckPending += info.Jobs.NumDueRetries()
 	if s.LacksLeader() {
 		runsOn = 0 // the consumer may run elsewhere by now
 	}
 	info.Cluster = s.clusterInfo(runsOn, info.Created)
-	return info
+	return info, !counter.gaveUp
 }
 
 // priorityGroups describes the priority group of a consumer. If there are several it describes only

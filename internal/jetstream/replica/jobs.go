@@ -66,6 +66,7 @@ func (c *pendingCounter) tenantOf(p *consumerPlace, w consumer.WaitingKey) strin
 	buf := make([]byte, 4<<10)
 	for from, n := w.First, 0; n < nameSearch; from, n = m.Seq+1, n+1 {
 		if ok, err := c.store.Next(from, p.filter, &m, buf); err != nil || !ok || m.Seq >= p.next {
+			c.note(err)
 			break
 		}
 		if p.options.KeyOf(m.Subject, m.Header).Tenant() == w.Key.Tenant() {

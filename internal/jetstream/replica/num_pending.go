@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"errors"
 	"strings"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"weir/internal/state/consumer"
 	"weir/internal/state/msg"
 	"weir/internal/store/msgstore"
+	"weir/internal/store/selection"
 )
 
 // consumerPlace is a consumer's position in its stream, with the settings needed to count from
@@ -42,6 +44,8 @@ type pendingCounter struct {
 	store msgstore.Reader
 	last  uint64 // the stream's last sequence
 	known map[countKey]uint64
+	// gaveUp means that the store is a quick reader, and that a result needed a long search.
+	gaveUp bool
 }
 
 type countKey struct {
@@ -69,7 +73,7 @@ func (c *pendingCounter) ahead(p *consumerPlace) uint64 {
 	if !ok {
 		var err error
 		if n, err = c.from(p.next, p.bound, p.filter); err != nil {
-			return 0 // the replica has failed, and its health check reports that
+			return 0 // see gaveUp; or the replica has failed, and its health check reports that
 		}
 		base.Put(&c.known, key, n)
 	}
@@ -78,22 +82,22 @@ func (c *pendingCounter) ahead(p *consumerPlace) uint64 {
 
 // from counts the messages from the sequence next on. Up to the sequence bound, it counts only the
 // last message of each subject.
-func (c *pendingCounter) from(next, bound uint64, filter subject.Filter) (uint64, error) {
-	all, err := c.store.NumPending(next, filter)
-	if err != nil || next > bound || c.store.State().HasOnePerSubject() {
-		return all, err
+func (c *pendingCounter) from(next, bound uint64, filter subject.Filter) (n uint64, err error) {
+	var lasts uint64
+	if next <= bound && !c.store.State().HasOnePerSubject() {
+		_, lasts, err = c.store.Lasts(next, bound, filter, 0)
+		next = bound + 1
 	}
-	n, err := c.store.NumPending(bound+1, filter)
-	if err != nil || n == all { // no message up to the bound is left
-		return n, err
+	if err == nil {
+		n, err = c.store.NumPending(next, filter)
 	}
-	err = c.store.AllLast(filter, bound, func(_ string, seq uint64) bool {
-		if seq >= next {
-			n++
-		}
-		return true
-	})
-	return n, err
+	c.note(err)
+	return lasts + n, err
+}
+
+// note takes the error of a search.
+func (c *pendingCounter) note(err error) {
+	c.gaveUp = c.gaveUp || errors.Is(err, selection.ErrTooCostly)
 }
 
 // passedOver counts the messages that wait for their keys' turns. The consumer's
