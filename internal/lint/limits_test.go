@@ -34,7 +34,7 @@ var limitConstants = map[string]string{
 	"monitoring documents of one kind at a time":   "monitor.maxDocuments",
 	"wait of a monitoring request":                 "monitor.maxDocumentWait",
 	"of the limits for open batches, one part in":  "ingest.reserveDivisor",
-	"requests in each API queue":                   "jsapi.accountReserve",
+	"requests in each API queue":                   "fair.accountReserve",
 
 	"message with its headers":       "config.MaxPayload",
 	"largest `max_payload`":          "config.maxPayload",

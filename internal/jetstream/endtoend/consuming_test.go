@@ -50,6 +50,8 @@ func TestWildcardsAreSearchedOnce(t *testing.T) {
 			}
 			return searched
 		}
+		useAll()
+		publish(1) // until now, consumers that have skipped to the end needed no search for their count
 		first := useAll()
 		publish(500)
 		if again := useAll(); first == 0 || again != first {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/host/limits"
 	"weir/internal/jetstream/ingest"
 	"weir/internal/jetstream/runner"
 	"weir/internal/raft/rafthost"
@@ -55,14 +56,19 @@ func (set *Set) SetLimits(room meta.Room, batches ingest.BatchLimits, backlog in
 // flushWorkers is the number of goroutines that run flushLoop.
 const flushWorkers = 2
 
-// runnerWorkers is the number of goroutines that run consumers.
-const runnerWorkers = 2
+// runnerWorkers returns how many goroutines run consumers. The searches of one account leave half
+// of the processors to other work.
+func runnerWorkers() (executors, searchers runner.Pool) {
+	half := max(limits.Processors()/2, 1)
+	return runner.Pool{Size: 3, OfAccount: 2}, runner.Pool{Size: half + 2, OfAccount: half}
+}
 
 // Start starts the goroutines that the replicas share.
 func (set *Set) Start() {
 	env := set.env
 	env.pauses.Beat(env.Clock.Now())
-	env.sched = runner.NewScheduler(env.Clock, runnerWorkers)
+	executors, searchers := runnerWorkers()
+	env.sched = runner.NewScheduler(env.Clock, executors, searchers)
 	env.Router.SetInterestWatcher(func(_, subj string) { env.sched.InterestChanged(subj) })
 	for range flushWorkers {
 		env.Spawn(set.flushLoop)

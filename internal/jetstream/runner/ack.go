@@ -101,6 +101,10 @@ func (r *Runner) handleAck(a *Ack, now time.Time) {
 	r.noteAnswer(a)
 	if a.Stream > r.state.Delivered.Stream {
 		r.takeAckOfPredecessor(a)
+		if r.awaitsSearch {
+			r.postpone(*a)
+			return
+		}
 	}
 	if len(r.holds) > 0 && r.waitsForOutcome(a) {
 		return

@@ -25,9 +25,9 @@ type State struct {
 	// a delivery by this consumer.
 	GivenBefore uint64
 	Pin         Pin
-	// Options are the consumer's weir.* options, or nil. If it has keys, Position is the
-	// sequence up to which messages were delivered or passed over, and Waiting lists the keys that
-	// have messages that were passed over.
+	// Options are the consumer's weir.* options, or nil. Position is the sequence up to which
+	// messages were delivered, skipped or passed over, and Waiting lists the keys that have
+	// messages that were passed over.
 	Options  *consumer.Options
 	Position uint64
 	Waiting  []consumer.WaitingKey

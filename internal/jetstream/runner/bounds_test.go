@@ -12,7 +12,7 @@ import (
 // A client can send faster than a runner can process. Events of any kind that do not fit into the
 // inbox are dropped.
 func TestInboxIsBounded(t *testing.T) {
-	sched := NewScheduler(base.SystemClock, 0) // no worker empties the inbox
+	sched := NewScheduler(base.SystemClock, Pool{}, Pool{}) // no worker empties the inbox
 	defer sched.Stop()
 	cfg := explicit()
 	for name, send := range map[string]func(r *Runner){

@@ -136,6 +136,9 @@ func (r *Runner) deliverOne(w *request, now time.Time) outcome {
 		m.Header, m.Data = wire.SetHeader(m.Header, "Nats-Msg-Size", strconv.Itoa(len(m.Data))), nil
 	}
 	reply := r.ackReply(m, uint64(r.usedDeliveries(was))+1, r.state.Delivered.Consumer+1, again)
+	if r.awaitsSearch {
+		return waits // for the count in the ack subject
+	}
 	size := len(m.Subject) + len(reply) + len(m.Header) + len(m.Data)
 	if w != nil && w.limited && size > w.maxBytes {
 		r.pulls.queue.remove(w)
@@ -187,8 +190,11 @@ func (r *Runner) loadDue(seq uint64, p pendingMsg, m *msg.Message) outcome {
 }
 
 // unreadable logs a failed read and schedules another attempt. The store may be about to be closed
-// or repaired.
+// or repaired. A refused search is no failure.
 func (r *Runner) unreadable(seq uint64, err error) outcome {
+	if r.needsSearch(err) {
+		return waits
+	}
 	r.env.Log.Warnf("Consumer %s > %s: read message %d: %v", r.id.Stream, r.id.Consumer, seq, err)
 	r.retryAt = r.now.Add(readRetry)
 	return waits
@@ -312,7 +318,7 @@ func (r *Runner) send(to, subj, reply, hdr, data []byte) {
 // whether the filter matches that message or not.
 func (r *Runner) heartbeat() []byte {
 	d := r.state.Delivered
-	if r.pendingCount() == 0 {
+	if r.pendingCount() == 0 && !r.awaitsSearch {
 		d.Stream = max(d.Stream, r.env.Store.State().LastSeq)
 	}
 	return wire.StatusBlock(100, "Idle Heartbeat",

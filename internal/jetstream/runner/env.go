@@ -14,7 +14,11 @@ import (
 type Env struct {
 	Clock base.Clock
 	Log   base.Logger
-	Store Store
+	// Account names the runners that have one share of the Scheduler's goroutines.
+	Account string
+	// Store may refuse a long search with selection.ErrTooCostly, and SlowStore then makes it; see
+	// search.go.
+	Store, SlowStore Store
 	Clients
 	Group
 

@@ -30,6 +30,9 @@ type memStore struct {
 	looked   int // messages that were read or found for last_per_subject
 	counts   int // calls of NumPending
 	runs     int // calls of ReadRun
+	subjects int // for State
+	// refuses, if set, says whether a search from a sequence on is too long for a quickStore.
+	refuses func(from uint64) bool
 }
 
 func (s *memStore) add(subj, data string) uint64 {
@@ -162,7 +165,7 @@ func (s *memStore) Lasts(from, upTo uint64, f subject.Filter, limit int) (seqs [
 func (s *memStore) State() msg.State {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	st := msg.State{Msgs: s.msgs, FirstSeq: uint64(len(s.list)) + 1, LastSeq: uint64(len(s.list))}
+	st := msg.State{Msgs: s.msgs, NumSubjects: s.subjects, FirstSeq: uint64(len(s.list)) + 1, LastSeq: uint64(len(s.list))}
 	for s.first < uint64(len(s.list)) && s.list[s.first].Seq == 0 {
 		s.first++
 	}
@@ -216,7 +219,7 @@ func newWorld(t testing.TB, cfg api.ConsumerConfig) *world {
 		cfg.AckWait = 30 * time.Second
 	}
 	w := &world{t: t, cfg: cfg, clock: basetest.Clock{Clock: base.SystemClock}, start: time.Now(), deaf: map[string]bool{}, noGroup: map[string]bool{}, released: map[uint64]bool{}}
-	w.sched = NewScheduler(&w.clock, 1)
+	w.sched = NewScheduler(&w.clock, Pool{1, 1}, Pool{1, 1})
 	w.state = consumer.New(1, cfg, time.Now().UnixNano(), 1, consumer.NewSpans())
 	options, refused := consumer.ParseOptions(&cfg)
 	if refused != nil {
@@ -266,7 +269,7 @@ func (w *world) appoint() *Runner {
 }
 
 func (w *world) env() *Env {
-	return &Env{Clock: &w.clock, Log: base.NopLogger{}, Store: &w.store, Clients: w, Group: w}
+	return &Env{Clock: &w.clock, Log: base.NopLogger{}, Store: quickStore{&w.store}, SlowStore: &w.store, Clients: w, Group: w}
 }
 
 func (w *world) Publish(subj, reply string, hdr, payload []byte) {

@@ -71,6 +71,9 @@ func (r *Runner) takeHold(a *Ack, by consumer.Holder) error {
 	}
 	if a.Stream > r.state.Delivered.Stream {
 		r.takeAckOfPredecessor(a)
+		if r.awaitsSearch {
+			return ErrBusy
+		}
 	}
 	p, ok := r.pending.get(a.Stream)
 	h := r.holds[a.Stream]

@@ -119,6 +119,7 @@ func (r *Runner) Update(cfg *api.ConsumerConfig, o *consumer.Options) {
 	r.post(func(r *Runner) {
 		before, retryAfter := r.cfg, r.jobs.RetryAfter
 		r.endReservation() // it was made for other limits
+		r.forgetSkips()
 		r.setOptions(o)
 		r.configure(cfg)
 		r.shortenRests(retryAfter)

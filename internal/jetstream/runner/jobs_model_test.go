@@ -144,6 +144,7 @@ func newJobsModel(t *testing.T, seed uint64) *jobsModel {
 			r.sharing.maxBacklogs = 3
 		}
 	}
+	w.refuseAtRandom(seed)
 	w.state.SaveConfig(m.keys)
 	w.takeOver()
 	for range 3 {

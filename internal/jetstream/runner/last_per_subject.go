@@ -4,21 +4,23 @@ import (
 	"slices"
 
 	"weir/internal/state/msg"
+	"weir/internal/store/selection"
 )
 
 // lastPerSubject lists the messages that a consumer with the policy last_per_subject has still to
 // deliver, up to its bound (State.LastPerSubject). The list is made in one pass over the subjects.
 // Asking for each message whether it is the last of its subject would read the whole stream.
 type lastPerSubject struct {
-	seqs  []uint64 // the next sequences to deliver, ascending; some may have been deleted
-	more  uint64   // how many more follow after seqs
-	known bool
+	seqs    []uint64 // the next sequences to deliver, ascending; some may have been deleted
+	more    uint64   // how many more follow after seqs
+	known   bool
+	deleted int // the deleted messages that this turn has found in seqs
 	// last and msgs were the store's last sequence and number of messages before seqs was read.
 	last, msgs uint64
 }
 
 // maxLasts is how many sequences are listed at a time, which bounds a runner's list to 8 MiB.
-const maxLasts = 1 << 20
+const maxLasts = selection.MaxLasts
 
 func (c *lastPerSubject) len() uint64 { return uint64(len(c.seqs)) + c.more }
 
@@ -28,9 +30,13 @@ func (c *lastPerSubject) drop(i int) {
 	c.seqs = c.seqs[1:]
 }
 
-// findLasts makes sure that the list has the next two sequences, if that many are left.
+// findLasts makes sure that the list has the next two sequences, if that many are left. Passing
+// over many deleted messages counts as a long search.
 func (u *unread) findLasts() error {
 	c := &u.lasts
+	if c.deleted > maxReadsPerTurn && !u.onSearcher {
+		return selection.ErrTooCostly
+	}
 	if c.known && (len(c.seqs) >= 2 || c.more == 0) {
 		return nil
 	}
@@ -45,7 +51,8 @@ func (u *unread) findLasts() error {
 
 // hasLast reports whether a message up to the bound is still to be delivered.
 func (u *unread) hasLast(seq uint64) bool {
-	if u.findLasts() != nil {
+	if err := u.findLasts(); err != nil {
+		u.needsSearch(err)
 		return false
 	}
 	_, ok := slices.BinarySearch(u.lasts.seqs, seq)
@@ -67,6 +74,7 @@ func (u *unread) nextLast(m *msg.Message, buf []byte) (bool, error) {
 	ok, err := u.store.Load(seq, m, buf)
 	if !ok && err == nil {
 		c.drop(0)
+		c.deleted++
 		u.next = seq + 1
 	}
 	return ok, err
@@ -95,6 +103,7 @@ func (u *unread) trimLasts() error {
 			there++
 		default:
 			c.drop(there)
+			c.deleted++
 		}
 	}
 	return nil

@@ -46,6 +46,12 @@ func (b *mailbox) last(event func(*Runner)) {
 	b.post(event)
 }
 
+func (b *mailbox) isEnding() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.ending
+}
+
 // offer is post for events that clients cause. The event is dropped if the inbox is full. offer
 // returns false if the runner is ending.
 func (b *mailbox) offer(event func(*Runner)) bool {

@@ -54,10 +54,19 @@ func runModel(t *testing.T, seed uint64, policy api.AckPolicy) {
 	w.reserves = seed%4 == 1 || seed%8 == 3
 	w.onMsg = m.delivered
 	w.applied = m.check
-	for range 300 {
-		m.event()
-		w.settle()
+	w.refuseAtRandom(seed)
+	for i := range 30 {
+		release := func() {}
+		if i%3 == 2 {
+			release = w.occupySearcher()
+		}
+		for range 10 {
+			m.event()
+			w.settle()
+		}
+		release()
 	}
+	w.refuse(nil)
 	m.heal()
 	w.run.Close(CloseSilent)
 	w.settle()

@@ -18,7 +18,7 @@ const maxInherited = maxUncommittedOps + maxDeltaOps
 // proof. A consumer with keys does not deliver in order, and delivers such messages again. No
 // runner inherits messages that clients may have received before the consumer was created or reset.
 func (r *Runner) takeAckOfPredecessor(a *Ack) {
-	if a.Stream <= r.state.GivenBefore || a.Stream > r.state.Inherits || r.gated || r.keys != nil || !r.takesAcks {
+	if a.Stream <= r.state.GivenBefore || a.Stream > r.state.Inherits || r.gated || r.keys != nil || !r.takesAcks || r.awaitsSearch {
 		return
 	}
 	m := &r.scratch.m
@@ -32,6 +32,7 @@ func (r *Runner) takeAckOfPredecessor(a *Ack) {
 	for r.next <= a.Stream {
 		ok, err := r.readNext(m)
 		if err != nil || !ok || m.Seq > a.Stream {
+			r.needsSearch(err)
 			return
 		}
 		r.scratch.fit()

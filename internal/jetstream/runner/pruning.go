@@ -96,7 +96,7 @@ func (r *Runner) pruneInside(q *keyQueue) {
 
 // pruneAt returns when the next pass begins, or zero.
 func (r *Runner) pruneAt() time.Time {
-	if r.sharing == nil || !r.sharing.pruning.isDue || !r.sharing.caughtUp || len(r.sharing.pruning.keys) > 0 {
+	if r.sharing == nil || r.awaitsSearch || !r.sharing.pruning.isDue || !r.sharing.caughtUp || len(r.sharing.pruning.keys) > 0 {
 		return time.Time{}
 	}
 	return r.now.Add(r.sharing.pruning.nextAt - r.elapsed)

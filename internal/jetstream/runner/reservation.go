@@ -115,6 +115,9 @@ func (r *Runner) reviewAt() time.Time {
 func (r *Runner) inheritReserved() {
 	m, v := &r.scratch.m, &r.reserved
 	for r.next <= v.inherited {
+		if r.awaitsSearch {
+			return
+		}
 		found := r.readNew(m)
 		if found == waits {
 			return

@@ -81,8 +81,9 @@ type Runner struct {
 	watched     string // deliver subject whose interest the scheduler watches
 
 	unread
-	pending pendingSet
-	holds   map[uint64]*hold // by stream sequence; nil: none
+	skipping skipping
+	pending  pendingSet
+	holds    map[uint64]*hold // by stream sequence; nil: none
 	// ended has the messages that recently stopped being pending without a dead letter. It is used
 	// only if the consumer has dead letters. Any other message that is not pending may have become
 	// a dead letter, so its ack is not confirmed. After a change of runner the set is empty, and a
@@ -133,7 +134,7 @@ type Runner struct {
 	// drainedUntil is the end of the wait for a successor after Drain. No message is delivered
 	// before it.
 	drainedUntil time.Time
-	postponed    []*Ack // acks that arrived after Drain, for the successor, or during a hold that has ended
+	postponed    []*Ack // acks for the successor after Drain, and acks that waited for a hold or a search
 	// inCharge means that this is the consumer's only runner as far as this node can tell, and that
 	// no successor is about to be appointed. Only then does the runner deliver, or make decisions
 	// such as giving a message up.
@@ -194,6 +195,8 @@ func New(env *Env, sched *Scheduler, id Identity, cfg *api.ConsumerConfig, st St
 	r.deltas, r.pulls.r, r.pin.r = deltaWriter{r: r, sent: st.Ticket, committed: st.Ticket, sentAt: r.elapsed - shareTime}, r, r
 	if st.Options.HasKeys() {
 		r.startKeys(&st)
+	} else {
+		r.resumeSkip(st.Position)
 	}
 	r.setOptions(st.Options)
 	r.hasLetters = r.sendsLetters()
@@ -310,6 +313,7 @@ func (r *Runner) step(s *scratch) (more bool, wake time.Duration) {
 	now := r.now
 	r.retryAt = time.Time{}
 	r.turn++
+	r.lasts.deleted = 0
 	r.pulls.expire(now) // first, so that expired pulls do not count against new ones
 	r.inheritReserved() // before the acks of these messages
 	r.handle(&in)
@@ -345,6 +349,7 @@ func (r *Runner) step(s *scratch) (more bool, wake time.Duration) {
 	s.batch.Flush()
 	r.pulls.beat(now)
 	r.pushing.beat(now)
+	r.skipUnmatched()
 	r.deltas.flush(now)
 	r.checkInactive(now)
 	r.publishStatus()
@@ -364,8 +369,9 @@ func (r *Runner) step(s *scratch) (more bool, wake time.Duration) {
 // has more to do at once.
 func (r *Runner) work() (more bool) {
 	sweeps := r.sweep != nil && r.sweepOn()
-	more = r.deliver(r.now)
+	more = !r.awaitsSearch && r.deliver(r.now)
 	switch {
+	case r.awaitsSearch:
 	case r.sharing != nil && r.sharing.caughtUp:
 		more = r.prune() || more
 	case r.order != nil && !more:

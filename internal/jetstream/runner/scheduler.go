@@ -7,61 +7,89 @@ import (
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/base/fair"
 	"weir/internal/protocol/subject"
 )
 
 // Scheduler runs runners on a few goroutines, its executors, and wakes them at their deadlines. An
-// idle runner costs it nothing.
+// idle runner costs it nothing. Turns that make a long search run on other goroutines, its
+// searchers. Accounts take turns on both.
 type Scheduler struct {
 	clock base.Clock
 	// interest holds the push consumers' runners by deliver subject.
 	interest subject.Index[*Runner]
 
-	mu     sync.Mutex
-	cond   *sync.Cond
-	queue  []*Runner // runners that wait for an executor, each at most once
-	busy   int       // executors that are in a turn
-	idle   *sync.Cond
-	timers timerHeap
-	timer  base.Timer
-	armed  time.Duration // the elapsed time at which timer fires; forever if it is not set
-	closed bool
-	done   sync.WaitGroup
+	mu                   sync.Mutex
+	executors, searchers lane
+	turnEnded            sync.Cond
+	timers               timerHeap
+	timer                base.Timer
+	armed                time.Duration // the elapsed time at which timer fires; forever if it is not set
+	closed               bool
+	done                 sync.WaitGroup
+}
+
+// Pool is a number of goroutines, and how many of them the runners of one account may occupy.
+type Pool struct{ Size, OfAccount int }
+
+// lane has the runners that wait for the goroutines of one pool, each at most once.
+type lane struct {
+	line  fair.Line[*Runner]
+	ready sync.Cond
+}
+
+func (l *lane) push(r *Runner) {
+	l.line.Push(r.env.Account, r)
+	l.signal()
+}
+
+func (l *lane) signal() {
+	if l.line.Ready() {
+		l.ready.Signal()
+	}
 }
 
 // runState is the scheduler's state for one runner.
 type runState struct {
-	queued  bool // in queue
-	running bool // on an executor
-	again   bool // woken while running
-	timer   int  // index in timers + 1; 0: none
-	at      time.Duration
+	queued   bool // waits for an executor
+	searches bool // waits for a searcher
+	claimed  bool // a searcher waits for the end of the current turn
+	running  bool // in a turn
+	again    bool // woken while running
+	timer    int  // index in timers + 1; 0: none
+	at       time.Duration
 }
 
 // forever is an elapsed time that is never reached. Runners are woken by elapsed time, because the
 // wall clock may jump.
 const forever = time.Duration(math.MaxInt64)
 
-// NewScheduler starts so many goroutines.
-func NewScheduler(clock base.Clock, executors int) *Scheduler {
+// NewScheduler starts the goroutines of both pools.
+func NewScheduler(clock base.Clock, executors, searchers Pool) *Scheduler {
 	s := &Scheduler{clock: clock, interest: subject.NewIndex[*Runner](), armed: forever}
-	s.cond, s.idle = sync.NewCond(&s.mu), sync.NewCond(&s.mu)
-	s.done.Add(executors)
-	for range executors {
-		go s.execute()
-	}
+	s.turnEnded.L = &s.mu
+	s.start(&s.executors, executors, s.executeLocked)
+	s.start(&s.searchers, searchers, s.searchLocked)
 	return s
 }
 
-// Stop ends the executors, and waits until they have finished their current turns.
+func (s *Scheduler) start(l *lane, p Pool, run func(*Runner, *scratch)) {
+	l.line.Share, l.ready.L = p.OfAccount, &s.mu
+	for range p.Size {
+		s.done.Go(func() { s.serve(l, run) })
+	}
+}
+
+// Stop ends the goroutines, and waits until they have finished their current turns.
 func (s *Scheduler) Stop() {
 	s.mu.Lock()
 	s.closed = true
 	if s.timer != nil {
 		s.timer.Stop()
 	}
-	s.cond.Broadcast()
-	s.idle.Broadcast()
+	s.executors.ready.Broadcast()
+	s.searchers.ready.Broadcast()
+	s.turnEnded.Broadcast()
 	s.mu.Unlock()
 	s.done.Wait()
 }
@@ -78,8 +106,7 @@ func (s *Scheduler) wakeLocked(r *Runner) {
 		r.scheduling.again = true
 	case !r.scheduling.queued:
 		r.scheduling.queued = true
-		s.queue = append(s.queue, r)
-		s.cond.Signal()
+		s.executors.push(r)
 	}
 }
 
@@ -94,41 +121,62 @@ func (s *Scheduler) InterestChanged(subj string) {
 	})
 }
 
-func (s *Scheduler) execute() {
-	defer s.done.Done()
-	scratch := newScratch()
+// serve passes the runners of a lane to run, with mu held, until the scheduler stops.
+func (s *Scheduler) serve(l *lane, run func(*Runner, *scratch)) {
+	memory := sync.OnceValue(newScratch) // most servers never need a searcher
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	for {
-		for len(s.queue) == 0 && !s.closed {
-			s.cond.Wait()
+	for !s.closed {
+		if !l.line.Ready() {
+			l.ready.Wait()
+			continue
 		}
-		if s.closed {
-			return
-		}
-		r := s.queue[0]
-		s.queue[0] = nil
-		s.queue = s.queue[1:]
-		r.scheduling.queued, r.scheduling.running, r.scheduling.again = false, true, false
-		s.busy++
-		s.mu.Unlock()
-		more, at := r.step(scratch)
-		s.mu.Lock()
-		switch {
-		case more:
-		case r.done:
-			s.forgetLocked(r)
-		default:
-			s.atLocked(r, at)
-		}
-		s.busy--
-		r.scheduling.running = false
-		if more || r.scheduling.again {
-			s.wakeLocked(r)
-		}
-		if len(s.queue) == 0 && s.busy == 0 {
-			s.idle.Broadcast()
-		}
+		account, r := l.line.Start()
+		l.signal()
+		run(r, memory())
+		l.line.Done(account)
+		s.turnEnded.Broadcast()
+	}
+	s.mu.Unlock()
+}
+
+func (s *Scheduler) executeLocked(r *Runner, memory *scratch) {
+	r.scheduling.queued = false
+	if r.scheduling.running || r.scheduling.claimed { // by a searcher
+		r.scheduling.again = true
+		return
+	}
+	s.turnLocked(r, memory, (*Runner).step)
+}
+
+func (s *Scheduler) searchLocked(r *Runner, memory *scratch) {
+	r.scheduling.claimed = true
+	for r.scheduling.running {
+		s.turnEnded.Wait()
+	}
+	r.scheduling.claimed, r.scheduling.searches = false, false
+	s.turnLocked(r, memory, (*Runner).searchStep)
+}
+
+// turnLocked runs one turn without the lock, and schedules the next one.
+func (s *Scheduler) turnLocked(r *Runner, memory *scratch, step func(*Runner, *scratch) (bool, time.Duration)) {
+	r.scheduling.running, r.scheduling.again = true, false
+	s.mu.Unlock()
+	more, at := step(r, memory)
+	s.mu.Lock()
+	switch {
+	case more:
+	case r.done:
+		s.forgetLocked(r)
+	default:
+		s.atLocked(r, at)
+	}
+	r.scheduling.running = false
+	if more || r.scheduling.again {
+		s.wakeLocked(r)
+	}
+	if r.awaitsSearch && !r.scheduling.searches {
+		r.scheduling.searches = true
+		s.searchers.push(r)
 	}
 }
 
@@ -215,7 +263,7 @@ func (h *timerHeap) Pop() any {
 func (s *Scheduler) Drain() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for !s.closed && (len(s.queue) > 0 || s.busy > 0) {
-		s.idle.Wait()
+	for !s.closed && !(s.executors.line.IsIdle() && s.searchers.line.IsIdle()) {
+		s.turnEnded.Wait()
 	}
 }

@@ -16,6 +16,9 @@ type unread struct {
 	lastsTo uint64
 	lasts   lastPerSubject
 	ahead   run
+	// awaitsSearch means that the runner needs a turn on a searcher, and onSearcher that it has
+	// one; see search.go.
+	awaitsSearch, onSearcher bool
 }
 
 // run has the next matching messages, which were read together, and the number of all later ones.
@@ -93,8 +96,11 @@ func (r *Runner) runLength() int {
 }
 
 // pendingCount returns how many messages were never delivered. It returns 0 while the store cannot
-// be read; the next read reports that error.
+// be read; the next read reports that error. The result is too low if the runner awaits a search.
 func (r *Runner) pendingCount() uint64 {
+	if r.awaitsSearch {
+		return 0
+	}
 	if r.keys != nil {
 		return r.countFrom(r.next) + r.keys.waiting
 	}
@@ -103,6 +109,7 @@ func (r *Runner) pendingCount() uint64 {
 		return r.countFrom(r.next)
 	}
 	if err := r.trimLasts(); err != nil {
+		r.needsSearch(err)
 		return 0
 	}
 	return r.lasts.len() + r.countFrom(bound+1)
@@ -114,6 +121,7 @@ func (u *unread) countFrom(from uint64) uint64 {
 	if !u.ahead.moveTo(from) {
 		n, err := u.store.NumPending(from, u.filter)
 		if err != nil {
+			u.needsSearch(err)
 			return 0
 		}
 		u.ahead = run{known: true, from: from, end: from, left: n}
@@ -124,8 +132,10 @@ func (u *unread) countFrom(from uint64) uint64 {
 func (u *unread) tooManyBefore(seq uint64) bool {
 	all, err := u.store.NumPending(u.next, u.filter)
 	if err != nil {
+		u.needsSearch(err)
 		return true
 	}
 	behind, err := u.store.NumPending(seq+1, u.filter)
+	u.needsSearch(err)
 	return err != nil || all-behind > maxInherited
 }

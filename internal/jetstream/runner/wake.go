@@ -25,6 +25,7 @@ func (r *Runner) nextWake(now time.Time) time.Time {
 	}
 	sooner(r.rateWake())
 	sooner(r.pruneAt())
+	sooner(r.skipAt())
 	sooner(r.deltas.lazyAt)
 	sooner(r.retryAt)
 	sooner(r.reviewAt())

@@ -182,7 +182,12 @@ func (c *Consumer) Update(cfg api.ConsumerConfig, newEpoch bool) {
 }
 
 // Position returns the stream sequence up to which there is nothing new to deliver.
-func (c *Consumer) Position() uint64 { return max(c.Delivered.Stream, c.Skipped) }
+func (c *Consumer) Position() uint64 {
+	if c.order == nil && c.Skipped <= c.Refiltered { // the skip may be for the earlier filters
+		return c.Delivered.Stream
+	}
+	return max(c.Delivered.Stream, c.Skipped)
+}
 
 // Acks reports whether deliveries wait for an ack.
 func (c *Consumer) Acks() bool { return c.Config.AckPolicy != api.AckNone }
