@@ -1,6 +1,7 @@
 package config
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 )
@@ -30,12 +31,33 @@ func TestTheNarrowestExportDecidesWhoMayImport(t *testing.T) {
 		for range 2 {
 			a := &Account{Exports: c.exports}
 			for account, want := range map[string]bool{"C": c.c, "B": c.b} {
-				e := a.Export(false, account, c.subject)
+				e := ExportFinder{}.Export(a, false, account, c.subject)
 				if (e != nil) != want || e != nil && c.name == "a token is needed" && !e.TokenRequired {
 					t.Errorf("%s, %s: got %+v", c.name, account, e)
 				}
 			}
 			slices.Reverse(c.exports)
 		}
+	}
+}
+
+// Checking imports costs in proportion to their number, also if the exporter has imports itself.
+func TestCostOfManyImports(t *testing.T) {
+	cost := func(n int) float64 {
+		accounts := []Account{{Name: "A"}, {Name: "B"}, {Name: "C"}}
+		for i := range 2 * n {
+			to, from, s := &accounts[i%2], &accounts[i%2+1], fmt.Sprint("service.", i/2)
+			from.Exports = append(from.Exports, Export{Service: true, Subject: s})
+			to.Imports = append(to.Imports, Import{Service: true, Account: from.Name, Subject: s, To: s})
+		}
+		v := validator{cfg: &Config{Accounts: accounts}}
+		allocs := testing.AllocsPerRun(1, v.imports)
+		if len(v.faults) > 0 {
+			t.Fatal(v.faults)
+		}
+		return allocs
+	}
+	if few, many := cost(50), cost(500); many > 15*few {
+		t.Errorf("%v allocations for 50 imports, and %v for 500", few, many)
 	}
 }

@@ -14,19 +14,22 @@ func (v *validator) imports() {
 	for i := range v.cfg.Accounts {
 		accounts[v.cfg.Accounts[i].Name] = &v.cfg.Accounts[i]
 	}
+	exports := ExportFinder{}
 	for i := range v.cfg.Accounts {
 		a := &v.cfg.Accounts[i]
 		for _, e := range a.Exports {
 			v.exportedTo(accounts, &e)
 		}
+		seen := map[importKey]bool{}
 		for n := range a.Imports {
-			v.imported(accounts, a, n)
+			in := &a.Imports[n]
+			v.imported(a, in, accounts[in.Account], exports, seen)
 		}
 	}
 	if len(v.faults) > before {
 		return
 	}
-	w := &walker{accounts: accounts, state: map[*Import]walkState{}}
+	w := &walker{accounts: accounts, state: map[*Import]walkState{}, imports: map[*Account]subject.Index[int]{}}
 	for i := range v.cfg.Accounts {
 		a := &v.cfg.Accounts[i]
 		for n := range a.Imports {
@@ -52,10 +55,15 @@ func kindOf(service bool) string {
 	return "stream"
 }
 
-// imported checks the n-th import of an account.
-func (v *validator) imported(accounts map[string]*Account, a *Account, n int) {
-	in := &a.Imports[n]
-	from := accounts[in.Account]
+// importKey is equal for two imports of an account that repeat each other.
+type importKey struct {
+	service       bool
+	account, here string
+	there         string // empty for a service
+}
+
+// imported checks an import of a from another account. seen has the earlier imports of a.
+func (v *validator) imported(a *Account, in *Import, from *Account, exports ExportFinder, seen map[importKey]bool) {
 	if from == nil {
 		v.faults.Addf(in.pos, "import of %q from account %q, which is not in accounts", in.Subject, in.Account)
 		return
@@ -66,18 +74,17 @@ func (v *validator) imported(accounts map[string]*Account, a *Account, n int) {
 		return
 	}
 	kind := kindOf(in.Service)
-	if from.Export(in.Service, a.Name, m.From()) == nil {
+	if exports.Export(from, in.Service, a.Name, m.From()) == nil {
 		v.faults.Addf(in.pos, "account %q does not export the %s %q to account %q", in.Account, kind, in.Subject, a.Name)
 	}
-	for _, other := range a.Imports[:n] {
-		if other.Service != in.Service || other.Account != in.Account {
-			continue
-		}
-		same, err := other.Mapping()
-		if err == nil && here(&other) == here(in) && (in.Service || same.From() == m.From()) {
-			v.faults.Addf(in.pos, "account %q imports the %s %q of account %q twice", a.Name, kind, m.To(), in.Account)
-		}
+	key := importKey{service: in.Service, account: in.Account, here: here(in)}
+	if !in.Service {
+		key.there = m.From()
 	}
+	if seen[key] {
+		v.faults.Addf(in.pos, "account %q imports the %s %q of account %q twice", a.Name, kind, m.To(), in.Account)
+	}
+	seen[key] = true
 }
 
 // here returns the normalized subject of an import in the importing account. References to
@@ -99,6 +106,7 @@ func here(in *Import) string {
 type walker struct {
 	accounts map[string]*Account
 	state    map[*Import]walkState
+	imports  map[*Account]subject.Index[int] // see importsOf
 }
 
 type walkState byte
@@ -124,14 +132,23 @@ func (w *walker) cyclic(in *Import) bool {
 	if err != nil || from == nil {
 		return false
 	}
-	for i := range from.Imports {
-		next := &from.Imports[i]
-		if next.Service != in.Service {
-			continue
-		}
-		if n, err := next.Mapping(); err == nil && subject.Overlap(n.To(), m.From()) && w.cyclic(next) {
+	for _, i := range overlapping(w.importsOf(from), m.From()) {
+		if next := &from.Imports[i]; next.Service == in.Service && w.cyclic(next) {
 			return true
 		}
 	}
 	return false
+}
+
+// importsOf returns the positions of an account's imports, by their subjects in that account.
+func (w *walker) importsOf(a *Account) subject.Index[int] {
+	if w.imports[a] == nil {
+		w.imports[a] = subject.NewIndex[int]()
+		for i := range a.Imports {
+			if m, err := a.Imports[i].Mapping(); err == nil {
+				w.imports[a].Insert(m.To(), "", i)
+			}
+		}
+	}
+	return w.imports[a]
 }

@@ -91,35 +91,6 @@ func (e *Export) allows(account, subj string) bool {
 	return e.TokenPosition == 0 || subject.Tokens(subj)[e.TokenPosition-1] == account
 }
 
-// Export returns the export that lets an account import a subject, or nil. Of the exports that
-// cover the subject, the narrowest decide, so that a wider export does not open a subject that only
-// some accounts may have.
-func (a *Account) Export(service bool, account, subj string) *Export {
-	covers := func(e *Export, subj string) bool { return e.Service == service && subject.Subset(subj, e.Subject) }
-	var found *Export
-	for i := range a.Exports {
-		e := &a.Exports[i]
-		if !covers(e, subj) {
-			continue
-		}
-		narrower, granted := false, false
-		for j := range a.Exports {
-			other := &a.Exports[j]
-			same := other.Subject == e.Subject
-			narrower = narrower || !same && covers(other, subj) && covers(e, other.Subject)
-			granted = granted || same && covers(other, subj) && other.isPrivate() && other.allows(account, subj)
-		}
-		switch {
-		case narrower:
-		case e.isPrivate() && !granted:
-			return nil
-		case found == nil || !found.TokenRequired && e.isPrivate() && e.allows(account, subj):
-			found = e
-		}
-	}
-	return found
-}
-
 // isPrivate reports whether only some accounts may import it.
 func (e *Export) isPrivate() bool {
 	return len(e.Accounts) > 0 || e.TokenPosition > 0 || e.TokenRequired

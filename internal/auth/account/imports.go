@@ -102,7 +102,7 @@ func (b *builder) exportOf(from *Account, in *config.Import, to, subj string) *c
 	if config == nil {
 		return nil
 	}
-	export := config.Export(in.Service, to, subj)
+	export := b.exports.Export(config, in.Service, to, subj)
 	if export != nil && export.TokenRequired && !in.Activated {
 		return nil
 	}

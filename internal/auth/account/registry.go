@@ -75,7 +75,7 @@ func (r *Registry) Update(cfg *config.Config) error {
 
 // change calls build to complete a new state and the settings of accounts, and then applies them.
 func (r *Registry) change(state *registryState, build func(*builder) error) error {
-	b := builder{state: state, settings: make(map[*Account]*settings)}
+	b := builder{state: state, settings: make(map[*Account]*settings), exports: config.ExportFinder{}}
 	observers, err := r.replace(&b, build)
 	if err != nil {
 		return fmt.Errorf("accounts: %w", err)
@@ -105,6 +105,7 @@ func (r *Registry) replace(b *builder, build func(*builder) error) (observers []
 type builder struct {
 	old, state *registryState
 	settings   map[*Account]*settings // the new settings
+	exports    config.ExportFinder
 }
 
 func (b *builder) build(cfg *config.Config) error {

@@ -75,7 +75,7 @@ func (a *Authority) check(key, token string) (*jwt.AccountClaims, error) {
 		return nil, errors.New("operator requires issuer to be a signing key")
 	}
 	var result jwt.ValidationResults
-	claims.Validate(&result)
+	validateAccount(claims, &result)
 	if result.IsBlocking(false) {
 		return nil, invalidClaims(result.Errors())
 	}
@@ -194,7 +194,7 @@ func (a *Authority) activated(importer string, im *jwt.Import, now time.Time) (u
 		return until, false
 	}
 	for _, e := range exporter.claims.Exports {
-		if e.Type == im.Type && subject.Subset(mapping.From(), expand(string(e.Subject), subject.Accounts{Own: im.Account})) && e.IsClaimRevoked(token) {
+		if e.Type == im.Type && e.IsClaimRevoked(token) && subject.Subset(mapping.From(), expand(string(e.Subject), subject.Accounts{Own: im.Account})) {
 			return until, false
 		}
 	}
