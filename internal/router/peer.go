@@ -6,9 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/internal/auth/account"
 	"weir/internal/base"
-	"weir/internal/protocol/subject"
 )
 
 // Peer is the other end of a link to another server. Implementations are comparable
@@ -208,31 +206,6 @@ func (r *Router) removePeerLocked(p *peer) {
 	p.gone.Store(true)
 	delete(r.peers, p.Peer)
 	r.peerList = slices.DeleteFunc(r.peerList, func(other *peer) bool { return other == p })
-}
-
-// Congested reports whether a message on the literal subject should wait. That is the case if any
-// peer that it may go to is congested, or if it goes only to clients of this server and all of them
-// are congested.
-func (r *Router) Congested(acc *account.Account, literal []byte) bool {
-	subs := r.subsOf(acc)
-	remote := subs.remote.MatchBytes(literal)
-	if len(remote.Plain)+len(remote.Queues) == 0 {
-		local := subs.local.MatchBytes(literal)
-		return areCongested(local.Plain, local.Queues)
-	}
-	congested := func(in *peerInterest) bool { return in.peer.Flush() != nil }
-	return slices.ContainsFunc(remote.Plain, congested) ||
-		slices.ContainsFunc(remote.Queues, func(g subject.QueueGroup[*peerInterest]) bool {
-			return slices.ContainsFunc(g.Members, congested)
-		})
-}
-
-// areCongested reports whether there are subscribers and all of them are congested clients. A slow
-// client that listens in must not delay the messages of a quick one.
-func areCongested(plain []*Sub, queues []subject.QueueGroup[*Sub]) bool {
-	keepsUp := func(s *Sub) bool { return s.client == nil || s.client.Flush() == nil }
-	return len(plain)+len(queues) > 0 && !slices.ContainsFunc(plain, keepsUp) &&
-		!slices.ContainsFunc(queues, func(g subject.QueueGroup[*Sub]) bool { return slices.ContainsFunc(g.Members, keepsUp) })
 }
 
 // InterestOf lists the present interest of a peer, in any order.

@@ -389,7 +389,7 @@ func TestCongested(t *testing.T) {
 	r.PeerInterest(&fullRoute{}, Interest{"A", "slow.*", "", 1, false})
 	r.PeerInterest(&fullRoute{}, Interest{"A", "queue.*", "q", 1, false})
 	for literal, want := range map[string]bool{"quick.x": false, "slow.x": true, "queue.x": true, "other": false} {
-		if r.Congested(a, []byte(literal)) != want {
+		if r.Congested(a, []byte(literal), 0, nil) != want {
 			t.Errorf("%s: want %v", literal, want)
 		}
 	}

@@ -87,6 +87,7 @@ func (s *Server) describeToPeers(p *cluster.PeerInfo) {
 func (s *Server) configureCluster(c *cluster.Config, cfg *config.Config) {
 	login := &cfg.Cluster.Authorization
 	c.Advertise, c.Routes, c.Tags, c.MaxPayload = cfg.Cluster.Advertise, cfg.Cluster.Routes, cfg.Tags, cfg.Limits.MaxPayload
+	c.MaxPendingClient = cfg.Limits.MaxPending
 	c.User, c.Password = login.Username, login.Password
 	c.Authorize = func(conn net.Conn, user, password string) bool {
 		return s.admitServer(account.EntranceRoute, cfg, conn, user, password) == nil

@@ -50,7 +50,9 @@ func (c runnerClients) HasListener(subj, queue string) bool {
 	return !router.LeadsToCommand(c.acc, subj) && c.env.Router.HasListener(c.acc, subj, queue)
 }
 
-func (c runnerClients) Congested(to []byte) bool { return c.env.Router.Congested(c.acc, to) }
+func (c runnerClients) Congested(to []byte, sent int, wake func()) bool {
+	return c.env.Router.Congested(c.acc, to, sent, wake)
+}
 
 func (c runnerClients) Advise(id runner.Identity, e runner.Event) {
 	c.env.Events.RunnerEvent(c.Stream, id, e)

@@ -35,7 +35,7 @@ func (*benchNode) Publish(string, string, []byte, []byte) {}
 func (*benchNode) Confirm([]string)                       {}
 func (*benchNode) HasInterest(string) bool                { return true }
 func (*benchNode) HasListener(string, string) bool        { return true }
-func (*benchNode) Congested([]byte) bool                  { return false }
+func (*benchNode) Congested([]byte, int, func()) bool     { return false }
 func (*benchNode) Live() bool                             { return true }
 func (*benchNode) KnowsRecentOps() bool                   { return false }
 func (*benchNode) Patience() time.Duration                { return 20 * time.Millisecond }

@@ -18,12 +18,15 @@ func (r *Runner) congested(w *request, now time.Time) bool {
 		return false
 	}
 	var to []byte
+	var sent int
 	if w == nil {
-		to = r.pushing.to
+		to, sent = r.pushing.to, r.pushing.unreported
+		r.pushing.unreported = 0
 	} else {
-		to = w.to
+		to, sent = w.to, w.unreported
+		w.unreported = 0
 	}
-	if r.env.Congested(to) {
+	if r.env.Congested(to, sent, r.Wake) {
 		r.retryAt, r.congestedIn = now.Add(congestionPause), r.turn
 		return true
 	}

@@ -43,8 +43,8 @@ type Clients interface {
 	// queue group if there is one.
 	HasListener(subject, queue string) bool
 	// Congested reports whether the connection that leads to the subject does not keep up. That is
-	// a client's connection, or the link to another node.
-	Congested(to []byte) bool
+	// a client's connection on any node, or the link to that node. See router.Router.Congested.
+	Congested(to []byte, sent int, wake func()) bool
 	// Advise publishes an advisory or metric on the consumer's event subject.
 	Advise(id Identity, e Event)
 	// NewPin makes a unique id for a client that becomes pinned.

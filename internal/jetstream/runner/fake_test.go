@@ -294,7 +294,7 @@ func (w *world) Deliver(b *router.Batch, m *router.Msg) {
 	w.out(fmt.Sprintf("%s %s %s %s%s", to, subj, strings.TrimPrefix(string(reply), "$JS.ACK.S.C."), hdr, data))
 }
 
-func (w *world) Congested(to []byte) (is bool) {
+func (w *world) Congested(to []byte, _ int, _ func()) (is bool) {
 	w.set(func() { is = string(to) == w.congested })
 	return is
 }

@@ -32,6 +32,7 @@ const (
 type pushState struct {
 	r            *Runner
 	to           []byte    // the deliver subject
+	unreported   int       // bytes sent since the last call of Clients.Congested
 	bound        bool      // a client was subscribed at the last check
 	checkAt      time.Time // when to check again while no client is subscribed
 	beatAt       time.Time // when the next heartbeat is due
@@ -104,6 +105,7 @@ func (s *pushState) isStalled() bool {
 
 // sent accounts for a delivered message of size bytes.
 func (s *pushState) sent(size int, now time.Time) {
+	s.unreported += size
 	s.beatAt = now.Add(s.beatAfter())
 	if !s.r.cfg.FlowControl {
 		return

@@ -38,7 +38,8 @@ type request struct {
 	end            *pullEnd  // the status that is about to end it, or nil
 	owed           int       // see requestQueue.owe
 	served         bool      // the pull has got at least one message
-	uncheckedBytes int       // bytes sent since its connection was checked for congestion
+	uncheckedBytes int       // bytes sent since its connection was last found to keep up
+	unreported     int       // bytes sent since the last call of Clients.Congested
 	skippedIn      uint64    // the pull gets no message while this equals waitingPulls.round
 	seenTurn       uint64    // the last turn in which its client's subscription was checked
 	goneAt         time.Time // when its client was first found missing; zero while it is subscribed
@@ -288,6 +289,7 @@ func (wp *waitingPulls) next(now time.Time) *request {
 func (wp *waitingPulls) served(w *request, size int, now time.Time) {
 	w.served = true
 	w.uncheckedBytes += size
+	w.unreported += size
 	w.batch--
 	if w.heartbeat > 0 {
 		w.beatAt = now.Add(w.heartbeat)

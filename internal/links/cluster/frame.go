@@ -47,6 +47,8 @@ const (
 	frameLeafInterest frameType = 15 // as frameInterest: all members are behind leaf nodes
 	frameCrossed      frameType = 16 // the next message has Msg.Crossed set
 	frameSender       frameType = 17 // the Msg.Sender of the next message
+	framePaceQuestion frameType = 24 // account, subject, 0; see pacing.go
+	framePaceAnswer   frameType = 25 // account, subject, 1 if its receivers are congested
 )
 
 // Bounds of a frame's length in bytes.

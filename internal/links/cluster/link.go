@@ -79,6 +79,8 @@ type link struct {
 	mark    router.Mark
 	failure error // why the link ended; the first reason counts
 
+	pacing pacing
+
 	// ended is closed when the link is down and its interest is removed from the router.
 	ended chan struct{}
 

@@ -110,6 +110,8 @@ type Config struct {
 	// MaxPendingData and MaxPendingRaft bound the send queues of one peer, in bytes. 0 selects a
 	// default that has room for the largest messages.
 	MaxPendingData, MaxPendingRaft int
+	// MaxPendingClient is max_pending, presumably also that of the peers. Update may change it.
+	MaxPendingClient int64
 }
 
 // PeerInfo describes another node.

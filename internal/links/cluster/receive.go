@@ -108,6 +108,8 @@ func (in *receiver) handleDataFrame(t frameType, body []byte) error {
 		if in.isImported() {
 			in.inbound.DeliverFromLeaf(in.names.get(cluster), in.message.account, &in.message.msg, in.messageQueues())
 		}
+	case framePaceQuestion, framePaceAnswer:
+		return in.handlePace(t, body)
 	case frameCrossed:
 		in.message.crossed = true
 	case frameSender:
