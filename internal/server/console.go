@@ -19,6 +19,7 @@ func (s *Server) newConsole() *console.Console {
 	return console.New(console.Options{
 		BasePath: s.cfg.HTTPBasePath, PlainHTTP: s.cfg.Console.PlainHTTP, Actions: s.cfg.Console.Actions,
 		ServerName: s.name, ClusterName: s.clusterName(), Version: wire.ServerVersion, Servers: s.clusterSize,
+		Known: s.knownServers, Removed: s.wasRemoved,
 		Connect: s.clients.ConsoleConn, SystemAccount: func() string { return s.accounts.System().Name() },
 		Access: func(cs *tls.ConnectionState) console.Access { return consoleAccess(s.accounts, cs) },
 		Clock:  s.clock, Logger: s.log,

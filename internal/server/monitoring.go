@@ -41,7 +41,7 @@ func (s *Server) buildMonitoring() {
 		},
 		JetStream: func() bool { return s.Node() != nil }, Kick: func(id uint64) bool { return s.clients.Kick(id) || s.leaves.Kick(id) },
 		Accounts: s.accounts, Router: s.router, Clock: s.clock, Logger: s.log, Monitor: s.monitor, Remember: s.events.Add, SendAway: s.clients.SendAway, Reload: s.Reload,
-		Resolver: s.resolver, Servers: s.otherServers, ServerNames: s.otherNames, Elsewhere: s.gateways.NumServers,
+		Resolver: s.resolver, Servers: s.otherServers, ServerNames: s.otherNames, Elsewhere: s.gateways.NumServers, FarNodes: s.numFarNodes,
 	})
 }
 

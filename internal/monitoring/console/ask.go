@@ -33,8 +33,7 @@ type question struct {
 	Fresh bool `json:"fresh"`
 }
 
-// answers is the result of a question. Missing lists the servers that answered earlier questions
-// but not this one.
+// answers is the result of a question. Missing lists the servers that have not answered it.
 type answers struct {
 	Answers []json.RawMessage `json:"answers"`
 	Missing []string          `json:"missing,omitempty"`
@@ -151,7 +150,7 @@ func (l *login) askAll(ctx context.Context, subject string, body []byte) (*answe
 			return nil, failure{http.StatusForbidden, "Only users of the system account may ask this."}
 		}
 		if err != nil {
-			if ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded) {
+			if !errors.Is(err, context.DeadlineExceeded) {
 				return nil, explain(ctx, err)
 			}
 			break // every server has had its time

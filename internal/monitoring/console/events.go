@@ -87,18 +87,20 @@ func write(w http.ResponseWriter, line []byte) error {
 type event struct {
 	Subject string          `json:"subject"`
 	Event   json.RawMessage `json:"event"`
+	Account string          `json:"account,omitempty"` // empty for the system account
 }
 
 // watch subscribes to events until ctx ends, and waits until the server has the subscriptions.
 func (l *login) watch(ctx context.Context, system bool, events chan<- *event) error {
-	subjects := watchedSubjects
+	subjects, account := watchedSubjects, l.account
 	if system {
+		account = ""
 		subjects = append(subjects[:len(subjects):len(subjects)], watchedBySystem...)
 	}
 	for _, subject := range subjects {
 		sub, err := l.nc.Subscribe(subject, func(m *nats.Msg) {
 			select {
-			case events <- &event{m.Subject, m.Data}:
+			case events <- &event{m.Subject, m.Data, account}:
 			default:
 			}
 		})

@@ -152,7 +152,7 @@ func (c *Console) dialFor(r *http.Request) inProcess {
 
 // connect makes a login. sign signs the nonce for credentials with a key.
 func (c *Console) connect(dial inProcess, cred credentials, sign nats.SignatureHandler) (*login, error) {
-	l := &login{domain: cred.Domain, servers: roster{clock: c.opts.Clock}}
+	l := &login{domain: cred.Domain, servers: roster{clock: c.opts.Clock, known: c.opts.Known, removed: c.opts.Removed}}
 	options := []nats.Option{
 		nats.InProcessServer(dial), nats.Name("weir console"), nats.NoReconnect(), nats.Timeout(connectTimeout),
 		nats.IgnoreDiscoveredServers(), // a wrong password would be tried once for each server

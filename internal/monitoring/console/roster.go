@@ -10,9 +10,12 @@ import (
 )
 
 // roster lists the servers that answer requests to all servers. From it the console knows when the
-// last answer has arrived, and which servers are missing.
+// last answer has arrived, and which servers are missing. The server knows its own cluster and
+// meta group. Other clusters and leaf nodes are known only by their earlier answers.
 type roster struct {
-	clock base.Clock
+	clock   base.Clock
+	known   func() map[string]bool // see Options.Known
+	removed func(name string) bool
 
 	mu      sync.Mutex
 	servers map[string]*serverSeen // by id
@@ -52,8 +55,10 @@ const (
 // rollCall tracks which servers answer one request.
 type rollCall struct {
 	roster   *roster
-	expected []string // server ids
-	here     map[string]serverIdentity
+	known    map[string]bool
+	expected []string                  // the ids of the servers to wait for, besides the linked ones
+	here     map[string]serverIdentity // by id
+	names    map[string]bool           // of the servers in here
 	full     bool
 	// clusters holds the members of each cluster that an answer describes, as the documents of
 	// /varz do. A server that was removed from its cluster is not missing.
@@ -61,14 +66,15 @@ type rollCall struct {
 }
 
 func (s *roster) begin() *rollCall {
+	r := &rollCall{roster: s, known: s.known(), here: map[string]serverIdentity{}, names: map[string]bool{}, clusters: map[string]members{}}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	r := &rollCall{roster: s, here: map[string]serverIdentity{}, clusters: map[string]members{}, full: len(s.servers) == 0 || s.clock.Now().Sub(s.full) >= fullEvery}
+	r.full = len(s.servers) == 0 || s.clock.Now().Sub(s.full) >= fullEvery
 	if r.full {
 		s.full = s.clock.Now()
 	}
 	for id, x := range s.servers {
-		if !x.missing || r.full {
+		if _, known := r.known[x.Name]; !known && (!x.missing || r.full) {
 			r.expected = append(r.expected, id)
 		}
 	}
@@ -86,8 +92,13 @@ func (r *rollCall) answered(answer []byte) time.Duration {
 		} `json:"data"`
 	}
 	if json.Unmarshal(answer, &from) == nil {
-		r.here[from.Server.ID] = from.Server
+		r.here[from.Server.ID], r.names[from.Server.Name] = from.Server, true
 		r.note(from.Server.Cluster, from.Data.JetStream.Meta)
+	}
+	for name, linked := range r.known {
+		if linked && !r.names[name] {
+			return patience
+		}
 	}
 	for _, id := range r.expected {
 		if _, ok := r.here[id]; !ok {
@@ -125,11 +136,11 @@ func (r *rollCall) note(cluster string, group *metaGroup) {
 
 // wasRemoved reports whether a server is no member of its cluster any more.
 func (r *rollCall) wasRemoved(x *serverSeen) bool {
-	known := r.clusters[x.Cluster]
-	return x.JetStream && known != nil && !known[x.Name]
+	group := r.clusters[x.Cluster]
+	return r.roster.removed(x.Name) || x.JetStream && group != nil && !group[x.Name]
 }
 
-// end returns the names of servers that answered before and do not now.
+// end returns the names of the servers that should have answered and have not.
 func (r *rollCall) end() (missing []string) {
 	s := r.roster
 	s.mu.Lock()
@@ -138,17 +149,15 @@ func (r *rollCall) end() (missing []string) {
 	if s.servers == nil {
 		s.servers = map[string]*serverSeen{}
 	}
-	back := map[string]bool{}
 	for id, server := range r.here {
 		s.servers[id] = &serverSeen{serverIdentity: server, last: now}
-		back[server.Name] = true
 	}
 	for id, x := range s.servers {
 		if _, ok := r.here[id]; ok {
 			continue
 		}
 		// A restarted server has a new id.
-		if back[x.Name] || now.Sub(x.last) > missedTime || r.wasRemoved(x) {
+		if r.names[x.Name] || now.Sub(x.last) > missedTime || r.wasRemoved(x) {
 			delete(s.servers, id)
 			continue
 		}
@@ -157,6 +166,11 @@ func (r *rollCall) end() (missing []string) {
 			missing = append(missing, x.Name)
 		}
 	}
+	for name := range r.known {
+		if !r.names[name] {
+			missing = append(missing, name)
+		}
+	}
 	slices.Sort(missing)
-	return missing
+	return slices.Compact(missing)
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/nats-io/jwt/v2"
 
 	"weir/internal/config"
+	"weir/internal/protocol/api"
 )
 
 // Accountz is the list of accounts, or one of them.
@@ -71,6 +72,9 @@ type AccstatzOptions struct {
 	// Led exists only in Weir, as in JszOptions. It adds, for each account, a summary of the
 	// streams that this server leads.
 	Led bool `json:"led,omitempty"`
+	// Limits exists only in Weir, too. It adds the limits of each account, and makes a server
+	// answer even if it knows none of the accounts.
+	Limits bool `json:"limits,omitempty" query:"limits"`
 }
 
 // Accstatz is the counts of accounts.
@@ -82,17 +86,28 @@ type Accstatz struct {
 
 // AccountStat is the counts of one account.
 type AccountStat struct {
-	Account       string      `json:"acc"`
-	Name          string      `json:"name"`
-	Conns         int         `json:"conns"`
-	Consoles      int         `json:"console_conns,omitempty"` // how many of Conns are logins of the web console
-	LeafNodes     int         `json:"leafnodes"`
-	TotalConns    int         `json:"total_conns"`
-	NumSubs       uint32      `json:"num_subscriptions"`
-	Sent          AccountData `json:"sent"`
-	Received      AccountData `json:"received"`
-	SlowConsumers int64       `json:"slow_consumers"`
-	Led           *LedStreams `json:"led,omitempty"`
+	Account       string         `json:"acc"`
+	Name          string         `json:"name"`
+	Conns         int            `json:"conns"`
+	Consoles      int            `json:"console_conns,omitempty"` // how many of Conns are logins of the web console
+	LeafNodes     int            `json:"leafnodes"`
+	TotalConns    int            `json:"total_conns"`
+	NumSubs       uint32         `json:"num_subscriptions"`
+	Sent          AccountData    `json:"sent"`
+	Received      AccountData    `json:"received"`
+	SlowConsumers int64          `json:"slow_consumers"`
+	Led           *LedStreams    `json:"led,omitempty"`
+	Limits        *AccountLimits `json:"limits,omitempty"`
+}
+
+// AccountLimits are the limits of an account in the whole cluster. -1 means no limit.
+type AccountLimits struct {
+	MaxConnections   int `json:"max_connections"`
+	MaxLeafNodes     int `json:"max_leafnodes"`
+	MaxSubscriptions int `json:"max_subscriptions"` // of one connection
+	MaxPayload       int `json:"max_payload"`
+	// JetStream has the limits by tier, such as R3. The key is empty for an account without tiers.
+	JetStream map[string]api.AccountLimits `json:"jetstream,omitempty"`
 }
 
 // AccountData counts messages in one direction, with the part that went over
@@ -120,6 +135,9 @@ func (m *Monitor) Accstatz(opts AccstatzOptions) *Accstatz {
 	for _, a := range m.source().AccountStats() {
 		used := a.Conns > 0 || a.LeafNodes > 0
 		if (used || opts.IncludeUnused) && (len(wanted) == 0 || wanted[a.Account]) {
+			if opts.Limits {
+				a.Limits = m.source().AccountLimits(a.Account)
+			}
 			if opts.Led {
 				a.Led = m.source().LedStreams(a.Account)
 			}

@@ -84,6 +84,8 @@ type Source struct {
 	Accounts     func() (system string, names []string)
 	Account      func(name string) *AccountInfo
 	AccountStats func() []*AccountStat
+	// AccountLimits returns nil for an account that does not exist.
+	AccountLimits func(account string) *AccountLimits
 }
 
 // Options say how the monitoring port is served.

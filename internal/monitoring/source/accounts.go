@@ -63,6 +63,28 @@ func jetStreamBounds(a *account.Account) (memory, store uint64) {
 	return uint64(a.JetStream().MaxMemory), uint64(a.JetStream().MaxStore)
 }
 
+func (s *server) accountLimits(name string) *monitor.AccountLimits {
+	a := s.Accounts.Account(name)
+	if a == nil {
+		return nil
+	}
+	l, js := a.Limits(), a.JetStream()
+	limits := &monitor.AccountLimits{
+		MaxConnections: l.MaxConnections, MaxLeafNodes: l.MaxLeafNodes, MaxSubscriptions: l.MaxSubscriptions, MaxPayload: l.MaxPayload,
+		JetStream: map[string]api.AccountLimits{},
+	}
+	if js == nil {
+		return limits
+	}
+	if len(js.Tiers) == 0 {
+		limits.JetStream[""] = js.AccountLimits
+	}
+	for tier, of := range js.Tiers {
+		limits.JetStream[tier] = of.AccountLimits
+	}
+	return limits
+}
+
 // offlineDetail describes a stream whose servers are all offline. It has no leader.
 func (s *server) offlineDetail(a *meta.Assignment, opts monitor.JszOptions) *monitor.StreamDetail {
 	info := s.API.OfflineInfo(a)

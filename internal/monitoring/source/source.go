@@ -80,6 +80,6 @@ func New(seen Server) monitor.Source {
 		JetStream: s.jetStream, JetStreamAccounts: s.jetStreamAccounts, JetStreamAccount: s.jetStreamAccount, LedStreams: s.ledStreamsOf, VisitStreams: s.visitStreams,
 		ListedStreams: s.listedStreams, Consumers: s.visitConsumers, ConsumerSince: s.consumerSince, Holders: s.holders,
 		MetaLeader: s.metaLeader, RaftGroups: s.raftGroups, Health: s.health, Facts: s.facts,
-		Accounts: s.accountNames, Account: s.accountInfo, AccountStats: s.accountStats,
+		Accounts: s.accountNames, Account: s.accountInfo, AccountStats: s.accountStats, AccountLimits: s.accountLimits,
 	}
 }

@@ -18,6 +18,12 @@ func (s *Service) Servers() []string { return s.cfg.Servers() }
 // Ask sends a request to all servers that listen to its subject, and gives each answer to take
 // until that returns false, no server is left that could answer, or ctx ends.
 func (s *Service) Ask(ctx context.Context, subject string, body []byte, take func(answer []byte) bool) error {
+	return s.askWithFar(ctx, subject, body, 0, take)
+}
+
+// askWithFar is Ask that also waits for a number of servers in other clusters. A gateway counts as
+// one receiver, however many servers are behind it.
+func (s *Service) askWithFar(ctx context.Context, subject string, body []byte, far int, take func(answer []byte) bool) error {
 	q, err := s.cfg.Router.NewRequester(s.acc, "")
 	if err != nil {
 		return err
@@ -27,7 +33,7 @@ func (s *Service) Ask(ctx context.Context, subject string, body []byte, take fun
 	asked := in.Send(router.Requesting, &router.Msg{Subject: []byte(subject), Payload: body})
 	// A subscriber may be a client that only watches, so expect at most one answer from each
 	// server.
-	for range min(asked, 1+len(s.Servers())) {
+	for range min(asked, 1+len(s.Servers())) + far {
 		select {
 		case answer := <-in.Answers:
 			if !take(answer.Payload) {

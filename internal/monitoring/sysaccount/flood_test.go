@@ -37,7 +37,7 @@ func newService(t *testing.T, source monitor.Source) *Service {
 	source.Server, source.VisitStreams, source.Consumers = idle().Server, idle().VisitStreams, idle().Consumers
 	return New(Config{
 		JetStream: func() bool { return true }, Identity: Identity{ID: "ID"}, Accounts: accounts, Router: router.New(1), Clock: clock, Logger: log,
-		Monitor: monitor.New(source, monitor.Options{Clock: clock, Logger: log}),
+		Monitor: monitor.New(source, monitor.Options{Clock: clock, Logger: log}), FarNodes: func() int { return 0 },
 	})
 }
 

@@ -66,7 +66,7 @@ func (s *Service) relayToAll(acc *account.Account, subject, reply string, body [
 	defer cancel()
 	timer := s.cfg.Clock.AfterFunc(relayTime, cancel)
 	defer timer.Stop()
-	err = s.Ask(ctx, ownRequests[subject], body, func(answer []byte) bool {
+	err = s.askWithFar(ctx, ownRequests[subject], body, s.cfg.FarNodes(), func(answer []byte) bool {
 		s.cfg.Router.Publish(acc, router.Internal, &router.Msg{Subject: []byte(reply), Payload: slices.Clone(answer)})
 		return true
 	})

@@ -333,7 +333,7 @@ func (s *Service) accountData(name, request string, body []byte) (any, error) {
 			opts.Accounts = []string{name}
 		}
 		doc := s.cfg.Monitor.Accstatz(opts)
-		if len(doc.Accounts) == 0 {
+		if len(doc.Accounts) == 0 && !opts.Limits {
 			return nil, errNoAnswer
 		}
 		return doc, nil

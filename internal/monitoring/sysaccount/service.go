@@ -44,6 +44,8 @@ type Config struct {
 	ServerNames func() map[string]string
 	// Elsewhere is the number of servers of other clusters that are connected.
 	Elsewhere func() int
+	// FarNodes is how many of these share JetStream with this server.
+	FarNodes func() int
 }
 
 // Service is one server's part of the system account: it answers requests on $SYS.REQ, publishes
