@@ -23,6 +23,11 @@ func TestHundredEventsASecond(t *testing.T) {
 		t.Errorf("%d rows", n)
 	}
 	p.wait(".events", "The consumer billing on ORDERS was created")
+	// Events that arrive live have their account, and so share a row with those of the last hour.
+	p.wait(".events li:first-child a", "billing")
+	if n := read[int](p, `document.querySelector(".events").innerText.match(/refused message/g).length`); n != 1 {
+		t.Errorf("the refusals have %d rows", n)
+	}
 
 	every(t, 10*time.Millisecond, func(n int) {
 		_ = nc.Publish("$JS.EVENT.ADVISORY.STREAM.CREATED.S", fmt.Appendf(nil, `{"type":"stream_action","id":"%d","stream":"S%d","action":"create"}`, n, n)) // the test may be over

@@ -86,6 +86,11 @@ func TestOverviewCoversOtherClusters(t *testing.T) {
 	p.do("unfold them", click(".causes summary"))
 	p.wait(".causes ul", "Stream B cannot copy from GONE")
 	p.atBothWidths("overview-folded")
+
+	own := open(t, east.Nodes[0], 1440)
+	own.login("app")
+	own.visit("#/accounts/APP", "APP")
+	own.until("all four servers answer a user of an account", `document.querySelectorAll("[aria-label='Connections by server'] tbody tr").length === 4`)
 }
 
 func TestWrongPasswordIsRefused(t *testing.T) {
@@ -124,4 +129,5 @@ func TestUserWithFewPermissions(t *testing.T) {
 	p.wait("main", "5 messages")
 	p.visit("#/messages/APP/ORDERS", "ORDERS")
 	p.wait("[role=alert]", "may not ask this")
+	p.wait("main .panel", "Not known: the search failed")
 }

@@ -40,6 +40,8 @@ var allPages = []visited{
 	{"#/clients", "Clients"},
 	{"#/find?text=ORD", "Find"},
 	{"#/accounts", "Accounts"},
+	{"#/accounts/APP", "APP"},
+	{"#/clients?account=APP&columns=all", "Clients"},
 	{"#/backups", "Backups"},
 	{"#/events", "Events"},
 }

@@ -36,8 +36,8 @@ type Options struct {
 	Version     string // Weir's version
 	// Servers returns how many servers can store replicas.
 	Servers func() int
-	// Known returns the names of the servers of the cluster and its meta group, and whether each has
-	// a link to this one. Removed reports whether an operator has removed a server from them.
+	// Known returns the names of the servers of the cluster and its meta group, and whether each
+	// has a link to this one. Removed reports whether an operator has removed a server.
 	Known   func() map[string]bool
 	Removed func(name string) bool
 	// Connect returns an in-process client connection for a user with the given address and TLS

@@ -3,12 +3,13 @@ import { html, render, useEffect, useRef, useState } from "./lib/html.js";
 import { choose, to, useAddress } from "./lib/address.js";
 import { leaveWithPage, login, logout, onLoggedOut, session as readSession } from "./lib/api.js";
 import { Switch } from "./lib/changes.js";
-import { clock, useClock, useLive } from "./lib/live.js";
+import { clock, useClock, useLiveFor } from "./lib/live.js";
 import { Name, Problem, Waiting } from "./lib/parts.js";
-import { count, duration, plural, setUTC, visible } from "./lib/text.js";
-import { listOf } from "./data/problems.js";
+import { Missing } from "./lib/survey.js";
+import { count, duration, plural, setUTC, short, visible } from "./lib/text.js";
+import { troublesByPage } from "./data/problems.js";
 import { numberOfLetters, status as readStatus } from "./data/status.js";
-import { Accounts } from "./pages/accounts.js";
+import { Account, Accounts } from "./pages/accounts.js";
 import { Backups } from "./pages/backups.js";
 import { Bucket } from "./pages/bucket.js";
 import { Buckets, Stores } from "./pages/buckets.js";
@@ -42,7 +43,7 @@ const pages = {
   clients: { title: "Clients", login: true, list: Clients },
   servers: { title: "Servers", list: Servers, one: Server, names: ["name"] },
   restart: { title: "Rolling restart", login: true, part: "servers", list: Restart },
-  accounts: { title: "Accounts", login: true, list: Accounts },
+  accounts: { title: "Accounts", login: true, list: Accounts, one: Account, names: ["name"] },
   backups: { title: "Backups", login: true, list: Backups },
   events: { title: "Events", login: true, list: Events },
   find: { title: "Find", login: true, part: "none", list: Find },
@@ -77,11 +78,11 @@ function App() {
 function Frame({ session, changed }) {
   const { parts: [at, ...parts] } = useAddress();
   const path = [at, ...parts].join("/"), shown = useRef(path);
-  const status = useLive(() => readStatus(session), [session], at === "" ? 5000 : 15000);
+  const status = useLiveFor(session, readStatus, [], at === "" ? 5000 : 15000);
   const page = pages[at] && (!pages[at].login || session.logins.length > 0) ? pages[at] : pages.login;
   const names = page.names ?? [], isOne = page.one && names.length > 0 && parts[names.length - 1];
   const name = isOne && visible(parts[names.length - 1]) + (page.part ? ` / ${page.title}` : "");
-  const title = [name || page.title, session.cluster || session.server, "Weir"].join(" · ");
+  const title = [name || page.title, session.cluster || short(session.server), "Weir"].join(" · ");
   useEffect(() => { document.title = title; }, [title]);
   useEffect(() => {
     if (shown.current === path) return;
@@ -93,28 +94,27 @@ function Frame({ session, changed }) {
   const about = Object.fromEntries(names.map((name, i) => [name, parts[i]]));
   return html`<${Menu} session=${session} at=${pages[at]?.part ?? at} status=${status.data} changed=${changed} />
     <div><${Header} session=${session} />
-    <main id="main" tabindex="-1">${Page ? html`<${Page} key=${path} session=${session} status=${status} changed=${changed} ...${about} />` : html`<h1>Not found</h1>`}</main></div>`;
+    <main id="main" tabindex="-1"><${Missing} />${Page ? html`<${Page} key=${path} session=${session} status=${status} changed=${changed} ...${about} />` : html`<h1>Not found</h1>`}</main></div>`;
 }
 
 const Logo = () => html`<svg width="20" height="20" viewBox="0 0 20 20" aria-hidden="true"><path d="M1 6h6v8h12" /><path d="M1 11h2M11 18h8" /></svg>`;
 
 function Menu({ session, at, status, changed }) {
-  const number = status && status.servers.list.length + status.servers.offline.length;
-  useEffect(() => { document.querySelector(".menu [aria-current]")?.scrollIntoView({ block: "nearest", inline: "center" }); }, [at]);
-  // What needs attention is counted beside its page.
-  const troubles = { letters: status && numberOfLetters(status.letters) };
-  for (const g of status?.problems.groups ?? []) {
-    const [page] = listOf(g);
-    troubles[page] = (troubles[page] ?? 0) + g.count;
-  }
-  return html`<nav class="menu" aria-label="Pages">
+  const [open, setOpen] = useState(false); // on a phone
+  const groups = status?.problems.groups ?? [], letters = numberOfLetters(status?.letters ?? []);
+  const number = status && new Set([...status.problems.servers, ...[...status.servers.list, ...status.servers.offline].map((s) => s.name),
+    ...groups.filter((g) => g.kind === "server_silent").flatMap((g) => g.problems.map((p) => p.server))]).size;
+  const troubles = { ...troublesByPage(groups), letters: letters > 0 && { number: letters, level: "idle" } };
+  const all = groups.length > 0 && { number: groups.length, level: groups.some((g) => g.severity === "critical") ? "bad" : "warn" };
+  return html`<nav class=${open ? "menu open" : "menu"} aria-label="Pages" onClick=${(e) => e.target.closest("a") && setOpen(false)}>
     <a class="skip" href="#main" onClick=${(e) => { e.preventDefault(); document.querySelector("main").focus(); }}>Skip to the page</a>
     <a class="brand" href="#/" aria-label="Weir"><${Logo} /><span>Weir</span></a>
     <div class="cluster"><${Name} of=${session.cluster || session.server} />${number > 1 && ` · ${plural(number, "server")}`}</div>
+    <button type="button" class="phone" aria-expanded=${open} onClick=${() => setOpen(!open)}>Menu <${Count} of=${all} /></button>
     <ul>${Object.entries(pages).filter(([, { part }]) => !part).map(([name, { title }]) => html`
       <li key=${name}><a href=${to(name)} aria-current=${name === at ? "page" : undefined}>${title}
-        ${troubles[name] > 0 && html`<b aria-label="${count(troubles[name])} need attention">${count(troubles[name])}</b>`}</a></li>`)}
-      <li key="login" class=${session.logins.length > 0 ? "phone" : undefined}><a href="#/login">Log in</a></li></ul>
+        <${Count} of=${troubles[name]} /></a></li>`)}
+      ${session.logins.length === 0 && html`<li key="login"><a href="#/login">Log in</a></li>`}</ul>
     <div class="users">
       ${session.logins.map((l) => html`<div key=${l.login} class="login-name"><${Name} of=${l.user || "anonymous"} most=${24} /> in <${Name} of=${l.account} most=${24} />
         ${(session.needs_login || session.logins.length > 1) && html` · <button type="button" class="plain link" aria-label="Log out ${l.user}"
@@ -123,13 +123,17 @@ function Menu({ session, at, status, changed }) {
       <${UTC} /></div></nav>`;
 }
 
+// Count is how many things need attention, in the colour of the gravest problem. A problem of the
+// whole cluster has no number.
+const Count = ({ of }) => of && html`<b class="tag ${of.level}">${of.number > 0 ? count(of.number) : "!"}<span class="hidden"> ${{ bad: "critical", warn: "with warnings", idle: "waiting" }[of.level]}</span></b>`;
+
 function UTC() {
   const [on, setOn] = useState(false);
   return html`<div>Times in <button type="button" class="plain link" onClick=${() => { setUTC(!on); setOn(!on); clock.tell(); }}>${on ? "UTC" : "your time zone"}</button></div>`;
 }
 
 const Header = ({ session }) => html`<header class="top">
-  ${session.logins.length > 0 && html`<${FindBox} />`}<span class="phone where"><${Name} of=${session.cluster || session.server} most=${24} /></span><${Live} /><${Switch} session=${session} /></header>`;
+  ${session.logins.length > 0 && html`<${FindBox} />`}<${Live} /><${Switch} session=${session} /></header>`;
 
 // FindBox is a field that leads to what was typed in it, from each page. The key / goes there.
 function FindBox() {

@@ -1,24 +1,32 @@
-// Accounts and what they use.
-import { askAll } from "../lib/api.js";
-import { fromAll, fromEach, systemLogin } from "./ask.js";
+// Accounts, what they use, and their limits.
+import { ask, askAll } from "../lib/api.js";
+import { fromAll, fromEach, loginOf, systemLogin } from "./ask.js";
 
-// accounts adds up what the accounts use on all servers. Their storage is the same on each.
-export async function accounts(session) {
-  const login = systemLogin(session);
-  const asked = login ? [login] : session.logins.filter((l) => !l.domain);
-  const statz = async (l) => (await askAll(l, "$SYS.REQ.ACCOUNT.PING.STATZ", { include_unused: true })).answers;
-  const [stats, jsz] = await Promise.all([fromEach(asked, statz), login ? fromAll(session, "JSZ", { accounts: true }) : []]);
-  const all = new Map();
-  const of = (name) => all.get(name) ?? all.set(name, { name, clients: 0, subscriptions: 0, received: 0, sent: 0 }).get(name);
-  for (const s of stats.flatMap((a) => a.data.account_statz)) {
-    const a = of(s.acc);
-    a.clients += s.conns - (s.console_conns ?? 0);
-    a.subscriptions += s.num_subscriptions;
-    a.received += Number(s.received.msgs);
-    a.sent += Number(s.sent.msgs);
-  }
-  for (const d of jsz.flatMap((a) => a.data.account_details ?? [])) {
-    Object.assign(of(d.id), { storage: Number(d.storage), memory: Number(d.memory), maxStorage: Number(d.reserved_storage), maxMemory: Number(d.reserved_memory) });
-  }
-  return [...all.values()];
+// accounts adds up what the accounts use on all servers. With only, it lists just that account.
+export async function accounts(session, only) {
+  const system = systemLogin(session);
+  const logins = system ? [system] : session.logins.filter((l) => !l.domain && (!only || l.account === only) && l === loginOf(session, l.account));
+  const statz = (l) => askAll(l, "$SYS.REQ.ACCOUNT.PING.STATZ", { include_unused: true, limits: true, accounts: only && [only] });
+  const [stats, stored] = await Promise.all([fromEach(logins, statz), system ? storageOfAll(session, only) : fromEach(logins, ownStorage).catch(() => [])]);
+  const storageOf = new Map(stored.map((d) => [d.id, { storage: Number(d.storage), memory: Number(d.memory) }]));
+  const rows = stats.flatMap((a) => a.data.account_statz.map((s) => ({ ...s, server: a.server.name, clients: s.conns - (s.console_conns ?? 0) })));
+  return [...Map.groupBy(rows, (s) => s.acc)].map(([name, servers]) => {
+    const sum = (of) => servers.reduce((n, s) => n + Number(of(s)), 0), limits = servers.find((s) => s.limits)?.limits ?? {};
+    return {
+      name, servers, limits, ...storageOf.get(name), maxStorage: ofAllTiers(limits, "max_storage"), maxMemory: ofAllTiers(limits, "max_memory"),
+      connections: sum((s) => s.conns), leaves: sum((s) => s.leafnodes), subscriptions: sum((s) => s.num_subscriptions),
+      received: sum((s) => s.received.msgs), sent: sum((s) => s.sent.msgs),
+    };
+  });
+}
+
+// Each server reports the storage of the whole cluster.
+const storageOfAll = async (session, acc) => (await fromAll(session, "JSZ", { accounts: true, account: acc })).flatMap((a) => a.data.account_details ?? []);
+
+const ownStorage = async (login) => ({ ...await ask(login, "$JS.API.INFO"), id: login.account });
+
+// ofAllTiers adds up a limit of JetStream. It is -1 if there is none.
+function ofAllTiers({ jetstream = {} }, key) {
+  const limits = Object.values(jetstream).map((tier) => Number(tier[key]));
+  return limits.length === 0 || limits.some((n) => n < 0) ? -1 : limits.reduce((sum, n) => sum + n);
 }

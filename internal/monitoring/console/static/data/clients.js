@@ -2,9 +2,9 @@
 import { fromAll } from "./ask.js";
 
 // clients lists the first clients of an order, or those that are gone, without logins of the
-// console.
-export async function clients(session, gone, sort) {
-  const answers = await fromAll(session, "CONNZ", { auth: true, sort, state: gone ? 1 : 0, limit: 500 });
+// console. account is optional.
+export async function clients(session, gone, sort, account) {
+  const answers = await fromAll(session, "CONNZ", { auth: true, acc: account, sort, state: gone ? 1 : 0, limit: 500 });
   const all = answers.flatMap((a) => a.data.connections.map((c) => ({ ...c, server: a.server.name, serverID: a.server.id })));
   const list = all.filter((c) => !c.console);
   return {

@@ -1,6 +1,6 @@
 // Consumers: the first of an order with the number of each state, and one of them.
 import { ask } from "../lib/api.js";
-import { fromAll, loginOf } from "./ask.js";
+import { fromAll, loginOf, once } from "./ask.js";
 import { statusOf, stalled } from "./consumerstate.js";
 
 // consumers lists the first consumers of an order with the number of each state. Each server gives
@@ -8,14 +8,17 @@ import { statusOf, stalled } from "./consumerstate.js";
 export async function consumers(session, options) {
   const elsewhere = options.stream && loginOf(session, options.acc);
   if (elsewhere?.domain) return consumersElsewhere(elsewhere, options);
-  const answers = (await fromAll(session, "CONSUMERZ", options)).map((a) => a.data).filter(Boolean); // an older release refuses to sort by age
+  const answers = (await fromAll(session, "CONSUMERZ", options)).map((a) => a.data);
   const states = {};
   for (const a of answers) {
     for (const [state, n] of Object.entries(a.states)) states[state] = (states[state] ?? 0) + n;
   }
   const key = consumerOrders[options.sort ?? "lag"];
-  const list = answers.flatMap((a) => a.consumers ?? []).sort((a, b) => key(a) < key(b) ? -1 : key(a) > key(b) ? 1 : 0);
-  return { states, total: answers.reduce((n, a) => n + a.total, 0), list: list.slice(0, options.limit), streams: answers.flatMap((a) => a.streams ?? []) };
+  const listed = answers.flatMap((a) => (a.consumers ?? []).map((c) => ({ ...c, surveyed: Date.parse(a.now) })));
+  const { rows, dropped } = once(listed, (c) => [c.account, c.stream, c.name], (c) => c.state === "no_leader" ? 0 : c.surveyed);
+  for (const c of dropped) states[c.state]--;
+  const list = rows.sort((a, b) => key(a) < key(b) ? -1 : key(a) > key(b) ? 1 : 0);
+  return { states, total: answers.reduce((n, a) => n + a.total, 0) - dropped.length, list: list.slice(0, options.limit), streams: answers.flatMap((a) => a.streams ?? []) };
 }
 
 // mostElsewhere bounds how many consumers of a stream in another domain are looked at.
@@ -43,6 +46,7 @@ async function consumersElsewhere(login, { stream, name = "", state, sort = "lag
 
 const consumerOrders = {
   lag: (c) => -Number(c.num_pending), age: (c) => -Number(c.oldest_age ?? 0), ack_pending: (c) => -c.num_ack_pending, idle: (c) => Date.parse(c.last_used), name: (c) => c.name,
+  lost: (c) => -Number(c.lost?.total ?? 0),
 };
 
 // consumer is one consumer: { status, info }. Only users of its account may have info.
@@ -57,6 +61,6 @@ export async function consumer(session, account, stream, name) {
     login && ask(login, `$JS.API.CONSUMER.INFO.${stream}.${name}`),
   ]);
   const status = list.find((c) => c.name === name);
-  if (!status) throw new Error("No server runs this consumer now. It may have been deleted, or a majority of the replicas of its stream may be offline.");
+  if (!status) throw new Error("No server that has answered runs this consumer. It may have been deleted, or a majority of the replicas of its stream may be offline.");
   return { status, info };
 }

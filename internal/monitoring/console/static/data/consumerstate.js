@@ -1,16 +1,20 @@
 // What the states of a consumer mean, for people.
 import { clockTime, count, due, duration, nanoseconds, plural, rate, time, visible } from "../lib/text.js";
+import { labelOf, levelOf } from "./problems.js";
 
+// stateNames has the word for each state, and the colour that it usually has.
 export const stateNames = {
+  losing: { name: "loses messages", level: "bad" },
+  late: { name: "late", level: "bad" },
   acks_full: { name: "stalled: ack limit", level: "bad" },
   redelivering: { name: "stalled: redelivering", level: "bad" },
   letters_waiting: { name: "cannot store letters", level: "bad" },
   giving_up: { name: "gives up messages", level: "bad" },
   keys_blocked: { name: "keys blocked", level: "bad" },
-  falling_behind: { name: "falls behind", level: "bad" },
+  falling_behind: { name: "falls behind", level: "warn" },
   no_client: { name: "no clients", level: "warn" },
   no_leader: { name: "no leader", level: "bad" },
-  paused: { name: "paused", level: "warn" },
+  paused: { name: "paused", level: "idle" },
   active: { name: "running", level: "ok" },
   caught_up: { name: "up to date", level: "ok" },
 };
@@ -19,16 +23,21 @@ export const stalled = ["acks_full", "redelivering", "no_client"];
 
 // stateOf is the name of a consumer's state, with how long or until when.
 export function stateOf(c) {
+  if (c.problem && stateNames[c.state]?.level === "ok") return c.problem.kind === "messages_given_up" ? stateNames.giving_up.name : labelOf(c.problem);
   if (c.state === "no_client") return `no clients for ${duration(Date.now() - Date.parse(c.last_used))}`;
   if (c.state === "paused") return `paused until ${clockTime(c.pause_until)}`;
   if (c.state === "active" && keepsToRate(c)) return "keeps to its rate";
   if (c.state === "active" && c.jobs?.held_back === "retries") return "waits for retries";
-  return stateNames[c.state].name;
+  return stateNames[c.state]?.name ?? c.state.replaceAll("_", " ");
 }
 
-// levelOfState is the colour of a consumer's state. A backlog that grows behind a rate or a limit is
-// only a warning.
-export const levelOfState = (c) => c.state === "falling_behind" && c.problem?.severity === "warning" ? "warn" : stateNames[c.state].level;
+// levelOfState is the colour of a consumer's state, which is that of its problem. Having no leader
+// is the stream's problem, and servers of other domains describe none.
+export function levelOfState(c) {
+  if (c.problem) return levelOf(c.problem);
+  const usual = stateNames[c.state]?.level;
+  return usual === "ok" || c.state === "no_leader" || c.elsewhere ? usual : "idle";
+}
 
 const keepsToRate = (c) => ["rate", "tenant_rate"].includes(c.jobs?.held_back);
 
@@ -74,7 +83,7 @@ export function statusOf(account, info) {
   const status = {
     account, stream: info.stream_name, name: info.name, num_pending: info.num_pending, num_ack_pending: info.num_ack_pending, num_redelivered: info.num_redelivered,
     num_waiting: info.num_waiting, push_bound: info.push_bound, max_ack_pending: config.max_ack_pending, pause_until: config.pause_until, last_used: new Date(used).toISOString(),
-    num_held: info.num_held, order: info.order, jobs: info.jobs,
+    elsewhere: true, num_held: info.num_held, order: info.order, jobs: info.jobs,
   };
   const unattended = !info.num_waiting && !info.push_bound && now - used >= 60000;
   status.num_due = config.ack_wait && now - used >= Number(config.ack_wait) / 1e6 ? info.num_ack_pending : 0;
@@ -110,21 +119,32 @@ export function why(c, metadata) {
 
 const delivered = ({ most_delivered: m }) => `Message ${count(m.seq)} was delivered ${plural(m.deliveries, "time")} and never acknowledged.`;
 
-// outlook answers whether a consumer will catch up: { answer, level }. It is undefined before the
-// server has measured.
+// outlook answers whether a consumer will catch up: { answer, level }. The answer has the colour of
+// the consumer's state if it agrees with that state, and none otherwise.
 export function outlook(c) {
+  const level = levelOfState(c);
+  const good = (answer) => ({ answer, level: level === "ok" ? level : "idle" }), poor = (answer) => ({ answer, level: level === "ok" ? "idle" : level });
+  const open = (answer) => ({ answer, level: "idle" });
   const { num_pending: pending, num_ack_pending: unacked, rates, catch_up: needs, oldest_age: age = 0, state } = c;
-  if (Number(pending) + unacked + numRetries(c) === 0) return { answer: "It is up to date", level: "ok" };
-  if (["paused", "no_client", "no_leader"].includes(state)) return { answer: { paused: "Not while it is paused", no_client: "Not without clients", no_leader: "Not without a leader" }[state], level: "warn" };
-  if (state === "active" && c.jobs?.held_back === "retries") return { answer: "When its retries succeed", level: "idle" };
-  if (!rates) return undefined;
+  if (state === "losing") return poor("Not without losses");
+  if (state === "giving_up") return poor("Only by giving up messages");
+  if (Number(pending) + unacked + numRetries(c) === 0) return good("It is up to date");
+  if (obstacles[state]) return poor(obstacles[state]);
+  if (state === "active" && c.jobs?.held_back === "retries") return open("When its retries succeed");
+  if (!rates) return open("Not measured yet");
   const work = rates.acked + rates.given_up;
-  if (work > 0 && Number(age) < keepsUpAge) return { answer: "It keeps up", level: "ok" };
-  if (needs) return { answer: `Yes, in about ${nanoseconds(needs)}`, level: "ok" };
-  if (work === 0 && keepsToRate(c)) return { answer: "At the pace of its rate", level: "idle" }; // a slow rate has minutes without acks
-  if (work === 0) return { answer: "No: it finishes no messages", level: "bad" };
-  return rates.backlog > work / 20 ? { answer: `No: its backlog grows by ${rate(rates.backlog)}`, level: keepsToRate(c) ? "warn" : "bad" } : { answer: "Its backlog is steady", level: "idle" };
+  if (work > 0 && Number(age) < keepsUpAge) return good("It keeps up");
+  if (needs) return good(`Yes, in about ${nanoseconds(needs)}`);
+  if (work === 0 && keepsToRate(c)) return open("At the pace of its rate"); // a slow rate has minutes without acks
+  if (work === 0) return c.problem ? poor("No: it finishes no messages") : open("Not known before its next ack");
+  if (rates.backlog <= work / 20) return open("Its backlog is steady");
+  return poor(`${c.problem ? "No:" : "For now"} its backlog grows by ${rate(rates.backlog)}`);
 }
+
+const obstacles = {
+  paused: "Not while it is paused", no_client: "Not without clients", no_leader: "Not without a leader",
+  keys_blocked: "Not while keys are blocked", letters_waiting: "Not before its letters are stored",
+};
 
 // keepsUpAge is the age, in nanoseconds, below which unprocessed messages are no backlog.
 const keepsUpAge = 5e9;

@@ -2,10 +2,10 @@
 import { write } from "../lib/json.js";
 import { fromAll } from "./ask.js";
 
-// events lists { subject, event, at, key }. Servers of an older release remember none.
+// events lists { subject, event, at, key }.
 export async function events(session) {
-  const answers = await fromAll(session, "EVENTZ", {}).catch(() => []);
-  return answers.flatMap((a) => a.data?.events ?? []).map(({ time, account, subject, event }) => happened(subject, { account, ...event }, Date.parse(time)));
+  const answers = await fromAll(session, "EVENTZ", {});
+  return answers.flatMap((a) => a.data.events ?? []).map(({ time, account, subject, event }) => happened(subject, { account, ...event }, Date.parse(time)));
 }
 
 let unnamed = 0;
@@ -14,10 +14,15 @@ let unnamed = 0;
 // need not be a document with an id.
 export const happened = (subject, event, at) => ({ subject, event, at, key: `${subject} ${typeof event?.id === "string" ? event.id : ++unnamed}` });
 
+// wasDeleted tells the advisory of a message that its stream has deleted from that of a message
+// that a client has terminated. Both have the same type.
+export const wasDeleted = (event) => event?.reason === "Unacknowledged message was deleted";
+
 // likeness is what events have in common that are shown as one row: those about the messages of a
-// consumer, and the connections of a program. It is undefined for events that have rows of their own.
+// consumer, and the connections of a program. It is undefined for events that have rows of their
+// own.
 function likeness({ subject, event }) {
-  if (/^\$JS\.EVENT\.ADVISORY\.CONSUMER\.(MSG_NAKED|MSG_TERMINATED|MAX_DELIVERIES)\./.test(subject)) return write([subject, event?.account]);
+  if (/^\$JS\.EVENT\.ADVISORY\.CONSUMER\.(MSG_NAKED|MSG_TERMINATED|MAX_DELIVERIES)\./.test(subject)) return write([subject, event?.account, wasDeleted(event)]);
   if (/^\$SYS\.ACCOUNT\.[^.]+\.(DIS)?CONNECT$/.test(subject)) return write([subject, event?.client?.name, event?.client?.user, event?.client?.host, event?.reason]);
   return undefined;
 }

@@ -1,6 +1,6 @@
 // Dead letters: how many wait for somebody, and since when.
-import { ask, messages } from "../lib/api.js";
-import { loginOf } from "./ask.js";
+import { ask, messages, noteMissing } from "../lib/api.js";
+import { isTimeout, loginOf } from "./ask.js";
 import { consumers } from "./consumers.js";
 
 // mostAsked bounds how many subjects with letters are looked at.
@@ -13,10 +13,14 @@ export async function letters(session, options) {
   const asked = new Map();
   for (const c of found.list) {
     const key = JSON.stringify([c.account, c.dead_letter]);
-    if (!asked.has(key) && asked.size < mostAsked) asked.set(key, waiting(session, c).catch(() => undefined));
+    if (!asked.has(key) && asked.size < mostAsked) asked.set(key, waiting(session, c).catch((error) => noteTimeout(session, c, error)));
   }
   const list = await Promise.all(found.list.map(async (c) => ({ ...c, letters: await asked.get(JSON.stringify([c.account, c.dead_letter])) })));
   return { ...found, list };
+}
+
+function noteTimeout(session, { account, dead_letter: subject }, error) {
+  if (isTimeout(error)) noteMissing(loginOf(session, account), [`the stream of ${subject}`]);
 }
 
 async function waiting(session, { account, dead_letter: subject }) {

@@ -26,38 +26,51 @@ export async function withOtherClusters(session, own, { list, offline }) {
   const silent = [...others.filter((_, i) => !answers[i]), ...offline.filter((s) => !named.has(s.name) && !own.servers.includes(s.name))].map((s) => visible(s.name));
   const unknown = [...new Set(all.flatMap((s) => s.unknown ?? []))];
   if (silent.length > 0) unknown.push(`Problems on ${silent.slice(0, 3).join(", ")}${silent.length > 3 ? " and others" : ""} are not known.`);
-  return { ...own, servers: all.flatMap((s) => s.servers), groups, unknown };
+  // A headline speaks of one cluster only.
+  const gravest = all.find((s) => s.status === "critical") ?? all.find((s) => s.groups.length > 0) ?? own;
+  return { ...own, headline: gravest.headline, servers: all.flatMap((s) => s.servers), groups, unknown };
 }
 
 let latest = [];
 
 // remember keeps the problems for the rows of all lists.
 export function remember({ groups }) {
-  latest = groups.flatMap((g) => g.problems);
+  // An offline server is as grave as its group, which knows what has stopped with the server.
+  latest = groups.flatMap((g) => g.kind === "server_offline" ? g.problems.map((p) => ({ ...p, severity: g.severity })) : g.problems);
 }
 
-// These list the problems of a server, of a stream, and of its consumers, the gravest first.
+// These list the problems of an account, a server, a stream and its consumers, the gravest first.
+export const problemsOfAccount = (name) => latest.filter((p) => p.account === name);
 export const problemsOfServer = (name) => latest.filter((p) => p.server === name);
 export const problemsOfStream = (account, name) => latest.filter((p) => p.account === account && p.stream === name && !p.consumer);
 export const problemsOfConsumers = (account, name) => latest.filter((p) => p.account === account && p.stream === name && p.consumer);
 
 export const levelOf = (problem) => problem.severity === "critical" ? "bad" : "warn";
 
+// levelOfOffline is the colour of a server that is offline, and of its replicas.
+export const levelOfOffline = (name) => levelOf(problemsOfServer(name).find((p) => p.kind === "server_offline") ?? {});
+
 // labels are the kinds of problems of servers and streams in a word or two, for a table.
 const labels = {
   stream_lost: "data lost", data_missing: "messages missing", server_silent: "does not answer", jetstream_waits: "JetStream waits", disk_stalled: "disk does not respond",
   server_failed: "failed", disk_full: "disk full", replica_failed: "replica failed", account_full: "refuses messages", publishes_refused: "refuses messages",
-  origin_lost: "origin lost", route_failed: "route fails", link_down: "link down", certificate: "certificate", clock_wrong: "wrong clock", server_removed: "removed",
+  origin_lost: "origin lost", route_failed: "route fails", link_down: "link down", clock_wrong: "wrong clock", server_removed: "removed",
   backups_fail: "backups fail", storage_low: "little storage", stream_nearly_full: "at its limit", takeover_runs: "takes over", draining: "stopping",
+  server_offline: "offline", stream_offline: "offline", stream_leaderless: "no leader", copy_kept: "keeps old replicas", disk_slow: "slow disk",
+  messages_dropped: "drops messages", clients_refused: "refuses clients", logins_refused: "refuses logins", slow_clients: "drops slow clients",
 };
 
-export const labelOf = ({ kind }) => labels[kind] ?? kind.replaceAll("_", " ");
+export function labelOf({ kind, severity }) {
+  if (kind === "certificate") return severity === "critical" ? "certificate not valid" : "certificate expires";
+  return labels[kind] ?? kind.replaceAll("_", " ");
+}
 
 // pageOf is the parts of the address that says more about a problem.
 export function pageOf({ kind, server, account, stream, consumer }) {
   if (consumer) return ["consumers", account, stream, consumer];
   if (kind.startsWith("backups")) return ["backups"];
   if (stream) return ["streams", account, stream];
+  if (account) return ["accounts", account];
   return server ? ["servers", server] : ["servers"];
 }
 
@@ -65,4 +78,21 @@ export function pageOf({ kind, server, account, stream, consumer }) {
 export function listOf({ count, problems: [first] }) {
   if (count === 1) return pageOf(first);
   return first.consumer ? ["consumers", { state: "stuck" }] : pageOf(first).slice(0, 1);
+}
+
+// troublesByPage counts the things with problems for each page of the menu: { number, level }. A
+// thing with several problems counts once.
+export function troublesByPage(groups) {
+  const pages = {}, counted = new Set();
+  for (const g of groups) {
+    for (const p of g.problems) {
+      const [page] = pageOf(p), thing = JSON.stringify(page === "servers" ? p.server : [page, p.account, p.stream, p.consumer]);
+      pages[page] ??= { number: 0, level: "warn" };
+      if (thing && !counted.has(thing)) pages[page].number++;
+      if (g.severity === "critical") pages[page].level = "bad";
+      counted.add(thing);
+    }
+    pages[pageOf(g.problems[0])[0]].number += g.count - g.problems.length;
+  }
+  return pages;
 }

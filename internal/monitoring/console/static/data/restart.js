@@ -21,7 +21,7 @@ export function restartPlan({ list, offline, meta }, since, own) {
   const left = [...list.filter((s) => !hasRestarted(s)), ...offline].map((s) => s.name).sort((a, b) => rank(a) - rank(b) || (a < b ? -1 : 1));
   const plan = { done, left };
   const ill = list.find((s) => s.health?.status !== "ok");
-  if (offline.length > 0) plan.wait = { name: offline[0].name, since: offline[0].since, text: "It is offline. Wait until it is online again." };
+  if (offline.length > 0) plan.wait = { name: offline[0].name, since: offline[0].since, text: offline[0].since ? "It is offline. Wait until it is online again." : "It does not answer. Wait until it does." };
   else if (ill) plan.wait = { name: ill.name, text: progress(ill.health?.error) };
   else plan.next = left[0];
   return plan;

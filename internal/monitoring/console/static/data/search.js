@@ -11,11 +11,11 @@ const tailPause = 1000;
 
 const last = (state) => BigInt(state.last_seq);
 
-// useSearch searches when keys change. query is { subject, text, from, since, size }: without from, a
-// sequence, and since, a time, the newest message comes first. size is how many it looks for. It
+// useSearch searches when keys change. query is { subject, text, from, since, size }: without from,
+// a sequence, and since, a time, the newest message comes first. size is how many it looks for. It
 // returns { list, busy, done, searched, total, error, more, stop }.
 export function useSearch({ session, login, account, name }, query, tail) {
-  const [found, setFound] = useState({ list: [] });
+  const [found, setFound] = useState({ list: [], busy: true });
   const turn = useRef(0); // counts searches: one that is not the latest ends
   const up = Boolean(query.from || query.since);
 
@@ -84,4 +84,12 @@ export function useSearch({ session, login, account, name }, query, tail) {
     setFound((f) => ({ ...f, busy: false }));
   };
   return { ...found, up, more: () => run(found), stop, again: () => run({ list: [] }) };
+}
+
+// emptyText stands in place of the messages of a search that has found none. Only a search that has
+// reached its end may say that there are none.
+export function emptyText({ busy, error, done }, none) {
+  if (busy) return "Searching…";
+  if (error) return "Not known: the search failed.";
+  return done ? none : "Nothing was found before the search was stopped.";
 }

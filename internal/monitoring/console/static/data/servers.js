@@ -5,7 +5,8 @@ import { everywhere, systemLogin } from "./ask.js";
 
 // servers lists the servers, each with its varz and health. Without a user of the system account
 // there is only the one that serves this page. offline are those that are known and do not take
-// part: { name, since } in milliseconds since 1970.
+// part: { name, since } in milliseconds since 1970. since is undefined for a server that only does
+// not answer.
 export async function servers(session) {
   const login = systemLogin(session);
   if (!login) {
@@ -13,9 +14,9 @@ export async function servers(session) {
     return summary([{ name: varz.server_name, id: varz.server_id, varz, health }], []);
   }
   const [varz, health] = await Promise.all([everywhere(login, "VARZ"), everywhere(login, "HEALTHZ")]);
-  const healthOf = new Map(health.answers.map((a) => [a.server.id, a.data]));
-  const list = varz.answers.map(({ server, data }) => ({ name: server.name, id: server.id, varz: data, health: healthOf.get(server.id) }));
-  return summary(list, varz.missing);
+  const healthOf = new Map(health.map((a) => [a.server.id, a.data]));
+  const list = varz.map(({ server, data }) => ({ name: server.name, id: server.id, varz: data, health: healthOf.get(server.id) }));
+  return summary(list, [...login.missing]);
 }
 
 // clientsOf counts the clients of a server without logins of the console.
@@ -24,7 +25,7 @@ export const clientsOf = (varz) => varz.connections - (varz.console_connections 
 // links lists the servers that one is connected to, each with the sums of its connections.
 export async function links(session, server) {
   const login = systemLogin(session);
-  const routes = login ? (await everywhere(login, "ROUTEZ")).answers.find((a) => a.server.id === server.id)?.data.routes ?? [] : (await monitoring("routez")).routes;
+  const routes = login ? (await everywhere(login, "ROUTEZ")).find((a) => a.server.id === server.id)?.data.routes ?? [] : (await monitoring("routez")).routes;
   const all = new Map();
   for (const r of routes) {
     const link = all.get(r.remote_id) ?? { id: r.remote_id, name: r.remote_name, connections: 0, roundTrip: 0, pending: 0, sent: 0, received: 0 };
@@ -40,7 +41,7 @@ export async function links(session, server) {
 
 // onlyCopies counts the streams of each server, by its name, that have no replica elsewhere.
 export async function onlyCopies(session) {
-  const { answers } = await everywhere(systemLogin(session), "JSZ", {});
+  const answers = await everywhere(systemLogin(session), "JSZ", {});
   return new Map(answers.filter((a) => !a.data.disabled).map(({ server, data }) => [server.name, data.streams - data.ha_assets]));
 }
 
@@ -48,7 +49,7 @@ export async function onlyCopies(session) {
 // the series of a number of /varz.
 export async function histories(session) {
   const login = systemLogin(session);
-  const all = login ? (await everywhere(login, "HISTORYZ")).answers.map((a) => a.data) : [await monitoring("historyz")];
+  const all = login ? (await everywhere(login, "HISTORYZ")).map((a) => a.data) : [await monitoring("historyz")];
   return all.map(({ server_id: id, at, values }) => ({ id, series: (name) => at.map((t, i) => ({ at: t, value: values[name][i] })) }));
 }
 

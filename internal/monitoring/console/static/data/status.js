@@ -1,15 +1,17 @@
 // The state of the cluster in short, which the overview and the menu show.
+import { survey } from "../lib/survey.js";
 import { letters } from "./letters.js";
 import { problems, remember, withOtherClusters } from "./problems.js";
 import { servers } from "./servers.js";
 
-// status is { servers, problems, letters }. letters lists the consumers that have dead letters, those
-// with the most first, as far as the user may see them.
+// status is { servers, problems, letters, missing }. letters lists the consumers that have dead
+// letters, those with the most first, as far as the user may see them.
 export async function status(session) {
-  const [all, own, dead] = await Promise.all([servers(session), problems(session), session.logins.length > 0 ? recent(session) : []]);
-  const found = session.logins.some((l) => l.system) ? await withOtherClusters(session, own, all) : own;
+  const [all, own, dead] = await Promise.all([survey(session, servers), problems(session), recent(session)]);
+  const found = session.logins.some((l) => l.system) ? await withOtherClusters(session, own, all.found) : own;
   remember(found);
-  return { servers: all, problems: found, letters: dead };
+  if (dead.missing.length > 0) recountLetters();
+  return { servers: all.found, problems: found, letters: dead.found, missing: [...new Set([...all.missing, ...dead.missing])] };
 }
 
 // lettersTime is how often dead letters are counted: each consumer takes some requests.
@@ -21,7 +23,7 @@ let counted = {};
 export const recountLetters = () => { counted = {}; };
 
 function recent(session) {
-  if (counted.session !== session || Date.now() - counted.at > lettersTime) counted = { session, at: Date.now(), answer: withLetters(session).catch(() => []) };
+  if (counted.session !== session || Date.now() - counted.at > lettersTime) counted = { session, at: Date.now(), answer: survey(session, (s) => withLetters(s).catch(() => [])) };
   return counted.answer;
 }
 

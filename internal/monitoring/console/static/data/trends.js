@@ -7,7 +7,7 @@ const key = (...names) => JSON.stringify(names);
 // are series: messages stored a second, and unprocessed messages; undefined for what the servers do
 // not remember. slowest lists { account, stream, name, series } of consumers, the largest first.
 // All series have the same times, and no value where nobody knows it. A user who may not ask gets
-// empty ones.
+// empty ones, with known: false.
 export async function trends(session, options = {}) {
   const answers = (await fromAll(session, "TRENDZ", options).catch(() => [])).map((a) => a.data);
   const times = answers.reduce((longest, { at }) => at.length > longest.length ? at : longest, []);
@@ -17,6 +17,7 @@ export async function trends(session, options = {}) {
     add(consumers, times, at, run, (t) => key(t.account, t.stream, t.name));
   }
   return {
+    known: answers.length > 0,
     stream: (account, name) => streams.get(key(account, name))?.series,
     consumer: (account, stream, name) => consumers.get(key(account, stream, name))?.series,
     slowest: largest(consumers),

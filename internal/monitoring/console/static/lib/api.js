@@ -57,12 +57,21 @@ export async function ask(login, subject, body, { fresh } = {}) {
   return doc;
 }
 
-// askAll makes a request that all servers answer: [{ server, data }], and the names of those that
-// did not in time.
+// askAll makes a request that all servers answer, and returns [{ server, data }]. Servers that do
+// not answer in time are noted as missing. So are those that refuse what others answer, as one of
+// an older release may.
 export async function askAll(login, subject, body) {
   const { answers, missing = [] } = await send("api/ask", { login: login.login, subject, body, all: true });
-  answers.sort((a, b) => a.server.name < b.server.name ? -1 : 1);
-  return { answers, missing };
+  const refusals = answers.filter((a) => !a.data);
+  noteMissing(login, missing);
+  if (refusals.length > 0 && refusals.length === answers.length) throw new Failure(refusals[0].error.code, refusals[0].error.description);
+  noteMissing(login, refusals.map((a) => a.server.name));
+  return answers.filter((a) => a.data).sort((a, b) => a.server.name < b.server.name ? -1 : 1);
+}
+
+// noteMissing tells the survey that a login belongs to who has not answered; see survey.js.
+export function noteMissing(login, names) {
+  for (const name of names) login.missing.add(name);
 }
 
 // monitoring reads a document of this server that its port gives to everybody.
@@ -75,8 +84,8 @@ export async function act(login, subject, body) {
   return answers[0];
 }
 
-// eventsAddress is where the events come from that the logins may see. It is one for all of them, as
-// a browser opens few connections to a server.
+// eventsAddress is where the events come from that the logins may see. It is one for all of them,
+// as a browser opens few connections to a server.
 export const eventsAddress = "api/events";
 
 // messages searches the messages of a stream; see messages.go.

@@ -1,6 +1,8 @@
 // Graphs of numbers over time: small ones for lists and cards, large ones with axes. A series is [{
 // at, value }], with times in milliseconds since 1970. Where a value is undefined, there is a gap.
 import { html, useRef, useState } from "./html.js";
+import { useChoice } from "./address.js";
+import { Nothing, Waiting } from "./parts.js";
 import { clockTime, count } from "./text.js";
 
 const isKnown = (p) => p.value !== undefined;
@@ -36,6 +38,29 @@ export function Spark({ of, width = 96, height = 22 }) {
     <path class="under" d=${under} /><path class="line" d=${line} /></svg>`;
 }
 
+const ranges = [{ name: "5m", title: "5 min", ms: 300000 }, { name: "15m", title: "15 min", ms: 900000 }, { name: "1h", title: "1 h", ms: 3600000 }];
+
+// Range chooses how far the large graphs of a page reach back.
+export function Range() {
+  const [chosen, set] = useChoice("range", "1h");
+  return html`<span class="range" role="group" aria-label="Range of the graphs">${ranges.map(({ name, title }) =>
+    html`<button type="button" value=${name} aria-pressed=${name === chosen} onClick=${() => set(name)}>${title}</button>`)}</span>`;
+}
+
+// useRange returns a function that cuts a series to the chosen range.
+export function useRange() {
+  const [chosen] = useChoice("range");
+  const { ms } = ranges.find((r) => r.name === chosen) ?? ranges.at(-1);
+  return (series) => series.filter((p) => p.at >= series.at(-1).at - ms);
+}
+
+// Trend is the Chart of a survey of trends. Its children say what it means if there is no series.
+export function Trend({ live, children, ...chart }) {
+  if (!live.data) return html`<${Waiting} live=${live} />`;
+  if (chart.series.some((s) => s.of)) return html`<${Chart} ...${chart} />`;
+  return html`<${Nothing} missing=${live.missing}>${live.data.known ? children : "The servers give this user no graphs."}<//>`;
+}
+
 const colours = ["", "second", "third"];
 
 // useColours gives each series a colour that stays while the page is open, whatever their order.
@@ -54,13 +79,15 @@ function useColours(names) {
 // pointer, and says in words how they are; show writes a number.
 export function Chart({ title, series, show = count }) {
   const [pointed, setPointed] = useState();
-  const drawn = series.filter((s) => s.of.filter(isKnown).length > 1).slice(0, colours.length);
+  const inRange = useRange();
+  const drawn = series.map((s) => ({ ...s, of: inRange(s.of) })).filter((s) => s.of.filter(isKnown).length > 1).slice(0, colours.length);
   const colour = useColours(drawn.map((s) => s.name));
   if (drawn.length === 0) return html`<p class="soft">There is a graph once the servers have measured for 20 seconds.</p>`;
   const begin = Math.min(...drawn.map((s) => s.of[0].at)), end = Math.max(...drawn.map((s) => s.of.at(-1).at));
-  const top = round(Math.max(...drawn.map((s) => highest(s.of))));
+  const most = Math.max(...drawn.map((s) => highest(s.of))), values = valueTicks(most), top = values.at(-1);
+  const y = (value) => 149 - 148 * value / top, times = timeTicks(begin, end);
   const at = begin + (pointed ?? 1) * (end - begin);
-  const timeOf = end - begin < 300000 ? (ms) => clockTime(ms, true) : clockTime;
+  const seconds = times.some((t) => t % 60000 !== 0);
   const said = (value) => value === undefined ? "unknown" : show(value);
   const point = (e) => {
     const box = e.currentTarget.getBoundingClientRect();
@@ -69,17 +96,17 @@ export function Chart({ title, series, show = count }) {
   return html`<figure class="chart graph" aria-label=${title}>
     <div class="plot" onPointerMove=${point} onPointerLeave=${() => setPointed(undefined)}>
       <svg viewBox="0 0 600 150" preserveAspectRatio="none" aria-hidden="true">
-        ${[0, 1, 2].map((i) => html`<line class="grid" x1="0" x2="600" y1=${1 + 50 * i} y2=${1 + 50 * i} />`)}
+        ${values.map((v) => html`<line class="grid" x1="0" x2="600" y1=${y(v)} y2=${y(v)} />`)}
         ${drawn.map((s, i) => {
           const { line, under } = paths(s.of, begin, end, top, 600, 150);
-          return html`${i === 0 && html`<path class="under" d=${under} />`}<path class="line ${colour[i]}" d=${line} />`;
+          return html`${drawn.length === 1 && !colour[i] && html`<path class="under" d=${under} />`}<path class="line ${colour[i]}" d=${line} />`;
         })}</svg>
-      ${[0, 1, 2].map((i) => html`<span class="value" style=${{ top: `${50 * i - 6}px` }}>${show(top * (3 - i) / 3)}</span>`)}
+      ${values.map((v) => html`<span class="value" style=${{ top: `${y(v) - 7}px` }}>${show(v)}</span>`)}
       ${pointed !== undefined && html`<span class="pointer" style=${{ left: `${100 * pointed}%` }}></span>`}
     </div>
-    <div class="times" aria-hidden="true">${[0, 1, 2, 3].map((i) => html`<span>${timeOf(begin + i * (end - begin) / 3)}</span>`)}</div>
-    <figcaption>${timeOf(at)}: ${drawn.map((s, i) => html`${i > 0 && " · "}${s.name && html`<i class="dot ${colour[i]}"></i><bdi>${s.name}</bdi> `}${said(valueAt(s.of, at))}`)}
-      ${pointed === undefined && html` · highest ${show(Math.max(...drawn.map((s) => highest(s.of))))}`}</figcaption></figure>`;
+    <div class="ticks" aria-hidden="true">${times.map((t) => html`<span style=${{ left: `${100 * (t - begin) / (end - begin)}%` }}>${clockTime(t, seconds)}</span>`)}</div>
+    <figcaption>${clockTime(at, true)}: ${drawn.map((s, i) => html`${i > 0 && " · "}${s.name && html`<i class="dot ${colour[i]}"></i><bdi>${s.name}</bdi> `}${said(valueAt(s.of, at))}`)}
+      ${pointed === undefined && html` · highest ${show(most)}`}</figcaption></figure>`;
 }
 
 // valueAt is the value at a time, or a sample or two before it.
@@ -88,11 +115,19 @@ function valueAt(series, at) {
   return series.slice(Math.max(0, i - 2), i + 1).findLast(isKnown)?.value;
 }
 
-// round is the next number above that thirds of it read well.
-function round(n) {
-  if (!(n > 3)) return 3;
-  const unit = 10 ** Math.floor(Math.log10(n));
-  return [1.2, 1.5, 3, 6, 9, 12].map((k) => k * unit).find((k) => k >= n);
+// valueTicks are round numbers from 0 to at least most, in up to four steps.
+export function valueTicks(most) {
+  const unit = 10 ** Math.floor(Math.log10(Math.max(1, most / 4)));
+  const step = [1, 2, 5, 10].map((k) => k * unit).find((k) => 4 * k >= most);
+  return Array.from({ length: Math.max(1, Math.ceil(most / step)) + 1 }, (_, i) => i * step);
+}
+
+// timeTicks are up to five round times between two. Each step divides a quarter of an hour, so they
+// are round in every time zone.
+export function timeTicks(begin, end) {
+  const step = 1000 * ([10, 30, 60, 300].find((s) => end - begin <= (s < 60 ? 3000 : 5000) * s) ?? 900);
+  const first = Math.floor(begin / step) + 1;
+  return Array.from({ length: Math.floor(end / step) - first + 1 }, (_, i) => (first + i) * step);
 }
 
 // growth turns a series of a count into how much it grew a second. After a restart of the server it

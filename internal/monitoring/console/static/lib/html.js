@@ -5,4 +5,4 @@ import htm from "../vendor/htm.js";
 
 export const html = htm.bind(h);
 export { render, Fragment };
-export { useState, useEffect, useErrorBoundary, useMemo, useRef } from "../vendor/hooks.js";
+export { useState, useEffect, useErrorBoundary, useLayoutEffect, useMemo, useRef } from "../vendor/hooks.js";

@@ -84,3 +84,11 @@ export function useLive(question, keys, every = interval) {
   }, keys);
   return { ...state, again: () => asking.current() };
 }
+
+// useLiveFor is useLive for a question whose answer depends on who is logged in. It drops the
+// answer of other logins at once, because they may have seen only a part.
+export function useLiveFor(session, question, keys, every) {
+  const live = useLive(async () => ({ ...await question(session), session }), [session, ...keys], every);
+  const own = (answer) => answer?.session === session ? answer : undefined;
+  return { ...live, data: own(live.data), before: own(live.before) };
+}

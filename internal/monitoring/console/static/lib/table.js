@@ -1,9 +1,11 @@
 // Tables that are sorted, filtered and paged. What is chosen stands in the address.
 import { html, useMemo } from "./html.js";
 import { choose, useAddress } from "./address.js";
+import { Nothing } from "./parts.js";
 import { count } from "./text.js";
 
-export const pageSize = 50;
+// On a phone each row takes several lines; see the style sheet.
+export const pageSize = matchMedia("(max-width: 760px)").matches ? 15 : 50;
 
 // useRows is how many rows a table needs whose servers filter and sort: those up to its page.
 export const useRows = () => pageSize * pageOf(useAddress().chosen);
@@ -18,18 +20,25 @@ export function Filter({ label, name = "find" }) {
 }
 
 // A column has a title, value(row), and optionally show(row). The largest of a column with number:
-// true come first. key is its name in the address. One without value cannot be sorted. bare: true
-// leaves out its title on a phone, wide: true the column on small screens that are none. fill: true
-// gives it the room that the others leave.
+// true come first. key is its name in the address. One without value cannot be sorted. Flags say
+// where it stands:
+//
+//   fill    takes the room that the other columns leave
+//   wide    is left out on small screens, and is minor
+//   minor   is shown on a phone only on request
+//   spark   is a graph, which a phone leaves out
+//   beside  stands beside the first column on a phone, without its title
+//   bare    has a line of its own on a phone, without its title
 const keyOf = (column) => column.key ?? column.title.toLowerCase().replaceAll(" ", "-");
 
-const classOf = (column) => ["number", "bare", "wide", "fill"].filter((name) => column[name]).join(" ") || undefined;
+const classOf = (column) => ["number", "fill", "wide", "minor", "spark", "beside", "bare"].filter((name) => column[name]).join(" ") || undefined;
 
 // Table shows rows. text(row) is what the filter looks at. first is the key of the column that
 // sorts them unless somebody chose another one; a minus in front of it turns the order around.
 // whole: true shows all rows on one page. Rows that are ordered come in the right order already;
-// total is how many there are if these are only some, which begin at offset.
-export function Table({ name, rows, columns, id, text, first = "", empty = "None.", ordered, whole, here, total, offset = 0 }) {
+// total is how many there are if these are only some, which begin at offset. missing names the
+// servers whose rows are lacking.
+export function Table({ name, rows, columns, id, text, first = "", empty = "None.", ordered, whole, here, total, offset = 0, missing }) {
   const { chosen } = useAddress();
   const find = text ? (chosen.find ?? "").toLowerCase() : "";
   const sort = chosen.sort ?? first;
@@ -42,8 +51,9 @@ export function Table({ name, rows, columns, id, text, first = "", empty = "None
   const number = total ?? found.length;
   const pages = Math.max(1, Math.ceil(number / size));
   const page = Math.min(pageOf(chosen), pages);
-  if (found.length === 0) return html`<p class="soft">${find ? "Nothing matches the filter." : empty}</p>`;
-  return html`<table role="table" aria-label=${name}>
+  if (found.length === 0) return html`<${Nothing} missing=${missing}>${find ? "Nothing matches the filter." : empty}<//>`;
+  return html`<${PhoneHead} columns=${columns} sort=${sort} ordered=${ordered} all=${chosen.columns === "all"} />
+    <table role="table" class=${chosen.columns === "all" ? "all" : undefined} aria-label=${name}>
       <thead role="rowgroup"><tr role="row">${columns.map((c) => html`<${Title} key=${c.title} column=${c} sort=${sort} ordered=${ordered} />`)}</tr></thead>
       <tbody role="rowgroup">${(whole ? found : found.slice((page - 1) * size - offset, page * size - offset)).map((r) => html`
         <tr role="row" key=${id(r)} class=${here?.(r) ? "here" : undefined} onClick=${open}>${columns.map((c) => html`
@@ -66,14 +76,26 @@ const by = (value, down) => (a, b) => {
   return (x < y ? -1 : x > y ? 1 : 0) * (down ? -1 : 1);
 };
 
+const canSort = (column, ordered) => column.value && (!ordered || column.key);
+
+// PhoneHead stands in place of the head of a table on a phone.
+function PhoneHead({ columns, sort, ordered, all }) {
+  const sorting = columns.filter((c) => canSort(c, ordered)), hasMore = columns.some((c) => c.minor || c.wide);
+  if (sorting.length === 0 && !hasMore) return null;
+  return html`<div class="phone head">
+    ${sorting.length > 0 && html`<label>Sort by <select onChange=${(e) => choose({ sort: e.target.value, page: undefined })}>${sorting.map((c) =>
+      html`<option value=${(c.number && !ordered ? "-" : "") + keyOf(c)} selected=${keyOf(c) === sort.replace(/^-/, "")}>${c.title}</option>`)}</select></label>`}
+    ${hasMore && html`<button type="button" class="right" aria-pressed=${all} onClick=${() => choose({ columns: all ? undefined : "all" })}>All columns</button>`}</div>`;
+}
+
 // Title is the head of a column: a button that sorts, or turns the order around. Servers sort in
 // one direction only.
 function Title({ column, sort, ordered }) {
   const key = keyOf(column), here = sort.replace(/^-/, "") === key, down = here ? sort.startsWith("-") : column.number;
   const next = ordered ? key : (here ? !down : down) ? `-${key}` : key;
-  const sorts = column.value && (!ordered || column.key);
+  const sorts = canSort(column, ordered);
   const order = ordered ? column.number : down;
-  return html`<th role="columnheader" scope="col" class=${classOf(column)} data-sorts=${sorts ? "" : undefined} aria-sort=${here && sorts ? (order ? "descending" : "ascending") : undefined}>
+  return html`<th role="columnheader" scope="col" class=${classOf(column)} aria-sort=${here && sorts ? (order ? "descending" : "ascending") : undefined}>
     ${sorts ? html`<button type="button" class="plain" onClick=${() => choose({ sort: next, page: undefined })}>${column.title}</button>` : column.title}</th>`;
 }
 

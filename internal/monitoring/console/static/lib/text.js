@@ -11,8 +11,10 @@ export const visibleLines = (text) => String(text).replace(hidden, (c) => c === 
 
 const escapeCharacter = (c) => "\\u" + c.charCodeAt(0).toString(16).padStart(4, "0");
 
-// short cuts a long text in its middle, so that its end can be told apart, too.
+// short cuts a long text in its middle, so that its end can be told apart, too. A server without a
+// name goes by its id, which is written as in the titles of problems.
 export function short(text, most = 80) {
+  if (/^N[A-Z2-7]{55}$/.test(text) && most <= 80) return `unnamed-${text.slice(0, 6)}`;
   const letters = Array.from(String(text).slice(0, 4 * most));
   if (letters.length <= most && text.length <= 4 * most) return text;
   return letters.slice(0, most * 3 / 4).join("") + "…" + Array.from(String(text).slice(-most)).slice(-most / 4).join("");

@@ -3,8 +3,8 @@ import { html } from "../lib/html.js";
 import { useChoice } from "../lib/address.js";
 import { act } from "../lib/api.js";
 import { Change } from "../lib/changes.js";
-import { useLive } from "../lib/live.js";
 import { Ago, Facts, Link, Name, Panel, Problem, Tag, Waiting } from "../lib/parts.js";
+import { useSurvey } from "../lib/survey.js";
 import { Filter, Table, useRows } from "../lib/table.js";
 import { bytes, count, duration, plural, visible } from "../lib/text.js";
 import { systemLogin } from "../data/ask.js";
@@ -14,10 +14,10 @@ import { Groups, Unknown } from "./problems.js";
 export function Backups({ session, status }) {
   const [name] = useChoice("find");
   const limit = useRows();
-  const live = useLive(() => streams(session, { name, sort: "backup", limit }), [session, name, limit], 15000);
+  const live = useSurvey(session, (s) => streams(s, { name, sort: "backup", limit }), [name, limit], 15000);
   if (!live.data) return html`<h1>Backups</h1><${Waiting} live=${live} />`;
   const { list, total } = live.data, failing = status.data?.problems.groups.filter((g) => g.kind.startsWith("backups")) ?? [];
-  if (!name && !list.some((s) => s.backup)) {
+  if (!name && live.missing.length === 0 && !list.some((s) => s.backup)) {
     return html`<h1>Backups</h1><${Panel}><p class="soft">No stream has backups. With a <code>backups</code> block in their configuration, the servers save all streams
       on disk in an S3 bucket or a directory, whenever they have changed.</p><//>`;
   }
@@ -26,13 +26,13 @@ export function Backups({ session, status }) {
       <${Change} session=${session} login=${logins[0]} title="Back up now" question="The servers save all streams that have changed." done=${live.again} run=${() => saveNow(logins)} /></span></div>
     <${Problem} error=${live.error} /><${Unknown} status=${status} />
     ${failing.length > 0 && html`<div class="panel"><${Groups} of=${failing} /></div>`}
-    <${Panel}><${Table} name="Backups" rows=${list} total=${total} ordered id=${(s) => JSON.stringify([s.account, s.name])} empty="Nothing matches the filter." columns=${[
+    <${Panel}><${Table} name="Backups" rows=${list} total=${total} missing=${live.missing} ordered id=${(s) => JSON.stringify([s.account, s.name])} empty="Nothing matches the filter." columns=${[
       { title: "Stream", show: (s) => html`<${Link} to=${["streams", s.account, s.name]} />` },
-      { title: "State", bare: true, show: (s) => html`<${BackupState} of=${s} />` },
-      { title: "Account", show: (s) => html`<${Name} of=${s.account} most=${30} />` },
-      { title: "Newest backup", number: true, show: ({ backup }) => backup?.time ? html`<${Ago} at=${backup.time} />` : backup ? html`<span title="The present leader has made none yet">–</span>` : "–" },
+      { title: "State", beside: true, show: (s) => html`<${BackupState} of=${s} />` },
+      { title: "Account", minor: true, show: (s) => html`<${Name} of=${s.account} most=${30} />` },
+      { title: "Newest backup", number: true, show: ({ backup }) => backup?.time ? html`<${Ago} at=${backup.time} />` : backup?.error ? "not known" : "–" },
       { title: "Unsaved for", number: true, show: ({ backup }) => backup?.unsaved_since ? duration(Math.max(1000, Date.now() - Date.parse(backup.unsaved_since))) : "–" },
-      { title: "Messages", number: true, show: (s) => count(s.state.messages) },
+      { title: "Messages", minor: true, number: true, show: (s) => count(s.state.messages) },
       { title: "Size", number: true, show: (s) => bytes(s.state.bytes) },
     ]} /><//>
     <${Panel} title="With the command line"><${Facts} of=${[
@@ -44,7 +44,7 @@ export function Backups({ session, status }) {
 
 function BackupState({ of: { backup, config } }) {
   if (!backup) return html`<${Tag} is="idle">${config?.storage === "memory" ? "in memory" : "not known"}<//>`;
-  if (backup.error) return html`<span title=${visible(backup.error)}><${Tag} is="bad">backups fail<//></span>`;
+  if (backup.error) return html`<span title=${visible(backup.error)}><${Tag} is="warn">backups fail<//></span>`;
   return backup.unsaved_since ? html`<${Tag} is="idle">has changed<//>` : html`<${Tag} is="ok">saved<//>`;
 }
 

@@ -55,7 +55,7 @@ function Key({ session, login, stream, bucket, of, done }) {
     <div class="row"><h2>History</h2></div>
     ${history.data ? html`<${Table} name="History" rows=${history.data.messages} ordered whole id=${(m) => String(m.seq)} columns=${[
       { title: "Revision", show: (m) => html`<${Link} to=${["messages", login.account, stream, { seq: String(m.seq) }]} of=${count(m.seq)} />` },
-      { title: "Changed", show: (m) => html`<${Ago} at=${m.time} />` },
+      { title: "Changed", beside: true, show: (m) => html`<${Ago} at=${m.time} />` },
       { title: "Value", bare: true, fill: true, show: (m) => html`<span class="mono soft">${deleted[operation(m)] ?? preview(m)}</span>` },
     ]} />` : html`<${Waiting} live=${history} />`}</section>`;
 }

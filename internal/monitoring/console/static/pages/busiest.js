@@ -19,11 +19,11 @@ export async function busyStreams(session) {
 export function BusiestStreams({ of: { trends: all, list }, all: number }) {
   const series = (s) => all.stream(s.account, s.name);
   const slowest = (s) => all.slowest.find((t) => t.account === s.account && t.stream === s.name && newest(t.series) >= 0.5);
-  return html`<${Panel} title="Busiest streams" note=${number > 0 && html`<a href="#/streams">All ${count(number)} streams</a>`}>
+  return html`<${Panel} title="Busiest streams" note=${html`<a href="#/streams">All ${number > 1 && count(number)} streams</a>`}>
     <${Table} name="Busiest streams" rows=${list} ordered id=${(s) => JSON.stringify([s.account, s.name])} columns=${[
       { title: "Stream", show: (s) => html`<${Link} to=${["streams", s.account, s.name]} />` },
-      { title: "State", bare: true, show: (s) => html`<${StreamState} of=${s} />` },
-      { title: "Last hour", bare: true, show: (s) => html`<${Spark} of=${series(s)} />` },
+      { title: "State", beside: true, show: (s) => html`<${StreamState} of=${s} />` },
+      { title: "Last hour", spark: true, show: (s) => html`<${Spark} of=${series(s)} />` },
       { title: "In", number: true, show: (s) => rate(newest(series(s))) },
       { title: "Size", number: true, show: (s) => html`<${Size} of=${s} />` },
       { title: "Slowest consumer", number: true, show: (s) => slowest(s) ? html`<${Link} to=${["consumers", s.account, s.name, slowest(s).name]} />: ${count(newest(slowest(s).series))}` : "–" },

@@ -1,9 +1,9 @@
 // One consumer: its state, why it is in it, and what helps.
 import { html } from "../lib/html.js";
 import { to } from "../lib/address.js";
-import { Chart } from "../lib/graph.js";
-import { useLive } from "../lib/live.js";
-import { Ago, Facts, Link, Name, Panel, Problem, Waiting } from "../lib/parts.js";
+import { Range, Trend } from "../lib/graph.js";
+import { Ago, Card, Facts, Link, Name, Panel, Problem, Waiting } from "../lib/parts.js";
+import { useSurvey } from "../lib/survey.js";
 import { count, nanoseconds, plural, rate, time } from "../lib/text.js";
 import { loginOf } from "../data/ask.js";
 import { consumer } from "../data/consumers.js";
@@ -22,15 +22,15 @@ const Awaited = ({ in: [account, stream], of: w }) => html`<${Name} of=${w.key |
 // Pace says whether the consumer will catch up, with the rates of the last minute.
 function Pace({ of: c }) {
   const will = outlook(c);
-  const card = (title, value) => html`<div class="panel card"><div class="soft">${title}</div><strong>${value}</strong></div>`;
+  const card = (title, value) => html`<${Card} title=${title} value=${value} />`;
   const speed = (name) => c.rates ? rate(c.rates[name]) : "–";
-  return html`<div class="cards pace"><div class="panel card"><div class="soft">Will it catch up?</div><strong class=${will?.level}>${will?.answer ?? "Not measured yet"}</strong></div>
+  return html`<div class="cards pace"><${Card} title="Will it catch up?" value=${will.answer} is=${will.level} />
     ${card("Oldest message", c.oldest_age ? nanoseconds(c.oldest_age) : "–")}${card("Acks", speed("acked"))}${card("Redeliveries", speed("redelivered"))}${card("Given up", speed("given_up"))}</div>`;
 }
 
 export function Consumer({ session, account, stream, name }) {
-  const live = useLive(() => consumer(session, account, stream, name), [session, account, stream, name]);
-  const hour = useLive(() => trends(session, { acc: account, stream }), [session, account, stream], 10000);
+  const live = useSurvey(session, (s) => consumer(s, account, stream, name), [account, stream, name]);
+  const hour = useSurvey(session, (s) => trends(s, { acc: account, stream }), [account, stream], 10000);
   const title = html`<h1><${Link} to=${["streams", account, stream]} /> / <${Name} of=${name} /></h1>`;
   if (!live.data) return html`${title}<${Waiting} live=${live} />`;
   const { status: c, info } = live.data;
@@ -59,8 +59,8 @@ export function Consumer({ session, account, stream, name }) {
       ["Last used", c.num_waiting > 0 || c.push_bound ? "now" : html`<${Ago} at=${c.last_used} />`],
       ["Runs on", info?.cluster?.leader && html`<${Link} to=${["servers", info.cluster.leader]} />`],
     ]} /><//>
-    <${Panel} title="Unprocessed messages, last hour">${hour.data && (hour.data.consumer(account, stream, name)
-      ? html`<${Chart} title="Unprocessed messages" series=${[{ of: hour.data.consumer(account, stream, name) }]} />` : html`<p class="soft">The consumer has kept up.</p>`)}<//>
+    <${Panel} title="Unprocessed messages" note=${html`<${Range} />`}>
+      <${Trend} live=${hour} title="Unprocessed messages" series=${[{ of: hour.data?.consumer(account, stream, name) }]}>${c.num_pending > 0 ? "The servers have no graph of it yet." : "The consumer has kept up."}<//><//>
     ${info && html`<${Panel} title="Configuration"><${Facts} of=${[
       ["Subjects", (info.config.filter_subjects ?? [info.config.filter_subject ?? ">"]).map((s, i) => html`${i > 0 && ", "}<${Name} of=${s} />`)],
       ["Delivers to", info.config.deliver_subject && html`<${Name} of=${info.config.deliver_subject} />`],

@@ -2,8 +2,8 @@
 import { html } from "../lib/html.js";
 import { choose, useChoice } from "../lib/address.js";
 import { Spark } from "../lib/graph.js";
-import { useLive } from "../lib/live.js";
 import { Ago, Link, Name, Panel, Problem, Tag, Waiting } from "../lib/parts.js";
+import { useSurvey } from "../lib/survey.js";
 import { Filter, Table, useRows } from "../lib/table.js";
 import { count, nanoseconds, rate } from "../lib/text.js";
 import { consumers } from "../data/consumers.js";
@@ -13,31 +13,37 @@ import { Unknown } from "./problems.js";
 
 export const ConsumerState = ({ of }) => html`<span title=${why(of)}><${Tag} is=${levelOfState(of)}>${stateOf(of)}<//></span>`;
 
+// levelOfAll is the colour of the count of a state: the gravest that its rows have.
+function levelOfAll(list, state) {
+  const usual = stateNames[state].level, levels = list.filter((c) => c.state === state).map(levelOfState);
+  return usual === "ok" ? usual : ["bad", "warn", "idle"].find((level) => levels.includes(level)) ?? usual;
+}
+
 // ConsumerList lists all consumers, or those of a stream, with a button to create one.
 export function ConsumerList({ session, account, stream, create }) {
   const [name] = useChoice("find");
   const [state] = useChoice("state");
   const [sort] = useChoice("sort", "lag");
   const limit = useRows();
-  const live = useLive(() => consumers(session, { name, state, sort, acc: account, stream, limit }), [session, name, state, sort, account, stream, limit]);
-  const hour = useLive(() => trends(session, { points: 60, acc: account, stream }), [session, account, stream], 30000);
+  const live = useSurvey(session, (s) => consumers(s, { name, state, sort, acc: account, stream, limit }), [name, state, sort, account, stream, limit]);
+  const hour = useSurvey(session, (s) => trends(s, { points: 60, acc: account, stream }), [account, stream], 30000);
   return html`<div class="row"><${Filter} label="Filter by name" />
       <select aria-label="State" value=${state} onChange=${(e) => choose({ state: e.target.value, page: undefined })}><option value="">All states</option><option value="stuck">Need attention</option>
         ${Object.entries(stateNames).map(([key, s]) => html`<option key=${key} value=${key}>${s.name}</option>`)}</select>
       ${live.data && Object.entries(stateNames).filter(([key]) => live.data.states[key]).map(([key, s]) =>
-        html`<button key=${key} type="button" class="plain" onClick=${() => choose({ state: key, page: undefined })}><${Tag} is=${s.level}>${s.name} (${count(live.data.states[key])})<//></button>`)}
+        html`<button key=${key} type="button" class="plain" onClick=${() => choose({ state: key, page: undefined })}><${Tag} is=${levelOfAll(live.data.list, key)}>${s.name} (${count(live.data.states[key])})<//></button>`)}
       ${create && html`<span class="right">${create}</span>`}</div>
     ${!live.data ? html`<${Waiting} live=${live} />` : html`<${Problem} error=${live.error} />
-    <${Panel}><${Table} name="Consumers" rows=${live.data.list} total=${live.data.total} ordered first="lag" id=${(c) => JSON.stringify([c.account, c.stream, c.name])}
+    <${Panel}><${Table} name="Consumers" rows=${live.data.list} total=${live.data.total} missing=${live.missing} ordered first="lag" id=${(c) => JSON.stringify([c.account, c.stream, c.name])}
       empty=${name || state ? "No consumer matches the filter." : "There are no consumers."} columns=${[
         { title: "Consumer", key: "name", value: (c) => c.name, show: (c) => html`<${Link} to=${["consumers", c.account, c.stream, c.name]} />` },
-        { title: "State", bare: true, show: (c) => html`<${ConsumerState} of=${c} />` },
+        { title: "State", beside: true, show: (c) => html`<${ConsumerState} of=${c} />` },
         !stream && { title: "Stream", show: (c) => html`<${Link} to=${["streams", c.account, c.stream]} />` },
-        { title: "Unprocessed, last hour", bare: true, show: (c) => html`<${Spark} of=${hour.data?.consumer(c.account, c.stream, c.name)} />` },
+        { title: "Unprocessed, last hour", spark: true, show: (c) => html`<${Spark} of=${hour.data?.consumer(c.account, c.stream, c.name)} />` },
         { title: "Unprocessed", key: "lag", number: true, value: (c) => c.num_pending },
         { title: "Oldest", key: "age", number: true, value: (c) => c.oldest_age, show: (c) => c.oldest_age ? nanoseconds(c.oldest_age) : "–" },
         { title: "Acks", number: true, wide: true, show: (c) => c.rates ? rate(c.rates.acked) : "–" },
-        { title: "Ack pending", key: "ack_pending", number: true, value: (c) => c.num_ack_pending, show: (c) => c.max_ack_pending > 0 ? `${count(c.num_ack_pending)} of ${count(c.max_ack_pending)}` : count(c.num_ack_pending) },
+        { title: "Ack pending", minor: true, key: "ack_pending", number: true, value: (c) => c.num_ack_pending, show: (c) => c.max_ack_pending > 0 ? `${count(c.num_ack_pending)} of ${count(c.max_ack_pending)}` : count(c.num_ack_pending) },
         { title: "Last used", key: "idle", number: true, wide: true, value: (c) => c.last_used, show: (c) => c.num_waiting > 0 || c.push_bound ? "now" : html`<${Ago} at=${c.last_used} />` },
       ].filter(Boolean)} /><//>`}`;
 }

@@ -3,8 +3,8 @@ import { html, useEffect, useMemo, useState } from "../lib/html.js";
 import { useChoice } from "../lib/address.js";
 import { eventsAddress } from "../lib/api.js";
 import { parse } from "../lib/json.js";
-import { useLive } from "../lib/live.js";
-import { Panel, Tag } from "../lib/parts.js";
+import { Nothing, Panel, Tag, Waiting } from "../lib/parts.js";
+import { useSurvey } from "../lib/survey.js";
 import { Filter } from "../lib/table.js";
 import { clockTime, count, time } from "../lib/text.js";
 import { EventLog, events, happened } from "../data/events.js";
@@ -21,7 +21,7 @@ export function Events({ session }) {
   const [find] = useChoice("find");
   const [paused, setPaused] = useState(false);
   const [state, setState] = useState("connecting");
-  const hour = useLive(() => events(session), [session], 15000);
+  const hour = useSurvey(session, events, [], 15000);
   useEffect(() => {
     if (!hour.data || paused) return;
     for (const e of hour.data) log.add(e);
@@ -33,8 +33,8 @@ export function Events({ session }) {
     source.onopen = () => setState("open");
     source.onerror = () => setState("lost");
     source.onmessage = ({ data }) => {
-      const { subject, event } = parse(data);
-      log.add(happened(subject, event, Date.now()));
+      const { subject, event, account } = parse(data);
+      log.add(happened(subject, { account, ...event }, Date.now()));
     };
     return () => {
       source.close();
@@ -45,7 +45,7 @@ export function Events({ session }) {
   return html`<div class="row"><h1>Events</h1>
       <span class="soft">Last hour · ${paused ? "paused" : state === "lost" ? "reconnecting to the server" : "live"}</span>
       <span class="right row"><${Filter} label="Filter by any name" /><button type="button" aria-pressed=${paused} onClick=${() => setPaused(!paused)}>Pause events</button></span></div>
-    ${found.length === 0 ? html`<${Panel}><p class="soft">${hour.data ? find ? "Nothing matches the filter." : "Nothing happened in the last hour." : "Loading…"}</p><//>`
+    ${found.length === 0 ? html`<${Panel}>${hour.data ? html`<${Nothing} missing=${hour.missing}>${find ? "Nothing matches the filter." : "Nothing happened in the last hour."}<//>` : html`<${Waiting} live=${hour} />`}<//>`
       : html`<${Panel}><ol class="events">${found.slice(0, rows).map((e) => html`<${Row} key=${e.row} of=${e} />`)}</ol>
         ${found.length > rows && html`<div class="row"><button type="button" onClick=${() => setRows(rows + firstRows)}>Show older events</button></div>`}<//>`}`;
 }

@@ -1,8 +1,8 @@
 // Find: streams, consumers and clients that have a text in their names.
 import { html } from "../lib/html.js";
 import { useChoice } from "../lib/address.js";
-import { useLive } from "../lib/live.js";
-import { Link, Name, Panel, Waiting } from "../lib/parts.js";
+import { Link, Name, Nothing, Panel, Waiting } from "../lib/parts.js";
+import { useSurvey } from "../lib/survey.js";
 import { Table } from "../lib/table.js";
 import { count } from "../lib/text.js";
 import { clients } from "../data/clients.js";
@@ -14,31 +14,37 @@ import { StreamState } from "./streams.js";
 // mostFound is how many of each kind are listed.
 const mostFound = 20;
 
+// failed stands for a list that the user did not get.
+const failed = (error) => ({ total: 0, list: [], error });
+
 export function Find({ session }) {
   const [text] = useChoice("text");
   const has = (...names) => names.some((name) => name?.toLowerCase().includes(text.toLowerCase()));
-  const all = useLive(() => clients(session, false, "start").then((found) => found.list, () => []), [session], 30000);
-  const found = useLive(async () => {
-    const options = { name: text, sort: "name", limit: mostFound }, none = () => ({ total: 0, list: [] });
-    return text && Promise.all([streams(session, options).catch(none), consumers(session, options).catch(none)]);
-  }, [session, text], 30000);
+  const all = useSurvey(session, (s) => clients(s, false, "start").catch(failed), [], 30000);
+  const found = useSurvey(session, async (s) => {
+    const options = { name: text, sort: "name", limit: mostFound };
+    return text && Promise.all([streams(s, options).catch(failed), consumers(s, options).catch(failed)]);
+  }, [text], 30000);
   if (!text) return html`<h1>Find</h1><p class="soft">Type a part of a name into the field above.</p>`;
   if (!all.data || !found.data) return html`<h1>Find</h1><${Waiting} live=${all} />`;
   const [inStreams, inConsumers] = found.data;
-  const lists = { streams: inStreams.list, consumers: inConsumers.list, clients: all.data.filter((c) => has(c.name, c.authorized_user, c.ip)) };
+  const lists = { streams: inStreams.list, consumers: inConsumers.list, clients: all.data.list.filter((c) => has(c.name, c.authorized_user, c.ip)) };
+  const unsearched = Object.entries({ Streams: inStreams, Consumers: inConsumers, Clients: all.data }).filter(([, of]) => of.error);
   const group = (name, total, columns, id) => total > 0 && html`<${Panel} title=${name} note=${total > mostFound && `the first ${mostFound} of ${count(total)}`}>
-    <${Table} name=${name} rows=${lists[name.toLowerCase()].slice(0, mostFound)} ordered id=${id} columns=${columns} /><//>`;
+    <${Table} name=${name} rows=${lists[name.toLowerCase()].slice(0, mostFound)} ordered whole id=${id} columns=${columns} /><//>`;
   return html`<h1>“<${Name} of=${text} />”</h1>
-    ${Object.values(lists).every((list) => list.length === 0) && html`<p class="soft">No stream, consumer or client has this in its name.</p>`}
+    ${unsearched.map(([what, { error }]) => html`<p class="soft">${what} were not searched. <${Name} of=${error.message} most=${200} /></p>`)}
+    ${all.data.total > all.data.list.length && html`<p class="soft">Only ${count(all.data.list.length)} of ${count(all.data.total)} clients were searched.</p>`}
+    ${unsearched.length === 0 && Object.values(lists).every((list) => list.length === 0) && html`<${Nothing} missing=${found.missing}>No stream, consumer or client has this in its name.<//>`}
     ${group("Streams", inStreams.total, [
       { title: "Stream", show: (s) => html`<${Link} to=${["streams", s.account, s.name]} />` },
-      { title: "State", bare: true, show: (s) => html`<${StreamState} of=${s} />` },
+      { title: "State", beside: true, show: (s) => html`<${StreamState} of=${s} />` },
       { title: "Account", show: (s) => html`<${Name} of=${s.account} />` },
       { title: "Messages", number: true, show: (s) => count(s.state.messages) },
     ], (s) => JSON.stringify([s.account, s.name]))}
     ${group("Consumers", inConsumers.total, [
       { title: "Consumer", show: (c) => html`<${Link} to=${["consumers", c.account, c.stream, c.name]} />` },
-      { title: "State", bare: true, show: (c) => html`<${ConsumerState} of=${c} />` },
+      { title: "State", beside: true, show: (c) => html`<${ConsumerState} of=${c} />` },
       { title: "Stream", show: (c) => html`<${Link} to=${["streams", c.account, c.stream]} />` },
       { title: "Unprocessed", number: true, show: (c) => count(c.num_pending) },
     ], (c) => JSON.stringify([c.account, c.stream, c.name]))}

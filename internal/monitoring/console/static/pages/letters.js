@@ -6,12 +6,13 @@ import { act, ask } from "../lib/api.js";
 import { Change } from "../lib/changes.js";
 import { useLive } from "../lib/live.js";
 import { Ago, Link, Name, Panel, Problem, Tag, Waiting } from "../lib/parts.js";
+import { useSurvey } from "../lib/survey.js";
 import { headersOf, unescaped } from "../lib/payload.js";
 import { Filter, Table, useRows } from "../lib/table.js";
 import { count, plural, visible } from "../lib/text.js";
 import { loginOf } from "../data/ask.js";
 import { letters, storeOf } from "../data/letters.js";
-import { useSearch } from "../data/search.js";
+import { emptyText, useSearch } from "../data/search.js";
 import { numberOfLetters, recountLetters } from "../data/status.js";
 import { Attempts, attemptsOf } from "./attempts.js";
 import { ConsumerState } from "./consumers.js";
@@ -20,18 +21,18 @@ import { preview } from "./message.js";
 export function DeadLetters({ session }) {
   const [name] = useChoice("find");
   const limit = useRows();
-  const live = useLive(() => letters(session, { name, limit }), [session, name, limit], 15000);
+  const live = useSurvey(session, (s) => letters(s, { name, limit }), [name, limit], 15000);
   if (!live.data) return html`<h1>Dead letters</h1><${Waiting} live=${live} />`;
   return html`<div class="row"><h1>Dead letters</h1><span class="right"><${Filter} label="Filter by consumer" /></span></div>
     <${Problem} error=${live.error} />
-    <${Panel}><${Table} name="Consumers with dead letters" rows=${live.data.list} total=${live.data.total} ordered first="name" id=${(c) => JSON.stringify([c.account, c.stream, c.name])}
+    <${Panel}><${Table} name="Consumers with dead letters" rows=${live.data.list} total=${live.data.total} missing=${live.missing} ordered first="name" id=${(c) => JSON.stringify([c.account, c.stream, c.name])}
       empty=${name ? "Nothing matches the filter." : html`No consumer stores what it gives up. Set <code>weir.dead_letter</code> in its metadata.`} columns=${[
         { title: "Consumer", show: (c) => html`<${Link} to=${["letters", c.account, c.stream, c.name]} />` },
         { title: "Stream", show: (c) => html`<${Link} to=${["streams", c.account, c.stream]} />` },
-        { title: "State", bare: true, show: (c) => html`<${ConsumerState} of=${c} />` },
+        { title: "State", beside: true, show: (c) => html`<${ConsumerState} of=${c} />` },
         { title: "Letters", number: true, show: (c) => c.letters ? count(c.letters.number) : "–" },
         { title: "Oldest", number: true, show: (c) => c.letters?.oldest ? html`<${Ago} at=${c.letters.oldest} />` : "–" },
-        { title: "Letters go to", show: (c) => html`<span class="mono"><${Name} of=${c.dead_letter} /></span>` },
+        { title: "Letters go to", bare: true, show: (c) => html`<span class="mono"><${Name} of=${c.dead_letter} /></span>` },
       ]} /><//>`;
 }
 
@@ -111,14 +112,14 @@ function List({ session, status, login, title, account, stream, name, subject, s
           run=${(typed) => each(chosen, (seq) => sendOneBack(login, sendBack, { seq, ...receivers(typed) }))}><${Receivers} /><//>
         <${Change} ...${change} title="Discard" what=${some} disabled=${chosen.length === 0} danger question="This deletes the letters. No client will process them."
           run=${() => each(chosen, (seq) => act(login, `$JS.API.STREAM.MSG.DELETE.${store}`, { seq, no_erase: true }))} /></span></div>`}
-    <${Table} name="Dead letters" rows=${list} ordered id=${(m) => String(m.seq)} empty=${found.busy ? "Searching…" : "There are none."} columns=${[
+    <${Table} name="Dead letters" rows=${list} ordered id=${(m) => String(m.seq)} empty=${emptyText(found, "There are none.")} columns=${[
       { title: "Message", show: (m) => html`${session.actions && html`<input type="checkbox" aria-label="Select message ${visible(m.header["Weir-Dead-Sequence"])}" checked=${selected.has(m.seq)}
           onChange=${(e) => select([m], e.target.checked)} /> `}<a href=${to("messages", account, store, { seq: String(m.seq) })}>${visible(m.header["Weir-Dead-Sequence"])}</a>` },
-      { title: "Subject", bare: true, show: (m) => html`<span class="mono"><${Name} of=${m.header["Weir-Dead-Subject"]} most=${40} /></span>` },
-      { title: "Reason", show: (m) => html`<${Name} of=${reasonOf(m)} most=${60} />` },
+      { title: "Subject", beside: true, show: (m) => html`<span class="mono"><${Name} of=${m.header["Weir-Dead-Subject"]} most=${40} /></span>` },
+      { title: "Reason", bare: true, show: (m) => html`<${Name} of=${reasonOf(m)} most=${60} />` },
       { title: "Deliveries", number: true, show: (m) => visible(m.header["Weir-Dead-Deliveries"]) },
       { title: "Attempts", number: true, show: (m) => m.attempts.length > 0 ? html`<button type="button" class="plain" onClick=${() => setOpened(m)}>Show ${m.attempts.length}</button>` : "–" },
-      { title: "Sent back", number: true, show: timesReturned },
+      { title: "Sent back", minor: true, number: true, show: timesReturned },
       { title: "Given up", number: true, show: (m) => html`<${Ago} at=${m.header["Weir-Dead-Time"]} />` },
       { title: "Payload", bare: true, wide: true, fill: true, show: (m) => html`<span class="mono soft">${preview(m)}</span>` },
     ]} />

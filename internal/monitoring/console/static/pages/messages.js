@@ -7,7 +7,7 @@ import { Link, Name, Panel, Problem } from "../lib/parts.js";
 import { Table } from "../lib/table.js";
 import { bytes, count, exactTime, localTime, time } from "../lib/text.js";
 import { loginOf } from "../data/ask.js";
-import { useSearch } from "../data/search.js";
+import { emptyText, useSearch } from "../data/search.js";
 import { Message, preview } from "./message.js";
 import { Publish } from "./publish.js";
 
@@ -22,7 +22,7 @@ export function Messages({ session, account, name }) {
     <${SearchForm} key=${[subject, text, from, since].join()} found=${found} />
     <${Problem} error=${found.error} />
     <div class=${shown ? "split" : undefined}>
-      <${Panel}><${MessageTable} list=${found.list} chosen=${seq} busy=${found.busy} tail=${tail} />
+      <${Panel}><${MessageTable} list=${found.list} chosen=${seq} empty=${emptyText(found, tail ? "New messages appear here." : "No message matches.")} />
         ${!found.done && !found.busy && found.list.length > 0 && html`<div class="row"><button type="button" onClick=${found.more}>${found.up ? "Show newer messages" : "Show older messages"}</button></div>`}<//>
       ${shown && html`<${Message} key=${seq} of=${shown} session=${session} login=${login} account=${account} stream=${name} done=${() => { choose({ seq: undefined }); found.again(); }} />`}</div>`;
 }
@@ -73,12 +73,12 @@ function SearchForm({ found }) {
     ${found.total > 0 && html`<span class="soft right" role="status">searched ${count(found.searched)} of ${count(found.total)}</span>`}</form>`;
 }
 
-const MessageTable = ({ list, chosen, busy, tail }) => html`<${Table} name="Messages" rows=${list} ordered whole id=${(m) => String(m.seq)} here=${(m) => String(m.seq) === chosen}
-  empty=${busy ? "Searching…" : tail ? "New messages appear here." : "No message matches."} columns=${[
+const MessageTable = ({ list, chosen, empty }) => html`<${Table} name="Messages" rows=${list} ordered whole id=${(m) => String(m.seq)} here=${(m) => String(m.seq) === chosen}
+  empty=${empty} columns=${[
     { title: "Sequence", show: (m) => html`<button type="button" class="plain" aria-expanded=${String(m.seq) === chosen}
       onClick=${() => choose({ seq: String(m.seq) === chosen ? undefined : String(m.seq) })}>${count(m.seq)}</button>` },
-    { title: "Time", show: (m) => html`<span class="soft" title=${time(m.time)}>${exactTime(m.time)}</span>` },
+    { title: "Time", beside: true, show: (m) => html`<span class="soft" title=${time(m.time)}>${exactTime(m.time)}</span>` },
     { title: "Subject", bare: true, show: (m) => html`<span class="mono"><${Name} of=${m.subject} most=${60} /></span>` },
-    { title: "Size", number: true, show: (m) => bytes(m.size) },
+    { title: "Size", beside: true, number: true, show: (m) => bytes(m.size) },
     { title: "Payload", bare: true, fill: true, show: (m) => html`<span class="mono soft">${preview(m)}</span>` },
   ]} />`;

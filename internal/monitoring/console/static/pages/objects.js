@@ -31,12 +31,12 @@ export function Objects({ session, account, name }) {
     <${Panel}><${Table} name="Objects" rows=${list} total=${live.data.total} offset=${live.data.offset} ordered id=${(k) => k.name}
       empty=${chosen.find ? "Nothing matches the filter." : "The store is empty."} columns=${[
         { title: "Object", show: (k) => k.info.deleted ? html`<${Name} of=${k.name} />` : html`<a href=${address(k)} download title="Download"><${Name} of=${k.name} /></a>` },
-        { title: "State", bare: true, show: (k) => k.info.deleted ? html`<${Tag} is="idle">deleted<//>` : k.info.options?.link ? html`<${Tag} is="idle">link<//>` : "" },
+        { title: "State", beside: true, show: (k) => k.info.deleted ? html`<${Tag} is="idle">deleted<//>` : k.info.options?.link ? html`<${Tag} is="idle">link<//>` : "" },
         { title: "Size", number: true, show: (k) => bytes(k.info.size) },
         { title: "Chunks", number: true, show: (k) => count(k.info.chunks) },
         { title: "Digest", wide: true, show: (k) => html`<span class="mono"><${Name} of=${k.info.digest ?? ""} most=${24} /></span>` },
         { title: "Changed", number: true, show: (k) => html`<${Ago} at=${k.time} />` },
-        { title: "Change", bare: true, show: (k) => !k.info.deleted && html`<${Change} session=${session} login=${login} title="Delete" done=${live.again}
+        { title: "Change", beside: true, show: (k) => !k.info.deleted && html`<${Change} session=${session} login=${login} title="Delete" done=${live.again}
           question=${html`This deletes <${Name} of=${k.name} />.`} run=${() => changeObject("DELETE", address(k))} />` },
       ]} /><//>`;
 }

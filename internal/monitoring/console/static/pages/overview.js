@@ -1,10 +1,11 @@
 // Overview: what needs attention and what to do about it, then the load of the last hour.
 import { html } from "../lib/html.js";
 import { to } from "../lib/address.js";
-import { growth, Spark, total } from "../lib/graph.js";
-import { useLive } from "../lib/live.js";
-import { Ago, Name, Panel, Problem, Waiting } from "../lib/parts.js";
-import { bytes, clockTime, count, decimal, plural } from "../lib/text.js";
+import { growth, Range, Spark, total, useRange } from "../lib/graph.js";
+import { Ago, Card, Name, Panel, Problem, Waiting } from "../lib/parts.js";
+import { useMissing, useSurvey } from "../lib/survey.js";
+import { bytes, count, decimal, duration, plural } from "../lib/text.js";
+import { systemLogin } from "../data/ask.js";
 import { clientsOf, histories } from "../data/servers.js";
 import { numberOfLetters } from "../data/status.js";
 import { newest, sum as sumOf } from "../data/trends.js";
@@ -13,22 +14,24 @@ import { Groups, Unknown } from "./problems.js";
 import { ServerTable } from "./servers.js";
 
 export function Overview({ session, status }) {
-  const busy = useLive(() => session.logins.length > 0 ? busyStreams(session) : undefined, [session], 15000);
+  const busy = useSurvey(session, (s) => session.logins.length > 0 ? busyStreams(s) : undefined, [], 15000);
+  useMissing(status.data?.missing);
   if (!status.data) return html`<h1>Overview</h1><${Waiting} live=${status} />`;
   const { servers, problems, letters } = status.data;
   return html`
     <${Problem} error=${status.error} />
-    <${Verdict} of=${problems} streams=${busy.data} />
+    <${Verdict} of=${problems} streams=${busy.missing.length === 0 && busy.data} missing=${status.data.missing} />
     <${Unknown} status=${status} />
     ${letters.length > 0 && html`<${DeadLetters} of=${letters} />`}
     ${session.notice && session.logins.length === 0 && html`<p>${session.notice}</p>`}
     ${session.needs_login && session.logins.length === 0 && html`<p><a href="#/login">Log in</a> to see streams and consumers, and as a user of the system account to see all servers.</p>`}
-    <${Cards} session=${session} status=${status.data} slowest=${busy.data?.trends.slowest} />
-    ${busy.data?.list.length > 0 && html`<${BusiestStreams} of=${busy.data} all=${busy.data.total} />`}
-    <${Panel} title="Servers"><${ServerTable} session=${session} servers=${servers} plain /><//>`;
+    <${Cards} session=${session} status=${status.data} busy=${busy} />
+    ${busy.data?.list.length > 0 && html`<${BusiestStreams} of=${busy.data} all=${busy.missing.length === 0 && busy.data.total} />`}
+    <${Panel} title=${systemLogin(session) ? "Servers" : "This server"}><${ServerTable} session=${session} servers=${servers} plain /><//>`;
 }
 
-function Verdict({ of: { groups, servers }, streams }) {
+function Verdict({ of: { groups, servers, unknown = [] }, streams, missing }) {
+  if (groups.length === 0 && unknown.length + missing.length > 0) return html`<div class="verdict"><h1>The servers that answer report no problem</h1></div>`;
   if (groups.length === 0) {
     return html`<div class="verdict"><h1>${servers.length === 1 ? "The server is healthy" : `All ${servers.length} servers are healthy`}</h1>
       <p class="soft">Nothing needs attention${streams ? ` in ${plural(streams.total, "stream")} with ${plural(streams.messages, "message")}` : ""}.</p></div>`;
@@ -49,22 +52,30 @@ function DeadLetters({ of }) {
 const sum = (servers, of) => servers.reduce((n, s) => n + Number(of(s.varz) ?? 0), 0);
 
 // Cards have the numbers of all servers together, as far as the user sees them.
-function Cards({ session, status, slowest = [] }) {
-  const live = useLive(() => histories(session), [session], 10000);
-  const { list } = status.servers;
-  const series = (name) => total((live.data ?? []).map((h) => h.series(name)));
-  const messages = (name) => total((live.data ?? []).map((h) => growth(h.series(name))));
-  const received = messages("in_client_msgs"), sent = messages("out_client_msgs");
-  const room = sum(list, (v) => v.jetstream?.config?.max_storage);
-  return html`<div class="cards">
-    <${Card} title="Messages in" value=${decimal(received.at(-1)?.value ?? 0)} note="per second" of=${received} />
-    <${Card} title="Messages out" value=${decimal(sent.at(-1)?.value ?? 0)} note="per second" of=${sent} />
-    ${slowest.length > 0 && html`<${Card} title="Unprocessed" value=${count(slowest.reduce((n, t) => n + (newest(t.series) ?? 0), 0))}
-      note=${status.problems.unknown?.length > 0 && "or more"} of=${sumOf(slowest.map((t) => t.series))} />`}
-    <${Card} title="Clients" value=${count(sum(list, clientsOf))} of=${series("connections")} />
-    <${Card} title="Storage" value=${bytes(sum(list, (v) => v.jetstream?.stats?.storage))} note=${room > 0 && `of ${bytes(room)}`} of=${series("storage")} /></div>`;
+function Cards({ session, status, busy }) {
+  const live = useSurvey(session, histories, [], 10000);
+  const { list, offline } = status.servers, slowest = busy.data?.trends.slowest ?? [];
+  const series = (name) => live.data && total(live.data.map((h) => h.series(name)));
+  const speed = (title, name) => {
+    const of = live.data && total(live.data.map((h) => growth(h.series(name)))), now = of?.at(-1)?.value;
+    return html`<${Load} title=${title} value=${now === undefined ? undefined : decimal(now)} isPart=${live.missing.length > 0} note="per second" of=${of} />`;
+  };
+  const room = sum(list, (v) => v.jetstream?.config?.max_storage), isPart = offline.length > 0;
+  return html`<div class="row"><h2>Load</h2>
+      ${!systemLogin(session) && session.cluster && html`<span class="soft">of <${Name} of=${session.server} /> only</span>`}<span class="right"><${Range} /></span></div>
+    <${Problem} error=${live.error} />
+    <div class="cards load">${speed("Messages in", "in_client_msgs")}${speed("Messages out", "out_client_msgs")}
+    ${slowest.length > 0 && html`<${Load} title="Unprocessed" value=${count(slowest.reduce((n, t) => n + (newest(t.series) ?? 0), 0))} note=${!systemLogin(session) && session.cluster && "on all servers"}
+      isPart=${busy.missing.length > 0 || status.problems.unknown?.length > 0} of=${sumOf(slowest.map((t) => t.series))} />`}
+    <${Load} title="Clients" value=${count(sum(list, clientsOf))} isPart=${isPart} of=${series("connections")} />
+    <${Load} title="Storage" value=${bytes(sum(list, (v) => v.jetstream?.stats?.storage))} isPart=${isPart} note=${room > 0 && !isPart && `of ${bytes(room)}`} of=${series("storage")} /></div>`;
 }
 
-const Card = ({ title, value, note, of }) => html`<div class="panel card"><div class="soft">${title}</div><strong>${value}</strong> <span class="soft">${note}</span>
-  <${Spark} of=${of} width=${180} height=${34} />
-  ${of.length > 1 && html`<div class="times"><span>${clockTime(of[0].at)}</span><span>now</span></div>`}</div>`;
+// Load is a card with a graph, which is undefined while it loads. isPart means that servers are
+// missing from the value.
+function Load({ title, value, note, isPart, of }) {
+  const shown = useRange()(of ?? []);
+  return html`<${Card} title=${title} value=${value} note=${[isPart && value && "or more", note].filter(Boolean).join(" ")}>
+    ${shown.length > 1 ? html`<${Spark} of=${shown} width=${180} height=${34} /><div class="times"><span>${duration(shown.at(-1).at - shown[0].at)} ago</span><span>now</span></div>`
+      : html`<p class="soft awaited">${of ? "No graph yet" : "Loading…"}</p>`}<//>`;
+}

@@ -28,7 +28,7 @@ function Members({ of: g }) {
 }
 
 // Problems shows the problems of the thing whose page this is.
-export const Problems = ({ of, children }) => of.map((p) => html`<div key=${p.kind} class="notice ${levelOf(p)}">
+export const Problems = ({ of, children }) => of.map((p) => html`<div key=${p.kind + p.title} class="notice ${levelOf(p)}">
   <div class="row"><b>${said(p.title)}</b><span class="right"><${Since} of=${p} /></span></div>
   <p>${said(p.cause)}</p><p>${said(p.action)} ${children}</p><${Detail} of=${p} /></div>`);
 

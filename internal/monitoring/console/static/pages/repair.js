@@ -4,8 +4,8 @@ import { to } from "../lib/address.js";
 import { messages, publish } from "../lib/api.js";
 import { Change } from "../lib/changes.js";
 import { parse } from "../lib/json.js";
-import { useLive } from "../lib/live.js";
 import { Ago, Link, Name, Panel } from "../lib/parts.js";
+import { useSurvey } from "../lib/survey.js";
 import { Table } from "../lib/table.js";
 import { count, localTime } from "../lib/text.js";
 import { holders } from "../data/holders.js";
@@ -14,15 +14,15 @@ import { Retry } from "./jobs.js";
 
 // Holders lists the clients with unacknowledged messages, and lets the oldest one be skipped.
 export function Holders({ session, login, of, done }) {
-  const live = useLive(() => holders(session, of), [session, of.account, of.stream, of.name]);
+  const live = useSurvey(session, (s) => holders(s, of), [of.account, of.stream, of.name]);
   if (!live.data?.length) return null;
   return html`<${Panel} title="Unacknowledged messages" note="by client"><${Table} name="Unacknowledged messages" rows=${live.data} ordered id=${(h) => `${h.server} ${h.cid}`} columns=${[
     { title: "Client", show: (h) => html`<${Client} of=${h} />` },
-    { title: "Server", show: (h) => h.server ? html`<${Link} to=${["servers", h.server]} />` : "–" },
+    { title: "Server", beside: true, show: (h) => h.server ? html`<${Link} to=${["servers", h.server]} />` : "–" },
     { title: "Messages", number: true, show: (h) => count(h.messages) },
     { title: "Oldest", number: true, show: (h) => html`<a class="link" href=${to("messages", of.account, of.stream, { seq: h.oldest_seq })}>${count(h.oldest_seq)}</a>` },
     { title: "Delivered", number: true, show: (h) => html`<${Ago} at=${h.oldest_delivered} />` },
-    { title: "Change", bare: true, show: (h) => html`<${Skip} ...${{ session, login, of, done }} seq=${h.oldest_seq} />` },
+    { title: "Change", beside: true, show: (h) => html`<${Skip} ...${{ session, login, of, done }} seq=${h.oldest_seq} />` },
   ]} /><//>`;
 }
 

@@ -3,9 +3,9 @@
 import { html } from "../lib/html.js";
 import { choose, useAddress } from "../lib/address.js";
 import { Name, Panel, Problem, Tag, Waiting } from "../lib/parts.js";
+import { useSurvey } from "../lib/survey.js";
 import { Table } from "../lib/table.js";
 import { count, duration, plural, time } from "../lib/text.js";
-import { useLive } from "../lib/live.js";
 import { systemLogin } from "../data/ask.js";
 import { onlyCopies, servers } from "../data/servers.js";
 import { restartPlan } from "../data/restart.js";
@@ -13,7 +13,7 @@ import { restartPlan } from "../data/restart.js";
 export function Restart({ session }) {
   const { chosen } = useAddress();
   const since = Number(chosen.since);
-  const live = useLive(async () => systemLogin(session) && { servers: await servers(session), copies: await onlyCopies(session) }, [session], 2000);
+  const live = useSurvey(session, async (s) => systemLogin(s) && { servers: await servers(s), copies: await onlyCopies(s) }, [], 2000);
   const title = html`<h1><a href="#/servers">Servers</a> / Rolling restart</h1>`;
   if (!systemLogin(session)) return html`${title}<p><a href="#/login">Log in</a> as a user of the system account to see all servers.</p>`;
   if (!live.data) return html`${title}<${Waiting} live=${live} />`;
@@ -29,8 +29,8 @@ export function Restart({ session }) {
     <${Panel}><div class="step" role="status"><${Step} plan=${plan} copies=${copies} own=${session.server} leader=${all.meta?.leader} /></div><//>
     <${Panel}><${Table} name="Servers" rows=${[...plan.done, ...plan.left.filter((name) => !plan.done.includes(name))]} ordered whole id=${(name) => name} here=${(name) => name === plan.next} columns=${[
       { title: "Server", show: (name) => html`<${Name} of=${name} />` },
-      { title: "State", bare: true, show: (name) => html`<${State} of=${name} plan=${plan} />` },
-      { title: "Streams without another replica", number: true, show: (name) => count(copies.get(name) ?? 0) },
+      { title: "State", beside: true, show: (name) => html`<${State} of=${name} plan=${plan} />` },
+      { title: "Streams without another replica", number: true, show: (name) => live.missing.includes(name) ? "not known" : count(copies.get(name) ?? 0) },
     ]} /><//>`;
 }
 

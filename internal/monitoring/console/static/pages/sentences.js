@@ -2,6 +2,7 @@
 import { html, useErrorBoundary } from "../lib/html.js";
 import { Link, Name } from "../lib/parts.js";
 import { bytes, count, plural, time } from "../lib/text.js";
+import { wasDeleted } from "../data/events.js";
 
 const client = (c) => html`${c?.name ? html`<${Name} of=${c.name} />` : "A client"}${c?.user && html` (user <${Name} of=${c.user} />)`}${c?.host && html` at <${Name} of=${c.host} />`}`;
 const server = (name) => html`<${Link} to=${["servers", name]} />`;
@@ -25,7 +26,8 @@ const sentences = {
   consumer_quorum_lost: (e) => html`The ${consumer(e)} lost the majority of its replicas.`,
   stream_batch_abandoned: (e) => html`The ${stream(e)} discarded an unfinished batch: <${Name} of=${e.reason} />.`,
   max_deliver: (e) => html`The ${consumer(e)} gave up message ${count(e.stream_seq)} after ${plural(e.deliveries, "delivery", "deliveries")}.`,
-  terminated: (e) => html`A client of the ${consumer(e)} terminated message ${count(e.stream_seq)}.`,
+  terminated: (e) => wasDeleted(e) ? html`The stream deleted message ${count(e.stream_seq)} before a client of the ${consumer(e)} acknowledged it.`
+    : html`A client of the ${consumer(e)} terminated message ${count(e.stream_seq)}${e.reason && html`: <${Name} of=${e.reason} most=${200} />`}.`,
   dead_letter_failed: (e) => html`The ${consumer(e)} cannot store dead letters: <${Name} of=${e.reason} most=${200} />.`,
   nak: (e) => html`A client of the ${consumer(e)} refused message ${count(e.stream_seq)} for now.`,
   domain_leader_elected: (e) => html`${server(e.replicas?.find((r) => r.peer === e.leader)?.name ?? e.leader)} leads the cluster.`,

@@ -1,8 +1,8 @@
 // One server: its load in the last hour, its links, and whether it can be restarted.
 import { html } from "../lib/html.js";
-import { Chart, growth } from "../lib/graph.js";
-import { useLive } from "../lib/live.js";
-import { Facts, Link, Name, Panel, Problem, Tabs, Tag, Waiting } from "../lib/parts.js";
+import { Chart, growth, Range } from "../lib/graph.js";
+import { Facts, Link, Name, Nothing, Panel, Problem, Tabs, Tag, Waiting } from "../lib/parts.js";
+import { useSurvey } from "../lib/survey.js";
 import { Table } from "../lib/table.js";
 import { to, useChoice } from "../lib/address.js";
 import { bytes, count, duration, percent, rate, time, visible } from "../lib/text.js";
@@ -13,13 +13,14 @@ import { Problems } from "./problems.js";
 import { ServerState } from "./servers.js";
 
 export function Server({ session, name }) {
-  const live = useLive(() => servers(session), [session]);
+  const live = useSurvey(session, servers, []);
   const [tab] = useChoice("tab", "load");
   if (!live.data) return html`<h1><${Name} of=${name} /></h1><${Waiting} live=${live} />`;
   const server = live.data.list.find((s) => s.name === name);
   if (!server) {
-    const missing = live.data.offline.find((s) => s.name === name) ?? { name };
-    return html`<div class="row"><h1><${Name} of=${name} /></h1><${ServerState} of=${missing} /></div><p>This server does not respond. Start it again.</p>`;
+    const missing = live.data.offline.find((s) => s.name === name);
+    return html`<div class="row"><h1><${Name} of=${name} /></h1>${missing && html`<${ServerState} of=${missing} />`}</div><${Problems} of=${problemsOfServer(name)} />
+      ${!missing && (systemLogin(session) ? html`<p>No server of this name is known.</p>` : html`<p><a href="#/login">Log in</a> as a user of the system account to see other servers.</p>`)}`;
   }
   const { varz, health } = server;
   return html`<div class="row"><h1><${Name} of=${name} /></h1><${ServerState} of=${server} />
@@ -38,7 +39,7 @@ export function Server({ session, name }) {
 
 // mayRestart says whether a server can be restarted without harm.
 function mayRestart({ list, offline }, server) {
-  if (offline.length > 0) return html`<${Tag} is="bad">no: <${Name} of=${offline[0].name} /> is offline<//>`;
+  if (offline.length > 0) return html`<${Tag} is="bad">no: <${Name} of=${offline[0].name} /> ${offline[0].since ? "is offline" : "does not answer"}<//>`;
   const ill = list.find((s) => s !== server && s.health?.status !== "ok");
   if (ill) return html`<${Tag} is="bad">no: <${Name} of=${ill.name} /> is not healthy<//>`;
   if (list.length === 1) return html`<${Tag} is="warn">its clients must wait: there is no other server<//>`;
@@ -69,12 +70,13 @@ function Details({ session, server: { varz }, all }) {
 }
 
 function Load({ session, server }) {
-  const live = useLive(() => histories(session), [session, server.id], 10000);
+  const live = useSurvey(session, histories, [server.id], 10000);
   if (!live.data) return html`<${Waiting} live=${live} />`;
-  const series = live.data.find((h) => h.id === server.id)?.series ?? (() => []);
-  const chart = (title, list, show, note) => html`<${Panel} title=${title} note=${note}><${Chart} title="${title}, last hour" series=${list} show=${show} /><//>`;
+  const series = live.data.find((h) => h.id === server.id)?.series;
+  if (!series) return html`<${Nothing} missing=${[server.name]} />`;
+  const chart = (title, list, show, note) => html`<${Panel} title=${title} note=${note}><${Chart} title=${title} series=${list} show=${show} /><//>`;
   return html`<div class="two">
-    ${chart("CPU", [{ of: series("cpu") }], percent)}
+    ${chart("CPU", [{ of: series("cpu") }], percent, html`<${Range} />`)}
     ${chart("Memory", [{ of: series("mem") }], bytes)}
     ${chart("Messages per second", [{ name: "in", of: growth(series("in_client_msgs")) }, { name: "out", of: growth(series("out_client_msgs")) }], rate)}
     ${chart("Bytes per second", [{ name: "in", of: growth(series("in_client_bytes")) }, { name: "out", of: growth(series("out_client_bytes")) }], (n) => `${bytes(n)}/s`)}
@@ -83,9 +85,9 @@ function Load({ session, server }) {
 }
 
 function Links({ session, server }) {
-  const live = useLive(() => links(session, server), [session, server.id]);
+  const live = useSurvey(session, (s) => links(s, server), [server.id]);
   if (!live.data) return html`<${Waiting} live=${live} />`;
-  return html`<${Panel} title="Links to other servers"><${Table} name="Links" rows=${live.data} id=${(r) => r.id} empty="None." first="server" columns=${[
+  return html`<${Panel} title="Links to other servers"><${Table} name="Links" rows=${live.data} id=${(r) => r.id} missing=${live.missing} first="server" columns=${[
     { title: "Server", value: (r) => r.name, show: (r) => html`<${Link} to=${["servers", r.name]} />` },
     { title: "Connections", number: true, value: (r) => r.connections },
     { title: "Round trip", number: true, value: (r) => r.roundTrip, show: (r) => duration(r.roundTrip) },

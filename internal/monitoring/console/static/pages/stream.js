@@ -2,13 +2,14 @@
 import { html } from "../lib/html.js";
 import { to, useChoice } from "../lib/address.js";
 import { Change } from "../lib/changes.js";
-import { Chart } from "../lib/graph.js";
+import { Range, Trend } from "../lib/graph.js";
 import { useLive } from "../lib/live.js";
 import { Ago, Facts, Link, More, Name, Panel, Problem, Tabs, Tag, Waiting } from "../lib/parts.js";
+import { useSurvey } from "../lib/survey.js";
 import { Filter, Table } from "../lib/table.js";
 import { bytes, count, duration, nanoseconds, plural, rate, short, time, visible } from "../lib/text.js";
 import { loginOf } from "../data/ask.js";
-import { problemsOfStream } from "../data/problems.js";
+import { levelOfOffline, problemsOfStream } from "../data/problems.js";
 import { listedStream, stream, subjects } from "../data/streams.js";
 import { newest, trends } from "../data/trends.js";
 import { CreateConsumer } from "./consumerform.js";
@@ -19,10 +20,10 @@ import { DeleteStream, EditStream, PurgeStream } from "./streamform.js";
 import { Size, StreamState } from "./streams.js";
 
 export function Stream({ session, status, account, name }) {
-  const live = useLive(() => stream(session, account, name), [session, account, name]);
+  const live = useSurvey(session, (s) => stream(s, account, name), [account, name]);
   const [tab] = useChoice("tab", "consumers");
   // The servers list a stream even if it has no leader to answer for it, and with its backups.
-  const listed = useLive(() => listedStream(session, account, name), [session, account, name], 15000).data;
+  const listed = useSurvey(session, (s) => listedStream(s, account, name), [account, name], 15000).data;
   const stopped = listed && ["leaderless", "offline"].includes(listed.health), shown = stopped && (live.error || !live.data) ? listed : live.data;
   if (!shown) return html`<h1><${Name} of=${name} /></h1><${Waiting} live=${live} />`;
   const { config, state, cluster } = shown;
@@ -50,25 +51,25 @@ export function Stream({ session, status, account, name }) {
 }
 
 // Backup says how old the newest backup is.
-const Backup = ({ of }) => of && html`<p class="soft">${of.time ? html`Newest backup: <${Ago} at=${of.time} />` : "No backup yet since the leader changed"}${
+const Backup = ({ of }) => of && html`<p class="soft">${of.time ? html`Newest backup: <${Ago} at=${of.time} />` : of.error ? "No backup is known" : "No backup yet"}${
   of.unsaved_since ? html`, newer changes since <${Ago} at=${of.unsaved_since} />` : ", nothing has changed since"}</p>`;
 
 // LastHour has the graphs of the stream and of the consumers that lag most, with what it holds.
 function LastHour({ session, stream: { account, name, config, state } }) {
-  const live = useLive(() => trends(session, { acc: account, stream: name }), [session, account, name], 10000);
+  const live = useSurvey(session, (s) => trends(s, { acc: account, stream: name }), [account, name], 10000);
   const stored = live.data?.stream(account, name), slowest = (live.data?.slowest ?? []).slice(0, 3);
   const size = state.messages > 0 ? Number(state.bytes) / Number(state.messages) : 0;
   return html`<div class="two">
-    <${Panel} title="Messages per second, last hour" note=${newest(stored) !== undefined && `in ${rate(newest(stored))}`}>
-      ${live.data && (stored ? html`<${Chart} title="Messages per second" series=${[{ of: stored }]} show=${rate} />` : html`<p class="soft">${state.messages > 0 ? html`The newest message was stored <${Ago} at=${state.last_ts} />.` : "No messages."}</p>`)}
+    <${Panel} title="Messages per second" note=${html`<${Range} />`}>
+      <${Trend} live=${live} title="Messages per second" series=${[{ of: stored }]} show=${rate}>${state.messages > 0 ? html`The newest message was stored <${Ago} at=${state.last_ts} />.` : "No messages."}<//>
       <${Facts} of=${[
         ["Stored", html`${config.max_msgs > 0 ? `${count(state.messages)} of ${count(config.max_msgs)} messages` : plural(state.messages, "message")}, <${Size} of=${{ state, config }} />`],
         ["Full in", fullIn(config, state, newest(stored), size)],
         ["Oldest", state.messages > 0 && html`<${Ago} at=${state.first_ts} />`],
       ]} /><//>
-    <${Panel} title="Unprocessed messages, last hour" >
-      ${live.data && (slowest.length > 0 ? html`<${Chart} title="Unprocessed messages" series=${slowest.map((t) => ({ name: visible(short(t.name, 24)), of: t.series }))} />`
-        : html`<p class="soft">${state.consumer_count > 0 ? "All consumers have kept up." : "No consumers."}</p>`)}<//></div>`;
+    <${Panel} title="Unprocessed messages">
+      <${Trend} live=${live} title="Unprocessed messages" series=${slowest.map((t) => ({ name: visible(short(t.name, 24)), of: t.series }))}>${
+        state.consumer_count > 0 ? "The servers have measured no backlog." : "No consumers."}<//><//></div>`;
 }
 
 // fullIn is when the stream reaches its limit at a rate; undefined for one that deletes by age.
@@ -103,7 +104,7 @@ function Subjects({ session, account, name }) {
   return html`<div class="row"><${Filter} label="Filter by subject" /></div>
     <${Panel}><${Table} name="Subjects" rows=${live.data} id=${(s) => s.subject} text=${(s) => s.subject} first="-messages" columns=${[
       { title: "Subject", value: (s) => s.subject, show: (s) => html`<a class="mono" href=${to("messages", account, name, { subject: s.subject })}><${Name} of=${s.subject} /></a>` },
-      { title: "Messages", number: true, value: (s) => s.messages },
+      { title: "Messages", beside: true, number: true, value: (s) => s.messages },
     ]} /><//>`;
 }
 
@@ -112,14 +113,14 @@ function Replicas({ of }) {
   const rows = [...(of.leader ? [{ name: of.leader, leads: true }] : []), ...(of.replicas ?? [])];
   return html`<${Panel}><${Table} name="Replicas" rows=${rows} id=${(r) => r.name} columns=${[
     { title: "Server", value: (r) => r.name, show: (r) => html`<${Link} to=${["servers", r.name]} />` },
-    { title: "State", bare: true, value: (r) => r.leads ? 0 : r.offline ? 2 : 1, show: (r) => html`<${ReplicaState} of=${r} />` },
+    { title: "State", beside: true, value: (r) => r.leads ? 0 : r.offline ? 2 : 1, show: (r) => html`<${ReplicaState} of=${r} />` },
     { title: "Behind", number: true, value: (r) => r.lag ?? 0, show: (r) => r.lag ? plural(r.lag, "change") : "–" },
   ]} /><//>`;
 }
 
 const ReplicaState = ({ of }) => of.leads ? html`<${Tag} is="ok">leader<//>`
-  : of.offline ? html`<${Tag} is="bad">offline for ${nanoseconds(of.active)}<//>`
-    : of.error ? html`<${Tag} is="bad">stopped: ${visible(of.error)}<//>`
+  : of.offline ? html`<${Tag} is=${levelOfOffline(of.name)}>offline for ${nanoseconds(of.active)}<//>`
+    : of.error ? html`<${Tag} is="warn">stopped: ${visible(of.error)}<//>`
       : of.current ? html`<${Tag} is="ok">current<//>` : html`<${Tag} is="warn">catching up<//>`;
 
 const names = (list) => list.map((s, i) => html`${i > 0 && ", "}<${Name} of=${s} />`);

@@ -2,8 +2,8 @@
 import { html } from "../lib/html.js";
 import { useAddress } from "../lib/address.js";
 import { Spark } from "../lib/graph.js";
-import { useLive } from "../lib/live.js";
-import { Ago, Link, Name, Panel, Problem, Tag, Waiting } from "../lib/parts.js";
+import { Ago, Link, Name, Panel, Problem, Tag, Total, Waiting } from "../lib/parts.js";
+import { useSurvey } from "../lib/survey.js";
 import { Filter, Table, useRows } from "../lib/table.js";
 import { bytes, count, plural, rate, visible } from "../lib/text.js";
 import { consumers } from "../data/consumers.js";
@@ -19,11 +19,13 @@ export function StreamState({ of }) {
   if (of.loss) return html`<span title=${visible(of.loss)}><${Tag} is="bad">data lost<//></span>`;
   if (health === "offline") return html`<span title="offline, as ${missing.map((r) => visible(r.name)).join(", ")}"><${Tag} is="bad">offline<//></span>`;
   if (health === "leaderless") return html`<${Tag} is="bad">no leader<//>`;
-  const [problem] = problemsOfStream(of.account, of.name);
-  if (problem && (health !== "degraded" || problem.severity === "critical")) return html`<${ProblemTag} of=${problem} />`;
-  if (health === "degraded") return html`<${Tag} is="warn">${plural(missing.length, "replica")} offline<//>`;
+  // A stream whose backups fail works as always.
+  const problem = problemsOfStream(of.account, of.name).find((p) => p.kind !== "backups_fail");
+  if (problem?.severity === "critical") return html`<${ProblemTag} of=${problem} />`;
   const [late] = problemsOfConsumers(of.account, of.name).filter((p) => p.severity === "critical");
-  if (late) return html`<span title=${visible(late.title)}><${Tag} is="warn">consumer in trouble<//></span>`;
+  if (late) return html`<span title=${visible(late.title)}><${Tag} is="bad">consumer in trouble<//></span>`;
+  if (health === "degraded") return html`<${Tag} is="warn">${plural(missing.length, "replica")} offline<//>`;
+  if (problem) return html`<${ProblemTag} of=${problem} />`;
   return html`<${Tag} is="ok">healthy<//>`;
 }
 
@@ -48,25 +50,24 @@ async function page(session, options) {
 export function Streams({ session, status }) {
   const { chosen: { find: name, sort } } = useAddress();
   const limit = useRows();
-  const live = useLive(() => page(session, { name, sort, limit }), [session, name, sort, limit]);
-  const hour = useLive(() => trends(session, { points: 60 }), [session], 30000);
+  const live = useSurvey(session, (s) => page(s, { name, sort, limit }), [name, sort, limit]);
+  const hour = useSurvey(session, (s) => trends(s, { points: 60 }), [], 30000);
   if (!live.data) return html`<h1>Streams</h1><${Waiting} live=${live} />`;
-  const { total, list, missing } = live.data;
+  const { total, list } = live.data;
   const series = (s) => hour.data?.stream(s.account, s.name);
   const accounts = session.logins.some((l) => l.system) || session.logins.length > 1;
-  return html`<div class="row"><h1>Streams</h1><span class="soft">${count(total)}</span><span class="right row"><${Filter} label="Filter by name" />
+  return html`<div class="row"><h1>Streams</h1><${Total} of=${total} missing=${live.missing} /><span class="right row"><${Filter} label="Filter by name" />
       <${CreateStream} session=${session} logins=${session.logins.filter((l) => !l.system)} /></span></div>
     <${Problem} error=${live.error} /><${Unknown} status=${status} />
-    ${missing.length > 0 && html`<p class="soft">The list may lack streams: no answer from ${missing.map((name, i) => html`${i > 0 && ", "}<${Name} of=${name} />`)}.</p>`}
-    <${Panel}><${Table} name="Streams" rows=${list} total=${total} ordered id=${key} first="name"
+    <${Panel}><${Table} name="Streams" rows=${list} total=${total} missing=${live.missing} ordered id=${key} first="name"
       empty=${name ? "Nothing matches the filter." : html`There are no streams yet. Create one with <code>nats stream add</code>.`} columns=${[
         { title: "Stream", key: "name", value: (s) => s.name, show: (s) => html`<${Link} to=${["streams", s.account, s.name]} />` },
-        { title: "State", key: "health", bare: true, value: (s) => s.health, show: (s) => html`<${StreamState} of=${s} />` },
-        accounts && { title: "Account", show: (s) => html`<${Name} of=${s.account} most=${30} />` },
-        { title: "Last hour", bare: true, show: (s) => html`<${Spark} of=${series(s)} />` },
+        { title: "State", key: "health", beside: true, value: (s) => s.health, show: (s) => html`<${StreamState} of=${s} />` },
+        accounts && { title: "Account", minor: true, show: (s) => html`<${Name} of=${s.account} most=${30} />` },
+        { title: "Last hour", spark: true, show: (s) => html`<${Spark} of=${series(s)} />` },
         { title: "In", key: "rate", number: true, value: (s) => s.rate, show: (s) => series(s) ? rate(newest(series(s))) : "–" },
         { title: "Messages", key: "messages", number: true, value: (s) => s.state.messages },
-        { title: "Size", key: "bytes", number: true, value: (s) => s.state.bytes, show: (s) => html`<${Size} of=${s} />` },
+        { title: "Size", minor: true, key: "bytes", number: true, value: (s) => s.state.bytes, show: (s) => html`<${Size} of=${s} />` },
         { title: "Newest", key: "newest", number: true, wide: true, value: (s) => s.state.last_ts, show: (s) => html`<${Ago} at=${s.state.last_ts} />` },
         { title: "Consumers", key: "consumers", number: true, wide: true, value: (s) => s.state.consumer_count },
         { title: "Unprocessed", number: true, show: (s) => s.lag > 0 ? count(s.lag) : "–" },
