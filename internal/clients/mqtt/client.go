@@ -46,6 +46,7 @@ type client struct {
 	expiry      uint32 // seconds that the session outlives the connection
 	kept        bool   // the session outlives the connection
 	resumed     bool   // the session existed before this connection
+	owns        bool   // the stored record was given this server as its owner, for the will
 	hasStored   bool   // the client has stored a message in $MQTT_qos2in
 	record      record // the session's state, even if the session is not kept
 	recordSeq   uint64 // the record's sequence in its stream

@@ -60,6 +60,7 @@ func (c *client) connect(first byte, body []byte) error {
 	if err != nil {
 		return c.notEntered(err)
 	}
+	c.own()
 	// Start anywhere in the upper half, because a client that comes back from a dead server may
 	// still have identifiers in use.
 	c.out.lastID = 1<<15 | uint16(c.since>>10)

@@ -137,6 +137,8 @@ const (
 	headerTTL = "Nats-TTL"
 	// headerMsgID keeps a message from being stored twice.
 	headerMsgID = "Nats-Msg-Id"
+	// headerLastOfSubject makes a write conditional on the sequence of the subject's last message.
+	headerLastOfSubject = "Nats-Expected-Last-Subject-Sequence"
 )
 
 func ttl(seconds uint32) string { return strconv.FormatUint(uint64(seconds)+60, 10) + "s" }
@@ -221,8 +223,8 @@ func (c *client) closeSession(goingDown, changed bool) {
 		now := c.service.stamp()
 		c.record.Left, headers = &now, []string{headerTTL, ttl(c.record.Expiry)}
 	}
-	if !changed && headers == nil && (goingDown || len(c.record.Cons) == 0) {
-		return // all servers will know that this server is gone, or there are no consumers
+	if !changed && headers == nil && (goingDown || len(c.record.Cons) == 0 && !c.owns) {
+		return // all servers will know that this server is gone, or nothing depends on the owner
 	}
 	c.record.Owner = ""
 	if !goingDown {
@@ -240,6 +242,8 @@ func (c *client) endSession() {
 		if err := c.deleteRecord(); err != nil {
 			c.Logger().Warnf("Session cannot be deleted: %v", err)
 		}
+	} else if c.owns {
+		c.store.deleteMessage(streamSessions, c.recordSeq)
 	}
 	if c.resumed || c.hasStored {
 		if err := c.dropReceived(); err != nil {

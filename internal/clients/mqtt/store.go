@@ -343,7 +343,7 @@ func (s *store) publishNow(subj string, header, payload []byte) (api.PubAck, err
 // replace replaces the last message of a subject in $MQTT_sess. It fails unless the current message
 // has the sequence last. headers are additional name and value pairs.
 func (s *store) replace(subj string, last uint64, doc []byte, headers ...string) (seq uint64, err error) {
-	header := wire.HeaderBlock(append(headers, "Nats-Expected-Last-Subject-Sequence", strconv.FormatUint(last, 10))...)
+	header := wire.HeaderBlock(append(headers, headerLastOfSubject, strconv.FormatUint(last, 10))...)
 	err = s.patiently(func() error {
 		ack, err := s.publishNow(subj, header, doc)
 		read := s.last

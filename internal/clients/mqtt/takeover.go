@@ -27,6 +27,8 @@ type arrival struct {
 	Domain string `json:"domain,omitempty"` // the session's domain, as in store.domain
 	Since  int64  `json:"since"`
 	Server string `json:"server"`
+	// Left means that the client has closed this connection already, so it replaces no other.
+	Left bool `json:"left,omitempty"`
 }
 
 // storeOf returns the store of an account, and creates it on first use.
@@ -46,7 +48,12 @@ func (s *Service) storeOf(acc *account.Account) (*store, error) {
 	err = st.answerServers(subjectEntered, func(question []byte, answer func(bool)) {
 		var a arrival
 		gone := func() { answer(false) }
-		if json.Unmarshal(question, &a) != nil || a.Server == s.id || a.Domain != st.domain || !s.entered(st, &a, gone) {
+		switch {
+		case json.Unmarshal(question, &a) != nil || a.Server == s.id || a.Domain != st.domain:
+			gone()
+		case a.Left && s.isOpen(st, &a):
+			answer(true)
+		case !s.entered(st, &a, gone):
 			gone()
 		}
 	})
@@ -103,7 +110,9 @@ func (s *Service) takeOver(c *client) error {
 		old.refuse(packet.CodeSessionTakenOver, conn.ReasonTakenOver)
 		<-old.gone
 	}
-	c.store.askServers(subjectEntered, c.arrival())
+	if c.store.askServers(subjectEntered, c.arrival(c.HasLeft())) {
+		return errRivals
+	}
 	return nil
 }
 
@@ -116,6 +125,9 @@ func (s *Service) register(c *client) (old *client, wait time.Duration, err erro
 	defer s.mu.Unlock()
 	if s.stopped {
 		return nil, 0, errStopped
+	}
+	if other := s.clients[key]; other != nil && c.HasLeft() && other.isOpen() && other.Describe().ID > c.Describe().ID {
+		return nil, 0, errRivals // the client gave up this attempt for the other one
 	}
 	now := s.cfg.Clock.Now()
 	if last, isShared := s.shared.Get(key, now); isShared {
@@ -163,8 +175,8 @@ func (s *Service) left(c *client) {
 	}
 }
 
-func (c *client) arrival() []byte {
-	return base.JSON(arrival{c.id, c.store.domain, c.since, c.service.id})
+func (c *client) arrival(left bool) []byte {
+	return base.JSON(arrival{c.id, c.store.domain, c.since, c.service.id, left})
 }
 
 // entered ends the local connection of a client that has since connected to another server. It
@@ -190,7 +202,7 @@ func (s *Service) entered(st *store, a *arrival, gone func()) bool {
 	case c == nil:
 		return false
 	case isNewer:
-		s.cfg.Router.Publish(st.account, router.Requesting, &router.Msg{Subject: []byte(subjectEntered), Payload: c.arrival()})
+		s.cfg.Router.Publish(st.account, router.Requesting, &router.Msg{Subject: []byte(subjectEntered), Payload: c.arrival(c.HasLeft())})
 		return false
 	}
 	c.refuse(packet.CodeSessionTakenOver, conn.ReasonTakenOver)
@@ -216,7 +228,7 @@ func (c *client) isBack() bool {
 	ended, pause := s.cfg.Clock.Now(), time.Millisecond
 	for {
 		if s.cfg.InContact(ended) {
-			if isBack := c.store.askAll(subjectLeft, c.arrival()); isBack || s.cfg.InContact(ended) {
+			if isBack := c.store.askAll(subjectLeft, c.arrival(true)); isBack || s.cfg.InContact(ended) {
 				return isBack
 			}
 		}
@@ -228,7 +240,7 @@ func (c *client) isBack() bool {
 			return true // the next connection does not wait for the will much longer, or never did
 		}
 		if isOver {
-			return c.store.askAll(subjectLeft, c.arrival())
+			return c.store.askAll(subjectLeft, c.arrival(true))
 		}
 		base.Sleep(s.cfg.Clock, pause, nil)
 		pause = min(2*pause, contactPause)
@@ -244,6 +256,16 @@ func (s *Service) isConnected(st *store, a *arrival) bool {
 	c := s.clients[clientKey{st.account, a.ID}]
 	return c != nil && a.Server != s.id && c.accepted.Load() && !c.leaving.Load()
 }
+
+// isOpen reports whether the client of an arrival has a connection here that it has not closed.
+func (s *Service) isOpen(st *store, a *arrival) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	c := s.clients[clientKey{st.account, a.ID}]
+	return c != nil && c.isOpen()
+}
+
+func (c *client) isOpen() bool { return !c.leaving.Load() && !c.HasLeft() }
 
 // leave forgets a client that has disconnected.
 func (s *Service) leave(c *client) {

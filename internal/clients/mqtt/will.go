@@ -40,7 +40,7 @@ func (c *client) endWill(goingDown bool) {
 	case c.will == nil && w != nil:
 		c.store.dropWill(w)
 	case c.will == nil:
-	case w == nil && !goingDown && c.isBack():
+	case w == nil && !goingDown && (c.isBack() || c.hasOtherOwner()):
 		c.Logger().Noticef("The client is back on another server, so its will is not published")
 	case w == nil:
 		stored := c.publishWill()

@@ -61,3 +61,81 @@ func suspendServerOfDevices(t *testing.T, before, after time.Duration) {
 		}
 	}
 }
+
+func deviceWithWill(clean bool) mqtttest.Connect {
+	return mqtttest.Connect{ID: "device", Clean: clean, Will: &packet.Will{Topic: "state", Payload: []byte("offline")}}
+}
+
+// A server is suspended after it has asked whether a device is back, while the answers are on their
+// way. They are outdated when it reads them.
+func TestServerIsSuspendedWhileItAsks(t *testing.T) {
+	for step := range 12 {
+		virtualtest.Case(t, fmt.Sprint(step), func(t *testing.T) {
+			c, device := startCluster(t), deviceWithWill(step%2 == 0)
+			listener := mqtttest.Login(t, c.Servers[1].MQTTAddr(), clean).Subscribe(1, "0state").Want("SUBACK 1 [0]")
+			old := mqtttest.Login(t, c.Servers[0].MQTTAddr(), device)
+			for _, other := range []int{1, 2} {
+				virtualtest.Network(t).SetDelay(c.Host(other).Name(), c.Host(0).Name(), 40*time.Millisecond)
+			}
+			old.Close()
+			time.Sleep(time.Duration(step) * 10 * time.Millisecond)
+			suspended := c.Host(0).Clock()
+			suspended.Suspend()
+			defer suspended.Resume()
+			mqtttest.Login(t, c.Servers[1].MQTTAddr(), device).Pub("state", "online", 0)
+			if listener.Next() == `PUBLISH state "offline" q0` { // from before the suspension
+				listener.Want(`PUBLISH state "online" q0`)
+			}
+			suspended.Resume()
+			time.Sleep(30 * time.Second)
+			listener.Ping().Want("PINGRESP")
+		})
+	}
+}
+
+// A device moves between two servers that cannot reach each other. Only its session tells the first
+// server so.
+func TestDeviceMovesAcrossBrokenRoute(t *testing.T) {
+	for _, isClean := range []bool{true, false} {
+		virtualtest.Case(t, fmt.Sprint("clean: ", isClean), func(t *testing.T) {
+			c, device := startCluster(t), deviceWithWill(isClean)
+			listener := mqtttest.Login(t, c.Servers[2].MQTTAddr(), clean).Subscribe(1, "0state").Want("SUBACK 1 [0]")
+			mqtttest.Login(t, c.Servers[1].MQTTAddr(), clean)
+			old := mqtttest.Login(t, c.Servers[0].MQTTAddr(), device)
+			virtualtest.Network(t).SetCut(c.Host(0).Name(), c.Host(1).Name(), true)
+			virtualtest.Network(t).SetCut(c.Host(1).Name(), c.Host(0).Name(), true)
+			time.Sleep(time.Minute)
+			next := mqtttest.Login(t, c.Servers[1].MQTTAddr(), device)
+			old.Close()
+			time.Sleep(time.Minute)
+			listener.Ping().Want("PINGRESP")
+			next.Close()
+			time.Sleep(15 * time.Second)
+			listener.Want(`PUBLISH state "offline" q0`)
+		})
+	}
+}
+
+// A device gives up several attempts to connect to a suspended server, which then reads them in any
+// order. None ends the device's last connection.
+func TestAbandonedConnectEndsNoConnection(t *testing.T) {
+	for last := range 2 {
+		virtualtest.Case(t, fmt.Sprint("the last attempt goes to server ", last), func(t *testing.T) {
+			c := startCluster(t)
+			for _, s := range c.Servers {
+				mqtttest.Login(t, s.MQTTAddr(), clean)
+			}
+			suspended := c.Host(0).Clock()
+			suspended.Suspend()
+			defer suspended.Resume()
+			for range 3 {
+				mqtttest.Dial(t, c.Servers[0].MQTTAddr()).Connect(deviceWithWill(true)).Close()
+			}
+			live := mqtttest.Dial(t, c.Servers[last].MQTTAddr()).Connect(deviceWithWill(true))
+			time.Sleep(time.Second)
+			suspended.Resume()
+			time.Sleep(30 * time.Second)
+			live.Ping().Want("CONNACK 0", "PINGRESP")
+		})
+	}
+}
