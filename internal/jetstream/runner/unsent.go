@@ -37,10 +37,11 @@ const (
 // buffer of this server, and most messages are acknowledged meanwhile and need no second record.
 const doubtTime = 250 * time.Millisecond
 
-// doubt is a message that was sent, and is still recorded as consumer.MaybeSent.
+// doubt is a range of messages that were sent in one turn, and are still recorded as
+// consumer.MaybeSent.
 type doubt struct {
-	seq   uint64
-	until time.Duration // an elapsed time
+	first, last uint64
+	until       time.Duration // an elapsed time
 }
 
 // sendingOf interprets the replicated time of a pending message.
@@ -139,23 +140,33 @@ func (p pendingMsg) unsent(s sending) pendingMsg {
 
 // beginDoubt is called when a message is sent whose delivery is in doubt.
 func (r *Runner) beginDoubt(seq uint64) {
-	r.doubts = append(r.doubts, doubt{seq, r.elapsed + doubtTime})
+	until := r.elapsed + doubtTime
+	if i := len(r.doubts) - 1; i >= 0 && r.doubts[i].last+1 == seq && r.doubts[i].until == until {
+		r.doubts[i].last = seq
+		return
+	}
+	r.doubts = append(r.doubts, doubt{seq, seq, until})
 }
 
 // endDoubts records the real times of the deliveries whose doubt is over at an elapsed time.
 func (r *Runner) endDoubts(at time.Duration) {
 	for ; len(r.doubts) > 0 && r.doubts[0].until <= at; r.doubts = r.doubts[1:] {
-		seq := r.doubts[0].seq
-		p, ok := r.pending.get(seq)
-		if !ok || p.sending != wasSent || p.state == atGate {
-			continue // a later record has replaced the doubt
+		for seq := r.doubts[0].first; seq <= r.doubts[0].last; seq++ {
+			r.endDoubt(seq)
 		}
-		since := cmp.Or(p.deadline, r.now.UnixNano()) - int64(r.ackWait(uint64(p.deliveries)))
-		r.deltas.recordAs(shared, func(o *consumer.Ops) { o.Touch(seq, since) })
 	}
 	if len(r.doubts) == 0 || r.pending.len() == 0 {
 		r.doubts = nil
 	}
+}
+
+func (r *Runner) endDoubt(seq uint64) {
+	p, ok := r.pending.get(seq)
+	if !ok || p.sending != wasSent || p.state == atGate {
+		return // a later record has replaced the doubt
+	}
+	since := cmp.Or(p.deadline, r.now.UnixNano()) - int64(r.ackWait(uint64(p.deliveries)))
+	r.deltas.recordAs(shared, func(o *consumer.Ops) { o.Touch(seq, since) })
 }
 
 // doubtEndsAt returns when endDoubts has work, or zero.
