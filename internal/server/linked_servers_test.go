@@ -60,8 +60,7 @@ func startLinked(t *testing.T, accounts, more, dir string) *linkedServers {
 			t.Fatal(err)
 		}
 	}
-	// The hub's answers to long requests exceed the default max_payload, which would end the link.
-	x.leaf = servertest.Start(t, fmt.Sprintf(`server_name: leaf, max_payload: 64MB, leafnodes { remotes: [{url: "nats-leaf://leaf:pw@%s"}] }`, x.hub.Leaves().Addr()))
+	x.leaf = servertest.Start(t, fmt.Sprintf(`server_name: leaf, leafnodes { remotes: [{url: "nats-leaf://leaf:pw@%s"}] }`, x.hub.Leaves().Addr()))
 	linked(t, 1, x.hub, x.leaf)
 	return x
 }

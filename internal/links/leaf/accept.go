@@ -268,7 +268,7 @@ func (a *admission) link(user *account.User) (*link, error) {
 	}
 	l.peer.Store(&Facts{
 		ServerID: c.ServerID, Name: c.Name, Version: c.Version, Cluster: c.Cluster, Domain: c.Domain, JetStream: c.JetStream,
-		Headers: c.Headers && a.info.Headers, Account: c.RemoteAccount,
+		Headers: c.Headers && a.info.Headers, Account: c.RemoteAccount, MaxPayload: c.MaxPayload,
 	})
 	l.rights = newRights(user, l.server.cfg.Domain, l.server.cfg.Clock)
 	l.replies.SetPermission(user.Permissions.Responses())

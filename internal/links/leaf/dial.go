@@ -193,7 +193,7 @@ func (d *dialling) link(c *connect) *link {
 	}
 	l.peer.Store(&Facts{
 		ServerID: d.info.ServerID, Name: d.info.ServerName, Version: d.info.Version, Cluster: d.info.Cluster, Domain: d.info.Domain,
-		JetStream: d.info.JetStream, Headers: d.info.Headers && c.Headers, KnowsGroups: d.info.isApart,
+		JetStream: d.info.JetStream, Headers: d.info.Headers && c.Headers, KnowsGroups: d.info.isApart, MaxPayload: d.info.MaxPayload,
 	})
 	l.setRules(nil, nil)
 	return l
@@ -206,6 +206,7 @@ func (d *dialling) introduce() (*connect, error) {
 		Version: wire.ServerVersion, ServerID: s.cfg.ServerID, Name: s.cfg.ServerName, Domain: s.cfg.Domain, Cluster: s.clusterName(),
 		JetStream: d.account.JetStream() != nil, Headers: !s.cfg.Limits().NoHeaders, IsHub: r.conf.Hub, DenyPublish: r.conf.DenyImports,
 		Isolate: r.conf.RequestIsolation, Compression: d.compression, RemoteAccount: d.account.Name(), Protocol: protocolVersion,
+		MaxPayload: s.cfg.Limits().MaxPayload,
 	}
 	return c, d.logIn(c)
 }

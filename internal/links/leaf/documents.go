@@ -65,6 +65,7 @@ type connect struct {
 	RemoteAccount  string   `json:"remote_account,omitempty"`
 	Protocol       int      `json:"protocol,omitempty"`
 	ProxySignature string   `json:"proxy_sig,omitempty"`
+	MaxPayload     int      `json:"max_payload,omitempty"` // only Weir sends it
 
 	// Clients and gateways that dialled the wrong port send these.
 	Lang    string `json:"lang,omitempty"`

@@ -77,6 +77,7 @@ type Facts struct {
 	Headers                 bool
 	Account                 string // the link's account on the other side
 	IsSystem                bool   // Account is the system account there; only a hub reports this
+	MaxPayload              int    // bytes; 0 if the other side has not said
 	// KnowsGroups means that the hub accepts queue subscriptions from a leaf whose user may only
 	// subscribe as a member of that queue group. nats-server ends such a connection.
 	KnowsGroups bool

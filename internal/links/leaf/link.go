@@ -99,7 +99,7 @@ func (l *link) deliver(name string, b *router.Batch, m *router.Msg, queues []str
 		l.rights.noteDelivery(m.Reply)
 	}
 	l.askForAnswers(m)
-	l.SendMessage(l, b, name, m, l.server.groups.Names(queues))
+	l.SendMessage(l, b, name, l.fitAnswer(m), l.server.groups.Names(queues))
 }
 
 // headerFor returns the header to send to the other side, or nil if that side does not support
