@@ -9,6 +9,7 @@
 //	neighbours  small publishers beside others that move much data
 //	waiting     publishers that wait for each ack, beside the least that this costs
 //	small       updates of keys, and objects, whose clients wait for each
+//	memory      the memory of clients, devices, streams and consumers
 //	scale       many replicated consumers on one stream
 //	streams     thousands of replicated streams
 //	store       a stream of ten million subjects
@@ -64,6 +65,8 @@ func main() {
 			work = runConsuming
 		case "jobs":
 			work = runJobs
+		case "memory":
+			work = runMemory
 		case "scale":
 			work = runScale
 		case "store":
