@@ -57,7 +57,10 @@ type Consumer struct {
 	holds       holds
 	dead        dead
 	attempts    marks
+	lost        *losses // nil until the consumer has lost a message, or stands in a Ledger
 	headerDirty bool
+	// CountsLosses means that all replicas count lost messages (groupstate.LossesLevel).
+	CountsLosses bool
 
 	stream Stream // set during Apply
 	now    int64
@@ -299,6 +302,9 @@ func (c *Consumer) Apply(now int64, epoch, ticket uint64, ops []byte, stream Str
 	}
 	c.Ticket, c.now, c.stream = ticket, now, stream
 	c.headerDirty = true
+	if c.lost != nil {
+		c.lost.settle()
+	}
 	err := decodeOps(ops, (*opApplier)(c))
 	(*opApplier)(c).raiseFloorByKey(c.isFloorDue())
 	return Applied, err
@@ -314,6 +320,7 @@ func (a *opApplier) deliver(time int64, consumerSeq, seq uint64) {
 		return
 	}
 	a.Delivered.Stream = seq
+	a.noteDelivered(seq)
 	if a.Config.AckPolicy == api.AckNone {
 		a.AckFloor = a.Delivered
 		a.stream.Released(seq)
@@ -350,6 +357,17 @@ func (a *opApplier) ack(seq uint64) {
 		a.stream.Released(seq)
 	case a.forgetAbandoned(seq):
 		a.stream.Released(seq)
+	default:
+		a.noteLateAck(seq)
+	}
+}
+
+// term ends a message as an ack does, and counts it as lost.
+func (a *opApplier) term(seq uint64) {
+	before := a.pending.n
+	a.ack(seq)
+	if a.pending.n < before {
+		(*Consumer)(a).count(Terminated, Tally{1, seq, a.now})
 	}
 }
 
@@ -376,6 +394,7 @@ func (a *opApplier) ackAll(seq uint64) {
 		return
 	}
 	a.endAbandoned(seq+1, a.stream.Released)
+	a.noteAckAll(seq)
 	if seq <= a.AckFloor.Stream {
 		return
 	}
@@ -411,7 +430,16 @@ func (a *opApplier) exceeded(seq uint64) {
 		return
 	}
 	p, ok := (*Consumer)(a).PendingOf(seq)
-	if ok && a.end(seq) && a.stream.Keeps(seq) {
+	if !ok {
+		return
+	}
+	a.end(seq)
+	if !a.stream.Has(seq) {
+		(*Consumer)(a).EndedUnacked(seq)
+		return
+	}
+	(*Consumer)(a).count(Exceeded, Tally{1, seq, a.now})
+	if a.stream.Keeps(seq) {
 		a.abandon(p)
 	}
 }

@@ -153,7 +153,7 @@ func (c *Consumer) Take(seq uint64, by Holder) bool {
 // stream of each message. Only log entries of 0.3.0 and earlier need it.
 func (c *Consumer) GiveUpDead(stream Stream) {
 	a := (*opApplier)(c)
-	c.stream = stream
+	c.stream, c.now = stream, 0
 	for _, seq := range c.Dead() {
 		c.headerDirty = true
 		c.dead.end(seq)

@@ -14,6 +14,7 @@ type opVisitor interface {
 	deliver(time int64, consumerSeq, seq uint64)
 	redeliver(time int64, consumerSeq, seq uint64, deliveries uint32)
 	ack(seq uint64)
+	term(seq uint64)
 	ackAll(seq uint64)
 	touch(seq uint64, time int64)
 	skip(seq uint64)
@@ -49,7 +50,9 @@ func decodeOps(buf []byte, v opVisitor) error {
 				}
 				consumerSeq++
 			}
-		case opAck, opTerm:
+		case opTerm:
+			decodeSeqs(&r, v.term)
+		case opAck:
 			decodeSeqs(&r, v.ack)
 		case opExceeded:
 			decodeSeqs(&r, v.exceeded)
@@ -182,6 +185,7 @@ type ackVisitor struct {
 }
 
 func (v ackVisitor) ack(seq uint64)    { v.visit(seq) }
+func (v ackVisitor) term(seq uint64)   { v.visit(seq) }
 func (v ackVisitor) ackAll(seq uint64) { v.visit(seq) }
 
 // HasRecentOps reports whether buf, which must have passed CheckOps, has an operation that release
@@ -204,6 +208,7 @@ type nopVisitor struct{}
 func (nopVisitor) deliver(int64, uint64, uint64)           {}
 func (nopVisitor) redeliver(int64, uint64, uint64, uint32) {}
 func (nopVisitor) ack(uint64)                              {}
+func (nopVisitor) term(uint64)                             {}
 func (nopVisitor) ackAll(uint64)                           {}
 func (nopVisitor) touch(uint64, int64)                     {}
 func (nopVisitor) skip(uint64)                             {}

@@ -94,6 +94,16 @@ func HasOptions(metadata map[string]string) bool {
 // ParseOptions parses the options of a configuration that has passed Check. It returns nil if there
 // are none.
 func ParseOptions(c *api.ConsumerConfig) (*Options, *apierr.Error) {
+	c, refused := withoutAlarms(c)
+	if refused != nil {
+		return nil, refused
+	}
+	return ParseOptionsWithoutAlarms(c)
+}
+
+// ParseOptionsWithoutAlarms is ParseOptions for the log entries of release 0.4.0, to which the keys
+// of Alarms are unknown.
+func ParseOptionsWithoutAlarms(c *api.ConsumerConfig) (*Options, *apierr.Error) {
 	return parseOptions(c, slices.Concat(options, jobOptions))
 }
 

@@ -144,11 +144,14 @@ func (a *opApplier) deliverByKey(time int64, consumerSeq, seq uint64, key Key) {
 	a.LastDelivered = time
 	a.Delivered.Consumer = max(a.Delivered.Consumer, consumerSeq)
 	a.Delivered.Stream = max(a.Delivered.Stream, seq)
-	switch {
-	case !a.takes(key) || a.pending.get(seq) != nil:
-	case key.isWide() && !a.stream.Has(seq):
+	if !a.takes(key) || a.pending.get(seq) != nil {
+		return
+	}
+	a.noteDelivered(seq)
+	if key.isWide() && !a.stream.Has(seq) {
+		(*Consumer)(a).EndedUnacked(seq)
 		a.stream.Lost(seq)
-	default:
+	} else {
 		a.pending.put(Pending{Seq: seq, ConsumerSeq: consumerSeq, Time: time, Deliveries: 1, Key: key})
 	}
 }

@@ -30,6 +30,7 @@ const (
 	keyDead    = 'j' // + stream sequence (8 bytes) → Dead
 	keyFailed  = 'i' // + stream sequence (8 bytes) → its last Attempts
 	keyCopy    = 'm' // + stream sequence (8 bytes) → a message that left the stream before its letter was stored
+	keyLosses  = 'L' // → losses.encode
 )
 
 const (
@@ -94,6 +95,9 @@ func (c *Consumer) Flush(keys Keys) {
 	if len(c.attempts.dirty) > 0 {
 		c.attempts.flush(c.key(keyFailed), keys)
 	}
+	if c.lost != nil && c.lost.dirty {
+		c.flushLosses(keys)
+	}
 	if c.headerDirty {
 		c.headerDirty = false
 		keys.Set(c.key(keyState), c.state.encode())
@@ -136,6 +140,9 @@ func (c *Consumer) Erase(keys Keys) {
 	c.holds.erase(c.key(keyHold), keys)
 	c.eraseDead(keys)
 	c.attempts.erase(c.key(keyFailed), keys)
+	if c.lost != nil {
+		keys.Unset(c.key(keyLosses))
+	}
 	keys.Unset(c.key(keyState))
 	keys.Unset(c.key(keyConfig))
 }
@@ -200,7 +207,7 @@ func Load(keys base.Scanner, spans *Spans) ([]*Consumer, error) {
 	for _, step := range []struct {
 		kind byte
 		read func(c *Consumer, rest, value []byte) error
-	}{{keyConfig, nil}, {keyState, l.state}, {keyPending, l.pending}, {keyAbandon, l.abandoned}, {keyWaiting, l.waiting}, {keyHold, l.hold}, {keyDead, l.dead}, {keyFailed, l.attempts}} {
+	}{{keyConfig, nil}, {keyState, l.state}, {keyPending, l.pending}, {keyAbandon, l.abandoned}, {keyWaiting, l.waiting}, {keyHold, l.hold}, {keyDead, l.dead}, {keyFailed, l.attempts}, {keyLosses, l.losses}} {
 		if err := base.Scan(keys, []byte{step.kind}, func(key, value []byte) error { return l.one(key, value, step.read) }); err != nil {
 			return nil, err
 		}
@@ -351,5 +358,6 @@ func (c *Consumer) Hash() uint64 {
 		c.abandoned.ascend(0, add)
 	}
 	h.Write(c.attempts.appendTo(c.dead.appendTo(c.holds.appendTo(buf, keyHold), keyDead), keyFailed))
+	h.Write(c.lost.encode())
 	return h.Sum64()
 }

@@ -71,6 +71,7 @@ func (a *opApplier) rest(seq uint64, until int64) {
 	case p == nil || dead:
 	case !a.stream.Has(seq):
 		a.end(seq)
+		(*Consumer)(a).EndedUnacked(seq)
 		a.stream.Lost(seq)
 	default:
 		a.endRest(p)

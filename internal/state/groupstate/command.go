@@ -139,6 +139,8 @@ type ConsumerCreate struct {
 	// KeepsLetters means that waiting dead letters are still stored if the update removes the dead
 	// letter option.
 	KeepsLetters bool `json:"keeps_letters,omitempty"`
+	// Losses means that all replicas know LossesLevel.
+	Losses bool `json:"losses,omitempty"`
 }
 
 // ConsumerDelete removes a consumer. ID, unless 0, must match the consumer's, so that deleting an
@@ -148,6 +150,8 @@ type ConsumerDelete struct {
 	Name  string `json:"name"`
 	ID    uint64 `json:"id,omitempty"`
 	Epoch uint64 `json:"epoch,omitempty"`
+	// Time is set for an idle consumer, in Unix nanoseconds. It has no effect below LossesLevel.
+	Time int64 `json:"time,omitempty"`
 }
 
 // ConsumerPause suspends delivery until a time, or resumes it if Until is nil.
@@ -197,9 +201,10 @@ type LoadConsumer struct {
 	// LastPerSubject and Refiltered are as in consumer.Consumer.
 	LastPerSubject uint64 `json:"last_per_subject,omitempty"`
 	Refiltered     uint64 `json:"refiltered,omitempty"`
-	// Options and Jobs are as in ConsumerCreate, and Classes as in consumer.Options.
+	// Options, Jobs and Losses are as in ConsumerCreate, and Classes as in consumer.Options.
 	Options bool     `json:"options,omitempty"`
 	Jobs    bool     `json:"jobs,omitempty"`
+	Losses  bool     `json:"losses,omitempty"`
 	Classes []string `json:"classes,omitempty"`
 	// Skipped and Waiting are for a consumer that has keys. With Jobs, LoadOps has the waiting
 	// keys.

@@ -17,6 +17,9 @@ func (a *applier) changed(change Change, c *consumer.Consumer) {
 
 // consumerCreate creates a consumer, or updates the existing consumer of that name.
 func (a *applier) consumerCreate(cmd *ConsumerCreate) error {
+	if cmd.Losses {
+		a.raiseLevel(LossesLevel)
+	}
 	cfg, options, refused := a.checkConsumer(cmd.Config, cmd.Limits, cmd.Pedantic, cmd.Options, cmd.Jobs)
 	if refused != nil {
 		return a.reply(Reply{Err: refused})
@@ -48,7 +51,7 @@ func (a *applier) consumerCreate(cmd *ConsumerCreate) error {
 }
 
 // checkConsumer validates the configuration of a new or updated consumer. It also parses the
-// options if hasOptions is true, and those for jobs only if hasJobs is.
+// options if hasOptions is true, as far as the release that wrote the entry knew them.
 func (a *applier) checkConsumer(asked api.ConsumerConfig, l consumer.Limits, pedantic, hasOptions, hasJobs bool) (cfg api.ConsumerConfig, o *consumer.Options, refused *apierr.Error) {
 	switch {
 	case hasJobs:
@@ -61,8 +64,10 @@ func (a *applier) checkConsumer(asked api.ConsumerConfig, l consumer.Limits, ped
 	cfg, refused = consumer.Check(asked, a.stream.Config(), l, pedantic)
 	switch {
 	case refused != nil || !hasOptions:
-	case hasJobs:
+	case a.level >= LossesLevel:
 		o, refused = consumer.ParseOptions(&cfg)
+	case hasJobs:
+		o, refused = consumer.ParseOptionsWithoutAlarms(&cfg)
 	default:
 		o, refused = consumer.ParseOptionsWithoutJobs(&cfg)
 	}
@@ -74,6 +79,7 @@ func (a *applier) add(c *consumer.Consumer, runner base.ReplicaID) {
 	c.GivenBefore = a.store.State().LastSeq
 	c.SetRunner(runner)
 	a.link(c)
+	a.noteReturn(c)
 	a.touch(c)
 	a.changed(ConsumerMade, c)
 	c.SaveConfig(a.store)
@@ -246,10 +252,11 @@ func (a *applier) consumerDelete(cmd *ConsumerDelete) error {
 	if c == nil || cmd.ID != 0 && cmd.ID != c.ID || cmd.Epoch != 0 && cmd.Epoch != c.Epoch {
 		return a.reply(Reply{Err: apierr.JSConsumerNotFoundErr})
 	}
-	from := c.Hold()
+	from, before := c.Hold(), a.store.State().Msgs
 	a.remove(c)
 	a.reply(Reply{Consumer: c})
 	a.reconsider(c, c.Filter, from)
+	a.noteMissing(c, cmd, before-a.store.State().Msgs)
 	return nil
 }
 
@@ -398,6 +405,7 @@ func (a *applier) dropGone(c *consumer.Consumer, from uint64) {
 		return true
 	})
 	for _, seq := range gone {
+		c.EndedUnacked(seq)
 		c.Removed(seq)
 		a.touch(c)
 		a.out.Lost = append(a.out.Lost, Lost{Consumer: c, Seq: seq})

@@ -1,6 +1,7 @@
 package groupstate
 
 import (
+	"cmp"
 	"slices"
 	"unsafe"
 
@@ -9,6 +10,7 @@ import (
 	"weir/internal/protocol/subject"
 	"weir/internal/state/consumer"
 	"weir/internal/state/msg"
+	"weir/internal/state/stream"
 )
 
 // through is called when the consumer c has finished with a message. Under interest and work queue
@@ -113,6 +115,9 @@ func (m *Machine) removed(info msg.Info) {
 	if m.out.Expired && !m.out.Trimmed {
 		m.noteExpired(info.Subject)
 	}
+	if info.Seq == m.evicting.message.Seq {
+		m.countEviction(info)
+	}
 	if !m.spans.Used(info.Seq) {
 		return
 	}
@@ -138,6 +143,9 @@ func (m *Machine) noteExpired(literal string) {
 
 // lose ends a consumer's wait for the ack of a deleted message.
 func (m *Machine) lose(c *consumer.Consumer, seq uint64) {
+	if e := &m.evicting.message; seq == e.Seq && c.Evicted(seq, e.Time) {
+		m.flushLater(c)
+	}
 	if c.Removed(seq) {
 		m.touch(c)
 		m.out.Lost = append(m.out.Lost, Lost{Consumer: c, Seq: seq})
@@ -147,8 +155,12 @@ func (m *Machine) lose(c *consumer.Consumer, seq uint64) {
 // leaving is called when a message is about to leave the stream at the time now. It stores a copy
 // for each consumer that has to send a dead letter for the message.
 func (m *Machine) leaving(seq uint64, now int64, why string) {
+	m.noteLeaving(seq, now, why)
 	if len(m.lettered) == 0 || !m.spans.Used(seq) {
 		return
+	}
+	if why == stream.Superseded { // dead letters have one reason for all limits
+		why = stream.Evicted
 	}
 	var message []byte
 	for _, c := range m.lettered {
@@ -186,13 +198,19 @@ func (m *Machine) CopyFor(c *consumer.Consumer, seq uint64) (found msg.Message, 
 // purged is called when all messages below first were removed.
 func (m *Machine) purged(first uint64) {
 	m.out.Trimmed = true
+	var moved []*consumer.Consumer
 	for _, c := range m.byID {
 		for _, seq := range c.LostByPurge(first) {
 			m.out.Lost = append(m.out.Lost, Lost{Consumer: c, Seq: seq})
 		}
 		if c.Purged(first) {
-			m.touch(c)
+			moved = append(moved, c)
 		}
+	}
+	// The shares in the ledger depend on the order in which consumers move.
+	slices.SortFunc(moved, func(a, b *consumer.Consumer) int { return cmp.Compare(a.ID, b.ID) })
+	for _, c := range moved {
+		m.touch(c)
 	}
 }
 
@@ -208,6 +226,7 @@ var everything = []string{">"}
 func (m *Machine) link(c *consumer.Consumer) {
 	m.byName[c.Name], m.byID[c.ID] = c, c
 	m.furthest = max(m.furthest, c.Delivered.Stream)
+	c.CountsLosses = m.level >= LossesLevel
 	m.noteHolding(c)
 	m.linkFilters(c)
 }
@@ -227,6 +246,9 @@ func (m *Machine) linkFilters(c *consumer.Consumer) {
 	}
 	for _, pattern := range filterPatterns(c) {
 		m.index.Insert(pattern, "", c)
+	}
+	if m.ledger != nil {
+		m.ledger.Add(c)
 	}
 }
 
@@ -255,5 +277,8 @@ func (m *Machine) unlinkFilters(c *consumer.Consumer) {
 	m.refiltered, m.lettered = slices.DeleteFunc(m.refiltered, isIt), slices.DeleteFunc(m.lettered, isIt)
 	for _, pattern := range filterPatterns(c) {
 		m.index.Remove(pattern, "", c)
+	}
+	if m.ledger != nil {
+		m.ledger.Remove(c)
 	}
 }

@@ -30,6 +30,9 @@ func (a *applier) load() error {
 
 // loadConsumer creates a consumer at the position that the backup recorded.
 func (a *applier) loadConsumer(cmd *LoadConsumer) error {
+	if cmd.Losses {
+		a.raiseLevel(LossesLevel)
+	}
 	cfg, options, refused := a.checkConsumer(cmd.Config, cmd.Limits, false, cmd.Options, cmd.Jobs)
 	switch limit := a.maxConsumers(cmd.Limits); {
 	case refused != nil:

@@ -22,6 +22,7 @@ const (
 	LetterSizeLevel = 6 // stream.Stream.ExemptLetters
 	EscapedLevel    = 6 // ReturnedToOne with an escaped name; see package ascii
 	LivesLevel      = 6 // BeginLife, and the times of stream.Bookmark
+	LossesLevel     = 6 // consumer.Losses, consumer.Alarms and Unclaimed
 )
 
 // keyLevel is the key of Machine.level, which is stored as a uvarint. No key of a stream or of a
@@ -45,6 +46,9 @@ func (m *Machine) setLevel(to int) {
 	m.level = to
 	m.stream.ExactHeaders = to >= ExactLevel
 	m.stream.ExemptLetters = to >= LetterSizeLevel
+	for _, c := range m.byID {
+		c.CountsLosses = to >= LossesLevel
+	}
 }
 
 // Raise raises the level ahead of a message that needs the higher level. It has no result.

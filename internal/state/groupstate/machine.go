@@ -49,6 +49,11 @@ type Machine struct {
 	// release is the running removal of messages that no consumer needs; nil when there is none.
 	release *interestGC
 
+	// ledger is nil until a limit removes a message of a stream with consumers.
+	ledger    *consumer.Ledger
+	evicting  eviction // the last one in the entry being applied
+	unclaimed Unclaimed
+
 	owed owed
 	// holding has the consumers with deliveries that publishes hold, by ID.
 	holding map[uint64]*consumer.Consumer
@@ -58,6 +63,7 @@ type Machine struct {
 	// Term is the term of the entry being applied. The caller of Apply sets it.
 	Term uint64
 
+	time    int64       // of the entry being applied if it is an Update or an Expire, else 0
 	message msg.Message // the message being published
 	out     *Effects    // the effects of the entry being applied
 }
@@ -73,6 +79,7 @@ func New(store stream.Store, self base.ReplicaID) (*Machine, error) {
 	}
 	m.stream, m.exists = s, ok
 	s.Interested, s.Removed, s.Purged, s.Leaving = m.wanted, m.removed, m.purged, m.leaving
+	s.Dropped = m.dropped
 	s.ScheduleEnded = func(by, ended string) {
 		m.out.ScheduleEnded = EndedSchedule{By: strings.Clone(by), Subject: strings.Clone(ended)}
 	}
@@ -83,7 +90,10 @@ func New(store stream.Store, self base.ReplicaID) (*Machine, error) {
 	for _, c := range consumers {
 		m.link(c)
 	}
-	for _, load := range []func() error{m.loadRelease, m.loadOwed, m.loadTaken, m.loadLevel} {
+	if slices.ContainsFunc(consumers, (*consumer.Consumer).NeedsLedger) {
+		m.openLedger()
+	}
+	for _, load := range []func() error{m.loadRelease, m.loadOwed, m.loadTaken, m.loadLevel, m.loadUnclaimed} {
 		if err := load(); err != nil {
 			return nil, fmt.Errorf("load stream: %w", err)
 		}
@@ -133,6 +143,9 @@ func (m *Machine) Hash() uint64 {
 	}
 	m.hashOwed(h)
 	m.hashTaken(h)
+	if u := &m.unclaimed; u.Dropped.N > 0 || u.Missing != "" {
+		h.Write(u.encode())
+	}
 	if m.level > 0 {
 		fmt.Fprintln(h, "level", m.level)
 	}
@@ -146,7 +159,7 @@ func (m *Machine) Hash() uint64 {
 // that the command cannot be decoded or the store has failed, and this replica cannot continue.
 func (m *Machine) Apply(index uint64, cmd []byte, out *Effects) error {
 	out.Reset()
-	m.out = out
+	m.out, m.time, m.evicting = out, 0, eviction{}
 	kind, origin, body, err := decodeHeader(cmd)
 	if err != nil {
 		return fmt.Errorf("entry %d: %w", index, err)
@@ -181,6 +194,7 @@ func (a *applier) rejectOutOfOrder(k Kind) error {
 // flush writes the keys that the entry changed.
 func (m *Machine) flush() error {
 	m.stream.Flush()
+	m.flushUnclaimed()
 	for _, c := range m.touched {
 		if m.byID[c.ID] != c {
 			continue // the consumer was removed since
@@ -201,8 +215,17 @@ func (m *Machine) flush() error {
 
 // touch must be called after every change of a consumer's position or pending messages.
 func (m *Machine) touch(c *consumer.Consumer) {
-	m.touched = append(m.touched, c)
+	m.flushLater(c)
 	m.furthest = max(m.furthest, c.Delivered.Stream)
+	if m.ledger != nil {
+		m.ledger.Move(c)
+	}
+}
+
+func (m *Machine) flushLater(c *consumer.Consumer) {
+	if n := len(m.touched); n == 0 || m.touched[n-1] != c {
+		m.touched = append(m.touched, c)
+	}
 }
 
 // applier is the machine while it applies one entry.
@@ -300,7 +323,7 @@ func (a *applier) expire() error {
 	if r.Bad {
 		return nil
 	}
-	a.out.Expired = true
+	a.out.Expired, a.time = true, now
 	before := a.store.State().Msgs
 	a.sweep()
 	a.goOnReleasing()
@@ -336,6 +359,7 @@ func (a *applier) update(c *Update) error {
 		// The leader retries the update.
 		return a.reply(Reply{Err: apierr.JSStreamUpdateErrF("a mirror or source has just begun to read the stream")})
 	}
+	a.time = c.Time
 	a.stream.Update(c.Config)
 	a.out.StreamChanged, a.out.Trimmed = true, true
 	a.reply(Reply{})

@@ -13,13 +13,13 @@ import (
 
 // sweeper applies commands of several proposers to a stream, as the replica self.
 type sweeper struct {
-	t     *testing.T
+	t     testing.TB
 	store *storetest.Store
 	m     *Machine
 	index uint64
 }
 
-func newSweeper(t *testing.T, cfg api.StreamConfig, msgs int) *sweeper {
+func newSweeper(t testing.TB, cfg api.StreamConfig, msgs int) *sweeper {
 	s := &sweeper{t: t, store: storetest.New()}
 	s.restart()
 	cfg.Name, cfg.Subjects = "S", []string{"s.>"}

@@ -14,7 +14,22 @@ import (
 const (
 	Expired = "expired"
 	Evicted = "evicted" // by a limit
+	// Superseded means that a newer value has taken the place of the message.
+	Superseded = "superseded"
 )
+
+// HoldsValues reports whether a stream is a key-value bucket, an object store or a stream of MQTT.
+func HoldsValues(name string) bool {
+	return strings.HasPrefix(name, "KV_") || strings.HasPrefix(name, "OBJ_") || strings.HasPrefix(name, "$MQTT_")
+}
+
+// perSubjectReason returns why max_msgs_per_subject removes a message.
+func (s *Stream) perSubjectReason() string {
+	if s.cfg.MaxMsgsPer == 1 || HoldsValues(s.cfg.Name) {
+		return Superseded
+	}
+	return Evicted
+}
 
 func (s *Stream) leaving(seq uint64, now int64, why string) {
 	if s.Leaving != nil {
@@ -74,7 +89,7 @@ func (s *Stream) keepNewest(literal string, keep uint64, evicts bool) (over bool
 	}
 	seq, ok := s.store.FirstFor(literal)
 	if ok && evicts {
-		s.leaving(seq, s.store.State().LastTime, Evicted)
+		s.leaving(seq, s.store.State().LastTime, s.perSubjectReason())
 	}
 	if ok {
 		s.removed(s.store.DeleteOf(literal, seq))

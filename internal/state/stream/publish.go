@@ -138,6 +138,9 @@ func (s *Stream) keep(now int64, d *directives, m *msg.Message) (result Publishe
 			s.rollUpAll(m)
 		}
 		s.store.SetLast(m.Seq, m.Time)
+		if s.Dropped != nil {
+			s.Dropped(m)
+		}
 		return result
 	}
 	result.EndedSchedule = s.schedules.unplanLast(m.Subject)

@@ -75,6 +75,8 @@ type Stream struct {
 	// Interested reports whether a consumer wants a new message. It is called only under interest
 	// retention. If it is nil, no consumer does.
 	Interested func(literal string, seq uint64) bool
+	// Dropped, unless nil, is called for a published message that no consumer wants.
+	Dropped func(m *msg.Message)
 
 	// Removed is called for each message that is removed other than by Release. The subject in info
 	// belongs to the store. Purged is called when all messages below a sequence were removed at

@@ -187,7 +187,7 @@ func (s *Stream) purgeMatching(pattern, from string, below, keep uint64, evicts 
 	var leaving func(uint64)
 	now := s.store.State().LastTime
 	if evicts {
-		leaving = func(seq uint64) { s.leaving(seq, now, Evicted) }
+		leaving = func(seq uint64) { s.leaving(seq, now, s.perSubjectReason()) }
 	}
 	var gone []uint64
 	next = s.store.PurgeMatching(pattern, from, below, keep, s.StepMost, leaving, func(info msg.Info) {

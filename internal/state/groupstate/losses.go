@@ -1,0 +1,50 @@
+package groupstate
+
+import (
+	"weir/internal/state/consumer"
+	"weir/internal/state/msg"
+	"weir/internal/state/stream"
+)
+
+// eviction is a message that a limit or its age removes.
+type eviction struct {
+	why     consumer.Cause
+	message consumer.Tally
+}
+
+// noteLeaving is called before the stream itself removes a message. Most of the counting follows in
+// countEviction, which learns the message's subject at no cost.
+func (m *Machine) noteLeaving(seq uint64, now int64, why string) {
+	if m.level < LossesLevel || why == stream.Superseded {
+		return
+	}
+	e := &m.evicting
+	e.why, e.message = consumer.ByLimit, consumer.Tally{N: 1, Seq: seq, Time: max(now, m.time)}
+	if why == stream.Expired {
+		e.why = consumer.ByAge
+	}
+	if len(m.byID) == 0 {
+		return
+	}
+	m.openLedger()
+	if !m.ledger.HasKeys() {
+		return
+	}
+	if info, ok := m.store.Info(seq); ok {
+		m.ledger.Deleting(info.Subject, e.why, e.message, func(c *consumer.Consumer) consumer.Key { return m.keyOf(c, info.Subject, seq) })
+	}
+}
+
+// countEviction counts the message of noteLeaving for the consumers that have not come to it.
+func (m *Machine) countEviction(info msg.Info) {
+	if m.ledger != nil {
+		m.ledger.Deleted(info.Subject, m.evicting.why, m.evicting.message)
+	}
+	m.countUnclaimed(info.Subject, m.evicting.message)
+}
+
+func (m *Machine) openLedger() {
+	if m.ledger == nil {
+		m.ledger = consumer.NewLedger(m.Consumers(), m.flushLater)
+	}
+}
