@@ -173,7 +173,9 @@ func (r *Runner) ackMsg(a *Ack, now time.Time) {
 	}
 	p, ok := r.pending.get(a.Stream)
 	if !ok {
-		r.lateAck(a)
+		if !r.ackDeleted(a.Stream) {
+			r.lateAck(a)
+		}
 		return
 	}
 	r.sample(a, p, now)
@@ -186,6 +188,7 @@ func (r *Runner) ackAll(a *Ack) {
 	if a.Stream > r.state.Delivered.Stream {
 		return
 	}
+	r.ackDeletedUpTo(a.Stream)
 	before := r.pending.len()
 	r.pending.passTo(a.Stream, func(seq uint64, p pendingMsg) {
 		r.forget(seq, p)
@@ -254,6 +257,9 @@ func readNak(arg []byte) (delay time.Duration, reason string) {
 
 func (r *Runner) progress(a *Ack, now time.Time) {
 	p, ok := r.pending.get(a.Stream)
+	if ok || r.answerDeleted(a.Stream) {
+		r.progressed = now.UnixNano()
+	}
 	if !ok || p.state == atGate || p.sending != wasSent {
 		return
 	}

@@ -142,6 +142,7 @@ func (r *Runner) lose(seq uint64, p pendingMsg) {
 	r.noteWorkEnds(p)
 	r.deltas.recordGone(seq)
 	r.adviseDeleted(seq, p)
+	r.awaitDeleted(seq, p)
 }
 
 func (r *Runner) adviseDeleted(seq uint64, p pendingMsg) {

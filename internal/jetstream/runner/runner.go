@@ -67,6 +67,9 @@ type Runner struct {
 	status Status // for Status; updated after each turn, under mailbox.mu
 	totals Totals
 
+	progressed int64            // see Status.LastProgress
+	deleted    *deletedInFlight // nil if there are none
+
 	scheduling runState // guarded by Scheduler.mu
 
 	cfg   *api.ConsumerConfig // shared with the replicated state; never changed
@@ -166,6 +169,11 @@ type Status struct {
 	// subscribed to the deliver subject.
 	LastUsed time.Time
 	Totals   Totals
+	// LastProgress is when a client last sent "in progress", in unix ns, or 0.
+	LastProgress int64
+	// Uncommitted counts the deliveries and acks on their way to the log. Deleted counts the
+	// messages that have left the stream, and whose acks may still arrive.
+	Uncommitted, Deleted int
 }
 
 // Totals count what has become of a consumer's messages since its runner began.
@@ -352,6 +360,7 @@ func (r *Runner) step(s *scratch) (more bool, wake time.Duration) {
 	r.skipUnmatched()
 	r.deltas.flush(now)
 	r.checkInactive(now)
+	r.expireDeleted()
 	r.publishStatus()
 	r.scratch, r.ahead = nil, run{}
 	s.callSynced()
@@ -455,6 +464,7 @@ func (r *Runner) publishStatus() {
 	s := Status{
 		Waiting: r.pulls.queue.present(), PushBound: r.pushing.isBound(), AckPending: r.numAckPending(), Redelivered: r.pending.redelivered, Due: r.numDue(),
 		LastUsed: r.active, Totals: r.totals, HeldBack: r.throttledBy(),
+		LastProgress: r.progressed, Uncommitted: r.deltas.uncommitted + r.deltas.rec.count, Deleted: r.deleted.len(),
 	}
 	r.mu.Lock()
 	s.Began = r.status.Began

@@ -31,6 +31,7 @@ func (r *Runner) nextWake(now time.Time) time.Time {
 	sooner(r.reviewAt())
 	sooner(r.doubtEndsAt())
 	sooner(r.shrinkAt)
+	sooner(r.deleted.wakeAt())
 	if r.paused(now) {
 		sooner(r.pausedUntil)
 	}
