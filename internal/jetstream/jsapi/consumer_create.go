@@ -184,12 +184,17 @@ func (c *consumerCreation) begin() *apierr.Error {
 			return apierr.WeirNeedsUpgrade(err)
 		}
 	}
+	countsLosses, err := st.MayCountLosses(req.Config.Metadata)
+	if err != nil {
+		return apierr.WeirNeedsUpgrade(err)
+	}
 	if req.Action == api.ActionCreate {
 		keepPause(st, &req.Config)
 	}
 	cmd := &groupstate.ConsumerCreate{
 		Time: c.svc.cfg.Clock.Now().UnixNano(), Action: groupstate.Action(req.Action), Pedantic: req.Pedantic,
 		Config: req.Config, Limits: c.svc.consumerLimits(c.acc, st, &req.Config), Runner: st.ChooseRunner(c.clientNode()), Options: hasOptions, Jobs: hasJobs,
+		Losses: countsLosses,
 	}
 	removed := removalBy(st, &req.Config)
 	var refused *apierr.Error

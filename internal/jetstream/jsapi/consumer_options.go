@@ -27,7 +27,7 @@ type removal struct {
 func removalBy(st *replica.Stream, asked *api.ConsumerConfig) (r removal) {
 	st.View(func(m *groupstate.Machine) {
 		old := m.Consumer(asked.Name)
-		if old == nil || old.Options == nil {
+		if old == nil || old.Options == nil && !consumer.HasAlarms(old.Config.Metadata) {
 			return
 		}
 		for _, key := range slices.Sorted(maps.Keys(old.Config.Metadata)) {

@@ -28,6 +28,9 @@ func (l *loader) consumer(c *backup.Consumer, last uint64) error {
 	limits := l.to.Limits
 	limits.Relaxed = consumer.NeedsRelaxed(&c.Config)
 	list := loadCommands(c, now.UnixNano(), last, limits)
+	if err := l.to.Understands(groupstate.LossesLevel); err != nil && hasAlarms(c) {
+		return fmt.Errorf("consumer %q: %w", c.Config.Name, apierr.WeirNeedsUpgrade(err))
+	}
 	// Attempts alone are no reason to refuse a backup.
 	switch err := l.to.Understands(groupstate.JobsLevel); {
 	case err == nil:
@@ -60,7 +63,7 @@ func loadCommands(c *backup.Consumer, now int64, last uint64, limits consumer.Li
 	case st.Own != nil:
 		cmd.LastPerSubject, cmd.Refiltered = st.Own.LastPerSubject, st.Own.Refiltered
 		cmd.Options, cmd.Skipped = st.Own.Options, st.Own.Skipped
-		cmd.Jobs, cmd.Classes = hasJobs(c), st.Own.Classes
+		cmd.Jobs, cmd.Losses, cmd.Classes = hasJobs(c), hasAlarms(c), st.Own.Classes
 		if !cmd.Jobs {
 			for _, w := range st.Own.Waiting {
 				cmd.Waiting = append(cmd.Waiting, waitingKey(w))
@@ -77,6 +80,11 @@ func loadCommands(c *backup.Consumer, now int64, last uint64, limits consumer.Li
 		list = append(list, &groupstate.LoadPending{Consumer: c.Config.Name, Pending: part})
 	}
 	return list
+}
+
+// hasAlarms reports whether an archived consumer has options, and consumer.Alarms beside them.
+func hasAlarms(c *backup.Consumer) bool {
+	return c.State.Own != nil && c.State.Own.Options && consumer.HasAlarms(c.Config.Metadata)
 }
 
 // hasJobs reports whether options for jobs are in force for an archived consumer.

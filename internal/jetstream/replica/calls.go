@@ -33,7 +33,7 @@ func (s *Stream) dropConsumer(id runner.Identity) {
 	s.env.Spawn(func() {
 		ctx, cancel := context.WithTimeout(s.env.Context, CallTimeout)
 		defer cancel()
-		cmd := groupstate.ConsumerDelete{Name: id.Consumer, ID: id.ID, Epoch: id.Epoch}
+		cmd := groupstate.ConsumerDelete{Name: id.Consumer, ID: id.ID, Epoch: id.Epoch, Time: s.env.Clock.Now().UnixNano()}
 		var err error
 		if l := s.lead.Load(); l.Self {
 			_, err = s.Propose(ctx, &cmd)

@@ -35,7 +35,10 @@ type ConsumerWork struct {
 	// on that Filter matches.
 	Unprocessed uint64
 	Filter      subject.Filter
-	LastAcked   int64 // Unix nanoseconds; 0 before the first ack
+	LastAcked   int64           // Unix nanoseconds; 0 before the first ack
+	Lost        *ConsumerLosses // nil if there are none
+	// Awaited is the message that has kept later ones of its key waiting for the longest time.
+	Awaited consumer.Pending
 }
 
 // workChunk is how many consumers are read under one lock, so that applying entries does not wait
@@ -50,7 +53,7 @@ func (s *Stream) ConsumersAtWork() []ConsumerWork {
 	s.runners.mu.RUnlock()
 	work := make([]ConsumerWork, 0, len(names))
 	counter := newPendingCounter(s.store.Reader())
-	now := s.env.Clock.Now()
+	now, firstSeq := s.env.Clock.Now(), s.store.Reader().State().FirstSeq
 	var places [workChunk]consumerPlace
 	for chunk := range slices.Chunk(names, workChunk) {
 		first := len(work)
@@ -61,7 +64,7 @@ func (s *Stream) ConsumersAtWork() []ConsumerWork {
 					work = append(work, ConsumerWork{
 						Name: c.Name, Config: c.Config, AckPending: c.NumAckPending(), Redelivered: c.NumRedelivered(), Held: c.NumHeld(),
 						MostDelivered: mostDelivered(c), DeadLetters: s.describeLetters(c),
-						Unprocessed: c.FirstUnprocessed(), Filter: c.Filter, LastAcked: c.LastAcked,
+						Unprocessed: c.FirstUnprocessed(), Filter: c.Filter, LastAcked: c.LastAcked, Lost: lossesOf(m, c, firstSeq, now),
 					})
 				}
 			}
@@ -69,6 +72,9 @@ func (s *Stream) ConsumersAtWork() []ConsumerWork {
 		for i := first; i < len(work); i++ {
 			w, place := &work[i], &places[i-first]
 			w.NumPending, w.Order = counter.Pending(place), counter.Order(place)
+			if place.order != nil {
+				w.Awaited = place.order.WaitsFor
+			}
 			if r := s.Runner(w.Name); r != nil {
 				w.Runner = r.Status()
 			}

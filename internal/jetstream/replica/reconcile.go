@@ -65,6 +65,9 @@ func (s *Stream) reconcileStep() (done bool, err error) {
 	if err := s.leaveGap(ctx); err != nil {
 		return false, err
 	}
+	if err := s.beginCountingLosses(); err != nil {
+		return false, err
+	}
 	if err := s.startLeading(a); err != nil {
 		return false, err
 	}
