@@ -90,7 +90,7 @@ Usage:
 
 const statusUsage = `Lists what is wrong in a cluster, each problem with its cause and the next step.
 Lost data and missing servers come first, as they often cause the problems that
-follow. The exit status is 1 if messages do not get through, or if no server
+follow. The exit status is 1 if a problem is critical, or if no server
 answers. With warnings alone it is 0.
 
 Usage:

@@ -153,13 +153,10 @@ func printStatus(w io.Writer, st *problems.Status, all bool) {
 		fmt.Fprintln(w)
 	}
 	servers := base.Counted(len(st.Servers), "server")
-	switch st.Status {
-	case problems.OK:
+	if st.Status == problems.OK {
 		fmt.Fprintf(w, "OK: nothing needs attention on %s.\n", servers)
-	case string(problems.Critical):
-		fmt.Fprintf(w, "Some messages do not get through. Checked %s.\n", servers)
-	default:
-		fmt.Fprintf(w, "No problem was found that stops messages. Checked %s.\n", servers)
+	} else {
+		fmt.Fprintf(w, "%s Checked %s.\n", st.Summary(), servers) // servers of 0.4.0 send no headline
 	}
 	for _, text := range st.Unknown {
 		paragraph(w, "UNKNOWN", 0, text)

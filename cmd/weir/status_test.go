@@ -87,7 +87,7 @@ func TestStatusOfAClusterThatLosesServers(t *testing.T) {
 		}
 		want("", 0, "OK: nothing needs attention on 3 servers.")
 		c.Stop(2)
-		want("Server n3 is offline", 0, "WARNING Server n3 is offline (2", "Next: Start it again", "No problem was found that stops messages.")
+		want("Server n3 is offline", 0, "WARNING Server n3 is offline (2", "Next: Start it again", "1 warning needs attention.")
 		c.Stop(1)
 		want("Servers n2 and n3 are offline", 1, "CRITICAL", "Only 1 of 3 servers is online", "UNKNOWN Without a majority")
 		c.Start(1)

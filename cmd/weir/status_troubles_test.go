@@ -26,6 +26,7 @@ import (
 type shop struct {
 	t       *testing.T
 	server  *server.Server
+	cluster *servertest.Cluster // set instead of server
 	js      jetstream.JetStream
 	clients []func(second int)
 	second  int
@@ -109,21 +110,38 @@ func (s *shop) run(minutes int, look func()) {
 }
 
 func (s *shop) scrape() {
+	if s.cluster == nil {
+		s.scrapeServer(s.server, "n1")
+		return
+	}
+	for i, x := range s.cluster.Servers {
+		if x != nil {
+			s.scrapeServer(x, fmt.Sprint("n", i+1))
+		}
+	}
+}
+
+func (s *shop) scrapeServer(x *server.Server, instance string) {
 	minute := s.second/60 - 1
-	for line := range strings.Lines(page(s.server, "/metrics?prefix=nats")) {
+	for line := range strings.Lines(page(x, "/metrics?prefix=nats")) {
 		i := strings.LastIndexByte(line, ' ')
 		if !strings.HasPrefix(line, "weir_") {
 			continue
 		}
 		name, labels, _ := strings.Cut(strings.TrimSuffix(line[:i], "}"), "{")
-		key := name + `{job="weir",instance="n1",` + labels + "}"
-		s.series[key] = append(append(s.series[key], slices.Repeat([]string{"_"}, minute-len(s.series[key]))...), strings.TrimSpace(line[i:]))
+		key := name + `{job="weir",instance="` + instance + `",` + labels + "}"
+		s.series[key] = append(append(s.series[key], slices.Repeat([]string{"stale"}, minute-len(s.series[key]))...), strings.TrimSpace(line[i:]))
 	}
 }
 
 // wantAlerts has promtool apply the shipped rules to the series. At each of the minutes, the given
 // alerts must be firing, and no other may be pending.
 func (s *shop) wantAlerts(t *testing.T, minutes []int, alerts ...string) {
+	s.wantOf(t, "ALERTS", minutes, alerts...)
+}
+
+// wantOf is wantAlerts for the alerts that a selector matches.
+func (s *shop) wantOf(t *testing.T, selector string, minutes []int, alerts ...string) {
 	if _, err := exec.LookPath("promtool"); err != nil {
 		t.Skip("no promtool: .ci/tools installs it")
 	}
@@ -131,14 +149,14 @@ func (s *shop) wantAlerts(t *testing.T, minutes []int, alerts ...string) {
 	var tests []doc
 	input := []doc{{"series": `up{job="weir",instance="n1"}`, "values": fmt.Sprint("1+0x", s.second/60)}}
 	for _, name := range slices.Sorted(maps.Keys(s.series)) {
-		input = append(input, doc{"series": name, "values": strings.Join(s.series[name], " ")})
+		input = append(input, doc{"series": name, "values": strings.Join(s.series[name], " ") + " stale"})
 	}
 	samples := []doc{}
 	for _, labels := range alerts {
 		samples = append(samples, doc{"labels": `{alertstate="firing",` + labels + "}", "value": 1})
 	}
 	for _, minute := range minutes {
-		tests = append(tests, doc{"expr": "count by (alertname, alertstate, account, stream, consumer) (ALERTS)", "eval_time": fmt.Sprint(minute, "m"), "exp_samples": samples})
+		tests = append(tests, doc{"expr": "count by (alertname, alertstate, account, stream, consumer) (" + selector + ")", "eval_time": fmt.Sprint(minute, "m"), "exp_samples": samples})
 	}
 	rules, err := filepath.Abs("../../packaging/monitoring/weir.rules.yml")
 	if err != nil {
@@ -211,7 +229,7 @@ func TestSixQuietTroubles(t *testing.T) {
 				t.Errorf("weir status lacks %s", want)
 			}
 		}
-		if n := strings.Count(out, "CRITICAL"); status != 1 || n != 6 || strings.Contains(out, "WARNING") {
+		if n := strings.Count(out, "CRITICAL"); status != 1 || n != 5 || strings.Count(out, "WARNING") != 1 {
 			t.Errorf("status %d with %d critical problems", status, n)
 		}
 		as := func(user string) string {
@@ -220,7 +238,7 @@ func TestSixQuietTroubles(t *testing.T) {
 		if all, own := as("sys"), as("small"); all != titles(t, monitorURL(s.server)) || own != "Stream UPLOADS refuses messages: account SMALL is at its limit" {
 			t.Errorf("the system account sees %s, and a small one %s", all, own)
 		}
-		if z := s.server.Monitor().Healthz(monitor.HealthzOptions{Details: true}); z.StatusCode != 200 || len(z.Errors) != 6 || len(z.Problems) != 6 {
+		if z := s.server.Monitor().Healthz(monitor.HealthzOptions{Details: true}); z.StatusCode != 200 || len(z.Errors) != 5 || len(z.Problems) != 6 {
 			t.Errorf("health: %+v", z)
 		}
 		scraped := servertest.Scrape(t, s.server, "")

@@ -44,12 +44,16 @@ var alertCases = map[string]struct{ fires, quiet string }{
 	"WeirLinkDown":             problemCase(`kind="link_down"`, `kind="route_failed"`),
 	"WeirCriticalProblem":      problemCase(`kind="jetstream_waits",level="critical"`, `kind="clock_wrong",level="warning"`),
 	"WeirProblem":              problemCase(`kind="clock_wrong",level="warning"`, `kind="backlog_grows",level="warning"`),
+	"WeirMessagesLost":         problemCase(`kind="messages_lost"`, `kind="backlog_grows"`),
+	"WeirMessagesDropped":      problemCase(`kind="messages_dropped",level="critical"`, `kind="messages_dropped",level="warning"`),
+	"WeirMessagesLate":         problemCase(`kind="messages_late",level="critical"`, `kind="no_consumer",level="warning"`),
+	"WeirClientsRefused":       problemCase(`kind="clients_refused"`, `kind="logins_refused"`),
 	"WeirDataLost":             problemCase(`kind="stream_lost",level="critical"`, `kind="data_missing",level="warning"`),
 	"WeirAccountFull":          problemCase(`kind="account_full"`, `kind="stream_nearly_full"`),
 	"WeirPublishesRefused":     problemCase(`kind="publishes_refused",level="critical"`, `kind="publishes_refused",level="warning"`),
 	"WeirOriginLost":           problemCase(`kind="origin_lost"`, `kind="link_down"`),
 	"WeirDeadLettersNotStored": problemCase(`kind="letters_not_stored"`, `kind="messages_given_up"`),
-	"WeirMessagesGivenUp":      problemCase(`kind="messages_given_up"`, `kind="letters_not_stored"`),
+	"WeirMessagesGivenUp":      problemCase(`kind="messages_given_up",level="critical"`, `kind="letters_not_stored"`),
 	"WeirKeysBlocked":          problemCase(`kind="keys_blocked"`, `kind="consumer_stalled"`),
 	"WeirBacklogGrows":         problemCase(`kind="backlog_grows"`, `kind="consumer_unused"`),
 	"WeirMessagesWait": {
@@ -68,12 +72,7 @@ var alertCases = map[string]struct{ fires, quiet string }{
 		`weir_store_damaged_records_total{job="weir",instance="n1",part="messages"} 0x60 1x60`,
 		`weir_store_damaged_records_total{job="weir",instance="n1",part="messages"} 4x120`,
 	},
-	"WeirDiskFilling": {
-		`weir_store_free_bytes{job="weir",instance="n1"} 390-2x120
-		 weir_store_size_bytes{job="weir",instance="n1"} 1000x120`,
-		`weir_store_free_bytes{job="weir",instance="n1"} 390x120
-		 weir_store_size_bytes{job="weir",instance="n1"} 1000x120`,
-	},
+	"WeirDiskFilling": problemCase(`kind="storage_low"`, `kind="disk_full"`),
 	"WeirDiskFull": {
 		`weir_store_full{job="weir",instance="n1"} 0x60 1x60`,
 		`weir_store_full{job="weir",instance="n1"} 0x120`,

@@ -49,6 +49,34 @@ groups:
         annotations:
           summary: "Streams have lost acknowledged messages"
           description: "weir status names them, and says how to restore them."
+      - alert: WeirMessagesLost
+        expr: max by (job, account, stream, consumer) (weir_problem{kind="messages_lost"})
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.account }} > {{ $labels.stream }} deletes messages that consumer {{ $labels.consumer }} has not processed"
+          description: "weir status says how many, and by which limit. Raise it, or start more clients. If the consumer may skip messages, set weir.may_skip."
+      - alert: WeirMessagesDropped
+        expr: max by (job, account, stream) (weir_problem{kind="messages_dropped", level="critical"})
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.account }} > {{ $labels.stream }} drops messages for lack of a consumer"
+          description: "weir status says how many, and which consumer is missing. Create it again."
+      - alert: WeirMessagesLate
+        expr: max by (job, account, stream, consumer) (weir_problem{kind=~"messages_late|no_consumer", level="critical"})
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Messages of {{ $labels.account }} > {{ $labels.stream }} wait too long for {{ or $labels.consumer \"a consumer\" }}"
+          description: "weir status says why. Check that the consumer exists, and that its clients are running."
+      - alert: WeirClientsRefused
+        expr: max by (job, server, account) (weir_problem{kind="clients_refused"})
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.server }} refuses clients: it or their account is at max_connections"
+          description: "Look for a program that leaks connections, or raise the limit."
       - alert: WeirAccountFull
         expr: max by (job, account) (weir_problem{kind="account_full"})
         for: 5m
@@ -85,11 +113,11 @@ groups:
           summary: "Consumer {{ $labels.consumer }} on {{ $labels.account }} > {{ $labels.stream }} cannot store its dead letters"
           description: "Create a stream for the subject of the letters, or make room in it. weir status has the cause."
       - alert: WeirMessagesGivenUp
-        expr: max by (job, account, stream, consumer) (weir_problem{kind="messages_given_up"})
+        expr: max by (job, account, stream, consumer) (weir_problem{kind="messages_given_up", level="critical"})
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "Consumer {{ $labels.consumer }} on {{ $labels.account }} > {{ $labels.stream }} gives up most of its messages"
+          summary: "Consumer {{ $labels.consumer }} on {{ $labels.account }} > {{ $labels.stream }} gives up many of its messages"
           description: "Read the clients' logs. Pause the consumer until they are mended."
       - alert: WeirKeysBlocked
         expr: max by (job, account, stream, consumer) (weir_problem{kind="keys_blocked"})
@@ -117,11 +145,13 @@ groups:
           summary: "A message of {{ $labels.account }} > {{ $labels.stream }} has waited {{ $value | humanizeDuration }} for a consumer, and the wait gets longer"
           description: "The console lists consumers by their oldest message. Look at that message: it may fail at every retry, or have a low priority that clients never reach."
       - alert: WeirCertificateExpires
-        expr: min by (job, instance, file, subject) (weir_certificate_expiry_timestamp_seconds) - time() < 7 * 86400
-        labels: {severity: critical}
+        expr: >-
+          min by (job, subject) (weir_certificate_expiry_timestamp_seconds) - time() < 7 * 86400
+          unless on (job) weir_problem{kind="certificate", level="critical"}
+        labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.subject }} in {{ $labels.file }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          description: "New connections will fail. Replace the file and reload the server."
+          summary: "{{ $labels.subject }} expires in {{ $value | humanizeDuration }}"
+          description: "New connections will fail. weir status names the files. Replace them and reload the servers."
       - alert: WeirDamageOnDisk
         expr: increase(weir_store_damaged_records_total[1h]) > 0
         labels: {severity: critical}
@@ -129,9 +159,7 @@ groups:
           summary: "{{ $labels.instance }} read damaged data ({{ $labels.part }})"
           description: "The log names the file. Replace the disk. Other replicas fill the new one."
       - alert: WeirDiskFilling
-        expr: >-
-          weir_store_free_bytes / weir_store_size_bytes < 0.1
-          or (predict_linear(weir_store_free_bytes[6h], 86400) < 0 and weir_store_free_bytes / weir_store_size_bytes < 0.4)
+        expr: max by (job, instance) (weir_problem{kind="storage_low"})
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -155,12 +183,12 @@ groups:
           summary: "{{ $value }} streams have a replica that is offline or far behind"
           description: "nats stream report names them. If one more server fails, these streams may stop."
       - alert: WeirBackupsFail
-        expr: time() - max by (job, account, stream) (weir_stream_unsaved_since_timestamp_seconds > 0) > 3600
+        expr: count by (job) (time() - max by (job, account, stream) (weir_stream_unsaved_since_timestamp_seconds > 0) > 3600)
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.account }} > {{ $labels.stream }} has had no complete backup for {{ $value | humanizeDuration }}"
-          description: "weir status says why. Without an error, the first backup of a large stream may still run."
+          summary: "{{ $value }} streams have had no complete backup for an hour"
+          description: "weir status names them and says why. Without an error, the first backup of a large stream may still run."
       - alert: WeirDiskSlow
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(weir_raftlog_fsync_duration_seconds_bucket[5m]))) > 0.5
         for: 10m
@@ -183,7 +211,7 @@ groups:
           summary: "{{ $value }} consumers of {{ $labels.account }} > {{ $labels.stream }} are stalled"
           description: "weir status names them. Either no client asks for messages, so start one, or clients do not acknowledge them, or too many wait for retries."
       - alert: WeirSlowClients
-        expr: increase(weir_slow_clients_total[10m]) > 0
+        expr: increase(weir_slow_clients_total[10m]) > 0 or on (job, instance) weir_problem{kind="slow_clients"}
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -196,6 +224,7 @@ groups:
           count by (job, kind) (weir_problem{level="critical",
           kind!~"server_offline|link_down|disk_full|stream_offline|stream_leaderless|stream_lost|data_missing",
           kind!~"account_full|publishes_refused|origin_lost|backups_fail",
+          kind!~"messages_lost|messages_dropped|messages_late|no_consumer|clients_refused|slow_clients|storage_low",
           kind!~"letters_not_stored|messages_given_up|keys_blocked|backlog_grows|consumer_stalled|consumer_unused"}
           unless on (job, instance) weir_healthy == 0)
         for: 5m
@@ -208,7 +237,8 @@ groups:
           count by (job, kind) (weir_problem{level="warning",
           kind!~"server_offline|link_down|disk_full|stream_offline|stream_leaderless",
           kind!~"account_full|origin_lost|backups_fail",
-          kind!~"letters_not_stored|messages_given_up|keys_blocked|backlog_grows|consumer_stalled|consumer_unused"}
+          kind!~"messages_lost|clients_refused|slow_clients|storage_low|certificate",
+          kind!~"letters_not_stored|keys_blocked|backlog_grows|consumer_stalled|consumer_unused"}
           unless on (job, instance) weir_healthy == 0)
         for: 5m
         labels: {severity: warning}

@@ -55,6 +55,7 @@ type Server struct {
 	handshakes    handshakeRate
 	failures      sockets.Rarely // limits the logging of failed handshakes and refusals
 	closed        closedRing
+	rejections    map[rejectionKey]Rejections
 	connectURLs   []string
 	// webSocketURLs are the connect URLs for WebSocket clients.
 	webSocketURLs []string
@@ -159,6 +160,7 @@ func (s *Server) remove(t *transport, subs map[string]*router.Sub) {
 	s.mu.Lock()
 	s.forgetLocked(t)
 	s.closed.add(facts)
+	s.noteRejectionLocked(facts, now)
 	s.mu.Unlock()
 	t.Logger().Debugf("Client connection closed: %s", facts.Reason)
 	// As in nats-server, the observer is also told of a client whose account was at its limit.

@@ -216,6 +216,12 @@ func ownStreamSeries(p *Page, s *Stream, work monitor.StreamConsumers) {
 	p.Gauge("weir_stream_consumer_lag_max_messages", "Unprocessed messages of the consumer furthest behind, among those on this server.", labels, float64(work.MaxLag))
 	p.Counter("weir_stream_redeliveries_total", "Messages that were delivered again.", labels, float64(s.Redeliveries))
 	p.Counter("weir_stream_given_up_messages_total", "Messages that reached max_deliver without an ack.", labels, float64(s.GivenUp))
+	if work.Lost > 0 {
+		lostMessages(p, work, labels)
+	}
+	if s.Dropped > 0 {
+		p.Counter("weir_stream_dropped_messages_total", "Messages that a work queue or an interest stream dropped for lack of a consumer.", labels, float64(s.Dropped))
+	}
 	if s.Leads {
 		replicas(p, s, labels)
 	}
@@ -233,6 +239,9 @@ func trouble(p *Page, s *Stream, work monitor.StreamConsumers, labels Labels) (f
 			consumersIn(p, state, work, labels)
 			found = true
 		}
+	}
+	if work.States[problems.Losing] > 0 {
+		lostMessages(p, work, labels)
 	}
 	if work.MaxAge >= lateAge {
 		oldestAge(p, work, labels)
@@ -256,6 +265,23 @@ func unsaved(p *Page, s *Stream, labels Labels) {
 		since = float64(at.UnixMilli()) / 1000
 	}
 	p.Gauge("weir_stream_unsaved_since_timestamp_seconds", "Since when the stream has changes that no backup has; 0: all are in one.", labels, since)
+}
+
+func lostMessages(p *Page, work monitor.StreamConsumers, labels Labels) {
+	p.Gauge("weir_stream_consumer_lost_messages", "Messages that went away unprocessed, summed over the consumers on this server that may not skip.", labels, float64(work.Lost))
+}
+
+// lossSeries adds a series for each cause by which a consumer has lost messages.
+func lossSeries(p *Page, l *problems.Losses, labels Labels) {
+	name := p.jetStream + "consumer_"
+	for _, by := range []struct {
+		cause string
+		n     uint64
+	}{{"limit", l.Limit}, {"expired", l.Expired}, {"unacked", l.Unacked}, {"max_deliver", l.MaxDeliver}, {"terminated", l.Terminated}} {
+		if by.n > 0 {
+			p.Counter(name+"lost_messages_total", "Messages that went away before the consumer had finished them, by cause.", labels.With("cause", by.cause), float64(by.n))
+		}
+	}
 }
 
 func hasLeader(p *Page, s *Stream, labels Labels) {
@@ -295,6 +321,9 @@ func (h *Handler) consumerSeries(p *Page, c *api.ConsumerInfo, surveyed []proble
 	p.Gauge(name+"ack_floor_stream_seq", "Sequence up to which all messages are acknowledged.", labels, float64(c.AckFloor.Stream))
 	if i, ok := slices.BinarySearchFunc(surveyed, c.Name, func(x problems.Consumer, name string) int { return strings.Compare(x.Name, name) }); ok {
 		p.Gauge(name+"oldest_unprocessed_seconds", "Age of the oldest message that waits for its delivery, ack or retry. 0: none does.", labels, surveyed[i].OldestAge.Seconds())
+		if l := surveyed[i].Lost; l != nil {
+			lossSeries(p, l, labels)
+		}
 	}
 	if o := c.Order; o != nil {
 		p.Gauge(name+"keys_in_flight", "Keys with messages that wait for their ack, of a consumer that delivers in order by key.", labels, float64(o.KeysInFlight))

@@ -68,6 +68,8 @@ type Stream struct {
 	// Redeliveries and GivenUp count messages of the consumers that this server runs: delivered
 	// again, and given up after max_deliver deliveries.
 	Redeliveries, GivenUp uint64
+	// Dropped counts the messages that the stream has dropped for lack of a consumer.
+	Dropped uint64
 }
 
 // Limits of one scrape.

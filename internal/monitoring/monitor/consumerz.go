@@ -20,6 +20,8 @@ type StreamConsumers struct {
 	// MaxAge is the age of the oldest message that a consumer has not processed. Pauses, rates and
 	// the waits for retries do not count.
 	MaxAge time.Duration `json:"max_age,omitempty"`
+	// Lost sums up the losses of the consumers that may not skip messages.
+	Lost uint64 `json:"lost,omitempty"`
 }
 
 // ListedConsumer is a consumer with its problem, if it has one.
@@ -34,7 +36,7 @@ type ConsumerzOptions struct {
 	Stream  string         `json:"stream,omitempty" query:"stream"` // used together with Account
 	Name    string         `json:"name,omitempty" query:"name"`     // a part of the name, in any case
 	State   problems.State `json:"state,omitempty" query:"state"`   // or "stuck": any state that needs attention
-	Sort    string         `json:"sort,omitempty" query:"sort"`     // lag (the default), age, ack_pending, idle, name
+	Sort    string         `json:"sort,omitempty" query:"sort"`     // lag (the default), age, ack_pending, idle, lost, name
 	Limit   int            `json:"limit,omitempty" query:"limit"`
 	Offset  int            `json:"offset,omitempty" query:"offset"`
 	// Streams adds a summary of each stream, or of each stream in StreamNames.
@@ -131,6 +133,8 @@ func (opts *ConsumerzOptions) order() (func(a, b *problems.Consumer) int, error)
 		return func(a, b *problems.Consumer) int { return cmp.Compare(b.NumAckPending, a.NumAckPending) }, nil
 	case "idle":
 		return func(a, b *problems.Consumer) int { return a.LastUsed.Compare(b.LastUsed) }, nil
+	case "lost":
+		return func(a, b *problems.Consumer) int { return cmp.Compare(b.NumLost(), a.NumLost()) }, nil
 	case "name":
 		return byName, nil
 	}
@@ -168,6 +172,9 @@ func sumUp(all []problems.Consumer, suits func(*problems.Consumer) bool) []*Stre
 		s.States[c.State]++
 		s.MaxLag = max(s.MaxLag, c.NumPending)
 		s.MaxAge = max(s.MaxAge, c.UnplannedAge())
+		if !c.MaySkip {
+			s.Lost += c.NumLost()
+		}
 	}
 	return list
 }

@@ -129,9 +129,6 @@ func flowErrors(list []problems.Problem) (errors []HealthError) {
 	const mostOfAKind = 10
 	listed := map[problems.Kind]int{}
 	for _, p := range list {
-		if p.Kind == problems.BacklogGrows && p.Severity == problems.Warning {
-			continue // the consumer keeps to the pace that the operator has set
-		}
 		listed[p.Kind]++
 		if !p.Kind.IsFlow() || listed[p.Kind] > mostOfAKind {
 			continue

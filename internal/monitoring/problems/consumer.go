@@ -2,6 +2,7 @@ package problems
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"weir/internal/protocol/api"
@@ -13,9 +14,11 @@ type State string
 // The states of a consumer. The first description that fits counts; see Consumer.judge.
 const (
 	NoLeader       State = "no_leader"       // its stream has no leader, which is the stream's problem
+	Losing         State = "losing"          // its stream has lately deleted messages that it had not finished
+	Late           State = "late"            // a message is unprocessed for longer than weir.max_wait
 	Paused         State = "paused"          // nothing is delivered before a time that an operator set
 	LettersWaiting State = "letters_waiting" // its dead letters cannot be stored
-	GivingUp       State = "giving_up"       // it gives up at least half of its messages
+	GivingUp       State = "giving_up"       // it gives up many of its messages
 	NoClient       State = "no_client"       // messages wait, and for a while no client has asked
 	AcksFull       State = "acks_full"       // max_ack_pending is reached, and no ack arrives
 	Blocked        State = "keys_blocked"    // messages have long waited for an earlier one of their key
@@ -26,7 +29,7 @@ const (
 )
 
 // States lists the states that a consumer can be in.
-var States = []State{Paused, AcksFull, Redelivering, NoClient, Active, CaughtUp, LettersWaiting, GivingUp, Blocked, FallingBehind, NoLeader}
+var States = []State{Paused, AcksFull, Redelivering, NoClient, Active, CaughtUp, LettersWaiting, GivingUp, Blocked, FallingBehind, NoLeader, Losing, Late}
 
 // IsStuck reports whether the state needs an operator's attention.
 func (s State) IsStuck() bool { return s != Paused && s != Active && s != CaughtUp && s != NoLeader }
@@ -78,6 +81,11 @@ type Consumer struct {
 	Order *api.ConsumerOrder `json:"order,omitempty"`
 	// Jobs is set for a consumer with options for jobs; see api.ConsumerInfo.
 	Jobs *api.ConsumerJobs `json:"jobs,omitempty"`
+	// Lost is nil if the consumer has lost no message. MaySkip means that losses are no problem.
+	Lost    *Losses `json:"lost,omitempty"`
+	MaySkip bool    `json:"may_skip,omitempty"`
+	// MaxWait is how long a message may stay unprocessed, or 0 if the operator has not said.
+	MaxWait time.Duration `json:"max_wait,omitempty"`
 
 	// OldestSeq is the oldest message that waits for its delivery, ack or retry, or 0 if none does.
 	// OldestAge is the time since the stream stored that message.
@@ -92,6 +100,12 @@ type Consumer struct {
 	LastAcked  time.Time     `json:"-"` // zero before the first ack
 	AckWait    time.Duration `json:"-"`
 	Leaderless bool          `json:"-"` // its stream has no leader
+	// Watcher means that the consumer ends with its client, and takes no acks.
+	Watcher      bool              `json:"-"`
+	StreamConfig *api.StreamConfig `json:"-"` // read-only
+	// LastProgress is when a client last sent "in progress". AwaitedActive is when the ack wait of
+	// Order.Longest.WaitsFor last began. Both may be zero.
+	LastProgress, AwaitedActive time.Time `json:"-"`
 	// Plan is set together with Jobs.
 	Plan *JobPlan `json:"-"`
 	// Began is when this server began to run the consumer. Totals count from then on.
@@ -101,6 +115,11 @@ type Consumer struct {
 	since time.Time // when the consumer entered its state, if that is a stuck one
 	// limit is the value that Jobs.HeldBack had in most of the last surveys.
 	limit api.HeldBack
+	// flow is the state without regard to MaxWait and losses.
+	flow State
+	// losingSince and lostBefore are as in lossHistory.
+	losingSince time.Time
+	lostBefore  uint64
 }
 
 // DeliveredMessage is a message of a stream that waits for its ack.
@@ -128,11 +147,31 @@ func (c *Consumer) backlog() uint64 {
 // lacksAcks reports whether the consumer is at max_ack_pending and receives no acks. The limit
 // alone says little: clients with large buffers keep a consumer there all the time.
 func (c *Consumer) lacksAcks(now time.Time) bool {
-	return c.MaxAckPending > 0 && c.NumAckPending-c.Jobs.NumDueRetries() >= c.MaxAckPending && now.Sub(c.LastAcked) >= c.workTime()
+	return c.MaxAckPending > 0 && c.NumAckPending-c.Jobs.NumDueRetries() >= c.MaxAckPending && !c.isAtWork(now)
+}
+
+// isAtWork reports whether clients have lately acknowledged a message, or reported progress.
+func (c *Consumer) isAtWork(now time.Time) bool {
+	return now.Sub(c.LastAcked) < c.workTime() || c.isFresh(c.LastProgress, now)
+}
+
+// isFresh reports whether a report of progress still counts. It does so for one ack wait.
+func (c *Consumer) isFresh(progress, now time.Time) bool {
+	return !progress.After(now.Add(moment)) && now.Sub(progress) < max(c.AckWait, leastWorkTime)
+}
+
+// isAwaitedInProgress reports whether a client works on the message for which its key waits.
+func (c *Consumer) isAwaitedInProgress(now time.Time) bool {
+	return c.isFresh(c.LastProgress, now) && c.isFresh(c.AwaitedActive, now) && c.Order.Longest.Deliveries < oftenDelivered
+}
+
+// redelivers reports whether a message has failed so often that no client seems able to process it.
+func (c *Consumer) redelivers() bool {
+	return c.MostDelivered != nil && c.MostDelivered.Deliveries >= oftenDelivered && !c.hasRetries()
 }
 
 func (c *Consumer) hasClient(now time.Time) bool {
-	return c.NumWaiting > 0 || c.PushBound || now.Sub(c.LastUsed) < lonelyTime
+	return c.NumWaiting > 0 || c.PushBound || now.Sub(c.LastUsed) < lonelyTime || c.isFresh(c.LastProgress, now)
 }
 
 func (c *Consumer) workTime() time.Duration { return min(max(c.AckWait, leastWorkTime), mostWorkTime) }
@@ -140,7 +179,22 @@ func (c *Consumer) workTime() time.Duration { return min(max(c.AckWait, leastWor
 // judge returns the consumer's state, and since when it has been in it if the facts tell. h is its
 // history, which is empty for a consumer that is not used.
 func (c *Consumer) judge(now time.Time, h *history) (State, time.Time) {
-	lonely := !c.hasClient(now)
+	state, since := c.judgeFlow(now, h)
+	c.flow = state
+	switch {
+	case c.MaxWait == 0, state == NoLeader, state == LettersWaiting, state == GivingUp:
+	case c.OldestAge > c.MaxWait:
+		return Late, time.Time{}
+	case state.IsStuck():
+		return Active, time.Time{}
+	}
+	return state, since
+}
+
+// judgeFlow is judge for a consumer without MaxWait.
+func (c *Consumer) judgeFlow(now time.Time, h *history) (State, time.Time) {
+	// After a move, LastUsed lacks the pulls that got no message.
+	lonely := !c.hasClient(now) && now.Sub(c.Began) >= lonelyTime
 	switch {
 	case c.Leaderless:
 		return NoLeader, time.Time{}
@@ -148,9 +202,11 @@ func (c *Consumer) judge(now time.Time, h *history) (State, time.Time) {
 		return Paused, time.Time{}
 	case c.DeadLetters != nil && c.DeadLetters.Error != "":
 		return LettersWaiting, time.Time{}
-	case h.givesUp(c, now):
+	case h.givesUp(c, now), c.gaveUpBeforeMove(now):
 		return GivingUp, time.Time{}
-	case lonely && c.NumDue > 0: // even if max_ack_pending is reached
+	case lonely && c.Watcher && c.NumPending > 0: // its inactive threshold will end it
+		return Active, time.Time{}
+	case lonely && c.NumDue > 0 && !c.redelivers(): // even if max_ack_pending is reached
 		return NoClient, c.LastUsed
 	case c.limit == api.HeldByTooManyRetries, c.Jobs == nil && c.lacksAcks(now):
 		return AcksFull, time.Time{}
@@ -159,7 +215,7 @@ func (c *Consumer) judge(now time.Time, h *history) (State, time.Time) {
 		return AcksFull, h.lacksAcksSince
 	case h.awaited != 0 && c.isKeyBlocked(now.Sub(h.awaitedSince)):
 		return Blocked, h.awaitedSince
-	case c.MostDelivered != nil && c.MostDelivered.Deliveries >= oftenDelivered && !c.hasRetries():
+	case c.redelivers():
 		return Redelivering, time.Time{}
 	case lonely && c.NumPending > 0:
 		return NoClient, c.LastUsed
@@ -174,6 +230,8 @@ func (c *Consumer) judge(now time.Time, h *history) (State, time.Time) {
 // kindAt returns the kind of problem that a judged consumer has, or "" if it has none.
 func (c *Consumer) kindAt(now time.Time) Kind {
 	switch c.State {
+	case Late:
+		return MessagesLate
 	case LettersWaiting:
 		return LettersNotStored
 	case GivingUp:
@@ -199,31 +257,39 @@ func (c *Consumer) kindAt(now time.Time) Kind {
 	return ""
 }
 
-// Problem returns the problem of a judged consumer, or nil if it has none.
+// Problem returns the gravest problem of a judged consumer, or nil if it has none.
 func (c *Consumer) Problem(now time.Time) *Problem {
-	kind := c.kindAt(now)
-	if kind == "" {
-		return nil
+	switch kind := c.kindAt(now); {
+	case c.State == Losing:
+		return new(c.lossProblem(now))
+	case kind != "":
+		severity := Critical
+		if c.isWarning(now) {
+			severity = Warning
+		}
+		what, cause, action := c.describe(now)
+		return new(c.problem(kind, severity, c.since, what, cause, action))
+	case c.hasExceeded(now):
+		return new(c.exceededProblem())
 	}
-	p := &Problem{Kind: kind, Severity: Critical, Subject: Subject{Account: c.Account, Stream: c.Stream, Consumer: c.Name}, Since: c.since.UTC()}
-	var what string
-	what, p.Cause, p.Action = c.describe(now)
-	p.Title = fmt.Sprintf("Consumer %s on %s %s", c.Name, c.Stream, what)
-	if c.isWarning(now) {
-		p.Severity = Warning
+	return nil
+}
+
+// problem returns a problem of the consumer. what is the end of its title.
+func (c *Consumer) problem(kind Kind, severity Severity, since time.Time, what, cause, action string) Problem {
+	return Problem{
+		Kind: kind, Severity: severity, Subject: Subject{Account: c.Account, Stream: c.Stream, Consumer: c.Name}, Since: since.UTC(),
+		Title: fmt.Sprintf("Consumer %s on %s %s", c.Name, c.Stream, what), Cause: cause, Action: action,
 	}
-	return p
 }
 
 // isWarning reports whether the consumer's problem lets messages get through.
 func (c *Consumer) isWarning(now time.Time) bool {
 	switch c.State {
-	case NoClient, Active: // a program may run only at night
+	case NoClient, Active, FallingBehind: // only MaxWait tells a nightly batch or an import from a fault
 		return true
 	case Redelivering: // one bad message does not stop the others
-		return now.Sub(c.LastAcked) < c.workTime() || c.keepsToRate()
-	case FallingBehind: // the operator has asked for this pace
-		return c.keepsToRate() || c.limit == api.HeldByTenantInFlight || c.limit == api.HeldByRetries
+		return c.isAtWork(now) || c.keepsToRate()
 	}
 	return false
 }
@@ -231,6 +297,9 @@ func (c *Consumer) isWarning(now time.Time) bool {
 // describe returns the end of the title, the cause and the action for a stuck consumer.
 func (c *Consumer) describe(now time.Time) (what, cause, action string) {
 	switch c.State {
+	case Late:
+		cause, action = c.describeLate(now)
+		return "is late", cause, action
 	case LettersWaiting:
 		return "cannot store " + counted(c.DeadLetters.Waiting, "dead letter", "dead letters"),
 			fmt.Sprintf("%s The letters count as ack pending until they are stored.", sentence(c.DeadLetters.Error)),
@@ -239,8 +308,10 @@ func (c *Consumer) describe(now time.Time) (what, cause, action string) {
 		fate := "No dead letters keep them: set weir.dead_letter."
 		if c.DeadLetter != "" {
 			fate = "Their dead letters go to " + c.DeadLetter + "."
+		} else if l := c.Lost; l != nil {
+			fate = "It has given up " + number(l.MaxDeliver+l.Terminated) + " so far. " + fate
 		}
-		return "gives up its messages", "Most messages reach max_deliver, or clients terminate them. " + fate,
+		return "gives up its messages", "Many messages reach max_deliver, or clients terminate them. " + fate,
 			"Read the clients' logs. Pause the consumer until they are mended, so that no more messages are given up."
 	case Blocked:
 		w := c.Order.Longest
@@ -265,15 +336,40 @@ func (c *Consumer) describe(now time.Time) (what, cause, action string) {
 		if c.NumDue > 0 {
 			cause = counted(c.NumDue, "message", "messages") + " will be delivered again. " + cause
 		}
-		return "has had no clients for " + Duration(now.Sub(c.LastUsed)), cause, "Start the program that reads it, or delete the consumer if it is unused."
+		return "has had no clients for " + Duration(now.Sub(c.LastUsed)), cause + c.mostDelivered(),
+			"Start the program that reads it. Set weir.max_wait in its metadata to say how long messages may wait, or delete it if it is unused."
 	case AcksFull:
 		if c.limit == api.HeldByTooManyRetries {
 			cause, action = c.describeLimit()
 			return "is stalled", cause, action
 		}
-		return "is stalled", counted(c.NumAckPending, "message is", "messages are") + " unacknowledged, which is the limit (max_ack_pending), and no ack arrives.",
+		return "is stalled", counted(c.NumAckPending, "message is", "messages are") + " unacknowledged, which is the limit (max_ack_pending), and no ack arrives." + c.mostDelivered(),
 			"Check that its clients are running and acknowledge each message."
 	}
-	return "is stalled", fmt.Sprintf("Message %s was delivered %s times and never acknowledged.", number(c.MostDelivered.Seq), number(c.MostDelivered.Deliveries)),
-		"Look at the message, and at what the client logs about it."
+	return "is stalled", strings.TrimSpace(c.mostDelivered()), "Look at the message, and at what the client logs about it."
+}
+
+// mostDelivered returns a space and a sentence about MostDelivered, or "".
+func (c *Consumer) mostDelivered() string {
+	if c.MostDelivered == nil {
+		return ""
+	}
+	return fmt.Sprintf(" Message %s was delivered %s times and never acknowledged.", number(c.MostDelivered.Seq), number(c.MostDelivered.Deliveries))
+}
+
+// describeLate returns the cause and the action for a late consumer.
+func (c *Consumer) describeLate(now time.Time) (cause, action string) {
+	cause = fmt.Sprintf("%s unprocessed. Message %s has waited %s, and weir.max_wait allows %s.",
+		counted(c.backlog(), "message is", "messages are"), number(c.OldestSeq), Duration(c.OldestAge), Duration(c.MaxWait)) + c.mostDelivered()
+	switch why, help := c.describeLimit(); {
+	case c.flow == Paused:
+		return cause + " The consumer is paused.", "Resume it, or raise weir.max_wait."
+	case c.flow == Blocked, c.flow == Redelivering, c.flow == AcksFull:
+		return cause, "Clients do not acknowledge the message. Look at it, and at what they log about it."
+	case c.flow == NoClient:
+		return cause + " No client has asked for " + Duration(now.Sub(c.LastUsed)) + ".", "Start the program that reads it."
+	case why != "":
+		return cause + " " + why, help
+	}
+	return cause, "Check that its clients are running. Start more of them, or make them faster."
 }

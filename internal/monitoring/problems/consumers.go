@@ -10,8 +10,8 @@ import (
 // Consumers follows the consumers of one server from survey to survey. A survey is a call of Begin,
 // one of Judge for each consumer, and one of End. Surveys must not overlap.
 type Consumers struct {
-	// histories has an entry for each consumer that is used, or is stuck for another reason than a
-	// lack of clients.
+	// histories has an entry for each consumer that is used, has lost messages, or is stuck for
+	// another reason than a lack of clients.
 	histories map[Subject]*history
 	survey    uint64 // the number of the present survey
 	now       time.Time
@@ -36,6 +36,9 @@ type history struct {
 	last         Totals
 	givenUpAtAck uint64
 	lastGivenUp  time.Time
+	// beforeGivingUp is the totals before the present run of messages that were given up.
+	beforeGivingUp Totals
+	losses         *lossHistory // nil if the consumer has lost nothing
 	// lacksAcksSince is the first of the surveys in a row that saw Consumer.lacksAcks, or zero.
 	lacksAcksSince time.Time
 	// limit has held the consumer back in most of the last surveys, and limitLead counts by how
@@ -59,6 +62,8 @@ const (
 	leastRateTime = 2 * time.Second
 	// manyGivenUp is how many messages a consumer must give up for that to be a problem.
 	manyGivenUp = 5
+	// Without dead letters it is a problem to give up one message in lostShare, and otherwise half.
+	lostShare = 20
 	// givenUpTime is how long a consumer that has only given up messages stays a problem while no
 	// more arrive.
 	givenUpTime = 10 * time.Minute
@@ -85,6 +90,7 @@ func (cs *Consumers) Judge(c *Consumer) {
 	if known != nil && known.began.Equal(c.Began) {
 		h = *known
 	}
+	h.noteLosses(c, now)
 	h.note(c, now)
 	c.limit = h.noteLimit(c.presentLimit())
 	c.State, c.since = c.judge(now, &h)
@@ -94,7 +100,7 @@ func (cs *Consumers) Judge(c *Consumer) {
 	if c.since.IsZero() {
 		c.since = h.stateSince
 	}
-	if c.hasClient(now) || c.State.IsStuck() && c.State != NoClient || c.NumAckPending+c.Jobs.NumRetries() > 0 {
+	if c.hasClient(now) || h.losses != nil || c.State.IsStuck() && c.State != NoClient || c.NumAckPending+c.Jobs.NumRetries() > 0 {
 		h.rates(c, now)
 		if known == nil {
 			known = new(history)
@@ -105,6 +111,14 @@ func (cs *Consumers) Judge(c *Consumer) {
 	}
 	if kind := c.kindAt(now); kind != "" {
 		cs.found.add(cs.listed, kind, c.Account, func() Problem { return *c.Problem(now) })
+	}
+	if c.hasExceeded(now) {
+		cs.found.add(cs.listed, MessagesGivenUp, c.Account, c.exceededProblem)
+	}
+	// A loss outlasts its cause, so it does not take the place of the other problems.
+	if c.isLosing(now) && !c.Leaderless {
+		c.State = Losing
+		cs.found.add(cs.listed, MessagesLost, c.Account, func() Problem { return c.lossProblem(now) })
 	}
 }
 
@@ -120,12 +134,17 @@ func (h *history) note(c *Consumer, now time.Time) {
 		h.last, h.givenUpAtAck = c.Totals, c.Totals.GivenUp
 		if c.Totals.Acked == 0 && now.Sub(c.LastUsed) < givenUpTime {
 			h.last.GivenUp, h.givenUpAtAck = 0, 0 // it gave these messages up before its first survey
+		} else if now.Sub(c.Began) < givenUpTime {
+			h.last = Totals{}
 		}
 	}
 	if c.Totals.Acked != h.last.Acked {
 		h.givenUpAtAck = c.Totals.GivenUp
 	}
 	if c.Totals.GivenUp != h.last.GivenUp {
+		if now.Sub(h.lastGivenUp) >= givenUpTime {
+			h.beforeGivingUp = h.last
+		}
 		h.lastGivenUp = now
 	}
 	h.last = c.Totals
@@ -139,7 +158,7 @@ func (h *history) note(c *Consumer, now time.Time) {
 	if c.Order != nil && c.Order.Longest != nil {
 		awaited = c.Order.Longest.WaitsFor
 	}
-	if awaited != h.awaited {
+	if awaited != h.awaited || awaited != 0 && c.isAwaitedInProgress(now) {
 		h.awaited, h.awaitedSince = awaited, now
 	}
 
@@ -171,14 +190,22 @@ func (h *history) oldest() *mark {
 	return &h.marks[i]
 }
 
-// givesUp reports whether a consumer gives up at least half of its messages. That is either so
-// since the oldest mark, or the consumer gets few messages and has given up all of the last ones.
+// givesUp reports whether a consumer gives up too many of its messages: since the oldest mark, or
+// all of the last ones. If the messages are lost, the share since it began to give up counts, too.
 func (h *history) givesUp(c *Consumer, now time.Time) bool {
-	from := h.oldest().totals
-	if n := c.Totals.GivenUp - from.GivenUp; n >= manyGivenUp && n >= c.Totals.Acked-from.Acked {
-		return true
+	isShare := func(from Totals, oneIn uint64) bool {
+		n := c.Totals.GivenUp - from.GivenUp
+		return n >= manyGivenUp && n*oneIn >= n+c.Totals.Acked-from.Acked
 	}
-	return c.Totals.GivenUp-h.givenUpAtAck >= manyGivenUp && now.Sub(h.lastGivenUp) < givenUpTime
+	switch {
+	case now.Sub(h.lastGivenUp) >= givenUpTime:
+		return false
+	case c.Totals.GivenUp-h.givenUpAtAck >= manyGivenUp:
+		return true
+	case c.DeadLetter != "" || c.MaySkip:
+		return isShare(h.oldest().totals, 2)
+	}
+	return isShare(h.oldest().totals, lostShare) || isShare(h.beforeGivingUp, lostShare)
 }
 
 // rates fills in a consumer's rates since the oldest mark, and the time that it needs to catch up.

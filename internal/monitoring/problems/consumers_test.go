@@ -51,7 +51,12 @@ func TestStatesOfConsumers(t *testing.T) {
 		{Consumer{NumPending: 1, PushBound: true}, Active},
 		{Consumer{NumPending: 1, MostDelivered: often}, Redelivering},
 		{Consumer{NumAckPending: 9, MaxAckPending: 9, MostDelivered: often}, AcksFull},
-		{Consumer{NumAckPending: 9, MaxAckPending: 9, NumDue: 2, LastUsed: long, MostDelivered: often}, NoClient},
+		{Consumer{NumAckPending: 9, MaxAckPending: 9, NumDue: 2, LastUsed: long}, NoClient},
+		{Consumer{NumAckPending: 1, NumDue: 1, LastUsed: long, MostDelivered: often}, Redelivering},
+		{Consumer{NumPending: 1, LastUsed: long, Began: noon}, Active},
+		{Consumer{NumPending: 1, Watcher: true}, Active},
+		{Consumer{NumPending: 1, OldestSeq: 1, OldestTime: long, MaxWait: time.Hour}, Active},
+		{Consumer{NumPending: 1, OldestSeq: 1, OldestTime: long, MaxWait: time.Second, PauseUntil: &later}, Late},
 		{Consumer{NumAckPending: 9, MaxAckPending: 9, NumDue: 2, LastUsed: noon}, AcksFull},
 		{Consumer{NumAckPending: 9, MaxAckPending: 9, LastAcked: noon}, Active},
 		{Consumer{NumAckPending: 9, MaxAckPending: 9, LastAcked: long, AckWait: 2 * time.Minute}, Active},
@@ -86,19 +91,34 @@ func TestConsumersOverTime(t *testing.T) {
 		{"a batch that is worked off", func(c *Consumer, s int) { backlog(c, s, min(s*100, 2000-s), s) }, ""},
 		{"a replay of old messages", func(c *Consumer, s int) { backlog(c, s, 1e6-s, 1e7) }, ""},
 		{"more traffic, handled in seconds", func(c *Consumer, s int) { backlog(c, s, 10+s, 2) }, ""},
-		{"a backlog that grows", func(c *Consumer, s int) { backlog(c, s, 9*s, s) }, "180: critical backlog_grows"},
-		{"a backlog that grows unevenly", func(c *Consumer, s int) { backlog(c, s, s+s/30%2*40, s) }, "180: critical backlog_grows"},
-		{"more workers", func(c *Consumer, s int) { backlog(c, s, min(9*s, 3000-s), s) }, "180: critical backlog_grows, 360:"},
+		{"a backlog that grows", func(c *Consumer, s int) { backlog(c, s, 9*s, s) }, "180: warning backlog_grows"},
+		{"a backlog that grows unevenly", func(c *Consumer, s int) { backlog(c, s, s+s/30%2*40, s) }, "180: warning backlog_grows"},
+		{"more workers", func(c *Consumer, s int) { backlog(c, s, min(9*s, 3000-s), s) }, "180: warning backlog_grows, 360:"},
 		{"a pause", func(c *Consumer, s int) { backlog(c, s, min(s, 600), s); c.PauseUntil = new(at(600)) }, ""},
 		{"no client", func(c *Consumer, s int) { backlog(c, s, s+1, s); c.LastUsed = noon }, "60: warning consumer_unused"},
-		{"a tenth is given up", func(c *Consumer, s int) { c.Totals = Totals{Acked: uint64(9 * s), GivenUp: uint64(s)} }, ""},
+		{"a tenth is given up", func(c *Consumer, s int) { c.Totals = Totals{Acked: uint64(9 * s), GivenUp: uint64(s)} }, "10: critical messages_given_up"},
+		{"a tenth become dead letters", func(c *Consumer, s int) {
+			c.Totals, c.DeadLetter = Totals{Acked: uint64(9 * s), GivenUp: uint64(s)}, "dead"
+		}, ""},
+		{"a third of a few is given up", func(c *Consumer, s int) { c.Totals = Totals{Acked: uint64(s / 30), GivenUp: uint64(s / 60)} }, "300: critical messages_given_up"},
+		{"a loss that an ack takes back", func(c *Consumer, s int) {
+			c.Lost = &Losses{Unacked: uint64(s / 10 % 2), LastDeleted: at(s), Unsettled: true}
+		}, ""},
+		{"a loss that stays", func(c *Consumer, s int) { c.Lost = &Losses{Unacked: 1, LastDeleted: at(s), Unsettled: true} }, "10: critical messages_lost, 610:"},
+		{"a loss before a restart", func(c *Consumer, s int) { c.Lost = &Losses{Unacked: 1, LastDeleted: at(-500)} }, "0: critical messages_lost, 100:"},
+		{"a job that stops reporting progress", func(c *Consumer, s int) {
+			c.NumAckPending, c.MaxAckPending, c.LastAcked, c.LastProgress = 1, 1, time.Time{}, at(min(s, 300))
+		}, "360: critical consumer_stalled"},
+		{"a blocked key beside a long job", func(c *Consumer, s int) { waitsFor(c, 7); c.LastProgress, c.AwaitedActive = at(s), at(3600) }, "60: critical keys_blocked"},
 		{"most are given up", func(c *Consumer, s int) { c.Totals = Totals{Acked: uint64(s), GivenUp: uint64(2 * s)} }, "10: critical messages_given_up"},
 		{"each of a few is given up", func(c *Consumer, s int) { c.Totals.GivenUp = uint64(s / 100) }, "500: critical messages_given_up"},
 		{"a mended worker", func(c *Consumer, s int) {
+			c.DeadLetter = "dead"
 			c.Totals = Totals{Acked: uint64(max(0, s-100)), GivenUp: uint64(min(s, 100))}
 		}, "10: critical messages_given_up, 150:"},
 		{"no more messages to give up", func(c *Consumer, s int) { c.Totals.GivenUp = uint64(min(s, 100)) }, "10: critical messages_given_up, 700:"},
 		{"a new runner counts from 0", func(c *Consumer, s int) {
+			c.DeadLetter = "dead"
 			c.Began, c.Totals = at(s/300*300), Totals{Acked: uint64(s % 300 * 9), GivenUp: uint64(s % 300)}
 		}, ""},
 		{"keys that advance", func(c *Consumer, s int) { waitsFor(c, 1+s/50) }, ""},

@@ -19,6 +19,7 @@ type Facts struct {
 	Routes   []Route  // the routes that fail
 	Links    []string // why gateways and remotes of leaf nodes have no connection
 
+	Rejected     []Rejected
 	Certificates []ExpiringCertificate
 	Draining     bool
 	Removed      bool   // an operator has removed this server from the cluster
@@ -40,6 +41,8 @@ type Facts struct {
 
 	// Streams lists the streams that may have a problem.
 	Streams []Stream
+	// Uncounted means that some streams do not count lost messages yet.
+	Uncounted bool
 	// Consumers is the result of the last survey of this server's consumers.
 	Consumers Report
 }
@@ -93,6 +96,9 @@ type Stream struct {
 	BackupUnread bool
 	// ConsumerOption is a key of its metadata that has an effect only in that of a consumer.
 	ConsumerOption string
+	// BadOption says what is wrong with a value in its metadata.
+	BadOption string
+	Unclaimed *Unclaimed // nil if it has no such messages
 }
 
 // Refusal counts the messages that a stream has refused with one error code.

@@ -17,11 +17,12 @@ type Finder struct {
 func (fd *Finder) Find(f *Facts, now time.Time) Report {
 	fd.disk.note(f, now)
 	s := search{Facts: f, disk: &fd.disk, now: now, before: fd.began, began: map[Key]time.Time{}, listed: listing{}}
-	s.report = Report{Server: f.Server, Problems: []Problem{}}
+	s.report = Report{Server: f.Server, Problems: []Problem{}, Uncounted: f.Uncounted}
 	s.report.include(&f.Consumers, func(string) bool { return true })
 	s.cluster()
 	s.membership()
 	s.connections()
+	s.clients()
 	s.store()
 	s.takeover()
 	for i := range f.Streams {
@@ -134,7 +135,11 @@ func (s *search) membership() {
 
 func (s *search) connections() {
 	if len(s.Links) > 0 {
-		s.here(LinkDown, Warning, "%s cannot reach another cluster or a hub", "Messages do not cross that link.",
+		severity := Warning
+		if since, known := s.before[Key{LinkDown, Subject{Server: s.Server}}]; known && s.now.Sub(since) >= moment {
+			severity = Critical
+		}
+		s.here(LinkDown, severity, "%s cannot reach another cluster or a hub", "Messages do not cross that link.",
 			"Check the address, the login and the certificates on both sides. The server reconnects by itself.", strings.Join(s.Links, "\n"))
 	}
 	const replace = "Replace the file and reload the servers that use it."

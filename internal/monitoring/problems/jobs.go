@@ -78,9 +78,9 @@ func (c *Consumer) isKeyBlocked(waited time.Duration) bool {
 }
 
 // UnplannedAge returns OldestAge of a judged consumer without the wait that an operator asked for,
-// with a pause, a rate or retries.
+// with a pause, a rate, retries or MaxWait.
 func (c *Consumer) UnplannedAge() time.Duration {
-	if c.State == Paused || c.keepsToRate() && c.State != NoClient {
+	if c.flow == Paused || c.OldestAge <= c.MaxWait || c.keepsToRate() && c.flow != NoClient {
 		return 0
 	}
 	return max(c.OldestAge-c.retryTime(), 0)

@@ -85,23 +85,23 @@ func TestJobQueuesOverTime(t *testing.T) {
 			if s%60 == 0 {
 				c.Jobs.HeldBack = api.HeldByRate
 			}
-		}, "180: critical backlog_grows", "Start more clients"},
+		}, "180: warning backlog_grows", "Start more clients"},
 		{"the rate is raised, and clients are too slow", func(c *Consumer, s int) {
 			growing(c, s, "")
 			if s < 300 {
 				c.Jobs.HeldBack = api.HeldByRate
 			}
-		}, "180: warning backlog_grows, 320: critical backlog_grows", "Start more clients"},
+		}, "180: warning backlog_grows", "Start more clients"},
 		{"more than a tenant's rate", func(c *Consumer, s int) { growing(c, s, api.HeldByTenantRate) },
 			"180: warning backlog_grows", `weir.tenant_rate (60/m). Tenant "acme\n" has the largest backlog, 7,000 messages. Raise`},
 		{"a tenant at its limit", func(c *Consumer, s int) { growing(c, s, api.HeldByTenantInFlight) },
 			"180: warning backlog_grows", "weir.tenant_in_flight (2)"},
 		{"workers at their limit", func(c *Consumer, s int) { growing(c, s, api.HeldByWorkerInFlight) },
-			"180: critical backlog_grows", "weir.worker_in_flight (4). Raise"},
+			"180: warning backlog_grows", "weir.worker_in_flight (4). Raise"},
 		{"the ack limit", func(c *Consumer, s int) { growing(c, s, api.HeldByMaxAckPending); c.MaxAckPending = 50 },
-			"180: critical backlog_grows", "max_ack_pending (50). Raise"},
+			"180: warning backlog_grows", "max_ack_pending (50). Raise"},
 		{"a backlog that is not read yet", func(c *Consumer, s int) { growing(c, s, api.HeldByReading) },
-			"180: critical backlog_grows", "still reads its backlog"},
+			"180: warning backlog_grows", "still reads its backlog"},
 		{"too many tenants", func(c *Consumer, s int) { growing(c, 1, api.HeldByTooManyTenants) },
 			"0: warning too_many_tenants", "Check that weir.fair_by (subject:3) names a tenant"},
 		{"steady retries", func(c *Consumer, s int) {
@@ -111,7 +111,7 @@ func TestJobQueuesOverTime(t *testing.T) {
 		{"more and more retries", func(c *Consumer, s int) { growing(c, 1, ""); retrying(c, 10+10*s) },
 			"180: warning backlog_grows", "9,010 messages have failed and wait for weir.retry_after (1m,10m). Read the clients' logs"},
 		{"retries that are due, and slow clients", func(c *Consumer, s int) { growing(c, 1, ""); retrying(c, 10+10*s); c.NumDue = 10 + 9*s },
-			"180: critical backlog_grows", "Start more clients"},
+			"180: warning backlog_grows", "Start more clients"},
 		{"too many retries", func(c *Consumer, s int) {
 			retrying(c, 1_000_009)
 			c.Jobs.HeldBack, c.Jobs.Retries.OverLimit, c.NumAckPending, c.MaxAckPending = api.HeldByTooManyRetries, 9, 9, 9
@@ -143,7 +143,7 @@ func TestUnplannedAge(t *testing.T) {
 		{"a pause", func(c *Consumer) { c.PauseUntil = new(at(60)) }, 0},
 		{"a rate", func(c *Consumer) { growing(c, 1, api.HeldByRate) }, 0},
 		{"a tenant's rate", func(c *Consumer) { growing(c, 1, api.HeldByTenantRate) }, 0},
-		{"a rate without clients", func(c *Consumer) { growing(c, 1, api.HeldByRate); c.LastUsed = at(-600) }, age},
+		{"a rate without clients", func(c *Consumer) { growing(c, 1, api.HeldByRate); c.LastUsed, c.Began = at(-600), at(-600) }, age},
 		{"a low priority behind busy workers", func(c *Consumer) { growing(c, 1, api.HeldByWorkerInFlight) }, age},
 		{"retries, and none waits", func(c *Consumer) { retrying(c, 0) }, age},
 		{"one retry", func(c *Consumer) { retrying(c, 1); c.Plan.MaxDeliver = 2 }, age - (66+30)*time.Second},

@@ -55,7 +55,7 @@ type Severity string
 const (
 	// Critical means that messages do not get through, or are lost.
 	Critical Severity = "critical"
-	// Warning means that messages get through, but may not for long.
+	// Warning means that something needs attention, and can wait for working hours.
 	Warning Severity = "warning"
 )
 
@@ -76,17 +76,24 @@ const (
 	StreamOffline    Kind = "stream_offline"
 	StreamLeaderless Kind = "stream_leaderless"
 	ReplicaFailed    Kind = "replica_failed"
+	MessagesLost     Kind = "messages_lost"
+	MessagesDropped  Kind = "messages_dropped"
+	ClientsRefused   Kind = "clients_refused"
 	AccountFull      Kind = "account_full"
 	PublishesRefused Kind = "publishes_refused"
 	OriginLost       Kind = "origin_lost"
 	LettersNotStored Kind = "letters_not_stored"
 	MessagesGivenUp  Kind = "messages_given_up"
+	MessagesLate     Kind = "messages_late"
+	NoConsumer       Kind = "no_consumer"
 	KeysBlocked      Kind = "keys_blocked"
 	ConsumerStalled  Kind = "consumer_stalled"
 	BacklogGrows     Kind = "backlog_grows"
 	TooManyTenants   Kind = "too_many_tenants"
 	RouteFailed      Kind = "route_failed"
 	LinkDown         Kind = "link_down"
+	SlowClients      Kind = "slow_clients"
+	LoginsRefused    Kind = "logins_refused"
 	Certificate      Kind = "certificate"
 	ClockWrong       Kind = "clock_wrong"
 	ServerRemoved    Kind = "server_removed"
@@ -131,17 +138,24 @@ var kinds = []kindRules{
 	{StreamOffline, 0, "%d streams are offline"},
 	{StreamLeaderless, moment, "%d streams have no leader"},
 	{ReplicaFailed, 0, "%d replicas have failed"},
+	{MessagesLost, 0, "%d consumers have lost messages"},
+	{MessagesDropped, 0, "%d streams have dropped messages for lack of a consumer"},
+	{ClientsRefused, 0, "Clients are refused on %s"},
 	{AccountFull, 0, "%d streams refuse messages: their account is at its limit"},
 	{PublishesRefused, 0, "%d streams refuse messages"},
 	{OriginLost, moment, "%d streams cannot copy from their origins"},
 	{LettersNotStored, 0, "%d consumers cannot store their dead letters"},
 	{MessagesGivenUp, 0, "%d consumers give up their messages"},
+	{MessagesLate, 0, "%d consumers are late"},
+	{NoConsumer, 0, "%d work queues have no consumer"},
 	{KeysBlocked, 0, "%d consumers have blocked keys"},
 	{ConsumerStalled, 0, "%d consumers are stalled"},
 	{BacklogGrows, 0, "%d consumers fall behind"},
 	{TooManyTenants, 0, "%d consumers have too many tenants"},
 	{RouteFailed, 0, "Routes fail on %s"},
 	{LinkDown, 0, "%s cannot reach other clusters or hubs"},
+	{SlowClients, 0, "Slow clients are disconnected on %s"},
+	{LoginsRefused, 0, "Logins are refused on %s"},
 	{Certificate, 0, "Certificates on %s need to be replaced"},
 	{ClockWrong, 0, "The clocks of %s are wrong"},
 	{ServerRemoved, 0, "Servers %s were removed from the cluster"},
@@ -150,7 +164,7 @@ var kinds = []kindRules{
 	{BackupsDiffer, 0, "The servers save their backups in different places"},
 	{StorageLow, 0, "%s have little storage left"},
 	{StreamNearlyFull, 0, "%d streams are nearly full"},
-	{OptionIgnored, 0, "%d streams have options that work only for consumers"},
+	{OptionIgnored, 0, "%d streams have options without effect"},
 	{ConsumerUnused, 0, "%d consumers have no clients"},
 	{TakeoverRuns, 0, "%s take over the streams of nats-server"},
 	{CatchingUp, 0, "%s are catching up"},
@@ -169,7 +183,8 @@ func (k Kind) rules() (kindRules, int) {
 // IsFlow reports whether problems of this kind stop messages while all servers work.
 func (k Kind) IsFlow() bool {
 	switch k {
-	case AccountFull, PublishesRefused, OriginLost, LettersNotStored, MessagesGivenUp, KeysBlocked, ConsumerStalled, BacklogGrows:
+	case AccountFull, PublishesRefused, OriginLost, LettersNotStored, MessagesGivenUp, KeysBlocked, ConsumerStalled,
+		MessagesLost, MessagesDropped, MessagesLate, NoConsumer:
 		return true
 	}
 	return false
@@ -183,6 +198,8 @@ type Report struct {
 	Omitted map[string]map[Kind]int `json:"omitted,omitempty"`
 	// NoMajority means that this server reaches too few others for a meta leader.
 	NoMajority bool `json:"no_majority,omitempty"`
+	// Uncounted means that some streams do not count lost messages yet.
+	Uncounted bool `json:"uncounted,omitempty"`
 }
 
 const (

@@ -11,10 +11,11 @@ import (
 // Status is what is wrong in a cluster.
 type Status struct {
 	// Status is ok, or the severity of the gravest problem.
-	Status  string    `json:"status"`
-	Now     time.Time `json:"now"`
-	Servers []string  `json:"servers"` // the servers that have reported
-	Groups  []Group   `json:"groups"`  // the gravest first
+	Status   string    `json:"status"`
+	Headline string    `json:"headline"` // see Summary
+	Now      time.Time `json:"now"`
+	Servers  []string  `json:"servers"` // the servers that have reported
+	Groups   []Group   `json:"groups"`  // the gravest first
 	// Unknown says in sentences what the list cannot show.
 	Unknown []string `json:"unknown,omitempty"`
 }
@@ -89,7 +90,32 @@ func Merge(reports []Report, now time.Time) Status {
 	if noMajority {
 		st.Unknown = append(st.Unknown, "Without a majority, consumers that ran on the missing servers are not listed, and the numbers of the others may be out of date.")
 	}
+	if slices.ContainsFunc(reports, func(r Report) bool { return r.Uncounted }) {
+		st.Unknown = append(st.Unknown, "Some streams do not count lost messages until all servers are online with Weir 0.5.0 or later.")
+	}
+	st.Headline = st.Summary()
 	return st
+}
+
+// Summary sums up the groups in one sentence. It only counts them, so it cannot contradict them.
+func (st *Status) Summary() string {
+	critical := 0
+	for _, g := range st.Groups {
+		if g.Severity == Critical {
+			critical++
+		}
+	}
+	var parts []string
+	if critical > 0 {
+		parts = append(parts, counted(critical, "critical problem", "critical problems"))
+	}
+	if warnings := len(st.Groups) - critical; warnings > 0 {
+		parts = append(parts, counted(warnings, "warning", "warnings"))
+	}
+	if len(parts) == 0 {
+		return "Nothing needs attention."
+	}
+	return strings.Join(parts, " and ") + oneOr(len(st.Groups), " needs", " need") + " attention."
 }
 
 // distinct sorts problems, the gravest first, and keeps one of each. A server that has reported is

@@ -61,6 +61,12 @@ func (s *search) stream(st *Stream) {
 		add(OptionIgnored, Warning, "has an option that works only for consumers", st.ConsumerOption+" in the metadata of a stream has no effect.",
 			"Move it to the metadata of the stream's consumers.")
 	}
+	if st.BadOption != "" {
+		add(OptionIgnored, Warning, "has an option with a wrong value", st.BadOption+".", "Correct it in the stream's metadata.")
+	}
+	if st.Unclaimed != nil {
+		s.unclaimed(st)
+	}
 	if st.BackupLoss != "" {
 		add(DataMissing, Critical, "has lost messages that a backup has", "Its servers were removed, or set back to older disks.", sentence(st.BackupLoss),
 			func(p *Problem) { p.Server = s.Server })

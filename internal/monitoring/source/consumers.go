@@ -25,9 +25,12 @@ func (s *server) visitConsumers(visit func([]problems.Consumer)) {
 		slices.SortFunc(work, func(a, b replica.ConsumerWork) int { return strings.Compare(a.Name, b.Name) })
 		found = found[:0]
 		leaderless := len(work) > 0 && st.LeaderNode() == 0
+		cfg, now := st.Assignment().Config, s.Clock.Now()
+		alarms, _ := streamAlarms(cfg)
 		for i := range work {
 			c := consumerStatus(st, &work[i])
-			c.Leaderless = leaderless
+			c.Leaderless, c.StreamConfig, c.Lost = leaderless, cfg, consumerLosses(&work[i], now)
+			addAlarms(&c, work[i].Config, alarms)
 			c.OldestSeq, c.OldestTime = s.oldest.of(st, &work[i])
 			found = append(found, c)
 		}
@@ -43,12 +46,13 @@ func consumerStatus(st *replica.Stream, w *replica.ConsumerWork) problems.Consum
 		NumWaiting: w.Runner.Waiting, PushBound: w.Runner.PushBound, LastUsed: w.Runner.LastUsed.UTC(), PauseUntil: w.Config.PauseUntil,
 		NumHeld: w.Held, DeadLetters: w.DeadLetters, Order: w.Order, Jobs: w.Jobs, DeadLetter: w.Config.Metadata[consumer.DeadLetterOption],
 		AckWait: w.Config.AckWait, Began: w.Runner.Began, Totals: problems.Totals(w.Runner.Totals),
+		LastAcked: timeOf(w.LastAcked), LastProgress: timeOf(w.Runner.LastProgress),
 	}
 	if w.Jobs != nil {
 		c.Plan = jobPlan(w.Config)
 	}
-	if w.LastAcked != 0 {
-		c.LastAcked = time.Unix(0, w.LastAcked)
+	if !w.Awaited.Resting {
+		c.AwaitedActive = timeOf(w.Awaited.Time)
 	}
 	if m := &w.MostDelivered; m.Seq > 0 {
 		c.MostDelivered = &problems.DeliveredMessage{Seq: m.Seq, Deliveries: uint64(m.Deliveries)}

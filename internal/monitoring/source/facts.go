@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/internal/clients/conn"
 	"weir/internal/config/tlsconf"
 	"weir/internal/host/diskwatch"
 	"weir/internal/jetstream"
@@ -16,6 +17,13 @@ import (
 	"weir/internal/state/meta"
 )
 
+var rejectionKinds = map[conn.Reason]problems.Kind{
+	conn.ReasonMaxConnections:  problems.ClientsRefused,
+	conn.ReasonMaxAccountConns: problems.ClientsRefused,
+	conn.ReasonAuthFailure:     problems.LoginsRefused,
+	conn.ReasonSlowPending:     problems.SlowClients,
+}
+
 // facts reads what package problems needs to know, except for the consumers. It decides nothing.
 func (s *server) facts() *problems.Facts {
 	f := &problems.Facts{Server: s.Name, Draining: s.Leaving(), Links: slices.Concat(s.Gateways.Problems(), s.Leaves.Problems())}
@@ -24,6 +32,9 @@ func (s *server) facts() *problems.Facts {
 		if warning := c.Warning(now); warning != "" {
 			f.Certificates = append(f.Certificates, problems.ExpiringCertificate{Invalid: c.Stage(now) == tlsconf.Invalid, Warning: warning})
 		}
+	}
+	for _, r := range s.Clients.Rejections() {
+		f.Rejected = append(f.Rejected, problems.Rejected{Kind: rejectionKinds[r.Reason], Account: r.Account, Count: r.Count, First: r.First, IP: r.IP, Name: r.Name})
 	}
 	if t := s.Takeover(); t != nil {
 		f.Takeover = &problems.Takeover{From: t.From, Waits: t.Waits, Choice: s.Node == nil, Streams: t.Streams, Completed: t.Completed, Lost: t.Lost}
@@ -120,14 +131,16 @@ func (s *server) streamFacts(f *problems.Facts) {
 		switch {
 		case st.Leads():
 			x.Used, x.Origins = usedShare(a.Config, state.Msgs, state.Bytes), failedOrigins(st, a)
-			x.ConsumerOption = consumerOption(a.Config)
+			x.ConsumerOption, x.Unclaimed = consumerOption(a.Config), unclaimed(st)
+			_, x.BadOption = streamAlarms(a.Config)
+			f.Uncounted = f.Uncounted || st.MissesLosses()
 			if b := s.Backup(st); b != nil {
 				x.Backup, x.BackupLoss, x.Unsaved, x.BackupUnread = b.Error, b.Loss, b.Unsaved, b.Unread
 			}
 		case s.answersForLeaderless(st):
 			x.Leaderless, x.Loss = true, s.Node.Loss(a)
 		}
-		if x.Leaderless || x.Used > 0 || x.Backup+x.BackupLoss+x.ConsumerOption != "" || len(x.Origins)+len(x.Refusals) > 0 {
+		if x.Leaderless || x.Used > 0 || x.Backup+x.BackupLoss+x.ConsumerOption+x.BadOption != "" || x.Unclaimed != nil || len(x.Origins)+len(x.Refusals) > 0 {
 			f.Streams = append(f.Streams, x)
 		}
 	}

@@ -98,6 +98,7 @@ func (s *server) addDetails(out *metrics.Stream, st *replica.Stream) {
 	counts := st.DeliveryCounts()
 	out.Redeliveries, out.GivenUp = counts.Redeliveries.Load(), counts.GivenUp.Load()
 	st.View(func(m *groupstate.Machine) {
+		out.Dropped = m.Unclaimed().Dropped.N
 		for c := range m.Consumers() {
 			if c.Config.Durable == "" || c.Config.Direct {
 				continue
