@@ -105,6 +105,26 @@ func Next(wanted []base.Replica, st *rafthost.Status) (step Step) {
 	return step
 }
 
+// NextAmong is Next for a group in which learners may stay offline for good. It disregards wanted
+// learners whose nodes are not linked, so that they hold up no other change.
+func NextAmong(wanted []base.Replica, st rafthost.Status, linked func(base.NodeID) bool) Step {
+	learners := st.Learners
+	isAway := func(r base.Replica) bool {
+		return !linked(r.Node) && slices.Contains(learners, r) && slices.Contains(wanted, r)
+	}
+	st.Learners = slices.DeleteFunc(slices.Clone(learners), isAway)
+	st.Peers = slices.DeleteFunc(slices.Clone(st.Peers), func(p rafthost.PeerStatus) bool { return isAway(p.Replica) })
+	return Next(slices.DeleteFunc(slices.Clone(wanted), isAway), &st)
+}
+
+// Demotion returns the change that makes the voter id a learner. ok is false unless that voter is
+// down, at least keep voters remain, and a majority of them is up.
+func Demotion(st *rafthost.Status, id base.ReplicaID, keep int) (c rafthost.MemberChange, ok bool) {
+	c.Demote = []base.ReplicaID{id}
+	votes := slices.ContainsFunc(st.Voters, func(r base.Replica) bool { return r.ID == id })
+	return c, votes && !st.Joint && !isUp(st, id) && len(st.Voters) > keep && leavesMajority(st, &c)
+}
+
 // removals returns the unwanted voters, with those that are down first and the leader last.
 func removals(st *rafthost.Status, isWanted func(base.Replica) bool) (ids []base.ReplicaID) {
 	for _, r := range st.Voters {
@@ -129,7 +149,7 @@ func removals(st *rafthost.Status, isWanted func(base.Replica) bool) (ids []base
 func leavesMajority(st *rafthost.Status, c *rafthost.MemberChange) bool {
 	voters := slices.Clone(c.Promote)
 	for _, r := range st.Voters {
-		if !slices.Contains(c.Remove, r.ID) {
+		if !slices.Contains(c.Remove, r.ID) && !slices.Contains(c.Demote, r.ID) {
 			voters = append(voters, r.ID)
 		}
 	}

@@ -20,7 +20,9 @@ type MemberChange struct {
 	AddLearners []base.Replica
 	// Promote makes learners voters.
 	Promote []base.ReplicaID
-	Remove  []base.ReplicaID
+	// Demote makes voters learners.
+	Demote []base.ReplicaID
+	Remove []base.ReplicaID
 }
 
 // memberChange is a ChangeMembers under way on the leader.
@@ -126,7 +128,7 @@ func (c MemberChange) singles(m *members) ([]*pb.ConfChangeSingle, error) {
 	add := func(t pb.ConfChangeType, id base.ReplicaID) {
 		out = append(out, &pb.ConfChangeSingle{Type: t.Enum(), NodeId: new(uint64(id))})
 	}
-	voters := len(m.state.GetVoters()) + len(c.Promote)
+	voters := len(m.state.GetVoters()) + len(c.Promote) - len(c.Demote)
 	for _, r := range c.AddLearners {
 		if r.ID == 0 || r.Node == 0 || m.has(r.ID) {
 			return nil, fmt.Errorf("add %v: %w", r, ErrUnknownReplica)
@@ -138,6 +140,12 @@ func (c MemberChange) singles(m *members) ([]*pb.ConfChangeSingle, error) {
 			return nil, fmt.Errorf("promote %v: %w", id, ErrUnknownReplica)
 		}
 		add(pb.ConfChangeAddNode, id)
+	}
+	for _, id := range c.Demote {
+		if !m.isVoter(id) || slices.Contains(c.Remove, id) {
+			return nil, fmt.Errorf("demote %v: %w", id, ErrUnknownReplica)
+		}
+		add(pb.ConfChangeAddLearnerNode, id)
 	}
 	for _, id := range c.Remove {
 		if !m.has(id) {
