@@ -149,3 +149,13 @@ type ServerRemoved struct {
 	ServerID string `json:"server_id"`
 	Cluster  string `json:"cluster"`
 }
+
+// ReplicaMove is the advisory about a replica that the cluster moves by itself. State is "begun",
+// "done" or "given_up".
+type ReplicaMove struct {
+	JSAdvisory
+	From   string `json:"from"`
+	To     string `json:"to"`
+	Reason string `json:"reason"`
+	State  string `json:"state"`
+}

@@ -221,4 +221,7 @@ var (
 	// WeirForbidden means that a request would write into a stream that its sender may not publish
 	// to.
 	WeirForbidden = withTwo(403, 60012, "%v: no permission to publish to %v")
+	// WeirServerTooOld means that a server may not know the meta group's commands for holds and
+	// automatic moves.
+	WeirServerTooOld = with(503, 60013, "holds and automatic moves need Weir 0.5.0 on all servers: upgrade %v")
 )

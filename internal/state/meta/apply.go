@@ -125,6 +125,7 @@ func (t *transition) newReplica(node base.NodeID) base.Replica {
 func (t *transition) put(kind ChangeKind, a *Assignment, request *Origin) {
 	before := t.groups[a.Group]
 	t.regroup(a)
+	a.endAutoMove()
 	a.Revision = t.index
 	sameSubjects := before != nil && slices.Equal(before.Config.Subjects, a.Config.Subjects)
 	if before != nil {
@@ -164,6 +165,9 @@ func (s *State) attach(a *Assignment, sameSubjects bool) {
 		acc.mirrors[origin] = slices.SortedFunc(slices.Values(append(acc.mirrors[origin], a)), byName)
 	}
 	s.groups[a.Group] = a
+	if a.Auto != nil {
+		s.moving[a.Group] = a
+	}
 	s.addLoad(a, 1)
 }
 
@@ -185,6 +189,7 @@ func (s *State) detach(a *Assignment, sameSubjects bool) {
 		delete(s.accounts, a.Account)
 	}
 	delete(s.groups, a.Group)
+	delete(s.moving, a.Group)
 	s.addLoad(a, -1)
 }
 

@@ -11,6 +11,7 @@ import (
 func (c *MetaInit) apply(t *transition) *apierr.Error {
 	if t.clusterID != "" {
 		t.result.Existing = true
+		t.noteUpgraded(c.Upgraded)
 		return nil
 	}
 	if c.ClusterID == "" || !distinct(c.Nodes) {
@@ -60,15 +61,16 @@ func (c *NodeJoin) apply(t *transition) *apierr.Error {
 	case have != nil && have.Removed && (c.Member || have.Gone && have.ID == c.Node):
 		// The node's replicas were given up, so it has to return with an empty store.
 		return apierr.JSClusterServerNotMemberErr
-	case have == nil:
-		n.Replica = t.newReplica(n.ID).ID
-	case have.ID == c.Node && !have.Removed:
-		n.Replica, n.Joined = have.Replica, have.Joined
+	case have != nil && have.ID == c.Node && !have.Removed:
+		n.Replica, n.Joined, n.Absent = have.Replica, have.Joined, have.Absent
 		t.result.Existing, t.result.Node = true, have
 		if n.Cluster == have.Cluster && slices.Equal(n.Tags, have.Tags) && n.Room == have.Room {
 			return nil
 		}
-	default: // the node was wiped, or is back after its removal
+	default: // the node is new, was wiped, or is back after its removal
+		if err := t.admitVersion(c); err != nil {
+			return err
+		}
 		n.Replica = t.newReplica(n.ID).ID
 	}
 	t.setNode(n)

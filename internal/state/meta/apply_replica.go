@@ -10,7 +10,7 @@ import (
 
 // want sets the wanted replicas to the given nodes, in that order. A node that has a wanted or
 // leaving replica keeps its replica ID, and other nodes get new IDs. Replicas that are no longer
-// wanted become leaving.
+// wanted become leaving. The change takes the place of an automatic move.
 func (t *transition) want(a *Assignment, nodes []base.NodeID) {
 	before, next := a.Replicas, make([]base.Replica, 0, len(nodes))
 	for _, node := range nodes {
@@ -20,7 +20,7 @@ func (t *transition) want(a *Assignment, nodes []base.NodeID) {
 		}
 		next = append(next, r)
 	}
-	a.Replicas = next
+	a.Replicas, a.Auto = next, nil
 	gone := func(id base.ReplicaID) bool { return withID(next, id) < 0 }
 	a.Leaving = slices.DeleteFunc(a.Leaving, func(l Leaving) bool { return !gone(l.ID) })
 	for _, r := range before {

@@ -303,6 +303,9 @@ func formatNode(n *Node) string {
 	if len(n.Tags) > 0 {
 		text += " tags=" + strings.Join(n.Tags, ",")
 	}
+	if n.Absent {
+		text += " absent"
+	}
 	if n.Removed {
 		text += " removed"
 	}
@@ -343,6 +346,9 @@ func formatAssignment(a *Assignment) string {
 	}
 	if a.RaftName != "" {
 		text += " raft=" + a.RaftName
+	}
+	if a.Auto != nil {
+		text += fmt.Sprintf(" auto=%d>%d:%s", a.Auto.From, a.Auto.To, a.Auto.Reason)
 	}
 	if a.Reconfig != nil {
 		text += fmt.Sprintf(" %s from R%d %s", a.Reconfig.Kind, a.Reconfig.FromReplicas, formatReplicas(a.Reconfig.FromMembers))

@@ -76,6 +76,8 @@ type Assignment struct {
 
 	// Reconfig is the move or scale in progress, or nil.
 	Reconfig *Reconfig `json:"reconfig,omitempty"`
+	// Auto is the automatic move in progress, or nil.
+	Auto *AutoMove `json:"auto,omitempty"`
 
 	// unknown is the error from parsing the configuration strictly, or "".
 	unknown string

@@ -26,10 +26,13 @@ type Body interface {
 	apply(t *transition) *apierr.Error
 }
 
-// MetaInit is the first command of a meta group; later ones are ignored.
+// MetaInit is the first command of a meta group. Of a later one, only Upgraded counts.
 type MetaInit struct {
 	ClusterID string     `json:"cluster_id"`
 	Nodes     []NodeSpec `json:"nodes"`
+	// Upgraded lists the nodes that have HealingProtocol. It is part of this command because an
+	// older server that joins later must be able to read the entry. compat(0.4.0)
+	Upgraded []base.NodeID `json:"upgraded,omitempty"`
 }
 
 // NodeSpec describes a founding node and its replica of the meta group.
@@ -50,6 +53,8 @@ type NodeJoin struct {
 	// Member means that the node is already a member, and is only updating its entry or has its
 	// former store back. Such a command does not readmit a node that was removed in the meantime.
 	Member bool `json:"member,omitempty"`
+	// Protocol is the node's base.Protocol, or 0 in an entry of an older leader.
+	Protocol int `json:"protocol,omitempty"`
 }
 
 // NodeRename renames a node. That is needed when a standalone server, which may have had any name,
@@ -265,6 +270,8 @@ var bodies = [...]Body{
 	16: (*NodeRename)(nil),
 	17: (*Takeover)(nil),
 	18: (*ReplicasUsed)(nil),
+	19: (*Heal)(nil),
+	20: (*HoldSet)(nil),
 }
 
 func kindOf(b Body) byte {

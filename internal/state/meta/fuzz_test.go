@@ -229,6 +229,11 @@ func (g *generator) apply(t testing.TB) (Command, uint64) {
 	g.index++
 	e := g.state.Apply(g.index, c)
 	g.changes += len(e.Changed)
+	if _, heals := c.Body.(*Heal); heals {
+		for _, x := range e.Changed {
+			checkGivesUpNothing(t, x.Before, x.After)
+		}
+	}
 	checkState(t, g.state)
 	return c, g.index
 }
@@ -254,13 +259,13 @@ func (g *generator) body() Body {
 		}
 		return c
 	}
-	switch g.rng.IntN(16) {
+	switch g.rng.IntN(19) {
 	case 0:
 		if g.rng.IntN(4) == 0 {
 			return &NodeRename{Node: g.node(), Name: fmt.Sprint("n", g.rng.IntN(8))}
 		}
 		g.nextID++
-		return &NodeJoin{Name: fmt.Sprint("n", g.rng.IntN(6)), Node: g.nextID - base.NodeID(g.rng.IntN(2))}
+		return &NodeJoin{Name: fmt.Sprint("n", g.rng.IntN(6)), Node: g.nextID - base.NodeID(g.rng.IntN(2)), Protocol: base.Protocol}
 	case 1:
 		return &NodeRemove{Node: g.node(), Gone: g.rng.IntN(2) == 0, Remaps: []Remap{{g.group(), g.node()}, {g.group(), g.node()}}}
 	case 2, 3, 4:
@@ -281,6 +286,8 @@ func (g *generator) body() Body {
 		return g.members()
 	case 13, 14:
 		return g.remains()
+	case 15, 16, 17:
+		return g.heal()
 	}
 	return &RestoreEnded{Group: g.group(), Kept: g.rng.IntN(2) == 0}
 }
@@ -302,6 +309,14 @@ func (g *generator) update() Body {
 		c.Config = g.config(a.Name, a.Config.Replicas, "")
 	}
 	return c
+}
+
+func (g *generator) heal() Body {
+	m := PlannedMove{Group: g.group(), AutoMove: AutoMove{From: g.node(), To: g.node()}}
+	if a := g.state.ByGroup(m.Group); a != nil {
+		m.Revision = a.Revision
+	}
+	return &Heal{Absent: g.nodes(), Back: g.nodes(), Remove: g.nodes(), GiveUp: []PlannedMove{m}, Begin: []PlannedMove{m}}
 }
 
 func (g *generator) lost() Body {

@@ -45,6 +45,8 @@ type State struct {
 	accounts    map[string]*accountStreams
 	groups      map[base.GroupID]*Assignment
 	loads       map[base.NodeID]Load
+	healing     Healing
+	moving      map[base.GroupID]*Assignment // the streams with an AutoMove
 }
 
 // accountStreams holds the streams of one account. subjects maps each subject of a stream to the
@@ -78,6 +80,9 @@ type Node struct {
 	// Gone means that the node was down when it was removed, or failed before it had handed over
 	// all its replicas.
 	Gone bool `json:"gone,omitempty"`
+	// Absent means that the node has been offline for so long that the cluster replaces it. Unlike
+	// Gone, it gives up nothing: the node may return with its data.
+	Absent bool `json:"absent,omitempty"`
 }
 
 // Peer returns the node's peer ID as the API shows it.
@@ -101,6 +106,7 @@ func New() *State {
 		accounts:    map[string]*accountStreams{},
 		groups:      map[base.GroupID]*Assignment{},
 		loads:       map[base.NodeID]Load{},
+		moving:      map[base.GroupID]*Assignment{},
 	}
 }
 
@@ -277,16 +283,16 @@ func (s *State) hasReplicas(node base.NodeID) bool {
 
 // IsDispensable reports whether a node is no longer in the group, because it was removed or another
 // store took its place, and no stream needs the data in its store.
-func (s *State) IsDispensable(node base.NodeID) bool {
-	if !s.isRemoved(node) || s.hasReplicas(node) {
-		return false
-	}
+func (s *State) IsDispensable(node base.NodeID) bool { return s.isRemoved(node) && !s.isNamed(node) }
+
+// isNamed reports whether any stream has a replica or a member on a node.
+func (s *State) isNamed(node base.NodeID) bool {
 	for _, a := range s.groups {
 		if onNode(a.Members, node) >= 0 || onNode(a.Mislaid, node) >= 0 {
-			return false
+			return true
 		}
 	}
-	return true
+	return s.hasReplicas(node)
 }
 
 // LeavesRemoved reports whether the assignment before a change had a replica on a removed node. The

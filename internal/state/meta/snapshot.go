@@ -28,12 +28,13 @@ type Image struct {
 	NextReplica base.ReplicaID `json:"next_replica"`
 	Nodes       []*Node        `json:"nodes"`
 	Streams     []*Assignment  `json:"streams"`
+	Healing
 }
 
 // Image returns a snapshot of the state. That is quick. Encoding it takes longer, but does not read
 // the state.
 func (s *State) Image() *Image {
-	im := &Image{Applied: s.applied, ClusterID: s.clusterID, NextGroup: s.nextGroup, NextReplica: s.nextReplica}
+	im := &Image{Applied: s.applied, ClusterID: s.clusterID, NextGroup: s.nextGroup, NextReplica: s.nextReplica, Healing: s.healing}
 	im.Nodes = slices.SortedFunc(maps.Values(s.nodes), func(a, b *Node) int { return cmp.Compare(a.Name, b.Name) })
 	for _, id := range s.groupIDs() {
 		im.Streams = append(im.Streams, s.groups[id])
@@ -73,6 +74,7 @@ func Restore(data []byte) (*State, error) {
 	}
 	s := New()
 	s.applied, s.clusterID, s.nextGroup, s.nextReplica = im.Applied, im.ClusterID, im.NextGroup, im.NextReplica
+	s.healing = im.Healing
 	for _, n := range im.Nodes {
 		if n == nil || s.nodes[n.Name] != nil || s.byNode[n.ID] != nil {
 			return nil, base.Corruptf("image of the meta state: node %+v stands twice", n)

@@ -152,5 +152,6 @@ func (s *Sizes) correct(state *State, candidates []Candidate) {
 // Receives reports whether r is a new replica that a move or a scale is filling, on a node that did
 // not have the stream. The stream does not rely on such a replica yet.
 func (a *Assignment) Receives(r base.Replica) bool {
-	return a.Reconfig != nil && slices.Contains(a.Replicas, r) && onNode(a.Members, r.Node) < 0 && onNode(a.Reconfig.FromMembers, r.Node) < 0
+	isNew := a.Reconfig != nil && onNode(a.Reconfig.FromMembers, r.Node) < 0 || a.Auto != nil && a.Auto.To == r.Node
+	return isNew && slices.Contains(a.Replicas, r) && onNode(a.Members, r.Node) < 0
 }
