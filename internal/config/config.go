@@ -336,6 +336,10 @@ type JetStream struct {
 	// UniqueTag is a tag prefix, such as "az:", whose value must differ between
 	// the replicas of a stream.
 	UniqueTag string `read:"tag"`
+	// ReplaceOfflineAfter is how long a server may be offline before the cluster replaces it, and
+	// RebalanceAfter how long a cluster may be uneven before it moves replicas; 0 means for ever.
+	ReplaceOfflineAfter time.Duration `reload:"live" read:"delay"`
+	RebalanceAfter      time.Duration `reload:"live" read:"delay"`
 	// MaxBufferedMsgs and MaxBufferedSize (bytes) limit the messages that were published to one
 	// stream and are not yet on their way to its replicas; 0 is the default.
 	MaxBufferedMsgs int `reload:"live" read:"limit"`
@@ -413,7 +417,7 @@ func Default() *Config {
 		Cluster:       Cluster{Host: "0.0.0.0", Authorization: Authorization{Timeout: 2 * time.Second}},
 		OCSP:          defaultOCSP(),
 		OCSPCache:     defaultOCSPCache(),
-		JetStream:     JetStream{MaxMemory: -1, MaxStore: -1, SyncInterval: 2 * time.Minute, Strict: true},
+		JetStream:     JetStream{MaxMemory: -1, MaxStore: -1, SyncInterval: 2 * time.Minute, ReplaceOfflineAfter: 15 * time.Minute, Strict: true},
 		Backups:       defaultBackups(),
 		WebSocket:     WebSocket{Host: "0.0.0.0"},
 		MQTT:          MQTT{Host: "0.0.0.0"},

@@ -153,6 +153,7 @@ func init() { // not in the declaration, which would be an initialization cycle
 		"port":    into(readPort),
 		// Durations.
 		"clock skew": into(readClockSkew),
+		"delay":      into(readDelay),
 		"duration":   into(readDuration),
 		"seconds":    into(notNegative(readSeconds)),
 		"timeout":    into(readSeconds), // Validate refuses a negative one

@@ -2,6 +2,7 @@ package config
 
 import (
 	"strings"
+	"time"
 
 	"weir/internal/config/syntax"
 )
@@ -86,4 +87,18 @@ func decodeSyncInterval(d *decoder, f *field, j *JetStream) {
 	if every, ok := readDuration(d, f); ok {
 		j.SyncInterval = every
 	}
+}
+
+// readDelay reads the time after which the cluster does something by itself, or false for never.
+func readDelay(d *decoder, f *field) (time.Duration, bool) {
+	if f.Value.Kind == syntax.KindBool && !f.Value.Bool {
+		return 0, true
+	}
+	if f.Value.Kind == syntax.KindString {
+		if delay, ok := readDuration(d, f); !ok || delay >= time.Second {
+			return delay, ok
+		}
+	}
+	d.fault(f, `must be false, or a time of at least a second in quotes, such as "15m"`)
+	return 0, false
 }

@@ -3,6 +3,7 @@ package jetstream
 import (
 	"weir/internal/jetstream/replica"
 	"weir/internal/jetstream/runner"
+	"weir/internal/protocol/api"
 	"weir/internal/state/consumer"
 	"weir/internal/state/groupstate"
 	"weir/internal/state/meta"
@@ -18,6 +19,10 @@ type Events interface {
 	StreamFailed(a *meta.Assignment, origin meta.Origin, created bool, why error)
 	// MetaLeader reports that this node was elected leader of the meta group.
 	MetaLeader()
+	// ReplicaMove reports that an automatic move has begun or ended, and ServerRemoved that the
+	// cluster has removed a server by itself. Only the meta leader reports them.
+	ReplicaMove(*meta.Assignment, api.ReplicaMove)
+	ServerRemoved(*meta.Node)
 }
 
 // NoEvents ignores all events.
@@ -30,6 +35,8 @@ func (NoEvents) StreamLeader(*replica.Stream)                                   
 func (NoEvents) QuorumLost(*replica.Stream)                                             {}
 func (NoEvents) OutOfSpace(*replica.Stream)                                             {}
 func (NoEvents) MetaLeader()                                                            {}
+func (NoEvents) ReplicaMove(*meta.Assignment, api.ReplicaMove)                          {}
+func (NoEvents) ServerRemoved(*meta.Node)                                               {}
 func (NoEvents) ConsumerChanged(*replica.Stream, *consumer.Consumer, groupstate.Change) {}
 func (NoEvents) BatchAbandoned(*replica.Stream, string, string)                         {}
 func (NoEvents) RunnerEvent(*replica.Stream, runner.Identity, runner.Event)             {}

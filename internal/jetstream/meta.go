@@ -3,11 +3,13 @@ package jetstream
 import (
 	"math/rand/v2"
 	"slices"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"weir/internal/base"
 	"weir/internal/jetstream/metagroup"
+	"weir/internal/protocol/api"
 	"weir/internal/state/meta"
 	"weir/internal/store/msgstore"
 	"weir/internal/store/storedir"
@@ -45,6 +47,11 @@ func (n metaServer) Changed()                                     { n.env.Rechec
 func (n metaServer) CaughtUp()                                    { n.consultPeers() }
 func (n metaServer) Current()                                     { n.ReconcileLed() }
 func (n metaServer) Elected()                                     { n.events.MetaLeader() }
+
+func (n metaServer) Settings() meta.Settings                           { return n.present.Load().Healing }
+func (n metaServer) Now() time.Time                                    { return n.clocks.Now() }
+func (n metaServer) ReplicaMove(a *meta.Assignment, m api.ReplicaMove) { n.events.ReplicaMove(a, m) }
+func (n metaServer) ServerRemoved(x *meta.Node)                        { n.events.ServerRemoved(x) }
 
 // Meta is this node's membership of the meta group.
 func (n *Node) Meta() *metagroup.Member { return n.meta }

@@ -24,6 +24,7 @@ import (
 	"weir/internal/links/rpc"
 	"weir/internal/raft/rafthost"
 	"weir/internal/router"
+	"weir/internal/state/meta"
 	"weir/internal/store/encryptedfs"
 	"weir/internal/store/storedir"
 )
@@ -50,6 +51,8 @@ type Config struct {
 	MaxHAAssets         int
 	Batches             ingest.BatchLimits
 	Backlog             ingest.BacklogLimits
+	// Healing says when the cluster moves replicas by itself. The zero value means never.
+	Healing meta.Settings
 
 	Accounts *account.Registry
 	Router   *router.Router
@@ -271,6 +274,7 @@ func (n *Node) Start() {
 	n.tasks.Spawn(n.followSurplus)
 	if n.cfg.Cluster != "" {
 		n.tasks.Spawn(n.reportLogEnds)
+		n.tasks.Spawn(n.meta.Heal)
 	}
 	n.tasks.Spawn(n.watchDisk)
 	n.tasks.Spawn(n.watchRoom)

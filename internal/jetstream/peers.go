@@ -45,6 +45,7 @@ func (n *Node) PeerUp(p peers.Peer) {
 		n.meta.CheckClusterID(&p)
 	}
 	n.LinksChanged()
+	n.meta.Reconcile() // the node may have lost its vote while it was offline
 	n.meta.RestoreReplicas()
 	n.env.Balancer.Soon()
 }

@@ -6,8 +6,8 @@ import (
 )
 
 // Update changes the configuration while the node runs. Only Tags, MaxMemory, MaxStore,
-// MaxHAAssets, Batches and Backlog can be changed. Streams that exceed a lowered limit keep their
-// messages, and accept no new ones until they are below it.
+// MaxHAAssets, Healing, Batches and Backlog can be changed. Streams that exceed a lowered limit
+// keep their messages, and accept no new ones until they are below it.
 func (n *Node) Update(change func(*Config)) {
 	cfg := *n.present.Load()
 	change(&cfg)

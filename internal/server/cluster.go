@@ -77,6 +77,7 @@ func (s *Server) buildCluster(node base.NodeID) error {
 // describeToPeers completes the description of this server for the other nodes of the cluster.
 func (s *Server) describeToPeers(p *cluster.PeerInfo) {
 	p.ClientURLs, p.WebSocketURLs, p.LeafURLs, p.MQTTURLs = s.addresses.client(), s.addresses.webSocket(), s.addresses.leaf(), s.addresses.mqtt()
+	p.Protocol = s.protocol
 	p.GatewayURL, p.Gateways = s.gateways.URL(), s.gateways.Known()
 	if s.cfg.Gateway.Enabled() {
 		p.MetaGroup = s.metaGroup()

@@ -21,12 +21,16 @@ type Machine struct {
 	// AdjustJetStream changes JetStream's settings before it opens its store. The simulation varies
 	// settings with it that have no configuration key, such as the size of the Raft log's files.
 	AdjustJetStream func(*jetstream.Config)
+	// Protocol is announced to other servers in place of base.Protocol. With it, the simulation has
+	// them treat this server as an older release.
+	Protocol int
 }
 
 // withDefaults fills the fields that are nil.
 func (m Machine) withDefaults() Machine {
 	m.Network, m.Clock = cmp.Or(m.Network, base.SystemNetwork), cmp.Or(m.Clock, base.SystemClock)
 	m.Disk, m.BackupsDisk = cmp.Or(m.Disk, vfs.Default), cmp.Or(m.BackupsDisk, vfs.Default)
+	m.Protocol = cmp.Or(m.Protocol, base.Protocol)
 	if m.AdjustJetStream == nil {
 		m.AdjustJetStream = func(*jetstream.Config) {}
 	}

@@ -58,6 +58,7 @@ type Server struct {
 	disk        vfs.FS
 	backupsDisk vfs.FS
 	adjust      func(*jetstream.Config)
+	protocol    int
 
 	tls         *tlsconf.Endpoint // of clients and HTTPS
 	revocations revocations
@@ -124,7 +125,7 @@ func New(cfg *config.Config, log base.Logger, on Machine) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{
-		cfg: cfg, log: log, network: on.Network, clock: on.Clock, disk: on.Disk, backupsDisk: on.BackupsDisk, adjust: on.AdjustJetStream,
+		cfg: cfg, log: log, network: on.Network, clock: on.Clock, disk: on.Disk, backupsDisk: on.BackupsDisk, adjust: on.AdjustJetStream, protocol: on.Protocol,
 		events: monitor.NewEvents(on.Clock), keys: keys, id: keys.ID, name: cfg.ServerName, start: on.Clock.Now(),
 		started: make(chan struct{}), opened: make(chan struct{}), closing: make(chan struct{}), stopped: make(chan struct{}),
 	}

@@ -30,6 +30,9 @@ func (n *node) configuration() string {
 		text += fmt.Sprintf("ping_interval: %q\n", pingInterval)
 	}
 	store := fmt.Sprintf("store_dir: %q, max_memory_store: 1GB, max_file_store: 1GB", storeDir)
+	if w.options.JetStream != "" {
+		store += ", " + w.options.JetStream
+	}
 	switch {
 	case n.isLeaf():
 		return text + fmt.Sprintf("jetstream { %s, domain: %s }\nleafnodes { remotes: [ { urls: %s } ] }\n", store, edgeDomain, w.urls(clusterName, leafPort))
@@ -58,7 +61,7 @@ func (n *node) configuration() string {
 func (w *world) urls(cluster string, port int) string {
 	var list []string
 	for _, n := range w.nodes {
-		if n.cluster() == cluster {
+		if n.cluster() == cluster && !n.spare {
 			list = append(list, fmt.Sprintf(`"nats://%s:%d"`, n.name, port))
 		}
 	}

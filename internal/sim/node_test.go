@@ -24,6 +24,8 @@ type node struct {
 	index    int
 	name     string
 	tag      string // for placement; may be empty
+	spare    bool   // the server has not been added yet, so no route leads to it
+	protocol int    // the protocol that it announces; 0 for the current one
 	disk     *disk
 	life     *life
 	lives    int
@@ -65,7 +67,7 @@ func (n *node) start(skew time.Duration) error {
 	l.host.Clock().SetAhead(skew)
 	cfg, err := config.Parse(n.configuration(), n.name)
 	if err == nil {
-		on := server.Machine{Network: l.host, Clock: l.host.Clock(), Disk: n.disk.fs(), AdjustJetStream: l.adjust}
+		on := server.Machine{Network: l.host, Clock: l.host.Clock(), Disk: n.disk.fs(), AdjustJetStream: l.adjust, Protocol: n.protocol}
 		l.server, err = server.New(cfg, serverLog{l}, on)
 	}
 	if err != nil {

@@ -41,6 +41,9 @@ type Options struct {
 	SoundNetwork bool // no fault cuts or delays the network
 	RightClocks  bool // no clock is wrong or jumps
 
+	// JetStream has further keys for the block of that name.
+	JetStream string
+
 	T testing.TB
 	// Wait returns once nothing happens any more at this instant of virtual time.
 	Wait func()

@@ -14,24 +14,23 @@ import (
 // serverEvacuate answers $JS.API.SERVER.EVACUATE (system account) on the meta leader. It moves
 // every replica on a server to another server. Each new replica is up to date before the old one is
 // removed. If some replicas have nowhere to go, the answer is error 10075 and the others still
-// move. The server stays a member and may be chosen for new replicas.
+// move. The server stays a member and may be chosen for new replicas, but not by balancing.
 func (c *call) serverEvacuate() *apierr.Error {
 	var req api.MetaServerRequest
 	if err := c.read(&req); err != nil {
 		return err
 	}
 	peer := cmp.Or(req.PeerID, req.Server)
-	if !c.svc.knownServer(peer) {
+	var n *meta.Node
+	c.node.View(func(s *meta.State) { n = s.NodeByPeer(peer) })
+	if n == nil {
 		return apierr.JSClusterServerNotMemberErr
 	}
+	c.node.Meta().NoteEvacuated(c.svc.ctx, n.ID)
 	var streams []*meta.Assignment
 	to := make(map[base.GroupID]meta.PeerRemove)
 	sizes := c.sizes()
 	c.node.Meta().PlanMoves(sizes, func(p *meta.Planner) {
-		n := p.State.NodeByPeer(peer)
-		if n == nil {
-			return
-		}
 		streams = p.State.StreamsOn(n.ID)
 		for _, r := range p.RemoveNode(n.ID) {
 			to[r.Group] = meta.PeerRemove{Node: n.ID, Replacement: r.Node}

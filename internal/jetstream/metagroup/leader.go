@@ -229,6 +229,9 @@ func (m *Member) reconcileOnce(ctx context.Context, g *Replica) (done bool, err 
 		_, err := g.Propose(ctx, m.selfCorrection())
 		return false, err
 	}
+	m.healSoon()
+	m.changing.Lock()
+	defer m.changing.Unlock()
 	status := g.Group().Status()
 	if m.Removed() != nil {
 		stay := slices.DeleteFunc(slices.Clone(wanted), func(r base.Replica) bool { return r.ID == g.ID() })
@@ -236,7 +239,7 @@ func (m *Member) reconcileOnce(ctx context.Context, g *Replica) (done bool, err 
 			return false, g.Group().TransferLeader(to)
 		}
 	}
-	step := members.Next(wanted, &status)
+	step := members.NextAmong(wanted, status, m.cfg.Peers.Linked)
 	switch {
 	case step.TransferTo != 0:
 		return false, g.Group().TransferLeader(step.TransferTo)

@@ -1,8 +1,11 @@
 package metagroup
 
 import (
+	"slices"
 	"sync/atomic"
 	"time"
+
+	"weir/internal/state/meta"
 )
 
 // Measures are the figures of a node's meta replica, for metrics.
@@ -11,6 +14,15 @@ type Measures struct {
 	MetaLeaders atomic.Int64
 
 	saved atomic.Pointer[Save]
+	moves [len(meta.MoveReasons)]MoveCounts
+}
+
+// MoveCounts counts automatic moves while this node leads the meta group.
+type MoveCounts struct{ Begun, Done, GivenUp atomic.Uint64 }
+
+// AutoMoves returns the counters for one of meta.MoveReasons.
+func (m *Measures) AutoMoves(reason meta.MoveReason) *MoveCounts {
+	return &m.moves[max(slices.Index(meta.MoveReasons[:], reason), 0)]
 }
 
 // Save describes one write of the meta group's state to disk.

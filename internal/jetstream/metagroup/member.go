@@ -15,6 +15,7 @@ import (
 	"weir/internal/jetstream/peers"
 	"weir/internal/jetstream/stores"
 	"weir/internal/links/rpc"
+	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
 	"weir/internal/raft/rafthost"
 	"weir/internal/state/meta"
@@ -64,6 +65,13 @@ type Server interface {
 	Current()
 	// Elected is called when this node becomes the leader.
 	Elected()
+	// Settings returns this node's current settings for automatic moves.
+	Settings() meta.Settings
+	// Now returns the time that most clocks of the cluster show.
+	Now() time.Time
+	// ReplicaMove and ServerRemoved publish advisories. They must not block.
+	ReplicaMove(*meta.Assignment, api.ReplicaMove)
+	ServerRemoved(*meta.Node)
 }
 
 // Member is this node's role as a member of the meta group. It joins the group, keeps this node's
@@ -83,6 +91,8 @@ type Member struct {
 	updatingSelf base.Coalescer // see UpdateSelf
 	tending      base.Coalescer // see reconcileLoop
 	restoring    base.Coalescer // see restoreAllReplicas
+	changing     base.LongMutex // held from the choice of a change of members to its end
+	healing      healing
 	// foreignClusters holds the names of the clusters that were found to have their own meta group.
 	foreignClusters sync.Map
 }
@@ -95,6 +105,8 @@ func NewMember(view *Viewer, cfg Config) (m *Member, err error) {
 	MethodPropose.Handle(cfg.Calls, m.handlePropose)
 	methodIsGone.Handle(cfg.Calls, m.handleIsGone)
 	methodAnswered.Handle(cfg.Calls, m.Requests.handleAnswered)
+	m.changing, m.healing.admitting = base.NewLongMutex(), base.NewLongMutex()
+	m.handleHealingCalls()
 	m.boot, err = newBootstrap(bootConfig{
 		FS: cfg.FS, Dir: cfg.Dir, Identity: cfg.Identity, Log: cfg.Logger, Self: cfg.Server.Self, Roster: cfg.Roster,
 		Peers: cfg.Peers.Near, FarPeers: cfg.Peers.Far, Name: m.NodeName, IsEmpty: m.IsEmptySurely, Calls: cfg.Calls,
@@ -183,6 +195,9 @@ func (m *Member) restored() { m.cfg.Server.Changed() }
 // applied handles the effects of a command. It runs on the apply worker.
 func (m *Member) applied(g *Replica, e meta.Effects) {
 	m.cfg.Server.Applied(g, e)
+	if g.Leads() {
+		m.reportMoves(e.Changed)
+	}
 	if slices.ContainsFunc(e.Changed, func(c meta.Change) bool { return c.After != nil && isUnderReplicated(c.After) }) {
 		m.RestoreReplicas()
 	}
@@ -271,7 +286,11 @@ func (m *Member) handleJoin(ctx context.Context, from base.NodeID, req JoinReque
 			return JoinAnswer{}, err
 		}
 	}
-	result, err := g.Propose(ctx, &meta.NodeJoin{Name: req.Name, Node: req.Node, Cluster: req.Cluster, Tags: req.Tags, Room: req.Room, Member: req.Member})
+	m.healing.admitting.Lock()
+	result, err := g.Propose(ctx, &meta.NodeJoin{
+		Name: req.Name, Node: req.Node, Cluster: req.Cluster, Tags: req.Tags, Room: req.Room, Member: req.Member, Protocol: m.cfg.Peers.Protocol(req.Node),
+	})
+	m.healing.admitting.Unlock()
 	if err != nil {
 		return JoinAnswer{}, err
 	}
