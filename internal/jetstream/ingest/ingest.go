@@ -67,7 +67,7 @@ func (r role) takes() bool { return r == leading || r == relaying }
 //
 // A command is proposed when no other is in flight, or when many bytes wait (mayProposeLocked).
 // Messages that arrive meanwhile share the next command. So a single publisher pays one round trip
-// per message, and many publishers share a round trip.
+// per message, and many publishers share a round trip; see also returning.
 //
 // The router calls take on the goroutine of the publisher's connection or link, and take never
 // blocks. A flush worker calls ProposeGathered, and the group's apply worker calls Answer and
@@ -96,6 +96,8 @@ type Ingest struct {
 	touched  router.Mark
 	calm     chan struct{} // closed when slowed publishers may continue; nil if none waits
 	slowed   []base.NodeID // nodes that were told to slow their publishers down
+
+	returning returning
 
 	lines      map[publisher]*line
 	lineBytes  int    // bytes in lines
@@ -520,6 +522,7 @@ func (in *Ingest) applied(first uint64) *batch {
 		in.reserve(-b.size)
 		now := in.node.Clock.Now()
 		in.round += (now.Sub(b.sent) - in.round) / 8
+		in.expectReturnsLocked(b)
 		if !b.begun.IsZero() {
 			in.node.measures.answered(in.rules.Storage, now.Sub(b.begun))
 		}

@@ -32,7 +32,9 @@ type Config struct {
 	Stamp func(now time.Time) time.Time
 	// TimeInDoubt, unless nil, reports that Stamp cannot tell the time for a moment.
 	TimeInDoubt func() bool
-	Logger      base.Logger
+	// SyncTime, unless nil, returns how long a sync of the log of file streams takes lately.
+	SyncTime func() time.Duration
+	Logger   base.Logger
 	// Batches and Backlog are the limits until SetLimits changes them.
 	Batches BatchLimits
 	Backlog BacklogLimits

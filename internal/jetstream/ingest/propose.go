@@ -73,6 +73,7 @@ func (in *Ingest) propose() (refused []string, leads bool) {
 		switch {
 		case err == nil:
 			in.underWayOf(b).add(b)
+			in.expectCommandLocked(2 * in.round)
 		case isOverloaded(err), errors.Is(err, rafthost.ErrTooLarge):
 			refused = append(refused, b.refusable()...)
 			in.reserve(-b.size)
@@ -90,7 +91,7 @@ func (in *Ingest) propose() (refused []string, leads bool) {
 // and a sync on every replica. So a few small messages wait for the command in flight and share the
 // next one, unless that would take long.
 func (in *Ingest) mayProposeLocked() bool {
-	if in.starting > 0 {
+	if in.starting > 0 || in.awaitsReturnsLocked() {
 		return false
 	}
 	n := len(in.inflight.list)

@@ -87,6 +87,9 @@ func (in *Ingest) gatherLocked(q *queue, m *router.Msg, part *fastPart, trace *t
 	}
 	q.bytes += size
 	q.messages++
+	if len(m.Reply) > 0 {
+		in.noteReturnLocked()
+	}
 	if q != &in.queue {
 		in.lineBytes += size
 	}

@@ -12,12 +12,14 @@ import (
 )
 
 // StallingFS is a filesystem whose writes do not end while it hangs; one file whose name has part
-// in it can do so alone.
+// in it can do so alone. It can also be slow.
 type StallingFS struct {
 	vfs.FS
 	mu   sync.Mutex
 	part string
 	hung chan struct{}
+	// syncTime and segmentTime are as in SlowDown.
+	syncTime, segmentTime time.Duration
 }
 
 func newStallingFS() *StallingFS {
@@ -25,7 +27,7 @@ func newStallingFS() *StallingFS {
 	s.FS = errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind.ReadOrWrite() == errorfs.OpIsWrite {
 			s.mu.Lock()
-			hung := s.hung
+			hung, delay := s.hung, s.delayLocked(op)
 			if !strings.Contains(op.Path, s.part) {
 				hung = nil
 			}
@@ -33,10 +35,30 @@ func newStallingFS() *StallingFS {
 			if hung != nil {
 				<-hung
 			}
+			if delay > 0 {
+				<-time.After(delay)
+			}
 		}
 		return nil
 	}))
 	return s
+}
+
+// SlowDown sets the time of a sync of the Raft log or of a probe, and that of a write to a segment.
+func (s *StallingFS) SlowDown(sync, segment time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.syncTime, s.segmentTime = sync, segment
+}
+
+func (s *StallingFS) delayLocked(op errorfs.Op) time.Duration {
+	switch {
+	case op.Kind == errorfs.OpFileSyncData && !strings.Contains(op.Path, "/streams/"):
+		return s.syncTime
+	case op.Kind == errorfs.OpFileWrite && strings.Contains(op.Path, "/segments/"):
+		return s.segmentTime
+	}
+	return 0
 }
 
 func (s *StallingFS) Hang(part string) {

@@ -35,6 +35,7 @@ type deltaReplica interface {
 	Leads() bool
 	flushSoon()
 	checkSoon()
+	nextPublish() time.Duration // see ingest.Ingest.NextCommand
 	propose(groupstate.Command) error
 	sendDeltas(to base.NodeID, frame []byte)
 	passOnAcks(consumer uint64, list []groupstate.Delta)

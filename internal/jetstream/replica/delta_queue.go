@@ -10,6 +10,9 @@ import (
 
 // deltaQueue gathers the deltas of all nodes' runners into commands while this replica leads. One
 // command is in flight at a time.
+//
+// A publisher that waits for each ack would wait for the sync of such a command, and then for its
+// own. So while a publish is expected, the deltas wait for it and share its sync.
 type deltaQueue struct {
 	replica deltaReplica
 	clock   base.Clock
@@ -18,7 +21,8 @@ type deltaQueue struct {
 	waiting  []groupstate.Delta
 	size     int
 	inflight bool
-	since    time.Time // when the command in flight was proposed
+	since    time.Time  // when the command in flight was proposed
+	timer    base.Timer // set while the deltas wait for a publish
 }
 
 // maxDeltaCommand bounds the bytes of one command, and maxQueuedDeltas the bytes in the queue.
@@ -27,6 +31,9 @@ const (
 	maxDeltaCommand = 512 << 10
 	maxQueuedDeltas = 16 << 20
 )
+
+// maxAccompanying is the size in bytes from which deltas do not wait for a publish.
+const maxAccompanying = 8 << 10
 
 // Take takes deltas from the outbox of another node.
 func (q *deltaQueue) Take(list []groupstate.Delta) {
@@ -52,21 +59,50 @@ func (q *deltaQueue) add(list []groupstate.Delta) {
 
 func sizeOfDelta(d groupstate.Delta) int { return len(d.Ops) + 32 }
 
-// Propose proposes the waiting deltas as one command, unless a command is in flight.
+// Propose proposes the waiting deltas as one command, unless a command is in flight or a publish is
+// expected.
 func (q *deltaQueue) Propose() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	now := q.clock.Now()
-	if q.inflight && now.Sub(q.since) < resendAfter || len(q.waiting) == 0 || !q.replica.Leads() {
+	q.stopTimerLocked()
+	if q.inflight && q.clock.Now().Sub(q.since) < resendAfter || len(q.waiting) == 0 || !q.replica.Leads() {
 		return
 	}
-	n, size := 0, 0
+	if wait := q.waitLocked(); wait > 0 {
+		q.timer = q.clock.AfterFunc(wait, q.Propose)
+		return
+	}
+	// After an error, the outboxes send the deltas again.
+	_ = q.proposeLocked(func(d *groupstate.Deltas) error { return q.replica.propose(d) })
+}
+
+// waitLocked returns how much longer the deltas wait for a publish.
+func (q *deltaQueue) waitLocked() time.Duration {
+	next := q.replica.nextPublish()
+	if next == 0 || q.size >= maxAccompanying {
+		return 0
+	}
+	return next - q.clock.Elapsed()
+}
+
+// Accompany calls propose, which proposes a publish, with the deltas that wait for one, or nil.
+func (q *deltaQueue) Accompany(propose func(*groupstate.Deltas) error) error {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.waiting) == 0 || q.timer == nil && q.waitLocked() <= 0 {
+		return propose(nil)
+	}
+	return q.proposeLocked(propose)
+}
+
+func (q *deltaQueue) proposeLocked(propose func(*groupstate.Deltas) error) error {
+	now, n, size := q.clock.Now(), 0, 0
 	for n < len(q.waiting) && size < maxDeltaCommand {
 		size += sizeOfDelta(q.waiting[n])
 		n++
 	}
-	if err := q.replica.propose(&groupstate.Deltas{Time: now.UnixNano(), List: q.waiting[:n]}); err != nil {
-		return // the outboxes send the deltas again
+	if err := propose(&groupstate.Deltas{Time: now.UnixNano(), List: q.waiting[:n]}); err != nil {
+		return err
 	}
 	clear(q.waiting[:n])
 	q.waiting = q.waiting[n:]
@@ -75,6 +111,15 @@ func (q *deltaQueue) Propose() {
 	}
 	q.size -= size
 	q.inflight, q.since = true, now
+	q.stopTimerLocked()
+	return nil
+}
+
+func (q *deltaQueue) stopTimerLocked() {
+	if q.timer != nil {
+		q.timer.Stop()
+		q.timer = nil
+	}
 }
 
 // Applied is called when a command with deltas was applied. It proposes the next one.
@@ -90,6 +135,7 @@ func (q *deltaQueue) Clear() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.waiting, q.size, q.inflight = nil, 0, false
+	q.stopTimerLocked()
 }
 
 // TakeDeltas takes a frame with the deltas that another node's runners send to a group's leader.

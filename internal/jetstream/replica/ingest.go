@@ -2,6 +2,7 @@ package replica
 
 import (
 	"slices"
+	"time"
 
 	"weir/internal/base"
 	"weir/internal/jetstream/ingest"
@@ -17,6 +18,7 @@ func (set *Set) newIngests() *ingest.Node {
 		Send: set.env.Links.SendRequest, Peers: set.env.Peers.Publishers, FarPeers: set.env.Peers.Far, Linked: set.env.Peers.Linked,
 		IsSilent:      set.env.IsSilent,
 		ReplaceLeader: func(id base.GroupID, silent base.NodeID) { set.env.Host.ReplaceLeader(id, silent) },
+		SyncTime:      func() time.Duration { return set.env.Stores.FileLog.SyncTime() },
 		Find: func(id base.GroupID) *ingest.Ingest {
 			if s := set.ByGroup(id); s != nil {
 				return s.ingest
@@ -48,7 +50,15 @@ func (s ingestReplica) NoAck() bool                  { return s.Assignment().Con
 func (s ingestReplica) Leader() *rafthost.LeaderInfo { return s.lead.Load() }
 func (s ingestReplica) Former() base.NodeID          { return base.NodeID(s.former.Load()) }
 func (s ingestReplica) Propose(cmd []byte) (term uint64, err error) {
-	return s.group.ProposeInTerm(cmd)
+	err = s.deltas.Accompany(func(deltas *groupstate.Deltas) error {
+		var companion []byte
+		if deltas != nil {
+			companion = groupstate.Append(nil, groupstate.Origin{Proposer: s.replica}, deltas)
+		}
+		term, err = s.group.ProposeWith(cmd, companion)
+		return err
+	})
+	return term, err
 }
 func (s ingestReplica) ProposeSoon()      { s.flushSoon() }
 func (s ingestReplica) TendSoon()         { s.checkSoon() }
@@ -63,6 +73,8 @@ func (s ingestReplica) HasMessageID(id string) (has bool) {
 	})
 	return has
 }
+
+func (s *Stream) nextPublish() time.Duration { return s.ingest.NextCommand() }
 
 // TakesMessages reports whether this replica is subscribed to the stream's subjects, and proposes
 // the messages that it gets.

@@ -149,7 +149,11 @@ func (g *Group) Propose(data []byte) error {
 
 // ProposeInTerm is Propose, and also returns the term in which data may enter the log. If the first
 // entry of a later term is applied before data, data never enters it.
-func (g *Group) ProposeInTerm(data []byte) (term uint64, err error) {
+func (g *Group) ProposeInTerm(data []byte) (term uint64, err error) { return g.ProposeWith(data, nil) }
+
+// ProposeWith is ProposeInTerm. If data is accepted and companion is not nil, that small entry
+// follows it in the same append, so that both share a sync on every replica.
+func (g *Group) ProposeWith(data, companion []byte) (term uint64, err error) {
 	base.Assert(len(data) > 0, "empty proposal to %v", g.id)
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -163,8 +167,11 @@ func (g *Group) ProposeInTerm(data []byte) (term uint64, err error) {
 	case g.pending > 0 && g.pending+len(data) > g.h.o.MaxUncommittedBytes:
 		return 0, ErrOverloaded
 	}
-	g.pending += len(data)
+	g.pending += len(data) + len(companion)
 	g.in.proposals = append(g.in.proposals, proposal{g.leader.Term, data})
+	if companion != nil {
+		g.in.proposals = append(g.in.proposals, proposal{g.leader.Term, companion})
+	}
 	g.scheduleLocked()
 	return g.leader.Term, nil
 }

@@ -232,6 +232,7 @@ type Log struct {
 	stats struct{ batches, writes, syncs, bytes, entries atomic.Uint64 }
 	// syncTimes measures the duration of each sync of records.
 	syncTimes base.Histogram
+	syncTime  atomic.Int64 // see SyncTime
 }
 
 // pending is a batch in the queue.
@@ -299,6 +300,9 @@ func (l *Log) syncRelaxed() error {
 
 // Backlog returns the bytes of the batches that were appended and are not completed yet.
 func (l *Log) Backlog() int64 { return l.backlog.Load() }
+
+// SyncTime returns a moving average of the time that a sync of records takes.
+func (l *Log) SyncTime() time.Duration { return time.Duration(l.syncTime.Load()) }
 
 // enqueue hands p to the writer. It returns false after Close.
 func (l *Log) enqueue(p pending) bool {

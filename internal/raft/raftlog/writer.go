@@ -390,12 +390,14 @@ func (w *writer) writeBuf() error {
 
 // syncEpoch makes the open epoch durable and closes it.
 func (w *writer) syncEpoch() error {
-	begun := w.l.opts.Clock.Now()
+	begun := w.l.opts.Clock.Elapsed()
 	if err := w.seg.file.SyncData(); err != nil {
 		return fmt.Errorf("sync raft log %s: %w", w.seg.path, err)
 	}
 	w.l.stats.syncs.Add(1)
-	w.l.syncTimes.Observe(w.l.opts.Clock.Now().Sub(begun))
+	took := w.l.opts.Clock.Elapsed() - begun
+	w.l.syncTimes.Observe(took)
+	w.l.syncTime.Add(int64(took-w.l.SyncTime()) / 8)
 	w.unsynced, w.epochOpen = false, false
 	w.l.relaxed.Store(false)
 	w.closedFrom = w.epoch
