@@ -151,5 +151,6 @@ func (n *Node) handleCalls() {
 	metagroup.MethodReport.Handle(n.calls, n.handleReport)
 	methodFit.Handle(n.calls, n.handleFit)
 	methodProbe.Handle(n.calls, n.handleProbe)
+	methodDiskSpeed.Handle(n.calls, n.handleDiskSpeed)
 	methodHurry.Handle(n.calls, n.handleHurry)
 }

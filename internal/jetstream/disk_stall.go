@@ -19,10 +19,11 @@ import (
 // worked for a while the node takes its share back.
 
 // diskWatch is the state with which a node watches its disk, and moves work to other nodes while
-// the disk hangs or is full.
+// the disk hangs, is slow or is full.
 type diskWatch struct {
 	probing   atomic.Bool
 	avoided   atomic.Bool                   // other nodes should do the work; see diskwatch.Detector
+	slow      atomic.Pointer[error]         // see Node.slowDisk
 	stops     atomic.Bool                   // this node is draining in order to stop
 	comparing base.Coalescers[base.GroupID] // see askForReplacement
 }
@@ -119,17 +120,24 @@ func (n *Node) peersThatWrite(ctx context.Context) map[base.NodeID]bool {
 	return writes
 }
 
-func (n *Node) handleProbe(ctx context.Context, _ base.NodeID, _ rpc.None) (answer rpc.None, err error) {
-	if n.disk.IsStalled() || !n.watch.probing.CompareAndSwap(false, true) {
-		return answer, diskwatch.ErrStalled
-	}
+// startProbe writes a small file, unless the disk hangs or the last probe has not ended. The caller
+// need not receive the result.
+func (n *Node) startProbe() <-chan error {
 	done := make(chan error, 1)
+	if n.disk.IsStalled() || !n.watch.probing.CompareAndSwap(false, true) {
+		done <- diskwatch.ErrStalled
+		return done
+	}
 	n.tasks.Spawn(func() {
 		defer n.watch.probing.Store(false)
 		done <- diskwatch.Probe(n.cfg.FS, n.cfg.Dir)
 	})
+	return done
+}
+
+func (n *Node) handleProbe(ctx context.Context, _ base.NodeID, _ rpc.None) (answer rpc.None, err error) {
 	select {
-	case err := <-done:
+	case err := <-n.startProbe():
 		return answer, err
 	case <-ctx.Done():
 		return answer, diskwatch.ErrStalled

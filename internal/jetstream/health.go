@@ -155,6 +155,7 @@ func (n *Node) Warnings() (list []Warning) {
 	} else if err := n.stores.FileLog.SpaceErr(); diskwatch.LacksRoom(err) {
 		add(AboutRoom, fmt.Errorf("JetStream has no room for its log: %w", err))
 	}
+	add(AboutSlowDisk, n.slowDisk())
 	add(AboutClock, n.clocks.Problem())
 	add(AboutRoutes, n.routes.Problem())
 	if err := n.BackupsDiffer(); err != nil {
@@ -177,6 +178,7 @@ type Topic int
 // The topics of warnings.
 const (
 	AboutRoom Topic = iota
+	AboutSlowDisk
 	AboutClock
 	AboutRoutes
 	AboutBackups

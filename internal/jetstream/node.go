@@ -277,6 +277,7 @@ func (n *Node) Start() {
 		n.tasks.Spawn(n.meta.Heal)
 	}
 	n.tasks.Spawn(n.watchDisk)
+	n.tasks.Spawn(n.watchDiskSpeed)
 	n.tasks.Spawn(n.watchRoom)
 	if n.files != nil && n.cfg.Identity.Encryption.Mixed {
 		n.tasks.Spawn(n.rewriteFiles)

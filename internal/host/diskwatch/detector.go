@@ -86,13 +86,15 @@ func Await(fs vfs.FS, dir string, clock base.Clock, log base.Logger) {
 	_ = Probe(fs, dir)
 }
 
-// Probe writes a small file beside the stores.
+const probeName = "probe"
+
+// Probe writes a small file beside the stores. An FS measures it like a record of the Raft log.
 func Probe(fs vfs.FS, dir string) error {
-	path := fs.PathJoin(dir, "probe")
+	path := fs.PathJoin(dir, probeName)
 	f, err := fs.Create(path, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return err
 	}
 	_, err = f.Write([]byte("probe\n"))
-	return errors.Join(err, f.Sync(), f.Close(), fs.Remove(path))
+	return errors.Join(err, f.SyncData(), f.Close(), fs.Remove(path))
 }

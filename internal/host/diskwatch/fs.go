@@ -1,10 +1,12 @@
-// Package diskwatch detects a disk that hangs, and one that is nearly full, by the operations on
-// the store's files.
+// Package diskwatch detects a disk that hangs, is slow or is nearly full, by the operations on the
+// store's files.
 package diskwatch
 
 import (
+	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -17,7 +19,9 @@ import (
 // again; see Room.
 type FS struct {
 	hostfs.Layer
-	Room Room
+	Room  Room
+	Meter Meter
+	clock base.Clock
 	// short tracks writes, and syncs of the Raft log's records, which take milliseconds. bulk
 	// tracks all other operations, such as the sync of a large file, which may take seconds on a
 	// working disk.
@@ -28,7 +32,7 @@ type FS struct {
 
 // Watch wraps fs for a store in dir.
 func Watch(fs vfs.FS, dir string, clock base.Clock, log base.Logger) *FS {
-	w := &FS{Room: Room{fs: fs, dir: dir, clock: clock, log: log}}
+	w := &FS{clock: clock, Room: Room{fs: fs, dir: dir, clock: clock, log: log}}
 	w.Room.files = func() (free, total uint64) { return hostfs.FreeFiles(fs, dir) }
 	w.Layer = hostfs.Layer{FS: fs, Do: w.timed, Opened: w.opened}
 	w.Room.open()
@@ -81,15 +85,35 @@ func (fs *FS) timed(_ string, op func() error) error {
 }
 
 func (fs *FS) opened(name string, f vfs.File) vfs.File {
-	return &timedFile{File: hostfs.File{File: f}, fs: fs, isLog: fs.PathBase(fs.PathDir(name)) == "raft"}
+	t := &timedFile{File: hostfs.File{File: f}, fs: fs, writes: unawaited}
+	switch {
+	case fs.PathBase(fs.PathDir(name)) == "raft", fs.PathBase(name) == probeName:
+		t.writes = logWrite
+	case strings.HasSuffix(name, ".seg"):
+		t.writes = messageWrite
+	}
+	return t
+}
+
+// measure notes the end of an operation that has written some bytes.
+func (fs *FS) measure(kind opKind, bytes int, begun time.Duration) {
+	fs.Meter.load.Add(int64(bytes))
+	fs.Meter.note(kind, fs.clock.Elapsed()-begun)
+}
+
+// measureRead notes the end of a read.
+func (fs *FS) measureRead(bytes int, begun time.Duration) {
+	if fs.clock.Elapsed()-begun >= uncachedRead {
+		fs.Meter.load.Add(int64(bytes))
+	}
 }
 
 // timedFile is a file of an FS. SyncWhole is not timed, because it also syncs the data of other
 // programs, which can take any time on a working disk.
 type timedFile struct {
 	hostfs.File
-	fs    *FS
-	isLog bool
+	fs     *FS
+	writes opKind
 }
 
 func (f *timedFile) Read(b []byte) (int, error) {
@@ -99,12 +123,14 @@ func (f *timedFile) Read(b []byte) (int, error) {
 
 func (f *timedFile) ReadAt(b []byte, off int64) (int, error) {
 	defer f.fs.bulk.begin().Add(-1)
+	defer f.fs.measureRead(len(b), f.fs.clock.Elapsed())
 	return f.File.ReadAt(b, off)
 }
 
 func (f *timedFile) Write(b []byte) (int, error) {
 	defer f.fs.short.begin().Add(-1)
 	f.fs.Room.used.Add(uint64(len(b)))
+	defer f.fs.measure(f.writes, len(b), f.fs.clock.Elapsed())
 	n, err := f.File.Write(b)
 	if f.fs.Room.helps(err) {
 		var more int
@@ -117,6 +143,7 @@ func (f *timedFile) Write(b []byte) (int, error) {
 func (f *timedFile) WriteAt(b []byte, off int64) (int, error) {
 	defer f.fs.short.begin().Add(-1)
 	f.fs.Room.used.Add(uint64(len(b)))
+	defer f.fs.measure(f.writes, len(b), f.fs.clock.Elapsed())
 	n, err := f.File.WriteAt(b, off)
 	if f.fs.Room.helps(err) {
 		n, err = f.File.WriteAt(b, off)
@@ -143,7 +170,8 @@ func (f *timedFile) SyncTo(length int64) (bool, error) {
 // new files with Sync.
 func (f *timedFile) SyncData() error {
 	ages := &f.fs.bulk
-	if f.isLog {
+	if f.writes == logWrite {
+		defer f.fs.measure(logSync, 0, f.fs.clock.Elapsed())
 		ages = &f.fs.short
 	}
 	defer ages.begin().Add(-1)

@@ -25,7 +25,7 @@ type Facts struct {
 	Removed      bool   // an operator has removed this server from the cluster
 	CatchingUp   string // what this server has not caught up with
 
-	DiskStalled, DiskFull string
+	DiskStalled, DiskSlow, DiskFull string
 	// Failure is an error of the whole store. NeedsRestart means that it lasts until a restart.
 	Failure      string
 	NeedsRestart bool

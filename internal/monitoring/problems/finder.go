@@ -170,6 +170,9 @@ func (s *search) store() {
 		s.here(ServerFailed, Critical, "JetStream has failed on %s", "The server stores no messages until it is restarted.", "Check the disk, then restart the server.", s.Failure)
 	case s.Failure != "":
 		s.here(ServerFailed, Critical, "JetStream has failed on %s", "The server cannot use its store.", "Remove the cause that the error names. The server's log has more.", s.Failure)
+	case s.DiskSlow != "":
+		s.here(DiskSlow, Warning, "The disk of %s is slow", "Other servers lead its streams and run its consumers. Streams that have no majority without it are slow.",
+			"Check the disk, its limits and what else uses it. The server takes its share again when the disk keeps up.", s.DiskSlow)
 	}
 	const makeRoom = "Purge or delete streams, give them limits, or "
 	freeDisk := makeRoom + "give the server a larger disk."

@@ -95,6 +95,7 @@ const (
 	SlowClients      Kind = "slow_clients"
 	LoginsRefused    Kind = "logins_refused"
 	Certificate      Kind = "certificate"
+	DiskSlow         Kind = "disk_slow"
 	ClockWrong       Kind = "clock_wrong"
 	ServerRemoved    Kind = "server_removed"
 	CopyKept         Kind = "copy_kept"
@@ -157,6 +158,7 @@ var kinds = []kindRules{
 	{SlowClients, 0, "Slow clients are disconnected on %s"},
 	{LoginsRefused, 0, "Logins are refused on %s"},
 	{Certificate, 0, "Certificates on %s need to be replaced"},
+	{DiskSlow, 0, "The disks of %s are slow"},
 	{ClockWrong, 0, "The clocks of %s are wrong"},
 	{ServerRemoved, 0, "Servers %s were removed from the cluster"},
 	{CopyKept, 0, "%s keep former replicas that may be the last copies"},

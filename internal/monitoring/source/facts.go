@@ -98,6 +98,8 @@ func (s *server) storeFacts(f *problems.Facts) {
 		switch w.About {
 		case jetstream.AboutRoom:
 			f.DiskFull = w.Error()
+		case jetstream.AboutSlowDisk:
+			f.DiskSlow = w.Error()
 		case jetstream.AboutClock:
 			f.Clock = w.Error()
 		case jetstream.AboutRoutes:
