@@ -106,7 +106,7 @@ func (o *options) one(ctx context.Context, spec procs.Spec, r row) (f figure, er
 			return figure{}, err
 		}
 	}
-	spec.Hosts = o.hosts
+	spec.Hosts, spec.Nodes = o.hosts, r.nodes
 	c, err := procs.New(spec)
 	if err != nil {
 		return figure{}, err

@@ -8,6 +8,7 @@
 //	jobs        consumers with tenants, priorities and retries, beside plain ones
 //	neighbours  small publishers beside others that move much data
 //	waiting     publishers that wait for each ack, beside the least that this costs
+//	syncs       the same on disks whose syncs take milliseconds, and beside one slow disk
 //	small       updates of keys, and objects, whose clients wait for each
 //	memory      the memory of clients, devices, streams and consumers
 //	scale       many replicated consumers on one stream
@@ -77,6 +78,8 @@ func main() {
 			work = runSmall
 		case "processing":
 			work = runProcessing
+		case "syncs":
+			work = runSyncs
 		case "turns":
 			work = runTurns
 		case "waiting":

@@ -11,6 +11,7 @@ type row struct {
 	name    string // the name that -rows selects
 	title   string
 	clients int
+	nodes   int    // servers, and replicas of the stream; 0: three
 	size    int    // bytes of a payload
 	payload []byte // nil: newPayload
 	stream  bool   // the work is on a stream

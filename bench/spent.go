@@ -26,6 +26,8 @@ type figure struct {
 	neighbour float64
 	// longest is how long a client waited after a fault, µs; 0 without a fault.
 	longest float64
+	// reported is the seconds until the server reported a fault; 0 if it did not.
+	reported float64
 }
 
 // middle has the medians of figures.
@@ -44,6 +46,7 @@ func middle(figures []figure) figure {
 		p99:       of(func(f figure) float64 { return f.p99 }),
 		neighbour: of(func(f figure) float64 { return f.neighbour }),
 		longest:   of(func(f figure) float64 { return f.longest }),
+		reported:  of(func(f figure) float64 { return f.reported }),
 	}
 }
 

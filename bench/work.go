@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -155,6 +156,9 @@ func (w *work) makeStream() (name, leader string, err error) {
 	}); err != nil {
 		return "", "", err
 	}
+	if w.row.nodes == 1 {
+		return name, w.cluster.Nodes[0].Name, nil
+	}
 	leader, err = w.awaitReplicas(js, name)
 	return name, leader, err
 }
@@ -184,7 +188,7 @@ func (w *work) awaitReplicas(js jetstream.JetStream, name string) (leader string
 
 func makePlainStream(w *work, js jetstream.JetStream) (string, error) {
 	_, err := js.CreateStream(w.ctx, jetstream.StreamConfig{
-		Name: streamName, Subjects: []string{streamSubject}, Replicas: 3, Storage: jetstream.FileStorage, MaxBytes: w.row.keeps,
+		Name: streamName, Subjects: []string{streamSubject}, Replicas: cmp.Or(w.row.nodes, 3), Storage: jetstream.FileStorage, MaxBytes: w.row.keeps,
 	})
 	return streamName, err
 }
