@@ -23,6 +23,7 @@ var kinds = map[string]int{
 	"kill": 4, "kill-leader": 2, "pause": 3, "pause-leader": 2, "restart": 2, "stepdown": 3,
 	"scale": 2, "peer-remove": 2, "wipe": 2, "leave": 1,
 	"hang": 3, "hang-leader": 2, "hang-elected": 3,
+	"slow": 1, "slow-leader": 2, "slow-power": 2, "slow-power-leader": 3,
 }
 
 // plan draws the faults of a run from the allowed kinds. KIND@AT+LASTS is one fault at a fixed

@@ -4,7 +4,7 @@
 // use them while servers, links and disks fail, and the program then checks what the clients saw.
 // It exits with status 1 after an anomaly, and keeps the logs and histories of that run.
 //
-// Start it with run.sh, which makes the disks. It needs root, ip, nft and loop devices.
+// Start it with run.sh, which makes the disks. It needs root, ip, nft, FUSE and loop devices.
 //
 //	conformance/jepsen/run.sh [-seed 1] [-runs 10] [-nodes 5] [-for 60s]
 //		[-faults kill,split] [-work append,full]

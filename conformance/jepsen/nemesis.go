@@ -140,6 +140,8 @@ func (m *nemesis) begin(f fault) (string, func() string) {
 		return m.changeReplicas(f)
 	case "hang", "hang-leader", "hang-elected":
 		return m.hangDisk(f)
+	case "slow", "slow-leader", "slow-power", "slow-power-leader":
+		return m.slowDisk(f)
 	}
 	panic("unknown fault " + f.kind)
 }
