@@ -21,6 +21,8 @@ import (
 type slowDisks struct {
 	sync    time.Duration // of a disk that is well
 	mounted []string
+	// took is the time of a write and its sync, with the overhead of the file system, in µs.
+	took float64
 }
 
 // illSync is the time of a sync of the one slow disk.
@@ -55,9 +57,12 @@ func runSyncs(ctx context.Context) (err error) {
 	if err := disks.mount(ctx, o.dir); err != nil {
 		return err
 	}
+	if err := disks.calibrate(); err != nil {
+		return err
+	}
 	o.stores = disks.mounted
 	all := o.contenders()
-	fmt.Printf("%s. File stream, 128 B, syncs of %v; the servers and the clients on one machine: %s.\n", time.Now().Format(time.DateOnly), disks.sync, machine())
+	fmt.Printf("%s. File stream, 128 B, syncs of %.1f ms; the servers and the clients on one machine: %s.\n", time.Now().Format(time.DateOnly), disks.took/1000, machine())
 	fmt.Printf("Messages per second, and the median wait for an ack; median of %d rounds in turn.\n\n", o.rounds)
 	printHead(all)
 	return o.compare(ctx, all, func(r row) {
@@ -68,7 +73,7 @@ func runSyncs(ctx context.Context) (err error) {
 func (d *slowDisks) cell(f figure) string {
 	text := thousands(f.rate)
 	if f.p50 > 0 {
-		text += fmt.Sprintf(", %.1f ms, %.1f syncs", f.p50/1000, f.p50/float64(d.sync.Microseconds()))
+		text += fmt.Sprintf(", %.1f ms, %.1f syncs", f.p50/1000, f.p50/d.took)
 	}
 	if f.reported > 0 {
 		text += fmt.Sprintf(", reported after %.0f s", f.reported)
@@ -103,6 +108,28 @@ func (d *slowDisks) mount(ctx context.Context, dir string) error {
 		}
 	}
 	return nil
+}
+
+// calibrate sets took.
+func (d *slowDisks) calibrate() error {
+	f, err := os.CreateTemp(d.mounted[0], "")
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if err := setSyncTime(d.sync, d.mounted...); err != nil {
+		return err
+	}
+	var took waits
+	write := func(int) error {
+		_, err := f.WriteAt(make([]byte, 128), 0)
+		return errors.Join(err, f.Sync())
+	}
+	if err := took.repeat(write, func() bool { return len(took) < 50 }); err != nil {
+		return err
+	}
+	d.took = median(took)
+	return setSyncTime(0, d.mounted...)
 }
 
 // unmount also ends the processes of slowfs.
