@@ -9,6 +9,7 @@ import (
 	"weir/internal/jetstream"
 	"weir/internal/jetstream/nodetest"
 	"weir/internal/protocol/api"
+	"weir/internal/state/meta"
 )
 
 func hasSlowDisk(h *nodetest.Server) bool {
@@ -47,6 +48,7 @@ func TestOneSlowDisk(t *testing.T) {
 				if longest := publishFor(c, time.Second); longest > 50*time.Millisecond {
 					t.Errorf("an ack of the next leader took %v", longest)
 				}
+				checkAvoidedByNewStreams(c, slow)
 				time.Sleep(15 * time.Second) // an idle disk is no quicker
 				for _, h := range c.All {
 					if hasSlowDisk(h) != (h == slow) || h.Node.Healthy() != nil {
@@ -60,6 +62,22 @@ func TestOneSlowDisk(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+func checkAvoidedByNewStreams(c *nodetest.Cluster, slow *nodetest.Server) {
+	planned := c.MetaLeader().Node.Meta().Plan(func(p *meta.Planner) {
+		p.Clusters = []string{"test"}
+		for i := range 30 {
+			cfg := nodetest.StreamConfig("NEW", api.FileStorage, 1+i%3)
+			_, nodes, leader, err := p.Create(&cfg)
+			if id := slow.Node.ID(); err != nil || leader == id || len(nodes) < 3 && slices.Contains(nodes, id) {
+				c.T.Errorf("%v is slow, and a new stream is on %v, led by %v: %v", id, nodes, leader, err)
+			}
+		}
+	})
+	if !planned {
+		c.T.Error("the meta leader plans nothing")
 	}
 }
 

@@ -112,7 +112,7 @@ func (m *Member) status(x *meta.Node) meta.NodeStatus {
 	}
 	return meta.NodeStatus{
 		Online: m.cfg.Peers.Linked(x.ID) && (!status.Draining || status.Follows), Older: m.cfg.Peers.Protocol(x.ID) < base.Protocol,
-		WrongClock: status.WrongClock, MaxMemory: room.MaxMemory, MaxStore: room.MaxStore, Spaces: status.Spaces, Full: status.Full,
+		WrongClock: status.WrongClock, Follows: status.Follows, MaxMemory: room.MaxMemory, MaxStore: room.MaxStore, Spaces: status.Spaces, Full: status.Full,
 	}
 }
 

@@ -20,8 +20,11 @@ type NodeStatus struct {
 	// WrongClock means that the node's clock is wrong, so it gets a stream only if too few other
 	// nodes are suitable.
 	WrongClock bool
-	MaxMemory  int64
-	MaxStore   int64
+	// Follows means that the node gives away its leaderships, as one with a slow disk does. New
+	// streams avoid it.
+	Follows   bool
+	MaxMemory int64
+	MaxStore  int64
 	// Spaces is the node's last report. Full means that its disk is too full to take messages.
 	Spaces Spaces
 	Full   bool
@@ -41,9 +44,9 @@ type Candidate struct {
 	Cluster string
 	Tags    []string
 	Online  bool
-	// Older, WrongClock, Full and Spaces are as in NodeStatus.
-	Older, WrongClock, Full bool
-	Spaces                  Spaces
+	// Older, WrongClock, Follows, Full and Spaces are as in NodeStatus.
+	Older, WrongClock, Follows, Full bool
+	Spaces                           Spaces
 	// AvailableMemory and AvailableStore are the configured maximum minus what is
 	// reserved, in bytes.
 	AvailableMemory int64
@@ -65,6 +68,7 @@ func (s *State) Candidates(status func(*Node) NodeStatus) []Candidate {
 			Online:          st.Online,
 			Older:           st.Older,
 			WrongClock:      st.WrongClock,
+			Follows:         st.Follows,
 			Full:            st.Full,
 			Spaces:          st.spaces(),
 			AvailableMemory: st.MaxMemory - load.ReservedMemory,
@@ -302,6 +306,9 @@ func (p *placer) compare(a, b *Candidate) int {
 		return -c
 	}
 	if c := first(a.WrongClock, b.WrongClock); c != 0 {
+		return -c
+	}
+	if c := first(a.Follows, b.Follows); c != 0 && p.IsNew {
 		return -c
 	}
 	if c := cmp.Compare(p.space(a).percentWith(p.Bytes), p.space(b).percentWith(p.Bytes)); c != 0 && p.Bytes >= largeStream {

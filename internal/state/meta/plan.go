@@ -51,6 +51,10 @@ func (p *Planner) Create(config *api.StreamConfig) (cluster string, nodes []base
 			online = append(online, node)
 		}
 	}
+	follows := func(node base.NodeID) bool { return p.Status(p.State.NodeByID(node)).Follows }
+	if leaders := slices.DeleteFunc(slices.Clone(online), follows); len(leaders) > 0 {
+		online = leaders
+	}
 	if len(online) > 0 {
 		preferred = online[p.Rand.IntN(len(online))]
 	}
