@@ -16,7 +16,7 @@ func hasSlowDisk(h *nodetest.Server) bool {
 	return slices.ContainsFunc(h.Node.Warnings(), func(w jetstream.Warning) bool { return w.About == jetstream.AboutSlowDisk })
 }
 
-// publishFor publishes to the stream S five times a second, and returns the longest wait for an ack.
+// publishFor publishes to the stream S five times a second, and returns the longest wait.
 func publishFor(c *nodetest.Cluster, span time.Duration) (longest time.Duration) {
 	for end := time.Now().Add(span); time.Now().Before(end); time.Sleep(200 * time.Millisecond) {
 		sent := time.Now()

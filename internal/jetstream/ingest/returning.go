@@ -31,7 +31,7 @@ const (
 	// Commands wait from enoughTrust on. Trust lasts if three of four rounds return in time.
 	enoughTrust, mostTrust = 6, 24
 	missCost               = 3
-	// A round counts as returned without one publisher in strayPart, which may not be a waiting one.
+	// A round counts as returned without one publisher in strayPart, which may have left.
 	strayPart = 8
 
 	// Waiting gains nothing if a sync takes less than costlySync, or if a round takes more than
