@@ -23,6 +23,9 @@ func (c *call) show() {
 
 // audit publishes the advisory for an answered request.
 func (c *call) audit(response []byte) {
+	if c.InDoubt {
+		return // the lost node has published one if it carried the request out
+	}
 	c.show()
 	s := c.svc
 	if c.quiet || !s.heard(c.acc, "API") {

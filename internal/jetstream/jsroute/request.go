@@ -39,6 +39,8 @@ type Request struct {
 	// Since is when the request began to wait on this node. It is zero for a request that has just
 	// arrived.
 	Since time.Time
+	// InDoubt means that the request was sent to a node that is lost, and may have been answered.
+	InDoubt bool
 	// Everywhere means that the request came from the hub of this leaf node cluster. Every server
 	// of the cluster has a link to the hub and has received the request, so they do not send it to
 	// each other.

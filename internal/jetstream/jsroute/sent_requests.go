@@ -53,6 +53,7 @@ func (s *sentRequests) lost(cfg *Config, node base.NodeID, now time.Time, again,
 			r.Header = wire.SetHeader(r.Header, repeatedHeader, "1")
 			again(&r)
 		} else {
+			r.InDoubt = true
 			giveUp(&r)
 		}
 	}
