@@ -99,11 +99,12 @@ func (g *Group) finishSend(s *snapshotStream, err error) {
 
 // logTransfer logs a warning for a snapshot that was not transferred. It logs at debug level if the
 // group has ended meanwhile, because it was deleted, or because of a failure that is logged
-// elsewhere. A refused snapshot is offered again and again, so a group warns once a minute at most.
+// elsewhere. That includes a refusal: the receiver is busy, or logs its own reason. A snapshot is
+// offered again and again, so a group warns once a minute at most.
 func (g *Group) logTransfer(err error, format string, args ...any) {
 	log, now := g.h.o.Logger.Debugf, g.h.o.Clock.Elapsed()
 	g.mu.Lock()
-	if !errors.Is(err, ErrStopped) && now >= g.nextWarning {
+	if !errors.Is(err, ErrStopped) && !errors.Is(err, errPeerRefused) && now >= g.nextWarning {
 		log, g.nextWarning = g.h.o.Logger.Warnf, now+time.Minute
 	}
 	g.mu.Unlock()
