@@ -6,6 +6,7 @@ Usage:
     weir [serve] [flags]   run one server
     weir dev [flags]       run a cluster on this machine; see weir dev -h
     weir status [URL]      list what is wrong in a cluster; see weir status -h
+    weir hold [SERVER]     suspend automatic repairs for maintenance; see weir hold -h
     weir scrub [flags]     check or export a stopped server's streams; see weir scrub -h
     weir takeover [flags]  list the streams that come over from nats-server; see weir takeover -h
     weir backups COMMAND   save streams in the bucket, or restore them; see weir backups -h
@@ -102,6 +103,8 @@ a user of the system account sees everything, other users their own account.
 
 Flags:
         --all                up to 100 problems of each kind, in place of 3
+        --can-stop SERVER    only say whether that server can stop now: status 0 if the
+                             cluster and all replicated streams keep their majority
         --json               print JSON
 ` + loginUsage
 

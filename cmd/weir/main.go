@@ -6,6 +6,7 @@
 //	weir takeover        says what would come over from nats-server
 //	weir backups         restores streams from the bucket with their backups
 //	weir status          lists what is wrong in a running cluster
+//	weir hold            suspends automatic repairs, for maintenance
 //	weir health          asks a running server whether it is healthy
 //
 // Flags are nats-server's; see `weir help`.
@@ -122,6 +123,8 @@ func (env *environment) run(args []string) int {
 		err = env.backups(args)
 	case "status":
 		err = env.status(args)
+	case "hold":
+		err = env.hold(args)
 	case "health":
 		err = env.health(args)
 	case "version":

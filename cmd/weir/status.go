@@ -36,6 +36,11 @@ func (env *environment) status(args []string) error {
 	set := flag.NewFlagSet("weir status", flag.ContinueOnError)
 	login.define(set)
 	asJSON, all := set.Bool("json", false, ""), set.Bool("all", false, "")
+	var toStop *string // an empty name, from a script's unset variable, must not pass as no flag
+	set.Func("can-stop", "", func(name string) error {
+		toStop = &name
+		return nil
+	})
 	if ok, err := env.parse(set, args, statusUsage); !ok {
 		return err
 	}
@@ -44,6 +49,8 @@ func (env *environment) status(args []string) error {
 	switch address := set.Arg(0); {
 	case set.NArg() > 1 || address != "" && !strings.HasPrefix(address, "http://") && !strings.HasPrefix(address, "https://"):
 		return errors.New("status takes the URL of a monitoring port, such as http://127.0.0.1:8222. For a client port use --server")
+	case toStop != nil:
+		return env.canStop(*toStop, address, login, *asJSON, *all)
 	case address != "" || !login.isGiven():
 		st, err = env.statusOverHTTP(address)
 	default:
@@ -150,6 +157,10 @@ func printStatus(w io.Writer, st *problems.Status, all bool) {
 		if g.Action != "" {
 			paragraph(w, "", 0, "Next: "+g.Action)
 		}
+		fmt.Fprintln(w)
+	}
+	for _, text := range st.Notes {
+		paragraph(w, "NOTE", 0, text)
 		fmt.Fprintln(w)
 	}
 	servers := base.Counted(len(st.Servers), "server")

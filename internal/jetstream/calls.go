@@ -149,6 +149,7 @@ var (
 func (n *Node) handleCalls() {
 	replica.MethodApplied.Handle(n.calls, n.handleApplied)
 	metagroup.MethodReport.Handle(n.calls, n.handleReport)
+	methodSpare.Handle(n.calls, n.handleSpare)
 	methodFit.Handle(n.calls, n.handleFit)
 	methodProbe.Handle(n.calls, n.handleProbe)
 	methodDiskSpeed.Handle(n.calls, n.handleDiskSpeed)

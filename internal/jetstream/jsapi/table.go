@@ -90,6 +90,7 @@ func systemTable() []*endpoint {
 			failure: func(r api.Response) any { return api.MetaRescueResponse{Response: r} }},
 		{subject: "SERVER.REMOVE", by: jsroute.MetaLeader, waits: true, clustered: true, system: true, response: "meta_server_remove", handle: (*call).serverRemove},
 		{subject: "SERVER.EVACUATE", by: jsroute.MetaLeader, waits: true, clustered: true, system: true, response: "meta_server_evacuate", handle: (*call).serverEvacuate},
+		{subject: "SERVER.HOLD", by: jsroute.MetaLeader, waits: true, repeat: jsroute.Harmless, clustered: true, system: true, response: "io.weir.jetstream.api.v1.server_hold_response", handle: (*call).serverHold},
 		{subject: "ACCOUNT.PURGE.*", by: jsroute.MetaLeader, waits: true, system: true, response: "account_purge", handle: (*call).accountPurge},
 		{subject: "ACCOUNT.STREAM.MOVE.*.*", by: jsroute.MetaLeader, waits: true, clustered: true, system: true, response: "stream_update", handle: (*call).accountStreamMove},
 		{subject: "ACCOUNT.STREAM.CANCEL_MOVE.*.*", by: jsroute.MetaLeader, waits: true, clustered: true, system: true, response: "stream_cancel_move", handle: (*call).accountStreamCancelMove},

@@ -15,10 +15,12 @@ func (t *Table) SetSpaces(now meta.Spaces) {
 	}
 }
 
-// differs reports whether a figure has changed by more than a hundredth of the room.
+// differs reports whether a figure has changed by more than a hundredth of the room. On a
+// large disk that is nearly empty, a quarter of the stored bytes is enough.
 func differs(a, b meta.Space) bool {
-	change := max(a.Stored-b.Stored, b.Stored-a.Stored, a.Room-b.Room, b.Room-a.Room)
-	return change > b.Room/100 || a.IsCrowdedWith(0) != b.IsCrowdedWith(0)
+	const fewBytes = 1 << 20
+	stored, room := max(a.Stored-b.Stored, b.Stored-a.Stored), max(a.Room-b.Room, b.Room-a.Room)
+	return max(stored, room) > b.Room/100 || stored > max(a.Stored/4, fewBytes) || a.IsCrowdedWith(0) != b.IsCrowdedWith(0)
 }
 
 // onlySpacesDiffer reports whether a node has sent a status just for its new measurements, which

@@ -76,6 +76,8 @@ type Source struct {
 
 	// Health checks the server's health. The options have already been validated.
 	Health func(HealthzOptions) Health
+	// Stop says what would stop working without a server. It waits for the other servers.
+	Stop func(server string) (*Stopz, error)
 	// Facts reads what may be wrong with the server and its streams. It may be nil.
 	Facts func() *problems.Facts
 
@@ -220,6 +222,7 @@ func (m *Monitor) endpoints() []endpoint {
 		{"/eventz", "EVENTZ", "Events", always(m.Eventz)},
 		{"/problemz", "PROBLEMZ", "", always(m.Problemz)},
 		{"/statusz", "STATUSZ", "Status", always(m.Statusz)},
+		{"/stopz", "STOPZ", "", with(m.Stopz)},
 		{"/healthz", "HEALTHZ", "Health Probe", always(m.Healthz)},
 	}
 }

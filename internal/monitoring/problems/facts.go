@@ -9,7 +9,8 @@ import (
 // Facts are what one server knows about itself, about the other servers, and about the streams that
 // it answers for. A string that holds the text of an error is empty if there is no error.
 type Facts struct {
-	Server string
+	Server  string
+	Healing Healing
 
 	// Voters is the size of the meta group, and Offline lists its servers without a link to this
 	// one. NoLeader is set while this server knows no meta leader.
@@ -51,6 +52,8 @@ type Facts struct {
 type Peer struct {
 	Name string
 	Away time.Duration
+	// Replaced means that the server has neither a replica nor a vote.
+	Replaced bool
 }
 
 // Route is a route that fails.

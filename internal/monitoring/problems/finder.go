@@ -20,6 +20,7 @@ func (fd *Finder) Find(f *Facts, now time.Time) Report {
 	s.report = Report{Server: f.Server, Problems: []Problem{}, Uncounted: f.Uncounted}
 	s.report.include(&f.Consumers, func(string) bool { return true })
 	s.cluster()
+	s.healing()
 	s.membership()
 	s.connections()
 	s.clients()
@@ -73,7 +74,7 @@ const exportAdvice = `If most servers have lost their disks, delete no store: st
 
 // cluster finds missing servers. A route that fails to such a server is the same problem.
 func (s *search) cluster() {
-	offline := slices.Clone(s.Offline)
+	offline := slices.Concat(s.Offline, s.Healing.Voteless)
 	for _, r := range s.Routes {
 		if r.Unreached && r.Peer != "" && !slices.ContainsFunc(offline, func(p Peer) bool { return p.Name == r.Peer }) {
 			offline = append(offline, Peer{Name: r.Peer})
@@ -82,6 +83,10 @@ func (s *search) cluster() {
 	online := s.Voters - len(s.Offline)
 	s.report.NoMajority = s.Voters > 0 && online <= s.Voters/2
 	for _, peer := range offline {
+		if peer.Replaced {
+			s.replaced(peer)
+			continue
+		}
 		p := Problem{
 			Kind: ServerOffline, Severity: Warning, Subject: Subject{Server: peer.Name}, Since: s.now.Add(-peer.Away), Title: "Server " + serverName(peer.Name) + " is offline",
 			Cause:  "The other servers keep running. Streams with a replica there have one copy less.",

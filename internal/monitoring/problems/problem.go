@@ -90,6 +90,8 @@ const (
 	ConsumerStalled  Kind = "consumer_stalled"
 	BacklogGrows     Kind = "backlog_grows"
 	TooManyTenants   Kind = "too_many_tenants"
+	RepairBlocked    Kind = "repair_blocked"
+	MoveBlocked      Kind = "move_blocked"
 	RouteFailed      Kind = "route_failed"
 	LinkDown         Kind = "link_down"
 	SlowClients      Kind = "slow_clients"
@@ -98,6 +100,8 @@ const (
 	DiskSlow         Kind = "disk_slow"
 	ClockWrong       Kind = "clock_wrong"
 	ServerRemoved    Kind = "server_removed"
+	ServerReplaced   Kind = "server_replaced"
+	SettingsDiffer   Kind = "settings_differ"
 	CopyKept         Kind = "copy_kept"
 	BackupsFail      Kind = "backups_fail"
 	BackupsDiffer    Kind = "backups_differ"
@@ -153,6 +157,8 @@ var kinds = []kindRules{
 	{ConsumerStalled, 0, "%d consumers are stalled"},
 	{BacklogGrows, 0, "%d consumers fall behind"},
 	{TooManyTenants, 0, "%d consumers have too many tenants"},
+	{RepairBlocked, 0, "Replicas of %s cannot be replaced"},
+	{MoveBlocked, 0, "Replicas cannot move off %s"},
 	{RouteFailed, 0, "Routes fail on %s"},
 	{LinkDown, 0, "%s cannot reach other clusters or hubs"},
 	{SlowClients, 0, "Slow clients are disconnected on %s"},
@@ -161,6 +167,8 @@ var kinds = []kindRules{
 	{DiskSlow, 0, "The disks of %s are slow"},
 	{ClockWrong, 0, "The clocks of %s are wrong"},
 	{ServerRemoved, 0, "Servers %s were removed from the cluster"},
+	{ServerReplaced, 0, "Servers %s are offline and were replaced"},
+	{SettingsDiffer, moment, "The servers have different settings for repairs and balancing"},
 	{CopyKept, 0, "%s keep former replicas that may be the last copies"},
 	{BackupsFail, 0, "The backups of %d streams fail"},
 	{BackupsDiffer, 0, "The servers save their backups in different places"},
@@ -196,6 +204,7 @@ func (k Kind) IsFlow() bool {
 type Report struct {
 	Server   string    `json:"server"`
 	Problems []Problem `json:"problems"`
+	Activity Activity  `json:"activity,omitzero"`
 	// Omitted counts the problems that are not listed, by account and kind.
 	Omitted map[string]map[Kind]int `json:"omitted,omitempty"`
 	// NoMajority means that this server reaches too few others for a meta leader.
@@ -272,6 +281,7 @@ func (r Report) Of(accounts []string, servers bool) Report {
 		return account == "" && servers || account != "" && slices.Contains(accounts, account)
 	})
 	if !servers {
+		r.Activity = Activity{}
 		for i := range r.Problems {
 			r.Problems[i].Detail = ""
 		}

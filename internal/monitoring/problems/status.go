@@ -16,6 +16,8 @@ type Status struct {
 	Now      time.Time `json:"now"`
 	Servers  []string  `json:"servers"` // the servers that have reported
 	Groups   []Group   `json:"groups"`  // the gravest first
+	// Notes say in sentences what the cluster does by itself, and what it will do.
+	Notes []string `json:"notes,omitempty"`
 	// Unknown says in sentences what the list cannot show.
 	Unknown []string `json:"unknown,omitempty"`
 }
@@ -62,7 +64,7 @@ func Silent(server string, now time.Time) Report {
 
 // Merge joins the reports of a cluster's servers.
 func Merge(reports []Report, now time.Time) Status {
-	st := Status{Status: OK, Now: now.UTC(), Servers: []string{}, Groups: []Group{}}
+	st := Status{Status: OK, Now: now.UTC(), Servers: []string{}, Groups: []Group{}, Notes: mergeNotes(reports)}
 	var all []Problem
 	omitted, noMajority := map[Kind]int{}, false
 	for _, r := range reports {

@@ -36,7 +36,7 @@ func TestWhatFactsMean(t *testing.T) {
 	refused := func(e *apierr.Error, ago, storedAgo time.Duration) []Facts {
 		return stream(Stream{LastStored: noon.Add(-storedAgo), Refusals: []Refusal{{e, 3, noon.Add(-ago)}}})
 	}
-	withoutN3 := Facts{Voters: 3, Offline: []Peer{{"n3", time.Hour}}, Routes: []Route{{Peer: "n3", Unreached: true}, {Unreached: true}}}
+	withoutN3 := Facts{Voters: 3, Offline: []Peer{{Name: "n3", Away: time.Hour}}, Routes: []Route{{Peer: "n3", Unreached: true}, {Unreached: true}}}
 	withStreams := func(f Facts, list ...Stream) Facts { f.Streams = list; return f }
 	for _, c := range []struct {
 		name       string

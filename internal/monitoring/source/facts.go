@@ -58,6 +58,7 @@ func (s *server) facts() *problems.Facts {
 		f.Failure, f.NeedsRestart = failure.Error(), s.Node.NeedsRestart() != nil
 	}
 	s.metaFacts(f)
+	s.healingFacts(&f.Healing)
 	s.storeFacts(f)
 	s.streamFacts(f)
 	return f

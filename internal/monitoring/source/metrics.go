@@ -264,6 +264,7 @@ func (s *server) groupMetrics(p *metrics.Page) {
 	p.Gauge("weir_raft_apply_lag_entries", "Entries committed and not yet applied, of the slowest group.", nil, float64(lag))
 	p.Histogram("weir_raft_apply_duration_seconds", "Time from the commit of log entries until they are applied.", nil, &s.Node.Measures().Raft.Applies)
 	m := s.Node.Measures()
+	s.healingMetrics(p)
 	for reason, name := range replica.MoveReasons {
 		p.Counter("weir_consumer_moves_total", "Consumers that moved to another server.", metrics.Labels{}.With("reason", name), float64(m.Moves[reason].Load()))
 	}

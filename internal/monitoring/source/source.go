@@ -79,7 +79,7 @@ func New(seen Server) monitor.Source {
 		SubscriptionStats: s.subscriptionStats, Subscriptions: s.subscriptions, Match: subject.Match,
 		JetStream: s.jetStream, JetStreamAccounts: s.jetStreamAccounts, JetStreamAccount: s.jetStreamAccount, LedStreams: s.ledStreamsOf, VisitStreams: s.visitStreams,
 		ListedStreams: s.listedStreams, Consumers: s.visitConsumers, ConsumerSince: s.consumerSince, Holders: s.holders,
-		MetaLeader: s.metaLeader, RaftGroups: s.raftGroups, Health: s.health, Facts: s.facts,
+		MetaLeader: s.metaLeader, RaftGroups: s.raftGroups, Health: s.health, Facts: s.facts, Stop: s.stopz,
 		Accounts: s.accountNames, Account: s.accountInfo, AccountStats: s.accountStats, AccountLimits: s.accountLimits,
 	}
 }

@@ -103,7 +103,7 @@ func (s *Service) receive(sub *router.Sub, _ router.Source, m *router.Msg) {
 	switch {
 	case subject == subscribersRequest: // this request waits for answers that s.jobs sends
 		queue = s.counts
-	case strings.HasSuffix(subject, ".STATUSZ"): // so does this one, on other servers
+	case strings.HasSuffix(subject, ".STATUSZ"), strings.HasSuffix(subject, ".STOPZ"): // so do these, on other servers
 		queue = s.relayed
 	case strings.HasSuffix(subject, ".PROFILEZ"):
 		queue = s.profiles

@@ -145,7 +145,7 @@ func (c *Heal) apply(t *transition) *apierr.Error {
 		}
 	}
 	for _, id := range c.Remove {
-		if t.mayTouch(id) && t.byNode[id].Absent && !t.isNamed(id) && len(t.State.Nodes()) > 1 {
+		if t.mayTouch(id) && t.byNode[id].Absent && !t.IsNamed(id) && len(t.State.Nodes()) > 1 {
 			t.editNode(id, func(n *Node) { n.Removed, n.Gone = true, true })
 		}
 	}

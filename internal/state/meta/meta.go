@@ -283,10 +283,10 @@ func (s *State) hasReplicas(node base.NodeID) bool {
 
 // IsDispensable reports whether a node is no longer in the group, because it was removed or another
 // store took its place, and no stream needs the data in its store.
-func (s *State) IsDispensable(node base.NodeID) bool { return s.isRemoved(node) && !s.isNamed(node) }
+func (s *State) IsDispensable(node base.NodeID) bool { return s.isRemoved(node) && !s.IsNamed(node) }
 
-// isNamed reports whether any stream has a replica or a member on a node.
-func (s *State) isNamed(node base.NodeID) bool {
+// IsNamed reports whether any stream has a replica or a member on a node.
+func (s *State) IsNamed(node base.NodeID) bool {
 	for _, a := range s.groups {
 		if onNode(a.Members, node) >= 0 || onNode(a.Mislaid, node) >= 0 {
 			return true

@@ -21,8 +21,9 @@ type Outlook struct {
 	Offline   []OfflineServer `json:"offline,omitempty"`
 	Moves     []RunningMove   `json:"moves,omitempty"`
 	// Queued counts the streams that wait for their turn to leave an absent or excluded server.
-	Queued    int        `json:"queued,omitempty"`
-	Obstacles []Obstacle `json:"obstacles,omitempty"`
+	Queued      int        `json:"queued,omitempty"`
+	QueuedBytes int64      `json:"queued_bytes,omitempty"`
+	Obstacles   []Obstacle `json:"obstacles,omitempty"`
 	// RebalanceIn is the time until an uneven cluster is balanced, or 0 if none is waiting for
 	// that.
 	RebalanceIn time.Duration `json:"rebalance_in,omitempty"`

@@ -120,6 +120,7 @@ func (r *round) moveOff(a *stream, from *server, reason MoveReason) {
 		r.noteObstacle(a, from, reason)
 	case to.isBusyFor(a):
 		r.Outlook.Queued++
+		r.Outlook.QueuedBytes += a.bytes
 	default:
 		r.begin(a, from, to, reason)
 	}

@@ -53,7 +53,7 @@ func (r *round) planOffline(n *Node, nodes []*Node, missed map[base.NodeID]time.
 		if len(r.Voters) > LeastVoters && countLinked(r.Voters, r.Linked) > len(r.Voters)/2 {
 			r.Demote = n
 		}
-	case o.For >= removeAfter && o.Replicas == 0 && !r.State.isNamed(n.ID):
+	case o.For >= removeAfter && o.Replicas == 0 && !r.State.IsNamed(n.ID):
 		r.Heal.Remove = append(r.Heal.Remove, n.ID)
 	}
 	r.Outlook.Offline = append(r.Outlook.Offline, o)

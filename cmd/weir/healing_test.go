@@ -1,0 +1,151 @@
+package main
+
+import (
+	"bytes"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"weir/internal/host/virtual/virtualtest"
+	"weir/internal/protocol/api"
+	"weir/internal/server/servertest"
+)
+
+// operator runs commands against the first server of a cluster.
+type operator struct {
+	*servertest.APICluster
+	t    *testing.T
+	user string
+}
+
+// want runs a command, and checks its exit status and its output. A text that begins with "!" must
+// not be in the output.
+func (o operator) want(command string, status int, texts ...string) {
+	o.t.Helper()
+	var out bytes.Buffer
+	env := &environment{
+		stdout: &out, stderr: &out, network: virtualtest.Host(o.t),
+		natsOptions: []nats.Option{nats.SetCustomDialer(virtualtest.StockDialer(o.t)), nats.SkipHostLookup()},
+	}
+	got := env.run(append(strings.Fields(command), "-s", o.Servers[0].ClientURL(), "--user", o.user, "--password", "pw"))
+	for _, text := range texts {
+		text, absent := strings.CutPrefix(text, "!")
+		if got != status || strings.Contains(oneLine(out.String()), text) == absent {
+			o.t.Errorf("weir %s: status %d, want %d; %q should be absent: %t\n%s", command, got, status, text, absent, &out)
+		}
+	}
+}
+
+// startOperated starts n servers with further keys in their jetstream blocks.
+func startOperated(t *testing.T, n int, keys string) operator {
+	r := servertest.StartAPICluster(t, n)
+	r.Shutdown()
+	for i := range r.Configs {
+		r.Configs[i] = strings.Replace(r.Configs[i], "max_mem: 10GB", "max_mem: 1MB, "+keys, 1) + "\nhttp: \"127.0.0.1:-1\""
+	}
+	r.StartAll()
+	r.ConnectAll(t)
+	return operator{r, t, "sys"}
+}
+
+func on(storage api.Storage, tags ...string) func(*api.StreamConfig) {
+	return func(c *api.StreamConfig) { c.Storage, c.Placement = storage, &api.Placement{Tags: tags} }
+}
+
+func TestCanStop(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		o := startOperated(t, 5, "")
+		o.Stream("THREE", 3, on(api.FileStorage, "!n4", "!n5"))
+		o.Stream("ONE", 1, on(api.FileStorage, "n2"))
+		time.Sleep(20 * time.Second) // the groups fall asleep
+		address := monitorURL(o.Servers[0])
+		o.want("status --can-stop n2", 0, "n2 can stop", "1 stream of one replica would be offline: APP > ONE.")
+		o.want("status --can-stop n3 "+address, 0, "n3 can stop", "!ONE")
+		o.want("status --can-stop n9", 1, `no JetStream server "n9"`)
+		o.want("status --can-stop n9 "+address, 1, `no JetStream server "n9"`)
+		o.want("status --can-stop=", 1, "name the server")
+		operator{o.APICluster, t, "app"}.want("status --can-stop n2", 1, "system account")
+
+		o.Host(2).Clock().Suspend()
+		o.want("status --can-stop n2", 1, "Do not stop n2") // before any server has noticed
+		time.Sleep(15 * time.Second)
+		o.want("status --can-stop n2", 1, "no majority of current replicas: APP > THREE.", "!The cluster would")
+		o.want("status --can-stop n4", 0, "n4 can stop")
+		o.Kill(3)
+		time.Sleep(5 * time.Second)
+		o.want("status --can-stop n5 --json", 1, `"meta": true`, "!THREE")
+		o.Host(2).Clock().Resume()
+		time.Sleep(15 * time.Second)
+		o.want("status --can-stop n2", 0, "n2 can stop")
+	})
+}
+
+func TestStatusOfAHoldAndARepair(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		o := startOperated(t, 4, `replace_offline_after: "20s"`)
+		app := operator{o.APICluster, t, "app"}
+		o.Stream("PINNED", 3, on(api.FileStorage, "!n4"))
+		o.Stream("FREE", 3, on(api.FileStorage, "!n4"))
+		o.Update("FREE", on(api.FileStorage))
+		for _, bad := range []string{"hold", "hold --for 0s", "hold --for -1h", "hold --for 1h --end"} {
+			o.want(bad, 1, "--for 2h")
+		}
+		o.Refused(o.Sys, "SERVER.HOLD", `{"server":"n3"}`, 10003)
+		o.want("hold n9 --for 1h", 1, `no JetStream server "n9"`)
+		app.want("hold --for 1h", 1, "system account")
+		o.Kill(2)
+		time.Sleep(10 * time.Second)
+		o.want("status", 0, "Server n3 is offline", "n3 is replaced in 10 s")
+
+		o.want("hold --for 1h", 0, "all servers")
+		o.want("hold n3 --for 30s", 0, "all servers", "n3")
+		o.want("hold --end", 0, "!all servers", "n3")
+		time.Sleep(25 * time.Second)
+		o.want("status", 0, "n3 is on hold until", "n3 is not replaced")
+		app.want("status", 0, "!n3")
+
+		time.Sleep(25 * time.Second)
+		o.want("status", 0, "!hold", "Server n3 is offline", "1 replica of n3 cannot be replaced", "the tags !n4")
+		o.Must(o.App, "STREAM.DELETE.PINNED", nil)
+		time.Sleep(25 * time.Second)
+		o.want("status", 0, "Server n3 is offline and was replaced", "!cannot", "!one copy less", "!route")
+		var done float64
+		for _, i := range []int{0, 1, 3} {
+			done += servertest.Total(servertest.Scrape(t, o.Servers[i], "")["weir_replica_moves_total"], "state", "done")
+		}
+		if done != 1 {
+			t.Errorf("the metrics count %v moves", done)
+		}
+	})
+}
+
+func TestStatusNamesRebalanceAfterIfItWouldHelp(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		o := startOperated(t, 4, "")
+		fill := func(name string, storage api.Storage, messages, size int) {
+			o.Stream(name, 3, on(storage, "!n4"))
+			for range messages {
+				if _, err := o.JS.Publish(o.Ctx, name+".x", make([]byte, size)); err != nil {
+					t.Fatal(err)
+				}
+			}
+			time.Sleep(time.Second)
+		}
+		for i := range 2 {
+			fill(fmt.Sprint("F", i), api.FileStorage, 7, 1_000_000)
+		}
+		o.want("status", 0, "!rebalance_after") // no stream may be on n4
+		o.Update("F0", on(api.FileStorage))
+		time.Sleep(time.Second)
+		o.want("status", 0, "OK", "n4 stores next to nothing", "rebalance_after")
+		for i := range 2 {
+			fill(fmt.Sprint("M", i), api.MemoryStorage, 1, 450_000)
+		}
+		o.Update("M0", on(api.MemoryStorage))
+		time.Sleep(time.Second)
+		o.want("status", 0, "is nearly full, and n4 has room", "rebalance_after")
+	})
+}
