@@ -159,6 +159,10 @@ func (n *Node) handOver() {
 	avoid := func(peer base.NodeID) bool { return !n.Status(n.ID()).Follows || n.IsDraining(peer) }
 	for n.Status(n.ID()).Follows {
 		n.ReconcileLed()
+		if n.slowDisk() != nil {
+			// As a new follower, this node would learn of other runners only after its next syncs.
+			n.waitHandedOff(n.ctx)
+		}
 		if err := n.host.TransferAll(n.ctx, avoid); err != nil || !n.tasks.Pause(time.Second) {
 			return
 		}

@@ -81,6 +81,26 @@ func checkAvoidedByNewStreams(c *nodetest.Cluster, slow *nodetest.Server) {
 	}
 }
 
+// A new leader sends a follower no further entries until that has synced the first. So a node with
+// a slow disk must have given its consumers away before, or it would learn of that late.
+func TestSlowDiskHandsOffConsumersFirst(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, disks := nodetest.StartStalling(t, 0)
+		consumers := c.Spread()
+		slow := c.Leader("S")
+		for _, d := range disks {
+			d.SlowDown(5*time.Millisecond, 0)
+		}
+		disks[slow].SlowDown(time.Second, 0)
+		c.Publish("S")
+		c.Until("another leader", func() bool { return !slow.Stream("S").Leads() })
+		if n := slow.Runs("S", consumers); n > 0 {
+			t.Errorf("the former leader still runs %d consumers", n)
+		}
+	})
+}
+
 // A disk is slow only beside most others, whether or not these have work.
 func TestSlowDisksAreCompared(t *testing.T) {
 	t.Parallel()
