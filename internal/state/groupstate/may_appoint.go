@@ -3,7 +3,7 @@ package groupstate
 import "weir/internal/base"
 
 // MayAppoint reports whether a command may begin an epoch of a consumer that runs on a replica. It
-// is fast, and true for all rare commands.
+// is fast, and true for most rare commands.
 func MayAppoint(cmd []byte, replica base.ReplicaID) bool {
 	kind, _, body, err := decodeHeader(cmd)
 	if err != nil {
@@ -11,7 +11,7 @@ func MayAppoint(cmd []byte, replica base.ReplicaID) bool {
 	}
 	switch kind {
 	case KindPublish, KindFastPublish, KindBatch, KindCopy, KindDeltas, KindExpire, KindPurge,
-		KindStoreAndAck, KindSettle, KindAcksDelivered, KindTake:
+		KindStoreAndAck, KindSettle, KindAcksDelivered, KindTake, KindRaise:
 		return false
 	case KindRunners:
 		for r := (base.Decoder{Rest: body}); len(r.Rest) > 0; {

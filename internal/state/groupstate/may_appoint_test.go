@@ -9,6 +9,7 @@ func TestMayAppoint(t *testing.T) {
 		want bool
 	}{
 		{&Deltas{}, false},
+		{&Raise{}, false},
 		{Runners{{Consumer: here, Epoch: here, Runner: other}}, false},
 		{Runners{{Runner: other}, {Runner: here}}, true},
 		{&ConsumerCreate{}, true},
