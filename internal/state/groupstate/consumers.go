@@ -252,11 +252,13 @@ func (a *applier) consumerDelete(cmd *ConsumerDelete) error {
 	if c == nil || cmd.ID != 0 && cmd.ID != c.ID || cmd.Epoch != 0 && cmd.Epoch != c.Epoch {
 		return a.reply(Reply{Err: apierr.JSConsumerNotFoundErr})
 	}
-	from, before := c.Hold(), a.store.State().Msgs
+	// A removal that is under way may count messages itself, so the sum hides those.
+	kept := func() uint64 { return a.store.State().Msgs + a.unclaimed.Dropped.N }
+	from, before := c.Hold(), kept()
 	a.remove(c)
 	a.reply(Reply{Consumer: c})
 	a.reconsider(c, c.Filter, from)
-	a.noteMissing(c, cmd, before-a.store.State().Msgs)
+	a.noteMissing(c, cmd, before-kept())
 	return nil
 }
 

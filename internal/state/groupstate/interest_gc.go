@@ -7,6 +7,7 @@ import (
 	"weir/internal/base"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/subject"
+	"weir/internal/state/consumer"
 )
 
 // keyRelease is the key of the interestGC in progress, which is stored as JSON. No key of a stream
@@ -26,11 +27,13 @@ type interestGC struct {
 	// From and Last are the first and the last sequence to check.
 	From uint64 `json:"from"`
 	Last uint64 `json:"last"`
+	// Unclaimed means that the removed messages are the backlog of an inactive consumer.
+	Unclaimed bool `json:"unclaimed,omitempty"`
 }
 
 // join returns one interestGC that covers both r and other.
 func (r *interestGC) join(other *interestGC) *interestGC {
-	joined := &interestGC{From: min(r.From, other.From), Last: max(r.Last, other.Last)}
+	joined := &interestGC{From: min(r.From, other.From), Last: max(r.Last, other.Last), Unclaimed: r.Unclaimed}
 	if n := len(r.Filters) + len(other.Filters); len(r.Filters) > 0 && len(other.Filters) > 0 && n <= maxReleaseFilters {
 		joined.Filters = append(append(joined.Filters, r.Filters...), other.Filters...)
 	}
@@ -83,6 +86,9 @@ func (m *Machine) releaseSome(r *interestGC) {
 			return
 		}
 		if f.Match(info.Subject) && m.finished(info.Subject, info.Seq) {
+			if r.Unclaimed && m.unclaimed.filter.Match(info.Subject) {
+				m.countDropped(consumer.Tally{N: 1, Seq: info.Seq, Time: m.time})
+			}
 			m.removeUnwanted(info.Seq)
 		}
 		if info.Seq == math.MaxUint64 {
@@ -91,7 +97,7 @@ func (m *Machine) releaseSome(r *interestGC) {
 		}
 		next = info.Seq + 1
 	}
-	m.keepRelease(&interestGC{Filters: r.Filters, From: next, Last: r.Last})
+	m.keepRelease(&interestGC{Filters: r.Filters, From: next, Last: r.Last, Unclaimed: r.Unclaimed})
 }
 
 // keepRelease stores the remainder of a removal.

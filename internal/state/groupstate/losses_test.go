@@ -201,6 +201,24 @@ func TestDeletionOvertakesADelivery(t *testing.T) {
 	}
 }
 
+func TestBacklogOfAnInactiveConsumerIsCountedInSteps(t *testing.T) {
+	s := newSweeper(t, api.StreamConfig{Retention: api.InterestRetention}, 0)
+	for name, filter := range map[string]string{"idle": "s.0.*", "other": "s.1.*"} {
+		s.apply(Origin{1, 1}, &ConsumerCreate{Losses: true, Config: api.ConsumerConfig{Name: name, Durable: name, FilterSubject: filter}})
+	}
+	for range 350 {
+		s.publishOne()
+	}
+	s.apply(Origin{1, 1}, &ConsumerDelete{Name: "idle", Epoch: 1})
+	for s.m.NextExpiry() == stream.Now {
+		s.restart()
+		s.apply(Origin{1, 1}, &Expire{Time: 2})
+	}
+	if u := s.m.Unclaimed(); u.Dropped.N != 350 || u.Missing != "idle" {
+		t.Errorf("%+v", u)
+	}
+}
+
 // The entries of release 0.4.0 must have the same effect as they have there.
 func TestOlderLogsCountNoLosses(t *testing.T) {
 	s := newSweeper(t, api.StreamConfig{MaxMsgs: 1, Retention: api.WorkQueueRetention}, 3)

@@ -53,9 +53,13 @@ func (m *Machine) dropped(message *msg.Message) {
 // countUnclaimed counts a message that has gone away, unless a consumer's filter matches it.
 func (m *Machine) countUnclaimed(literal string, message consumer.Tally) {
 	if m.countsUnclaimed() && !m.index.HasInterest(literal) {
-		m.unclaimed.Dropped.Add(message)
-		m.unclaimed.dirty = true
+		m.countDropped(message)
 	}
+}
+
+func (m *Machine) countDropped(messages consumer.Tally) {
+	m.unclaimed.Dropped.Add(messages)
+	m.unclaimed.dirty = true
 }
 
 // noteMissing is called after a consumer was deleted, and the given number of messages with it. A
@@ -71,7 +75,11 @@ func (m *Machine) noteMissing(c *consumer.Consumer, cmd *ConsumerDelete, release
 	u.Missing, u.Inactive, u.filter, u.dirty = c.Name, inactive, c.Filter, true
 	if inactive && released > 0 {
 		state := m.store.State()
-		u.Dropped.Add(consumer.Tally{N: released, Seq: state.LastSeq, Time: max(cmd.Time, state.LastTime)})
+		m.countDropped(consumer.Tally{N: released, Seq: state.LastSeq, Time: max(cmd.Time, state.LastTime)})
+	}
+	if inactive && m.release != nil {
+		m.release.Unclaimed = true
+		m.keepRelease(m.release)
 	}
 }
 
