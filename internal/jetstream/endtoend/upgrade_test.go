@@ -91,6 +91,7 @@ func openStores(t *testing.T, name string) {
 	if hasSources(r) {
 		continueSources(r, want)
 	}
+	checkLosses(r)
 }
 
 // hasSources reports whether the store has the streams of addSources. Stores before 0.4.0 do not.
@@ -177,6 +178,7 @@ func writeStores(t *testing.T, name string) {
 	last := r.Info("UPGRADE3").State.LastSeq
 	r.Until("the copy has all", func() bool { return r.Info("UPGRADECOPY").State.LastSeq == last })
 	addSources(r)
+	addLosses(r)
 	for _, consumer := range []string{"busy", "filtered", "fresh"} {
 		r.Consumer("UPGRADEALL", consumer, durable(consumer, ""))
 		r.Consumer("UPGRADECOPY", consumer, durable(consumer, ""))
