@@ -77,7 +77,7 @@ var losses = []struct {
 		s.send(3)
 		last := s.take(s.consumer(consumerConfig{}), 3, nil)
 		s.at(10, func() { s.check(last.Ack()) })
-	}, lost, `deleted 2 that clients had received and never acknowledged`},
+	}, lost, `deleted 2 that waited for an ack`},
 	{"BY_KEY", streamConfig{MaxAge: 5 * time.Second}, func(s scene) {
 		for _, key := range []int{0, 0, 0, 1, 1} {
 			s.publish(s.name, key)

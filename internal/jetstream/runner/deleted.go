@@ -13,10 +13,11 @@ type deletedInFlight struct {
 	deadlines map[uint64]int64 // the ends of their ack waits, by stream sequence
 	// answered is the last of them that a client has answered. Later ones may be in that client's
 	// buffer, and so are awaited until buffered.
-	answered uint64
-	buffered int64
-	acking   int // acks that are not committed yet
-	checkAt  time.Time
+	answered  uint64
+	buffered  int64
+	acking    int    // acks that are not committed yet
+	ackedUpTo uint64 // the highest sequence that ackDeletedUpTo has handled
+	checkAt   time.Time
 }
 
 // maxDeletedInFlight bounds deletedInFlight. The acks of further messages are not noticed.
@@ -75,10 +76,19 @@ func (r *Runner) ackDeleted(seq uint64) bool {
 
 // ackDeletedUpTo is ackDeleted for the ack policy all.
 func (r *Runner) ackDeletedUpTo(last uint64) {
-	if r.deleted == nil {
+	d := r.deleted
+	if d == nil || last <= d.ackedUpTo {
 		return
 	}
-	for seq := range r.deleted.deadlines {
+	from := d.ackedUpTo + 1
+	d.ackedUpTo = last
+	if last-from < uint64(len(d.deadlines)) {
+		for seq := from; seq <= last; seq++ {
+			r.ackDeleted(seq)
+		}
+		return
+	}
+	for seq := range d.deadlines {
 		if seq <= last {
 			r.ackDeleted(seq)
 		}

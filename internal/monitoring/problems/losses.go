@@ -127,7 +127,7 @@ func (c *Consumer) lossProblem(now time.Time) Problem {
 		causes = append(causes, fmt.Sprintf("%s expired before their delivery%s.", number(l.Expired), ageLimits(c.StreamConfig)))
 	}
 	if l.Unacked > 0 {
-		causes = append(causes, fmt.Sprintf("The stream's limits deleted %s that clients had received and never acknowledged.", number(l.Unacked)))
+		causes = append(causes, fmt.Sprintf("The stream's limits deleted %s that waited for an ack.", number(l.Unacked)))
 	}
 	if c.lostBefore > 0 {
 		causes = append(causes, counted(l.deleted()-c.lostBefore, "of these losses is new.", "of these losses are new."))

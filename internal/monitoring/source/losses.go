@@ -47,6 +47,9 @@ func consumerLosses(w *replica.ConsumerWork, now time.Time) *problems.Losses {
 	}
 	less := func(why consumer.Cause, n int) uint64 { return t[why].N - min(t[why].N, uint64(n)) }
 	l.Limit, l.Expired, l.Unacked = less(consumer.ByLimit, inDoubt), less(consumer.ByAge, inDoubt), less(consumer.Unacked, inDoubt+w.Runner.Deleted)
+	if w.Config.AckPolicy == api.AckAll && (l.Unsettled || w.Runner.Deleted > 0) {
+		l.Unacked = 0 // an ack takes back only all of them at once
+	}
 	return l
 }
 
