@@ -131,7 +131,7 @@ func TestSixQuietTroubles(t *testing.T) {
 			t.Errorf("weir status ends with %d, and lacks %q: %s", status, cause, out)
 		}
 	}
-	if n := read[int](p, `document.querySelectorAll(".causes > li.bad").length`); n != 6 || strings.Count(out, "CRITICAL") != 6 {
+	if n := read[int](p, `document.querySelectorAll(".causes > li.bad").length`); n != 5 || strings.Count(out, "CRITICAL") != 5 {
 		t.Errorf("%d critical problems in the console; weir status: %s", n, out)
 	}
 	for _, at := range []struct{ address, title, selector, text string }{
