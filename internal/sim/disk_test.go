@@ -20,6 +20,8 @@ type disk struct {
 	mem *faultfs.FS
 	// mayForget is set once a bit was flipped, because the Raft log may then lose its last entries.
 	mayForget atomic.Bool
+	// capacity, if it is set before the node starts, makes the disk a smallDisk of so many bytes.
+	capacity atomic.Uint64
 
 	mu   sync.Mutex
 	rand *rand.Rand
@@ -118,7 +120,11 @@ func (d *disk) contents() *faultfs.FS {
 func (d *disk) fs() vfs.FS {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return &hostfs.Layer{FS: d.mem, Opened: func(name string, f vfs.File) vfs.File {
+	var files vfs.FS = d.mem
+	if d.capacity.Load() > 0 {
+		files = smallDisk{files, d}
+	}
+	return &hostfs.Layer{FS: files, Opened: func(name string, f vfs.File) vfs.File {
 		if !strings.Contains(name, "/raft/") {
 			return f
 		}
