@@ -25,6 +25,9 @@ type Config struct {
 	IsDraining func() bool
 	// Streams returns the streams that have a replica on the node.
 	Streams func() []Stream
+	// Leaderships asks the other nodes for the result of their CountLed. It returns nil unless all
+	// linked nodes answer.
+	Leaderships func() map[base.NodeID]int
 }
 
 // Stream is the node's replica of a stream, with its knowledge of the other replicas.
@@ -84,6 +87,9 @@ const (
 	// node.
 	timePerMove = 30 * time.Millisecond
 	timePerLook = 500 * time.Microsecond
+	// extraLooks is how often a node without moves of its own looks again while leaderships are
+	// uneven. Several nodes may give it one at the same moment, and then it leads too many.
+	extraLooks = 3
 	// A difference of up to 1/worthPart of the highest load is left alone.
 	worthPart = 8
 )
@@ -137,9 +143,13 @@ func (b *Balancer) run() {
 			return
 		}
 	}
-	for more := true; more; {
-		moved, waits := b.spread()
-		more = moved > 0 || waits && b.cfg.Clock.Elapsed()-begun < maxWait
+	for more, looks := true, 0; more; {
+		v := b.survey()
+		moved := b.spread(v)
+		more = moved > 0 || v.waits && b.cfg.Clock.Elapsed()-begun < maxWait
+		if !more && v.isUneven && looks < extraLooks {
+			more, looks = true, looks+1
+		}
 		pause := stepPause
 		if moved == 0 {
 			pause = max(waitPause, time.Duration(len(b.cfg.Streams()))*timePerLook)
@@ -156,15 +166,23 @@ func (b *Balancer) run() {
 // pause sleeps for d. It returns false if the node stops first.
 func (b *Balancer) pause(d time.Duration) bool { return base.Sleep(b.cfg.Clock, d, b.cfg.Done) }
 
-// spread surveys all streams once, makes the moves that are worthwhile, and counts them. If it
-// moves nothing, the work is done, unless waits is true: then there may be more to do once a
-// replica has caught up.
-func (b *Balancer) spread() (moved int, waits bool) {
-	v := b.survey()
+// CountLed returns how many streams of several replicas this node leads.
+func (b *Balancer) CountLed() (n int) {
+	for _, s := range b.cfg.Streams() {
+		if !s.IsAlone() && s.LeaderNode() == b.cfg.Node {
+			n++
+		}
+	}
+	return n
+}
+
+// spread makes the moves that a survey finds worthwhile, and counts them.
+func (b *Balancer) spread(v *survey) (moved int) {
 	for {
 		step, size := v.next()
 		if b.cfg.IsDraining() {
-			return moved, false
+			v.waits = false
+			return moved
 		}
 		if size == 0 {
 			break
@@ -179,5 +197,5 @@ func (b *Balancer) spread() (moved int, waits bool) {
 			break
 		}
 	}
-	return moved, v.waits
+	return moved
 }

@@ -64,7 +64,8 @@ func (r replica) Move(runners groupstate.Runners, heir base.ReplicaID) {
 func balancerOf(node base.NodeID, streams []*stream) *Balancer {
 	b := New(Config{
 		Node: node, Clock: base.SystemClock, IsDraining: func() bool { return false },
-		Spawn: func(func()) {}, // tests call spread
+		Spawn:       func(func()) {}, // tests call spread
+		Leaderships: func() map[base.NodeID]int { return nil },
 		Streams: func() (list []Stream) {
 			for _, s := range streams {
 				if slices.Contains(s.nodes, node) {
@@ -92,7 +93,7 @@ func TestLeadersStay(t *testing.T) {
 			}
 		}
 		for _, node := range nodes {
-			if moved, _ := balancerOf(node, streams).spread(); moved > 0 {
+			if b := balancerOf(node, streams); b.spread(b.survey()) > 0 {
 				t.Errorf("node %d hands something over", node)
 			}
 		}
@@ -112,13 +113,32 @@ func TestLeadersMoveTogether(t *testing.T) {
 		if step, _ := b.survey().next(); len(step) != 16 {
 			t.Errorf("one step hands over %d of 24, not two thirds", len(step))
 		}
-		b.spread()
+		b.spread(b.survey())
 		leads := map[base.NodeID]int{}
 		for _, s := range streams {
 			leads[s.leader]++
 		}
 		if got := fmt.Sprint(leads); got != "map[1:8 2:8 3:8]" {
 			t.Errorf("streams by leader: %s", got)
+		}
+	})
+}
+
+// A node that leads one more stream than each of its neighbours, among those that the two share,
+// leads far more than they do in all.
+func TestLeadersGoByTotals(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var streams []*stream
+		totals := map[base.NodeID]int{2: 0, 3: 0, 4: 0}
+		for other := range totals {
+			streams = append(streams, &stream{leader: 1, nodes: []base.NodeID{1, other}})
+		}
+		b := balancerOf(1, streams)
+		b.cfg.Leaderships = func() map[base.NodeID]int { return totals }
+		b.spread(b.survey())
+		if led := b.CountLed(); led != 1 {
+			t.Errorf("the node still leads %d of 3 streams", led)
 		}
 	})
 }
@@ -130,7 +150,7 @@ func TestConsumersSpread(t *testing.T) {
 		s := &stream{leader: 1, nodes: []base.NodeID{1, 2, 3}, runs: map[base.NodeID]int{1: 12, 2: 12}}
 		b := balancerOf(1, []*stream{s})
 		for moved := 1; moved > 0; {
-			moved, _ = b.spread()
+			moved = b.spread(b.survey())
 		}
 		if s.runs[3] < 6 || s.runs[1]+s.runs[2]+s.runs[3] != 24 {
 			t.Errorf("consumers by node: %v", s.runs)

@@ -19,11 +19,14 @@ type survey struct {
 	// already.
 	runs    map[base.NodeID]int
 	singles int
-	// leads is how many streams each other node leads, and excess how many more this node leads. A
-	// stream counts only if both nodes have a replica of it. So both nodes agree on which leads
-	// more, and do not transfer leaderships back and forth.
+	// leads is how many streams each other node leads, and excess how many more this node leads.
+	// Unless hasTotals is true, a stream counts only if both nodes have a replica of it. Either way
+	// both nodes agree on which leads more, and do not transfer leaderships back and forth.
 	leads, excess map[base.NodeID]int
 	yields        map[base.NodeID]int // how many leaderships each node may get
+	hasTotals     bool
+	// isUneven means that the totals of some nodes differ enough for a move.
+	isUneven bool
 	// waits means that more may have to move later, when a replica has caught up or a change of
 	// members has ended.
 	waits bool
@@ -72,14 +75,28 @@ func (b *Balancer) survey() *survey {
 		v.singles = (missing(v.runs)*(len(v.led)+len(far)) + shared - 1) / shared
 	}
 	v.led = append(v.led, far...) // last, because consumers that run here move without a call to another node
+	if shared > 0 && b.withLeaders() {
+		v.compareLeaders(b.cfg.Node, b.cfg.Leaderships())
+	}
+	return v
+}
+
+// compareLeaders decides how many leaderships each node may get. So far, excess has the number of
+// streams that this node leads and shares with each node. totals may be nil.
+func (v *survey) compareLeaders(self base.NodeID, totals map[base.NodeID]int) {
+	own := v.excess[self]
+	most, least := own, own
+	for node, total := range totals {
+		if _, shares := v.runs[node]; shares {
+			v.leads[node], v.excess[node] = total, own
+			most, least = max(most, total), min(least, total)
+		}
+	}
+	v.hasTotals, v.isUneven = totals != nil, isWorth(most, least)
 	for node := range v.excess {
 		v.excess[node] -= v.leads[node]
 		v.yields[node] = max(1, v.excess[node]/len(v.excess))
 	}
-	if !b.withLeaders() {
-		clear(v.yields)
-	}
-	return v
 }
 
 // missing returns how many consumers must move until all nodes have the same number.
@@ -186,8 +203,10 @@ func (v *survey) moveLeader(s Stream) base.ReplicaID {
 		return 0
 	}
 	heir := slices.MaxFunc(fit, func(a, b base.Replica) int { return v.excess[a.Node] - v.excess[b.Node] })
-	for _, r := range voters {
-		v.excess[r.Node]--
+	for node := range v.excess {
+		if v.hasTotals || slices.ContainsFunc(voters, func(r base.Replica) bool { return r.Node == node }) {
+			v.excess[node]--
+		}
 	}
 	v.excess[heir.Node]--
 	v.leads[heir.Node]++

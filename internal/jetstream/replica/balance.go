@@ -7,13 +7,15 @@ import (
 	"weir/internal/base"
 	"weir/internal/jetstream/balance"
 	"weir/internal/jetstream/members"
+	"weir/internal/links/rpc"
 	"weir/internal/state/groupstate"
 )
 
 func (set *Set) newBalancer(after time.Duration) *balance.Balancer {
 	return balance.New(balance.Config{
 		Node: set.env.Self, Clock: set.env.Clock, After: after, Spawn: set.env.Spawn, Done: set.env.Context.Done(),
-		IsDraining: func() bool { return set.env.Peers.IsDraining(set.env.Self) },
+		IsDraining:  func() bool { return set.env.Peers.IsDraining(set.env.Self) },
+		Leaderships: set.askLeaderships,
 		Streams: func() []balance.Stream {
 			all := set.AllStreams()
 			list := make([]balance.Stream, len(all))
@@ -23,6 +25,24 @@ func (set *Set) newBalancer(after time.Duration) *balance.Balancer {
 			return list
 		},
 	})
+}
+
+// methodLed asks how many streams of several replicas a node leads.
+var methodLed = rpc.Method[rpc.None, int]{Number: 53, Limit: CallTimeout}
+
+func (set *Set) handleLed(context.Context, base.NodeID, rpc.None) (int, error) {
+	return set.env.Balancer.CountLed(), nil
+}
+
+func (set *Set) askLeaderships() map[base.NodeID]int {
+	totals, complete := map[base.NodeID]int{}, true
+	methodLed.CallAll(set.env.Context, set.env.Calls, rpc.None{}, func(from base.NodeID, n int, err error) {
+		totals[from], complete = n, complete && err == nil
+	})
+	if !complete {
+		return nil
+	}
+	return totals
 }
 
 // balanced adapts a Stream to the interface balance.Stream.

@@ -154,6 +154,7 @@ var (
 
 func (set *Set) handleCalls() {
 	calls := set.env.Calls
+	methodLed.Handle(calls, set.handleLed)
 	methodUsage.Handle(calls, func(ctx context.Context, _ base.NodeID, account string) (quota.Usage, error) {
 		return set.localUsage(ctx, account), nil
 	})
