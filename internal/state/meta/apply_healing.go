@@ -51,7 +51,7 @@ type AutoMove struct {
 	From   base.NodeID `json:"from"`
 	To     base.NodeID `json:"to"`
 	Reason MoveReason  `json:"reason"`
-	// Started is in Unix nanoseconds.
+	// Started is Facts.Now in Unix nanoseconds. Command.Time may be from a clock that is wrong.
 	Started int64 `json:"started,omitempty"`
 }
 
@@ -181,7 +181,6 @@ func (t *transition) beginMove(m PlannedMove) {
 	default:
 		a := have.clone()
 		t.exchange(a, m.From, m.To)
-		m.Started = t.time
 		a.Auto = &m.AutoMove
 		t.put(Moved, a, nil)
 	}

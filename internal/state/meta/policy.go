@@ -32,7 +32,7 @@ type seat struct {
 // Facts are what the meta leader knows in addition to its Planner.
 type Facts struct {
 	Settings
-	// Now ends holds. Elapsed measures all other times.
+	// Now ends holds and stalled moves. Elapsed measures all other times.
 	Now     time.Time
 	Elapsed time.Duration
 	// Voters are those of the meta group.

@@ -175,6 +175,11 @@ func (m *model) carryOut(plan Plan) {
 		}
 	}
 	stored := m.sums(0)
+	for _, a := range m.moving {
+		if countLinked(a.Members, m.linked) == 0 { // no server can tell its size
+			stored[a.Auto.To] -= m.bytes[a.Group]
+		}
+	}
 	for _, move := range plan.Heal.Begin {
 		a, to := m.groups[move.Group], m.byNode[move.To]
 		if !m.suits(a, move.To, to, stored[to.ID]) || m.byNode[move.From].Cluster != to.Cluster || m.linked(move.From) == (move.Reason == ServerOffline) {

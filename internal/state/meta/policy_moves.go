@@ -157,7 +157,7 @@ func (r *round) relieve(s *server, storage api.Storage) {
 
 // begin adds a move to the plan, and books it for the rest of the round.
 func (r *round) begin(a *stream, from, to *server, reason MoveReason) {
-	m := AutoMove{From: from.Node, To: to.Node, Reason: reason}
+	m := AutoMove{From: from.Node, To: to.Node, Reason: reason, Started: r.Now.UnixNano()}
 	r.Heal.Begin = append(r.Heal.Begin, PlannedMove{a.Group, a.Revision, m})
 	r.noteRunning(a, m)
 	a.planned = true
