@@ -132,6 +132,7 @@ func TestMemoryStreams(t *testing.T) {
 			c.Publish("ONE")
 			c.Publish("THREE")
 		}
+		time.Sleep(time.Millisecond) // virtual; a stream from the instant of a start counts as new
 		for _, h := range c.All { // one by one
 			c.Kill(h)
 			c.Start(h)

@@ -149,3 +149,33 @@ func TestStepsKeepMajority(t *testing.T) {
 		}
 	}
 }
+
+func TestDemotion(t *testing.T) {
+	for name, c := range map[string]struct {
+		voters, down []base.ReplicaID
+		ok           bool
+	}{
+		"down":        {[]base.ReplicaID{1, 2, 3, 4}, []base.ReplicaID{2}, true},
+		"up":          {[]base.ReplicaID{1, 2, 3, 4}, nil, false},
+		"last three":  {[]base.ReplicaID{1, 2, 3}, []base.ReplicaID{2}, false},
+		"no voter":    {[]base.ReplicaID{1, 3, 4, 5}, []base.ReplicaID{2}, false},
+		"no majority": {[]base.ReplicaID{1, 2, 3, 4, 5}, []base.ReplicaID{2, 3, 4}, false},
+	} {
+		m := groupModel{leader: 1, voters: replicasOf(c.voters...), down: c.down}
+		if _, ok := Demotion(m.status(), 2, 3); ok != c.ok {
+			t.Errorf("%s: %t", name, ok)
+		}
+	}
+}
+
+// A learner that is offline does not keep a voter from being removed, and can be removed itself.
+func TestOfflineLearnerHoldsUpNothing(t *testing.T) {
+	m := groupModel{leader: 1, voters: replicasOf(1, 2, 3, 4), learners: replicasOf(5), down: []base.ReplicaID{5}}
+	for _, removed := range [][]base.ReplicaID{nil, {4}, {5}} {
+		wanted := slices.DeleteFunc(replicasOf(1, 2, 3, 4, 5), func(r base.Replica) bool { return slices.Contains(removed, r.ID) })
+		step := NextAmong(wanted, *m.status(), func(n base.NodeID) bool { return n != 5 })
+		if !slices.Equal(step.Remove, removed) || step.Waits != nil || len(step.AddLearners) > 0 {
+			t.Errorf("without %v: %+v", removed, step)
+		}
+	}
+}
