@@ -228,6 +228,9 @@ func (h *healing) judge() {
 				h.fail("%s still has its former replica %v", n.name, id)
 			}
 		}
+		if linked, voters, _ := js.Meta().InSight(); linked <= voters/2 {
+			h.fail("%s would tell clients that only %d of %d servers are connected", n.name, linked, voters)
+		}
 		if err := js.Healthy(); err != nil {
 			h.fail("%s: %v", n.name, err)
 		}

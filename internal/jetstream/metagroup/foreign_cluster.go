@@ -85,13 +85,17 @@ func (m *Member) noteForeignCluster(name string) {
 	}
 }
 
-// InSight returns how many nodes of the meta group this node reaches (including itself), how many
-// nodes the group has, and how many clusters they are in.
-func (m *Member) InSight() (linked, nodes, clusters int) {
-	var all []*meta.Node
-	m.View(func(s *meta.State) { all, clusters = s.Nodes(), len(s.Clusters()) })
-	for _, x := range all {
-		if m.cfg.Peers.Linked(x.ID) {
+// InSight returns how many voters of the meta group this node reaches (including itself), how many
+// voters the group has, and how many clusters its nodes are in.
+func (m *Member) InSight() (linked, voters, clusters int) {
+	g := m.MetaReplica()
+	if g == nil {
+		return 0, 0, 0
+	}
+	g.View(func(s *meta.State) { clusters = len(s.Clusters()) })
+	all := g.Voters()
+	for _, r := range all {
+		if m.cfg.Peers.Linked(r.Node) {
 			linked++
 		}
 	}
