@@ -96,7 +96,7 @@ func (h *healing) lookAtVoters(n *node) {
 }
 
 func (h *healing) lookAtStores(n *node) {
-	left := n.life.js().Services().Stores.FileDB.Stores()
+	left := n.life.js().Services().Stores.Replicas(false) // after a crash, only a log may be left
 	for id, last := range h.stores[n] {
 		if slices.Contains(left, id) {
 			continue
