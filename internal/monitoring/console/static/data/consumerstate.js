@@ -112,9 +112,9 @@ export function why(c, metadata) {
     case "paused":
       return `The consumer delivers nothing until ${time(c.pause_until)}.`;
     case "active":
-      return heldBack(c, metadata) ?? "Clients are processing messages.";
+      return heldBack(c, metadata) ?? (c.max_wait ? `No message has waited longer than the ${nanoseconds(c.max_wait)} that it may (weir.max_wait).` : "Clients are processing messages.");
   }
-  return "Clients have acknowledged all messages.";
+  return c.lost ? "No messages are left to process." : "Clients have acknowledged all messages.";
 }
 
 const delivered = ({ most_delivered: m }) => `Message ${count(m.seq)} was delivered ${plural(m.deliveries, "time")} and never acknowledged.`;

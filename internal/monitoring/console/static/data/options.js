@@ -28,6 +28,10 @@ export const optionGroups = [
     { key: "weir.order_by", label: "In order by", example: "subject:2 or header:Key", fixed: true, help: "A job waits for the ack of the earlier jobs with its key." },
     { key: "weir.order_in_flight", label: "In flight for each key", example: "1", help: "So many jobs of a key may wait for their acks at once." },
   ] },
+  { title: "Alerts", about: "when waiting or lost jobs are a problem", options: [
+    { key: "weir.max_wait", label: "Jobs may wait", example: "5m or 26h", help: "An older unprocessed job is critical. A younger one is no problem." },
+    { key: "weir.may_skip", label: "May skip jobs", choices: ["default", "true", "false"], help: "Jobs that a limit of the stream deletes are counted, and are no problem." },
+  ] },
 ];
 
 export const options = optionGroups.flatMap((group) => group.options);

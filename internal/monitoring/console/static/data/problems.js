@@ -26,9 +26,7 @@ export async function withOtherClusters(session, own, { list, offline }) {
   const silent = [...others.filter((_, i) => !answers[i]), ...offline.filter((s) => !named.has(s.name) && !own.servers.includes(s.name))].map((s) => visible(s.name));
   const unknown = [...new Set(all.flatMap((s) => s.unknown ?? []))];
   if (silent.length > 0) unknown.push(`Problems on ${silent.slice(0, 3).join(", ")}${silent.length > 3 ? " and others" : ""} are not known.`);
-  // A headline speaks of one cluster only.
-  const gravest = all.find((s) => s.status === "critical") ?? all.find((s) => s.groups.length > 0) ?? own;
-  return { ...own, headline: gravest.headline, servers: all.flatMap((s) => s.servers), groups, unknown };
+  return { ...own, servers: all.flatMap((s) => s.servers), groups, unknown };
 }
 
 let latest = [];

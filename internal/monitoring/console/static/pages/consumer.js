@@ -12,6 +12,7 @@ import { options } from "../data/options.js";
 import { trends } from "../data/trends.js";
 import { ConsumerState } from "./consumers.js";
 import { Backlogs, Due, Pending } from "./jobs.js";
+import { Losses } from "./losses.js";
 import { Problems } from "./problems.js";
 import { Holders, Repair } from "./repair.js";
 
@@ -22,10 +23,10 @@ const Awaited = ({ in: [account, stream], of: w }) => html`<${Name} of=${w.key |
 // Pace says whether the consumer will catch up, with the rates of the last minute.
 function Pace({ of: c }) {
   const will = outlook(c);
-  const card = (title, value) => html`<${Card} title=${title} value=${value} />`;
+  const card = (title, value, note) => html`<${Card} title=${title} value=${value} note=${note} />`;
   const speed = (name) => c.rates ? rate(c.rates[name]) : "–";
   return html`<div class="cards pace"><${Card} title="Will it catch up?" value=${will.answer} is=${will.level} />
-    ${card("Oldest message", c.oldest_age ? nanoseconds(c.oldest_age) : "–")}${card("Acks", speed("acked"))}${card("Redeliveries", speed("redelivered"))}${card("Given up", speed("given_up"))}</div>`;
+    ${card("Oldest message", c.oldest_age ? nanoseconds(c.oldest_age) : "–", c.oldest_age && c.max_wait && `of ${nanoseconds(c.max_wait)}`)}${card("Acks", speed("acked"))}${card("Redeliveries", speed("redelivered"))}${card("Given up", speed("given_up"))}</div>`;
 }
 
 export function Consumer({ session, account, stream, name }) {
@@ -41,6 +42,7 @@ export function Consumer({ session, account, stream, name }) {
     <${Problem} error=${live.error} />
     ${c.problem ? html`<${Problems} of=${[c.problem]}>${culprit && html`<a href=${to("messages", account, stream, { seq: culprit })}>Show the message</a>`}<//>` : html`<p class="why">${why(c, metadata)}</p>`}
     <${Pace} of=${c} />
+    <${Losses} of=${c} />
     <${Backlogs} of=${c.jobs} />
     ${c.num_ack_pending > 0 && html`<${Holders} session=${session} login=${login} of=${c} done=${live.again} />`}
     <div class="two tall"><${Panel} title="Progress"><${Facts} of=${[

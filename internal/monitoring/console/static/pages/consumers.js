@@ -9,6 +9,7 @@ import { count, nanoseconds, rate } from "../lib/text.js";
 import { consumers } from "../data/consumers.js";
 import { levelOfState, stateNames, stateOf, why } from "../data/consumerstate.js";
 import { trends } from "../data/trends.js";
+import { Lost } from "./losses.js";
 import { Unknown } from "./problems.js";
 
 export const ConsumerState = ({ of }) => html`<span title=${why(of)}><${Tag} is=${levelOfState(of)}>${stateOf(of)}<//></span>`;
@@ -39,9 +40,10 @@ export function ConsumerList({ session, account, stream, create }) {
         { title: "Consumer", key: "name", value: (c) => c.name, show: (c) => html`<${Link} to=${["consumers", c.account, c.stream, c.name]} />` },
         { title: "State", beside: true, show: (c) => html`<${ConsumerState} of=${c} />` },
         !stream && { title: "Stream", show: (c) => html`<${Link} to=${["streams", c.account, c.stream]} />` },
-        { title: "Unprocessed, last hour", spark: true, show: (c) => html`<${Spark} of=${hour.data?.consumer(c.account, c.stream, c.name)} />` },
+        { title: "Last hour", spark: true, show: (c) => html`<${Spark} of=${hour.data?.consumer(c.account, c.stream, c.name)} />` },
         { title: "Unprocessed", key: "lag", number: true, value: (c) => c.num_pending },
-        { title: "Oldest", key: "age", number: true, value: (c) => c.oldest_age, show: (c) => c.oldest_age ? nanoseconds(c.oldest_age) : "–" },
+        { title: "Oldest", minor: !stream, key: "age", number: true, value: (c) => c.oldest_age, show: (c) => c.oldest_age ? nanoseconds(c.oldest_age) : "–" },
+        { title: "Lost", key: "lost", number: true, value: (c) => c.lost?.total, show: (c) => html`<${Lost} of=${c} />` },
         { title: "Acks", number: true, wide: true, show: (c) => c.rates ? rate(c.rates.acked) : "–" },
         { title: "Ack pending", minor: true, key: "ack_pending", number: true, value: (c) => c.num_ack_pending, show: (c) => c.max_ack_pending > 0 ? `${count(c.num_ack_pending)} of ${count(c.max_ack_pending)}` : count(c.num_ack_pending) },
         { title: "Last used", key: "idle", number: true, wide: true, value: (c) => c.last_used, show: (c) => c.num_waiting > 0 || c.push_bound ? "now" : html`<${Ago} at=${c.last_used} />` },

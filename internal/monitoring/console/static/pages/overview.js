@@ -36,9 +36,9 @@ function Verdict({ of: { groups, servers, unknown = [] }, streams, missing }) {
     return html`<div class="verdict"><h1>${servers.length === 1 ? "The server is healthy" : `All ${servers.length} servers are healthy`}</h1>
       <p class="soft">Nothing needs attention${streams ? ` in ${plural(streams.total, "stream")} with ${plural(streams.messages, "message")}` : ""}.</p></div>`;
   }
-  const stops = groups.some((g) => g.severity === "critical");
+  const critical = groups.filter((g) => g.severity === "critical").length, warnings = groups.length - critical;
   return html`<div class="row"><h1>${groups.length === 1 ? "1 thing needs" : `${groups.length} things need`} attention</h1>
-      <span class="soft">${stops ? "Some messages do not get through" : "No problem was found that stops messages"}</span></div>
+      <span class="soft">${[critical > 0 && plural(critical, "critical problem"), warnings > 0 && plural(warnings, "warning")].filter(Boolean).join(" and ")}</span></div>
     <div class="panel verdict"><${Groups} of=${groups} /></div>`;
 }
 
