@@ -59,7 +59,7 @@ func pictureName(address string) string {
 // settled waits until a page has received all its data.
 func (p *tab) settled() {
 	p.t.Helper()
-	p.until("wait for the answers", `!document.querySelector("main").innerText.includes("Loading…")`)
+	p.until("wait for the answers", `!/Loading…|Searching…/.test(document.querySelector("main").innerText)`)
 }
 
 // TestPagesFitAPhone looks for anything that is wider than a small phone.

@@ -125,6 +125,7 @@ func TestSixQuietTroubles(t *testing.T) {
 	for _, cause := range causes {
 		p.wait(".verdict", cause)
 	}
+	p.wait(".causes > li.warn", "Consumer resize on IMAGES falls behind")
 	out, status := weirStatus(t, c.Nodes[2])
 	for _, cause := range causes {
 		if status != 1 || !strings.Contains(out, cause) {
@@ -141,7 +142,7 @@ func TestSixQuietTroubles(t *testing.T) {
 		{"#/streams/TRIAL/UPLOADS", "UPLOADS", ".notice", "error 10002"},
 		{"#/streams/SHOP/CATALOG_EU", "CATALOG_EU", "main", "mirror of CATALOG"},
 		{"#/consumers?sort=age", "Consumers", "td[data-title=Oldest]", " min"},
-		{"#/consumers/SHOP/IMAGES/resize", "resize", ".pace", "No: its backlog grows by"},
+		{"#/consumers/SHOP/IMAGES/resize", "resize", ".pace .warn", "No: its backlog grows by"},
 		{"#/consumers/SHOP/ORDERS/billing", "billing", ".notice", "Show the message"},
 		{"#/consumers/SHOP/PAYMENTS/fraud", "fraud", ".facts", "LETTERS.fraud"},
 		{"#/letters/SHOP/PAYMENTS/fraud", "fraud", ".reasons", "unknown currency"},

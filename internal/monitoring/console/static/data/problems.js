@@ -26,7 +26,7 @@ export async function withOtherClusters(session, own, { list, offline }) {
   const silent = [...others.filter((_, i) => !answers[i]), ...offline.filter((s) => !named.has(s.name) && !own.servers.includes(s.name))].map((s) => visible(s.name));
   const unknown = [...new Set(all.flatMap((s) => s.unknown ?? []))];
   if (silent.length > 0) unknown.push(`Problems on ${silent.slice(0, 3).join(", ")}${silent.length > 3 ? " and others" : ""} are not known.`);
-  return { ...own, servers: all.flatMap((s) => s.servers), groups, unknown };
+  return { ...own, servers: all.flatMap((s) => s.servers), groups, unknown, notes: [...new Set(all.flatMap((s) => s.notes ?? []))] };
 }
 
 let latest = [];
@@ -45,6 +45,9 @@ export const problemsOfConsumers = (account, name) => latest.filter((p) => p.acc
 
 export const levelOf = (problem) => problem.severity === "critical" ? "bad" : "warn";
 
+// wasReplaced reports whether a server is offline, and has neither a replica nor a vote any more.
+export const wasReplaced = (name) => problemsOfServer(name).some((p) => p.kind === "server_replaced");
+
 // levelOfOffline is the colour of a server that is offline, and of its replicas.
 export const levelOfOffline = (name) => levelOf(problemsOfServer(name).find((p) => p.kind === "server_offline") ?? {});
 
@@ -56,6 +59,7 @@ const labels = {
   backups_fail: "backups fail", storage_low: "little storage", stream_nearly_full: "at its limit", takeover_runs: "takes over", draining: "stopping",
   server_offline: "offline", stream_offline: "offline", stream_leaderless: "no leader", copy_kept: "keeps old replicas", disk_slow: "slow disk",
   messages_dropped: "drops messages", clients_refused: "refuses clients", logins_refused: "refuses logins", slow_clients: "drops slow clients",
+  move_blocked: "replicas cannot move",
 };
 
 export function labelOf({ kind, severity }) {

@@ -2,6 +2,7 @@
 import { monitoring } from "../lib/api.js";
 import { milliseconds } from "../lib/text.js";
 import { everywhere, systemLogin } from "./ask.js";
+import { wasReplaced } from "./problems.js";
 
 // servers lists the servers, each with its varz and health. Without a user of the system account
 // there is only the one that serves this page. offline are those that are known and do not take
@@ -18,6 +19,9 @@ export async function servers(session) {
   const list = varz.map(({ server, data }) => ({ name: server.name, id: server.id, varz: data, health: healthOf.get(server.id) }));
   return summary(list, [...login.missing]);
 }
+
+// needed leaves out the offline servers that the cluster has replaced. No restart waits for them.
+export const needed = (all) => ({ ...all, offline: all.offline.filter((s) => !wasReplaced(s.name)) });
 
 // clientsOf counts the clients of a server without logins of the console.
 export const clientsOf = (varz) => varz.connections - (varz.console_connections ?? 0);

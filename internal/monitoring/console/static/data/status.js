@@ -10,7 +10,7 @@ export async function status(session) {
   const [all, own, dead] = await Promise.all([survey(session, servers), problems(session), recent(session)]);
   const found = session.logins.some((l) => l.system) ? await withOtherClusters(session, own, all.found) : own;
   remember(found);
-  if (dead.missing.length > 0) recountLetters();
+  if (dead.missing.some((name) => found.servers.includes(name))) recountLetters(); // it answers again
   return { servers: all.found, problems: found, letters: dead.found, missing: [...new Set([...all.missing, ...dead.missing])] };
 }
 

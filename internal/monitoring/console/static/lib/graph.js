@@ -122,10 +122,10 @@ export function valueTicks(most) {
   return Array.from({ length: Math.max(1, Math.ceil(most / step)) + 1 }, (_, i) => i * step);
 }
 
-// timeTicks are up to five round times between two. Each step divides a quarter of an hour, so they
-// are round in every time zone.
+// timeTicks are up to five round times between two. The longest step is a quarter of an hour, which
+// is round in every time zone.
 export function timeTicks(begin, end) {
-  const step = 1000 * ([10, 30, 60, 300].find((s) => end - begin <= (s < 60 ? 3000 : 5000) * s) ?? 900);
+  const step = 1000 * ([10, 20, 30, 60, 120, 300].find((s) => end - begin <= (s < 60 ? 4000 : 5000) * s) ?? 900);
   const first = Math.floor(begin / step) + 1;
   return Array.from({ length: Math.floor(end / step) - first + 1 }, (_, i) => (first + i) * step);
 }

@@ -64,10 +64,10 @@ export function Pending({ session, login, of: { account, stream, name } }) {
       { title: "Message", show: (m) => html`<a href=${to("messages", account, stream, { seq: String(m.seq) })}>${count(m.seq)}</a>` },
       { title: "Subject", bare: true, show: (m) => m.subject ? html`<span class="mono"><${Name} of=${m.subject} most=${40} /></span>` : html`<span class="soft">deleted</span>` },
       { title: "State", beside: true, show: (m) => html`<${Tag} is=${pendingStates[m.state]?.level ?? "idle"}>${pendingStates[m.state]?.name ?? visible(m.state)}<//>` },
-      { title: "Client or last failure", show: (m) => m.client ? html`<${Name} of=${m.client.name || `connection ${m.client.id}`} most=${32} /> <span class="soft">on <${Name} of=${m.client.server} most=${20} /></span>`
+      { title: "Client or last failure", bare: true, show: (m) => m.client ? html`<${Name} of=${m.client.name || `connection ${m.client.id}`} most=${32} /> <span class="soft">on <${Name} of=${m.client.server} most=${20} /></span>`
         : m.attempts ? html`<span class="soft"><${Name} of=${endingOf(m.attempts.at(-1))} most=${32} /></span>` : "–" },
       { title: "Deliveries", number: true, show: (m) => m.attempts ? html`<button type="button" class="plain" onClick=${() => setOpened(m)}>Show ${count(m.deliveries)}</button>` : count(m.deliveries) },
-      { title: "Delivered", minor: true, number: true, show: (m) => m.delivered ? html`<${Ago} at=${m.delivered} />` : "–" },
+      { title: "Delivered", number: true, show: (m) => m.delivered ? html`<${Ago} at=${m.delivered} />` : "–" },
       { title: "Due again", number: true, show: (m) => m.due ? html`<${Due} at=${m.due} />` : m.state === "due" ? "now" : "–" },
       { title: "Change", bare: true, show: (m) => m.state === "retry" && html`<${Retry} session=${session} login=${login} of=${{ stream, name }} seq=${m.seq} done=${live.again} />` },
     ]} />

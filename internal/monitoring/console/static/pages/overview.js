@@ -10,7 +10,7 @@ import { clientsOf, histories } from "../data/servers.js";
 import { numberOfLetters } from "../data/status.js";
 import { newest, sum as sumOf } from "../data/trends.js";
 import { BusiestStreams, busyStreams } from "./busiest.js";
-import { Groups, Unknown } from "./problems.js";
+import { Groups, Notes, Unknown } from "./problems.js";
 import { ServerTable } from "./servers.js";
 
 export function Overview({ session, status }) {
@@ -21,7 +21,7 @@ export function Overview({ session, status }) {
   return html`
     <${Problem} error=${status.error} />
     <${Verdict} of=${problems} streams=${busy.missing.length === 0 && busy.data} missing=${status.data.missing} />
-    <${Unknown} status=${status} />
+    <${Unknown} status=${status} /><${Notes} of=${problems.notes} />
     ${letters.length > 0 && html`<${DeadLetters} of=${letters} />`}
     ${session.notice && session.logins.length === 0 && html`<p>${session.notice}</p>`}
     ${session.needs_login && session.logins.length === 0 && html`<p><a href="#/login">Log in</a> to see streams and consumers, and as a user of the system account to see all servers.</p>`}
@@ -31,7 +31,7 @@ export function Overview({ session, status }) {
 }
 
 function Verdict({ of: { groups, servers, unknown = [] }, streams, missing }) {
-  if (groups.length === 0 && unknown.length + missing.length > 0) return html`<div class="verdict"><h1>The servers that answer report no problem</h1></div>`;
+  if (groups.length === 0 && unknown.length + missing.length > 0) return html`<div class="verdict"><h1>No problem is known</h1></div>`;
   if (groups.length === 0) {
     return html`<div class="verdict"><h1>${servers.length === 1 ? "The server is healthy" : `All ${servers.length} servers are healthy`}</h1>
       <p class="soft">Nothing needs attention${streams ? ` in ${plural(streams.total, "stream")} with ${plural(streams.messages, "message")}` : ""}.</p></div>`;
@@ -66,7 +66,7 @@ function Cards({ session, status, busy }) {
     <${Problem} error=${live.error} />
     <div class="cards load">${speed("Messages in", "in_client_msgs")}${speed("Messages out", "out_client_msgs")}
     ${slowest.length > 0 && html`<${Load} title="Unprocessed" value=${count(slowest.reduce((n, t) => n + (newest(t.series) ?? 0), 0))} note=${!systemLogin(session) && session.cluster && "on all servers"}
-      isPart=${busy.missing.length > 0 || status.problems.unknown?.length > 0} of=${sumOf(slowest.map((t) => t.series))} />`}
+      isPart=${busy.missing.length > 0} of=${sumOf(slowest.map((t) => t.series))} />`}
     <${Load} title="Clients" value=${count(sum(list, clientsOf))} isPart=${isPart} of=${series("connections")} />
     <${Load} title="Storage" value=${bytes(sum(list, (v) => v.jetstream?.stats?.storage))} isPart=${isPart} note=${room > 0 && !isPart && `of ${bytes(room)}`} of=${series("storage")} /></div>`;
 }

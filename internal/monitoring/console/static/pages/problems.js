@@ -1,7 +1,7 @@
 // Problems as the servers describe them: all of them for the overview, and those of one thing.
 import { html } from "../lib/html.js";
 import { to } from "../lib/address.js";
-import { Tag } from "../lib/parts.js";
+import { Panel, Tag } from "../lib/parts.js";
 import { count, duration, short, time, visible, visibleLines } from "../lib/text.js";
 import { labelOf, levelOf, listOf, pageOf } from "../data/problems.js";
 
@@ -37,3 +37,6 @@ export const ProblemTag = ({ of }) => html`<span title=${said(of.title)}><${Tag}
 
 // Unknown says what the servers cannot know at present.
 export const Unknown = ({ status }) => (status.data?.problems.unknown ?? []).map((text) => html`<p class="notice unknown">${said(text)}</p>`);
+
+// Notes say what the cluster does by itself, which is no problem.
+export const Notes = ({ of = [] }) => of.length > 0 && html`<div class="notes"><${Panel} title="Repairs and moves">${of.map((text) => html`<p>${said(text)}</p>`)}<//></div>`;

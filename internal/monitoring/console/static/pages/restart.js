@@ -7,7 +7,7 @@ import { useSurvey } from "../lib/survey.js";
 import { Table } from "../lib/table.js";
 import { count, duration, plural, time } from "../lib/text.js";
 import { systemLogin } from "../data/ask.js";
-import { onlyCopies, servers } from "../data/servers.js";
+import { needed, onlyCopies, servers } from "../data/servers.js";
 import { restartPlan } from "../data/restart.js";
 
 export function Restart({ session }) {
@@ -22,7 +22,7 @@ export function Restart({ session }) {
     return html`${title}<p>This page says which server can restart now, and when to continue with the next one. You restart the servers yourself.</p>
       <div><button type="button" class="main" onClick=${() => choose({ since: Date.parse(all.list[0].varz.now) })}>Begin</button></div>`;
   }
-  const plan = restartPlan(all, since, session.server);
+  const plan = restartPlan(needed(all), since, session.server);
   return html`<div class="row">${title}<span class="soft">since ${time(new Date(since).toISOString())}</span>
       <span class="right"><button type="button" onClick=${() => choose({ since: undefined })}>End</button></span></div>
     <${Problem} error=${live.error} />

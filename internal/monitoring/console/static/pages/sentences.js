@@ -9,6 +9,8 @@ const server = (name) => html`<${Link} to=${["servers", name]} />`;
 const stream = (e) => html`stream ${e.account ? html`<${Link} to=${["streams", e.account, e.stream]} />` : html`<${Name} of=${e.stream} />`}`;
 const consumer = (e) => html`consumer ${e.account ? html`<${Link} to=${["consumers", e.account, e.stream, e.consumer]} />` : html`<${Name} of=${e.consumer} />`} on <${Name} of=${e.stream} />`;
 const done = { create: "created", delete: "deleted", modify: "edited" };
+const moved = { begun: "begins to move", done: "has moved", given_up: "could not move" };
+const moveReasons = { offline: "offline", full: "nearly full", excluded: "tagged !jetstream", uneven: "fuller than others" };
 
 // sentences has one for each type of event, by the end of its name.
 const sentences = {
@@ -38,6 +40,7 @@ const sentences = {
   server_out_of_space: (e) => html`The disk of ${server(e.server)} is full.`,
   server_online: (e) => html`${server(e.server)} is online.`,
   server_offline: (e) => html`${server(e.server)} is offline.`,
+  replica_move: (e) => html`A replica of the ${stream(e)} ${moved[e.state]} from ${server(e.from)} (${moveReasons[e.reason]}) to ${server(e.to)}.`,
   server_removed: (e) => html`The server <${Name} of=${e.server} /> was removed from the cluster.`,
   api_limit_reached: (e) => html`${server(e.server)} dropped ${plural(e.dropped, "API request")}, because too many were waiting.`,
 };

@@ -8,7 +8,7 @@ import { to, useChoice } from "../lib/address.js";
 import { bytes, count, duration, percent, rate, time, visible } from "../lib/text.js";
 import { systemLogin } from "../data/ask.js";
 import { problemsOfServer } from "../data/problems.js";
-import { clientsOf, histories, links, servers } from "../data/servers.js";
+import { clientsOf, histories, links, needed, servers } from "../data/servers.js";
 import { Problems } from "./problems.js";
 import { ServerState } from "./servers.js";
 
@@ -50,7 +50,7 @@ function Details({ session, server: { varz }, all }) {
   const js = varz.jetstream ?? {};
   return html`<div class="two">
     <${Panel} title="Server"><${Facts} of=${[
-      ["Can restart now", systemLogin(session) && mayRestart(all, all.list.find((s) => s.varz === varz))],
+      ["Can restart now", systemLogin(session) && mayRestart(needed(all), all.list.find((s) => s.varz === varz))],
       ["Started", time(varz.start)],
       ["Cluster", varz.cluster?.name && html`<${Name} of=${varz.cluster.name} />`],
       ["Version", `Weir ${varz.weir_version}, protocol of nats-server ${varz.version}`],

@@ -6,9 +6,9 @@ import { useMissing, useSurvey } from "../lib/survey.js";
 import { Table } from "../lib/table.js";
 import { bytes, count, decimal, duration, percent, visible } from "../lib/text.js";
 import { systemLogin } from "../data/ask.js";
-import { levelOfOffline, listOf, problemsOfServer } from "../data/problems.js";
+import { levelOfOffline, listOf, problemsOfServer, wasReplaced } from "../data/problems.js";
 import { clientsOf, histories } from "../data/servers.js";
-import { Groups, ProblemTag } from "./problems.js";
+import { Groups, Notes, ProblemTag } from "./problems.js";
 
 export function Servers({ session, status }) {
   useMissing(status.data?.missing);
@@ -18,6 +18,7 @@ export function Servers({ session, status }) {
   return html`${title}
     ${!systemLogin(session) && html`<p class="soft">This is the server of this page. <a href="#/login">Log in</a> as a user of the system account to see all of them.</p>`}
     <${Panel}><${ServerTable} session=${session} servers=${status.data.servers} /><//>
+    <${Notes} of=${status.data.problems.notes} />
     ${groups.length > 0 && html`<div class="panel"><${Groups} of=${groups} /></div>`}`;
 }
 
@@ -45,11 +46,12 @@ export function ServerTable({ session, servers, plain }) {
 
 export function ServerState({ of }) {
   if (!of.varz) {
+    if (wasReplaced(of.name)) return html`<${Tag} is="warn">offline and replaced<//>`;
     const isOffline = of.since || problemsOfServer(of.name).some((p) => p.kind === "server_offline");
     return html`<${Tag} is=${levelOfOffline(of.name)}>${isOffline ? "offline" : "does not answer"}${of.since && ` for ${duration(Date.now() - of.since)}`}<//>`;
   }
   const { health } = of;
-  const [problem] = problemsOfServer(of.name).filter((p) => p.kind !== "server_offline");
+  const [problem] = problemsOfServer(of.name).filter((p) => !["server_offline", "server_replaced"].includes(p.kind));
   if (problem) return html`<${ProblemTag} of=${problem} />`;
   if (!health) return html`<${Tag} is="idle">unknown<//>`;
   return health.status === "ok" ? html`<${Tag} is="ok">healthy<//>` : html`<span title=${visible(health.error ?? "")}><${Tag} is="bad">not healthy<//></span>`;

@@ -111,7 +111,7 @@ function Subjects({ session, account, name }) {
 function Replicas({ of }) {
   if (!of) return html`<${Panel}><p>The server is not part of a cluster, so the stream has one replica.</p><//>`;
   const rows = [...(of.leader ? [{ name: of.leader, leads: true }] : []), ...(of.replicas ?? [])];
-  return html`<${Panel}><${Table} name="Replicas" rows=${rows} id=${(r) => r.name} columns=${[
+  return html`<${Panel}><${Table} name="Replicas" rows=${rows} first="state" id=${(r) => r.name} columns=${[
     { title: "Server", value: (r) => r.name, show: (r) => html`<${Link} to=${["servers", r.name]} />` },
     { title: "State", beside: true, value: (r) => r.leads ? 0 : r.offline ? 2 : 1, show: (r) => html`<${ReplicaState} of=${r} />` },
     { title: "Behind", number: true, value: (r) => r.lag ?? 0, show: (r) => r.lag ? plural(r.lag, "change") : "–" },
