@@ -11,6 +11,7 @@
 //	syncs       the same on disks whose syncs take milliseconds, and beside one slow disk
 //	small       updates of keys, and objects, whose clients wait for each
 //	memory      the memory of clients, devices, streams and consumers
+//	failover    the wait for an ack after a leader is killed or goes silent
 //	scale       many replicated consumers on one stream
 //	streams     thousands of replicated streams
 //	store       a stream of ten million subjects
@@ -80,6 +81,8 @@ func main() {
 			work = runProcessing
 		case "syncs":
 			work = runSyncs
+		case "failover":
+			work = runFailover
 		case "turns":
 			work = runTurns
 		case "waiting":

@@ -118,8 +118,8 @@ func (o *consuming) measurePage(ctx context.Context) (p *page, err error) {
 	short := *o.options
 	short.length /= 4
 	p.Others, err = short.compareRows(ctx, []row{
-		{name: "killed", clients: 1, size: 128, stream: true, run: loseLeader((*procs.Node).Kill)},
-		{name: "silent", clients: 1, size: 128, stream: true, run: loseLeader((*procs.Node).Pause)},
+		{name: "killed", clients: 1, size: 128, stream: true, run: loseLeader((*procs.Node).Kill, 0)},
+		{name: "silent", clients: 1, size: 128, stream: true, run: loseLeader((*procs.Node).Pause, 0)},
 		{name: "create", run: func(w *work) (figure, error) { return w.createConsumers(consumers) }},
 	}, 0)
 	if err != nil {
