@@ -19,6 +19,7 @@ import (
 	"weir/internal/jetstream/ingest"
 	"weir/internal/jetstream/metagroup"
 	"weir/internal/jetstream/peers"
+	"weir/internal/jetstream/pulls"
 	"weir/internal/jetstream/replica"
 	"weir/internal/jetstream/stores"
 	"weir/internal/links/rpc"
@@ -67,6 +68,8 @@ type Config struct {
 	Unreached func() []string
 	// IsSilent reports whether a linked node has sent nothing for about a second. It may be nil.
 	IsSilent func(base.NodeID) bool
+	// Pulls, unless nil, keeps its notes in the store while the node runs.
+	Pulls *pulls.Tracker
 
 	Clock  base.Clock
 	Logger base.Logger
@@ -262,6 +265,9 @@ func (n *Node) Start() {
 	n.started = n.cfg.Clock.Now()
 	n.Set.Start()
 	n.host.Start()
+	if n.cfg.Pulls != nil {
+		n.cfg.Pulls.KeepIn(n.cfg.FS, n.cfg.FS.PathJoin(n.cfg.Dir, storedir.PullsDir), n.tasks, n.cfg.Logger)
+	}
 	n.tasks.Spawn(n.meta.Join)
 	n.tasks.Spawn(n.followAssignments)
 	n.tasks.Spawn(n.stores.CheckpointFiles)

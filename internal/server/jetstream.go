@@ -197,7 +197,7 @@ func (s *Server) newJetStream(cfg *config.Config, store storeFS, identity stored
 		ReplyV2: func() bool { return s.conf().FeatureFlags[config.FlagReplyV2] },
 		FS:      store.fs, Dir: store.dir,
 		UniqueTag: cfg.JetStream.UniqueTag, PlainRaft: cfg.JetStream.PlainRaft,
-		Accounts: s.accounts, Router: s.router, Links: s.links(), RTT: s.links().RTT,
+		Accounts: s.accounts, Router: s.router, Links: s.links(), RTT: s.links().RTT, Pulls: s.pulls,
 		Roster: s.roster, Unreached: s.mesh.Unreached, IsSilent: s.mesh.IsSilent, Clock: s.clock, Logger: s.log,
 	}
 	if s.cfg.Gateway.Enabled() {

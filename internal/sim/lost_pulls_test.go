@@ -86,7 +86,12 @@ var losses = []loss{
 		n[0].suspend()
 		sleep(noticeSilence)
 	}},
-	{"broken route", Options{Nodes: 3}, 1, func(s *stock, n []*node) { s.cut(n[0], n[1], 12*time.Second) }},
+	{"broken route", Options{Nodes: 3}, 1, func(s *stock, n []*node) {
+		s.world.network.SetCut(n[0].name, n[1].name, true)
+		s.world.network.SetCut(n[1].name, n[0].name, true)
+		sleep(noticeSilence)
+	}},
+	{"mended route", Options{Nodes: 3}, 1, func(s *stock, n []*node) { s.cut(n[0], n[1], 12*time.Second) }},
 	{"kill of the own server", Options{Nodes: 3}, 1, func(s *stock, n []*node) {
 		s.killOwn(n[1])
 		s.reconnect(n[2])
@@ -102,6 +107,10 @@ var losses = []loss{
 		s.reconnect(n[0])
 		sleep(time.Second)
 	}},
+	{"restart of all", Options{Nodes: 3}, 0, func(s *stock, n []*node) { s.restartAll(n, (*node).stop) }},
+	{"kill of all", Options{Nodes: 3}, 0, func(s *stock, n []*node) { s.restartAll(n, s.killOwn) }},
+	{"restart of a single server", Options{Nodes: 1}, 0, func(s *stock, n []*node) { s.restartAll(n, (*node).stop) }},
+	{"kill of a single server", Options{Nodes: 1}, 0, func(s *stock, n []*node) { s.restartAll(n, s.killOwn) }},
 	{"rolling restart", Options{Nodes: 3}, 0, func(s *stock, nodes []*node) {
 		for i, n := range nodes {
 			n.stop()
@@ -137,6 +146,18 @@ func (s *stock) killOwn(n *node) {
 	n.crash(false, 0)
 }
 
+// restartAll ends all servers before it starts any. The workers return to the last one.
+func (s *stock) restartAll(nodes []*node, end func(*node)) {
+	for _, n := range nodes {
+		end(n)
+	}
+	sleep(time.Second)
+	for _, n := range nodes {
+		s.world.startNode(n)
+	}
+	s.reconnect(nodes[len(nodes)-1])
+}
+
 func (s *stock) reconnect(n *node) {
 	for _, w := range s.workers {
 		w.connect(n.life)
@@ -165,7 +186,7 @@ func (s *stock) runOn(n *node) {
 // workers receive them within a second, and then exactly as many as each believes to have asked
 // for.
 func (s *stock) play(l loss) {
-	w, publisher := s.world, s.world.nodes[2]
+	w, publisher := s.world, s.world.nodes[min(2, l.options.Nodes-1)]
 	s.runOn(w.nodes[0])
 	sleep(2 * time.Second) // a leaf node links meanwhile
 	s.workers = w.hireStock(w.servers()[l.at].life)

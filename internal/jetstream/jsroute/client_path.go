@@ -52,7 +52,7 @@ func (p *clientPath) PassOnAck(subj, reply string, payload []byte) {
 // PassOn sends the rest of the pull to the next runner. It goes by way of the client's node, which
 // remembers where its clients' pulls wait.
 func (p *clientPath) PassOn(rest []byte) {
-	p.d.Handle(&Request{Account: p.account, Subject: p.subj, Reply: p.reply, Body: rest, Client: p.client, Origin: p.origin, Hops: p.hops})
+	p.d.Handle(&Request{Account: p.account, Subject: p.subj, Reply: p.reply, Body: rest, Client: p.client, Origin: p.origin, Hops: p.hops, isRest: true})
 }
 
 // Cut reports whether the link to the client's node was lost since the request arrived.

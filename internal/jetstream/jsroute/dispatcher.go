@@ -168,6 +168,7 @@ func (d *Dispatcher) intercepted(sub *router.Sub, from router.Source, m *router.
 		return
 	}
 	if r := d.edge.read(sub, from, m, subj, d.at.HasStream); r != nil {
+		d.sent.pulls.fit(&d.cfg, r)
 		d.Handle(r)
 	}
 }

@@ -113,6 +113,7 @@ func (r *Relay) intercepted(sub *router.Sub, from router.Source, m *router.Msg) 
 	// The relay does not know which of several accounts has a stream, so it sends the request for
 	// each. The nodes with JetStream know, and do not answer for the other accounts.
 	if q := e.read(sub, from, m, string(m.Subject), func(string, string) bool { return true }); q != nil && !q.Everywhere {
+		r.sent.pulls.fit(&r.cfg, q)
 		r.send(q, r.hints.find(consumerOf(q)))
 	}
 }

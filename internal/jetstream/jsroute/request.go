@@ -48,6 +48,8 @@ type Request struct {
 	// caughtUp means that this node has applied all messages that were acknowledged before the
 	// request.
 	caughtUp bool
+	// isRest marks the rest of a pull that a runner on this node has passed on.
+	isRest bool
 	// isAckList marks the record of an ackList in lastSent. Subject has the list's prefix, and Body
 	// its encoded acks.
 	isAckList bool

@@ -3,6 +3,7 @@ package jsroute
 import (
 	"maps"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weir/internal/base"
@@ -20,6 +21,8 @@ type sentPulls struct {
 	mu    sync.Mutex
 	sent  map[pullKey]sentPull
 	swept time.Time // when expired pulls were last removed
+
+	lastEnd atomic.Pointer[time.Time] // the latest sentPull.ended; it spares fit the lookup
 }
 
 // pullKey identifies the pulls of one inbox from one consumer.
@@ -41,6 +44,9 @@ type sentPull struct {
 	expires time.Time
 	ended   time.Time // when the client was last told that its pulls have ended
 	largest pulls.Count
+	// partial means that the record began with the rest of a pull, so that largest may be less than
+	// the client's buffer.
+	partial bool
 	// These are of the latest pull.
 	subject, reply string
 	connection     uint64
@@ -76,10 +82,26 @@ func (p *sentPulls) note(key pullKey, r *Request, to base.NodeID, now time.Time)
 	if known || len(p.sent) < maxPulls {
 		base.Put(&p.sent, key, sentPull{
 			to: to, expires: now.Add(asked.Lifetime() + silence), ended: before.ended, largest: before.largest.AtLeast(asked.Count),
-			subject: r.Subject, reply: r.Reply, connection: r.connection(),
+			subject: r.Subject, reply: r.Reply, connection: r.connection(), partial: before.partial || !known && r.isRest,
 		})
 	}
 	return true
+}
+
+// fit cuts a new pull that asks for too much because of pulls.Lost. That happens to clients of
+// nats-server, behind a leaf node link or a gateway, whose server does not correct the status.
+func (p *sentPulls) fit(cfg *Config, r *Request) {
+	isRecent := func(at *time.Time) bool { return at != nil && cfg.Clock.Now().Sub(*at) < holdLimit }
+	if !wantsMessages(r) || !isRecent(p.lastEnd.Load()) || r.connection() != 0 {
+		return
+	}
+	key := keyOf(cfg, r)
+	p.mu.Lock()
+	s := p.sent[key]
+	p.mu.Unlock()
+	if isRecent(&s.ended) && s.reply == r.Reply && !s.partial {
+		r.Body = pulls.FitAfterLost(r.Body, s.largest)
+	}
 }
 
 // endedSince reports whether the client was told that its pulls have ended while r was waiting. The
@@ -119,7 +141,8 @@ func (p *sentPulls) take(node base.NodeID, now time.Time) (lost map[pullKey]sent
 			continue
 		}
 		base.Put(&lost, key, s)
-		p.sent[key] = sentPull{ended: now, expires: now.Add(holdLimit), largest: s.largest}
+		p.sent[key] = sentPull{ended: now, expires: now.Add(holdLimit), largest: s.largest, partial: s.partial, reply: s.reply}
+		p.lastEnd.Store(&now)
 	}
 	return lost
 }

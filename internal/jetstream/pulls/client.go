@@ -205,6 +205,9 @@ func (c *Client) statusLocked(in *inbox, p *pull, text string, status []byte) (r
 	switch {
 	case moved && c.tracker.cfg.Standalone && p != nil && p.link == nil:
 		// This server itself stops, and a new pull would be lost.
+		if in.pullsAtShutdown && in.noted && text == "Server Shutdown" {
+			return true // the note ends the pull after the restart
+		}
 	case lost, moved && !counted:
 		for _, other := range in.pulls {
 			if other == p || lost && lostName(other.subject) == string(consumer) {

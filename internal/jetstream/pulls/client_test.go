@@ -215,14 +215,15 @@ func TestReconnect(t *testing.T) {
 		again      string
 		want       []string
 	}{
-		"idle":               {".NET", consume, 3, time.Second, "", []string{"a 408 {7 0}"}},
-		"messages under way": {".NET", consume, 10, 0, "", []string{"a 408 {10 0}"}},
-		"full buffer":        {".NET", consume, 10, time.Second, "", nil},
-		"refills":            {".NET", consume, 6, 0, "6", []string{"a 408 {4 0}"}},
-		"begins anew":        {"", consume, 3, 0, consume, nil},
-		"long ago":           {".NET", consume, 3, time.Minute, "", nil},
-		"Go's Consume":       {"go", consume, 3, 0, "", nil},
-		"Go's Fetch":         {"go", fetch, 3, time.Second, "", []string{"a 408 {7 0}"}},
+		"idle":                         {".NET", consume, 3, time.Second, "", []string{"a 408 {7 0}"}},
+		"messages under way":           {".NET", consume, 10, 0, "", []string{"a 408 {10 0}"}},
+		"full buffer":                  {".NET", consume, 10, time.Second, "", nil},
+		"refills":                      {".NET", consume, 6, 0, "6", []string{"a 408 {4 0}"}},
+		"begins anew":                  {"", consume, 3, 0, consume, nil},
+		"long ago":                     {".NET", consume, 3, 3 * time.Minute, "", nil},
+		"before heartbeats are missed": {"java", consume, 3, time.Minute, "", []string{"a 408 {7 0}"}},
+		"Go's Consume":                 {"go", consume, 3, 0, "", nil},
+		"Go's Fetch":                   {"go", fetch, 3, time.Second, "", []string{"a 408 {7 0}"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			run(t, c.lang, "a", func(w *world) {
@@ -238,6 +239,18 @@ func TestReconnect(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestReconnectUnderTraffic(t *testing.T) {
+	run(t, "java", "a", func(w *world) {
+		w.pull("a", "500")
+		for range 100 {
+			time.Sleep(33 * time.Millisecond)
+			w.deliver("a", 1)
+		}
+		w.connect("java", "a")
+		w.want("a 408 {406 0}") // only the messages of the last 200 ms may have been lost
+	})
 }
 
 func TestMemoryIsBounded(t *testing.T) {

@@ -18,8 +18,8 @@ import (
 // have been lost with its server. So every server of the cluster keeps a note of what the inbox
 // waits for. The server on which the inbox appears again ends these pulls.
 //
-// A note is sent with each pull, and corrected when no message has come for quietTime. So the
-// messages that were under way when the connection broke still count as open.
+// A note is sent with each pull. It is corrected for the messages that were sent at least
+// transitTime ago. Later messages still count as open, as they may be lost with the connection.
 
 const (
 	// FrameKind is the request kind of notes on the links of a cluster.
@@ -30,8 +30,11 @@ const (
 	ReturnTime = 300 * time.Millisecond
 	// firstNoteDelay spares the notes for a fetch that is served at once.
 	firstNoteDelay = 2 * time.Millisecond
-	quietTime      = 100 * time.Millisecond
+	transitTime    = 100 * time.Millisecond
 	maxNotes       = 64 << 10
+	// missedHeartbeats is how many heartbeats the most patient client, Java's, misses before it
+	// pulls by itself.
+	missedHeartbeats = 6
 	// idLength is the length of the random part of an inbox.
 	idLength = 22
 )
@@ -43,6 +46,7 @@ type note struct {
 	reply         string // of the latest pull
 	open, largest Count
 	until         time.Time
+	restored      bool // it was read from the journal, and may be outdated
 }
 
 // noting is an inbox's part in this.
@@ -52,6 +56,8 @@ type noting struct {
 	noted     bool       // the servers have a note
 	waiting   bool       // a timer will correct it
 	changed   bool       // since that timer was set
+	// correction is the note for that timer. It is nil if a newer note was sent meanwhile.
+	correction *note
 }
 
 // IsPrivate reports whether a subject is the inbox of a single client. With another prefix than
@@ -86,37 +92,47 @@ func (c *Client) dropNoteLocked(in *inbox) {
 	c.noteLocked(in)
 }
 
-// noteLocked tells all servers what an inbox waits for now.
-func (c *Client) noteLocked(in *inbox) {
-	if !IsPrivate(in.sub.Subject) {
-		return
-	}
+// current returns what an inbox waits for now.
+func (in *inbox) current() note {
 	n := in.inherited
-	n.largest = in.largest
+	n.largest, n.restored = in.largest, false
 	for _, p := range in.pulls {
 		if !p.open.isZero() && p.last.Waits() && !in.pullsAtReconnect {
-			n.reply, n.open, n.until = p.reply, n.open.plus(p.open), p.until.Add(lateness)
+			patience := lateness + missedHeartbeats*min(p.last.Heartbeat, p.last.Lifetime())
+			n.reply, n.open, n.until = p.reply, n.open.plus(p.open), p.until.Add(patience)
 		}
 	}
+	return n
+}
+
+// noteLocked tells all servers what an inbox waits for now.
+func (c *Client) noteLocked(in *inbox) {
+	if IsPrivate(in.sub.Subject) {
+		c.shareLocked(in, in.current())
+	}
+}
+
+func (c *Client) shareLocked(in *inbox, n note) {
 	if in.noted || !n.open.isZero() {
 		c.tracker.share(noteKey{in.sub.Account().Name(), in.sub.Subject}, n)
 	}
-	in.noted = !n.open.isZero()
+	in.noted, in.correction = !n.open.isZero(), nil
 }
 
-// noteLaterLocked corrects the note once the inbox is quiet.
+// noteLaterLocked is called for each message, and corrects the note after transitTime.
 func (c *Client) noteLaterLocked(in *inbox) {
 	in.changed = in.waiting
 	if !in.noted || in.waiting {
 		return
 	}
-	in.waiting = true
-	c.after(quietTime, in.sub, func(in *inbox) {
+	in.waiting, in.correction = true, new(in.current())
+	c.after(transitTime, in.sub, func(in *inbox) {
 		in.waiting = false
+		if in.correction != nil {
+			c.shareLocked(in, *in.correction)
+		}
 		if in.changed {
 			c.noteLaterLocked(in)
-		} else {
-			c.noteLocked(in)
 		}
 	})
 }
@@ -172,6 +188,9 @@ func (t *Tracker) keepLocked(key noteKey, n note) {
 	if !n.open.isZero() && len(t.notes) < maxNotes {
 		base.Put(&t.notes, key, n)
 	}
+	if t.journal != nil {
+		t.journal.addLocked(key, n)
+	}
 }
 
 // NodeUp gives all notes to a node of the cluster, which may have restarted and lost its own.
@@ -194,42 +213,54 @@ func (t *Tracker) NodeDown(node base.NodeID) {
 	t.nodes = slices.DeleteFunc(t.nodes, func(n base.NodeID) bool { return n == node })
 }
 
-// The first byte of a frame. Account, inbox and reply subject follow, then the two Counts and the
-// milliseconds for which the note holds.
+// The first byte of a frame. The note follows.
 const (
 	freshNote byte = 1 // from the client's server
-	keptNote  byte = 2 // from NodeUp; it replaces no other note
+	keptNote  byte = 2 // from NodeUp; it replaces only a restored note that is not newer
 )
 
 func (t *Tracker) sendLocked(kind byte, key noteKey, n note, to ...base.NodeID) {
 	if len(to) == 0 {
 		return
 	}
-	frame := append(make([]byte, 0, 128), kind)
-	for _, text := range [...]string{key.account, key.inbox, n.reply} {
-		frame = base.AppendBlock(frame, text)
-	}
-	left := max(n.until.Sub(t.cfg.Clock.Now()).Milliseconds(), 0)
-	for _, v := range [...]int64{n.open.Messages, n.open.Bytes, n.largest.Messages, n.largest.Bytes, left} {
-		frame = binary.AppendUvarint(frame, uint64(v))
-	}
+	frame := appendNote(append(make([]byte, 0, 128), kind), key, n, t.cfg.Clock.Now())
 	for _, node := range to {
 		_ = t.cfg.Send(node, frame) // without the note, a client waits until it misses heartbeats
 	}
 }
 
+// appendNote encodes account, inbox and reply subject, the two Counts, and the milliseconds from
+// since to the end of the note.
+func appendNote(dst []byte, key noteKey, n note, since time.Time) []byte {
+	for _, text := range [...]string{key.account, key.inbox, n.reply} {
+		dst = base.AppendBlock(dst, text)
+	}
+	left := max(n.until.Sub(since).Milliseconds(), 0)
+	for _, v := range [...]int64{n.open.Messages, n.open.Bytes, n.largest.Messages, n.largest.Bytes, left} {
+		dst = binary.AppendUvarint(dst, uint64(v))
+	}
+	return dst
+}
+
+func decodeNote(data []byte, since time.Time) (key noteKey, n note, ok bool) {
+	d := base.Decoder{Rest: data}
+	next := func() int64 { return int64(min(d.Uvarint(), mostCounted)) }
+	key = noteKey{string(d.Block()), string(d.Block())}
+	n = note{reply: string(d.Block()), open: Count{next(), next()}, largest: Count{next(), next()}}
+	n.until = since.Add(time.Duration(next()) * time.Millisecond)
+	return key, n, !d.Bad && (n.open.isZero() || subject.ValidLiteral(n.reply))
+}
+
 // HandleFrame takes a note from another node.
 func (t *Tracker) HandleFrame(_ base.NodeID, _ byte, frame []byte) {
 	d := base.Decoder{Rest: frame}
-	next := func() int64 { return int64(min(d.Uvarint(), mostCounted)) }
-	kind, key := d.Byte(), noteKey{string(d.Block()), string(d.Block())}
-	n := note{reply: string(d.Block()), open: Count{next(), next()}, largest: Count{next(), next()}}
-	n.until = t.cfg.Clock.Now().Add(time.Duration(next()) * time.Millisecond)
-	if d.Bad || !n.open.isZero() && !subject.ValidLiteral(n.reply) {
+	kind := d.Byte()
+	key, n, ok := decodeNote(d.Rest, t.cfg.Clock.Now())
+	if !ok {
 		return
 	}
 	t.mu.Lock()
-	if _, known := t.notes[key]; kind == freshNote || !known {
+	if own, known := t.notes[key]; kind == freshNote || !known || own.restored && own.until.Sub(n.until) < transitTime {
 		t.keepLocked(key, n)
 	}
 	t.mu.Unlock()

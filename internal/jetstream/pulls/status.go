@@ -1,11 +1,14 @@
 package pulls
 
 import (
+	"encoding/json"
 	"math"
 	"strconv"
 	"strings"
 	"time"
 
+	"weir/internal/base"
+	"weir/internal/protocol/api"
 	"weir/internal/protocol/ascii"
 	"weir/internal/protocol/wire"
 )
@@ -55,6 +58,9 @@ type habits struct {
 	countsBelowZero bool
 	// needsRepeat means that the client may keep waiting, or end for good, after an early Ended.
 	needsRepeat bool
+	// pullsAtShutdown means that the client, or a loop of fetches, answers "Server Shutdown" with a
+	// pull. Unless it pullsAtReconnect, it then waits for that pull, which no server has noted.
+	pullsAtShutdown bool
 }
 
 // habitsOf returns the habits of a client, by the language in its CONNECT, the subject of its
@@ -63,13 +69,15 @@ func habitsOf(lang, inbox string, r Request) habits {
 	switch lang {
 	case "go":
 		olderAPI := strings.HasSuffix(inbox, ".*")
-		return habits{pullsAtReconnect: olderAPI || !isGoFetch(r), needsRepeat: olderAPI}
+		return habits{pullsAtReconnect: olderAPI || !isGoFetch(r), needsRepeat: olderAPI, pullsAtShutdown: true}
 	case "nats.js", "nats.ws", "nats.deno":
 		return habits{pullsAtReconnect: true, countsBelowZero: true}
 	case "rust":
 		return habits{pullsAtReconnect: true}
+	case "java", ".NET", "python":
+		return habits{pullsAtShutdown: true}
 	case "python3", "C":
-		return habits{needsRepeat: true}
+		return habits{needsRepeat: true, pullsAtShutdown: true}
 	}
 	return habits{}
 }
@@ -81,4 +89,20 @@ func isGoFetch(r Request) bool {
 		return r.Expires > 0 && r.Heartbeat == 0
 	}
 	return r.Heartbeat == 5*time.Second
+}
+
+// FitAfterLost returns the body for a pull that follows a Lost which no server has corrected. A
+// client that counts below zero then asks for its buffer, largest, plus the messages that it had
+// received. It counts only its buffer, so a pull that is cut to that makes both counts equal again.
+// It refills before half of its buffer is used, so a pull that is larger still has another reason.
+func FitAfterLost(body []byte, largest Count) []byte {
+	r := Read(body)
+	excess := r.minus(largest)
+	var next api.ConsumerNextRequest
+	if r.Heartbeat == 0 || excess.isZero() || !excess.plus(excess).minus(largest).isZero() || json.Unmarshal(body, &next) != nil {
+		return body
+	}
+	fitted := r.atMost(largest)
+	next.Batch, next.MaxBytes = int(fitted.Messages), int(fitted.Bytes)
+	return base.JSON(&next)
 }

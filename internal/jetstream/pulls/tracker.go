@@ -25,16 +25,17 @@ type Config struct {
 
 // Tracker has what the Clients of a server share. Every server has one, also without JetStream.
 //
-// It has no goroutine. A Client's lock is taken before the Tracker's. The router is never called
-// with either, because the router calls connections with its own locks held.
+// Its only goroutine writes the journal. A Client's lock is taken before the Tracker's. The router
+// is never called with either, because the router calls connections with its own locks held.
 type Tracker struct {
 	cfg Config
 
 	mu sync.Mutex
 	// See reconnects.go.
-	nodes []base.NodeID
-	notes map[noteKey]note
-	swept time.Time
+	nodes   []base.NodeID
+	notes   map[noteKey]note
+	swept   time.Time
+	journal *journal // nil without a store
 	// See leaf_links.go.
 	behind map[router.Peer][]remoteAPI
 	away   map[remoteAPI]time.Time

@@ -17,6 +17,7 @@ const (
 	RaftDir    = "raft"
 	StreamsDir = "streams"
 	MemoryDir  = "memory" // consumers of streams in memory
+	PullsDir   = "pulls"  // open pulls of clients
 	// PayloadsDir has the data of large entries, for the log and the streams.
 	PayloadsDir = "payloads"
 	// DivergedDir has backups of replicas whose history the other servers lack.
@@ -43,7 +44,7 @@ func (id *Identity) Make(fs vfs.FS, dir string) error {
 		case !errors.Is(err, os.ErrNotExist):
 			return err
 		}
-		for _, name := range []string{StreamsDir, MemoryDir, PayloadsDir, IdentityFile + hostfs.NewFile, membershipFile + hostfs.NewFile} {
+		for _, name := range []string{StreamsDir, MemoryDir, PullsDir, PayloadsDir, IdentityFile + hostfs.NewFile, membershipFile + hostfs.NewFile} {
 			if err := fs.RemoveAll(fs.PathJoin(dir, name)); err != nil {
 				return err
 			}
