@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"os/exec"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -155,13 +156,15 @@ var poller = actor{"any", "poller"}
 
 // progress has the pauses of all actors.
 type progress struct {
-	// cutOff is for how long a route was broken. Some consumers move meanwhile, and others do not.
-	cutOff time.Duration
+	// unnoticed is how long the servers took to notice a broken route. Some streams need that long.
+	unnoticed time.Duration
 
 	mu       sync.Mutex
 	last     map[actor]time.Time
 	longest  map[actor]time.Duration
 	failures map[string]string // the latest of each client
+	// See allow.
+	idleRole, complaint string
 }
 
 func newProgress() *progress {
@@ -179,9 +182,16 @@ func (p *progress) note(a actor) {
 	defer p.mu.Unlock()
 	if last, expected := p.last[a]; expected {
 		p.last[a], p.longest[a] = time.Now(), max(p.longest[a], time.Since(last))
-	} else {
+	} else if p.complaint == "" || !strings.Contains(a.role, p.complaint) {
 		p.failures[a.client] = a.role
 	}
+}
+
+// allow names a role that may stand still, and a part of a line that is no failure.
+func (p *progress) allow(idleRole, complaint string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.idleRole, p.complaint = idleRole, complaint
 }
 
 func (p *progress) reset() {
@@ -200,7 +210,7 @@ func (p *progress) await(ctx context.Context, t *testing.T) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		for a, last := range p.last {
-			if last.Before(drained) {
+			if last.Before(drained) && a.role != p.idleRole {
 				return fmt.Errorf("%s stands still", a)
 			}
 		}
@@ -208,20 +218,17 @@ func (p *progress) await(ctx context.Context, t *testing.T) {
 	})
 }
 
-// watcherRetry is the longest that a watcher waits after it has failed to recreate its consumer.
-const watcherRetry = 20 * time.Second
-
 func (p *progress) judge(t *testing.T, client string, margin time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	needed := max(p.longest[poller], p.cutOff)
+	needed := max(p.longest[poller], p.unnoticed)
 	report := fmt.Sprintf("longest pauses: cluster %.2f s", needed.Seconds())
 	for _, role := range roles[client] {
+		if role == p.idleRole {
+			continue
+		}
 		pause := p.longest[actor{client, role}]
 		report += fmt.Sprintf(", %s %.2f s", role, pause.Seconds())
-		if role == "watcher" && p.cutOff > 0 {
-			pause -= watcherRetry
-		}
 		if pause > needed+margin {
 			t.Errorf("the %s pauses for too long", role)
 		}

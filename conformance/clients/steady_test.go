@@ -41,8 +41,11 @@ type outage struct {
 	happen func(*scene)
 }
 
-// outageTime is longer than the servers need to notice a silence, and than they hold a request.
-const outageTime = 6 * time.Second
+// Clients may also connect to these servers.
+const (
+	single      = "single"  // n1, without a cluster
+	foreignLeaf = "foreign" // a leaf node of n2 that runs nats-server
+)
 
 var outages = []outage{
 	{"kill", "n2", func(s *scene) { s.Nodes[0].Kill() }},
@@ -54,16 +57,17 @@ var outages = []outage{
 		}
 	}},
 	{"silent server", "n2", func(s *scene) { s.Nodes[0].Pause() }},
-	{"broken route", "n2", func(s *scene) {
-		there, back := s.lines[route{"n1", s.Nodes[1].Route}], s.lines[route{"n2", s.Nodes[0].Route}]
-		began := time.Now()
-		there.Block()
-		back.Block()
-		time.Sleep(outageTime)
-		there.Mend()
-		back.Mend()
-		trial.Eventually(s.ctx, s.t, "the route is back", func(context.Context) error { return trial.Logged(s.Nodes[1], "Route to n1 opened", 2) })
-		s.progress.cutOff = time.Since(began)
+	{"broken route", "n2", func(s *scene) { s.breakRoute((*nemesis.Line).Block) }},
+	{"silent route", "n2", func(s *scene) { s.breakRoute((*nemesis.Line).Stall) }},
+	{"restart of all", "n1", (*scene).restartAll},
+	{"restart of a single server", single, func(s *scene) {
+		// Both are as on nats-server, which keeps the consumers of watchers only in memory.
+		s.progress.allow("watcher", "fetch fails: JetStreamStatusError: server shutdown")
+		s.restartAll()
+	}},
+	{"kill behind a leaf node of nats-server", foreignLeaf, func(s *scene) {
+		s.progress.allow("", "asks for too much") // the hub cuts the pull: TestBufferBehindForeignLeaf
+		s.Nodes[0].Kill()
 	}},
 	{"lost hub", "leaf", func(s *scene) {
 		for _, n := range s.Nodes {
@@ -86,7 +90,7 @@ func TestClientsCarryOn(t *testing.T) {
 	}
 	for _, o := range outages {
 		t.Run(o.name, func(t *testing.T) {
-			s := newScene(t)
+			s := newScene(t, o.at)
 			missing := s.startClients(s.urlsFrom(o.at))
 			s.progress.await(s.ctx, t)
 			s.gather()
@@ -121,19 +125,23 @@ type route struct {
 	to   int
 }
 
-func newScene(t *testing.T) *scene {
+func newScene(t *testing.T, at string) *scene {
 	s := &scene{t: t, ctx: trial.Context(t), lines: map[route]*nemesis.Line{}, progress: newProgress()}
-	s.Cluster = procs.Run(s.ctx, t, procs.Spec{
+	spec := procs.Spec{
 		Bin: trial.Weir, JetStream: "domain: hub", Extra: "leafnodes { listen: \"127.0.0.1:{mqtt}\" }\n",
 		Cluster: fmt.Sprintf("advertise: %q", procs.FreeAddress(t)), // so that no server finds a way past the lines
 		Prepare: s.layLines,
-	})
+	}
+	if at == single {
+		spec = procs.Spec{Bin: trial.Weir, Nodes: 1}
+	}
+	s.Cluster = procs.Run(s.ctx, t, spec)
 	_, s.js = trial.Connect(t, s.urlsFrom("n3"), nats.DontRandomize())
 	for name, subject := range map[string]string{"JOBS": "jobs", "RESULTS": "results"} {
-		_, err := s.js.CreateStream(s.ctx, jetstream.StreamConfig{Name: name, Subjects: []string{subject}, Replicas: 3})
+		_, err := s.js.CreateStream(s.ctx, jetstream.StreamConfig{Name: name, Subjects: []string{subject}, Replicas: len(s.Nodes)})
 		s.must(err)
 	}
-	_, err := s.js.CreateKeyValue(s.ctx, jetstream.KeyValueConfig{Bucket: "STATE", Replicas: 3})
+	_, err := s.js.CreateKeyValue(s.ctx, jetstream.KeyValueConfig{Bucket: "STATE", Replicas: len(s.Nodes)})
 	s.must(err)
 	s.repeat(func() {
 		_ = s.js.Conn().Publish("jobs", nil) // the next one follows
@@ -167,6 +175,9 @@ func (s *scene) layLines(n *procs.Node) {
 
 // urlsFrom returns the addresses of the cluster with one server first, or starts the leaf node.
 func (s *scene) urlsFrom(first string) string {
+	if len(s.Nodes) == 1 {
+		return s.URLs()
+	}
 	var urls, hubs []string
 	for _, n := range s.Nodes {
 		hubs = append(hubs, fmt.Sprintf(`"nats://127.0.0.1:%d"`, n.MQTT))
@@ -174,10 +185,13 @@ func (s *scene) urlsFrom(first string) string {
 			urls = append(urls, n.URL())
 		}
 	}
-	if first != "leaf" {
+	bin := trial.Weir
+	if first == foreignLeaf {
+		bin, hubs = trial.Need(s.t, procs.NatsServer), hubs[1:]
+	} else if first != "leaf" {
 		return s.Named(first).URL() + "," + strings.Join(urls, ",")
 	}
-	leaf := procs.Run(s.ctx, s.t, procs.Spec{Bin: trial.Weir, Nodes: 1, NodeNames: first, Core: true, Extra: fmt.Sprintf(
+	leaf := procs.Run(s.ctx, s.t, procs.Spec{Bin: bin, Nodes: 1, NodeNames: first, Core: true, Extra: fmt.Sprintf(
 		"default_js_domain { \"$G\": hub }\nleafnodes { remotes: [{ urls: [%s], no_randomize: true }] }\n", strings.Join(hubs, ", "))})
 	_, js := trial.Connect(s.t, leaf.URLs())
 	trial.Eventually(s.ctx, s.t, "the leaf node is linked", func(ctx context.Context) error {
@@ -192,7 +206,7 @@ func (s *scene) gather() {
 	for _, name := range s.consumers {
 		trial.Eventually(s.ctx, s.t, name+" runs on n1", func(ctx context.Context) error {
 			c, err := s.js.Consumer(ctx, "JOBS", name)
-			if err != nil || c.CachedInfo().Cluster.Leader == "n1" {
+			if err != nil || len(s.Nodes) == 1 || c.CachedInfo().Cluster.Leader == "n1" {
 				return err
 			}
 			_, err = s.js.Conn().RequestWithContext(ctx, "$JS.API.CONSUMER.LEADER.STEPDOWN.JOBS."+name, []byte(`{"placement":{"preferred":"n1"}}`))
@@ -205,4 +219,29 @@ func (s *scene) restart(n *procs.Node) {
 	s.must(n.Start())
 	s.must(s.Ready(s.ctx))
 	s.progress.await(s.ctx, s.t)
+}
+
+// breakRoute breaks the route between n1 and n2, and mends it when all clients have carried on.
+func (s *scene) breakRoute(how func(*nemesis.Line)) {
+	there, back := s.lines[route{"n1", s.Nodes[1].Route}], s.lines[route{"n2", s.Nodes[0].Route}]
+	began := time.Now()
+	how(there)
+	how(back)
+	trial.Eventually(s.ctx, s.t, "the break is noticed", func(context.Context) error { return trial.Logged(s.Nodes[0], "has no route to n2", 1) })
+	s.progress.unnoticed = time.Since(began)
+	s.progress.await(s.ctx, s.t)
+	there.Mend()
+	back.Mend()
+	trial.Eventually(s.ctx, s.t, "the route is back", func(context.Context) error { return trial.Logged(s.Nodes[1], "Route to n1 opened", 2) })
+}
+
+// restartAll ends all servers before it starts any: first with a kill, and then in good order.
+func (s *scene) restartAll() {
+	for _, end := range []func(*procs.Node){(*procs.Node).Kill, func(n *procs.Node) { s.must(n.Stop(s.ctx)) }} {
+		for _, n := range s.Nodes {
+			end(n)
+		}
+		s.must(s.Start(s.ctx))
+		s.progress.await(s.ctx, s.t)
+	}
 }

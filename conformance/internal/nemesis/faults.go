@@ -139,7 +139,7 @@ func (f *Faults) BreakLine(ctx context.Context, l *Line, what string) {
 		f.Wait(ctx, 5*time.Second)
 	case 3:
 		f.Do("link stands still", what)
-		l.stand()
+		l.Stall()
 		f.Wait(ctx, 3*time.Second)
 	}
 }

@@ -151,8 +151,8 @@ func (l *Line) Block() {
 	l.cutLocked()
 }
 
-// stand stalls all data on the line until Mend.
-func (l *Line) stand() {
+// Stall holds back all data on the line until Mend.
+func (l *Line) Stall() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.still == nil {

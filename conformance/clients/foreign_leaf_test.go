@@ -1,0 +1,49 @@
+package clients
+
+import (
+	"fmt"
+	"strconv"
+	"testing"
+	"time"
+
+	"weir/conformance/internal/trial"
+)
+
+// TestBufferBehindForeignLeaf counts as the JavaScript client does, behind a server that passes the
+// status of a lost pull on without correcting its numbers.
+func TestBufferBehindForeignLeaf(t *testing.T) {
+	const buffer = 500
+	s := newScene(t, foreignLeaf)
+	s.prepare("any", "worker")
+	s.gather()
+	nc, _ := trial.Connect(t, s.urlsFrom(foreignLeaf))
+	sub := trial.Must(nc.SubscribeSync(nc.NewInbox()))
+	open := 0
+	pull := func(expires time.Duration) {
+		body := fmt.Appendf(nil, `{"batch":%d,"expires":%d,"idle_heartbeat":%d}`, buffer-open, expires, expires/2)
+		s.must(nc.PublishRequest("$JS.API.CONSUMER.MSG.NEXT.JOBS.any-worker", sub.Subject, body))
+		open = buffer
+	}
+	receive := func() (status string) {
+		m := trial.Must(sub.NextMsgWithContext(s.ctx))
+		switch status = m.Header.Get("Status"); status {
+		case "":
+			open--
+		case "408":
+			open -= trial.Must(strconv.Atoi(m.Header.Get("Nats-Pending-Messages")))
+		}
+		return status
+	}
+	s.must(trial.Must(s.js.Stream(s.ctx, "JOBS")).Purge(s.ctx))
+	pull(time.Minute)
+	receive()
+	s.Nodes[0].Kill()
+	for receive() != "408" {
+	}
+	pull(time.Second)
+	for receive() != "408" {
+	}
+	if open != 0 {
+		t.Errorf("the consumer had a pull for %d messages, and the client room for %d", buffer-open, buffer)
+	}
+}
