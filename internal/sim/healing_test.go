@@ -1,8 +1,10 @@
 package sim
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/cryptotest"
 	"testing/synctest"
@@ -33,7 +35,7 @@ func TestHealing(t *testing.T) {
 		"deaths": (*healing).threeOfFiveDie, "new-names": (*healing).allAreReplaced, "interrupted": (*healing).repairsAreInterrupted,
 		"last-copy": (*healing).returnsToDeadHolders, "partition": (*healing).partitionLasts, "zone": (*healing).zoneIsDown,
 		"cluster": (*healing).clusterIsDown, "full": (*healing).disksFill, "growth": (*healing).threeBecomeSix,
-		"older": (*healing).olderServers, "maintenance": (*healing).maintenance,
+		"unnoticed": (*healing).movesGoUnnoticed, "older": (*healing).olderServers, "maintenance": (*healing).maintenance,
 	} {
 		t.Run(name, func(t *testing.T) {
 			eachSeed(t, *seeds/4, func(t *testing.T, seed uint64) {
@@ -315,6 +317,40 @@ func (h *healing) threeBecomeSix() {
 	h.pass(3 * replaceAfter)
 	for _, n := range h.nodes {
 		h.awaitLoad(n, 1, 5) // a few megabytes are no reason to begin again
+	}
+}
+
+// movesGoUnnoticed publishes every few milliseconds while three servers become six. Each message
+// must get its ack soon.
+func (h *healing) movesGoUnnoticed() {
+	h.options.JetStream += rebalancing
+	h.found(3)
+	h.fill()
+	h.add(h.nodes[3:]...)
+	h.pass(2 * time.Second)
+	var unanswered atomic.Int64
+	for i := range 1500 {
+		s, inbox, sent := tenantStream{"A", h.names[i%6]}, fmt.Sprint("_INBOX.timed.", i), now()
+		c := h.clientOf(h.someNode().life, s.account)
+		c.subscribe(inbox, func(m *message) {
+			unanswered.Add(-1)
+			if took := now().Sub(sent); took > 500*time.Millisecond || len(m.Payload) == 0 || bytes.Contains(m.Payload, []byte("error")) {
+				h.fail("a publish to %s is answered after %v with %q", s.name, took, m.Payload)
+			}
+		})
+		unanswered.Add(1)
+		c.publish(s.name, inbox, nil, []byte(s.prefix()))
+		sleep(2 * time.Millisecond)
+		h.look()
+	}
+	for _, n := range h.nodes {
+		if has := n.life.js().Load().HAStreams; has != 3 {
+			h.fail("%s has %d replicas when the publishers end", n.name, has)
+		}
+	}
+	h.pass(time.Second)
+	if unanswered.Load() != 0 {
+		h.fail("%d publishes have no answer", unanswered.Load())
 	}
 }
 
