@@ -94,7 +94,7 @@ var ofRequests = []func(*exchange) bool{
 	},
 	// nats-server lets any account move the streams of other accounts.
 	func(x *exchange) bool { return x.to("ACCOUNT.STREAM.") && x.as != systemUser && x.weir.err != "" },
-	// Weir refuses a move that names no destination as a bad request.
+	// Weir refuses a move without a body as a bad request.
 	func(x *exchange) bool { return x.to("ACCOUNT.STREAM.MOVE.") && x.w == badRequest && x.n == noPeers },
 	// Past the last page, a cluster of nats-server reports a total of no streams.
 	func(x *exchange) bool {

@@ -121,6 +121,15 @@ func TestOneReplicaMovesToAServerWithTags(t *testing.T) {
 	})
 }
 
+func TestMoveThatNamesNothingMovesOneReplica(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		r := servertest.StartAPICluster(t, 4)
+		streamBeside(r, "n4", "S", api.FileStorage, 1)
+		r.Must(r.Sys, "ACCOUNT.STREAM.MOVE.APP.S", `{}`)
+		r.Until("the move", func() bool { return hasReplicaOn(r, "S", "n4") && len(r.Info("S").Cluster.Replicas) == 2 })
+	})
+}
+
 // TestReceiverStaysHealthyAndGetsWork evacuates a server long after the last link has opened.
 func TestReceiverStaysHealthyAndGetsWork(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {

@@ -326,7 +326,7 @@ func streamMovesByTags(r *servertest.APICluster, t *testing.T) {
 	if at == to {
 		to = "n3"
 	}
-	r.Refused(r.Sys, "ACCOUNT.STREAM.MOVE.APP.MW", `{}`, 10003)
+	r.Refused(r.Sys, "ACCOUNT.STREAM.MOVE.APP.MW", nil, 10003)
 	r.Refused(r.Sys, "ACCOUNT.STREAM.MOVE.APP.NONE", `{"tags":["n1"]}`, 10059)
 	r.Refused(r.Sys, "ACCOUNT.STREAM.MOVE.APP.MW", `{"cluster":"elsewhere"}`, 10005)
 	r.Refused(r.Sys, "ACCOUNT.STREAM.MOVE.APP.MW", `{"server":"n9"}`, 10044)

@@ -10,7 +10,7 @@ import (
 // accountStreamMove answers $JS.API.ACCOUNT.STREAM.MOVE.<account>.<stream> (system account). It
 // moves the stream off the named server, or to servers in a cluster or with certain tags. Replicas
 // that already match stay where they are. The placement in the stream's configuration does not
-// change. A request that names no server, cluster or tag is refused.
+// change. A request that names no server, cluster or tag moves the first replica to any server.
 func (c *call) accountStreamMove() *apierr.Error {
 	var req api.StreamMoveRequest
 	if len(c.Body) > 0 {
@@ -24,7 +24,7 @@ func (c *call) accountStreamMove() *apierr.Error {
 		return apierr.JSNoAccountErr
 	case c.svc.assignment(account, name) == nil:
 		return apierr.JSStreamNotFoundErr
-	case req.Server == "" && req.Cluster == "" && len(req.Tags) == 0:
+	case len(c.Body) == 0:
 		return apierr.JSBadRequestErr
 	case req.Server != "" && !c.svc.knownServer(req.Server):
 		return apierr.JSClusterServerNotMemberErr
@@ -46,7 +46,8 @@ func (s *Service) knownServer(peer string) (known bool) {
 }
 
 func (c *call) move(account, name string, req *api.StreamMoveRequest) *apierr.Error {
-	if req.Cluster == "" && len(req.Tags) == 0 {
+	anywhere := req.Cluster == "" && len(req.Tags) == 0
+	if anywhere && req.Server != "" {
 		return c.moveOff(account, name, req.Server, true)
 	}
 	return c.proposePlanned(account, name, c.sizes(), func(p *meta.Planner, a *meta.Assignment) (meta.Body, *apierr.Error) {
@@ -56,7 +57,11 @@ func (c *call) move(account, name string, req *api.StreamMoveRequest) *apierr.Er
 				return nil, apierr.JSClusterPeerNotMemberErr
 			}
 		}
-		p.Clusters = c.clusters(p.State)
+		if !anywhere {
+			p.Clusters = c.clusters(p.State)
+		} else if len(a.Replicas) > 0 {
+			away = a.Replicas[0].Node
+		}
 		cluster, nodes, err := p.Move(a, away, req.Cluster, req.Tags)
 		return &meta.StreamUpdate{
 			Account: account, Name: name, Config: a.RawConfig, Cluster: cluster, Nodes: nodes, IfRevision: a.Revision, Request: c.origin(),
