@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,6 +24,8 @@ type Client struct {
 
 	mu      sync.Mutex
 	inboxes map[*router.Sub]*inbox
+	recent  *inbox   // of the last message, or nil; it spares deliveries the lookup in inboxes
+	young   []*inbox // whose first note is due soon; a timer runs unless this is empty
 	closed  bool
 }
 
@@ -30,6 +33,7 @@ type Client struct {
 type inbox struct {
 	habits
 	sub     *router.Sub
+	literal bool    // sub has no wildcard, so all pulls have the same reply subject
 	pulls   []*pull // the oldest first
 	largest Count   // the largest pull so far, which is the size of the client's buffer
 	noting
@@ -70,7 +74,7 @@ func (c *Client) Init(t *Tracker, conn Connection) { c.tracker, c.conn = t, conn
 func (c *Client) Close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.inboxes, c.closed = nil, true
+	c.inboxes, c.recent, c.closed = nil, nil, true
 	if c.used.Load() {
 		c.tracker.unlink(c)
 	}
@@ -85,6 +89,7 @@ func (c *Client) Unsubscribed(sub *router.Sub) {
 	defer c.mu.Unlock()
 	if in := c.inboxes[sub]; in != nil {
 		delete(c.inboxes, sub)
+		c.recent = nil
 		c.dropNoteLocked(in)
 	}
 }
@@ -152,7 +157,7 @@ func (c *Client) add(sub *router.Sub, m *router.Msg, r Request, link router.Peer
 func (c *Client) inboxLocked(sub *router.Sub) *inbox {
 	c.used.Store(true)
 	if c.inboxes[sub] == nil && !c.closed && !sub.Closed() {
-		base.Put(&c.inboxes, sub, &inbox{sub: sub})
+		base.Put(&c.inboxes, sub, &inbox{sub: sub, literal: !strings.ContainsAny(sub.Subject, "*>")})
 	}
 	return c.inboxes[sub]
 }
@@ -160,7 +165,7 @@ func (c *Client) inboxLocked(sub *router.Sub) *inbox {
 // find returns the open pulls with a reply subject, or nil.
 func (in *inbox) find(reply []byte) *pull {
 	for _, p := range in.pulls {
-		if p.reply == string(reply) && !p.open.isZero() {
+		if (in.literal || p.reply == string(reply)) && !p.open.isZero() {
 			return p
 		}
 	}
@@ -184,7 +189,10 @@ func (c *Client) Intercept(sub *router.Sub, m *router.Msg) bool {
 func (c *Client) intercept(sub *router.Sub, m *router.Msg) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	in := c.inboxes[sub]
+	if c.recent == nil || c.recent.sub != sub {
+		c.recent = c.inboxes[sub]
+	}
+	in := c.recent
 	if in == nil {
 		return false
 	}
@@ -282,8 +290,8 @@ func (c *Client) repeat(sub *router.Sub, p *pull, rest Count) bool {
 }
 
 // after calls f with the lock held, unless the inbox has ended by then.
-func (c *Client) after(d time.Duration, sub *router.Sub, f func(*inbox)) base.Timer {
-	return c.tracker.cfg.Clock.AfterFunc(d, func() {
+func (c *Client) after(d time.Duration, sub *router.Sub, f func(*inbox)) {
+	c.tracker.cfg.Clock.AfterFunc(d, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if in := c.inboxes[sub]; in != nil {

@@ -253,6 +253,24 @@ func TestReconnectUnderTraffic(t *testing.T) {
 	})
 }
 
+// In a loop of fetches, the timer of an inbox that has ended also serves the next one.
+func TestOnlyAFetchThatWaitsIsNoted(t *testing.T) {
+	run(t, "java", "a", func(w *world) {
+		w.pull("a", "1")
+		w.conn.pulls.Unsubscribed(w.conn.sub)
+		time.Sleep(firstNoteDelay / 2)
+		if _, err := w.cfg.Router.SubscribeClient(w.acc, w.conn, router.ClientSub{Subject: "_INBOX.b"}); err != nil {
+			t.Error(err)
+		}
+		w.pull("b", "2")
+		time.Sleep(2 * firstNoteDelay)
+		w.connect("java", "b")
+		w.want("b 408 {2 0}")
+		w.connect("java", "a")
+		w.want()
+	})
+}
+
 func TestMemoryIsBounded(t *testing.T) {
 	run(t, "java", "a.*", func(w *world) {
 		for i := range 2 * maxReplies {

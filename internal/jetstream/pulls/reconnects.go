@@ -51,11 +51,12 @@ type note struct {
 
 // noting is an inbox's part in this.
 type noting struct {
-	inherited note       // from the previous connection
-	first     base.Timer // sends the note of the first pull
-	noted     bool       // the servers have a note
-	waiting   bool       // a timer will correct it
-	changed   bool       // since that timer was set
+	inherited   note          // from the previous connection
+	pulled      bool          // it has had its first pull
+	firstNoteAt time.Duration // the Clock.Elapsed from which that pull is noted
+	noted       bool          // the servers have a note
+	waiting     bool          // a timer will correct it
+	changed     bool          // since that timer was set
 	// correction is the note for that timer. It is nil if a newer note was sent meanwhile.
 	correction *note
 }
@@ -76,18 +77,42 @@ func IsPrivate(inbox string) bool {
 
 // notePullLocked is called after each pull.
 func (c *Client) notePullLocked(in *inbox) {
-	if in.first == nil && !in.pullsAtReconnect {
-		in.first = c.after(firstNoteDelay, in.sub, c.noteLocked)
-	} else {
+	if in.pulled || in.pullsAtReconnect {
 		c.noteLocked(in)
+		return
+	}
+	clock := c.tracker.cfg.Clock
+	in.pulled, in.firstNoteAt = true, clock.Elapsed()+firstNoteDelay
+	c.young = append(c.young, in)
+	if len(c.young) == 1 {
+		clock.AfterFunc(firstNoteDelay, c.noteYoung)
+	}
+}
+
+// noteYoung sends the first notes that are due. All inboxes of a client share its timer, because a
+// loop of fetches has a new inbox for each pull, and setting a timer wakes Go's network poller.
+func (c *Client) noteYoung() {
+	clock := c.tracker.cfg.Clock
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now, young := clock.Elapsed(), c.young
+	c.young = nil
+	for _, in := range young {
+		switch {
+		case c.inboxes[in.sub] != in: // it has ended
+		case in.firstNoteAt <= now:
+			c.noteLocked(in)
+		default:
+			c.young = append(c.young, in)
+		}
+	}
+	if len(c.young) > 0 {
+		clock.AfterFunc(firstNoteDelay, c.noteYoung)
 	}
 }
 
 // dropNoteLocked is called when the client has given up an inbox.
 func (c *Client) dropNoteLocked(in *inbox) {
-	if in.first != nil {
-		in.first.Stop()
-	}
 	in.pulls, in.inherited = nil, note{}
 	c.noteLocked(in)
 }
