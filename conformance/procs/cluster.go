@@ -42,6 +42,7 @@ type Spec struct {
 type Cluster struct {
 	Name  string
 	Nodes []*Node
+	spec  Spec
 }
 
 const portsOfNode = 5
@@ -52,37 +53,55 @@ func New(spec Spec) (*Cluster, error) {
 		spec.Nodes = 3
 	}
 	spec.Name, spec.NodeNames = cmp.Or(spec.Name, "trial"), cmp.Or(spec.NodeNames, "n")
-	ports, err := FreePorts(portsOfNode * spec.Nodes)
-	if err != nil {
+	c := &Cluster{Name: spec.Name, spec: spec}
+	if err := c.grow(spec.Nodes); err != nil {
 		return nil, err
 	}
-	c := &Cluster{Name: spec.Name}
-	var routes []string
-	for i := range spec.Nodes {
-		name, own := spec.NodeNames+strconv.Itoa(i+1), ports[portsOfNode*i:]
+	return c, nil
+}
+
+// Add writes the configuration of another node, with routes to all others. It does not start it.
+func (c *Cluster) Add() (*Node, error) {
+	if err := c.grow(1); err != nil {
+		return nil, err
+	}
+	return c.Nodes[len(c.Nodes)-1], nil
+}
+
+// grow adds nodes and writes their configuration files.
+func (c *Cluster) grow(count int) error {
+	spec, first := &c.spec, len(c.Nodes)
+	ports, err := FreePorts(portsOfNode * count)
+	if err != nil {
+		return err
+	}
+	for i := range count {
+		name, own := spec.NodeNames+strconv.Itoa(first+i+1), ports[portsOfNode*i:]
 		n := &Node{Name: name, Client: own[0], Monitor: own[1], Route: own[2], Gateway: own[3], MQTT: own[4], Dir: filepath.Join(spec.Dir, name), bin: spec.Bin, alone: spec.Nodes == 1}
 		if spec.Hosts != nil {
-			n.host = spec.Hosts[i]
+			n.host = spec.Hosts[first+i]
 		}
 		c.Nodes = append(c.Nodes, n)
-		routes = append(routes, "nats://"+n.address(n.Route))
 	}
-	if spec.Nodes == 1 {
-		routes = nil
+	var routes []string
+	for _, n := range c.Nodes {
+		if !n.alone {
+			routes = append(routes, "nats://"+n.address(n.Route))
+		}
 	}
-	for i, n := range c.Nodes {
+	for i, n := range c.Nodes[first:] {
 		extra := spec.Extra
 		if spec.Tags != nil {
-			extra += fmt.Sprintf("server_tags: [%s]\n", strings.Join(spec.Tags(i), ", "))
+			extra += fmt.Sprintf("server_tags: [%s]\n", strings.Join(spec.Tags(first+i), ", "))
 		}
-		if err := n.configure(routes, &spec, extra); err != nil {
-			return nil, err
+		if err := n.configure(routes, spec, extra); err != nil {
+			return err
 		}
 		if spec.Prepare != nil {
 			spec.Prepare(n)
 		}
 	}
-	return c, nil
+	return nil
 }
 
 // Start starts every process and waits until all are healthy.

@@ -18,8 +18,7 @@ import (
 	"weir/conformance/procs"
 )
 
-// attemptTime is how long a publisher waits for one ack before it publishes the
-// message again with the same id.
+// attemptTime is the default of Publishers.AttemptTime.
 const attemptTime = 250 * time.Millisecond
 
 // Publishers publish one message after another, each until it is acknowledged, and record each ack
@@ -36,6 +35,9 @@ type Publishers struct {
 	longest []time.Duration
 	failed  error
 
+	// AttemptTime is how long a publisher waits for one ack before it publishes the message again
+	// with the same id.
+	AttemptTime time.Duration
 	// Judge, if set, is called with all attempts of each acknowledged message. who is the number of
 	// the publisher.
 	Judge func(ctx context.Context, nc *nats.Conn, who int, tries []Try)
@@ -55,7 +57,7 @@ func StartPublishers(ctx context.Context, t *testing.T, urls, subject string, n 
 // NewPublishers makes n publishers, each of which Start or StartPaced has to start.
 func NewPublishers(n int) *Publishers {
 	return &Publishers{
-		stop: make(chan struct{}), acked: map[string]uint64{}, since: make([]int, n), longest: []time.Duration{0},
+		stop: make(chan struct{}), acked: map[string]uint64{}, since: make([]int, n), longest: []time.Duration{0}, AttemptTime: attemptTime,
 	}
 }
 
@@ -103,7 +105,7 @@ func (p *Publishers) one(ctx context.Context, js jetstream.JetStream, subject, i
 	var tries []Try
 	for ctx.Err() == nil {
 		t := Try{nemesis.Span{From: time.Now()}, js.Conn().ConnectedServerName()}
-		ack, err := attempt(ctx, js, subject, id)
+		ack, err := p.attempt(ctx, js, subject, id)
 		t.To = time.Now()
 		tries = append(tries, t)
 		if err == nil {
@@ -117,8 +119,8 @@ func (p *Publishers) one(ctx context.Context, js jetstream.JetStream, subject, i
 	}
 }
 
-func attempt(ctx context.Context, js jetstream.JetStream, subject, id string) (*jetstream.PubAck, error) {
-	ctx, cancel := context.WithTimeout(ctx, attemptTime)
+func (p *Publishers) attempt(ctx context.Context, js jetstream.JetStream, subject, id string) (*jetstream.PubAck, error) {
+	ctx, cancel := context.WithTimeout(ctx, p.AttemptTime)
 	defer cancel()
 	m := nats.NewMsg(subject)
 	m.Data = []byte(id)
