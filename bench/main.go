@@ -14,6 +14,7 @@
 //	failover    the wait for an ack after a leader is killed or goes silent
 //	scale       many replicated consumers on one stream
 //	streams     thousands of replicated streams
+//	repair      the replicas of a dead server are replaced, by the cluster and by peer-remove
 //	store       a stream of ten million subjects
 //	processing  a backlog that workers share, beside other brokers
 //	turns       several programs that take turns of a moment, by processor time
@@ -75,6 +76,8 @@ func main() {
 			work = runStore
 		case "streams":
 			work = runStreams
+		case "repair":
+			work = runRepair
 		case "small":
 			work = runSmall
 		case "processing":

@@ -71,6 +71,10 @@ type question func(i int) (subject, body string)
 
 func streamOf(i int) string { return "S" + strconv.Itoa(i) }
 
+func createStream(i int) (subject, body string) {
+	return "$JS.API.STREAM.CREATE." + streamOf(i), fmt.Sprintf(`{"name":"%s","subjects":["many.%d"],"num_replicas":3}`, streamOf(i), i)
+}
+
 func publishTo(i int) (subject, body string) { return "many." + strconv.Itoa(i), "0123456789abcdef" }
 
 // manySubjects is a number of subjects that fits into a request of a megabyte.
@@ -107,9 +111,7 @@ func (w *streamsWork) create(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	err = w.ask(ctx, w.n, streamsCreates, func(i int) (string, string) {
-		return "$JS.API.STREAM.CREATE." + streamOf(i), fmt.Sprintf(`{"name":"%s","subjects":["many.%d"],"num_replicas":3}`, streamOf(i), i)
-	})
+	err = w.ask(ctx, w.n, streamsCreates, createStream)
 	if full := (*fullError)(nil); errors.As(err, &full) {
 		w.n = full.first
 		w.put("refused after so many streams", "%s: %s", commas(int64(w.n)), full.description)
