@@ -5,6 +5,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"math"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -71,7 +72,7 @@ func runSyncs(ctx context.Context) (err error) {
 }
 
 func (d *slowDisks) cell(f figure) string {
-	text := thousands(f.rate)
+	text := thousands(math.Round(f.rate))
 	if f.p50 > 0 {
 		text += fmt.Sprintf(", %.1f ms, %.1f syncs", f.p50/1000, f.p50/d.took)
 	}
