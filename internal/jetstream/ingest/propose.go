@@ -73,7 +73,7 @@ func (in *Ingest) propose() (refused []string, leads bool) {
 		switch {
 		case err == nil:
 			in.underWayOf(b).add(b)
-			in.expectCommandLocked(2 * in.round)
+			in.expectCommandLocked(in.returning.cycle)
 		case isOverloaded(err), errors.Is(err, rafthost.ErrTooLarge):
 			refused = append(refused, b.refusable()...)
 			in.reserve(-b.size)

@@ -21,6 +21,7 @@ import (
 type returning struct {
 	answered, missing int           // publishers of this round; both 0 between rounds
 	deadline          time.Duration // for the missing ones
+	cycle             time.Duration // the most from one command to the next, as of the last usual round
 	trust             int           // grows with each round in which they return in time
 
 	timer base.Timer   // set while a command waits for the deadline
@@ -102,6 +103,7 @@ func (in *Ingest) expectReturnsLocked(b *batch) {
 	r.settle(now)
 	r.stopTimer()
 	r.answered, r.missing, r.deadline = r.answered+answered, r.missing+answered, now+patience
+	r.cycle = in.round + patience
 	in.expectCommandLocked(patience)
 }
 
