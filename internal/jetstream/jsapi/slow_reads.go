@@ -19,7 +19,8 @@ const (
 	// its way from another server.
 	interestDelay = time.Second
 	// maxScanWait is how long a scan may wait for a worker before it is refused. Clients give up
-	// earlier by default, but they keep their subscription to the reply subject.
+	// earlier by default, but they keep their subscription to the reply subject. The scan for the
+	// answer to a change waits without a limit, because the change has taken effect.
 	maxScanWait = 10 * time.Second
 	// fewMessages is how many messages a direct get may request without being a scan.
 	fewMessages = 16
@@ -34,7 +35,7 @@ func (c *call) enqueue(q *fairQueue, next func() *apierr.Error) bool {
 		s.queued.Add(-size)
 		switch waited := s.cfg.Clock.Elapsed() - since; {
 		case waited >= interestDelay && c.endpoint.onlyReads() && !s.cfg.Router.HasInterest(c.acc, c.Reply):
-		case waited >= maxScanWait && c.scans:
+		case waited >= maxScanWait && c.scans && !c.endpoint.writes:
 			c.refuseScan()
 		default:
 			c.contain(next)
