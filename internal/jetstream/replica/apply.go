@@ -14,6 +14,7 @@ import (
 type applyWorker struct {
 	effects     groupstate.Effects // of the entry that is being applied
 	term        uint64             // of the last applied entry
+	store       machineStore
 	republisher republisher
 	result      applyResult
 }
@@ -115,7 +116,11 @@ func (s *Stream) applyUntilCommit(entries []rafthost.Entry) (n int, err error) {
 		}
 		s.machine.Term = e.Term
 		s.store.Applying(e.Index, e.Data)
-		if err := s.machine.Apply(e.Index, e.Data, effects); err != nil {
+		// An update of the stream may search halfway through replacing a consumer.
+		s.worker.store.unlocks = !groupstate.IsUpdate(e.Data)
+		err := s.machine.Apply(e.Index, e.Data, effects)
+		s.worker.store.unlocks = false
+		if err != nil {
 			return 0, err
 		}
 		s.collectEffects(effects, s.runners.reappointment.wasInLog(e))

@@ -15,6 +15,7 @@ import (
 	"weir/internal/raft/rafthost"
 	"weir/internal/state/groupstate"
 	"weir/internal/state/meta"
+	"weir/internal/state/stream"
 )
 
 // Most tests of this package need whole nodes, and so are in package replica_test. This file lets
@@ -65,6 +66,14 @@ func (s *Stream) ProposeOK(ctx context.Context, c groupstate.Command) error {
 func (s *Stream) PutConfig(ctx context.Context, a *meta.Assignment) error { return s.putConfig(ctx, a) }
 func (s *Stream) RetireAt(ctx context.Context, node base.NodeID, ids []uint64) {
 	s.retireAt(ctx, node, ids)
+}
+
+func (s *Stream) WrapMachineStore(wrap func(stream.Store) stream.Store) {
+	s.applying.Lock()
+	defer s.applying.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.worker.store.Store = wrap(s.store)
 }
 
 func (s *Stream) HandOffInChunks(ctx context.Context, list groupstate.Runners, why MoveReason) (bool, error) {

@@ -76,7 +76,7 @@ func newStream(env *Services, a *meta.Assignment, r base.Replica) (*Stream, erro
 	if err != nil {
 		return nil, fmt.Errorf("open store of stream %s: %w", a.Name, err)
 	}
-	s.store = store
+	s.store, s.worker.store = store, machineStore{Store: store, s: s}
 	s.runners.env = s.runnerEnv()
 	s.mirrors = mirrors.NewManager(env.Context, s.mirrorsEnv())
 	return s, nil
@@ -111,7 +111,7 @@ func (s *Stream) open(a *meta.Assignment, initial []base.Replica, campaign bool)
 
 // loadMachine builds the state machine from the contents of the store.
 func (s *Stream) loadMachine() error {
-	m, err := groupstate.New(s.store, s.replica)
+	m, err := groupstate.New(&s.worker.store, s.replica)
 	if err != nil {
 		return fmt.Errorf("load stream %s: %w", s.name, err)
 	}

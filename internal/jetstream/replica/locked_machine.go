@@ -17,8 +17,8 @@ type lockedMachine struct {
 	machine *groupstate.Machine
 }
 
-// View calls read with the state machine while no entry is applied. read must not block, and must
-// not keep the machine.
+// View calls read with the state machine between two entries, or while an entry searches (see
+// machineStore). read must not block, and must not keep the machine.
 func (l *lockedMachine) View(read func(*groupstate.Machine)) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()

@@ -69,6 +69,9 @@ func IsPublish(cmd []byte) bool {
 	return len(cmd) > 1 && (Kind(cmd[1]) == KindPublish || Kind(cmd[1]) == KindFastPublish)
 }
 
+// IsUpdate reports whether a command is an Update.
+func IsUpdate(cmd []byte) bool { return len(cmd) > 1 && Kind(cmd[1]) == KindUpdate }
+
 // IsRoutine reports whether a command is a publish or a list of deltas. These occur for every
 // message, and concern only the leader's clients and the runners of consumers.
 func IsRoutine(cmd []byte) bool {

@@ -213,7 +213,17 @@ func (s *Store) LastMatching(f subject.Filter, upTo uint64) (uint64, bool, error
 	if !more {
 		return last, ok, err
 	}
-	return v.lastIndexed(f, upTo)
+	s.unlocked(func() { last, ok, err = v.lastIndexed(f, upTo) })
+	return last, ok, err
+}
+
+// unlocked calls search without the read lock that the apply side holds. Otherwise the compactor
+// would wait for the whole search, and all readers behind it. search may use only the subject
+// index, which the compactor does not change.
+func (s *Store) unlocked(search func()) {
+	s.mu.RUnlock()
+	defer s.mu.RLock()
+	search()
 }
 
 // SeqAtTime is the first sequence whose message was stored at or after t (unix

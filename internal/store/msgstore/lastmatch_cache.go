@@ -2,6 +2,7 @@ package msgstore
 
 import (
 	"errors"
+	"runtime"
 	"slices"
 
 	"weir/internal/protocol/subject"
@@ -27,7 +28,7 @@ const (
 
 // lastMatching returns the last message that a pattern with wildcards matches on the apply side, or
 // 0.
-func (s *Store) lastMatching(v view, pattern string) (uint64, error) {
+func (s *Store) lastMatching(v view, pattern string) (last uint64, err error) {
 	f, m := subject.NewFilter(pattern), s.searched.use(pattern)
 	if m == nil || v.last-m.upTo > literalBudget {
 		if last, _, more, err := v.lastNear(f, v.last); !more {
@@ -45,7 +46,8 @@ func (s *Store) lastMatching(v view, pattern string) (uint64, error) {
 			return last, nil
 		}
 	}
-	last, steps, err := v.lastWalked(pattern)
+	var steps int
+	s.unlocked(func() { last, steps, err = v.lastWalked(pattern) })
 	switch {
 	case err != nil:
 		return 0, err
@@ -78,7 +80,10 @@ func (l lastMatches) use(pattern string) *lastMatch {
 // lastSince finds the last match from a cached search and the messages after it. ok is false if no
 // newer message matches and the cached match was deleted.
 func (v view) lastSince(f subject.Filter, m *lastMatch) (last uint64, ok bool, err error) {
-	for seq := m.upTo + 1; ; {
+	for seq, steps := m.upTo+1, 1; ; steps++ {
+		if steps%yieldAfter == 0 {
+			v.s.unlocked(runtime.Gosched)
+		}
 		at, more, err := v.nextLive(seq)
 		if err != nil {
 			return 0, false, err
