@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"os/exec"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -164,7 +165,8 @@ type progress struct {
 	longest  map[actor]time.Duration
 	failures map[string]string // the latest of each client
 	// See allow.
-	idleRole, complaint string
+	idle      []string
+	complaint string
 }
 
 func newProgress() *progress {
@@ -187,11 +189,15 @@ func (p *progress) note(a actor) {
 	}
 }
 
-// allow names a role that may stand still, and a part of a line that is no failure.
-func (p *progress) allow(idleRole, complaint string) {
+// allow names a part of a line that is no failure, and the roles or actors that may stand still.
+func (p *progress) allow(complaint string, idle ...string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.idleRole, p.complaint = idleRole, complaint
+	p.complaint, p.idle = complaint, idle
+}
+
+func (p *progress) mayIdle(a actor) bool {
+	return slices.Contains(p.idle, a.role) || slices.Contains(p.idle, a.String())
 }
 
 func (p *progress) reset() {
@@ -210,7 +216,7 @@ func (p *progress) await(ctx context.Context, t *testing.T) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		for a, last := range p.last {
-			if last.Before(drained) && a.role != p.idleRole {
+			if last.Before(drained) && !p.mayIdle(a) {
 				return fmt.Errorf("%s stands still", a)
 			}
 		}
@@ -224,7 +230,7 @@ func (p *progress) judge(t *testing.T, client string, margin time.Duration) {
 	needed := max(p.longest[poller], p.unnoticed)
 	report := fmt.Sprintf("longest pauses: cluster %.2f s", needed.Seconds())
 	for _, role := range roles[client] {
-		if role == p.idleRole {
+		if p.mayIdle(actor{client, role}) {
 			continue
 		}
 		pause := p.longest[actor{client, role}]

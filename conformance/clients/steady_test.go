@@ -59,14 +59,18 @@ var outages = []outage{
 	{"silent server", "n2", func(s *scene) { s.Nodes[0].Pause() }},
 	{"broken route", "n2", func(s *scene) { s.breakRoute((*nemesis.Line).Block) }},
 	{"silent route", "n2", func(s *scene) { s.breakRoute((*nemesis.Line).Stall) }},
-	{"restart of all", "n1", (*scene).restartAll},
+	{"restart of all", "n1", func(s *scene) {
+		// JavaScript backs off if it reconnects to the last server, which has no consumer info.
+		s.progress.allow("JetStreamError: heartbeats missed", "javascript-worker", "javascript-bytes", "javascript-fetcher")
+		s.restartAll()
+	}},
 	{"restart of a single server", single, func(s *scene) {
 		// Both are as on nats-server, which keeps the consumers of watchers only in memory.
-		s.progress.allow("watcher", "fetch fails: JetStreamStatusError: server shutdown")
+		s.progress.allow("JetStreamStatusError: server shutdown", "watcher")
 		s.restartAll()
 	}},
 	{"kill behind a leaf node of nats-server", foreignLeaf, func(s *scene) {
-		s.progress.allow("", "asks for too much") // the hub cuts the pull: TestBufferBehindForeignLeaf
+		s.progress.allow("asks for too much") // the hub cuts the pull: TestBufferBehindForeignLeaf
 		s.Nodes[0].Kill()
 	}},
 	{"lost hub", "leaf", func(s *scene) {
