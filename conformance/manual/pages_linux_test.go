@@ -243,7 +243,10 @@ nats context save admin --server nats://host1:4222 --user admin --password secre
 nats stream add S --subjects 's.>' --replicas 3 --defaults
 nats consumer add S C --pull --ack explicit --defaults
 `,
-		names: []string{"nats server", "nats --context admin server", "status --can-stop SERVER", "status --context admin --can-stop n2", "NAME", "n2 --force", "--replicas 3", "--replicas 3 --force", "STREAM --cluster NEW", "S --cluster c1 --force"},
+		names: []string{
+			"nats server", "nats --context admin server", "status --can-stop SERVER", "status --context admin --can-stop n2",
+			"weir hold", "weir hold --context admin", "NAME", "n2 --force", "--replicas 3", "--replicas 3 --force", "STREAM --cluster NEW", "S --cluster c1 --force",
+		},
 		// The page shows some commands without the name of a stream. The fourth server is removed
 		// at the end. TestLastServer follows the steps for a cluster that has lost most servers.
 		skip:  "rescue|peer-remove|/mnt/saved|^weir backups|^nsc push|^nats (stream|consumer) (info|add)$|cancel-move",
