@@ -208,7 +208,17 @@ func (p *Planner) Refill(a *Assignment) Body {
 	if a.Reconfig != nil || a.Survey != nil || a.Restoring {
 		return nil
 	}
-	candidates, offline := p.candidates(), []base.NodeID(nil)
+	// Counting the copies that are under way takes a pass over all streams, and thousands may be
+	// refilled in a row. So that is done only for a large stream that has somewhere to go.
+	c := p.refill(a, p.State.Candidates(p.Status))
+	if c == nil || p.Sizes.Of(a.Group) < largeStream {
+		return c
+	}
+	return p.refill(a, p.candidates())
+}
+
+func (p *Planner) refill(a *Assignment, candidates []Candidate) Body {
+	var offline []base.NodeID
 	for _, c := range candidates {
 		if !c.Online {
 			offline = append(offline, c.Node)
