@@ -280,6 +280,7 @@ func (n *Node) Start() {
 	n.tasks.Spawn(n.followSurplus)
 	if n.cfg.Cluster != "" {
 		n.tasks.Spawn(n.reportLogEnds)
+		n.tasks.Spawn(n.meta.WatchRoom)
 		n.tasks.Spawn(n.meta.Heal)
 	}
 	n.tasks.Spawn(n.watchDisk)

@@ -101,6 +101,21 @@ func TestReceiverRefusesACopyBeyondItsLimit(t *testing.T) {
 	})
 }
 
+func TestMissingReplicaIsAddedWhenThereIsRoom(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		r := servertest.StartAPICluster(t, 4)
+		limitRoom(r, "n4", 50_000)
+		streamBeside(r, "n4", "S", api.FileStorage, 100_000)
+		r.Must(r.Sys, "SERVER.REMOVE", `{"peer":"n2"}`)
+		time.Sleep(20 * time.Second)
+		if hasReplicaOn(r, "S", "n4") {
+			t.Fatal("the stream is on a server without room for it")
+		}
+		r.Must(r.App, "STREAM.PURGE.S", nil)
+		r.Until("the stream has three replicas", func() bool { return hasReplicaOn(r, "S", "n4") })
+	})
+}
+
 func TestNoReplicaMovesToAnOfflineServer(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		r := servertest.StartAPICluster(t, 4)

@@ -157,7 +157,7 @@ func (m *Member) RestoreReplicas() {
 
 // restoreAllReplicas handles each stream once. It handles them one at a time, so that each
 // placement accounts for the earlier ones. A stream that cannot get a replica now is tried again
-// when the next node arrives.
+// with the next call.
 func (m *Member) restoreAllReplicas() {
 	g := m.MetaReplica()
 	var list []*meta.Assignment

@@ -32,3 +32,10 @@ func (m *Member) PlanMoves(sizes *meta.Sizes, f func(*meta.Planner)) bool {
 		f(p)
 	})
 }
+
+// refillEvery is how often the leader looks for room for the replicas that streams lack.
+const refillEvery = 10 * time.Second
+
+// WatchRoom calls RestoreReplicas now and then until the node stops, because no event announces
+// that a stream has shrunk or that a disk has room again.
+func (m *Member) WatchRoom() { m.cfg.Every(refillEvery, func(time.Time) { m.RestoreReplicas() }) }
