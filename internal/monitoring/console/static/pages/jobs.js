@@ -59,8 +59,8 @@ export function Pending({ session, login, of: { account, stream, name } }) {
     setEarlier(pages);
     setFrom(String(seq));
   };
-  return html`<${Panel} title=${title} note="${count(total)} delivered and not finished">
-    <${Table} name=${title} rows=${messages} ordered whole id=${(m) => String(m.seq)} empty=${from ? "There are no more." : "There are none."} columns=${[
+  return html`<${Panel} title=${title} note=${messages.length > 0 && `${count(total)} delivered and not finished`}>
+    <${Table} name=${title} rows=${messages} ordered whole id=${(m) => String(m.seq)} empty=${from ? "There are no more." : total > 0 ? "Clients have just finished them." : "There are none."} columns=${[
       { title: "Message", show: (m) => html`<a href=${to("messages", account, stream, { seq: String(m.seq) })}>${count(m.seq)}</a>` },
       { title: "Subject", bare: true, show: (m) => m.subject ? html`<span class="mono"><${Name} of=${m.subject} most=${40} /></span>` : html`<span class="soft">deleted</span>` },
       { title: "State", beside: true, show: (m) => html`<${Tag} is=${pendingStates[m.state]?.level ?? "idle"}>${pendingStates[m.state]?.name ?? visible(m.state)}<//>` },
