@@ -302,7 +302,8 @@ weir scrub --data weir-data/n1
 	},
 	{
 		page: "docs/monitoring.md", inline: true, tools: []string{"curl"}, before: dev,
-		names: []string{"nats server", "nats --user sys --password sys server", "nats audit", "nats --user sys --password sys audit", "NAME", "n1", "KIND", "variables", "SUBJECT", "orders.eu", "gather", "gather --output archive.zip --no-server-profiles", "ARCHIVE", "archive.zip"},
+		names: []string{"nats server", "nats --user sys --password sys server", "nats audit", "nats --user sys --password sys audit", "NAME", "n1", "KIND", "variables", "SUBJECT", "orders.eu", "gather", "gather --output archive.zip --no-server-profiles", "ARCHIVE", "archive.zip", "nats req '$SYS", "nats --user sys --password sys req '$SYS"},
+		after: "curl -sf 'http://127.0.0.1:8222/consumerz?state=stuck'\n",
 		// The first lacks a subcommand, and the others need a terminal.
 		skip: "^nats server$| watch | events | top ",
 	},
@@ -371,8 +372,7 @@ until grep 'Slow Consumer Detected' weir.log; do nats bench pub news --size 100K
 	},
 	{
 		page: "docs/console.md", inline: true, tools: []string{"curl"}, before: dev,
-		names: []string{"nats req", "nats --user sys --password sys req"},
-		after: "curl -sf http://127.0.0.1:8222/console/\ncurl -sf 'http://127.0.0.1:8222/consumerz?state=stuck'\n",
+		after: "curl -sf http://127.0.0.1:8222/console/\n",
 		skip:  "^weir (console|dev)", // the first is a client's name; the cluster already runs
 	},
 	{
