@@ -132,7 +132,8 @@ func TestMemoryStreams(t *testing.T) {
 			c.Publish("ONE")
 			c.Publish("THREE")
 		}
-		time.Sleep(time.Millisecond) // virtual; a stream from the instant of a start counts as new
+		// The time is virtual. A stream from the instant of a start counts as new.
+		time.Sleep(time.Millisecond)
 		for _, h := range c.All { // one by one
 			c.Kill(h)
 			c.Start(h)
