@@ -32,7 +32,7 @@ func validateAccount(c *jwt.AccountClaims, result *jwt.ValidationResults) {
 	for i, im := range c.Imports {
 		part := jwt.Imports{im}
 		if im.IsService() {
-			if other, ok := imported.add(im.Account, cmp.Or(im.To, im.LocalSubject.ToSubject(), im.Subject), i); ok {
+			if other, ok := imported.add(im.Account, cmp.Or(jwt.Subject(im.GetTo()), im.LocalSubject.ToSubject(), im.Subject), i); ok {
 				part = jwt.Imports{c.Imports[other], im}
 			}
 		}

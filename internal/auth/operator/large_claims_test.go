@@ -30,6 +30,7 @@ func TestLargeClaimsAreJudgedAsByTheLibrary(t *testing.T) {
 			im := &jwt.Import{Account: string(rune('B' + rng.IntN(2))), Type: kind(), Subject: some()}
 			switch rng.IntN(4) {
 			case 0:
+				//lint:ignore SA1019 Older tokens have this field.
 				im.To = some()
 			case 1:
 				im.LocalSubject = jwt.RenamingSubject(some())
