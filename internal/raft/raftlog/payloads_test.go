@@ -207,7 +207,9 @@ func TestRenewedEntriesStayInPayloads(t *testing.T) {
 // file.
 func TestProvedEntriesNeedNoPayloads(t *testing.T) {
 	rotated := 0
-	for fill := 54000; fill < 55200; fill += 8 * basetest.OneIn(3) {
+	// Longer steps would miss the few levels at which sealing fills the file.
+	step := 8 * min(basetest.OneIn(3), 3)
+	for fill := 54000; fill < 55200; fill += step {
 		fs := vfs.NewCrashableMem()
 		o := Options{FS: fs, Dir: "raft", SegmentSize: 64 << 10, Payloads: newFilePayloads(fs), PayloadEntry: 2000, PayloadWrite: 1000}
 		l := mustOpen(t, o)
