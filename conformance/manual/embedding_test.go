@@ -37,9 +37,12 @@ func newReader(t *testing.T) *reader {
 			r.blocks = append(r.blocks, block)
 		}
 	}
+	// A module that imports Weir reads go.mod files that a build of the checkout never downloads.
+	r.env = append(os.Environ(), "CHECKOUT="+checkout, "GOWORK=off")
+	r.run(`go -C "$CHECKOUT" mod graph`)
 	// The checkout's go.sum stands for the database of checksums, and -mod=mod for go mod tidy,
 	// which would download the modules that the tests of other modules need.
-	r.env = append(os.Environ(), "CHECKOUT="+checkout, "GOWORK=off", "GOPROXY=off", "GOSUMDB=off", "GOFLAGS=-mod=mod -modcacherw -buildvcs=false")
+	r.env = append(r.env, "GOPROXY=off", "GOSUMDB=off", "GOFLAGS=-mod=mod -modcacherw -buildvcs=false")
 	r.run(`cp "$CHECKOUT/go.sum" .`)
 	return r
 }
