@@ -427,6 +427,7 @@ func (m *jobsModel) heal() {
 	w.set(func() { w.stalled = false })
 	w.commit()
 	left := func() (n int) {
+		w.settle()
 		for seq, j := range m.jobs {
 			if !j.deleted && !w.released[seq] && (w.cfg.MaxDeliver == 0 || seq > w.state.AckFloor.Stream) {
 				n++
