@@ -5,6 +5,10 @@
 tools=${WEIR_TOOLS:-${XDG_CACHE_HOME:-$HOME/.cache}/weir-tools}
 export PATH=$tools/bin:$PATH
 
+# Under the race detector these packages take too long for .ci/run, so .ci/nightly runs them.
+# shellcheck disable=SC2034
+slow_under_race=(weir/cmd/weir weir/internal/{clients/mqtt/endtoend,jetstream/endtoend,server,store/msgstore,store/offsite})
+
 # skipped prints a line "SKIPPED NAME: REASON" for each test that logs of go test -v show as
 # skipped, and passes on the lines of scripts that begin with SKIPPED.
 skipped() {
