@@ -10,7 +10,8 @@ import (
 	"weir/conformance/internal/trial"
 )
 
-// reader follows docs/embedding.md in a directory outside of the checkout, without a network.
+// reader follows docs/embedding.md in a directory outside of the checkout. The page's commands run
+// without a network.
 type reader struct {
 	t             *testing.T
 	checkout, dir string
@@ -38,6 +39,7 @@ func newReader(t *testing.T) *reader {
 		}
 	}
 	// A module that imports Weir reads go.mod files that a build of the checkout never downloads.
+	// go mod graph brings them into the module cache.
 	r.env = append(os.Environ(), "CHECKOUT="+checkout, "GOWORK=off")
 	r.run(`go -C "$CHECKOUT" mod graph`)
 	// The checkout's go.sum stands for the database of checksums, and -mod=mod for go mod tidy,
