@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math"
 	"os"
-	"regexp"
 	"slices"
 	"time"
 
@@ -43,12 +42,12 @@ func runConsuming(ctx context.Context) error {
 	if err := flags.Parse(os.Args[2:]); err != nil {
 		return err
 	}
-	wanted, err := regexp.Compile("^(" + *only + ")$")
+	var err error
+	o.cells, err = selectCells(*only)
 	if err != nil {
 		return err
 	}
-	o.cells = slices.DeleteFunc(cells(), func(c cell) bool { return !wanted.MatchString(c.name) })
-	if flags.NArg() > 0 || len(o.cells) == 0 || o.size < 1 || o.scale <= 0 || o.rounds < 1 || !slices.Contains([]int{0, 1, 3}, *servers) {
+	if flags.NArg() > 0 || o.size < 1 || o.scale <= 0 || o.rounds < 1 || !slices.Contains([]int{0, 1, 3}, *servers) {
 		return errors.New("wrong usage; see -h")
 	}
 	cleanUp, err := o.prepare(ctx)
@@ -157,7 +156,7 @@ func (o *consuming) runCells(ctx context.Context, name string, spec procs.Spec) 
 	if err := errors.Join(o.settle(ctx), c.Start(ctx)); err != nil {
 		return nil, err
 	}
-	t := &trial{consuming: o, cluster: c, payload: newPayload(o.size), filled: map[string]bool{}}
+	t := o.newTrial(c)
 	for _, cell := range o.cells {
 		var rounds []figure
 		for len(rounds) == 0 || cell.common && len(rounds) < o.rounds {

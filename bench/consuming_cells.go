@@ -1,6 +1,9 @@
 package main
 
 import (
+	"fmt"
+	"regexp"
+	"slices"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -19,6 +22,19 @@ type consumerConfig = jetstream.ConsumerConfig
 // cells returns all cells. Their geometric mean compares releases, so a change of this list needs a
 // good reason.
 func cells() []cell { return append(append(backlogCells(), liveCells()...), bucketCells()...) }
+
+// selectCells returns the cells whose whole names match a regular expression.
+func selectCells(pattern string) ([]cell, error) {
+	wanted, err := regexp.Compile("^(" + pattern + ")$")
+	if err != nil {
+		return nil, err
+	}
+	selected := slices.DeleteFunc(cells(), func(c cell) bool { return !wanted.MatchString(c.name) })
+	if len(selected) == 0 {
+		return nil, fmt.Errorf("no cell matches %q", pattern)
+	}
+	return selected, nil
+}
 
 // backlogCells read the stream FULL.
 func backlogCells() []cell {

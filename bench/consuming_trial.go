@@ -32,6 +32,10 @@ type trial struct {
 	result figure
 }
 
+func (o *consuming) newTrial(c *procs.Cluster) *trial {
+	return &trial{consuming: o, cluster: c, payload: newPayload(o.size), filled: map[string]bool{}}
+}
+
 // run runs a cell, and then deletes its consumers and streams.
 func (t *trial) run(ctx context.Context, c cell) (_ figure, err error) {
 	ctx, cancel := context.WithTimeout(ctx, t.limit+spareTime)
