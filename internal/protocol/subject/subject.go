@@ -30,19 +30,33 @@ func Valid(s string) bool {
 // published to.
 func ValidLiteral(s string) bool {
 	// One pass decides for nearly all subjects. That matters for acks, which have nine tokens.
-	before := byte('.')
+	var seen, twice byte // the classes of all bytes, and of those that follow one of their class
+	before := dotByte
 	for i := range len(s) {
-		c := s[i]
-		if c <= ' ' || c >= 0x7f || c == '*' || c == '>' {
-			return Valid(s) && !HasWildcard(s)
-		}
-		if c == '.' && before == '.' {
-			return false
-		}
-		before = c
+		class := byteClasses[s[i]]
+		seen, twice, before = seen|class, twice|class&before, class
 	}
-	return before != '.'
+	if seen&rareByte != 0 {
+		return Valid(s) && !HasWildcard(s)
+	}
+	return twice|before == 0
 }
+
+// The classes of bytes for ValidLiteral. Bytes that any token may have are of class 0.
+const (
+	dotByte  byte = 1
+	rareByte byte = 2 // a wildcard, or no visible character of ASCII
+)
+
+var byteClasses = func() (classes [256]byte) {
+	for c := range classes {
+		if c <= ' ' || c >= 0x7f || c == '*' || c == '>' {
+			classes[c] = rareByte
+		}
+	}
+	classes['.'] = dotByte
+	return classes
+}()
 
 // HasWildcard reports whether a token of s is a wildcard.
 func HasWildcard(s string) bool {

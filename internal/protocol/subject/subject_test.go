@@ -41,6 +41,17 @@ func TestValid(t *testing.T) {
 	}
 }
 
+func TestValidLiteralAgreesWithValid(t *testing.T) {
+	for c := range 256 {
+		for _, form := range []string{"_", "__", "a_", "_a", "a._", "_.a", "a._.b", "a__b", "a.._", "._", "_."} {
+			s := strings.ReplaceAll(form, "_", string([]byte{byte(c)}))
+			if want := Valid(s) && !HasWildcard(s); ValidLiteral(s) != want {
+				t.Errorf("ValidLiteral(%q) is not %v", s, want)
+			}
+		}
+	}
+}
+
 // vocabulary returns every valid subject of up to depth tokens that can be built from words.
 func vocabulary(words []string, depth int) []string {
 	var all []string

@@ -64,6 +64,7 @@ func TestParser(t *testing.T) {
 		{"CONNECT {\"a\": 1} \r\n", `connect {"a": 1}`},
 		{"INFO {}\r\n+OK\r\n-ERR 'foo bar'\r\n", "info {}\nok\nerr foo bar"},
 		{"PUB a 2\r\nhi\r\nPING\r\n", "pub a reply= header=\"\" payload=\"hi\"\nping"},
+		{"PUB a\tb 2\r\nhi\r\n", `pub a reply=b header="" payload="hi"`},
 		{"pub \t a   b 2\t\r\nhi\r\n", `pub a reply=b header="" payload="hi"`},
 		{"PUB a 0\n\r\n", `pub a reply= header="" payload=""`},
 		{"PUB a 4\r\n\r\n\r\n\r\n", `pub a reply= header="" payload="\r\n\r\n"`},

@@ -1,6 +1,9 @@
 package wire
 
-import "strconv"
+import (
+	"bytes"
+	"strconv"
+)
 
 // cutVerb splits off the name of the operation; rest is what follows the space.
 func cutVerb(line []byte) (verb, rest []byte) {
@@ -15,6 +18,7 @@ func cutVerb(line []byte) (verb, rest []byte) {
 // fields appends the space-separated parts of s to dst until dst's capacity is
 // used up.
 func fields(s []byte, dst [][]byte) [][]byte {
+	hasTab := bytes.IndexByte(s, '\t') >= 0
 	for i := 0; len(dst) < cap(dst); {
 		for i < len(s) && isSpace(s[i]) {
 			i++
@@ -23,6 +27,9 @@ func fields(s []byte, dst [][]byte) [][]byte {
 			break
 		}
 		start := i
+		if !hasTab { // the library is faster than the loop with subjects as long as those of acks
+			i += max(bytes.IndexByte(s[i:], ' '), 0)
+		}
 		for i < len(s) && !isSpace(s[i]) {
 			i++
 		}
