@@ -50,6 +50,7 @@ type scratch struct {
 	m           msg.Message
 	buf         []byte // Header and Data of m point into it
 	reply, subj []byte
+	lastPull    lastPull
 	// batch has the receivers of this turn's messages, and out is the message that is being sent.
 	batch router.Batch
 	out   router.Msg

@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
@@ -52,7 +53,7 @@ func (wp *waitingPulls) take(req PullRequest, now time.Time) {
 		wp.sendStatus(req.Reply, 409, "Consumer is push based")
 		return
 	}
-	next, err := parseNext(req.Body)
+	next, err := wp.r.scratch.lastPull.parse(req.Body)
 	if err == nil {
 		err = wp.check(&next)
 	}
@@ -87,6 +88,27 @@ func parseNext(body []byte) (next api.ConsumerNextRequest, err error) {
 		next.Batch = 1
 	}
 	return next, nil
+}
+
+// lastPull spares an executor the decoding of JSON for a client that repeats its pull. Unless body
+// is empty, next is the result of parseNext for it.
+type lastPull struct {
+	body []byte
+	next api.ConsumerNextRequest
+}
+
+// maxLastPull is the size of the largest body that lastPull keeps, in bytes.
+const maxLastPull = 256
+
+func (l *lastPull) parse(body []byte) (api.ConsumerNextRequest, error) {
+	if len(body) > 0 && bytes.Equal(body, l.body) {
+		return l.next, nil
+	}
+	next, err := parseNext(body)
+	if err == nil && len(body) <= maxLastPull {
+		l.body, l.next = append(l.body[:0], body...), next
+	}
+	return next, err
 }
 
 func isDocument(body []byte) bool { return len(body) > 0 && body[0] == '{' }

@@ -522,3 +522,24 @@ func TestDueIsWhatTheNextPullGets(t *testing.T) {
 		due(0)
 	})
 }
+
+func TestLastPullChangesNoResult(t *testing.T) {
+	long := `{"group":"` + strings.Repeat("g", maxLastPull) + `"}`
+	bodies := []string{"", "7", `{"batch":2}`, `{"batch":3}`, `{"no_wait":true}`, `{"batch":4,"expires":"x"}`, long}
+	var last lastPull
+	buffer := make([]byte, len(long)) // each body overwrites the one before it
+	for _, first := range bodies {
+		for _, second := range bodies {
+			for _, body := range []string{first, second} {
+				got, err := last.parse(buffer[:copy(buffer, body)])
+				want, wantErr := parseNext([]byte(body))
+				if got != want || (err == nil) != (wantErr == nil) {
+					t.Errorf("%q, then %q: got %+v, %v; want %+v, %v", first, second, got, err, want, wantErr)
+				}
+			}
+		}
+	}
+	if len(last.body) > maxLastPull {
+		t.Errorf("a body of %d bytes is kept", len(last.body))
+	}
+}

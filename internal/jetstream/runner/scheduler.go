@@ -145,7 +145,11 @@ func (s *Scheduler) executeLocked(r *Runner, memory *scratch) {
 		r.scheduling.again = true
 		return
 	}
-	s.turnLocked(r, memory, (*Runner).step)
+	if s.turnLocked(r, memory, (*Runner).step) {
+		// This executor returns to the line next, so no other has to be woken.
+		r.scheduling.queued = true
+		s.executors.line.Push(r.env.Account, r)
+	}
 }
 
 func (s *Scheduler) searchLocked(r *Runner, memory *scratch) {
@@ -154,11 +158,14 @@ func (s *Scheduler) searchLocked(r *Runner, memory *scratch) {
 		s.turnEnded.Wait()
 	}
 	r.scheduling.claimed, r.scheduling.searches = false, false
-	s.turnLocked(r, memory, (*Runner).searchStep)
+	if s.turnLocked(r, memory, (*Runner).searchStep) {
+		s.wakeLocked(r)
+	}
 }
 
-// turnLocked runs one turn without the lock, and schedules the next one.
-func (s *Scheduler) turnLocked(r *Runner, memory *scratch, step func(*Runner, *scratch) (bool, time.Duration)) {
+// turnLocked runs one turn without the lock, and schedules a later turn or a search. It reports
+// whether the runner needs another turn at once.
+func (s *Scheduler) turnLocked(r *Runner, memory *scratch, step func(*Runner, *scratch) (bool, time.Duration)) (again bool) {
 	r.scheduling.running, r.scheduling.again = true, false
 	s.mu.Unlock()
 	more, at := step(r, memory)
@@ -171,13 +178,11 @@ func (s *Scheduler) turnLocked(r *Runner, memory *scratch, step func(*Runner, *s
 		s.atLocked(r, at)
 	}
 	r.scheduling.running = false
-	if more || r.scheduling.again {
-		s.wakeLocked(r)
-	}
 	if r.awaitsSearch && !r.scheduling.searches {
 		r.scheduling.searches = true
 		s.searchers.push(r)
 	}
+	return more || r.scheduling.again
 }
 
 // atLocked schedules a turn for r at an elapsed time. If r already has an earlier timer, that timer
