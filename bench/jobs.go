@@ -17,10 +17,10 @@ import (
 
 // jobFigures has the figures of `bench jobs`, for the template "jobs".
 type jobFigures struct {
-	Date, Machine string
-	Backlog       string // how many messages each rate is measured with
-	Rates         []jobRate
-	Cases         []jobCase
+	Machine string
+	Backlog string // how many messages each rate is measured with
+	Rates   []jobRate
+	Cases   []jobCase
 }
 
 // jobRate is the rate of a consumer with options, beside that of a plain one on the same stream.
@@ -99,7 +99,7 @@ const jobRounds = 11
 var jobsSection = regexp.MustCompile(`(?ms)^## Jobs\n.*?^## `)
 
 func (o *consuming) measureJobs(ctx context.Context, chosen *regexp.Regexp, rounds int) (*jobFigures, error) {
-	all := &jobFigures{Date: time.Now().Format(time.DateOnly), Machine: machine(), Backlog: commas(int64(float64(jobBacklog) * o.scale))}
+	all := &jobFigures{Machine: machine(), Backlog: commas(int64(float64(jobBacklog) * o.scale))}
 	for _, row := range jobRates {
 		if !chosen.MatchString(row.title) {
 			continue

@@ -21,10 +21,10 @@ var pageTemplate string
 
 // page has the figures of one run, for the template.
 type page struct {
-	Date, Machine, Peer, Weir string
-	Rounds                    int
-	Length, Steady, Limit     time.Duration
-	Consumers                 string // how many the row "create" creates
+	Machine, Peer, Weir   string
+	Rounds                int
+	Length, Steady, Limit time.Duration
+	Consumers             string // how many the row "create" creates
 
 	Publishing, Others lines
 	Three, One         lines // the cells of `bench consuming`
@@ -100,7 +100,7 @@ func (o *consuming) measurePage(ctx context.Context) (p *page, err error) {
 	consumers := max(int(peerMost*min(o.scale, 1)), 1)
 	o.length, o.limit = scaled(pageLength), max(scaled(cellTime), cellTime/4)
 	p = &page{
-		Date: time.Now().Format(time.DateOnly), Machine: machine(), Rounds: o.rounds,
+		Machine: machine(), Rounds: o.rounds,
 		Length: o.length, Steady: scaled(pageSteady), Limit: o.limit, Consumers: commas(int64(consumers)),
 	}
 	p.Peer, err = versionOf(ctx, o.peer)
