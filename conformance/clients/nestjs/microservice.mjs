@@ -63,6 +63,9 @@ await step("an event reaches one of two", async () => {
 await step("the status of the client", () => firstValueFrom(client.status));
 await step("the services end", async () => {
   for (const service of services) await service.close();
+  // The client's server may not know yet that the subscriptions have ended. This request then times
+  // out, and only the next one is refused.
+  await ask("math.sum", [1]).catch(() => {});
   return ask("math.sum", [1]).catch((err) => ({ refused: err.message ?? err }));
 });
 await client.close();
