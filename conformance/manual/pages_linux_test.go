@@ -164,8 +164,9 @@ until weir health http://127.0.0.1:8221; do sleep 0.1; done
 		skipBlock: "go mod init example\nexport WEIR", // TestModuleFromGitURL runs it
 		names:     []string{"../weir", "$MANUAL/.."},
 		before:    "go mod init example\ncp $MANUAL/../go.sum .\n", // there is no network to ask for the sums
-		// A tidy also reads the modules that the tests of dependencies import.
-		online:  []string{"go", "-C", trial.Root, "mod", "tidy", "-diff"},
+		// A tidy also reads the modules that the tests of dependencies import, and go doc looks
+		// up the versions of all modules.
+		online:  []string{"sh", "-c", `cd "$0" && go mod tidy -diff && go list -m all`, trial.Root},
 		answers: []string{"stored as message 1"},
 	},
 	// The lines of the usage texts are no commands.
