@@ -257,6 +257,7 @@ func (w *whileRoom) Write(p []byte) (int, error) {
 		return 0, errors.New("the disk is nearly full")
 	}
 	w.written += uint64(len(p))
-	w.claim.Wrote(len(p))
-	return w.Writer.Write(p)
+	n, err := w.Writer.Write(p)
+	w.claim.Wrote(n)
+	return n, err
 }

@@ -57,7 +57,7 @@ func (s *Stream) installSnapshot(r io.Reader) error {
 }
 
 // restoreIfRoom stores a snapshot unless it cannot fit on this server.
-func (s *Stream) restoreIfRoom(in *sourceReader) error {
+func (s *Stream) restoreIfRoom(in io.Reader) error {
 	state, whole, err := msgstore.PeekSnapshot(in)
 	if err != nil {
 		return err
@@ -76,12 +76,12 @@ func (s *Stream) restoreIfRoom(in *sourceReader) error {
 	if state.Bytes < s.store.Reader().State().Bytes/2 || s.NodeOf(s.replica) != 0 && !s.canSpare() {
 		margin = 0
 	}
-	in.claim = s.env.Disk.NewClaim()
-	defer in.claim.Release()
-	if err := in.claim.Set(state.Bytes, margin); err != nil {
+	claim := s.env.Disk.NewClaim()
+	defer claim.Release()
+	if err := claim.Set(state.Bytes, margin); err != nil {
 		return err
 	}
-	return s.store.Restore(whole)
+	return s.store.RestoreWithProgress(whole, claim.Wrote)
 }
 
 // IsInOwnWay reports whether the replica refuses a snapshot that would fit without the replica's
@@ -97,15 +97,13 @@ func (s *Stream) IsInOwnWay() bool {
 // sourceReader separates errors of reading a snapshot from errors of storing it.
 type sourceReader struct {
 	io.Reader
-	err   error
-	read  *atomic.Int64 // counts the bytes
-	claim *stores.Claim // shrinks as the snapshot is read
+	err  error
+	read *atomic.Int64 // counts the bytes
 }
 
 func (r *sourceReader) Read(p []byte) (int, error) {
 	n, err := r.Reader.Read(p)
 	r.read.Add(int64(n))
-	r.claim.Wrote(n)
 	if err != nil && err != io.EOF {
 		r.err = err
 	}

@@ -58,9 +58,11 @@ func (d *Disk) NewClaim() *Claim { return &Claim{disk: d} }
 // and the claim stays as it is. A disk that does not report its size has room for everything.
 func (c *Claim) Set(bytes, margin uint64) error {
 	d := c.disk
-	d.FS.Room.Look() // other copies may have been written since the last look
-	free, reserve := d.FS.Room.Free()
+	// No claim may shrink while the disk is measured. Bytes that are written meanwhile would count
+	// neither as used nor as claimed.
 	d.claims.Lock()
+	d.FS.Room.Look()
+	free, reserve := d.FS.Room.Free()
 	others := d.claimed - c.left
 	available := free - min(free, others+margin)
 	fits := bytes <= available || reserve == 0

@@ -17,8 +17,12 @@ import (
 // and then switches to that number in one step. If Restore returns nil, the new content is durable.
 // After an error, either the old content is unchanged, or the store is unusable until it is opened
 // again. Restore belongs to the apply side, and discards uncommitted changes.
-func (s *Store) Restore(r io.Reader) error {
-	staged, err := s.stage(r)
+func (s *Store) Restore(r io.Reader) error { return s.RestoreWithProgress(r, func(int) {}) }
+
+// RestoreWithProgress is like Restore, and calls wrote with the size of each batch of messages that
+// it has written to the disk.
+func (s *Store) RestoreWithProgress(r io.Reader, wrote func(bytes int)) error {
+	staged, err := s.stage(r, wrote)
 	if err != nil {
 		return fmt.Errorf("restore store %s: %w", s.id, err)
 	}
@@ -60,7 +64,7 @@ func (db *DB) setNumber(id StoreID, number uint32, applied uint64) {
 }
 
 // stage reads a snapshot into a new store that is not in the catalog.
-func (s *Store) stage(r io.Reader) (*Store, error) {
+func (s *Store) stage(r io.Reader, wrote func(bytes int)) (*Store, error) {
 	if s.closed.Load() {
 		return nil, ErrClosed
 	}
@@ -73,7 +77,7 @@ func (s *Store) stage(r io.Reader) (*Store, error) {
 	staged := &Store{db: s.db, id: s.id, payloads: new(msgfile.Replica)}
 	if err = staged.load(number); err == nil {
 		staged.staged = true
-		err = staged.fill(r)
+		err = staged.fill(r, wrote)
 	}
 	if err != nil {
 		s.db.garbage.addStore(number)
@@ -102,7 +106,7 @@ func PeekSnapshot(r io.Reader) (msg.State, io.Reader, error) {
 }
 
 // fill reads a snapshot into an empty store.
-func (s *Store) fill(r io.Reader) error {
+func (s *Store) fill(r io.Reader, wrote func(bytes int)) error {
 	in := bufio.NewReaderSize(r, 64<<10)
 	want, err := readHeader(in)
 	if err != nil {
@@ -137,6 +141,9 @@ func (s *Store) fill(r io.Reader) error {
 		}
 		if err != nil {
 			return err
+		}
+		if kind == frameRecords {
+			wrote(len(payload))
 		}
 		for ; sealed < len(s.segs)-1; sealed++ {
 			s.segs[sealed].tab.Store(nil)
