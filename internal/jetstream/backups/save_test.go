@@ -387,6 +387,7 @@ func TestMemory(t *testing.T) {
 
 func heap() int64 {
 	runtime.GC()
+	runtime.GC() // the first collection keeps the contents of pools
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
 	return int64(m.HeapAlloc)

@@ -87,6 +87,7 @@ func TestRetainedMessagesForManyFilters(t *testing.T) {
 func heap() int64 {
 	var m runtime.MemStats
 	runtime.GC()
+	runtime.GC() // the first collection keeps the contents of pools
 	runtime.ReadMemStats(&m)
 	return int64(m.HeapAlloc)
 }
