@@ -1,6 +1,7 @@
 package ecosystem
 
 import (
+	"context"
 	"testing"
 	"time"
 
@@ -57,13 +58,23 @@ func watermillPull(t *testing.T, url, group string) (message.Publisher, message.
 	}
 	config := wmstream.SubscriberConfig{URL: url, Logger: watermill.NopLogger{}, ConfigureStream: stream, AckWaitTimeout: time.Second}
 	if group != "" {
-		config.ResourceInitializer = wmstream.GroupedConsumer(group)
+		config.ResourceInitializer = groupConsumer(group)
 	}
 	sub, err := wmstream.NewSubscriber(config)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return pub, sub
+}
+
+// groupConsumer creates the consumer of a group, with an ack wait below the 15 s that Watermill's
+// tests wait for messages. A subscriber's Close returns before it has unsubscribed, so the
+// subscriber may still get a message, which it drops.
+func groupConsumer(group string) wmstream.ResourceInitializer {
+	return func(ctx context.Context, js jetstream.JetStream, topic string) (jetstream.Consumer, func(context.Context, watermill.LoggerAdapter), error) {
+		consumer, err := js.CreateOrUpdateConsumer(ctx, topic, jetstream.ConsumerConfig{Name: group, AckWait: 5 * time.Second})
+		return consumer, nil, err
+	}
 }
 
 // watermillPush connects with the package of push consumers. It creates streams of one replica.
