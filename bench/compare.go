@@ -70,7 +70,7 @@ func (o *options) compare(ctx context.Context, all []*contender, done func(row))
 				if err != nil {
 					return fmt.Errorf("%s, round %d of %s: %w", c.name, round+1, r.name, err)
 				}
-				fmt.Fprintf(os.Stderr, "%-14s round %d  %-36s %s\n", r.name, round+1, c.name, f)
+				fmt.Fprintf(os.Stderr, "%-22s round %d  %-36s %s\n", r.name, round+1, c.name, f)
 				c.figures[r.name] = append(c.figures[r.name], f)
 			}
 		}

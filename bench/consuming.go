@@ -124,54 +124,52 @@ func (all lines) Named(name string) (line, error) {
 	return all[i], nil
 }
 
-// compareCells runs all cells on the given number of servers, first of nats-server and then of
-// Weir.
+// compareCells runs all cells on the given number of servers. nats-server and Weir take turns in
+// each cell, because the speed of a shared machine changes within minutes.
 func (o *consuming) compareCells(ctx context.Context, servers int) (all lines, err error) {
-	peer, err := o.runCells(ctx, "nats-server", procs.Spec{Bin: o.peer, Nodes: servers})
-	if err != nil {
-		return nil, err
+	var trials []*trial
+	for _, spec := range []procs.Spec{{Bin: o.peer}, {Bin: o.weir, JetStream: o.jetStream}} {
+		spec.Nodes = servers
+		spec.Dir, err = os.MkdirTemp(o.dir, "cells-")
+		if err != nil {
+			return nil, err
+		}
+		defer os.RemoveAll(spec.Dir)
+		c, err := procs.New(spec)
+		if err != nil {
+			return nil, err
+		}
+		defer c.Kill()
+		if err := errors.Join(o.settle(ctx), c.Start(ctx)); err != nil {
+			return nil, err
+		}
+		trials = append(trials, o.newTrial(c))
 	}
-	weir, err := o.runCells(ctx, "Weir", procs.Spec{Bin: o.weir, Nodes: servers, JetStream: o.jetStream})
-	if err != nil {
-		return nil, err
-	}
-	for i, c := range o.cells {
-		all = append(all, line{Name: c.name, Title: c.title, Common: c.common, peer: peer[i], weir: weir[i]})
+	for _, c := range o.cells {
+		one := options{rows: []row{{name: c.name}}, rounds: 1}
+		if c.common {
+			one.rounds = o.rounds
+		}
+		peer, weir := trials[0].contender("nats-server", c), trials[1].contender("Weir", c)
+		err := one.compare(ctx, []*contender{peer, weir}, func(r row) {
+			all = append(all, line{Name: c.name, Title: c.title, Common: c.common, peer: peer.middle(r), weir: weir.middle(r)})
+		})
+		if err != nil {
+			return nil, err
+		}
 	}
 	return all, nil
 }
 
-// runCells returns a figure for each cell, from new servers.
-func (o *consuming) runCells(ctx context.Context, name string, spec procs.Spec) (figures []figure, err error) {
-	spec.Dir, err = os.MkdirTemp(o.dir, "cells-")
-	if err != nil {
-		return nil, err
-	}
-	defer os.RemoveAll(spec.Dir)
-	c, err := procs.New(spec)
-	if err != nil {
-		return nil, err
-	}
-	defer c.Kill()
-	if err := errors.Join(o.settle(ctx), c.Start(ctx)); err != nil {
-		return nil, err
-	}
-	t := o.newTrial(c)
-	for _, cell := range o.cells {
-		var rounds []figure
-		for len(rounds) == 0 || cell.common && len(rounds) < o.rounds {
-			f, err := t.run(ctx, cell)
-			if err != nil && ctx.Err() == nil { // one timeout should not cost the figures of a long run
-				fmt.Fprintf(os.Stderr, "%s with %s has failed, and runs once more: %v\n", cell.name, name, err)
-				f, err = t.run(ctx, cell)
-			}
-			if err != nil {
-				return nil, fmt.Errorf("%s with %s: %w", cell.name, name, err)
-			}
-			fmt.Fprintf(os.Stderr, "%-22s %d × %-12s %s\n", cell.name, spec.Nodes, name, f)
-			rounds = append(rounds, f)
+// contender returns the contender that runs a cell on the trial's servers.
+func (t *trial) contender(program string, c cell) *contender {
+	name := fmt.Sprintf("%d × %s", len(t.cluster.Nodes), program)
+	return &contender{name: name, measure: func(ctx context.Context, _ row) (figure, error) {
+		f, err := t.run(ctx, c)
+		if err != nil && ctx.Err() == nil { // one timeout should not cost the figures of a long run
+			fmt.Fprintf(os.Stderr, "%s with %s has failed, and runs once more: %v\n", c.name, name, err)
+			return t.run(ctx, c)
 		}
-		figures = append(figures, middle(rounds))
-	}
-	return figures, nil
+		return f, err
+	}}
 }
