@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -320,7 +321,7 @@ func (c *Cluster) PublishData(stream string, payload []byte) {
 	}
 }
 
-// TryPublish is publishData for a message that may be refused. It returns the answer.
+// TryPublish is PublishData for a message that may be refused. It returns the answer.
 func (c *Cluster) TryPublish(stream string, payload []byte) (answer string) {
 	c.T.Helper()
 	c.published++
@@ -331,9 +332,11 @@ func (c *Cluster) TryPublish(stream string, payload []byte) (answer string) {
 		s := h.Stream(stream)
 		return s != nil && s.TakesMessages()
 	})
+	// The routers of these nodes are not linked, so a former leader gets no barriers. When it leads
+	// again, it refuses messages until it has got its own node's barrier; see leaderchange.Order.
+	synctest.Wait()
 	acks := make(chan string, 10)
-	// The routers of these nodes are not linked. If the leader changes, the next one answers on its
-	// own router.
+	// If the leader changes, the next one answers on its own router.
 	for _, at := range c.Live() {
 		sub, err := at.Router.Subscribe(at.Account, "ack", "", func(_ *router.Sub, _ router.Source, m *router.Msg) { acks <- string(m.Payload) }, router.SubOptions{})
 		if err != nil {
