@@ -2,6 +2,7 @@ package jetstream
 
 import (
 	"fmt"
+	"slices"
 	"syscall"
 	"time"
 
@@ -30,13 +31,13 @@ const roomBeat = 250 * time.Millisecond
 func (n *Node) watchRoom() {
 	r := &n.disk.FS.Room
 	was, spent := false, false
+	var fullVersion uint64 // the version of this node's status when the disk became nearly full
 	n.tasks.Every(roomBeat, func(time.Time) {
 		r.Look()
 		n.SetSpaces(n.Spaces())
 		low, nowSpent := r.IsLow(), n.disk.IsSpent()
-		// Wait one beat, so that the other nodes know that this disk is nearly full. If two disks
-		// fill up at once, their replicas must not both stop.
-		isKnown := low && was
+		// Disks often fill up together. After one beat, the other nodes have checked theirs, too.
+		staysLow := low && was
 		switch {
 		case low && !was:
 			n.cfg.Logger.Errorf("JetStream: %v. Purge or delete streams, or give the server a larger disk", n.withKept(r.Err()))
@@ -47,8 +48,10 @@ func (n *Node) watchRoom() {
 			was, spent = low, nowSpent
 			n.updateDraining()
 		}
-		if free, reserve := r.Free(); isKnown && free < reserve {
-			n.stopSpareReplicas()
+		if !staysLow {
+			fullVersion = n.Status(n.ID()).Version
+		} else if free, reserve := r.Free(); free < reserve {
+			n.stopSpareReplicas(fullVersion)
 		}
 	})
 }
@@ -63,9 +66,19 @@ func (n *Node) withKept(err error) error {
 
 // stopSpareReplicas stops the followers whose groups have a majority without them, before they use
 // up the reserve. They catch up when there is room again.
-func (n *Node) stopSpareReplicas() {
+//
+// Two followers must not stop because each counts on the other. So a follower first has the linked
+// voters confirm fullVersion of its node's status, and only then reads their statuses. Of any two
+// followers, at least one then knows that the other's disk is nearly full.
+func (n *Node) stopSpareReplicas(fullVersion uint64) {
+	isUnaware := func(r base.Replica) bool {
+		return r.Node != n.ID() && n.Linked(r.Node) && !n.Confirm(r.Node, fullVersion)
+	}
 	for _, s := range n.AllStreams() {
-		if !s.InMemory() && s.Failure() == nil && !s.Leader().Self && s.OthersHaveRoom(false) {
+		if s.InMemory() || s.Failure() != nil || s.Leader().Self {
+			continue
+		}
+		if !slices.ContainsFunc(s.Voters(), isUnaware) && s.OthersHaveRoom(false) {
 			s.Group().Fail(errNoRoom)
 		}
 	}

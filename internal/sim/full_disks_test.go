@@ -39,18 +39,25 @@ func TestTwoDisksFillAtOnce(t *testing.T) {
 		sleep(5 * time.Second) // until all servers know each other
 		leader := w.leader()
 		for _, n := range w.nodes {
-			if n == leader {
-				continue
-			}
 			for _, other := range w.nodes {
-				w.network.SetDelay(n.name, other.name, 200*time.Millisecond)
+				if n != leader && other != leader {
+					w.network.SetLag(n.name, other.name, 600*time.Millisecond)
+				}
 			}
-			n.disk.setFree(1 << 20)
+		}
+		sleep(2 * time.Second) // until news between the followers takes longer than two checks of a disk
+		for _, n := range w.nodes {
+			if n != leader {
+				n.disk.setFree(1 << 20)
+			}
 		}
 		sleep(5 * time.Second)
 		answer := c.call(leader, "$JS.API.STREAM.PURGE."+streamName, nil)
-		if answer == nil || !bytes.Contains(answer.Payload, []byte(`"success":true`)) {
-			t.Errorf("the purge was answered with %+v", answer)
+		if answer == nil {
+			t.Fatal("the purge was not answered")
+		}
+		if !bytes.Contains(answer.Payload, []byte(`"success":true`)) {
+			t.Errorf("the purge was answered with %s", answer.Payload)
 		}
 	})
 }

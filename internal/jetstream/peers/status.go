@@ -132,15 +132,46 @@ func (t *Table) Change(change func(own *Status)) {
 	t.own.Version++
 	t.mu.Unlock()
 	t.telling.Run(t.cfg.Spawn, func() {
-		methodStatus.CallAll(t.cfg.Context, t.cfg.Calls, t.Status(t.cfg.Self), func(base.NodeID, rpc.None, error) {})
+		own := t.Status(t.cfg.Self)
+		methodStatus.CallAll(t.cfg.Context, t.cfg.Calls, own, func(node base.NodeID, _ rpc.None, err error) {
+			if err == nil {
+				t.noteConfirmed(node, own.Version)
+			}
+		})
 	})
 }
 
 // Greet sends this node's status to a new peer, which may remember an earlier run of this node.
-// Errors are ignored: they mean that the link has failed, and the next link is greeted again.
+// If the link fails meanwhile, the next link is greeted again.
 func (t *Table) Greet(node base.NodeID) {
+	t.cfg.Spawn(func() { t.sendStatus(node) })
+}
+
+// Confirm reports whether another node has confirmed a version of this node's status, or a later
+// one. If it has not, Confirm sends the status again, and does not wait for the answer.
+func (t *Table) Confirm(node base.NodeID, version uint64) bool {
+	t.mu.RLock()
+	isConfirmed := t.confirmed[node] >= version
+	t.mu.RUnlock()
+	if !isConfirmed {
+		t.resending.Run(t.cfg.Spawn, node, func() { t.sendStatus(node) })
+	}
+	return isConfirmed
+}
+
+func (t *Table) sendStatus(node base.NodeID) {
 	own := t.Status(t.cfg.Self)
-	t.cfg.Spawn(func() { _, _ = methodStatus.Call(t.cfg.Context, t.cfg.Calls, node, own) })
+	if _, err := methodStatus.Call(t.cfg.Context, t.cfg.Calls, node, own); err == nil {
+		t.noteConfirmed(node, own.Version)
+	}
+}
+
+func (t *Table) noteConfirmed(node base.NodeID, version uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if _, linked := t.linked[node]; linked {
+		base.Put(&t.confirmed, node, max(t.confirmed[node], version))
+	}
 }
 
 // handleStatus records the status of another node.

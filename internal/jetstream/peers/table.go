@@ -35,16 +35,18 @@ type Config struct {
 
 // Table holds the other nodes. A node without a link has no Peer and no Status.
 type Table struct {
-	cfg      Config
-	telling  base.Coalescer            // sends this node's status to the others
-	lastLoss atomic.Pointer[time.Time] // atomic because runners read it in each turn
-	hasFull  atomic.Bool               // see HasFull; atomic because each publish reads it
+	cfg       Config
+	telling   base.Coalescer               // sends this node's status to the others
+	resending base.Coalescers[base.NodeID] // see Confirm
+	lastLoss  atomic.Pointer[time.Time]    // atomic because runners read it in each turn
+	hasFull   atomic.Bool                  // see HasFull; atomic because each publish reads it
 
 	mu        sync.RWMutex
 	linked    map[base.NodeID]Peer
 	left      map[base.NodeID]time.Time // when each unlinked node lost its link
 	protocols map[base.NodeID]int       // the last Peer.Protocol of each node
 	strange   map[base.NodeID]error     // see NoteForeign
+	confirmed map[base.NodeID]uint64    // the last version of own that each linked node has confirmed
 	own       Status
 	statuses  map[base.NodeID]*Status
 }
@@ -79,6 +81,7 @@ func (t *Table) Remove(node base.NodeID) {
 	delete(t.linked, node)
 	delete(t.strange, node)
 	delete(t.statuses, node)
+	delete(t.confirmed, node)
 	t.noteFullLocked()
 }
 

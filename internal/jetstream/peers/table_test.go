@@ -91,6 +91,32 @@ func TestLostLink(t *testing.T) {
 	})
 }
 
+// TestConfirm checks that a confirmation of a status ends with the link, because the other node
+// then forgets the status, and that Confirm sends an unconfirmed status again.
+func TestConfirm(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b, _ := pair(t)
+		a.Change(func(own *Status) { own.Full = true })
+		version := a.Status(1).Version
+		synctest.Wait()
+		if !a.Confirm(2, version) || a.Confirm(2, version+1) {
+			t.Errorf("the last confirmed version is not %d", version)
+		}
+		synctest.Wait()
+		a.Remove(2)
+		b.Remove(1)
+		a.Add(Peer{Node: 2})
+		b.Add(Peer{Node: 1})
+		if a.Confirm(2, version) {
+			t.Error("the confirmation has outlasted its link")
+		}
+		synctest.Wait()
+		if !a.Confirm(2, version) || !b.HasFull() {
+			t.Error("the status was not sent again")
+		}
+	})
+}
+
 // TestBackupsDiffer checks that each server notices when another server saves its streams in a
 // different place or not at all.
 func TestBackupsDiffer(t *testing.T) {
