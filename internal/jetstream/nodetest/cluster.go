@@ -117,7 +117,7 @@ func (c *Cluster) Create(h *Server) {
 		if r := h.Roster.Load(); r != nil {
 			return *r
 		}
-		return rosterOf(c.expected, len(n.Peers()))
+		return rosterOf(c.expected, n.Near())
 	}
 	n, err = jetstream.New(jetstream.Config{
 		Identity: id, Name: h.Name, Cluster: "test", FS: h.FS, Dir: "store", MaxMemory: 1 << 30, MaxStore: 1 << 30, Tags: h.Tags,
@@ -136,9 +136,10 @@ func (c *Cluster) Create(h *Server) {
 }
 
 // rosterOf returns the roster of a node. expected is the number of nodes that its routes lead to,
-// itself included, and linked is the number of other nodes to which it has a link.
-func rosterOf(expected, linked int) metagroup.Roster {
-	return metagroup.Roster{Missing: slices.Repeat([]string{"another node"}, max(0, expected-1-linked)), Size: expected}
+// itself included, and linked are the other nodes to which it has a link.
+func rosterOf(expected int, linked []base.NodeID) metagroup.Roster {
+	missing := slices.Repeat([]string{"another node"}, max(0, expected-1-len(linked)))
+	return metagroup.Roster{Nodes: linked, Missing: missing, Size: expected}
 }
 
 func (c *Cluster) Launch(h *Server) {
