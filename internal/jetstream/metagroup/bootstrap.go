@@ -239,19 +239,24 @@ func givesWay(self base.NodeID, other Hello) bool {
 	return byGroup(other, Hello{Node: self, Member: true, Empty: true}) < 0
 }
 
-// awaited names the required servers that are not linked yet. It returns an empty string if none is
-// missing.
+// awaited names the required servers that are not linked or have not answered yet. It returns an
+// empty string if none is missing.
 func (b *bootstrap) awaited(hellos, far []Hello) string {
 	r := b.cfg.Roster()
 	for _, cluster := range r.MissingClusters {
 		r.Missing = append(r.Missing, "cluster "+cluster)
 	}
-	for _, node := range r.Nodes {
-		if !slices.ContainsFunc(hellos, func(h Hello) bool { return h.Node == node }) {
+	required, answers := r.Nodes, slices.Concat(hellos, far)
+	// One member is enough to join the group of another cluster. A new group needs all nodes.
+	if !slices.ContainsFunc(far, func(h Hello) bool { return h.Member }) {
+		required = slices.Concat(r.Nodes, r.Far)
+	}
+	for _, node := range required {
+		if !slices.ContainsFunc(answers, func(h Hello) bool { return h.Node == node }) {
 			r.Missing = append(r.Missing, b.cfg.Name(node))
 		}
 	}
-	if len(r.Missing) == 0 && !r.Others && len(hellos)+len(far) == 0 {
+	if len(r.Missing) == 0 && !r.Others && len(answers) == 0 {
 		return "another server (the configuration has no route to one)"
 	}
 	return strings.Join(r.Missing, ", ")

@@ -349,6 +349,23 @@ func TestBootstrapAloneAmongOthers(t *testing.T) {
 	}
 }
 
+// The only node with JetStream in its cluster forms no group without a linked node of another
+// cluster that has not answered yet.
+func TestBootstrapWaitsForFarAnswer(t *testing.T) {
+	w := newBootWorld(t, "a", "b")
+	a, b := w.all[0], w.all[1]
+	for _, n := range w.all {
+		n.cluster = n.id.Name
+		n.cfg.Roster = func() Roster { return Roster{Others: true, Far: n.linked(true)} }
+	}
+	w.refuse = func(base.NodeID, base.NodeID, byte) bool { return true }
+	w.run(2)
+	w.wantMembers()
+	w.refuse = nil
+	w.run(4)
+	w.wantMembers(a, b)
+}
+
 // A node that gives a promise while it reads its roster does not go on to coordinate its own plan.
 func TestBootstrapPromiseBeatsOwnPlan(t *testing.T) {
 	w := newBootWorld(t, "a", "b")
