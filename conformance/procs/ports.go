@@ -8,53 +8,63 @@ import (
 	"sync"
 )
 
-// Ports are taken from below the range that systems give to outgoing
-// connections, so that none is taken while a server is down.
+// Ports are taken from below the range that systems give to outgoing connections, so that none is
+// taken while a server is down. The blocks are those of basetest.FreeAddresses in the server's
+// module, without the first: browsers refuse port 10080.
 const (
-	lowPort  = 10000
-	highPort = 30000
-	portTry  = 1000
+	firstPort = 10100
+	blocks    = 199
+	blockSize = 100
 )
 
-// maxGiven is how many ports a process keeps for itself. It releases the oldest ones first.
-const maxGiven = 3000
+const (
+	maxLeases   = 30 // a process that needs more blocks releases its oldest
+	maxAttempts = 1000
+)
 
-// given holds a UDP socket for each TCP port that this process has given to a server. The server
-// may not listen yet, or may be down, and tests in other processes look for ports at the same time.
-var given struct {
+// pool has the blocks of ports that belong to this process. A server may not listen yet, or may be
+// down, while tests in other processes look for ports. So a process leases a block by listening on
+// the block's first port.
+var pool struct {
 	sync.Mutex
-	claims []net.PacketConn
+	next, end int // the unused range of the latest block
+	leases    []net.Listener
 }
 
-// FreePorts finds n ports where nothing listens, and that no other caller of it has been given.
+// FreePorts finds n ports where nothing listens, and that no other test has been given.
 func FreePorts(n int) ([]int, error) {
+	pool.Lock()
+	defer pool.Unlock()
 	var ports []int
-	for range portTry {
+	for range maxAttempts {
 		if len(ports) == n {
 			return ports, nil
 		}
-		if port := lowPort + rand.IntN(highPort-lowPort); claim(port) {
-			ports = append(ports, port)
+		if pool.next == pool.end {
+			leaseBlock()
+			continue
 		}
+		if l, err := net.Listen("tcp", loopback(pool.next)); err == nil && l.Close() == nil {
+			ports = append(ports, pool.next)
+		}
+		pool.next++
 	}
 	return nil, errors.New("found too few free ports")
 }
 
-// claim reports whether a port is free, and keeps it from other callers if it is.
-func claim(port int) bool {
-	udp, err := net.ListenPacket("udp", loopback(port))
+// leaseBlock adds a random block to the pool, unless that block is taken.
+func leaseBlock() {
+	block := firstPort + blockSize*rand.IntN(blocks)
+	lease, err := net.Listen("tcp", loopback(block))
 	if err != nil {
-		return false
+		return
 	}
-	given.Lock()
-	defer given.Unlock()
-	given.claims = append(given.claims, udp)
-	if len(given.claims) > maxGiven {
-		given.claims[0].Close()
-		given.claims = given.claims[1:]
+	pool.next, pool.end = block+1, block+blockSize
+	pool.leases = append(pool.leases, lease)
+	if len(pool.leases) > maxLeases {
+		pool.leases[0].Close()
+		pool.leases = pool.leases[1:]
 	}
-	tcp, err := net.Listen("tcp", loopback(port))
-	return err == nil && tcp.Close() == nil
 }
 
 // FreeAddress returns an address on this machine where nothing listens.

@@ -10,6 +10,7 @@ import (
 )
 
 // The ports that FreeAddresses returns, below those that the system chooses itself.
+// conformance/procs leases the same blocks.
 const (
 	firstPort = 10000
 	blocks    = 200
