@@ -114,10 +114,10 @@ func (c *Cluster) Start(ctx context.Context) error {
 	return c.Ready(ctx)
 }
 
-// Ready waits until every node says that it is healthy.
+// Ready waits until every node says that it is healthy. It fails as soon as any node has ended.
 func (c *Cluster) Ready(ctx context.Context) error {
 	for _, n := range c.Nodes {
-		if err := n.Ready(ctx); err != nil {
+		if err := n.readyAmong(ctx, c.Nodes); err != nil {
 			return err
 		}
 	}

@@ -163,14 +163,19 @@ func (n *Node) Stop(ctx context.Context) error {
 
 // Ready waits until the node says that it is healthy. A process that ended is an
 // error with the last lines of its log.
-func (n *Node) Ready(ctx context.Context) error {
+func (n *Node) Ready(ctx context.Context) error { return n.readyAmong(ctx, []*Node{n}) }
+
+// readyAmong waits until n is healthy, and gives up when one of nodes has ended.
+func (n *Node) readyAmong(ctx context.Context, nodes []*Node) error {
 	wait, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	err := Until(wait, n.Name+" is healthy", func() error {
-		if !n.Running() {
-			err := fmt.Errorf("%s has ended: %s", n.Name, n.LogTail(2000))
-			cancel(err)
-			return err
+		for _, node := range nodes {
+			if !node.Running() {
+				err := fmt.Errorf("%s has ended: %s", node.Name, node.LogTail(2000))
+				cancel(err)
+				return err
+			}
 		}
 		var health struct{ Status, Error string }
 		if err := n.Get(ctx, "/healthz", &health); err != nil {
@@ -182,7 +187,7 @@ func (n *Node) Ready(ctx context.Context) error {
 		return nil
 	})
 	if err != nil && n.Running() {
-		return fmt.Errorf("%w; its log ends: %s", err, n.LogTail(2000))
+		return fmt.Errorf("%w; the log of %s ends: %s", err, n.Name, n.LogTail(2000))
 	}
 	return err
 }
