@@ -366,6 +366,19 @@ func TestBootstrapWaitsForFarAnswer(t *testing.T) {
 	w.wantMembers(a, b)
 }
 
+// A node joins the group of another cluster although one node of that cluster does not answer.
+func TestBootstrapJoinsThroughOneFarMember(t *testing.T) {
+	w := newBootWorld(t, "a", "b")
+	w.admitsAll = true
+	w.run(3)
+	silent, c := w.all[1], w.add("c")
+	c.cluster, c.routes = "far", []*bootNode{}
+	w.linkAll()
+	w.refuse = func(_, to base.NodeID, _ byte) bool { return to == silent.id.Node }
+	w.run(2)
+	w.wantMembers(w.all...)
+}
+
 // A node that gives a promise while it reads its roster does not go on to coordinate its own plan.
 func TestBootstrapPromiseBeatsOwnPlan(t *testing.T) {
 	w := newBootWorld(t, "a", "b")
