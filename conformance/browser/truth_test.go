@@ -110,6 +110,11 @@ func TestUnprocessedMessagesCountOnce(t *testing.T) {
 		t.Errorf("%s messages are unprocessed, want 100", got)
 	}
 
+	// A request is lost if the client sends it before it notices that its own server has ended.
+	_, js = connect(t, c.Named(first), "app")
+	if billing, err = js.Consumer(t.Context(), "ORDERS", "billing"); err != nil {
+		t.Fatal(err)
+	}
 	c.Named(second).Kill()
 	third := ""
 	for third = runs(); third == second || third == ""; third = runs() {
