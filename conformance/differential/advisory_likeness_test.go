@@ -50,6 +50,12 @@ $JS.API.STREAM.INFO.NONE
 $JS.API.STREAM.DELETE.S
 `
 
+// sometimesMissing has the advisories that a cluster of nats-server does not always send.
+var sometimesMissing = []string{
+	"ADVISORY.CONSUMER.DELETED.S.last",     // the consumer's stream was deleted
+	"ADVISORY.CONSUMER.MSG_TERMINATED.S.p", // a message was deleted just after its delivery
+}
+
 // TestAdvisoriesLikeNatsServer performs advisorySteps on both servers and expects the same
 // advisories, with one replica and with three.
 func TestAdvisoriesLikeNatsServer(t *testing.T) {
@@ -63,8 +69,7 @@ func TestAdvisoriesLikeNatsServer(t *testing.T) {
 				told[i] = advisories(t, startOne(ctx, t, bin, nodes), nodes)
 			}
 			for _, d := range compare("", any(told[0]), any(told[1])) {
-				// nats-server may be silent about the consumers of a deleted stream.
-				if nodes == 1 || d.path != "ADVISORY.CONSUMER.DELETED.S.last" || d.nats != none {
+				if nodes == 1 || d.nats != none || !slices.Contains(sometimesMissing, d.path) {
 					t.Error(d)
 				}
 			}
