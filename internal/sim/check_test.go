@@ -116,11 +116,16 @@ func (c *checker) lookAt(n *node) {
 		c.world.fail("%s is unhealthy: %v", where, err)
 	}
 	for _, name := range c.world.streams {
-		if s := n.life.streamNamed(name); s != nil && s.Failure() == nil {
+		if s := n.life.streamNamed(name); s != nil && s.Failure() == nil && !isBetweenStates(s) {
 			c.lookAtStream(n, s, where)
 		}
 	}
 }
+
+// isBetweenStates reports whether a replica's store has switched to a snapshot, and waits for the
+// disk. The state machine is the old one until then. The server reads both under a lock, for which
+// the checker cannot wait: virtual time would stand still.
+func isBetweenStates(s *replica.Stream) bool { return s.Applied() > s.Group().Applied() }
 
 func (c *checker) lookAtStream(n *node, s *replica.Stream, where string) {
 	life := 0

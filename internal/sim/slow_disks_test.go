@@ -1,7 +1,9 @@
 package sim
 
 import (
+	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -54,4 +56,53 @@ func TestSlowDisksLosePower(t *testing.T) {
 		o.SlowDisks, o.Steps = true, 150
 		simulate(t, o)
 	})
+}
+
+// TestSnapshotArrivesOnASlowDisk checks the replicas while one of them makes a snapshot durable.
+// Schedules look too rarely to meet that moment often. It takes virtual time only if the store
+// waits for a sync of the log, so the test goes on until that has happened.
+func TestSnapshotArrivesOnASlowDisk(t *testing.T) {
+	for run, met := 0, false; !met && !t.Failed(); run++ {
+		if run == 100 {
+			t.Fatal("no snapshot has waited for the disk")
+		}
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(Options{T: t, Wait: synctest.Wait, Logf: t.Logf, Seed: 1, Nodes: 3})
+			w.logTail = 1
+			met = w.startAll() && w.form() && w.catchUpSlowly()
+			w.stopAll()
+			for _, f := range w.failures() {
+				t.Error(f)
+			}
+		})
+	}
+}
+
+// catchUpSlowly keeps a follower down until it needs a snapshot, and starts it with a slow disk.
+// It reports whether the checker has met the replica between two states.
+func (w *world) catchUpSlowly() (met bool) {
+	leader := w.leader()
+	if leader == nil {
+		return false
+	}
+	n := w.nodes[slices.IndexFunc(w.nodes, func(n *node) bool { return n != leader })]
+	n.crash(false, 0)
+	for range 20 {
+		for range 50 {
+			w.history.publisher.publish(leader)
+		}
+		w.publishDuringCheckpoint(leader)
+	}
+	sleep(time.Minute)
+	missed := leader.life.stream().Applied()
+	n.disk.setSlow(200 * time.Millisecond)
+	if w.startNode(n) && !w.eventually(time.Minute, func() bool {
+		w.checks.look()
+		s := n.life.stream()
+		met = met || s != nil && isBetweenStates(s)
+		return s != nil && s.Group().Applied() >= missed
+	}) {
+		w.fail("%s has not caught up", n.name)
+	}
+	return met
 }
