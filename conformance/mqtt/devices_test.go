@@ -167,6 +167,9 @@ type mqttLinks struct {
 // with code 0.
 type mqttLink struct {
 	net.Conn
+	// The MQTT 5 client writes a packet in pieces, from several goroutines. It keeps packets apart
+	// only if the connection is a sync.Locker.
+	sync.Mutex
 	of   *mqttLinks
 	to   string
 	seen []byte
