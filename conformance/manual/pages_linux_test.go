@@ -172,7 +172,11 @@ until weir health http://127.0.0.1:8221; do sleep 0.1; done
 	// The lines of the usage texts are no commands.
 	{page: "docs/flags.md", skip: `\[|^weir (version|help|scrub|dev|takeover|backups)|^nats backup`, after: "nats stream ls\n"},
 	{page: "docs/edge.md", answers: []string{"two apples", "PRICES > apple"}},
-	{page: "docs/mqtt.md", tools: []string{"mosquitto_pub", "mosquitto_sub"}, answers: []string{"home/kitchen/temp 21", "home/kitchen/temp 22"}},
+	{
+		page: "docs/mqtt.md", tools: []string{"mosquitto_pub", "mosquitto_sub"}, answers: []string{"home/kitchen/temp 21", "home/kitchen/temp 22"},
+		// A reader types more slowly than the client subscribes. A script must wait for it.
+		then: map[string]string{"mosquitto_sub": "while nats request home.ready '?' 2>&1 | grep -q 'No responders'; do sleep 0.1; done\n"},
+	},
 	{page: "docs/operator-mode.md", section: "Set it up", tools: []string{"nsc"}, answers: []string{"Account Information"}},
 	{
 		page: "docs/configuration.md", files: map[string]string{"server_name: n1\nhttp: 127.0.0.1:8222\njetstream": "weir.conf"},
