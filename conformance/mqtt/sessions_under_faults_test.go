@@ -127,7 +127,8 @@ func TestMQTTDevicePublishesWhileItAcknowledges(t *testing.T) {
 	}
 	sent := make([]string, 2000)
 	trial.InParallel(16, len(sent), func(i int) {
-		if sent[i] = fmt.Sprint("message ", i); t.Failed() {
+		sent[i] = fmt.Sprint("message ", i)
+		if t.Failed() {
 			return
 		}
 		if err := d.publish(ctx, "self", sent[i], 1); err != nil || links.dialed.Load() > 1 {
