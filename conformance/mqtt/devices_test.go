@@ -15,6 +15,9 @@ import (
 	"github.com/eclipse/paho.golang/autopaho"
 	"github.com/eclipse/paho.golang/paho"
 	mqtt "github.com/eclipse/paho.mqtt.golang"
+
+	"weir/conformance/internal/trial"
+	"weir/conformance/procs"
 )
 
 // device is a stock MQTT client that connects again by itself, and continues with its session.
@@ -236,4 +239,32 @@ func (a *mqttLinks) refusals() (list []string) {
 	defer a.mu.Unlock()
 	list, a.refused = a.refused, nil
 	return list
+}
+
+// TestMQTTDevicePublishesWhileItAcknowledges lets a device publish to itself from many goroutines.
+// Every payload must arrive as it was sent.
+func TestMQTTDevicePublishesWhileItAcknowledges(t *testing.T) {
+	ctx := trial.Context(t)
+	c := trial.StartSpec(ctx, t, procs.Spec{Extra: `mqtt { listen: "127.0.0.1:{mqtt}" }`})
+	links, in := new(mqttLinks), new(inbox)
+	d := newDevice5On(ctx, t, links, trial.MQTTURLs(c), "device", in)
+	if err := d.subscribe(ctx, "self", 1); err != nil {
+		t.Fatal(err)
+	}
+	sent := make([]string, 2000)
+	trial.InParallel(16, len(sent), func(i int) {
+		sent[i] = fmt.Sprint("message ", i)
+		if t.Failed() {
+			return
+		}
+		if err := d.publish(ctx, "self", sent[i], 1); err != nil || links.dialed.Load() > 1 {
+			t.Errorf("%s: %v, after %d connections", sent[i], err, links.dialed.Load())
+		}
+	})
+	if t.Failed() {
+		return
+	}
+	if err := procs.Until(ctx, "all messages have come", func() error { return in.has(sent) }); err != nil {
+		t.Error(err)
+	}
 }

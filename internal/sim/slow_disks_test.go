@@ -60,7 +60,7 @@ func TestSlowDisksLosePower(t *testing.T) {
 
 // TestSnapshotArrivesOnASlowDisk checks the replicas while one of them makes a snapshot durable.
 // Schedules look too rarely to meet that moment often. It takes virtual time only if the store
-// waits for a sync of the log, so the test goes on until that has happened.
+// waits for a sync of the log, so the test continues until that has happened.
 func TestSnapshotArrivesOnASlowDisk(t *testing.T) {
 	for run, met := 0, false; !met && !t.Failed(); run++ {
 		if run == 100 {
