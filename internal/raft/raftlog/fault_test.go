@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -283,9 +284,21 @@ func TestRemovedWithBatchQueued(t *testing.T) {
 	}
 }
 
+// awaitFiles waits until the log has prepared its next file, and checks the number of files. A list
+// of the directory cannot tell that moment, because a file is named before the directory is synced.
+func awaitFiles(t *testing.T, fs vfs.FS, want int) {
+	t.Helper()
+	synctest.Wait()
+	if files := logFiles(t, fs); len(files) != want {
+		t.Fatalf("want %d files, have %v", want, files)
+	}
+}
+
 // A crash that loses all data of the current file, when the next file already exists, leaves two
 // empty files. Later files must be numbered without a gap, which would count as a lost file.
-func TestTwoEmptyFiles(t *testing.T) {
+func TestTwoEmptyFiles(t *testing.T) { synctest.Test(t, testTwoEmptyFiles) }
+
+func testTwoEmptyFiles(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	l := mustOpen(t, crashOptions(fs))
 	next := uint64(1)
@@ -300,9 +313,7 @@ func TestTwoEmptyFiles(t *testing.T) {
 		}
 	}
 	fill(2, true)
-	for len(logFiles(t, fs)) < 3 {
-		runtime.Gosched()
-	}
+	awaitFiles(t, fs, 3)
 	crashed := fs.CrashClone(vfs.CrashCloneCfg{})
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
@@ -330,7 +341,9 @@ func TestTwoEmptyFiles(t *testing.T) {
 // tombstones of replicas in the older file.
 func TestFreeFilesStay(t *testing.T) {
 	for free := uint64(2); free < 5; free++ {
-		t.Run(fmt.Sprint(free), func(t *testing.T) { testFreeFilesStay(t, free) })
+		t.Run(fmt.Sprint(free), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { testFreeFilesStay(t, free) })
+		})
 	}
 }
 
@@ -357,9 +370,7 @@ func testFreeFilesStay(t *testing.T, free uint64) {
 	fill(2)
 	must(l.Group(1, 1).Remove())
 	fill(1 + free)
-	for len(logFiles(t, mem)) < int(free)+2 {
-		runtime.Gosched() // until the next file exists
-	}
+	awaitFiles(t, mem, int(free)+2)
 
 	on.Store(true)
 	l.Group(2, 1).Compact(next - 1)
