@@ -291,5 +291,5 @@ func schemaAtFault(err error) bool {
 // startOne starts a cluster and connects to it.
 func startOne(ctx context.Context, t *testing.T, bin string, nodes int) *nats.Conn {
 	t.Helper()
-	return connect(t, procs.Run(ctx, t, procs.Spec{Bin: bin, Nodes: nodes}))
+	return connect(t, procs.Run(ctx, t, procs.Spec{Bin: bin, Nodes: nodes, Cluster: trial.OneRoute}))
 }

@@ -57,7 +57,7 @@ no_auth_user: app
 
 func startSide(ctx context.Context, t *testing.T, bin string, nodes int) Side {
 	t.Helper()
-	c := procs.Run(ctx, t, procs.Spec{Bin: bin, Nodes: nodes, Extra: accounts})
+	c := procs.Run(ctx, t, procs.Spec{Bin: bin, Nodes: nodes, Cluster: trial.OneRoute, Extra: accounts})
 	return Side{"": connect(t, c), limitedUser: connect(t, c, nats.UserInfo(limitedUser, "x")), systemUser: connect(t, c, nats.UserInfo(systemUser, "x"))}
 }
 

@@ -138,7 +138,7 @@ type player struct {
 
 func startPlayer(ctx context.Context, t *testing.T, bin string, nodes int) *player {
 	t.Helper()
-	c, err := procs.New(procs.Spec{Bin: bin, Dir: t.TempDir(), Nodes: nodes})
+	c, err := procs.New(procs.Spec{Bin: bin, Dir: t.TempDir(), Nodes: nodes, Cluster: trial.OneRoute})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -99,9 +99,11 @@ func clusterMoves(t *testing.T, nodes int, from, to string, broken *nemesis.Faul
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := files.PutString(ctx, "before", "1"); err != nil {
-		t.Fatal(err)
-	}
+	// A new stream of nats-server may have no responders yet; see trial.OneRoute.
+	trial.Eventually(ctx, t, "the new object store takes an object", func(ctx context.Context) error {
+		_, err := files.PutString(ctx, "before", "1")
+		return err
+	})
 
 	orders, jobs := workload.NewPublishers(1), workload.NewPublishers(1)
 	for subject, p := range map[string]*workload.Publishers{"orders": orders, "jobs": jobs} {

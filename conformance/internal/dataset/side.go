@@ -35,6 +35,7 @@ func NewSide(ctx context.Context, t *testing.T, program string, nodes int, name 
 func NewSideOf(ctx context.Context, t *testing.T, name string, spec procs.Spec) *Side {
 	t.Helper()
 	spec.Dir = filepath.Join(t.TempDir(), name)
+	spec.Cluster += "\n" + trial.OneRoute
 	c := procs.Run(ctx, t, spec)
 	nc, err := nats.Connect(c.Nodes[len(c.Nodes)-1].URL())
 	if err != nil {
@@ -69,7 +70,7 @@ func (s *Side) Publish(ctx context.Context, t *testing.T, subj string, n int) {
 }
 
 // Fetch waits for n messages of a consumer. In a cluster of nats-server it pulls again after "no
-// responders", which a new consumer gets until all servers know of it.
+// responders", which a consumer may get while its leader changes.
 func (s *Side) Fetch(ctx context.Context, t *testing.T, c jetstream.Consumer, n int) (list []jetstream.Msg) {
 	t.Helper()
 	for len(list) < n {

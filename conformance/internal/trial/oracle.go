@@ -2,6 +2,14 @@ package trial
 
 import "testing"
 
+// OneRoute is a line of the cluster block that keeps all traffic between two servers of nats-server
+// in order. Weir ignores it.
+//
+// With the default pool of routes, the answer that a stream or consumer was created can overtake
+// its subscriptions, and the next request gets "no responders". Tests that link nats-server to Weir
+// keep the default, as users do.
+const OneRoute = "pool_size: -1"
+
 // oracleRuns is how often nats-server gets to give the answers of Weir.
 const oracleRuns = 3
 
