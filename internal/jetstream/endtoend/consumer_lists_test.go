@@ -3,9 +3,11 @@ package endtoend
 import (
 	"fmt"
 	"testing"
+	"time"
 
 	"weir/internal/base/basetest"
 	"weir/internal/host/virtual/virtualtest"
+	"weir/internal/monitoring/monitor"
 	"weir/internal/protocol/api"
 	"weir/internal/server/servertest"
 )
@@ -40,6 +42,52 @@ func TestListsHaveWhatClientsReceived(t *testing.T) {
 					t.Errorf("%s has received %d messages, and %d are pending", c.Name, c.Delivered.Stream, c.NumPending)
 				}
 			}
+		}
+	})
+}
+
+// A server that returns finds in its old state that it runs a consumer, and that no work is left.
+// An autoscaler that read this in /jsz or /metrics would end all workers.
+func TestReturningServerShowsNoOldLag(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		r := servertest.StartAPICluster(t, 3)
+		r.Stream("WORK", 3)
+		var runsOn string
+		for i := 0; runsOn == "" || runsOn == r.App.ConnectedServerName(); i++ {
+			name := fmt.Sprint("c", i)
+			runsOn = r.Consumer("WORK", name, fmt.Sprintf(`"durable_name":%q,"ack_policy":"explicit"`, name)).Cluster.Leader
+		}
+		time.Sleep(time.Minute) // for a checkpoint
+		away := r.Server(runsOn)
+		r.Kill(away)
+		time.Sleep(time.Minute)
+		const n = 20
+		r.Publish("WORK.a", n)
+
+		for i := range r.Servers {
+			virtualtest.Network(t).SetDelay(r.Host(i).Name(), r.Host(away).Name(), 50*time.Millisecond)
+		}
+		r.Start(away)
+		var behind, current bool
+		for range 200 {
+			time.Sleep(25 * time.Millisecond)
+			for _, m := range servertest.Scrape(t, r.Servers[away], "")["jetstream_consumer_num_pending"].GetMetric() {
+				if pending := m.GetGauge().GetValue(); pending != n {
+					t.Fatalf("the metrics of %s have %v of %d messages pending", runsOn, pending, n)
+				}
+			}
+			d := servertest.AccountDetail(t, r.Servers[away], monitor.JszOptions{Account: "APP", Streams: true, Consumer: true})
+			for _, s := range d.Streams {
+				for _, c := range s.Consumer {
+					behind, current = behind || s.State.Msgs < n, s.State.Msgs == n
+					if c.Cluster.Leader == runsOn && c.NumPending != n {
+						t.Fatalf("%s says that it runs %s, with %d of %d messages pending", runsOn, c.Name, c.NumPending, n)
+					}
+				}
+			}
+		}
+		if !behind || !current {
+			t.Errorf("the server was seen behind: %v, and has caught up: %v", behind, current)
 		}
 	})
 }

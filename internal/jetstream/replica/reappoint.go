@@ -62,6 +62,11 @@ func (b *reappointment) wasInLog(e *rafthost.Entry) bool {
 	return e.Index <= b.foundIndex && e.Term <= b.foundTerm
 }
 
+// AwaitsAppointment reports whether a consumer that is appointed to this replica may run elsewhere
+// by now. A follower's state can be as old as its last stop until a new appointment starts the
+// runner.
+func (s *Stream) AwaitsAppointment(name string) bool { return s.Runner(name) == nil && !s.Leads() }
+
 // RequireAppointments asks for new appointments, after a snapshot or after the runners were
 // stopped.
 func (s *Stream) RequireAppointments() {

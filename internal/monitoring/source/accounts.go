@@ -127,7 +127,7 @@ func (s *server) consumerDetail(d *monitor.StreamDetail, st *replica.Stream, opt
 	names := st.ConsumerNames(true)
 	st.SyncConsumers(names...)
 	for _, name := range names {
-		c := s.API.ConsumerInfo(st, name)
+		c := s.consumerInfo(st, name)
 		if c == nil || !s.keeps(c) {
 			continue
 		}
@@ -148,6 +148,17 @@ func (s *server) consumerDetail(d *monitor.StreamDetail, st *replica.Stream, opt
 			d.Consumer = append(d.Consumer, c)
 		}
 	}
+}
+
+// consumerInfo describes a consumer, or returns nil if it does not exist. It does not name this
+// server as the leader while the state may be old, because autoscalers trust the leader's figures.
+func (s *server) consumerInfo(st *replica.Stream, name string) *api.ConsumerInfo {
+	awaits := st.AwaitsAppointment(name) // first, because the replica may catch up during the count
+	c := s.API.ConsumerInfo(st, name)
+	if awaits && c != nil && c.Cluster != nil && c.Cluster.Leader == s.Name {
+		c.Cluster.Leader = ""
+	}
+	return c
 }
 
 // keeps reports whether this server is shown as one of a consumer's servers. All replicas of the

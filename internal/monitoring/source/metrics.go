@@ -124,6 +124,7 @@ func (s *server) measuredConsumers(of *metrics.Stream, limit int) []*api.Consume
 			}
 		}
 	})
+	names = slices.DeleteFunc(names, st.AwaitsAppointment)
 	slices.Sort(names)
 	var list []*api.ConsumerInfo
 	for _, name := range names[:min(limit, len(names))] {
