@@ -2,6 +2,7 @@ package migration
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -100,10 +101,14 @@ func clusterMoves(t *testing.T, nodes int, from, to string, broken *nemesis.Faul
 		t.Fatal(err)
 	}
 	// A new stream of nats-server may have no responders yet; see trial.OneRoute.
-	trial.Eventually(ctx, t, "the new object store takes an object", func(ctx context.Context) error {
-		_, err := files.PutString(ctx, "before", "1")
-		return err
-	})
+	_, err = files.PutString(ctx, "before", "1")
+	for from != trial.Weir && errors.Is(err, nats.ErrNoResponders) && ctx.Err() == nil {
+		trial.Pause(ctx)
+		_, err = files.PutString(ctx, "before", "1")
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
 
 	orders, jobs := workload.NewPublishers(1), workload.NewPublishers(1)
 	for subject, p := range map[string]*workload.Publishers{"orders": orders, "jobs": jobs} {

@@ -70,7 +70,7 @@ func (s *Side) Publish(ctx context.Context, t *testing.T, subj string, n int) {
 }
 
 // Fetch waits for n messages of a consumer. In a cluster of nats-server it pulls again after "no
-// responders", which a consumer may get while its leader changes.
+// responders". From Weir, that answer fails the test.
 func (s *Side) Fetch(ctx context.Context, t *testing.T, c jetstream.Consumer, n int) (list []jetstream.Msg) {
 	t.Helper()
 	for len(list) < n {

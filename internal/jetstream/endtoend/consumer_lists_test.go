@@ -54,13 +54,16 @@ func TestReturningServerShowsNoOldLag(t *testing.T) {
 		r.Stream("WORK", 3)
 		var runsOn string
 		for i := 0; runsOn == "" || runsOn == r.App.ConnectedServerName(); i++ {
+			if i == 50 {
+				t.Fatal("all consumers run on the server of the client")
+			}
 			name := fmt.Sprint("c", i)
 			runsOn = r.Consumer("WORK", name, fmt.Sprintf(`"durable_name":%q,"ack_policy":"explicit"`, name)).Cluster.Leader
 		}
 		time.Sleep(time.Minute) // for a checkpoint
 		away := r.Server(runsOn)
 		r.Kill(away)
-		time.Sleep(time.Minute)
+		time.Sleep(time.Minute) // the outage
 		const n = 20
 		r.Publish("WORK.a", n)
 
