@@ -63,8 +63,8 @@ func (p port) SendLarge(to base.NodeID, size int, fill func([]byte) []byte) bool
 func (n *network) send(k [2]base.NodeID, frame []byte, large bool) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	to := k[1]
-	if n.cut[k] || n.hosts[to] == nil {
+	from, to := k[0], k[1]
+	if n.cut[k] || n.hosts[from] == nil || n.hosts[to] == nil {
 		return false
 	}
 	if n.drop > 0 && n.rand.Float64() < n.drop {
