@@ -126,10 +126,13 @@ func (h *history) scale() {
 	if len(w.nodes) == 5 {
 		numbers = append(numbers, 5)
 	}
-	to := numbers[w.rand.IntN(len(numbers))]
-	if to == w.replicas {
-		return
+	if to := numbers[w.rand.IntN(len(numbers))]; to != w.replicas {
+		h.scaleLocked(to)
 	}
+}
+
+func (h *history) scaleLocked(to int) {
+	w := h.world
 	w.logf("scale from %d to %d replicas", w.replicas, to)
 	w.replicas = to
 	h.asks = append(h.asks, &ask{subject: "STREAM.UPDATE." + streamName, body: w.streamConfig()})

@@ -106,3 +106,47 @@ func (w *world) catchUpSlowly() (met bool) {
 	}
 	return met
 }
+
+// TestPowerFailsDuringScaleDown scales the stream to one replica, whose disk is slow. Its power
+// fails when the other replicas have applied their removal, and it has not stored that yet.
+func TestPowerFailsDuringScaleDown(t *testing.T) {
+	eachSeed(t, 3, func(t *testing.T, seed uint64) {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(Options{T: t, Wait: synctest.Wait, Logf: t.Logf, Seed: seed, Nodes: 3, SlowDisks: true})
+			if w.startAll() && w.form() && w.interruptScaleDown() && w.heal() {
+				w.becomeLive()
+			}
+			w.stopAll()
+			for _, f := range w.failures() {
+				t.Error(f)
+			}
+		})
+	})
+}
+
+func (w *world) interruptScaleDown() bool {
+	h, leader := &w.history, w.leader()
+	h.mu.Lock()
+	h.scaleLocked(1)
+	h.mu.Unlock()
+	leader.disk.setSlow(100 * time.Millisecond)
+	stillVotes := func(n *node) bool {
+		s := n.life.stream()
+		if n == leader || s == nil {
+			return false
+		}
+		st := s.Group().Status()
+		return st.Joint || len(st.Voters) > 1
+	}
+	for begun := time.Now(); slices.ContainsFunc(w.nodes, stillVotes); sleep(5 * time.Millisecond) {
+		if time.Since(begun) > formTime {
+			w.fail("the stream was not scaled down within %v", formTime)
+			return false
+		}
+		h.askNext(leader, len(h.asks))
+		h.publisher.publish(leader)
+	}
+	leader.crash(true, 0)
+	leader.disk.setSlow(time.Millisecond)
+	return true
+}

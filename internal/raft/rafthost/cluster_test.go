@@ -251,12 +251,20 @@ func (d *disk) wrap(fs vfs.FS) vfs.FS {
 func (d *disk) stick(on bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	d.left = 0
 	if on {
 		d.stuck = make(chan struct{})
 	} else if d.stuck != nil {
 		close(d.stuck)
 		d.stuck = nil
 	}
+}
+
+// stickAt has the disk get stuck at its nth sync from now.
+func (d *disk) stickAt(n int) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.left = n
 }
 
 // crash stops a node and discards the data that it has not synced.

@@ -22,9 +22,7 @@ func TestLearnerReadsAfterRestartOfSingleVoter(t *testing.T) {
 		c.crash(1)
 		c.boot(c.nodes[1])
 		disk := c.nodes[1].disk
-		disk.mu.Lock()
-		disk.left = 2 // the vote is stored, and the first entry of the term is not
-		disk.mu.Unlock()
+		disk.stickAt(2) // the vote is stored, and the first entry of the term is not
 		c.open(1, 7, nil)
 		c.net.isolate(2, false)
 		c.until("the voter to lead", func() bool { return c.group(1, 7).Status().Leader.Self })

@@ -131,6 +131,26 @@ func TestLibraryKnockChangesNothing(t *testing.T) {
 	}
 }
 
+// commitNamedChange relies on an empty append without a sender committing an entry, and leaving the
+// term, the vote and later entries as they are.
+func TestLibraryCommitsWithoutLeader(t *testing.T) {
+	rn := libraryNode(t, true)
+	libraryStep(t, rn, &pb.Message{Type: pb.MsgProp.Enum(), From: new(uint64(1)), Entries: []*pb.Entry{{}}})
+	for range 2 {
+		libraryStep(t, rn, localMessage(pb.MsgCheckQuorum, raft.LocalAppendThread))
+	}
+	if err := rn.Campaign(); err != nil {
+		t.Fatal(err)
+	}
+	for _, index := range []uint64{2, 3} {
+		libraryStep(t, rn, commitMessage(2, position{index, 2}))
+		st := rn.BasicStatus()
+		if st.GetCommit() != index || st.RaftState != raft.StateFollower || st.Lead != raft.None || st.GetTerm() != 2 || st.GetVote() != 1 {
+			t.Errorf("after the commit of entry %d: %v", index, st)
+		}
+	}
+}
+
 // TestLibraryCopiesProposals checks that Raft copies a proposal, so that the proposer may reuse its
 // buffer.
 func TestLibraryCopiesProposals(t *testing.T) {

@@ -224,6 +224,7 @@ func (n *raftNode) step(m *pb.Message, w *worker) {
 		if len(m.GetEntries()) > 0 || (m.GetType() != pb.MsgHeartbeat && m.GetType() != pb.MsgHeartbeatResp) {
 			n.idle = 0
 		}
+		n.commitNamedChange(m, h)
 		if !n.accepts(m, h, w) || !n.checkAcknowledged(m) {
 			return
 		}
@@ -358,6 +359,7 @@ func (n *raftNode) send(m *pb.Message, w *worker) {
 	if node == 0 || !n.sign(m) {
 		return
 	}
+	n.nameLastChange(m)
 	if m.GetType() == pb.MsgHeartbeat {
 		n.news.owed = false
 	}
