@@ -73,7 +73,7 @@ func TestReturningServerShowsNoOldLag(t *testing.T) {
 		r.Start(away)
 		var behind, current bool
 		for range 200 {
-			time.Sleep(25 * time.Millisecond)
+			time.Sleep(25 * time.Millisecond) // two looks per network delay
 			for _, m := range servertest.Scrape(t, r.Servers[away], "")["jetstream_consumer_num_pending"].GetMetric() {
 				if pending := m.GetGauge().GetValue(); pending != n {
 					t.Fatalf("the metrics of %s have %v of %d messages pending", runsOn, pending, n)

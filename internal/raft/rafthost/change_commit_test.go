@@ -36,7 +36,7 @@ func (c *cluster) changeAmidProposals(change MemberChange) {
 	c.must(g.startChange(&memberChange{done: make(chan error, 1)}, change))
 	for range 12 {
 		c.must(g.Propose([]byte("meanwhile")))
-		time.Sleep(c.net.delay)
+		time.Sleep(c.net.delay) // half a round trip
 	}
 }
 
@@ -128,4 +128,34 @@ func TestOnlyTheNamedEntryIsCommitted(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The answer to a pre-vote names a committed entry at or after the last change, also when the log
+// ends with an entry in doubt, and when the change is compacted.
+func TestOnlyACommittedEntryIsNamed(t *testing.T) {
+	simulate(t, 3, func(c *cluster) {
+		c.openWithLearners(3)
+		c.change(7, MemberChange{Remove: []base.ReplicaID{73}})
+		synctest.Wait()
+		g := c.group(1, 7)
+		changed := g.Status()
+		c.put(7, "committed")
+		c.converged(7, 1, 2)
+		c.net.isolate(2, true)
+		c.must(g.Propose([]byte("in doubt")))
+
+		names := func(index uint64) {
+			c.t.Helper()
+			synctest.Wait()
+			m := &pb.Message{Type: pb.MsgPreVoteResp.Enum()}
+			g.control(func() { g.node.nameLastChange(m) })
+			synctest.Wait()
+			if m.GetCommit() != index || m.GetRejectHint() != changed.Term {
+				c.t.Errorf("names entry %d of term %d, want %d of term %d", m.GetCommit(), m.GetRejectHint(), index, changed.Term)
+			}
+		}
+		names(changed.Applied)
+		g.CompactAll(c.machine(1, 7).checkpoint())
+		names(changed.Applied + 1)
+	})
 }
