@@ -13,7 +13,7 @@ import (
 const (
 	natsServerModule  = "github.com/nats-io/nats-server/v2"
 	natsServerVersion = "v2.15.4"
-	natsServerGo      = "go1.27.5"
+	natsServerGo      = "go1.27.3"
 )
 
 // NatsServer finds nats-server: any release that NATS_SERVER names, or else the one that Weir is

@@ -1,7 +1,6 @@
 package upgrade
 
 import (
-	"errors"
 	"fmt"
 	"os/exec"
 	"strings"
@@ -13,7 +12,7 @@ import (
 )
 
 // TestBackupsDuringUpgrade saves a cluster at each step of its upgrade. Servers of both releases
-// continue each other's backups, and find no loss. Afterwards the last release refuses the store.
+// continue each other's backups, and find no loss.
 func TestBackupsDuringUpgrade(t *testing.T) {
 	release := trial.BuildRelease(t, trial.LastRelease)
 	ctx := trial.Context(t)
@@ -35,16 +34,4 @@ func TestBackupsDuringUpgrade(t *testing.T) {
 	}
 	run("now", "2 streams saved")
 	run("restore", "2 exist already")
-
-	if err := first.Stop(ctx); err != nil {
-		t.Fatal(err)
-	}
-	first.Replace(release)
-	if first.Start() == nil && first.Ready(ctx) == nil || !strings.Contains(first.Log(), "store directory has layout") {
-		t.Fatalf("the last release does not refuse the store:\n%s", first.LogTail(1000))
-	}
-	first.Replace(trial.Weir)
-	if err := errors.Join(first.Start(), first.Ready(ctx)); err != nil {
-		t.Fatal(err)
-	}
 }

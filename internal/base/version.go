@@ -4,7 +4,7 @@ import "runtime/debug"
 
 // Version is the release of Weir. Clients see the level of the protocol instead, which is a version
 // of nats-server.
-const Version = "0.5.0"
+const Version = "0.6.0"
 
 // Protocol is the version of everything that the servers of a cluster send each other: frames,
 // calls, and the commands in the logs of streams. Each release that adds to them has the next

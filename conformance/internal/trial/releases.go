@@ -13,7 +13,7 @@ import (
 )
 
 // Releases are the revisions that servers are upgraded from, oldest first.
-var Releases = []string{"f736735", "fc79b4b", "abde577", "7ce38d2", "31cb942"}
+var Releases = []string{"f736735", "fc79b4b", "abde577", "7ce38d2", "31cb942", "5049a7d"}
 
 // LastRelease is the only release whose servers work in one cluster with this program.
 var LastRelease = Releases[len(Releases)-1]

@@ -9,11 +9,10 @@ import (
 )
 
 // Layout is the version of all that this program may write to a store. A program opens every older
-// layout, and refuses a newer one. The logs hold the commands of base.Protocol, so the layout rises
-// with it, and no new kind of entry or state has to remember to raise it.
+// layout, and refuses a newer one. The layout rises only when something is stored in a new way.
 //
 // Releases up to 0.4.0 wrote layout 1, or 2 for an encrypted store.
-const Layout = base.Protocol
+const Layout = 6
 
 // checkLayout refuses a store that a newer release has used.
 func (id *Identity) checkLayout() error {
