@@ -7,6 +7,7 @@ import (
 	"weir/internal/auth/account"
 	"weir/internal/base"
 	"weir/internal/jetstream/replica"
+	"weir/internal/jetstream/runner"
 	"weir/internal/state/groupstate"
 	"weir/internal/state/meta"
 )
@@ -20,6 +21,8 @@ type Place struct {
 	Node base.NodeID
 	// Missing means that the stream or consumer does not exist, as far as this node knows.
 	Missing bool
+	// Runner identifies a consumer's runner on Node. It is zero unless this node has a replica.
+	Runner runner.Appointment
 }
 
 // MetaLeader returns where the meta group's leader is. The leader of a new group takes requests
@@ -134,10 +137,12 @@ func (n *Node) ConsumerRunner(account, stream, consumer string, hint base.NodeID
 	// the consumer's creation in between.
 	ready := s.Ready()
 	var replica base.ReplicaID
+	var appointed runner.Appointment
 	found := false
 	s.View(func(m *groupstate.Machine) {
 		if c := m.Consumer(consumer); c != nil {
 			replica, found = c.Runner, true
+			appointed = runner.Appointment{Group: s.GroupID(), Consumer: c.ID, Epoch: c.Epoch}
 		}
 	})
 	switch {
@@ -149,7 +154,7 @@ func (n *Node) ConsumerRunner(account, stream, consumer string, hint base.NodeID
 		return Place{Here: true}
 	}
 	if node := s.NodeOf(replica); n.Linked(node) {
-		return Place{Node: node}
+		return Place{Node: node, Runner: appointed}
 	}
 	return Place{}
 }

@@ -36,7 +36,9 @@ func (c *call) fail(err *apierr.Error) {
 		c.failStatus(err)
 		return
 	}
-	c.countFailure()
+	if !c.InDoubt { // most such requests have succeeded before
+		c.countFailure()
+	}
 	// When a restored stream refuses a source, the source needs this header to find where to
 	// continue.
 	if _, isRestored := wire.GetHeader(c.replyHeader, api.StreamAncestorsHeader); !isRestored {

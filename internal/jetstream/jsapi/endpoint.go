@@ -260,9 +260,6 @@ func (c *call) authorise() *apierr.Error {
 // Without a majority the wait ends after a second, and the handler sees the current state.
 func (c *call) handle() *apierr.Error {
 	e := c.endpoint
-	if e.repeat == jsroute.Remembered && c.IsRepeated() && c.node.Requests().Has(c.origin()) {
-		return nil // the stream's leader has answered the first attempt, or will
-	}
 	if e.sees == replica.Local {
 		return e.handle(c)
 	}

@@ -23,8 +23,8 @@ var accountTable = []*endpoint{
 
 func streamTable() []*endpoint {
 	return []*endpoint{
-		{subject: "STREAM.CREATE.*", by: jsroute.MetaLeader, writes: true, repeat: jsroute.Remembered, response: "stream_create", handle: (*call).streamCreate},
-		{subject: "STREAM.UPDATE.*", by: jsroute.MetaLeader, writes: true, repeat: jsroute.Remembered, response: "stream_update", handle: (*call).streamUpdate},
+		{subject: "STREAM.CREATE.*", by: jsroute.MetaLeader, writes: true, response: "stream_create", handle: (*call).streamCreate},
+		{subject: "STREAM.UPDATE.*", by: jsroute.MetaLeader, writes: true, response: "stream_update", handle: (*call).streamUpdate},
 		{subject: "STREAM.DELETE.*", by: jsroute.MetaLeader, writes: true, response: "stream_delete", handle: (*call).streamDelete},
 		{subject: "STREAM.NAMES", by: jsroute.MetaLeader, repeat: jsroute.Harmless, response: "stream_names", handle: (*call).streamNames,
 			failure: func(r api.Response) any { return api.StreamNamesResponse{Response: r} }},
@@ -37,7 +37,7 @@ func streamTable() []*endpoint {
 				return api.StreamPurgeResponse{SuccessResponse: api.SuccessResponse{Response: r}}
 			}},
 		{subject: "STREAM.SNAPSHOT.*", by: jsroute.StreamLeader, waits: true, repeat: jsroute.NeverNorRefuse, sees: replica.Sent, response: "stream_snapshot", handle: (*call).streamSnapshot},
-		{subject: "STREAM.RESTORE.*", by: jsroute.MetaLeader, writes: true, repeat: jsroute.Remembered, response: "stream_restore", handle: (*call).streamRestore,
+		{subject: "STREAM.RESTORE.*", by: jsroute.MetaLeader, writes: true, response: "stream_restore", handle: (*call).streamRestore,
 			failure: func(r api.Response) any { return api.StreamRestoreResponse{Response: r} }},
 		{subject: "STREAM.LEADER.STEPDOWN.*", by: jsroute.StreamLeader, waits: true, clustered: true, response: "stream_leader_stepdown", handle: (*call).streamStepdown},
 		{subject: "STREAM.PEER.REMOVE.*", by: jsroute.MetaLeader, clustered: true, writes: true, response: "stream_remove_peer", handle: (*call).streamPeerRemove},
@@ -90,7 +90,7 @@ func systemTable() []*endpoint {
 			failure: func(r api.Response) any { return api.MetaRescueResponse{Response: r} }},
 		{subject: "SERVER.REMOVE", by: jsroute.MetaLeader, waits: true, clustered: true, system: true, response: "meta_server_remove", handle: (*call).serverRemove},
 		{subject: "SERVER.EVACUATE", by: jsroute.MetaLeader, waits: true, clustered: true, system: true, response: "meta_server_evacuate", handle: (*call).serverEvacuate},
-		{subject: "SERVER.HOLD", by: jsroute.MetaLeader, waits: true, repeat: jsroute.Harmless, clustered: true, system: true, response: "io.weir.jetstream.api.v1.server_hold_response", handle: (*call).serverHold},
+		{subject: "SERVER.HOLD", by: jsroute.MetaLeader, waits: true, clustered: true, system: true, response: "io.weir.jetstream.api.v1.server_hold_response", handle: (*call).serverHold},
 		{subject: "ACCOUNT.PURGE.*", by: jsroute.MetaLeader, waits: true, system: true, response: "account_purge", handle: (*call).accountPurge},
 		{subject: "ACCOUNT.STREAM.MOVE.*.*", by: jsroute.MetaLeader, waits: true, clustered: true, system: true, response: "stream_update", handle: (*call).accountStreamMove},
 		{subject: "ACCOUNT.STREAM.CANCEL_MOVE.*.*", by: jsroute.MetaLeader, waits: true, clustered: true, system: true, response: "stream_cancel_move", handle: (*call).accountStreamCancelMove},

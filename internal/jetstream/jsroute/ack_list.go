@@ -8,6 +8,7 @@ import (
 
 	"weir/internal/auth/account"
 	"weir/internal/base"
+	"weir/internal/jetstream"
 	"weir/internal/jetstream/runner"
 	"weir/internal/protocol/api"
 	"weir/internal/router"
@@ -24,10 +25,10 @@ type ackList struct {
 	acc *account.Account
 	// prefix is the part of the acks' subjects before the numbers. It names the consumer.
 	prefix []byte
-	run    *runner.Runner // nil if the consumer runs on another node
-	node   base.NodeID    // that node
-	acks   []byte         // the encoded acks for that node
-	last   runner.Ack     // the last of these
+	run    *runner.Runner  // nil if the consumer runs on another node
+	place  jetstream.Place // that node
+	acks   []byte          // the encoded acks for that node
+	last   runner.Ack      // the last of these
 	frame  []byte
 }
 
@@ -76,16 +77,16 @@ func (d *Dispatcher) newAckList(acc *account.Account, subj string) *ackList {
 	if !strings.HasPrefix(subj, api.AckPrefix) || s.Consumer == "" || s.Scope != "" && s.Scope != runner.Scope(d.cfg.Domain, acc.Hash()) {
 		return nil
 	}
-	var node base.NodeID
+	var place jetstream.Place
 	_, run := d.localRunner(acc.Name(), s.Stream, s.Consumer)
 	if run == nil {
-		node = d.at.ConsumerRunner(acc.Name(), s.Stream, s.Consumer, d.hints.find(consumerKey{acc.Name(), s.Stream, s.Consumer})).Node
-		if node == 0 || d.at.Protocol(node) < ackListProtocol || d.cfg.IsFar != nil && d.cfg.IsFar(node) {
+		place = d.at.ConsumerRunner(acc.Name(), s.Stream, s.Consumer, d.hints.find(consumerKey{acc.Name(), s.Stream, s.Consumer}))
+		if node := place.Node; node == 0 || d.at.Protocol(node) < ackListProtocol || d.cfg.IsFar != nil && d.cfg.IsFar(node) {
 			return nil
 		}
 	}
 	l := ackLists.Get().(*ackList)
-	l.d, l.acc, l.run, l.node = d, acc, run, node
+	l.d, l.acc, l.run, l.place = d, acc, run, place
 	l.prefix = append(l.prefix[:0], subj[:len(subj)-len(s.Rest)]...)
 	return l
 }
@@ -140,18 +141,18 @@ func (l *ackList) Flush() <-chan struct{} {
 
 func (l *ackList) send() {
 	d := l.d
-	list := Request{Account: l.acc.Name(), Subject: string(l.prefix), Body: bytes.Clone(l.acks), Origin: d.edge.node, isAckList: true}
+	list := Request{Account: l.acc.Name(), Subject: string(l.prefix), Body: bytes.Clone(l.acks), Origin: d.edge.node, isAckList: true, runner: l.place.Runner}
 	l.frame = append(base.AppendBlock(base.AppendBlock(append(l.frame[:0], ackListVersion), list.Account), l.prefix), l.acks...)
 	l.acks, l.last = l.acks[:0], runner.Ack{}
-	d.sent.acks.note(&list, l.node, d.cfg.Clock.Now())
-	if d.cfg.Links.SendRequest(l.node, frameRequest, l.frame) != nil {
+	d.sent.acks.note(&list, l.place.Node, d.cfg.Clock.Now())
+	if d.cfg.Links.SendRequest(l.place.Node, frameRequest, l.frame) != nil {
 		eachAck(list.Body, func(a runner.Ack) { d.Handle(list.single(a)) })
 	}
 }
 
 // single returns the request for one ack of a list.
 func (r *Request) single(a runner.Ack) *Request {
-	return &Request{Account: r.Account, Subject: a.Subject(r.Subject), Origin: r.Origin, Hops: r.Hops}
+	return &Request{Account: r.Account, Subject: a.Subject(r.Subject), Origin: r.Origin, Hops: r.Hops, runner: r.runner}
 }
 
 // takeAckList gives the acks in a frame from their client's node to the runner. If that does not

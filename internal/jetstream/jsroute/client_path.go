@@ -41,8 +41,8 @@ func (p *clientPath) connection() runner.Connection {
 
 // PassOnAck sends an ack to the next runner, by way of the client's node. After a cut it does not
 // name the connection.
-func (p *clientPath) PassOnAck(subj, reply string, payload []byte) {
-	r := &Request{Account: p.account, Subject: subj, Reply: reply, Body: payload, Client: p.client, Origin: p.origin, Hops: p.hops}
+func (p *clientPath) PassOnAck(subj, reply string, header, payload []byte) {
+	r := &Request{Account: p.account, Subject: subj, Reply: reply, Header: header, Body: payload, Client: p.client, Origin: p.origin, Hops: p.hops}
 	if p.Cut() {
 		r.Client, r.Origin, r.Hops = nil, p.d.edge.node, 0
 	}

@@ -193,7 +193,7 @@ func (d *Dispatcher) try(r *Request) {
 func (d *Dispatcher) HandleFrame(from base.NodeID, kind byte, frame []byte) {
 	switch {
 	case kind == frameRedirect:
-		d.redirected(frame)
+		d.redirected(from, frame)
 	case kind != frameRequest || len(frame) == 0:
 	case frame[0] == ackListVersion:
 		d.takeAckList(from, frame)
@@ -203,8 +203,13 @@ func (d *Dispatcher) HandleFrame(from base.NodeID, kind byte, frame []byte) {
 		d.watches.hear(from, frame)
 	default:
 		r, err := decodeRequest(frame)
+		if err != nil {
+			return
+		}
+		r.losses = d.losses.of(r.Origin)
 		switch {
-		case err != nil:
+		case d.isRepeatedChange(r):
+			d.giveUpInDoubt(r)
 		case d.cfg.IsFar != nil && d.cfg.IsFar(from):
 			d.handleFar(r)
 		default:

@@ -51,7 +51,7 @@ func newWorld(t *testing.T) *world {
 func repeatOf(subj string) Repeat {
 	for prefix, repeat := range map[string]Repeat{
 		"DIRECT.GET": HarmlessIfSingle, "STREAM.MSG.GET": Harmless, "STREAM.NAMES": Harmless, "STREAM.INFO": Harmless,
-		"STREAM.CREATE": Remembered, "STREAM.SNAPSHOT": NeverNorRefuse,
+		"STREAM.SNAPSHOT": NeverNorRefuse,
 	} {
 		if strings.HasPrefix(subj, "$JS.API."+prefix) {
 			return repeat
@@ -317,19 +317,14 @@ type reader struct {
 }
 
 func (r *reader) Take(q *Request) {
-	repeated := ""
-	if q.IsRepeated() {
-		repeated = " repeated"
-	}
-	r.asked = append(r.asked, q.Subject+string(q.Body)+repeated)
+	r.asked = append(r.asked, q.Subject+string(q.Body))
 }
 
 func (r *reader) GiveUp(q *Request) { r.givenUp = append(r.givenUp, q.Subject) }
 
 // TestRequestsOfALostNode: what a client wanted to read from a node that is lost, another one is
-// asked for, also if the node was suspended before. So it is with requests to create or change a
-// stream, which are not done twice. Others that change something, or have many answers, end with an
-// error, but for backups. Old ones are forgotten.
+// asked for, also if the node was suspended before. Requests that change something, or have many
+// answers, end with an error, but for backups. Old ones are forgotten.
 func TestRequestsOfALostNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &reader{world: newWorld(t)}
@@ -353,12 +348,11 @@ func TestRequestsOfALostNode(t *testing.T) {
 		w.RequestsLost(2)
 		want := []string{
 			"$JS.API.DIRECT.GET.S.a", `$JS.API.DIRECT.GET.S{"seq":5}`, `$JS.API.STREAM.MSG.GET.S{"seq":6}`, "$JS.API.STREAM.NAMES",
-			"$JS.API.STREAM.CREATE.S{} repeated",
 		}
 		if !slices.Equal(w.asked, want) {
 			t.Errorf("asked again: %q", w.asked)
 		}
-		if want := []string{"$JS.API.DIRECT.GET.S", "$JS.API.DIRECT.GET.S", "$JS.API.STREAM.PURGE.S"}; !slices.Equal(w.givenUp, want) {
+		if want := []string{"$JS.API.DIRECT.GET.S", "$JS.API.DIRECT.GET.S", "$JS.API.STREAM.PURGE.S", "$JS.API.STREAM.CREATE.S"}; !slices.Equal(w.givenUp, want) {
 			t.Errorf("given up: %q", w.givenUp)
 		}
 	})

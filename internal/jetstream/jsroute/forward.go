@@ -20,7 +20,7 @@ const (
 // Send sends a request to the node that answers it. It holds the request if that node is not known
 // (to is 0), or if the request cannot be sent now.
 func (d *Dispatcher) Send(r *Request, to base.NodeID) {
-	if to != 0 && (r.Hops < patientHops || r.state == retried) {
+	if to != 0 && (r.Hops < patientHops || r.state == retried) && !d.isOutdated(r) {
 		if r.Everywhere && !answersMessage(r) || d.forward(to, r) { // with Everywhere, that node has received the request itself
 			return
 		}
@@ -64,17 +64,19 @@ func (d *Dispatcher) forward(to base.NodeID, r *Request) bool {
 		err = d.cfg.Links.SendRequest(to, frameRequest, sent.encode(nil))
 	}
 	if err != nil {
+		d.sent.unsent(&d.cfg, r, to)
 		d.cfg.Logger.Debugf("Forward %s: %v", r.Subject, err)
 	}
 	return err == nil
 }
 
 // redirected handles a request of a local client that another node has sent back.
-func (d *Dispatcher) redirected(frame []byte) {
+func (d *Dispatcher) redirected(from base.NodeID, frame []byte) {
 	to, r := decodeRedirect(frame, d.edge.node)
 	if r == nil {
 		return
 	}
+	d.sent.unsent(&d.cfg, r, from)
 	if to == d.edge.node { // the other node may be behind
 		d.hints.forget(consumerOf(r))
 	} else {

@@ -2,6 +2,7 @@ package jsroute
 
 import (
 	"bytes"
+	"cmp"
 	"strings"
 
 	"weir/internal/jetstream/replica"
@@ -16,7 +17,7 @@ import (
 // client's own node. It is a fast path of handleData that needs no Request. It returns false in all
 // other cases, which are left to handleData.
 func (d *Dispatcher) ackHere(sub *router.Sub, from router.Source, m *router.Msg, subj string) bool {
-	if !strings.HasPrefix(subj, api.AckPrefix) || sub.Imported(m) || from.Crossed() || needsSender(m.Payload) {
+	if !strings.HasPrefix(subj, api.AckPrefix) || sub.Imported(m) || from.Crossed() || needsSender(m.Payload) || len(m.Header) > 0 {
 		return false
 	}
 	s, _ := runner.ReadSubject(subj)
@@ -64,6 +65,7 @@ func (d *Dispatcher) handleData(r *Request, s dataSubject) {
 	}
 	switch place := d.runnerOf(consumerKey{r.Account, s.stream, s.consumer}); {
 	case !place.Missing:
+		r.runner = cmp.Or(r.runner, place.Runner)
 		d.Send(r, place.Node)
 	case s.kind != flowReply:
 		d.noConsumer(r)
@@ -133,7 +135,7 @@ func (d *Dispatcher) deliver(st *replica.Stream, run *runner.Runner, r *Request,
 		if !ok {
 			return true // not an ack: ignored
 		}
-		a.Reply, a.Payload = r.Reply, r.Body
+		a.Reply, a.Payload, a.Doubt = r.Reply, r.Body, runner.ReadDoubt(r.Header)
 		if len(r.Client) > 0 {
 			a.From = d.pathOf(r).connection()
 		}

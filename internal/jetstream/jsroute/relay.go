@@ -6,6 +6,8 @@ import (
 
 	"weir/internal/auth/account"
 	"weir/internal/base"
+	"weir/internal/protocol/api"
+	"weir/internal/protocol/apierr"
 	"weir/internal/router"
 )
 
@@ -85,7 +87,15 @@ func (r *Relay) PeerUp(node base.NodeID, domain string, far bool) {
 
 // RequestsLost is like Dispatcher.RequestsLost.
 func (r *Relay) RequestsLost(node base.NodeID) {
-	r.sent.lost(&r.cfg, node, r.cfg.Clock.Now(), func(q *Request) { r.send(q, 0) }, func(*Request) {})
+	r.sent.lost(&r.cfg, node, r.cfg.Clock.Now(), func(q *Request) { r.send(q, 0) }, r.giveUp)
+}
+
+// giveUp answers a request that may or may not have been carried out.
+func (r *Relay) giveUp(q *Request) {
+	if acc := r.cfg.Accounts.Account(q.Account); acc != nil && isChange(&r.cfg, q) {
+		answer := base.JSON(api.Response{Error: apierr.JSClusterNotAvailErr})
+		r.cfg.Router.Publish(acc, router.Internal, &router.Msg{Subject: []byte(q.Reply), Payload: answer})
+	}
 }
 
 // PeerDown is called when the link to a node was lost. Requests then go to other nodes.
@@ -128,6 +138,7 @@ func (r *Relay) HandleFrame(from base.NodeID, kind byte, frame []byte) {
 		return
 	}
 	if to, q := decodeRedirect(frame, r.edge.node); q != nil {
+		r.sent.unsent(&r.cfg, q, from)
 		r.hints.learn(consumerOf(q), to)
 		r.send(q, to)
 	}
@@ -148,6 +159,7 @@ func (r *Relay) send(q *Request, to base.NodeID) {
 		if err == nil {
 			return
 		}
+		r.sent.unsent(&r.cfg, q, p)
 		r.cfg.Logger.Debugf("Send %s to node %s: %v", q.Subject, p, err)
 	}
 }

@@ -53,7 +53,11 @@ type Request struct {
 	// isAckList marks the record of an ackList in lastSent. Subject has the list's prefix, and Body
 	// its encoded acks.
 	isAckList bool
-	state     state
+	// runner is the runner that an ack was first sent to, if this node knew it.
+	runner runner.Appointment
+	// losses is how often the link to Origin had been lost when the request arrived.
+	losses uint64
+	state  state
 }
 
 // state is the stage of a request on this node; see Dispatcher.

@@ -8,6 +8,7 @@ import (
 
 	"weir/internal/base"
 	"weir/internal/jetstream/runner"
+	"weir/internal/protocol/api"
 	"weir/internal/protocol/wire"
 )
 
@@ -16,7 +17,8 @@ import (
 type Repeat byte
 
 const (
-	// Never means that the client gets an error.
+	// Never means that the client gets error 10008. That holds for every request that changes
+	// something: it may have been answered long ago, and a repetition would undo later changes.
 	Never Repeat = iota
 	// NeverNorRefuse means that the client gets nothing. A backup may be sent to the reply subject,
 	// where the client would mistake an error for a part of the backup.
@@ -26,9 +28,6 @@ const (
 	Harmless
 	// HarmlessIfSingle is Harmless for a direct get of one message, and Never for a batch.
 	HarmlessIfSingle
-	// Remembered means that the request is sent again, marked as repeated. The meta group remembers
-	// having carried it out.
-	Remembered
 )
 
 // sentRequests records requests of this node's clients that may stay unanswered if the node that
@@ -45,17 +44,16 @@ type sentRequests struct {
 // executed, to giveUp.
 func (s *sentRequests) lost(cfg *Config, node base.NodeID, now time.Time, again, giveUp func(*Request)) {
 	s.pulls.end(cfg, node, now)
-	for _, r := range append(singleAcks(s.acks.take(node, now)), s.reads.take(node, now)...) {
+	for _, r := range singleAcks(s.acks.take(node, now)) {
+		r.Header = r.runner.MarkRepeated(r.Header)
+		again(&r)
+	}
+	for _, r := range s.reads.take(node, now) {
 		again(&r)
 	}
 	for _, r := range s.writes.take(node, now) {
-		if cfg.RepeatOf(r.Subject) == Remembered {
-			r.Header = wire.SetHeader(r.Header, repeatedHeader, "1")
-			again(&r)
-		} else {
-			r.InDoubt = true
-			giveUp(&r)
-		}
+		r.InDoubt = true
+		giveUp(&r)
 	}
 }
 
@@ -99,20 +97,43 @@ func (s *sentRequests) note(cfg *Config, r *Request, to base.NodeID, now time.Ti
 	return true
 }
 
-// repeatedHeader marks a Remembered request when it is sent again.
-const repeatedHeader = "Weir-Repeated"
+// unsent removes the record of a request that a node has not taken. Otherwise the loss of that node
+// would end the request with an error, while it is still on its way to another one.
+func (s *sentRequests) unsent(cfg *Config, r *Request, to base.NodeID) {
+	if isChange(cfg, r) {
+		s.writes.remove(r, to)
+	}
+}
 
-// IsRepeated reports whether the request was sent before, to a node that was lost.
-func (r *Request) IsRepeated() bool {
-	_, yes := wire.GetHeader(r.Header, repeatedHeader)
-	return yes
+// isChange reports whether r is an API request that may change something.
+func isChange(cfg *Config, r *Request) bool {
+	return !isData(r.Subject) && cfg.RepeatOf(r.Subject) == Never
+}
+
+// isOutdated reports whether r is a change that its client's node has answered with an error,
+// because the link to this node was lost meanwhile. The client may have made later changes.
+func (d *Dispatcher) isOutdated(r *Request) bool {
+	return r.Origin != d.edge.node && r.losses != d.losses.of(r.Origin) && isChange(&d.cfg, r)
+}
+
+// isRepeatedChange reports whether the client's node has sent a change for the second time.
+// compat(0.5.0): only that release does so.
+func (d *Dispatcher) isRepeatedChange(r *Request) bool {
+	_, repeated := wire.GetHeader(r.Header, api.RepeatedHeader)
+	return repeated && isChange(&d.cfg, r)
+}
+
+// giveUpInDoubt ends a request that may have been answered already.
+func (d *Dispatcher) giveUpInDoubt(r *Request) {
+	r.InDoubt = true
+	d.api.GiveUp(r)
 }
 
 // lastSent is a ring of the most recent requests of one kind (acks, reads or writes) that this
-// node's clients sent to other nodes. When such a node is lost, most of its requests are sent again
-// to the node that takes over. Otherwise messages whose acks were not committed would be
-// redelivered, and clients would get no answer. An ack that was already applied changes nothing and
-// is only confirmed.
+// node's clients sent to other nodes, answered or not. When such a node is lost, its acks and reads
+// are sent again to the node that takes over. Otherwise messages whose acks were not committed
+// would be redelivered, and clients would get no answer. A repeated ack names the runner that it
+// was meant for; see runner.Appointment.
 type lastSent struct {
 	mu   sync.Mutex
 	ring []sentRequest
@@ -147,6 +168,18 @@ func (a *lastSent) note(r *Request, to base.NodeID, now time.Time) {
 	}
 	a.ring[a.next] = sentRequest{*r, to, now}
 	a.next = (a.next + 1) % maxLastSent
+}
+
+// remove forgets the latest request to a node that has the subject and the reply subject of r.
+func (a *lastSent) remove(r *Request, to base.NodeID) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for i := len(a.ring) - 1; i >= 0; i-- {
+		if s := &a.ring[(a.next+i)%len(a.ring)]; s.to == to && s.r.Reply == r.Reply && s.r.Subject == r.Subject {
+			*s = sentRequest{}
+			return
+		}
+	}
 }
 
 // isFinalAck reports whether an ack finishes a message and asks for nothing else. Other acks have a

@@ -95,6 +95,10 @@ func (w *waiting) stop() {
 }
 
 func (d *Dispatcher) retry(r *Request) {
+	if d.isOutdated(r) {
+		d.giveUpInDoubt(r)
+		return
+	}
 	if r.state == early {
 		d.handleFar(r)
 		return

@@ -87,18 +87,6 @@ func (t *Requests) DueIn(term uint64, id base.GroupID, revision uint64) []Reques
 	})
 }
 
-// Has reports whether the meta group has recently applied the request that origin identifies.
-func (t *Requests) Has(origin *meta.Origin) (yes bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for _, list := range t.of {
-		yes = yes || slices.ContainsFunc(list, func(r Request) bool {
-			return r.Origin.Node == origin.Node && r.Origin.Subject == origin.Subject && r.Origin.Reply == origin.Reply
-		})
-	}
-	return yes
-}
-
 // DropOld forgets the requests whose clients have given up.
 func (t *Requests) DropOld() {
 	t.mu.Lock()

@@ -71,6 +71,7 @@ func emptied[T any](list []T) []T {
 type consumerChange struct {
 	groupstate.ConsumerChange
 	known bool
+	epoch uint64 // of the consumer, right after the change
 }
 
 // Apply applies committed entries to the state machine and the store, and then reports their
@@ -141,7 +142,7 @@ func (s *Stream) collectEffects(e *groupstate.Effects, known bool) {
 		s.env.Stores.NoteApplied(len(e.Stored) + len(e.Deltas))
 	}
 	for _, c := range e.Consumers {
-		a.changes = append(a.changes, consumerChange{c, known})
+		a.changes = append(a.changes, consumerChange{c, known, c.Consumer.Epoch})
 	}
 	a.settled = append(a.settled, e.Settled...)
 	a.owes, a.holders = append(a.owes, e.Owes...), append(a.holders, e.Holders...)

@@ -27,9 +27,9 @@ func (c runnerClients) Publish(subj, reply string, header, payload []byte) {
 	c.publish(&router.Msg{Subject: []byte(subj), Reply: []byte(reply), Header: header, Payload: payload})
 }
 
-func (c runnerClients) Ack(subj, reply string, payload []byte) {
+func (c runnerClients) Ack(subj, reply string, header, payload []byte) {
 	from := router.Within(api.AnswersOf(api.AckPrefix, c.name, subj))
-	c.env.Router.Publish(c.acc, from, &router.Msg{Subject: []byte(subj), Reply: []byte(reply), Payload: payload})
+	c.env.Router.Publish(c.acc, from, &router.Msg{Subject: []byte(subj), Reply: []byte(reply), Header: header, Payload: payload})
 }
 
 func (c runnerClients) Confirm(replies []string) {

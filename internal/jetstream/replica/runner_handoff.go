@@ -202,13 +202,14 @@ func (s *Stream) passOnAcks(id uint64, list []groupstate.Delta) {
 		if name == "" {
 			return
 		}
+		header := runner.Appointment{Group: s.id, Consumer: id, Epoch: list[0].Epoch}.MarkRepeated(nil)
 		var m msg.Message
 		for _, seq := range seqs {
 			if ok, err := s.store.Reader().Load(seq, &m, nil); err != nil || !ok {
 				continue // the message is gone, and needs no ack
 			}
 			subj := fmt.Sprintf("%s%s.%s.1.%d.%d.%d.0", api.AckPrefix, s.name, name, seq, seq, m.Time)
-			s.runners.env.Ack(subj, "", nil)
+			s.runners.env.Ack(subj, "", header, nil)
 		}
 	})
 }

@@ -97,11 +97,12 @@ func (s *Stream) syncRunner(change consumerChange) {
 	case old != nil:
 		s.outbox.Lapse(c.ID)
 	}
-	id := runner.Identity{Stream: s.name, Consumer: c.Name, ID: c.ID, Epoch: c.Epoch, Scope: s.env.scope(s.acc)}
+	id := runner.Identity{Stream: s.name, Consumer: c.Name, Group: s.id, ID: c.ID, Epoch: c.Epoch, Scope: s.env.scope(s.acc)}
 	st := runner.StateOf(c)
 	st.RemovesAcked = s.machine.RemovesAcked()
 	if change.Change == groupstate.RunnerChanged {
 		st.Inherits = s.store.Reader().State().LastSeq
+		st.Continues = change.epoch == c.Epoch // else a later entry of this batch may be a reset
 	}
 	r := runner.New(s.runners.env, s.env.sched, id, c.Config, st)
 	s.runners.byID[c.ID], s.runners.byName[c.Name] = r, r

@@ -23,6 +23,8 @@ type Ack struct {
 	// From is the connection that has sent a progress report, a receipt or a pull; nil if it is not
 	// known.
 	From Connection
+	// Doubt is nil unless the ack may be meant for another consumer of this name.
+	Doubt *Doubt
 }
 
 // appendAckTokens appends the numeric tokens of an ack subject: those that ParseAckTokens reads,
@@ -97,6 +99,11 @@ func (r *Runner) handleAck(a *Ack, now time.Time) {
 		r.takeReceipt(a)
 		return
 	}
+	if a.Doubt != nil && !r.isProven(a) {
+		r.takeUnproven(a, now)
+		return
+	}
+	a.Doubt = nil
 	r.active = now
 	r.noteAnswer(a)
 	if a.Stream > r.state.Delivered.Stream {

@@ -18,6 +18,8 @@ type State struct {
 	// Inherits is the highest sequence that an earlier runner may have delivered without committing
 	// the delivery.
 	Inherits uint64
+	// Continues means that the consumer was not created or reset since the previous epoch began.
+	Continues bool
 	// Reserved is the end of the previous runner's reservation, or 0.
 	Reserved uint64
 	// GivenBefore is the highest sequence that clients may have received before the consumer was

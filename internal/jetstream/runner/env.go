@@ -30,7 +30,7 @@ type Clients interface {
 	// Publish publishes a message in the consumer's account.
 	Publish(subject, reply string, header, payload []byte)
 	// Ack sends an acknowledgement to the consumer's runner, wherever that is now.
-	Ack(subject, reply string, payload []byte)
+	Ack(subject, reply string, header, payload []byte)
 	// Confirm answers acknowledgements, each with an empty message.
 	Confirm(replies []string)
 	// Deliver sends a stored message to a client's inbox or deliver subject, m.To. The message is

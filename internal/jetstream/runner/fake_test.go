@@ -276,7 +276,7 @@ func (w *world) Publish(subj, reply string, hdr, payload []byte) {
 	w.out(fmt.Sprintf("%s %s %s%s", subj, reply, hdr, payload))
 }
 
-func (w *world) Ack(subj, reply string, payload []byte) { w.Publish(subj, reply, nil, payload) }
+func (w *world) Ack(subj, reply string, _, payload []byte) { w.Publish(subj, reply, nil, payload) }
 
 func (w *world) Confirm(replies []string) {
 	for _, reply := range replies {

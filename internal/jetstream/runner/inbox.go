@@ -165,6 +165,9 @@ func (r *Runner) Close(reason CloseReason) {
 func (r *Runner) ReplaceBy(to *Runner) {
 	r.last(func(r *Runner) {
 		acks := slices.Concat(r.workers.receipts(), r.pulls.recall(), r.postponed)
+		for _, a := range acks {
+			a.Doubt = r.doubtOfSuccessor(a)
+		}
 		pulls, pin, retryAfter := r.pulls.queue.list, r.pin.pinState, r.jobs.RetryAfter
 		if r.sweep != nil && r.sweep.before != nil {
 			retryAfter = r.sweep.before

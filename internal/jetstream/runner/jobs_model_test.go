@@ -84,8 +84,8 @@ type fakeConnection struct {
 	watches []func(News)
 }
 
-func (c *fakeConnection) Client() Client                   { return Client{Node: 1, ID: c.id + 1} }
-func (c *fakeConnection) PassOnAck(string, string, []byte) {}
+func (c *fakeConnection) Client() Client                           { return Client{Node: 1, ID: c.id + 1} }
+func (c *fakeConnection) PassOnAck(string, string, []byte, []byte) {}
 
 func (c *fakeConnection) Watch(tell func(News)) (stop func()) {
 	var ended bool

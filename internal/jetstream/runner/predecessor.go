@@ -22,8 +22,7 @@ func (r *Runner) takeAckOfPredecessor(a *Ack) {
 		return
 	}
 	m := &r.scratch.m
-	ok, err := r.env.Store.Load(a.Stream, m, r.scratch.buf)
-	if err != nil || !ok || m.Time != a.Time || !r.filter.Match(m.Subject) {
+	if !r.hasMessageOf(a) || !r.filter.Match(m.Subject) {
 		return
 	}
 	if a.Stream <= r.lastsTo && !r.hasLast(a.Stream) || r.tooManyBefore(a.Stream) {

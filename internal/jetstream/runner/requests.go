@@ -347,10 +347,11 @@ func (wp *waitingPulls) recall() (acks []*Ack) {
 // they are sent only if they were postponed. Receipts go first, and say who has which message.
 func (wp *waitingPulls) passOn(acks []*Ack) {
 	again := func(a *Ack) {
+		header := wp.r.doubtOfSuccessor(a).header()
 		if a.From != nil {
-			a.From.PassOnAck(a.Subject(wp.r.ackPrefix), a.Reply, a.Payload)
+			a.From.PassOnAck(a.Subject(wp.r.ackPrefix), a.Reply, header, a.Payload)
 		} else {
-			wp.r.env.Ack(a.Subject(wp.r.ackPrefix), a.Reply, a.Payload)
+			wp.r.env.Ack(a.Subject(wp.r.ackPrefix), a.Reply, header, a.Payload)
 		}
 	}
 	for _, a := range wp.r.workers.receipts() {

@@ -43,7 +43,8 @@ type Store interface {
 // Identity names a consumer and the epoch of its runner.
 type Identity struct {
 	Stream, Consumer string
-	ID               uint64 // the consumer's ID within its stream
+	Group            base.GroupID // of the stream
+	ID               uint64       // the consumer's ID within its stream
 	Epoch            uint64
 	// Scope is the part before the stream's name in the consumer's subjects for acks and flow
 	// control; see the function Scope. It is empty for subjects of version 1.

@@ -16,7 +16,7 @@ type Connection interface {
 	// called. stop is nil if the client's node cannot give news.
 	Watch(tell func(News)) (stop func())
 	// PassOnAck sends an ack to the consumer's next runner, as if it came over the connection.
-	PassOnAck(subject, reply string, payload []byte)
+	PassOnAck(subject, reply string, header, payload []byte)
 }
 
 // News is what a client's node says about a connection.

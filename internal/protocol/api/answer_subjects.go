@@ -38,3 +38,12 @@ func ConsumerPrefix(subj string) string {
 	}
 	return subj[:len(subj)-len(rest)]
 }
+
+// Servers set these headers on acks that may be meant for another consumer of the same name. The
+// consumer then checks the ack; see runner.Doubt.
+const (
+	// RepeatedHeader marks an ack that a server sends for the second time.
+	RepeatedHeader = "Weir-Repeated"
+	// StrayHeader marks an ack that has come by a way which no delivery is known to have taken.
+	StrayHeader = "Weir-Stray"
+)
