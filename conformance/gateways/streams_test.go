@@ -62,6 +62,25 @@ func TestGatewaysKeepStreamsApart(t *testing.T) {
 	for i, c := range clusters {
 		acknowledgeFromAfar(ctx, t, c, clusters[1-i])
 	}
+	east := slices.IndexFunc(clusters, func(c *procs.Cluster) bool { return c.Name == "east" })
+	acknowledgeAfterRestart(ctx, t, clusters[east], clusters[1-east])
+}
+
+// acknowledgeAfterRestart restarts a cluster while a client of the other one holds its delivery.
+func acknowledgeAfterRestart(ctx context.Context, t *testing.T, near, far *procs.Cluster) {
+	_, js := trial.Connect(t, near.URLs())
+	nc, _ := trial.Connect(t, far.URLs())
+	sub := trial.Must(nc.SubscribeSync("held"))
+	cfg := jetstream.ConsumerConfig{Durable: "held", DeliverSubject: sub.Subject, DeliverPolicy: jetstream.DeliverLastPolicy, AckWait: time.Hour}
+	trial.Must(js.CreatePushConsumer(ctx, "S", cfg))
+	job := trial.Must(sub.NextMsgWithContext(ctx))
+	trial.Must(nc.RequestWithContext(ctx, job.Reply, []byte("+WPI"))) // confirms that the delivery is stored
+	if err := errors.Join(near.Stop(ctx), near.Start(ctx)); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	trial.Eventually(ctx, t, "the gateways are back, and the ack is confirmed", func(ctx context.Context) error { return job.AckSync(nats.Context(ctx)) })
 }
 
 // acknowledgeFromAfar lets a consumer of the stream S in one cluster push to a client of each

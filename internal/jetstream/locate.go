@@ -117,6 +117,18 @@ func (n *Node) memberOf(account, stream string, hint base.NodeID) Place {
 	return Place{Node: cmp.Or(working, failed)}
 }
 
+// Replicas returns the nodes that a stream is assigned to.
+func (n *Node) Replicas(account, stream string) (nodes []base.NodeID) {
+	n.View(func(s *meta.State) {
+		if a := s.Stream(account, stream); a != nil {
+			for _, r := range a.Replicas {
+				nodes = append(nodes, r.Node)
+			}
+		}
+	})
+	return nodes
+}
+
 // ConsumerRunner returns where a consumer runs. If this node has no replica of the stream, it
 // returns a node that has one, preferably hint. If the replica here does not know the consumer, it
 // returns the stream's leader.

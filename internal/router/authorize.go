@@ -1,7 +1,9 @@
 package router
 
 import (
+	"fmt"
 	"slices"
+	"strings"
 
 	"weir/internal/auth/account"
 	"weir/internal/protocol/api"
@@ -21,8 +23,7 @@ type Sender interface {
 // sender. The caller has checked and mapped the message's own subject. Authorize returns the
 // subject for which the message has to be refused, or nil. The result shares memory with m.
 //
-// A forbidden Destination does not refuse the message, because a consumer that has the subject
-// already may keep it. Authorize names the field in api.ForbiddenHeader, and JetStream decides.
+// If only a side effect is forbidden, Authorize changes m so that it has none; see disarm.
 func (r *Router) Authorize(acc *account.Account, by Sender, m *Msg) *Implied {
 	p := by.Permissions()
 	return r.authorize(acc, m, func(i *Implied) bool {
@@ -31,11 +32,10 @@ func (r *Router) Authorize(acc *account.Account, by Sender, m *Msg) *Implied {
 			return p.CanPublishAll(i.Subject, r.WithoutDomain(acc, i.Subject))
 		case Renamed:
 			return !p.DeniesPublish(i.Subject)
-		case Acknowledged:
+		case Acknowledged, Acknowledging:
 			return len(i.Subject) <= MaxAckSubject && by.MayAcknowledge(i.Subject)
 		case Destination:
-			manages := p.CanPublishAll(i.api+updateAnyStream, r.WithoutDomain(acc, i.api+updateAnyStream))
-			return p.CanPublish(i.Subject) || manages && !p.DeniesPublish(i.Subject)
+			return p.CanPublish(i.Subject) || r.manages(acc, p, i) && !p.DeniesPublish(i.Subject)
 		}
 		return p.CanPublish(i.Subject)
 	})
@@ -45,15 +45,50 @@ func (r *Router) Authorize(acc *account.Account, by Sender, m *Msg) *Implied {
 // choose any Destination, as tools do that set up streams and consumers but publish nothing.
 const updateAnyStream = "STREAM.UPDATE.*"
 
+// manages reports whether a user's allow rules cover updateAnyStream, and no deny rule takes out
+// the stream of a Destination. If the name of that stream is not known, only a rule for all streams
+// does.
+func (r *Router) manages(acc *account.Account, p *account.Permissions, i *Implied) bool {
+	all := i.api + updateAnyStream
+	one := all
+	if i.Stream != "" && !isStream(i.Stream) {
+		one = strings.TrimSuffix(all, "*") + i.Stream
+	}
+	return p.AllowsAll(all, r.WithoutDomain(acc, all)) && p.CanPublishEither(one, r.WithoutDomain(acc, one))
+}
+
+// RefusesDelivery returns why a service import would drop a consumer's delivery of a message with
+// the subject subj, or "" if none would.
+func (r *Router) RefusesDelivery(acc *account.Account, to, subj string) (reason string) {
+	if !strings.HasPrefix(subj, "$") || !acc.HasAliases() {
+		return ""
+	}
+	r.follow(acc, to, func(at place) {
+		for _, s := range r.subsOf(at.acc).local.Match(at.subj).Plain {
+			if s.service == nil {
+				continue
+			}
+			imported, _ := s.service.Mapping.Apply(at.subj)
+			for _, there := range s.service.From.Destinations(imported) {
+				if i := r.authorizeImport(at.acc, s.service.From, &Msg{Subject: []byte(subj), To: []byte(there)}); i != nil {
+					reason = fmt.Sprintf("stream %s of account %s would store the message as %.256q, which account %s does not import",
+						i.Stream, s.service.From.Name(), subj, at.acc.Name())
+				}
+			}
+		}
+	})
+	return reason
+}
+
 // authorizeImport is Authorize for a message that a service import has taken to the exporter. The
 // importer's rights there are the services that it imports.
-func (r *Router) authorizeImport(importer, exporter *account.Account, m *Msg) bool {
+func (r *Router) authorizeImport(importer, exporter *account.Account, m *Msg) *Implied {
 	imports := func(pattern string) bool {
 		return slices.ContainsFunc(importer.ServiceImports(), func(im *account.ServiceImport) bool {
 			return im.From.Name() == exporter.Name() && subject.Subset(pattern, im.Mapping.To())
 		})
 	}
-	return nil == r.authorize(exporter, m, func(i *Implied) bool {
+	return r.authorize(exporter, m, func(i *Implied) bool {
 		switch i.Use {
 		case Requested, Renamed: // the export names the very request
 			return true
@@ -69,13 +104,30 @@ func (r *Router) authorizeImport(importer, exporter *account.Account, m *Msg) bo
 func (r *Router) authorize(acc *account.Account, m *Msg, permits func(*Implied) bool) *Implied {
 	list := r.implied(acc, m)
 	for n := range list {
-		switch i := &list[n]; {
-		case permits(i):
-		case i.Use == Destination:
-			m.Header = wire.AppendHeader(m.Header, api.ForbiddenHeader, i.field)
-		default:
+		if i := &list[n]; !permits(i) && !disarm(m, i) {
 			return i
 		}
 	}
 	return nil
+}
+
+// disarm changes a message so that it does not reach a forbidden subject. It returns false if that
+// subject is the very purpose of the message.
+func disarm(m *Msg, forbidden *Implied) bool {
+	switch forbidden.Use {
+	case Destination: // JetStream decides, because a consumer that has the subject already may keep it
+		m.Header = wire.AppendHeader(m.Header, api.ForbiddenHeader, forbidden.field)
+	case Acknowledging:
+		m.Reply = []byte(api.ForeignAck(forbidden.Subject))
+	case Answered:
+		m.UnstoredAnswers = true
+		return forbidden.Subject[0] != '$' // a key is no client's inbox
+	case Traced:
+		_, only := wire.GetHeader(m.Header, traceOnlyHeader)
+		m.Header = WithoutTrace(m.Header)
+		return !only
+	default:
+		return false
+	}
+	return true
 }

@@ -24,13 +24,16 @@ func (n *silentNode) Deliver(string, *Batch, *Msg, []string) {}
 // TestServerWithoutJetStreamGuardsStreams: such a server knows streams by their queue groups only.
 func TestServerWithoutJetStreamGuardsStreams(t *testing.T) {
 	r, acc, node := New(1), account.New("A"), &silentNode{PeerInfo{Kind: KindRoute, Node: 2}}
-	for subj, group := range map[string]string{"sales.>": LeaderGroup + "1", "books": LeaderGroup + "2", "service": "workers"} {
+	for subj, group := range map[string]string{
+		"sales.>": LeaderGroup + "1", "books": LeaderGroup + "2", "service": "workers",
+		"audited": LeaderGroup + "3", string(OnlyListens(LeaderGroup + "3")): FactGroup,
+	} {
 		r.PeerInterest(node, Interest{Account: "A", Subject: subj, Queue: group, Count: 1})
 	}
-	for reply, want := range map[string]bool{"books": true, "sales.b": false, "service": false, "_INBOX.a": false} {
-		refused := r.Authorize(acc, salesOnly{}, &Msg{Subject: []byte("sales.a"), Reply: []byte(reply)})
-		if (refused != nil) != want {
-			t.Errorf("the reply subject %s is refused for %+v", reply, refused)
+	for reply, want := range map[string]bool{"books": true, "sales.b": false, "service": false, "audited": false, "_INBOX.a": false} {
+		m := &Msg{Subject: []byte("sales.a"), Reply: []byte(reply)}
+		if refused := r.Authorize(acc, salesOnly{}, m); refused != nil || m.UnstoredAnswers != want {
+			t.Errorf("the reply subject %s is refused for %+v, or kept from streams: %t", reply, refused, m.UnstoredAnswers)
 		}
 	}
 }

@@ -1,9 +1,11 @@
 package router
 
 import (
+	"slices"
 	"strings"
 	"sync"
 
+	"weir/internal/base"
 	"weir/internal/protocol/subject"
 )
 
@@ -79,10 +81,11 @@ type peerShare struct {
 var forwardings = sync.Pool{New: func() any { return new(forwarding) }}
 
 // beginForwarding starts a forwarding with the peers that have plain subscriptions for m.
-func beginForwarding(remote *subject.Result[*peerInterest], from *Source, m *Msg) *forwarding {
+func (r *Router) beginForwarding(subs *accountSubs, remote *subject.Result[*peerInterest], from *Source, m *Msg) *forwarding {
 	f := forwardings.Get().(*forwarding)
+	isOwnAck := slices.ContainsFunc(remote.Plain, (*peerInterest).isStanding) && r.isOwnAck(subs, base.View(m.Route()))
 	for _, in := range remote.Plain {
-		if from.mayGet(in, m) {
+		if from.mayGet(in, m) && !(isOwnAck && in.isStanding()) {
 			f.share(in.peer)
 		}
 	}
@@ -109,6 +112,9 @@ func (f *forwarding) share(to *peer) *peerShare {
 // serve delivers m to a member of a queue group on this node, or adds the peer that should do so.
 // here are the members on this node, and there are the peers with members.
 func (f *forwarding) serve(r *Router, subs *accountSubs, name string, here []*Sub, there []*peerInterest, from *Source, m *Msg) (served, forwarded bool) {
+	if from.unstored && isStream(name) {
+		return false, false
+	}
 	leads := strings.HasPrefix(name, LeaderGroup)
 	if leads {
 		if !f.gated {

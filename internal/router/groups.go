@@ -219,7 +219,7 @@ func (r *Router) sendNoResponders(subs *accountSubs, from *Source, m *Msg) {
 	status := NoResponders(m)
 	for range maxCrossings {
 		r.importing.latency(string(status.Subject)).failed(latencyNoResponders)
-		acc, subj := r.importing.requestor(subs.name, string(status.Subject))
+		acc, subj := r.importing.importer(subs.name, string(status.Subject))
 		if acc == nil {
 			break
 		}

@@ -24,6 +24,8 @@ import (
 type Implied struct {
 	Subject string
 	Use     Use
+	// Stream is the stream that would store the subject, if that is known.
+	Stream string
 
 	// For a Destination: the field of the request that has the subject, and the prefix under which
 	// the sender reaches the API.
@@ -40,9 +42,13 @@ const (
 	Renamed
 	// Acknowledged is the ack subject of a delivery that the message acknowledges.
 	Acknowledged
+	// Acknowledging is a reply subject on which any answer would acknowledge a delivery.
+	Acknowledging
 	// Answered is a reply subject under which a stream would store the answer.
 	Answered
-	// Written is any other subject under which the message makes a stream store something.
+	// Traced is a subject under which a stream would store the message's trace.
+	Traced
+	// Written is a key or an object that a delivery would replace.
 	Written
 	// Destination is a subject under which a consumer is asked to store messages.
 	Destination
@@ -55,18 +61,18 @@ func (r *Router) implied(acc *account.Account, m *Msg) (list []Implied) {
 		list = r.impliedByHeader(list, acc, m.Header)
 	}
 	switch {
-	case strings.HasPrefix(reply, api.AckPrefix): // any subscriber that answers would acknowledge
-		if r.streams != nil && r.streams.TakesAck(acc, reply) {
-			list = append(list, Implied{Subject: reply, Use: Acknowledged})
+	case strings.HasPrefix(reply, api.AckPrefix):
+		if r.streams != nil && r.streams.TakesAck(acc.Name(), reply) {
+			list = append(list, Implied{Subject: reply, Use: Acknowledging})
 		}
 	case !r.writes(acc, reply):
 	// A service may store its answers in a stream by its own permissions, except in a bucket.
 	case reply[0] == '$' || LeadsToCommand(acc, subj) || r.isStored(acc, subj):
 		list = append(list, Implied{Subject: reply, Use: Answered})
 	}
-	if len(m.To) > 0 { // a stream stores a delivery under the subject that it had in its own stream
-		if r.inOneStream(acc, subj, base.View(m.Subject)) {
-			list = append(list, Implied{Subject: base.View(m.Subject), Use: Written})
+	if len(m.To) > 0 {
+		if bucket := r.bucketOf(acc, subj, base.View(m.Subject)); bucket != "" {
+			list = append(list, Implied{Subject: base.View(m.Subject), Use: Written, Stream: bucket})
 		}
 		return list
 	}
@@ -78,7 +84,7 @@ func (r *Router) implied(acc *account.Account, m *Msg) (list []Implied) {
 
 func (r *Router) impliedByHeader(list []Implied, acc *account.Account, header []byte) []Implied {
 	if dest, _ := askedDest(header); r.writes(acc, dest) {
-		list = append(list, Implied{Subject: dest, Use: Written})
+		list = append(list, Implied{Subject: dest, Use: Traced})
 	}
 	if !bytes.Contains(header, ackHeader) {
 		return list
@@ -130,11 +136,15 @@ func (r *Router) impliedByRequest(list []Implied, acc *account.Account, subj str
 		}
 		prefix := strings.TrimSuffix(subj, request)
 		deliver, letters := api.Destinations(request, body)
+		add := func(to, field string) {
+			stream, _ := r.streamAt(place{at.acc, to})
+			list = append(list, Implied{to, Destination, stream, field, prefix})
+		}
 		if r.writes(at.acc, deliver) {
-			list = append(list, Implied{deliver, Destination, api.DeliverField, prefix})
+			add(deliver, api.DeliverField)
 		}
 		if letters != "" {
-			list = append(list, Implied{letters, Destination, api.DeadLetterField, prefix})
+			add(letters, api.DeadLetterField)
 		}
 	})
 	return list

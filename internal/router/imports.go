@@ -6,6 +6,7 @@ import (
 
 	"weir/internal/auth/account"
 	"weir/internal/base"
+	"weir/internal/protocol/api"
 	"weir/internal/protocol/ascii"
 	"weir/internal/protocol/subject"
 	"weir/internal/protocol/wire"
@@ -52,6 +53,8 @@ type importing struct {
 	env     ImportEnv
 	replies replies
 	pulls   pullInboxes
+	acks    ackReturns
+	secret  []byte // signs the reply subjects of GuardAnswers
 
 	mu       sync.Mutex                  // held during UpdateImports; locked before interestMu
 	services map[*account.Account][]*Sub // the subscriptions that serve each account's imports
@@ -212,13 +215,20 @@ func (r *Router) requestService(s *Sub, from *Source, m *Msg) bool {
 		out.Header = WithoutTrace(out.Header)
 	}
 	out.Reply = nil // the request gets a reply subject of the exporter's below
-	if !r.authorizeImport(s.acc, s.service.From, &out) {
+	if r.authorizeImport(s.acc, s.service.From, &out) != nil {
 		return false
+	}
+	if dest, _ := askedDest(out.Header); dest == traceDisabled {
+		across.trace = nil
 	}
 	across.crossings++
 	across.info = describeRequestor(s, from)
 	out.Header = wire.SetHeader(out.Header, RequestInfoHeader, ascii.JSON(r.importing.env.Describe(across.info)))
 	if from.trace.Only() { // there is no answer
+		return r.Publish(s.service.From, across, &out) > 0
+	}
+	if r.keepsAckSubject(s.acc, s.service.From, m) {
+		out.Reply = m.Reply
 		return r.Publish(s.service.From, across, &out) > 0
 	}
 	latency := r.measure(s, across.info, m)
@@ -228,6 +238,7 @@ func (r *Router) requestService(s *Sub, from *Source, m *Msg) bool {
 		if r.importing.env.Many(out.Route(), m.Payload) {
 			e.many, e.untilStatus = true, true
 		}
+		e.many = e.many || bytes.HasPrefix(m.Reply, []byte(api.AckPrefix)) // an ack may follow "in progress"
 		if tail := r.importing.env.Tail(m.Reply); tail != nil {
 			e.many, e.tail = true, string(tail)
 		} else if latency != nil {
@@ -270,10 +281,15 @@ func (r *Router) forwardAnswer(sub *Sub, from Source, m *Msg) {
 		return
 	}
 	name := string(m.Route())
-	e, ok := r.importing.replies.lookUp(name, sub.acc, m)
-	if !ok {
-		return
+	if reply := r.importing.guarded(sub.acc.Name(), name); reply != "" {
+		r.Publish(sub.acc, Source{unstored: true, batch: from.batch}, rerouted(m, []byte(reply)))
+	} else if e, ok := r.importing.replies.lookUp(name, sub.acc, m); ok {
+		r.answerAlong(e, from, m)
 	}
+}
+
+// answerAlong publishes an answer in the account that its route leads to.
+func (r *Router) answerAlong(e *replyRoute, from Source, m *Msg) {
 	out := *m
 	out.Crossed = true
 	out.Header = withoutRights(WithoutTrace(m.Header))
@@ -288,7 +304,7 @@ func (r *Router) forwardAnswer(sub *Sub, from Source, m *Msg) {
 	}
 	across := Source{may: min(from.may, Acknowledgement), batch: from.batch, crossings: from.crossings + 1}
 	if r.Publish(e.to, across, &out) == 0 {
-		r.importing.replies.drop(name) // no answer will come
+		r.importing.replies.drop(e.name) // no answer will come
 		e.latency.failed(latencyNoRequestor)
 	}
 	e.latency.answered(&from, e.in)

@@ -155,7 +155,7 @@ func (in *Inbound) deliverToGroups(subs *accountSubs, local *subject.Result[*Sub
 // number.
 func (in *Inbound) forward(subs *accountSubs, local *subject.Result[*Sub], from *Source, m *Msg, queues []string) (peers int) {
 	remote := subs.remote.MatchBytes(m.Route())
-	f := beginForwarding(remote, from, m)
+	f := in.router.beginForwarding(subs, remote, from, m)
 	defer f.end(in.router)
 	var unserved []string
 	for _, name := range queues {

@@ -1,10 +1,13 @@
 package router
 
 import (
+	"bytes"
 	"slices"
 	"strings"
 
 	"weir/internal/auth/account"
+	"weir/internal/base"
+	"weir/internal/protocol/api"
 )
 
 // This file says where requests go, and who waits for their answers.
@@ -20,7 +23,7 @@ type ClientInbox struct {
 // subjects have the same inbox.
 func (r *Router) InboxOf(acc *account.Account, reply string) ClientInbox {
 	for r.importing.makes(reply) {
-		to, original := r.importing.requestor(acc.Name(), reply)
+		to, original := r.importing.requestor(acc, reply)
 		if to == nil {
 			break
 		}
@@ -66,7 +69,9 @@ func (r *Router) LeafLinkFor(acc *account.Account, literal []byte) (link Peer) {
 		acc, literal = local[i].service.From, out.Subject
 	}
 	subs := r.subsOf(acc)
-	if subs.beyond.Load() == 0 || slices.ContainsFunc(r.Listeners(acc, literal), func(s *Sub) bool { return s.local }) {
+	// JetStream listens to all acks, also to those for consumers behind a link.
+	takes := func(s *Sub) bool { return s.local && !bytes.HasPrefix(literal, []byte(api.AckPrefix)) }
+	if subs.beyond.Load() == 0 || slices.ContainsFunc(r.Listeners(acc, literal), takes) || r.isOwnAck(subs, base.View(literal)) {
 		return nil
 	}
 	for _, in := range subs.remote.MatchBytes(literal).Plain {

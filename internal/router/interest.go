@@ -274,8 +274,8 @@ func (r *Router) notifyWatcher(account, subj string) {
 	}
 }
 
-// Subscriptions visits all subscriptions of this node except shadows, account by account, until
-// visit returns false. visit must not call the router.
+// Subscriptions visits all subscriptions of this node except shadows and facts, account by account,
+// until visit returns false. visit must not call the router.
 func (r *Router) Subscriptions(visit func(account string, s *Sub) bool) {
 	r.mu.Lock()
 	accounts := slices.Collect(maps.Values(r.byName))
@@ -283,7 +283,7 @@ func (r *Router) Subscriptions(visit func(account string, s *Sub) bool) {
 	for _, subs := range accounts {
 		more := true
 		subs.local.All(func(_, _ string, s *Sub) bool {
-			if s.of == nil {
+			if s.of == nil && s.Queue != FactGroup {
 				more = visit(subs.name, s)
 			}
 			return more

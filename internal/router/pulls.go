@@ -20,6 +20,7 @@ import (
 type pullInbox struct {
 	in, to  *account.Account // the accounts of the service and of the inbox
 	prefix  string           // prefix of the reply subjects in the service's account
+	client  string           // the subject of the client's subscription
 	last    string           // reply subject of the latest pull, in the account of the inbox
 	sub     *Sub             // listens to prefix; nil while the client does not listen
 	goneFor int              // number of sweeps without a listener
@@ -40,11 +41,20 @@ type pullInboxes struct {
 // listeners that had subscribed with a wider pattern.
 const sweepInboxes = 10 * time.Second
 
+const inboxIDLength = 22
+
 // inboxSubject returns the prefix that an inbox's subscription and its reply subjects have in
-// common.
+// common. Stock clients end it with a random id, after a prefix of the user's choice.
 func inboxSubject(subj string) string {
 	if strings.HasPrefix(subj, replyPrefix) {
 		return subj[:strings.LastIndexByte(subj, '.')]
+	}
+	end := 0
+	for token := range strings.SplitSeq(subj, ".") {
+		end += len(token) + 1
+		if len(token) == inboxIDLength {
+			return subj[:end-1]
+		}
 	}
 	if first := strings.IndexByte(subj, '.') + 1; first > 0 {
 		if second := strings.IndexByte(subj[first:], '.'); second >= 0 {
@@ -61,18 +71,35 @@ func (x *pullInboxes) prefixFor(in, to *account.Account, reply string) string {
 	defer x.router.interestMu.Unlock()
 	x.sweepLocked()
 	key := inbox{to.Name(), inboxSubject(reply)}
-	i := slices.IndexFunc(x.all[key], func(p *pullInbox) bool { return p.in == in })
+	client := x.router.subsOf(to).longestPattern(reply)
+	i := slices.IndexFunc(x.all[key], func(p *pullInbox) bool { return p.in == in && p.client == client })
 	if i < 0 {
 		if len(x.all) >= maxReplies {
 			return ""
 		}
 		i = len(x.all[key])
-		x.all[key] = append(x.all[key], &pullInbox{in: in, to: to, prefix: x.prefix + token() + "."})
+		x.all[key] = append(x.all[key], &pullInbox{in: in, to: to, client: client, prefix: x.prefix + token() + "."})
 	}
 	p := x.all[key][i]
 	p.last = reply
 	x.listenLocked(p, true)
 	return p.prefix
+}
+
+// longestPattern returns the longest subject of the plain subscriptions that match a literal one.
+func (a *accountSubs) longestPattern(literal string) (longest string) {
+	consider := func(pattern string) {
+		if len(pattern) > len(longest) {
+			longest = pattern
+		}
+	}
+	for _, s := range a.local.Match(literal).Plain {
+		consider(s.Subject)
+	}
+	for _, in := range a.remote.Match(literal).Plain {
+		consider(in.of.subject)
+	}
+	return longest
 }
 
 func (x *pullInboxes) listenLocked(p *pullInbox, listen bool) {

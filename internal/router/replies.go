@@ -96,7 +96,15 @@ func (im *importing) makes(subj string) bool {
 
 // requestor returns the account that answers on the reply subject name go to, and their subject
 // there. The account is nil if the route no longer lets answers through.
-func (im *importing) requestor(in, name string) (*account.Account, string) {
+func (im *importing) requestor(in *account.Account, name string) (*account.Account, string) {
+	if reply := im.guarded(in.Name(), name); reply != "" {
+		return in, reply
+	}
+	return im.importer(in.Name(), name)
+}
+
+// importer is requestor for the requests of other accounts.
+func (im *importing) importer(in, name string) (*account.Account, string) {
 	if im == nil {
 		return nil, ""
 	}

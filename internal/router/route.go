@@ -91,6 +91,8 @@ func (r *Router) deliverInternal(s *Sub, from *Source, m *Msg) bool {
 	switch {
 	case s.local && (from.kind == KindCopy || from.kind == KindRoute || from.kind == KindGateway):
 		return false
+	case s.stores && from.unstored:
+		return false
 	case s.of != nil:
 		return r.deliverShadow(s, from, m)
 	case s.service != nil:
@@ -138,7 +140,7 @@ func (r *Router) flush(from *Source, f Flusher) {
 // routeWithPeers serves queue groups and peers.
 func (r *Router) routeWithPeers(subs *accountSubs, local *subject.Result[*Sub], from *Source, m *Msg) (delivered int) {
 	remote := subs.remote.MatchBytes(m.Route())
-	f := beginForwarding(remote, from, m)
+	f := r.beginForwarding(subs, remote, from, m)
 	defer f.end(r)
 	if from.answered != nil {
 		return f.send(subs, from, m)

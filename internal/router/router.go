@@ -191,6 +191,9 @@ func (r *Router) Publish(acc *account.Account, from Source, m *Msg) (delivered i
 	if from.may == NoCommand && len(m.Header) > 0 && from.trace == nil {
 		m = withoutOrders(m)
 	}
+	if m.UnstoredAnswers {
+		m = r.GuardAnswers(acc, m)
+	}
 	subs := r.subsOf(acc)
 	if marked := r.markOf(subs, m.Route()); marked != "" {
 		return r.answer(subs, &from, m, marked)
@@ -208,7 +211,7 @@ func (r *Router) Publish(acc *account.Account, from Source, m *Msg) (delivered i
 // subscription, here or on a peer. An answer that goes to another account has to reach one there.
 func (r *Router) HasInterest(acc *account.Account, literal string) bool {
 	for r.importing.makes(literal) {
-		if acc, literal = r.importing.requestor(acc.Name(), literal); acc == nil {
+		if acc, literal = r.importing.requestor(acc, literal); acc == nil {
 			return false
 		}
 	}

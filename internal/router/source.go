@@ -87,10 +87,11 @@ type Client interface {
 
 // Source is where a message comes from. The zero value is Internal.
 type Source struct {
-	kind   Kind
-	may    Command // the highest kind of command that the message may be
-	noEcho bool
-	within string // if set, the message's subject has to match this pattern
+	kind     Kind
+	may      Command // the highest kind of command that the message may be
+	noEcho   bool
+	unstored bool   // no stream gets the message; see unstored_answers.go
+	within   string // if set, the message's subject has to match this pattern
 	// returned is set if peer has sent the message back. It says how the message had entered the
 	// cluster.
 	returned  Kind

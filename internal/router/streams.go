@@ -14,7 +14,7 @@ type Streams interface {
 	Storing(account, subj string) (cfg *api.StreamConfig, known bool)
 	// TakesAck reports whether this server knows a consumer of its own JetStream that an ack on
 	// the subject would reach.
-	TakesAck(acc *account.Account, subj string) bool
+	TakesAck(account, subj string) bool
 }
 
 // ServeStreams sets the source of facts about streams. Call it once, before the first message.
@@ -43,15 +43,21 @@ func (r *Router) isStored(acc *account.Account, subj string) (found bool) {
 	return found
 }
 
-// inOneStream reports whether a stream that stores the messages on subj also has the subject other.
-func (r *Router) inOneStream(acc *account.Account, subj, other string) (same bool) {
-	r.follow(acc, subj, func(at place) {
-		if stream, _ := r.streamAt(at); stream != "" {
-			second, _ := r.streamAt(place{at.acc, other})
-			same = same || second == stream
+// bucketOf returns the stream in which a delivery to the subject to would replace a key or an
+// object, or "". A stream stores a delivery under the subject that it had in its own stream. The
+// subjects of buckets, and of the state of MQTT, begin with a dollar sign.
+func (r *Router) bucketOf(acc *account.Account, to, subj string) (bucket string) {
+	if !strings.HasPrefix(subj, "$") {
+		return ""
+	}
+	r.follow(acc, to, func(at place) {
+		if stream, noAck := r.streamAt(at); stream != "" && !noAck {
+			if second, _ := r.streamAt(place{at.acc, subj}); second == stream {
+				bucket = stream
+			}
 		}
 	})
-	return same
+	return bucket
 }
 
 // streamAt identifies the stream that stores a subject, and returns "" if there is none. A server
@@ -67,7 +73,8 @@ func (r *Router) streamAt(at place) (stream string, noAck bool) {
 	}
 	for _, g := range r.subsOf(at.acc).remote.Match(at.subj).Queues {
 		if strings.HasPrefix(g.Name, LeaderGroup) {
-			return g.Name, false
+			_, noAck := r.subsOf(at.acc).knows(OnlyListens(g.Name))
+			return g.Name, noAck
 		}
 	}
 	return "", false

@@ -18,6 +18,8 @@ type SubOptions struct {
 	// Traces means that the handler reports to message traces itself, and also gets messages that
 	// are only traced and not delivered.
 	Traces bool
+	// Stores means that the subscriber is a stream.
+	Stores bool
 	// Rank is the subscription's rank in a group with a leader; see LeaderGroup.
 	Rank int32
 }
@@ -39,6 +41,7 @@ type Sub struct {
 	handler Handler // nil for a client's subscription
 	local   bool
 	traces  bool
+	stores  bool
 	rank    atomic.Int32 // rank in a group with a leader, or 0
 
 	// of is the subscription that this subscription is a shadow of, and stream is the import behind

@@ -12,7 +12,7 @@ import (
 // Subscribe adds an internal subscription. The queue may be empty.
 func (r *Router) Subscribe(acc *account.Account, subj, queue string, h Handler, opts SubOptions) (*Sub, error) {
 	base.Assert(h != nil, "internal subscription to %q without a handler", subj)
-	s := &Sub{Subject: subj, Queue: queue, handler: h, local: opts.Local, traces: opts.Traces}
+	s := &Sub{Subject: subj, Queue: queue, handler: h, local: opts.Local, traces: opts.Traces, stores: opts.Stores}
 	s.rank.Store(opts.Rank)
 	return s, r.insert(acc, s)
 }
@@ -41,7 +41,7 @@ type ClientSub struct {
 // SubscribeClient adds a client's subscription. The caller has checked the
 // client's permissions.
 func (r *Router) SubscribeClient(acc *account.Account, c Client, cs ClientSub) (*Sub, error) {
-	if strings.HasPrefix(cs.Queue, LeaderGroup) {
+	if strings.HasPrefix(cs.Queue, LeaderGroup) || cs.Queue == FactGroup {
 		return nil, fmt.Errorf("subscribe in account %s: queue group %q is the server's own", acc.Name(), cs.Queue)
 	}
 	if strings.ContainsFunc(cs.Queue, func(r rune) bool { return r <= ' ' }) { // the name must fit into a protocol line

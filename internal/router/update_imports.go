@@ -1,6 +1,7 @@
 package router
 
 import (
+	"crypto/rand"
 	"slices"
 
 	"weir/internal/auth/account"
@@ -10,7 +11,7 @@ import (
 // UpdateImports after accounts were added or changed.
 func (r *Router) ServeImports(accounts []*account.Account, env ImportEnv) error {
 	r.importing = &importing{
-		env: env, services: make(map[*account.Account][]*Sub), answers: make(map[*account.Account]bool),
+		env: env, secret: []byte(rand.Text()), services: make(map[*account.Account][]*Sub), answers: make(map[*account.Account]bool),
 		mapped: make(map[string][]string), importers: make(map[string]*account.Account),
 	}
 	r.importing.replies.init(env.Clock)

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"weir/internal/auth/account"
 	"weir/internal/jetstream/runner"
 	"weir/internal/protocol/api"
 	"weir/internal/state/groupstate"
@@ -22,13 +21,13 @@ func (f streamFacts) Storing(account, subj string) (cfg *api.StreamConfig, known
 }
 
 // TakesAck knows the consumers of the streams that have a replica on this server.
-func (f streamFacts) TakesAck(acc *account.Account, subj string) (takes bool) {
+func (f streamFacts) TakesAck(account, subj string) (takes bool) {
 	ack, _ := runner.ReadSubject(subj)
-	node := f.s.Node()
-	if node == nil || ack.Scope != "" && ack.Scope != runner.Scope(f.s.conf().JetStream.Domain, acc.Hash()) {
+	node, acc := f.s.Node(), f.s.accounts.Account(account)
+	if node == nil || acc == nil || ack.Scope != "" && ack.Scope != runner.Scope(f.s.conf().JetStream.Domain, acc.Hash()) {
 		return false
 	}
-	if st := node.Stream(acc.Name(), ack.Stream); st != nil {
+	if st := node.Stream(account, ack.Stream); st != nil {
 		st.View(func(m *groupstate.Machine) {
 			c := m.Consumer(ack.Consumer)
 			takes = c != nil && (c.Config.AckPolicy == api.AckExplicit || c.Config.AckPolicy == api.AckAll)

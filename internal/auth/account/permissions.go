@@ -91,10 +91,14 @@ func (p *Permissions) CanPublishAll(pattern, other string) bool {
 	if p == nil {
 		return true
 	}
-	covers := func(r Rule) bool { return subject.Subset(pattern, r.Subject) || subject.Subset(other, r.Subject) }
 	touches := func(r Rule) bool { return subject.Overlap(pattern, r.Subject) || subject.Overlap(other, r.Subject) }
-	return !p.publish.none && (len(p.publish.allow) == 0 || slices.ContainsFunc(p.publish.allow, covers)) &&
-		!slices.ContainsFunc(p.publish.deny, touches)
+	return p.AllowsAll(pattern, other) && !slices.ContainsFunc(p.publish.deny, touches)
+}
+
+// AllowsAll is CanPublishAll without regard to deny rules.
+func (p *Permissions) AllowsAll(pattern, other string) bool {
+	covers := func(r Rule) bool { return subject.Subset(pattern, r.Subject) || subject.Subset(other, r.Subject) }
+	return p == nil || !p.publish.none && (len(p.publish.allow) == 0 || slices.ContainsFunc(p.publish.allow, covers))
 }
 
 func allowed(allow []Rule, literal string) bool {

@@ -263,7 +263,7 @@ func (c *natsClient) publish(m *wire.Msg) error {
 	}
 	c.done() // +OK precedes the message, which the client may get itself
 	served := false
-	if ok && len(m.Reply) > 0 && pulls.IsPull(m.Subject) {
+	if ok && len(m.Reply) > 0 && pulls.IsPull(base.View(m.Subject), m.Payload) {
 		served = c.pulls.Publish(c.router, c.source, m)
 	} else if ok {
 		served = c.router.Publish(c.account, c.source, m) > 0

@@ -62,6 +62,12 @@ func (s *Session) CheckImplied(m router.Msg) error {
 	return s.checkImplied(&m)
 }
 
+// MayStoreAnswers reports whether streams may store the answers to a message of this session.
+func (s *Session) MayStoreAnswers(m router.Msg) bool {
+	router.Map(s.account, &m)
+	return s.checkImplied(&m) == nil && !m.UnstoredAnswers
+}
+
 func (s *Session) checkImplied(m *router.Msg) error {
 	if router.IsReservedReply(s.account, m.Reply) {
 		return s.refusePublish("Reply", m.Reply, replyRefusal)
@@ -106,6 +112,9 @@ func (s *Session) checkSubject(m *router.Msg) (ok bool, err error) {
 			s.lastSubject = append(s.lastSubject[:0], m.Subject...)
 			return true, nil
 		}
+		return subject.Valid(base.View(m.Subject)), nil
+	}
+	if reply := router.Unguarded(m.Subject); len(reply) < len(m.Subject) && s.publishPermitted(reply) {
 		return subject.Valid(base.View(m.Subject)), nil
 	}
 	if s.replies.Use(m.Subject, s.server.clock.Now()) {

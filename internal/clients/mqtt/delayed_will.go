@@ -70,6 +70,9 @@ func (c *client) keepWill() error {
 		c.will = nil
 		return nil
 	}
+	if !c.MayStoreAnswers(m.routed()) { // the server that publishes the will does not know the user
+		m.reply = nil
+	}
 	c.delayed = &delayedWill{
 		ID: c.id, Cluster: c.service.cfg.Cluster, Owner: c.store.inbox, Delay: delay, User: c.Describe().User,
 		Topic: m.topic, Subject: string(m.subject), Reply: string(m.reply), Header: m.header, Payload: m.payload, QoS: m.qos, Retain: m.retain,

@@ -11,6 +11,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"weir/internal/host/virtual/virtualtest"
+	"weir/internal/protocol/api"
+	"weir/internal/server/servertest"
 )
 
 // TestFarWorkersLoseTheirPulls kills the consumer's server. Each of farWorkers learns once how many
@@ -67,4 +69,95 @@ func TestOlderFetchOutlivesItsConsumersServer(t *testing.T) {
 		q.add("a")
 		q.must(<-fetched)
 	})
+}
+
+// TestEndlessPullsEnd kills the consumer's server, long after a worker without any timer has asked
+// for a job.
+func TestEndlessPullsEnd(t *testing.T) {
+	const pull = "$JS.API.CONSUMER.MSG.NEXT.JOBS.pool"
+	for body, idle := range map[string]time.Duration{"+NXT": time.Second, `{"batch":1}`: 6 * time.Minute} {
+		virtualtest.Case(t, body, func(t *testing.T) {
+			q := startJobs(t)
+			q.create(jetstream.ConsumerConfig{}, "")
+			q.moveTo(2)
+			q.add("a")
+			sub := servertest.Subscribe(t, q.App, q.App.NewInbox(), "")
+			q.must(q.App.PublishRequest(pull, sub.Subject, nil))
+			job, err := sub.NextMsg(time.Second)
+			q.must(err)
+			next := pull
+			if body == "+NXT" {
+				next = job.Reply
+			}
+			q.must(q.App.PublishRequest(next, sub.Subject, []byte(body)))
+			time.Sleep(idle)
+			q.worker("other", 0).fetch(1, time.Second) // makes the server look through its pulls
+			q.Kill(2)
+			q.expectEnd(sub)
+		})
+	}
+}
+
+// expectEnd expects exactly one status that ends a pull.
+func (q *jobQueue) expectEnd(sub *nats.Subscription) {
+	q.t.Helper()
+	if m, err := sub.NextMsg(time.Second); err != nil || m.Header.Get("Status") != "408" {
+		q.t.Fatalf("the pull gets %v, %v", m, err)
+	}
+	if m, err := sub.NextMsg(time.Second); err == nil {
+		q.t.Errorf("a second status: %v", m.Header)
+	}
+}
+
+// TestHubsPullOnAnEdgeClusterEnds has a link from each server of the edge to the worker's hub.
+func TestHubsPullOnAnEdgeClusterEnds(t *testing.T) {
+	for end, replicas := range map[string]int{"kill": 3, "stop": 1} {
+		virtualtest.Case(t, end, func(t *testing.T) {
+			address := virtualtest.FreeAddresses(t, 1)[0]
+			hub := servertest.Start(t, fmt.Sprintf("server_name: hub, leafnodes { listen: %q }", address))
+			q := startJobs(t, func(c *api.StreamConfig) { c.Replicas = replicas })
+			q.create(jetstream.ConsumerConfig{}, "")
+			for i := range 3 {
+				q.Stop(i)
+				q.Configs[i] = strings.Replace(q.Configs[i], "store_dir", "domain: far, store_dir", 1) +
+					fmt.Sprintf("\nleafnodes { remotes: [{url: 'nats-leaf://%s', account: %s}] }", address, q.Account)
+			}
+			q.StartAll()
+			time.Sleep(time.Minute)
+			worker := servertest.Connect(t, hub, "")
+			sub := servertest.Subscribe(t, worker, worker.NewInbox(), "")
+			q.must(worker.PublishRequest("$JS.far.API.CONSUMER.MSG.NEXT.JOBS.pool", sub.Subject, []byte(`{"batch":1,"expires":100000000000}`)))
+			time.Sleep(time.Second)
+			serverEnds[end](q.Cluster, q.runner())
+			q.expectEnd(sub)
+		})
+	}
+}
+
+// TestOrderedConsumerRepeatsItsLastDelivery loses the last chunks of an object with the reader's
+// connection. The reader notices that only at a message.
+func TestOrderedConsumerRepeatsItsLastDelivery(t *testing.T) {
+	for name, end := range serverEnds {
+		for _, server := range []int{1, 2} {
+			virtualtest.Case(t, fmt.Sprint(name, " ", server), func(t *testing.T) {
+				q := startJobs(t)
+				q.add("a*3")
+				q.Consumer("JOBS", "pool", `"deliver_subject":"_INBOX.x","ack_policy":"none","max_deliver":1,"flow_control":true,
+					"idle_heartbeat":30000000000,"inactive_threshold":60000000000`)
+				q.moveTo(2)
+				reader := q.At(t, server)
+				first := servertest.Subscribe(t, reader, "_INBOX.x", "")
+				time.Sleep(time.Second)
+				if n, _, _ := first.Pending(); n != 3 {
+					t.Fatalf("%d deliveries of 3 messages", n)
+				}
+				end(q.Cluster, server)
+				reader.Close()
+				m, err := servertest.Subscribe(t, q.App, "_INBOX.x", "").NextMsg(10 * time.Second)
+				if err != nil || !strings.HasPrefix(m.Reply, "$JS.ACK.JOBS.pool.1.3.3.") {
+					t.Errorf("the reader gets %v, %v", m, err)
+				}
+			})
+		}
+	}
 }

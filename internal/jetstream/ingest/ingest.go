@@ -243,7 +243,7 @@ func (in *Ingest) subscribeLocked(subjects []string) error {
 			in.subs = append(in.subs, sub)
 			continue
 		}
-		sub, err := in.node.Router.Subscribe(in.Account, subj, group, take, router.SubOptions{Traces: true, Rank: in.rank})
+		sub, err := in.node.Router.Subscribe(in.Account, subj, group, take, router.SubOptions{Traces: true, Stores: true, Rank: in.rank})
 		if err != nil {
 			for _, sub := range kept { // keep track of them, so that a later call can remove them
 				in.subs = append(in.subs, sub)

@@ -104,6 +104,7 @@ type Locator interface {
 	Linked(node base.NodeID) bool
 	Protocol(node base.NodeID) int
 	HasStream(account, stream string) bool
+	Replicas(account, stream string) []base.NodeID
 	Stream(account, stream string) *replica.Stream
 	MetaLeader() jetstream.Place
 	CatchUpMeta()

@@ -21,7 +21,13 @@ const (
 // (to is 0), or if the request cannot be sent now.
 func (d *Dispatcher) Send(r *Request, to base.NodeID) {
 	if to != 0 && (r.Hops < patientHops || r.state == retried) && !d.isOutdated(r) {
-		if r.Everywhere && !answersMessage(r) || d.forward(to, r) { // with Everywhere, that node has received the request itself
+		if r.Everywhere && !answersMessage(r) { // that node has received the request itself
+			if wantsMessages(r) {
+				d.witness(r, to)
+			}
+			return
+		}
+		if d.forward(to, r) {
 			return
 		}
 	}

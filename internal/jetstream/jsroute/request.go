@@ -11,8 +11,10 @@ import (
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/jetstream/pulls"
 	"weir/internal/jetstream/runner"
 	"weir/internal/protocol/api"
+	"weir/internal/protocol/wire"
 )
 
 // Request is a client's message to a JetStream subject, on its way to the node that answers it.
@@ -55,6 +57,8 @@ type Request struct {
 	isAckList bool
 	// runner is the runner that an ack was first sent to, if this node knew it.
 	runner runner.Appointment
+	// witnesses becomes sentPull.before.
+	witnesses []base.NodeID
 	// losses is how often the link to Origin had been lost when the request arrived.
 	losses uint64
 	state  state
@@ -214,13 +218,15 @@ func consumerOf(r *Request) consumerKey {
 // wantsMessages reports whether r is a pull, or an ack that asks for the next message. The order of
 // such requests matters.
 func wantsMessages(r *Request) bool {
-	return strings.HasPrefix(r.Subject, api.NextPrefix) || isAck(r) && r.Reply != "" && bytes.HasPrefix(r.Body, runner.NextWord)
+	return strings.HasPrefix(r.Subject, api.NextPrefix) || isAck(r) && r.Reply != "" && pulls.IsPull(r.Subject, r.Body)
 }
 
 func isAck(r *Request) bool { return strings.HasPrefix(r.Subject, api.AckPrefix) }
 
 // answersMessage reports whether r is an ack or an answer to flow control. A hub sends these back
-// over the link on which it received the message, regardless of where the consumer runs now.
+// over the link on which it received the message, regardless of where the consumer runs now. It
+// sends a stray ack over all links.
 func answersMessage(r *Request) bool {
-	return isData(r.Subject) && !strings.HasPrefix(r.Subject, api.NextPrefix)
+	_, stray := wire.GetHeader(r.Header, api.StrayHeader)
+	return !stray && isData(r.Subject) && !strings.HasPrefix(r.Subject, api.NextPrefix)
 }

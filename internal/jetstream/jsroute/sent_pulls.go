@@ -1,7 +1,7 @@
 package jsroute
 
 import (
-	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,7 +13,8 @@ import (
 
 // sentPulls records the inboxes whose pulls this node has sent to runners on other nodes. When such
 // a node is lost, the clients that still listen get the status pulls.Lost and pull again. An entry
-// is removed when it expires, or when the next pull for the same inbox goes to another runner.
+// is removed when it expires, when its client no longer listens, or when the next pull for the same
+// inbox goes to another runner.
 //
 // Like lastSent, this state is kept on the client's node, so that it needs no entry in the stream's
 // log. If the client's node is lost, the client's connection is lost as well.
@@ -42,6 +43,9 @@ func keyOf(cfg *Config, r *Request) pullKey {
 type sentPull struct {
 	to      base.NodeID // the node that received the pull; 0 if none on another node waits
 	expires time.Time
+	checked time.Time // when the client was last known to listen
+	// before lists the other nodes that tell the client as long as they run; see witness.
+	before  []base.NodeID
 	ended   time.Time // when the client was last told that its pulls have ended
 	largest pulls.Count
 	// partial means that the record began with the rest of a pull, so that largest may be less than
@@ -58,6 +62,8 @@ const (
 	// silence is for how long a pull is recorded after its expiry. A node may have been silent for
 	// so long when its loss is noticed, and then has not sent the status.
 	silence = answerTime
+	// checkPulls is how often the client of a long pull is looked for.
+	checkPulls = 5 * time.Minute
 	// sweepPulls is how often expired pulls are removed.
 	sweepPulls = 10 * time.Second
 )
@@ -71,21 +77,59 @@ func (p *sentPulls) note(key pullKey, r *Request, to base.NodeID, now time.Time)
 	asked := pulls.Read(r.Body)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if now.Sub(p.swept) >= sweepPulls {
-		p.swept = now
-		maps.DeleteFunc(p.sent, func(_ pullKey, s sentPull) bool { return now.After(s.expires) })
-	}
 	before, known := p.sent[key]
 	if before.endedSince(r) {
 		return false
 	}
 	if known || len(p.sent) < maxPulls {
 		base.Put(&p.sent, key, sentPull{
-			to: to, expires: now.Add(asked.Lifetime() + silence), ended: before.ended, largest: before.largest.AtLeast(asked.Count),
+			to: to, checked: now, before: r.witnesses, expires: now.Add(asked.Lifetime() + silence), ended: before.ended, largest: before.largest.AtLeast(asked.Count),
 			subject: r.Subject, reply: r.Reply, connection: r.connection(), partial: before.partial || !known && r.isRest,
 		})
 	}
 	return true
+}
+
+// sweep removes the records of pulls that have expired or lost their client, if that is due.
+func (p *sentPulls) sweep(now time.Time, listens func(account, reply string) bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if now.Sub(p.swept) < sweepPulls {
+		return
+	}
+	p.swept = now
+	for key, s := range p.sent {
+		switch due := now.Sub(s.checked) >= checkPulls && s.to != 0; {
+		case now.After(s.expires), due && !listens(key.consumer.account, s.reply):
+			delete(p.sent, key)
+		case due:
+			s.checked = now
+			p.sent[key] = s
+		}
+	}
+}
+
+// listens reports whether a client still listens to a reply subject.
+func (cfg *Config) listens(account, reply string) bool {
+	acc := cfg.Accounts.Account(account)
+	return acc != nil && cfg.Router.HasInterest(acc, reply)
+}
+
+// witness records a hub's pull that the runner's node has received over a link of its own. All
+// nodes that know the runner do so, and the lowest of them tells the client of a loss.
+func (d *Dispatcher) witness(r *Request, runner base.NodeID) {
+	nodes := d.at.Replicas(r.Account, consumerOf(r).stream)
+	if len(nodes) == 1 {
+		nodes = d.at.Peers()
+	} else if !slices.Contains(nodes, d.edge.node) {
+		return
+	}
+	for _, node := range nodes {
+		if node < d.edge.node && node != runner && d.at.Linked(node) {
+			r.witnesses = append(r.witnesses, node)
+		}
+	}
+	d.sent.note(&d.cfg, r, runner, d.cfg.Clock.Now())
 }
 
 // fit cuts a new pull that asks for too much because of pulls.Lost. That happens to clients of
@@ -133,10 +177,14 @@ func (p *sentPulls) take(node base.NodeID, now time.Time) (lost map[pullKey]sent
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for key, s := range p.sent {
+		if i := slices.Index(s.before, node); i >= 0 {
+			s.before = slices.Delete(s.before, i, i+1)
+			p.sent[key] = s
+		}
 		if s.to != node {
 			continue
 		}
-		if now.After(s.expires) {
+		if now.After(s.expires) || len(s.before) > 0 {
 			delete(p.sent, key)
 			continue
 		}

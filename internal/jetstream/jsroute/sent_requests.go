@@ -82,6 +82,7 @@ func (s *sentRequests) note(cfg *Config, r *Request, to base.NodeID, now time.Ti
 	switch {
 	case wantsMessages(r):
 		if r.Reply != "" {
+			s.pulls.sweep(now, cfg.listens)
 			return s.pulls.note(keyOf(cfg, r), r, to, now)
 		}
 	case isAck(r) && isFinalAck(r.Body):

@@ -25,6 +25,7 @@ func TestPullsAreForgotten(t *testing.T) {
 	var p sentPulls
 	now := time.Now()
 	pull := func(reply, body string, to base.NodeID) {
+		p.sweep(now, func(_, _ string) bool { return true })
 		p.note(keyFor(reply), &Request{Reply: reply, Body: []byte(body)}, to, now)
 	}
 	for i := range maxPulls + 10 {
@@ -86,8 +87,9 @@ func TestHugeRequestsAreNotRemembered(t *testing.T) {
 	if p.size() != 1 {
 		t.Error("a pull that never expires is not remembered")
 	}
-	if len(p.take(1, now.Add(time.Hour+silence+time.Second))) > 0 {
-		t.Error("a pull is remembered for centuries")
+	p.sweep(now.Add(checkPulls), func(_, _ string) bool { return false })
+	if p.size() > 0 {
+		t.Error("a pull outlives its client")
 	}
 	var a lastSent
 	for _, r := range []Request{

@@ -24,8 +24,9 @@ type Client struct {
 
 	mu      sync.Mutex
 	inboxes map[*router.Sub]*inbox
-	recent  *inbox   // of the last message, or nil; it spares deliveries the lookup in inboxes
-	young   []*inbox // whose first note is due soon; a timer runs unless this is empty
+	recent  *inbox     // of the last message, or nil; it spares deliveries the lookup in inboxes
+	young   []*inbox   // whose first note is due soon; a timer runs unless this is empty
+	renewal base.Timer // see noteLease; nil if no note needs it
 	closed  bool
 }
 
@@ -75,6 +76,9 @@ func (c *Client) Close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.inboxes, c.recent, c.closed = nil, nil, true
+	if c.renewal != nil {
+		c.renewal.Stop()
+	}
 	if c.used.Load() {
 		c.tracker.unlink(c)
 	}
@@ -135,6 +139,7 @@ func (c *Client) add(sub *router.Sub, m *router.Msg, r Request, link router.Peer
 	p.request = nil
 	if in.needsRepeat && p.open.isZero() && len(m.Header)+len(m.Payload) <= maxRepeated {
 		p.request = &router.Msg{Subject: []byte(p.subject), Reply: []byte(p.reply), Header: bytes.Clone(m.Header), Payload: bytes.Clone(m.Payload)}
+		p.request.UnstoredAnswers = m.UnstoredAnswers
 	}
 	in.largest = in.largest.AtLeast(r.Count)
 	p.open, p.last = p.open.plus(r.Count), r

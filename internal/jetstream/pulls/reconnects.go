@@ -35,6 +35,9 @@ const (
 	// missedHeartbeats is how many heartbeats the most patient client, Java's, misses before it
 	// pulls by itself.
 	missedHeartbeats = 6
+	// noteLease is the longest life of a note. The client's server renews the notes of longer
+	// pulls, so that only those of clients that are gone expire.
+	noteLease = 2 * time.Hour
 	// idLength is the length of the random part of an inbox.
 	idLength = 22
 )
@@ -123,7 +126,7 @@ func (in *inbox) current() note {
 	n.largest, n.restored = in.largest, false
 	for _, p := range in.pulls {
 		if !p.open.isZero() && p.last.Waits() && !in.pullsAtReconnect {
-			patience := lateness + missedHeartbeats*min(p.last.Heartbeat, p.last.Lifetime())
+			patience := lateness + missedHeartbeats*min(p.last.Heartbeat, p.last.Lifetime(), noteLease)
 			n.reply, n.open, n.until = p.reply, n.open.plus(p.open), p.until.Add(patience)
 		}
 	}
@@ -138,10 +141,28 @@ func (c *Client) noteLocked(in *inbox) {
 }
 
 func (c *Client) shareLocked(in *inbox, n note) {
+	clock := c.tracker.cfg.Clock
+	if end := clock.Now().Add(noteLease); n.until.After(end) {
+		n.until = end
+		if c.renewal == nil {
+			c.renewal = clock.AfterFunc(noteLease/2, c.renewNotes)
+		}
+	}
 	if in.noted || !n.open.isZero() {
 		c.tracker.share(noteKey{in.sub.Account().Name(), in.sub.Subject}, n)
 	}
 	in.noted, in.correction = !n.open.isZero(), nil
+}
+
+func (c *Client) renewNotes() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.renewal = nil
+	for _, in := range c.inboxes {
+		if in.noted {
+			c.noteLocked(in)
+		}
+	}
 }
 
 // noteLaterLocked is called for each message, and corrects the note after transitTime.

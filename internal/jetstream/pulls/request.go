@@ -6,16 +6,31 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"weir/internal/protocol/api"
 )
 
 // nextTokens is in the subject of every pull, whatever its domain or the prefix of its import.
 const nextTokens = ".CONSUMER.MSG.NEXT."
 
-// IsPull reports whether a request with this subject is a pull.
-func IsPull(subj []byte) bool { return bytes.Contains(subj, []byte(nextTokens)) }
+// NextWord begins an ack that also asks for the next messages.
+var NextWord = []byte("+NXT")
 
-// splitSubject returns the prefix of the API, and the names of the stream and the consumer.
+// IsPull reports whether a request is a pull, or an ack that asks for more.
+func IsPull(subj string, body []byte) bool {
+	if strings.HasPrefix(subj, api.AckPrefix) {
+		return bytes.HasPrefix(body, NextWord)
+	}
+	return strings.Contains(subj, nextTokens)
+}
+
+// splitSubject returns the prefix of the API or of acks, and the names of the stream and the
+// consumer.
 func splitSubject(subj string) (prefix, consumer string) {
+	if acks := api.ConsumerPrefix(subj); acks != "" {
+		tokens := strings.Split(strings.TrimSuffix(acks, "."), ".")
+		return api.AckPrefix, strings.Join(tokens[len(tokens)-2:], ".")
+	}
 	prefix, consumer, _ = strings.Cut(subj, nextTokens)
 	return prefix, consumer
 }
@@ -69,15 +84,18 @@ func Read(body []byte) Request {
 // Waits reports whether the pull waits if the consumer has no message.
 func (r Request) Waits() bool { return !r.NoWait || r.Expires > 0 }
 
-// Lifetime returns for how long a server remembers the pull.
+// endless is the Lifetime of a pull without an expiry.
+const endless = 100 * 365 * 24 * time.Hour
+
+// Lifetime returns for how long the pull may wait, if its client keeps listening.
 func (r Request) Lifetime() time.Duration {
 	switch {
 	case r.Expires > 0:
-		return min(r.Expires, time.Hour)
+		return min(r.Expires, endless)
 	case r.NoWait:
 		return 5 * time.Second
 	}
-	return 5 * time.Minute
+	return endless
 }
 
 // field returns the rest of body, starting at the value of the named JSON field.

@@ -194,6 +194,9 @@ func (s *Stream) reportEffects() {
 	if len(a.republished) > 0 && s.Leads() {
 		s.worker.republisher.Publish(a.republished)
 	}
+	if a.changed {
+		s.declareFacts()
+	}
 	// Before consumerChanged, because a runner that is replaced needs these results, too.
 	for _, d := range a.deltas {
 		if r := s.runners.get(d.ID); r != nil && r.Epoch() == d.Epoch && len(d.TooLate) > 0 {
@@ -263,6 +266,9 @@ func (s *Stream) consumerChanged(c consumerChange) {
 	if c.Change == groupstate.ConsumerDeleted {
 		s.dropRunner(c.Consumer)
 		return
+	}
+	if hasAckSubjects(c.Consumer) {
+		s.declareAcks()
 	}
 	s.syncRunner(c)
 	if s.lead.Load().Self && !slices.Contains(s.onlineVoters(), c.Consumer.Runner) {

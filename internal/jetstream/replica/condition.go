@@ -154,6 +154,7 @@ func (s *Stream) stopServing(reason runner.CloseReason) {
 	isDeleted := reason == runner.CloseDeleted && s.env.Meta.AssignmentByGroup(s.id) == nil
 	s.mirrors.Stop(isDeleted)
 	s.stopRunners(reason)
+	s.withdrawFacts()
 }
 
 // failWaiting is the second half of stop, after the Raft group has made its last call. The replica

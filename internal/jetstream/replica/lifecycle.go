@@ -39,6 +39,7 @@ func (set *Set) Open(a *meta.Assignment, r base.Replica, initial []base.Replica,
 	}
 	if err := s.open(a, initial, campaign); err != nil {
 		s.usage.Close()
+		s.withdrawFacts()
 		return nil, err
 	}
 	return s, nil
@@ -88,6 +89,7 @@ func (s *Stream) open(a *meta.Assignment, initial []base.Replica, campaign bool)
 		return err
 	}
 	s.View(s.runners.load.Count)
+	s.declareFacts()
 	s.usage.Update()
 	if err := s.noteLogEnd(); err != nil {
 		return fmt.Errorf("open log of stream %s: %w", a.Name, err)
@@ -207,6 +209,7 @@ func (s *Stream) Restore(index uint64, r io.Reader) error {
 		return err
 	}
 	s.View(s.runners.load.Count)
+	s.declareFacts()
 	s.usage.Update()
 	s.saveConsumers()
 	return nil

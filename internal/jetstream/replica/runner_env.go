@@ -44,6 +44,10 @@ func (c runnerClients) Deliver(b *router.Batch, m *router.Msg) {
 	c.env.Router.Publish(c.acc, router.Internal.InBatch(b), m)
 }
 
+func (c runnerClients) Refuses(to, subj string) string {
+	return c.env.Router.RefusesDelivery(c.acc, to, subj)
+}
+
 func (c runnerClients) HasInterest(subj string) bool { return c.env.HasInterest(c.acc, subj) }
 
 func (c runnerClients) HasListener(subj, queue string) bool {

@@ -84,6 +84,7 @@ type Stream struct {
 	outbox     *deltaOutbox // deltas of the runners here, on their way to the leader
 	deltas     *deltaQueue  // deltas of all runners, while this replica leads
 	worker     applyWorker
+	facts      facts
 
 	runners    runnerSet
 	barriers   [Sent + 1]barrierQueue // by Level

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/jetstream/pulls"
 	"weir/internal/protocol/api"
 	"weir/internal/state/consumer"
 )
@@ -41,8 +42,11 @@ func appendAckTokens(b []byte, a *Ack, pending uint64) []byte {
 func (a Ack) Subject(prefix string) string { return string(appendAckTokens([]byte(prefix), &a, 0)) }
 
 // ParseAckTokens parses the numeric tokens of an ack subject, which follow the consumer's name. ok
-// is false if they are missing or not numbers.
+// is false if they are missing or not numbers, and for an api.ForeignAck.
 func ParseAckTokens(tokens string) (a Ack, ok bool) {
+	if api.AreForeignNumbers(tokens) {
+		return a, false
+	}
 	var n [3]uint64
 	for i := range n {
 		n[i], tokens, ok = cutNumber(tokens)
@@ -84,7 +88,7 @@ func IsPlainAck(payload []byte) bool {
 }
 
 // NextWord begins an ack that also asks for the next message. ProgressWord is a progress report.
-var NextWord, ProgressWord = []byte("+NXT"), []byte("+WPI")
+var NextWord, ProgressWord = pulls.NextWord, []byte("+WPI")
 
 // The other acknowledgements of the client protocol.
 var (

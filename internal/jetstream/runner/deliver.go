@@ -132,9 +132,10 @@ func (r *Runner) deliverOne(w *request, now time.Time) outcome {
 		r.passBy(m)
 		return moved
 	}
-	if r.cfg.HeadersOnly {
-		m.Header, m.Data = wire.SetHeader(m.Header, "Nats-Msg-Size", strconv.Itoa(len(m.Data))), nil
+	if r.isRefused(w, m) {
+		return waits
 	}
+	r.dropPayload(m)
 	reply := r.ackReply(m, uint64(r.usedDeliveries(was))+1, r.state.Delivered.Consumer+1, again)
 	if r.awaitsSearch {
 		return waits // for the count in the ack subject
@@ -165,9 +166,16 @@ func (r *Runner) deliverOne(w *request, now time.Time) outcome {
 	if w != nil {
 		r.pulls.served(w, size, now)
 	} else {
-		r.pushing.sent(size, now)
+		r.pushing.sent(size, len(m.Subject), now)
 	}
 	return moved
+}
+
+// dropPayload replaces the payload of m by its size, if the consumer delivers only headers.
+func (r *Runner) dropPayload(m *msg.Message) {
+	if r.cfg.HeadersOnly {
+		m.Header, m.Data = wire.SetHeader(m.Header, "Nats-Msg-Size", strconv.Itoa(len(m.Data))), nil
+	}
 }
 
 // loadDue reads a message that is due for redelivery. If the stream has deleted the message, the

@@ -37,6 +37,8 @@ type Clients interface {
 	// valid only during the call. Its receiver writes it when the batch is flushed, together with
 	// the other messages of the turn.
 	Deliver(b *router.Batch, m *router.Msg)
+	// Refuses returns why the server would drop the delivery of a message with a subject, or "".
+	Refuses(to, subject string) string
 	// HasInterest reports whether a subject has a subscriber.
 	HasInterest(subject string) bool
 	// HasListener reports whether a client has subscribed to a deliver subject itself, in the

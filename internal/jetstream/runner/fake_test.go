@@ -259,7 +259,7 @@ func (w *world) appoint() *Runner {
 	c := w.state
 	c.SetRunner(1)
 	st := StateOf(c)
-	st.Inherits, st.LastUsed = w.store.State().LastSeq, w.used
+	st.Inherits, st.LastUsed, st.Continues = w.store.State().LastSeq, w.used, true
 	id := Identity{Stream: "S", Consumer: c.Name, ID: 1, Epoch: c.Epoch}
 	r := New(w.env(), w.sched, id, c.Config, st)
 	if w.tune != nil {
@@ -275,6 +275,8 @@ func (w *world) env() *Env {
 func (w *world) Publish(subj, reply string, hdr, payload []byte) {
 	w.out(fmt.Sprintf("%s %s %s%s", subj, reply, hdr, payload))
 }
+
+func (w *world) Refuses(_, _ string) string { return "" }
 
 func (w *world) Ack(subj, reply string, _, payload []byte) { w.Publish(subj, reply, nil, payload) }
 

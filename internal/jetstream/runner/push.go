@@ -14,11 +14,14 @@ import (
 // after a late confirmation, because messages then queue on a slow link and delay all other traffic
 // on that link.
 const (
-	firstFlowWindow = 256 << 10
-	minFlowWindow   = 64 << 10
-	maxFlowWindow   = 32 << 20
-	// firstFlowBytes are sent before the first flow control request, which measures the round trip
-	// to the client.
+	// unansweredFlowWindow is the window until a client has answered once. It is that of
+	// nats-server, on which users read so much without a permission to answer.
+	unansweredFlowWindow = 2 << 20
+	firstFlowWindow      = 256 << 10
+	minFlowWindow        = 64 << 10
+	maxFlowWindow        = 32 << 20
+	// firstFlowBytes are sent before the flow control request that measures the round trip to the
+	// client.
 	firstFlowBytes = 16 << 10
 	// flowDelay is how much longer than the fastest confirmation a confirmation may take and still
 	// count as prompt.
@@ -45,6 +48,11 @@ type pushState struct {
 	// fastest is how long the fastest confirmation took; 0 before the first.
 	fastest  time.Duration
 	nextFlow uint64
+	// mayBeMute means that the client has never answered, and has the unansweredFlowWindow.
+	mayBeMute bool
+	// mayLackLast means that the last deliveries may be lost; see repeatLast.
+	mayLackLast bool
+	sentAt      time.Time // of the last delivery
 	// listens is the result of hasListener in the turn listensIn.
 	listens   bool
 	listensIn uint64
@@ -70,9 +78,13 @@ func (s *pushState) checkInterest(now time.Time) {
 	if s.to == nil {
 		s.to = []byte(r.cfg.DeliverSubject)
 		r.watch(r.cfg.DeliverSubject)
+		s.sentAt, s.mayLackLast = r.state.LastUsed, now.Sub(r.env.LastLoss()) < takeoverTime
 	}
 	was := s.bound
 	s.bound = s.hasListener()
+	if r.resubscribed.Swap(false) || !s.bound {
+		s.mayLackLast = true
+	}
 	if s.bound || was {
 		r.active = now
 	}
@@ -83,7 +95,10 @@ func (s *pushState) checkInterest(now time.Time) {
 		s.asked, s.unacked, s.window, s.fastest = "", 0, 0, 0
 	case !was:
 		s.checkAt = time.Time{}
-		s.window = firstFlowWindow
+		s.window, s.mayBeMute = unansweredFlowWindow, true
+		if r.cfg.Sourcing || r.cfg.Direct || s.takesAcks() { // a server, which reports no error if it may not answer
+			s.window, s.mayBeMute = firstFlowWindow, false
+		}
 		if strings.HasPrefix(r.cfg.DeliverSubject, mqttSubjects) {
 			r.repeatPending()
 		}
@@ -103,15 +118,20 @@ func (s *pushState) isStalled() bool {
 	return s.r.cfg.FlowControl && s.asked != "" && s.unacked >= s.window
 }
 
-// sent accounts for a delivered message of size bytes.
-func (s *pushState) sent(size int, now time.Time) {
+// sent accounts for a delivered message of size bytes, of which subject are its subject.
+func (s *pushState) sent(size, subject int, now time.Time) {
+	s.sentAt, s.mayLackLast = now, false
 	s.unreported += size
 	s.beatAt = now.Add(s.beatAfter())
 	if !s.r.cfg.FlowControl {
 		return
 	}
 	s.unacked += size
-	if s.asked == "" && (s.unacked >= s.window/2 || s.fastest == 0 && s.unacked >= firstFlowBytes || s.takesAcks() && s.r.ackRoom() == 0) {
+	if s.mayBeMute { // long keys must not make the window smaller than on nats-server
+		s.unacked -= subject
+	}
+	measures := s.fastest == 0 && !s.mayBeMute && s.unacked >= firstFlowBytes
+	if s.asked == "" && (s.unacked >= s.window/2 || measures || s.takesAcks() && s.r.ackRoom() == 0) {
 		s.ask()
 	}
 }
@@ -135,6 +155,10 @@ func (s *pushState) askAgain() {
 	s.stalledBeats++
 	if s.stalledBeats > 1 {
 		s.sendRequest(s.asked + "-" + strconv.Itoa(s.stalledBeats))
+		if s.fastest == 0 && s.window < unansweredFlowWindow { // a mirror's link may forbid the answer
+			s.window, s.mayBeMute = unansweredFlowWindow, true
+			s.r.retryAt = s.r.now
+		}
 	}
 }
 
@@ -168,6 +192,15 @@ func (s *pushState) confirm(subj string, stored uint64) {
 
 // adaptWindow grows or shrinks the window by how long a confirmation took.
 func (s *pushState) adaptWindow(took time.Duration) {
+	if s.mayBeMute {
+		s.mayBeMute = false
+		if took > flowDelay {
+			// The request has waited behind many messages, so took is no round trip. The window
+			// begins small, and later requests find a shorter one.
+			s.window, s.fastest = minFlowWindow, took
+			return
+		}
+	}
 	if took = max(took, 1); s.fastest == 0 || took < s.fastest {
 		s.fastest = took
 	}

@@ -155,7 +155,7 @@ func TestFlowControl(t *testing.T) {
 	cfg := pushing()
 	cfg.FlowControl, cfg.Heartbeat = true, time.Second
 	bubble(t, cfg, func(w *world) {
-		w.publish("s", strings.Split(strings.Repeat(strings.Repeat("x", 1000)+" ", 2000), " ")...)
+		w.publish("s", strings.Split(strings.Repeat(strings.Repeat("x", 1000)+" ", 4000), " ")...)
 		msgs, asked := 0, ""
 		take := func() {
 			asked = ""
@@ -168,7 +168,7 @@ func TestFlowControl(t *testing.T) {
 			}
 		}
 		take()
-		if size := msgs * 1048; size < firstFlowWindow || size > firstFlowWindow+2000 || asked == "" {
+		if size := msgs * 1048; size < unansweredFlowWindow || size > unansweredFlowWindow+20_000 || asked == "" {
 			t.Fatalf("%d bytes sent without a confirmation; asked %q", size, asked)
 		}
 		w.after(time.Second)
@@ -187,8 +187,8 @@ func TestFlowControl(t *testing.T) {
 			w.settle()
 			take()
 		}
-		if msgs != 2001 {
-			t.Errorf("%d messages, want all 2001", msgs)
+		if msgs != 4001 {
+			t.Errorf("%d messages, want all 4001", msgs)
 		}
 	})
 }

@@ -9,6 +9,7 @@
 package runner
 
 import (
+	"sync/atomic"
 	"time"
 
 	"weir/internal/base"
@@ -83,6 +84,9 @@ type Runner struct {
 	gated       bool
 	pausedUntil time.Time
 	watched     string // deliver subject whose interest the scheduler watches
+	// resubscribed is set by the scheduler when a subscription to that subject begins or ends.
+	resubscribed atomic.Bool
+	refusal      *refusedDelivery // the latest one, or nil
 
 	unread
 	skipping skipping
@@ -166,6 +170,8 @@ type Status struct {
 	Redelivered int // pending messages that were delivered more than once
 	Due         int // pending messages that are redelivered as soon as a client asks
 	HeldBack    api.HeldBack
+	// Refused says why the server does not let the next message through, or is empty.
+	Refused string
 	// LastUsed is the last time that a client pulled, received or acknowledged a message, or was
 	// subscribed to the deliver subject.
 	LastUsed time.Time
@@ -355,6 +361,7 @@ func (r *Runner) step(s *scratch) (more bool, wake time.Duration) {
 	more = r.inCharge && r.work()
 	r.reserve(r.firstInTurn)
 	r.endDoubts(r.elapsed)
+	r.pushing.repeatLast()
 	s.batch.Flush()
 	r.pulls.beat(now)
 	r.pushing.beat(now)
@@ -464,7 +471,7 @@ func (r *Runner) closeNow() {
 func (r *Runner) publishStatus() {
 	s := Status{
 		Waiting: r.pulls.queue.present(), PushBound: r.pushing.isBound(), AckPending: r.numAckPending(), Redelivered: r.pending.redelivered, Due: r.numDue(),
-		LastUsed: r.active, Totals: r.totals, HeldBack: r.throttledBy(),
+		LastUsed: r.active, Totals: r.totals, HeldBack: r.throttledBy(), Refused: r.refusal.current(r.now),
 		LastProgress: r.progressed, Uncommitted: r.deltas.uncommitted + r.deltas.rec.count, Deleted: r.deleted.len(),
 	}
 	r.mu.Lock()

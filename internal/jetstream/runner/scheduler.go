@@ -115,7 +115,10 @@ func (s *Scheduler) InterestChanged(subj string) {
 	if s.interest.Len() == 0 {
 		return
 	}
-	s.interest.Overlapping(subj, func(_, _ string, r *Runner) bool {
+	s.interest.Overlapping(subj, func(deliverSubject, _ string, r *Runner) bool {
+		if deliverSubject == subj {
+			r.resubscribed.Store(true)
+		}
 		s.wake(r)
 		return true
 	})

@@ -8,6 +8,7 @@ import (
 	"weir/internal/base"
 	"weir/internal/links/cluster"
 	"weir/internal/protocol/api"
+	"weir/internal/protocol/wire"
 	"weir/internal/router"
 )
 
@@ -76,6 +77,19 @@ func (in *inbound) isAckForHere(m *router.Msg) bool {
 	}
 	asked := slices.Contains(in.queues, ackGroup+g.hash) || router.IsMarked(m.Route())
 	return asked && (in.isNatsServer() || !in.peer.relays() && !g.sharesWith(in.cluster))
+}
+
+// markStray marks an ack unless this server has sent deliveries of its consumer to other clusters.
+// A cluster of nats-server has the standing interest of router.StandingAcks, and so also sends the
+// acks for its own consumers.
+func (in *inbound) markStray(account string, m router.Msg) *router.Msg {
+	a, key := &in.gateways.acks, accountSubject{account, api.ConsumerPrefix(base.View(m.Route()))}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if in.isNatsServer() && strings.HasPrefix(key.subject, api.AckPrefix) && a.recent[key] == nil && a.older[key] == nil {
+		m.Header = wire.SetHeader(m.Header, api.StrayHeader, "1")
+	}
+	return &m
 }
 
 // isNatsServer reports whether the peer is a server of nats-server.

@@ -113,6 +113,13 @@ func (in *inbound) tellAllLocked(account string, lines []byte) {
 
 // Interest sends a change of interest in this cluster.
 func (in *inbound) Interest(i router.Interest) {
+	if i.Queue == router.FactGroup && in.isNatsServer() {
+		i.Subject, _ = router.StandingAcks(i.Subject)
+		if i.Subject == "" {
+			return
+		}
+		i.Queue = ackGroup + in.gateways.hash
+	}
 	if in.isNatsServer() { // its gateways send no number of members
 		i.Count = min(i.Count, 1)
 	}
@@ -175,7 +182,7 @@ func (in inboundReader) Message(account []byte, m *wire.Msg, queues [][]byte) er
 		m.Header = router.WithoutAck(m.Header, "from a cluster of nats-server")
 	}
 	if in.isAckForHere(m) {
-		in.messages.DeliverAck(account, m)
+		in.messages.DeliverAck(account, in.markStray(string(account), *m))
 	}
 	in.messages.DeliverFromLeaf(leafCluster, account, m, in.queues)
 	return nil

@@ -258,7 +258,8 @@ func (a *admission) link(user *account.User) (*link, error) {
 		return nil, refuse(sameCluster) // a server may link two of its accounts, but none with itself
 	}
 	l := &link{
-		server: s, account: user.Account, user: user, credentials: a.credentials, isolated: c.Isolate || s.cfg.Settings().Isolate, proxy: a.proxy,
+		answers: new(answers),
+		server:  s, account: user.Account, user: user, credentials: a.credentials, isolated: c.Isolate || s.cfg.Settings().Isolate, proxy: a.proxy,
 		info:        router.PeerInfo{Kind: router.KindLeaf, Name: c.Name, ID: a.id, Cluster: c.Cluster},
 		compression: a.compression, compressed: a.compressed, webSocket: a.webSocket, denyPublish: c.DenyPublish,
 		urls: a.info.urls(),

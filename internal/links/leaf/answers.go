@@ -14,8 +14,7 @@ import (
 // answers holds the patterns of ack and flow control subjects in which interest was announced to a
 // peer. These subjects have no subscription, because every server takes the acks for its consumers
 // directly from its own clients. The interest is announced just before a message that may need an
-// ack is sent to the peer. If it were announced to all peers, an ack from one leaf would go to
-// every other leaf that has a stream of the same name.
+// ack is sent to the peer. Acks that take another way than their delivery are in late_acks.go.
 //
 // The link does not see when a stream is deleted, so it ends the interest in the patterns that were
 // used longest ago.

@@ -184,7 +184,8 @@ func (d *dialling) link(c *connect) *link {
 	r := d.remote
 	r.awaitsInfo = d.info.InfoOnConnect
 	l := &link{
-		server: r.server, account: d.account, remote: r, isolated: r.conf.Isolate,
+		answers: new(answers),
+		server:  r.server, account: d.account, remote: r, isolated: r.conf.Isolate,
 		info:        router.PeerInfo{Kind: router.KindHub, Name: d.info.ServerName, ID: r.server.cfg.NextID(), Cluster: d.info.Cluster},
 		compression: d.compression, compressed: d.compressed, webSocket: r.conf.WebSocket(),
 	}

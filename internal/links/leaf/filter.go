@@ -54,9 +54,11 @@ func (f *filter) wants(subj, queue string) bool {
 	if !subject.HasWildcard(subj) {
 		return f.passesTo(subj, queue)
 	}
-	if isFree(subj) {
-		return true
-	}
+	return isFree(subj) || f.overlaps(subj, queue)
+}
+
+// overlaps reports whether the rules let any subject of a pattern cross.
+func (f *filter) overlaps(subj, queue string) bool {
 	return (!f.limited || slices.ContainsFunc(f.allow, func(r account.Rule) bool { return r.IsFor(queue) && subject.Overlap(subj, r.Subject) })) &&
 		!slices.ContainsFunc(f.deny, func(r account.Rule) bool { return r.IsFor(queue) && subject.Subset(subj, r.Subject) })
 }

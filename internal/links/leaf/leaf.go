@@ -103,6 +103,7 @@ type Server struct {
 	listener net.Listener
 	links    map[*link]bool
 	remotes  []*remote
+	legacies base.Recent[peerKey, legacy]
 	// loops holds the loop detection subject of each account that has links.
 	loops map[*account.Account]string
 	// elsewhere counts the leaves of accounts on other nodes of the cluster.
@@ -123,6 +124,7 @@ func New(cfg Config) *Server {
 		cfg: cfg, groups: textlink.NewGroups(cfg.Domain + " " + cmp.Or(cfg.Cluster, cfg.ServerName)),
 		links: make(map[*link]bool), loops: make(map[*account.Account]string),
 		elsewhere: make(map[*account.Account]int64),
+		legacies:  base.Recent[peerKey, legacy]{Keep: keepLegacies, Max: maxLegacies},
 	}
 	s.random.Seed(cfg.Seed)
 	s.ctx, s.cancel = context.WithCancel(context.Background())

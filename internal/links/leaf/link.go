@@ -9,6 +9,7 @@ import (
 	"weir/internal/auth/account"
 	"weir/internal/base"
 	"weir/internal/links/textlink"
+	"weir/internal/protocol/api"
 	"weir/internal/protocol/ascii"
 	"weir/internal/protocol/wire"
 	"weir/internal/router"
@@ -47,7 +48,9 @@ type link struct {
 	// and the interest that is sent to it. A hub may change the rules of its leaf.
 	out, in atomic.Pointer[filter]
 
-	answers answers
+	answers *answers
+	// standing has the standing interest that the peer was told. The router's lock guards it.
+	standing map[standingKey]bool
 
 	mu    sync.Mutex
 	begun bool // interest is being sent to the peer
@@ -97,6 +100,11 @@ func (l *link) deliver(name string, b *router.Batch, m *router.Msg, queues []str
 	}
 	if l.rights != nil {
 		l.rights.noteDelivery(m.Reply)
+		if subj := base.View(m.Subject); len(m.To) == 0 && api.IsForeignAck(subj) {
+			out := *m
+			out.Subject = []byte(api.OriginalAck(subj))
+			m = &out
+		}
 	}
 	l.askForAnswers(m)
 	l.SendMessage(l, b, name, l.fitAnswer(m), l.server.groups.Names(queues))
@@ -123,7 +131,14 @@ func (l *link) headerFor(header []byte) []byte {
 
 // Interest sends a change of interest on this side.
 func (l *link) Interest(i router.Interest) {
-	if i.Count == 0 && l.answers.wants(i.Subject) {
+	switch {
+	case i.Queue == router.FactGroup:
+		l.tellFact(i)
+		return
+	case i.Queue == "" && router.IsStanding(i.Subject):
+		l.tellStanding(i.Subject, false, i.Count > 0 && l.in.Load().overlaps(i.Subject, ""))
+		return
+	case i.Count == 0 && l.answers.wants(i.Subject):
 		return
 	}
 	queue := l.server.groups.Name(i.Queue)
@@ -159,6 +174,7 @@ func (l *link) begin() {
 		info := l.describe()
 		s.cfg.Connected(&info)
 	}
+	l.inherit()
 	to := router.Audience{Kind: l.info.Kind, Peer: l, Account: l.account.Name(), Isolated: l.isolated}
 	s.cfg.Router.AddInterestListener(to, l)
 	l.adviseOfDomain()
@@ -182,6 +198,7 @@ func (l *link) forget() (begun bool) {
 	l.mu.Unlock()
 	if begun {
 		l.server.cfg.Router.RemoveInterestListener(l)
+		l.bequeath()
 	}
 	l.server.cfg.Router.PeerGone(l)
 	return begun

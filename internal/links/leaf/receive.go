@@ -25,6 +25,7 @@ type receiver struct {
 	may, get *filter
 	// knowsPeer is set after the first loop detection subject, which is the peer's own.
 	knowsPeer  bool
+	lastAck    []byte         // the subject of the last ack that was no stray
 	violations sockets.Rarely // limits how often refused messages are logged
 }
 
@@ -95,7 +96,7 @@ func (r *receiver) Interest(_, subj, queue []byte, count int) error {
 	if text == l.loop {
 		return l.endLoop()
 	}
-	if strings.HasPrefix(base.View(queue), router.LeaderGroup) {
+	if strings.HasPrefix(base.View(queue), router.LeaderGroup) || string(queue) == router.FactGroup {
 		return nil // another server's own groups mean nothing here
 	}
 	if r.get != nil && count > 0 && !r.get.wants(text, string(queue)) {
@@ -163,6 +164,7 @@ func (r *receiver) Message(_ []byte, m *wire.Msg, queues [][]byte) error {
 		plain = true
 		r.takeQueues(queues, func(string) bool { return true })
 	}
+	r.markStray(m)
 	if !plain {
 		if r.authorize(m) {
 			r.inbound.DeliverToGroups(r.account, m, r.queues, 1)

@@ -16,14 +16,27 @@ import (
 
 // rights is the router.Sender of a leaf node whose user has permissions.
 //
-// Such a user needs no permission for acks on nats-server. Here it needs none for the consumers
-// that deliver over its link, and cannot acknowledge for any other consumer.
+// Such a user needs no permission for the acks of consumers that have delivered to its leaf node,
+// or from which it may pull. It cannot acknowledge for any other consumer.
 type rights struct {
 	permissions *account.Permissions
-	clock       base.Clock
+	// reading replaces permissions for the requests in readRequests.
+	reading *account.Permissions
+	domain  string
+	clock   base.Clock
+	*delivering
+}
 
+// delivering has the consumers that have delivered to a leaf node, over any of its links.
+type delivering struct {
 	mu        sync.Mutex
 	consumers base.Recent[string, time.Time] // by api.ConsumerPrefix: when the entry was set
+}
+
+// readRequests begin the requests that mirrors, sources and other readers of a stream need.
+var readRequests = []string{
+	"INFO", "STREAM.INFO.", "STREAM.MSG.GET.", "DIRECT.GET.",
+	"CONSUMER.CREATE.", "CONSUMER.DURABLE.CREATE.", "CONSUMER.INFO.", "CONSUMER.MSG.NEXT.", "CONSUMER.RESET.", "CONSUMER.DELETE.",
 }
 
 const (
@@ -41,18 +54,43 @@ func newRights(u *account.User, domain string, clock base.Clock) *rights {
 		return nil
 	}
 	conf := *u.Permissions.Config()
-	// Rules that deny the whole API but allow requests to the domain only keep two JetStreams
-	// apart.
+	// A rule that denies the whole API keeps two JetStreams apart. It does not stop readers that
+	// name the domain, nor any such request if an allow rule names the domain, too.
+	conf.Publish.Deny = slices.DeleteFunc(slices.Clone(conf.Publish.Deny), func(s string) bool { return s == api.Prefix+">" })
+	r := &rights{
+		permissions: u.Permissions, reading: account.NewPermissions(&conf), domain: domain, clock: clock,
+		delivering: &delivering{consumers: base.Recent[string, time.Time]{Keep: keepConsumers, Max: maxConsumers}},
+	}
 	if slices.ContainsFunc(conf.Publish.Allow, func(s string) bool {
 		return strings.HasPrefix(s, "$JS."+domain+".") || strings.HasPrefix(s, "$JS.*.API.")
 	}) {
-		conf.Publish.Deny = slices.DeleteFunc(slices.Clone(conf.Publish.Deny), func(s string) bool { return s == api.Prefix+">" })
+		r.permissions = r.reading
 	}
-	return &rights{
-		permissions: account.NewPermissions(&conf), clock: clock,
-		consumers: base.Recent[string, time.Time]{Keep: keepConsumers, Max: maxConsumers},
-	}
+	return r
 }
+
+// of returns the rights for a message on a subject.
+func (r *rights) of(subj string) *rights {
+	request, ok := api.CutPrefix(subj)
+	if !ok || !slices.ContainsFunc(readRequests, func(read string) bool { return strings.HasPrefix(request, read) }) {
+		return r
+	}
+	reader := *r
+	reader.permissions = r.reading
+	return &reader
+}
+
+// mayPull reports whether the user may pull from the consumer that an ack names.
+func (r *rights) mayPull(ack string) bool {
+	tokens := strings.Split(api.ConsumerPrefix(ack), ".")
+	if len(tokens) < 3 {
+		return false
+	}
+	pull := pullRequest + strings.Join(tokens[len(tokens)-3:len(tokens)-1], ".")
+	return r.permissions.CanPublishEither(api.Prefix+pull, api.DomainPrefix(r.domain)+pull)
+}
+
+const pullRequest = "CONSUMER.MSG.NEXT."
 
 // Permissions implements router.Sender.
 func (r *rights) Permissions() *account.Permissions { return r.permissions }
@@ -63,9 +101,9 @@ func (r *rights) MayAcknowledge(subj string) bool {
 		return true
 	}
 	r.mu.Lock()
-	defer r.mu.Unlock()
 	_, delivers := r.consumers.Get(api.ConsumerPrefix(subj), r.clock.Now())
-	return delivers
+	r.mu.Unlock()
+	return delivers || r.mayPull(subj) && !r.permissions.DeniesPublish(subj)
 }
 
 // noteDelivery lets the leaf node acknowledge for the consumer that a reply subject names.
@@ -95,9 +133,17 @@ func (r *receiver) authorize(m *wire.Msg) bool {
 	if strings.HasPrefix(subj, api.AckPrefix) && api.ConsumerPrefix(subj) != "" && !l.rights.MayAcknowledge(subj) {
 		return false // not logged: a leaf sends the acks of its own consumers wherever there is interest
 	}
-	refused := l.server.cfg.Router.Authorize(l.account, l.rights, m)
+	refused := l.server.cfg.Router.Authorize(l.account, l.rights.of(subj), m)
 	if refused != nil && r.violations.DueFor("", errNotAuthorized, l.server.cfg.Clock.Now()) {
-		l.server.cfg.Log.Errorf("%s - Publish Violation - Subject %q, named by a message on %q", l, base.Shorten(refused.Subject, maxLogged), base.Shorten(subj, maxLogged))
+		stream := ""
+		if refused.Stream != "" {
+			stream = " of stream " + refused.Stream
+		}
+		l.server.cfg.Log.Errorf("%s - Publish Violation - Subject %q%s, named by a message on %q",
+			l, base.Shorten(refused.Subject, maxLogged), stream, base.Shorten(subj, maxLogged))
+	}
+	if refused == nil {
+		*m = *l.server.cfg.Router.GuardAnswers(l.account, m)
 	}
 	return refused == nil
 }

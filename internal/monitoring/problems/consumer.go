@@ -106,6 +106,8 @@ type Consumer struct {
 	// LastProgress is when a client last sent "in progress". AwaitedActive is when the ack wait of
 	// Order.Longest.WaitsFor last began. Both may be zero.
 	LastProgress, AwaitedActive time.Time `json:"-"`
+	// Refused says why the server does not let its next delivery through, or is empty.
+	Refused string `json:"-"`
 	// Plan is set together with Jobs.
 	Plan *JobPlan `json:"-"`
 	// Began is when this server began to run the consumer. Totals count from then on.
@@ -229,6 +231,9 @@ func (c *Consumer) judgeFlow(now time.Time, h *history) (State, time.Time) {
 
 // kindAt returns the kind of problem that a judged consumer has, or "" if it has none.
 func (c *Consumer) kindAt(now time.Time) Kind {
+	if c.Refused != "" {
+		return ConsumerStalled
+	}
 	switch c.State {
 	case Late:
 		return MessagesLate
@@ -262,6 +267,9 @@ func (c *Consumer) Problem(now time.Time) *Problem {
 	switch kind := c.kindAt(now); {
 	case c.State == Losing:
 		return new(c.lossProblem(now))
+	case c.Refused != "":
+		return new(c.problem(kind, Critical, c.since, "cannot deliver", sentence(c.Refused),
+			"Import that subject as a service, too, or copy the messages with a source. The consumer tries again by itself."))
 	case kind != "":
 		severity := Critical
 		if c.isWarning(now) {

@@ -46,7 +46,7 @@ func consumerStatus(st *replica.Stream, w *replica.ConsumerWork) problems.Consum
 		NumWaiting: w.Runner.Waiting, PushBound: w.Runner.PushBound, LastUsed: w.Runner.LastUsed.UTC(), PauseUntil: w.Config.PauseUntil,
 		NumHeld: w.Held, DeadLetters: w.DeadLetters, Order: w.Order, Jobs: w.Jobs, DeadLetter: w.Config.Metadata[consumer.DeadLetterOption],
 		AckWait: w.Config.AckWait, Began: w.Runner.Began, Totals: problems.Totals(w.Runner.Totals),
-		LastAcked: timeOf(w.LastAcked), LastProgress: timeOf(w.Runner.LastProgress),
+		LastAcked: timeOf(w.LastAcked), LastProgress: timeOf(w.Runner.LastProgress), Refused: w.Runner.Refused,
 	}
 	if w.Jobs != nil {
 		c.Plan = jobPlan(w.Config)

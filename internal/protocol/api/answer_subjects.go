@@ -47,3 +47,27 @@ const (
 	// StrayHeader marks an ack that has come by a way which no delivery is known to have taken.
 	StrayHeader = "Weir-Stray"
 )
+
+// ForeignAck returns an ack subject that no consumer takes, for a delivery from a leaf node whose
+// consumer has a namesake here. Its first number gets a leading zero, which is the only change
+// after which clients read the same metadata and need the same permissions.
+func ForeignAck(subj string) string {
+	names := ConsumerPrefix(subj)
+	return names + "0" + subj[len(names):]
+}
+
+// IsForeignAck reports whether a subject is a result of ForeignAck.
+func IsForeignAck(subj string) bool {
+	return strings.HasPrefix(subj, AckPrefix) && AreForeignNumbers(subj[len(ConsumerPrefix(subj)):])
+}
+
+// AreForeignNumbers is IsForeignAck for the part of a subject after the consumer's name.
+func AreForeignNumbers(numbers string) bool {
+	return len(numbers) > 1 && numbers[0] == '0' && numbers[1] != '.'
+}
+
+// OriginalAck undoes ForeignAck.
+func OriginalAck(subj string) string {
+	names := ConsumerPrefix(subj)
+	return names + subj[len(names)+1:]
+}

@@ -57,6 +57,9 @@ type Msg struct {
 	// Crossed means that a service import brought the message from another account. The message is
 	// private to these two accounts, so stream imports do not pass it to a third.
 	Crossed bool
+	// UnstoredAnswers means that no stream may store the answers to the message. It is set and used
+	// on the server where the message enters.
+	UnstoredAnswers bool
 	// Sender is the number of the connection that published the message, if that connection has
 	// ever published a message that acknowledges deliveries, and 0 otherwise. Streams need it to
 	// keep the order of such a connection's messages.

@@ -77,6 +77,7 @@ func (c *Cluster) Linked(base.NodeID) bool                          { return tru
 func (c *Cluster) Protocol(base.NodeID) int                         { return base.Protocol - c.get().ReleasesBehind }
 func (c *Cluster) Peers() []base.NodeID                             { return []base.NodeID{2, 3} }
 func (c *Cluster) HasStream(_, _ string) bool                       { return true }
+func (c *Cluster) Replicas(_, _ string) []base.NodeID               { return []base.NodeID{Self, 2, 3} }
 func (c *Cluster) Stream(_, _ string) *replica.Stream               { return nil }
 func (c *Cluster) MetaLeader() jetstream.Place                      { return c.get().Meta }
 func (c *Cluster) CatchUpMeta()                                     {}

@@ -1,0 +1,52 @@
+package runner
+
+import (
+	"strings"
+	"time"
+)
+
+// # Ordered consumers whose last deliveries are lost
+//
+// Some clients notice a gap only at a message that is out of order, or when heartbeats stop. A
+// consumer here outlives its server and keeps sending heartbeats, so the reader of an object would
+// wait for its last chunks for ever.
+
+const (
+	// takeoverTime is how soon after the loss of a server its consumers run elsewhere.
+	takeoverTime = 30 * time.Second
+	// longestTransit is how long a delivery may have been under way when its client returns. Older
+	// ones are not repeated, so that idle watchers keep their consumers.
+	longestTransit = 10 * time.Minute
+)
+
+// isOrdered reports whether the consumer has the configuration that stock clients give their
+// ordered push consumers. For buckets, some of them leave out max_deliver.
+func (r *Runner) isOrdered() bool {
+	c := r.cfg
+	ofBucket := strings.HasPrefix(r.id.Stream, "KV_") || strings.HasPrefix(r.id.Stream, "OBJ_")
+	ofOneClient := c.Durable == "" && c.DeliverGroup == "" && !c.Sourcing && !c.Direct
+	return ofOneClient && !r.takesAcks && c.FlowControl && (c.MaxDeliver == 1 || ofBucket)
+}
+
+// repeatLast sends the last delivery again, under the same consumer sequence, to a client that may
+// lack it and gets no further message. The client takes it only if it lacks just this message.
+// Otherwise it creates a new consumer that begins behind the last message that it has.
+func (s *pushState) repeatLast() {
+	if !s.isBound() || !s.mayLackLast || !s.r.inCharge {
+		return
+	}
+	r, last, m := s.r, s.r.state.Delivered, &s.r.scratch.m
+	if !r.isOrdered() || last.Consumer == 0 || r.numGated > 0 || r.now.Sub(s.sentAt) > longestTransit {
+		s.mayLackLast = false
+		return
+	}
+	if r.pendingCount() > 0 || r.awaitsSearch {
+		return
+	}
+	ok, err := r.env.Store.Load(last.Stream, m, r.scratch.buf)
+	s.mayLackLast = err != nil
+	if ok && r.filter.Match(m.Subject) {
+		r.dropPayload(m)
+		r.send(s.to, []byte(m.Subject), r.ackReply(m, 1, last.Consumer, true), m.Header, m.Data)
+	}
+}
