@@ -46,7 +46,8 @@
 // give equal results on different clusters. In older_disks_test.go, servers return with older
 // copies of their disks. In lives_test.go, the origins of mirrors and sources lose their messages
 // and begin again. In last_copy_test.go, a server returns with a replica that has moved away.
-// In healing_test.go, the cluster replaces dead servers and balances itself.
+// In healing_test.go, the cluster replaces dead servers and balances itself. In redeclared_test.go,
+// a client creates, updates, deletes and resets while servers stop.
 // Others play one story each, such as full_disks_test.go.
 //
 // # Running and repeating
