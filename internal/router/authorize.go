@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"weir/internal/auth/account"
+	"weir/internal/base"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/subject"
 	"weir/internal/protocol/wire"
@@ -119,6 +120,7 @@ func disarm(m *Msg, forbidden *Implied) bool {
 		m.Header = wire.AppendHeader(m.Header, api.ForbiddenHeader, forbidden.field)
 	case Acknowledging:
 		m.Reply = []byte(api.ForeignAck(forbidden.Subject))
+		return api.IsForeignAck(base.View(m.Reply)) // not if the first number is missing
 	case Answered:
 		m.UnstoredAnswers = true
 		return forbidden.Subject[0] != '$' // a key is no client's inbox

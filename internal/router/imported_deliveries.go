@@ -45,6 +45,11 @@ func (r *Router) keepsAckSubject(consumers, workers *account.Account, m *Msg) bo
 		return false
 	}
 	ack, subs := string(m.Reply), r.subsOf(workers)
+	if api.IsForeignAck(ack) {
+		return false
+	}
+	// A peer that names the stream has a namesake. One with all of $JS.ACK.> only listens or
+	// imports.
 	takesAcks := func(in *peerInterest) bool {
 		return strings.HasPrefix(in.of.subject, api.AckPrefix) && strings.Count(in.of.subject, ".") > 2
 	}

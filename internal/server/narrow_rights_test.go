@@ -206,7 +206,7 @@ func TestDenyRuleForOneStreamLeavesOthersAlone(t *testing.T) {
 // waits.
 func TestImportedPullsShareAnInboxPrefix(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
-		c := servertest.StartClusterWith(t, 1, servertest.ImportAccounts)
+		c := servertest.StartClusterWith(t, 3, servertest.ImportAccounts)
 		owner, worker := c.ConnectAs(0, "a"), c.ConnectAs(0, "b")
 		holdJob(t, owner, "jobs")
 		var inboxes []*nats.Subscription

@@ -30,6 +30,18 @@ func TestNeighboursChangeNothing(t *testing.T) {
 		"leaf acknowledges":                     func(x *neighbours) { x.asLeaf("LMSG " + x.jobs[0] + " 0\r\n\r\n") },
 		"leaf lets a service acknowledge":       func(x *neighbours) { x.asLeaf("LMSG sales " + x.jobs[0] + " 0\r\n\r\n") },
 		"leaf traces to a key":                  func(x *neighbours) { x.asLeaf(withHeader("HMSG", "sales", "", "\r\nNats-Trace-Dest: "+price, "")) },
+		"leaf leaves a number out of that ack": func(x *neighbours) {
+			x.asLeaf("LMSG sales " + strings.Replace(x.jobs[0], "W.1.", "W..", 1) + " 0\r\n\r\n")
+		},
+		"leaf passes a job's ack subject to another leaf": func(x *neighbours) {
+			other := servertest.Connect(x.t, servertest.Start(x.t, fmt.Sprintf(
+				`server_name: other, leafnodes { remotes: [{url: "nats-leaf://leaf:pw@%s"}] }`, x.hub.Leaves().Addr())), "")
+			servertest.Subscribe(x.t, other, "sales", "")
+			time.Sleep(time.Second)
+			x.asLeaf("LMSG sales " + x.jobs[0] + " 0\r\n\r\n")
+			time.Sleep(time.Second)
+			published(x.t, other, &nats.Msg{Subject: x.jobs[0]})
+		},
 		"importer delivers another key": func(x *neighbours) {
 			mustAPI(x.t, x.partner, "STREAM.CREATE.OWN", `{"name":"OWN","subjects":["`+price+`"]}`)
 			mustAPI(x.t, x.partner, "CONSUMER.CREATE.OWN.C", `{"stream_name":"OWN","config":{"durable_name":"C","ack_policy":"explicit"}}`)

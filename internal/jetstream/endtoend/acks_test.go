@@ -96,7 +96,7 @@ func TestVersion2AcrossNodes(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), servertest.TestTime)
 		defer cancel()
 		_, js := c.Connect(0)
-		const size, n = 4096, 60
+		const size, n = 32 << 10, 60
 		for _, replicas := range []int{1, 3} {
 			if _, err := js.CreateStream(ctx, jetstream.StreamConfig{Name: "S", Subjects: []string{"s"}, Replicas: replicas}); err != nil {
 				t.Fatal(err)
@@ -235,7 +235,7 @@ func TestVersion2AcrossAccounts(t *testing.T) {
 				t.Fatal(err)
 			}
 			for range 60 {
-				if _, err := js.Publish(ctx, strings.Replace(subject, "*", "1", 1), bytes.Repeat([]byte("x"), 4096)); err != nil {
+				if _, err := js.Publish(ctx, strings.Replace(subject, "*", "1", 1), bytes.Repeat([]byte("x"), 32<<10)); err != nil {
 					t.Fatal(err)
 				}
 			}

@@ -30,7 +30,7 @@ type rights struct {
 // delivering has the consumers that have delivered to a leaf node, over any of its links.
 type delivering struct {
 	mu        sync.Mutex
-	consumers base.Recent[string, time.Time] // by api.ConsumerPrefix: when the entry was set
+	consumers base.Recent[string, time.Time] // by consumerOf: when the entry was set
 }
 
 // readRequests begin the requests that mirrors, sources and other readers of a stream need.
@@ -101,14 +101,23 @@ func (r *rights) MayAcknowledge(subj string) bool {
 		return true
 	}
 	r.mu.Lock()
-	_, delivers := r.consumers.Get(api.ConsumerPrefix(subj), r.clock.Now())
+	_, delivers := r.consumers.Get(consumerOf(subj), r.clock.Now())
 	r.mu.Unlock()
 	return delivers || r.mayPull(subj) && !r.permissions.DeniesPublish(subj)
 }
 
+// consumerOf is api.ConsumerPrefix, but keeps the consumer of an api.ForeignAck apart from its
+// namesake here.
+func consumerOf(ack string) string {
+	if api.IsForeignAck(ack) {
+		return api.ConsumerPrefix(ack) + "0"
+	}
+	return api.ConsumerPrefix(ack)
+}
+
 // noteDelivery lets the leaf node acknowledge for the consumer that a reply subject names.
 func (r *rights) noteDelivery(reply []byte) {
-	consumer := api.ConsumerPrefix(base.View(router.Unmarked(reply)))
+	consumer := consumerOf(base.View(router.Unmarked(reply)))
 	if consumer == "" {
 		return
 	}
