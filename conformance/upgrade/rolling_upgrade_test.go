@@ -17,7 +17,7 @@ import (
 
 // TestRollingUpgrade replaces the last release with this program, one node after the other, while
 // publishers, a consumer, a mirror and sources work. Between the steps each node leads once, so
-// that old and new nodes follow each other.
+// that old and new nodes follow each other. Then the last release returns in the same way.
 func TestRollingUpgrade(t *testing.T) {
 	release := trial.BuildRelease(t, trial.LastRelease)
 	ctx := trial.Context(t)
@@ -40,6 +40,11 @@ func TestRollingUpgrade(t *testing.T) {
 			p.Progress(ctx, t, workload.PhaseAcks)
 		}
 	}
+	for _, node := range c.Nodes {
+		trial.RestartAs(ctx, t, node, release)
+		p.NextPhase()
+		p.Progress(ctx, t, workload.PhaseAcks)
+	}
 	acked := p.Finish(t)
 	w.Finish(ctx, t)
 	workload.CheckStream(ctx, t, nc, acked, w)
@@ -47,10 +52,10 @@ func TestRollingUpgrade(t *testing.T) {
 	checkCopies(ctx, t, js)
 }
 
-// TestUpgradeOfOlderReleases starts this program in a cluster of a release before the last one. The
+// TestUpgradeOfOlderReleases starts this program in a cluster of a release that is too old. The
 // servers refuse each other and say what to do. When all are upgraded, nothing is lost.
 func TestUpgradeOfOlderReleases(t *testing.T) {
-	for _, revision := range trial.Releases[:len(trial.Releases)-1] {
+	for _, revision := range trial.TooOld {
 		t.Run(revision, func(t *testing.T) {
 			release := trial.BuildRelease(t, revision)
 			ctx := trial.Context(t)

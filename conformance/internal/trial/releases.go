@@ -15,7 +15,10 @@ import (
 // Releases are the revisions that servers are upgraded from, oldest first.
 var Releases = []string{"f736735", "fc79b4b", "abde577", "7ce38d2", "31cb942", "5049a7d"}
 
-// LastRelease is the only release whose servers work in one cluster with this program.
+// TooOld are the releases whose servers cannot be in one cluster with this program.
+var TooOld = Releases[:4]
+
+// LastRelease is the release before this program.
 var LastRelease = Releases[len(Releases)-1]
 
 // BuildRelease returns the program of a release. It builds the program from the repository's
@@ -48,10 +51,16 @@ func BuildRelease(t *testing.T, revision string) string {
 // Upgrade stops a server and starts Weir on its store and configuration.
 func Upgrade(ctx context.Context, t *testing.T, node *procs.Node) {
 	t.Helper()
+	RestartAs(ctx, t, node, Weir)
+}
+
+// RestartAs stops a server and starts a program on its store and configuration.
+func RestartAs(ctx context.Context, t *testing.T, node *procs.Node, bin string) {
+	t.Helper()
 	if err := node.Stop(ctx); err != nil {
 		t.Fatal(err)
 	}
-	node.Replace(Weir)
+	node.Replace(bin)
 	if err := node.Start(); err != nil {
 		t.Fatal(err)
 	}
