@@ -2,17 +2,13 @@ package leafnodes
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
-
-	"weir/conformance/internal/trial"
 )
 
 // TestDomainsStayApart has a stream of the same name in both domains: requests that name a domain
@@ -112,89 +108,6 @@ func TestStoresOfOtherDomain(t *testing.T) {
 			}
 		}
 	})
-}
-
-// TestConsumersOfOtherDomain reads streams of the other domain through consumers of both kinds, and
-// acknowledges their messages.
-func TestConsumersOfOtherDomain(t *testing.T) {
-	eachPairing(t, func(d *domains) {
-		for _, way := range []struct {
-			nc     *nats.Conn
-			domain string
-		}{{d.connect(d.leaf), "hub"}, {d.connect(d.hub), "edge"}} {
-			js, err := jetstream.NewWithDomain(way.nc, way.domain)
-			if err != nil {
-				d.t.Fatal(err)
-			}
-			s, err := js.CreateStream(d.ctx, jetstream.StreamConfig{Name: "S" + way.domain, Subjects: []string{way.domain + ".>"}})
-			if err != nil {
-				d.t.Fatal(err)
-			}
-			const n = 50
-			for i := range n {
-				if _, err := js.Publish(d.ctx, fmt.Sprintf("%s.%d", way.domain, i), nil); err != nil {
-					d.t.Fatal(err)
-				}
-			}
-			pull, err := s.CreateConsumer(d.ctx, jetstream.ConsumerConfig{Durable: "pull", AckPolicy: jetstream.AckExplicitPolicy})
-			if err != nil {
-				d.t.Fatal(err)
-			}
-			messages, err := pull.Messages(jetstream.PullMaxMessages(10))
-			if err != nil {
-				d.t.Fatal(err)
-			}
-			for i := range n {
-				m, err := messages.Next(jetstream.NextContext(d.ctx))
-				if err != nil {
-					d.t.Fatal(err)
-				}
-				checkDelivered(d.t, m.Subject(), m.Reply(), fmt.Sprintf("%s.%d", way.domain, i))
-				if err := m.DoubleAck(d.ctx); err != nil {
-					d.t.Fatalf("message %d is not acknowledged: %v", i, err)
-				}
-			}
-			messages.Stop()
-			if info, err := pull.Info(d.ctx); err != nil || info.NumAckPending != 0 || info.AckFloor.Stream != n {
-				d.t.Errorf("pull consumer: %+v, %v", info, err)
-			}
-
-			old, err := way.nc.JetStream(nats.Domain(way.domain))
-			if err != nil {
-				d.t.Fatal(err)
-			}
-			sub, err := old.SubscribeSync(way.domain+".>", nats.Durable("push"), nats.ManualAck(), nats.EnableFlowControl(), nats.IdleHeartbeat(time.Second))
-			if err != nil {
-				d.t.Fatal(err)
-			}
-			for i := range n {
-				m, err := sub.NextMsgWithContext(d.ctx)
-				if err != nil {
-					d.t.Fatal(err)
-				}
-				checkDelivered(d.t, m.Subject, m.Reply, fmt.Sprintf("%s.%d", way.domain, i))
-				if err := m.Ack(); err != nil {
-					d.t.Fatal(err)
-				}
-			}
-			trial.Eventually(d.ctx, d.t, "all acks have arrived", func(context.Context) error {
-				info, err := sub.ConsumerInfo()
-				if err == nil && info.NumAckPending > 0 {
-					err = fmt.Errorf("%d are pending", info.NumAckPending)
-				}
-				return err
-			})
-		}
-	})
-}
-
-// checkDelivered wants a message of a consumer to have its own subject, and a reply subject that
-// clients can read.
-func checkDelivered(t *testing.T, subject, reply, want string) {
-	t.Helper()
-	if subject != want || !strings.HasPrefix(reply, "$JS.ACK.") || strings.Contains(reply, "@") {
-		t.Errorf("message %s with reply subject %s, want %s", subject, reply, want)
-	}
 }
 
 // TestDirectGetOverLink reads messages of the other domain with direct gets, singly and in a batch.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -125,10 +126,17 @@ func (a *app) awaitEmpty(stream string) {
 
 func (a *app) fetch(stream string) (list []jetstream.Msg) {
 	for m := range get(get(a.js.Consumer(a.ctx, stream, "w")).Fetch(jobs)).Messages() {
+		checkDelivery(stream, m.Subject(), m.Reply())
 		list = append(list, m)
 	}
 	equal("fetched jobs", len(list), jobs)
 	return list
+}
+
+// checkDelivery wants a job to have its own subject, and a reply subject that clients can read.
+func checkDelivery(stream, subject, reply string) {
+	equal("subject", subject, "app."+stream)
+	equal(reply+" is an ack subject", strings.HasPrefix(reply, "$JS.ACK.") && !strings.Contains(reply, "@"), true)
 }
 
 // publisher sends a message before the event and after it, under one id.
@@ -177,6 +185,7 @@ func pushWorker(a *app) func() {
 	}
 	return func() {
 		for _, m := range held {
+			checkDelivery("push", m.Subject, m.Reply)
 			check(m.AckSync(nats.Context(a.ctx)))
 		}
 		a.awaitEmpty("push")

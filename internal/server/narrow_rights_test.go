@@ -124,6 +124,36 @@ func TestAcksSpareNamesakes(t *testing.T) {
 	})
 }
 
+// TestLeafAcknowledgesOverANewLink has a user without a permission for acks. Its leaf node gets a
+// pushed job, and loses its link. The pulled job has never passed this hub's links, as after a
+// restart.
+func TestLeafAcknowledgesOverANewLink(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		hub := servertest.Start(t, `server_name: hub, jetstream { domain: hub }, leafnodes { listen: "127.0.0.1:-1" }
+			accounts { A { jetstream: enabled, users: [{user: app, password: pw}
+				{user: leaf, password: pw, permissions: {publish: "$JS.hub.API.CONSUMER.MSG.NEXT.JOBS.W"}}] } }`)
+		line, address := startCable(t, hub.Leaves().Addr().String())
+		edge := servertest.Start(t, fmt.Sprintf(`server_name: edge, leafnodes { remotes: [{url: "nats-leaf://leaf:pw@%s"}] }`, address))
+		app, worker := servertest.Connect(t, hub, "app"), servertest.Connect(t, edge, "")
+		pulled := holdJob(t, app, "jobs")
+		mustAPI(t, app, "STREAM.CREATE.MAILS", `{"name":"MAILS","retention":"workqueue"}`)
+		addWorkers(t, app, "MAILS", `"deliver_subject":"pushed",`+explicitAcks)
+		request(t, app, "MAILS", "")
+		pushed, err := servertest.Subscribe(t, worker, "pushed", "").NextMsg(basetest.Patience)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, broken := range []bool{true, false} {
+			line.set(broken)
+			time.Sleep(10 * time.Second)
+		}
+		for stream, job := range map[string]*nats.Msg{"JOBS": pulled, "MAILS": pushed} {
+			request(t, worker, job.Reply, "+ACK")
+			untilMessages(t, app, stream, 0)
+		}
+	})
+}
+
 // TestInboxWithinAStream has a device whose inbox lies beside its data, and a service that may only
 // answer there.
 func TestInboxWithinAStream(t *testing.T) {

@@ -56,6 +56,21 @@ func TestAnsweredRequestsAreNotRepeated(t *testing.T) {
 	}
 }
 
+// TestChangeInDoubtGetsAnError sends a request through a server without JetStream to a server that
+// never answers.
+func TestChangeInDoubtGetsAnError(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		q, withoutJetStream := farWorkers[0].start(t)
+		q.create(jetstream.ConsumerConfig{}, "")
+		w := withoutJetStream()
+		for i := range q.Servers {
+			q.Host(i).Clock().Suspend()
+			defer q.Host(i).Clock().Resume()
+		}
+		q.Refused(w.Conn, "STREAM.CREATE.NEW", `{"name":"NEW"}`, 10008)
+	})
+}
+
 // TestOldAcksFinishNoNewJobs acknowledges jobs, lets the consumer begin again, and ends its server
 // while a worker has the new deliveries.
 func TestOldAcksFinishNoNewJobs(t *testing.T) {

@@ -1,6 +1,7 @@
 package jsroute
 
 import (
+	"encoding/binary"
 	"slices"
 	"strings"
 	"sync"
@@ -354,6 +355,26 @@ func TestRequestsOfALostNode(t *testing.T) {
 		}
 		if want := []string{"$JS.API.DIRECT.GET.S", "$JS.API.DIRECT.GET.S", "$JS.API.STREAM.PURGE.S", "$JS.API.STREAM.CREATE.S"}; !slices.Equal(w.givenUp, want) {
 			t.Errorf("given up: %q", w.givenUp)
+		}
+	})
+}
+
+// TestChangeEndsInOnePlace checks that a change is either given up or still under way, but never
+// both. Otherwise it could be carried out after its client's next request.
+func TestChangeEndsInOnePlace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &reader{world: newWorld(t)}
+		w.Serve(w)
+		redirected := &Request{Account: "A", Subject: "$JS.API.STREAM.PURGE.OWN", Reply: "inbox", Origin: routetest.Self}
+		w.Send(redirected, 2)
+		w.HandleFrame(2, frameRedirect, redirected.encode(binary.LittleEndian.AppendUint64(nil, 3)))
+		held := &Request{Account: "A", Subject: "$JS.API.STREAM.PURGE.HELD", Reply: "inbox", Origin: 2}
+		w.Hold(held)
+		w.RequestsLost(2)
+		time.Sleep(time.Second)
+		synctest.Wait()
+		if len(w.asked) > 0 || !slices.Equal(w.givenUp, []string{held.Subject}) {
+			t.Errorf("carried out: %q; given up: %q", w.asked, w.givenUp)
 		}
 	})
 }

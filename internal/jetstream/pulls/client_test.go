@@ -222,6 +222,7 @@ func TestReconnect(t *testing.T) {
 		"begins anew":                  {"", consume, 3, 0, consume, nil},
 		"long ago":                     {".NET", consume, 3, 3 * time.Minute, "", nil},
 		"before heartbeats are missed": {"java", consume, 3, time.Minute, "", []string{"a 408 {7 0}"}},
+		"no expiry":                    {"elixir", "1", 0, 3 * noteLease, "", []string{"a 408 {1 0}"}},
 		"Go's Consume":                 {"go", consume, 3, 0, "", nil},
 		"Go's Fetch":                   {"go", fetch, 3, time.Second, "", []string{"a 408 {7 0}"}},
 	} {
