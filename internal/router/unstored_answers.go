@@ -61,7 +61,7 @@ func (im *importing) guarded(account, subj string) string {
 }
 
 // Unguarded returns the requestor's own reply subject for one of GuardAnswers, and any other
-// subject as it is. A service may answer if it may publish there.
+// subject as it is. Permissions apply to the result.
 func Unguarded(subj []byte) []byte {
 	if !bytes.HasPrefix(subj, []byte(replyPrefix)) {
 		return subj

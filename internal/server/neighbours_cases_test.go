@@ -74,6 +74,27 @@ func TestNeighboursChangeNothing(t *testing.T) {
 	}
 }
 
+// TestGuardedReplyGivesNoRight reads the reply subject that the server has made for a forbidden
+// one, and publishes there.
+func TestGuardedReplyGivesNoRight(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		x := startNeighbours(t)
+		sales := servertest.Subscribe(t, x.clerk, "sales", "")
+		x.raw("clerk", "sales", "books", "", "")
+		sale, err := sales.NextMsg(time.Second)
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		books := servertest.Subscribe(t, x.shop, "books", "")
+		x.raw("core", sale.Reply, "", "", "user")
+		x.asLeaf("LMSG " + sale.Reply + " 4\r\nleaf\r\n")
+		for m, err := books.NextMsg(time.Second); err == nil; m, err = books.NextMsg(time.Second) {
+			t.Errorf("the %s has reached a subscriber of books", m.Data)
+		}
+	})
+}
+
 // TestDestinationsNeedPermission creates consumers that write into other streams.
 func TestDestinationsNeedPermission(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {

@@ -30,7 +30,7 @@ accounts {
 			{user: clerk, password: pw, permissions: $NARROW}
 			{user: leaf, password: pw, permissions: $NARROW}
 			{user: tool, password: pw, permissions: {publish: {allow: "$JS.API.>", deny: "$KV.>"}}}
-			{user: core, password: pw, permissions: {publish: {deny: "$JS.>"}}}
+			{user: core, password: pw, permissions: {publish: {deny: ["$JS.>", books]}}}
 		]
 		exports: [{service: sales}, {service: "$KV.cfg.own.>"}, {service: "$JS.API.>"}]
 		imports: [

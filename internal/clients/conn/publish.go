@@ -107,14 +107,11 @@ func (s *Session) checkSubject(m *router.Msg) (ok bool, err error) {
 	if bytes.Equal(m.Subject, s.lastSubject) {
 		return true, nil
 	}
-	if !router.IsMarked(m.Subject) && s.publishPermitted(m.Subject) {
+	if !router.IsMarked(m.Subject) && s.publishPermitted(router.Unguarded(m.Subject)) {
 		if subject.ValidLiteral(base.View(m.Subject)) && !namesDomain(m.Subject) {
 			s.lastSubject = append(s.lastSubject[:0], m.Subject...)
 			return true, nil
 		}
-		return subject.Valid(base.View(m.Subject)), nil
-	}
-	if reply := router.Unguarded(m.Subject); len(reply) < len(m.Subject) && s.publishPermitted(reply) {
 		return subject.Valid(base.View(m.Subject)), nil
 	}
 	if s.replies.Use(m.Subject, s.server.clock.Now()) {

@@ -149,9 +149,9 @@ const loopText = "Loop detected for leafnode account=%q. Delaying attempt to rec
 // subject, plain subscriptions on this side do not receive the message.
 func (r *receiver) Message(_ []byte, m *wire.Msg, queues [][]byte) error {
 	l, in, subj := r.link, r.link.in.Load(), m.Route()
-	// The rules apply to a marked reply subject without its mark, because the message is delivered
-	// to that subject.
-	checked := router.Unmarked(subj)
+	// The rules apply to the subject that an answer is delivered on, not to the form in which it
+	// travels.
+	checked := router.Unguarded(router.Unmarked(subj))
 	plain := in.passes(checked)
 	r.takeQueues(queues, func(queue string) bool { return in.passesTo(base.View(checked), queue) })
 	if !plain && len(r.queues) == 0 {
