@@ -59,7 +59,7 @@ func (env *environment) stopzOverHTTP(server, address string) (*monitor.Stopz, e
 
 func (env *environment) stopzOverNATS(server string, l *login) (*monitor.Stopz, error) {
 	subject := func(nc *nats.Conn) string { return "$SYS.REQ.SERVER." + nc.ConnectedServerId() + ".STOPZ" }
-	answer, err := env.askAsOperator(l, "weir status", subject, monitor.StopzOptions{Server: server})
+	answer, err := env.askAsOperator(l, "weir status", "0.5.0", subject, monitor.StopzOptions{Server: server})
 	if err != nil {
 		return nil, err
 	}

@@ -7,6 +7,7 @@ Usage:
     weir dev [flags]       run a cluster on this machine; see weir dev -h
     weir status [URL]      list what is wrong in a cluster; see weir status -h
     weir hold [SERVER]     suspend automatic repairs for maintenance; see weir hold -h
+    weir upgrade [finish]  show or finish an upgrade; see weir upgrade -h
     weir scrub [flags]     check or export a stopped server's streams; see weir scrub -h
     weir takeover [flags]  list the streams that come over from nats-server; see weir takeover -h
     weir backups COMMAND   save streams in the bucket, or restore them; see weir backups -h

@@ -29,8 +29,6 @@ Flags:
         --end                end the hold now
 ` + loginUsage
 
-var errNotSystemUser = errors.New("log in to a cluster as a user of the system account; the servers need Weir 0.5.0 or later")
-
 // hold sets or ends a hold, and prints the holds that are in force.
 func (env *environment) hold(args []string) error {
 	login, req := new(login), new(jsapi.HoldRequest)
@@ -48,7 +46,7 @@ func (env *environment) hold(args []string) error {
 	case !req.IsValid():
 		return errors.New("hold needs either a time, as in --for 2h, or --end")
 	}
-	answer, err := env.askAsOperator(login, "weir hold", func(*nats.Conn) string { return login.apiSubject("SERVER.HOLD") }, req)
+	answer, err := env.askAsOperator(login, "weir hold", "0.5.0", func(*nats.Conn) string { return login.apiSubject("SERVER.HOLD") }, req)
 	if err != nil {
 		return err
 	}
@@ -71,8 +69,9 @@ func (env *environment) hold(args []string) error {
 	return nil
 }
 
-// askAsOperator logs in, and sends one request that only the system account may send.
-func (env *environment) askAsOperator(l *login, name string, subject func(*nats.Conn) string, request any) ([]byte, error) {
+// askAsOperator logs in, and sends one request that only the system account may send. Servers
+// know the request from the release since on.
+func (env *environment) askAsOperator(l *login, name, since string, subject func(*nats.Conn) string, request any) ([]byte, error) {
 	interrupted, stop := env.interruptible()
 	defer stop()
 	asking, refused := context.WithCancelCause(interrupted)
@@ -82,12 +81,12 @@ func (env *environment) askAsOperator(l *login, name string, subject func(*nats.
 		return nil, err
 	}
 	defer nc.Close()
-	ctx, cancel := context.WithTimeoutCause(asking, statusTimeout, errors.New("no answer: this needs a user of the system account, Weir 0.5.0 or later, and a majority of the servers"))
+	ctx, cancel := context.WithTimeoutCause(asking, statusTimeout, fmt.Errorf("no answer: this needs a user of the system account, Weir %s or later, and a majority of the servers", since))
 	defer cancel()
 	answer, err := nc.RequestWithContext(ctx, subject(nc), base.JSON(request))
 	switch {
 	case errors.Is(err, nats.ErrNoResponders):
-		return nil, errNotSystemUser
+		return nil, fmt.Errorf("log in to a cluster as a user of the system account; the servers need Weir %s or later", since)
 	case err != nil:
 		return nil, cmp.Or(context.Cause(ctx), err)
 	}

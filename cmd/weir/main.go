@@ -7,6 +7,7 @@
 //	weir backups         restores streams from the bucket with their backups
 //	weir status          lists what is wrong in a running cluster
 //	weir hold            suspends automatic repairs, for maintenance
+//	weir upgrade         shows or finishes an upgrade
 //	weir health          asks a running server whether it is healthy
 //
 // Flags are nats-server's; see `weir help`.
@@ -125,6 +126,8 @@ func (env *environment) run(args []string) int {
 		err = env.status(args)
 	case "hold":
 		err = env.hold(args)
+	case "upgrade":
+		err = env.upgrade(args)
 	case "health":
 		err = env.health(args)
 	case "version":

@@ -264,7 +264,7 @@ nats consumer add S C --pull --ack explicit --defaults
 		page: "docs/upgrading.md", inline: true, hosts: []string{"host1"},
 		before: "mkdir -p /run/weir\necho 'pidfile: /run/weir/weir.pid' > weir.conf\nserve host1 weir.conf\n",
 		names:  []string{"ldm=PID", "ldm=/run/weir/weir.pid"},
-		skip:   "^nats stream info$|^weir backups now$", // the page shows them without a stream or a bucket
+		skip:   "^weir upgrade", // the server has stopped by then; TestRollingUpgrade runs them
 		after:  "wait\ngrep 'lame duck' host1.log\n",
 	},
 	{

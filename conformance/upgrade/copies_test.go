@@ -20,9 +20,10 @@ var copies = []jetstream.StreamConfig{
 	{Name: "SOURCE_ALONE", Sources: []*jetstream.StreamSource{{Name: "WORK"}}},
 }
 
-func createCopies(ctx context.Context, t *testing.T, js jetstream.JetStream) {
+func createCopies(ctx context.Context, t *testing.T, js jetstream.JetStream, servers int) {
 	t.Helper()
 	for _, config := range copies {
+		config.Replicas = min(config.Replicas, servers)
 		s, err := js.CreateStream(ctx, config)
 		if err != nil {
 			t.Fatal(err)

@@ -3,11 +3,14 @@ package upgrade
 import (
 	"context"
 	"errors"
-	"slices"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 
-	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"weir/conformance/internal/trial"
@@ -15,111 +18,178 @@ import (
 	"weir/conformance/procs"
 )
 
-// TestRollingUpgrade replaces the last release with this program, one node after the other, while
-// publishers, a consumer, a mirror and sources work. Between the steps each node leads once, so
-// that old and new nodes follow each other. Then the last release returns in the same way.
+// TestRollingUpgrade takes servers from the last release to this program, back, and forward again,
+// and finishes the upgrade, while applications of every kind work. With -short, servers are killed
+// only on the way back, and all stores are encrypted.
 func TestRollingUpgrade(t *testing.T) {
 	release := trial.BuildRelease(t, trial.LastRelease)
-	ctx := trial.Context(t)
-	c := trial.StartSpec(ctx, t, procs.Spec{Bin: release})
-	nc, js := trial.Connect(t, c.URLs())
-	consumer := workload.MakeWork(ctx, t, js)
-	alone := storeAlone(ctx, t, js)
-	createCopies(ctx, t, js)
-	p := workload.StartPublishers(ctx, t, c.URLs(), "work", workload.PublisherCount)
-	w := workload.StartWorker(ctx, consumer)
-	p.Progress(ctx, t, workload.PhaseAcks)
-	for _, node := range c.Nodes {
-		trial.Upgrade(ctx, t, node)
-		p.NextPhase()
-		p.Progress(ctx, t, workload.PhaseAcks)
-		t.Logf("%s runs the new program: longest ack wait since %v", node.Name, p.Longest()[p.Phase()])
-		for _, next := range c.Nodes {
-			workload.Lead(ctx, t, nc, c, js, next)
-			p.NextPhase()
-			p.Progress(ctx, t, workload.PhaseAcks)
+	for _, c := range []struct {
+		name    string
+		servers int
+		key     string
+	}{{"encrypted cluster", 3, "key: secret"}, {"encrypted server", 1, "key: secret"}, {"cluster", 3, ""}, {"server", 1, ""}} {
+		if c.key == "" && testing.Short() {
+			continue
 		}
-	}
-	for _, node := range c.Nodes {
-		trial.RestartAs(ctx, t, node, release)
-		p.NextPhase()
-		p.Progress(ctx, t, workload.PhaseAcks)
-	}
-	acked := p.Finish(t)
-	w.Finish(ctx, t)
-	workload.CheckStream(ctx, t, nc, acked, w)
-	checkAlone(ctx, t, nc, alone)
-	checkCopies(ctx, t, js)
-}
-
-// TestUpgradeOfOlderReleases starts this program in a cluster of a release that is too old. The
-// servers refuse each other and say what to do. When all are upgraded, nothing is lost.
-func TestUpgradeOfOlderReleases(t *testing.T) {
-	for _, revision := range trial.TooOld {
-		t.Run(revision, func(t *testing.T) {
-			release := trial.BuildRelease(t, revision)
-			ctx := trial.Context(t)
-			c := trial.StartSpec(ctx, t, procs.Spec{Bin: release})
-			_, js := trial.Connect(t, c.URLs())
-			workload.MakeWork(ctx, t, js)
-			alone := storeAlone(ctx, t, js)
-			p := workload.StartPublishers(ctx, t, c.URLs(), "work", workload.PublisherCount)
-			p.Progress(ctx, t, workload.PhaseAcks)
-			acked := p.Finish(t)
-
-			first := c.Nodes[0]
-			if err := first.Stop(ctx); err != nil {
-				t.Fatal(err)
-			}
-			first.Replace(trial.Weir)
-			if err := first.Start(); err != nil {
-				t.Fatal(err)
-			}
-			for _, node := range c.Nodes {
-				trial.Eventually(ctx, t, "the refusal in the log of "+node.Name, func(context.Context) error {
-					if !strings.Contains(node.Log(), "is too old for a cluster with server") {
-						return errors.New(node.LogTail(500))
-					}
-					return nil
-				})
-			}
-
-			if err := c.Stop(ctx); err != nil {
-				t.Fatal(err)
-			}
-			for _, node := range c.Nodes {
-				node.Replace(trial.Weir)
-			}
-			if err := c.Start(ctx); err != nil {
-				t.Fatal(err)
-			}
-			nc, js := trial.Connect(t, c.URLs())
-			w := workload.StartWorker(ctx, workload.MakeWork(ctx, t, js))
-			w.Finish(ctx, t)
-			workload.CheckStream(ctx, t, nc, acked, w)
-			checkAlone(ctx, t, nc, alone)
+		t.Run(c.name, func(t *testing.T) {
+			extra := fmt.Sprintf("mqtt { listen: '127.0.0.1:{mqtt}' }\nbackups { to: %q, every: 1s, %s }", t.TempDir(), c.key)
+			r := &rollout{t: t, ctx: trial.Context(t), release: release}
+			r.Cluster = trial.StartSpec(r.ctx, t, procs.Spec{Bin: release, Nodes: c.servers, JetStream: c.key, Extra: extra})
+			r.run()
 		})
 	}
 }
 
-// checkAlone compares the stream of one replica with the messages that storeAlone has returned.
-func checkAlone(ctx context.Context, t *testing.T, nc *nats.Conn, want []workload.Stored) {
-	t.Helper()
-	if got := workload.ReadStream(ctx, t, nc, "ALONE"); !slices.Equal(got, want) {
-		t.Errorf("the stream of one replica has changed: %d messages, had %d", len(got), len(want))
+// rollout is a cluster whose program changes, and its clients.
+type rollout struct {
+	*procs.Cluster
+	t          *testing.T
+	ctx        context.Context
+	release    string
+	js         jetstream.JetStream
+	publishers *workload.Publishers
+	apps       *applications
+}
+
+func (r *rollout) run() {
+	ctx, t := r.ctx, r.t
+	_, r.js = trial.Connect(t, r.URLs())
+	w := workload.StartWorker(ctx, workload.MakeWorkWith(ctx, t, r.js, len(r.Nodes)))
+	alone := storeAlone(ctx, t, r.js)
+	createCopies(ctx, t, r.js, len(r.Nodes))
+	r.publishers = workload.StartPublishers(ctx, t, r.URLs(), "work", 2)
+	r.apps = startApplications(ctx, t, r.Cluster, r.js)
+	r.progress()
+
+	r.rollForward()
+	r.command(trial.Weir, "upgrade", "can go back to")
+	if !testing.Short() {
+		r.killInTurn(trial.Weir)
+	}
+	r.command(trial.Weir, "backups now", "streams saved")
+	r.killInTurn(r.release)
+	r.command(r.release, "backups now", "streams saved")
+	r.command(r.release, "backups restore", "exist already")
+	r.rollForward()
+	r.command(trial.Weir, "upgrade finish", "The upgrade is finished")
+	r.checkRefusal(r.Nodes[len(r.Nodes)-1])
+
+	acked := r.publishers.Finish(t)
+	r.apps.finish(ctx, t)
+	w.Finish(ctx, t)
+	workload.CheckStream(ctx, t, r.js.Conn(), acked, w)
+	checkAlone(ctx, t, r.js.Conn(), alone)
+	checkCopies(ctx, t, r.js)
+	r.compareReplicas()
+}
+
+// progress waits until all clients have done some more work.
+func (r *rollout) progress() {
+	r.publishers.NextPhase()
+	r.publishers.Progress(r.ctx, r.t, workload.PhaseAcks)
+	r.apps.progress(r.ctx, r.t)
+}
+
+// rollForward upgrades one server after the other. Between the steps each server leads once, so
+// that old and new servers follow each other.
+func (r *rollout) rollForward() {
+	for i, node := range r.Nodes {
+		trial.Upgrade(r.ctx, r.t, node)
+		r.progress()
+		if i == len(r.Nodes)-1 {
+			return
+		}
+		r.command(trial.Weir, "upgrade finish", "upgrade it first")
+		for _, next := range r.Nodes {
+			workload.Lead(r.ctx, r.t, r.js.Conn(), r.Cluster, r.js, next)
+			r.progress()
+		}
 	}
 }
 
-// storeAlone fills a stream of one replica and returns its messages.
-func storeAlone(ctx context.Context, t *testing.T, js jetstream.JetStream) []workload.Stored {
-	t.Helper()
-	if _, err := js.CreateStream(ctx, jetstream.StreamConfig{Name: "ALONE", Subjects: []string{"alone"}, AllowDirect: true}); err != nil {
+// killInTurn kills one server after the other, and starts a program in its place. That program has
+// to replay the log of the killed one.
+func (r *rollout) killInTurn(program string) {
+	for _, node := range r.Nodes {
+		node.Kill()
+		r.start(node, program)
+	}
+}
+
+func (r *rollout) start(node *procs.Node, program string) {
+	node.Replace(program)
+	if err := errors.Join(node.Start(), r.Ready(r.ctx)); err != nil {
+		r.t.Fatal(err)
+	}
+	r.progress()
+}
+
+func (r *rollout) command(program, command, want string) {
+	r.t.Helper()
+	out, err := exec.CommandContext(r.ctx, program, append(strings.Fields(command), "--server", r.Nodes[0].URL())...).CombinedOutput()
+	if !strings.Contains(string(out), want) {
+		r.t.Fatalf("weir %s does not say %q: %v\n%s", command, want, err, out)
+	}
+}
+
+// checkRefusal starts the last release on a store after the finish.
+func (r *rollout) checkRefusal(node *procs.Node) {
+	node.Kill()
+	before := listFiles(r.t, node.StoreDir())
+	out, err := exec.CommandContext(r.ctx, r.release, "-c", node.ConfigFile()).CombinedOutput()
+	if err == nil || !strings.Contains(string(out), "Nothing was changed") || !maps.Equal(before, listFiles(r.t, node.StoreDir())) {
+		r.t.Errorf("the last release does not refuse the store, or changes it: %v\n%s", err, out)
+	}
+	r.start(node, trial.Weir)
+}
+
+// listFiles returns the size and time of each file below a directory.
+func listFiles(t *testing.T, dir string) map[string]string {
+	files := map[string]string{}
+	err := filepath.Walk(dir, func(path string, info fs.FileInfo, err error) error {
+		if err == nil {
+			files[path] = fmt.Sprint(info.Size(), info.ModTime())
+		}
+		return err
+	})
+	if err != nil {
 		t.Fatal(err)
 	}
-	for range 100 {
-		if _, err := js.Publish(ctx, "alone", []byte("kept")); err != nil {
-			t.Fatal(err)
+	return files
+}
+
+// compareReplicas waits until the replicas of each stream have the same hash. No replica may have
+// been replaced on the way, which would hide that a release could not read it.
+func (r *rollout) compareReplicas() {
+	for _, node := range r.Nodes {
+		for line := range strings.Lines(node.Log()) {
+			if strings.Contains(line, "[ERR] JetStream") {
+				r.t.Errorf("%s: %s", node.Name, line)
+			}
 		}
 	}
-	return workload.ReadStream(ctx, t, js.Conn(), "ALONE")
+	streams := r.js.ListStreams(r.ctx)
+	for info := range streams.Info() {
+		if info.Config.Replicas > 1 {
+			trial.Eventually(r.ctx, r.t, "the replicas of "+info.Config.Name+" agree", func(context.Context) error { return r.differ(info.Config.Name) })
+		}
+	}
+	if err := streams.Err(); err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+func (r *rollout) differ(stream string) error {
+	hashes := map[string]string{}
+	for _, node := range r.Nodes {
+		replica, err := workload.ReplicaOn(r.ctx, node, stream)
+		if err != nil {
+			return err
+		}
+		hashes[replica.StateHash] += fmt.Sprint(node.Name, " at ", replica.Applied, " ")
+	}
+	if len(hashes) > 1 || hashes[""] != "" {
+		return fmt.Errorf("the hashes are %v", hashes)
+	}
+	return nil
 }

@@ -340,6 +340,9 @@ type JetStream struct {
 	// RebalanceAfter how long a cluster may be uneven before it moves replicas; 0 means for ever.
 	ReplaceOfflineAfter time.Duration `reload:"live" read:"delay"`
 	RebalanceAfter      time.Duration `reload:"live" read:"delay"`
+	// FinishUpgradeAfter is how long all servers run a new release before they give up the way back
+	// to the previous one; 0 means for ever.
+	FinishUpgradeAfter time.Duration `reload:"live" read:"delay"`
 	// MaxBufferedMsgs and MaxBufferedSize (bytes) limit the messages that were published to one
 	// stream and are not yet on their way to its replicas; 0 is the default.
 	MaxBufferedMsgs int `reload:"live" read:"limit"`
@@ -417,7 +420,7 @@ func Default() *Config {
 		Cluster:       Cluster{Host: "0.0.0.0", Authorization: Authorization{Timeout: 2 * time.Second}},
 		OCSP:          defaultOCSP(),
 		OCSPCache:     defaultOCSPCache(),
-		JetStream:     JetStream{MaxMemory: -1, MaxStore: -1, SyncInterval: 2 * time.Minute, ReplaceOfflineAfter: 15 * time.Minute, Strict: true},
+		JetStream:     JetStream{MaxMemory: -1, MaxStore: -1, SyncInterval: 2 * time.Minute, ReplaceOfflineAfter: 15 * time.Minute, FinishUpgradeAfter: 7 * 24 * time.Hour, Strict: true},
 		Backups:       defaultBackups(),
 		WebSocket:     WebSocket{Host: "0.0.0.0"},
 		MQTT:          MQTT{Host: "0.0.0.0"},

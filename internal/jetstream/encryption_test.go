@@ -86,7 +86,7 @@ func TestKeyAddedAndRemoved(t *testing.T) {
 		hasKeys := func(want bool) {
 			t.Helper()
 			id, err := storedir.OpenIdentity(fs, "store", "n1")
-			if err != nil || id.Version != storedir.Layout || (id.Encryption != nil) != want {
+			if err != nil || id.Version != base.Format || (id.Encryption != nil) != want {
 				t.Errorf("%+v, %v: want keys: %v", id, err, want)
 			}
 		}

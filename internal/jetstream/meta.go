@@ -21,7 +21,7 @@ func (n *Node) newMember(plain vfs.FS) (*metagroup.Member, error) {
 	return metagroup.NewMember(&n.Viewer, metagroup.Config{
 		Tasks: n.tasks, Identity: n.cfg.Identity, Name: n.cfg.Name, Cluster: n.cfg.Cluster, FS: plain, Dir: n.cfg.Dir, Logger: n.cfg.Logger,
 		Calls: n.calls, Peers: n.Table, Host: n.host, Stores: n.stores, Server: server,
-		Roster: n.cfg.Roster, Joined: n.cfg.Joined, StartAnew: n.cfg.StartAnew,
+		Protocol: n.cfg.Protocol, Roster: n.cfg.Roster, Joined: n.cfg.Joined, StartAnew: n.cfg.StartAnew,
 	})
 }
 
@@ -49,6 +49,7 @@ func (n metaServer) Current()                                     { n.ReconcileL
 func (n metaServer) Elected()                                     { n.events.MetaLeader() }
 
 func (n metaServer) Settings() meta.Settings                           { return n.present.Load().Healing }
+func (n metaServer) FinishUpgradeAfter() time.Duration                 { return n.present.Load().FinishUpgradeAfter }
 func (n metaServer) Now() time.Time                                    { return n.clocks.Now() }
 func (n metaServer) ReplicaMove(a *meta.Assignment, m api.ReplicaMove) { n.events.ReplicaMove(a, m) }
 func (n metaServer) ServerRemoved(x *meta.Node)                        { n.events.ServerRemoved(x) }

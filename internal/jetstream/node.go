@@ -54,6 +54,11 @@ type Config struct {
 	Backlog             ingest.BacklogLimits
 	// Healing says when the cluster moves replicas by itself. The zero value means never.
 	Healing meta.Settings
+	// FinishUpgradeAfter is how long a new release runs before the upgrade is finished; 0 is for
+	// ever.
+	FinishUpgradeAfter time.Duration
+	// Protocol is what the server announces as its base.Protocol; 0 is that of this program.
+	Protocol int
 
 	Accounts *account.Registry
 	Router   *router.Router
@@ -163,6 +168,7 @@ func (r *lockedRand) below(n int) int {
 // New opens the stores and logs of a node. Nothing runs before Start.
 func New(cfg Config) (*Node, error) {
 	base.Default(&cfg.CheckpointInterval, 30*time.Second)
+	base.Default(&cfg.Protocol, base.Protocol)
 	base.Default(&cfg.DiskBeat, diskwatch.Beat)
 	base.Default(&cfg.TrimInterval, 10*time.Second)
 	if err := cfg.Identity.Make(cfg.FS, cfg.Dir); err != nil {
@@ -269,6 +275,7 @@ func (n *Node) Start() {
 		n.cfg.Pulls.KeepIn(n.cfg.FS, n.cfg.FS.PathJoin(n.cfg.Dir, storedir.PullsDir), n.tasks, n.cfg.Logger)
 	}
 	n.tasks.Spawn(n.meta.Join)
+	n.tasks.Spawn(n.meta.WatchUpgrade)
 	n.tasks.Spawn(n.followAssignments)
 	n.tasks.Spawn(n.stores.CheckpointFiles)
 	n.tasks.Spawn(n.stores.CheckpointMemory)

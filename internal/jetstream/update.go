@@ -6,8 +6,8 @@ import (
 )
 
 // Update changes the configuration while the node runs. Only Tags, MaxMemory, MaxStore,
-// MaxHAAssets, Healing, Batches and Backlog can be changed. Streams that exceed a lowered limit
-// keep their messages, and accept no new ones until they are below it.
+// MaxHAAssets, Healing, FinishUpgradeAfter, Batches and Backlog can be changed. Streams that exceed
+// a lowered limit keep their messages, and accept no new ones until they are below it.
 func (n *Node) Update(change func(*Config)) {
 	cfg := *n.present.Load()
 	change(&cfg)
@@ -39,7 +39,7 @@ func (n *Node) rewriteFiles() {
 		return
 	}
 	if err == nil {
-		err = n.cfg.Identity.ReplaceKeys(n.cfg.FS, n.cfg.Dir, keys)
+		err = n.stores.ReplaceKeys(keys)
 	}
 	switch {
 	case err != nil:

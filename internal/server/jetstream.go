@@ -198,7 +198,7 @@ func (s *Server) newJetStream(cfg *config.Config, store storeFS, identity stored
 		FS:      store.fs, Dir: store.dir,
 		UniqueTag: cfg.JetStream.UniqueTag, PlainRaft: cfg.JetStream.PlainRaft,
 		Accounts: s.accounts, Router: s.router, Links: s.links(), RTT: s.links().RTT, Pulls: s.pulls,
-		Roster: s.roster, Unreached: s.mesh.Unreached, IsSilent: s.mesh.IsSilent, Clock: s.clock, Logger: s.log,
+		Protocol: s.protocol, Roster: s.roster, Unreached: s.mesh.Unreached, IsSilent: s.mesh.IsSilent, Clock: s.clock, Logger: s.log,
 	}
 	if s.cfg.Gateway.Enabled() {
 		nodeConfig.Joined = s.joinedMetaGroup
@@ -301,6 +301,7 @@ func configureJetStream(c *jetstream.Config, cfg *config.Config) {
 	js := &cfg.JetStream
 	c.Tags, c.MaxMemory, c.MaxStore, c.MaxHAAssets = cfg.Tags, js.MaxMemory, js.MaxStore, js.Limits.MaxHAAssets
 	c.Healing.ReplaceAfter, c.Healing.RebalanceAfter = js.ReplaceOfflineAfter, js.RebalanceAfter
+	c.FinishUpgradeAfter = js.FinishUpgradeAfter
 	b := &js.Limits.BatchLimits
 	c.Batches = ingest.BatchLimits{PerStream: b.MaxInflightPerStream, Total: b.MaxInflightTotal, Messages: b.MaxMsgs, Timeout: b.Timeout}
 	c.Backlog = ingest.BacklogLimits{Messages: js.MaxBufferedMsgs, Bytes: js.MaxBufferedSize, OfAll: int(limits.Size() / 4)}

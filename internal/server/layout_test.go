@@ -38,7 +38,7 @@ func TestStoreOfAnotherRelease(t *testing.T) {
 		replace(1, "")
 		c.StartAll()
 		c.Stop(0)
-		if was := replace(storedir.Layout+1, "99.0.0"); was.Version != storedir.Layout || was.Release != base.Version {
+		if was := replace(base.Format+1, "99.0.0"); was.Version != base.Format || was.Release != base.Version {
 			t.Errorf("after a start, the identity is %+v", was)
 		}
 		cfg, err := config.Parse(c.Configs[0], "test")

@@ -22,8 +22,14 @@ const (
 // MakeWork creates the stream WORK with three replicas, and returns its consumer.
 func MakeWork(ctx context.Context, t *testing.T, js jetstream.JetStream) jetstream.Consumer {
 	t.Helper()
+	return MakeWorkWith(ctx, t, js, 3)
+}
+
+// MakeWorkWith is MakeWork for any number of replicas.
+func MakeWorkWith(ctx context.Context, t *testing.T, js jetstream.JetStream, replicas int) jetstream.Consumer {
+	t.Helper()
 	stream, err := js.CreateStream(ctx, jetstream.StreamConfig{
-		Name: "WORK", Subjects: []string{"work.>"}, Replicas: 3, AllowDirect: true,
+		Name: "WORK", Subjects: []string{"work.>"}, Replicas: replicas, AllowDirect: true,
 		Duplicates: trial.TimeLimit, // publishers repeat a message for as long as it takes
 	})
 	if err != nil {

@@ -28,19 +28,20 @@ type Registry struct {
 }
 
 type registryState struct {
-	accounts  map[string]*Account
-	system    *Account
-	users     map[string]*User // by name
-	nkeys     map[string]*User // by public key
-	single    *User            // the user for authorization.user or authorization.token
-	token     string
-	noAuth    *User        // the user for clients without credentials; nil refuses them
-	open      bool         // no user is configured, so all clients are noAuth
-	required  bool         // clients are asked for credentials
-	mapped    bool         // certificates name users on some listener
-	entrances []configured // by Entrance
-	leaves    config.LeafAuthorization
-	proxies   []string // public keys of proxies that are trusted
+	accounts   map[string]*Account
+	system     *Account
+	onlyGlobal bool             // see IsOnlyGlobal
+	users      map[string]*User // by name
+	nkeys      map[string]*User // by public key
+	single     *User            // the user for authorization.user or authorization.token
+	token      string
+	noAuth     *User        // the user for clients without credentials; nil refuses them
+	open       bool         // no user is configured, so all clients are noAuth
+	required   bool         // clients are asked for credentials
+	mapped     bool         // certificates name users on some listener
+	entrances  []configured // by Entrance
+	leaves     config.LeafAuthorization
+	proxies    []string // public keys of proxies that are trusted
 	// certificates finds users by their certificates; nil if no user has a name.
 	certificates *CertificateUsers
 	// removed holds the accounts that an update has dropped. An account that comes back is the same
@@ -72,6 +73,9 @@ func (r *Registry) Update(cfg *config.Config) error {
 		defaultDomains: cfg.DefaultDomains,
 	}, func(b *builder) error { return b.build(cfg) })
 }
+
+// IsOnlyGlobal reports whether no accounts are configured, so that all users are in the global one.
+func (r *Registry) IsOnlyGlobal() bool { return r.current.Load().onlyGlobal }
 
 // change calls build to complete a new state and the settings of accounts, and then applies them.
 func (r *Registry) change(state *registryState, build func(*builder) error) error {
@@ -127,6 +131,7 @@ func (b *builder) build(cfg *config.Config) error {
 	if s := b.settings[global]; only && s.jetStream == nil && system != GlobalName && !cfg.Operator.Enabled() {
 		s.jetStream = config.UnlimitedJetStream()
 	}
+	b.state.onlyGlobal = len(cfg.Accounts) == 0 && !cfg.Operator.Enabled()
 	b.state.system = b.state.accounts[system]
 	if b.state.system == nil {
 		b.state.system = b.account(system)

@@ -39,6 +39,9 @@ type endpoint struct {
 	clustered bool
 	// system means that only the system account may use the endpoint. Other accounts get no answer.
 	system bool
+	// orGlobal opens such an endpoint to the global account, if the configuration has no accounts.
+	// No user can log in to the system account then.
+	orGlobal bool
 	// forSystem means that the system account may use the endpoint too, although it has no streams.
 	forSystem bool
 	// response is the type of the answers. The table omits the prefix and suffix that all types of
@@ -189,7 +192,7 @@ type call struct {
 func (s *Service) newCall(r *jsroute.Request) *call {
 	e, args := find(r.Subject)
 	acc := s.cfg.Accounts.Expect(r.Account)
-	if e == nil || acc == nil || e.system && !acc.IsSystem() {
+	if e == nil || acc == nil || !s.mayUse(e, acc) {
 		return nil
 	}
 	begun := r.Since
@@ -197,6 +200,10 @@ func (s *Service) newCall(r *jsroute.Request) *call {
 		begun = s.cfg.Clock.Now()
 	}
 	return &call{Request: r, svc: s, node: s.node, endpoint: e, acc: acc, args: args, begun: begun}
+}
+
+func (s *Service) mayUse(e *endpoint, acc *account.Account) bool {
+	return !e.system || acc.IsSystem() || (e.orGlobal && s.cfg.Accounts.IsOnlyGlobal())
 }
 
 // stream and consumer return the names in the subject, or "" if it has none.

@@ -39,6 +39,9 @@ func (c *call) routeNow() *apierr.Error {
 		c.svc.requests.SendToAll(c.Request)
 		return c.handle()
 	}
+	if c.endpoint.by == jsroute.AnyNode {
+		return c.handle()
+	}
 	if c.node != nil {
 		c.node.Hurry(c.Account, c.stream())
 	}

@@ -18,6 +18,7 @@ const (
 	ConsumerRunner                 // the node that runs a consumer
 	DirectReader                   // the leader of a stream or of a mirror with mirror_direct
 	EveryNode                      // each node answers for itself
+	AnyNode                        // the node that gets the request
 )
 
 // Locate returns where an API request about a stream or consumer is answered. If the stream or

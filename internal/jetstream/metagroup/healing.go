@@ -26,10 +26,7 @@ type healing struct {
 	leaders   atomic.Pointer[meta.Settings]
 	evacuated atomic.Bool
 
-	// admitting keeps an older server from joining between the check of the members' versions and
-	// the proposal of a command that it does not know. compat(0.4.0)
-	admitting base.LongMutex
-	rounds    base.Coalescer
+	rounds base.Coalescer
 	// hasNews means that the next round should look at streams, and isOutdated that it needs new
 	// views and sizes for that.
 	hasNews, isOutdated atomic.Bool
@@ -249,8 +246,8 @@ func (m *Member) recordVersions(ctx context.Context, g *Replica) (older []string
 
 // proposeHealing proposes a command that older servers do not know, unless one of them is a member.
 func (m *Member) proposeHealing(ctx context.Context, g *Replica, body meta.Body) *apierr.Error {
-	m.healing.admitting.Lock()
-	defer m.healing.admitting.Unlock()
+	m.admitting.Lock()
+	defer m.admitting.Unlock()
 	if older := m.recordVersions(ctx, g); len(older) > 0 {
 		return apierr.WeirServerTooOld(strings.Join(older, ", "))
 	}

@@ -32,8 +32,11 @@ func (m *Member) leaderChanged(before, now *rafthost.LeaderInfo) {
 
 // firstCommand returns the command that initialises the meta group with its founding nodes.
 func (m *Member) firstCommand(voters []base.Replica) *meta.MetaInit {
-	cmd := &meta.MetaInit{ClusterID: m.boot.Membership().ClusterID}
+	cmd := &meta.MetaInit{ClusterID: m.boot.Membership().ClusterID, Format: base.Format}
 	for _, r := range voters {
+		if m.protocolOf(r.Node) < base.Format {
+			cmd.Format = 0
+		}
 		name := cmp.Or(m.boot.Membership().NameOf(r.Node), m.NodeName(r.Node), r.Node.String())
 		// The tags allow a first stream to be placed before the node has reported its storage
 		// limits.

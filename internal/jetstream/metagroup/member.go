@@ -36,6 +36,8 @@ type Config struct {
 	Host          *rafthost.Host
 	Stores        *stores.Stores
 	Server        Server
+	// Protocol is what this node announces as its base.Protocol.
+	Protocol int
 	// Roster returns the servers that must be linked before the first meta group may form.
 	Roster func() Roster
 	// Joined, if set, is called once the node is a member. StartAnew, if set, replaces this node's
@@ -67,6 +69,8 @@ type Server interface {
 	Elected()
 	// Settings returns this node's current settings for automatic moves.
 	Settings() meta.Settings
+	// FinishUpgradeAfter returns the current value of the key finish_upgrade_after, or 0 for never.
+	FinishUpgradeAfter() time.Duration
 	// Now returns the time that most clocks of the cluster show.
 	Now() time.Time
 	// ReplicaMove and ServerRemoved publish advisories. They must not block.
@@ -93,6 +97,10 @@ type Member struct {
 	restoring    base.Coalescer // see restoreAllReplicas
 	changing     base.LongMutex // held from the choice of a change of members to its end
 	healing      healing
+	// admitting keeps an older server from joining between the check of the members' versions and
+	// the proposal of a command that it does not know.
+	admitting base.LongMutex
+	runTime   atomic.Int64 // in nanoseconds; see WatchUpgrade
 	// foreignClusters holds the names of the clusters that were found to have their own meta group.
 	foreignClusters sync.Map
 }
@@ -105,8 +113,9 @@ func NewMember(view *Viewer, cfg Config) (m *Member, err error) {
 	MethodPropose.Handle(cfg.Calls, m.handlePropose)
 	methodIsGone.Handle(cfg.Calls, m.handleIsGone)
 	methodAnswered.Handle(cfg.Calls, m.Requests.handleAnswered)
-	m.changing, m.healing.admitting = base.NewLongMutex(), base.NewLongMutex()
+	m.changing, m.admitting = base.NewLongMutex(), base.NewLongMutex()
 	m.handleHealingCalls()
+	m.handleUpgradeCalls()
 	m.boot, err = newBootstrap(bootConfig{
 		FS: cfg.FS, Dir: cfg.Dir, Identity: cfg.Identity, Log: cfg.Logger, Self: cfg.Server.Self, Roster: cfg.Roster,
 		Peers: cfg.Peers.Near, FarPeers: cfg.Peers.Far, Name: m.NodeName, IsEmpty: m.IsEmptySurely, Calls: cfg.Calls,
@@ -286,11 +295,11 @@ func (m *Member) handleJoin(ctx context.Context, from base.NodeID, req JoinReque
 			return JoinAnswer{}, err
 		}
 	}
-	m.healing.admitting.Lock()
+	m.admitting.Lock()
 	result, err := g.Propose(ctx, &meta.NodeJoin{
 		Name: req.Name, Node: req.Node, Cluster: req.Cluster, Tags: req.Tags, Room: req.Room, Member: req.Member, Protocol: m.cfg.Peers.Protocol(req.Node),
 	})
-	m.healing.admitting.Unlock()
+	m.admitting.Unlock()
 	if err != nil {
 		return JoinAnswer{}, err
 	}

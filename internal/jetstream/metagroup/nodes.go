@@ -26,6 +26,14 @@ func (m *Member) clusterOf(id base.NodeID) string {
 	return cmp.Or(m.cfg.Peers.Peer(id).Cluster, m.cfg.Cluster)
 }
 
+// protocolOf returns the base.Protocol of a node, or -1 if it is not known.
+func (m *Member) protocolOf(id base.NodeID) int {
+	if id == m.cfg.Identity.Node {
+		return m.cfg.Protocol
+	}
+	return m.cfg.Peers.Protocol(id)
+}
+
 // Others returns the linked nodes that may be in this node's meta group: all nodes of its cluster,
 // and the nodes of other clusters that the meta state lists.
 func (m *Member) Others() []base.NodeID {

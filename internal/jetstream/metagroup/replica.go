@@ -37,6 +37,8 @@ type replicaConfig struct {
 type replicaWatcher interface {
 	// earlier is called with each stream that the node may have had before it started.
 	earlier(*meta.Assignment)
+	// adoptFormat is called before the state gets a format, and so before anything is stored in it.
+	adoptFormat(format int) error
 	// applied receives the effects of a command. restored is called after a snapshot from another
 	// member was installed. Both run on the apply worker.
 	applied(*Replica, meta.Effects)
@@ -192,6 +194,9 @@ func (r *Replica) Apply(entries []rafthost.Entry) error {
 			continue
 		}
 		cmd, err := meta.Decode(e.Data)
+		if err == nil {
+			err = r.cfg.Watcher.adoptFormat(cmd.Format())
+		}
 		if err != nil {
 			return err
 		}

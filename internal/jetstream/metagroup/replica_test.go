@@ -35,6 +35,7 @@ type watcher struct{ of *member }
 
 func (w watcher) earlier(a *meta.Assignment)            { w.of.earlier = append(w.of.earlier, a.Name) }
 func (watcher) applied(*Replica, meta.Effects)          {}
+func (watcher) adoptFormat(int) error                   { return nil }
 func (watcher) restored()                               {}
 func (watcher) leaderChanged(_, _ *rafthost.LeaderInfo) {}
 func (watcher) Reconcile()                              {}

@@ -25,6 +25,9 @@ func Stored(store *msgstore.Store) (*meta.State, error) {
 
 func (r *Replica) load() error {
 	state, err := Stored(r.store)
+	if err == nil {
+		err = r.cfg.Watcher.adoptFormat(state.Format())
+	}
 	if err != nil {
 		return fmt.Errorf("read meta state: %w", err)
 	}
@@ -101,6 +104,9 @@ func (r *Replica) Restore(index uint64, in io.Reader) error {
 		return err
 	}
 	state, err := meta.Restore(data)
+	if err == nil {
+		err = r.cfg.Watcher.adoptFormat(state.Format())
+	}
 	if err != nil {
 		return err
 	}

@@ -30,6 +30,14 @@ func (v *Viewer) View(read func(*meta.State)) bool {
 	return true
 }
 
+// Format returns the highest base.Format in which the cluster may store data, as far as this node
+// knows.
+func (v *Viewer) Format() int {
+	format := base.PreviousFormat
+	v.View(func(s *meta.State) { format = s.Format() })
+	return format
+}
+
 // AssignmentOf returns the assignment of a stream, or nil if this node does not know the stream.
 func (v *Viewer) AssignmentOf(account, stream string) (a *meta.Assignment) {
 	v.View(func(s *meta.State) { a = s.Stream(account, stream) })

@@ -42,7 +42,7 @@ func (s lettersReplica) AllUnderstand(group base.GroupID, level int) error {
 			}
 		}
 	}
-	return nil
+	return s.env.mayStore(level)
 }
 
 func (s lettersReplica) Failed(consumer uint64, why string) {

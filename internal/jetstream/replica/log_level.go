@@ -34,6 +34,15 @@ func (s *Stream) raiseIfUnderstood(level int) error {
 	return s.propose(&groupstate.Raise{Level: level})
 }
 
+// mayStore returns an error if the previous release could not read entries of a level, and servers
+// may still go back to it.
+func (env *Services) mayStore(level int) error {
+	if level > base.PreviousFormat && level > env.Meta.Format() {
+		return fmt.Errorf(`servers can still go back to Weir %s: run "weir upgrade finish" first`, base.PreviousRelease)
+	}
+	return nil
+}
+
 func (env *Services) understands(node base.NodeID, level int) error {
 	switch known := env.Peers.Protocol(node); {
 	case known >= level || known < 0 && level <= base.OldestProtocol || node == env.Self:

@@ -117,10 +117,10 @@ func (m *membership) fitVoters() (staying, leaving []base.ReplicaID) {
 }
 
 // Understands returns nil if the server of every replica understands commands of a level (see
-// base.Protocol). Otherwise the error names a server that must be upgraded. An offline server
-// is judged by the version that it had when it was last linked. A server that was never linked
-// passes if the stream has already applied an entry of the level, because all members understood
-// the level then, and so did all that joined later.
+// base.Protocol). Otherwise the error names a server that must be upgraded, or says that the
+// upgrade must be finished. An offline server is judged by the version that it had when it was last
+// linked. A server that was never linked passes if the stream has already applied an entry of the
+// level, because all members understood the level then, and so did all that joined later.
 func (m *membership) Understands(level int) error {
 	used := m.level.Load() >= int64(level)
 	now := m.members.Load()
@@ -132,6 +132,9 @@ func (m *membership) Understands(level int) error {
 		if err := m.env.understands(r.Node, level); err != nil && !(used && errors.Is(err, errUnknownLevel)) {
 			return err
 		}
+	}
+	if !used {
+		return m.env.mayStore(level)
 	}
 	return nil
 }

@@ -79,9 +79,11 @@ type Stores struct {
 	// Checkpoints is held during a checkpoint, unless the checkpoint covers only memory streams.
 	Checkpoints sync.Mutex
 
-	cfg      Config
-	payloads *msgfile.Payloads
-	broken   atomic.Pointer[error] // see Broken
+	cfg        Config
+	identity   atomic.Pointer[storedir.Identity] // as last saved
+	identityMu sync.Mutex                        // held while the identity is saved
+	payloads   *msgfile.Payloads
+	broken     atomic.Pointer[error] // see Broken
 
 	memoryMu    sync.Mutex            // held during checkpoints of memory streams
 	saveFailure atomic.Pointer[error] // error of the last checkpoint; the pointer is never nil
@@ -95,6 +97,7 @@ type Stores struct {
 func Open(cfg Config) (*Stores, error) {
 	s := &Stores{cfg: cfg}
 	s.saveFailure.Store(new(error))
+	s.identity.Store(cfg.Identity)
 	var memory sync.WaitGroup
 	var memoryErr error
 	memory.Go(func() { memoryErr = s.openMemory() })
@@ -109,7 +112,7 @@ func Open(cfg Config) (*Stores, error) {
 
 func (s *Stores) openFile() (err error) {
 	fs, dir := s.cfg.FS, s.cfg.Dir
-	if err = fs.RemoveAll(fs.PathJoin(dir, storedir.SpoolDir)); err != nil {
+	if err = storedir.ClearSpool(fs, dir); err != nil {
 		return err
 	}
 	large := cmp.Or(s.cfg.LargeFrom, largeMessage)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"weir/internal/base"
 	"weir/internal/state/meta"
 )
 
@@ -13,6 +14,8 @@ import (
 // Healing has the facts about automatic repairs and moves.
 type Healing struct {
 	Holds []meta.Hold
+	// Upgrading means that the upgrade to this release is not finished.
+	Upgrading bool
 	// Voteless lists the offline servers that have lost their votes.
 	Voteless []Peer
 	// Received is how many bytes the running moves have brought to this server.
@@ -45,6 +48,9 @@ func (s *search) healing() {
 			who = serverName(hold.Server) + " is"
 		}
 		s.note("%s on hold until %s: no repair, move or loss of a vote.", who, hold.Until.UTC().Format("2006-01-02 15:04:05 MST"))
+	}
+	if h.Upgrading {
+		s.note(`The upgrade to Weir %s is not finished. "weir upgrade" shows until when you can go back to %s.`, base.Version, base.PreviousRelease)
 	}
 	if h.Outlook == nil {
 		return

@@ -29,6 +29,7 @@ func (s *server) healingFacts(h *problems.Healing) {
 			h.Received += st.ReceivedBytes()
 		}
 	}
+	h.Upgrading = s.Node.Meta().IsUpgrading()
 	h.Outlook = s.Node.Meta().Outlook()
 	if h.Outlook != nil && h.Outlook.RebalanceAfter == 0 && len(h.Outlook.Moves) == 0 {
 		s.Node.Meta().Plan(func(p *meta.Planner) { h.Imbalance = p.Imbalance() })

@@ -224,4 +224,8 @@ var (
 	// WeirServerTooOld means that a server may not know the meta group's commands for holds and
 	// automatic moves.
 	WeirServerTooOld = with(503, 60013, "holds and automatic moves need Weir 0.5.0 on all servers: upgrade %v")
+	// WeirUpgradeUnfinished means that a server keeps an upgrade from being finished.
+	WeirUpgradeUnfinished = with(503, 60014, "the upgrade cannot be finished: %v")
+	// WeirUpgradeFinished means that a server that wants to join cannot read the cluster's format.
+	WeirUpgradeFinished = with(503, 60015, "the cluster stores data in a format that server %v cannot read: upgrade that server")
 )

@@ -32,6 +32,8 @@ type Cluster struct {
 	T       testing.TB
 	Configs []string
 	Servers []*server.Server
+	// Protocols has the server.Machine.Protocol of the servers that play an older release.
+	Protocols map[int]int
 	// onDisk: the servers have their stores on the machine's disk, and not in memory, where they
 	// start in a third of the time.
 	onDisk bool
@@ -100,6 +102,7 @@ func (c *Cluster) Start(i int) {
 func (c *Cluster) Machine(i int) server.Machine {
 	machine, host := newMachine(c.T, fmt.Sprint("n", i+1))
 	base.Put(&c.hosts, i, host)
+	machine.Protocol = c.Protocols[i]
 	if !c.onDisk {
 		machine.Disk = c.Disk(i)
 	}

@@ -6,10 +6,10 @@ import (
 	"weir/internal/base"
 )
 
-// The level of a command, or of a field of a command, is the base.Protocol that introduced it. A
-// feature above base.OldestProtocol may be proposed only when the servers of all members of the
-// group have its level (replica.Stream.Understands). Otherwise a replica that does not know a
-// command would fail, and a replica that does not know a field would diverge.
+// The level of a command, or of a field of a command, is the base.Format that introduced it. It may
+// be proposed only when the cluster has that format, and the servers of all members of the group
+// know it (replica.Stream.Understands). Otherwise a replica that does not know a command would
+// fail, and a replica that does not know a field would diverge.
 const (
 	OptionsLevel    = 1 // options in a consumer's metadata
 	AckPublishLevel = 1 // publishes that acknowledge deliveries

@@ -103,11 +103,13 @@ func (t *transition) noteUpgraded(upgraded []base.NodeID) {
 	}
 }
 
-// admitVersion checks the version of a node that becomes a member. compat(0.4.0)
+// admitVersion checks the version of a node that becomes a member.
 func (t *transition) admitVersion(c *NodeJoin) *apierr.Error {
 	switch {
+	case c.Protocol < t.format:
+		return apierr.WeirUpgradeFinished(c.Name)
 	case c.Protocol >= HealingProtocol:
-	case t.healing.Used:
+	case t.healing.Used: // compat(0.4.0)
 		return apierr.WeirServerTooOld(c.Name)
 	default:
 		t.healing.Known = false

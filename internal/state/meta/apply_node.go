@@ -17,7 +17,7 @@ func (c *MetaInit) apply(t *transition) *apierr.Error {
 	if c.ClusterID == "" || !distinct(c.Nodes) {
 		return apierr.JSBadRequestErr
 	}
-	t.clusterID = c.ClusterID
+	t.clusterID, t.format = c.ClusterID, c.Format
 	for _, spec := range c.Nodes {
 		t.nextReplica = max(t.nextReplica, spec.Replica+1)
 		t.setNode(&Node{Name: spec.Name, ID: spec.Node, Replica: spec.Replica,

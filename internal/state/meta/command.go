@@ -30,6 +30,8 @@ type Body interface {
 type MetaInit struct {
 	ClusterID string     `json:"cluster_id"`
 	Nodes     []NodeSpec `json:"nodes"`
+	// Format is the base.Format of the new cluster, or 0 if a founder runs an older release.
+	Format int `json:"format,omitempty"`
 	// Upgraded lists the nodes that have HealingProtocol. It is part of this command because an
 	// older server that joins later must be able to read the entry. compat(0.4.0)
 	Upgraded []base.NodeID `json:"upgraded,omitempty"`
@@ -272,6 +274,7 @@ var bodies = [...]Body{
 	18: (*ReplicasUsed)(nil),
 	19: (*Heal)(nil),
 	20: (*HoldSet)(nil),
+	21: (*FormatRaise)(nil),
 }
 
 func kindOf(b Body) byte {

@@ -38,6 +38,7 @@ import (
 type State struct {
 	applied     uint64
 	clusterID   string
+	format      int // 0 until one is recorded
 	nextGroup   base.GroupID
 	nextReplica base.ReplicaID
 	nodes       map[string]*Node // by name, removed ones included

@@ -17,13 +17,16 @@ import (
 const (
 	snapshotMagic   = "weirmeta"
 	snapshotVersion = 1
-	snapshotHeader  = len(snapshotMagic) + 1 + 4
+	// formatVersion is the version of an image with a Format, which 0.5.0 would overlook.
+	formatVersion  = 2
+	snapshotHeader = len(snapshotMagic) + 1 + 4
 )
 
 // Image is a snapshot of a State. Later commands do not change it.
 type Image struct {
 	Applied     uint64         `json:"applied"`
 	ClusterID   string         `json:"cluster_id"`
+	Format      int            `json:"format,omitempty"`
 	NextGroup   base.GroupID   `json:"next_group"`
 	NextReplica base.ReplicaID `json:"next_replica"`
 	Nodes       []*Node        `json:"nodes"`
@@ -34,7 +37,7 @@ type Image struct {
 // Image returns a snapshot of the state. That is quick. Encoding it takes longer, but does not read
 // the state.
 func (s *State) Image() *Image {
-	im := &Image{Applied: s.applied, ClusterID: s.clusterID, NextGroup: s.nextGroup, NextReplica: s.nextReplica, Healing: s.healing}
+	im := &Image{Applied: s.applied, ClusterID: s.clusterID, Format: s.format, NextGroup: s.nextGroup, NextReplica: s.nextReplica, Healing: s.healing}
 	im.Nodes = slices.SortedFunc(maps.Values(s.nodes), func(a, b *Node) int { return cmp.Compare(a.Name, b.Name) })
 	for _, id := range s.groupIDs() {
 		im.Streams = append(im.Streams, s.groups[id])
@@ -43,7 +46,13 @@ func (s *State) Image() *Image {
 }
 
 // Encode returns the image in the form that Restore reads.
-func (im *Image) Encode() []byte { return seal(base.JSON(im)) }
+func (im *Image) Encode() []byte {
+	sealed := seal(base.JSON(im))
+	if im.Format != 0 {
+		sealed[len(snapshotMagic)] = formatVersion
+	}
+	return sealed
+}
 
 // seal puts the header before the body of an image.
 func seal(body []byte) []byte {
@@ -60,8 +69,8 @@ func Restore(data []byte) (*State, error) {
 	if len(data) < snapshotHeader || string(data[:len(snapshotMagic)]) != snapshotMagic {
 		return nil, base.Corruptf("not an image of the meta state: %d bytes", len(data))
 	}
-	if v := data[len(snapshotMagic)]; v != snapshotVersion {
-		return nil, fmt.Errorf("image of the meta state of version %d: want %d", v, snapshotVersion)
+	if v := data[len(snapshotMagic)]; v != snapshotVersion && v != formatVersion {
+		return nil, fmt.Errorf("image of the meta state of version %d: want up to %d", v, formatVersion)
 	}
 	body := data[snapshotHeader:]
 	want := binary.BigEndian.Uint32(data[snapshotHeader-4:])
@@ -74,7 +83,7 @@ func Restore(data []byte) (*State, error) {
 	}
 	s := New()
 	s.applied, s.clusterID, s.nextGroup, s.nextReplica = im.Applied, im.ClusterID, im.NextGroup, im.NextReplica
-	s.healing = im.Healing
+	s.healing, s.format = im.Healing, im.Format
 	for _, n := range im.Nodes {
 		if n == nil || s.nodes[n.Name] != nil || s.byNode[n.ID] != nil {
 			return nil, base.Corruptf("image of the meta state: node %+v stands twice", n)

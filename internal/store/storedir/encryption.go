@@ -74,9 +74,3 @@ func Decrypted(fs vfs.FS, dir string, e config.Encryption, log base.Logger) (vfs
 	decrypted, _, err := id.Files(fs, dir, log)
 	return decrypted, err
 }
-
-// ReplaceKeys saves the keys that all files now use. keys is nil if the files are plain.
-func (id Identity) ReplaceKeys(fs vfs.FS, dir string, keys *encryptedfs.Keys) error {
-	id.Encryption = keys
-	return writeIdentity(fs, dir, id)
-}

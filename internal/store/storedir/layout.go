@@ -8,26 +8,27 @@ import (
 	"weir/internal/base"
 )
 
-// Layout is the version of all that this program may write to a store. A program opens every older
-// layout, and refuses a newer one. The layout rises only when something is stored in a new way.
-//
-// Releases up to 0.4.0 wrote layout 1, or 2 for an encrypted store.
-const Layout = 6
+// The layout of a store is the highest base.Format that its files may have. A program opens every
+// older layout, and refuses a newer one. Releases up to 0.4.0 wrote layout 1, or 2 for an encrypted
+// store.
 
 // checkLayout refuses a store that a newer release has used.
 func (id *Identity) checkLayout() error {
-	if id.Version <= Layout {
+	if id.Version <= base.Format {
 		return nil
 	}
 	return fmt.Errorf("store directory has layout %d, this program knows up to %d. Weir %s cannot read what release %.40q has written. "+
-		"Nothing was changed: start that release or a later one", id.Version, Layout, base.Version, id.Release)
+		"Nothing was changed: start that release or a later one", id.Version, base.Format, base.Version, id.Release)
 }
 
-// Claim saves this program's layout, and keys that the operator has changed, before any file uses
-// them. The store must be locked.
+// Claim raises an older layout to base.PreviousFormat, and saves keys that the operator has
+// changed, before any file uses them. The store must be locked.
 func (id *Identity) Claim(fs vfs.FS, dir string) error {
 	if !id.rekeyed && !id.isOlder {
 		return nil
 	}
 	return writeIdentity(fs, dir, *id)
 }
+
+// Save writes the identity of a locked store, after a change of its layout or its keys.
+func (id Identity) Save(fs vfs.FS, dir string) error { return writeIdentity(fs, dir, id) }

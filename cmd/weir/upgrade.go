@@ -1,0 +1,101 @@
+package main
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"text/tabwriter"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"weir/internal/base"
+	"weir/internal/monitoring/problems"
+	"weir/internal/protocol/api"
+	"weir/internal/protocol/apierr"
+)
+
+const upgradeUsage = `Shows each server's release, and until when the servers can go back to the previous
+one. "finish" gives up the way back now, and lets servers store data in new formats.
+Log in as a user of the system account, unless the servers have no accounts.
+
+Usage:
+    weir upgrade [flags]
+    weir upgrade finish [flags]
+
+Flags:
+        --json               print JSON
+` + loginUsage
+
+// upgrade shows or finishes an upgrade.
+func (env *environment) upgrade(args []string) error {
+	login := new(login)
+	set := flag.NewFlagSet("weir upgrade", flag.ContinueOnError)
+	login.define(set)
+	asJSON := set.Bool("json", false, "")
+	if ok, err := env.parse(set, args, upgradeUsage); !ok {
+		return err
+	}
+	finish := set.NArg() == 1 && set.Arg(0) == "finish"
+	if set.NArg() > 0 && !finish {
+		return errors.New(`upgrade takes "finish", or no argument`)
+	}
+	u, err := env.askUpgrade(login, "INFO")
+	switch {
+	case err != nil || !finish:
+	case u.Obstacle != "": // a meta leader of an older release would not answer at all
+		err = errors.New(apierr.WeirUpgradeUnfinished(u.Obstacle).Description)
+	default:
+		u, err = env.askUpgrade(login, "FINISH")
+	}
+	if err != nil {
+		return err
+	}
+	if *asJSON {
+		return json.NewEncoder(env.stdout).Encode(u)
+	}
+	table := tabwriter.NewWriter(env.stdout, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "SERVER\tRELEASE")
+	for _, s := range u.Servers {
+		fmt.Fprintf(table, "%s\t%s\n", visibleWord(s.Name), cmp.Or(visibleWord(s.Release), "no answer"))
+	}
+	fmt.Fprintf(table, "\n%s\n", describeUpgrade(u, base.SystemClock.Now()))
+	return table.Flush()
+}
+
+func (env *environment) askUpgrade(l *login, request string) (*api.Upgrade, error) {
+	answer, err := env.askAsOperator(l, "weir upgrade", "0.6.0", func(*nats.Conn) string { return l.apiSubject("SERVER.UPGRADE." + request) }, struct{}{})
+	if err != nil {
+		return nil, err
+	}
+	var doc api.UpgradeResponse
+	if err := json.Unmarshal(answer, &doc); err != nil {
+		return nil, err
+	}
+	if doc.Error != nil {
+		return nil, errors.New(doc.Error.Description)
+	}
+	return &doc.Upgrade, nil
+}
+
+func describeUpgrade(u *api.Upgrade, now time.Time) string {
+	if u.Finished {
+		return "The upgrade is finished. The servers cannot go back to an earlier release."
+	}
+	text := "The upgrade is not finished. The servers can go back to " + visibleWord(u.BackTo)
+	if u.BackTo == "" {
+		text = "The upgrade is being finished. The servers can no longer go back"
+	}
+	switch {
+	case u.Obstacle != "":
+		return text + ".\nIt cannot be finished yet: " + u.Obstacle + "."
+	case u.BackTo == "":
+		return text + "."
+	case u.FinishesIn == nil:
+		return text + ",\nuntil you run \"weir upgrade finish\"."
+	}
+	return fmt.Sprintf("%s,\nuntil %s (in %s), or until you run \"weir upgrade finish\".",
+		text, now.Add(*u.FinishesIn).Format("2006-01-02 15:04 MST"), problems.Duration(*u.FinishesIn))
+}

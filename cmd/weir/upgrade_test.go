@@ -1,0 +1,148 @@
+package main
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"weir/internal/base"
+	"weir/internal/host/virtual/virtualtest"
+	"weir/internal/server"
+	"weir/internal/server/servertest"
+	"weir/internal/store/storedir"
+)
+
+// restartAs restarts a server that announces a protocol, or that of this release for 0.
+func (o operator) restartAs(i, protocol int) {
+	if o.Servers[i] != nil {
+		o.Stop(i)
+	}
+	base.Put(&o.Protocols, i, protocol)
+	o.Start(i)
+	o.Ready(i)
+}
+
+// wantLayout checks the layouts of all stores.
+func (o operator) wantLayout(want int) {
+	o.t.Helper()
+	for i := range o.Servers {
+		if id, err := storedir.OpenIdentity(o.Disk(i), "/data/weir", ""); err != nil || id.IsNew() || id.Version != want {
+			o.t.Errorf("server %d has %+v, want layout %d: %v", i+1, id, want, err)
+		}
+	}
+}
+
+// startUpgrading starts a cluster whose third server plays the previous release.
+func startUpgrading(t *testing.T, finishAfter string) operator {
+	o := startOperated(t, 3, "finish_upgrade_after: "+finishAfter)
+	o.want("upgrade", 0, "The upgrade is finished") // as in every new cluster
+	o.Shutdown()
+	for i := range o.Servers {
+		o.LoseStore(i)
+		o.Configs[i] = regexp.MustCompile(`store_dir: "[^"]*"`).ReplaceAllString(o.Configs[i], `store_dir: "/data"`)
+	}
+	o.Protocols = map[int]int{2: base.PreviousFormat}
+	o.StartAll()
+	o.ConnectAll(t)
+	return o
+}
+
+func TestUpgradeIsFinishedByCommand(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		o := startUpgrading(t, "false")
+		o.Stream("S", 3)
+		understands := func() error { return o.Servers[0].Node().Stream(o.Account, "S").Understands(base.Format) }
+		o.want("upgrade", 0, "n1 "+base.Version, "n3 "+base.PreviousRelease, "can go back to "+base.PreviousRelease)
+		o.want("upgrade finish", 1, `server "n3" runs Weir `+base.PreviousRelease)
+		o.Refused(o.Sys, "SERVER.UPGRADE.FINISH", "", 60014)
+		o.Stop(2)
+		o.want("upgrade finish", 1, `server "n3" does not answer`)
+
+		o.restartAs(2, 0)
+		time.Sleep(time.Minute)
+		o.want("upgrade", 0, `until you run "weir upgrade finish"`, "!(in ")
+		o.want("status", 0, "OK", "is not finished")
+		o.want("upgrade now", 1, "finish")
+		operator{o.APICluster, t, "app"}.want("upgrade finish", 1, "system account")
+		o.wantLayout(base.PreviousFormat)
+		if err := understands(); err == nil || !strings.Contains(err.Error(), "weir upgrade finish") {
+			t.Errorf("a new format before the finish: %v", err)
+		}
+
+		o.want("upgrade finish", 0, "The upgrade is finished")
+		o.wantLayout(base.Format)
+		time.Sleep(10 * time.Second)
+		o.want("upgrade finish --json", 0, `"finished":true`)
+		o.want("status", 0, "OK", "!upgrade")
+		if err := understands(); err != nil {
+			t.Error(err)
+		}
+
+		o.Stop(2)
+		o.LoseStore(2)
+		o.Protocols[2] = base.PreviousFormat
+		o.Start(2)
+		o.Until("an older server is refused", func() bool { return o.Logged("server n3 cannot read") > 0 })
+		o.restartAs(2, 0)
+		o.wantLayout(base.Format)
+	})
+}
+
+func TestUpgradeIsFinishedByRunningTime(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		o := startUpgrading(t, `"60s"`)
+		time.Sleep(90 * time.Second)
+		o.Stop(2)
+		if err := o.Disk(2).RemoveAll("/data/weir/" + storedir.SpoolDir); err != nil { // as 0.5.0 does
+			t.Fatal(err)
+		}
+		o.restartAs(2, 0)
+		time.Sleep(40 * time.Second)
+		for i := range o.Servers {
+			o.Host(i).Clock().SetAhead(1000 * time.Hour)
+			o.Host(i).Clock().Suspend()
+		}
+		time.Sleep(10 * time.Minute)
+		for i := range o.Servers {
+			o.Host(i).Clock().Resume()
+		}
+		time.Sleep(6 * time.Second)
+		o.Shutdown()
+		o.StartAll()
+		o.want("upgrade", 0, "can go back", " s), or until")
+		o.wantLayout(base.PreviousFormat)
+		time.Sleep(25 * time.Second)
+		o.want("upgrade", 0, "The upgrade is finished")
+		o.wantLayout(base.Format)
+	})
+}
+
+// Without accounts there is no user of the system account, so any user may finish. With accounts
+// and without such a user, the key still does it.
+func TestUpgradeOfSingleServer(t *testing.T) {
+	const user = `users: [{user: app, password: pw}]`
+	for name, c := range map[string]struct {
+		logins string
+		status int
+		text   string
+	}{
+		"no accounts":          {"authorization {" + user + "}", 0, "The upgrade is finished"},
+		"a tenant":             {"accounts { A { jetstream: enabled, " + user + "}}", 1, "system account"},
+		"beside a system user": {"authorization {" + user + `}, accounts { $SYS { users: [{user: sys, password: pw}] }}`, 1, "system account"},
+	} {
+		virtualtest.Case(t, name, func(t *testing.T) {
+			config := `listen: "127.0.0.1:-1", jetstream { store_dir: "/data", finish_upgrade_after: "1m" }, ` + c.logins
+			o := operator{&servertest.APICluster{Cluster: &servertest.Cluster{
+				T: t, Configs: []string{config}, Servers: make([]*server.Server, 1), Protocols: map[int]int{0: base.PreviousFormat},
+			}}, t, "app"}
+			defer o.Shutdown()
+			o.StartAll()
+			o.restartAs(0, 0)
+			o.wantLayout(base.PreviousFormat)
+			o.want("upgrade finish", c.status, c.text)
+			time.Sleep(70 * time.Second)
+			o.wantLayout(base.Format)
+		})
+	}
+}

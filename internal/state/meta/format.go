@@ -1,0 +1,31 @@
+package meta
+
+import (
+	"weir/internal/base"
+	"weir/internal/protocol/apierr"
+)
+
+// FormatRaise finishes an upgrade: from now on, servers may store data in that base.Format. The
+// proposer has raised the layout of every member's store, so no older release reads this command.
+type FormatRaise struct {
+	Format int `json:"format"`
+}
+
+func (c *FormatRaise) apply(t *transition) *apierr.Error {
+	t.format = max(t.format, c.Format)
+	return nil
+}
+
+// Format returns the highest base.Format in which the cluster's servers may store data.
+func (s *State) Format() int { return max(s.format, base.PreviousFormat) }
+
+// Format returns the base.Format that the command gives the cluster, or 0 if it gives none.
+func (c Command) Format() int {
+	switch body := c.Body.(type) {
+	case *MetaInit:
+		return body.Format
+	case *FormatRaise:
+		return body.Format
+	}
+	return 0
+}
