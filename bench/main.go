@@ -15,6 +15,7 @@
 //	scale       many replicated consumers on one stream
 //	streams     thousands of replicated streams
 //	repair      the replicas of a dead server are replaced, by the cluster and by peer-remove
+//	return      what a server is sent that has missed a little of a large stream
 //	store       a stream of ten million subjects
 //	processing  a backlog that workers share, beside other brokers
 //	turns       several programs that take turns of a moment, by processor time
@@ -78,6 +79,8 @@ func main() {
 			work = runStreams
 		case "repair":
 			work = runRepair
+		case "return":
+			work = runReturn
 		case "small":
 			work = runSmall
 		case "processing":

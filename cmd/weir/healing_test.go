@@ -149,3 +149,31 @@ func TestStatusNamesRebalanceAfterIfItWouldHelp(t *testing.T) {
 		o.want("status", 0, "is nearly full, and n4 has room", "rebalance_after")
 	})
 }
+
+func TestStatusOfACopy(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		o := startOperated(t, 3, "")
+		publish := func(megabytes int, pause time.Duration) {
+			for range 10 * megabytes {
+				if _, err := o.JS.Publish(o.Ctx, "S.x", make([]byte, 100_000)); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(pause)
+			}
+		}
+		o.Stream("S", 2, on(api.FileStorage, "!n3"))
+		publish(10, 0)
+		for _, from := range []string{"n1", "n2"} {
+			virtualtest.Network(t).SetRate(from, "n3", 200_000)
+		}
+		o.Update("S", func(c *api.StreamConfig) { c.Replicas, c.Placement = 3, nil })
+		time.Sleep(20 * time.Second)
+		o.want("status", 0, "OK", "n3 is receiving 1 stream: 6.", "MB left, about 3")
+		publish(30, 300*time.Millisecond)
+		o.want("status", 0, "Stream S does not catch up on n3", "changes faster than it is copied", "!about")
+		time.Sleep(time.Minute)
+		o.want("status", 0, "OK", "n3 is receiving")
+		time.Sleep(time.Minute)
+		o.want("status", 0, "OK", "!receiving")
+	})
+}

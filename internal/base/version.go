@@ -20,7 +20,7 @@ const (
 
 // Format is the version of everything that a server stores: its files, its logs and its backups.
 // It is the Protocol of the last release that stored something in a new way. Format 7 has
-// meta.FormatRaise.
+// meta.FormatRaise, and message stores that are merged in several commits.
 const Format = 7
 
 // Until an upgrade is finished, a cluster keeps to PreviousFormat, so that its servers can go back

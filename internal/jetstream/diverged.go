@@ -115,7 +115,7 @@ func (k *keeper) isDiscarded(id msgstore.StoreID) bool {
 }
 
 func (k *keeper) open(h heldReplica) (*replica.Stored, error) {
-	return replica.OpenStored(k.Stores.Log(h.memory), k.Stores.DB(h.memory), h.id)
+	return replica.OpenStored(k.Context, k.Stores.Log(h.memory), k.Stores.DB(h.memory), h.id)
 }
 
 // erase deletes the log and the store of a replica that is not open.

@@ -90,6 +90,10 @@ type Config struct {
 	// LogTail is how many entries the log keeps from before the last checkpoint, for replicas that
 	// lag; 0 is the Raft host's default.
 	LogTail uint64
+	// RoundTime and CatchUpStep let tests cut a replica's catch-up into small parts; see
+	// rafthost.Options and msgstore.Options. 0 is the default.
+	RoundTime   time.Duration
+	CatchUpStep int
 	// LargeFrom is the size from which a message counts as large: the Raft log and the stream share
 	// one copy of it. 0 is the default; a smaller one is for tests.
 	LargeFrom int
@@ -252,7 +256,7 @@ func (n *Node) openHost() (err error) {
 	n.host, err = rafthost.New(rafthost.Options{
 		Node: n.cfg.Identity.Node, FileLog: n.stores.FileLog, MemLog: n.stores.MemLog,
 		Transport: raftTransport{n.cfg.Links}, Clock: n.cfg.Clock, Logger: n.cfg.Logger, NodeName: n.NodeName, RTT: n.cfg.RTT,
-		TickInterval: n.cfg.TickInterval, TailEntries: n.cfg.LogTail, Plain: n.cfg.PlainRaft,
+		TickInterval: n.cfg.TickInterval, TailEntries: n.cfg.LogTail, Plain: n.cfg.PlainRaft, Protocol: n.Table.Protocol, RoundTime: n.cfg.RoundTime,
 	})
 	return err
 }

@@ -31,12 +31,16 @@ func TestSchedulesWithHealing(t *testing.T) {
 // TestHealing plays stories in which no operator repairs the cluster. The type healing has the
 // promises.
 func TestHealing(t *testing.T) {
-	for name, story := range map[string]func(*healing){
+	playStories(t, map[string]func(*healing){
 		"deaths": (*healing).threeOfFiveDie, "new-names": (*healing).allAreReplaced, "interrupted": (*healing).repairsAreInterrupted,
 		"last-copy": (*healing).returnsToDeadHolders, "partition": (*healing).partitionLasts, "zone": (*healing).zoneIsDown,
 		"cluster": (*healing).clusterIsDown, "full": (*healing).disksFill, "growth": (*healing).threeBecomeSix,
 		"unnoticed": (*healing).movesGoUnnoticed, "older": (*healing).olderServers, "maintenance": (*healing).maintenance,
-	} {
+	})
+}
+
+func playStories(t *testing.T, stories map[string]func(*healing)) {
+	for name, story := range stories {
 		t.Run(name, func(t *testing.T) {
 			eachSeed(t, *seeds/4, func(t *testing.T, seed uint64) {
 				cryptotest.SetGlobalRandom(t, seed)

@@ -15,6 +15,7 @@ import (
 	"weir/internal/host/virtual"
 	"weir/internal/jetstream"
 	"weir/internal/jetstream/replica"
+	"weir/internal/raft/rafthost"
 	"weir/internal/server"
 )
 
@@ -88,6 +89,12 @@ func (l *life) adjust(cfg *jetstream.Config) {
 	cfg.CheckpointInterval, cfg.LogSegment, cfg.LogTail, cfg.PlainRaft = w.checkpoints, logSegment, w.logTail, w.options.Plain
 	cfg.LargeFrom = int(w.options.Seed % 2) // all messages count as large, or none
 	cfg.Links = lossyLinks{cfg.Links, &l.frames}
+	if w.options.ShortLogs || *shortLogs {
+		cfg.CheckpointInterval, cfg.LogTail, cfg.CatchUpStep = time.Millisecond, rafthost.NoTail, 4
+		if w.options.Seed%4 > 1 { // many rounds, instead of merges in many steps
+			cfg.RoundTime, cfg.CatchUpStep = -1, 128
+		}
+	}
 }
 
 // js is the server's JetStream. A server that replaces its store has none for a moment.
@@ -208,6 +215,10 @@ func (l serverLog) print(level, format string, args []any) {
 	w.logf("%s [%s] %s", l.life.name, level, text)
 	if strings.HasPrefix(text, "Route to ") && !strings.HasSuffix(text, "Retrying") {
 		w.routeChanges.add()
+	}
+	// A replica that is copied or replaced in the end would hide a fault of its catch-up.
+	if (strings.Contains(text, "gets a whole copy") && !w.setsBack.Load() && !n.disk.mayForget.Load()) || strings.Contains(text, "its messages make") {
+		w.fail("%s: %s", n.name, text)
 	}
 	if stream, _, ok := strings.Cut(text, " may lack acknowledged messages"); ok {
 		w.reported.Store(stream, true)

@@ -40,6 +40,7 @@ func TestOlderDisks(t *testing.T) {
 		cryptotest.SetGlobalRandom(t, seed)
 		synctest.Test(t, func(t *testing.T) {
 			r := newRollback(t, seed, 3)
+			r.options.ShortLogs = seed%3 == 0
 			defer r.stopAll()
 			r.run()
 			for _, f := range r.failures() {

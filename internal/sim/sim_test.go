@@ -15,6 +15,8 @@ var (
 	seeds = flag.Int("seeds", defaultSeeds, "how many schedules to run; with -short at most 5")
 	first = flag.Uint64("first", 1, "the first of them")
 	debug = flag.Bool("debug", false, "log all that the nodes say")
+
+	shortLogs = flag.Bool("short-logs", false, "run every test with Options.ShortLogs")
 )
 
 // simulate runs one schedule in a bubble of virtual time.
@@ -104,6 +106,15 @@ func TestOrderByKey(t *testing.T) {
 	eachSeed(t, *seeds/5, func(t *testing.T, seed uint64) {
 		o := schedule(seed)
 		o.InOrder, o.Steps = true, 150 // one message of a key at a time takes long
+		simulate(t, o)
+	})
+}
+
+// TestShortLogs runs schedules in which every replica that lags catches up from snapshots.
+func TestShortLogs(t *testing.T) {
+	eachSeed(t, *seeds, func(t *testing.T, seed uint64) {
+		o := schedule(seed)
+		o.ShortLogs, o.SlowDisks = true, seed%5 == 0
 		simulate(t, o)
 	})
 }

@@ -34,6 +34,7 @@ type Options struct {
 	Stock    bool // workers pull as the stock clients do
 	Hanging  bool // most faults are disks that hang during an election
 
+	ShortLogs    bool // logs keep nothing for replicas that lag, so these catch up from snapshots
 	SlowDisks    bool // many faults are slow disks that then lose power
 	Devices      bool // most steps are MQTT devices that send each other messages
 	Leaf         bool // the cluster has a leaf node

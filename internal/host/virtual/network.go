@@ -44,6 +44,7 @@ type direction struct{ from, to string }
 type fault struct {
 	cut   bool
 	delay time.Duration // the most that is added at random to the latency
+	rate  int           // see SetRate
 	// The lag grows from lagSince on, until it reaches lagLimit.
 	lagSince time.Time
 	lagLimit time.Duration
@@ -86,6 +87,11 @@ func (n *Network) SetLag(from, to string, limit time.Duration) {
 	n.change(direction{from, to}, func(f *fault) { f.lagSince, f.lagLimit = now().Add(-2*f.lag()), limit })
 }
 
+// SetRate limits each connection from one host to another to so many bytes a second; 0 is no limit.
+func (n *Network) SetRate(from, to string, rate int) {
+	n.change(direction{from, to}, func(f *fault) { f.rate = rate })
+}
+
 func (n *Network) change(d direction, change func(*fault)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -95,7 +101,7 @@ func (n *Network) change(d direction, change func(*fault)) {
 	n.wakeAll()
 }
 
-// Heal ends all cuts, delays and lags.
+// Heal ends all cuts, delays, lags and limits of the rate.
 func (n *Network) Heal() {
 	n.mu.Lock()
 	defer n.mu.Unlock()

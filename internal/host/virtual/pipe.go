@@ -2,6 +2,7 @@ package virtual
 
 import (
 	"bytes"
+	"slices"
 	"sync"
 	"time"
 
@@ -74,12 +75,20 @@ func (p *pipe) arrival() time.Time {
 	return p.lastAt
 }
 
+// packetSize is how many bytes arrive together on a connection whose rate is limited.
+const packetSize = 16 << 10
+
 // put sends as much of b as there is room for, and returns how much that is.
 func (p *pipe) put(b []byte) int {
 	n := min(len(b), p.room-p.size)
 	p.size += n
-	switch {
+	switch rate := p.network.faults[p.way].rate; {
 	case n == 0:
+	case !p.abandoned && rate > 0:
+		for packet := range slices.Chunk(bytes.Clone(b[:n]), packetSize) {
+			p.lastAt = p.arrival().Add(time.Duration(len(packet)) * time.Second / time.Duration(rate))
+			p.chunks = append(p.chunks, chunk{p.lastAt, packet})
+		}
 	case !p.abandoned:
 		p.chunks = append(p.chunks, chunk{p.arrival(), bytes.Clone(b[:n])})
 	case p.refuses && p.refusedAt.IsZero():

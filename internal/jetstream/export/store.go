@@ -128,7 +128,7 @@ func (s *store) loadAll(ctx context.Context, state *meta.State) (list []*streamC
 			continue
 		}
 		c := s.identify(id, state)
-		c.stored, c.Err = replica.OpenStored(s.FileLog, s.FileDB, id)
+		c.stored, c.Err = replica.OpenStored(ctx, s.FileLog, s.FileDB, id)
 		if c.Err != nil || s.complete(ctx, c) {
 			list = append(list, c)
 		}

@@ -14,8 +14,6 @@ import (
 type arrival struct {
 	// joined is the clock's elapsed time when the replica became a member, or 0.
 	joined atomic.Int64
-	// received is how many bytes of a snapshot the replica has read so far, or 0 between snapshots.
-	received atomic.Int64
 }
 
 // arrivalGrace is how long after the meta group a new member may learn that it votes.
@@ -33,7 +31,7 @@ func (s *Stream) IsArriving() bool {
 }
 
 // ReceivedBytes returns about how much of its stream a new replica has.
-func (s *Stream) ReceivedBytes() int64 { return max(s.arrival.received.Load(), s.StoredBytes()) }
+func (s *Stream) ReceivedBytes() int64 { return max(s.copying.received(), s.StoredBytes()) }
 
 // noteArrivals reacts to the members that the assignment next has gained. They neither lead nor run
 // consumers so far, so the balancer has work.

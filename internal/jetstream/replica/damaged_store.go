@@ -6,7 +6,6 @@ import (
 	"weir/internal/base"
 	"weir/internal/jetstream/members"
 	"weir/internal/protocol/subject"
-	"weir/internal/raft/rafthost"
 	"weir/internal/state/msg"
 	"weir/internal/store/msgstore"
 )
@@ -52,12 +51,20 @@ func (r readStore) Lasts(from, upTo uint64, f subject.Filter, limit int) (seqs [
 // its snapshot cannot fill the other replica. So it stops, or transfers leadership if the group
 // cannot spare it.
 type readSnapshot struct {
-	rafthost.Snapshot
+	*msgstore.Snapshot
 	s *Stream
 }
 
 func (r readSnapshot) WriteTo(w io.Writer) (int64, error) {
 	n, err := r.Snapshot.WriteTo(w)
+	return n, r.check(err)
+}
+
+func (r readSnapshot) WriteRound(w io.Writer, request []byte, isOver func() bool) error {
+	return r.check(r.Snapshot.WriteRound(w, request, isOver))
+}
+
+func (r readSnapshot) check(err error) error {
 	r.s.ReportCorruption(err)
 	if base.IsCorrupt(err) && !r.s.canSpare() {
 		status := r.s.group.Status()
@@ -65,7 +72,7 @@ func (r readSnapshot) WriteTo(w io.Writer) (int64, error) {
 			_ = r.s.group.TransferLeader(to) // a failed transfer is repeated with the next snapshot
 		}
 	}
-	return n, err
+	return err
 }
 
 // ReportCorruption must be called with every error from reading the store. If the error says that

@@ -2,12 +2,15 @@ package replica
 
 import (
 	"errors"
+	"fmt"
 	"io"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/jetstream/runner"
 	"weir/internal/jetstream/stores"
+	"weir/internal/raft/rafthost"
 	"weir/internal/state/meta"
 	"weir/internal/store/msgstore"
 )
@@ -33,55 +36,158 @@ func (f *installFailure) pause() time.Duration {
 	return installPause
 }
 
-// installSnapshot replaces the contents of the store by a snapshot.
-func (s *Stream) installSnapshot(r io.Reader) error {
-	now, before := s.env.Clock.Now(), s.installFailure.Load()
-	if before != nil && now.Sub(before.at) < before.pause() {
-		return before.err
-	}
-	in := &sourceReader{Reader: r, read: &s.arrival.received}
-	defer in.read.Store(0)
-	err := s.restoreIfRoom(in)
-	switch {
-	case err == nil && before != nil:
-		s.installFailure.Store(nil)
-		s.env.Recheck.Add(s.id) // assign then clears the replica's failure
-	case err != nil && in.err == nil && !base.IsCorrupt(err) && !errors.Is(err, msgstore.ErrClosed):
-		if before == nil {
-			s.env.Stores.CheckpointSoon() // frees the room of messages that were deleted or replaced
+// installation is one transfer of a snapshot, or of a round of it, into the replica's store.
+type installation struct {
+	*Stream
+	index        uint64 // of the snapshot
+	in           sourceReader
+	claim        *stores.Claim
+	releaseLimit func()
+}
+
+// CatchUp implements rafthost.RoundMachine.
+func (s *Stream) CatchUp(offer *rafthost.Offer) (done bool, err error) {
+	return s.install(offer.Index, func(i *installation) (bool, error) {
+		return s.store.CatchUp(&msgstore.Round{
+			Origin: offer.Origin, Includes: offer.Includes, Continues: offer.Continues, Begin: i.begin, Wrote: i.wroteResumably,
+			Ask: func(request []byte) io.Reader {
+				i.in.Reader = offer.Ask(request)
+				return &i.in
+			},
+			InSteps: s.memory || s.env.Stores.Layout() >= msgstore.StepsFormat,
+			// A survey may continue with a memory replica as soon as its group has stopped.
+			IsStopped: func() bool { return !s.memory && offer.IsStopped() },
+		})
+	})
+}
+
+// Restore replaces the store by a whole snapshot. compat(0.5.0): only that release sends one.
+func (s *Stream) Restore(index uint64, r io.Reader) error {
+	_, err := s.install(index, func(i *installation) (bool, error) {
+		i.in.Reader = r
+		state, whole, err := msgstore.PeekSnapshot(&i.in)
+		if err == nil {
+			err = i.begin(msgstore.Lack{Stream: state.Bytes, Left: state.Bytes, Room: state.Bytes})
 		}
-		s.installFailure.Store(&installFailure{err, now})
-		s.env.Peers.ReplicaFailed(meta.LostReplica{Group: s.id, Replica: s.replica}, err)
-	}
+		if err == nil {
+			err = s.store.RestoreWithProgress(whole, i.wrote)
+		}
+		return err == nil, err
+	})
 	return err
 }
 
-// restoreIfRoom stores a snapshot unless it cannot fit on this server.
-func (s *Stream) restoreIfRoom(in io.Reader) error {
-	state, whole, err := msgstore.PeekSnapshot(in)
+// install calls receive. If that has brought the store to the index, it loads the state machine.
+func (s *Stream) install(index uint64, receive func(*installation) (done bool, err error)) (bool, error) {
+	s.stopRunners(runner.CloseLeadership)
+	s.proposals.FailAll() // their entries may be part of the snapshot, and never be applied here
+	s.ingest.GiveUp()
+	defer s.RequireAppointments() // the stopped runners need it even if the snapshot fails
+	if before := s.installFailure.Load(); before != nil && s.env.Clock.Now().Sub(before.at) < before.pause() {
+		return false, before.err
+	}
+	i := &installation{Stream: s, index: index, in: sourceReader{applying: &s.applying}, claim: s.env.Disk.NewClaim(), releaseLimit: func() {}}
+	s.applying.Lock()
+	done, err := receive(i)
+	i.end(done, err)
+	unusable := s.store.Err()
+	if done {
+		base.Assert(s.store.Applied() == index, "snapshot of %s stands at %d, not %d", s.name, s.store.Applied(), index)
+		unusable = s.loadMachine()
+	}
+	s.applying.Unlock()
+	if unusable != nil {
+		s.group.Fail(unusable)
+		return false, fmt.Errorf("%w: %w", rafthost.ErrStopped, unusable)
+	}
+	if done {
+		s.View(s.runners.load.Count)
+		s.declareFacts()
+		s.usage.Update()
+		s.saveConsumers()
+	}
+	return done, err
+}
+
+// begin claims the room for what the replica lacks, unless that cannot fit on this server.
+func (i *installation) begin(lack msgstore.Lack) error {
+	i.offered.Store(lack.Stream)
+	release, err := i.claimLimit(int64(lack.Stream))
 	if err != nil {
 		return err
 	}
-	release, err := s.claimLimit(int64(state.Bytes))
-	if err != nil {
+	i.releaseLimit = release
+	if !i.memory {
+		// A nearly full disk must still take the snapshot that brings it a purge, or that restores
+		// the majority which a purge needs.
+		margin := i.env.Disk.Margin()
+		if lack.Stream < i.store.Reader().State().Bytes/2 || (i.NodeOf(i.replica) != 0 && !i.canSpare()) {
+			margin = 0
+		}
+		if err := i.claim.Set(lack.Room, margin); err != nil {
+			return err
+		}
+	}
+	i.copying.begin(i.env.Clock.Elapsed(), i.index, lack)
+	return nil
+}
+
+func (i *installation) wrote(bytes int) {
+	i.claim.Wrote(bytes)
+	i.copying.wrote(bytes)
+}
+
+// wroteResumably also makes the received messages durable now and then.
+func (i *installation) wroteResumably(bytes int) error {
+	i.wrote(bytes)
+	if i.memory || !i.copying.isFlushDue(i.env.Clock.Elapsed()) {
+		return nil
+	}
+	return i.env.Stores.FileDB.Flush()
+}
+
+// end releases the claims, and reports a failure to store the snapshot.
+func (i *installation) end(done bool, err error) {
+	i.claim.Release()
+	i.releaseLimit()
+	i.copying.end(i.env.Clock.Elapsed(), done, i.in.err)
+	switch before := i.installFailure.Load(); {
+	case err == nil && before != nil:
+		i.installFailure.Store(nil)
+		i.env.Recheck.Add(i.id) // assign then clears the replica's failure
+	case err != nil && i.in.err == nil && i.store.Err() == nil && !base.IsCorrupt(err) && !errors.Is(err, msgstore.ErrClosed):
+		if room, ok := errors.AsType[*stores.NoRoomError](err); ok && !room.Contended {
+			i.debug("delete the part of a copy that cannot be completed", i.store.DropStaging())
+		}
+		if before == nil {
+			i.env.Stores.CheckpointSoon() // frees the room of messages that were deleted or replaced
+		}
+		i.installFailure.Store(&installFailure{err, i.env.Clock.Now()})
+		i.env.Peers.ReplicaFailed(meta.LostReplica{Group: i.id, Replica: i.replica}, err)
+	}
+}
+
+// mergePatience is how long the opening of a replica, and so of all later ones, waits for a merge.
+const mergePatience = time.Second
+
+// finishMerge completes a catch-up that was interrupted while it changed the store. If that takes
+// long or fails, finishMerge returns an error, and has the replica opened again later.
+func (s *Stream) finishMerge(store *msgstore.Store) error {
+	env, end := s.env, s.env.Clock.Elapsed()+mergePatience
+	err := store.FinishMerge(func() bool { return env.Clock.Elapsed() > end })
+	if err == nil || base.IsCorrupt(err) {
 		return err
 	}
-	defer release()
-	if s.memory {
-		return s.store.Restore(whole)
+	if !errors.Is(err, msgstore.ErrMerging) {
+		err = errors.Join(err, env.Stores.DB(s.memory).CloseStore(s.id, s.replica))
 	}
-	// A nearly full disk must still take the snapshot that brings it a purge, or that restores the
-	// majority which a purge needs.
-	margin := s.env.Disk.Margin()
-	if state.Bytes < s.store.Reader().State().Bytes/2 || s.NodeOf(s.replica) != 0 && !s.canSpare() {
-		margin = 0
-	}
-	claim := s.env.Disk.NewClaim()
-	defer claim.Release()
-	if err := claim.Set(state.Bytes, margin); err != nil {
-		return err
-	}
-	return s.store.RestoreWithProgress(whole, claim.Wrote)
+	env.merges.Run(env.Spawn, s.id, func() {
+		if store.FinishMerge(func() bool { return env.Context.Err() != nil }) != nil {
+			env.Pause(refusalPause) // the next attempt to open the replica reports the error
+		}
+		env.Recheck.Add(s.id)
+	})
+	return err
 }
 
 // IsInOwnWay reports whether the replica refuses a snapshot that would fit without the replica's
@@ -91,19 +197,22 @@ func (s *Stream) IsInOwnWay() bool {
 	if !errors.As(s.InstallFailure(), &room) || room.Contended || room.Limit != "" || room.Available == 0 {
 		return false
 	}
-	return room.Needed <= room.Available+s.store.Reader().State().Bytes
+	return s.offered.Load() <= room.Available+s.store.Reader().State().Bytes
 }
 
 // sourceReader separates errors of reading a snapshot from errors of storing it.
 type sourceReader struct {
 	io.Reader
-	err  error
-	read *atomic.Int64 // counts the bytes
+	// applying is Stream.applying. It is released while the network is read, because the store is
+	// unchanged until all has arrived.
+	applying sync.Locker
+	err      error
 }
 
 func (r *sourceReader) Read(p []byte) (int, error) {
+	r.applying.Unlock()
+	defer r.applying.Lock()
 	n, err := r.Reader.Read(p)
-	r.read.Add(int64(n))
 	if err != nil && err != io.EOF {
 		r.err = err
 	}

@@ -2,7 +2,6 @@ package replica
 
 import (
 	"fmt"
-	"io"
 	"slices"
 
 	"weir/internal/base"
@@ -74,6 +73,9 @@ func newStream(env *Services, a *meta.Assignment, r base.Replica) (*Stream, erro
 	s.outbox, s.deltas = newDeltas(s, env.Clock)
 	s.expiry = &expiryTimer{replica: s, clock: env.Clock, cluster: env.Clocks}
 	store, err := env.Stores.DB(s.memory).Store(a.Group, r.ID)
+	if err == nil {
+		err = s.finishMerge(store)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("open store of stream %s: %w", a.Name, err)
 	}
@@ -197,30 +199,4 @@ func (s *Stream) StepAside() {
 	s.ingest.GiveUp()
 	s.markStale()
 	s.stopRunners(runner.CloseLeadership)
-}
-
-// Restore replaces the store by a snapshot and loads the machine from it.
-func (s *Stream) Restore(index uint64, r io.Reader) error {
-	s.stopRunners(runner.CloseLeadership)
-	s.proposals.FailAll() // their entries may be part of the snapshot, and never be applied here
-	s.ingest.GiveUp()
-	defer s.RequireAppointments() // the stopped runners need it even if the restore fails
-	if err := s.restoreStore(index, r); err != nil {
-		return err
-	}
-	s.View(s.runners.load.Count)
-	s.declareFacts()
-	s.usage.Update()
-	s.saveConsumers()
-	return nil
-}
-
-func (s *Stream) restoreStore(index uint64, r io.Reader) error {
-	s.applying.Lock()
-	defer s.applying.Unlock()
-	if err := s.installSnapshot(r); err != nil {
-		return err
-	}
-	base.Assert(s.store.Applied() == index, "snapshot of %s stands at %d, not %d", s.name, s.store.Applied(), index)
-	return s.loadMachine()
 }

@@ -57,6 +57,7 @@ type Services struct {
 
 	// NewSet makes the remaining fields.
 
+	merges   base.Coalescers[base.GroupID] // see finishMerge
 	Ingests  *ingest.Node
 	Balancer *balance.Balancer
 	Recheck  ChangedGroups

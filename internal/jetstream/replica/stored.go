@@ -19,8 +19,11 @@ type Stored struct {
 }
 
 // OpenStored loads a replica that is not open from its store. It applies nothing of the log.
-func OpenStored(log *raftlog.Log, db *msgstore.DB, id msgstore.StoreID) (*Stored, error) {
+func OpenStored(ctx context.Context, log *raftlog.Log, db *msgstore.DB, id msgstore.StoreID) (*Stored, error) {
 	store, err := db.Store(id.Group, id.Replica)
+	if err == nil {
+		err = store.FinishMerge(func() bool { return ctx.Err() != nil })
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -70,7 +70,9 @@ type Stream struct {
 	status         atomic.Pointer[status]    // see condition.go
 	isCurrent      atomic.Bool               // see SetCurrent
 	installFailure atomic.Pointer[installFailure]
+	offered        atomic.Uint64 // the stream's size in the last snapshot from a leader
 	arrival        arrival
+	copying        copyProgress
 
 	receiving atomic.Bool // this node is loading a backup into the stream; see restore.go
 
@@ -92,7 +94,10 @@ type Stream struct {
 	expiry     *expiryTimer
 }
 
-var _ rafthost.Machine = (*Stream)(nil)
+var (
+	_ rafthost.RoundMachine  = (*Stream)(nil)
+	_ rafthost.RoundSnapshot = readSnapshot{}
+)
 
 // compress turns the store's compression on or off to match the configuration. Memory streams are
 // never compressed.
@@ -103,7 +108,7 @@ func (s *Stream) compress() {
 // EndTail calls the store's EndTail, which is meant for idle streams. It does nothing while entries
 // are being applied.
 func (s *Stream) EndTail() {
-	if !s.applying.TryLock() {
+	if s.store.IsMerging() || !s.applying.TryLock() {
 		return
 	}
 	defer s.applying.Unlock()

@@ -36,7 +36,8 @@ type Config struct {
 	// LogSegment is the size of the Raft log's files in bytes. 0 selects the default.
 	LogSegment int64
 	// LargeFrom is the size in bytes from which a message counts as large. 0 selects the default.
-	LargeFrom int
+	LargeFrom   int
+	CatchUpStep int // see msgstore.Options
 	// CheckpointInterval bounds how much log is replayed after a crash.
 	CheckpointInterval time.Duration
 	// TrimInterval is how long the log must go without filling a file, or a stream without a
@@ -77,7 +78,7 @@ type Stores struct {
 	Saved           *SavedConsumers
 	Timings         Timings
 	// Checkpoints is held during a checkpoint, unless the checkpoint covers only memory streams.
-	Checkpoints sync.Mutex
+	Checkpoints base.LongMutex
 
 	cfg        Config
 	identity   atomic.Pointer[storedir.Identity] // as last saved
@@ -95,7 +96,7 @@ type Stores struct {
 // Open opens the logs and databases. The caller must run CheckpointFiles, CheckpointMemory,
 // SaveConsumers and Watch.
 func Open(cfg Config) (*Stores, error) {
-	s := &Stores{cfg: cfg}
+	s := &Stores{cfg: cfg, Checkpoints: base.NewLongMutex()}
 	s.saveFailure.Store(new(error))
 	s.identity.Store(cfg.Identity)
 	var memory sync.WaitGroup
@@ -130,7 +131,7 @@ func (s *Stores) openFile() (err error) {
 	}
 	s.FileDB, err = msgstore.Open(msgstore.Options{
 		FS: fs, Dir: fs.PathJoin(dir, storedir.StreamsDir), Logger: s.cfg.Logger, BeforeSync: s.FileLog.SyncApplied, Damaged: s.cfg.Replicas.Damaged,
-		Payloads: s.payloads, LinkLeast: large, LogEnds: s.logEnds, SealEpoch: s.FileLog.SealEpoch,
+		Payloads: s.payloads, LinkLeast: large, LogEnds: s.logEnds, SealEpoch: s.FileLog.SealEpoch, CatchUpStep: s.cfg.CatchUpStep,
 	})
 	if err != nil {
 		return fmt.Errorf("open message store: %w", err)
@@ -148,7 +149,7 @@ func (s *Stores) openMemory() (err error) {
 	if err != nil {
 		return fmt.Errorf("open raft log in memory: %w", err)
 	}
-	s.MemDB, err = msgstore.Open(msgstore.Options{FS: mem, Dir: "streams", Memory: true, Logger: s.cfg.Logger})
+	s.MemDB, err = msgstore.Open(msgstore.Options{FS: mem, Dir: "streams", Memory: true, Logger: s.cfg.Logger, CatchUpStep: s.cfg.CatchUpStep})
 	if err != nil {
 		return fmt.Errorf("open message store in memory: %w", err)
 	}

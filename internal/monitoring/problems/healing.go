@@ -20,6 +20,8 @@ type Healing struct {
 	Voteless []Peer
 	// Received is how many bytes the running moves have brought to this server.
 	Received int64
+	// Copies are the replicas on this server that catch up from snapshots.
+	Copies []Copy
 	// Only the meta leader has an Outlook. It has an Imbalance if rebalance_after would help.
 	Outlook   *meta.Outlook
 	Imbalance *meta.Imbalance
@@ -49,6 +51,7 @@ func (s *search) healing() {
 		}
 		s.note("%s on hold until %s: no repair, move or loss of a vote.", who, hold.Until.UTC().Format("2006-01-02 15:04:05 MST"))
 	}
+	s.copies(h.Copies)
 	if h.Upgrading {
 		s.note(`The upgrade to Weir %s is not finished. "weir upgrade" shows until when you can go back to %s.`, base.Version, base.PreviousRelease)
 	}

@@ -92,6 +92,7 @@ const (
 	TooManyTenants   Kind = "too_many_tenants"
 	RepairBlocked    Kind = "repair_blocked"
 	MoveBlocked      Kind = "move_blocked"
+	CopyStalled      Kind = "copy_stalled"
 	RouteFailed      Kind = "route_failed"
 	LinkDown         Kind = "link_down"
 	SlowClients      Kind = "slow_clients"
@@ -159,6 +160,7 @@ var kinds = []kindRules{
 	{TooManyTenants, 0, "%d consumers have too many tenants"},
 	{RepairBlocked, 0, "Replicas of %s cannot be replaced"},
 	{MoveBlocked, 0, "Replicas cannot move off %s"},
+	{CopyStalled, 0, "%d replicas do not catch up"},
 	{RouteFailed, 0, "Routes fail on %s"},
 	{LinkDown, 0, "%s cannot reach other clusters or hubs"},
 	{SlowClients, 0, "Slow clients are disconnected on %s"},

@@ -28,6 +28,13 @@ func (s *server) healingFacts(h *problems.Healing) {
 		if move := st.Assignment().Auto; move != nil && move.To == s.Node.ID() {
 			h.Received += st.ReceivedBytes()
 		}
+		if c, ok := st.Copying(); ok {
+			x := problems.Copy{Account: st.Account(), Stream: st.Name(), Left: c.Left, TimeLeft: c.TimeLeft, Stalled: c.Stalled}
+			if c.Broken != nil {
+				x.Broken = c.Broken.Error()
+			}
+			h.Copies = append(h.Copies, x)
+		}
 	}
 	h.Upgrading = s.Node.Meta().IsUpgrading()
 	h.Outlook = s.Node.Meta().Outlook()

@@ -20,12 +20,15 @@ const frameVersion = 1
 type recordKind byte
 
 const (
-	recordMessage   recordKind = 1 // a Raft message
-	recordQuiesce   recordKind = 2 // the leader has stopped ticking at (term, index)
-	recordGone      recordKind = 3 // a replica was stopped on a node that is up
-	recordSnapBegin recordKind = 4
-	recordSnapChunk recordKind = 5
-	recordSnapAck   recordKind = 6
+	recordMessage     recordKind = 1 // a Raft message
+	recordQuiesce     recordKind = 2 // the leader has stopped ticking at (term, index)
+	recordGone        recordKind = 3 // a replica was stopped on a node that is up
+	recordSnapBegin   recordKind = 4
+	recordSnapChunk   recordKind = 5
+	recordSnapAck     recordKind = 6
+	recordSnapOffer   recordKind = 7 // begins a round; see snapshot_round.go
+	recordSnapRequest recordKind = 8
+	recordSnapProbe   recordKind = 9
 )
 
 // maxRecordBytes bounds one record, and so the memory that a peer can make this node allocate.

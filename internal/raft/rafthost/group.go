@@ -334,8 +334,8 @@ const (
 	absentTime = 10 * time.Minute
 )
 
-// CompactAll is like Compact, but keeps no entries for replicas that lag. They get a snapshot
-// instead.
+// CompactAll is like Compact, but keeps no entries for replicas that lag or are receiving a
+// snapshot. They get a later snapshot instead.
 func (g *Group) CompactAll(durable uint64) { g.compact(durable, 0) }
 
 func (g *Group) compact(durable, tail uint64) {
@@ -358,9 +358,9 @@ func (g *Group) compact(durable, tail uint64) {
 		}
 		if tail > 0 {
 			index = min(index, g.node.fetched())
-		}
-		if s, ok := g.h.streams.oldest(g); ok {
-			index = min(index, s)
+			if s, ok := g.h.streams.oldest(g); ok {
+				index = min(index, s)
+			}
 		}
 		if first, err := g.log.FirstIndex(); err == nil && index >= first {
 			g.log.Compact(index)

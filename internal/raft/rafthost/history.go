@@ -150,6 +150,14 @@ func (h *history) admits(other *history, committed position) bool {
 	return committed.index <= other.reach(committed.term) && !slices.ContainsFunc(h.chain, other.hasOtherName)
 }
 
+// includes reports whether this log is known to have the last entry of the log other, and so all of
+// its entries. That needs both to name the same leadership for the entry's term.
+func (h *history) includes(other *history) bool {
+	mine, ok := h.chain.find(other.last.term)
+	theirs, _ := other.chain.find(other.last.term)
+	return ok && mine == theirs && h.owner == other.owner && other.last.index <= h.reach(other.last.term)
+}
+
 // hasMoreThan reports whether this log may have a command that the other log lacks. The first entry
 // of a leadership is not a command.
 func (h *history) hasMoreThan(other *history) bool {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -33,6 +34,12 @@ type Options struct {
 	// RTT returns the approximate round-trip time to a node, or 0 if it is not known. It is called
 	// under locks of the host. Default: always 0.
 	RTT func(base.NodeID) time.Duration
+	// Protocol returns the base.Protocol of a node. It is called without locks. Default: that of
+	// this program.
+	Protocol func(base.NodeID) int
+	// RoundTime is how long one round of a catch-up sends messages; negative means as short as
+	// possible. Default: 10 s.
+	RoundTime time.Duration
 	// Rand spreads the times of elections after a node is lost. Several goroutines use it, under a
 	// lock of the host. Default: seeded from the node and the clock.
 	Rand *rand.Rand
@@ -56,6 +63,9 @@ type Options struct {
 	TailEntries uint64
 }
 
+// NoTail is the value of Options.TailEntries with which Compact keeps no entries, as CompactAll.
+const NoTail = math.MaxUint64
+
 const (
 	electionTicks    = 10
 	heartbeatTicks   = 1
@@ -78,6 +88,10 @@ func (o *Options) setDefaults() error {
 	if o.RTT == nil {
 		o.RTT = func(base.NodeID) time.Duration { return 0 }
 	}
+	if o.Protocol == nil {
+		o.Protocol = func(base.NodeID) int { return base.Protocol }
+	}
+	o.RoundTime = cmp.Or(o.RoundTime, 10*time.Second)
 	if o.Rand == nil {
 		o.Rand = rand.New(rand.NewPCG(uint64(o.Node), uint64(o.Clock.Now().UnixNano())))
 	}
@@ -89,6 +103,9 @@ func (o *Options) setDefaults() error {
 	o.MaxInboxBytes = cmp.Or(o.MaxInboxBytes, 32<<20)
 	o.MaxLogBacklog = cmp.Or(o.MaxLogBacklog, 128<<20)
 	o.TailEntries = cmp.Or(o.TailEntries, 1024)
+	if o.TailEntries == NoTail {
+		o.TailEntries = 0
+	}
 	return nil
 }
 
@@ -272,8 +289,12 @@ func (h *Host) HandleFrame(from base.NodeID, frame []byte) {
 			h.handleQuiesce(id, to, d)
 		case recordGone:
 			h.handleGone(id, to, d)
-		case recordSnapBegin:
-			h.handleSnapBegin(from, id, to, d)
+		case recordSnapBegin, recordSnapOffer:
+			h.handleSnapBegin(from, id, to, kind, d)
+		case recordSnapRequest:
+			h.handleSnapRequest(from, d)
+		case recordSnapProbe:
+			h.handleSnapProbe(from, d)
 		case recordSnapChunk:
 			h.handleSnapChunk(from, d)
 		case recordSnapAck:

@@ -2,6 +2,7 @@ package rafthost
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 
@@ -12,11 +13,17 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-func (h *Host) handleSnapBegin(from base.NodeID, id base.GroupID, to base.ReplicaID, d *base.Decoder) {
+func (h *Host) handleSnapBegin(from base.NodeID, id base.GroupID, to base.ReplicaID, kind recordKind, d *base.Decoder) {
 	s := &snapshotStream{streamKey: streamKey{peer: from, id: d.Uvarint()}, wake: make(chan struct{}, 1)}
 	s.remote = base.ReplicaID(d.Uvarint())
 	s.term = d.Uvarint()
 	s.image = decodeSnapshotMeta(d)
+	if kind == recordSnapOffer {
+		s.history = decodeHistory(d.Block())
+		if s.history == nil {
+			d.Fail()
+		}
+	}
 	g := h.group(id)
 	if d.Bad || g == nil || g.replica != to {
 		return // the chunks that follow are answered with failure
@@ -46,9 +53,8 @@ func (h *Host) handleSnapChunk(from base.NodeID, d *base.Decoder) {
 	if d.Bad {
 		return
 	}
-	s := h.streams.get(streamKey{from, id, false})
+	s := h.incoming(from, id)
 	if s == nil {
-		h.peers.now(from, recordSnapAck, func(b []byte) []byte { return appendSnapAck(append(b, 0, 0), id, 0, snapFailed) })
 		return
 	}
 	s.mu.Lock()
@@ -66,6 +72,15 @@ func (h *Host) handleSnapChunk(from base.NodeID, d *base.Decoder) {
 	if again {
 		s.ack(snapProgress)
 	}
+}
+
+// incoming returns a transfer to this node. If it is not known, it tells the sender and returns nil.
+func (h *Host) incoming(from base.NodeID, id uint64) *snapshotStream {
+	s := h.streams.get(streamKey{from, id, false})
+	if s == nil {
+		h.peers.now(from, recordSnapAck, func(b []byte) []byte { return appendSnapAck(append(b, 0, 0), id, 0, snapFailed) })
+	}
+	return s
 }
 
 func appendSnapAck(b []byte, id, taken uint64, status snapStatus) []byte {
@@ -97,7 +112,9 @@ func (g *Group) beginRestore(s *snapshotStream) error {
 		err := g.restore(s)
 		s.transfers().ended(g.h.o.Clock.Now().Sub(begun), err)
 		status := snapDone
-		if err != nil {
+		if errors.Is(err, errAnotherRound) {
+			status = snapMore
+		} else if err != nil {
 			status = snapFailed
 			g.logTransfer(err, "%s: snapshot from %s: %v", g.name, g.h.o.NodeName(s.peer), err)
 		} else {
@@ -123,7 +140,7 @@ func (g *Group) restore(s *snapshotStream) error {
 		g.fail(err)
 		return err
 	}
-	if err := g.machine.Restore(s.image.index, &chunkReader{s: s}); err != nil {
+	if err := g.receive(s); err != nil {
 		if base.IsCorrupt(err) && s.failed() == nil {
 			g.fail(fmt.Errorf("restore a snapshot: %w", err))
 		}
@@ -216,10 +233,15 @@ func (r *chunkReader) Read(p []byte) (int, error) {
 func (r *chunkReader) nextChunk() error {
 	s, o := r.s, r.s.group.h.o
 	expired, t := base.Due(o.Clock, snapshotTimeout)
-	defer t.Stop()
+	defer func() { t.Stop() }()
 	for {
 		s.mu.Lock()
 		err := s.err
+		if s.heard {
+			t.Stop()
+			expired, t = base.Due(o.Clock, snapshotTimeout)
+			s.heard = false
+		}
 		ended := s.last && len(s.chunks) == 0
 		got := err == nil && len(s.chunks) > 0
 		if got {

@@ -1,6 +1,7 @@
 package rafthost
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -65,10 +66,6 @@ func (g *Group) takeSnapshot(s *snapshotStream) error {
 	begun := g.h.o.Clock.Now()
 	go func() {
 		err := s.write(snap)
-		cerr := snap.Close()
-		if err == nil {
-			err = cerr
-		}
 		s.transfers().ended(g.h.o.Clock.Now().Sub(begun), err)
 		if errors.Is(err, errPeerRefused) {
 			s.pause(snapRefusedPause)
@@ -104,7 +101,7 @@ func (g *Group) finishSend(s *snapshotStream, err error) {
 func (g *Group) logTransfer(err error, format string, args ...any) {
 	log, now := g.h.o.Logger.Debugf, g.h.o.Clock.Elapsed()
 	g.mu.Lock()
-	if !errors.Is(err, ErrStopped) && !errors.Is(err, errPeerRefused) && now >= g.nextWarning {
+	if !errors.Is(err, ErrStopped) && !errors.Is(err, errPeerRefused) && !errors.Is(err, errAnotherRound) && now >= g.nextWarning {
 		log, g.nextWarning = g.h.o.Logger.Warnf, now+time.Minute
 	}
 	g.mu.Unlock()
@@ -124,21 +121,27 @@ func (s *snapshotStream) pause(d time.Duration) {
 	}
 }
 
-// write streams the snapshot and waits for the receiver's verdict.
-func (s *snapshotStream) write(snap Snapshot) error {
-	s.send(recordSnapBegin, 0, func(b []byte) []byte {
-		b = binary.AppendUvarint(b, uint64(s.group.replica))
-		b = binary.AppendUvarint(b, s.term)
-		return s.image.append(b)
-	})
+// write streams the snapshot, closes it, and waits for the receiver's verdict.
+func (s *snapshotStream) write(snap Snapshot) (err error) {
 	w := &chunkWriter{s: s}
-	if _, err := snap.WriteTo(w); err != nil {
+	if partial, ok := snap.(RoundSnapshot); ok && s.group.h.o.Protocol(s.peer) >= roundsProtocol {
+		err = w.writeRound(partial)
+	} else {
+		s.send(recordSnapBegin, 0, s.appendBegin)
+		_, err = snap.WriteTo(w)
+	}
+	if err := cmp.Or(err, snap.Close()); err != nil {
 		return err
 	}
 	if err := w.cut(true); err != nil {
 		return err
 	}
 	return w.await(func() bool { return s.status == snapDone })
+}
+
+func (s *snapshotStream) appendBegin(b []byte) []byte {
+	b = binary.AppendUvarint(b, uint64(s.group.replica))
+	return s.image.append(binary.AppendUvarint(b, s.term))
 }
 
 // chunkWriter cuts a snapshot into chunks, and sends them.
@@ -148,6 +151,7 @@ type chunkWriter struct {
 	next uint64 // number of the next chunk
 	// unacked are the chunks that the receiver has not consumed yet, oldest first.
 	unacked []sentChunk
+	isRound bool
 }
 
 type sentChunk struct {
@@ -213,8 +217,11 @@ func (w *chunkWriter) await(cond func() bool) error {
 	for {
 		s.mu.Lock()
 		err, done := s.err, cond()
-		if s.status == snapFailed && err == nil {
-			err = errPeerRefused
+		switch s.status {
+		case snapFailed:
+			err = cmp.Or(err, errPeerRefused)
+		case snapMore:
+			err = cmp.Or(err, errAnotherRound)
 		}
 		if s.heard {
 			s.heard, silent = false, clock.Now()
@@ -233,10 +240,26 @@ func (w *chunkWriter) await(cond func() bool) error {
 			if clock.Now().Sub(silent) >= snapshotTimeout {
 				return errSnapTimeout
 			}
-			for _, c := range w.unacked {
-				w.transmit(c)
-			}
+			w.resend()
 			t = arm()
 		}
+	}
+}
+
+// resend sends the unconfirmed chunks again. In a round it does so only if they are known to be
+// lost: on a slow line they are still on their way, and their copies would crowd out the next ones.
+func (w *chunkWriter) resend() {
+	s := w.s
+	s.mu.Lock()
+	isLost := s.lost
+	s.lost = false
+	s.mu.Unlock()
+	if isLost || !w.isRound {
+		for _, c := range w.unacked {
+			w.transmit(c)
+		}
+	}
+	if w.isRound {
+		s.probe(w.next)
 	}
 }

@@ -36,12 +36,15 @@ const (
 	snapProgress snapStatus = 0
 	snapDone     snapStatus = 1
 	snapFailed   snapStatus = 2
+	snapMore     snapStatus = 3 // the round has ended, and another is needed
+	snapLost     snapStatus = 4 // a probe has overtaken chunks, so these are lost
 )
 
 var (
 	errPeerDown     = errors.New("the peer's node is down")
 	errPeerRefused  = errors.New("the peer failed or refused the snapshot")
 	errSnapTimeout  = errors.New("no progress of the snapshot")
+	errAnotherRound = errors.New("another round is needed")
 	errSnapReplaced = errors.New("another snapshot began")
 )
 
@@ -60,16 +63,23 @@ type snapshotStream struct {
 	remote base.ReplicaID
 	term   uint64 // Raft term of the leader
 	image  snapshotMeta
+	// history is the sender's history up to the snapshot, if this is an incoming round.
+	history *history
 
 	// wake is signalled when one of the fields below has changed.
 	wake chan struct{}
 
 	mu  sync.Mutex
 	err error // why the transfer was aborted
-	// For an outgoing transfer: how many chunks the receiver has consumed, whether it has answered
-	// since the last check, and how the transfer ended.
+	// heard means that the other side has sent something since the last check.
+	heard bool
+	// request is the receiver's request for a round. repeats counts the probes since then.
+	request []byte
+	repeats int
+	// For an outgoing transfer: how many chunks the receiver has consumed, whether it has missed
+	// any, and how the transfer ended.
+	lost   bool
 	acked  uint64
-	heard  bool
 	status snapStatus
 	// For an incoming transfer: the chunks that are received and not consumed, the number of the
 	// next chunk to receive, whether the last chunk has arrived, and how many chunks were consumed.
@@ -209,7 +219,9 @@ func (h *Host) handleSnapAck(from base.NodeID, d *base.Decoder) {
 	s.mu.Lock()
 	s.acked = max(s.acked, acked)
 	s.heard = true
-	if s.status == snapProgress {
+	if status == snapLost {
+		s.lost = true
+	} else if s.status == snapProgress {
 		s.status = status
 	}
 	s.mu.Unlock()

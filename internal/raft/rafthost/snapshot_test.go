@@ -253,7 +253,7 @@ func TestSnapshotToFailedReplica(t *testing.T) {
 		i := snapshotMeta{index: 1000, term: 100, members: g.members}
 		b = i.append(b)
 		g.fail(errors.New("disk is full"))
-		h.handleSnapBegin(1, 7, g.Replica(), &base.Decoder{Rest: b})
+		h.handleSnapBegin(1, 7, g.Replica(), recordSnapBegin, &base.Decoder{Rest: b})
 		if n := h.Stats().Receiving; n != 0 {
 			t.Errorf("%d snapshots are received by a failed replica", n)
 		}

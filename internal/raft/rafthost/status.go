@@ -1,6 +1,7 @@
 package rafthost
 
 import (
+	"errors"
 	"sync/atomic"
 	"time"
 
@@ -162,8 +163,11 @@ func (s *snapshotStream) transfers() *Transfers {
 	return &s.group.h.measures.Received
 }
 
-// ended counts a transfer.
+// ended counts a transfer. Of a catch-up in rounds, only the last round counts.
 func (t *Transfers) ended(took time.Duration, err error) {
+	if errors.Is(err, errAnotherRound) {
+		return
+	}
 	if err != nil {
 		t.Failed.Add(1)
 		return

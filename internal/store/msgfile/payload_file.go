@@ -35,7 +35,7 @@ import (
 //
 // The files of a removed replica are deleted in any state, but also only after a new epoch has
 // begun (Replica.Remove). The same holds for erased messages, which are overwritten in place. No
-// file becomes free while a snapshot reads the store (Replica.Pin).
+// file becomes free while a snapshot may read it (Replica.Pin).
 type payloadFile struct {
 	id    uint64
 	state fileState

@@ -42,7 +42,8 @@ type Replica struct {
 	// foundLast is an upper bound on the valid entries in the files that were found at startup. It
 	// is the lowest last index of the log that any call of spare has seen.
 	foundLast uint64
-	pins      int // number of snapshots that may read any file
+	// pins has an entry for each open snapshot: the IDs of the files that it does not read.
+	pins map[*[]uint64]bool
 }
 
 // Take returns the payload with the data of an entry that is being applied, if there is one.
@@ -89,12 +90,26 @@ func (r *Replica) SetApplied(index uint64) {
 	r.mu.Unlock()
 }
 
-// Pin adds by to the number of snapshots that may read the files. No file is freed while that
-// number is positive.
-func (r *Replica) Pin(by int) {
+// Pin keeps the files for a snapshot until unpin is called, except those that Unused has returned
+// for the snapshot's segments.
+func (r *Replica) Pin(unused []uint64) (unpin func()) {
 	r.mu.Lock()
-	r.pins += by
-	r.mu.Unlock()
+	defer r.mu.Unlock()
+	base.Put(&r.pins, &unused, true)
+	return func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		delete(r.pins, &unused)
+	}
+}
+
+func (r *Replica) isPinnedLocked(id uint64) bool {
+	for unused := range r.pins {
+		if _, ok := slices.BinarySearch(*unused, id); !ok {
+			return true
+		}
+	}
+	return false
 }
 
 // Unused returns the IDs of the files that no segment of the store uses. used yields the inclusive
@@ -178,7 +193,7 @@ func (r *Replica) spare(unused []uint64, applied, logBase, logLast uint64) (free
 			r.forgetLocked(index) // a snapshot has replaced the entry
 		}
 	}
-	if r.pins > 0 || logLast == 0 { // it is unknown which files a damaged log needs
+	if logLast == 0 { // it is unknown which files a damaged log needs
 		return nil, nil
 	}
 	r.foundLast = min(r.foundLast, logLast)
@@ -196,7 +211,7 @@ func (r *Replica) spare(unused []uint64, applied, logBase, logLast uint64) (free
 		if last > applied {
 			break
 		}
-		if _, ok := slices.BinarySearch(unused, f.id); !ok {
+		if _, ok := slices.BinarySearch(unused, f.id); !ok || r.isPinnedLocked(f.id) {
 			continue
 		}
 		if last > logBase {
@@ -332,7 +347,7 @@ func (r *Replica) list() error {
 func (r *Replica) Remove() (gone bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.pins > 0 || r.of == nil {
+	if len(r.pins) > 0 || r.of == nil {
 		return r.of == nil, nil
 	}
 	r.files, r.end, r.ahead, r.aheadBytes = nil, 0, nil, 0

@@ -16,7 +16,7 @@ func (db *DB) Checkpoint() (map[StoreID]uint64, error) {
 		return nil, err
 	}
 	waste := db.garbage.take()
-	if err := db.flush(); err != nil {
+	if err := db.Flush(); err != nil {
 		db.garbage.putBack(waste)
 		return nil, err
 	}
@@ -73,8 +73,8 @@ func (db *DB) noteDurable(applied map[StoreID]uint64) {
 	}
 }
 
-// flush makes all committed batches durable, and the segments before them.
-func (db *DB) flush() error {
+// Flush makes all committed batches durable, and the segments before them.
+func (db *DB) Flush() error {
 	if err := db.failure(); err != nil {
 		return err
 	}
@@ -107,14 +107,19 @@ func (db *DB) flush() error {
 func (s *Store) usage() (applied uint64, unused []uint64) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	if !s.failed {
-		unused = s.payloads.Unused(func(yield func(first, last uint64) bool) {
-			for _, g := range s.segs {
-				if g.isLinked() && !yield(g.firstPayload, g.lastPayload) {
-					return
-				}
-			}
-		})
+	return s.committed.applied, s.unusedPayloads()
+}
+
+// unusedPayloads returns the payload files that no segment uses. The caller holds mu.
+func (s *Store) unusedPayloads() []uint64 {
+	if s.failed {
+		return nil
 	}
-	return s.committed.applied, unused
+	return s.payloads.Unused(func(yield func(first, last uint64) bool) {
+		for _, g := range s.segs {
+			if g.isLinked() && !yield(g.firstPayload, g.lastPayload) {
+				return
+			}
+		}
+	})
 }

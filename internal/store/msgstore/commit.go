@@ -38,6 +38,11 @@ func (s *Store) Commit(applied uint64) error {
 	if err := s.usable(); err != nil {
 		return err
 	}
+	if s.staging != nil && applied != s.staging.ownerApplied && !s.IsMerging() {
+		if err := s.DropStaging(); err != nil { // the log has taken over
+			return err
+		}
+	}
 	if err := s.db.awaitFlush(); err != nil {
 		return err
 	}

@@ -54,6 +54,9 @@ type Options struct {
 	// LinkLeast is the size in bytes from which a body in a payload is referenced instead of
 	// copied. For a smaller body, the reference would cost more than the copy. Default: 512.
 	LinkLeast int
+	// CatchUpStep is how many changes a merge commits at a time. The frames in which a round sends
+	// messages are smaller in proportion. Only tests set it.
+	CatchUpStep int
 }
 
 func (o *Options) setDefaults() {
@@ -74,6 +77,7 @@ func (o *Options) setDefaults() {
 	setDefault(&o.MaxOpenFiles, 256)
 	setDefault(&o.TableBytes, 64<<20)
 	setDefault(&o.manyDirty, 128)
+	setDefault(&o.CatchUpStep, maxChanges)
 	setDefault(&o.LinkLeast, 512)
 	if o.SealEpoch == nil {
 		o.SealEpoch = func() error { return nil }
@@ -106,6 +110,10 @@ type DB struct {
 	closed     bool
 	loading    sync.WaitGroup // stores that are being opened; Add is called with mu, before closed is set
 
+	// stagings has the *staging of each StoreID that is catching up. It needs no mu, which is held
+	// while a store that is closed waits for its merge.
+	stagings sync.Map
+
 	// failed is set once, when a file could not be synced, or the index is damaged or cannot be
 	// written. From then on nothing is committed and nothing becomes durable.
 	failed     atomic.Pointer[error]
@@ -116,7 +124,7 @@ type DB struct {
 	shortage   shortage
 	unflushed  atomic.Int64 // bytes committed to the index since its last flush began
 
-	checkpointMu sync.Mutex
+	checkpointMu base.LongMutex
 	garbage      garbage
 	tables       tableBudget
 	compactor    *compactor
@@ -129,6 +137,7 @@ type DB struct {
 	leastRun    int    // see the constant leastRun
 	resetFrom   uint64 // see resetThreshold
 	purgeVisits int
+	oneCommit   uint64 // see maxOneCommit
 }
 
 // catalogEntry holds the facts that are known of a store whether or not it is open.
@@ -147,6 +156,7 @@ func Open(o Options) (*DB, error) {
 	o.setDefaults()
 	db := &DB{
 		opts: o, catalog: map[StoreID]catalogEntry{}, open: map[StoreID]*Store{}, leastRun: leastRun, resetFrom: resetThreshold, purgeVisits: purgeVisits, begun: make(chan begun, maxWriteback),
+		oneCommit: maxOneCommit, checkpointMu: base.NewLongMutex(),
 		failedCh: make(chan struct{}), opened: make(chan struct{}), closing: make(chan struct{}),
 	}
 	segments, index := o.FS.PathJoin(o.Dir, "segments"), o.FS.PathJoin(o.Dir, "index")
@@ -263,10 +273,11 @@ func (db *DB) recover() error {
 		live = append(live, e.number)
 	}
 	slices.Sort(live)
-	if err := db.dropOrphanKeys(live); err != nil {
+	staged, err := db.dropOrphanKeys(live)
+	if err != nil {
 		return err
 	}
-	return db.files.KeepStores(live)
+	return db.files.KeepStores(append(live, staged...))
 }
 
 func (db *DB) readCatalog() error {
@@ -307,11 +318,11 @@ func (db *DB) loadMeta(number uint32) (meta, bool, error) {
 }
 
 // dropOrphanKeys deletes keys of stores that are not in the catalog: a removal
-// or a restore was cut short.
-func (db *DB) dropOrphanKeys(live []uint32) error {
+// or a restore was cut short. It keeps stagings, and returns their numbers.
+func (db *DB) dropOrphanKeys(live []uint32) (staged []uint32, err error) {
 	it, err := newIter(db.p, nil)
 	if err != nil {
-		return fmt.Errorf("look for orphans: %w", err)
+		return nil, fmt.Errorf("look for orphans: %w", err)
 	}
 	defer it.Close()
 	for number, ok := uint32(1), true; ok; {
@@ -320,14 +331,20 @@ func (db *DB) dropOrphanKeys(live []uint32) error {
 		}
 		number = binary.BigEndian.Uint32(it.Key())
 		if _, ok := slices.BinarySearch(live, number); !ok {
-			if err := db.deleteStoreKeys(number); err != nil {
-				return err
+			isStaging, err := db.adoptStaging(number)
+			if isStaging {
+				staged = append(staged, number)
+			} else if err == nil {
+				err = db.deleteStoreKeys(number)
+			}
+			if err != nil {
+				return nil, err
 			}
 		}
 		number++
 		ok = number != 0
 	}
-	return it.Error()
+	return staged, it.Error()
 }
 
 func (db *DB) deleteStoreKeys(number uint32) error {
@@ -339,7 +356,7 @@ func (db *DB) deleteStoreKeys(number uint32) error {
 }
 
 // Store opens the store of a group's replica, or creates it. Different stores may be opened
-// concurrently, but not the same store twice.
+// concurrently, but not the same store twice. The caller must call FinishMerge.
 func (db *DB) Store(group base.GroupID, replica base.ReplicaID) (*Store, error) {
 	db.mu.Lock()
 	defer db.mu.Unlock()
@@ -362,7 +379,8 @@ func (db *DB) Store(group base.GroupID, replica base.ReplicaID) (*Store, error) 
 		}
 		db.catalog[id] = e
 	}
-	s := &Store{db: db, id: id, life: e.life, payloads: db.opts.Payloads.Replica(id)}
+	s := &Store{db: db, id: id, life: e.life, payloads: db.opts.Payloads.Replica(id), staging: db.stagingOf(id)}
+	s.merging.Store(s.staging != nil && s.staging.merging)
 	s.fileID.Store(e.lastFile)
 	if e.life > 0 {
 		s.lookup.unflushed = db.recent.next()
@@ -428,7 +446,7 @@ func (db *DB) Remove(group base.GroupID, replica base.ReplicaID) error {
 		return err
 	}
 	db.garbage.add(&waste{replicas: []StoreID{id}})
-	return nil
+	return db.dropStaging(id)
 }
 
 // discard deletes all keys and files of a store number. In the same batch it sets the catalog key
@@ -478,51 +496,4 @@ func (db *DB) Close() error {
 		err = db.Err() // Pebble's Close does not know of the failure
 	}
 	return err
-}
-
-// get returns a copy of the value of key, nil when there is none.
-func (db *DB) get(key []byte) ([]byte, error) {
-	value, closer, err := db.p.Get(key)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, indexError("read index", err)
-	}
-	defer closer.Close()
-	return append([]byte{}, value...), nil
-}
-
-// scan visits the keys that start with prefix, in order.
-func scan(r reader, prefix []byte, visit func(key, value []byte) (bool, error)) error {
-	return scanRange(r, prefix, upperBound(prefix), visit)
-}
-
-func scanRange(r reader, lower, upper []byte, visit func(key, value []byte) (bool, error)) error {
-	it, err := newIter(r, &pebble.IterOptions{LowerBound: lower, UpperBound: upper})
-	if err != nil {
-		return indexError("scanning index", err)
-	}
-	defer it.Close()
-	for ok := it.First(); ok; ok = it.Next() {
-		value, err := it.ValueAndErr()
-		if err != nil {
-			return indexError("scanning index", err)
-		}
-		if more, err := visit(it.Key(), value); err != nil || !more {
-			return err
-		}
-	}
-	if err := it.Error(); err != nil {
-		return indexError("scanning index", err)
-	}
-	return nil
-}
-
-// indexError wraps an error of Pebble's and keeps its mark of corruption.
-func indexError(doing string, err error) error {
-	if pebble.IsCorruptionError(err) {
-		return base.Corruptf("%s: %w", doing, err)
-	}
-	return fmt.Errorf("%s: %w", doing, err)
 }

@@ -24,6 +24,9 @@ const (
 	kindPosting = 'i'
 	kindTotal   = 't' // + subject → count, first, last of the sealed messages
 	kindUser    = 'k' // + key → value
+	// Only a staged store has these; see staging.
+	kindStaging = 'a' // → stagingRecord
+	kindPatch   = 'b' // + number → kind and payload of a frame
 )
 
 // metaVersion is the version of every value that this file encodes.

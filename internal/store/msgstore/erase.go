@@ -77,7 +77,7 @@ func (s *Store) eraseLater(b batch, v pendingDelete, g *segment, t *table, pos i
 		s.waste.erasures = append(s.waste.erasures, x)
 	}
 	b.set(x.dbKey(), x.encode())
-	b.set(appendUintKey(nil, s.number, kindErased, v.seq), appendUints([]byte{metaVersion}, s.cur.applied))
+	b.set(erasedMark(s.number, v.seq, s.cur.applied))
 }
 
 // erase overwrites messages whose removal is durable.

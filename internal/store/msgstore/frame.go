@@ -21,6 +21,15 @@ const (
 	frameRecords = 'M' // whole records
 	frameEnd     = 'E' // number of keys, number of records
 
+	// A round of a catch-up has these frames, too; see Snapshot.WriteRound.
+	frameRound     = 'R' // roundHeader
+	frameErased    = 'X' // sequence and index of an erasure, repeated
+	frameGaps      = 'G' // ranges without messages: distance from the previous one and length, repeated
+	frameClear     = 'C' // ranges of keys to remove: first key and end, repeated; no end is empty
+	frameMore      = 'U' // the round ends, and messages are left
+	frameDone      = 'D' // the round ends, and has brought everything
+	frameUnrelated = 'N' // the round ends, because the receiver has another history
+
 	frameTarget = 128 << 10 // bytes after which a frame is ended
 	frameMax    = 2 * maxRecord
 )

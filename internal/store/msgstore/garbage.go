@@ -2,19 +2,25 @@ package msgstore
 
 import (
 	"errors"
+	"slices"
 	"sync"
 
+	"weir/internal/base"
 	"weir/internal/store/msgfile"
 )
 
 // garbage holds the files that no committed state refers to any more, although durable state may.
-// They are deleted after the next flush. The files of a store with an open snapshot are kept until
-// the snapshot is closed.
+// They are deleted after the next flush. Files that an open snapshot may read are kept until it is
+// closed.
 type garbage struct {
 	mu sync.Mutex
 	waste
-	pins map[uint32]int // store number → open snapshots
+	pins map[uint32][]*pin // by store number
 }
+
+// pin stands for an open snapshot. It keeps all files of its store, except those that were garbage
+// before. So the rounds of a long catch-up, which follow each other, do not fill the sender's disk.
+type pin struct{ spares map[msgfile.Key]bool }
 
 // collectAt is the size of the garbage in bytes from which a checkpoint is made to delete it.
 const collectAt = 64 << 20
@@ -65,15 +71,26 @@ func (g *garbage) large() bool {
 
 func (g *garbage) addStore(number uint32) { g.add(&waste{stores: []uint32{number}}) }
 
-func (g *garbage) pin(number uint32, by int) {
+func (g *garbage) pin(number uint32) (unpin func()) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.pins == nil {
-		g.pins = map[uint32]int{}
+	p := new(pin)
+	for _, key := range g.files {
+		if key.Store == number {
+			base.Put(&p.spares, key, true)
+		}
 	}
-	g.pins[number] += by
-	if g.pins[number] == 0 {
-		delete(g.pins, number)
+	for _, x := range g.erasures {
+		delete(p.spares, x.key) // erasures wait for all snapshots, and need their files
+	}
+	base.Put(&g.pins, number, append(g.pins[number], p))
+	return func() {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		g.pins[number] = slices.DeleteFunc(g.pins[number], func(other *pin) bool { return other == p })
+		if len(g.pins[number]) == 0 {
+			delete(g.pins, number)
+		}
 	}
 }
 
@@ -81,18 +98,20 @@ func (g *garbage) pin(number uint32, by int) {
 func (g *garbage) take() (w waste) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.files, w.files = split(g, g.files, func(f msgfile.Key) uint32 { return f.Store })
-	g.stores, w.stores = split(g, g.stores, func(n uint32) uint32 { return n })
-	g.erasures, w.erasures = split(g, g.erasures, func(x erasure) uint32 { return x.key.Store })
+	g.files, w.files = split(g.files, func(f msgfile.Key) bool {
+		return slices.ContainsFunc(g.pins[f.Store], func(p *pin) bool { return !p.spares[f] })
+	})
+	g.stores, w.stores = split(g.stores, func(n uint32) bool { return len(g.pins[n]) > 0 })
+	g.erasures, w.erasures = split(g.erasures, func(x erasure) bool { return len(g.pins[x.key.Store]) > 0 })
 	w.replicas, g.replicas = g.replicas, nil
 	g.bytes = 0
 	return w
 }
 
 // split separates pinned items from those that can be deleted.
-func split[T any](g *garbage, all []T, number func(T) uint32) (kept, gone []T) {
+func split[T any](all []T, isPinned func(T) bool) (kept, gone []T) {
 	for _, x := range all {
-		if g.pins[number(x)] > 0 {
+		if isPinned(x) {
 			kept = append(kept, x)
 		} else {
 			gone = append(gone, x)

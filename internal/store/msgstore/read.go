@@ -27,11 +27,22 @@ func (r Reader) view() (view, error) {
 		return view{}, err
 	}
 	s.mu.RLock()
-	if s.closed.Load() {
+	if err := s.readable(); err != nil {
 		s.mu.RUnlock()
-		return view{}, ErrClosed
+		return view{}, err
 	}
 	return s.readView(), nil
+}
+
+// readable returns why the store cannot be read, or nil. The caller holds mu.
+func (s *Store) readable() error {
+	switch {
+	case s.closed.Load():
+		return ErrClosed
+	case s.IsMerging():
+		return ErrMerging
+	}
+	return nil
 }
 
 // State sums up the committed messages.

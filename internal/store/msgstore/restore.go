@@ -10,7 +10,6 @@ import (
 
 	"weir/internal/base"
 	"weir/internal/state/msg"
-	"weir/internal/store/msgfile"
 )
 
 // Restore replaces the whole store by a snapshot. It stages the snapshot under a new store number,
@@ -22,20 +21,28 @@ func (s *Store) Restore(r io.Reader) error { return s.RestoreWithProgress(r, fun
 // RestoreWithProgress is like Restore, and calls wrote with the size of each batch of messages that
 // it has written to the disk.
 func (s *Store) RestoreWithProgress(r io.Reader, wrote func(bytes int)) error {
+	if err := s.DropStaging(); err != nil {
+		return err
+	}
 	staged, err := s.stage(r, wrote)
 	if err != nil {
 		return fmt.Errorf("restore store %s: %w", s.id, err)
 	}
+	return s.switchTo(staged)
+}
+
+// switchTo gives the store the content of a staged store, durably.
+func (s *Store) switchTo(staged *Store) error {
 	s.mu.Lock()
 	old := s.number
-	err = errors.Join(s.lookup.close(), staged.lookup.close())
+	err := errors.Join(s.lookup.close(), staged.lookup.close())
 	if err != nil {
 		s.mu.Unlock()
 		return err
 	}
 	err = s.db.discard(old, catalogKey(s.id), binary.BigEndian.AppendUint32(nil, staged.number))
 	if err == nil {
-		s.core = staged.core
+		s.core, s.life, s.lookup.unflushed = staged.core, staged.life, staged.lookup.unflushed
 		s.selections.Clear()
 		s.staged = false
 		s.fileID.Store(max(s.fileID.Load(), staged.fileID.Load()))
@@ -47,7 +54,7 @@ func (s *Store) RestoreWithProgress(r io.Reader, wrote func(bytes int)) error {
 		return err
 	}
 	s.db.setNumber(s.id, s.number, s.committed.applied)
-	if err := s.db.flush(); err != nil {
+	if err := s.db.Flush(); err != nil {
 		s.err = fmt.Errorf("restored store %s is not durable: %w", s.id, err)
 		return s.err
 	}
@@ -65,23 +72,13 @@ func (db *DB) setNumber(id StoreID, number uint32, applied uint64) {
 
 // stage reads a snapshot into a new store that is not in the catalog.
 func (s *Store) stage(r io.Reader, wrote func(bytes int)) (*Store, error) {
-	if s.closed.Load() {
-		return nil, ErrClosed
-	}
-	s.db.mu.Lock()
-	number, err := s.db.allocateLocked()
-	s.db.mu.Unlock()
+	staged, err := s.newStaged()
 	if err != nil {
 		return nil, err
 	}
-	staged := &Store{db: s.db, id: s.id, payloads: new(msgfile.Replica)}
-	if err = staged.load(number); err == nil {
-		staged.staged = true
-		err = staged.fill(r, wrote)
-	}
-	if err != nil {
-		s.db.garbage.addStore(number)
-		return nil, errors.Join(err, staged.close(), s.db.deleteStoreKeys(number))
+	if err := staged.fill(r, wrote); err != nil {
+		s.db.garbage.addStore(staged.number)
+		return nil, errors.Join(err, staged.close(), s.db.deleteStoreKeys(staged.number))
 	}
 	return staged, nil
 }
@@ -114,9 +111,9 @@ func (s *Store) fill(r io.Reader, wrote func(bytes int)) error {
 	}
 	var kind byte
 	var payload, buf []byte
-	sealed := 0 // segments whose tables have been dropped
 	for keys, records := uint64(0), uint64(0); ; {
 		var n uint64
+		tail := len(s.segs) - 1
 		kind, payload, buf, err = readFrame(in, buf)
 		switch {
 		case err != nil:
@@ -137,7 +134,7 @@ func (s *Store) fill(r io.Reader, wrote func(bytes int)) error {
 			return base.Corruptf("snapshot has a frame of kind %q", kind)
 		}
 		if err == nil {
-			err = s.Commit(0)
+			err = s.commitStaged(tail)
 		}
 		if err != nil {
 			return err
@@ -145,25 +142,24 @@ func (s *Store) fill(r io.Reader, wrote func(bytes int)) error {
 		if kind == frameRecords {
 			wrote(len(payload))
 		}
-		for ; sealed < len(s.segs)-1; sealed++ {
-			s.segs[sealed].tab.Store(nil)
-		}
 	}
 }
 
 func (s *Store) finishFill(want meta) error {
+	if err := s.reach(want); err != nil {
+		return err
+	}
+	return s.db.set(erasedMark(s.number, erasedBefore, want.applied))
+}
+
+// reach commits a store that should have all messages of a snapshot now, and no others.
+func (s *Store) reach(want meta) error {
 	s.SetLast(want.state.LastSeq, 0)
 	s.cur.state.LastTime = want.state.LastTime
 	if s.cur.state != want.state {
 		return base.Corruptf("snapshot has state %+v, its messages make %+v", want.state, s.cur.state)
 	}
-	if err := s.Commit(want.applied); err != nil {
-		return err
-	}
-	b := newBatch(s.db)
-	defer b.Close()
-	b.set(appendUintKey(nil, s.number, kindErased, erasedBefore), appendUints([]byte{metaVersion}, want.applied))
-	return b.commit()
+	return s.Commit(want.applied)
 }
 
 func (s *Store) fillKeys(b []byte) (n uint64, err error) {

@@ -16,25 +16,23 @@ import (
 	"weir/internal/store/msgfile"
 )
 
-// Snapshot is a store as of one Commit. The store can be written meanwhile, but none of its disk
-// space is freed until the snapshot is closed.
+// Snapshot is a store as of one Commit. The store can be written meanwhile, but the disk
+// space that it releases from then on is freed only when the snapshot is closed.
 type Snapshot struct {
 	segmentFiles
-	payloads *msgfile.Replica
-	meta     meta
-	snap     reader
+	unpinFiles, unpinPayloads func()
+	meta                      meta
+	snap                      reader
 }
 
 // Snapshot takes a snapshot as of the last Commit. The caller must close it.
 func (s *Store) Snapshot() (*Snapshot, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	if s.closed.Load() {
-		return nil, ErrClosed
+	if err := s.readable(); err != nil {
+		return nil, err
 	}
-	s.db.garbage.pin(s.number, 1)
-	s.payloads.Pin(1)
-	return &Snapshot{s.segmentFiles, s.payloads, s.committed, pebbleOf(s.db).NewSnapshot()}, nil
+	return &Snapshot{s.segmentFiles, s.db.garbage.pin(s.number), s.payloads.Pin(s.unusedPayloads()), s.committed, pebbleOf(s.db).NewSnapshot()}, nil
 }
 
 // Index is the applied index of the snapshot.
@@ -42,8 +40,8 @@ func (i *Snapshot) Index() uint64 { return i.meta.applied }
 
 // Close releases the snapshot.
 func (i *Snapshot) Close() error {
-	i.db.garbage.pin(i.number, -1)
-	i.payloads.Pin(-1)
+	i.unpinFiles()
+	i.unpinPayloads()
 	return i.snap.Close()
 }
 

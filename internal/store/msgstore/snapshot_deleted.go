@@ -91,17 +91,29 @@ const erasedBefore = 0
 // visits the sequence 0 if the list is incomplete. Any message that was deleted since the index may
 // have been erased then.
 func (i *Snapshot) ErasedSince(index uint64, visit func(seq uint64)) error {
-	prefix := appendPrefix(nil, i.number, kindErased)
-	return scan(i.snap, prefix, func(key, value []byte) (bool, error) {
+	return scanErased(i.snap, i.number, func(seq, at uint64) error {
+		if at > index {
+			visit(seq)
+		}
+		return nil
+	})
+}
+
+// erasedMark returns the key and the value which say that a message was erased by an index.
+func erasedMark(store uint32, seq, index uint64) (key, value []byte) {
+	return appendUintKey(nil, store, kindErased, seq), appendUints([]byte{metaVersion}, index)
+}
+
+// scanErased visits the marks of a store's erased messages.
+func scanErased(r reader, store uint32, visit func(seq, index uint64) error) error {
+	prefix := appendPrefix(nil, store, kindErased)
+	return scan(r, prefix, func(key, value []byte) (bool, error) {
 		d := decodeRecord(value)
-		at := d.Uvarint()
+		index := d.Uvarint()
 		if d.Bad {
 			return false, base.Corruptf("mark of an erased message does not decode")
 		}
 		seq, _ := uintOfKey(prefix, key)
-		if at > index {
-			visit(seq)
-		}
-		return true, nil
+		return true, visit(seq, index)
 	})
 }

@@ -53,6 +53,9 @@ type Store struct {
 	// selections has the results of readers' searches. They change only with mu held for writing.
 	selections selection.Set
 	searchCost atomic.Uint64 // see Reader.Searched
+	staging    *staging      // nil unless the store is catching up; apply side only
+	merging    atomic.Bool   // see IsMerging
+	mergeMu    sync.Mutex    // held by FinishMerge
 	core
 }
 
@@ -97,7 +100,7 @@ type core struct {
 	// newlyDead counts the bytes of records that were deleted since the last request to the
 	// compactor.
 	newlyDead int64
-	staged    bool  // being filled by a restore
+	staged    bool  // being filled by a restore or a catch-up
 	err       error // a Commit or a write has failed, so the store is unusable
 }
 
@@ -201,6 +204,8 @@ func (s *Store) close() error {
 	s.mu.Lock()
 	s.closed.Store(true)
 	s.mu.Unlock()
+	s.mergeMu.Lock() // a merge ends at its next change
+	defer s.mergeMu.Unlock()
 	s.db.tables.storeClosed()
 	s.payloads.Close()
 	return s.lookup.close()

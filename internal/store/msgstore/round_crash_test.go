@@ -1,0 +1,122 @@
+package msgstore
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"weir/internal/base/basetest"
+)
+
+// lagBehind gives the leader new messages and keys, and deletes and erases old messages.
+func (p *pair) lagBehind() {
+	for range 20 {
+		p.remove(1+p.rng.Uint64N(p.m.last+1), p.rng.IntN(4) == 0)
+	}
+	p.fill(60)
+	p.advance(3)
+}
+
+// flushedRounds catches up in short rounds. The index is flushed after each round and each step of
+// a merge, as Pebble may do at any time.
+func (p *pair) flushedRounds() (err error) {
+	p.frames = 4
+	p.isStopped = func() bool {
+		_, err := p.follower.db.Checkpoint()
+		return err != nil
+	}
+	for done := false; !done && err == nil; {
+		done, err = p.round()
+		err = errors.Join(err, p.follower.db.Flush())
+	}
+	return err
+}
+
+// TestCrashWhileCatchingUp cuts the power at the writes of a first copy and of a merge. The
+// follower has its old state or its new one, and catches up from there.
+func TestCrashWhileCatchingUp(t *testing.T) {
+	t.Parallel()
+	for seed, wrap := range []func(vfs.FS) vfs.FS{plainFS, encrypting(t), plainFS} {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			mem := vfs.NewCrashableMem()
+			c := &crasher{mem: mem, every: math.MaxInt, rng: rand.New(rand.NewPCG(uint64(seed), 7))}
+			p := newPair(t, uint64(seed+1), wrap(errorfs.Wrap(mem, c)))
+			p.inSteps = seed < 2
+			c.setEvery(basetest.OneIn(3))
+			for range 2 {
+				p.lagBehind()
+				p.must(p.flushedRounds())
+				c.checkpointed(p.m.applied)
+			}
+			p.must(p.follower.db.Close())
+			p.lagBehind()
+			merges := 0
+			for _, crash := range c.crashes {
+				p.fs = wrap(crash.fs)
+				p.reopen()
+				if p.follower.IsMerging() {
+					merges++
+				}
+				p.must(p.follower.FinishMerge(never))
+				if applied := p.follower.Applied(); applied < crash.durable || p.states[applied] == nil {
+					t.Fatalf("after a crash at %s the follower is at %d, and was at %d", crash.op, applied, crash.durable)
+				}
+				p.checkFollower()
+				p.catchUp()
+			}
+			// Without steps, 0.5.0 must find a whole state after each crash.
+			if (merges > 0) != p.inSteps {
+				t.Errorf("%d of %d crashes have left a merge", merges, len(c.crashes))
+			}
+		})
+	}
+}
+
+// TestFullDiskWhileCatchingUp fills the follower's disk at each write in turn.
+func TestFullDiskWhileCatchingUp(t *testing.T) {
+	t.Parallel()
+	for writes, wasFull := 0, true; wasFull && !t.Failed(); writes += basetest.OneIn(3) {
+		synctest.Test(t, func(t *testing.T) { wasFull = catchUpOnFullDisk(t, writes) })
+	}
+}
+
+func catchUpOnFullDisk(t *testing.T, writes int) (wasFull bool) {
+	var left atomic.Int64
+	left.Store(math.MaxInt64)
+	p := newPair(t, 1, errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if (op.Kind == errorfs.OpCreate || op.Kind == errorfs.OpFileWrite || op.Kind == errorfs.OpFileWriteAt) && left.Add(-1) < 0 {
+			return syscall.ENOSPC
+		}
+		return nil
+	})))
+	left.Store(int64(writes))
+	var err error
+	for n := 0; n < 2 && err == nil; n++ {
+		p.lagBehind()
+		err = p.flushedRounds()
+	}
+	if !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, ErrMerging) {
+		p.must(err)
+	}
+	wasFull = left.Swap(math.MaxInt64) < 0
+	time.Sleep(2 * roomPause)
+	if db := p.follower.db; p.follower.Err() != nil {
+		p.must(db.CloseStore(1, 2))
+		p.follower, err = db.Store(1, 2)
+		p.must(err)
+		p.must(p.follower.FinishMerge(never))
+	}
+	p.checkFollower()
+	p.lagBehind()
+	p.catchUp()
+	return wasFull
+}

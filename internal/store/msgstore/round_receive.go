@@ -1,0 +1,308 @@
+package msgstore
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+
+	"weir/internal/base"
+	"weir/internal/state/msg"
+)
+
+// Round is one round of a catch-up, as the caller of Store.CatchUp provides it.
+type Round struct {
+	// Origin names the sender's snapshot. Includes reports whether the snapshot of an earlier Origin
+	// is known to be part of this snapshot's history. Continues says the same of the store.
+	Origin    []byte
+	Includes  func(origin []byte) bool
+	Continues bool
+	// Ask passes a request to Snapshot.WriteRound, and returns what that writes.
+	Ask func(request []byte) io.Reader
+	// Begin may refuse the round, before any message is stored. Wrote is called with the size of
+	// each batch of messages that was stored.
+	Begin func(Lack) error
+	Wrote func(bytes int) error
+	// InSteps allows a merge in several commits, which needs StepsFormat. IsStopped is asked
+	// between them.
+	InSteps   bool
+	IsStopped func() bool
+}
+
+// Lack is what a store lacks at the beginning of a round, in bytes as msg.State counts them.
+type Lack struct {
+	// Stream is the size of the sender's store, and Left estimates how much of it has yet to come.
+	Stream, Left uint64
+	// Room is the space that the rest of the catch-up takes on the disk.
+	Room uint64
+}
+
+// mergeRoom is about the most that a merge has on the disk twice.
+const mergeRoom = 4 * collectAt
+
+// These errors make the catch-up begin again, with the whole stream.
+var (
+	errUnrelated = errors.New("its messages differ from the sender's")
+	errErasures  = errors.New("the sender does not know which messages were erased meanwhile")
+	errOneCommit = errors.New("it lacks too much to be changed in place before the upgrade is finished")
+)
+
+// CatchUp receives one round of what the store lacks of a snapshot. If done is true, the store has
+// the snapshot's content, durably. Otherwise it is unchanged, and the next round continues where
+// this one has ended, unless Err returns an error. CatchUp belongs to the apply side.
+func (s *Store) CatchUp(round *Round) (done bool, err error) {
+	if err := s.usable(); err != nil {
+		return false, err
+	}
+	r := &roundReader{Round: round, s: s}
+	if err = r.prepare(); err == nil {
+		done, err = r.receive()
+		err = errors.Join(err, r.g.store.lookup.close())
+	}
+	if done && err == nil {
+		err = r.install()
+	}
+	switch {
+	case err == nil:
+		return done, nil
+	case r.isInterrupted || s.Err() != nil:
+	case errors.Is(err, errUnrelated), errors.Is(err, errErasures), errors.Is(err, errOneCommit):
+		s.db.opts.Logger.Noticef("message store %s gets a whole copy: %v", s.id, err)
+		return false, s.restartStaging(false)
+	default:
+		err = errors.Join(err, s.DropStaging())
+	}
+	return false, fmt.Errorf("catch up store %s: %w", s.id, err)
+}
+
+// Err returns why no entry can be applied until the store is opened again, or nil.
+func (s *Store) Err() error {
+	if s.err == nil && s.IsMerging() {
+		return ErrMerging
+	}
+	return s.err
+}
+
+// roundReader stores one round in the staging g of the store s.
+type roundReader struct {
+	*Round
+	s *Store
+	g *staging
+	// isInterrupted means that the round was refused or broke off. The staging is intact then.
+	isInterrupted bool
+	keyBytes      int // of the patch
+}
+
+// prepare keeps the staging of earlier rounds if the sender has its history, or begins another.
+func (r *roundReader) prepare() error {
+	s, g := r.s, r.s.staging
+	fits := g != nil && (len(g.origin) == 0 || r.Includes(g.origin)) && (r.Continues || !g.continues)
+	if !fits || s.resumeStaging() != nil {
+		if err := s.restartStaging(r.Continues); err != nil {
+			return err
+		}
+	}
+	r.g = s.staging
+	if r.g.keys != nil {
+		return nil
+	}
+	r.g.keys = newKeyRanges()
+	if !r.g.continues {
+		return nil
+	}
+	return r.g.keys.describe(s)
+}
+
+func (r *roundReader) inventory() *inventory {
+	g := r.g
+	has := &inventory{after: g.after, last: g.store.cur.state.LastSeq, erasedUpTo: g.erasedUpTo, keys: *g.keys}
+	if g.continues {
+		has.spans = r.s.spans()
+	}
+	has.spans = append(has.spans, g.store.spans()...)
+	return has
+}
+
+// receive reads frames up to the end of the round. The staging is committed after each.
+func (r *roundReader) receive() (done bool, err error) {
+	in := bufio.NewReaderSize(r.Ask(r.inventory().encode()), 64<<10)
+	var kind byte
+	var payload, buf []byte
+	for isFirst := true; err == nil; isFirst = false {
+		kind, payload, buf, err = readFrame(in, buf)
+		switch {
+		case err != nil:
+			r.isInterrupted = true
+		case isFirst:
+			err = r.begin(kind, payload)
+		case kind == frameErased:
+			err = r.takeErased(payload)
+		case kind == frameRecords:
+			err = r.takeRecords(payload)
+		case kind == frameGaps, kind == frameClear, kind == frameKeys:
+			err = r.takePatch(kind, payload)
+		case kind == frameUnrelated:
+			err = errUnrelated
+		case kind == frameMore, kind == frameDone:
+			return kind == frameDone, nil
+		default:
+			err = base.Corruptf("round has a frame of kind %q", kind)
+		}
+	}
+	return false, err
+}
+
+func (r *roundReader) begin(kind byte, payload []byte) error {
+	h, err := decodeRoundHeader(kind, payload)
+	if err != nil {
+		return err
+	}
+	g, staged := r.g, r.g.store.cur.state
+	if h.want.state.LastSeq < staged.LastSeq || !r.has(h.kept) || !r.has(h.staged) {
+		return errUnrelated
+	}
+	lack := Lack{Stream: h.want.state.Bytes, Left: h.bytes, Room: h.bytes}
+	if h.kept.seq > 0 {
+		if !r.mayMerge(staged.Msgs+h.messages, h.want.state.Msgs) {
+			return errOneCommit
+		}
+		lack.Room += staged.Bytes + h.bytes
+		if r.InSteps {
+			lack.Room = min(lack.Room, h.bytes+mergeRoom)
+		}
+	}
+	if err := r.Begin(lack); err != nil {
+		r.isInterrupted = true
+		return err
+	}
+	g.origin, g.want, g.patches = r.Origin, h.want, 0
+	return r.s.saveStaging()
+}
+
+// has reports whether the store or its staging has a message of the sender.
+func (r *roundReader) has(w witness) bool {
+	if w.seq == 0 {
+		return true
+	}
+	in := r.s
+	if w.seq > r.g.after {
+		in = r.g.store
+	}
+	var m msg.Message
+	ok, err := in.Load(w.seq, &m, nil)
+	return ok && err == nil && digest(appendRecord(nil, &m)) == w.digest
+}
+
+// maxOneCommit bounds the changes of a merge in one commit. Each takes some 350 bytes of memory.
+const maxOneCommit = 1 << 18
+
+// mayMerge reports whether a merge is allowed that adds so many messages, and leaves so many.
+func (r *roundReader) mayMerge(added, left uint64) bool {
+	const keySize = 16 // about the least that a key and its value take
+	all := r.s.cur.state.Msgs + added
+	return r.InSteps || added+all-min(all, left)+uint64(r.keyBytes/keySize) <= r.s.db.oneCommit
+}
+
+func (r *roundReader) takeErased(payload []byte) error {
+	staged := r.g.store
+	marks := newBatch(r.s.db)
+	defer marks.Close()
+	for d := (base.Decoder{Rest: payload}); len(d.Rest) > 0; {
+		seq, index := d.Uvarint(), d.Uvarint()
+		switch {
+		case d.Bad:
+			return base.Corruptf("erased messages of a round do not decode")
+		case seq == erasedBefore && r.g.erasedUpTo > 0:
+			return errErasures
+		}
+		if _, _, err := staged.Delete(seq, true); err != nil {
+			return err
+		}
+		marks.set(erasedMark(staged.number, seq, index))
+	}
+	if err := staged.commitStaged(0); err != nil {
+		return err
+	}
+	return marks.commit()
+}
+
+func (r *roundReader) takeRecords(payload []byte) error {
+	g, staged := r.g, r.g.store
+	if g.erasedUpTo < g.want.applied { // this is the first frame after the erasures
+		g.erasedUpTo = g.want.applied
+		if err := r.s.saveStaging(); err != nil {
+			return err
+		}
+	}
+	if err := staged.deleteBelow(g.want.state.FirstSeq, staged.stepStaged); err != nil {
+		return err
+	}
+	tail := len(staged.segs) - 1
+	if _, err := staged.fillRecords(payload); err != nil {
+		return err
+	}
+	if err := staged.commitStaged(tail); err != nil {
+		return err
+	}
+	return r.Wrote(len(payload))
+}
+
+// takePatch keeps a frame for the end of the catch-up. Staged messages are deleted at once.
+func (r *roundReader) takePatch(kind byte, payload []byte) error {
+	g, staged := r.g, r.g.store
+	if kind != frameGaps {
+		r.keyBytes += len(payload)
+	} else if err := staged.deleteGaps(payload, staged.stepStaged); err != nil {
+		return err
+	} else if err := staged.commitStaged(0); err != nil {
+		return err
+	}
+	g.patches++
+	return r.s.db.set(appendUintKey(nil, g.number, kindPatch, g.patches), append([]byte{kind}, payload...))
+}
+
+// install ends the catch-up. The staged store takes the place of the store, unless that has
+// messages to keep or to erase.
+func (r *roundReader) install() error {
+	s, g := r.s, r.g
+	staged, want := g.store.cur.state.Msgs, g.want.state.Msgs
+	inPlace := staged < want
+	err := scanErased(s.db.p, g.number, func(seq, _ uint64) (err error) {
+		if !inPlace && g.continues {
+			inPlace, err = s.Has(seq)
+		}
+		return err
+	})
+	switch {
+	case err != nil:
+		return err
+	case !inPlace || !g.continues:
+		return s.switchToStaging()
+	case !r.mayMerge(staged, want):
+		return errOneCommit
+	}
+	return s.merge(r.InSteps, r.IsStopped)
+}
+
+// switchToStaging gives the staged store its keys, and puts it in the place of the store.
+func (s *Store) switchToStaging() error {
+	g, staged := s.staging, s.staging.store
+	// Without its record the staging is a leftover, so that no later round finds half of the keys.
+	if err := s.db.deleteKind(g.number, kindStaging); err != nil {
+		return err
+	}
+	if g.continues {
+		if err := errors.Join(s.db.copyKind(s.number, g.number, kindUser), s.db.copyKind(s.number, g.number, kindErased)); err != nil {
+			return err
+		}
+	}
+	if err := staged.applyPatch(g, staged.stepStaged); err != nil {
+		return err
+	}
+	if err := errors.Join(staged.reach(g.want), s.db.deleteKind(g.number, kindPatch)); err != nil {
+		return err
+	}
+	s.staging = nil
+	s.db.stagings.Delete(s.id)
+	return s.switchTo(staged)
+}

@@ -1,0 +1,266 @@
+package msgstore
+
+import (
+	"bufio"
+	"cmp"
+	"errors"
+	"io"
+	"slices"
+
+	"weir/internal/base"
+)
+
+// roundHeader begins a round.
+type roundHeader struct {
+	want meta // of the snapshot
+	// messages and bytes estimate what the receiver lacks.
+	messages, bytes uint64
+	// kept and staged are the last messages of the snapshot up to inventory.after and inventory.last.
+	kept, staged witness
+}
+
+// witness is a message that the receiver must have if it has the sender's history. Its sequence is
+// 0 if there is no such message.
+type witness struct{ seq, digest uint64 }
+
+func (h *roundHeader) encode(dst []byte) []byte {
+	return h.want.encode(appendUints(append(dst, snapshotVersion), h.messages, h.bytes, h.kept.seq, h.kept.digest, h.staged.seq, h.staged.digest))
+}
+
+func decodeRoundHeader(kind byte, b []byte) (h roundHeader, err error) {
+	d := base.Decoder{Rest: b}
+	version := d.Byte()
+	h.messages, h.bytes, h.kept, h.staged = d.Uvarint(), d.Uvarint(), witness{d.Uvarint(), d.Uvarint()}, witness{d.Uvarint(), d.Uvarint()}
+	if kind != frameRound || version != snapshotVersion || d.Bad {
+		return h, base.Corruptf("not a round of version %d", snapshotVersion)
+	}
+	h.want, err = decodeMeta(d.Rest)
+	return h, err
+}
+
+// errEnough ends a walk over records.
+var errEnough = errors.New("enough")
+
+// WriteRound writes what a receiver lacks of the snapshot, in the form that Store.CatchUp reads.
+// request is the receiver's inventory. First come the erasures, then the new messages until isOver
+// returns true. Only if all messages were written do the deletions and the changed keys follow.
+func (i *Snapshot) WriteRound(w io.Writer, request []byte, isOver func() bool) error {
+	has, err := decodeInventory(request)
+	if err != nil {
+		return err
+	}
+	r := roundWriter{i, has, &frameWriter{w: bufio.NewWriterSize(w, frameTarget)}}
+	end, err := r.write(isOver)
+	if errors.Is(err, errUnrelated) {
+		end, err = frameUnrelated, nil
+	}
+	if err != nil {
+		return err
+	}
+	r.out.begin(end)
+	r.out.end()
+	return cmp.Or(r.out.err, r.out.w.Flush())
+}
+
+type roundWriter struct {
+	*Snapshot
+	has *inventory
+	out *frameWriter
+}
+
+// write writes all frames but the last, and returns the kind of that one.
+func (r roundWriter) write(isOver func() bool) (end byte, err error) {
+	if err := r.writeHeader(); err != nil {
+		return 0, err
+	}
+	if err := r.writeErased(); err != nil {
+		return 0, err
+	}
+	switch err := r.writeRecords(isOver); {
+	case errors.Is(err, errEnough) && r.hasMostlyDeleted():
+		return frameMore, r.writeGaps()
+	case errors.Is(err, errEnough):
+		return frameMore, nil
+	case err != nil:
+		return 0, err
+	}
+	if err := r.writeGaps(); err != nil {
+		return 0, err
+	}
+	return frameDone, r.writeKeys()
+}
+
+// hasMostlyDeleted reports whether the receiver should learn of deletions before the last round.
+// Finding them may take a pass over the store's tables, which is too much for every round.
+func (r roundWriter) hasMostlyDeleted() bool {
+	var staged uint64
+	for _, s := range r.has.spans {
+		if s.last > r.has.after {
+			staged += s.messages
+		}
+	}
+	return staged > r.meta.state.Msgs
+}
+
+func (r roundWriter) writeHeader() error {
+	segs, err := r.segments()
+	if err != nil {
+		return err
+	}
+	h := roundHeader{want: r.meta}
+	if h.kept, err = r.witnessUpTo(segs, r.has.after); err != nil {
+		return err
+	}
+	if h.staged = h.kept; r.has.last > r.has.after {
+		if h.staged, err = r.witnessUpTo(segs, r.has.last); err != nil {
+			return err
+		}
+	}
+	var messages, bytes, all float64
+	for _, g := range segs {
+		first := min(max(g.base, r.meta.state.FirstSeq), g.last)
+		share := min(1, float64(g.last-min(g.last, r.has.last))/float64(g.last-first+1))
+		messages, bytes, all = messages+share*float64(g.live()), bytes+share*float64(g.liveBytes()), all+float64(g.liveBytes())
+	}
+	h.messages, h.bytes = uint64(messages), uint64(bytes/max(all, 1)*float64(r.meta.state.Bytes))
+	r.out.begin(frameRound)
+	r.out.buf = h.encode(r.out.buf)
+	r.out.end()
+	return nil
+}
+
+// witnessUpTo returns the last message up to a sequence.
+func (i *Snapshot) witnessUpTo(segs []*segment, seq uint64) (w witness, err error) {
+	for _, g := range slices.Backward(segs) {
+		if max(g.base, i.meta.state.FirstSeq) > min(seq, g.last) || g.live() == 0 {
+			continue
+		}
+		err = i.liveRuns(g, i.meta.state.FirstSeq, func(first, last uint64) {
+			if first <= seq {
+				w.seq = min(last, seq)
+			}
+		})
+		if err == nil && w.seq > 0 {
+			err = i.segmentRecords(g, w.seq, func(rec record) error {
+				w.digest = digest(rec.bytes())
+				return errEnough
+			})
+		}
+		if err != nil {
+			break
+		}
+	}
+	if errors.Is(err, errEnough) {
+		return w, nil
+	}
+	return w, err
+}
+
+func (r roundWriter) writeErased() error {
+	r.out.begin(frameErased)
+	defer r.out.end()
+	return scanErased(r.snap, r.number, func(seq, index uint64) error {
+		if index > r.has.erasedUpTo {
+			r.out.buf = appendUints(r.out.buf, seq, index)
+			r.out.next(frameErased)
+		}
+		return r.out.err
+	})
+}
+
+func (r roundWriter) writeRecords(isOver func() bool) error {
+	r.out.begin(frameRecords)
+	defer r.out.end()
+	return r.records(r.has.last+1, func(rec record) error {
+		if len(r.out.buf) >= frameTarget/maxChanges*r.db.opts.CatchUpStep {
+			if isOver() {
+				return errEnough
+			}
+			r.out.end()
+			r.out.begin(frameRecords)
+		}
+		r.out.buf = append(r.out.buf, rec.bytes()...)
+		return r.out.err
+	})
+}
+
+// writeGaps writes the ranges without messages, for the spans in which the receiver has more
+// messages than the snapshot. The header tells it about those before the first message.
+func (r roundWriter) writeGaps() (err error) {
+	spans, first := r.has.spans, max(r.meta.state.FirstSeq, 1)
+	var gaps []seqRange // of spans[0], which begins at first
+	endSpan := func() {
+		err = cmp.Or(err, r.writeSpan(first, spans[0], gaps), r.out.err)
+		first, spans, gaps = max(first, spans[0].last+1), spans[1:], gaps[:0]
+	}
+	readErr := r.Deleted(func(from, to uint64) bool {
+		for len(spans) > 0 {
+			if gap := (seqRange{max(from, first), min(to, spans[0].last)}); gap.first <= gap.last {
+				gaps = append(gaps, gap)
+			}
+			if to <= spans[0].last {
+				break
+			}
+			endSpan()
+		}
+		return len(spans) > 0 && err == nil
+	})
+	for len(spans) > 0 && readErr == nil {
+		endSpan()
+	}
+	return cmp.Or(readErr, err)
+}
+
+func (r roundWriter) writeSpan(first uint64, s span, gaps []seqRange) error {
+	messages := s.last + 1 - min(first, s.last+1)
+	for _, gap := range gaps {
+		messages -= gap.last - gap.first + 1
+	}
+	switch {
+	case messages > s.messages:
+		return errUnrelated
+	case messages == s.messages:
+		return nil
+	}
+	for part := range slices.Chunk(gaps, frameTarget/4) {
+		r.out.begin(frameGaps)
+		var previous uint64
+		for _, gap := range part {
+			r.out.buf, previous = appendUints(r.out.buf, gap.first-previous, gap.last-gap.first), gap.last
+		}
+		r.out.end()
+	}
+	return nil
+}
+
+// writeKeys replaces the ranges of keys whose digests differ.
+func (r roundWriter) writeKeys() error {
+	ranges := &r.has.keys
+	err := ranges.scan(r.Snapshot, func(in *keyRange, key, value []byte) bool {
+		in.digest -= ranges.digest(key, value)
+		return true
+	})
+	if err != nil {
+		return err
+	}
+	r.out.begin(frameClear)
+	for n, in := range ranges.list {
+		var end []byte
+		if n+1 < len(ranges.list) {
+			end = ranges.list[n+1].first
+		}
+		if in.digest != 0 {
+			r.out.buf = appendBytes(appendBytes(r.out.buf, in.first), end)
+			r.out.next(frameClear)
+		}
+	}
+	r.out.end()
+	r.out.begin(frameKeys)
+	defer r.out.end()
+	return ranges.scan(r.Snapshot, func(in *keyRange, key, value []byte) bool {
+		if in.digest != 0 {
+			r.out.buf = appendBytes(appendBytes(r.out.buf, key), value)
+		}
+		return r.out.next(frameKeys)
+	})
+}
