@@ -27,8 +27,8 @@ type absence struct {
 }
 
 // runReturn stops a server, changes a little of a large stream, and measures what the server's
-// return costs. A busy neighbour pushes the changes out of Weir's log meanwhile. The bytes are those
-// of the machine's loopback device, so nothing else may use that.
+// return costs. A busy neighbour pushes the changes out of Weir's log meanwhile. The bytes are
+// those of the machine's loopback device, so nothing else may use that.
 func runReturn(ctx context.Context) error {
 	var o options
 	flags := flag.NewFlagSet("return", flag.ExitOnError)
@@ -70,8 +70,9 @@ type returning struct {
 	stream jetstream.Stream
 }
 
-// settleTime is enough for elections after a stop, and for a checkpoint after the neighbour's load.
-const settleTime = 10 * time.Second
+// absencePause is enough for elections after a stop, and for a checkpoint after the neighbour's
+// load.
+const absencePause = 10 * time.Second
 
 func (r *returning) run(name string, spec procs.Spec) error {
 	defer os.RemoveAll(spec.Dir)
@@ -92,10 +93,10 @@ func (r *returning) run(name string, spec procs.Spec) error {
 	for _, step := range []func() error{
 		func() error { return r.fill(nc) },
 		func() error { return r.awaitCaughtUp(away) },
-		func() error { return errors.Join(away.Stop(r.ctx), pause(r.ctx, settleTime)) },
+		func() error { return errors.Join(away.Stop(r.ctx), pause(r.ctx, absencePause)) },
 		func() error { return r.change(r) },
 		func() error { return r.publish(800_000, 440, func(int) string { return "BUSY" }) },
-		func() error { return pause(r.ctx, settleTime) },
+		func() error { return pause(r.ctx, absencePause) },
 	} {
 		if err := step(); err != nil {
 			return err

@@ -98,16 +98,13 @@ func (h *healing) busyStreamIsCopied() {
 func (h *healing) copyIsInterrupted() {
 	_, spare := h.beginLongRepair()
 	h.awaitCopy(spare)
-	if err := h.leader().life.js().Meta().Hold(h.t.Context(), "", time.Minute); err != nil {
-		h.t.Fatal(err)
-	}
 	total := 0
 	for _, fault := range h.rand.Perm(3) {
 		h.pass(h.between(5*time.Second, 14*time.Second))
 		switch sender := h.byID[spare.life.js().Stream("A", "S0").LeaderNode()]; fault {
 		case 0:
 			h.cut(spare)
-			sleep(15 * time.Second)
+			sleep(8 * time.Second)
 			h.cut()
 		case 1:
 			h.die(sender)

@@ -47,7 +47,8 @@
 // copies of their disks. In lives_test.go, the origins of mirrors and sources lose their messages
 // and begin again. In last_copy_test.go, a server returns with a replica that has moved away.
 // In healing_test.go, the cluster replaces dead servers and balances itself. In redeclared_test.go,
-// a client creates, updates, deletes and resets while servers stop.
+// a client creates, updates, deletes and resets while servers stop. In catch_up_test.go and
+// long_repairs_test.go, copies take a minute.
 // Others play one story each, such as full_disks_test.go.
 //
 // # Running and repeating
@@ -58,6 +59,8 @@
 //
 //	go test ./internal/sim -run '^TestSchedules$' -seeds 100
 //	go test ./internal/sim -run '^TestDevices$' -seed 17 -debug -v
+//
+// With -short-logs, every replica that lags has to catch up from snapshots.
 //
 // A seed draws the same schedule each time. The order of the servers' goroutines within one instant
 // of virtual time is up to Go's scheduler, so a failure may take a few repetitions of its seed

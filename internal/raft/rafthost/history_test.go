@@ -71,3 +71,26 @@ func TestOriginFollowsTheMembers(t *testing.T) {
 		}
 	}
 }
+
+func TestHistoryIncludes(t *testing.T) {
+	second, fourth := reign{2, 22, position{1, 1}}, reign{4, 44, position{10, 2}}
+	sender := &history{last: position{20, 4}, chain: reigns{second, fourth}}
+	for name, c := range map[string]struct {
+		other history
+		want  bool
+	}{
+		"an earlier term":                 {history{last: position{10, 2}, chain: reigns{second}}, true},
+		"the same entry":                  {*sender, true},
+		"a later entry":                   {history{last: position{21, 4}, chain: sender.chain}, false},
+		"an entry that was replaced":      {history{last: position{11, 2}, chain: reigns{second}}, false},
+		"a term that was led twice":       {history{last: position{5, 2}, chain: reigns{{2, 23, second.after}}}, false},
+		"a term that the sender lacks":    {history{last: position{5, 3}, chain: reigns{{3, 33, second.after}}}, false},
+		"a leadership without a name":     {history{last: position{5, 2}}, false},
+		"a term that both have forgotten": {history{last: position{1, 1}}, false},
+		"another stream":                  {history{owner: 1, last: position{5, 2}, chain: reigns{second}}, false},
+	} {
+		if got := sender.includes(&c.other); got != c.want {
+			t.Errorf("%s: %t", name, got)
+		}
+	}
+}

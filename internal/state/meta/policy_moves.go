@@ -16,7 +16,7 @@ const (
 	movePatience = 10 * time.Minute
 	slowestCopy  = 256 << 10
 	// A stream stays off a server that has failed to take it for Settings.ReplaceAfter, within
-	// these bounds.
+	// these bounds. A move waits at most as long for a new server that is offline.
 	leastShunned, mostShunned = 10 * time.Second, 5 * time.Minute
 )
 
@@ -52,18 +52,22 @@ func (r *round) reviewMoves(moving []*stream) {
 			continue
 		}
 		replica, _, _ := a.ReplicaOn(to.Node)
-		limit := movePatience + time.Duration(a.bytes/slowestCopy)*time.Second
-		failed := r.HasFailed(a.Group, replica) || r.Now.Sub(time.Unix(0, a.Auto.Started)) > limit
+		copyTime := time.Duration(a.bytes/slowestCopy) * time.Second
+		failed := r.HasFailed(a.Group, replica) || r.Now.Sub(time.Unix(0, a.Auto.Started)) > movePatience+copyTime
 		if failed {
-			base.Put(&r.shunned, seat{a.Group, to.Node}, r.Elapsed+min(max(r.ReplaceAfter, leastShunned), mostShunned))
+			base.Put(&r.shunned, seat{a.Group, to.Node}, r.Elapsed+r.shunTime())
 		}
-		if failed || !to.linked || to.isFullFor(a) {
+		// A server that restarts continues its copy, which is worth a wait if the stream is large.
+		isLost := !to.linked && !to.held && r.missedByMajority(to.Node) >= min(copyTime, r.shunTime())
+		if failed || isLost || to.isFullFor(a) {
 			r.Heal.GiveUp = append(r.Heal.GiveUp, PlannedMove{a.Group, a.Revision, *a.Auto})
 		} else {
 			r.noteRunning(a, *a.Auto)
 		}
 	}
 }
+
+func (r *round) shunTime() time.Duration { return min(max(r.ReplaceAfter, leastShunned), mostShunned) }
 
 func (r *round) noteRunning(a *stream, m AutoMove) {
 	to := r.byID[m.To]

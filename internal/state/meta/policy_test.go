@@ -159,6 +159,17 @@ func TestFailedMoveIsPlannedAnew(t *testing.T) {
 	}
 }
 
+func TestMoveOfLargeStreamOutlastsRestart(t *testing.T) {
+	m, group := withOneDown(t, 6)
+	m.stalled, m.bytes[group] = true, 10_000*mib
+	m.expect(16*minute, 1, 5)
+	m.node(4).down = true
+	m.expect(4*minute, 0, 5)
+	m.do(&HoldSet{"n4", m.now().Add(5 * minute)})
+	m.expect(4*minute, 0, 5)
+	m.expect(4*minute, 1, 5)
+}
+
 func TestUserWinsOverAutomaticMove(t *testing.T) {
 	for config, nodes := range map[string][]base.NodeID{
 		`{"name":"S0","num_replicas":1}`:                            {2},
