@@ -116,12 +116,14 @@ func (r *returning) run(name string, spec procs.Spec) error {
 func largeSubject(i int) string { return "large." + strconv.Itoa(i) }
 
 func (r *returning) fill(nc *nats.Conn) (err error) {
-	if r.js, err = jetstream.New(nc, jetstream.WithDefaultTimeout(time.Minute)); err != nil {
+	r.js, err = jetstream.New(nc, jetstream.WithDefaultTimeout(time.Minute))
+	if err != nil {
 		return err
 	}
 	r.config.Name, r.config.Subjects, r.config.Replicas = "LARGE", []string{"large.*"}, 3
 	err = procs.Until(r.ctx, "the streams exist", func() (err error) {
-		if r.stream, err = r.js.CreateStream(r.ctx, r.config); err == nil {
+		r.stream, err = r.js.CreateStream(r.ctx, r.config)
+		if err == nil {
 			_, err = r.js.CreateStream(r.ctx, jetstream.StreamConfig{Name: "BUSY", MaxBytes: 100_000, Replicas: 3})
 		}
 		return err
@@ -137,7 +139,7 @@ func (r *returning) publish(n, size int, subject func(int) string) error {
 	payload := newPayload(size)
 	var acks []jetstream.PubAckFuture
 	for i := range n {
-		ack, err := r.js.PublishAsync(subject(i), payload)
+		ack, err := r.js.PublishAsync(subject(i), payload, jetstream.WithRetryAttempts(200)) // outlasts an election
 		if err != nil {
 			return err
 		}

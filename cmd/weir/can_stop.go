@@ -16,8 +16,9 @@ import (
 	"weir/internal/monitoring/monitor"
 )
 
-// canStop prints whether a server may stop now, and sets the exit status accordingly.
-func (env *environment) canStop(server, address string, l *login, asJSON, all bool) (err error) {
+// canStop prints whether a server may stop now, and sets the exit status accordingly. A server
+// that stops for good must not have the only replica of a stream.
+func (env *environment) canStop(server, address string, l *login, asJSON, all, forGood bool) (err error) {
 	var z *monitor.Stopz
 	if address != "" || !l.isGiven() {
 		z, err = env.stopzOverHTTP(server, cmp.Or(address, defaultMonitorURL))
@@ -27,6 +28,7 @@ func (env *environment) canStop(server, address string, l *login, asJSON, all bo
 	if err != nil {
 		return err
 	}
+	z.CanStop = z.CanStop && (!forGood || z.Singles.Count == 0)
 	if asJSON {
 		err = printJSON(env.stdout, z)
 	} else {

@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"weir/internal/host/virtual/virtualtest"
+	"weir/internal/jetstream/peers"
 	"weir/internal/protocol/api"
 	"weir/internal/server/servertest"
 )
@@ -80,6 +81,65 @@ func TestCanStop(t *testing.T) {
 		o.Host(2).Clock().Resume()
 		time.Sleep(15 * time.Second)
 		o.want("status --can-stop n2", 0, "n2 can stop")
+	})
+}
+
+func TestCannotStopBesideBrokenRoute(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		o := startOperated(t, 3, "")
+		o.Stream("S", 3)
+		virtualtest.Network(t).SetCut("n2", "n3", true)
+		virtualtest.Network(t).SetCut("n3", "n2", true)
+		time.Sleep(20 * time.Second)
+		o.want("status --can-stop n1", 1, "Do not stop n1", "APP > S", "The cluster would")
+		o.want("status --can-stop n2", 0, "n2 can stop")
+	})
+}
+
+func TestCannotStopBesideFullDisk(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		o := startOperated(t, 3, "")
+		o.Stream("S", 3)
+		o.Stream("MEMORY", 3, on(api.MemoryStorage))
+		time.Sleep(20 * time.Second)
+		fill := func(i int) {
+			o.Servers[i].Node().Change(func(own *peers.Status) { own.Full, own.Follows, own.Draining = true, true, true })
+			time.Sleep(time.Second)
+		}
+		fill(1)
+		o.want("status --can-stop n1", 1, "Do not stop n1", "APP > S", "!MEMORY")
+		o.want("status --can-stop n2", 0, "n2 can stop")
+		fill(2) // the stream takes no messages either way, and the disks have to be replaced
+		o.want("status --can-stop n2", 0, "n2 can stop")
+	})
+}
+
+func TestEvacuatedServerGetsNoNewStreams(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		o := startOperated(t, 4, "")
+		o.Must(o.Sys, "SERVER.EVACUATE", `{"peer":"n4"}`)
+		time.Sleep(time.Second)
+		for i := range 8 {
+			o.Stream(fmt.Sprint("S", i), 1)
+		}
+		o.want("status --can-stop n4", 0, "n4 can stop", "!one replica")
+		o.want("status --can-stop n4 --for-good", 0, "n4 can stop")
+		o.Stream("PINNED", 1, on(api.FileStorage, "n4"))
+		o.want("status --can-stop n4 --for-good", 1, "Do not stop n4", "APP > PINNED")
+		o.want("status --for-good", 1, "--can-stop")
+	})
+}
+
+func TestStatusNamesServersWithoutVotes(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		o := startOperated(t, 4, `replace_offline_after: "2s"`)
+		o.Kill(3)
+		time.Sleep(15 * time.Second)
+		o.Kill(1)
+		o.Kill(2)
+		o.Start(3)
+		time.Sleep(20 * time.Second)
+		o.want("status", 1, "Only 1 of 3 servers with a vote is online", "Without a vote: n4", "Start 1 of these servers: n2, n3.", "!3 servers are enough")
 	})
 }
 

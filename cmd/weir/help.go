@@ -106,6 +106,7 @@ Flags:
         --all                up to 100 problems of each kind, in place of 3
         --can-stop SERVER    only say whether that server can stop now: status 0 if the
                              cluster and all replicated streams keep their majority
+        --for-good           with --can-stop: it must not have a stream of one replica either
         --json               print JSON
 ` + loginUsage
 

@@ -36,6 +36,7 @@ func (env *environment) status(args []string) error {
 	set := flag.NewFlagSet("weir status", flag.ContinueOnError)
 	login.define(set)
 	asJSON, all := set.Bool("json", false, ""), set.Bool("all", false, "")
+	forGood := set.Bool("for-good", false, "")
 	var toStop *string // an empty name, from a script's unset variable, must not pass as no flag
 	set.Func("can-stop", "", func(name string) error {
 		toStop = &name
@@ -50,7 +51,9 @@ func (env *environment) status(args []string) error {
 	case set.NArg() > 1 || address != "" && !strings.HasPrefix(address, "http://") && !strings.HasPrefix(address, "https://"):
 		return errors.New("status takes the URL of a monitoring port, such as http://127.0.0.1:8222. For a client port use --server")
 	case toStop != nil:
-		return env.canStop(*toStop, address, login, *asJSON, *all)
+		return env.canStop(*toStop, address, login, *asJSON, *all, *forGood)
+	case *forGood:
+		return errors.New("--for-good needs --can-stop SERVER")
 	case address != "" || !login.isGiven():
 		st, err = env.statusOverHTTP(address)
 	default:

@@ -24,3 +24,10 @@ func TestAdviceOnBackupKeyAndRegion(t *testing.T) {
 		}
 	}
 }
+
+// The export of an encrypted store is plain, and a block that writes nothing needs no key.
+func TestEncryptedStoreReadsPlainBackups(t *testing.T) {
+	if _, err := Parse(`jetstream { store_dir: d, key: hush }, backups { to: "saved", read_only: true }`, "w.conf"); err != nil {
+		t.Error(err)
+	}
+}

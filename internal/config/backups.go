@@ -183,7 +183,7 @@ func (v *validator) backups() {
 	if b.Keep < b.Every {
 		fault("keep every", "keep (%s) must not be less than every (%s)", b.Keep, b.Every)
 	}
-	if b.Key == "" && v.cfg.JetStream.Encryption.Key != "" {
+	if b.Key == "" && !b.ReadOnly && v.cfg.JetStream.Encryption.Key != "" {
 		fault("to", "the store is encrypted (jetstream.key), so its backups must be, too: set key in backups, with the same value on all servers")
 	}
 }

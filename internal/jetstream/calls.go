@@ -3,6 +3,7 @@ package jetstream
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"weir/internal/base"
@@ -58,10 +59,13 @@ func (n *Node) handleApplied(ctx context.Context, from base.NodeID, r replica.Ap
 	}
 	ctx, cancel := context.WithTimeout(ctx, replica.AppliedTimeout/2)
 	defer cancel()
-	if s.Group().WaitApplied(ctx, r.Index) != nil {
-		return replica.IsBehind, nil
+	switch {
+	case s.Group().WaitApplied(ctx, r.Index) == nil:
+		return replica.HasApplied, nil
+	case !slices.Contains(s.Assignment().Nodes(), n.ID()) && s.IsSidelined():
+		return replica.IsAbsent, nil // its successor need not wait for a second copy
 	}
-	return replica.HasApplied, nil
+	return replica.IsBehind, nil
 }
 
 // Once a client is told that a stream was created, changed or deleted, it may use any node at once.
@@ -149,6 +153,7 @@ var (
 func (n *Node) handleCalls() {
 	replica.MethodApplied.Handle(n.calls, n.handleApplied)
 	metagroup.MethodReport.Handle(n.calls, n.handleReport)
+	methodLinks.Handle(n.calls, n.handleLinks)
 	methodSpare.Handle(n.calls, n.handleSpare)
 	methodFit.Handle(n.calls, n.handleFit)
 	methodProbe.Handle(n.calls, n.handleProbe)

@@ -19,6 +19,9 @@ import (
 // methodSpare asks a node which of the groups that it leads have a majority without a given node.
 var methodSpare = rpc.Method[base.NodeID, []base.GroupID]{Number: 52, Limit: replica.CallTimeout}
 
+// methodLinks asks a node which nodes it is linked to.
+var methodLinks = rpc.Method[rpc.None, []base.NodeID]{Number: 58, Limit: replica.CallTimeout / 4}
+
 // StopEffects describes what would stop working if a server stopped now.
 type StopEffects struct {
 	// Meta means that the meta group would have no majority.
@@ -70,12 +73,37 @@ func (n *Node) handleSpare(_ context.Context, _, node base.NodeID) ([]base.Group
 	return n.groupsThatSpare(node), nil
 }
 
+func (n *Node) handleLinks(context.Context, base.NodeID, rpc.None) ([]base.NodeID, error) {
+	return n.Peers(), nil
+}
+
+// linkTable has the nodes that each node is linked to. A node that is missing, as one of 0.5.0 is,
+// counts as linked to all.
+type linkTable map[base.NodeID][]base.NodeID
+
+func (t linkTable) connects(a, b base.NodeID) bool {
+	lacks := func(from, to base.NodeID) bool {
+		list, known := t[from]
+		return known && !slices.Contains(list, to)
+	}
+	return a == b || (!lacks(a, b) && !lacks(b, a))
+}
+
 func (n *Node) groupsThatSpare(node base.NodeID) (list []base.GroupID) {
-	if g := n.MetaReplica(); g != nil && g.Leads() && n.hasMajorityWithout(g.Group(), node) {
+	links := linkTable{}
+	methodLinks.CallAll(n.ctx, n.calls, rpc.None{}, func(from base.NodeID, linked []base.NodeID, err error) {
+		if err == nil {
+			links[from] = linked
+		}
+	})
+	if g := n.MetaReplica(); g != nil && g.Leads() && n.hasMajorityWithout(g.Group(), node, links, false) {
 		list = append(list, base.MetaGroup)
 	}
 	for _, s := range n.AllStreams() {
-		if s.Leads() && n.hasMajorityWithout(s.Group(), node) {
+		// A stream that refuses messages already loses nothing more, and its disks must be
+		// replaced.
+		needsRoom := !s.InMemory() && members.IsMajority(s.Voters(), func(r base.Replica) bool { return !n.Status(r.Node).Full })
+		if s.Leads() && n.hasMajorityWithout(s.Group(), node, links, needsRoom) {
 			list = append(list, s.GroupID())
 		}
 	}
@@ -83,19 +111,24 @@ func (n *Node) groupsThatSpare(node base.NodeID) (list []base.GroupID) {
 }
 
 // hasMajorityWithout reports whether a group that this node leads could do without a node. Only
-// replicas count that are up to date, on nodes that are not about to stop.
-func (n *Node) hasMajorityWithout(g *rafthost.Group, node base.NodeID) bool {
+// replicas count that are up to date, on nodes that are not about to stop. One of them must reach
+// enough of the others to lead.
+func (n *Node) hasMajorityWithout(g *rafthost.Group, node base.NodeID, links linkTable, needsRoom bool) bool {
 	st := g.Status()
-	stays := func(r base.Replica) bool {
-		status := n.Status(r.Node)
-		return r.Node != node && n.Linked(r.Node) && (!status.Draining || status.Follows) && n.FailureOf(st.Group, r) == nil
-	}
-	return st.Leader.Self && g.CanDecide(func(id base.ReplicaID) bool {
-		if id == st.Replica {
-			return stays(base.Replica{ID: id, Node: n.ID()})
+	staying := []base.Replica{{ID: st.Replica, Node: n.ID()}}
+	for _, p := range st.Peers {
+		if !p.Learner && p.Current && members.KeepsUp(&st, p.ID) {
+			staying = append(staying, p.Replica)
 		}
-		return slices.ContainsFunc(st.Peers, func(p rafthost.PeerStatus) bool {
-			return p.ID == id && p.Current && members.KeepsUp(&st, id) && stays(p.Replica)
+	}
+	staying = slices.DeleteFunc(staying, func(r base.Replica) bool {
+		status := n.Status(r.Node)
+		isStopping := r.Node == node || (status.Draining && !status.Follows)
+		return isStopping || !n.Linked(r.Node) || (needsRoom && status.Full) || n.FailureOf(st.Group, r) != nil
+	})
+	return st.Leader.Self && slices.ContainsFunc(staying, func(leader base.Replica) bool {
+		return g.CanDecide(func(id base.ReplicaID) bool {
+			return slices.ContainsFunc(staying, func(r base.Replica) bool { return r.ID == id && links.connects(leader.Node, r.Node) })
 		})
 	})
 }

@@ -160,7 +160,7 @@ func (n *Node) updateDraining() {
 		stops := n.watch.avoided.Load() || n.watch.stops.Load()
 		own.Full, own.Spent = n.IsDiskFull(), n.disk.IsSpent()
 		own.WrongClock = n.clocks.IsWrong()
-		own.Follows = (n.followOnly.Load() || own.Full || n.slowDisk() != nil || own.WrongClock || n.routes.Problem() != nil) && !stops
+		own.Follows = (n.followOnly.Load() || own.Full || n.slowDisk() != nil || own.WrongClock || n.routes.Problem() != nil || n.meta.IsLate()) && !stops
 		own.Draining = own.Follows || stops
 	})
 	n.handingOver.Run(n.tasks.Spawn, n.handOver)

@@ -118,7 +118,6 @@ func TestSlowDisksAreCompared(t *testing.T) {
 				c, disks := nodetest.StartStalling(t, 0)
 				c.CreateStream(nodetest.StreamConfig("S", api.FileStorage, test.replicas), c.All[:test.replicas]...)
 				leader := c.Leader("S")
-				time.Sleep(4 * time.Second) // until the disks count as idle
 				for _, sync := range []time.Duration{300 * time.Millisecond, 0} {
 					for _, h := range c.All[:test.slow] {
 						disks[h].SlowDown(sync, 0)

@@ -11,6 +11,7 @@ import (
 	"weir/internal/base"
 	"weir/internal/host/diskwatch"
 	"weir/internal/jetstream/members"
+	"weir/internal/jetstream/replica"
 	"weir/internal/protocol/api"
 	"weir/internal/raft/rafthost"
 	"weir/internal/state/meta"
@@ -37,11 +38,6 @@ func (a *Problem) Error() string {
 	}
 	return fmt.Sprintf("JetStream stream '%s > %s' %v", a.Account, a.Stream, a.Err)
 }
-
-// healthyLag is how far a healthy replica may be behind its group. A busy replica is always a
-// little behind. Rolling restarts rely on this limit: the next server may stop only if the replicas
-// on this one can take over at once.
-const healthyLag = 5 * time.Second
 
 // Healthy returns nil if this node is a member of the meta group, has caught up with it, and all
 // replicas that are assigned to it work. A replica that lacks only disk space counts as working,
@@ -99,7 +95,7 @@ func (n *Node) MetaHealth() error {
 }
 
 // behind returns an error if a replica has not applied its log up to the index least, or lags
-// behind its leader by more than healthyLag.
+// behind its leader by more than replica.HealthyLag.
 func behind(st *rafthost.Status, least uint64) error {
 	switch {
 	case st.Leader.Self && !st.Leader.Ready:
@@ -108,7 +104,7 @@ func behind(st *rafthost.Status, least uint64) error {
 		return fmt.Errorf("applied %d of %d entries of its log", st.Applied, least)
 	case st.Behind == math.MaxInt64:
 		return errors.New("it has not caught up with its leader since this server started")
-	case st.Behind > healthyLag:
+	case st.Behind > replica.HealthyLag:
 		return fmt.Errorf("it is %v behind its leader", st.Behind.Round(time.Second))
 	}
 	return nil
@@ -205,7 +201,7 @@ func (n *Node) Problems(account, stream, consumer string) []*Problem {
 	return list
 }
 
-// problems lists the problems of the replicas that are assigned to this node, in no order.
+// problems lists the problems of the replicas that this node answers for, in no order.
 func (n *Node) problems(account, stream string) (list []*Problem) {
 	var wanted []*meta.Assignment
 	n.View(func(s *meta.State) {
@@ -217,11 +213,16 @@ func (n *Node) problems(account, stream string) (list []*Problem) {
 		})
 	})
 	for _, a := range wanted {
-		r, isWanted, ok := a.ReplicaOn(n.cfg.Identity.Node)
-		if !ok || !isWanted || a.Unsupported(api.Level) != "" {
-			continue
+		r, isWanted, _ := a.ReplicaOn(n.cfg.Identity.Node)
+		var err error
+		switch {
+		case a.Unsupported(api.Level) != "":
+		case isWanted:
+			err = cmp.Or(n.replicaHealth(a, r), n.lostVote(a))
+		default:
+			err = cmp.Or(n.leavingHealth(a), n.lostVote(a))
 		}
-		if err := n.replicaHealth(a, r); err != nil {
+		if err != nil {
 			list = append(list, &Problem{Account: a.Account, Stream: a.Name, Err: err, Lasting: n.isLasting(a, r, err)})
 		}
 	}
@@ -312,6 +313,35 @@ func (n *Node) replicaHealth(a *meta.Assignment, r base.Replica) error {
 		return errors.New("is not current: it does not count for the majority yet")
 	}
 	return nil
+}
+
+// A new replica fails no probe while a move fills it. So the old server has to answer for its vote
+// until the new one has it, or an operator would stop the next server too early.
+
+// lostVote returns an error if a stream that moves counts on a replica which this server has lost.
+func (n *Node) lostVote(a *meta.Assignment) (err error) {
+	if a.IsFilled() {
+		return nil
+	}
+	n.View(func(s *meta.State) {
+		if s.AnswersForLostVote(a, n.ID()) {
+			err = errors.New("has too few working replicas: one has lost its data, and the new one is still being filled")
+		}
+	})
+	return err
+}
+
+// leavingHealth is replicaHealth for a stream that does not want a replica on this node.
+func (n *Node) leavingHealth(a *meta.Assignment) error {
+	r, _, here := a.ReplicaOn(n.ID())
+	if !here || !slices.Contains(a.Members, r) || a.IsFilled() {
+		return nil
+	}
+	// A replica that keeps up is healthy, also while the group removes it.
+	if s := n.ByGroup(a.Group); s != nil && s.Replica() == r.ID && s.KeepsUp() {
+		return nil
+	}
+	return n.replicaHealth(a, r)
 }
 
 // createTime is how long the creation of a stream may take on a busy server before it counts as a

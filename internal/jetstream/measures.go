@@ -59,7 +59,7 @@ func StateOf(st *rafthost.Status) ReplicaState {
 		return ReplicaNoLeader
 	case st.Leader.Self:
 		return ReplicaLeads
-	case st.Behind > healthyLag:
+	case st.Behind > replica.HealthyLag:
 		return ReplicaCatchingUp
 	}
 	return ReplicaFollows

@@ -46,6 +46,7 @@ func (n metaServer) Applied(g *metagroup.Replica, e meta.Effects) { n.metaApplie
 func (n metaServer) Changed()                                     { n.env.Recheck.Add() }
 func (n metaServer) CaughtUp()                                    { n.consultPeers() }
 func (n metaServer) Current()                                     { n.ReconcileLed() }
+func (n metaServer) LateChanged()                                 { n.updateDraining() }
 func (n metaServer) Elected()                                     { n.events.MetaLeader() }
 
 func (n metaServer) Settings() meta.Settings                           { return n.present.Load().Healing }
@@ -53,6 +54,11 @@ func (n metaServer) FinishUpgradeAfter() time.Duration                 { return 
 func (n metaServer) Now() time.Time                                    { return n.clocks.Now() }
 func (n metaServer) ReplicaMove(a *meta.Assignment, m api.ReplicaMove) { n.events.ReplicaMove(a, m) }
 func (n metaServer) ServerRemoved(x *meta.Node)                        { n.events.ServerRemoved(x) }
+
+func (n metaServer) KeepsUp(id base.GroupID) bool {
+	s := n.ByGroup(id)
+	return s != nil && s.NodeOf(s.Replica()) != 0 && s.KeepsUp()
+}
 
 // Meta is this node's membership of the meta group.
 func (n *Node) Meta() *metagroup.Member { return n.meta }

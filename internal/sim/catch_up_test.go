@@ -31,10 +31,15 @@ func (h *healing) foundWithLargeStream() {
 	h.leader()
 	sleep(5 * time.Second)
 	h.create("S0", 3, api.FileStorage)
-	for range largeStream / bulkSize {
+	h.grow(largeStream)
+	h.pass(time.Second)
+}
+
+// grow adds so many bytes to the stream S0.
+func (h *healing) grow(bytes int) {
+	for range bytes / bulkSize {
 		h.publish("S0", bulkSize)
 	}
-	h.pass(time.Second)
 }
 
 // slowDown makes all lines to a server slow.

@@ -168,7 +168,7 @@ func (h *healing) assignments() (list []*meta.Assignment) {
 func (h *healing) unhealed() string {
 	h.look()
 	working := len(slices.DeleteFunc(h.upNodes(), func(n *node) bool { return !h.works(n) }))
-	if voters := h.leader().life.js().MetaReplica().Voters(); h.count(voters, h.works) != working || len(voters) != max(working, 3) {
+	if voters := h.leader().life.js().MetaReplica().Voters(); h.count(voters, h.works) != working || len(voters)/2 != max(working, 3)/2 {
 		return fmt.Sprintf("%d servers work, and %v vote", working, voters)
 	}
 	for _, a := range h.assignments() {

@@ -118,9 +118,10 @@ func (s Speed) NeedsProbe() bool { return s.Last >= slowOp && s.Idle > 0 }
 func (s Speed) MayBeSlow() bool { return s.Best >= slowOp }
 
 // IsSlowerThan reports whether the disk at its best is much slower than another at its worst, and
-// not because it has more to do.
+// not because it has more to do. The other must have synced just now, or it may be slow by now,
+// too.
 func (s Speed) IsSlowerThan(other Speed) bool {
-	return s.MayBeSlow() && other.Idle < lasting && s.Best >= slowFactor*other.Worst && s.Load <= lightLoad+2*other.Load
+	return s.MayBeSlow() && other.Idle == 0 && s.Best >= slowFactor*other.Worst && s.Load <= lightLoad+2*other.Load
 }
 
 // A slow disk is avoided until it has kept up for probation periods. That span doubles each time

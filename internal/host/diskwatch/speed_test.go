@@ -36,6 +36,7 @@ func TestIsSlowerThan(t *testing.T) {
 		"busy with what it has taken": {speedOf(2, 2, 2, 2, 2, 2, 500, 500, 500), quick, false},
 		"both slow":                   {speedOf(0, 900, 900, 900), speedOf(0, 300, 300, 300), false},
 		"the other recovers first":    {speedOf(0, 900, 900, 900), speedOf(0, 900, 2, 2), false},
+		"the other was quick before":  {speedOf(0, 2, 300, 300, 300), speedOf(0, 2, 2, 0, 0), false},
 		"the other may hang":          {speedOf(0, 900, 900, 900), speedOf(0, 2, 0, 0, 0), false},
 	} {
 		if got := test.own.IsSlowerThan(test.other); got != test.want {

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/internal/base"
 	"weir/internal/jetstream/jsroute/routetest"
 	"weir/internal/router"
 )
@@ -68,7 +69,7 @@ func TestAcksTravelTogether(t *testing.T) {
 
 func TestOlderNodeGetsSingleAcks(t *testing.T) {
 	withAckingClient(t, func(w *world) {
-		w.cluster.Set(func(p *routetest.Places) { p.ReleasesBehind = 2 })
+		w.cluster.Set(func(p *routetest.Places) { p.ReleasesBehind = base.Protocol - ackListProtocol + 1 })
 		w.read(acksOf("C", 3)...)
 		if got := w.forwarded(); !slices.Equal(got, acksOf("C", 3)) {
 			t.Errorf("the node gets %q", got)

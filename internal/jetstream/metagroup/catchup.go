@@ -17,8 +17,9 @@ import (
 // this node leads no stream until the state is current.
 type catchup struct {
 	confirmed   atomic.Bool // the state has caught up
-	partitioned atomic.Bool // the node reaches too few others to catch up
+	partitioned atomic.Bool // the node finds no leader to catch up with
 	current     atomic.Bool // the local replicas match the state
+	late        atomic.Bool // see IsLate
 	// removed means that the other members have removed this node from the cluster.
 	removed atomic.Bool
 	// dispensable means that, in addition, no stream needs the data in this node's store.
@@ -36,14 +37,26 @@ const (
 	// partitionedAfter is how long a node waits for more peers when it reaches too few to elect a
 	// meta leader. After that it continues with the meta state that it had before it stopped.
 	partitionedAfter = 5 * time.Second
+	// leaderlessAfter is the same wait for a node that reaches enough of the voters that it knows.
+	// They may have lost their votes while it was offline.
+	leaderlessAfter = 10 * time.Second
+	// lateAfter is how long a node may try to catch up before it gives its leaderships away.
+	lateAfter = 2 * time.Second
 )
 
 // catchUp waits until this node's meta state is as new as that of the group.
 func (m *Member) catchUp(g *Replica) {
 	f := &m.catchup
 	pause := firstCatchUpPause
-	for began := m.cfg.Clock.Now(); !m.isCaughtUp(g) || !m.IsMember(); {
-		if !f.current.Load() && !m.seesMajority(g) && m.cfg.Clock.Now().Sub(began) >= partitionedAfter {
+	began := m.cfg.Clock.Elapsed()
+	for led := began; !m.isCaughtUp(g) || !m.IsMember(); {
+		now := m.cfg.Clock.Elapsed()
+		if g.Leader().Leader != 0 || f.removed.Load() {
+			led = now
+		}
+		isCutOff := (!m.seesMajority(g) && now-began >= partitionedAfter) || now-led >= leaderlessAfter
+		m.setLate(!f.current.Load() && now-began >= lateAfter)
+		if !f.current.Load() && isCutOff {
 			if !f.partitioned.Swap(true) {
 				m.cfg.Logger.Warnf("JetStream has no meta quorum: streams keep running, but none can be created, changed or deleted until a majority of servers is online")
 				if m.cfg.Cluster == "" {
@@ -66,11 +79,22 @@ func (m *Member) catchUp(g *Replica) {
 		}
 		pause = min(2*pause, catchUpPause)
 	}
+	m.setLate(false)
 	m.cfg.Server.CaughtUp()
 	f.confirmed.Store(true)
 	m.cfg.Server.Changed()
 	// A node that was removed before it started may still have replicas to hand over.
 	m.awaitDispensable(g)
+}
+
+// IsLate reports whether this node has waited for a current meta state for so long that it should
+// take no leaderships, because it could not serve their streams.
+func (m *Member) IsLate() bool { return m.catchup.late.Load() }
+
+func (m *Member) setLate(late bool) {
+	if m.catchup.late.Swap(late) != late {
+		m.cfg.Server.LateChanged()
+	}
 }
 
 // isCaughtUp waits up to a second for this member to apply everything that the group had committed
@@ -181,7 +205,7 @@ func (m *Member) SetCurrent() {
 func (m *Member) Confirmed() bool { return m.catchup.confirmed.Load() }
 
 // Partitioned reports whether the node continues with the meta state that it had before it stopped,
-// because it reaches too few other nodes.
+// because it finds no meta leader.
 func (m *Member) Partitioned() bool { return m.catchup.partitioned.Load() }
 
 // IsCurrent reports whether the local replicas match the meta state.

@@ -10,6 +10,7 @@ import (
 
 	"weir/internal/base"
 	"weir/internal/jetstream/members"
+	"weir/internal/jetstream/peers"
 	"weir/internal/links/rpc"
 	"weir/internal/protocol/apierr"
 	"weir/internal/state/meta"
@@ -23,8 +24,7 @@ type healing struct {
 	mu       sync.Mutex
 	absences meta.Absences
 	// leaders are the settings of the last meta leader that asked for this node's view, or nil.
-	leaders   atomic.Pointer[meta.Settings]
-	evacuated atomic.Bool
+	leaders atomic.Pointer[meta.Settings]
 
 	rounds base.Coalescer
 	// hasNews means that the next round should look at streams, and isOutdated that it needs new
@@ -70,7 +70,7 @@ func (m *Member) handleHealingCalls() {
 		return m.viewFor(s), nil
 	})
 	methodEvacuated.Handle(m.cfg.Calls, func(context.Context, base.NodeID, rpc.None) (rpc.None, error) {
-		m.healing.evacuated.Store(true)
+		m.markEvacuated()
 		return rpc.None{}, nil
 	})
 }
@@ -104,9 +104,21 @@ func (m *Member) countAbsences(step time.Duration) {
 func (m *Member) viewFor(leaders meta.Settings) meta.NodeView {
 	h := &m.healing
 	h.leaders.Store(&leaders)
+	view := meta.NodeView{Settings: m.cfg.Server.Settings(), Evacuated: m.cfg.Peers.Status(m.cfg.Identity.Node).Evacuated, CaughtUp: m.caughtUpAgain()}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return meta.NodeView{Settings: m.cfg.Server.Settings(), Missed: h.absences.Missed(), Evacuated: h.evacuated.Load()}
+	view.Missed = h.absences.Missed()
+	return view
+}
+
+// caughtUpAgain returns meta.NodeView.CaughtUp.
+func (m *Member) caughtUpAgain() (groups []base.GroupID) {
+	m.View(func(s *meta.State) { groups = s.RepairsOf(m.cfg.Identity.Node) })
+	return slices.DeleteFunc(groups, func(id base.GroupID) bool { return !m.cfg.Server.KeepsUp(id) })
+}
+
+func (m *Member) markEvacuated() {
+	m.cfg.Peers.Change(func(own *peers.Status) { own.Evacuated = true })
 }
 
 func (m *Member) healSoon() {
@@ -181,7 +193,7 @@ func (m *Member) gatherViews(settings meta.Settings, before map[base.NodeID]meta
 		if err == nil {
 			views[from] = view
 		} else if view, ok := before[from]; ok {
-			view.Missed = nil
+			view.Missed, view.CaughtUp = nil, nil
 			views[from] = view
 		}
 	})
@@ -272,11 +284,11 @@ func (m *Member) Hold(ctx context.Context, server string, d time.Duration) *apie
 	return m.proposeHealing(ctx, m.MetaReplica(), cmd)
 }
 
-// NoteEvacuated keeps balancing from giving replicas to a node until it restarts. The node itself
-// remembers that, so a node that cannot be told is treated as if it had restarted.
+// NoteEvacuated keeps balancing and placement from giving replicas to a node until it restarts. The
+// node itself remembers that, so a node that cannot be told is treated as if it had restarted.
 func (m *Member) NoteEvacuated(ctx context.Context, node base.NodeID) {
 	if node == m.cfg.Identity.Node {
-		m.healing.evacuated.Store(true)
+		m.markEvacuated()
 	} else if _, err := methodEvacuated.Call(ctx, m.cfg.Calls, node, rpc.None{}); err != nil {
 		m.cfg.Logger.Debugf("Tell server %s that it is evacuated: %v", m.NodeName(node), err)
 	}

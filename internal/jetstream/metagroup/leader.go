@@ -115,7 +115,7 @@ func (m *Member) status(x *meta.Node) meta.NodeStatus {
 	}
 	return meta.NodeStatus{
 		Online: m.cfg.Peers.Linked(x.ID) && (!status.Draining || status.Follows), Older: x.ID != m.cfg.Identity.Node && m.cfg.Peers.Protocol(x.ID) < base.Protocol,
-		WrongClock: status.WrongClock, Follows: status.Follows, MaxMemory: room.MaxMemory, MaxStore: room.MaxStore, Spaces: status.Spaces, Full: status.Full,
+		WrongClock: status.WrongClock, Follows: status.Follows, Evacuated: status.Evacuated, MaxMemory: room.MaxMemory, MaxStore: room.MaxStore, Spaces: status.Spaces, Full: status.Full,
 	}
 }
 

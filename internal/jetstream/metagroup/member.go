@@ -65,6 +65,10 @@ type Server interface {
 	CaughtUp()
 	// Current is called when the local replicas match the meta state.
 	Current()
+	// LateChanged is called when IsLate may have changed.
+	LateChanged()
+	// KeepsUp reports whether this node has a replica of a stream that votes and is up to date.
+	KeepsUp(base.GroupID) bool
 	// Elected is called when this node becomes the leader.
 	Elected()
 	// Settings returns this node's current settings for automatic moves.

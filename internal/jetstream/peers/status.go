@@ -28,6 +28,8 @@ type Status struct {
 	// as well.
 	Full  bool `json:"full,omitempty"`
 	Spent bool `json:"spent,omitempty"`
+	// Evacuated means that an operator has evacuated the node since it started.
+	Evacuated bool `json:"evacuated,omitempty"`
 	// Spaces is how much the node stores and could store; see SetSpaces.
 	Spaces meta.Spaces `json:"spaces,omitzero"`
 	// WrongClock means that most other nodes agree on a different time.

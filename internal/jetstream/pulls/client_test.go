@@ -174,6 +174,29 @@ func TestConflictsBecomeTimeouts(t *testing.T) {
 	})
 }
 
+func TestStatusReturnsNoMoreThanWasPulled(t *testing.T) {
+	run(t, "nats.js", "a", func(w *world) {
+		w.pull("a", "9")
+		w.deliver("a", 4)
+		w.status("a", wire.StatusBlock(409, "Leadership Change", pendingMessages, "9"))
+		w.want("a 408 {5 0}")
+	})
+}
+
+func TestQueueSubscriberInheritsNoPulls(t *testing.T) {
+	run(t, "java", "a", func(w *world) {
+		w.pull("a", "5")
+		time.Sleep(2 * firstNoteDelay)
+		w.connect("java", "other")
+		sub, err := w.cfg.Router.SubscribeClient(w.acc, w.conn, router.ClientSub{Subject: "_INBOX.a", Queue: "q"})
+		if err != nil {
+			w.t.Fatal(err)
+		}
+		w.conn.pulls.Subscribed(sub)
+		w.want()
+	})
+}
+
 func TestPullIsRepeatedUntilItExpires(t *testing.T) {
 	run(t, "go", "a.*", func(w *world) {
 		w.pull("a.x", `{"batch":5,"expires":1020000000,"group":"g"}`)

@@ -2,7 +2,9 @@ package replica
 
 import (
 	"errors"
+	"math"
 	"syscall"
+	"time"
 
 	"weir/internal/base"
 	"weir/internal/host/diskwatch"
@@ -69,6 +71,21 @@ func (s *Stream) Failure() error { return s.status.Load().failure }
 
 // HasFailed reports whether the replica has stopped because something is wrong with it.
 func (s *Stream) HasFailed() bool { return s.Condition() > Surveyed }
+
+// HealthyLag is how far a healthy replica may be behind its group. A busy replica is always a
+// little behind. Rolling restarts rely on this limit: the next server may stop only if the replicas
+// on this one can take over at once.
+const HealthyLag = 5 * time.Second
+
+// KeepsUp reports whether the replica works, and is at most HealthyLag behind its group.
+func (s *Stream) KeepsUp() bool { return s.Failure() == nil && s.group.Status().Behind <= HealthyLag }
+
+// IsSidelined reports whether the replica has not caught up since it was opened, or needs a
+// snapshot. It delivers nothing then, until its leader appoints it again.
+func (s *Stream) IsSidelined() bool {
+	_, isCopying := s.Copying()
+	return isCopying || s.InstallFailure() != nil || s.group.Status().Behind == math.MaxInt64
+}
 
 // hasEnded reports whether the replica no longer serves clients, and starts no new work.
 func (s *Stream) hasEnded() bool { return s.status.Load() != working }

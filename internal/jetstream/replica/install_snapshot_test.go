@@ -60,8 +60,8 @@ func TestNoRoomWhereItGoes(t *testing.T) {
 }
 
 // TestInterruptedMerge fills the disk of a returning replica while its store is changed in place.
-// The same replica completes the merge when there is room, also after a restart. If that takes long,
-// other replicas open meanwhile.
+// The same replica completes the merge when there is room, also after a restart. If that takes
+// long, other replicas open meanwhile.
 func TestInterruptedMerge(t *testing.T) {
 	t.Parallel()
 	for _, restarts := range []bool{false, true} {

@@ -15,7 +15,7 @@ import (
 // A replica that has left its group gets no more entries, not even the entry that moves its
 // consumers. It would continue to deliver messages that clients have acknowledged to the new
 // runners. So a replica leaves only when it has applied the entries that take all its consumers
-// away, or when it is offline.
+// away, or when it is offline or sidelined (Stream.IsSidelined).
 //
 // A replica is deleted only when the remaining voters know that it has left. A voter that does not
 // know that the change was committed still counts the old members. If the leader were lost then,
@@ -90,7 +90,7 @@ type ApplyState string
 const (
 	HasApplied ApplyState = "there"
 	IsBehind   ApplyState = "behind"
-	IsAbsent   ApplyState = "absent" // the replica is not open, or has failed
+	IsAbsent   ApplyState = "absent" // the replica is not open, has failed, or is leaving and sidelined
 )
 
 // AppliedRequest asks whether a replica has applied its log up to Index. The called node waits a

@@ -176,6 +176,8 @@ func (s *memStore) State() msg.State {
 // world simulates the group around the runner of one consumer. It applies the runner's deltas to
 // the consumer's replicated state when the test lets it.
 type world struct {
+	isWorkQueue bool // see State.RemovesAcked
+
 	t     testing.TB
 	store memStore
 	clock basetest.Clock
@@ -260,6 +262,7 @@ func (w *world) appoint() *Runner {
 	c.SetRunner(1)
 	st := StateOf(c)
 	st.Inherits, st.LastUsed, st.Continues = w.store.State().LastSeq, w.used, true
+	st.RemovesAcked = w.isWorkQueue
 	id := Identity{Stream: "S", Consumer: c.Name, ID: 1, Epoch: c.Epoch}
 	r := New(w.env(), w.sched, id, c.Config, st)
 	if w.tune != nil {

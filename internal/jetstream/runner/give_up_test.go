@@ -181,6 +181,8 @@ func TestAckOfWhatLeft(t *testing.T) {
 						t.Errorf("%d messages pending, %q", n, w.deadOf(1))
 					}
 					w.outcome(1, other, true)
+					w.ack(1, 1, 1, "", "letter")
+					w.want()
 				}
 				if n := w.run.Status().AckPending + w.state.NumAckPending(); n != 0 || w.deadOf(1) != "" {
 					t.Errorf("%d messages pending, %q", n, w.deadOf(1))
@@ -234,6 +236,24 @@ func TestAckIsTakenBackAfterIdleTime(t *testing.T) {
 		w.resume()
 		if n := w.run.Status().AckPending; n != 1 {
 			t.Errorf("%d messages are pending", n)
+		}
+	})
+}
+
+// A second ack of a deleted message must not count, or it would hide the loss of another message.
+func TestDeletedMessageIsAcknowledgedOnce(t *testing.T) {
+	bubble(t, explicit(), func(w *world) {
+		w.publish("s", "a", "b")
+		w.pull("a", "2")
+		for seq := range uint64(2) {
+			w.store.remove(seq + 1)
+			w.run.Gone(seq + 1)
+		}
+		w.settle()
+		w.ack(1, 1, 1, "", "")
+		w.ack(1, 1, 1, "", "")
+		if acked := w.run.totals.Acked; acked != 1 {
+			t.Errorf("%d messages count as acknowledged", acked)
 		}
 	})
 }

@@ -104,3 +104,28 @@ func TestDeletedBacklog(t *testing.T) {
 		}
 	})
 }
+
+// TestWiderFilterFindsTenant widens the filter of a work queue's consumer. A tenant whose message
+// the consumer had passed has a backlog then.
+func TestWiderFilterFindsTenant(t *testing.T) {
+	cfg := byTenant
+	cfg.FilterSubjects = []string{"a", "b"}
+	bubble(t, cfg, func(w *world) {
+		for _, tenant := range []string{"a", "a", "c", "b"} {
+			w.publish(tenant, "x")
+		}
+		w.pull("in", "2")
+		w.after(lazyPositionInterval)
+		wider := w.cfg
+		wider.FilterSubjects = []string{"a", "b", "c"}
+		w.set(func() {
+			w.state.Update(wider, true)
+			w.state.Refiltered, w.isWorkQueue = 4, true
+		})
+		w.takeOver()
+		w.lines()
+		if n := w.sentOf(9); n != 2 {
+			t.Errorf("%d messages are delivered, want those of a and c", n)
+		}
+	})
+}

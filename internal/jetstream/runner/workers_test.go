@@ -80,3 +80,26 @@ func TestLastAttemptBesideLongJob(t *testing.T) {
 		w.want("2000 a s 2.1.3.T.1 lost", "2400 a s 1.3.4.T.0 new")
 	})
 }
+
+// A worker that is being emptied gets jobs again as soon as another takes the last attempt.
+func TestEmptiedWorkerContinues(t *testing.T) {
+	cfg := withOption("worker_in_flight", "4")
+	cfg.MaxDeliver = 2
+	bubble(t, cfg, func(w *world) {
+		w.publish("s", "lost")
+		w.pull("dead", "1")
+		w.after(800 * time.Millisecond)
+		w.publish("s", "long")
+		w.sentOf(9)
+		w.after(400 * time.Millisecond)
+		w.publish("s", "new")
+		w.want()
+		w.set(func() { w.stalled = true }) // so that no commit gives the runner another turn
+		w.pull("idle", "1")
+		if w.run.next != 4 {
+			t.Error("the new job waits")
+		}
+		w.resume()
+		w.want("1200 idle s 2.1.3.T.1 lost", "1200 a s 1.3.4.T.0 new")
+	})
+}

@@ -58,16 +58,18 @@ func (d *Disk) NewClaim() *Claim { return &Claim{disk: d} }
 // and the claim stays as it is. A disk that does not report its size has room for everything.
 func (c *Claim) Set(bytes, margin uint64) error {
 	d := c.disk
-	// No claim may shrink while the disk is measured. Bytes that are written meanwhile would count
-	// neither as used nor as claimed.
 	d.claims.Lock()
+	spent := d.spent
+	d.claims.Unlock()
 	d.FS.Room.Look()
 	free, reserve := d.FS.Room.Free()
-	others := d.claimed - c.left
+	d.claims.Lock()
+	// Bytes that were written while the disk was measured may still count as free.
+	others := d.claimed - c.left + d.spent - spent
 	available := free - min(free, others+margin)
 	fits := bytes <= available || reserve == 0
 	if fits {
-		c.left, d.claimed = bytes, others+bytes
+		c.left, d.claimed = bytes, d.claimed-c.left+bytes
 	}
 	d.claims.Unlock()
 	if fits {
@@ -95,4 +97,5 @@ func (c *Claim) reduce(bytes uint64) {
 	bytes = min(bytes, c.left)
 	c.left -= bytes
 	c.disk.claimed -= bytes
+	c.disk.spent += bytes
 }

@@ -1,7 +1,6 @@
 package stores
 
 import (
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -27,7 +26,6 @@ func (d *measuredDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 }
 
 func TestCopyEndsWhileAnotherClaimsRoom(t *testing.T) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // so that yielding lets the first copy run
 	fs := &measuredDisk{FS: vfs.NewMem()}
 	fs.free.Store(1000)
 	disk := WatchDisk(fs, "", "n1", base.SystemClock, base.NopLogger{})
@@ -35,20 +33,18 @@ func TestCopyEndsWhileAnotherClaimsRoom(t *testing.T) {
 	if err := first.Set(600, 0); err != nil {
 		t.Fatal(err)
 	}
-	var copying sync.WaitGroup
 	fs.measured = sync.OnceFunc(func() {
-		copying.Go(func() {
-			fs.free.Store(400)
-			first.Release()
-		})
-		for fs.free.Load() != 400 {
-			runtime.Gosched()
+		if !disk.claims.TryLock() {
+			t.Error("copies wait while the disk is measured")
+			return
 		}
+		disk.claims.Unlock()
+		fs.free.Store(400)
+		first.Release()
 	})
 	if disk.NewClaim().Set(600, 0) == nil {
 		t.Error("two copies of 600 bytes fit on a disk of 1,000")
 	}
-	copying.Wait()
 	if err := disk.NewClaim().Set(400, 0); err != nil {
 		t.Errorf("the rest of the disk cannot be claimed: %v", err)
 	}

@@ -22,6 +22,7 @@ type Disk struct {
 
 	claims  sync.Mutex
 	claimed uint64 // bytes of all claims
+	spent   uint64 // bytes by which claims have shrunk so far
 
 	server string
 	clock  base.Clock

@@ -14,11 +14,12 @@ type Facts struct {
 
 	// Voters is the size of the meta group, and Offline lists its servers without a link to this
 	// one. NoLeader is set while this server knows no meta leader.
-	Voters   int
-	Offline  []Peer
-	NoLeader string
-	Routes   []Route  // the routes that fail
-	Links    []string // why gateways and remotes of leaf nodes have no connection
+	Voters    int
+	MetaIndex uint64 // see Report
+	Offline   []Peer
+	NoLeader  string
+	Routes    []Route  // the routes that fail
+	Links     []string // why gateways and remotes of leaf nodes have no connection
 
 	Rejected     []Rejected
 	Certificates []ExpiringCertificate

@@ -81,6 +81,7 @@ func (s *search) cluster() {
 		}
 	}
 	online := s.Voters - len(s.Offline)
+	s.report.MetaIndex = s.MetaIndex
 	s.report.NoMajority = s.Voters > 0 && online <= s.Voters/2
 	for _, peer := range offline {
 		if peer.Replaced {
@@ -97,9 +98,7 @@ func (s *search) cluster() {
 		}
 		if s.report.NoMajority {
 			p.Severity = Critical
-			p.Cause = fmt.Sprintf("Only %d of %d servers %s online, which is no majority. Streams with replicas store no messages, and streams cannot be created or edited.",
-				online, s.Voters, oneOr(online, "is", "are"))
-			p.Action = fmt.Sprintf("Start the servers that are offline. %d servers are enough. ", s.Voters/2+1) + exportAdvice
+			p.Cause, p.Action = s.describeMinority(online)
 		}
 		s.add(p)
 	}
@@ -114,6 +113,22 @@ func (s *search) cluster() {
 				"Start the missing server, or correct the routes.", r.Error)
 		}
 	}
+}
+
+// describeMinority explains a meta group of which too few voters are online.
+func (s *search) describeMinority(online int) (cause, action string) {
+	verb, majority := oneOr(online, "is", "are"), s.Voters/2+1
+	if len(s.Healing.Learners) == 0 {
+		return fmt.Sprintf("Only %d of %d servers %s online, which is no majority. Streams with replicas store no messages, and streams cannot be created or edited.", online, s.Voters, verb),
+			fmt.Sprintf("Start the servers that are offline. %d servers are enough. ", majority) + exportAdvice
+	}
+	var needed []string
+	for _, peer := range s.Offline {
+		needed = append(needed, peer.Name)
+	}
+	return fmt.Sprintf("Only %d of %d servers with a vote %s online, which is no majority. Streams cannot be created or edited. Without a vote: %s.",
+			online, s.Voters, verb, strings.Join(s.Healing.Learners, ", ")),
+		fmt.Sprintf("Start %d of these servers: %s. ", majority-online, strings.Join(sortedSet(needed), ", ")) + exportAdvice
 }
 
 // membership finds what keeps this server from taking its full part in the cluster.

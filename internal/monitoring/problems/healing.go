@@ -16,8 +16,10 @@ type Healing struct {
 	Holds []meta.Hold
 	// Upgrading means that the upgrade to this release is not finished.
 	Upgrading bool
-	// Voteless lists the offline servers that have lost their votes.
+	// Voteless lists the offline servers that have lost their votes. Learners names all servers
+	// without a vote.
 	Voteless []Peer
+	Learners []string
 	// Received is how many bytes the running moves have brought to this server.
 	Received int64
 	// Copies are the replicas on this server that catch up from snapshots.

@@ -209,6 +209,8 @@ type Report struct {
 	Activity Activity  `json:"activity,omitzero"`
 	// Omitted counts the problems that are not listed, by account and kind.
 	Omitted map[string]map[Kind]int `json:"omitted,omitempty"`
+	// MetaIndex is how far the server has applied the meta group's log.
+	MetaIndex uint64 `json:"meta_index,omitempty"`
 	// NoMajority means that this server reaches too few others for a meta leader.
 	NoMajority bool `json:"no_majority,omitempty"`
 	// Uncounted means that some streams do not count lost messages yet.

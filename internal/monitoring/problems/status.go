@@ -67,7 +67,8 @@ func Merge(reports []Report, now time.Time) Status {
 	st := Status{Status: OK, Now: now.UTC(), Servers: []string{}, Groups: []Group{}, Notes: mergeNotes(reports)}
 	var all []Problem
 	omitted, noMajority := map[Kind]int{}, false
-	for _, r := range reports {
+	// Of equal problems the first counts. A server that has returned may not know who votes by now.
+	for _, r := range slices.SortedStableFunc(slices.Values(reports), func(a, b Report) int { return cmp.Compare(b.MetaIndex, a.MetaIndex) }) {
 		if r.Server != "" {
 			st.Servers = append(st.Servers, r.Server)
 		}

@@ -79,6 +79,7 @@ func (s *server) metaFacts(f *problems.Facts) {
 	}
 	err := s.Node.MetaHealth()
 	status, joined := s.Node.Meta().Raft()
+	f.MetaIndex = status.Applied
 	switch {
 	case err == nil || f.Failure != "" || f.Takeover != nil && f.Takeover.Waits != "":
 	case joined && status.Err != nil:

@@ -18,6 +18,9 @@ func (s *server) healingFacts(h *problems.Healing) {
 		h.Holds = m.Holds()
 		for _, n := range m.Nodes() {
 			votes := slices.ContainsFunc(status.Voters, func(r base.Replica) bool { return r.Node == n.ID })
+			if !votes {
+				h.Learners = append(h.Learners, n.Name)
+			}
 			if n.Absent && !votes && !s.Node.Linked(n.ID) {
 				peer := problems.Peer{Name: n.Name, Away: s.Node.Away(n.ID), Replaced: !m.IsNamed(n.ID)}
 				h.Voteless = append(h.Voteless, peer)

@@ -46,17 +46,30 @@ func (n *raftNode) noteProgress() {
 	}
 }
 
-// learnCommit notes the commit index that a leader sends with entries.
-func (n *raftNode) learnCommit(m *pb.Message) {
+// commitOfLeader returns the commit index of the leader that sent a message, or 0. Raft lowers the
+// Commit of a heartbeat to what the follower has, so the unused field Index carries the real one. A
+// follower that waits for a snapshot gets nothing but heartbeats.
+func commitOfLeader(m *pb.Message) uint64 {
+	switch m.GetType() {
+	case pb.MsgApp:
+		return m.GetCommit()
+	case pb.MsgHeartbeat:
+		return m.GetIndex()
+	}
+	return 0
+}
+
+// learnCommit notes an index that the leader of a term has committed.
+func (n *raftNode) learnCommit(term, committed uint64) {
 	p := &n.progress
-	if m.GetType() != pb.MsgApp || m.GetTerm() < n.hard.GetTerm() || p.informed && m.GetCommit() <= p.known {
+	if committed == 0 || term < n.hard.GetTerm() || p.informed && committed <= p.known {
 		return
 	}
 	now := n.h.o.Clock.Now()
 	if p.informed {
-		p.advance(n.g.applied.Load(), m.GetCommit(), now)
+		p.advance(n.g.applied.Load(), committed, now)
 	} else {
-		p.inform(n.g.applied.Load(), m.GetCommit(), now)
+		p.inform(n.g.applied.Load(), committed, now)
 	}
 }
 

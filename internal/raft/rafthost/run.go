@@ -228,7 +228,7 @@ func (n *raftNode) step(m *pb.Message, w *worker) {
 		if !n.accepts(m, h, w) || !n.checkAcknowledged(m) {
 			return
 		}
-		n.learnCommit(m)
+		n.learnCommit(m.GetTerm(), commitOfLeader(m))
 		n.noteLargeArrived(m)
 		if n.asksTooEarly(m) {
 			return
@@ -362,6 +362,7 @@ func (n *raftNode) send(m *pb.Message, w *worker) {
 	n.nameLastChange(m)
 	if m.GetType() == pb.MsgHeartbeat {
 		n.news.owed = false
+		m.Index = new(n.hard.GetCommit()) // see commitOfLeader
 	}
 	if isResponse(m) {
 		m.Commit = new(n.g.applied.Load())

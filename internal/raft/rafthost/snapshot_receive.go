@@ -37,6 +37,8 @@ func (h *Host) handleSnapBegin(from base.NodeID, id base.GroupID, to base.Replic
 		g.control(func() { g.node.stepSnapshot(s) })
 		return
 	}
+	// compat(0.5.0): the heartbeats of that release do not tell how far the group is.
+	g.control(func() { g.node.learnCommit(s.term, s.image.index) })
 	if !h.streams.add(s) {
 		// An earlier transfer to this group may be from a former leader. Abort it, so that the next
 		// attempt succeeds.
@@ -74,7 +76,8 @@ func (h *Host) handleSnapChunk(from base.NodeID, d *base.Decoder) {
 	}
 }
 
-// incoming returns a transfer to this node. If it is not known, it tells the sender and returns nil.
+// incoming returns a transfer to this node. If it is not known, it tells the sender and returns
+// nil.
 func (h *Host) incoming(from base.NodeID, id uint64) *snapshotStream {
 	s := h.streams.get(streamKey{from, id, false})
 	if s == nil {

@@ -26,6 +26,8 @@ func (a *Absences) Add(step, replaceAfter time.Duration, s *State, voters []base
 	for _, n := range nodes {
 		x := a.of[n.ID]
 		switch {
+		case linked(n.ID) && s.IsHeld(n):
+			x = absence{} // its maintenance is over
 		case linked(n.ID):
 			x.back += step
 		case hasQuorum && isClusterOnline(nodes, n.Cluster, linked):

@@ -22,7 +22,9 @@ type NodeStatus struct {
 	WrongClock bool
 	// Follows means that the node gives away its leaderships, as one with a slow disk does. New
 	// streams avoid it.
-	Follows   bool
+	Follows bool
+	// Evacuated means that the node is about to be taken away, so it is the last to get a stream.
+	Evacuated bool
 	MaxMemory int64
 	MaxStore  int64
 	// Spaces is the node's last report. Full means that its disk is too full to take messages.
@@ -44,9 +46,9 @@ type Candidate struct {
 	Cluster string
 	Tags    []string
 	Online  bool
-	// Older, WrongClock, Follows, Full and Spaces are as in NodeStatus.
-	Older, WrongClock, Follows, Full bool
-	Spaces                           Spaces
+	// Older, WrongClock, Follows, Evacuated, Full and Spaces are as in NodeStatus.
+	Older, WrongClock, Follows, Evacuated, Full bool
+	Spaces                                      Spaces
 	// AvailableMemory and AvailableStore are the configured maximum minus what is
 	// reserved, in bytes.
 	AvailableMemory int64
@@ -69,6 +71,7 @@ func (s *State) Candidates(status func(*Node) NodeStatus) []Candidate {
 			Older:           st.Older,
 			WrongClock:      st.WrongClock,
 			Follows:         st.Follows,
+			Evacuated:       st.Evacuated,
 			Full:            st.Full,
 			Spaces:          st.spaces(),
 			AvailableMemory: st.MaxMemory - load.ReservedMemory,
@@ -279,10 +282,11 @@ func (p *placer) available(c *Candidate) int64 {
 }
 
 // compare orders the suitable nodes, best first. It prefers, in this order: online nodes, preferred
-// nodes, nodes of the current version, nodes that are not crowded, and nodes with a correct clock.
-// A large stream then goes to the emptiest node. Other streams go by the fewest HA assets (if they
-// are replicated) and the fewest streams, both relative to the free room. Free room alone would not
-// do for them: nodes usually differ slightly in room, so one node would get all streams.
+// nodes, nodes that are not evacuated, nodes of the current version, nodes that are not crowded,
+// and nodes with a correct clock. A large stream then goes to the emptiest node. Other streams go
+// by the fewest HA assets (if they are replicated) and the fewest streams, both relative to the
+// free room. Free room alone would not do for them: nodes usually differ slightly in room, so one
+// node would get all streams.
 func (p *placer) compare(a, b *Candidate) int {
 	first := func(x, y bool) int {
 		switch {
@@ -298,6 +302,9 @@ func (p *placer) compare(a, b *Candidate) int {
 	}
 	if c := first(slices.Contains(p.Prefer, a.Node), slices.Contains(p.Prefer, b.Node)); c != 0 {
 		return c
+	}
+	if c := first(a.Evacuated, b.Evacuated); c != 0 {
+		return -c
 	}
 	if c := first(a.Older, b.Older); c != 0 && !p.IsNew {
 		return -c

@@ -52,6 +52,9 @@ type NodeView struct {
 	Missed map[base.NodeID]time.Duration `json:"missed,omitempty"`
 	// Evacuated means that an operator has evacuated the node since it started.
 	Evacuated bool `json:"evacuated,omitempty"`
+	// CaughtUp lists the streams that a repair moves away from the node, although its replicas are
+	// up to date again.
+	CaughtUp []base.GroupID `json:"caught_up,omitempty"`
 }
 
 // Plan is the next step of the Policy.

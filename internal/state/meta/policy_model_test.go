@@ -122,7 +122,7 @@ func (m *model) facts() *Facts {
 			continue
 		}
 		x.absences.Add(m.step, m.ReplaceAfter, m.State, m.voters, m.linked)
-		base.Put(&f.Views, x.id, NodeView{m.Settings, x.absences.Missed(), x.evacuated})
+		base.Put(&f.Views, x.id, NodeView{Settings: m.Settings, Missed: x.absences.Missed(), Evacuated: x.evacuated})
 	}
 	return f
 }

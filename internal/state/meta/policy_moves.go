@@ -43,8 +43,8 @@ func (r *round) planMoves() {
 	}
 }
 
-// reviewMoves counts the running moves, and gives up those whose new servers have failed. A stream
-// without a majority is left as it is, and takes no other stream's turn.
+// reviewMoves counts the running moves, and gives up those whose new servers have failed or are no
+// longer needed. A stream without a majority is left as it is, and takes no other stream's turn.
 func (r *round) reviewMoves(moving []*stream) {
 	for _, a := range moving {
 		to := r.byID[a.Auto.To]
@@ -59,12 +59,19 @@ func (r *round) reviewMoves(moving []*stream) {
 		}
 		// A server that restarts continues its copy, which is worth a wait if the stream is large.
 		isLost := !to.linked && !to.held && r.missedByMajority(to.Node) >= min(copyTime, r.shunTime())
-		if failed || isLost || to.isFullFor(a) {
+		if failed || isLost || to.isFullFor(a) || r.isNeedless(a) {
 			r.Heal.GiveUp = append(r.Heal.GiveUp, PlannedMove{a.Group, a.Revision, *a.Auto})
 		} else {
 			r.noteRunning(a, *a.Auto)
 		}
 	}
+}
+
+// isNeedless reports whether the server that a repair replaces has returned, has caught up, and has
+// stayed online for so long that its absence is forgotten.
+func (r *round) isNeedless(a *stream) bool {
+	from := a.Auto.From
+	return r.Linked(from) && !r.State.isRemoved(from) && slices.Contains(r.Views[from].CaughtUp, a.Group) && r.missedByMajority(from) == 0
 }
 
 func (r *round) shunTime() time.Duration { return min(max(r.ReplaceAfter, leastShunned), mostShunned) }

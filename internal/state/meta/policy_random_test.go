@@ -133,8 +133,8 @@ func TestPolicyOverDays(t *testing.T) {
 				m.Fatalf("%s should move from %d to %d", formatAssignment(a), from, to)
 			}
 		})
-		if len(m.voters) > max(3, countLinked(m.voters, m.linked)) {
-			m.Fatalf("dead servers vote: %v", m.voters)
+		if len(m.voters)/2 > max(3, countLinked(m.voters, m.linked))/2 {
+			m.Fatalf("dead servers raise the majority: %v", m.voters)
 		}
 	})
 }

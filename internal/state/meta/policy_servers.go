@@ -50,13 +50,25 @@ func (r *round) planOffline(n *Node, nodes []*Node, missed map[base.NodeID]time.
 			r.Heal.Absent = append(r.Heal.Absent, n.ID)
 		}
 	case o.Votes:
-		if len(r.Voters) > LeastVoters && countLinked(r.Voters, r.Linked) > len(r.Voters)/2 {
+		if r.canLowerMajority(nodes) && countLinked(r.Voters, r.Linked) > len(r.Voters)/2 {
 			r.Demote = n
 		}
 	case o.For >= removeAfter && o.Replicas == 0 && !r.State.IsNamed(n.ID):
 		r.Heal.Remove = append(r.Heal.Remove, n.ID)
 	}
 	r.Outlook.Offline = append(r.Outlook.Offline, o)
+}
+
+// canLowerMajority reports whether the meta group would need fewer servers if the absent ones lost
+// their votes. Otherwise a vote costs nothing, and helps when its server returns.
+func (r *round) canLowerMajority(nodes []*Node) bool {
+	left := len(r.Voters)
+	for _, n := range nodes {
+		if n.Absent && !r.Linked(n.ID) && onNode(r.Voters, n.ID) >= 0 && r.whyKept(n, nodes) == "" {
+			left--
+		}
+	}
+	return max(left, LeastVoters)/2 < len(r.Voters)/2
 }
 
 // whyKept returns why an offline server keeps its replicas and its vote, or "".

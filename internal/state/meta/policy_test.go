@@ -26,21 +26,51 @@ func TestOfflineServerIsReplaced(t *testing.T) {
 	}
 	m.policy, m.node(2).absences = Policy{}, Absences{} // a restart of the leader puts nothing off
 	m.expect(12*minute, 0, 5)
-	m.expect(minute, 1, 4)
+	m.expect(minute, 1, 5)
 	m.node(1).down = false
 	m.expect(hour, 0, 5)
 	m.node(1).down = true
 	m.expect(14*minute, 0, 5)
 }
 
+func TestVotesAreTakenOnlyToLowerTheMajority(t *testing.T) {
+	for servers, voters := range map[int][]int{3: {3}, 4: {3, 3}, 5: {5, 3, 3}, 6: {5, 5, 3}, 7: {7, 5, 5, 3}} {
+		m := newModel(t, 1).add(servers)
+		for i, want := range voters {
+			m.machines[i].down = true
+			m.expect(hour, 0, want)
+		}
+	}
+}
+
+func TestAbsenceUnderHoldIsForgotten(t *testing.T) {
+	m, _ := withOneDown(t, 4)
+	m.do(&HoldSet{"n1", m.now().Add(2 * hour)})
+	m.run(hour)
+	m.node(1).down = false
+	m.run(minute)
+	m.do(&HoldSet{Server: "n1"})
+	m.node(1).down = true
+	m.expect(5*minute, 0, 4)
+}
+
+func TestNoReplicaIsSparedWhileAnotherIsDown(t *testing.T) {
+	m := balancing(t, 4, 1, mib)
+	m.do(&NodeJoin{Name: "n1", Node: 1, Cluster: "C", Tags: []string{"!jetstream"}})
+	m.node(2).down = true
+	m.expect(10*minute, 0, 4)
+	m.node(2).down = false
+	m.expect(minute, 1, 4)
+}
+
 func TestServerIsRemovedAfterAWeek(t *testing.T) {
-	m, _ := withOneDown(t, 6)
+	m, _ := withOneDown(t, 7)
 	m.create(1, mib, 6)
 	m.node(6).down = true
-	m.expect(167*hour, 1, 4)
+	m.expect(167*hour, 1, 5)
 	before := len(m.Nodes())
 	m.run(hour)
-	if before != 6 || !m.Node("n1").Removed || m.Node("n6").Removed {
+	if before != 7 || !m.Node("n1").Removed || m.Node("n6").Removed {
 		t.Errorf("%d nodes before; %+v, %+v", before, m.Node("n1"), m.Node("n6"))
 	}
 }
@@ -63,7 +93,7 @@ func TestServersThatWentOfflineTogether(t *testing.T) {
 	m.create(1, mib, 1, 5, 6) // has no majority
 	m.node(6).down = true
 	m.expect(59*minute, 0, 6)
-	m.expect(hour, 1, 4)
+	m.expect(hour, 1, 5)
 
 	m, _ = withOneDown(t, 6)
 	m.node(6).down = true
@@ -125,7 +155,7 @@ func TestOlderServerStopsHealing(t *testing.T) {
 	m.do(&MetaInit{Upgraded: []base.NodeID{1, 2, 3, 4}})
 	m.expect(hour, 0, 5)
 	m.do(&MetaInit{Upgraded: []base.NodeID{1, 2, 3, 4, 5}})
-	m.expect(2*minute, 1, 4)
+	m.expect(2*minute, 1, 5)
 	if err := m.Apply(m.Applied()+1, Command{Body: &NodeJoin{Name: "late", Node: 6}}).Result.Err; err == nil || err.ErrCode != 60013 {
 		t.Errorf("an older server joins: %v", err)
 	}
@@ -150,9 +180,9 @@ func TestFailedMoveIsPlannedAnew(t *testing.T) {
 	} {
 		m, group := withOneDown(t, 5)
 		m.stalled = true
-		m.expect(16*minute, 1, 4)
+		m.expect(16*minute, 1, 5)
 		fail(m)
-		m.expect(2*minute, 1, 4)
+		m.expect(2*minute, 1, 5)
 		if nodes := m.ByGroup(group).Nodes(); !slices.Equal(nodes, []base.NodeID{2, 3, 5}) {
 			t.Errorf("n4 %s: the stream is on %d", name, nodes)
 		}
@@ -176,12 +206,12 @@ func TestUserWinsOverAutomaticMove(t *testing.T) {
 		`{"name":"S0","num_replicas":3,"placement":{"tags":["t"]}}`: {2, 3, 5},
 	} {
 		m, _ := withOneDown(t, 5)
-		m.expect(16*minute, 1, 4)
+		m.expect(16*minute, 1, 5)
 		a := m.do(&StreamUpdate{Account: "A", Name: "S0", Config: []byte(config), Nodes: nodes}).Result.Assignment
 		if a.Auto != nil || !slices.Equal(a.Nodes(), nodes) {
 			t.Error(formatAssignment(a))
 		}
-		m.expect(hour, 0, 4)
+		m.expect(hour, 0, 5)
 	}
 }
 

@@ -2,10 +2,10 @@ package msgstore
 
 import (
 	"bytes"
+	"crypto/rand"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
-	"math/rand/v2"
 )
 
 // inventory is what a receiver tells the sender at the start of a round. Its size is bounded,
@@ -59,7 +59,9 @@ const (
 	rangeOverhead = 9 // bytes of an encoded range beside its first key
 )
 
-func newKeyRanges() *keyRanges { return &keyRanges{salt: rand.Uint64(), list: []keyRange{{}}} }
+func newKeyRanges() *keyRanges {
+	return &keyRanges{salt: digest([]byte(rand.Text())), list: []keyRange{{}}}
+}
 
 func digest(b []byte) uint64 {
 	sum := sha256.Sum256(b)
@@ -140,7 +142,8 @@ func decodeInventory(b []byte) (*inventory, error) {
 		v.spans = append(v.spans, span{d.Uvarint(), d.Uvarint()})
 	}
 	for len(d.Rest) > 0 && !d.Bad {
-		if first, sum := d.Block(), d.Bytes(8); !d.Bad {
+		first, sum := d.Block(), d.Bytes(8)
+		if !d.Bad {
 			v.keys.list = append(v.keys.list, keyRange{first, binary.LittleEndian.Uint64(sum)})
 		}
 	}

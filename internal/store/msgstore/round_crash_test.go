@@ -109,7 +109,8 @@ func catchUpOnFullDisk(t *testing.T, writes int) (wasFull bool) {
 	}
 	wasFull = left.Swap(math.MaxInt64) < 0
 	time.Sleep(2 * roomPause)
-	if db := p.follower.db; p.follower.Err() != nil {
+	if p.follower.Err() != nil {
+		db := p.follower.db
 		p.must(db.CloseStore(1, 2))
 		p.follower, err = db.Store(1, 2)
 		p.must(err)

@@ -12,8 +12,8 @@ import (
 
 // Round is one round of a catch-up, as the caller of Store.CatchUp provides it.
 type Round struct {
-	// Origin names the sender's snapshot. Includes reports whether the snapshot of an earlier Origin
-	// is known to be part of this snapshot's history. Continues says the same of the store.
+	// Origin names the sender's snapshot. Includes reports whether the snapshot of an earlier
+	// Origin is known to be part of this snapshot's history. Continues says the same of the store.
 	Origin    []byte
 	Includes  func(origin []byte) bool
 	Continues bool

@@ -15,7 +15,8 @@ type roundHeader struct {
 	want meta // of the snapshot
 	// messages and bytes estimate what the receiver lacks.
 	messages, bytes uint64
-	// kept and staged are the last messages of the snapshot up to inventory.after and inventory.last.
+	// kept and staged are the last messages of the snapshot up to inventory.after and
+	// inventory.last.
 	kept, staged witness
 }
 
@@ -108,11 +109,14 @@ func (r roundWriter) writeHeader() error {
 		return err
 	}
 	h := roundHeader{want: r.meta}
-	if h.kept, err = r.witnessUpTo(segs, r.has.after); err != nil {
+	h.kept, err = r.witnessUpTo(segs, r.has.after)
+	if err != nil {
 		return err
 	}
-	if h.staged = h.kept; r.has.last > r.has.after {
-		if h.staged, err = r.witnessUpTo(segs, r.has.last); err != nil {
+	h.staged = h.kept
+	if r.has.last > r.has.after {
+		h.staged, err = r.witnessUpTo(segs, r.has.last)
+		if err != nil {
 			return err
 		}
 	}

@@ -153,10 +153,12 @@ func (s *Store) resumeStaging() (err error) {
 	if g.store != nil {
 		return nil
 	}
-	if g.store, err = s.loadStaged(g.number); err != nil || len(g.store.segs) == 0 {
+	g.store, err = s.loadStaged(g.number)
+	if err != nil || len(g.store.segs) == 0 {
 		return err
 	}
-	// compat(0.5.0): that release may have deleted the files, and crashed before the keys were gone.
+	// compat(0.5.0): that release may have deleted the files, and crashed before the keys were
+	// gone.
 	fs := s.db.opts.FS
 	names, err := fs.List(s.db.files.StorePath(g.number))
 	slices.Sort(names)
