@@ -103,7 +103,7 @@ func (n *Node) askForReplacement(s *replica.Stream) {
 // it. It does so only while all other replicas work, because s loses its vote.
 func (n *Node) makeWay(s *replica.Stream) {
 	n.watch.comparing.Run(n.tasks.Spawn, s.GroupID(), func() {
-		if a := s.Assignment(); isReplaceable(a, s.Replica()) && n.confirmReplicas(a) == nil && s.IsInOwnWay() {
+		if a := s.Assignment(); isReplaceable(a, s.Replica()) && confirmReplicas(n, a) == nil && s.IsInOwnWay() {
 			n.cfg.Logger.Noticef("JetStream stream %s > %s: the outdated replica on this server is replaced, because a current copy does not fit beside it", a.Account, a.Name)
 			n.reportToMeta(&meta.ReplicasLost{Lost: []meta.LostReplica{{Group: a.Group, Replica: s.Replica()}}}, func() {})
 		}

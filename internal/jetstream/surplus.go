@@ -2,13 +2,10 @@ package jetstream
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"weir/internal/base"
-	"weir/internal/jetstream/members"
 	"weir/internal/jetstream/replica"
 	"weir/internal/raft/raftlog"
 	"weir/internal/state/meta"
@@ -19,35 +16,17 @@ import (
 // only says that other replicas had the stream at some time. They may all have died since, so the
 // node deletes a surplus replica only after they have confirmed that they work.
 
-// fate is what becomes of a replica that is not open.
-type fate int
-
-const (
-	stays      fate = iota // it is assigned to this node
-	deleted                // its stream was deleted, or it has no data
-	awaits                 // it is deleted once the stream's replicas work
-	diverged               // it is saved first, because servers were set back to older disks
-	superseded             // it is saved first, because its stream has continued without its data
-)
-
 // fateOf decides about a replica, and returns the assignment of its group if there is one.
 func (n *Node) fateOf(h heldReplica) (fate, *meta.Assignment) {
 	id, a := h.id, n.AssignmentByGroup(h.id.Group)
 	log := n.stores.Log(h.memory).Group(id.Group, id.Replica)
-	last, err := log.LastIndex()
-	switch {
-	case n.assigns(a, id.Replica):
-		return stays, a
-	case errors.Is(err, raftlog.ErrRemoved): // a crash has interrupted the deletion
-		return deleted, a
-	case !h.memory && n.mayBeLastCopy(id):
-		return diverged, a
-	case a == nil, err == nil && last == 0 && !n.stores.Log(h.memory).LostUnknown():
-		return deleted, a
-	case isSuperseded(a, lastCommand(log, id.Replica, last)):
-		return superseded, a
+	r := closedReplica{
+		assigned: n.assigns(a, id.Replica), logLostUnknown: n.stores.Log(h.memory).LostUnknown(),
+		mayBeLastCopy: func() bool { return !h.memory && n.mayBeLastCopy(id) },
 	}
-	return awaits, a
+	r.last, r.logErr = log.LastIndex()
+	r.end = func() meta.Remains { return lastCommand(log, id.Replica, r.last) }
+	return r.fate(a), a
 }
 
 // assigns reports whether a, which may be nil, assigns a replica to this node.
@@ -73,19 +52,6 @@ func lastCommand(log *raftlog.Group, id base.ReplicaID, last uint64) meta.Remain
 		return meta.Remains{Replica: id}
 	}
 	return meta.Remains{Replica: id, Term: term, Index: last}
-}
-
-// isSuperseded reports whether a stream has begun again after a replica had left it, either empty
-// or from a log that lacks the replica's last command, whose position is end.
-func isSuperseded(a *meta.Assignment, end meta.Remains) bool {
-	switch seed := a.Seed; {
-	case seed == nil: // ids only grow, and a stream begins again with fresh replicas
-		return !slices.ContainsFunc(a.Initial, func(r base.Replica) bool { return r.ID <= end.Replica })
-	case end.Index <= seed.Index: // the survivor's longer log may end in entries that were overwritten
-		return end.Term > seed.Term
-	default: // entries after a survey have later terms; so do those of a term that the survivor missed
-		return end.Term <= seed.Term || end.Replica < seed.Fresh && end.Replica != seed.Replica
-	}
 }
 
 // holds reports whether a replica waits to be deleted or saved. A replica may pass from the surplus
@@ -146,7 +112,7 @@ func (n *Node) followSurplus() {
 func (n *Node) reviewSurplus(h heldReplica) {
 	fate, a := n.fateOf(h)
 	if fate == awaits {
-		why := n.confirmReplicas(a)
+		why := confirmReplicas(n, a)
 		if why != nil && !n.keeper.isDiscarded(h.id) && !n.mustMakeRoom(h) {
 			n.holdSurplus(h, why)
 			return
@@ -160,16 +126,10 @@ func (n *Node) reviewSurplus(h heldReplica) {
 	n.surplus.remove(h.id)
 }
 
-// mustMakeRoom reports whether a surplus replica fills the disk that its own successor needs, while
-// a majority of the stream's members works. Two such nodes would otherwise wait for each other.
+// mustMakeRoom decides anew, because the assignment may have changed while replicas were asked.
 func (n *Node) mustMakeRoom(h heldReplica) bool {
 	fate, a := n.fateOf(h)
-	if fate != awaits || h.memory || !n.IsDiskFull() {
-		return false
-	}
-	_, wanted, _ := a.ReplicaOn(n.ID())
-	works := func(r base.Replica) bool { return r.Node != n.ID() && n.hasApplied(a, r) }
-	return wanted && members.IsMajority(a.Members, works)
+	return blocksSuccessor(n, a, fate, h.memory)
 }
 
 // holdSurplus records why a surplus replica has to stay.
@@ -192,32 +152,6 @@ func (n *Node) holdSurplus(h heldReplica, why error) {
 		}
 	}
 	n.surplus.update(h)
-}
-
-// confirmReplicas returns nil if each of a stream's replicas on other nodes answers that it works,
-// and has applied the last change of members. A replica on this node counts only if there is no
-// other, because it may need the room of the surplus replica to be filled.
-func (n *Node) confirmReplicas(a *meta.Assignment) error {
-	for _, r := range a.Replicas {
-		var state string
-		switch {
-		case r.Node == n.ID() && len(a.Replicas) > 1:
-			continue
-		case !n.Linked(r.Node):
-			state = "is offline"
-		case !slices.Contains(a.Members, r):
-			state = "is not filled yet"
-		case n.FailureOf(a.Group, r) != nil || !n.hasApplied(a, r):
-			state = "does not work"
-		default:
-			continue
-		}
-		return fmt.Errorf("the replica on %s %s", n.NodeName(r.Node), state)
-	}
-	if len(a.Replicas) == 0 {
-		return errors.New("the stream has no server")
-	}
-	return nil
 }
 
 func (n *Node) hasApplied(a *meta.Assignment, r base.Replica) bool {

@@ -77,6 +77,7 @@ func TestGivingUpAMove(t *testing.T) {
 	h = newHealed(t)
 	h.do(&Heal{Begin: h.move(1, 4)})
 	h.do(&PeerRemove{Account: "A", Name: "S0", Node: 2, Replacement: 1})
+	h.stream().Auto = &AutoMove{From: 1, To: 4}
 	h.do(&Heal{GiveUp: h.move(1, 4)})
 	if nodes := slices.Sorted(slices.Values(h.stream().Nodes())); !slices.Equal(nodes, []base.NodeID{1, 3, 4}) {
 		t.Errorf("after its old server was chosen again, the stream is on %d", nodes)
@@ -103,4 +104,31 @@ func TestVerdictsOnServersAreCheckedAgain(t *testing.T) {
 	h = healed{model: newModel(t, 1).add(1)}
 	h.do(&Heal{Absent: n1})
 	h.ignores("the last server is removed", &Heal{Remove: n1})
+}
+
+func TestMoveEndsWhenItsReplicaIsNotWanted(t *testing.T) {
+	a := &Assignment{Replicas: []base.Replica{{ID: 1, Node: 1}}, Auto: &AutoMove{From: 1, To: 2}}
+	a.endAutoMove()
+	if a.Auto != nil {
+		t.Error("the move continues")
+	}
+}
+
+func TestMoveThatIsGivenUpLeavesNoChangePending(t *testing.T) {
+	h := newHealed(t)
+	h.do(&Heal{Begin: h.move(1, 4)})
+	h.stream().Reconfig = new(Reconfig)
+	h.do(&Heal{GiveUp: h.move(1, 4)})
+	if a := h.stream(); a.Reconfig != nil {
+		t.Error(formatAssignment(a))
+	}
+}
+
+func TestOlderServerCannotJoinAfterTheFinish(t *testing.T) {
+	h := newHealed(t)
+	h.format = base.Format
+	join := &NodeJoin{Name: "n9", Node: 9, Protocol: base.PreviousFormat}
+	if h.Apply(h.Applied()+1, Command{Body: join}).Result.Err == nil {
+		t.Error("it has joined")
+	}
 }
