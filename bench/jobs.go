@@ -7,7 +7,6 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"path/filepath"
 	"regexp"
 	"text/template"
 	"time"
@@ -79,19 +78,7 @@ func runJobs(ctx context.Context) error {
 	if err := template.Must(template.New("page").Parse(pageTemplate)).ExecuteTemplate(&section, "jobs", figures); err != nil {
 		return err
 	}
-	if *root == "" {
-		_, err = os.Stdout.Write(section.Bytes())
-		return err
-	}
-	name := filepath.Join(*root, "docs", "performance.md")
-	text, err := os.ReadFile(name)
-	if err != nil {
-		return err
-	}
-	if !jobsSection.Match(text) {
-		return fmt.Errorf("%s has no section on jobs", name)
-	}
-	return os.WriteFile(name, jobsSection.ReplaceAllLiteral(text, append(section.Bytes(), "\n## "...)), 0o644)
+	return replaceSection(*root, jobsSection, section.Bytes())
 }
 
 const jobRounds = 11

@@ -9,6 +9,7 @@
 //	neighbours  small publishers beside others that move much data
 //	waiting     publishers that wait for each ack, beside the least that this costs
 //	syncs       the same on disks whose syncs take milliseconds, and beside one slow disk
+//	latency     acks and deliveries at a fixed rate on cloud disks, also beside cold readers
 //	small       updates of keys, and objects, whose clients wait for each
 //	memory      the memory of clients, devices, streams and consumers
 //	failover    the wait for an ack after a leader is killed or goes silent
@@ -81,6 +82,8 @@ func main() {
 			work = runRepair
 		case "return":
 			work = runReturn
+		case "latency":
+			work = runLatency
 		case "small":
 			work = runSmall
 		case "processing":

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"text/template"
 	"time"
 
@@ -29,6 +30,7 @@ type page struct {
 	Publishing, Others lines
 	Three, One         lines // the cells of `bench consuming`
 	Jobs               *jobFigures
+	Latency            string // the section that `bench latency` has written
 }
 
 // runPage is `bench page`: it takes the figures of docs/performance.md in one run, and writes that
@@ -63,6 +65,11 @@ func runPage(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	before, err := os.ReadFile(pageFile(*root))
+	if err != nil {
+		return err
+	}
+	p.Latency = strings.TrimSuffix(latencySection.FindString(string(before)), "## ")
 	text, table, err := p.render()
 	if err != nil {
 		return err
@@ -71,8 +78,27 @@ func runPage(ctx context.Context) error {
 	if readme, err = os.ReadFile(readmeFile); err != nil {
 		return err
 	}
-	return errors.Join(os.WriteFile(filepath.Join(*root, "docs", "performance.md"), text, 0o644),
+	return errors.Join(os.WriteFile(pageFile(*root), text, 0o644),
 		os.WriteFile(readmeFile, readmeTable.ReplaceAllLiteral(readme, table), 0o644))
+}
+
+func pageFile(root string) string { return filepath.Join(root, "docs", "performance.md") }
+
+// replaceSection replaces a section of the page, or prints it if root is empty. old also matches
+// the "## " of the next heading.
+func replaceSection(root string, old *regexp.Regexp, section []byte) error {
+	if root == "" {
+		_, err := os.Stdout.Write(section)
+		return err
+	}
+	text, err := os.ReadFile(pageFile(root))
+	if err != nil {
+		return err
+	}
+	if !old.Match(text) {
+		return fmt.Errorf("%s has no section %s", pageFile(root), old)
+	}
+	return os.WriteFile(pageFile(root), old.ReplaceAllLiteral(text, append(section, "\n## "...)), 0o644)
 }
 
 var readmeTable = regexp.MustCompile(`(?m)^\| three servers on one machine.*\n(\|.*\n)+`)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"sync/atomic"
 	"time"
@@ -76,4 +77,27 @@ func (w *work) send(nc *nats.Conn, b batch, more func(sent int) bool) (int, erro
 		return 0, fmt.Errorf("publish: %w", *err)
 	}
 	return n, nil
+}
+
+// publishAll stores n messages, a few megabytes at a time at most.
+func publishAll(js jetstream.JetStream, n, size int, subject func(int) string) error {
+	payload := newPayload(size)
+	var acks []jetstream.PubAckFuture
+	for i := range n {
+		ack, err := js.PublishAsync(subject(i), payload, jetstream.WithRetryAttempts(200)) // outlasts an election
+		if err != nil {
+			return err
+		}
+		acks = append(acks, ack)
+		for ; len(acks) > min(2000, 4e6/size) || (i == n-1 && len(acks) > 0); acks = acks[1:] {
+			select {
+			case <-acks[0].Ok():
+			case err := <-acks[0].Err():
+				return err
+			case <-time.After(time.Minute):
+				return errors.New("a message has no ack")
+			}
+		}
+	}
+	return nil
 }

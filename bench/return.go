@@ -95,7 +95,7 @@ func (r *returning) run(name string, spec procs.Spec) error {
 		func() error { return r.awaitCaughtUp(away) },
 		func() error { return errors.Join(away.Stop(r.ctx), pause(r.ctx, absencePause)) },
 		func() error { return r.change(r) },
-		func() error { return r.publish(800_000, 440, func(int) string { return "BUSY" }) },
+		func() error { return publishAll(r.js, 800_000, 440, func(int) string { return "BUSY" }) },
 		func() error { return pause(r.ctx, absencePause) },
 	} {
 		if err := step(); err != nil {
@@ -131,36 +131,13 @@ func (r *returning) fill(nc *nats.Conn) (err error) {
 	if err != nil {
 		return err
 	}
-	return r.publish(r.messages, r.size, largeSubject)
+	return publishAll(r.js, r.messages, r.size, largeSubject)
 }
 
-// publish stores n messages, a few megabytes at a time at most.
-func (r *returning) publish(n, size int, subject func(int) string) error {
-	payload := newPayload(size)
-	var acks []jetstream.PubAckFuture
-	for i := range n {
-		ack, err := r.js.PublishAsync(subject(i), payload, jetstream.WithRetryAttempts(200)) // outlasts an election
-		if err != nil {
-			return err
-		}
-		acks = append(acks, ack)
-		for ; len(acks) > min(2000, 4e6/size) || (i == n-1 && len(acks) > 0); acks = acks[1:] {
-			select {
-			case <-acks[0].Ok():
-			case err := <-acks[0].Err():
-				return err
-			case <-time.After(time.Minute):
-				return errors.New("a message has no ack")
-			}
-		}
-	}
-	return nil
-}
-
-func (r *returning) addFew() error { return r.publish(20, 100, largeSubject) }
+func (r *returning) addFew() error { return publishAll(r.js, 20, 100, largeSubject) }
 
 func (r *returning) replaceKeys() error {
-	return r.publish(r.messages/100, r.size, func(int) string { return largeSubject(rand.IntN(r.messages)) })
+	return publishAll(r.js, r.messages/100, r.size, func(int) string { return largeSubject(rand.IntN(r.messages)) })
 }
 
 func (r *returning) workOnJobs() error {
@@ -171,7 +148,7 @@ func (r *returning) workOnJobs() error {
 			err = job.Ack()
 		}
 	}
-	return errors.Join(err, r.publish(r.messages/100, r.size, largeSubject))
+	return errors.Join(err, publishAll(r.js, r.messages/100, r.size, largeSubject))
 }
 
 // awaitCaughtUp waits until a server is healthy, and has the messages of the large stream.

@@ -150,6 +150,8 @@ type slowFile struct {
 	disk *disk
 }
 
+func (f *slowFile) ReadCached(b []byte, off int64) error { return hostfs.ReadCached(f.File, b, off) }
+
 func (f *slowFile) slowly(sync func() error) error {
 	sleep(f.disk.latency())
 	f.disk.hang.wait()

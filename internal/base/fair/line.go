@@ -20,12 +20,40 @@ type Line[T any] struct {
 type accountWork[T any] struct {
 	name    string
 	waiting []T
-	running int
-	inTurns bool
+	// bulk are the items of PushBulk that are not in waiting yet. At most one is there, and
+	// untilBulk is its position plus 1, or 0.
+	bulk      []T
+	untilBulk int
+	running   int
+	inTurns   bool
 }
 
 // Push adds an item of an account.
 func (l *Line[T]) Push(account string, item T) {
+	a := l.workOf(account)
+	a.waiting = append(a.waiting, item)
+	l.waiting++
+	l.lineUp(a)
+}
+
+// PushBulk adds an item that will take long. Such items join the account's others one at a time, so
+// that each of those waits for only one of them to start.
+func (l *Line[T]) PushBulk(account string, item T) {
+	a := l.workOf(account)
+	a.bulk = append(a.bulk, item)
+	a.admitBulk()
+	l.waiting++
+	l.lineUp(a)
+}
+
+func (a *accountWork[T]) admitBulk() {
+	if a.untilBulk == 0 && len(a.bulk) > 0 {
+		a.waiting = append(a.waiting, shift(&a.bulk))
+		a.untilBulk = len(a.waiting)
+	}
+}
+
+func (l *Line[T]) workOf(account string) *accountWork[T] {
 	a := l.accounts[account]
 	if a == nil {
 		a, l.spare = l.spare, nil
@@ -35,9 +63,7 @@ func (l *Line[T]) Push(account string, item T) {
 		a.name = account
 		base.Put(&l.accounts, account, a)
 	}
-	a.waiting = append(a.waiting, item)
-	l.waiting++
-	l.lineUp(a)
+	return a
 }
 
 // lineUp gives an account a turn after the others, if its next item may start.
@@ -55,6 +81,8 @@ func (l *Line[T]) Ready() bool { return len(l.turns) > 0 }
 func (l *Line[T]) Start() (account string, item T) {
 	a := shift(&l.turns)
 	item = shift(&a.waiting)
+	a.untilBulk = max(a.untilBulk-1, 0)
+	a.admitBulk()
 	l.waiting--
 	a.running++
 	a.inTurns = false

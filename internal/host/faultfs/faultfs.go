@@ -32,6 +32,7 @@ type FS struct {
 	vfs.FS // the same as mem
 	mem    *vfs.MemFS
 	fail   atomic.Pointer[func(name string) error]
+	miss   atomic.Pointer[func(name string)]
 
 	mu    sync.Mutex
 	files map[string]*pages
@@ -196,6 +197,8 @@ type pages struct {
 	dirty map[int64][]byte // written since the last sync
 	lost  map[int64][]byte // refused by the disk, and marked clean
 
+	cached sync.Map // the numbers of the pages that were read
+
 	open   int
 	errors errorCount
 }
@@ -211,6 +214,7 @@ type file struct {
 }
 
 func (f *file) ReadAt(b []byte, off int64) (int, error) {
+	f.fetch(off, len(b))
 	f.pages.mu.RLock()
 	defer f.pages.mu.RUnlock()
 	return f.File.ReadAt(b, off)

@@ -19,11 +19,13 @@ type Layer struct {
 	Opened func(name string, below vfs.File) vfs.File
 }
 
-// File passes all methods to the underlying file, including SyncWhole, which vfs.File does not
-// have.
+// File passes all methods to the underlying file, including SyncWhole and ReadCached, which
+// vfs.File does not have.
 type File struct{ vfs.File }
 
 func (f File) SyncWhole() error { return SyncWhole(f.File) }
+
+func (f File) ReadCached(b []byte, off int64) error { return ReadCached(f.File, b, off) }
 
 func (l *Layer) do(name string, op func() error) error {
 	if l.Do == nil {

@@ -3,6 +3,7 @@ package jsapi
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"reflect"
 	"strconv"
 	"time"
@@ -91,8 +92,11 @@ type directRead struct {
 // one answers with one message.
 func (d *directRead) one() *apierr.Error {
 	var m msg.Message
-	ok, err := loadMessage(d.st, &d.req, &m)
+	ok, err := d.loadMessage(d.st, &d.req, &m)
 	switch {
+	case errors.Is(err, errNeedsFetcher):
+		d.enqueueFetch(d.routeNow)
+		return nil
 	case err != nil:
 		return d.failed(err)
 	case !ok:

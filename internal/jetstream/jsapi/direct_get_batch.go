@@ -23,7 +23,7 @@ const (
 func (d *directRead) batch() *apierr.Error {
 	req := &d.req
 	read, filter := d.st.Store().Reader(), filterOf(req)
-	from, err := startOf(d.st, req)
+	from, err := startOf(read, req)
 	if err != nil {
 		return d.failed(err)
 	}

@@ -186,6 +186,7 @@ type call struct {
 	begun       time.Time // when the request arrived at this node
 	quiet       bool      // no audit advisory is published
 	scans       bool      // the call has moved to the scanners
+	fetches     bool      // the call has moved to the fetchers
 }
 
 // newCall creates the call for a request. It returns nil if the account has no such endpoint.

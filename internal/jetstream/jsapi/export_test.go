@@ -1,10 +1,12 @@
 package jsapi
 
+import "weir/internal/host/limits"
+
 const MaxScanWait = maxScanWait
 
 // OccupyScanners keeps an account's scanners busy until finish is closed.
 func (s *Service) OccupyScanners(account string, finish <-chan struct{}) {
-	for range scannersOfAccount {
+	for range limits.Sizes().Scanners.OfAccount {
 		s.scanners.Push(account, func() { <-finish })
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/subject"
 	"weir/internal/state/msg"
+	"weir/internal/store/msgstore"
 )
 
 // selects reports whether a request selects a message in exactly one way: by sequence, as the last
@@ -20,8 +21,15 @@ func selects(r *api.StreamMsgGetRequest) bool {
 }
 
 // loadMessage reads the message that a request selects. It returns false if there is none.
-func loadMessage(st *replica.Stream, r *api.StreamMsgGetRequest, m *msg.Message) (bool, error) {
-	read := st.Store().Reader()
+func (c *call) loadMessage(st *replica.Stream, r *api.StreamMsgGetRequest, m *msg.Message) (ok bool, err error) {
+	err = c.readStore(st, func(read msgstore.Reader) (err error) {
+		ok, err = loadSelected(read, r, m)
+		return err
+	})
+	return ok, err
+}
+
+func loadSelected(read msgstore.Reader, r *api.StreamMsgGetRequest, m *msg.Message) (bool, error) {
 	if r.LastFor != "" && !subject.Valid(r.LastFor) || r.NextFor != "" && !subject.Valid(r.NextFor) {
 		return false, nil // no message has such a subject
 	}
@@ -38,7 +46,7 @@ func loadMessage(st *replica.Stream, r *api.StreamMsgGetRequest, m *msg.Message)
 	if r.NextFor == "" && r.StartTime == nil {
 		return read.Load(r.Seq, m, nil)
 	}
-	from, err := startOf(st, r)
+	from, err := startOf(read, r)
 	if err != nil {
 		return false, err
 	}
@@ -46,9 +54,9 @@ func loadMessage(st *replica.Stream, r *api.StreamMsgGetRequest, m *msg.Message)
 }
 
 // startOf returns the first sequence that a request covers.
-func startOf(st *replica.Stream, r *api.StreamMsgGetRequest) (uint64, error) {
+func startOf(read msgstore.Reader, r *api.StreamMsgGetRequest) (uint64, error) {
 	if r.StartTime != nil {
-		return st.Store().Reader().SeqAtTime(base.UnixNano(*r.StartTime))
+		return read.SeqAtTime(base.UnixNano(*r.StartTime))
 	}
 	return max(r.Seq, 1), nil
 }

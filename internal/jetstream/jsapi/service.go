@@ -16,6 +16,7 @@ import (
 	"weir/internal/base/fair"
 	"weir/internal/base/panics"
 	"weir/internal/config"
+	"weir/internal/host/limits"
 	"weir/internal/jetstream"
 	"weir/internal/jetstream/backups"
 	"weir/internal/jetstream/jsroute"
@@ -57,7 +58,7 @@ type Config struct {
 // client's requests about a stream are proposed in the order in which it sent them. Requests that
 // only read go to separate readers and may overtake. Requests that wait for other nodes go to a
 // larger pool of waiters, so that they do not delay the others. Reads that turn out to be slow move
-// on to the scanners (slow_reads.go). In every queue, the accounts take turns.
+// on to the scanners or the fetchers (slow_reads.go). In every queue, the accounts take turns.
 //
 // # Lifetime
 //
@@ -71,6 +72,7 @@ type Service struct {
 	writers  []*fairQueue // indexed by a hash of the stream's name
 	readers  *fairQueue
 	scanners *fairQueue
+	fetchers *fairQueue
 	waiters  *fairQueue
 	creates  keyedQueue // orders the creation of push consumers
 	limits   limitAdvisor
@@ -98,22 +100,17 @@ type fairQueue = fair.Queue[func()]
 
 // These are the numbers of workers and the sizes of their queues.
 const (
-	numWriters  = 4
-	numReaders  = 6
-	numScanners = 4
-	numWaiters  = 20
+	numWriters = 4
+	numWaiters = 20
 	// accountsPerWriter is the number of workers of each writers' queue. An account occupies only
 	// one of them, which keeps its requests in order.
 	accountsPerWriter = 3
-	// One account may occupy only this share of the other workers. Even a reader may have to wait,
-	// while its stream applies an entry.
-	readersOfAccount  = numReaders - 2
-	scannersOfAccount = numScanners - 1
-	waitersOfAccount  = numWaiters - 4
+	// One account may occupy only this share of the waiters. limits.Sizes has the other pools.
+	waitersOfAccount = numWaiters - 4
 
 	waitBacklog = 1000
-	// defaultBacklog is the default size of all writers' queues together, of the readers' queue,
-	// and of the scanners' queue.
+	// defaultBacklog is the default size of all writers' queues together, and of each queue
+	// for reads.
 	defaultBacklog = 10_000
 	// maxQueued limits the total bytes of the requests in all queues. Without it, queues full of
 	// large requests could use up the memory.
@@ -146,10 +143,12 @@ func (s *Service) SetLimits(l *config.JetStreamLimits) { s.allowed.Store(l) }
 func newService(requests *jsroute.Dispatcher, cfg Config) *Service {
 	requestBacklog := cmp.Or(cfg.JetStream.RequestQueueLimit, defaultBacklog)
 	infoBacklog := cmp.Or(cfg.JetStream.InfoQueueLimit, requestBacklog)
+	sizes := limits.Sizes()
 	s := &Service{
 		cfg: cfg, requests: requests,
-		readers:  fair.NewQueue[func()](infoBacklog, readersOfAccount),
-		scanners: fair.NewQueue[func()](infoBacklog, scannersOfAccount),
+		readers:  fair.NewQueue[func()](infoBacklog, sizes.Readers.OfAccount),
+		scanners: fair.NewQueue[func()](infoBacklog, sizes.Scanners.OfAccount),
+		fetchers: fair.NewQueue[func()](infoBacklog, sizes.Fetchers.OfAccount),
 		waiters:  fair.NewQueue[func()](waitBacklog, waitersOfAccount),
 	}
 	s.allowed.Store(&s.cfg.JetStream.Limits)
@@ -163,7 +162,8 @@ func newService(requests *jsroute.Dispatcher, cfg Config) *Service {
 }
 
 func (s *Service) start() {
-	pools := map[*fairQueue]int{s.readers: numReaders, s.scanners: numScanners, s.waiters: numWaiters}
+	sizes := limits.Sizes()
+	pools := map[*fairQueue]int{s.readers: sizes.Readers.Size, s.scanners: sizes.Scanners.Size, s.fetchers: sizes.Fetchers.Size, s.waiters: numWaiters}
 	for _, q := range s.writers {
 		pools[q] = accountsPerWriter
 	}

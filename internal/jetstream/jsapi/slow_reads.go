@@ -1,6 +1,7 @@
 package jsapi
 
 import (
+	"errors"
 	"slices"
 	"time"
 
@@ -8,10 +9,12 @@ import (
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
 	"weir/internal/protocol/subject"
+	"weir/internal/store/msgstore"
 )
 
 // A scan is a read whose cost grows with the stream or the account, such as a list of all subjects.
-// Scans have their own workers, so that the get of a key never waits behind them.
+// Scans have their own workers, so that the get of a key never waits behind them. So have the gets
+// of messages that are not in the page cache: the fetchers.
 
 const (
 	// interestDelay is how long a read must have waited before the lack of a subscriber to its
@@ -62,20 +65,56 @@ func (c *call) movesToScanners() bool {
 // scan continues the call with next on a scanner. It is for a handler that has changed something or
 // waited for other nodes, and so must not run again. next reads from st.
 func (c *call) scan(st *replica.Stream, next func() *apierr.Error) *apierr.Error {
-	c.enqueueScan(func() *apierr.Error {
+	c.enqueueScan(c.whileOpen(st, next))
+	return nil
+}
+
+// whileOpen returns a step that calls next unless the replica has been closed.
+func (c *call) whileOpen(st *replica.Stream, next func() *apierr.Error) func() *apierr.Error {
+	return func() *apierr.Error {
 		if c.node.Stream(c.Account, st.Name()) != st { // a closed store would seem to be empty
 			return apierr.JSClusterNotAvailErr
 		}
 		return next()
-	})
-	return nil
+	}
 }
 
 func (c *call) enqueueScan(next func() *apierr.Error) {
 	c.scans = true
-	if !c.enqueue(c.svc.scanners, next) {
+	c.moveTo(c.svc.scanners, next)
+}
+
+func (c *call) enqueueFetch(next func() *apierr.Error) {
+	c.fetches = true
+	c.moveTo(c.svc.fetchers, next)
+}
+
+func (c *call) moveTo(q *fairQueue, next func() *apierr.Error) {
+	if !c.enqueue(q, next) {
 		c.svc.Dropped()
 		c.refuseScan()
+	}
+}
+
+// errNeedsFetcher tells a handler to repeat its read after enqueueFetch.
+var errNeedsFetcher = errors.New("the read would wait for the disk")
+
+// readStore calls read, perhaps several times. Only scanners and fetchers wait for the disk. On
+// other workers, readStore returns errNeedsFetcher instead.
+func (c *call) readStore(st *replica.Stream, read func(msgstore.Reader) error) error {
+	if c.scans {
+		return read(st.Store().Reader())
+	}
+	for {
+		err := read(st.Store().Reader().Quick())
+		miss, ok := errors.AsType[*msgstore.Uncached](err)
+		switch {
+		case !ok:
+			return err
+		case !c.fetches:
+			return errNeedsFetcher
+		}
+		miss.Fetch(nil)
 	}
 }
 

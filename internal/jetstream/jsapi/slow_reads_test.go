@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/internal/host/limits"
 	"weir/internal/jetstream"
 	"weir/internal/jetstream/jsroute"
 	"weir/internal/protocol/api"
@@ -18,7 +19,7 @@ func TestScansWaitApart(t *testing.T) {
 		b := newBench(t)
 		b.leadsMeta(jetstream.Place{Here: true})
 		finish := make(chan struct{})
-		for range scannersOfAccount {
+		for range limits.Sizes().Scanners.OfAccount {
 			b.scanners.Push("A", func() { <-finish })
 		}
 		for range 100 {

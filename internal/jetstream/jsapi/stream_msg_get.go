@@ -1,6 +1,7 @@
 package jsapi
 
 import (
+	"errors"
 	"time"
 
 	"weir/internal/jetstream/replica"
@@ -30,8 +31,11 @@ func (c *call) streamMsgGet() *apierr.Error {
 
 func (c *call) answerWithMessage(st *replica.Stream, req *api.StreamMsgGetRequest) *apierr.Error {
 	var m msg.Message
-	ok, err := loadMessage(st, req, &m)
+	ok, err := c.loadMessage(st, req, &m)
 	switch {
+	case errors.Is(err, errNeedsFetcher):
+		c.enqueueFetch(c.whileOpen(st, func() *apierr.Error { return c.answerWithMessage(st, req) }))
+		return nil
 	case err != nil:
 		return c.readFailed(st, err)
 	case !ok:

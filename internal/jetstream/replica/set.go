@@ -53,24 +53,14 @@ func (set *Set) SetLimits(room meta.Room, batches ingest.BatchLimits, backlog in
 	set.env.Ingests.SetLimits(batches, backlog)
 }
 
-// flushWorkers is the number of goroutines that run flushLoop.
-const flushWorkers = 2
-
-// runnerWorkers returns how many goroutines run consumers. The searches of one account leave half
-// of the processors to other work.
-func runnerWorkers() (executors, searchers runner.Pool) {
-	half := max(limits.Processors()/2, 1)
-	return runner.Pool{Size: 3, OfAccount: 2}, runner.Pool{Size: half + 2, OfAccount: half}
-}
-
 // Start starts the goroutines that the replicas share.
 func (set *Set) Start() {
 	env := set.env
 	env.pauses.Beat(env.Clock.Now())
-	executors, searchers := runnerWorkers()
-	env.sched = runner.NewScheduler(env.Clock, executors, searchers)
+	sizes := limits.Sizes()
+	env.sched = runner.NewScheduler(env.Clock, sizes)
 	env.Router.SetInterestWatcher(func(_, subj string) { env.sched.InterestChanged(subj) })
-	for range flushWorkers {
+	for range sizes.FlushWorkers {
 		env.Spawn(set.flushLoop)
 	}
 	env.Spawn(set.checkLoop)

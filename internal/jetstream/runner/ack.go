@@ -112,7 +112,7 @@ func (r *Runner) handleAck(a *Ack, now time.Time) {
 	r.noteAnswer(a)
 	if a.Stream > r.state.Delivered.Stream {
 		r.takeAckOfPredecessor(a)
-		if r.awaitsSearch {
+		if r.awaitsStore {
 			r.postpone(*a)
 			return
 		}

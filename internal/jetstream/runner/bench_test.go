@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/host/limits"
 	"weir/internal/protocol/api"
 	"weir/internal/router"
 	"weir/internal/state/consumer"
@@ -70,7 +71,7 @@ func benchmarkDeliver(b *testing.B, cfg api.ConsumerConfig) {
 	}
 	// Acks and commits are passed to the runner between its turns, on this goroutine, as an
 	// executor would find them in the inbox.
-	sched := NewScheduler(base.SystemClock, Pool{}, Pool{})
+	sched := NewScheduler(base.SystemClock, limits.Sizing{})
 	defer sched.Stop()
 	node := &benchNode{acksAll: cfg.AckPolicy != api.AckNone}
 	env := &Env{Clock: base.SystemClock, Log: base.NopLogger{}, Store: &store, Clients: node, Group: node}
@@ -99,7 +100,7 @@ func benchmarkDeliver(b *testing.B, cfg api.ConsumerConfig) {
 
 // BenchmarkIdleWake wakes a runner that has nothing to do.
 func BenchmarkIdleWake(b *testing.B) {
-	sched := NewScheduler(base.SystemClock, Pool{}, Pool{})
+	sched := NewScheduler(base.SystemClock, limits.Sizing{})
 	defer sched.Stop()
 	var store memStore
 	env := &Env{Clock: base.SystemClock, Log: base.NopLogger{}, Store: &store, Clients: new(benchNode), Group: new(benchNode)}

@@ -6,13 +6,14 @@ import (
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/host/limits"
 	"weir/internal/protocol/api"
 )
 
 // A client can send faster than a runner can process. Events of any kind that do not fit into the
 // inbox are dropped.
 func TestInboxIsBounded(t *testing.T) {
-	sched := NewScheduler(base.SystemClock, Pool{}, Pool{}) // no worker empties the inbox
+	sched := NewScheduler(base.SystemClock, limits.Sizing{}) // no worker empties the inbox
 	defer sched.Stop()
 	cfg := explicit()
 	for name, send := range map[string]func(r *Runner){

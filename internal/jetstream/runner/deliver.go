@@ -137,7 +137,7 @@ func (r *Runner) deliverOne(w *request, now time.Time) outcome {
 	}
 	r.dropPayload(m)
 	reply := r.ackReply(m, uint64(r.usedDeliveries(was))+1, r.state.Delivered.Consumer+1, again)
-	if r.awaitsSearch {
+	if r.awaitsStore {
 		return waits // for the count in the ack subject
 	}
 	size := len(m.Subject) + len(reply) + len(m.Header) + len(m.Data)
@@ -188,7 +188,7 @@ func (r *Runner) loadDue(seq uint64, p pendingMsg, m *msg.Message) outcome {
 	ok, err := r.env.Store.Load(seq, m, r.scratch.buf)
 	switch {
 	case err != nil:
-		return r.unreadable(seq, err)
+		return r.unreadable(seq, err, r.redeliver.front(fetchOfList)...)
 	case !ok:
 		r.dropMissing(seq, p)
 		return moved
@@ -198,9 +198,9 @@ func (r *Runner) loadDue(seq uint64, p pendingMsg, m *msg.Message) outcome {
 }
 
 // unreadable logs a failed read and schedules another attempt. The store may be about to be closed
-// or repaired. A refused search is no failure.
-func (r *Runner) unreadable(seq uint64, err error) outcome {
-	if r.needsSearch(err) {
+// or repaired. A refusal is no failure; see mustAwait.
+func (r *Runner) unreadable(seq uint64, err error, next ...uint64) outcome {
+	if r.mustAwait(err, next...) {
 		return waits
 	}
 	r.env.Log.Warnf("Consumer %s > %s: read message %d: %v", r.id.Stream, r.id.Consumer, seq, err)
@@ -326,7 +326,7 @@ func (r *Runner) send(to, subj, reply, hdr, data []byte) {
 // whether the filter matches that message or not.
 func (r *Runner) heartbeat() []byte {
 	d := r.state.Delivered
-	if r.pendingCount() == 0 && !r.awaitsSearch {
+	if r.pendingCount() == 0 && !r.awaitsStore {
 		d.Stream = max(d.Stream, r.env.Store.State().LastSeq)
 	}
 	return wire.StatusBlock(100, "Idle Heartbeat",

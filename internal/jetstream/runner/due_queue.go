@@ -45,6 +45,14 @@ func (q *dueQueue) first(pending *pendingSet) uint64 {
 	return 0
 }
 
+// front returns the sequences of up to n first entries, stale or not.
+func (q *dueQueue) front(n int) (seqs []uint64) {
+	for _, e := range q.list[:min(len(q.list), n)] {
+		seqs = append(seqs, e.seq)
+	}
+	return seqs
+}
+
 // sort puts the messages into the order of the stream.
 func (q *dueQueue) sort() {
 	slices.SortStableFunc(q.list, func(a, b dueEntry) int { return cmp.Compare(a.seq, b.seq) })

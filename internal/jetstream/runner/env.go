@@ -16,8 +16,7 @@ type Env struct {
 	Log   base.Logger
 	// Account names the runners that have one share of the Scheduler's goroutines.
 	Account string
-	// Store may refuse a long search with selection.ErrTooCostly, and SlowStore then makes it; see
-	// search.go.
+	// Store may refuse a long search or a wait for the disk, and SlowStore does not; see search.go.
 	Store, SlowStore Store
 	Clients
 	Group

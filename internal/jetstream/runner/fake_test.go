@@ -11,6 +11,7 @@ import (
 
 	"weir/internal/base"
 	"weir/internal/base/basetest"
+	"weir/internal/host/limits"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/subject"
 	"weir/internal/router"
@@ -33,6 +34,8 @@ type memStore struct {
 	subjects int // for State
 	// refuses, if set, says whether a search from a sequence on is too long for a quickStore.
 	refuses func(from uint64) bool
+	// evicts, if set, says whether a quickStore finds a message missing from the page cache.
+	evicts func() bool
 }
 
 func (s *memStore) add(subj, data string) uint64 {
@@ -42,6 +45,17 @@ func (s *memStore) add(subj, data string) uint64 {
 	s.list = append(s.list, msg.Message{Seq: seq, Time: time.Now().UnixNano(), Subject: subj, Data: []byte(data)})
 	s.msgs++
 	return seq
+}
+
+func (s *memStore) Has(seq uint64) (bool, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return seq <= uint64(len(s.list)) && s.list[seq-1].Seq != 0, s.fail
+}
+
+func has(s *memStore, seq uint64) bool {
+	ok, _ := s.Has(seq)
+	return ok
 }
 
 func (s *memStore) remove(seq uint64) {
@@ -221,7 +235,8 @@ func newWorld(t testing.TB, cfg api.ConsumerConfig) *world {
 		cfg.AckWait = 30 * time.Second
 	}
 	w := &world{t: t, cfg: cfg, clock: basetest.Clock{Clock: base.SystemClock}, start: time.Now(), deaf: map[string]bool{}, noGroup: map[string]bool{}, released: map[uint64]bool{}}
-	w.sched = NewScheduler(&w.clock, Pool{1, 1}, Pool{1, 1})
+	one := limits.Pool{Size: 1, OfAccount: 1}
+	w.sched = NewScheduler(&w.clock, limits.Sizing{Executors: one, Searchers: one, Fetchers: one})
 	w.state = consumer.New(1, cfg, time.Now().UnixNano(), 1, consumer.NewSpans())
 	options, refused := consumer.ParseOptions(&cfg)
 	if refused != nil {

@@ -101,7 +101,7 @@ func (r *Runner) passGate(g *gatedMsg) bool {
 	if !ok || p.state != atGate || p.delivery != g.delivery {
 		return false
 	}
-	if p.deliveries == 1 && r.sendsLetters() && r.state.Options.DeadLetterExpired && !has(r.env.Store, seq) {
+	if p.deliveries == 1 && r.sendsLetters() && r.state.Options.DeadLetterExpired && !r.has(r.env.SlowStore, seq) {
 		// The message has left the stream. If it left before the delivery was committed, no copy
 		// was kept for a dead letter, and a client must not get it.
 		r.dropMissing(seq, p)
@@ -133,13 +133,10 @@ func (r *Runner) isPendingInGroup(seq uint64) (is bool) {
 }
 
 // has reports whether a message is in the stream. If the store cannot be read, it reports true.
-func has(s Store, seq uint64) bool {
-	first := uint64(0)
-	err := s.SkipWhile(seq, func(seq uint64, _ string) bool {
-		first = seq
-		return false
-	})
-	return first == seq || err != nil
+func (r *Runner) has(s Store, seq uint64) bool {
+	ok, err := s.Has(seq)
+	r.mustAwait(err)
+	return ok || err != nil
 }
 
 // publishInOrder publishes a status after the gated messages.

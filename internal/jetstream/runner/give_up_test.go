@@ -257,3 +257,16 @@ func TestDeletedMessageIsAcknowledgedOnce(t *testing.T) {
 		}
 	})
 }
+
+// The dead letter is stored already when the runner learns that an ack was too late.
+func TestLateAckIsNotConfirmedWhenRepeated(t *testing.T) {
+	bubble(t, expiredToo(api.ConsumerConfig{}), func(w *world) {
+		w.publish("s", "a")
+		w.pull("a", "1")
+		w.ack(1, 1, 1, "", "")
+		w.lines()
+		w.run.TooLate([]uint64{1})
+		w.ack(1, 1, 1, "", "again")
+		w.want()
+	})
+}

@@ -71,7 +71,7 @@ func (r *Runner) takeHold(a *Ack, by consumer.Holder) error {
 	}
 	if a.Stream > r.state.Delivered.Stream {
 		r.takeAckOfPredecessor(a)
-		if r.awaitsSearch {
+		if r.awaitsStore {
 			return ErrBusy
 		}
 	}

@@ -188,7 +188,7 @@ func (r *Runner) loadWaiting(q *keyQueue, m *msg.Message) outcome {
 	}
 	switch {
 	case err != nil:
-		return r.unreadable(q.seqs[0], err)
+		return r.unreadable(q.seqs[0], err, q.seqs[:min(len(q.seqs), fetchOfKey)]...)
 	case !ok:
 		k.shift(q)
 		k.rule.offer(q)

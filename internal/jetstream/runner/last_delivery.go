@@ -40,11 +40,12 @@ func (s *pushState) repeatLast() {
 		s.mayLackLast = false
 		return
 	}
-	if r.pendingCount() > 0 || r.awaitsSearch {
+	if r.pendingCount() > 0 || r.awaitsStore {
 		return
 	}
 	ok, err := r.env.Store.Load(last.Stream, m, r.scratch.buf)
 	s.mayLackLast = err != nil
+	r.mustAwait(err)
 	if ok && r.filter.Match(m.Subject) {
 		r.dropPayload(m)
 		r.send(s.to, []byte(m.Subject), r.ackReply(m, 1, last.Consumer, true), m.Header, m.Data)

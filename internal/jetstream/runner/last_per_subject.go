@@ -52,7 +52,7 @@ func (u *unread) findLasts() error {
 // hasLast reports whether a message up to the bound is still to be delivered.
 func (u *unread) hasLast(seq uint64) bool {
 	if err := u.findLasts(); err != nil {
-		u.needsSearch(err)
+		u.mustAwait(err)
 		return false
 	}
 	_, ok := slices.BinarySearch(u.lasts.seqs, seq)
@@ -72,7 +72,9 @@ func (u *unread) nextLast(m *msg.Message, buf []byte) (bool, error) {
 	}
 	seq := c.seqs[0]
 	ok, err := u.store.Load(seq, m, buf)
-	if !ok && err == nil {
+	if err != nil {
+		u.mustAwait(err, c.seqs...)
+	} else if !ok {
 		c.drop(0)
 		c.deleted++
 		u.next = seq + 1

@@ -84,15 +84,16 @@ func (r *Runner) doubtOfSuccessor(a *Ack) *Doubt {
 // never delivered by a predecessor.
 func (r *Runner) isProven(a *Ack) bool {
 	if a.Doubt.repeated && !r.continues(a.Doubt.first) {
-		return a.Stream > r.state.GivenBefore && r.hasMessageOf(a)
+		return a.Stream > r.state.GivenBefore && r.hasMessageOf(r.env.SlowStore, a)
 	}
-	return !a.Doubt.stray || r.hasMessageOf(a)
+	return !a.Doubt.stray || r.hasMessageOf(r.env.SlowStore, a)
 }
 
 // hasMessageOf reports whether the stream has a message with the sequence and timestamp of an ack.
 // It leaves the message in the scratch memory.
-func (r *Runner) hasMessageOf(a *Ack) bool {
-	ok, err := r.env.Store.Load(a.Stream, &r.scratch.m, r.scratch.buf)
+func (r *Runner) hasMessageOf(store Store, a *Ack) bool {
+	ok, err := store.Load(a.Stream, &r.scratch.m, r.scratch.buf)
+	r.mustAwait(err)
 	return err == nil && ok && r.scratch.m.Time == a.Time
 }
 

@@ -18,11 +18,11 @@ const maxInherited = maxUncommittedOps + maxDeltaOps
 // proof. A consumer with keys does not deliver in order, and delivers such messages again. No
 // runner inherits messages that clients may have received before the consumer was created or reset.
 func (r *Runner) takeAckOfPredecessor(a *Ack) {
-	if a.Stream <= r.state.GivenBefore || a.Stream > r.state.Inherits || r.gated || r.keys != nil || !r.takesAcks || r.awaitsSearch {
+	if a.Stream <= r.state.GivenBefore || a.Stream > r.state.Inherits || r.gated || r.keys != nil || !r.takesAcks || r.awaitsStore {
 		return
 	}
 	m := &r.scratch.m
-	if !r.hasMessageOf(a) || !r.filter.Match(m.Subject) {
+	if !r.hasMessageOf(r.env.Store, a) || !r.filter.Match(m.Subject) {
 		return
 	}
 	if a.Stream <= r.lastsTo && !r.hasLast(a.Stream) || r.tooManyBefore(a.Stream) {
@@ -31,7 +31,7 @@ func (r *Runner) takeAckOfPredecessor(a *Ack) {
 	for r.next <= a.Stream {
 		ok, err := r.readNext(m)
 		if err != nil || !ok || m.Seq > a.Stream {
-			r.needsSearch(err)
+			r.mustAwait(err)
 			return
 		}
 		r.scratch.fit()

@@ -52,7 +52,10 @@ func (r *Runner) prune() (more bool) {
 		case p.thorough:
 			r.pruneInside(q)
 			return true
-		case q.first() >= st.FirstSeq && has(r.store, q.first()):
+		case q.first() >= st.FirstSeq && r.has(r.store, q.first()):
+			if r.awaitsStore {
+				return false
+			}
 			p.lowest = min(p.lowest, q.first())
 			r.pruneNextKey()
 		case len(q.seqs) > 0:
@@ -81,12 +84,16 @@ func (r *Runner) pruneInside(q *keyQueue) {
 	s := r.sharing
 	from, _ := slices.BinarySearch(q.seqs, s.pruning.at+1)
 	part := q.seqs[from:min(from+maxReadsPerTurn, len(q.seqs))]
-	if from+len(part) == len(q.seqs) {
+	kept := slices.DeleteFunc(part, func(seq uint64) bool {
+		gone := !r.awaitsStore && !r.has(r.store, seq)
+		if !r.awaitsStore {
+			s.pruning.at = seq
+		}
+		return gone
+	})
+	if from+len(part) == len(q.seqs) && !r.awaitsStore {
 		r.pruneNextKey()
-	} else {
-		s.pruning.at = part[len(part)-1]
 	}
-	kept := slices.DeleteFunc(part, func(seq uint64) bool { return !has(r.store, seq) })
 	if len(kept) < len(part) {
 		q.seqs = slices.Delete(q.seqs, from+len(kept), from+len(part))
 		s.noteDropped(q, len(part)-len(kept))
@@ -96,7 +103,7 @@ func (r *Runner) pruneInside(q *keyQueue) {
 
 // pruneAt returns when the next pass begins, or zero.
 func (r *Runner) pruneAt() time.Time {
-	if r.sharing == nil || r.awaitsSearch || !r.sharing.pruning.isDue || !r.sharing.caughtUp || len(r.sharing.pruning.keys) > 0 {
+	if r.sharing == nil || r.awaitsStore || !r.sharing.pruning.isDue || !r.sharing.caughtUp || len(r.sharing.pruning.keys) > 0 {
 		return time.Time{}
 	}
 	return r.now.Add(r.sharing.pruning.nextAt - r.elapsed)

@@ -392,7 +392,7 @@ func (wp *waitingPulls) beat(now time.Time) {
 			if wp.goneFor(w, absence) {
 				return false
 			}
-			if w.noWait && w.served && !wp.r.awaitsSearch { // max_ack_pending blocks the rest, and the client may not ack before the pull ends
+			if w.noWait && w.served && !wp.r.awaitsStore { // max_ack_pending blocks the rest, and the client may not ack before the pull ends
 				wp.endPull(w, w.reply, wire.StatusBlock(404, "No Messages"))
 				return false
 			}
@@ -410,7 +410,7 @@ func (wp *waitingPulls) beat(now time.Time) {
 // waits for its first message until it expires. If only max_ack_pending blocks further messages,
 // the pulls stay, because acks make room; beat ends them at their next heartbeat.
 func (wp *waitingPulls) endNoWait() {
-	if wp.r.ackRoom() == 0 && !wp.r.paused(wp.r.now) && wp.r.pendingCount() > 0 || wp.r.awaitsSearch {
+	if wp.r.ackRoom() == 0 && !wp.r.paused(wp.r.now) && wp.r.pendingCount() > 0 || wp.r.awaitsStore {
 		return
 	}
 	wp.queue.keep(func(w *request) bool {

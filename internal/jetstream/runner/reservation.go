@@ -115,7 +115,7 @@ func (r *Runner) reviewAt() time.Time {
 func (r *Runner) inheritReserved() {
 	m, v := &r.scratch.m, &r.reserved
 	for r.next <= v.inherited {
-		if r.awaitsSearch {
+		if r.awaitsStore {
 			return
 		}
 		found := r.readNew(m)

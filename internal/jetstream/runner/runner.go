@@ -23,6 +23,7 @@ import (
 // read point into buf, or into new memory if buf is too small.
 type Store interface {
 	Load(seq uint64, m *msg.Message, buf []byte) (bool, error)
+	Has(seq uint64) (bool, error)
 	Next(from uint64, f subject.Filter, m *msg.Message, buf []byte) (bool, error)
 	// ReadRun appends the next matching messages to dst, as far as dst and buf have room, and at
 	// least one if there is any. Their subjects point into buf, too. left counts the later matches.
@@ -386,9 +387,9 @@ func (r *Runner) step(s *scratch) (more bool, wake time.Duration) {
 // has more to do at once.
 func (r *Runner) work() (more bool) {
 	sweeps := r.sweep != nil && r.sweepOn()
-	more = !r.awaitsSearch && r.deliver(r.now)
+	more = !r.awaitsStore && r.deliver(r.now)
 	switch {
-	case r.awaitsSearch:
+	case r.awaitsStore:
 	case r.sharing != nil && r.sharing.caughtUp:
 		more = r.prune() || more
 	case r.order != nil && !more:

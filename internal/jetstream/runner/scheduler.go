@@ -8,29 +8,27 @@ import (
 
 	"weir/internal/base"
 	"weir/internal/base/fair"
+	"weir/internal/host/limits"
 	"weir/internal/protocol/subject"
 )
 
 // Scheduler runs runners on a few goroutines, its executors, and wakes them at their deadlines. An
 // idle runner costs it nothing. Turns that make a long search run on other goroutines, its
-// searchers. Accounts take turns on both.
+// searchers. Its fetchers wait for the disk. Accounts take turns in each pool.
 type Scheduler struct {
 	clock base.Clock
 	// interest holds the push consumers' runners by deliver subject.
 	interest subject.Index[*Runner]
 
-	mu                   sync.Mutex
-	executors, searchers lane
-	turnEnded            sync.Cond
-	timers               timerHeap
-	timer                base.Timer
-	armed                time.Duration // the elapsed time at which timer fires; forever if it is not set
-	closed               bool
-	done                 sync.WaitGroup
+	mu                             sync.Mutex
+	executors, searchers, fetchers lane
+	turnEnded                      sync.Cond
+	timers                         timerHeap
+	timer                          base.Timer
+	armed                          time.Duration // the elapsed time at which timer fires; forever if it is not set
+	closed                         bool
+	done                           sync.WaitGroup
 }
-
-// Pool is a number of goroutines, and how many of them the runners of one account may occupy.
-type Pool struct{ Size, OfAccount int }
 
 // lane has the runners that wait for the goroutines of one pool, each at most once.
 type lane struct {
@@ -51,29 +49,33 @@ func (l *lane) signal() {
 
 // runState is the scheduler's state for one runner.
 type runState struct {
-	queued   bool // waits for an executor
-	searches bool // waits for a searcher
-	claimed  bool // a searcher waits for the end of the current turn
-	running  bool // in a turn
-	again    bool // woken while running
-	timer    int  // index in timers + 1; 0: none
-	at       time.Duration
+	queued  bool // waits for an executor
+	awaits  bool // waits for a searcher or a fetcher
+	fetched bool // a fetcher has finished since the last turn began
+	claimed bool // a searcher waits for the end of the current turn
+	running bool // in a turn
+	again   bool // woken while running
+	backlog bool // the last turn has left work undone
+	timer   int  // index in timers + 1; 0: none
+	at      time.Duration
+	fetch   func() // what the fetcher has to do
 }
 
 // forever is an elapsed time that is never reached. Runners are woken by elapsed time, because the
 // wall clock may jump.
 const forever = time.Duration(math.MaxInt64)
 
-// NewScheduler starts the goroutines of both pools.
-func NewScheduler(clock base.Clock, executors, searchers Pool) *Scheduler {
+// NewScheduler starts the goroutines of all pools.
+func NewScheduler(clock base.Clock, sizes limits.Sizing) *Scheduler {
 	s := &Scheduler{clock: clock, interest: subject.NewIndex[*Runner](), armed: forever}
 	s.turnEnded.L = &s.mu
-	s.start(&s.executors, executors, s.executeLocked)
-	s.start(&s.searchers, searchers, s.searchLocked)
+	s.start(&s.executors, sizes.Executors, s.executeLocked)
+	s.start(&s.searchers, sizes.Searchers, s.searchLocked)
+	s.start(&s.fetchers, sizes.Fetchers, s.fetchLocked)
 	return s
 }
 
-func (s *Scheduler) start(l *lane, p Pool, run func(*Runner, *scratch)) {
+func (s *Scheduler) start(l *lane, p limits.Pool, run func(*Runner, func() *scratch)) {
 	l.line.Share, l.ready.L = p.OfAccount, &s.mu
 	for range p.Size {
 		s.done.Go(func() { s.serve(l, run) })
@@ -89,6 +91,7 @@ func (s *Scheduler) Stop() {
 	}
 	s.executors.ready.Broadcast()
 	s.searchers.ready.Broadcast()
+	s.fetchers.ready.Broadcast()
 	s.turnEnded.Broadcast()
 	s.mu.Unlock()
 	s.done.Wait()
@@ -105,8 +108,19 @@ func (s *Scheduler) wakeLocked(r *Runner) {
 	case r.scheduling.running:
 		r.scheduling.again = true
 	case !r.scheduling.queued:
-		r.scheduling.queued = true
-		s.executors.push(r)
+		s.queueLocked(r)
+		s.executors.signal()
+	}
+}
+
+// queueLocked makes a runner wait for an executor. Consumers that keep up with their streams pass
+// those that work on a backlog.
+func (s *Scheduler) queueLocked(r *Runner) {
+	r.scheduling.queued = true
+	if r.scheduling.backlog {
+		s.executors.line.PushBulk(r.env.Account, r)
+	} else {
+		s.executors.line.Push(r.env.Account, r)
 	}
 }
 
@@ -125,7 +139,7 @@ func (s *Scheduler) InterestChanged(subj string) {
 }
 
 // serve passes the runners of a lane to run, with mu held, until the scheduler stops.
-func (s *Scheduler) serve(l *lane, run func(*Runner, *scratch)) {
+func (s *Scheduler) serve(l *lane, run func(*Runner, func() *scratch)) {
 	memory := sync.OnceValue(newScratch) // most servers never need a searcher
 	s.mu.Lock()
 	for !s.closed {
@@ -135,41 +149,55 @@ func (s *Scheduler) serve(l *lane, run func(*Runner, *scratch)) {
 		}
 		account, r := l.line.Start()
 		l.signal()
-		run(r, memory())
+		run(r, memory)
 		l.line.Done(account)
 		s.turnEnded.Broadcast()
 	}
 	s.mu.Unlock()
 }
 
-func (s *Scheduler) executeLocked(r *Runner, memory *scratch) {
+func (s *Scheduler) executeLocked(r *Runner, memory func() *scratch) {
 	r.scheduling.queued = false
 	if r.scheduling.running || r.scheduling.claimed { // by a searcher
 		r.scheduling.again = true
 		return
 	}
-	if s.turnLocked(r, memory, (*Runner).step) {
+	if s.turnLocked(r, memory(), (*Runner).step) {
 		// This executor returns to the line next, so no other has to be woken.
-		r.scheduling.queued = true
-		s.executors.line.Push(r.env.Account, r)
+		s.queueLocked(r)
 	}
 }
 
-func (s *Scheduler) searchLocked(r *Runner, memory *scratch) {
+func (s *Scheduler) searchLocked(r *Runner, memory func() *scratch) {
 	r.scheduling.claimed = true
 	for r.scheduling.running {
 		s.turnEnded.Wait()
 	}
-	r.scheduling.claimed, r.scheduling.searches = false, false
-	if s.turnLocked(r, memory, (*Runner).searchStep) {
+	r.scheduling.claimed, r.scheduling.awaits = false, false
+	if s.turnLocked(r, memory(), (*Runner).searchStep) {
 		s.wakeLocked(r)
 	}
 }
 
-// turnLocked runs one turn without the lock, and schedules a later turn or a search. It reports
-// whether the runner needs another turn at once.
+// fetchLocked waits for the disk, while the runner has its turns on the executors.
+func (s *Scheduler) fetchLocked(r *Runner, _ func() *scratch) {
+	fetch := r.scheduling.fetch
+	s.mu.Unlock()
+	if !r.isEnding() {
+		fetch()
+	}
+	s.mu.Lock()
+	r.scheduling.fetch, r.scheduling.fetched = nil, true
+	s.wakeLocked(r)
+}
+
+// turnLocked runs one turn without the lock, and schedules a later turn, a search or a fetch. It
+// reports whether the runner needs another turn at once.
 func (s *Scheduler) turnLocked(r *Runner, memory *scratch, step func(*Runner, *scratch) (bool, time.Duration)) (again bool) {
 	r.scheduling.running, r.scheduling.again = true, false
+	if r.scheduling.fetched {
+		r.scheduling.fetched, r.scheduling.awaits, r.awaitsStore = false, false, false
+	}
 	s.mu.Unlock()
 	more, at := step(r, memory)
 	s.mu.Lock()
@@ -180,11 +208,16 @@ func (s *Scheduler) turnLocked(r *Runner, memory *scratch, step func(*Runner, *s
 	default:
 		s.atLocked(r, at)
 	}
-	r.scheduling.running = false
-	if r.awaitsSearch && !r.scheduling.searches {
-		r.scheduling.searches = true
-		s.searchers.push(r)
+	r.scheduling.running, r.scheduling.backlog = false, more || r.awaitsStore
+	if r.awaitsStore && !r.scheduling.awaits {
+		r.scheduling.awaits, r.scheduling.fetch = true, r.fetch
+		if r.fetch != nil {
+			s.fetchers.push(r)
+		} else {
+			s.searchers.push(r)
+		}
 	}
+	r.fetch = nil
 	return more || r.scheduling.again
 }
 

@@ -24,6 +24,9 @@ func (s quickStore) ReadRun(from uint64, f subject.Filter, dst []msg.Message, bu
 	if s.isLong(from) {
 		return nil, 0, selection.ErrTooCostly
 	}
+	if s.misses() {
+		return nil, 0, cacheMiss{}
+	}
 	return s.memStore.ReadRun(from, f, dst, buf)
 }
 
@@ -41,14 +44,51 @@ func (s quickStore) Lasts(from, upTo uint64, f subject.Filter, limit int) ([]uin
 	return s.memStore.Lasts(from, upTo, f, limit)
 }
 
+type cacheMiss struct{}
+
+func (cacheMiss) Error() string  { return "uncached" }
+func (cacheMiss) Unwrap() error  { return selection.ErrTooCostly }
+func (cacheMiss) Fetch([]uint64) {}
+
+func (s quickStore) misses() (does bool) {
+	s.set(func() { does = s.evicts != nil && s.evicts() })
+	return does
+}
+
+func (s quickStore) Load(seq uint64, m *msg.Message, buf []byte) (bool, error) {
+	if s.misses() {
+		return false, cacheMiss{}
+	}
+	return s.memStore.Load(seq, m, buf)
+}
+
+func (s quickStore) Has(seq uint64) (bool, error) {
+	if s.misses() {
+		return false, cacheMiss{}
+	}
+	return s.memStore.Has(seq)
+}
+
+func (s quickStore) SkipWhile(from uint64, skip func(uint64, string) bool) error {
+	if s.misses() {
+		return cacheMiss{}
+	}
+	return s.memStore.SkipWhile(from, skip)
+}
+
 func (w *world) refuse(isLong func(from uint64) bool) {
 	w.store.set(func() { w.store.refuses = isLong })
 }
 
 func always(uint64) bool { return true }
 
-// refuseAtRandom makes some searches long, for two seeds out of five.
+// refuseAtRandom makes some searches long, for two seeds out of five. For every third seed, some
+// reads miss the page cache.
 func (w *world) refuseAtRandom(seed uint64) {
+	if seed%3 == 0 {
+		rng := rand.New(rand.NewPCG(seed, 3))
+		w.store.set(func() { w.store.evicts = func() bool { return rng.IntN(4) == 0 } })
+	}
 	if seed%5 < 2 {
 		rng := rand.New(rand.NewPCG(seed, 2))
 		w.refuse(func(uint64) bool { return rng.IntN(4) == 0 })

@@ -315,7 +315,7 @@ func (r *Runner) nextByShare(m *msg.Message) outcome {
 // runner may have sent it without committing that.
 func (r *Runner) awaitsDelivery(seq uint64) bool {
 	m := &r.scratch.m
-	ok, err := r.store.Load(seq, m, r.scratch.buf)
+	ok, err := r.env.SlowStore.Load(seq, m, r.scratch.buf)
 	if err != nil || !ok {
 		return err != nil
 	}

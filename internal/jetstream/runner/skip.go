@@ -27,7 +27,7 @@ type skipping struct {
 // skipUnmatched records a skip at the end of a turn that has found no further message.
 func (r *Runner) skipUnmatched() {
 	k, a := &r.skipping, &r.ahead
-	if !r.filter.HasWildcards() || r.keys != nil || !r.inCharge || r.awaitsSearch || r.next <= r.lastsTo {
+	if !r.filter.HasWildcards() || r.keys != nil || !r.inCharge || r.awaitsStore || r.next <= r.lastsTo {
 		k.isDue = false
 		return
 	}

@@ -13,7 +13,7 @@ func (r *Runner) throttledBy() api.HeldBack {
 	switch {
 	case !r.state.Options.HasJobs() || r.paused(r.now):
 		return ""
-	case r.awaitsSearch || s != nil && !s.caughtUp:
+	case r.awaitsStore || s != nil && !s.caughtUp:
 		return api.HeldByReading
 	case r.numDue() == 0 && r.pendingCount() == 0:
 		if r.retries() && r.pending.numRetries() > 0 {

@@ -16,9 +16,10 @@ type unread struct {
 	lastsTo uint64
 	lasts   lastPerSubject
 	ahead   run
-	// awaitsSearch means that the runner needs a turn on a searcher, and onSearcher that it has
-	// one; see search.go.
-	awaitsSearch, onSearcher bool
+	// awaitsStore means that the runner needs a fetch or a turn on a searcher, and onSearcher that
+	// it has such a turn; see search.go.
+	awaitsStore, onSearcher bool
+	fetch                   func() // set by the turn that needs it
 }
 
 // run has the next matching messages, which were read together, and the number of all later ones.
@@ -96,9 +97,9 @@ func (r *Runner) runLength() int {
 }
 
 // pendingCount returns how many messages were never delivered. It returns 0 while the store cannot
-// be read; the next read reports that error. The result is too low if the runner awaits a search.
+// be read; the next read reports that error. The result is too low if the runner awaits its store.
 func (r *Runner) pendingCount() uint64 {
-	if r.awaitsSearch {
+	if r.awaitsStore {
 		return 0
 	}
 	if r.keys != nil {
@@ -109,7 +110,7 @@ func (r *Runner) pendingCount() uint64 {
 		return r.countFrom(r.next)
 	}
 	if err := r.trimLasts(); err != nil {
-		r.needsSearch(err)
+		r.mustAwait(err)
 		return 0
 	}
 	return r.lasts.len() + r.countFrom(bound+1)
@@ -121,7 +122,7 @@ func (u *unread) countFrom(from uint64) uint64 {
 	if !u.ahead.moveTo(from) {
 		n, err := u.store.NumPending(from, u.filter)
 		if err != nil {
-			u.needsSearch(err)
+			u.mustAwait(err)
 			return 0
 		}
 		u.ahead = run{known: true, from: from, end: from, left: n}
@@ -132,10 +133,10 @@ func (u *unread) countFrom(from uint64) uint64 {
 func (u *unread) tooManyBefore(seq uint64) bool {
 	all, err := u.store.NumPending(u.next, u.filter)
 	if err != nil {
-		u.needsSearch(err)
+		u.mustAwait(err)
 		return true
 	}
 	behind, err := u.store.NumPending(seq+1, u.filter)
-	u.needsSearch(err)
+	u.mustAwait(err)
 	return err != nil || all-behind > maxInherited
 }

@@ -97,8 +97,8 @@ func (o *Options) setDefaults() error {
 	}
 	o.TickInterval = cmp.Or(o.TickInterval, 100*time.Millisecond)
 	o.QuiesceTicks = cmp.Or(o.QuiesceTicks, 2)
-	o.Workers = cmp.Or(o.Workers, limits.Processors())
-	o.ApplyWorkers = cmp.Or(o.ApplyWorkers, limits.Processors())
+	o.Workers = cmp.Or(o.Workers, limits.Sizes().RaftWorkers)
+	o.ApplyWorkers = cmp.Or(o.ApplyWorkers, limits.Sizes().ApplyWorkers)
 	o.MaxUncommittedBytes = cmp.Or(o.MaxUncommittedBytes, 32<<20)
 	o.MaxInboxBytes = cmp.Or(o.MaxInboxBytes, 32<<20)
 	o.MaxLogBacklog = cmp.Or(o.MaxLogBacklog, 128<<20)

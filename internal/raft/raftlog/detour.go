@@ -15,7 +15,7 @@ import (
 // in order.
 //
 // On a disk that has megabytes to write, a small sync waits for all of them. So while other
-// replicas use the log, payloads are synced after every politeBytes and before the batch returns.
+// replicas use the log, payloads are synced after every politePart and before the batch returns.
 // Otherwise they are synced all at once, concurrently with the log.
 type detour struct {
 	l     *Log
@@ -29,12 +29,8 @@ type detour struct {
 	otherAt time.Time
 }
 
-const (
-	// politeBytes is how many bytes are written between two syncs while other replicas use the log.
-	politeBytes = 256 << 10
-	// politeTime is how long after its last entry a replica still counts as using the log.
-	politeTime = time.Second
-)
+// politeTime is how long after its last entry a replica still counts as using the log.
+const politeTime = time.Second
 
 func newDetour(l *Log) *detour {
 	d := &detour{l: l, queue: base.NewQueue[pending](), done: make(chan struct{})}
@@ -94,9 +90,9 @@ func (d *detour) put(p *pending) {
 	if !p.large || d.l.Err() != nil {
 		return
 	}
-	b, part := &p.batch, 0
+	b, part, begun := &p.batch, 0, d.l.opts.Clock.Elapsed()
 	if p.polite {
-		part = politeBytes
+		part = d.l.part.bytes()
 	}
 	for i, e := range b.Entries {
 		if len(e.Data) < d.l.opts.PayloadEntry {
@@ -115,6 +111,7 @@ func (d *detour) put(p *pending) {
 	d.l.stats.bytes.Add(uint64(p.payloads))
 	if p.polite && p.payloads > 0 {
 		p.lost = d.l.opts.Payloads.Sync()
+		d.l.part.noteStored(p.payloads, d.l.opts.Clock.Elapsed()-begun)
 		p.payloads = 0
 	}
 }

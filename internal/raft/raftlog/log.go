@@ -192,6 +192,7 @@ type Log struct {
 	wake    chan struct{}
 	reclaim atomic.Bool
 	shared  atomic.Bool // see IsShared
+	part    politePart
 	// trim is the number of spare files to keep, plus one. 0 means that no Trim is requested.
 	trim atomic.Int64
 	// relaxed means that relaxed batches may be completed but not durable. syncDue means that it is

@@ -200,8 +200,11 @@ func (w *writer) add(p *pending) error {
 	if b.Relaxed {
 		w.l.relaxed.Store(true)
 	}
-	w.sync = w.sync || b.MustSync || !b.Relaxed && (conf != nil || wrote.hasSnapshot || wrote.first > 0 ||
-		p.g.seq == 0 || wrote.hasHard && (wrote.hard.term != p.g.hard.term || wrote.hard.vote != p.g.hard.vote))
+	changesLog := conf != nil || wrote.hasSnapshot || wrote.first > 0
+	createsGroup := p.g.seq == 0
+	votes := wrote.hasHard && (wrote.hard.term != p.g.hard.term || wrote.hard.vote != p.g.hard.vote)
+	isPromise := changesLog || createsGroup || votes // unlike a new commit index, which may be lost
+	w.sync = w.sync || b.MustSync || (isPromise && !b.Relaxed)
 	begin := w.begin()
 	w.buf = appendBatch(w.buf, b, conf, p.refs)
 	w.payloads += p.payloads
@@ -397,6 +400,7 @@ func (w *writer) syncEpoch() error {
 	w.l.stats.syncs.Add(1)
 	took := w.l.opts.Clock.Elapsed() - begun
 	w.l.syncTimes.Observe(took)
+	w.l.part.noteLogSync(took)
 	w.l.syncTime.Add(int64(took-w.l.SyncTime()) / 8)
 	w.unsynced, w.epochOpen = false, false
 	w.l.relaxed.Store(false)

@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"weir/internal/host/hostfs"
 )
 
 // file is an open file that is encrypted, or will be with the next write.
@@ -52,12 +54,22 @@ func (f *file) ReadAt(b []byte, off int64) (int, error) {
 	return f.readAt(b, off)
 }
 
-func (f *file) readAt(b []byte, off int64) (int, error) {
+// ReadCached implements hostfs.CacheReader.
+func (f *file) ReadCached(b []byte, off int64) error {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	_, err := f.readFrom(hostfs.CacheOnly{File: f.below}, b, off)
+	return err
+}
+
+func (f *file) readAt(b []byte, off int64) (int, error) { return f.readFrom(f.below, b, off) }
+
+func (f *file) readFrom(below io.ReaderAt, b []byte, off int64) (int, error) {
 	if f.aead == nil && !f.lost {
-		return f.below.ReadAt(b, off)
+		return below.ReadAt(b, off)
 	}
 	n := int(min(int64(len(b)), max(f.size-off, 0)))
-	if err := f.read(b[:n], off); err != nil {
+	if err := f.read(below, b[:n], off); err != nil {
 		return 0, err
 	}
 	if n < len(b) {
@@ -67,7 +79,7 @@ func (f *file) readAt(b []byte, off int64) (int, error) {
 }
 
 // read fills b, which is within the file.
-func (f *file) read(b []byte, off int64) error {
+func (f *file) read(below io.ReaderAt, b []byte, off int64) error {
 	if f.lost {
 		clear(b)
 		return nil
@@ -78,7 +90,7 @@ func (f *file) read(b []byte, off int64) error {
 		number, skip := off/blockData, int(off%blockData)
 		count := min((skip+len(b)+blockData-1)/blockData, chunk)
 		blocks := s.blocks[:count*blockSize]
-		n, err := f.below.ReadAt(blocks, place(off))
+		n, err := below.ReadAt(blocks, place(off))
 		if err != nil && !errors.Is(err, io.EOF) {
 			return err
 		}
@@ -200,7 +212,7 @@ func (f *file) readBlock(data []byte, number int64) error {
 	}
 	n := min(f.size-begin, blockData)
 	clear(data[n:])
-	return f.read(data[:n], begin)
+	return f.read(f.below, data[:n], begin)
 }
 
 // onDisk calls do with the underlying file, without blocking reads and writes.

@@ -73,6 +73,8 @@ type Dir struct {
 	// erasing is held while a record is overwritten, so that readers see either the whole old or
 	// the whole new record.
 	erasing sync.RWMutex
+
+	frames frameCache
 }
 
 // File is an open file with a count of its users, each of which calls Release.
@@ -217,6 +219,13 @@ func (d *Dir) createStoreDir(dir string) error {
 func (d *Dir) Open(key Key) (*File, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if d.open[key] == nil {
+		// The lookup may wait for the disk, and every write needs the lock. It is repeated below,
+		// from the system's cache.
+		d.mu.Unlock()
+		_, _ = d.fs.Stat(d.Path(key))
+		d.mu.Lock()
+	}
 	h := d.open[key]
 	if h == nil {
 		// OpenReadWrite would create a file that is not there.

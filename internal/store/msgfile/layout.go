@@ -25,7 +25,7 @@ type layout struct {
 var plain = &layout{}
 
 // layout returns the file's layout, and reads it on the first call.
-func (f *File) layout() (*layout, error) {
+func (f Reader) layout() (*layout, error) {
 	if l := f.where.Load(); l != nil {
 		return l, nil
 	}
@@ -37,9 +37,9 @@ func (f *File) layout() (*layout, error) {
 	return f.where.Load(), nil
 }
 
-func (f *File) readLayout() (l *layout, err error) {
+func (f Reader) readLayout() (l *layout, err error) {
 	head := make([]byte, HeadSize)
-	n, err := f.f.ReadAt(head, 0)
+	n, err := f.physical().ReadAt(head, 0)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("read segment %d: %w", f.key.ID, err)
 	}
@@ -56,7 +56,7 @@ func (f *File) readLayout() (l *layout, err error) {
 }
 
 // Read fills b from a logical offset. A file that is too short is a corruption.
-func (f *File) Read(b []byte, off int64) error {
+func (f Reader) Read(b []byte, off int64) error {
 	l, err := f.layout()
 	switch {
 	case err != nil:
@@ -74,7 +74,7 @@ func (f *File) Read(b []byte, off int64) error {
 
 // ReadHead is like Read, but for the head of a record, which is never in a payload. In a linked
 // file it stops at the first payload, so n may be less than len(b).
-func (f *File) ReadHead(b []byte, off int64) (n int, err error) {
+func (f Reader) ReadHead(b []byte, off int64) (n int, err error) {
 	l, err := f.layout()
 	if err != nil {
 		return 0, err
@@ -88,8 +88,8 @@ func (f *File) ReadHead(b []byte, off int64) (n int, err error) {
 }
 
 // read reads at a physical offset.
-func (f *File) read(b []byte, off int64) error {
-	n, err := f.f.ReadAt(b, off)
+func (f Reader) read(b []byte, off int64) error {
+	n, err := f.physical().ReadAt(b, off)
 	if n == len(b) {
 		return nil
 	}
@@ -107,7 +107,7 @@ func (f *File) damaged(format string, args ...any) error {
 // linked file, b omits the bodies that are in payloads, and all lists them. full means that a
 // linked file has reached maxPieces. The file may change b (see vfs.File).
 func (f *File) Write(b []byte, off int64, all []Link) (full bool, err error) {
-	l, err := f.layout()
+	l, err := Reader{File: f}.layout()
 	if err != nil {
 		return false, err
 	}
@@ -139,7 +139,7 @@ func (f *File) write(b []byte, off int64) (err error) {
 // Overwrite puts b at an offset of a file that is not packed. Concurrent readers see the old bytes
 // or the new ones.
 func (f *File) Overwrite(b []byte, off int64) error {
-	l, err := f.layout()
+	l, err := Reader{File: f}.layout()
 	if err != nil {
 		return err
 	}

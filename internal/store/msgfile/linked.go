@@ -37,6 +37,10 @@ const (
 // maxPieces bounds the memory for a linked file while it is open.
 const maxPieces = 16 << 10
 
+// maxLinks is how many links a new piece gets. The read of one message checks all links of its
+// piece.
+const maxLinks = 64
+
 // links maps the logical offsets of a linked file to the file and its payloads.
 type links struct {
 	from *Replica
@@ -70,6 +74,14 @@ const markEvery = 16
 type window struct {
 	at int64
 	b  []byte
+}
+
+// held returns n bytes at a physical offset, or nil. w may be nil.
+func (w *window) held(at int64, n int) []byte {
+	if w == nil || at < w.at || at+int64(n) > w.at+int64(len(w.b)) {
+		return nil
+	}
+	return w.b[at-w.at:][:n]
 }
 
 // windowBytes is the size of a window. It holds the heads of many records.
@@ -114,7 +126,7 @@ func (f *File) link(to *Replica) (head []byte) {
 }
 
 // readLinks finds the pieces of a linked file.
-func (f *File) readLinks() (*links, error) {
+func (f Reader) readLinks() (*links, error) {
 	head := make([]byte, linkedHead)
 	if err := f.read(head, 0); err != nil {
 		return nil, err
@@ -129,7 +141,7 @@ func (f *File) readLinks() (*links, error) {
 		return nil, fmt.Errorf("read segment %d: %w", f.key.ID, err)
 	}
 	l := &links{from: f.dir.opts.Payloads.Replica(id)}
-	in := windowReader{f: f.f, size: info.Size()}
+	in := windowReader{f: f.physical(), size: info.Size()}
 	for {
 		start, at := l.endLocked()
 		b, err := in.read(at, pieceHead)
@@ -178,7 +190,7 @@ func (w *windowReader) read(off int64, n int) ([]byte, error) {
 	}
 	if off < w.off || off+int64(n) > w.off+int64(len(w.b)) {
 		w.b = slices.Grow(w.b[:0], max(n, 16<<10))
-		got, err := w.f.ReadAt(w.b[:cap(w.b)], off)
+		got, err := w.f.ReadAt(w.b[:min(int64(cap(w.b)), w.size-off)], off)
 		w.b, w.off = w.b[:got], off
 		if got < n {
 			if err == nil || errors.Is(err, io.EOF) {
@@ -190,12 +202,11 @@ func (w *windowReader) read(off int64, n int) ([]byte, error) {
 	return w.b[off-w.off:][:n], nil
 }
 
-// write appends records without their linked bodies. It writes one piece for each payload file that
-// they refer to.
+// write appends records without their linked bodies. Each piece refers to one payload file.
 func (l *links) write(f *File, b []byte, start int64, all []Link) (full bool, err error) {
 	for len(b) > 0 {
 		n, end := 0, len(b)
-		for n < len(all) && all[n].File == all[0].File {
+		for n < min(len(all), maxLinks) && all[n].File == all[0].File {
 			n++
 		}
 		if n < len(all) {
@@ -269,7 +280,7 @@ type part struct {
 }
 
 // parts splits b, which stands for the bytes from the logical offset off, into parts.
-func (l *links) parts(f *File, b []byte, off int64) (parts []part, err error) {
+func (l *links) parts(f Reader, b []byte, off int64) (parts []part, err error) {
 	for len(b) > 0 {
 		p, err := l.pieceAt(f, off)
 		if err != nil {
@@ -288,7 +299,7 @@ func (l *links) parts(f *File, b []byte, off int64) (parts []part, err error) {
 }
 
 // pieceAt returns the piece that contains a logical offset.
-func (l *links) pieceAt(f *File, off int64) (*piecePlace, error) {
+func (l *links) pieceAt(f Reader, off int64) (*piecePlace, error) {
 	l.mu.Lock()
 	pieces := l.pieces
 	l.mu.Unlock()
@@ -300,7 +311,7 @@ func (l *links) pieceAt(f *File, off int64) (*piecePlace, error) {
 }
 
 // linksOf reads the links of a piece.
-func (l *links) linksOf(f *File, p *piecePlace) (*pieceLinks, error) {
+func (l *links) linksOf(f Reader, p *piecePlace) (*pieceLinks, error) {
 	if latest := l.latest.Load(); latest != nil && latest.piecePlace == *p {
 		return latest, nil
 	}
@@ -329,9 +340,9 @@ func (l *links) linksOf(f *File, p *piecePlace) (*pieceLinks, error) {
 
 // near returns n bytes at a physical offset, and caches the following bytes for the next call. The
 // caller must not change the result.
-func (l *links) near(f *File, at int64, n int) ([]byte, error) {
-	if w := l.around.Load(); w != nil && at >= w.at && at+int64(n) <= w.at+int64(len(w.b)) {
-		return w.b[at-w.at:][:n], nil
+func (l *links) near(f Reader, at int64, n int) ([]byte, error) {
+	if held := l.around.Load().held(at, n); held != nil {
+		return held, nil
 	}
 	l.mu.Lock()
 	cuts := l.cuts
@@ -359,7 +370,7 @@ func (l *links) forgetRead() {
 
 // walk visits the ranges that make up a piece's records from the offset off on. Each range is in
 // the segment file or in a payload file. It stops when visit returns false.
-func (l *links) walk(f *File, p *piecePlace, off int64, visit func(size, at int64, file uint64) bool) error {
+func (l *links) walk(f Reader, p *piecePlace, off int64, visit func(size, at int64, file uint64) bool) error {
 	at, done := int64(p.at)+int64(p.links), int64(0) // done is the logical offset within the piece
 	var d base.Decoder
 	var payloads uint64
@@ -390,7 +401,7 @@ func (l *links) walk(f *File, p *piecePlace, off int64, visit func(size, at int6
 }
 
 // read fills b from an offset on.
-func (l *links) read(f *File, b []byte, off int64) error {
+func (l *links) read(f Reader, b []byte, off int64) error {
 	parts, err := l.parts(f, b, off)
 	if err != nil {
 		return err
@@ -401,10 +412,16 @@ func (l *links) read(f *File, b []byte, off int64) error {
 		for n < len(parts) && parts[n].file == file {
 			n++
 		}
-		read := f.read
+		read := func(b []byte, at int64) error {
+			if held := l.around.Load().held(at, len(b)); held != nil {
+				copy(b, held)
+				return nil
+			}
+			return f.read(b, at)
+		}
 		if file != 0 {
 			read = func(b []byte, at int64) error {
-				return l.from.at(file, func(f *File) error { return f.Read(b, at) })
+				return l.from.at(file, func(payloads *File) error { return Reader{payloads, f.CacheOnly}.Read(b, at) })
 			}
 		}
 		if err := readParts(parts[:n], read); err != nil {
@@ -416,7 +433,7 @@ func (l *links) read(f *File, b []byte, off int64) error {
 }
 
 // readHead reads the bytes from a logical offset up to the next payload.
-func (l *links) readHead(f *File, b []byte, off int64) (n int, err error) {
+func (l *links) readHead(f Reader, b []byte, off int64) (n int, err error) {
 	p, err := l.pieceAt(f, off)
 	if err != nil {
 		return 0, err
@@ -466,7 +483,7 @@ func readParts(parts []part, read func(b []byte, at int64) error) error {
 }
 
 func (l *links) overwrite(f *File, b []byte, off int64) error {
-	parts, err := l.parts(f, b, off)
+	parts, err := l.parts(Reader{File: f}, b, off)
 	l.forgetRead()
 	for _, p := range parts {
 		if p.file == 0 {

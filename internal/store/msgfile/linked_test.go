@@ -112,7 +112,7 @@ func (f *linkedFile) write(at int64, heads ...string) (end int64) {
 func (f *linkedFile) wants(at int64, head string) (next int64) {
 	f.t.Helper()
 	b := make([]byte, 100)
-	if n, err := f.ReadHead(b, at); err != nil || string(b[:n]) != head {
+	if n, err := (Reader{File: f.File}).ReadHead(b, at); err != nil || string(b[:n]) != head {
 		f.t.Fatalf("%q, %v instead of %q", b[:n], err, head)
 	}
 	return at + int64(len(head)+len(f.body))

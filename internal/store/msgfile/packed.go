@@ -30,18 +30,24 @@ type packing struct {
 	ends []uint32 // physical end of each frame; the first begins at HeadSize
 	size int64    // logical end of the records
 	rest int64    // physical offset of the bytes after the records
-	last atomic.Pointer[decompressed]
 }
 
-// decompressed caches the frame that was read last, so that sequential or repeated reads do not
-// decompress it again.
+// frameCache has the frames that some files read last, so that sequential or repeated reads do not
+// decompress them again. One for each open file could take a gigabyte.
+type frameCache [256]atomic.Pointer[decompressed]
+
+func (c *frameCache) slot(k Key) *atomic.Pointer[decompressed] {
+	return &c[(31*uint64(k.Store)+k.ID)%uint64(len(c))]
+}
+
 type decompressed struct {
+	of    *packing
 	frame int
 	b     []byte
 }
 
 // readPacking reads the index of a packed file with that head.
-func (f *File) readPacking(head []byte) (*packing, error) {
+func (f Reader) readPacking(head []byte) (*packing, error) {
 	at, count := int64(binary.LittleEndian.Uint32(head[8:])), int64(binary.LittleEndian.Uint32(head[12:]))
 	info, err := f.f.Stat()
 	if err != nil {
@@ -52,7 +58,7 @@ func (f *File) readPacking(head []byte) (*packing, error) {
 		return nil, f.damaged("its index ends at %d, the file at %d", end, info.Size())
 	}
 	index := make([]byte, end-at)
-	if _, err := f.f.ReadAt(index, at); err != nil {
+	if _, err := f.physical().ReadAt(index, at); err != nil {
 		return nil, fmt.Errorf("read segment %d: %w", f.key.ID, err)
 	}
 	body, sum := index[:len(index)-4], binary.LittleEndian.Uint32(index[len(index)-4:])
@@ -67,7 +73,7 @@ func (f *File) readPacking(head []byte) (*packing, error) {
 }
 
 // read fills b from a logical offset, which lies in the records or in the bytes after them.
-func (p *packing) read(f *File, b []byte, off int64) error {
+func (p *packing) read(f Reader, b []byte, off int64) error {
 	if off >= p.size {
 		return f.read(b, off-p.size+p.rest)
 	}
@@ -87,8 +93,9 @@ func (p *packing) read(f *File, b []byte, off int64) error {
 }
 
 // frame returns an unpacked frame, which must not be changed.
-func (p *packing) frame(f *File, i int) ([]byte, error) {
-	if last := p.last.Load(); last != nil && last.frame == i {
+func (p *packing) frame(f Reader, i int) ([]byte, error) {
+	slot := f.dir.frames.slot(f.key)
+	if last := slot.Load(); last != nil && last.of == p && last.frame == i {
 		return last.b, nil
 	}
 	begin := int64(HeadSize)
@@ -107,7 +114,7 @@ func (p *packing) frame(f *File, i int) ([]byte, error) {
 	if err != nil {
 		return nil, f.damaged("frame %d: %v", i, err)
 	}
-	p.last.Store(&decompressed{i, b})
+	slot.Store(&decompressed{p, i, b})
 	return b, nil
 }
 

@@ -81,7 +81,7 @@ func (v view) headOf(at recordPos) (record, error) {
 		return record{}, err
 	}
 	defer h.Release()
-	if h == nil || at.size > largeRecord || at.seg.isLinked() {
+	if h.File == nil || at.size > largeRecord || at.seg.isLinked() {
 		return s.readHead(h, at)
 	}
 	slot := s.db.ahead.slot(v.number, at.seg)
@@ -139,7 +139,7 @@ func (s *Store) Load(seq uint64, m *msg.Message, buf []byte) (bool, error) {
 	}
 	defer h.Release()
 	b := sized(buf, at.size)
-	if h == nil {
+	if h.File == nil {
 		off := at.off - s.bufStart
 		copy(b, s.buf[off:])
 	} else if err := h.Read(b, at.off); err != nil {

@@ -26,7 +26,7 @@ type Options struct {
 	// Memory makes State.Bytes count the size of a message as memory storage does.
 	Memory bool
 	// CacheSize is the memory of the index in bytes: its memtables, and cached blocks in the rest.
-	// Default: 256 MiB.
+	// Default: see limits.Sizes.
 	CacheSize int64
 	// MemTableSize is the bytes of index changes between two flushes. They take about four times as
 	// much memory. Default: 32 MiB.
@@ -35,7 +35,7 @@ type Options struct {
 	// MaxOpenFiles is how many segment files are kept open. Default: half of the process's limit,
 	// up to 32768.
 	MaxOpenFiles int
-	TableBytes   int64 // memory for the tables of complete segments; default 64 MiB
+	TableBytes   int64 // memory for the tables of complete segments; default: see limits.Sizes
 	manyDirty    int   // dirty files from which the whole filesystem is synced; default 128
 	// ReadOnly opens the DB without changing or cleaning up any file.
 	ReadOnly bool
@@ -63,7 +63,7 @@ func (o *Options) setDefaults() {
 	if o.Logger == nil {
 		o.Logger = base.NopLogger{}
 	}
-	setDefault(&o.CacheSize, 256<<20)
+	setDefault(&o.CacheSize, limits.Sizes().IndexCache)
 	setDefault(&o.MemTableSize, 32<<20)
 	setDefault(&o.SegmentSize, 8<<20)
 	if o.Memory {
@@ -75,7 +75,7 @@ func (o *Options) setDefaults() {
 		setDefault(&o.MaxOpenFiles, min(32<<10, max(limit/2, 8)))
 	}
 	setDefault(&o.MaxOpenFiles, 256)
-	setDefault(&o.TableBytes, 64<<20)
+	setDefault(&o.TableBytes, limits.Sizes().Tables)
 	setDefault(&o.manyDirty, 128)
 	setDefault(&o.CatchUpStep, maxChanges)
 	setDefault(&o.LinkLeast, 512)
@@ -127,6 +127,7 @@ type DB struct {
 	checkpointMu base.LongMutex
 	garbage      garbage
 	tables       tableBudget
+	reads        readLimit
 	compactor    *compactor
 	begun        chan begun // files for writeBack to start writing to the disk
 	stop         func()     // ends the background goroutines, except the compactor
@@ -181,6 +182,7 @@ func Open(o Options) (*DB, error) {
 	db.p = p
 	close(db.opened)
 	db.tables.max = o.TableBytes
+	db.ahead = make(readAhead, limits.Sizes().ReadAheadSlots)
 	if err := db.recover(); err != nil {
 		close(db.closing)
 		return nil, errors.Join(err, p.Close(), db.files.Close())

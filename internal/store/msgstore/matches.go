@@ -26,7 +26,8 @@ const quickCost = 4096
 
 // Quick returns a reader for goroutines that other accounts wait for. Its NumPending, ReadRun, Next
 // and Lasts return selection.ErrTooCostly if they would have to make a long search, or to wait for
-// the search of another reader.
+// the search of another reader. Its reads return an *Uncached instead of waiting for a segment's
+// file.
 func (r Reader) Quick() Reader { return Reader{s: r.s, quick: true} }
 
 // costLimit returns how much a search of this reader may cost.
@@ -62,9 +63,18 @@ func (r Reader) NumPending(from uint64, f subject.Filter) (uint64, error) {
 // counts all matching messages. It returns at most cap(dst) sequences, and at least one if that is
 // possible.
 func (r Reader) matches(from uint64, f subject.Filter, dst []uint64) (seqs []uint64, total uint64, err error) {
+	for {
+		seqs, total, err = r.cachedMatches(from, f, dst)
+		if !r.fetched(err) {
+			return seqs, total, err
+		}
+	}
+}
+
+func (r Reader) cachedMatches(from uint64, f subject.Filter, dst []uint64) (seqs []uint64, total uint64, err error) {
 	defer r.s.db.tables.trim()
 	for spent := uint64(0); ; {
-		v, err := r.view()
+		v, err := r.cachedView()
 		if err != nil {
 			return nil, 0, err
 		}
@@ -88,15 +98,24 @@ func (r Reader) matches(from uint64, f subject.Filter, dst []uint64) (seqs []uin
 			return nil, 0, selection.ErrTooCostly
 		}
 		gap, ok := r.s.selections.Gap(f, from)
-		if !ok || spent > gap.Cost || !v.headsAreCheaper(gap, from) {
+		var piece matchedHeads
+		if ok {
+			ok, err = v.headsAreCheaper(gap, from)
+		}
+		if err == nil {
+			if !ok || spent > gap.Cost {
+				return r.search(v, from, f, dst)
+			}
+			piece, err = v.matchHeads(gap.From, v.last, f, nil)
+		}
+		if missOf(err) != nil && isFewLiterals(f) { // the index needs fewer reads
 			return r.search(v, from, f, dst)
 		}
-		piece, err := v.matchHeads(gap.From, v.last, f, nil)
 		if err == nil {
 			r.s.selections.Extend(gap, piece.end, piece.seqs)
 		}
 		r.s.mu.RUnlock()
-		if err != nil {
+		if err != nil && !r.fetched(err) {
 			return nil, 0, err
 		}
 		spent += piece.cost + 1
@@ -130,13 +149,13 @@ func (v view) headsCost(n uint64) uint64 {
 
 // headsAreCheaper reports whether reading heads is likely to bring a list up to the sequence from,
 // and to fill it again, at a lower cost than a new search.
-func (v view) headsAreCheaper(gap selection.Gap, from uint64) bool {
+func (v view) headsAreCheaper(gap selection.Gap, from uint64) (bool, error) {
 	rest, err := v.countAll(gap.From)
 	if err != nil {
-		return false // the search reports the error
+		return false, err
 	}
 	heads := max(from, gap.From) - gap.From + rest/gap.More*min(gap.More, gap.Length)
-	return v.headsCost(min(heads, rest)) <= gap.Cost
+	return v.headsCost(min(heads, rest)) <= gap.Cost, nil
 }
 
 // fewMatches is the number of matches up to which the result for a few literal subjects is not
@@ -198,12 +217,15 @@ func (r Reader) searchUnlocked(v view, from uint64, f subject.Filter) (found sel
 		found, err = selection.Found{Cost: found.Cost}, nil
 	}
 	for last := v.last; err == nil && there > 0 && from <= last; {
-		if v, err = r.view(); err == nil {
-			var piece matchedHeads
+		var piece matchedHeads
+		err = r.locked(func(v view) (err error) { // one piece at a time, so that commits can proceed
 			piece, err = v.matchHeads(from, last, f, found.Seqs)
-			r.s.mu.RUnlock() // so that commits can proceed
-			from, found.Seqs, found.Cost = piece.end+1, piece.seqs, found.Cost+piece.cost
-		}
+			return err
+		})
+		from, found.Seqs, found.Cost = piece.end+1, piece.seqs, found.Cost+piece.cost
+	}
+	if missOf(err) != nil {
+		err = selection.ErrTooCostly // each fetch would begin the search again
 	}
 	found.Total = uint64(len(found.Seqs))
 	return found, err

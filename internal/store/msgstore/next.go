@@ -89,12 +89,11 @@ func (r Reader) SkipWhile(from uint64, skip func(seq uint64, literal string) boo
 
 // scanHeads is view.scanHeads with the store locked.
 func (r Reader) scanHeads(from uint64, window int, visit func(seq uint64, literal string) bool) (next, cost uint64, err error) {
-	v, err := r.view()
-	if err != nil {
-		return 0, 0, err
-	}
-	defer r.s.mu.RUnlock()
-	return v.scanHeads(from, window, visit)
+	err = r.locked(func(v view) (err error) {
+		next, cost, err = v.scanHeads(from, window, visit)
+		return err
+	})
+	return next, cost, err
 }
 
 // windows has buffers for scanHeads.
@@ -136,7 +135,11 @@ func (v view) scanHeads(from uint64, window int, visit func(seq uint64, literal 
 		case cost > 0 && (!oneByOne || cost*bytesPerCost >= uint64(window)):
 			return at.seq, cost, nil
 		default:
-			if rec, err = v.s.readHead(h, at); err != nil {
+			rec, err = v.s.readHead(h, at)
+			if cost > 0 && missOf(err) != nil {
+				return at.seq, cost, nil // no message may be visited twice
+			}
+			if err != nil {
 				return 0, cost, err
 			}
 		}

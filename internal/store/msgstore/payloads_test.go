@@ -324,7 +324,7 @@ func TestHeadThatEndsInPayload(t *testing.T) {
 		t.Fatal(err)
 	}
 	at := recordPos{seg: &segment{}, off: msgfile.HeadSize, size: 4 + len(entry)}
-	if _, err := (&Store{}).readHead(f, at); !base.IsCorrupt(err) {
+	if _, err := (&Store{}).readHead(segmentReader{Reader: msgfile.Reader{File: f}}, at); !base.IsCorrupt(err) {
 		t.Errorf("it is read: %v", err)
 	}
 }

@@ -64,13 +64,16 @@ func (r Reader) Load(seq uint64, m *msg.Message, buf []byte) (bool, error) {
 func (r Reader) load(m *msg.Message, buf []byte, locate func(view) (recordPos, bool, error)) (bool, error) {
 	defer r.s.db.tables.trim()
 	for {
-		v, err := r.view()
+		v, err := r.cachedView()
 		if err != nil {
 			return false, err
 		}
 		at, ok, err := locate(v)
 		if err != nil || !ok {
 			r.s.mu.RUnlock()
+			if r.fetched(err) {
+				continue
+			}
 			return false, err
 		}
 		b, err := r.record(v, at, buf)
@@ -93,6 +96,7 @@ func (r Reader) record(v view, at recordPos, buf []byte) ([]byte, error) {
 		copy(b, held)
 		return b, nil
 	}
+	v.cacheOnly = r.quick
 	h, err := v.handleFor(at)
 	end := v.committedEnd(at.seg)
 	r.s.mu.RUnlock()
@@ -128,14 +132,12 @@ func (r Reader) LoadLast(literal string, m *msg.Message, buf []byte) (bool, erro
 
 // LastMatching is the last message up to a sequence whose subject the filter
 // matches.
-func (r Reader) LastMatching(f subject.Filter, upTo uint64) (uint64, bool, error) {
-	defer r.s.db.tables.trim()
-	v, err := r.view()
-	if err != nil {
-		return 0, false, err
-	}
-	last, ok, more, err := v.lastNear(f, upTo)
-	r.s.mu.RUnlock()
+func (r Reader) LastMatching(f subject.Filter, upTo uint64) (last uint64, ok bool, err error) {
+	more := false
+	err = r.locked(func(v view) (err error) {
+		last, ok, more, err = v.lastNear(f, upTo)
+		return err
+	})
 	if !more {
 		return last, ok, err
 	}
@@ -179,12 +181,37 @@ func (r Reader) Subjects(f subject.Filter, visit func(subj string, count uint64)
 
 // SeqAtTime is the first sequence whose message was stored at or after t (unix
 // ns); LastSeq+1 when there is none.
-func (r Reader) SeqAtTime(t int64) (uint64, error) {
+func (r Reader) SeqAtTime(t int64) (seq uint64, err error) {
+	err = r.locked(func(v view) (err error) {
+		seq, err = v.seqAtTime(t)
+		return err
+	})
+	return seq, err
+}
+
+// Has reports whether there is a message with the sequence seq, without reading it.
+func (r Reader) Has(seq uint64) (has bool, err error) {
+	err = r.locked(func(v view) (err error) {
+		_, has, err = v.find(seq)
+		return err
+	})
+	return has, err
+}
+
+// locked calls read with the store locked, and again after each fetch.
+func (r Reader) locked(read func(view) error) error {
 	defer r.s.db.tables.trim()
-	v, err := r.view()
-	if err != nil {
-		return 0, err
+	once := func() error {
+		v, err := r.cachedView()
+		if err != nil {
+			return err
+		}
+		defer r.s.mu.RUnlock()
+		return read(v)
 	}
-	defer r.s.mu.RUnlock()
-	return v.seqAtTime(t)
+	err := once()
+	for r.fetched(err) {
+		err = once()
+	}
+	return err
 }

@@ -2,15 +2,13 @@ package msgstore
 
 import (
 	"sync/atomic"
-
-	"weir/internal/store/msgfile"
 )
 
 // readAhead caches pieces of segment files for reads that continue or repeat the previous read.
 // That serves a runner that delivers one message after the other, and many runners that deliver the
 // same message. All stores of a DB share a few slots. A reader that finds another file's piece in
 // its slot reads from the file.
-type readAhead [8]aheadSlot
+type readAhead []aheadSlot
 
 type aheadSlot struct {
 	piece atomic.Pointer[piece]
@@ -30,7 +28,7 @@ type piece struct {
 // aheadBytes is the size of a piece.
 const aheadBytes = 64 << 10
 
-func (a *readAhead) slot(store uint32, g *segment) *aheadSlot {
+func (a readAhead) slot(store uint32, g *segment) *aheadSlot {
 	return &a[(uint64(store)+g.id)%uint64(len(a))]
 }
 
@@ -64,12 +62,18 @@ func (v view) committedEnd(g *segment) int64 {
 
 // read fills b with a record from the open file h. If reads are sequential, it also caches the
 // bytes that follow, up to the offset end.
-func (a *aheadSlot) read(h *msgfile.File, at recordPos, end int64, b []byte) error {
+func (a *aheadSlot) read(h segmentReader, at recordPos, end int64, b []byte) error {
 	if !a.note(at) || end-at.off <= int64(at.size) {
-		return h.Read(b, at.off)
+		err := h.Read(b, at.off)
+		if err != nil {
+			a.note(recordPos{}) // the read after a fetch is no repetition
+		}
+		return err
 	}
 	p := &piece{at.seg, at.off, make([]byte, max(min(end-at.off, aheadBytes), int64(at.size)))}
-	if err := h.Read(p.b, at.off); err != nil {
+	if err := h.Read(p.b, at.off); missOf(err) != nil {
+		return h.Read(b, at.off) // the system reads ahead on the disk
+	} else if err != nil {
 		return err
 	}
 	a.piece.Store(p)
@@ -79,7 +83,7 @@ func (a *aheadSlot) read(h *msgfile.File, at recordPos, end int64, b []byte) err
 
 // readSpan fills b with neighbouring records, whose total size is span.size. A long span bypasses
 // the cache, because copying it would cost more than the system call.
-func (a *aheadSlot) readSpan(h *msgfile.File, span recordPos, end int64, b []byte) error {
+func (a *aheadSlot) readSpan(h segmentReader, span recordPos, end int64, b []byte) error {
 	if held := a.held(span); held != nil {
 		copy(b, held)
 		return nil

@@ -1,6 +1,8 @@
 package msgstore
 
 import (
+	"slices"
+
 	"weir/internal/base"
 	"weir/internal/protocol/subject"
 	"weir/internal/state/msg"
@@ -31,6 +33,9 @@ func (r Reader) ReadRun(from uint64, f subject.Filter, dst []msg.Message, buf []
 			return dst, 0, base.Corruptf("store %s: the index counts %d messages and lists none", r.s.id, total)
 		}
 		run, passed, err := r.readAll(wanted, dst, buf)
+		if miss := missOf(err); miss != nil {
+			miss.wanted, _, _ = r.matches(from, f, make([]uint64, 0, max(len(wanted), fetchAtOnce)))
+		}
 		if err != nil || len(run) > 0 {
 			return run, total - uint64(passed), err
 		}
@@ -51,7 +56,7 @@ func (r Reader) ReadListed(seqs []uint64, dst []msg.Message, buf []byte) ([]msg.
 // into buf. passed is how many of seqs it has read or found to be removed.
 func (r Reader) readAll(seqs []uint64, dst []msg.Message, buf []byte) (run []msg.Message, passed int, err error) {
 	defer r.s.db.tables.trim()
-	v, err := r.view()
+	v, err := r.cachedView()
 	if err != nil {
 		return dst, 0, err
 	}
@@ -59,9 +64,13 @@ func (r Reader) readAll(seqs []uint64, dst []msg.Message, buf []byte) (run []msg
 	places, passed, err := v.locate(seqs, memory[:0], len(buf))
 	if err != nil || len(places) == 0 {
 		r.s.mu.RUnlock()
+		if r.fetched(err) {
+			return r.readAll(seqs, dst, buf)
+		}
 		return dst, passed, err
 	}
 	g := places[0].seg
+	v.cacheOnly = r.quick
 	h, err := v.handleFor(places[0])
 	slot, end := r.s.db.ahead.slot(v.number, g), v.committedEnd(g)
 	r.s.mu.RUnlock()
@@ -70,13 +79,12 @@ func (r Reader) readAll(seqs []uint64, dst []msg.Message, buf []byte) (run []msg
 	}
 	defer h.Release()
 	for buf = sized(buf, max(len(buf), places[0].size)); len(places) > 0; {
-		n := 1
-		for n < len(places) && gapBetween(places[n-1], places[n]) <= maxGap {
-			n++
+		span, n := firstSpan(places)
+		err := slot.readSpan(h, span, end, buf[:span.size])
+		if len(dst) > 0 && missOf(err) != nil {
+			return dst, slices.Index(seqs, span.seq), nil
 		}
-		span := places[0]
-		span.size = int(places[n-1].off-span.off) + places[n-1].size
-		if err := slot.readSpan(h, span, end, buf[:span.size]); err != nil {
+		if err != nil {
 			return dst[:0], 0, r.unlessMoved(span, err)
 		}
 		for _, at := range places[:n] {
@@ -88,6 +96,17 @@ func (r Reader) readAll(seqs []uint64, dst []msg.Message, buf []byte) (run []msg
 		places, buf = places[n:], buf[span.size:]
 	}
 	return dst, passed, nil
+}
+
+// firstSpan returns the bytes that one read takes for the first n of some records.
+func firstSpan(places []recordPos) (span recordPos, n int) {
+	n = 1
+	for n < len(places) && gapBetween(places[n-1], places[n]) <= maxGap {
+		n++
+	}
+	span = places[0]
+	span.size = int(places[n-1].off-span.off) + places[n-1].size
+	return span, n
 }
 
 // unlessMoved returns err, unless the record only looks damaged because it was erased meanwhile.
@@ -105,6 +124,9 @@ func gapBetween(x, y recordPos) int { return int(y.off-x.off) - x.size }
 // many of seqs it has located or found to be removed.
 func (v view) locate(seqs []uint64, dst []recordPos, room int) (places []recordPos, passed int, err error) {
 	for ; passed < len(seqs); passed++ {
+		if len(dst) > 0 && seqs[passed] > dst[0].seg.last {
+			break
+		}
 		at, ok, err := v.findAfter(dst, seqs[passed])
 		if err != nil {
 			return nil, 0, err
@@ -118,7 +140,7 @@ func (v view) locate(seqs []uint64, dst []recordPos, room int) (places []recordP
 			if gap := gapBetween(before, at); gap <= maxGap {
 				room -= gap
 			}
-			if at.seg != before.seg || room < 0 {
+			if room < 0 {
 				break
 			}
 		}

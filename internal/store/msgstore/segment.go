@@ -41,6 +41,8 @@ type segment struct {
 	// for writing. The tail's table is never dropped.
 	tab     atomic.Pointer[table]
 	loading sync.Mutex
+	// uncacheable means that a fetch has not helped, so all readers wait for the disk.
+	uncacheable atomic.Bool
 }
 
 // note counts a record as the segment's next.

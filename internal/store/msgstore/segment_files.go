@@ -74,10 +74,20 @@ func (f *segmentFiles) walkRecords(g *segment, from int64, whole bool, visit fun
 // tableFromFile reads a segment's table from its file. If the file has no table, or a damaged one,
 // it rebuilds the table from the records.
 func (f *segmentFiles) tableFromFile(g *segment) (*table, error) {
+	h, err := f.db.files.Open(f.file(g))
+	if err != nil {
+		return nil, err
+	}
+	defer h.Release()
+	return f.tableFrom(segmentReader{Reader: msgfile.Reader{File: h}, seg: g})
+}
+
+func (f *segmentFiles) tableFrom(h segmentReader) (*table, error) {
+	g := h.seg
 	if g.tabled == noTable {
 		return f.scanSegment(g)
 	}
-	t, err := f.readTable(g)
+	t, err := f.readTable(h)
 	if base.IsCorrupt(err) {
 		f.db.opts.Logger.Warnf("%v. Rebuilding the table from the messages", err)
 		return f.scanSegment(g)

@@ -68,12 +68,8 @@ func (f *segmentFiles) writeTable(h *msgfile.File, g *segment, t *table) error {
 }
 
 // readTable reads the table from the segment's file, without dead bits.
-func (f *segmentFiles) readTable(g *segment) (*table, error) {
-	h, err := f.db.files.Open(f.file(g))
-	if err != nil {
-		return nil, err
-	}
-	defer h.Release()
+func (f *segmentFiles) readTable(h segmentReader) (*table, error) {
+	g := h.seg
 	b := make([]byte, g.tableSize())
 	if err := h.Read(b, g.size); err != nil {
 		return nil, err
@@ -118,7 +114,7 @@ func (v view) findInFile(g *segment, seq uint64) (at recordPos, ok, done bool, e
 			return recordPos{}, false, true, err
 		}
 	}
-	h, err := v.s.db.files.Open(v.s.file(g))
+	h, err := v.open(g)
 	if err != nil {
 		return recordPos{}, false, true, err
 	}

@@ -8,7 +8,6 @@ import (
 	"weir/internal/base"
 	"weir/internal/protocol/subject"
 	"weir/internal/state/msg"
-	"weir/internal/store/msgfile"
 	"weir/internal/store/selection"
 )
 
@@ -17,6 +16,7 @@ import (
 type view struct {
 	s           *Store
 	apply       bool
+	cacheOnly   bool   // see cachedView
 	first, last uint64 // the view has no message outside these sequences
 	area        *openArea
 	index       reader
@@ -118,7 +118,7 @@ func (v view) nextLive(seq uint64) (recordPos, bool, error) {
 		if g.live() == 0 {
 			continue
 		}
-		t, err := v.s.loadTable(g)
+		t, err := v.loadTable(g)
 		if err != nil {
 			return recordPos{}, false, err
 		}
@@ -146,7 +146,7 @@ func (v view) prevLive(seq uint64) (recordPos, bool, error) {
 		if g.live() == 0 || g.base > seq {
 			continue
 		}
-		t, err := v.s.loadTable(g)
+		t, err := v.loadTable(g)
 		if err != nil {
 			return recordPos{}, false, err
 		}
@@ -182,7 +182,7 @@ func (v view) find(seq uint64) (recordPos, bool, error) {
 	if at, ok, done, err := v.findInFile(g, seq); done {
 		return at, ok, err
 	}
-	t, err := v.s.loadTable(g)
+	t, err := v.loadTable(g)
 	if err != nil {
 		return recordPos{}, false, err
 	}
@@ -213,7 +213,7 @@ func (v view) countAll(seq uint64) (n uint64, err error) {
 			n += uint64(g.live())
 			continue
 		}
-		t, err := v.s.loadTable(g)
+		t, err := v.loadTable(g)
 		if err != nil {
 			return 0, err
 		}
@@ -235,7 +235,7 @@ func (v view) seqAtTime(time int64) (uint64, error) {
 		if g.lastTime < time || g.last < v.first || g.live() == 0 {
 			continue
 		}
-		t, err := v.s.loadTable(g)
+		t, err := v.loadTable(g)
 		if err != nil {
 			return 0, err
 		}
@@ -296,8 +296,8 @@ const headGuess = 128
 const largeRecord = 4 << 10
 
 // readHead reads the head of a record. Records that are still in the buffer of
-// the apply side are taken from there, so h may be nil for them.
-func (s *Store) readHead(h *msgfile.File, at recordPos) (record, error) {
+// the apply side are taken from there, so h may have no file for them.
+func (s *Store) readHead(h segmentReader, at recordPos) (record, error) {
 	want := min(at.size, headGuess)
 	for {
 		b, err := s.readHeadBytes(h, at, want)
@@ -320,8 +320,8 @@ func (s *Store) readHead(h *msgfile.File, at recordPos) (record, error) {
 
 // readHeadBytes returns at most n bytes from the start of a record. They include the whole head if
 // that is no longer than n.
-func (s *Store) readHeadBytes(h *msgfile.File, at recordPos, n int) ([]byte, error) {
-	if h == nil {
+func (s *Store) readHeadBytes(h segmentReader, at recordPos, n int) ([]byte, error) {
+	if h.File == nil {
 		off := at.off - s.bufStart
 		return s.buf[off : off+int64(n)], nil
 	}
@@ -335,18 +335,18 @@ func (v view) buffered(at recordPos) bool {
 	return v.apply && at.seg == v.s.tail && at.off >= v.s.bufStart
 }
 
-// handleFor opens the file of a record, which the caller must release. It returns nil if the record
+// handleFor opens the file of a record, which the caller must release. It opens none if the record
 // can be read from the buffer.
-func (v view) handleFor(at recordPos) (*msgfile.File, error) {
+func (v view) handleFor(at recordPos) (segmentReader, error) {
 	if v.buffered(at) {
 		if len(v.s.links) == 0 {
-			return nil, nil
+			return segmentReader{}, nil
 		}
 		if err := v.s.writeBuffer(); err != nil {
-			return nil, err
+			return segmentReader{}, err
 		}
 	}
-	return v.s.db.files.Open(v.s.file(at.seg))
+	return v.open(at.seg)
 }
 
 // loadTable makes sure that the segment's table is in memory. The caller holds mu
@@ -355,20 +355,32 @@ func (s *Store) loadTable(g *segment) (*table, error) {
 	if t := g.tab.Load(); t != nil {
 		return t, nil
 	}
+	return view{s: s}.loadTable(g)
+}
+
+func (v view) loadTable(g *segment) (*table, error) {
+	if t := g.tab.Load(); t != nil {
+		return t, nil
+	}
+	h, err := v.open(g)
+	if err != nil {
+		return nil, err
+	}
+	defer h.Release()
 	g.loading.Lock()
 	defer g.loading.Unlock()
 	if t := g.tab.Load(); t != nil {
 		return t, nil
 	}
-	t, err := s.tableFromFile(g)
+	t, err := v.s.tableFrom(h)
 	if err != nil {
 		return nil, err
 	}
-	if err := s.markDead(g, t); err != nil {
+	if err := v.s.markDead(g, t); err != nil {
 		return nil, err
 	}
 	g.tab.Store(t)
-	s.db.tables.add(s, g, t)
+	v.s.db.tables.add(v.s, g, t)
 	return t, nil
 }
 

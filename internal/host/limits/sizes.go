@@ -1,0 +1,45 @@
+package limits
+
+import "sync"
+
+// Pool is a number of goroutines, and how many of them the work of one account may occupy.
+type Pool struct{ Size, OfAccount int }
+
+// Sizing has the pools and caches of JetStream that grow with the machine.
+// docs/developers/shared-workers.md says what each pool runs.
+type Sizing struct {
+	Executors, Searchers, Readers, Scanners Pool
+	// Fetchers only wait for the disk. Consumers and gets have one such pool each.
+	Fetchers Pool
+	// RaftWorkers run Raft. ApplyWorkers is one account's share of the workers that apply entries.
+	RaftWorkers, ApplyWorkers, FlushWorkers int
+
+	ReadAheadSlots     int
+	IndexCache, Tables int64 // bytes
+}
+
+// Sizes returns the sizing for this machine.
+func Sizes() Sizing { return sizesFor(Processors(), memoryAtStart()) }
+
+var memoryAtStart = sync.OnceValue(Size)
+
+func sizesFor(processors int, memory int64) Sizing {
+	// A pool has further workers for the other accounts.
+	pool := func(ofAccount, further int) Pool { return Pool{ofAccount + max(further, ofAccount/4), ofAccount} }
+	most, half := processors-processors/8, max(processors/2, 1)
+	return Sizing{
+		Executors: pool(max(most, 2), 1),
+		Searchers: pool(half, 2),
+		Readers:   pool(max(most, 4), 2),
+		Scanners:  pool(max(half, 3), 1),
+		Fetchers:  pool(max(2*processors, 16), 4),
+
+		RaftWorkers:  processors,
+		ApplyWorkers: processors,
+		FlushWorkers: max(processors/4, 2),
+
+		ReadAheadSlots: max(4*processors, 8),
+		IndexCache:     max(memory/128, 256<<20),
+		Tables:         max(memory/512, 64<<20),
+	}
+}
