@@ -47,7 +47,7 @@ func (p *Processors) look(clock base.Clock) {
 	for base.Sleep(clock, load.pause(), p.end) {
 		now, total := clock.Now(), limits.ProcessorTime()
 		was := load.little
-		load.add(shareOf(total-spent, now.Sub(at), load.pause()))
+		load.add(float64(total-spent) / float64(max(now.Sub(at), 1)))
 		at, spent = now, total
 		switch {
 		case load.little && !was:
@@ -56,18 +56,6 @@ func (p *Processors) look(clock base.Clock) {
 			runtime.SetDefaultGOMAXPROCS()
 		}
 	}
-}
-
-// lateLook is a delay of a check that shows that a goroutine has run for its whole time slice.
-const lateLook = 8 * time.Millisecond
-
-// shareOf returns the share of one processor that the program has needed during a pause that lasted
-// for took. On a busy machine it gets less than it needs, and then only the delay tells.
-func shareOf(spent, took, pause time.Duration) float64 {
-	if took-pause >= lateLook && spent >= lateLook {
-		return 1
-	}
-	return float64(spent) / float64(max(took, 1))
 }
 
 // load says whether the program has little to do.

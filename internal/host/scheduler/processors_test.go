@@ -65,13 +65,3 @@ func TestProcessorsComeBack(t *testing.T) {
 		t.Errorf("%d processors instead of %d", now, before)
 	}
 }
-
-func TestLateLookCountsAsBusy(t *testing.T) {
-	const late = lookEvery + lateLook
-	if shareOf(lateLook, late, lookEvery) <= busyShare {
-		t.Error("a program that waits for its processor has little load")
-	}
-	if shareOf(lateLook, lookEvery, lookEvery) > calmShare || shareOf(0, late, lookEvery) > calmShare {
-		t.Error("a punctual or an idle program is busy")
-	}
-}

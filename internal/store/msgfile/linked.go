@@ -421,7 +421,7 @@ func (l *links) read(f Reader, b []byte, off int64) error {
 		}
 		if file != 0 {
 			read = func(b []byte, at int64) error {
-				return l.from.at(file, func(payloads *File) error { return Reader{payloads, f.CacheOnly}.Read(b, at) })
+				return l.from.at(file, func(payloads *File) error { return Reader{payloads, f.CacheOnly, f.Waits}.Read(b, at) })
 			}
 		}
 		if err := readParts(parts[:n], read); err != nil {

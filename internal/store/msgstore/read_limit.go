@@ -1,6 +1,7 @@
 package msgstore
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -13,8 +14,11 @@ import (
 type readLimit struct {
 	mu    sync.Mutex
 	extra float64 // how many reads may run beside the first
-	// alone is what a read takes without others. It fades, so that it is measured again in time.
+	// alone is what a read takes without others. The first reads of each period run alone, and
+	// probes has their times. reads counts those of the period.
 	alone   time.Duration
+	probes  [8]time.Duration
+	reads   int
 	running int
 	waiting []waitingRead // at most fetchAtOnce for each caller of Fetch
 }
@@ -25,17 +29,19 @@ type waitingRead struct {
 }
 
 const (
-	mostReads = 64
-	// A read is quick if it takes at most quickRead, or half as long again as a read alone.
+	mostReads     = 64
+	readsOfPeriod = 2048
+	// A read is quick if it takes at most quickRead, or a quarter longer than a read alone.
 	quickRead = 2 * time.Millisecond
 	// readUnit is how many bytes of a read count as one further read.
 	readUnit = 128 << 10
 )
 
-// do calls read, which reads size bytes, when it is its turn. l may be nil.
-func (l *readLimit) do(size int, read func()) {
+// do calls read, which reads size bytes and counts its waits for the disk, when it is its turn. l
+// may be nil.
+func (l *readLimit) do(size int, read func(waits *int)) {
 	if l == nil {
-		read()
+		read(nil)
 		return
 	}
 	w := waitingRead{1 + size/readUnit, make(chan struct{})}
@@ -44,34 +50,41 @@ func (l *readLimit) do(size int, read func()) {
 	l.admitLocked()
 	l.mu.Unlock()
 	<-w.begin
-	defer l.end(w.weight, base.SystemClock.Elapsed())
-	read()
-}
-
-func (l *readLimit) end(weight int, begun time.Duration) {
+	waits, begun := 0, base.SystemClock.Elapsed()
+	read(&waits)
 	took := base.SystemClock.Elapsed() - begun
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.running -= weight
-	switch {
-	case l.extra >= 1 || l.running > 0:
-		l.alone -= l.alone / 4096
-	case took < l.alone: // falls faster than it rises, so that it follows the quicker reads
-		l.alone -= l.alone / 8
-	default:
-		l.alone += max(l.alone, quickRead) / 64
-	}
-	switch {
-	case took > max(quickRead, l.alone*3/2):
-		l.extra = max(l.extra-0.25, 0)
-	case len(l.waiting) > 0:
-		l.extra = min(l.extra+1/(4+l.extra), mostReads-1)
+	l.running -= w.weight
+	if waits > 0 {
+		l.adaptLocked(took / time.Duration(waits))
 	}
 	l.admitLocked()
 }
 
+func (l *readLimit) isProbingLocked() bool { return l.reads < len(l.probes) }
+
+func (l *readLimit) adaptLocked(took time.Duration) {
+	switch {
+	case l.isProbingLocked() && l.running > 0:
+		return
+	case l.isProbingLocked():
+		l.probes[l.reads] = took
+		l.alone = slices.Sorted(slices.Values(l.probes[:]))[1] // the quickest may have joined another read
+	case took > max(quickRead, l.alone*5/4):
+		l.extra = max(l.extra-0.25, 0)
+	case len(l.waiting) > 0:
+		l.extra = min(l.extra+1/(4+l.extra), mostReads-1)
+	}
+	l.reads = (l.reads + 1) % readsOfPeriod
+}
+
 func (l *readLimit) admitLocked() {
-	for len(l.waiting) > 0 && l.running <= int(l.extra) {
+	beside := int(l.extra)
+	if l.isProbingLocked() {
+		beside = 0
+	}
+	for len(l.waiting) > 0 && l.running <= beside {
 		l.running += l.waiting[0].weight
 		close(l.waiting[0].begin)
 		l.waiting = l.waiting[1:]

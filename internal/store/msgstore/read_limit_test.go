@@ -22,7 +22,8 @@ func TestReadLimitFollowsTheDisk(t *testing.T) {
 			var queued time.Duration
 			begun, free := time.Now(), time.Now()
 			base.Parallel(100, reads, func(int) {
-				limit.do(4096, func() {
+				limit.do(4096, func(waits *int) {
+					*waits = 1
 					mu.Lock()
 					wait := max(time.Until(free), 0)
 					free, queued = time.Now().Add(wait+time.Second/time.Duration(disk.iops)), queued+wait

@@ -184,7 +184,7 @@ func (s *Store) fetch(p fileRange, limit *readLimit) {
 	if !misses(h.Reader) {
 		return
 	}
-	limit.do(p.size, func() { misses(msgfile.Reader{File: h.File}) })
+	limit.do(p.size, func(waits *int) { misses(msgfile.Reader{File: h.File, Waits: waits}) })
 	if !p.isGuess && misses(h.Reader) {
 		p.seg.uncacheable.Store(true) // the reader would never get further, or learn of the file's damage
 	}

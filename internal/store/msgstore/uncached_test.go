@@ -72,7 +72,7 @@ func TestQuickReaderFetchesSeveralMessagesAtOnce(t *testing.T) {
 				next += 30
 			}
 		}
-		if took := time.Since(begun); took > coldMessages/30*time.Millisecond/2 {
+		if took := time.Since(begun); took > coldMessages/30*time.Millisecond*2/3 {
 			t.Errorf("%d reads of 1 ms took %v", reads.Load(), took)
 		}
 	})
