@@ -49,14 +49,25 @@ func (f *pagedFile) with(read func(fd uintptr) error) error {
 	return err
 }
 
+// carefulReads counts down the reads after a miss that call lacksPages first. A server whose data
+// is in the cache saves that system call.
+var carefulReads atomic.Int32
+
 func (f *pagedFile) ReadCached(b []byte, off int64) error {
-	return f.with(func(fd uintptr) error {
-		if lacksPages(fd, off, int64(len(b))) {
-			return ErrUncached
+	err := f.with(func(fd uintptr) error {
+		if carefulReads.Load() > 0 {
+			carefulReads.Add(-1)
+			if lacksPages(fd, off, int64(len(b))) {
+				return ErrUncached
+			}
 		}
 		_, err := readAtOnce(fd, b, off)
 		return err
 	})
+	if errors.Is(err, ErrUncached) {
+		carefulReads.Store(1024)
+	}
+	return err
 }
 
 // ReadAt lets other goroutines have the processor while it waits for the disk. It leaves errors and
