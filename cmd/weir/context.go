@@ -20,10 +20,21 @@ type natsContext struct {
 	TLSFirst                   bool   `json:"tls_first"`
 }
 
+func contextDir() string {
+	home, _ := os.UserHomeDir() // without it, no context is found
+	return filepath.Join(cmp.Or(os.Getenv("XDG_CONFIG_HOME"), filepath.Join(home, ".config")), "nats", "context")
+}
+
+// selectedContext returns the name that "nats context select" has saved, or "".
+func selectedContext() string {
+	name, _ := os.ReadFile(contextDir() + ".txt")
+	return strings.TrimSpace(string(name))
+}
+
 // readContext reads a context by its name, from where the nats command saves it.
 func readContext(name string) (*natsContext, error) {
 	home, _ := os.UserHomeDir() // if this fails, the error below names the path
-	dir := filepath.Join(cmp.Or(os.Getenv("XDG_CONFIG_HOME"), filepath.Join(home, ".config")), "nats", "context")
+	dir := contextDir()
 	text, err := os.ReadFile(filepath.Join(dir, name+".json"))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("%s has no context %q; see nats context ls", dir, name)

@@ -6,6 +6,9 @@ Usage:
     weir [serve] [flags]   run one server
     weir dev [flags]       run a cluster on this machine; see weir dev -h
     weir status [URL]      list what is wrong in a cluster; see weir status -h
+    weir alarms STREAM     say how long messages may wait, or that they may be lost
+    weir jobs COMMAND      list, trace and retry a consumer's jobs; see weir jobs -h
+    weir letters COMMAND   list, send back and discard dead letters; see weir letters -h
     weir hold [SERVER]     suspend automatic repairs for maintenance; see weir hold -h
     weir upgrade [finish]  show or finish an upgrade; see weir upgrade -h
     weir scrub [flags]     check or export a stopped server's streams; see weir scrub -h
@@ -223,5 +226,5 @@ const loginUsage = `    -s, --server URL         servers to connect to ($NATS_UR
         --token              ($NATS_TOKEN)
         --creds, --nkey      files ($NATS_CREDS, $NATS_NKEY)
         --tlscert, --tlskey, --tlsca   files ($NATS_CERT, $NATS_KEY, $NATS_CA)
-        --js-domain NAME     the domain of the servers that have the bucket
+        --js-domain NAME     the JetStream domain of the servers
 `

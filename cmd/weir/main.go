@@ -62,6 +62,7 @@ type instance interface {
 // environment holds the parts of the process that subcommands use.
 type environment struct {
 	program        string // the name by which the program was called
+	stdin          io.Reader
 	stdout, stderr io.Writer
 	signals        <-chan os.Signal
 	service        bool         // the process is a service of Windows, and has no other output than the log
@@ -82,7 +83,7 @@ func main() {
 	trustPublicRoots()
 	signals := make(chan os.Signal, 8)
 	env := &environment{
-		program: os.Args[0], stdout: os.Stdout, stderr: os.Stderr, signals: signals, ready: reportReady, newServer: newServer,
+		program: os.Args[0], stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, signals: signals, ready: reportReady, newServer: newServer,
 		network: base.SystemNetwork, disk: vfs.Default,
 	}
 	if isService() {
@@ -124,6 +125,12 @@ func (env *environment) run(args []string) int {
 		err = env.backups(args)
 	case "status":
 		err = env.status(args)
+	case "alarms":
+		err = env.alarms(args)
+	case "jobs":
+		err = env.jobs(args)
+	case "letters":
+		err = env.letters(args)
 	case "hold":
 		err = env.hold(args)
 	case "upgrade":

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 	"unicode"
+	"unicode/utf8"
 
 	"github.com/nats-io/nats.go"
 
@@ -159,6 +160,9 @@ func printStatus(w io.Writer, st *problems.Status, all bool) {
 		}
 		if g.Action != "" {
 			paragraph(w, "", 0, "Next: "+g.Action)
+			for _, p := range shown {
+				printCommand(w, &p)
+			}
 		}
 		fmt.Fprintln(w)
 	}
@@ -195,6 +199,14 @@ func printProblem(w io.Writer, g *problems.Group, p *problems.Problem) {
 	}
 	if g.Action == "" {
 		paragraph(w, "", indent, "Next: "+p.Action)
+		printCommand(w, p)
+	}
+}
+
+// printCommand prints the command of a problem on one line, so that it can be pasted.
+func printCommand(w io.Writer, p *problems.Problem) {
+	if p.Command != "" && visibleWord(p.Command) == p.Command {
+		fmt.Fprintf(w, "%*s%s\n", statusIndent+4, "", p.Command)
 	}
 }
 
@@ -217,7 +229,7 @@ func paragraph(w io.Writer, label string, indent int, text string) {
 
 // visibleWord quotes a word if it has a character that does not print.
 func visibleWord(word string) string {
-	if strings.ContainsFunc(word, func(r rune) bool { return !unicode.IsPrint(r) }) {
+	if !utf8.ValidString(word) || strings.ContainsFunc(word, func(r rune) bool { return !unicode.IsPrint(r) }) {
 		return strconv.Quote(word)
 	}
 	return word

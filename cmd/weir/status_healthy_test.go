@@ -55,6 +55,27 @@ var healthyWork = []struct {
 	{"JOB_OUTLASTS_MESSAGE", streamConfig{MaxAge: time.Minute}, longJob(1, consumerConfig{}), ""},
 	{"JOB_OUTLASTS_KEY", streamConfig{MaxAge: time.Minute}, longJob(1, consumerConfig{}, "weir.order_by=subject"), ""},
 	{"JOB_OUTLASTS_ALL", streamConfig{MaxAge: time.Minute}, longJob(1, consumerConfig{AckPolicy: jetstream.AckAllPolicy}), ""},
+	{"SCHEDULE", streamConfig{AllowMsgSchedules: true, AllowMsgTTL: true, Retention: jetstream.WorkQueuePolicy}, schedule("2m"), ""},
+	{"LATE_ACKS", streamConfig{}, func(s scene) {
+		s.send(8)
+		s.take(s.consumer(consumerConfig{MaxDeliver: 1, AckWait: time.Second}), 8, func(job jetstream.Msg) error {
+			s.at(3, func() { s.check(job.Ack()) })
+			return nil
+		})
+	}, ""},
+	{"PUT_OFF", streamConfig{}, func(s scene) {
+		s.send(1)
+		s.worker(s.name, consumerConfig{Durable: "c"}, 20, func(job jetstream.Msg) error { return job.NakWithDelay(15 * time.Second) })
+	}, problems.ConsumerStalled},
+	{"REPLAY", streamConfig{Metadata: metadata("weir.max_wait=1m")}, func(s scene) {
+		s.send(3)
+		s.at(90, func() { s.worker(s.name, consumerConfig{Durable: "c"}, 15, jetstream.Msg.Ack) })
+	}, ""},
+	{"LEFT_BEHIND", streamConfig{MaxMsgs: 1}, func(s scene) {
+		_, err := s.js.CreateConsumer(s.t.Context(), s.name, consumerConfig{InactiveThreshold: 50 * time.Second})
+		s.check(err)
+		s.at(5, func() { s.send(3) })
+	}, ""},
 	{"NIGHTLY", streamConfig{}, func(s scene) {
 		s.consumer(consumerConfig{}, "weir.max_wait=26h")
 		s.every(20, func(int) { s.send(1) })

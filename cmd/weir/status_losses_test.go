@@ -41,6 +41,18 @@ func consumerEnds(s scene) {
 	s.at(15, func() { s.send(6) })
 }
 
+// schedule plays an hourly job, whose schedule may have a TTL.
+func schedule(ttl string) func(scene) {
+	return func(s scene) {
+		header := nats.Header{"Nats-Schedule": {"@every 1h"}, "Nats-Schedule-Target": {s.name + ".0"}}
+		if ttl != "" {
+			header.Set("Nats-TTL", ttl)
+		}
+		_, err := s.js.PublishMsg(s.t.Context(), &nats.Msg{Subject: s.name + ".later", Header: header})
+		s.check(err)
+	}
+}
+
 const lost, dropped, givenUp, late = "WeirMessagesLost", "WeirMessagesDropped", "WeirMessagesGivenUp", "WeirMessagesLate"
 
 // losses has each way in which an acknowledged message goes away, or stays, unprocessed.
@@ -102,6 +114,19 @@ var losses = []struct {
 	}, dropped, `has dropped 5 messages`},
 	{"UNREAD_QUEUE", streamConfig{Retention: jetstream.WorkQueuePolicy, MaxAge: time.Second}, func(s scene) { s.send(4) }, dropped, `has dropped 4 messages.*Create a consumer`},
 	{"PILE", streamConfig{Retention: jetstream.WorkQueuePolicy}, consumerEnds, late, `has no consumer. 10 messages wait.*Create the consumer again`},
+	{"HALF_READ", streamConfig{Retention: jetstream.WorkQueuePolicy, Metadata: metadata("weir.max_wait=10s")}, func(s scene) {
+		s.worker(s.name, consumerConfig{Durable: "other", FilterSubject: "HALF_READ.0"}, 1, jetstream.Msg.Ack)
+		s.send(6)
+	}, late, `has no consumer for HALF_READ.1. 3 messages wait`},
+	{"ENDED", streamConfig{Metadata: metadata("weir.max_wait=10s")}, consumerEnds, late, `has lost a consumer. 10 messages wait.*c was deleted by its inactive`},
+	{"ENDED_EXPIRED", streamConfig{MaxAge: 20 * time.Second, Metadata: metadata("weir.max_wait=10s")}, consumerEnds, dropped, `has dropped 10 messages`},
+	{"SCHEDULE", streamConfig{MaxAge: 5 * time.Second, AllowMsgSchedules: true}, schedule(""), lost, `has lost 1 schedule.*before they were due`},
+	{"SCHEDULE_OF_QUEUE", streamConfig{MaxAge: 5 * time.Second, AllowMsgSchedules: true, Retention: jetstream.WorkQueuePolicy}, schedule(""), lost, `has lost 1 schedule`},
+	{"TERMINATED_LATE", streamConfig{MaxAge: 5 * time.Second}, func(s scene) {
+		s.send(1)
+		job := s.take(s.consumer(consumerConfig{MaxDeliver: 5}), 1, nil)
+		s.at(10, func() { s.check(job.Term()) })
+	}, lost, `deleted 1 that waited for an ack`},
 	{"DEAD_WORKERS", streamConfig{}, func(s scene) {
 		s.consumer(consumerConfig{}, "weir.max_wait=30s")
 		s.send(2)

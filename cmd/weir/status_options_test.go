@@ -14,7 +14,7 @@ import (
 func TestWrongValuesForAlarms(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		s := startClusterShop(t)
-		for i, option := range []string{"weir.max_wait=1d", "weir.max_wait=0s", "weir.max_wait=", "weir.may_skip=yes"} {
+		for i, option := range []string{"weir.max_wait=1w", "weir.max_wait=0s", "weir.may_skip=yes"} {
 			name := s.scene(fmt.Sprint("S", i), streamConfig{Metadata: metadata(option)}).name
 			if _, err := s.js.CreateConsumer(t.Context(), name, consumerConfig{Metadata: metadata(option)}); err == nil || !strings.Contains(err.Error(), ": want ") {
 				t.Errorf("%s in a consumer: %v", option, err)

@@ -10,6 +10,7 @@ import (
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/server"
 	"weir/internal/server/servertest"
+	"weir/internal/state/groupstate"
 	"weir/internal/store/storedir"
 )
 
@@ -52,6 +53,11 @@ func TestUpgradeIsFinishedByCommand(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		o := startUpgrading(t, "false")
 		o.Stream("S", 3)
+		o.Consumer("S", "c", "")
+		level := func() (level int) {
+			o.Servers[0].Node().Stream(o.Account, "S").View(func(m *groupstate.Machine) { level = m.Level() })
+			return level
+		}
 		understands := func() error { return o.Servers[0].Node().Stream(o.Account, "S").Understands(base.Format) }
 		o.want("upgrade", 0, "n1 "+base.Version, "n3 "+base.PreviousRelease, "can go back to "+base.PreviousRelease)
 		o.want("upgrade finish", 1, `server "n3" runs Weir `+base.PreviousRelease)
@@ -66,12 +72,13 @@ func TestUpgradeIsFinishedByCommand(t *testing.T) {
 		o.want("upgrade now", 1, "finish")
 		operator{o.APICluster, t, "app"}.want("upgrade finish", 1, "system account")
 		o.wantLayout(base.PreviousFormat)
-		if err := understands(); err == nil || !strings.Contains(err.Error(), "weir upgrade finish") {
+		if err := understands(); err == nil || !strings.Contains(err.Error(), "weir upgrade finish") || level() > base.PreviousFormat {
 			t.Errorf("a new format before the finish: %v", err)
 		}
 
 		o.want("upgrade finish", 0, "The upgrade is finished")
 		o.wantLayout(base.Format)
+		o.Until("the stream uses the new format", func() bool { return level() == base.Format })
 		time.Sleep(10 * time.Second)
 		o.want("upgrade finish --json", 0, `"finished":true`)
 		o.want("status", 0, "OK", "!upgrade")

@@ -1,8 +1,10 @@
 package browser
 
 import (
+	"fmt"
 	"testing"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 )
 
@@ -15,7 +17,7 @@ func TestSendADeadLetterBack(t *testing.T) {
 	worker := makeConsumer(t, js, "ORDERS", jetstream.ConsumerConfig{
 		Durable: "invoices", AckPolicy: jetstream.AckExplicitPolicy, Metadata: map[string]string{"weir.dead_letter": "LETTERS.orders"},
 	})
-	for _, reason := range []string{"no customer Müller", "no customer Müller", "spam", "spam", "spam"} {
+	for _, reason := range []string{"no customer Müller", "no customer Müller", "spam from 1", "spam from 2", "spam from 3"} {
 		order, err := worker.Next(jetstream.FetchMaxWait(waitLimit))
 		if err != nil {
 			t.Fatal(err)
@@ -35,7 +37,7 @@ func TestSendADeadLetterBack(t *testing.T) {
 	p.visit("#/letters", "Dead letters")
 	p.wait("td", "invoices")
 	p.do("open its letters", click("tbody a"))
-	p.wait("td", "terminated: no customer Müller")
+	p.wait("td", "no customer Müller")
 	p.shoot("letters")
 	p.do("choose the commonest reason", click(".reasons button:nth-child(2)"))
 	p.wait(".selection", "Select all 3")
@@ -44,8 +46,10 @@ func TestSendADeadLetterBack(t *testing.T) {
 	p.press("Discard")
 	p.do("allow changes", click(".confirm button.main"))
 	p.do("discard", click(".confirm button.danger"))
+	p.wait("main", "Nothing matches the filters")
+	p.do("show the others", click(".reasons button"))
 	p.wait(".reasons button", "All reasons 2")
-	p.do("select one of the others", click(".reasons button"), click("tbody input"))
+	p.do("select one of them", click("tbody input"))
 	p.wait(".selection", "1 of 2 selected")
 	p.press("Send back")
 	p.wait(".confirm", "go back to their stream")
@@ -76,7 +80,46 @@ func TestLetterArrivesOnAnEmptyPage(t *testing.T) {
 	p.login("app")
 	p.visit("#/letters/APP/ORDERS/invoices", "invoices")
 	p.wait("main", "There are none")
-	p.until("wait for the end of the search", `!/Searching|Read older/.test(document.body.innerText)`)
+	p.until("wait for the end of the search", `!/Searching|Read newer/.test(document.body.innerText)`)
 	take(t, worker, 1, func(m jetstream.Msg) error { return m.TermWithReason("spam") })
-	p.wait("td", "terminated: spam")
+	p.wait("td", "spam")
+}
+
+func TestPagesOfAFailingQueue(t *testing.T) {
+	c := startCluster(t, 1, accounts)
+	_, js := connect(t, c.Nodes[0], "app")
+	makeStream(t, js, jetstream.StreamConfig{Name: "JOBS", AllowMsgSchedules: true}, 0)
+	makeStream(t, js, jetstream.StreamConfig{Name: "LETTERS"}, 0)
+	worker := makeConsumer(t, js, "JOBS", jetstream.ConsumerConfig{
+		Durable: "mails", FilterSubject: "JOBS.*.mail", Metadata: map[string]string{"weir.dead_letter": "LETTERS.mails", "weir.retry_after": "1d"},
+	})
+	schedule := &nats.Msg{Subject: "JOBS.report", Header: nats.Header{"Nats-Schedule": {"@every 1h"}, "Nats-Schedule-Target": {"JOBS.t0.mail"}}}
+	_, err := js.PublishMsg(t.Context(), schedule)
+	for i := 0; i < 12 && err == nil; i++ {
+		_, err = js.Publish(t.Context(), fmt.Sprintf("JOBS.t%d.mail", i%2), []byte("Dear customer"))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	take(t, worker, 4, func(m jetstream.Msg) error { return m.TermWithReason("smtp is down for " + m.Subject()) })
+	take(t, worker, 4, func(m jetstream.Msg) error { return m.TermWithReason("no such font") })
+	take(t, worker, 4, jetstream.Msg.Nak)
+	for i, width := range []int64{1440, 390} {
+		p := open(t, c.Nodes[0], width)
+		p.login("app")
+		p.visit("#/streams/APP/JOBS?tab=schedules", "JOBS")
+		p.wait("td", "@every 1h")
+		p.shoot(fmt.Sprint("queue-schedules-", width))
+		p.visit("#/consumers/APP/JOBS/mails", "mails")
+		p.wait("td", "waits for retry")
+		p.shoot(fmt.Sprint("queue-consumer-", width))
+		p.visit(fmt.Sprintf("#/letters/APP/JOBS/mails?reason=SMTP&hours=1&subject=JOBS.t%d.*", i), "mails")
+		p.wait(".selection", "Select all 2")
+		p.shoot(fmt.Sprint("queue-letters-", width))
+		p.press("Send all back")
+		p.do("allow changes", click(".confirm button.main"))
+		p.wait(".confirm", "match the filters")
+		p.do("send them back", click(".confirm button.main"))
+		p.wait("dialog [role=status]", "2 letters sent back")
+	}
 }

@@ -29,6 +29,24 @@ echo all orders are in order
 `
 }
 
+// jobWorker checks a complete worker: its reasons, and a job that outlasts its ack wait and
+// SIGTERM.
+func jobWorker(command string) string {
+	return command + ` > worker.log &
+until grep -q ' is ready' worker.log; do sleep 0.1; done
+nats pub jobs.failing '{"fail": true}' --jetstream
+until weir jobs list JOBS workers | grep 'nak: the service is down'; do sleep 0.1; done
+until weir letters list DEAD | grep 'permanent: '; do sleep 0.1; done
+nats consumer edit JOBS workers --wait 3s --max-deliver 1 --force
+nats pub jobs.long '{"seconds": 6}' --jetstream
+until weir jobs show JOBS workers 5 | grep in_flight; do sleep 0.1; done
+kill $!
+wait $!
+grep 'jobs.long: done' worker.log
+weir jobs show JOBS workers 5 | grep 'ended: '
+`
+}
+
 // Client libraries that examples use.
 var (
 	python     = library{" Python", "python3 -c 'import nats.js'", "pip install nats-py"}
@@ -108,15 +126,15 @@ done
 	},
 	{
 		page: "docs/processing.md", section: "Dead letters", files: map[string]string{"package main": "letters.go"},
-		before: dev + "(cd $MANUAL/../conformance && go run $OLDPWD/letters.go)\n", answers: []string{"terminated: no such customer: one pallet", `"returned":1`},
+		before: dev + "(cd $MANUAL/../conformance && go run $OLDPWD/letters.go)\n", answers: []string{"terminated: no such customer: one pallet", "Sent back 1 letter."},
 	},
 	{
 		page: "docs/processing.md", section: "Dead letters", library: python,
-		before: dev + "python3 $MANUAL/examples/letters.py\n", answers: []string{"terminated: one pallet", `"returned":1`},
+		before: dev + "python3 $MANUAL/examples/letters.py\n", answers: []string{"terminated: one pallet", "Sent back 1 letter."},
 	},
 	{
 		page: "docs/processing.md", section: "Dead letters", library: javaScript,
-		before: dev + javaScripts + "node letters.mjs\n", answers: []string{"terminated: no such customer: one pallet", `"returned":1`},
+		before: dev + javaScripts + "node letters.mjs\n", answers: []string{"terminated: no such customer: one pallet", "Sent back 1 letter."},
 	},
 	{
 		page: "docs/processing.md", section: "Acknowledge and publish in one step", before: dev, files: map[string]string{"package main": "once.go"},
@@ -131,8 +149,13 @@ done
 		after: "node once.mjs\n", answers: []string{"result stored as message 1"},
 	},
 	{
+		page: "docs/jobs.md", section: "A worker", library: javaScript, before: dev + javaScripts, files: map[string]string{"import {": "short.mjs"},
+		after: "node short.mjs &\nuntil grep -q '^jobs.globex' said; do sleep 0.1; done\nkill $!\n" + jobWorker("node jobs.mjs"),
+	},
+	{page: "docs/jobs.md", section: "A worker", library: python, before: dev, after: jobWorker("python3 $MANUAL/examples/jobs.py")},
+	{
 		// TestWorkerOfTheManual puts the same worker under load.
-		page: "docs/jobs.md", before: dev, files: map[string]string{"package main": "worker.go"},
+		page: "docs/jobs.md", before: dev + "cp $MANUAL/examples/jobs.go worker.go\n",
 		then: map[string]string{
 			"nats stream add DEAD": `(cd $MANUAL/../conformance && go build -o $OLDPWD/worker $OLDPWD/worker.go)
 ./worker &
@@ -142,8 +165,8 @@ until grep -q ' is ready' said; do sleep 0.1; done
 		},
 		names: []string{"--schedule-after 10m", "--schedule-after 2s"},
 		answers: []string{
-			"subj: mails.high.acme", "weir.tenant_rate: 600/m", "weir.status.retries_waiting", `"subject":"jobs.globex"`,
-			`"ended":"terminated: permanent`, `"returned":1`, "jobs.initech: done",
+			"subj: mails.high.acme", "weir.tenant_rate: 600/m", "weir.status.retries_waiting", "nak: the service is down",
+			"terminated: permanent", "Sent back 1 letter.", "jobs.initech: done",
 		},
 	},
 	{
@@ -170,7 +193,7 @@ until weir health http://127.0.0.1:8221; do sleep 0.1; done
 		answers: []string{"stored as message 1"},
 	},
 	// The lines of the usage texts are no commands.
-	{page: "docs/flags.md", skip: `\[|^weir (version|help|scrub|dev|takeover|backups)|^nats backup`, after: "nats stream ls\n"},
+	{page: "docs/flags.md", skip: `\[|^weir (version|help|scrub|dev|takeover|backups|alarms|jobs|letters)|^nats backup`, after: "nats stream ls\n"},
 	{page: "docs/edge.md", answers: []string{"two apples", "PRICES > apple"}},
 	{
 		page: "docs/mqtt.md", tools: []string{"mosquitto_pub", "mosquitto_sub"}, answers: []string{"home/kitchen/temp 21", "home/kitchen/temp 22"},

@@ -66,13 +66,12 @@ func TestWorkerOfTheManual(t *testing.T) {
 	}
 }
 
-// buildWorker compiles the first program of jobs.md as it stands.
+// buildWorker compiles the worker that jobs.md links to.
 func buildWorker(t *testing.T) string {
 	t.Helper()
-	_, rest, _ := strings.Cut((&walk{page: "docs/jobs.md"}).text(t), "```go\n")
-	source, _, _ := strings.Cut(rest, "```")
+	source := trial.Must(os.ReadFile(filepath.Join(trial.Root, "docs/examples/jobs.go")))
 	program := filepath.Join(t.TempDir(), "worker")
-	if err := os.WriteFile(program+".go", []byte(source), 0o600); err != nil {
+	if err := os.WriteFile(program+".go", source, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	trial.Command(t.Context(), t, "go", "build", "-o", program, program+".go")

@@ -52,6 +52,9 @@ func (n *Node) metaApplied(g *metagroup.Replica, e meta.Effects) {
 		}
 		n.CheckOrigins(c)
 	}
+	if e.FormatRaised {
+		n.env.Spawn(n.UseNewFormat)
+	}
 	if len(e.Changed) > 0 {
 		n.env.Recheck.Add(e.Groups()...)
 	}

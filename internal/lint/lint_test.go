@@ -80,7 +80,8 @@ func walkModules(t *testing.T, all bool, visit func(name string)) {
 			return nil
 		}
 		_, err = os.Stat(filepath.Join(name, "go.mod"))
-		if err == nil && !all || entry.Name() == ".git" || entry.Name() == "weir-data" {
+		isApart := err == nil || entry.Name() == "examples" // these are programs of users
+		if (isApart && !all) || entry.Name() == ".git" || entry.Name() == "weir-data" {
 			return filepath.SkipDir
 		}
 		return nil

@@ -50,7 +50,7 @@ groups:
           summary: "Streams have lost acknowledged messages"
           description: "weir status names them, and says how to restore them."
       - alert: WeirMessagesLost
-        expr: max by (job, account, stream, consumer) (weir_problem{kind="messages_lost"})
+        expr: max by (job, account, stream, consumer) (weir_problem{kind="messages_lost"} or weir_problem{kind=~"schedules_lost|origin_gap", level="critical"})
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -138,7 +138,7 @@ groups:
           max by (job, account, stream) (weir_stream_oldest_unprocessed_seconds) > 3600
           and max by (job, account, stream) (weir_stream_oldest_unprocessed_seconds)
           - max by (job, account, stream) (weir_stream_oldest_unprocessed_seconds offset 10m) > 120
-          unless on (job, account, stream) weir_problem{consumer!="", kind!="too_many_tenants"}
+          unless on (job, account, stream) weir_problem{consumer!="", kind!~"too_many_tenants|new_letters|consumer_mistake"}
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -223,7 +223,7 @@ groups:
         expr: >-
           count by (job, kind) (weir_problem{level="critical",
           kind!~"server_offline|link_down|disk_full|stream_offline|stream_leaderless|stream_lost|data_missing",
-          kind!~"account_full|publishes_refused|origin_lost|backups_fail",
+          kind!~"account_full|publishes_refused|origin_lost|origin_gap|schedules_lost|backups_fail",
           kind!~"messages_lost|messages_dropped|messages_late|no_consumer|clients_refused|slow_clients|storage_low",
           kind!~"letters_not_stored|messages_given_up|keys_blocked|backlog_grows|consumer_stalled|consumer_unused"}
           unless on (job, instance) weir_healthy == 0)

@@ -3,6 +3,7 @@ package mqtt
 import (
 	"cmp"
 	"errors"
+	"strconv"
 	"time"
 
 	"weir/internal/base"
@@ -41,6 +42,8 @@ func (c *client) feedOf(s *subscription) *api.ConsumerConfig {
 		name := "share_" + base.ShortName(s.key())
 		cfg.Durable, cfg.Name, cfg.DeliverSubject, cfg.DeliverGroup = name, name, "$MQTT.sub."+name, s.Group
 		cfg.InactiveThreshold = cmp.Or(c.service.block.Load().ConsumerInactiveTimeout, groupLostAfter)
+	} else {
+		cfg.Description = "MQTT client " + strconv.Quote(base.Shorten(c.id, 200))
 	}
 	cfg.FilterSubject = subjectMessages + s.Subject
 	if s.Parent != "" {

@@ -91,20 +91,16 @@ func (l *Letters) awaitRemoval(seq uint64) {
 
 // returnAll sends the letters back that a job selects, in order, until too many have failed.
 func (l *Letters) returnAll(j *returning) error {
-	filter := subject.Filter{}
-	if j.filter != "" {
-		filter = subject.NewFilter(j.filter)
-	}
 	down := make(map[base.GroupID]*apierr.Error) // streams that do not answer
 	last := uint64(0)
 	for l.env.Context.Err() == nil {
-		list, next, err := readLetters(l.env.Reader(), j.next(), j.last, filter)
+		list, next, err := readLetters(l.env.Reader(), j.next(), j.last, j.filter, j.letters)
 		if err != nil {
 			return err
 		}
 		returned := l.returnList(j, list, down)
 		last = max(last, returned)
-		if more := j.advance(next); !more {
+		if more := j.advance(next); !more || j.oneStep {
 			break
 		}
 	}
@@ -112,32 +108,6 @@ func (l *Letters) returnAll(j *returning) error {
 		l.awaitRemoval(last)
 	}
 	return nil
-}
-
-const (
-	// maxTogether and maxTogetherBytes bound the letters that are sent back at once.
-	maxTogether      = 500
-	maxTogetherBytes = 1 << 20
-	maxLookedAt      = 10_000 // messages that are no letters
-)
-
-// readLetters reads the next letters up to a sequence. next is where to continue, or 0 at the end.
-func readLetters(r Reader, from, last uint64, filter subject.Filter) (list []msg.Message, next uint64, err error) {
-	for size, looked := 0, 0; ; looked++ {
-		var m msg.Message
-		ok, err := r.Next(from, filter, &m, nil)
-		if err != nil || !ok || m.Seq > last {
-			return list, 0, err
-		}
-		if len(list) == maxTogether || size > maxTogetherBytes || looked == maxLookedAt {
-			return list, m.Seq, nil
-		}
-		from = m.Seq + 1
-		if _, _, isLetter := origin(m.Header); isLetter {
-			list = append(list, m)
-			size += len(m.Header) + len(m.Data)
-		}
-	}
 }
 
 // returnList sends letters back, and returns the sequence of the last letter that was returned.

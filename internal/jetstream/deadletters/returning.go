@@ -1,10 +1,12 @@
 package deadletters
 
 import (
+	"bytes"
 	"context"
 	"sync"
 	"time"
 
+	"weir/internal/base"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
 )
@@ -22,7 +24,9 @@ const (
 // the request is answered. The next request gets the results since then.
 type returning struct {
 	filter     string
+	letters    api.LetterSelection
 	toConsumer bool
+	oneStep    bool
 	last       uint64        // sequence of the last letter
 	done       chan struct{} // closed when the job has ended
 
@@ -59,7 +63,8 @@ func (j *returning) count(seq uint64, refused *apierr.Error) {
 
 // serves reports whether the job selects the same letters as a request.
 func (j *returning) serves(req *api.StreamMsgReturnRequest) bool {
-	return req.Filter == j.filter && req.ToConsumer == j.toConsumer && (req.UpTo == 0 || req.UpTo == j.last)
+	isSame := bytes.Equal(base.JSON(req.Letters), base.JSON(j.letters)) && req.Filter == j.filter
+	return isSame && req.ToConsumer == j.toConsumer && (req.UpTo == 0 || req.UpTo == j.last)
 }
 
 // report adds the job's results since the last answer to doc.
@@ -84,7 +89,7 @@ func (l *Letters) ReturnAll(req *api.StreamMsgReturnRequest) (*api.StreamMsgRetu
 		select {
 		case <-j.done:
 		case <-ctx.Done():
-			doc.Continues = j.serves(req)
+			doc.Continues = j.serves(req) && !j.oneStep
 		}
 		if !j.serves(req) {
 			doc.Next, doc.UpTo = max(req.From, 1), req.UpTo
@@ -104,7 +109,7 @@ func (l *Letters) beginReturning(req *api.StreamMsgReturnRequest) (j *returning,
 	if l.returning != nil {
 		return l.returning, false
 	}
-	j = &returning{filter: req.Filter, toConsumer: req.ToConsumer, last: l.env.Reader().State().LastSeq, from: max(req.From, 1), done: make(chan struct{})}
+	j = &returning{filter: req.Filter, letters: req.Letters, oneStep: req.OneStep, toConsumer: req.ToConsumer, last: l.env.Reader().State().LastSeq, from: max(req.From, 1), done: make(chan struct{})}
 	if req.UpTo > 0 {
 		j.last = min(j.last, req.UpTo)
 	}

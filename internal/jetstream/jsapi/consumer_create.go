@@ -67,6 +67,7 @@ func (c *call) decodeConsumer() (*api.ConsumerCreateRequest, *apierr.Error) {
 		return req, apierr.JSStreamMismatchErr
 	}
 	dropStatus(req.Config.Metadata)
+	daysToHours(req.Config.Metadata, consumer.MaxWaitOption, "weir.retry_after", "weir.ack_wait_after_disconnect")
 	return req, checkConsumerLengths(&req.Config)
 }
 
@@ -172,6 +173,7 @@ func (c *consumerCreation) begin() *apierr.Error {
 	if err := c.checkDestinations(); err != nil {
 		return err
 	}
+	keepOperatorsSettings(st, req)
 	hasOptions := consumer.HasOptions(req.Config.Metadata)
 	if hasOptions {
 		if err := c.checkDeadLetter(); err != nil {
@@ -187,9 +189,6 @@ func (c *consumerCreation) begin() *apierr.Error {
 	countsLosses, err := st.MayCountLosses(req.Config.Metadata)
 	if err != nil {
 		return apierr.WeirNeedsUpgrade(err)
-	}
-	if req.Action == api.ActionCreate {
-		keepPause(st, &req.Config)
 	}
 	cmd := &groupstate.ConsumerCreate{
 		Time: c.svc.cfg.Clock.Now().UnixNano(), Action: groupstate.Action(req.Action), Pedantic: req.Pedantic,
@@ -234,14 +233,20 @@ func (c *consumerCreation) clientNode() base.NodeID {
 	return c.Origin
 }
 
-// keepPause copies the pause of an existing consumer into the request. That lets a program repeat
-// its create request although an operator has paused the consumer since.
-func keepPause(st *replica.Stream, asked *api.ConsumerConfig) {
+// keepOperatorsSettings copies the alarms of an existing consumer into a request, and its pause
+// into one that only creates. That lets a program repeat its request after an operator has acted.
+func keepOperatorsSettings(st *replica.Stream, req *api.ConsumerCreateRequest) {
+	var existing map[string]string
+	onlyCreates := req.Action == api.ActionCreate
 	st.View(func(m *groupstate.Machine) {
-		if x := m.Consumer(asked.Name); x != nil {
-			asked.PauseUntil = x.Config.PauseUntil
+		if x := m.Consumer(req.Config.Name); x != nil {
+			existing = x.Config.Metadata
+			if onlyCreates {
+				req.Config.PauseUntil = x.Config.PauseUntil
+			}
 		}
 	})
+	req.Config.Metadata = declaredMetadata(req.Config.Metadata, existing, onlyCreates)
 }
 
 // keepsThreshold reports whether a consumer has just become durable but would still be deleted when

@@ -27,11 +27,11 @@ type removal struct {
 func removalBy(st *replica.Stream, asked *api.ConsumerConfig) (r removal) {
 	st.View(func(m *groupstate.Machine) {
 		old := m.Consumer(asked.Name)
-		if old == nil || old.Options == nil && !consumer.HasAlarms(old.Config.Metadata) {
+		if old == nil || old.Options == nil {
 			return
 		}
 		for _, key := range slices.Sorted(maps.Keys(old.Config.Metadata)) {
-			if _, stays := asked.Metadata[key]; !stays && strings.HasPrefix(key, consumer.OptionPrefix) {
+			if _, stays := asked.Metadata[key]; !stays && !consumer.IsAlarm(key) && strings.HasPrefix(key, consumer.OptionPrefix) {
 				r.options = append(r.options, key)
 			}
 		}

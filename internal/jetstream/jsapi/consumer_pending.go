@@ -1,8 +1,12 @@
 package jsapi
 
 import (
+	"context"
+
+	"weir/internal/jetstream/replica"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
+	"weir/internal/state/msg"
 )
 
 // consumerPending answers $JS.API.CONSUMER.PENDING.<stream>.<consumer> on the node where the
@@ -30,6 +34,31 @@ func (c *call) consumerPending() *apierr.Error {
 	case doc == nil:
 		return apierr.JSClusterNotAvailErr
 	}
+	if req.Trace {
+		if refused := c.traceMessage(st, req.From, doc); refused != nil {
+			return refused
+		}
+	}
 	doc.Response = c.response()
 	return c.answer(doc)
+}
+
+func (c *call) traceMessage(st *replica.Stream, seq uint64, doc *api.ConsumerPendingResponse) *apierr.Error {
+	var m msg.Message
+	switch ok, err := st.Store().Reader().Load(seq, &m, nil); {
+	case err != nil:
+		return c.readFailed(st, err)
+	case !ok:
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(c.svc.ctx, proposeTimeout)
+	defer cancel()
+	known := false
+	if run := st.Runner(c.consumer()); run != nil {
+		doc.Undelivered, known = run.AwaitsDelivery(ctx, &m)
+	}
+	if !known {
+		return apierr.JSClusterNotAvailErr
+	}
+	return nil
 }

@@ -22,6 +22,9 @@ func addStatus(info *api.ConsumerInfo) {
 	if n := info.NumHeld; n > 0 {
 		m[statusPrefix+"held_by_publishes"] = strconv.Itoa(n)
 	}
+	if n := info.NumLost; n > 0 {
+		m[statusPrefix+"lost"] = strconv.FormatUint(n, 10)
+	}
 	if l := info.DeadLetters; l != nil {
 		m[statusPrefix+"dead_letters_waiting"] = strconv.Itoa(l.Waiting)
 		if l.Error != "" {

@@ -22,6 +22,9 @@ func decode(body []byte, doc any) *apierr.Error {
 		if syntax := (*json.SyntaxError)(nil); errors.As(err, &syntax) {
 			return apierr.JSInvalidJSONErr(fmt.Sprintf("%v at offset %d", err, syntax.Offset))
 		}
+		if option := bareOption.FindSubmatch(body); option != nil {
+			err = fmt.Errorf("put the value of %s in quotes: %w", option[1], err)
+		}
 		return apierr.JSInvalidJSONErr(err)
 	}
 	var more json.RawMessage

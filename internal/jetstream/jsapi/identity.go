@@ -48,6 +48,11 @@ func (c *call) identify(st *replica.Stream, filter subject.Filter) (kinship, *ap
 	if bookmark.Seq == 0 {
 		return k, nil
 	}
+	deleted := max(st.Store().Reader().State().FirstSeq, 1) - 1
+	if st.Assignment().Config.MaxMsgsPer == 1 {
+		deleted = 0
+	}
+	c.replyHeader = wire.SetHeader(c.replyHeader, api.DeletedHeader, strconv.FormatUint(deleted, 10))
 	shared, err := st.SharedWith(bookmark, filter)
 	switch {
 	case errors.Is(err, replica.ErrMirrorBehind) && k.isOther(): // the source starts over anyway

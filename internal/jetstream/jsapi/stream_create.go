@@ -14,6 +14,7 @@ import (
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
 	"weir/internal/protocol/wire"
+	"weir/internal/state/consumer"
 	"weir/internal/state/meta"
 	"weir/internal/state/stream"
 )
@@ -29,7 +30,7 @@ func (c *call) streamCreate() *apierr.Error {
 	if c.passedOn() {
 		return c.streamExists()
 	}
-	req, err := c.readStream()
+	req, err := c.readStream(c.svc.assignment(c.Account, c.stream()), true)
 	if err == nil && req.Name != c.stream() {
 		err = apierr.JSStreamMismatchErr
 	}
@@ -70,13 +71,21 @@ func (c *call) streamCreate() *apierr.Error {
 	return c.proposeCreate(cmd)
 }
 
-func (c *call) readStream() (req api.StreamCreateRequest, err *apierr.Error) {
+// readStream reads the request to create or update a stream. have is nil if there is no such
+// stream.
+func (c *call) readStream(have *meta.Assignment, onlyCreates bool) (req api.StreamCreateRequest, err *apierr.Error) {
 	if len(c.Body) > 0 {
 		err = decode(c.Body, &req)
 	}
 	if err == nil {
 		err = cmp.Or(checkStreamEnums(&req.StreamConfig), checkStreamLengths(&req.StreamConfig))
 	}
+	var existing map[string]string
+	if have != nil && have.Config != nil {
+		existing = have.Config.Metadata
+	}
+	daysToHours(req.Metadata, consumer.MaxWaitOption)
+	req.Metadata = declaredMetadata(req.Metadata, existing, onlyCreates)
 	return req, err
 }
 

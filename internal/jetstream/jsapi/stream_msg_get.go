@@ -14,6 +14,9 @@ import (
 // JSON. Unlike a direct get, it is guaranteed to see every publish that was acknowledged before the
 // request. Only direct gets support batches.
 func (c *call) streamMsgGet() *apierr.Error {
+	if c.asksForLetters() {
+		return c.listLetters()
+	}
 	var req api.StreamMsgGetRequest
 	wrong := c.read(&req)
 	if wrong == nil && (!selects(&req) || req.Batch > 0 || req.MaxBytes > 0 || len(req.MultiFor) > 0) {

@@ -14,7 +14,8 @@ func (c *call) streamMsgReturn() *apierr.Error {
 	if !isEmpty(c.Body) {
 		wrong = c.read(&req)
 	}
-	if wrong == nil && req.Seq > 0 && (req.From > 0 || req.UpTo > 0 || req.Filter != "") {
+	selectsMany := req.From > 0 || req.UpTo > 0 || req.Filter != "" || req.Letters != api.LetterSelection{}
+	if wrong == nil && ((req.Seq > 0 && selectsMany) || !isFilter(req.Letters.Subject)) {
 		wrong = apierr.JSBadRequestErr
 	}
 	st, wrong := c.confirmed(wrong)

@@ -99,7 +99,7 @@ func (c *call) plannedUpdate() ([]*meta.StreamUpdate, *apierr.Error) {
 // readUpdate parses the new configuration and checks it, first on its own and then against the
 // stream's current configuration.
 func (c *call) readUpdate(have *meta.Assignment) (api.StreamConfig, *apierr.Error) {
-	req, err := c.readStream()
+	req, err := c.readStream(have, false)
 	limits := c.svc.streamLimits(c.acc, &req.StreamConfig)
 	if err == nil {
 		err = checkTier(c.acc, req.Replicas)

@@ -55,6 +55,7 @@ type fetcher struct {
 	formerSubjects bool
 
 	inbox inbox
+	gap   atomic.Pointer[Gap] // the latest one, or nil
 }
 
 func newFetcher(ctx context.Context, env *Env, src Source) *fetcher {
@@ -163,6 +164,7 @@ func (f *fetcher) fetch() error {
 	if err := f.checkIdentity(&c, position); err != nil {
 		return err
 	}
+	f.noteGap(&c, position)
 	f.inbox.connected(&c, f.ephemeral != "")
 	return f.storeDelivered(&c)
 }

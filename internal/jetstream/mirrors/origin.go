@@ -217,6 +217,7 @@ type consumerInfo struct {
 	ancestors string // the origin's ancestors; see stream.SharedWith
 	wentBack  bool   // the origin differs from its copy after the sequence shared
 	shared    uint64
+	deleted   *uint64            // see api.DeletedHeader; nil if the origin does not say
 	Name      string             `json:"name"`
 	Config    api.ConsumerConfig `json:"config"`
 	Delivered api.SequenceInfo   `json:"delivered"`
@@ -285,6 +286,10 @@ func readAnswer(request string, m *router.Msg) (consumerInfo, error) {
 	shared, _ := wire.GetHeader(m.Header, api.SharedHeader)
 	if seq, err := strconv.ParseUint(string(shared), 10, 64); err == nil {
 		answer.wentBack, answer.shared = true, seq
+	}
+	deleted, _ := wire.GetHeader(m.Header, api.DeletedHeader)
+	if seq, err := strconv.ParseUint(string(deleted), 10, 64); err == nil {
+		answer.deleted = &seq
 	}
 	if answer.Error != nil {
 		answer.Error.Description = base.Shorten(answer.Error.Description, maxQuoted)

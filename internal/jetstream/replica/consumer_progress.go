@@ -19,6 +19,8 @@ import (
 // ConsumerWork describes the progress of a consumer that runs on this node.
 type ConsumerWork struct {
 	Name       string
+	Created    time.Time
+	Options    *consumer.Options   // read-only; may be nil
 	Config     *api.ConsumerConfig // read-only
 	NumPending uint64
 	AckPending int
@@ -62,7 +64,7 @@ func (s *Stream) ConsumersAtWork() []ConsumerWork {
 				if c := m.Consumer(name); c != nil && !c.Config.Direct {
 					places[len(work)-first] = placeOf(c, now)
 					work = append(work, ConsumerWork{
-						Name: c.Name, Config: c.Config, AckPending: c.NumAckPending(), Redelivered: c.NumRedelivered(), Held: c.NumHeld(),
+						Name: c.Name, Created: c.Created, Options: c.Options, Config: c.Config, AckPending: c.NumAckPending(), Redelivered: c.NumRedelivered(), Held: c.NumHeld(),
 						MostDelivered: mostDelivered(c), DeadLetters: s.describeLetters(c),
 						Unprocessed: c.FirstUnprocessed(), Filter: c.Filter, LastAcked: c.LastAcked, Lost: lossesOf(m, c, firstSeq, now),
 					})

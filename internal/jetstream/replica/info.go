@@ -136,6 +136,11 @@ func (s *Stream) consumerInfo(name string, store msgstore.Reader) (*api.Consumer
 		if c := m.Consumer(name); c != nil {
 			id, runsOn, place = c.ID, c.Runner, placeOf(c, now)
 			s.fillConsumer(info, c, now)
+			if consumer.HasOptions(c.Config.Metadata) {
+				for _, t := range c.Losses() {
+					info.NumLost += t.N
+				}
+			}
 		}
 	})
 	if id == 0 {

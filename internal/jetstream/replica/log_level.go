@@ -52,3 +52,12 @@ func (env *Services) understands(node base.NodeID, level int) error {
 	}
 	return fmt.Errorf("server %s has an older version: upgrade it first", env.Meta.NodeName(node))
 }
+
+// UseNewFormat has the leaders raise the levels of their logs, after an upgrade was finished.
+func (set *Set) UseNewFormat() {
+	for _, s := range set.AllStreams() {
+		if s.lead.Load().Self {
+			s.group.InTurn(s.reconcileSoon)
+		}
+	}
+}

@@ -13,6 +13,7 @@ import (
 // MayCountLosses reports whether a command for a consumer may raise the log to
 // groupstate.LossesLevel. The error says why not, if the consumer's metadata needs that level.
 func (s *Stream) MayCountLosses(metadata map[string]string) (bool, error) {
+	s.debug("raise the level of the log", s.countFineLosses())
 	if s.level.Load() >= groupstate.LossesLevel {
 		return true, nil
 	}
@@ -48,11 +49,17 @@ func (s *Stream) MissesLosses() (misses bool) {
 // beginCountingLosses is the leader's duty for a stream of an older release, and for one that has
 // had no consumer yet.
 func (s *Stream) beginCountingLosses() error {
+	mayLose := s.level.Load() >= groupstate.LossesLevel || s.MissesLosses() || s.Assignment().Config.AllowMsgSchedules
+	if mayLose && s.Understands(groupstate.FineLossesLevel) == nil {
+		return s.countFineLosses()
+	}
 	if !s.MissesLosses() || !s.env.isUpgraded(false) {
 		return nil
 	}
 	return s.raiseIfUnderstood(groupstate.LossesLevel)
 }
+
+func (s *Stream) countFineLosses() error { return s.raiseIfUnderstood(groupstate.FineLossesLevel) }
 
 // ConsumerLosses are the messages that a consumer has lost.
 type ConsumerLosses struct {

@@ -76,3 +76,6 @@ func (s copyingReplica) Headers(visit func(header []byte) bool) {
 // MirrorCaughtUp reports whether this replica is a mirror that has caught up with its origin at
 // least once.
 func (s *Stream) MirrorCaughtUp() bool { return s.mirrors.MirrorCaughtUp() }
+
+// OriginGaps returns what the origins of the stream have deleted before it was copied.
+func (s *Stream) OriginGaps() []mirrors.Gap { return s.mirrors.Gaps() }

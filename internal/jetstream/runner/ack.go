@@ -186,6 +186,7 @@ func (r *Runner) ackMsg(a *Ack, now time.Time) {
 	if !ok {
 		if !r.ackDeleted(a.Stream) {
 			r.lateAck(a)
+			r.noteFinishedLate(a.Stream)
 		}
 		return
 	}
@@ -242,8 +243,9 @@ func (r *Runner) nak(a *Ack, now time.Time) {
 	r.fail(a.Stream, p, withReason(endedByNak, reason), delay)
 }
 
-// readNak reads what follows the word of a nak: {"delay": ns, "reason": text}, a Go duration, or
-// any other text as the reason. A delay that is negative or cannot be read counts as 0.
+// readNak reads what follows the word of a nak: {"delay": ns or text, "reason": text}, a Go
+// duration, or any other text as the reason. A delay that is negative or cannot be read counts as
+// 0.
 func readNak(arg []byte) (delay time.Duration, reason string) {
 	arg = bytes.TrimSpace(arg)
 	if len(arg) == 0 {
@@ -256,14 +258,17 @@ func readNak(arg []byte) (delay time.Duration, reason string) {
 		return 0, string(arg)
 	}
 	var body struct {
-		Delay  time.Duration `json:"delay"`
-		Reason any           `json:"reason"` // one that is no text must not cost the delay
+		Delay  json.RawMessage `json:"delay"`
+		Reason any             `json:"reason"` // one that is no text must not cost the delay
 	}
 	if json.Unmarshal(arg, &body) != nil {
 		return 0, ""
 	}
 	reason, _ = body.Reason.(string)
-	return max(body.Delay, 0), reason
+	if json.Unmarshal(body.Delay, &delay) != nil {
+		delay, _ = time.ParseDuration(string(bytes.Trim(body.Delay, `"`)))
+	}
+	return max(delay, 0), reason
 }
 
 func (r *Runner) progress(a *Ack, now time.Time) {
@@ -292,7 +297,9 @@ func (r *Runner) progress(a *Ack, now time.Time) {
 func (r *Runner) term(a *Ack) {
 	p, ok := r.pending.get(a.Stream)
 	if !ok {
-		r.lateAck(a)
+		if r.mayBeLate(a) && r.has(r.env.SlowStore, a.Stream) { // the ack of a deleted message would take its loss back
+			r.lateAck(a)
+		}
 		return
 	}
 	reason := string(bytes.TrimSpace(a.Payload[len(termWord):]))

@@ -274,6 +274,9 @@ func (r *Runner) noteDelivery(m *msg.Message, was pendingMsg, w *request, gated 
 // advance takes a message that is delivered for the first time off the undelivered ones.
 func (r *Runner) advance(m *msg.Message) {
 	r.state.Delivered.Stream = max(r.state.Delivered.Stream, m.Seq)
+	if r.order != nil {
+		r.countKeyless(m)
+	}
 	if r.keys != nil {
 		r.next = max(r.next, m.Seq+1)
 		r.keys.rule.delivered(m.Seq)

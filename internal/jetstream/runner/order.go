@@ -278,3 +278,13 @@ func (r *Runner) finishScans() (more bool) {
 	}
 	return false
 }
+
+// countKeyless keeps Status.Keyless.
+func (r *Runner) countKeyless(m *msg.Message) {
+	const most = 1000 // so that the warning ends soon after the publishers are mended
+	if r.order.options.KeyOf(m.Subject, m.Header) == consumer.NoKey {
+		r.keyless = min(r.keyless+1, most)
+	} else {
+		r.keyless = max(r.keyless-10, 0)
+	}
+}

@@ -110,6 +110,7 @@ func (r *Runner) exceed(seq uint64, p pendingMsg) {
 	} else {
 		r.forget(seq, p)
 		r.deltas.recordGone(seq)
+		r.rememberGivingUp().exceeded.Set(seq, struct{}{}, r.now)
 	}
 	r.env.Counts.GivenUp.Add(1)
 	r.totals.GivenUp++

@@ -96,6 +96,9 @@ const maxPendingForAttempts = 10_000
 
 // recordAttempt replicates how a delivery has ended. A plain consumer keeps only naks with reasons.
 func (r *Runner) recordAttempt(seq uint64, p pendingMsg, how string) {
+	if r.sendsLetters() && (r.isLastDelivery(p) || strings.HasPrefix(how, reasonTerminated)) {
+		r.rememberGivingUp().noteReason(how)
+	}
 	isShown := strings.HasPrefix(how, endedByNak+":") || r.isJobQueue && r.pending.len() <= maxPendingForAttempts
 	if !r.sendsLetters() && !isShown || p.state.awaitsRetry() || !r.env.KnowsRecentOps() {
 		return

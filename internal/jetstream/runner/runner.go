@@ -72,6 +72,8 @@ type Runner struct {
 
 	progressed int64            // see Status.LastProgress
 	deleted    *deletedInFlight // nil if there are none
+	gaveUp     *gaveUp          // likewise
+	keyless    int              // see Status.Keyless
 
 	scheduling runState // guarded by Scheduler.mu
 
@@ -182,6 +184,11 @@ type Status struct {
 	// Uncommitted counts the deliveries and acks on their way to the log. Deleted counts the
 	// messages that have left the stream, and whose acks may still arrive.
 	Uncommitted, Deleted int
+	// Reason is a frequent reason of the latest dead letters.
+	Reason string
+	// Keyless counts the latest messages that had no key for weir.order_by. Each message with a key
+	// takes ten off.
+	Keyless int
 }
 
 // Totals count what has become of a consumer's messages since its runner began.
@@ -473,7 +480,10 @@ func (r *Runner) publishStatus() {
 	s := Status{
 		Waiting: r.pulls.queue.present(), PushBound: r.pushing.isBound(), AckPending: r.numAckPending(), Redelivered: r.pending.redelivered, Due: r.numDue(),
 		LastUsed: r.active, Totals: r.totals, HeldBack: r.throttledBy(), Refused: r.refusal.current(r.now),
-		LastProgress: r.progressed, Uncommitted: r.deltas.uncommitted + r.deltas.rec.count, Deleted: r.deleted.len(),
+		LastProgress: r.progressed, Uncommitted: r.deltas.uncommitted + r.deltas.rec.count, Deleted: r.deleted.len(), Keyless: r.keyless,
+	}
+	if r.gaveUp != nil {
+		s.Reason = r.gaveUp.reason
 	}
 	r.mu.Lock()
 	s.Began = r.status.Began

@@ -7,6 +7,7 @@ import (
 
 	"weir/internal/base"
 	"weir/internal/protocol/api"
+	"weir/internal/state/msg"
 )
 
 // Client identifies the connection that made a pull. The zero value means unknown.
@@ -112,4 +113,19 @@ func (r *Runner) whereabouts(seq uint64, p pendingMsg) Whereabouts {
 		}
 	}
 	return w
+}
+
+// AwaitsDelivery reports whether the consumer has yet to deliver a message for the first time. ok
+// is false if the runner ends first.
+func (r *Runner) AwaitsDelivery(ctx context.Context, m *msg.Message) (awaits, ok bool) {
+	found := make(chan bool, 1)
+	r.post(func(r *Runner) {
+		found <- r.filter.Match(m.Subject) && (m.Seq >= r.next || (r.keys != nil && r.awaitsDelivery(m.Seq)))
+	})
+	select {
+	case awaits = <-found:
+		return awaits, true
+	case <-ctx.Done():
+		return false, false
+	}
 }

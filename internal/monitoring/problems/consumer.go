@@ -1,6 +1,7 @@
 package problems
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -107,7 +108,15 @@ type Consumer struct {
 	// Order.Longest.WaitsFor last began. Both may be zero.
 	LastProgress, AwaitedActive time.Time `json:"-"`
 	// Refused says why the server does not let its next delivery through, or is empty.
-	Refused string `json:"-"`
+	Refused   string    `json:"-"`
+	Created   time.Time `json:"-"`
+	Ephemeral bool      `json:"-"`
+	// Session names the MQTT client that the consumer belongs to, or is empty.
+	Session string `json:"-"`
+	// Reason and Keyless are those of runner.Status. OrderBy is the value of weir.order_by, and
+	// MissingToken an option that names a token which the subjects lack.
+	Reason, OrderBy, MissingToken string `json:"-"`
+	Keyless                       int    `json:"-"`
 	// Plan is set together with Jobs.
 	Plan *JobPlan `json:"-"`
 	// Began is when this server began to run the consumer. Totals count from then on.
@@ -122,6 +131,9 @@ type Consumer struct {
 	// losingSince and lostBefore are as in lossHistory.
 	losingSince time.Time
 	lostBefore  uint64
+	// newLetters counts the dead letters since lettersSince, if they are enough for a warning.
+	newLetters   uint64
+	lettersSince time.Time
 }
 
 // DeliveredMessage is a message of a stream that waits for its ack.
@@ -185,7 +197,7 @@ func (c *Consumer) judge(now time.Time, h *history) (State, time.Time) {
 	c.flow = state
 	switch {
 	case c.MaxWait == 0, state == NoLeader, state == LettersWaiting, state == GivingUp:
-	case c.OldestAge > c.MaxWait:
+	case min(c.OldestAge, now.Sub(c.Created)) > c.MaxWait:
 		return Late, time.Time{}
 	case state.IsStuck():
 		return Active, time.Time{}
@@ -206,6 +218,8 @@ func (c *Consumer) judgeFlow(now time.Time, h *history) (State, time.Time) {
 		return LettersWaiting, time.Time{}
 	case h.givesUp(c, now), c.gaveUpBeforeMove(now):
 		return GivingUp, time.Time{}
+	case c.Session != "" && !c.PushBound && c.backlog() > 0: // a device may sleep for long
+		return Active, time.Time{}
 	case lonely && c.Watcher && c.NumPending > 0: // its inactive threshold will end it
 		return Active, time.Time{}
 	case lonely && c.NumDue > 0 && !c.redelivers(): // even if max_ack_pending is reached
@@ -276,9 +290,17 @@ func (c *Consumer) Problem(now time.Time) *Problem {
 			severity = Warning
 		}
 		what, cause, action := c.describe(now)
-		return new(c.problem(kind, severity, c.since, what, cause, action))
+		p := c.problem(kind, severity, c.since, what, cause, action)
+		if kind == ConsumerUnused {
+			p = p.withAlarms(fmt.Sprintf("--max-wait %dd", (c.OldestAge+12*time.Hour)/(24*time.Hour)+1))
+		}
+		return &p
 	case c.hasExceeded(now):
 		return new(c.exceededProblem())
+	case c.hasMistake():
+		return new(c.mistakeProblem())
+	case c.newLetters > 0:
+		return new(c.lettersProblem())
 	}
 	return nil
 }
@@ -287,7 +309,7 @@ func (c *Consumer) Problem(now time.Time) *Problem {
 func (c *Consumer) problem(kind Kind, severity Severity, since time.Time, what, cause, action string) Problem {
 	return Problem{
 		Kind: kind, Severity: severity, Subject: Subject{Account: c.Account, Stream: c.Stream, Consumer: c.Name}, Since: since.UTC(),
-		Title: fmt.Sprintf("Consumer %s on %s %s", c.Name, c.Stream, what), Cause: cause, Action: action,
+		Title: cmp.Or(c.Session, "Consumer "+c.Name+" on "+c.Stream) + " " + what, Cause: cause, Action: action,
 	}
 }
 
@@ -297,7 +319,7 @@ func (c *Consumer) isWarning(now time.Time) bool {
 	case NoClient, Active, FallingBehind: // only MaxWait tells a nightly batch or an import from a fault
 		return true
 	case Redelivering: // one bad message does not stop the others
-		return c.isAtWork(now) || c.keepsToRate()
+		return c.isAtWork(now) || c.keepsToRate() || c.backlog() == 1
 	}
 	return false
 }
@@ -313,20 +335,20 @@ func (c *Consumer) describe(now time.Time) (what, cause, action string) {
 			fmt.Sprintf("%s The letters count as ack pending until they are stored.", sentence(c.DeadLetters.Error)),
 			adviceForLetters(c.DeadLetters.Error) + " The consumer tries again by itself."
 	case GivingUp:
-		fate := "No dead letters keep them: set weir.dead_letter."
+		fate := "No dead letters keep them: let the application set weir.dead_letter."
 		if c.DeadLetter != "" {
 			fate = "Their dead letters go to " + c.DeadLetter + "."
 		} else if l := c.Lost; l != nil {
 			fate = "It has given up " + number(l.MaxDeliver+l.Terminated) + " so far. " + fate
 		}
 		return "gives up its messages", "Many messages reach max_deliver, or clients terminate them. " + fate,
-			"Read the clients' logs. Pause the consumer until they are mended, so that no more messages are given up."
+			"Read the clients' logs, and check that ack_wait (" + c.AckWait.String() + ") is long enough. Pause the consumer until they are mended, so that no more messages are given up."
 	case Blocked:
 		w := c.Order.Longest
 		return "has blocked keys",
 			fmt.Sprintf("%s for an earlier message. Key %q has waited %s for message %s, which was delivered %s and is not acknowledged.",
 				counted(c.Order.KeysWaiting, "key waits", "keys wait"), w.Key, Duration(now.Sub(c.since)), number(w.WaitsFor), oneOr(w.Deliveries, "once", number(w.Deliveries)+" times")),
-			"Look at that message, and at what the client logs about it. Skip it, or set max_deliver and weir.dead_letter."
+			"Look at that message, and at what the client logs about it. Skip it, or let the application set max_deliver and weir.dead_letter."
 	case FallingBehind:
 		cause = fmt.Sprintf("%s unprocessed, the oldest for %s.", counted(c.backlog(), "message is", "messages are"), Duration(c.OldestAge))
 		if r := c.Rates; r != nil && r.Backlog > 0 {
@@ -345,7 +367,7 @@ func (c *Consumer) describe(now time.Time) (what, cause, action string) {
 			cause = counted(c.NumDue, "message", "messages") + " will be delivered again. " + cause
 		}
 		return "has had no clients for " + Duration(now.Sub(c.LastUsed)), cause + c.mostDelivered(),
-			"Start the program that reads it. Set weir.max_wait in its metadata to say how long messages may wait, or delete it if it is unused."
+			"Start the program that reads it, or delete it if it is unused. If its messages may wait, say how long with weir.max_wait."
 	case AcksFull:
 		if c.limit == api.HeldByTooManyRetries {
 			cause, action = c.describeLimit()

@@ -38,6 +38,7 @@ type history struct {
 	lastGivenUp  time.Time
 	// beforeGivingUp is the totals before the present run of messages that were given up.
 	beforeGivingUp Totals
+	givesUpSince   time.Time
 	losses         *lossHistory // nil if the consumer has lost nothing
 	// lacksAcksSince is the first of the surveys in a row that saw Consumer.lacksAcks, or zero.
 	lacksAcksSince time.Time
@@ -100,7 +101,14 @@ func (cs *Consumers) Judge(c *Consumer) {
 	if c.since.IsZero() {
 		c.since = h.stateSince
 	}
-	if c.hasClient(now) || h.losses != nil || c.State.IsStuck() && c.State != NoClient || c.NumAckPending+c.Jobs.NumRetries() > 0 {
+	if c.DeadLetter != "" && c.State != GivingUp && !c.MaySkip && h.givesUpSome(c, now) {
+		c.newLetters, c.lettersSince = c.Totals.givenUpSince(h.beforeGivingUp), h.givesUpSince
+		cs.found.add(cs.listed, NewLetters, c.Account, c.lettersProblem)
+	}
+	if c.hasMistake() {
+		cs.found.add(cs.listed, ConsumerMistake, c.Account, c.mistakeProblem)
+	}
+	if c.hasClient(now) || c.newLetters > 0 || h.losses != nil || c.State.IsStuck() && c.State != NoClient || c.NumAckPending+c.Jobs.NumRetries() > 0 {
 		h.rates(c, now)
 		if known == nil {
 			known = new(history)
@@ -141,9 +149,9 @@ func (h *history) note(c *Consumer, now time.Time) {
 	if c.Totals.Acked != h.last.Acked {
 		h.givenUpAtAck = c.Totals.GivenUp
 	}
-	if c.Totals.GivenUp != h.last.GivenUp {
+	if c.Totals.GivenUp > h.last.GivenUp {
 		if now.Sub(h.lastGivenUp) >= givenUpTime {
-			h.beforeGivingUp = h.last
+			h.beforeGivingUp, h.givesUpSince = h.last, now
 		}
 		h.lastGivenUp = now
 	}
@@ -193,19 +201,28 @@ func (h *history) oldest() *mark {
 // givesUp reports whether a consumer gives up too many of its messages: since the oldest mark, or
 // all of the last ones. If the messages are lost, the share since it began to give up counts, too.
 func (h *history) givesUp(c *Consumer, now time.Time) bool {
-	isShare := func(from Totals, oneIn uint64) bool {
-		n := c.Totals.GivenUp - from.GivenUp
-		return n >= manyGivenUp && n*oneIn >= n+c.Totals.Acked-from.Acked
-	}
 	switch {
 	case now.Sub(h.lastGivenUp) >= givenUpTime:
 		return false
 	case c.Totals.GivenUp-h.givenUpAtAck >= manyGivenUp:
 		return true
 	case c.DeadLetter != "" || c.MaySkip:
-		return isShare(h.oldest().totals, 2)
+		return c.Totals.isShare(h.oldest().totals, 2)
 	}
-	return isShare(h.oldest().totals, lostShare) || isShare(h.beforeGivingUp, lostShare)
+	return h.givesUpSome(c, now)
+}
+
+// givesUpSome reports whether a consumer has lately given up one message in lostShare.
+func (h *history) givesUpSome(c *Consumer, now time.Time) bool {
+	return now.Sub(h.lastGivenUp) < givenUpTime && (c.Totals.isShare(h.oldest().totals, lostShare) || c.Totals.isShare(h.beforeGivingUp, lostShare))
+}
+
+// givenUpSince allows for late acks, which lower GivenUp.
+func (t Totals) givenUpSince(from Totals) uint64 { return t.GivenUp - min(from.GivenUp, t.GivenUp) }
+
+func (t Totals) isShare(from Totals, oneIn uint64) bool {
+	n := t.givenUpSince(from)
+	return n >= manyGivenUp && n*oneIn >= n+t.Acked-from.Acked
 }
 
 // rates fills in a consumer's rates since the oldest mark, and the time that it needs to catch up.
@@ -218,7 +235,7 @@ func (h *history) rates(c *Consumer, now time.Time) {
 	c.Rates = &Rates{
 		Acked:       perSecond(c.Totals.Acked, from.totals.Acked),
 		Redelivered: perSecond(c.Totals.Redelivered, from.totals.Redelivered),
-		GivenUp:     perSecond(c.Totals.GivenUp, from.totals.GivenUp),
+		GivenUp:     perSecond(c.Totals.givenUpSince(from.totals), 0),
 		Backlog:     perSecond(c.backlog(), from.backlog),
 	}
 	// A backlog that shrinks by less than a twentieth of the work only wavers.

@@ -100,6 +100,8 @@ type Stream struct {
 	BackupUnread bool
 	// ConsumerOption is a key of its metadata that has an effect only in that of a consumer.
 	ConsumerOption string
+	UnknownOption  string // a key that begins like an option, and is none
+	Gaps           []Gap
 	// BadOption says what is wrong with a value in its metadata.
 	BadOption string
 	Unclaimed *Unclaimed // nil if it has no such messages
@@ -116,4 +118,12 @@ type Refusal struct {
 type Origin struct {
 	Name string
 	Err  *apierr.Error
+}
+
+// Gap is a range of sequences that an origin has deleted before they were copied; see mirrors.Gap.
+type Gap struct {
+	Origin      string
+	First, Last uint64
+	Exact       bool
+	Noticed     time.Time
 }

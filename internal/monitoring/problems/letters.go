@@ -1,6 +1,9 @@
 package problems
 
-import "strings"
+import (
+	"fmt"
+	"strings"
+)
 
 // adviceForLetters says what to do about the error with which dead letters are not stored. The
 // texts are those of package deadletters, and of the stream that refuses the letters.
@@ -14,4 +17,14 @@ func adviceForLetters(failure string) string {
 		return "Make room in the stream of the letters, or raise its limits."
 	}
 	return "Check that the stream of the letters has a leader and accepts messages."
+}
+
+// lettersProblem describes a consumer that stores many dead letters, but finishes most messages.
+func (c *Consumer) lettersProblem() Problem {
+	cause := "They go to " + c.DeadLetter + "."
+	if c.Reason != "" {
+		cause += fmt.Sprintf(" A frequent reason is %q.", c.Reason)
+	}
+	return c.problem(NewLetters, Warning, c.lettersSince, "has "+counted(c.newLetters, "new dead letter", "new dead letters"), cause,
+		"Read them with weir letters, correct the cause, and send them back.")
 }

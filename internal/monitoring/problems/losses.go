@@ -32,8 +32,8 @@ type Losses struct {
 
 func (l *Losses) deleted() uint64 { return l.Limit + l.Expired + l.Unacked }
 
-// lostTime is how long a loss stays a problem.
-const lostTime = 10 * time.Minute
+// LostTime is how long a loss stays a problem.
+const LostTime = 10 * time.Minute
 
 // lossHistory is what is remembered of a consumer's losses.
 type lossHistory struct {
@@ -43,8 +43,8 @@ type lossHistory struct {
 	before uint64
 }
 
-// noteLosses replaces a consumer's losses by the confirmed ones, which never fall. An unsettled
-// count is confirmed when two surveys in a row have seen it.
+// noteLosses replaces a consumer's losses by the confirmed ones, which fall only by acks after
+// max_deliver. An unsettled count is confirmed when two surveys in a row have seen it.
 func (h *history) noteLosses(c *Consumer, now time.Time) {
 	if c.Lost == nil && h.losses == nil {
 		return
@@ -69,7 +69,7 @@ func (h *history) noteLosses(c *Consumer, now time.Time) {
 	case !h.marks[0].at.IsZero(): // an ack may have been awaited for long, and a mirror has old times
 		is.LastDeleted = now
 	}
-	if is.deleted() > was.deleted() && now.Sub(was.LastDeleted) >= lostTime {
+	if is.deleted() > was.deleted() && now.Sub(was.LastDeleted) >= LostTime {
 		l.since, l.before = is.LastDeleted, was.deleted()
 	}
 	is.Total, is.Last = is.deleted()+is.MaxDeliver+is.Terminated, later(is.LastDeleted, later(is.LastExceeded, is.LastTerminated)).UTC()
@@ -96,12 +96,13 @@ func (c *Consumer) NumLost() uint64 {
 
 // isLosing reports whether the stream has lately deleted messages that the consumer needed.
 func (c *Consumer) isLosing(now time.Time) bool {
-	return c.Lost != nil && !c.MaySkip && !c.Lost.AtStart && now.Sub(c.Lost.LastDeleted) < lostTime
+	isLeftBehind := c.Ephemeral && c.NumWaiting == 0 && !c.PushBound && c.LastUsed.Before(c.losingSince)
+	return c.Lost != nil && !c.MaySkip && !isLeftBehind && !c.Lost.AtStart && now.Sub(c.Lost.LastDeleted) < LostTime
 }
 
 // hasExceeded reports whether a message has lately reached max_deliver without a dead letter.
 func (c *Consumer) hasExceeded(now time.Time) bool {
-	return c.Lost != nil && !c.MaySkip && c.State != GivingUp && now.Sub(c.Lost.LastExceeded) < lostTime
+	return c.Lost != nil && !c.MaySkip && c.State != GivingUp && c.Lost.MaxDeliver > 0 && now.Sub(c.Lost.LastExceeded) < LostTime
 }
 
 // gaveUpBeforeMove reports whether a consumer that is new on this server has lately given up
@@ -114,8 +115,6 @@ func (c *Consumer) gaveUpBeforeMove(now time.Time) bool {
 	n := l.MaxDeliver + l.Terminated
 	return n >= manyGivenUp && n*lostShare >= l.Deliveries
 }
-
-const maySkipAdvice = " If it may skip messages, set weir.may_skip=true in its metadata."
 
 func (c *Consumer) lossProblem(now time.Time) Problem {
 	l := c.Lost
@@ -136,15 +135,18 @@ func (c *Consumer) lossProblem(now time.Time) Problem {
 		causes = append(causes, "The last loss was "+Duration(ago)+" ago.")
 	}
 	action := "Raise the stream's limits, or give the consumer more or faster clients."
-	if !c.hasClient(now) {
-		action = "Start the program that reads the consumer, or raise the stream's limits."
+	if c.Session != "" {
+		action = "Raise the limits of the stream " + c.Stream + "."
+	} else if !c.hasClient(now) {
+		action = "Start the program that reads the consumer, raise the stream's limits, or delete the consumer if it is unused."
 	}
-	return c.problem(MessagesLost, Critical, c.losingSince, "has lost "+counted(l.deleted(), "message", "messages"), strings.Join(causes, " "), action+maySkipAdvice)
+	causes = append(causes, "The problem clears "+Duration(LostTime)+" after the last loss.")
+	return c.problem(MessagesLost, Critical, c.losingSince, "has lost "+counted(l.deleted(), "message", "messages"), strings.Join(causes, " "), action).unlessMaySkip()
 }
 
 func (c *Consumer) exceededProblem() Problem {
 	return c.problem(MessagesGivenUp, Warning, c.Lost.LastExceeded, "has given up "+counted(c.Lost.MaxDeliver, "message", "messages"),
-		"No client acknowledged them within max_deliver deliveries, and no dead letters keep them.", "Read the clients' logs, and give the consumer weir.dead_letter."+maySkipAdvice)
+		"No client acknowledged them within max_deliver deliveries, and no dead letters keep them.", "Read the clients' logs, and let the application set weir.dead_letter.").unlessMaySkip()
 }
 
 // sizeLimits names a stream's limits of messages and bytes, after a space and in brackets.
@@ -159,7 +161,7 @@ func sizeLimits(cfg *api.StreamConfig) string {
 	if cfg.MaxMsgsPer > 1 {
 		list = append(list, "max_msgs_per_subject: "+number(cfg.MaxMsgsPer))
 	}
-	return bracketed(list)
+	return strings.Replace(bracketed(list), "(", "(now ", 1) // an operator may have raised them
 }
 
 // ageLimits is sizeLimits for the limits of time.

@@ -27,6 +27,9 @@ type Problem struct {
 	Title  string    `json:"title"`
 	Cause  string    `json:"cause"`
 	Action string    `json:"action"`
+	// Command is a line for a POSIX shell that carries out the last sentence of Action, or is
+	// empty.
+	Command string `json:"command,omitempty"`
 	// Detail is the error as the log has it. It may name paths and addresses, so only operators
 	// see it.
 	Detail string `json:"detail,omitempty"`
@@ -78,6 +81,8 @@ const (
 	ReplicaFailed    Kind = "replica_failed"
 	MessagesLost     Kind = "messages_lost"
 	MessagesDropped  Kind = "messages_dropped"
+	SchedulesLost    Kind = "schedules_lost"
+	OriginGap        Kind = "origin_gap"
 	ClientsRefused   Kind = "clients_refused"
 	AccountFull      Kind = "account_full"
 	PublishesRefused Kind = "publishes_refused"
@@ -109,6 +114,8 @@ const (
 	StorageLow       Kind = "storage_low"
 	StreamNearlyFull Kind = "stream_nearly_full"
 	OptionIgnored    Kind = "option_ignored"
+	NewLetters       Kind = "new_letters"
+	ConsumerMistake  Kind = "consumer_mistake"
 	ConsumerUnused   Kind = "consumer_unused"
 	TakeoverRuns     Kind = "takeover_runs"
 	CatchingUp       Kind = "catching_up"
@@ -146,6 +153,8 @@ var kinds = []kindRules{
 	{ReplicaFailed, 0, "%d replicas have failed"},
 	{MessagesLost, 0, "%d consumers have lost messages"},
 	{MessagesDropped, 0, "%d streams have dropped messages for lack of a consumer"},
+	{SchedulesLost, 0, "%d streams have lost schedules"},
+	{OriginGap, 0, "%d streams have missed messages of their origins"},
 	{ClientsRefused, 0, "Clients are refused on %s"},
 	{AccountFull, 0, "%d streams refuse messages: their account is at its limit"},
 	{PublishesRefused, 0, "%d streams refuse messages"},
@@ -153,7 +162,7 @@ var kinds = []kindRules{
 	{LettersNotStored, 0, "%d consumers cannot store their dead letters"},
 	{MessagesGivenUp, 0, "%d consumers give up their messages"},
 	{MessagesLate, 0, "%d consumers are late"},
-	{NoConsumer, 0, "%d work queues have no consumer"},
+	{NoConsumer, 0, "%d streams have messages without a consumer"},
 	{KeysBlocked, 0, "%d consumers have blocked keys"},
 	{ConsumerStalled, 0, "%d consumers are stalled"},
 	{BacklogGrows, 0, "%d consumers fall behind"},
@@ -176,6 +185,8 @@ var kinds = []kindRules{
 	{BackupsDiffer, 0, "The servers save their backups in different places"},
 	{StorageLow, 0, "%s have little storage left"},
 	{StreamNearlyFull, 0, "%d streams are nearly full"},
+	{NewLetters, 0, "%d consumers have new dead letters"},
+	{ConsumerMistake, 0, "%d consumers have doubtful settings"},
 	{OptionIgnored, 0, "%d streams have options without effect"},
 	{ConsumerUnused, 0, "%d consumers have no clients"},
 	{TakeoverRuns, 0, "%s take over the streams of nats-server"},
@@ -196,7 +207,7 @@ func (k Kind) rules() (kindRules, int) {
 func (k Kind) IsFlow() bool {
 	switch k {
 	case AccountFull, PublishesRefused, OriginLost, LettersNotStored, MessagesGivenUp, KeysBlocked, ConsumerStalled,
-		MessagesLost, MessagesDropped, MessagesLate, NoConsumer:
+		MessagesLost, MessagesDropped, MessagesLate, NoConsumer, SchedulesLost, OriginGap:
 		return true
 	}
 	return false

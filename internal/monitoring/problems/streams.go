@@ -57,13 +57,8 @@ func (s *search) stream(st *Stream) {
 		}
 		add(OriginLost, Critical, "cannot copy from "+o.Name, cause+" No new messages arrive from it.", action)
 	}
-	if st.ConsumerOption != "" {
-		add(OptionIgnored, Warning, "has an option that works only for consumers", st.ConsumerOption+" in the metadata of a stream has no effect.",
-			"Move it to the metadata of the stream's consumers.")
-	}
-	if st.BadOption != "" {
-		add(OptionIgnored, Warning, "has an option with a wrong value", st.BadOption+".", "Correct it in the stream's metadata.")
-	}
+	s.ignoredOptions(st)
+	s.gaps(st)
 	if st.Unclaimed != nil {
 		s.unclaimed(st)
 	}
@@ -77,6 +72,31 @@ func (s *search) stream(st *Stream) {
 			cause, action = "The server could not take a snapshot for the backup.", "The server tries again by itself. If the error stays, check the replicas and their disks."
 		}
 		add(BackupsFail, Warning, "is not backed up", cause, action, func(p *Problem) { p.Since, p.Detail = st.Unsaved, st.Backup })
+	}
+}
+
+// gaps finds messages that origins have deleted before a stream could copy them.
+func (s *search) gaps(st *Stream) {
+	p := Problem{
+		Kind: OriginGap, Severity: Warning, Subject: Subject{Account: st.Account, Stream: st.Name},
+		Action: "Give the origin limits that outlast an interruption of the copy.",
+	}
+	missed, upTo := uint64(0), ""
+	for _, g := range st.Gaps {
+		if s.now.Sub(g.Noticed) >= LostTime {
+			continue
+		}
+		if g.Exact {
+			p.Severity = Critical
+		} else {
+			upTo = "up to "
+		}
+		missed += g.Last - g.First + 1
+		p.Cause += fmt.Sprintf(" %s deleted its messages %s to %s before they were copied.", g.Origin, number(g.First), number(g.Last))
+	}
+	if missed > 0 {
+		p.Title, p.Cause = "Stream "+st.Name+" has missed "+upTo+counted(missed, "message", "messages"), p.Cause[1:]
+		s.add(p.unlessMaySkip())
 	}
 }
 

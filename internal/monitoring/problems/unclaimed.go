@@ -1,17 +1,26 @@
 package problems
 
-import "time"
+import (
+	"cmp"
+	"time"
 
-// Unclaimed describes the messages that no consumer reads in a work queue, or in a stream with
-// interest retention.
+	"weir/internal/protocol/api"
+)
+
+// Unclaimed describes the messages of a stream that no consumer reads.
 type Unclaimed struct {
-	WorkQueue   bool
+	Config      *api.StreamConfig // read-only
 	Dropped     uint64
 	LastDropped time.Time
-	// Waiting counts the messages of a work queue without consumers, and Oldest is when the first
-	// of them was stored.
-	Waiting uint64
-	Oldest  time.Time
+	// Schedules counts those that limits have deleted before they were due.
+	Schedules    uint64
+	LastSchedule time.Time
+	// Waiting counts the messages without a consumer. Oldest is when the first of them was stored.
+	// Subject is its subject, if other messages may have a consumer.
+	Waiting   uint64
+	MayBeMore bool
+	Oldest    time.Time
+	Subject   string
 	// Missing names the consumer that the stream has lost, if any. Inactive means that its inactive
 	// threshold has ended it.
 	Missing  string
@@ -24,6 +33,11 @@ type Unclaimed struct {
 // unclaimedTime is how long messages may wait for the first consumer of a work queue.
 const unclaimedTime = 30 * time.Second
 
+// IsOverdue reports whether a message has waited too long for a consumer.
+func (u *Unclaimed) IsOverdue(waited time.Duration) bool {
+	return waited > cmp.Or(u.MaxWait, unclaimedTime)
+}
+
 // unclaimed finds messages that are dropped, or pile up, for lack of a consumer.
 func (s *search) unclaimed(st *Stream) {
 	u, name := st.Unclaimed, Subject{Account: st.Account, Stream: st.Name}
@@ -34,28 +48,44 @@ func (s *search) unclaimed(st *Stream) {
 	case u.Missing != "":
 		missing = " Consumer " + u.Missing + " was deleted."
 	}
-	if u.Dropped > 0 && !u.MaySkip && s.now.Sub(u.LastDropped) < lostTime {
+	if u.Dropped > 0 && !u.MaySkip && s.now.Sub(u.LastDropped) < LostTime {
 		p := Problem{
 			Kind: MessagesDropped, Severity: Critical, Subject: name, Since: u.LastDropped, Title: "Stream " + st.Name + " has dropped " + counted(u.Dropped, "message", "messages"),
 			Cause:  "With interest retention it acknowledges messages without a consumer, and does not keep them." + missing,
-			Action: create + " If the stream may drop them, set weir.may_skip=true in its metadata.",
+			Action: create,
 		}
-		if u.WorkQueue {
-			p.Cause = "The limits of the work queue deleted them, and no consumer reads their subjects." + missing
+		if u.Config.Retention != api.InterestRetention {
+			p.Cause = "The limits of the stream deleted them, and no consumer reads their subjects." + missing
 		} else if u.Missing == "" { // its consumer is back, or it has never had one
 			p.Severity = Warning
 		}
-		s.add(p)
+		s.add(p.unlessMaySkip())
+	}
+	if u.Schedules > 0 && !u.MaySkip && s.now.Sub(u.LastSchedule) < LostTime {
+		s.add(Problem{
+			Kind: SchedulesLost, Severity: Critical, Subject: name, Since: u.LastSchedule, Title: "Stream " + st.Name + " has lost " + counted(u.Schedules, "schedule", "schedules"),
+			Cause:  "max_age or another limit deleted them before they were due, so their jobs do not run.",
+			Action: "Raise the limit, and publish the schedules again.",
+		}.unlessMaySkip())
 	}
 	waited := s.now.Sub(u.Oldest)
-	if u.Waiting == 0 || waited <= u.MaxWait || u.MaxWait == 0 && waited < unclaimedTime {
+	if u.Waiting == 0 || !u.IsOverdue(waited) {
 		return
 	}
 	p := Problem{
 		Kind: NoConsumer, Severity: Warning, Subject: name, Title: "Work queue " + st.Name + " has no consumer",
 		Cause: counted(u.Waiting, "message waits", "messages wait") + ", the oldest for " + Duration(waited) + "." + missing, Action: create,
 	}
-	if u.Inactive || u.MaxWait > 0 {
+	isQueue := u.Config.Retention == api.WorkQueueRetention
+	if !isQueue {
+		p.Title = "Stream " + st.Name + " has lost a consumer"
+	} else if u.Subject != "" {
+		p.Title += " for " + u.Subject
+	}
+	if u.MayBeMore {
+		p.Cause = "At least " + p.Cause
+	}
+	if (isQueue && u.Inactive) || u.MaxWait > 0 {
 		p.Severity = Critical
 	}
 	s.add(p)

@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -47,6 +48,17 @@ func consumerStatus(st *replica.Stream, w *replica.ConsumerWork) problems.Consum
 		NumHeld: w.Held, DeadLetters: w.DeadLetters, Order: w.Order, Jobs: w.Jobs, DeadLetter: w.Config.Metadata[consumer.DeadLetterOption],
 		AckWait: w.Config.AckWait, Began: w.Runner.Began, Totals: problems.Totals(w.Runner.Totals),
 		LastAcked: timeOf(w.LastAcked), LastProgress: timeOf(w.Runner.LastProgress), Refused: w.Runner.Refused,
+		Created: w.Created, Ephemeral: w.Config.Durable == "", Reason: w.Runner.Reason, Keyless: w.Runner.Keyless,
+	}
+	if w.Options.HasKeys() {
+		filters := w.Config.Filters()
+		if cfg := st.Assignment().Config; len(filters) == 0 && cfg.SubjectTransform == nil && len(cfg.Sources) == 0 {
+			filters = cfg.Subjects
+		}
+		c.OrderBy, c.MissingToken = w.Config.Metadata[consumer.OrderByOption], w.Options.MissingToken(filters)
+	}
+	if strings.HasPrefix(w.Config.DeliverSubject, "$MQTT.") && w.Config.DeliverGroup == "" {
+		c.Session = cmp.Or(w.Config.Description, "MQTT session "+w.Name)
 	}
 	if w.Jobs != nil {
 		c.Plan = jobPlan(w.Config)

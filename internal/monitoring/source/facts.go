@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"weir/internal/clients/conn"
@@ -135,8 +136,9 @@ func (s *server) streamFacts(f *problems.Facts) {
 		switch {
 		case st.Leads():
 			x.Used, x.Origins = usedShare(a.Config, state.Msgs, state.Bytes), failedOrigins(st, a)
-			x.ConsumerOption, x.Unclaimed = consumerOption(a.Config), unclaimed(st)
-			_, x.BadOption = streamAlarms(a.Config)
+			alarms, fault := streamAlarms(a.Config)
+			x.ConsumerOption, x.UnknownOption = ignoredOptions(a.Config)
+			x.BadOption, x.Unclaimed, x.Gaps = fault, unclaimed(st, s.Clock.Now()), originGaps(st, alarms)
 			f.Uncounted = f.Uncounted || st.MissesLosses()
 			if b := s.Backup(st); b != nil {
 				x.Backup, x.BackupLoss, x.Unsaved, x.BackupUnread = b.Error, b.Loss, b.Unsaved, b.Unread
@@ -144,7 +146,7 @@ func (s *server) streamFacts(f *problems.Facts) {
 		case s.answersForLeaderless(st):
 			x.Leaderless, x.Loss = true, s.Node.Loss(a)
 		}
-		if x.Leaderless || x.Used > 0 || x.Backup+x.BackupLoss+x.ConsumerOption+x.BadOption != "" || x.Unclaimed != nil || len(x.Origins)+len(x.Refusals) > 0 {
+		if x.Leaderless || x.Used > 0 || x.Backup+x.BackupLoss+x.ConsumerOption+x.UnknownOption+x.BadOption != "" || x.Unclaimed != nil || len(x.Origins)+len(x.Gaps)+len(x.Refusals) > 0 {
 			f.Streams = append(f.Streams, x)
 		}
 	}
@@ -193,14 +195,19 @@ func usedShare(cfg *api.StreamConfig, messages, bytes uint64) (used float64) {
 	return used
 }
 
-// consumerOption returns an option of consumers that a stream has in its metadata, or "".
-func consumerOption(cfg *api.StreamConfig) string {
-	for _, key := range []string{consumer.DeadLetterOption, consumer.OrderByOption} {
-		if cfg != nil && cfg.Metadata[key] != "" {
-			return key
+// ignoredOptions returns an option of consumers that a stream has in its metadata, and a key that
+// only looks like an option. Either may be empty.
+func ignoredOptions(cfg *api.StreamConfig) (ofConsumers, unknown string) {
+	for key := range cfg.Metadata {
+		switch {
+		case !strings.HasPrefix(strings.ToLower(key), consumer.OptionPrefix), consumer.IsAlarm(key):
+		case slices.Contains(consumer.OptionKeys(), key):
+			ofConsumers = min(cmp.Or(ofConsumers, key), key)
+		default:
+			unknown = min(cmp.Or(unknown, key), key)
 		}
 	}
-	return ""
+	return ofConsumers, unknown
 }
 
 // failedOrigins lists the origins that a stream cannot copy from.

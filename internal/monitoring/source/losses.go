@@ -8,12 +8,17 @@ import (
 	"weir/internal/protocol/api"
 	"weir/internal/state/consumer"
 	"weir/internal/state/groupstate"
+	"weir/internal/state/msg"
 	"weir/internal/state/stream"
 )
 
+const mqttMessages = "$MQTT_msgs"
+
 // streamAlarms returns what the operator expects of a stream and its consumers.
 func streamAlarms(cfg *api.StreamConfig) (a consumer.Alarms, fault string) {
-	return consumer.Alarms{MaySkip: stream.HoldsValues(cfg.Name)}.With(cfg.Metadata)
+	// Without limits, MQTT messages are deleted only when their publishers want them to expire.
+	limitsMQTT := cfg.Name == mqttMessages && (cfg.MaxMsgs > 0 || cfg.MaxBytes > 0 || cfg.MaxAge > 0)
+	return consumer.Alarms{MaySkip: stream.HoldsValues(cfg.Name) && !limitsMQTT}.With(cfg.Metadata)
 }
 
 // addAlarms adds what the operator expects of a consumer, given the alarms of its stream.
@@ -21,6 +26,9 @@ func addAlarms(c *problems.Consumer, cfg *api.ConsumerConfig, a consumer.Alarms)
 	c.Watcher = consumer.IsWatcher(cfg)
 	if c.Watcher {
 		a = consumer.Alarms{MaySkip: true}
+	}
+	if c.Stream == mqttMessages && c.StreamConfig.MaxAge <= 0 && c.Lost != nil && c.Lost.Limit == 0 {
+		a.MaySkip = true
 	}
 	a, _ = a.With(cfg.Metadata) // a request with a wrong value is refused
 	c.MaySkip, c.MaxWait = a.MaySkip, a.MaxWait
@@ -62,23 +70,42 @@ func timeOf(ns int64) time.Time {
 }
 
 // unclaimed describes the messages of a stream that no consumer reads, or returns nil.
-func unclaimed(st *replica.Stream) *problems.Unclaimed {
-	cfg := st.Assignment().Config
-	if !groupstate.NeedsConsumers(cfg) {
-		return nil
-	}
+func unclaimed(st *replica.Stream, now time.Time) *problems.Unclaimed {
+	cfg, store := st.Assignment().Config, st.Store().Reader()
+	var u groupstate.Unclaimed
+	consumers := 0
+	st.View(func(m *groupstate.Machine) { u, consumers = m.Unclaimed(), m.NumConsumers() })
 	a, _ := streamAlarms(cfg)
-	out := problems.Unclaimed{WorkQueue: cfg.Retention == api.WorkQueueRetention, MaySkip: a.MaySkip, MaxWait: a.MaxWait}
-	state := st.Store().Reader().State()
-	st.View(func(m *groupstate.Machine) {
-		u := m.Unclaimed()
-		out.Dropped, out.LastDropped, out.Missing, out.Inactive = u.Dropped.N, timeOf(u.Dropped.Time), u.Missing, u.Inactive
-		if out.WorkQueue && m.NumConsumers() == 0 {
-			out.Waiting, out.Oldest = state.Msgs, timeOf(state.FirstTime)
+	out := problems.Unclaimed{
+		Config: cfg, MaySkip: a.MaySkip, MaxWait: a.MaxWait, Missing: u.Missing, Inactive: u.Inactive,
+		Dropped: u.Dropped.N, LastDropped: timeOf(u.Dropped.Time), Schedules: u.Schedules.N, LastSchedule: timeOf(u.Schedules.Time),
+	}
+	switch state := store.State(); {
+	case u.Ended.IsAwaited(now.UnixNano()), now.Sub(timeOf(u.Ended.Time)) < problems.LostTime:
+		var first msg.Message
+		if ok, _ := store.Next(u.Ended.Unprocessed, u.Filter, &first, nil); ok && !a.MaySkip {
+			out.Waiting, _ = store.NumPending(first.Seq, u.Filter) // damage is a problem of its own
+			out.Oldest, out.MaxWait = timeOf(first.Time), u.Ended.MaxWait
 		}
-	})
-	if out.Dropped+out.Waiting == 0 {
+	case cfg.Retention != api.WorkQueueRetention || !groupstate.NeedsConsumers(cfg):
+	case consumers == 0 && !cfg.AllowMsgSchedules:
+		out.Waiting, out.Oldest = state.Msgs, timeOf(state.FirstTime)
+	case state.Msgs > 0 && out.IsOverdue(now.Sub(timeOf(state.FirstTime))):
+		found := st.Unmatched()
+		out.Waiting, out.MayBeMore, out.Subject, out.Oldest = found.Count, found.More, found.Subject, timeOf(found.Time)
+	}
+	if out.Dropped+out.Waiting+out.Schedules == 0 {
 		return nil
 	}
 	return new(out)
+}
+
+// originGaps lists the gaps of a stream that must not skip messages.
+func originGaps(st *replica.Stream, a consumer.Alarms) (list []problems.Gap) {
+	if !a.MaySkip {
+		for _, gap := range st.OriginGaps() {
+			list = append(list, problems.Gap(gap))
+		}
+	}
+	return list
 }

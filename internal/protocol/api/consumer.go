@@ -38,6 +38,8 @@ type ConsumerInfo struct {
 	PriorityGroups []PriorityGroupState `json:"priority_groups,omitempty"`
 	// NumHeld counts the deliveries that wait for the outcome of a publish with Weir-Ack.
 	NumHeld int `json:"num_held,omitempty"`
+	// NumLost counts the lost messages of a consumer that has an option of Weir.
+	NumLost uint64 `json:"num_lost,omitempty"`
 	// Order is set for a consumer that delivers in order by key.
 	Order *ConsumerOrder `json:"order,omitempty"`
 	// DeadLetters is set for a consumer that stores the messages which it gives up.

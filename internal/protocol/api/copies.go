@@ -5,6 +5,9 @@ const (
 	// StreamAncestorsHeader is in the answers of a stream that was restored from the bucket, or has
 	// begun a new life. It names the streams whose messages the stream begins with.
 	StreamAncestorsHeader = "Weir-Stream-Ancestors"
+	// DeletedHeader is in answers. The origin has deleted all messages up to that sequence. It is 0
+	// if newer values may have replaced them.
+	DeletedHeader = "Weir-Deleted"
 	// BookmarkHeader is in requests, and says how far the origin was copied.
 	BookmarkHeader = "Weir-Bookmark"
 	// SharedHeader is in the answers of a stream that has gone back behind the bookmark. It has the

@@ -73,6 +73,8 @@ const (
 type ConsumerPendingRequest struct {
 	From  uint64 `json:"from_seq,omitempty"`
 	Limit int    `json:"limit,omitempty"`
+	// Trace asks what has become of the message From.
+	Trace bool `json:"trace,omitempty"`
 }
 
 // ConsumerPendingResponse lists pending messages by stream sequence. If Next is set, there are
@@ -81,7 +83,9 @@ type ConsumerPendingResponse struct {
 	Response
 	Total    int              `json:"total"`
 	Messages []PendingMessage `json:"messages"`
-	Next     uint64           `json:"next_seq,omitempty"`
+	// With Trace, Undelivered means that the message waits for its first delivery.
+	Undelivered bool   `json:"undelivered,omitempty"`
+	Next        uint64 `json:"next_seq,omitempty"`
 }
 
 // PendingMessage is a message that was delivered and is not finished.

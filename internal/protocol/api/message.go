@@ -51,7 +51,11 @@ type StreamMsgReturnRequest struct {
 	UpTo   uint64 `json:"up_to_seq,omitempty"`
 	Filter string `json:"filter,omitempty"`
 	// ToConsumer means that only the consumer that gave a message up delivers it again.
-	ToConsumer bool `json:"to_consumer,omitempty"`
+	ToConsumer bool            `json:"to_consumer,omitempty"`
+	Letters    LetterSelection `json:"letters,omitzero"`
+	// OneStep means that the server sends back one page of letters, and does not continue by
+	// itself.
+	OneStep bool `json:"one_step,omitempty"`
 }
 
 // StreamMsgReturnResponse says how many letters were sent back. If Next is set, letters remain, and

@@ -24,6 +24,9 @@ type Alarms struct {
 	MaySkip bool
 }
 
+// IsAlarm reports whether a metadata key is one of Alarms.
+func IsAlarm(key string) bool { return key == MaxWaitOption || key == MaySkipOption }
+
 // HasAlarms reports whether metadata has a key of Alarms.
 func HasAlarms(metadata map[string]string) bool {
 	_, waits := metadata[MaxWaitOption]

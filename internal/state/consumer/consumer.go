@@ -61,6 +61,8 @@ type Consumer struct {
 	headerDirty bool
 	// CountsLosses means that all replicas count lost messages (groupstate.LossesLevel).
 	CountsLosses bool
+	// CountsLateAcks is the same for groupstate.FineLossesLevel.
+	CountsLateAcks bool
 
 	stream Stream // set during Apply
 	now    int64
@@ -364,6 +366,9 @@ func (a *opApplier) ack(seq uint64) {
 
 // term ends a message as an ack does, and counts it as lost.
 func (a *opApplier) term(seq uint64) {
+	if a.CountsLateAcks && a.pending.get(seq) == nil && !a.stream.Has(seq) {
+		return // the message was deleted, and stays lost
+	}
 	before := a.pending.n
 	a.ack(seq)
 	if a.pending.n < before {

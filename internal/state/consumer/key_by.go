@@ -112,3 +112,18 @@ func (k *KeyBy) visit(subject string, header []byte, see func(part string)) bool
 	}
 	return true
 }
+
+// MissingToken returns an option with its value, if it names a token that no subject of a filter
+// has. o may be nil.
+func (o *Options) MissingToken(filters []string) string {
+	if o == nil || len(filters) == 0 {
+		return ""
+	}
+	for i, k := range []*KeyBy{&o.OrderBy, &o.FairBy, &o.PriorityBy} {
+		hasAll := func(f string) bool { return strings.HasSuffix(f, ">") || strings.Count(f, ".") >= slices.Max(k.tokens) }
+		if len(k.tokens) > 0 && !slices.ContainsFunc(filters, hasAll) {
+			return []string{OrderByOption, fairByOption, priorityByOption}[i] + "=" + k.String()
+		}
+	}
+	return ""
+}

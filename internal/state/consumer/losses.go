@@ -159,6 +159,17 @@ func (a *opApplier) noteLateAck(seq uint64) {
 	}
 }
 
+// finishedLate takes back the loss of a message that had reached max_deliver.
+func (a *opApplier) finishedLate(seq uint64) {
+	if a.lost == nil {
+		return
+	}
+	if t := &a.lost.settled[Exceeded]; t.N > 0 && seq <= t.Seq {
+		t.N--
+		a.lost.dirty = true
+	}
+}
+
 // noteAckAll is noteLateAck for all messages up to seq.
 func (a *opApplier) noteAckAll(seq uint64) {
 	if a.lost == nil {

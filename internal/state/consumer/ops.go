@@ -32,6 +32,8 @@ const (
 	opWideKeyWaits = 20 // wide key, first sequence, count, last sequence
 	opRest         = 21 // sequence, time
 	opFailed       = 22 // sequence, Attempt
+
+	opFinishedLate = 23 // sequences; only with Consumer.CountsLateAcks
 )
 
 // maxRun limits the sequences in one operation, so that a damaged operation cannot keep a replica
@@ -132,6 +134,12 @@ func (o *Ops) AckAll(seq uint64) {
 // Term notes messages that shall not be delivered again.
 func (o *Ops) Term(seqs ...uint64) {
 	o.begin(opTerm)
+	o.appendSeqs(seqs)
+}
+
+// FinishedLate notes a message that a client has acknowledged after it was counted as Exceeded.
+func (o *Ops) FinishedLate(seqs ...uint64) {
+	o.begin(opFinishedLate)
 	o.appendSeqs(seqs)
 }
 

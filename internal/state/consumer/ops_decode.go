@@ -15,6 +15,7 @@ type opVisitor interface {
 	redeliver(time int64, consumerSeq, seq uint64, deliveries uint32)
 	ack(seq uint64)
 	term(seq uint64)
+	finishedLate(seq uint64)
 	ackAll(seq uint64)
 	touch(seq uint64, time int64)
 	skip(seq uint64)
@@ -50,6 +51,8 @@ func decodeOps(buf []byte, v opVisitor) error {
 				}
 				consumerSeq++
 			}
+		case opFinishedLate:
+			decodeSeqs(&r, v.finishedLate)
 		case opTerm:
 			decodeSeqs(&r, v.term)
 		case opAck:
@@ -208,6 +211,7 @@ type nopVisitor struct{}
 func (nopVisitor) deliver(int64, uint64, uint64)           {}
 func (nopVisitor) redeliver(int64, uint64, uint64, uint32) {}
 func (nopVisitor) ack(uint64)                              {}
+func (nopVisitor) finishedLate(uint64)                     {}
 func (nopVisitor) term(uint64)                             {}
 func (nopVisitor) ackAll(uint64)                           {}
 func (nopVisitor) touch(uint64, int64)                     {}

@@ -81,6 +81,15 @@ func parseCount(value string, most int) (n int, fault string) {
 	return n, ""
 }
 
+// OptionKeys returns all metadata keys that have an effect on a consumer.
+func OptionKeys() []string {
+	keys := []string{MaxWaitOption, MaySkipOption}
+	for _, o := range slices.Concat(options, jobOptions) {
+		keys = append(keys, o.key)
+	}
+	return keys
+}
+
 // HasOptions reports whether metadata has any key with OptionPrefix.
 func HasOptions(metadata map[string]string) bool {
 	for key := range metadata {

@@ -226,7 +226,7 @@ var everything = []string{">"}
 func (m *Machine) link(c *consumer.Consumer) {
 	m.byName[c.Name], m.byID[c.ID] = c, c
 	m.furthest = max(m.furthest, c.Delivered.Stream)
-	c.CountsLosses = m.level >= LossesLevel
+	c.CountsLosses, c.CountsLateAcks = m.level >= LossesLevel, m.level >= FineLossesLevel
 	m.noteHolding(c)
 	m.linkFilters(c)
 }

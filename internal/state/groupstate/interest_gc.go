@@ -86,7 +86,7 @@ func (m *Machine) releaseSome(r *interestGC) {
 			return
 		}
 		if f.Match(info.Subject) && m.finished(info.Subject, info.Seq) {
-			if r.Unclaimed && m.unclaimed.filter.Match(info.Subject) {
+			if r.Unclaimed && m.unclaimed.Filter.Match(info.Subject) {
 				m.countDropped(consumer.Tally{N: 1, Seq: info.Seq, Time: m.time})
 			}
 			m.removeUnwanted(info.Seq)

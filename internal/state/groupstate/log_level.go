@@ -23,6 +23,7 @@ const (
 	EscapedLevel    = 6 // ReturnedToOne with an escaped name; see package ascii
 	LivesLevel      = 6 // BeginLife, and the times of stream.Bookmark
 	LossesLevel     = 6 // consumer.Losses, consumer.Alarms and Unclaimed
+	FineLossesLevel = 7 // consumer.Ops.FinishedLate, Unclaimed.Schedules and Unclaimed.Ended
 )
 
 // keyLevel is the key of Machine.level, which is stored as a uvarint. No key of a stream or of a
@@ -47,7 +48,7 @@ func (m *Machine) setLevel(to int) {
 	m.stream.ExactHeaders = to >= ExactLevel
 	m.stream.ExemptLetters = to >= LetterSizeLevel
 	for _, c := range m.byID {
-		c.CountsLosses = to >= LossesLevel
+		c.CountsLosses, c.CountsLateAcks = to >= LossesLevel, to >= FineLossesLevel
 	}
 }
 

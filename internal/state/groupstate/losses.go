@@ -1,6 +1,7 @@
 package groupstate
 
 import (
+	"weir/internal/base"
 	"weir/internal/state/consumer"
 	"weir/internal/state/msg"
 	"weir/internal/state/stream"
@@ -8,8 +9,9 @@ import (
 
 // eviction is a message that a limit or its age removes.
 type eviction struct {
-	why     consumer.Cause
-	message consumer.Tally
+	why        consumer.Cause
+	message    consumer.Tally
+	isSchedule bool
 }
 
 // noteLeaving is called before the stream itself removes a message. Most of the counting follows in
@@ -23,6 +25,7 @@ func (m *Machine) noteLeaving(seq uint64, now int64, why string) {
 	if why == stream.Expired {
 		e.why = consumer.ByAge
 	}
+	e.isSchedule = m.level >= FineLossesLevel && m.stream.IsPlanned(seq)
 	if len(m.byID) == 0 {
 		return
 	}
@@ -40,7 +43,18 @@ func (m *Machine) countEviction(info msg.Info) {
 	if m.ledger != nil {
 		m.ledger.Deleted(info.Subject, m.evicting.why, m.evicting.message)
 	}
-	m.countUnclaimed(info.Subject, m.evicting.message)
+	e, u, maxAge := &m.evicting, &m.unclaimed, m.stream.Config().MaxAge
+	byOwnTTL := e.why == consumer.ByAge && (maxAge <= 0 || base.After(info.Time, maxAge) > e.message.Time)
+	switch {
+	case e.isSchedule && byOwnTTL:
+	case e.isSchedule:
+		u.Schedules.Add(e.message)
+		u.dirty = true
+	case u.Ended.IsAwaited(e.message.Time) && info.Seq >= u.Ended.Unprocessed && u.Filter.Match(info.Subject):
+		m.countDropped(e.message)
+	default:
+		m.countUnclaimed(info.Subject, e.message)
+	}
 }
 
 func (m *Machine) openLedger() {

@@ -21,6 +21,8 @@ type Effects struct {
 	// Nodes lists the nodes that changed. A change of ID, Replica or Removed changes the members of
 	// the meta group.
 	Nodes []*Node
+	// FormatRaised means that the command has finished an upgrade.
+	FormatRaised bool
 }
 
 // Result is the answer to a command's proposer.
@@ -92,7 +94,7 @@ func (s *State) Apply(index uint64, c Command) Effects {
 		t.result.Err = c.Body.apply(t)
 	}
 	return Effects{Index: index, Proposer: c.Proposer, Seq: c.Seq,
-		Result: t.result, Changed: t.changed, Nodes: t.nodes}
+		Result: t.result, Changed: t.changed, Nodes: t.nodes, FormatRaised: t.formatRaised}
 }
 
 // Skip advances Applied over a log index that holds no command.
@@ -109,9 +111,10 @@ type transition struct {
 	// fresh is the first replica ID that this command assigns.
 	fresh base.ReplicaID
 
-	result  Result
-	changed []Change
-	nodes   []*Node
+	result       Result
+	changed      []Change
+	nodes        []*Node
+	formatRaised bool
 }
 
 // newReplica returns a replica with an ID that was never used.

@@ -12,7 +12,7 @@ type FormatRaise struct {
 }
 
 func (c *FormatRaise) apply(t *transition) *apierr.Error {
-	t.format = max(t.format, c.Format)
+	t.format, t.formatRaised = max(t.format, c.Format), c.Format > t.format
 	return nil
 }
 

@@ -210,3 +210,12 @@ func (p *schedules) findNext(from int64) {
 	p.shrank = false
 	p.next, p.active = nextDue(p.store, keyPlan, from)
 }
+
+// IsPlanned reports whether a message is a schedule that is yet to fire. Only Apply may call it.
+func (s *Stream) IsPlanned(seq uint64) bool {
+	_, is := s.schedules.dueOf(seq)
+	return is
+}
+
+// IsSchedule reports whether a message with these headers is a schedule, if its stream allows them.
+func IsSchedule(header []byte) bool { return len(headerValue(header, headerSchedule)) > 0 }

@@ -168,7 +168,7 @@ function Live() {
   }, []);
   const age = Date.now() - live.answered;
   return html`<span class=${age > staleTime && live.answered > 0 ? "live old" : "live"}>${live.answered > 0 && html`${live.paused ? "Paused" : "Live"} · updated ${age < 2000 ? "now" : `${duration(age)} ago`}`}</span>
-    <button type="button" aria-pressed=${live.paused} onClick=${() => clock.pause(!live.paused)}>Pause</button>`;
+    <button type="button" aria-pressed=${live.paused} onClick=${() => clock.pause(!live.paused)}>Freeze page</button>`;
 }
 
 render(html`<${App} />`, document.body);

@@ -39,3 +39,23 @@ export async function storeOf(login, subject) {
   const { streams } = await ask(login, "$JS.API.STREAM.NAMES", { subject });
   return streams?.[0];
 }
+
+// pagesOf yields the pages of the letters that a request chooses, the oldest first.
+export async function* pagesOf(login, store, request) {
+  for (let next = {}; next;) {
+    const page = await ask(login, `$JS.API.STREAM.MSG.GET.${store}`, { ...request, ...next }, { fresh: true });
+    next = page.next_seq && { from_seq: page.next_seq, up_to_seq: page.up_to_seq };
+    yield page;
+  }
+}
+
+// firstLetters reads so many times 500 letters, or ten pages. done says whether these are all.
+export async function firstLetters(login, store, request, times) {
+  const list = [];
+  let pages = 0;
+  for await (const page of pagesOf(login, store, request)) {
+    list.push(...page.letters);
+    if (page.next_seq && (list.length >= 500 * times || ++pages >= 10 * times)) return { list, done: false };
+  }
+  return { list, done: true };
+}

@@ -6,21 +6,6 @@ import { Name } from "../lib/parts.js";
 import { Table } from "../lib/table.js";
 import { count, time, visible } from "../lib/text.js";
 
-const mostAttempts = 5;
-
-// attemptsOf reads the attempts in a letter's headers, the oldest first. Any publisher can write
-// such headers, so it leaves out those of another form.
-export function attemptsOf(headers) {
-  return headers.filter(([name]) => name === "Weir-Dead-Attempt").slice(-mostAttempts).flatMap(([, value], position) => {
-    try {
-      const { delivery, time: at, client = "", ended } = JSON.parse(value);
-      return Number.isInteger(delivery) && [at, client, ended].every((text) => typeof text === "string") ? [{ position, delivery, at, client, ended }] : [];
-    } catch {
-      return [];
-    }
-  });
-}
-
 const endings = new Map([["nak", "nak"], ["ack_wait", "ack wait ended"], ["disconnect", "client disconnected"]]);
 export const endingOf = ({ ended }) => endings.get(ended) ?? ended;
 

@@ -65,8 +65,8 @@ const operation = (m) => m.hdrs && headersOf(m.hdrs).find(([name]) => name === "
 // Put stores a value. An edit is refused if another client changed the value meanwhile.
 function Put({ session, login, bucket, of, done }) {
   if (of && asText(decode(of.data)) === undefined) return null;
-  const run = ({ key, value, revision }) => store(login, `$KV.${bucket}.${of?.name ?? key.trim()}`,
-    revision ? { "Nats-Expected-Last-Subject-Sequence": [revision] } : {}, new TextEncoder().encode(value));
+  const run = ({ key, value, revision, crlf }) => store(login, `$KV.${bucket}.${of?.name ?? key.trim()}`,
+    revision ? { "Nats-Expected-Last-Subject-Sequence": [revision] } : {}, new TextEncoder().encode(crlf ? value.replace(/\r?\n/g, "\r\n") : value));
   return html`<${Change} session=${session} login=${login} title=${of ? "Edit" : "Put"} main=${!of} done=${done} run=${run}>
     ${!of && html`<label>Key <input name="key" required pattern="[\\-\\/_=.a-zA-Z0-9]+" title="Enter letters, digits and - / _ = ." spellcheck=${false} autocapitalize="none" /></label>`}
     <${Value} of=${of} /><//>`;
@@ -75,8 +75,10 @@ function Put({ session, login, bucket, of, done }) {
 // Value begins with the value that the key had when the dialog opened, and keeps its revision.
 function Value({ of }) {
   const [begun] = useState(of);
+  const text = begun ? asText(decode(begun.data)) : ""; // a text area turns each line ending into LF
   return html`${begun && html`<input type="hidden" name="revision" value=${String(begun.revision)} />`}
-    <label>Value <textarea name="value" class="mono" rows="8" spellcheck=${false} defaultValue=${begun && asText(decode(begun.data))}></textarea></label>`;
+    <label>Value <textarea name="value" class="mono" rows="8" spellcheck=${false} defaultValue=${text}></textarea></label>
+    ${text.includes("\r") && html`<label><input type="checkbox" name="crlf" defaultChecked /> End all lines with CR LF, instead of LF</label>`}`;
 }
 
 async function store(login, subject, header, data = new Uint8Array()) {

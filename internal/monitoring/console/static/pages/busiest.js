@@ -4,16 +4,20 @@ import { Spark } from "../lib/graph.js";
 import { Link, Panel } from "../lib/parts.js";
 import { Table } from "../lib/table.js";
 import { count, rate } from "../lib/text.js";
+import { consumers } from "../data/consumers.js";
 import { streams } from "../data/streams.js";
 import { newest, trends } from "../data/trends.js";
 import { Size, StreamState } from "./streams.js";
 
-const mostShown = 5;
+const mostLagging = 50, mostShown = 5;
 
 // busyStreams is { trends, total, messages, list }: the list has the busiest of all streams.
 export async function busyStreams(session) {
-  const [all, { list, total, messages }] = await Promise.all([trends(session, { points: 60 }), streams(session, { sort: "rate", limit: mostShown })]);
-  return { trends: all, total, messages, list: list.filter((s) => s.rate > 0) };
+  const [all, { list, total, messages }, lagging] = await Promise.all([
+    trends(session, { points: 60 }), streams(session, { sort: "rate", limit: mostShown }), consumers(session, { sort: "lag", limit: mostLagging })]);
+  const backlogs = lagging.list.map((c) => Number(c.num_pending)).filter((n) => n > 0);
+  const unprocessed = { number: backlogs.reduce((sum, n) => sum + n, 0), isPart: backlogs.length === mostLagging };
+  return { trends: all, total, messages, unprocessed, list: list.filter((s) => s.rate > 0) };
 }
 
 export function BusiestStreams({ of: { trends: all, list }, all: number }) {

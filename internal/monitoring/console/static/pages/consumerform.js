@@ -25,6 +25,9 @@ const fields = [
 
 const initial = { durable_name: "", filter_subjects: [], deliver_policy: "all", ack_policy: "explicit", ack_wait: 30e9, max_ack_pending: 1000, max_deliver: -1 };
 
+// An update keeps these options unless it gives them an empty value.
+const alarms = ["weir.max_wait", "weir.may_skip"];
+
 // withMetadata is a configuration with these entries as its metadata.
 const withMetadata = ({ metadata: _, ...config }, entries) => entries.length > 0 ? { ...config, metadata: Object.fromEntries(entries) } : config;
 
@@ -49,7 +52,8 @@ function Option({ of: o, value, disabled }) {
 // read makes the configuration of what was typed. A disabled field keeps the value that it had.
 function read(of, before, typed) {
   const config = readConfig(of, before, typed);
-  const set = options.map(({ key }) => [key, typed[key]?.trim() ?? before.metadata?.[key]]).filter(([, value]) => value);
+  const set = options.map(({ key }) => [key, typed[key]?.trim() ?? before.metadata?.[key]])
+    .filter(([key, value]) => value || alarms.includes(key) && before.metadata?.[key]);
   return withMetadata(config, [...Object.entries(config.metadata ?? {}), ...set]);
 }
 

@@ -1,20 +1,18 @@
 // Dead letters: which consumers store what they give up, and the letters of one, to send back or
 // to discard.
-import { html, useEffect, useMemo, useState } from "../lib/html.js";
+import { html, useEffect, useState } from "../lib/html.js";
 import { choose, to, useChoice } from "../lib/address.js";
 import { act, ask } from "../lib/api.js";
 import { Change } from "../lib/changes.js";
 import { useLive } from "../lib/live.js";
 import { Ago, Link, Name, Panel, Problem, Tag, Waiting } from "../lib/parts.js";
 import { useSurvey } from "../lib/survey.js";
-import { headersOf, unescaped } from "../lib/payload.js";
 import { Filter, Table, useRows } from "../lib/table.js";
 import { count, plural, visible } from "../lib/text.js";
 import { loginOf } from "../data/ask.js";
-import { letters, storeOf } from "../data/letters.js";
-import { emptyText, useSearch } from "../data/search.js";
+import { firstLetters, letters, pagesOf, storeOf } from "../data/letters.js";
 import { numberOfLetters, recountLetters } from "../data/status.js";
-import { Attempts, attemptsOf } from "./attempts.js";
+import { Attempts } from "./attempts.js";
 import { ConsumerState } from "./consumers.js";
 import { preview } from "./message.js";
 
@@ -55,20 +53,11 @@ async function findLetters(session, login, stream, name) {
   return { subject, store, waiting: info.dead_letters };
 }
 
-// lettersAtOnce is how many letters are read, and grouped, before older ones are asked for.
-const lettersAtOnce = 500;
+const ages = [["", "Any time"], ["1", "Last hour"], ["24", "Last day"], ["168", "Last week"]];
 
-const reasonOf = (m) => m.header["Weir-Dead-Reason"] ?? "";
-
-function readLetter(m) {
-  const headers = unescaped(headersOf(m.hdrs));
-  return { ...m, header: Object.fromEntries(headers), attempts: attemptsOf(headers) };
-}
-
-function timesReturned(m) {
-  const n = Number(m.header["Weir-Returns"]);
-  return Number.isSafeInteger(n) && n > 0 ? plural(n, "time") : "–";
-}
+// Filters are those of weir letters. The servers apply them.
+const Filters = ({ hours }) => html`<div class="row"><${Filter} label="Filter by reason" name="reason" /><${Filter} label="Filter by subject, with * or >" name="subject" />
+  <select aria-label="Given up" value=${hours} onChange=${(e) => choose({ hours: e.target.value, page: undefined })}>${ages.map(([value, text]) => html`<option value=${value}>${text}</option>`)}</select></div>`;
 
 // Receivers asks which consumers receive the letters that are sent back.
 const Receivers = () => html`<div class="choices" role="radiogroup" aria-label="Send back">
@@ -79,17 +68,17 @@ const Receivers = () => html`<div class="choices" role="radiogroup" aria-label="
 const receivers = (typed) => typed.to === "consumer" ? { to_consumer: true } : {};
 
 function List({ session, status, login, title, account, stream, name, subject, store, waiting }) {
-  const found = useSearch({ session, login, account, name: store }, { subject, text: `Weir-Dead-Consumer: ${name}`, size: lettersAtOnce });
-  const [reason] = useChoice("reason");
-  const [selected, setSelected] = useState(new Set());
-  const [opened, setOpened] = useState();
-  const all = useMemo(() => found.list.map(readLetter)
-    .filter(({ header: h }) => h["Weir-Dead-Consumer"] === name && h["Weir-Dead-Stream"] === stream), [found.list]);
+  const [reason] = useChoice("reason"), [original] = useChoice("subject"), [hours] = useChoice("hours");
+  const [selected, setSelected] = useState(new Set()), [opened, setOpened] = useState(), [times, setTimes] = useState(1);
+  const isFiltered = Boolean(reason || original || hours);
+  const request = () => ({ filter: subject, letters: { stream, consumer: name, reason, subject: original.trim().replace(/\.$/, ".>"),
+    ...hours && { since: new Date(Date.now() - hours * 3600e3).toISOString() } } });
+  const found = useLive(() => firstLetters(login, store, request(), times), [session, store, stream, name, reason, original, hours, times], 60000);
+  const list = found.data?.list ?? [], chosen = list.filter((m) => selected.has(m.seq));
   // An empty list does not stay empty while the menu counts new letters.
   useEffect(() => {
-    if (found.done && all.length === 0) found.again();
+    if (found.data?.done && list.length === 0) found.again();
   }, [status.data && numberOfLetters(status.data.letters)]);
-  const list = reason ? all.filter((m) => reasonOf(m) === reason) : all, chosen = list.filter((m) => selected.has(m.seq));
   const select = (letters, on) => setSelected(new Set(on ? [...selected, ...letters.map((m) => m.seq)] : [...selected].filter((seq) => !letters.some((m) => m.seq === seq))));
   const done = () => {
     setSelected(new Set());
@@ -98,33 +87,44 @@ function List({ session, status, login, title, account, stream, name, subject, s
     status.again();
   };
   const change = { session, login, done }, sendBack = `$JS.API.STREAM.MSG.RETURN.${store}`, some = plural(chosen.length, "letter");
+  const all = isFiltered ? "letters that match the filters" : "letters of this consumer";
+  const discard = (letters) => each(letters, (seq) => act(login, `$JS.API.STREAM.MSG.DELETE.${store}`, { seq, no_erase: true }));
+  const discardMatches = async () => {
+    for await (const page of pagesOf(login, store, request())) {
+      const problem = await discard(page.letters);
+      if (problem) return problem;
+    }
+    return undefined;
+  };
   return html`<div class="row">${title}<span class="soft">in <${Link} to=${["streams", account, store]} /></span>
-      <span class="right row"><${Change} ...${change} title="Send all back" run=${(typed) => sendAllBack(login, sendBack, { filter: subject, ...receivers(typed) })}
-        question=${html`All letters on <${Name} of=${subject} /> go back to their streams, also those of other consumers.`}><${Receivers} /><//>
-      <${Change} ...${change} title="Discard all" typed=${name} request=${() => ({ subject: `$JS.API.STREAM.PURGE.${store}`, body: { filter: subject } })}
-        question=${html`This deletes all letters on <${Name} of=${subject} />, also those of other consumers.`} /></span></div>
+      <span class="right row"><${Change} ...${change} title="Send all back" run=${(typed) => sendAllBack(login, sendBack, { ...request(), ...receivers(typed) })}
+        question="All ${all} go back to their stream, also those that are not shown yet."><${Receivers} /><//>
+      ${isFiltered ? html`<${Change} ...${change} title="Discard all" typed=${name} run=${discardMatches} question="This deletes all ${all}, also those that are not shown yet." />`
+        : html`<${Change} ...${change} title="Discard all" typed=${name} request=${() => ({ subject: `$JS.API.STREAM.PURGE.${store}`, body: { filter: subject } })}
+        question=${html`This deletes all letters on <${Name} of=${subject} />, also those of other consumers.`} />`}</span></div>
+    <${Filters} hours=${hours} />
     <${Problem} error=${found.error} />
     ${waiting?.error && html`<${Problem} error=${{ message: `${plural(waiting.waiting, "letter is", "letters are")} not stored yet: ${waiting.error}` }} />`}
-    ${all.length > 0 && html`<${Reasons} of=${all} here=${reason} whole=${found.done} />`}
+    ${(list.length > 0 || reason) && html`<${Reasons} of=${list} here=${reason} whole=${found.data?.done} />`}
     <${Panel}>${session.actions && html`<div class="row selection" hidden=${list.length === 0}><label><input type="checkbox" checked=${list.length > 0 && chosen.length === list.length}
         onChange=${(e) => select(list, e.target.checked)} /> ${chosen.length > 0 ? `${count(chosen.length)} of ${count(list.length)} selected` : `Select all ${count(list.length)}`}</label>
       <span class="right row"><${Change} ...${change} title="Send back" what=${some} disabled=${chosen.length === 0} question="The messages go back to their stream, as new ones."
           run=${(typed) => each(chosen, (seq) => sendOneBack(login, sendBack, { seq, ...receivers(typed) }))}><${Receivers} /><//>
         <${Change} ...${change} title="Discard" what=${some} disabled=${chosen.length === 0} danger question="This deletes the letters. No client will process them."
-          run=${() => each(chosen, (seq) => act(login, `$JS.API.STREAM.MSG.DELETE.${store}`, { seq, no_erase: true }))} /></span></div>`}
-    <${Table} name="Dead letters" rows=${list} ordered id=${(m) => String(m.seq)} empty=${emptyText(found, "There are none.")} columns=${[
-      { title: "Message", show: (m) => html`${session.actions && html`<input type="checkbox" aria-label="Select message ${visible(m.header["Weir-Dead-Sequence"])}" checked=${selected.has(m.seq)}
-          onChange=${(e) => select([m], e.target.checked)} /> `}<a href=${to("messages", account, store, { seq: String(m.seq) })}>${visible(m.header["Weir-Dead-Sequence"])}</a>` },
-      { title: "Subject", beside: true, show: (m) => html`<span class="mono"><${Name} of=${m.header["Weir-Dead-Subject"]} most=${40} /></span>` },
-      { title: "Reason", bare: true, show: (m) => html`<${Name} of=${reasonOf(m)} most=${60} />` },
-      { title: "Deliveries", number: true, show: (m) => visible(m.header["Weir-Dead-Deliveries"]) },
-      { title: "Attempts", number: true, show: (m) => m.attempts.length > 0 ? html`<button type="button" class="plain" onClick=${() => setOpened(m)}>Show ${m.attempts.length}</button>` : "–" },
-      { title: "Sent back", minor: true, number: true, show: timesReturned },
-      { title: "Given up", number: true, show: (m) => html`<${Ago} at=${m.header["Weir-Dead-Time"]} />` },
-      { title: "Payload", bare: true, wide: true, fill: true, show: (m) => html`<span class="mono soft">${preview(m)}</span>` },
+          run=${() => discard(chosen)} /></span></div>`}
+    <${Table} name="Dead letters" rows=${list} ordered id=${(m) => String(m.seq)} empty=${!found.data ? "Searching…" : !found.data.done ? "There are none so far." : isFiltered ? "Nothing matches the filters." : "There are none."} columns=${[
+      { title: "Message", show: (m) => html`${session.actions && html`<input type="checkbox" aria-label="Select message ${String(m.stream_seq)}" checked=${selected.has(m.seq)}
+          onChange=${(e) => select([m], e.target.checked)} /> `}<a href=${to("messages", account, store, { seq: String(m.seq) })}>${String(m.stream_seq)}</a>` },
+      { title: "Subject", beside: true, show: (m) => html`<span class="mono"><${Name} of=${m.subject} most=${40} /></span>` },
+      { title: "Reason", bare: true, show: (m) => html`<${Name} of=${m.reason} most=${60} />` },
+      { title: "Deliveries", number: true, show: (m) => count(m.deliveries) },
+      { title: "Attempts", number: true, show: (m) => m.attempts ? html`<button type="button" class="plain" onClick=${() => setOpened(m)}>Show ${m.attempts.length}</button>` : "–" },
+      { title: "Sent back", minor: true, number: true, show: (m) => m.returns ? plural(m.returns, "time") : "–" },
+      { title: "Given up", number: true, show: (m) => html`<${Ago} at=${m.time} />` },
+      { title: "Payload", bare: true, wide: true, fill: true, show: (m) => html`<span class="mono soft">${preview({ data: m.preview, size: m.size })}</span>` },
     ]} />
-    ${!found.done && !found.busy && html`<div class="row"><button type="button" onClick=${found.more}>Read older letters</button></div>`}<//>
-    ${opened && html`<${Attempts} seq=${opened.header["Weir-Dead-Sequence"]} attempts=${opened.attempts} close=${() => setOpened(undefined)} />`}`;
+    ${found.data?.done === false && html`<div class="row"><button type="button" onClick=${() => setTimes(times + 1)}>Read newer letters</button></div>`}<//>
+    ${opened && html`<${Attempts} seq=${String(opened.stream_seq)} attempts=${opened.attempts.map((a, position) => ({ ...a, position, at: a.time }))} close=${() => setOpened(undefined)} />`}`;
 }
 
 // mostReasons bounds the buttons for reasons, which may differ in each letter.
@@ -132,15 +132,15 @@ const mostReasons = 8;
 
 // Reasons has a button for each of the commonest reasons, which shows only its letters.
 function Reasons({ of, here, whole }) {
-  const groups = [...Map.groupBy(of, reasonOf)].sort(([, a], [, b]) => b.length - a.length).slice(0, mostReasons);
-  const button = (reason, text, n) => html`<button key=${reason} type="button" aria-pressed=${here === reason} onClick=${() => choose({ reason, page: undefined })}>${text} <${Tag} is="idle">${count(n)}<//></button>`;
-  return html`<div class="row reasons" role="group" aria-label="Reasons">${button("", whole ? "All reasons" : "The newest", of.length)}
+  const groups = [...Map.groupBy(of, (m) => m.group)].sort(([, a], [, b]) => b.length - a.length).slice(0, mostReasons);
+  const button = (reason, text, n) => html`<button key=${reason} type="button" aria-pressed=${here === reason} onClick=${() => choose({ reason, page: undefined })}>${text} ${n > 0 && html`<${Tag} is="idle">${count(n)}<//>`}</button>`;
+  return html`<div class="row reasons" role="group" aria-label="Reasons">${button("", whole || here ? "All reasons" : "The oldest", here ? 0 : of.length)}
     ${groups.filter(([reason]) => reason).map(([reason, list]) => button(reason, html`<${Name} of=${reason} most=${40} />`, list.length))}</div>`;
 }
 
 // each makes a request for each letter, the oldest first, and stops at the first that fails.
 async function each(letters, request) {
-  for (const [n, { seq }] of letters.toReversed().entries()) {
+  for (const [n, { seq }] of letters.entries()) {
     try {
       await request(seq);
     } catch (error) {

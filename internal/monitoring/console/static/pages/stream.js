@@ -14,6 +14,7 @@ import { listedStream, stream, subjects } from "../data/streams.js";
 import { newest, trends } from "../data/trends.js";
 import { CreateConsumer } from "./consumerform.js";
 import { ConsumerList } from "./consumers.js";
+import { Schedules } from "./schedules.js";
 import { Problems, Unknown } from "./problems.js";
 import { Publish } from "./publish.js";
 import { DeleteStream, EditStream, PurgeStream } from "./streamform.js";
@@ -32,6 +33,7 @@ export function Stream({ session, status, account, name }) {
   const tabs = [
     { name: "consumers", title: `Consumers ${count(state.consumer_count)}`, href: to("streams", account, name) },
     { name: "messages", title: `Messages ${count(state.messages)}`, href: to("messages", account, name) },
+    login && config.allow_msg_schedules && { name: "schedules", title: "Schedules", href: to("streams", account, name, { tab: "schedules" }) },
     login && { name: "subjects", title: `Subjects ${count(state.num_subjects ?? 0)}`, href: to("streams", account, name, { tab: "subjects" }) },
     { name: "replicas", title: `Replicas ${replicas}`, href: to("streams", account, name, { tab: "replicas" }) },
     { name: "configuration", title: "Configuration", href: to("streams", account, name, { tab: "configuration" }) },
@@ -46,6 +48,7 @@ export function Stream({ session, status, account, name }) {
     <${LastHour} session=${session} stream=${shown} />
     <${Tabs} of=${tabs} here=${tab} />
     ${{ subjects: () => html`<${Subjects} session=${session} account=${account} name=${name} />`, replicas: () => html`<${Replicas} of=${cluster} />`,
+      schedules: () => login && html`<${Schedules} ...${{ session, login, account, name }} />`,
       configuration: () => html`<${Configuration} of=${shown} />` }[tab]?.()
       ?? html`<${ConsumerList} session=${session} account=${account} stream=${name} create=${html`<${CreateConsumer} session=${session} login=${login} stream=${name} />`} />`}`;
 }

@@ -1,0 +1,107 @@
+package main
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"strconv"
+	"strings"
+	"time"
+
+	"weir/internal/base"
+	"weir/internal/protocol/api"
+	"weir/internal/state/consumer"
+)
+
+const alarmsUsage = `Says what weir status and the alerts expect of a consumer, or of a stream and all its
+consumers. The settings stay when the application declares them again. Without flags,
+it shows them. Log in as a user of the stream's account.
+
+Usage:
+    weir alarms STREAM [CONSUMER] [flags]
+
+Flags:
+        --max-wait TIME      how long a message may stay unprocessed, such as 5m or 1d
+        --may-skip[=false]   lost messages are no problem
+        --reset              remove the settings that no other flag names
+        --json               print JSON
+` + loginUsage
+
+var alarmKeys = []string{consumer.MaxWaitOption, consumer.MaySkipOption}
+
+func (env *environment) alarms(args []string) error {
+	c, changes := env.newAccountCommand("weir alarms"), map[string]string{}
+	c.flags.Func("max-wait", "", func(value string) error {
+		d, err := parseDays(value)
+		if err != nil || d < time.Second {
+			return errors.New("want a time of at least 1s, such as 5m or 1d")
+		}
+		changes[consumer.MaxWaitOption] = value
+		if strings.HasSuffix(value, "d") { // compat(0.5.0): that release knows no days
+			changes[consumer.MaxWaitOption] = fmt.Sprintf("%.0fh", d.Hours())
+		}
+		return nil
+	})
+	c.flags.BoolFunc("may-skip", "", func(value string) error {
+		may, err := strconv.ParseBool(value)
+		changes[consumer.MaySkipOption] = strconv.FormatBool(may)
+		return err
+	})
+	reset := c.flags.Bool("reset", false, "")
+	if ok, err := env.parse(c.flags, args, alarmsUsage); !ok {
+		return err
+	}
+	names := c.flags.Args()
+	if len(names) < 1 || len(names) > 2 {
+		return errors.New("alarms takes a stream, and perhaps a consumer; see weir alarms -h")
+	}
+	for _, key := range alarmKeys {
+		if _, named := changes[key]; *reset && !named {
+			changes[key] = ""
+		}
+	}
+	return c.connected(names, func() error { return c.changeAlarms(names, changes) })
+}
+
+// parseDays is time.ParseDuration that also reads whole days.
+func parseDays(text string) (time.Duration, error) {
+	if number, ok := strings.CutSuffix(text, "d"); ok {
+		days, err := strconv.ParseUint(number, 10, 16)
+		return time.Duration(days) * 24 * time.Hour, err
+	}
+	return time.ParseDuration(text)
+}
+
+// changeAlarms sends the configuration back as it came, so that fields of newer releases stay.
+func (c *accountCommand) changeAlarms(names []string, changes map[string]string) error {
+	var info struct{ Config map[string]json.RawMessage }
+	get, put, update := "STREAM.INFO.", "STREAM.UPDATE.", any(&info.Config)
+	if len(names) == 2 {
+		get, put = "CONSUMER.INFO.", "CONSUMER.CREATE."
+		update = map[string]any{"stream_name": names[0], "action": api.ActionUpdate, "config": update}
+	}
+	name, metadata := strings.Join(names, "."), map[string]string{}
+	err := c.ask(get+name, struct{}{}, &info)
+	if err == nil {
+		err = json.Unmarshal(info.Config["metadata"], &metadata)
+	}
+	if err == nil && len(changes) > 0 {
+		maps.Copy(metadata, changes)
+		info.Config["metadata"] = base.JSON(metadata)
+		err = c.ask(put+name, update, nil)
+	}
+	if err != nil {
+		return err
+	}
+	maps.DeleteFunc(metadata, func(key, value string) bool { return value == "" || !consumer.IsAlarm(key) })
+	if c.json {
+		return printLine(c.stdout, metadata)
+	}
+	t := newTable(c.stdout)
+	for _, key := range alarmKeys {
+		t.row(key, cmp.Or(metadata[key], "not set"))
+	}
+	return t.Flush()
+}

@@ -1,0 +1,247 @@
+package main
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"weir/internal/base"
+	"weir/internal/protocol/api"
+	"weir/internal/protocol/subject"
+	"weir/internal/protocol/wire"
+)
+
+const lettersUsage = `Works on dead letters. STREAM is the stream that stores them, and SEQ a letter's sequence
+there. Without SEQ, a command takes all letters that its flags choose. You can interrupt
+and repeat each command. Log in as a user of the stream's account.
+
+Usage:
+    weir letters list STREAM [flags]
+    weir letters show STREAM SEQ [flags]
+    weir letters send-back STREAM [SEQ] [flags]
+    weir letters discard STREAM [SEQ] [flags]
+
+Flags:
+        --reason TEXT        the worker's reason contains this text
+        --subject SUBJECT    the original subject; it may have wildcards
+        --since, --until TIME   when it was given up: 2h or 1d ago, or 2030-01-31T08:00:00Z
+        --stream, --consumer NAME   where it was given up
+        --to-all             send back to all consumers, not only the one that gave it up
+    -f, --force              discard without asking
+        --json               print JSON, one object on each line
+` + loginUsage
+
+type lettersCommand struct {
+	*accountCommand
+	store        string
+	chosen       api.LettersRequest
+	toAll, force bool
+}
+
+func (env *environment) letters(args []string) error {
+	c := lettersCommand{accountCommand: env.newAccountCommand("weir letters")}
+	c.define()
+	if ok, err := env.parse(c.flags, args, lettersUsage); !ok {
+		return err
+	}
+	verb, n := c.flags.Arg(0), c.flags.NArg()
+	work := map[string]func() error{"list": c.list, "show": c.show, "send-back": c.sendBack, "discard": c.discard}[verb]
+	if work == nil || n < 2 || n > 3 || (verb == "show" && n < 3) {
+		return errors.New("letters takes list, show, send-back or discard, with a stream; see weir letters -h")
+	}
+	seq, err := parseSeq(c.flags.Args()[2:])
+	if err != nil {
+		return err
+	}
+	if s := c.chosen.Letters.Subject; s != "" && !subject.Valid(s) {
+		return fmt.Errorf("%q is not a subject", s)
+	}
+	c.store, c.chosen.From, c.chosen.UpTo = c.flags.Arg(1), seq, seq
+	return c.connected([]string{c.store}, work)
+}
+
+func (c *lettersCommand) define() {
+	s := new(api.LetterSelection)
+	c.chosen.Letters = s
+	for name, to := range map[string]*string{"reason": &s.Reason, "subject": &s.Subject, "stream": &s.Stream, "consumer": &s.Consumer} {
+		c.flags.Func(name, "", func(value string) error {
+			if value == "" { // an unset variable of a script must not choose all letters
+				return errors.New("it is empty")
+			}
+			*to = value
+			return nil
+		})
+	}
+	for name, to := range map[string]*time.Time{"since": &s.Since, "until": &s.Until} {
+		c.flags.Func(name, "", func(value string) error {
+			if ago, err := parseDays(value); err == nil && ago >= 0 {
+				*to = clock.Now().Add(-ago)
+			} else if to.UnmarshalText([]byte(value)) != nil {
+				return errors.New("want a time such as 2h, 1d or 2030-01-31T08:00:00Z")
+			}
+			return nil
+		})
+	}
+	c.flags.BoolVar(&c.toAll, "to-all", false, "")
+	c.flags.BoolVar(&c.force, "force", false, "")
+	c.flags.BoolVar(&c.force, "f", false, "")
+}
+
+// eachPageOfLetters visits the letters that a request chooses. It sets the request's UpTo, so that
+// another call leaves out newer letters.
+func (c *accountCommand) eachPageOfLetters(store string, chosen *api.LettersRequest, visit func([]api.Letter) error) error {
+	progress := c.newProgress()
+	for req := *chosen; ; {
+		var page api.LettersResponse
+		if err := c.ask("STREAM.MSG.GET."+store, req, &page); err != nil {
+			return err
+		}
+		req.From, req.UpTo, chosen.UpTo = page.Next, page.UpTo, page.UpTo
+		if err := visit(page.Letters); err != nil || page.Next == 0 {
+			return err
+		}
+		progress.show("Looking through "+visibleWord(store), page.Next, page.UpTo)
+	}
+}
+
+// checkFound returns an error if the command names one letter, and has found none.
+func (c *lettersCommand) checkFound(n int) error {
+	if n == 0 && c.chosen.From > 0 {
+		return fmt.Errorf("there is no dead letter %d", c.chosen.From)
+	}
+	return nil
+}
+
+func (c *lettersCommand) list() error {
+	t := newTable(c.stdout)
+	if !c.json {
+		t.row("SEQ", "GIVEN UP", "CONSUMER", "JOB", "SUBJECT", "REASON")
+	}
+	return c.eachPageOfLetters(c.store, &c.chosen, func(page []api.Letter) error {
+		for _, l := range page {
+			if !c.json {
+				t.row(l.Seq, &l.Time, l.Consumer, l.StreamSeq, l.Subject, l.Reason)
+			} else if err := printLine(c.stdout, l); err != nil {
+				return err
+			}
+		}
+		return t.Flush()
+	})
+}
+
+func (c *lettersCommand) show() error {
+	var page api.LettersResponse
+	var stored api.StreamMsgGetResponse
+	if err := c.ask("STREAM.MSG.GET."+c.store, c.chosen, &page); err != nil || len(page.Letters) == 0 {
+		return cmp.Or(err, c.checkFound(0))
+	}
+	l := page.Letters[0]
+	if err := c.ask("STREAM.MSG.GET."+c.store, api.StreamMsgGetRequest{Seq: l.Seq}, &stored); err != nil {
+		return err
+	}
+	if c.json {
+		return printLine(c.stdout, map[string]any{"letter": l, "message": stored.Message})
+	}
+	t := newTable(c.stdout)
+	t.row("Job", fmt.Sprintf("%d of %s, consumer %s", l.StreamSeq, l.Stream, l.Consumer))
+	t.row("Subject", l.Subject)
+	t.row("Given up", &l.Time)
+	t.row("Cause", l.Cause)
+	t.attempts(l.Attempts)
+	wire.VisitHeaders(stored.Message.Header, func(name, value []byte) bool {
+		if !bytes.HasPrefix(name, []byte("Weir-Dead-")) {
+			t.row("Header", fmt.Sprintf("%s: %s", name, value))
+		}
+		return true
+	})
+	t.row("Payload", string(stored.Message.Data))
+	return t.Flush()
+}
+
+// sendBack asks for one page at a time, so that an interruption stops the server, too.
+func (c *lettersCommand) sendBack() (err error) {
+	const shownFailures = 10
+	req := api.StreamMsgReturnRequest{From: max(c.chosen.From, 1), UpTo: c.chosen.UpTo, Letters: *c.chosen.Letters, ToConsumer: !c.toAll, OneStep: true}
+	progress, returned, failed := c.newProgress(), 0, 0
+	for req.From > 0 {
+		var answer api.StreamMsgReturnResponse
+		if err := c.ask("STREAM.MSG.RETURN."+c.store, req, &answer); err != nil {
+			return stoppedAfter(returned, err)
+		}
+		for _, f := range answer.Failed {
+			failed++
+			if failed <= shownFailures {
+				fmt.Fprintf(c.stderr, "Letter %d stays: %s\n", f.Seq, visibleWord(f.Error.Description))
+			}
+		}
+		returned += answer.Returned
+		req.From, req.UpTo = answer.Next, answer.UpTo
+		progress.show("Sending back from "+visibleWord(c.store), cmp.Or(req.From, req.UpTo), req.UpTo)
+	}
+	if failed > 0 {
+		err = fmt.Errorf("%s could not be sent back", base.Counted(failed, "letter"))
+	}
+	return cmp.Or(c.printResult("Sent back", "returned", returned, "letter"), err, c.checkFound(returned))
+}
+
+func stoppedAfter(letters int, err error) error {
+	if letters == 0 {
+		return err
+	}
+	return fmt.Errorf("%w, after at least %s. Repeat the command for the rest", err, base.Counted(letters, "letter"))
+}
+
+func (c *lettersCommand) discard() error {
+	if !c.force {
+		if n, err := c.askToDiscard(); err != nil {
+			return err
+		} else if n == 0 {
+			return cmp.Or(c.printResult("Discarded", "discarded", 0, "letter"), c.checkFound(0))
+		}
+	}
+	const atOnce = 64
+	discarded := 0
+	err := c.eachPageOfLetters(c.store, &c.chosen, func(page []api.Letter) error {
+		errs := make([]error, len(page))
+		base.Parallel(atOnce, len(page), func(i int) {
+			errs[i] = c.ask("STREAM.MSG.DELETE."+c.store, api.StreamMsgDeleteRequest{Seq: page[i].Seq, NoErase: true}, nil)
+		})
+		errs = slices.DeleteFunc(errs, func(err error) bool { return err == nil })
+		discarded += len(page) - len(errs)
+		return cmp.Or(errs...)
+	})
+	if err != nil {
+		return stoppedAfter(discarded, err)
+	}
+	return cmp.Or(c.printResult("Discarded", "discarded", discarded, "letter"), c.checkFound(discarded))
+}
+
+// askToDiscard counts the chosen letters. If there are any, it fails unless the user agrees.
+func (c *lettersCommand) askToDiscard() (n int, err error) {
+	err = c.eachPageOfLetters(c.store, &c.chosen, func(page []api.Letter) error {
+		n += len(page)
+		return nil
+	})
+	if err != nil || n == 0 {
+		return 0, err
+	}
+	fmt.Fprintf(c.stderr, "Discard %s of %s? No worker will process them. [y/N] ", base.Counted(n, "letter"), visibleWord(c.store))
+	answer := make(chan string, 1)
+	go func() { // after a signal, this read ends with the process
+		line, _ := bufio.NewReader(c.stdin).ReadString('\n') // no input means no
+		answer <- strings.ToLower(strings.TrimSpace(line))
+	}()
+	select {
+	case word := <-answer:
+		if word == "y" || word == "yes" {
+			return n, nil
+		}
+	case <-c.ctx.Done():
+	}
+	return 0, errors.New("nothing was discarded; --force does not ask")
+}

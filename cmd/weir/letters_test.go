@@ -1,0 +1,99 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"weir/internal/host/virtual/virtualtest"
+)
+
+func (s *shop) nak(arguments string) func(jetstream.Msg) error {
+	return func(job jetstream.Msg) error { return s.js.Conn().Publish(job.Reply(), []byte("-NAK "+arguments)) }
+}
+
+type commandStep struct {
+	command, input string
+	status         int
+	says           string
+}
+
+func (s *shop) play(steps []commandStep) {
+	s.t.Helper()
+	for _, step := range steps {
+		s.weir(step.input, step.status, step.says, strings.Fields(step.command)...)
+	}
+}
+
+func TestLetters(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startClusterShop(t)
+		s.scene("DEAD", streamConfig{})
+		jobs := s.scene("JOBS", streamConfig{})
+		c := jobs.consumer(consumerConfig{MaxDeliver: 1}, "weir.dead_letter=DEAD.jobs")
+		jobs.send(30)
+		for i := range 6 {
+			jobs.take(c, 1, s.nak(fmt.Sprintf(`{"reason":"SMTP is down for mail %d"}`, i)))
+			time.Sleep(10 * time.Millisecond) // so that the letters are in order
+			jobs.take(c, 2, jetstream.Msg.Ack)
+		}
+		jobs.take(c, 2, func(job jetstream.Msg) error { return job.TermWithReason("\u009b2J\x1b[2J") })
+		jobs.take(c, 10, jetstream.Msg.Ack)
+		time.Sleep(20 * time.Second)
+		s.publish("DEAD", 0) // no letter
+		s.wantProblem("JOBS", `warning .* has 8 new dead letters.*"SMTP is down for mail …"`)
+		s.play([]commandStep{
+			{"letters list DEAD", "", 0, `c 4 JOBS.1 SMTP is down for mail 1 .*2J`},
+			{"letters list DEAD --json --reason terminated", "", 0, `^{"seq":7,.* {"seq":8,`},
+			{"letters list DEAD --since 5s", "", 0, "REASON$"},
+			{"letters list DEAD --until 1d", "", 0, "REASON$"},
+			{"letters list DEAD --consumer other", "", 0, "REASON$"},
+			{"letters list NONE", "", 1, "stream not found"},
+			{"letters show DEAD 7", "", 0, "of JOBS, consumer c .* Payload"},
+			{"letters show DEAD 9", "", 1, "no dead letter 9"},
+			{"jobs show JOBS c 4", "", 0, "dead_letter: .* Letter DEAD 2 Attempt 1"},
+			{"letters send-back DEAD --reason smtp --subject *.1 --since 1h", "", 0, "Sent back 3 letters"},
+			{"letters send-back DEAD --reason smtp --subject *.1 --json", "", 0, `{"returned":0}`},
+			{"letters send-back DEAD 2", "", 1, "no dead letter 2"},
+			{"letters discard DEAD --reason= --force", "", 1, "it is empty"},
+			{"letters discard DEAD", "", 1, "Discard 5 letters .* nothing was discarded"},
+			{"letters discard DEAD --reason 2j", "Y\r\n", 0, "Discarded 2 letters"},
+		})
+		s.check(s.js.DeleteConsumer(t.Context(), "JOBS", "c"))
+		s.play([]commandStep{
+			{"letters send-back DEAD", "", 1, "Letter 1 stays: consumer not found .* 3 letters could not"},
+			{"letters send-back DEAD 1 --to-all", "", 0, "Sent back 1 letter"},
+			{"letters discard DEAD -f", "", 0, "Discarded 2 letters"},
+		})
+	})
+}
+
+func TestJobs(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startClusterShop(t)
+		jobs := s.scene("JOBS", streamConfig{})
+		for _, key := range []int{0, 0, 1, 1, 2} {
+			s.publish(jobs.name, key)
+		}
+		c := jobs.consumer(consumerConfig{FilterSubjects: []string{"JOBS.0", "JOBS.1"}}, "weir.order_by=subject")
+		jobs.take(c, 1, s.nak(`{"reason":"busy","delay":"1h"}`))
+		jobs.take(c, 1, jetstream.Msg.Ack)
+		jobs.take(c, 1, nil)
+		s.play([]commandStep{
+			{"jobs list JOBS c", "", 0, "1 JOBS.0 retry 1 .* nak: busy 4 JOBS.1 in_flight"},
+			{"jobs show JOBS c 1", "", 0, "retry: .* Due again .* nak: busy"},
+			{"jobs show JOBS c 2", "", 0, "waiting: "},
+			{"jobs show JOBS c 3 --json", "", 0, `"state":"ended"`},
+			{"jobs show JOBS c 5", "", 0, "filtered: "},
+			{"jobs show JOBS c 6", "", 1, "ends at sequence 5"},
+			{"jobs retry JOBS c 4", "", 1, "waits for no retry"},
+			{"jobs retry JOBS c", "", 0, "of 1 job"},
+			{"jobs list JOBS c --json", "", 0, `^{"seq":1,.*"state":"due"`},
+			{"jobs list JOBS x", "", 1, "consumer not found"},
+			{"jobs list JOBS *", "", 1, "not the name"},
+		})
+	})
+}

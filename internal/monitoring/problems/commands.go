@@ -1,0 +1,40 @@
+package problems
+
+import (
+	"regexp"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+// withAlarms adds the command weir alarms with some flags, for the subject of the problem. It adds
+// none for a name that a terminal would not show as it is.
+func (p Problem) withAlarms(flags string) Problem {
+	names := shellWord(p.Stream)
+	if p.Consumer != "" {
+		names += " " + shellWord(p.Consumer)
+	}
+	switch {
+	case !utf8.ValidString(names), strings.ContainsFunc(names, func(r rune) bool { return !unicode.IsPrint(r) }):
+	case strings.HasPrefix(p.Stream, "-"), strings.HasPrefix(p.Consumer, "-"):
+		p.Command = "weir alarms " + flags + " -- " + names
+	default:
+		p.Command = "weir alarms " + names + " " + flags
+	}
+	return p
+}
+
+// unlessMaySkip adds the advice for losses that are intended.
+func (p Problem) unlessMaySkip() Problem {
+	p.Action += " If such losses do no harm, set weir.may_skip."
+	return p.withAlarms("--may-skip")
+}
+
+var plainWord = regexp.MustCompile(`^[\w-]+$`)
+
+func shellWord(name string) string {
+	if plainWord.MatchString(name) {
+		return name
+	}
+	return "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
+}
