@@ -86,7 +86,7 @@ func TestLetterArrivesOnAnEmptyPage(t *testing.T) {
 }
 
 func TestPagesOfAFailingQueue(t *testing.T) {
-	c := startCluster(t, 1, accounts)
+	c := startCluster(t, 1, accounts+"\nconsole { actions: true }")
 	_, js := connect(t, c.Nodes[0], "app")
 	makeStream(t, js, jetstream.StreamConfig{Name: "JOBS", AllowMsgSchedules: true}, 0)
 	makeStream(t, js, jetstream.StreamConfig{Name: "LETTERS"}, 0)

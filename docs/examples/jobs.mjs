@@ -43,7 +43,7 @@ const atOnce = 4;
 const name = `worker-${hostname()}-${process.pid}`;
 const nc = await connect({ servers: process.env.NATS_URL?.split(","), name, maxReconnectAttempts: -1 });
 const manager = await jetstreamManager(nc);
-await manager.consumers.add("JOBS", {
+const config = {
   durable_name: "workers",
   filter_subject: "jobs.>",
   ack_policy: "explicit",
@@ -56,7 +56,11 @@ await manager.consumers.add("JOBS", {
     "weir.fair_by": "subject:2",
     "weir.dead_letter": "dead.jobs",
   },
-}, { action: "" }); // create or update
+};
+await manager.consumers.add("JOBS", config).catch((error) => {
+  if (error.code !== 10148) throw error; // 10148: it exists with another configuration
+  return manager.consumers.update("JOBS", "workers", config);
+});
 const consumer = await jetstream(nc).consumers.get("JOBS", "workers");
 
 let stopping = false;

@@ -99,7 +99,7 @@ func TestConsumersOverTime(t *testing.T) {
 		{"a tenth is given up", func(c *Consumer, s int) { c.Totals = Totals{Acked: uint64(9 * s), GivenUp: uint64(s)} }, "10: critical messages_given_up"},
 		{"a tenth become dead letters", func(c *Consumer, s int) {
 			c.Totals, c.DeadLetter = Totals{Acked: uint64(9 * s), GivenUp: uint64(s)}, "dead"
-		}, ""},
+		}, "10: warning new_letters"},
 		{"a third of a few is given up", func(c *Consumer, s int) { c.Totals = Totals{Acked: uint64(s / 30), GivenUp: uint64(s / 60)} }, "300: critical messages_given_up"},
 		{"a loss that an ack takes back", func(c *Consumer, s int) {
 			c.Lost = &Losses{Unacked: uint64(s / 10 % 2), LastDeleted: at(s), Unsettled: true}
@@ -115,11 +115,11 @@ func TestConsumersOverTime(t *testing.T) {
 		{"a mended worker", func(c *Consumer, s int) {
 			c.DeadLetter = "dead"
 			c.Totals = Totals{Acked: uint64(max(0, s-100)), GivenUp: uint64(min(s, 100))}
-		}, "10: critical messages_given_up, 150:"},
+		}, "10: critical messages_given_up, 150: warning new_letters, 700:"},
 		{"no more messages to give up", func(c *Consumer, s int) { c.Totals.GivenUp = uint64(min(s, 100)) }, "10: critical messages_given_up, 700:"},
 		{"a new runner counts from 0", func(c *Consumer, s int) {
 			c.DeadLetter = "dead"
-			c.Began, c.Totals = at(s/300*300), Totals{Acked: uint64(s % 300 * 9), GivenUp: uint64(s % 300)}
+			c.Began, c.Totals = at(s/300*300), Totals{Acked: uint64(s % 300 * 99), GivenUp: uint64(s % 300)}
 		}, ""},
 		{"keys that advance", func(c *Consumer, s int) { waitsFor(c, 1+s/50) }, ""},
 		{"a blocked key", func(c *Consumer, s int) { waitsFor(c, 7) }, "60: critical keys_blocked"},
