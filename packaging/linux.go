@@ -44,7 +44,7 @@ func (r *release) packages(t target, files []file) error {
 	scripts := filepath.Join(r.root, "packaging", "files")
 	for _, kind := range []string{"deb", "rpm"} {
 		info := nfpm.WithDefaults(&nfpm.Info{
-			Name: "weir", Arch: t.arch, Platform: "linux", Version: r.version, Release: "1", MTime: r.time,
+			Name: "weir", Arch: t.packageArch(), Platform: "linux", Version: r.version, Release: "1", MTime: r.time,
 			Section: "net", Priority: "optional", Maintainer: "The Weir authors <weir@localhost>", License: "Apache-2.0",
 			Description: "Messaging server that speaks the NATS protocol\nClients, the nats command line and configuration files of nats-server work unchanged.",
 			Overridables: nfpm.Overridables{
@@ -76,4 +76,12 @@ func (r *release) packages(t target, files []file) error {
 		}
 	}
 	return nil
+}
+
+// packageArch is nfpm's name of the architecture.
+func (t target) packageArch() string {
+	if t.arch == "arm" {
+		return "arm7"
+	}
+	return t.arch
 }

@@ -37,11 +37,11 @@ func (t target) exe() string {
 
 // environment returns the environment in which go builds for the system, without cgo.
 func (t target) environment() []string {
-	return append(os.Environ(), "CGO_ENABLED=0", "GOOS="+t.os, "GOARCH="+t.arch)
+	return append(os.Environ(), "CGO_ENABLED=0", "GOOS="+t.os, "GOARCH="+t.arch, "GOARM=7")
 }
 
 var targets = []target{
-	{"linux", "amd64"}, {"linux", "arm64"}, {"darwin", "amd64"}, {"darwin", "arm64"}, {"windows", "amd64"},
+	{"linux", "amd64"}, {"linux", "arm64"}, {"linux", "arm"}, {"darwin", "amd64"}, {"darwin", "arm64"}, {"windows", "amd64"},
 }
 
 // release is one build of everything.
@@ -57,7 +57,14 @@ func main() {
 	out := flag.String("out", "../dist", "directory for the results; what is in it is replaced")
 	all := flag.Bool("all", false, "build for all systems and not only for this one")
 	only := flag.String("only", "", "build for another system, such as linux/arm64")
+	list := flag.Bool("list", false, "print the systems, and build nothing")
 	flag.Parse()
+	if *list {
+		for _, t := range targets {
+			fmt.Println(t)
+		}
+		return
+	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
 	wanted, err := choose(*all, *only)

@@ -26,9 +26,28 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - run: sudo env "PATH=$PATH" "OUT=$RUNNER_TEMP/logs" .ci/nightly
+      - name: Get the Java client
+        run: |
+          for jar in io.nats:jnats:RELEASE org.bouncycastle:bcprov-lts8on:RELEASE; do
+            mvn -q dependency:copy -Dartifact=$jar -DoutputDirectory="$RUNNER_TEMP/java"
+          done
+      - run: sudo env "PATH=$PATH" "NATS_JAVA_JAR=$RUNNER_TEMP/java/*" "OUT=$RUNNER_TEMP/logs" .ci/nightly
       - uses: actions/upload-artifact@v4
         if: always()
         with:
           name: logs
           path: ${{ runner.temp }}/logs
+
+  systems:
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [macos-15, windows-2025]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-go@v5
+        with:
+          go-version-file: go.mod
+      - run: go test -short -timeout 45m ./...

@@ -79,7 +79,7 @@ func (env *environment) dev(args []string) error {
 			return err
 		}
 	}
-	if err = env.runDev(f); errors.Is(err, syscall.EADDRINUSE) {
+	if err = env.runDev(f); base.IsErrno(err, syscall.EADDRINUSE) {
 		return cmp.Or(f.portsTaken(), err)
 	}
 	return err

@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"math"
 	"strconv"
 
 	"weir/internal/config"
@@ -178,7 +179,7 @@ func (f *serveFlags) bool(apply func(*config.Config, bool), names ...string) {
 
 // count defines a number where -1 means 0, as in the configuration file.
 func (f *serveFlags) count(apply func(*config.Config, int), names ...string) {
-	f.integer(-1, 1<<62, func(c *config.Config, n int) { apply(c, max(n, 0)) }, names)
+	f.integer(-1, min(1<<62, math.MaxInt), func(c *config.Config, n int) { apply(c, max(n, 0)) }, names)
 }
 
 func (f *serveFlags) port(apply func(*config.Config, int), names ...string) {

@@ -157,6 +157,8 @@ var poller = actor{"any", "poller"}
 
 // progress has the pauses of all actors.
 type progress struct {
+	backoff map[string]time.Duration // further time for some actors; only the test uses it
+
 	// unnoticed is how long the servers took to notice a broken route. Some streams need that long.
 	unnoticed time.Duration
 
@@ -196,8 +198,15 @@ func (p *progress) allow(complaint string, idle ...string) {
 	p.complaint, p.idle = complaint, idle
 }
 
+func (p *progress) allowBackoff(most time.Duration, actors ...string) {
+	p.backoff = map[string]time.Duration{}
+	for _, name := range actors {
+		p.backoff[name] = most
+	}
+}
+
 func (p *progress) mayIdle(a actor) bool {
-	return slices.Contains(p.idle, a.role) || slices.Contains(p.idle, a.String())
+	return slices.Contains(p.idle, a.role)
 }
 
 func (p *progress) reset() {
@@ -235,7 +244,7 @@ func (p *progress) judge(t *testing.T, client string, margin time.Duration) {
 		}
 		pause := p.longest[actor{client, role}]
 		report += fmt.Sprintf(", %s %.2f s", role, pause.Seconds())
-		if pause > needed+margin {
+		if pause > needed+margin+p.backoff[actor{client, role}.String()] {
 			t.Errorf("the %s pauses for too long", role)
 		}
 	}

@@ -61,7 +61,8 @@ var outages = []outage{
 	{"silent route", "n2", func(s *scene) { s.breakRoute((*nemesis.Line).Stall) }},
 	{"restart of all", "n1", func(s *scene) {
 		// JavaScript backs off if it reconnects to the last server, which has no consumer info.
-		s.progress.allow("JetStreamError: heartbeats missed", "javascript-worker", "javascript-bytes", "javascript-fetcher")
+		s.progress.allow("JetStreamError: heartbeats missed")
+		s.progress.allowBackoff(45*time.Second, "javascript-worker", "javascript-bytes", "javascript-fetcher") // as the manual says
 		s.restartAll()
 	}},
 	{"restart of a single server", single, func(s *scene) {

@@ -58,7 +58,7 @@ func TestTranscripts(t *testing.T) {
 
 func transcript(c *Config, err error) string {
 	if err != nil {
-		return err.Error() + "\n"
+		return posixText(err) + "\n"
 	}
 	var sb strings.Builder
 	for _, w := range c.Warnings {

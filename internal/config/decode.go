@@ -3,6 +3,7 @@ package config
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"reflect"
 	"slices"
 	"strings"
@@ -259,7 +260,7 @@ func readSize(d *decoder, f *field) (int64, bool) {
 // readByteCount reads the size of a buffer.
 func readByteCount(d *decoder, f *field) (int, bool) {
 	n, ok := checked(readSize, func(n int64) bool { return n >= 0 && n < 1<<31 }, "must be from 0 to 2147483647 bytes, which %d is not")(d, f)
-	return int(n), ok
+	return int(min(max(n, math.MinInt), math.MaxInt)), ok
 }
 
 // readPayload reads the maximum size of messages. A larger value than maxPayload is only a warning,

@@ -6,6 +6,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -70,7 +71,7 @@ func TestTLSFaults(t *testing.T) {
 		{"cert_match: 3", `1: key "cert_match" must be a string, not an integer (3); put it in quotes`},
 	} {
 		_, err := tlsBlockOf(t, tlsForClients, c.text)
-		if err == nil || err.Error() != "f:"+c.want {
+		if err == nil || posixText(err) != "f:"+c.want {
 			t.Errorf("%s\ngot  %v\nwant f:%s", c.text, err, c.want)
 		}
 	}
@@ -149,4 +150,9 @@ func TestClientKeysBetweenServers(t *testing.T) {
 	if c.Cluster.Authorization.Timeout != 6*time.Second {
 		t.Errorf("authorization may take %v", c.Cluster.Authorization.Timeout)
 	}
+}
+
+// posixText returns the text of an error, with the words of Unix for a missing file.
+func posixText(err error) string {
+	return strings.ReplaceAll(err.Error(), syscall.ENOENT.Error(), "no such file or directory")
 }

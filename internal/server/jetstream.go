@@ -151,7 +151,7 @@ func (s *Server) openStore(cfg *config.Config) (storeFS, storedir.Identity, erro
 // nameOwner adds to an error of the store whose files it must have. Some belong to another user
 // after that one has started the server once.
 func nameOwner(err error) error {
-	if errors.Is(err, os.ErrPermission) {
+	if errors.Is(err, os.ErrPermission) && os.Getuid() >= 0 { // Windows has no such number
 		return fmt.Errorf("%w. The server runs as user %d, who must own the directory and all that is in it", err, os.Getuid())
 	}
 	return err

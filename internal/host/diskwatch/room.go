@@ -133,7 +133,7 @@ func (r *Room) Look() {
 			return
 		}
 		err := r.reserveLocked(size)
-		r.overQuota.Store(errors.Is(err, syscall.EDQUOT))
+		r.overQuota.Store(base.IsErrno(err, syscall.EDQUOT))
 		if err == nil {
 			r.isReserved = true
 			r.size.Store(size)
@@ -213,7 +213,7 @@ func (r *Room) helps(err error) bool {
 	if r.IsLow() || r.total.Load() == 0 {
 		return false
 	}
-	r.overQuota.Store(errors.Is(err, syscall.EDQUOT))
+	r.overQuota.Store(base.IsErrno(err, syscall.EDQUOT))
 	r.giveBackLocked()
 	return true
 }
@@ -237,5 +237,5 @@ func (r *Room) Err() error {
 
 // LacksRoom reports whether the cause of an error is a full disk or an exceeded quota.
 func LacksRoom(err error) bool {
-	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || vfs.IsNoSpaceError(err)
+	return errors.Is(err, syscall.ENOSPC) || base.IsErrno(err, syscall.EDQUOT) || vfs.IsNoSpaceError(err)
 }

@@ -126,7 +126,11 @@ func (fs *FS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, err
 
 func (fs *FS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	f, err := fs.mem.Open(name, opts...)
-	return fs.wrap(name, false, f, err)
+	f, err = fs.wrap(name, false, f, err)
+	if err != nil {
+		return nil, err
+	}
+	return readOnlyFile{f.(*file)}, nil
 }
 
 func (fs *FS) OpenReadWrite(name string, category vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
@@ -144,6 +148,9 @@ func (fs *FS) ReuseForWrite(from, to string, category vfs.DiskWriteCategory) (vf
 func (fs *FS) Rename(from, to string) error {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
+	if err := fs.checkRenameLocked(from, to); err != nil {
+		return err
+	}
 	err := fs.mem.Rename(from, to)
 	p := fs.files[from]
 	if err == nil && from != to {

@@ -5,6 +5,9 @@ import (
 	"errors"
 	"os"
 	"slices"
+	"time"
+
+	"weir/internal/base"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -43,12 +46,23 @@ func WriteFile(fs vfs.FS, path string, data []byte, prepare ...func(vfs.File) er
 		err = f.Sync()
 	}
 	if err = errors.Join(err, f.Close()); err == nil {
-		err = fs.Rename(path+NewFile, path)
+		err = replace(fs, path+NewFile, path)
 	}
 	if err != nil {
 		return errors.Join(err, fs.Remove(path+NewFile))
 	}
 	return SyncDir(fs, fs.PathDir(path))
+}
+
+// replace renames a file onto another one. Windows refuses that while a reader or a virus scanner
+// has the other file open, which does not take long.
+func replace(fs vfs.FS, from, to string) error {
+	err := fs.Rename(from, to)
+	for pause := time.Millisecond; errors.Is(err, os.ErrPermission) && pause < time.Second; pause *= 2 {
+		base.Sleep(base.SystemClock, pause, nil)
+		err = fs.Rename(from, to)
+	}
+	return err
 }
 
 // RemoveFile removes a file, if it is there, so that it does not come back after a crash.

@@ -24,7 +24,7 @@ import (
 //     9p: callers write to all of the file afterwards.
 //   - Where ranges of a file cannot be synced, all of it is.
 //   - Where a directory cannot be synced, its names are as durable as that filesystem makes them.
-//   - On Windows too, files can be renamed and deleted while they are open.
+//   - On Windows too, files can be renamed and deleted while they are open, though not replaced.
 //   - Only the server's user can read the files that it writes and the directories that it makes.
 //   - Where files cannot be locked, nothing keeps another process out, and the log says so.
 type FS struct {
@@ -49,13 +49,13 @@ const (
 // IsTooManyFiles reports whether an error says that the process, or the machine, has no descriptor
 // left.
 func IsTooManyFiles(err error) bool {
-	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
+	return base.IsErrno(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
 }
 
 // isUnsupported reports whether an error says that the filesystem does not support an operation, or
 // a sandbox forbids it.
 func isUnsupported(err error) bool {
-	codes := []error{syscall.EOPNOTSUPP, syscall.ENOTSUP, syscall.ENOSYS, syscall.EINVAL, syscall.EPERM}
+	codes := []error{errors.ErrUnsupported, syscall.EINVAL, syscall.EPERM}
 	return slices.ContainsFunc(codes, func(code error) bool { return errors.Is(err, code) })
 }
 

@@ -18,7 +18,19 @@ import (
 // Size returns the bytes of memory that this process may use: the machine's memory, or the lower
 // limit of a container or service. A still lower limit of the garbage collector, as GOMEMLIMIT sets
 // it, counts as the collector's share of that size. Size returns 0 if no limit is known.
-func Size() int64 { return withGoLimit(size(vfs.Default), debug.SetMemoryLimit(-1)) }
+func Size() int64 {
+	return withGoLimit(addressable(size(vfs.Default), strconv.IntSize), debug.SetMemoryLimit(-1))
+}
+
+// addressable lowers a size to what a process can use. With 32 bits, Linux may give it only 2 GiB
+// of addresses, which the program and its stacks need, too.
+func addressable(size int64, bits int) int64 {
+	const most = 3 << 29
+	if bits == 32 {
+		return min(cmp.Or(size, most), most)
+	}
+	return size
+}
 
 // GoShare returns how much of size the garbage collector should use. The rest is for memory that Go
 // does not count, such as the buffers of sockets.

@@ -67,3 +67,9 @@ func TestGoLimitLowersTheSize(t *testing.T) {
 		t.Errorf("the size is %d with a limit of 64 MiB", got)
 	}
 }
+
+func TestMemoryFitsTheAddresses(t *testing.T) {
+	if addressable(8<<30, 32) > math.MaxInt32 || addressable(0, 32) == 0 || addressable(1<<29, 32) != 1<<29 || addressable(8<<30, 64) != 8<<30 {
+		t.Error("a wrong size")
+	}
+}

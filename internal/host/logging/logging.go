@@ -159,7 +159,7 @@ func (l *Logger) open(path string, clock base.Clock) (*outlet, error) {
 }
 
 func openFile(path string) (f *os.File, size int64, err error) {
-	f, err = os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o640)
+	f, err = openToAppend(path)
 	if err != nil {
 		return nil, 0, fmt.Errorf("open the log file: %w", err)
 	}

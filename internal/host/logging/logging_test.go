@@ -206,3 +206,15 @@ func TestTextOfClientsStaysOnItsLine(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyRotatedFilesArePruned(t *testing.T) {
+	dir := t.TempDir()
+	for _, name := range []string{"a[1].log", "a[1].log.2030.01.31", "a1.log.2030.01.31", "a[1].log.old"} {
+		if err := os.WriteFile(filepath.Join(dir, name), nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if list, err := rotatedFiles(filepath.Join(dir, "a[1].log")); len(list) != 1 || filepath.Base(list[0]) != "a[1].log.2030.01.31" {
+		t.Errorf("%q, %v", list, err)
+	}
+}

@@ -3,7 +3,8 @@ package logging
 import (
 	"os"
 	"path/filepath"
-	"sort"
+	"regexp"
+	"strings"
 )
 
 // backupSuffix is the time layout that is appended to the name of a rotated file. Such names sort
@@ -50,12 +51,11 @@ func (o *outlet) prune(opts *Options) {
 	if opts.MaxFiles <= 0 {
 		return
 	}
-	backups, err := filepath.Glob(escapeGlob(opts.File) + ".[0-9][0-9][0-9][0-9].*")
+	backups, err := rotatedFiles(opts.File)
 	if err != nil {
 		o.say("[ERR] ", "Looking for old logs failed: %v", err)
 		return
 	}
-	sort.Strings(backups)
 	for len(backups) > opts.MaxFiles-1 {
 		if err := os.Remove(backups[0]); err != nil {
 			o.say("[ERR] ", "Removing an old log failed: %v", err)
@@ -64,15 +64,15 @@ func (o *outlet) prune(opts *Options) {
 	}
 }
 
-// escapeGlob makes path match itself only.
-func escapeGlob(path string) string {
-	var b []byte
-	for i := range len(path) {
-		switch path[i] {
-		case '*', '?', '[', '\\':
-			b = append(b, '\\')
+var yearSuffix = regexp.MustCompile(`^\.\d{4}\.`)
+
+// rotatedFiles lists the former files of a log, the oldest first.
+func rotatedFiles(log string) (paths []string, err error) {
+	entries, err := os.ReadDir(filepath.Dir(log))
+	for _, e := range entries {
+		if suffix, ok := strings.CutPrefix(e.Name(), filepath.Base(log)); ok && yearSuffix.MatchString(suffix) {
+			paths = append(paths, log+suffix)
 		}
-		b = append(b, path[i])
 	}
-	return string(b)
+	return paths, err
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"testing"
@@ -109,14 +110,14 @@ func TestGapOfAnySize(t *testing.T) {
 		r.Stream("LEAPM", 1, func(c *api.StreamConfig) { c.Subjects, c.Mirror = nil, &api.StreamSource{Name: "LEAP"} })
 		r.Publish("LEAP.1", 1)
 		servertest.UntilCopied(r.Ctx, t, r.JS, "LEAPM", 1)
-		const leap = 1 << 40
+		const leap uint64 = 1 << 40
 		r.Must(r.App, "STREAM.PURGE.LEAP", fmt.Sprintf(`{"seq":%d}`, leap))
 		r.Publish("LEAP.2", 1)
 		servertest.UntilCopied(r.Ctx, t, r.JS, "LEAPM", leap)
 		if a := r.Ask(r.App, "STREAM.INFO.LEAPM", `{"deleted_details":true}`); a.Error == nil || !strings.Contains(a.Error.Description, "too many to list: the stream has no messages from sequence") {
 			t.Fatalf("%s", a.Raw)
 		}
-		if n := r.Info("LEAPM").State.NumDeleted; n != leap-2 {
+		if n := r.Info("LEAPM").State.NumDeleted; uint64(n) != min(leap-2, math.MaxInt) {
 			t.Fatalf("%d are deleted, want %d", n, leap-2)
 		}
 	})

@@ -81,7 +81,7 @@ func (m *model) event() {
 		}
 		w.run.Stored()
 	case 3, 4, 5:
-		w.run.Pull(PullRequest{Reply: "in", Body: fmt.Appendf(nil, `{"batch":%d,"expires":%d}`, 1+m.rng.IntN(10), m.rng.IntN(3e9))})
+		w.run.Pull(PullRequest{Reply: "in", Body: fmt.Appendf(nil, `{"batch":%d,"expires":%d}`, 1+m.rng.IntN(10), m.rng.Int64N(3e9))})
 	case 6, 7, 8:
 		m.ackSome()
 	case 9:

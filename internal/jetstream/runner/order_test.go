@@ -150,7 +150,7 @@ func (m *orderModel) event() {
 		}
 		w.run.Stored()
 	case 3, 4, 5:
-		w.run.Pull(PullRequest{Reply: fmt.Sprint("in", m.rng.IntN(3)), Body: fmt.Appendf(nil, `{"batch":%d,"expires":%d}`, 1+m.rng.IntN(10), m.rng.IntN(3e9))})
+		w.run.Pull(PullRequest{Reply: fmt.Sprint("in", m.rng.IntN(3)), Body: fmt.Appendf(nil, `{"batch":%d,"expires":%d}`, 1+m.rng.IntN(10), m.rng.Int64N(3e9))})
 	case 6, 7, 8, 9, 10:
 		m.ackSome("", "+ACK", "", "+ACK", "-NAK", `-NAK {"delay":700000000}`, "+WPI", "+TERM")
 	case 11:

@@ -75,5 +75,5 @@ func (r *Runner) overflows(w *request) bool {
 		return true
 	}
 	return w.minPending > 0 && uint64(r.numDue())+r.pendingCount() >= uint64(w.minPending) ||
-		w.minAckPending > 0 && r.numAckPending() >= int(w.minAckPending)
+		w.minAckPending > 0 && int64(r.numAckPending()) >= w.minAckPending
 }

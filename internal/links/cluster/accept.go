@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"weir/internal/base"
 	"weir/internal/links/sockets"
 	"weir/internal/router"
 )
@@ -40,7 +41,7 @@ func (m *Mesh) logRefusal(conn net.Conn, err error) {
 		return
 	}
 	// A peer that has given up waiting, as after this server was suspended, was not refused.
-	if !errors.Is(err, syscall.EPIPE) && !errors.Is(err, syscall.ECONNRESET) {
+	if !base.IsErrno(err, syscall.EPIPE) && !base.IsErrno(err, syscall.ECONNRESET) {
 		m.noteRefused(hostOf(conn.RemoteAddr()), err)
 	}
 	if m.refusals.Due(conn.RemoteAddr(), err, m.cfg.Clock.Now()) {

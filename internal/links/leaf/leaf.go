@@ -14,6 +14,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"slices"
 	"sync"
@@ -254,7 +255,7 @@ func (s *Server) linkConfig() textlink.Config {
 	return textlink.Config{
 		Protocol:   wire.Leaf,
 		Limits:     wire.Limits{MaxControlLine: maxLine, MaxConnectLine: max(maxLine, limits.MaxConnectLine), MaxPayload: limits.MaxPayload},
-		MaxPending: int(limits.MaxPending), WriteDeadline: deadline, Patient: !settings.CloseOnWriteTimeout,
+		MaxPending: int(min(limits.MaxPending, math.MaxInt)), WriteDeadline: deadline, Patient: !settings.CloseOnWriteTimeout,
 		FirstPing: firstPing, PingInterval: cmp.Or(settings.PingInterval, limits.PingInterval), PingMax: cmp.Or(settings.PingMax, limits.PingMax), Clock: s.cfg.Clock, Log: s.cfg.Log,
 	}
 }

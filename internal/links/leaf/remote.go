@@ -143,7 +143,7 @@ func (r *remote) run() {
 				s.cfg.Log.Errorf("Error trying to connect as leafnode to remote server (attempt %d): %v", r.failures, tlsconf.Blame(err, r.tls.Server(), nil))
 			}
 			if r.failures%r.numAddresses() == 0 {
-				pause += time.Duration(s.random.IntN(int(pause) + 1))
+				pause += time.Duration(s.random.Uint64() % uint64(pause+1))
 			} else {
 				pause = 0 // another server may take this leaf at once
 			}
@@ -168,7 +168,7 @@ func (r *remote) run() {
 // connected to this cluster, restBriefly waits until it has none and then cancels the pause. It
 // returns false if the remote was closed.
 func (s *Server) restBriefly(r *remote, pause *time.Duration) bool {
-	first := time.Second + time.Duration(s.random.IntN(int(4*time.Second)))
+	first := time.Second + time.Duration(s.random.Uint64()%uint64(4*time.Second))
 	if !base.Sleep(s.cfg.Clock, first, r.ended) {
 		return false
 	}

@@ -24,6 +24,7 @@ type FS struct {
 	// mu is held while names change.
 	mu         sync.Mutex
 	references map[*reference]struct{}
+	swapping   sync.RWMutex // see swap.go
 	// A temporary file's name consists of life, which is random for each process, and a number.
 	// temporary is the last number that was used.
 	life      string
@@ -74,7 +75,9 @@ func (fs *FS) begin(name string, below vfs.File) (f *file, err error) {
 }
 
 func (fs *FS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+	fs.swapping.RLock()
 	below, err := fs.FS.Open(name, opts...)
+	fs.swapping.RUnlock()
 	if err != nil || !fs.covers(name) {
 		return below, err
 	}
@@ -89,7 +92,9 @@ func (fs *FS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 }
 
 func (fs *FS) OpenReadWrite(name string, category vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
+	fs.swapping.RLock()
 	below, err := fs.FS.OpenReadWrite(name, category, opts...)
+	fs.swapping.RUnlock()
 	if err != nil || !fs.covers(name) {
 		return below, err
 	}
@@ -163,6 +168,8 @@ func (fs *FS) ReuseForWrite(from, to string, category vfs.DiskWriteCategory) (vf
 }
 
 func (fs *FS) Stat(name string) (vfs.FileInfo, error) {
+	fs.swapping.RLock()
+	defer fs.swapping.RUnlock()
 	info, err := fs.FS.Stat(name)
 	// Do not open an empty file: it may be a lock, which closing would release.
 	if err != nil || info.IsDir() || info.Size() == 0 || !fs.covers(name) {

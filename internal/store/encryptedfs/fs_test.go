@@ -17,6 +17,7 @@ import (
 
 	"weir/internal/base"
 	"weir/internal/base/basetest"
+	"weir/internal/host/faultfs"
 )
 
 // newRings caches the keys of new stores, because deriving them takes longer than most tests.
@@ -40,7 +41,7 @@ func unlocked(t testing.TB, stored *Keys, s Secret) *Ring {
 func open(t testing.TB, below vfs.FS, ring *Ring) *FS {
 	t.Helper()
 	fs := New(below, "store", ring, base.NopLogger{})
-	if err := fs.MkdirAll("store/d", 0o755); err != nil {
+	if err := errors.Join(fs.MkdirAll("store/d", 0o755), fs.Recover()); err != nil {
 		t.Fatal(err)
 	}
 	return fs
@@ -244,7 +245,11 @@ func (clock) AfterFunc(_ time.Duration, f func()) base.Timer { return base.Syste
 // TestTakeOver encrypts a plain store, changes key and cipher, and turns encryption off again,
 // while files are open and change.
 func TestTakeOver(t *testing.T) {
-	below := vfs.NewMem()
+	t.Run("POSIX", func(t *testing.T) { takeOver(t, vfs.NewMem()) })
+	t.Run("Windows", func(t *testing.T) { takeOver(t, faultfs.New()) })
+}
+
+func takeOver(t *testing.T, below vfs.FS) {
 	if err := below.MkdirAll("store/d/e", 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -366,8 +371,12 @@ func TestCrashWhileRewriting(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for percent := 0; percent <= 100; percent += 50 {
-		mem := vfs.NewCrashableMem()
+	for round := range 4 {
+		memory, windows := vfs.NewCrashableMem(), faultfs.New()
+		mem, percent := vfs.FS(memory), min(50*round, 100)
+		if round == 3 {
+			mem = windows
+		}
 		if err := mem.MkdirAll("store/d", 0o755); err != nil {
 			t.Fatal(err)
 		}
@@ -383,7 +392,14 @@ func TestCrashWhileRewriting(t *testing.T) {
 		}
 		rng := rand.New(rand.NewPCG(1, 2))
 		steps := &stepFS{FS: mem, step: func() {
-			after := open(t, mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: percent, RNG: rng}), ring)
+			left := vfs.FS(memory.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: percent, RNG: rng}))
+			if mem == windows {
+				left = vfs.NewMem()
+				if _, err := vfs.Clone(windows, left, "store", "store"); err != nil {
+					t.Fatal(err)
+				}
+			}
+			after := open(t, left, ring)
 			if !bytes.Equal(read(t, after, "store/d/a"), want) {
 				t.Fatal("a file was lost")
 			}

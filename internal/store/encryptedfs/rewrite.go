@@ -31,6 +31,9 @@ func (fs *FS) copyOf(ctx context.Context, f *file) (r replacement, err error) {
 		// Sync first, or the copy could get old bytes from the disk in place of bytes whose write
 		// has failed.
 		err = f.below.Sync()
+		if errors.Is(err, os.ErrPermission) { // Windows syncs no file that is open only for reading
+			err = nil
+		}
 	}
 	if err != nil {
 		return r, err
@@ -113,7 +116,7 @@ func (fs *FS) replace(r replacement, old *reference) error {
 		defer fs.mu.Unlock()
 		return fs.FS.Remove(r.path)
 	}
-	err := fs.FS.Rename(r.path, name)
+	err := fs.renameOver(r.path, name)
 	for other := range fs.references {
 		if other.name == name && other.copying && other != old {
 			other.name = "" // Rewrite's copy is outdated now
@@ -177,7 +180,7 @@ func (fs *FS) removeOld() error {
 		return ignoreGone(err)
 	}
 	for _, name := range names {
-		if !strings.HasPrefix(name, fs.life) {
+		if !strings.HasPrefix(name, fs.life) && !strings.HasPrefix(name, asidePrefix) {
 			err = errors.Join(err, fs.FS.Remove(fs.PathJoin(dir, name)))
 		}
 	}

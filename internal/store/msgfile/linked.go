@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"sort"
 	"sync"
@@ -146,7 +147,7 @@ func (f Reader) readLinks() (*links, error) {
 		start, at := l.endLocked()
 		b, err := in.read(at, pieceHead)
 		if err == nil {
-			b, err = in.read(at, pieceHead+int(le.Uint32(b[12:])))
+			b, err = in.read(at, pieceHead+int(min(le.Uint32(b[12:]), math.MaxInt32-pieceHead)))
 		}
 		if errors.Is(err, io.EOF) {
 			return l, nil

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"math"
 
 	"weir/internal/base"
 )
@@ -76,7 +77,7 @@ func readFrame(r io.Reader, buf []byte) (kind byte, payload, grown []byte, err e
 		return 0, nil, buf, fmt.Errorf("read snapshot: %w", err)
 	}
 	n := int(binary.LittleEndian.Uint32(head[1:]))
-	if n > frameMax {
+	if n < 0 || n > min(frameMax, math.MaxInt/2) {
 		return 0, nil, buf, base.Corruptf("snapshot has a frame of %d bytes", n)
 	}
 	buf = append(buf[:0], head[:]...)

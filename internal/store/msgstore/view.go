@@ -2,6 +2,7 @@ package msgstore
 
 import (
 	"encoding/binary"
+	"math"
 	"slices"
 	"sort"
 
@@ -426,7 +427,7 @@ func uintOfKey(prefix, key []byte) (uint64, bool) {
 // withDeleted returns st with NumDeleted computed from its other fields.
 func withDeleted(st msg.State) msg.State {
 	if st.Msgs > 0 {
-		st.NumDeleted = int(st.LastSeq - st.FirstSeq + 1 - st.Msgs)
+		st.NumDeleted = int(min(st.LastSeq-st.FirstSeq+1-st.Msgs, math.MaxInt))
 	}
 	return st
 }

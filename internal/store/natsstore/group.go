@@ -126,7 +126,7 @@ func (g *group) readSnapshot(s *Store, dir string) error {
 		return fmt.Errorf("%s: %w", s.path(dir, "snapshots", newest), natsfile.ErrSum)
 	}
 	peers := int(binary.LittleEndian.Uint32(data[head-4:]))
-	if rest := data[head : len(data)-tail]; peers <= len(rest) {
+	if rest := data[head : len(data)-tail]; peers >= 0 && peers <= len(rest) {
 		g.snapshot = rest[peers:]
 	}
 	return nil

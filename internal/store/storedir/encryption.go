@@ -45,7 +45,7 @@ func (id *Identity) Files(fs vfs.FS, dir string, log base.Logger) (vfs.FS, *encr
 		if c := id.ring.Cipher(); c != 0 {
 			log.Noticef("JetStream encrypts its files with %s", c)
 		}
-		return files, files, nil
+		return files, files, files.Recover()
 	case id.Encryption != nil:
 		return nil, nil, encryptedfs.ErrNoKey
 	}

@@ -134,7 +134,7 @@ func (s *Store) State() msg.State {
 		return st
 	}
 	st.FirstSeq, st.FirstTime = s.msgs[0].Seq, s.msgs[0].Time
-	st.NumDeleted = int(st.LastSeq-st.FirstSeq+1) - len(s.msgs)
+	st.NumDeleted = int(min(st.LastSeq-st.FirstSeq+1-uint64(len(s.msgs)), math.MaxInt))
 	return st
 }
 
