@@ -69,11 +69,8 @@ func (n *Node) compareDisks() error {
 }
 
 func (n *Node) handleDiskSpeed(context.Context, base.NodeID, rpc.None) (diskwatch.Speed, error) {
-	speed := n.disk.FS.Meter.Speed()
-	if speed.Idle > 0 {
-		n.startProbe() // for the next question
-	}
-	return speed, n.disk.Err()
+	n.startProbe() // the next answer counts only after a sync in its own period
+	return n.disk.FS.Meter.Speed(), n.disk.Err()
 }
 
 // slowDisk returns an error while the disk counts as slow.

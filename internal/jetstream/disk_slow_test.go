@@ -122,8 +122,12 @@ func TestSlowDisksAreCompared(t *testing.T) {
 					for _, h := range c.All[:test.slow] {
 						disks[h].SlowDown(sync, 0)
 					}
-					publishFor(c, 7*time.Second)
-					if got := slices.ContainsFunc(c.All, hasSlowDisk); got != test.reported || c.Leader("S") != leader {
+					got := false
+					for range 12 {
+						got = got || slices.ContainsFunc(c.All, hasSlowDisk)
+						publishFor(c, time.Second)
+					}
+					if got != test.reported || c.Leader("S") != leader {
 						t.Errorf("with syncs of %v: reported %t, %s leads after %s", sync, got, c.Leader("S").Name, leader.Name)
 					}
 				}
