@@ -88,7 +88,7 @@ var (
 	variable   = regexp.MustCompile(`\$([A-Z_]+)`)
 	// ofReader matches the errors about parts that an example leaves to its reader: files, keys and
 	// the rest of the configuration.
-	ofReader = regexp.MustCompile(`no such file|cannot find the (file|path)|(File|Path) not found|…|cannot find local account|requires JetStream to be enabled|only Windows has`)
+	ofReader = regexp.MustCompile(`no such file|cannot find the (file|path)|(File|Path) not found|…|cannot find local account|requires JetStream to be enabled|only Windows has|certificate store`)
 )
 
 // The configurations in the manual must parse, because users copy them.
