@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"slices"
-	"strings"
 
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
@@ -55,30 +54,42 @@ func (f *fetcher) afterAncestor(c *consumerInfo, position uint64) string {
 // messages are copied from the start, which requires another consumer. A mirror also records the
 // sequence at which the origin begins, because no earlier message will ever arrive.
 func (f *fetcher) checkIdentity(c *consumerInfo, position uint64) error {
-	known, now := f.identity, &groupstate.SetOriginIdentity{Origin: f.key, Identity: f.identity}
-	if c.identity != "" {
-		now.Identity = c.identity
+	verdict := originFacts{
+		isMirror: f.isMirror, recorded: f.identity, position: position,
+		identity: c.identity, ancestors: c.ancestors, wentBack: c.wentBack,
+	}.continuity()
+	if verdict == unproven && f.isOtherStream() {
+		verdict = lacksMessages
 	}
-	if !f.isMirror && c.wentBack && (known == "" || known == now.Identity) {
+	now := &groupstate.SetOriginIdentity{Origin: f.key, Identity: cmp.Or(c.identity, f.identity)}
+	switch verdict {
+	case rewinds:
 		return f.goBack(now.Identity, position, c.shared)
-	}
-	if !f.isMirror && known != "" && known != now.Identity {
+	case startsOver:
 		now.Identity = cmp.Or(f.afterAncestor(c, position), now.Identity)
+		return cmp.Or(f.recordIdentity(now), errOriginReplaced)
+	case lacksMessages:
+		now.Identity = replacedMark + c.identity
+		if now.Identity != f.identity {
+			f.env.Log.Warnf("Stream %s > %s mirrors %s: %v", f.Account, f.stream, f.Config.Name, errMirrorLacks)
+		}
+		f.inbox.setLacks(apierr.JSMirrorConsumerSetupFailedErrF(errMirrorLacks))
+	default:
+		f.inbox.setLacks(nil)
 	}
 	if f.isMirror && f.Config.Consumer == nil {
 		now.Before = c.start()
 	}
-	if f.isMirror && f.lacksMessages(c, position) {
-		now.Identity = replacedMark + c.identity
-	}
-	if last, _ := f.env.Last(); now.Identity == known && now.Before <= last {
+	return f.recordIdentity(now)
+}
+
+// recordIdentity proposes the command, unless it would change nothing.
+func (f *fetcher) recordIdentity(now *groupstate.SetOriginIdentity) error {
+	if last, _ := f.env.Last(); now.Identity == f.identity && now.Before <= last {
 		return nil
 	}
 	f.identity = now.Identity
-	if err := f.propose(now); err != nil || known == "" || known == now.Identity || f.isMirror {
-		return err
-	}
-	return errOriginReplaced
+	return f.propose(now)
 }
 
 // goBack makes a source continue after the sequence shared instead of its position, with another
@@ -126,30 +137,6 @@ func (f *fetcher) storeChecked(queue []delivery) error {
 var errMirrorStopped = errors.New("the origin has given the sequences of lost messages to new ones, so " + api.MirrorLacks +
 	". The mirror has stopped, and they stay in the origin. To copy them, create another mirror or a source")
 
-// replacedMark is the prefix of the identity that a mirror records when its origin is not the
-// stream that its messages came from. The mirror uses the origin's sequences, so it continues after
-// its last sequence and lacks the new origin's messages up to there.
-const replacedMark = "-"
-
-// lacksMessages reports whether the mirror's origin was replaced (see replacedMark). From then on,
-// stream info reports that messages are missing.
-func (f *fetcher) lacksMessages(c *consumerInfo, position uint64) bool {
-	isSame := c.identity != "" && c.identity == f.identity
-	isMarked := f.identity == replacedMark+c.identity
-	var lacks *apierr.Error
-	shared, isRestored := stream.SharedWith(c.ancestors, f.identity)
-	former, wasMarked := strings.CutPrefix(f.identity, replacedMark)
-	_, follows := stream.SharedWith(c.ancestors, former)
-	if isMarked || wasMarked && follows || c.wentBack || isRestored && shared < position || position > 0 && !isSame && !isRestored && f.isOtherStream() {
-		lacks = apierr.JSMirrorConsumerSetupFailedErrF(errMirrorLacks)
-	}
-	if lacks != nil && !isMarked {
-		f.env.Log.Warnf("Stream %s > %s mirrors %s: %v", f.Account, f.stream, f.Config.Name, errMirrorLacks)
-	}
-	f.inbox.setLacks(lacks)
-	return lacks != nil
-}
-
 // isOtherStream reports whether the origin cannot be the stream that the mirror's last message came
 // from. That is the case if the origin has not reached that message's sequence, or if its first
 // message has no higher sequence but is newer. A stream that was moved or restored still counts as
@@ -158,7 +145,8 @@ func (f *fetcher) isOtherStream() bool {
 	origin, err := f.ask("STREAM.INFO."+f.Config.Name, struct{}{})
 	last, at := f.env.Last()
 	is := &origin.State
-	return err == nil && (is.LastSeq < last || is.Msgs > 0 && is.FirstSeq <= last && is.FirstTime.UnixNano() > at)
+	beganLater := is.Msgs > 0 && is.FirstSeq <= last && is.FirstTime.UnixNano() > at
+	return err == nil && (is.LastSeq < last || beganLater)
 }
 
 var errMirrorLacks = errors.New("the origin was deleted and created again, was restored from an older backup or lost messages, and " + api.MirrorLacks +
