@@ -35,8 +35,6 @@ type ackList struct {
 var ackLists = sync.Pool{New: func() any { return new(ackList) }}
 
 const (
-	// ackListProtocol is the base.Protocol from which a node understands lists of acks.
-	ackListProtocol = 5
 	// ackListVersion takes the place of requestVersion in a frame with a list of acks. The account,
 	// the prefix and the encoded acks follow it.
 	ackListVersion = 2
@@ -81,7 +79,7 @@ func (d *Dispatcher) newAckList(acc *account.Account, subj string) *ackList {
 	_, run := d.localRunner(acc.Name(), s.Stream, s.Consumer)
 	if run == nil {
 		place = d.at.ConsumerRunner(acc.Name(), s.Stream, s.Consumer, d.hints.find(consumerKey{acc.Name(), s.Stream, s.Consumer}))
-		if node := place.Node; node == 0 || d.at.Protocol(node) < ackListProtocol || d.cfg.IsFar != nil && d.cfg.IsFar(node) {
+		if place.Node == 0 || (d.cfg.IsFar != nil && d.cfg.IsFar(place.Node)) {
 			return nil
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/internal/base"
 	"weir/internal/jetstream/jsroute/routetest"
 	"weir/internal/router"
 )
@@ -63,16 +62,6 @@ func TestAcksTravelTogether(t *testing.T) {
 		}
 		if got := w.unpacked(); !slices.Equal(got, sent) {
 			t.Errorf("the runner's node gets %q", got)
-		}
-	})
-}
-
-func TestOlderNodeGetsSingleAcks(t *testing.T) {
-	withAckingClient(t, func(w *world) {
-		w.cluster.Set(func(p *routetest.Places) { p.ReleasesBehind = base.Protocol - ackListProtocol + 1 })
-		w.read(acksOf("C", 3)...)
-		if got := w.forwarded(); !slices.Equal(got, acksOf("C", 3)) {
-			t.Errorf("the node gets %q", got)
 		}
 	})
 }

@@ -102,7 +102,6 @@ type Locator interface {
 	ID() base.NodeID
 	Peers() []base.NodeID
 	Linked(node base.NodeID) bool
-	Protocol(node base.NodeID) int
 	HasStream(account, stream string) bool
 	Replicas(account, stream string) []base.NodeID
 	Stream(account, stream string) *replica.Stream

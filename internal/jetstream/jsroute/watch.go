@@ -28,8 +28,6 @@ type Connections interface {
 }
 
 const (
-	// watchProtocol is the base.Protocol from which a node watches connections.
-	watchProtocol = 5
 	// These take the place of requestVersion in a frame. The id of a connection follows each.
 	watchVersion = 3 // watch this connection
 	nameVersion  = 4 // the answer; the client's account and name follow
@@ -139,7 +137,7 @@ func (ws *watches) lose(node base.NodeID) {
 // server that has restarted.
 func (p *clientPath) Watch(tell func(runner.News)) (stop func()) {
 	d, c := p.d, p.Client()
-	if c.Node != d.edge.node && (d.at.Protocol(c.Node) < watchProtocol || d.cfg.IsFar != nil && d.cfg.IsFar(c.Node)) {
+	if c.Node != d.edge.node && d.cfg.IsFar != nil && d.cfg.IsFar(c.Node) {
 		return nil
 	}
 	stop = d.watches.add(c, &watch{p.account, tell})

@@ -28,8 +28,6 @@ type Places struct {
 	Meta, Stream, Consumer jetstream.Place
 	// NoLink makes every send fail.
 	NoLink bool
-	// ReleasesBehind is how much lower the protocol version of the other nodes is.
-	ReleasesBehind int
 }
 
 // Frame is a frame that was sent to another node.
@@ -74,7 +72,6 @@ func (c *Cluster) SendRequest(to base.NodeID, kind byte, body []byte) error {
 
 func (c *Cluster) ID() base.NodeID                                  { return Self }
 func (c *Cluster) Linked(base.NodeID) bool                          { return true }
-func (c *Cluster) Protocol(base.NodeID) int                         { return base.Protocol - c.get().ReleasesBehind }
 func (c *Cluster) Peers() []base.NodeID                             { return []base.NodeID{2, 3} }
 func (c *Cluster) HasStream(_, _ string) bool                       { return true }
 func (c *Cluster) Replicas(_, _ string) []base.NodeID               { return []base.NodeID{Self, 2, 3} }
