@@ -62,7 +62,7 @@ func (env *environment) fetchBackups(args []string) error {
 		case err != nil:
 			fmt.Fprintf(env.stdout, "%s FAILED: %v\n", name, withAdvice(err))
 		default:
-			fmt.Fprintf(env.stdout, "%s: %s (%s), as of %s\n", name, base.Counted(b.State.Msgs-skipped, "message"), size(b.State.Bytes), localTime(b.Time))
+			fmt.Fprintf(env.stdout, "%s: %s (%s), as of %s\n", name, base.Counted(b.State.Msgs-skipped, "message"), base.Size(b.State.Bytes), localTime(b.Time))
 			if w.note != "" {
 				fmt.Fprintf(env.stdout, "    %s\n", w.note)
 			}

@@ -208,7 +208,7 @@ func readAll(ctx context.Context, store *offsite.Store, rows []listedBackup) {
 		b, r.err = store.Read(ctx, r.entry)
 		switch {
 		case r.err == nil:
-			r.contents = fmt.Sprintf("%d\t%s", b.State.Msgs, size(b.State.Bytes))
+			r.contents = fmt.Sprintf("%d\t%s", b.State.Msgs, base.Size(b.State.Bytes))
 			r.state = new(b.State)
 		case errors.Is(r.err, offsite.ErrUnencrypted):
 			r.contents, r.err = "unencrypted\t-", nil

@@ -188,7 +188,7 @@ func (r *restore) take(doc *api.BackupsRestoreResponse) (done bool) {
 		r.shown = now
 		var now []string
 		for _, s := range doc.Running {
-			now = append(now, fmt.Sprintf("%s %d%% (%s)", streamLabel(s.Account, s.Name), 100*s.Sent/max(s.Messages, 1), size(uint64(s.Bytes))))
+			now = append(now, fmt.Sprintf("%s %d%% (%s)", streamLabel(s.Account, s.Name), 100*s.Sent/max(s.Messages, 1), base.Size(s.Bytes)))
 		}
 		fmt.Fprintf(r.env.stdout, "%d of %s; now %s\n", doc.Restored+doc.Existing+doc.Failed, base.Counted(doc.Total, "stream"), strings.Join(now, ", "))
 	}

@@ -126,7 +126,7 @@ func (env *environment) list(plan *takeover.Plan, to string) (isWhole bool, err 
 		if err != nil {
 			return false, err
 		}
-		fmt.Fprintf(table, "%s\t%s\t%d\t%s\t%d\n", st.Account, st.Config.Name, c.Messages, size(c.Bytes), c.Consumers)
+		fmt.Fprintf(table, "%s\t%s\t%d\t%s\t%d\n", st.Account, st.Config.Name, c.Messages, base.Size(c.Bytes), c.Consumers)
 		messages, bytes, damages = messages+c.Messages, bytes+c.Bytes, append(damages, c.Damages...)
 		// The server checks its space against the estimates alone, so the dry run must not assume
 		// less than the estimates.
@@ -136,7 +136,7 @@ func (env *environment) list(plan *takeover.Plan, to string) (isWhole bool, err 
 		return false, err
 	}
 	fmt.Fprintf(env.stdout, "\n%s with %s (%s) would come over. That takes about %v and %s on the disk with %s.\n",
-		base.Counted(len(plan.Streams), "stream"), base.Counted(messages, "message"), size(bytes), plan.Time().Round(time.Second), size(plan.Room()), to)
+		base.Counted(len(plan.Streams), "stream"), base.Counted(messages, "message"), base.Size(bytes), plan.Time().Round(time.Second), base.Size(plan.Room()), to)
 	for _, name := range slices.Sorted(maps.Keys(plan.Accounts)) {
 		fmt.Fprintf(env.stdout, "left out: all streams of account %s: %v\n", name, plan.Accounts[name])
 	}
@@ -165,17 +165,4 @@ func checkPeers(cfg *config.Config, old *natsstore.Cluster) error {
 		return fmt.Errorf("the store is of a cluster of %d servers, and the configuration has no cluster", len(old.Peers))
 	}
 	return nil
-}
-
-// size formats a number of bytes with a decimal unit.
-func size(bytes uint64) string {
-	units := []string{"B", "KB", "MB", "GB", "TB"}
-	n, unit := float64(bytes), 0
-	for ; n >= 1000 && unit < len(units)-1; unit++ {
-		n /= 1000
-	}
-	if unit == 0 || n >= 100 {
-		return fmt.Sprintf("%.0f %s", n, units[unit])
-	}
-	return fmt.Sprintf("%.1f %s", n, units[unit])
 }

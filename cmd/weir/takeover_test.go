@@ -70,7 +70,7 @@ func TestTakeoverDryRun(t *testing.T) {
 	}
 	run(1, "has no streams of nats-server")
 	unpack(t, dir)
-	run(0, "\n$G       KEYS    8         1.4 KB   1\n", "6 streams with 279 messages")
+	run(0, "\n$G       KEYS    8         1.34 KiB  1\n", "6 streams with 279 messages")
 	if err := os.WriteFile(filepath.Join(dir, "jetstream/$G/streams/KEYS/meta.inf"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}

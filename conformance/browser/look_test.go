@@ -38,6 +38,7 @@ func TestRulesOfTheLook(t *testing.T) {
 		{"lib/graph", "valueTicks(0)", "0 1"},
 		{"lib/graph", "valueTicks(37)", "0 10 20 30 40"},
 		{"lib/graph", "valueTicks(4100)", "0 2000 4000 6000"},
+		{"lib/graph", "byteTicks(37e6).map((n) => n / 2 ** 20)", "0 10 20 30 40"},
 		{"lib/graph", "timeTicks(21 * 60000, 81 * 60000).map((t) => t / 60000)", "30 45 60 75"},
 		{"lib/graph", "timeTicks(7000, 307000).map((t) => t / 60000)", "1 2 3 4 5"},
 		{"data/problems", "troublesByPage([" + group + "," + group + "]).servers", "2 warn"},
@@ -54,7 +55,7 @@ func TestRulesOfTheLook(t *testing.T) {
 // connections, and on to its clients.
 func TestAccountAndItsClientsOnAPhone(t *testing.T) {
 	c := startCluster(t, 1, `accounts {
-		APP { jetstream { max_file: 5M }, limits { max_connections: 50 }, users: [ { user: app, password: pw } ] }
+		APP { jetstream { max_file: 5MB }, limits { max_connections: 50 }, users: [ { user: app, password: pw } ] }
 		OTHER { limits { max_connections: 7 } }
 	}`)
 	for range 44 {
@@ -68,7 +69,7 @@ func TestAccountAndItsClientsOnAPhone(t *testing.T) {
 	p.do("go to the accounts", click(".menu a[href='#/accounts']"))
 	p.wait("tr:has(.tag.warn)", "45 of 50")
 	p.do("open the account", click("td a"))
-	p.wait(".card", "0 B of 5 MB")
+	p.wait(".card", "0 B of 5 MiB")
 	p.do("show its clients", click("main a[href^='#/clients']"))
 	p.wait("main nav", "1 to 15 of 44")
 	if high := read[int](p, "document.documentElement.scrollHeight"); high > 1800 {

@@ -146,7 +146,7 @@ func TestSixQuietTroubles(t *testing.T) {
 		{"#/consumers/SHOP/ORDERS/billing", "billing", ".notice", "Show the message"},
 		{"#/consumers/SHOP/PAYMENTS/fraud", "fraud", ".facts", "LETTERS.fraud"},
 		{"#/letters/SHOP/PAYMENTS/fraud", "fraud", ".reasons", "unknown currency"},
-		{"#/accounts", "Accounts", "tr:has(.tag.bad)", "of 102 KB"},
+		{"#/accounts", "Accounts", "tr:has(.tag.bad)", "of 100 KiB"},
 		{"#/accounts/TRIAL", "TRIAL", ".notice.bad", "is at its limit"},
 		{"#/events", "Events", ".events", "like this since"},
 	} {

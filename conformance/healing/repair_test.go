@@ -21,11 +21,11 @@ func TestThreeOfFiveDie(t *testing.T) {
 		victim := workload.LeaderOf(c.ctx, t, c.Cluster, c.js, "WORK")
 		c.publishers.NextPhase()
 		victim.Kill()
-		if death < 2 {
-			c.untilStatusSays("Server " + victim.Name + " is offline and was replaced")
-		} else {
-			c.untilStatusSays("13 replicas of " + victim.Name + " cannot be replaced")
-		}
+		c.untilStatusSays([]string{
+			"Other servers have taken over its replicas", // four voters would need three, as five do
+			"are offline and were replaced",
+			"13 replicas of " + victim.Name + " cannot be replaced",
+		}[death])
 	}
 	c.finish()
 	c.checkWaits()

@@ -122,7 +122,7 @@ func (n *Node) KeptRoom() string {
 	names := slices.SortedFunc(maps.Keys(sizes), func(a, b string) int { return cmp.Or(cmp.Compare(sizes[b], sizes[a]), cmp.Compare(a, b)) })
 	var parts []string
 	for _, name := range names[:min(len(names), maxListed)] {
-		parts = append(parts, stores.Megabytes(sizes[name])+" in "+name)
+		parts = append(parts, base.Size(sizes[name])+" in "+name)
 	}
 	if more := len(names) - maxListed; more > 0 {
 		parts = append(parts, base.Counted(more, "smaller copy", "smaller copies"))

@@ -92,7 +92,7 @@ func (s *Server) followDisk() {
 	defer s.live.reloading.Unlock()
 	if s.IsRunning() && s.js.Load() == js {
 		s.updateJetStream(s.conf(), nil)
-		s.log.Noticef("JetStream: the disk has more room, streams may now use %d MB", js.node.Room().MaxStore>>20)
+		s.log.Noticef("JetStream: the disk has more room, streams may now use %s", base.Size(js.node.Room().MaxStore))
 	}
 }
 
@@ -120,8 +120,8 @@ func (at storeFS) warnOfSmallDisk(maxStore int64, log base.Logger) {
 		return
 	}
 	if room := int64(disk.AvailBytes) + storedBytes(at.fs, at.dir); maxStore > room {
-		log.Warnf("max_file_store is %d MB, but streams can have no more than %d MB on the disk with %s: set it lower, or leave it out",
-			maxStore>>20, room>>20, at.dir)
+		log.Warnf("max_file_store is %s, but streams can have no more than %s on the disk with %s: set it lower, or leave it out",
+			base.Size(maxStore), base.Size(room), at.dir)
 	}
 }
 

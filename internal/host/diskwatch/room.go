@@ -231,8 +231,8 @@ func (r *Room) Err() error {
 		return fmt.Errorf("the disk with %s is nearly full (%d of %d files (inodes) are free): new messages are refused until there is more room",
 			r.dir, files, total)
 	}
-	return fmt.Errorf("the disk with %s is nearly full (%d of %d MB are free): new messages are refused until there is more room",
-		r.dir, r.free.Load()>>20, r.total.Load()>>20)
+	return fmt.Errorf("the disk with %s is nearly full (%s of %s are free): new messages are refused until there is more room",
+		r.dir, base.Size(r.free.Load()), base.Size(r.total.Load()))
 }
 
 // LacksRoom reports whether the cause of an error is a full disk or an exceeded quota.

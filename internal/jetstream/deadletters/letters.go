@@ -5,6 +5,7 @@ package deadletters
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"time"
 
@@ -81,7 +82,7 @@ type Letters struct {
 	jobs base.Coalescers[uint64] // by consumer
 
 	mu     sync.Mutex
-	failed map[uint64]string // why letters cannot be stored, by consumer
+	failed map[uint64]error // why letters cannot be stored, by consumer
 	// returning is the running job that sends letters of this stream back, or nil.
 	returning *returning
 }
@@ -95,8 +96,8 @@ func (l *Letters) StoreWaiting(consumer uint64) {
 	l.jobs.Run(l.env.Spawn, consumer, func() { l.run(consumer) })
 }
 
-// Failure is why the letters of a consumer cannot be stored at the moment; empty if they can.
-func (l *Letters) Failure(consumer uint64) string {
+// Failure is why the letters of a consumer cannot be stored at the moment; nil if they can.
+func (l *Letters) Failure(consumer uint64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.failed[consumer]
@@ -105,7 +106,7 @@ func (l *Letters) Failure(consumer uint64) string {
 // run stores letters until none of the consumer's is waiting. Letters that fail do not hold up the
 // others.
 func (l *Letters) run(consumer uint64) {
-	defer l.noteFailure(consumer, "")
+	defer l.noteFailure(consumer, nil)
 	from, retry := uint64(0), minRetry
 	for l.env.Context.Err() == nil {
 		list := l.waiting(consumer, from, maxListed)
@@ -114,7 +115,7 @@ func (l *Letters) run(consumer uint64) {
 		}
 		r := l.storeAll(consumer, list)
 		if from == 0 && r.err == nil {
-			l.noteFailure(consumer, "")
+			l.noteFailure(consumer, nil)
 		}
 		from = 0
 		if r.tried < len(list) || len(list) == maxListed {
@@ -127,24 +128,24 @@ func (l *Letters) run(consumer uint64) {
 			base.Sleep(l.env.Clock, settleTime, l.env.Context.Done())
 			continue
 		}
-		l.noteFailure(consumer, r.err.Error())
+		l.noteFailure(consumer, r.err)
 		base.Sleep(l.env.Clock, retry, l.env.Context.Done())
 		retry = min(2*retry, maxRetry)
 	}
 }
 
 // noteFailure records why a consumer's letters cannot be stored, and reports the reason if it is
-// new. An empty reason clears the record.
-func (l *Letters) noteFailure(consumer uint64, why string) {
+// new. nil clears the record.
+func (l *Letters) noteFailure(consumer uint64, why error) {
 	l.mu.Lock()
-	isNew := l.failed[consumer] != why
+	isNew := fmt.Sprint(l.failed[consumer]) != fmt.Sprint(why)
 	base.Put(&l.failed, consumer, why)
-	if why == "" {
+	if why == nil {
 		delete(l.failed, consumer)
 	}
 	l.mu.Unlock()
-	if isNew && why != "" && l.env.Context.Err() == nil {
-		l.env.Failed(consumer, why)
+	if isNew && why != nil && l.env.Context.Err() == nil {
+		l.env.Failed(consumer, why.Error())
 	}
 }
 

@@ -153,7 +153,7 @@ func TestRefusedLettersDoNotHoldUpOthers(t *testing.T) {
 		}
 		w.tries = 0
 		w.mu.Unlock()
-		if why := l.Failure(id); why == "" {
+		if l.Failure(id) == nil {
 			t.Error("the consumer has no failure")
 		}
 		time.Sleep(time.Minute)
@@ -167,7 +167,7 @@ func TestRefusedLettersDoNotHoldUpOthers(t *testing.T) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		slices.Sort(w.stored)
-		if n := len(slices.Compact(w.stored)); n != dead || l.Failure(id) != "" {
+		if n := len(slices.Compact(w.stored)); n != dead || l.Failure(id) != nil {
 			t.Errorf("%d letters are stored, failure %q", n, l.Failure(id))
 		}
 		if reason, _ := wire.GetHeader(w.letter, deadReason); string(reason) != "max_deliver" {

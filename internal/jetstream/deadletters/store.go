@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"weir/internal/jetstream/ackpublish"
+	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
 	"weir/internal/router"
 	"weir/internal/state/groupstate"
@@ -45,7 +46,7 @@ func (l *Letters) store(consumer, seq uint64) error {
 	}
 	switch {
 	case err != nil:
-		return fmt.Errorf("read message %d: %w", seq, err)
+		return fmt.Errorf("%w %d: %w", api.ErrLetterUnread, seq, err)
 	case !ok:
 		return nil // the message is gone, and the consumer is told so separately
 	}
@@ -53,7 +54,7 @@ func (l *Letters) store(consumer, seq uint64) error {
 	group, name := l.env.Taking(to)
 	// Command subjects are refused, because the stream with the MQTT sessions takes some of them.
 	if group == 0 || router.CommandOf(to) == router.Request {
-		return fmt.Errorf("no stream takes the subject %s", to)
+		return fmt.Errorf("%w %s", api.ErrNoLetterStream, to)
 	}
 	result, err := l.env.Store(l.env.Context, group, &ackpublish.Publish{
 		Moves: &groupstate.Delivery{Group: l.env.Group, Consumer: consumer, Seq: seq}, Manner: groupstate.Letter,

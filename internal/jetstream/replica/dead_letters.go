@@ -58,7 +58,11 @@ func (s *Stream) describeLetters(c *consumer.Consumer) *api.ConsumerDeadLetters 
 	if !c.HasLetters() {
 		return nil
 	}
-	return &api.ConsumerDeadLetters{Waiting: c.NumDead(), Error: s.letters.Failure(c.ID)}
+	letters := &api.ConsumerDeadLetters{Waiting: c.NumDead(), Cause: s.letters.Failure(c.ID)}
+	if letters.Cause != nil {
+		letters.Error = letters.Cause.Error()
+	}
+	return letters
 }
 
 func (s lettersReplica) Copy(id, seq uint64) (m msg.Message, ok bool, err error) {

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"syscall"
+
+	"weir/internal/base"
 )
 
 // Claim is disk space that is set aside for the copy of a stream, so that copies which begin
@@ -25,7 +27,7 @@ type NoRoomError struct {
 }
 
 func (e *NoRoomError) Error() string {
-	text := fmt.Sprintf("a copy of the stream needs %s, and %s has room for %s", Megabytes(e.Needed), cmp.Or(e.Limit, "the disk"), Megabytes(e.Available))
+	text := fmt.Sprintf("a copy of the stream needs %s, and %s has room for %s", base.Size(e.Needed), cmp.Or(e.Limit, "the disk"), base.Size(e.Available))
 	if e.kept != "" {
 		text += ". " + e.kept
 	}
@@ -33,9 +35,6 @@ func (e *NoRoomError) Error() string {
 }
 
 func (e *NoRoomError) Unwrap() error { return syscall.ENOSPC }
-
-// Megabytes formats a size for operators. It rounds up.
-func Megabytes(bytes uint64) string { return fmt.Sprintf("%d MB", (bytes+1<<20-1)>>20) }
 
 // Margin returns how many bytes an additional copy must leave free. The server refuses messages
 // below the size of its reserve, and the other streams get as much again.

@@ -169,5 +169,5 @@ func (s *Service) count(bytes int) {
 }
 
 func (st *Status) progress() string {
-	return fmt.Sprintf("%d of %s complete, %d of about %d MB were read", st.Completed, base.Counted(st.Streams, "stream is", "streams are"), st.Bytes>>20, st.TotalBytes>>20)
+	return fmt.Sprintf("%d of %s complete, %s of about %s were read", st.Completed, base.Counted(st.Streams, "stream is", "streams are"), base.Size(st.Bytes), base.Size(st.TotalBytes))
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weir/internal/auth/account"
+	"weir/internal/base"
 	"weir/internal/protocol/api"
 	"weir/internal/state/msg"
 	"weir/internal/state/stream"
@@ -178,12 +179,12 @@ type Space struct {
 // Fits returns an error if the streams do not fit into Weir's store in dir. The dry run and the
 // takeover both use it, so that they agree.
 func (p *Plan) Fits(space Space, dir string) error {
-	const text = "the streams need %d MB on the disk with %s, and "
+	const text = "the streams need %s on the disk with %s, and "
 	if need := p.Room(); uint64(max(space.Disk, 0)) < need {
-		return fmt.Errorf(text+"only %d MB are free there", need>>20, dir, space.Disk>>20)
+		return fmt.Errorf(text+"only %s are free there", base.Size(need), dir, base.Size(space.Disk))
 	}
 	if _, need := p.Totals(); uint64(max(space.Limit, 0)) < need {
-		return fmt.Errorf(text+"max_file_store, or its default on this disk, is %d MB: set it higher", need>>20, dir, space.Limit>>20)
+		return fmt.Errorf(text+"max_file_store, or its default on this disk, is %s: set it higher", base.Size(need), dir, base.Size(space.Limit))
 	}
 	return nil
 }

@@ -1,10 +1,12 @@
 package problems
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"time"
 
+	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
 )
 
@@ -63,9 +65,9 @@ func TestTextsFitTheirCause(t *testing.T) {
 		{text(Facts{Certificates: []ExpiringCertificate{{Warning: "it expires. Replace the file and reload"}}}), "It expires. Replace", "reload. Replace"},
 		{text(Facts{Streams: []Stream{{Name: "A", Backup: "x"}}}), "Check the bucket", "Its "},
 		{text(Facts{Streams: []Stream{{Name: "A", Backup: "timeout", BackupUnread: true}}}), "check the replicas", "bucket"},
-		{adviceForLetters("no stream takes the subject dead"), "Create a stream", "room"},
-		{adviceForLetters("stream DEAD: maximum messages exceeded"), "Make room", "Create"},
-		{adviceForLetters("stream DEAD: context deadline exceeded"), "has a leader", "Create"},
+		{adviceForLetters(api.ErrNoLetterStream), "Create a stream", "room"},
+		{adviceForLetters(apierr.JSStreamStoreFailedF("maximum messages exceeded")), "Make room", "Create"},
+		{adviceForLetters(errors.New("stream resources: context deadline exceeded")), "has a leader", "Create"},
 	} {
 		if !strings.Contains(c.got, c.has) || strings.Contains(c.got, c.lacks) {
 			t.Errorf("%q must have %q and not %q", c.got, c.has, c.lacks)

@@ -333,7 +333,7 @@ func (c *Consumer) describe(now time.Time) (what, cause, action string) {
 	case LettersWaiting:
 		return "cannot store " + counted(c.DeadLetters.Waiting, "dead letter", "dead letters"),
 			fmt.Sprintf("%s The letters count as ack pending until they are stored.", sentence(c.DeadLetters.Error)),
-			adviceForLetters(c.DeadLetters.Error) + " The consumer tries again by itself."
+			adviceForLetters(c.DeadLetters.Cause) + " The consumer tries again by itself."
 	case GivingUp:
 		fate := "No dead letters keep them: let the application set weir.dead_letter."
 		if c.DeadLetter != "" {

@@ -3,6 +3,8 @@ package problems
 import (
 	"fmt"
 	"time"
+
+	"weir/internal/base"
 )
 
 // Copy is a replica that receives from its leader what it lacks.
@@ -28,7 +30,7 @@ func (s *search) copies(list []Copy) {
 	if len(list) == 0 {
 		return
 	}
-	text := fmt.Sprintf("%s is receiving %s: %s left", serverName(s.Server), counted(len(list), "stream", "streams"), size(left))
+	text := fmt.Sprintf("%s is receiving %s: %s left", serverName(s.Server), counted(len(list), "stream", "streams"), base.Size(left))
 	if isKnown {
 		text += ", about " + Duration(max(longest, time.Second))
 	}
@@ -39,11 +41,11 @@ func (s *search) stalledCopy(c Copy) {
 	p := Problem{
 		Kind: CopyStalled, Severity: Warning, Subject: Subject{Server: s.Server, Account: c.Account, Stream: c.Stream},
 		Title:  fmt.Sprintf("Stream %s does not catch up on %s", c.Stream, serverName(s.Server)),
-		Cause:  fmt.Sprintf("The stream changes faster than it is copied. The replica still lacks %s.", size(c.Left)),
+		Cause:  fmt.Sprintf("The stream changes faster than it is copied. The replica still lacks %s.", base.Size(c.Left)),
 		Action: "Give that server a faster network or disk, or slow the publishers down for a while.",
 	}
 	if c.Broken != "" {
-		p.Cause, p.Detail = fmt.Sprintf("The copy breaks off again and again. The replica still lacks %s.", size(c.Left)), c.Broken
+		p.Cause, p.Detail = fmt.Sprintf("The copy breaks off again and again. The replica still lacks %s.", base.Size(c.Left)), c.Broken
 		p.Action = "Check the route to the stream's leader, and that server's log. The copy continues by itself."
 	}
 	s.add(p)

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"weir/internal/base"
 )
 
 // Finder finds the problems of one server. It remembers since when each of them has lasted.
@@ -91,7 +93,11 @@ func (s *search) cluster() {
 		p := Problem{
 			Kind: ServerOffline, Severity: Warning, Subject: Subject{Server: peer.Name}, Since: s.now.Add(-peer.Away), Title: "Server " + serverName(peer.Name) + " is offline",
 			Cause:  "The other servers keep running. Streams with a replica there have one copy less.",
-			Action: `Start it again, and restart no other server before. If it will never return, remove it with "nats server cluster peer-remove".`,
+			Action: "Start it again, and restart no other server before. If its disk is lost, start a server of the same name with an empty store.",
+		}
+		if slices.Contains(s.Healing.Emptied, peer.Name) {
+			p.Cause = "Other servers have taken over its replicas. It keeps its vote, so the cluster survives one failure less."
+			p.Action = `Start it again. If it will never return, add another server, and remove this one with "nats server cluster peer-remove".`
 		}
 		if i := slices.IndexFunc(s.Routes, func(r Route) bool { return r.Peer == peer.Name && !r.Unreached }); i >= 0 {
 			p.Detail = s.Routes[i].Error
@@ -203,12 +209,12 @@ func (s *search) store() {
 	case s.DiskFull != "":
 		s.here(DiskFull, Critical, "The disk of %s is full", "Its streams refuse messages.", freeDisk+" It continues by itself.", s.DiskFull)
 	case float64(s.DiskFree) < (1-nearlyFull)*float64(s.DiskSize):
-		s.here(StorageLow, Warning, "The disk of %s is nearly full", size(s.DiskFree)+" of "+size(s.DiskSize)+" are free.", freeDisk, "")
+		s.here(StorageLow, Warning, "The disk of %s is nearly full", base.Size(s.DiskFree)+" of "+base.Size(s.DiskSize)+" are free.", freeDisk, "")
 	case s.MaxStored > 0 && float64(s.Stored) >= nearlyFull*float64(s.MaxStored):
-		s.here(StorageLow, Warning, "%s has little storage left for streams", size(s.Stored)+" of "+size(uint64(s.MaxStored))+" are used.", makeRoom+"raise max_file_store.", "")
+		s.here(StorageLow, Warning, "%s has little storage left for streams", base.Size(s.Stored)+" of "+base.Size(s.MaxStored)+" are used.", makeRoom+"raise max_file_store.", "")
 	case s.disk.fullIn(s.Facts, s.now) > 0:
 		s.here(StorageLow, Warning, "The disk of %s is filling up",
-			size(s.DiskFree)+" are free, which lasts "+Duration(s.disk.fullIn(s.Facts, s.now))+" at the present rate.", freeDisk, "")
+			base.Size(s.DiskFree)+" are free, which lasts "+Duration(s.disk.fullIn(s.Facts, s.now))+" at the present rate.", freeDisk, "")
 	}
 	if len(s.OlderDisks) > 0 {
 		s.here(DataMissing, Critical, "Acknowledged messages may be missing on %s", "Servers were set back to older disks or replicas were given up, and streams have continued without some messages.",

@@ -20,6 +20,8 @@ type Healing struct {
 	// without a vote.
 	Voteless []Peer
 	Learners []string
+	// Emptied are the voters that were replaced in all their streams.
+	Emptied []string
 	// Received is how many bytes the running moves have brought to this server.
 	Received int64
 	// Copies are the replicas on this server that catch up from snapshots.
@@ -165,5 +167,5 @@ func mergeNotes(reports []Report) (notes []string) {
 	if sum.Moves == "" {
 		return notes
 	}
-	return slices.Insert(notes, 0, fmt.Sprintf("%s: %s left to copy.", sum.Moves, size(uint64(max(sum.Bytes-sum.Received, 0)))))
+	return slices.Insert(notes, 0, fmt.Sprintf("%s: %s left to copy.", sum.Moves, base.Size(max(sum.Bytes-sum.Received, 0))))
 }

@@ -10,13 +10,13 @@ import (
 
 func TestRunningRepairIsANoteAndNoProblem(t *testing.T) {
 	now := time.Unix(1e9, 0)
-	move := meta.RunningMove{From: "n1", To: "n4", Reason: meta.ServerOffline, Bytes: 30e6}
-	outlook := &meta.Outlook{Moves: []meta.RunningMove{move, move}, Queued: 3, QueuedBytes: 40e6}
+	move := meta.RunningMove{From: "n1", To: "n4", Reason: meta.ServerOffline, Bytes: 30 << 20}
+	outlook := &meta.Outlook{Moves: []meta.RunningMove{move, move}, Queued: 3, QueuedBytes: 40 << 20}
 	st := Merge([]Report{
 		new(Finder).Find(&Facts{Server: "n2", Healing: Healing{Outlook: outlook}}, now),
-		new(Finder).Find(&Facts{Server: "n4", Healing: Healing{Received: 25e6}}, now),
+		new(Finder).Find(&Facts{Server: "n4", Healing: Healing{Received: 25 << 20}}, now),
 	}, now)
-	want := []string{"2 replicas are moving from n1 (offline) to n4, and 3 more wait: 75 MB left to copy."}
+	want := []string{"2 replicas are moving from n1 (offline) to n4, and 3 more wait: 75 MiB left to copy."}
 	if st.Status != OK || !slices.Equal(st.Notes, want) {
 		t.Errorf("%s, %q", st.Status, st.Notes)
 	}

@@ -1,20 +1,24 @@
 package problems
 
 import (
+	"errors"
 	"fmt"
-	"strings"
+
+	"weir/internal/protocol/api"
+	"weir/internal/protocol/apierr"
 )
 
-// adviceForLetters says what to do about the error with which dead letters are not stored. The
-// texts are those of package deadletters, and of the stream that refuses the letters.
-func adviceForLetters(failure string) string {
+// adviceForLetters says what to do about the error with which dead letters are not stored.
+func adviceForLetters(cause error) string {
 	switch {
-	case strings.HasPrefix(failure, "no stream takes"):
+	case errors.Is(cause, api.ErrNoLetterStream):
 		return "Create a stream for the subject of the letters."
-	case strings.HasPrefix(failure, "read message"):
+	case errors.Is(cause, api.ErrLetterUnread):
 		return "Check the server's disk and its log."
-	case strings.Contains(failure, "maximum"), strings.Contains(failure, "resource"), strings.Contains(failure, "nearly full"):
-		return "Make room in the stream of the letters, or raise its limits."
+	case errors.Is(cause, apierr.JSStreamStoreFailedF("")), errors.Is(cause, apierr.JSStreamMessageExceedsMaximumErr):
+		return "Make room in the stream of the letters, or change its limits or retention."
+	case errors.Is(cause, apierr.JSAccountResourcesExceededErr), errors.Is(cause, apierr.JSInsufficientResourcesErr):
+		return "Make room for the letters, or raise the storage limits of the account or the servers."
 	}
 	return "Check that the stream of the letters has a leader and accepts messages."
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/base"
 	"weir/internal/protocol/api"
 )
 
@@ -156,7 +157,7 @@ func sizeLimits(cfg *api.StreamConfig) string {
 		list = append(list, "max_msgs: "+number(cfg.MaxMsgs))
 	}
 	if cfg.MaxBytes > 0 {
-		list = append(list, "max_bytes: "+size(uint64(cfg.MaxBytes)))
+		list = append(list, "max_bytes: "+base.Size(cfg.MaxBytes))
 	}
 	if cfg.MaxMsgsPer > 1 {
 		list = append(list, "max_msgs_per_subject: "+number(cfg.MaxMsgsPer))

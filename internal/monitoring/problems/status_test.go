@@ -60,7 +60,7 @@ func TestWhatFactsMean(t *testing.T) {
 		{"a takeover", one(Facts{Takeover: &Takeover{Streams: 3, Completed: 1}}), "warning: n1 takes over the streams of nats-server", "1 of 3"},
 		{"full disks", []Facts{{DiskFull: "x"}, withStreams(Facts{DiskFull: "x"}, Stream{Refusals: []Refusal{{apierr.JSStreamStoreFailedF("disk"), 1, noon}}})},
 			"critical: The disks of n1 and n2 are full", ""},
-		{"little room", one(Facts{DiskFree: 9e9, DiskSize: 1e11}), "warning: The disk of n1 is nearly full", "9 GB of 100 GB"},
+		{"little room", one(Facts{DiskFree: 9 << 30, DiskSize: 100 << 30}), "warning: The disk of n1 is nearly full", "9 GiB of 100 GiB"},
 		{"two certificates", one(Facts{Certificates: []ExpiringCertificate{{false, "soon"}, {true, "expired"}}}), "critical: A certificate of n1 is not valid", "Expired."},
 		{"lost data", stream(Stream{Loss: "its data is gone; restore it", Leaderless: true, Failed: "x"}), "critical: Stream S has lost its data", "Restore it."},
 		{"an account at its limit", refused(apierr.JSAccountResourcesExceededErr, 0, 0), "critical: Stream S refuses messages: account A is at its limit", "10002"},
@@ -129,6 +129,16 @@ func TestOneAccountDoesNotHideAnother(t *testing.T) {
 	report := new(Finder).Find(facts, noon)
 	if st := Merge([]Report{report.Of([]string{"B"}, false)}, noon); rows(st) != "warning: 20 streams are nearly full" || len(report.Problems) != maxListed+1 {
 		t.Errorf("%s, of %d problems", rows(st), len(report.Problems))
+	}
+}
+
+// peer-remove deletes the streams of one replica, so it is advised only for a server that has none.
+func TestAdviceForOfflineServer(t *testing.T) {
+	for _, emptied := range [][]string{nil, {"n3"}} {
+		facts := &Facts{Voters: 5, Offline: []Peer{{Name: "n3", Away: time.Hour}}, Healing: Healing{Emptied: emptied}}
+		if p := new(Finder).Find(facts, noon).Problems[0]; strings.Contains(p.Action, "peer-remove") != (emptied != nil) {
+			t.Errorf("without replicas on %v: %s", emptied, p.Action)
+		}
 	}
 }
 

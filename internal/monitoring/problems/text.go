@@ -44,15 +44,6 @@ func Duration(d time.Duration) string {
 	return fmt.Sprintf("%.0f d", d.Hours()/24)
 }
 
-// size writes a number of bytes in decimal units.
-func size(bytes uint64) string {
-	n, units := float64(bytes), []string{"B", "KB", "MB", "GB", "TB"}
-	for n >= 1000 && len(units) > 1 {
-		n, units = n/1000, units[1:]
-	}
-	return decimal(n) + " " + units[0]
-}
-
 // decimal writes a number with one decimal if it is below 10, and with none otherwise.
 func decimal(n float64) string {
 	if n < 10 {

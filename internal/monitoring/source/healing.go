@@ -21,6 +21,9 @@ func (s *server) healingFacts(h *problems.Healing) {
 			if !votes {
 				h.Learners = append(h.Learners, n.Name)
 			}
+			if n.Absent && votes && !m.IsNamed(n.ID) {
+				h.Emptied = append(h.Emptied, n.Name)
+			}
 			if n.Absent && !votes && !s.Node.Linked(n.ID) {
 				peer := problems.Peer{Name: n.Name, Away: s.Node.Away(n.ID), Replaced: !m.IsNamed(n.ID)}
 				h.Voteless = append(h.Voteless, peer)

@@ -1,6 +1,9 @@
 package api
 
-import "time"
+import (
+	"errors"
+	"time"
+)
 
 // Consumer create actions: both, only new, only existing.
 const (
@@ -53,7 +56,15 @@ type ConsumerInfo struct {
 type ConsumerDeadLetters struct {
 	Waiting int    `json:"waiting"`
 	Error   string `json:"error,omitempty"`
+	// Cause is the error itself. Only the server that runs the consumer has it.
+	Cause error `json:"-"`
 }
+
+// These errors are causes in ConsumerDeadLetters, beside those of the stream that refuses a letter.
+var (
+	ErrNoLetterStream = errors.New("no stream takes the subject")
+	ErrLetterUnread   = errors.New("cannot read message")
+)
 
 // ConsumerOrder describes the progress of a consumer that delivers in order by key.
 type ConsumerOrder struct {

@@ -143,9 +143,9 @@ func (r *round) allows(rules *placer, a *stream, s *server) bool {
 
 // describeTarget says what kind of server a stream needs for another replica.
 func (r *round) describeTarget(a *stream) string {
-	needs := []string{fmt.Sprintf("room for %d MiB in %s storage while staying below %d %%", mebibytes(a.bytes), a.Storage(), CrowdedPercent)}
+	needs := []string{fmt.Sprintf("room for %s in %s storage while staying below %d %%", base.Size(a.bytes), a.Storage(), CrowdedPercent)}
 	if bytes := reserved(a.Config); bytes > 0 {
-		needs = append(needs, fmt.Sprintf("%d MiB to reserve for max_bytes", mebibytes(bytes)))
+		needs = append(needs, fmt.Sprintf("%s to reserve for max_bytes", base.Size(bytes)))
 	}
 	if p := a.Config.Placement; p != nil && len(p.Tags) > 0 {
 		needs = append(needs, "the tags "+strings.Join(p.Tags, " "))
@@ -158,9 +158,6 @@ func (r *round) describeTarget(a *stream) string {
 	}
 	return fmt.Sprintf("it needs another server in cluster %s with %s", r.home(a.Assignment), strings.Join(needs, ", and "))
 }
-
-// mebibytes rounds a size up, to at least 1.
-func mebibytes(bytes int64) int64 { return (bytes-1)/(1<<20) + 1 }
 
 // peaks remembers the largest size of each stream, in the current period and the one before.
 type peaks struct {

@@ -270,7 +270,7 @@ func (w *rewriter) run() error {
 		what = "Decrypting"
 	}
 	log := w.fs.log
-	log.Noticef("%s the store: %s with %s to do", what, base.Counted(len(w.names), "file"), megabytes(w.bytes))
+	log.Noticef("%s the store: %s with %s to do", what, base.Counted(len(w.names), "file"), base.Size(w.bytes))
 	done, reported, failed := int64(0), w.clock.Now(), false
 	for i, name := range w.names {
 		began := w.clock.Now()
@@ -283,7 +283,7 @@ func (w *rewriter) run() error {
 		done += w.sizes[i]
 		now := w.clock.Now()
 		if now.Sub(reported) >= reportEvery {
-			log.Noticef("%s the store: %d %% are done, %s are left", what, 100*done/w.bytes, megabytes(w.bytes-done))
+			log.Noticef("%s the store: %d %% are done, %s are left", what, 100*done/w.bytes, base.Size(w.bytes-done))
 			reported = now
 		}
 		if err := w.pause(restShare * now.Sub(began)); err != nil {
@@ -295,8 +295,6 @@ func (w *rewriter) run() error {
 	}
 	return nil
 }
-
-func megabytes(n int64) string { return fmt.Sprintf("%.1f MB", float64(n)/1e6) }
 
 // rewrite replaces one file, unless it was already replaced or deleted.
 func (w *rewriter) rewrite(name string) error {

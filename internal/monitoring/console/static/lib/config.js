@@ -9,8 +9,8 @@ const kinds = {
   text: { show: (v) => v ?? "", read: (text) => text || undefined },
   number: { show: (v) => v ?? "", read: (text) => text === "" ? undefined : parse(text), problem: numberProblem },
   limit: { none: "no limit", show: (v) => v > 0 ? String(v) : "", read: (text) => text === "" ? -1 : parse(text), problem: numberProblem },
-  size: { none: "no limit, or like 10GB", show: showSize, read: (text) => text === "" ? -1 : readUnits(text, sizes),
-    problem: (text) => readUnits(text, sizes) === undefined && "Enter a size like 500MB or 10GB." },
+  size: { none: "no limit, or like 10GiB", show: showSize, read: (text) => text === "" ? -1 : readUnits(text, sizes),
+    problem: (text) => readUnits(text, sizes) === undefined && "Enter a size like 500MiB or 10GiB." },
   time: { none: "no limit, or like 7d", show: showTime, read: (text) => text === "" ? 0 : readUnits(text, times),
     problem: (text) => readUnits(text, times) === undefined && "Enter a time like 30s, 12h or 7d." },
   list: { show: (v) => (v ?? []).join(", "), read: (text) => text.split(/[\s,]+/).filter(Boolean) },
@@ -19,7 +19,8 @@ const kinds = {
 
 const kindOf = (field) => kinds[Array.isArray(field.kind) ? "choice" : field.kind];
 
-const sizes = { TB: 1e12, GB: 1e9, MB: 1e6, KB: 1e3, B: 1, "": 1 };
+// "MB" is 1,048,576 bytes, as in the configuration file and for the nats command.
+const sizes = { TiB: 2 ** 40, TB: 2 ** 40, GiB: 2 ** 30, GB: 2 ** 30, MiB: 2 ** 20, MB: 2 ** 20, KiB: 2 ** 10, KB: 2 ** 10, B: 1, "": 1 };
 const times = { d: 86400e9, h: 3600e9, m: 60e9, s: 1e9, ms: 1e6, us: 1e3, ns: 1 }; // in nanoseconds
 
 // nameProblem says why something cannot be called so.

@@ -77,14 +77,14 @@ function useColours(names) {
 
 // Chart is a large graph of up to three series: [{ name, of }]. It shows the values under the
 // pointer, and says in words how they are; show writes a number.
-export function Chart({ title, series, show = count }) {
+export function Chart({ title, series, show = count, ticks = valueTicks }) {
   const [pointed, setPointed] = useState();
   const inRange = useRange();
   const drawn = series.map((s) => ({ ...s, of: inRange(s.of) })).filter((s) => s.of.filter(isKnown).length > 1).slice(0, colours.length);
   const colour = useColours(drawn.map((s) => s.name));
   if (drawn.length === 0) return html`<p class="soft">There is a graph once the servers have measured for 20 seconds.</p>`;
   const begin = Math.min(...drawn.map((s) => s.of[0].at)), end = Math.max(...drawn.map((s) => s.of.at(-1).at));
-  const most = Math.max(...drawn.map((s) => highest(s.of))), values = valueTicks(most), top = values.at(-1);
+  const most = Math.max(...drawn.map((s) => highest(s.of))), values = ticks(most), top = values.at(-1);
   const y = (value) => 149 - 148 * value / top, times = timeTicks(begin, end);
   const at = begin + (pointed ?? 1) * (end - begin);
   const seconds = times.some((t) => t % 60000 !== 0);
@@ -120,6 +120,12 @@ export function valueTicks(most) {
   const unit = 10 ** Math.floor(Math.log10(Math.max(1, most / 4)));
   const step = [1, 2, 5, 10].map((k) => k * unit).find((k) => 4 * k >= most);
   return Array.from({ length: Math.max(1, Math.ceil(most / step)) + 1 }, (_, i) => i * step);
+}
+
+// byteTicks are valueTicks that are round in KiB, MiB or GiB.
+export function byteTicks(most) {
+  const unit = 1024 ** Math.floor(Math.log2(Math.max(1, most)) / 10);
+  return valueTicks(most / unit).map((value) => value * unit);
 }
 
 // timeTicks are up to five round times between two. The longest step is a quarter of an hour, which

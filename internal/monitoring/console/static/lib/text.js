@@ -27,9 +27,9 @@ export const plural = (n, one, many = one + "s") => `${count(n)} ${Number(n) ===
 export function bytes(n) {
   if (n === undefined || n === null) return "";
   n = Number(n);
-  for (const unit of ["B", "KB", "MB", "GB", "TB"]) {
-    if (n < 1000 || unit === "TB") return `${n.toLocaleString("en-US", { maximumFractionDigits: n < 10 && unit !== "B" ? 1 : 0 })} ${unit}`;
-    n /= 1000;
+  for (const unit of ["B", "KiB", "MiB", "GiB", "TiB"]) {
+    if (n < 1024 || unit === "TiB") return `${n.toLocaleString("en-US", { maximumFractionDigits: n < 10 && unit !== "B" ? 1 : 0 })} ${unit}`;
+    n /= 1024;
   }
 }
 

@@ -1,6 +1,6 @@
 // One server: its load in the last hour, its links, and whether it can be restarted.
 import { html } from "../lib/html.js";
-import { Chart, growth, Range } from "../lib/graph.js";
+import { byteTicks, Chart, growth, Range } from "../lib/graph.js";
 import { Facts, Link, Name, Nothing, Panel, Problem, Tabs, Tag, Waiting } from "../lib/parts.js";
 import { useSurvey } from "../lib/survey.js";
 import { Table } from "../lib/table.js";
@@ -74,14 +74,14 @@ function Load({ session, server }) {
   if (!live.data) return html`<${Waiting} live=${live} />`;
   const series = live.data.find((h) => h.id === server.id)?.series;
   if (!series) return html`<${Nothing} missing=${[server.name]} />`;
-  const chart = (title, list, show, note) => html`<${Panel} title=${title} note=${note}><${Chart} title=${title} series=${list} show=${show} /><//>`;
+  const chart = (title, list, show, { note, ticks } = {}) => html`<${Panel} title=${title} note=${note}><${Chart} title=${title} series=${list} show=${show} ticks=${ticks} /><//>`;
   return html`<div class="two">
-    ${chart("CPU", [{ of: series("cpu") }], percent, html`<${Range} />`)}
-    ${chart("Memory", [{ of: series("mem") }], bytes)}
+    ${chart("CPU", [{ of: series("cpu") }], percent, { note: html`<${Range} />` })}
+    ${chart("Memory", [{ of: series("mem") }], bytes, { ticks: byteTicks })}
     ${chart("Messages per second", [{ name: "in", of: growth(series("in_client_msgs")) }, { name: "out", of: growth(series("out_client_msgs")) }], rate)}
-    ${chart("Bytes per second", [{ name: "in", of: growth(series("in_client_bytes")) }, { name: "out", of: growth(series("out_client_bytes")) }], (n) => `${bytes(n)}/s`)}
+    ${chart("Bytes per second", [{ name: "in", of: growth(series("in_client_bytes")) }, { name: "out", of: growth(series("out_client_bytes")) }], (n) => `${bytes(n)}/s`, { ticks: byteTicks })}
     ${chart("Clients", [{ of: series("connections") }], count)}
-    ${chart("File storage", [{ of: series("storage") }], bytes)}</div>`;
+    ${chart("File storage", [{ of: series("storage") }], bytes, { ticks: byteTicks })}</div>`;
 }
 
 function Links({ session, server }) {
