@@ -11,7 +11,8 @@ import (
 // manualPages are the files of the manual for users. The other pages of docs/developers describe
 // the source, which is not installed.
 var manualPages = []string{
-	"README.md", "SECURITY.md", "docs/*.*", "docs/console/*", "docs/developers/differences.md", "docs/developers/measurements.md",
+	"README.md", "SECURITY.md", "docs/*.*", "docs/console/*", "docs/examples/*.*",
+	"docs/developers/differences.md", "docs/developers/measurements.md",
 }
 
 const architecture = "docs/ARCHITECTURE.md" // a page for developers, which is not installed
@@ -56,8 +57,9 @@ func (r *release) manual() (list []file, _ error) {
 // program.
 var installedPage = strings.NewReplacer(
 	"You need Go 1.26 and a clone. Start", "Start",
+	" On two cores, the\nfirst build takes about two minutes:", "",
 	"go run ./cmd/weir dev\n", "weir dev\n",
-	"Run the tests with:\n\n    go test ./...\n\n", "",
+	"The tests take about ten minutes there:\n\n    go test ./...\n\n", "",
 	"    go run -C packaging .\n    sudo apt install ./dist/weir_*.deb\n", "",
 )
 

@@ -32,7 +32,7 @@ no_auth_user: app
 `
 
 // TestLastServer kills three servers under load, deletes two of their disks, and follows "Most
-// servers are lost" of docs/clustering.md. The stores are encrypted.
+// disks are lost" of docs/recovery.md. The stores are encrypted.
 func TestLastServer(t *testing.T) {
 	ctx := trial.Context(t)
 	old := dataset.NewSideOf(ctx, t, "old", procs.Spec{Bin: trial.Weir, Extra: lastServerAccounts, JetStream: `key: "the key of the stores, of 32 bytes"`})

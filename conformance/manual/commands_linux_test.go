@@ -29,7 +29,7 @@ func TestCommandsOfTheManual(t *testing.T) {
 	}
 	given := readerHas(t)
 	for _, w := range walks {
-		t.Run(strings.ReplaceAll(w.page+" "+w.section+w.library.language, "/", "-"), func(t *testing.T) {
+		t.Run(strings.ReplaceAll(w.page+" "+w.section+w.variant+w.library.language, "/", "-"), func(t *testing.T) {
 			t.Parallel()
 			for _, tool := range w.tools {
 				if _, err := exec.LookPath(tool); err != nil {

@@ -64,7 +64,7 @@ until grep -q 'Server is ready' weir.log; do sleep 0.1; done
 
 // walks are the pages whose commands can be typed on one machine. TestEveryPageIsWalked names those
 // that are missing.
-var walks = []walk{
+var walks = append(recoveries(), []walk{
 	{
 		page: "README.md", section: "Run it", before: production, answers: []string{"one pallet"},
 		// The commands that weir dev prints must work too.
@@ -109,19 +109,19 @@ done
 		before: dev + javaScripts + "node worker.mjs &\n" + firstOrder, answers: []string{"weir.status.keys_in_flight"},
 	},
 	{
-		page: "docs/processing.md", section: "Workers that fetch ahead", before: dev, answers: []string{"all orders are in order"},
+		page: "docs/clients.md", section: "Workers that fetch ahead", before: dev, answers: []string{"all orders are in order"},
 		after: `awk '/^package main/ { n++ } n == 1 && /^` + "```" + `/ { exit } n == 1' $MANUAL/processing.md |
 	sed 's/"log"/"log"; "time"/; s/fmt.Printf/time.Sleep(60 * time.Millisecond); &/' > slow.go
 (cd $MANUAL/../conformance && go build -o $OLDPWD/slow $OLDPWD/slow.go)
 ` + slowWorkers("./slow"),
 	},
 	{
-		page: "docs/processing.md", section: "Workers that fetch ahead", library: python, before: dev, answers: []string{"all orders are in order"},
+		page: "docs/clients.md", section: "Workers that fetch ahead", library: python, before: dev, answers: []string{"all orders are in order"},
 		// Buffered output keeps lines whole.
 		after: "sed 's/print(/await asyncio.sleep(0.06); &/' $MANUAL/examples/worker.py > slow.py\n" + slowWorkers("PYTHONUNBUFFERED= python3 slow.py"),
 	},
 	{
-		page: "docs/processing.md", section: "Workers that fetch ahead", library: javaScript, before: dev + javaScripts, answers: []string{"all orders are in order"},
+		page: "docs/clients.md", section: "Workers that fetch ahead", library: javaScript, before: dev + javaScripts, answers: []string{"all orders are in order"},
 		after: "sed 's/console.log/await new Promise((done) => setTimeout(done, 60)); &/' worker.mjs > slow.mjs\n" + slowWorkers("node slow.mjs"),
 	},
 	{
@@ -276,8 +276,8 @@ nats consumer add S C --pull --ack explicit --defaults
 			"weir hold", "weir hold --context admin", "NAME", "n2 --force", "--replicas 3", "--replicas 3 --force", "STREAM --cluster NEW", "S --cluster c1 --force",
 		},
 		// The page shows some commands without the name of a stream. The fourth server is removed
-		// at the end. TestLastServer follows the steps for a cluster that has lost most servers.
-		skip:  "rescue|peer-remove|/mnt/saved|^weir backups|^nsc push|^nats (stream|consumer) (info|add)$|cancel-move",
+		// at the end.
+		skip:  "rescue|peer-remove|^nats (stream|consumer) (info|add)$|cancel-move",
 		after: "nats --context admin server cluster peer-remove n4 --force\n",
 	},
 	{
@@ -287,7 +287,7 @@ nats consumer add S C --pull --ack explicit --defaults
 		page: "docs/upgrading.md", inline: true, hosts: []string{"host1"},
 		before: "mkdir -p /run/weir\necho 'pidfile: /run/weir/weir.pid' > weir.conf\nserve host1 weir.conf\n",
 		names:  []string{"ldm=PID", "ldm=/run/weir/weir.pid"},
-		skip:   "^weir upgrade", // the server has stopped by then; TestRollingUpgrade runs them
+		skip:   "^weir (upgrade|status|hold)", // TestRollingUpgrade and the walk of clustering.md run them
 		after:  "wait\ngrep 'lame duck' host1.log\n",
 	},
 	{
@@ -296,19 +296,10 @@ nats consumer add S C --pull --ack explicit --defaults
 mkdir /var/backups/weir
 echo 'jetstream { store_dir: /var/lib/weir }, accounts { APP { jetstream: enabled, users: [ { user: app, password: secret } ] } }' > weir.conf
 serve host1 weir.conf
-nats context save app --server nats://host1:4222 --user app --password secret --select
-nats stream add ORDERS --subjects 'orders.>' --defaults
-nats stream add ORDERS_OLD --subjects 'old.>' --defaults
-nats pub old.eu 'two crates' --jetstream
 `,
-		tools: []string{"jq"},
-		names: []string{"'…'", "secret", "--config new.json", "--config new.json --force"},
+		names: []string{"'…'", "secret"},
 		skip:  "^weir backups|saved/ORDERS", // this server has no bucket
 		then: map[string]string{
-			"nats stream edit": `until nats stream get ORDERS 1 | grep 'two crates'; do sleep 0.1; done
-nats stream rm ORDERS --force
-nats stream rm ORDERS_OLD --force
-`,
 			"nats context save": `nats --context backup stream add ORDERS --subjects 'orders.>' --defaults
 nats --context backup pub orders.eu 'one pallet' --jetstream
 ./backup.sh
@@ -318,11 +309,9 @@ nats --context backup pub orders.eu 'one pallet' --jetstream
 		after: "nats --context backup stream get ORDERS 1\nls /var/backups/weir/20*/ORDERS\n", answers: []string{"one pallet"},
 	},
 	{
-		page: "docs/disks.md", inline: true, before: dev + "nats backup stream ORDERS copy --no-progress\n",
-		names: []string{"FILE", "weir.conf", "DIRECTORY", "copy", "nats stream rm STREAM", "nats stream rm ORDERS --force"},
-		// A sentence names the command without a stream, and the request is for streams that are
-		// lost.
-		skip: "^nats stream rm$|^nats req |^weir scrub",
+		page: "docs/disks.md", inline: true, before: dev,
+		// A sentence names the first command without a stream. The second needs a stopped server.
+		skip: "^nats stream rm$|^weir scrub",
 		after: `kill $!
 wait
 weir scrub --data weir-data/n1
@@ -513,4 +502,4 @@ until grep -q 'Server is ready' weir.log; do sleep 0.1; done
 fails nats --user bob --password wrong pub bob.news hello
 `,
 	},
-}
+}...)

@@ -15,6 +15,7 @@ import (
 // other, as they stand.
 type walk struct {
 	page, section string
+	variant       string   // tells several walks of one section apart
 	tools         []string // the programs that the walk needs besides nats
 	library       library
 	online        []string // a command that runs first, outside the network of the walk

@@ -20,7 +20,7 @@ var (
 	lineCell  = regexp.MustCompile("`([^`]+)`")
 	// ofExample matches the parts of a quoted line that vary, and the places where a message is
 	// joined from several strings.
-	ofExample = regexp.MustCompile(`"[^"]*"|…|\([^)]*\)|\b[A-Za-z]* > [A-Z]*\b|\S*[0-9/]\S*|%\S+| [A-Z]\b|\b(?:cluster west|explicit|Encrypting|MB|for|its)\b|[:;,.] `)
+	ofExample = regexp.MustCompile(`"[^"]*"|…|\([^)]*\)|\b[A-Za-z]* > [A-Z]*\b|\S*[0-9/]\S*|%\S+| [A-Z]\b|\b(?:cluster west|explicit|Encrypting|[MG]iB|for|its)\b|[:;,.] `)
 )
 
 // ofOthers matches texts that come from the operating system, from Go, or from faulty

@@ -2,6 +2,7 @@ package lint
 
 import (
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -19,4 +20,19 @@ func TestPagesNameTheVersion(t *testing.T) {
 			t.Errorf("%s lacks %q", page, text)
 		}
 	}
+}
+
+// A guide describes this release. What differs in earlier ones belongs on the page about upgrades.
+func TestGuidesNameNoEarlierRelease(t *testing.T) {
+	release := regexp.MustCompile(`\s(0\.\d+\.0)(?:[\s,;:]|\.\s)`)
+	walk(t, func(name string) {
+		if !isPage(name) || filepath.Base(name) == "upgrading.md" {
+			return
+		}
+		for _, m := range release.FindAllStringSubmatch(readText(t, name), -1) {
+			if m[1] != base.Version {
+				t.Errorf("%s names the release %s", name, m[1])
+			}
+		}
+	})
 }
