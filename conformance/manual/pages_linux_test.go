@@ -50,6 +50,7 @@ weir jobs show JOBS workers 5 | grep 'ended: '
 // Client libraries that examples use.
 var (
 	python     = library{" Python", "python3 -c 'import nats.js'", "pip install nats-py"}
+	java       = library{" Java", `test -n "$NATS_JAVA_JAR" && command -v javac`, "a JDK, and jnats in NATS_JAVA_JAR"}
 	javaScript = library{" JavaScript", `test -d "$(npm root -g)/@nats-io/jetstream"`, "npm install -g @nats-io/transport-node @nats-io/jetstream"}
 )
 
@@ -152,6 +153,7 @@ done
 		page: "docs/jobs.md", section: "A worker", library: javaScript, before: dev + javaScripts, files: map[string]string{"import {": "short.mjs"},
 		after: "node short.mjs &\nuntil grep -q '^jobs.globex' said; do sleep 0.1; done\nkill $!\n" + jobWorker("node jobs.mjs"),
 	},
+	{page: "docs/jobs.md", section: "A worker", library: java, before: dev, after: jobWorker(`java -cp "$NATS_JAVA_JAR" $MANUAL/examples/Jobs.java`)},
 	{page: "docs/jobs.md", section: "A worker", library: python, before: dev, after: jobWorker("python3 $MANUAL/examples/jobs.py")},
 	{
 		// TestWorkerOfTheManual puts the same worker under load.
