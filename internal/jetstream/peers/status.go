@@ -127,12 +127,17 @@ func (t *Table) ForgetFailed(fails func(meta.LostReplica) bool) {
 }
 
 // Change changes this node's status and sends it to the other nodes. A node that is not linked now
-// gets the status from Greet later.
+// gets the status from Greet later. Changes run one at a time. The table stays readable meanwhile,
+// so change may take locks whose holders read the table.
 func (t *Table) Change(change func(own *Status)) {
+	t.changing.Lock()
+	next := t.Status(t.cfg.Self)
+	change(&next)
+	next.Version++
 	t.mu.Lock()
-	change(&t.own)
-	t.own.Version++
+	t.own = next
 	t.mu.Unlock()
+	t.changing.Unlock()
 	t.telling.Run(t.cfg.Spawn, func() {
 		own := t.Status(t.cfg.Self)
 		methodStatus.CallAll(t.cfg.Context, t.cfg.Calls, own, func(node base.NodeID, _ rpc.None, err error) {

@@ -40,6 +40,7 @@ type Table struct {
 	resending base.Coalescers[base.NodeID] // see Confirm
 	lastLoss  atomic.Pointer[time.Time]    // atomic because runners read it in each turn
 	hasFull   atomic.Bool                  // see HasFull; atomic because each publish reads it
+	changing  sync.Mutex                   // see Change; taken before mu
 
 	mu        sync.RWMutex
 	linked    map[base.NodeID]Peer

@@ -156,3 +156,19 @@ func TestOldReleaseSavesStreams(t *testing.T) {
 		}
 	})
 }
+
+// A change asks the clocks for their verdict, while a reading of the clocks holds their lock and
+// asks the table for links. If a change held the table's lock, both would wait for ever.
+func TestChangeLeavesTheTableReadable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, _, _ := pair(t)
+		a.Change(func(*Status) {
+			if !a.mu.TryRLock() {
+				t.Error("the table is locked during a change")
+				return
+			}
+			a.mu.RUnlock()
+		})
+		synctest.Wait()
+	})
+}
