@@ -26,6 +26,7 @@ func (h *history) inOrder(c *client, seq uint64, key string) {
 		h.world.fail("%s: message %d of %s is delivered, and %d before it is not finished", c.name, seq, key, last.seq)
 	case seq < last.seq && c.seen[seq] == 0:
 		h.world.fail("%s: message %d of %s is delivered after %d", c.name, seq, key, last.seq)
+	case seq > last.seq: // the ack frees the key, even if a redelivery has crossed it
 	case now().Before(last.until):
 		h.world.fail("%s: message %d of %s is delivered while a client works on %d", c.name, seq, key, last.seq)
 	}

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"testing"
 	"time"
@@ -173,20 +174,23 @@ func (h *healing) returnsFarBehind() {
 	h.options.ShortLogs = true
 	dead, spare := h.beginLongRepair()
 	h.awaitCopy(spare)
-	h.grow(8 * slowLine)
+	h.grow(16 * slowLine)
 	for _, from := range h.nodes {
 		h.network.SetRate(from.name, dead.name, slowLine/16)
 	}
 	h.start(dead)
-	h.await(func() string {
-		if h.leader().life.js().AssignmentOf("A", "S0").VotesOn(spare.life.js().ID()) {
-			return ""
-		}
-		if dead.life.js().Healthy() == nil && snapshotBytes(spare) < largeStream {
-			h.t.Fatalf("%s is healthy, although its vote does not work", dead.name)
-		}
-		return "the new replica does not vote"
-	})
+	// With the shortest rounds, the copy uses half of its line and outlasts one wait.
+	for _, enough := range []int{largeStream * 2 / 3, math.MaxInt} {
+		h.await(func() string {
+			if snapshotBytes(spare) > enough || h.leader().life.js().AssignmentOf("A", "S0").VotesOn(spare.life.js().ID()) {
+				return ""
+			}
+			if dead.life.js().Healthy() == nil && snapshotBytes(spare) < largeStream {
+				h.t.Fatalf("%s is healthy, although its vote does not work", dead.name)
+			}
+			return "the new replica does not vote"
+		})
+	}
 	h.network.Heal()
 }
 
