@@ -199,7 +199,9 @@ func (p *progress) allow(complaint string, idle ...string) {
 }
 
 func (p *progress) allowBackoff(most time.Duration, actors ...string) {
-	p.backoff = map[string]time.Duration{}
+	if p.backoff == nil {
+		p.backoff = map[string]time.Duration{}
+	}
 	for _, name := range actors {
 		p.backoff[name] = most
 	}

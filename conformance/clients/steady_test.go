@@ -63,6 +63,8 @@ var outages = []outage{
 		// JavaScript backs off if it reconnects to the last server, which has no consumer info.
 		s.progress.allow("JetStreamError: heartbeats missed")
 		s.progress.allowBackoff(45*time.Second, "javascript-worker", "javascript-bytes", "javascript-fetcher") // as the manual says
+		// A watcher of Java that cannot recreate its consumer waits for three heartbeats.
+		s.progress.allowBackoff(15*time.Second, "java-watcher")
 		s.restartAll()
 	}},
 	{"restart of a single server", single, func(s *scene) {

@@ -274,8 +274,8 @@ nats stream add S --subjects 's.>' --replicas 3 --defaults
 nats consumer add S C --pull --ack explicit --defaults
 `,
 		names: []string{
-			"nats server", "nats --context admin server", "status --can-stop SERVER", "status --context admin --can-stop n2",
-			"weir hold", "weir hold --context admin", "NAME", "n2 --force", "--replicas 3", "--replicas 3 --force", "STREAM --cluster NEW", "S --cluster c1 --force",
+			"nats server", "nats --context admin server", "SERVER", "n2",
+			"weir status", "weir status --context admin", "weir hold", "weir hold --context admin", "NAME", "n2 --force", "--replicas 3", "--replicas 3 --force", "STREAM --cluster NEW", "S --cluster c1 --force",
 		},
 		// The page shows some commands without the name of a stream. The fourth server is removed
 		// at the end.
