@@ -157,7 +157,17 @@ func TestMQTTDevicesStayWithSuspendedServer(t *testing.T) {
 		t.Fatal(err)
 	}
 	suspended.Resume()
-	if err := c.Ready(ctx); err != nil {
+	// For a moment the server still acts as a leader. A publish then fails, which ends a
+	// connection.
+	err = procs.Until(ctx, "the server stores messages again", func() error {
+		probe := device3{mqtt.NewClient(mqtt.NewClientOptions().AddBroker(urls[0].String()).SetAutoReconnect(false))}
+		if err := probe.wait(ctx, probe.Connect()); err != nil {
+			return err
+		}
+		defer probe.close()
+		return probe.publish(ctx, "a", "b", 1)
+	})
+	if err != nil {
 		t.Fatal(err)
 	}
 	for i, d := range devices {
