@@ -5,7 +5,7 @@ package manual
 //
 //	up N...        starts servers, and waits until they are healthy
 //	down N...      stops them
-//	wipe N...      kills them, and deletes their disks
+//	wipe N...      kills them, expects the status of SIGKILL, and deletes their disks
 //	has STREAM N   waits until a stream has N messages
 const threeServers = `mount -t tmpfs none /mnt
 mkdir /mnt/backups
@@ -24,7 +24,7 @@ up() {
 	for i; do until weir health http://127.0.0.1:822$i; do kill -0 ${pids[i]}; sleep 0.1; done; done
 }
 down() { for i; do kill ${pids[i]}; wait ${pids[i]}; done; }
-wipe() { for i; do kill -9 ${pids[i]}; wait ${pids[i]} || true; rm -r /var/lib/weir/$i; done; }
+wipe() { for i; do kill -9 ${pids[i]}; wait ${pids[i]} || [ $? = 137 ]; rm -r /var/lib/weir/$i; done; }
 has() { until [ "$(nats stream info $1 --json | jq .state.messages)" = $2 ]; do sleep 0.1; done; }
 up 1 2 3
 nats stream add ORDERS --subjects 'orders.>' $PLACEMENT --defaults
