@@ -227,8 +227,8 @@ func TestStatusOfACopy(t *testing.T) {
 			virtualtest.Network(t).SetRate(from, "n3", 200_000)
 		}
 		o.Update("S", func(c *api.StreamConfig) { c.Replicas, c.Placement = 3, nil })
-		time.Sleep(20 * time.Second)
-		o.want("status", 0, "OK", "n3 is receiving 1 stream: ", " MiB left, about 3")
+		time.Sleep(21 * time.Second)
+		o.want("status", 0, "OK", "n3 is receiving 1 stream: 5.", " MiB left, about 3")
 		publish(30, 300*time.Millisecond)
 		o.want("status", 0, "Stream S does not catch up on n3", "changes faster than it is copied", "!about")
 		time.Sleep(time.Minute)

@@ -149,7 +149,7 @@ func TestFormerStoreIsNamedWhenRoomLacks(t *testing.T) {
 		tighten(n1, 1.8)
 		c.Start(n1)
 		wantRoom(n1)
-		if said := fmt.Sprint(n1.Node.Problems("", "", "")); !strings.Contains(said, " MiB in "+former) {
+		if said := fmt.Sprint(n1.Node.Problems("", "", "")); !regexp.MustCompile(` (1(\.\d+)?|2) MiB in ` + regexp.QuoteMeta(former)).MatchString(said) {
 			t.Errorf("problems: %s", said)
 		}
 		if n1.Node.Healthy() == nil {

@@ -268,6 +268,7 @@ func TestTakeoverNeedsRoom(t *testing.T) {
 		s := succeed(t, "plain")
 		s.start(", max_file_store: 10KB")
 		s.until("ERR JetStream cannot take over the streams of nats-server, and waits: server " + s.Name() + ": the streams need ")
+		s.until(" KiB on the disk with ")
 		if got := s.takeover(); got.Streams != 0 {
 			t.Errorf("/jsz shows %+v", got)
 		}
