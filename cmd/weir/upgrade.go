@@ -17,8 +17,8 @@ import (
 	"weir/internal/protocol/apierr"
 )
 
-const upgradeUsage = `Shows each server's release, and until when the servers can go back to the previous
-one. "finish" gives up the way back now, and lets servers store data in new formats.
+const upgradeUsage = `Shows each server's release, and until when the servers can go back to an earlier
+one. "finish" lets servers store data in new formats, which earlier ones may not read.
 Log in as a user of the system account, unless the servers have no accounts.
 
 Usage:
@@ -44,7 +44,7 @@ func (env *environment) upgrade(args []string) error {
 	}
 	u, err := env.askUpgrade(login, "INFO")
 	switch {
-	case err != nil || !finish:
+	case err != nil || !finish || u.Finished:
 	case u.Obstacle != "": // a meta leader of an older release would not answer at all
 		err = errors.New(apierr.WeirUpgradeUnfinished(u.Obstacle).Description)
 	default:
@@ -81,12 +81,15 @@ func (env *environment) askUpgrade(l *login, request string) (*api.Upgrade, erro
 }
 
 func describeUpgrade(u *api.Upgrade, now time.Time) string {
+	if u.Finished && u.BackTo != "" {
+		return "The upgrade is finished. The servers can still go back to " + visibleWord(u.BackTo) + ",\nwhich stores data in the same format."
+	}
 	if u.Finished {
 		return "The upgrade is finished. The servers cannot go back to an earlier release."
 	}
 	text := "The upgrade is not finished. The servers can go back to " + visibleWord(u.BackTo)
 	if u.BackTo == "" {
-		text = "The upgrade is being finished. The servers can no longer go back"
+		text = "The upgrade is being finished. The servers can no longer go back to an older format"
 	}
 	switch {
 	case u.Obstacle != "":

@@ -34,7 +34,7 @@ func (o operator) wantLayout(want int) {
 	}
 }
 
-// startUpgrading starts a cluster whose third server plays the previous release.
+// startUpgrading starts a cluster whose third server plays the release of the oldest format.
 func startUpgrading(t *testing.T, finishAfter string) operator {
 	o := startOperated(t, 3, "finish_upgrade_after: "+finishAfter)
 	o.want("upgrade", 0, "The upgrade is finished") // as in every new cluster
@@ -43,7 +43,7 @@ func startUpgrading(t *testing.T, finishAfter string) operator {
 		o.LoseStore(i)
 		o.Configs[i] = regexp.MustCompile(`store_dir: "[^"]*"`).ReplaceAllString(o.Configs[i], `store_dir: "/data"`)
 	}
-	o.Protocols = map[int]int{2: base.PreviousFormat}
+	o.Protocols = map[int]int{2: base.OldestFormat}
 	o.StartAll()
 	o.ConnectAll(t)
 	return o
@@ -59,8 +59,8 @@ func TestUpgradeIsFinishedByCommand(t *testing.T) {
 			return level
 		}
 		understands := func() error { return o.Servers[0].Node().Stream(o.Account, "S").Understands(base.Format) }
-		o.want("upgrade", 0, "n1 "+base.Version, "n3 "+base.PreviousRelease, "can go back to "+base.PreviousRelease)
-		o.want("upgrade finish", 1, `server "n3" runs Weir `+base.PreviousRelease)
+		o.want("upgrade", 0, "n1 "+base.Version, "n3 "+base.OldestFormatRelease, "can go back to "+base.OldestFormatRelease)
+		o.want("upgrade finish", 1, `server "n3" runs Weir `+base.OldestFormatRelease)
 		o.Refused(o.Sys, "SERVER.UPGRADE.FINISH", "", 60014)
 		o.Stop(2)
 		o.want("upgrade finish", 1, `server "n3" does not answer`)
@@ -71,12 +71,12 @@ func TestUpgradeIsFinishedByCommand(t *testing.T) {
 		o.want("status", 0, "OK", "is not finished")
 		o.want("upgrade now", 1, "finish")
 		operator{o.APICluster, t, "app"}.want("upgrade finish", 1, "system account")
-		o.wantLayout(base.PreviousFormat)
-		if err := understands(); err == nil || !strings.Contains(err.Error(), "weir upgrade finish") || level() > base.PreviousFormat {
+		o.wantLayout(base.OldestFormat)
+		if err := understands(); err == nil || !strings.Contains(err.Error(), "weir upgrade finish") || level() > base.OldestFormat {
 			t.Errorf("a new format before the finish: %v", err)
 		}
 
-		o.want("upgrade finish", 0, "The upgrade is finished")
+		o.want("upgrade finish", 0, "The upgrade is finished", "can still go back to "+base.PreviousRelease)
 		o.wantLayout(base.Format)
 		o.Until("the stream uses the new format", func() bool { return level() == base.Format })
 		time.Sleep(10 * time.Second)
@@ -88,7 +88,7 @@ func TestUpgradeIsFinishedByCommand(t *testing.T) {
 
 		o.Stop(2)
 		o.LoseStore(2)
-		o.Protocols[2] = base.PreviousFormat
+		o.Protocols[2] = base.OldestFormat
 		o.Start(2)
 		o.Until("an older server is refused", func() bool { return o.Logged("server n3 cannot read") > 0 })
 		o.restartAs(2, 0)
@@ -118,7 +118,7 @@ func TestUpgradeIsFinishedByRunningTime(t *testing.T) {
 		o.Shutdown()
 		o.StartAll()
 		o.want("upgrade", 0, "can go back", " s), or until")
-		o.wantLayout(base.PreviousFormat)
+		o.wantLayout(base.OldestFormat)
 		time.Sleep(25 * time.Second)
 		o.want("upgrade", 0, "The upgrade is finished")
 		o.wantLayout(base.Format)
@@ -141,12 +141,12 @@ func TestUpgradeOfSingleServer(t *testing.T) {
 		virtualtest.Case(t, name, func(t *testing.T) {
 			config := `listen: "127.0.0.1:-1", jetstream { store_dir: "/data", finish_upgrade_after: "1m" }, ` + c.logins
 			o := operator{&servertest.APICluster{Cluster: &servertest.Cluster{
-				T: t, Configs: []string{config}, Servers: make([]*server.Server, 1), Protocols: map[int]int{0: base.PreviousFormat},
+				T: t, Configs: []string{config}, Servers: make([]*server.Server, 1), Protocols: map[int]int{0: base.OldestFormat},
 			}}, t, "app"}
 			defer o.Shutdown()
 			o.StartAll()
 			o.restartAs(0, 0)
-			o.wantLayout(base.PreviousFormat)
+			o.wantLayout(base.OldestFormat)
 			o.want("upgrade finish", c.status, c.text)
 			time.Sleep(70 * time.Second)
 			o.wantLayout(base.Format)

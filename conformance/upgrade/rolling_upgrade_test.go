@@ -18,25 +18,46 @@ import (
 	"weir/conformance/procs"
 )
 
-// TestRollingUpgrade takes servers from the last release to this program, back, and forward again,
-// and finishes the upgrade, while applications of every kind work. With -short, servers are killed
-// only on the way back, and all stores are encrypted.
+// start is the state from which servers are upgraded.
+type start struct {
+	name string
+	// founder is the revision that forms the cluster, and release the one that runs it before the
+	// upgrade. If they differ, the upgrade from the one to the other is not finished.
+	founder, release string
+	// mixed is a command for a cluster of both releases, and mixedSays a part of its output.
+	mixed, mixedSays string
+	// upgradedSays is what weir upgrade says when all servers run this program.
+	upgradedSays string
+}
+
+var starts = []start{
+	{"finished", trial.LastRelease, trial.LastRelease, "upgrade finish", "can still go back to 0.6.0", "can still go back to 0.6.0"},
+	{"unfinished", trial.OldestFormat, trial.LastRelease, "upgrade", "is not finished", "can go back to 0.5.0"},
+	{"oldest format", trial.OldestFormat, trial.OldestFormat, "upgrade finish", "runs Weir 0.5.0; upgrade it first", "can go back to 0.5.0"},
+}
+
+// TestRollingUpgrade takes servers from an earlier release to this program, back, and forward
+// again, and finishes the upgrade, while applications of every kind work. With -short, servers are
+// killed only on the way back, and all stores are encrypted.
 func TestRollingUpgrade(t *testing.T) {
-	release := trial.BuildRelease(t, trial.LastRelease)
-	for _, c := range []struct {
-		name    string
-		servers int
-		key     string
-	}{{"encrypted cluster", 3, "key: secret"}, {"encrypted server", 1, "key: secret"}, {"cluster", 3, ""}, {"server", 1, ""}} {
-		if c.key == "" && testing.Short() {
-			continue
+	oldest, last := trial.BuildRelease(t, trial.OldestFormat), trial.BuildRelease(t, trial.LastRelease)
+	programs := map[string]string{trial.OldestFormat: oldest, trial.LastRelease: last}
+	for _, from := range starts {
+		for _, c := range []struct {
+			name    string
+			servers int
+			key     string
+		}{{"encrypted cluster", 3, "key: secret"}, {"encrypted server", 1, "key: secret"}, {"cluster", 3, ""}, {"server", 1, ""}} {
+			if c.key == "" && testing.Short() {
+				continue
+			}
+			t.Run(from.name+"/"+c.name, func(t *testing.T) {
+				extra := fmt.Sprintf("mqtt { listen: '127.0.0.1:{mqtt}' }\nbackups { to: %q, every: 1s, %s }", t.TempDir(), c.key)
+				r := &rollout{t: t, ctx: trial.Context(t), from: from, programs: programs}
+				r.Cluster = trial.StartSpec(r.ctx, t, procs.Spec{Bin: programs[from.founder], Nodes: c.servers, JetStream: c.key, Extra: extra})
+				r.run()
+			})
 		}
-		t.Run(c.name, func(t *testing.T) {
-			extra := fmt.Sprintf("mqtt { listen: '127.0.0.1:{mqtt}' }\nbackups { to: %q, every: 1s, %s }", t.TempDir(), c.key)
-			r := &rollout{t: t, ctx: trial.Context(t), release: release}
-			r.Cluster = trial.StartSpec(r.ctx, t, procs.Spec{Bin: release, Nodes: c.servers, JetStream: c.key, Extra: extra})
-			r.run()
-		})
 	}
 }
 
@@ -45,14 +66,15 @@ type rollout struct {
 	*procs.Cluster
 	t          *testing.T
 	ctx        context.Context
-	release    string
+	from       start
+	programs   map[string]string // by revision
 	js         jetstream.JetStream
 	publishers *workload.Publishers
 	apps       *applications
 }
 
 func (r *rollout) run() {
-	ctx, t := r.ctx, r.t
+	ctx, t, release := r.ctx, r.t, r.programs[r.from.release]
 	_, r.js = trial.Connect(t, r.URLs())
 	w := workload.StartWorker(ctx, workload.MakeWorkWith(ctx, t, r.js, len(r.Nodes)))
 	alone := storeAlone(ctx, t, r.js)
@@ -60,19 +82,26 @@ func (r *rollout) run() {
 	r.publishers = workload.StartPublishers(ctx, t, r.URLs(), "work", 2)
 	r.apps = startApplications(ctx, t, r.Cluster, r.js)
 	r.progress()
+	if r.from.founder != r.from.release {
+		for _, node := range r.Nodes {
+			trial.RestartAs(ctx, t, node, release)
+			r.progress()
+		}
+	}
 
 	r.rollForward()
-	r.command(trial.Weir, "upgrade", "can go back to")
+	r.command(trial.Weir, "upgrade", r.from.upgradedSays)
 	if !testing.Short() {
 		r.killInTurn(trial.Weir)
 	}
 	r.command(trial.Weir, "backups now", "streams saved")
-	r.killInTurn(r.release)
-	r.command(r.release, "backups now", "streams saved")
-	r.command(r.release, "backups restore", "exist already")
+	r.killInTurn(release)
+	r.command(release, "backups now", "streams saved")
+	r.command(release, "backups restore", "exist already")
 	r.rollForward()
+	r.command(trial.Weir, "upgrade", r.from.upgradedSays)
 	r.command(trial.Weir, "upgrade finish", "The upgrade is finished")
-	r.checkRefusal(r.Nodes[len(r.Nodes)-1])
+	r.checkFinished(r.Nodes[len(r.Nodes)-1])
 
 	acked := r.publishers.Finish(t)
 	r.apps.finish(ctx, t)
@@ -99,7 +128,7 @@ func (r *rollout) rollForward() {
 		if i == len(r.Nodes)-1 {
 			return
 		}
-		r.command(trial.Weir, "upgrade finish", "upgrade it first")
+		r.command(trial.Weir, r.from.mixed, r.from.mixedSays)
 		for _, next := range r.Nodes {
 			workload.Lead(r.ctx, r.t, r.js.Conn(), r.Cluster, r.js, next)
 			r.progress()
@@ -132,14 +161,17 @@ func (r *rollout) command(program, command, want string) {
 	}
 }
 
-// checkRefusal starts the last release on a store after the finish.
-func (r *rollout) checkRefusal(node *procs.Node) {
+// checkFinished starts earlier releases on a store after the finish. The release of the oldest
+// format must refuse the store. The last release has this program's format, and must work with it.
+func (r *rollout) checkFinished(node *procs.Node) {
 	node.Kill()
 	before := listFiles(r.t, node.StoreDir())
-	out, err := exec.CommandContext(r.ctx, r.release, "-c", node.ConfigFile()).CombinedOutput()
+	out, err := exec.CommandContext(r.ctx, r.programs[trial.OldestFormat], "-c", node.ConfigFile()).CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "Nothing was changed") || !maps.Equal(before, listFiles(r.t, node.StoreDir())) {
-		r.t.Errorf("the last release does not refuse the store, or changes it: %v\n%s", err, out)
+		r.t.Errorf("the release of the oldest format does not refuse the store, or changes it: %v\n%s", err, out)
 	}
+	r.start(node, r.programs[trial.LastRelease])
+	node.Kill()
 	r.start(node, trial.Weir)
 }
 

@@ -4,7 +4,7 @@ import "runtime/debug"
 
 // Version is the release of Weir. Clients see the level of the protocol instead, which is a version
 // of nats-server.
-const Version = "0.6.0"
+const Version = "0.7.0"
 
 // Protocol is the version of everything that the servers of a cluster send each other: frames,
 // calls, and the commands in the logs of streams. Each release that adds to them has the next
@@ -23,12 +23,32 @@ const (
 // meta.FormatRaise, and message stores that are merged in several commits.
 const Format = 7
 
-// Until an upgrade is finished, a cluster keeps to PreviousFormat, so that its servers can go back
-// to PreviousRelease.
+// PreviousFormat is the Format of PreviousRelease. A cluster keeps its format until its upgrade is
+// finished, so that its servers can go back.
 const (
-	PreviousFormat  = 6
-	PreviousRelease = "0.5.0"
+	PreviousFormat  = 7
+	PreviousRelease = "0.6.0"
 )
+
+// OldestFormat is the format of a cluster that has recorded none, and the layout of a store that no
+// cluster has raised. It is the Format of OldestFormatRelease. It does not follow PreviousFormat,
+// because a cluster may come from PreviousRelease without having finished the upgrade to that.
+const (
+	OldestFormat        = 6
+	OldestFormatRelease = "0.5.0"
+)
+
+// BackTo returns the oldest release to which the servers of a cluster with a format can go back, or
+// "" if no earlier release reads that format.
+func BackTo(format int) string {
+	switch {
+	case format > PreviousFormat:
+		return ""
+	case format == PreviousFormat:
+		return PreviousRelease
+	}
+	return OldestFormatRelease
+}
 
 // Commit returns the abbreviated hash of the commit that the program was built from, or "" if it
 // was built outside of a repository.

@@ -13,13 +13,16 @@ import (
 )
 
 // Releases are the revisions that servers are upgraded from, oldest first.
-var Releases = []string{"f736735", "fc79b4b", "abde577", "7ce38d2", "31cb942", "5049a7d"}
+var Releases = []string{"f736735", "fc79b4b", "abde577", "7ce38d2", "31cb942", "5049a7d", "c796d6e"}
 
 // TooOld are the releases whose servers cannot be in one cluster with this program.
 var TooOld = Releases[:4]
 
 // LastRelease is the release before this program.
 var LastRelease = Releases[len(Releases)-1]
+
+// OldestFormat is the release whose format a cluster keeps until it first finishes an upgrade.
+const OldestFormat = "5049a7d"
 
 // BuildRelease returns the program of a release. It builds the program from the repository's
 // history, and keeps it in the user's cache. It skips the test in a clone that lacks the release.

@@ -76,7 +76,7 @@ func (m *Member) releaseOf(ctx context.Context, node base.NodeID) memberRelease 
 	case protocol == base.OldestProtocol:
 		return memberRelease{Version: base.OldestPeer}
 	case protocol < upgradeProtocol:
-		return memberRelease{Version: base.PreviousRelease}
+		return memberRelease{Version: "0.5.0"}
 	case node == m.cfg.Identity.Node:
 		return m.ownRelease()
 	}
@@ -119,11 +119,11 @@ func judgeUpgrade(format int, members []memberRelease) (u api.Upgrade) {
 	}
 	switch {
 	case format >= base.Format:
-		return api.Upgrade{Servers: u.Servers, Finished: true}
+		return api.Upgrade{Servers: u.Servers, Finished: true, BackTo: base.BackTo(format)}
 	case isBegun:
 		left, isManual = 0, false
 	default:
-		u.BackTo = base.PreviousRelease
+		u.BackTo = base.BackTo(format)
 	}
 	if u.Obstacle == "" && !isManual {
 		u.FinishesIn = &left
@@ -143,15 +143,16 @@ func (m *Member) IsUpgrading() bool {
 	return g != nil && g.Initialised() && m.Confirmed() && m.Format() < base.Format
 }
 
-// FinishUpgrade gives up the way back to the previous release. This node must lead the meta group.
+// FinishUpgrade gives up the way back to releases with an older format. This node must lead the
+// meta group.
 func (m *Member) FinishUpgrade(ctx context.Context) *apierr.Error {
 	m.admitting.Lock()
 	defer m.admitting.Unlock()
 	if !m.LeadsMeta() {
 		return apierr.JSClusterNotAvailErr
 	}
-	members := m.releases(ctx)
-	switch u := judgeUpgrade(m.Format(), members); {
+	members, format := m.releases(ctx), m.Format()
+	switch u := judgeUpgrade(format, members); {
 	case u.Finished:
 		return nil
 	case u.Obstacle != "":
@@ -165,7 +166,7 @@ func (m *Member) FinishUpgrade(ctx context.Context) *apierr.Error {
 	if _, err := m.MetaReplica().Propose(ctx, &meta.FormatRaise{Format: base.Format}); err != nil {
 		return apierr.JSClusterNotAvailErr
 	}
-	m.cfg.Logger.Noticef("JetStream upgrade to Weir %s is finished: servers can no longer go back to %s", base.Version, base.PreviousRelease)
+	m.cfg.Logger.Noticef("JetStream upgrade to Weir %s is finished: servers can no longer go back to %s", base.Version, base.BackTo(format))
 	return nil
 }
 

@@ -33,7 +33,7 @@ func (v *Viewer) View(read func(*meta.State)) bool {
 // Format returns the highest base.Format in which the cluster may store data, as far as this node
 // knows.
 func (v *Viewer) Format() int {
-	format := base.PreviousFormat
+	format := base.OldestFormat
 	v.View(func(s *meta.State) { format = s.Format() })
 	return format
 }

@@ -34,11 +34,14 @@ func (s *Stream) raiseIfUnderstood(level int) error {
 	return s.propose(&groupstate.Raise{Level: level})
 }
 
-// mayStore returns an error if the previous release could not read entries of a level, and servers
+// mayStore returns an error if an earlier release could not read entries of a level, and servers
 // may still go back to it.
 func (env *Services) mayStore(level int) error {
-	if level > base.PreviousFormat && level > env.Meta.Format() {
-		return fmt.Errorf(`servers can still go back to Weir %s: run "weir upgrade finish" first`, base.PreviousRelease)
+	if level <= base.OldestFormat {
+		return nil
+	}
+	if format := env.Meta.Format(); level > format {
+		return fmt.Errorf(`servers can still go back to Weir %s: run "weir upgrade finish" first`, base.BackTo(format))
 	}
 	return nil
 }

@@ -57,7 +57,7 @@ func (s *search) healing() {
 	}
 	s.copies(h.Copies)
 	if h.Upgrading {
-		s.note(`The upgrade to Weir %s is not finished. "weir upgrade" shows until when you can go back to %s.`, base.Version, base.PreviousRelease)
+		s.note(`The upgrade to Weir %s is not finished. "weir upgrade" shows until when you can go back, and to which release.`, base.Version)
 	}
 	if h.Outlook == nil {
 		return

@@ -12,7 +12,8 @@ type UpgradeResponse struct {
 type Upgrade struct {
 	Servers  []UpgradeServer `json:"servers,omitempty"`
 	Finished bool            `json:"finished"`
-	// BackTo is the release to which all servers can go back, or empty if there is none.
+	// BackTo is the oldest release to which all servers can go back, or empty if there is none. A
+	// finished upgrade has one if that release has the same format.
 	BackTo string `json:"back_to,omitempty"`
 	// Obstacle says why the upgrade cannot be finished now.
 	Obstacle string `json:"obstacle,omitempty"`

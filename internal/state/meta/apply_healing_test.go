@@ -127,7 +127,7 @@ func TestMoveThatIsGivenUpLeavesNoChangePending(t *testing.T) {
 func TestOlderServerCannotJoinAfterTheFinish(t *testing.T) {
 	h := newHealed(t)
 	h.format = base.Format
-	join := &NodeJoin{Name: "n9", Node: 9, Protocol: base.PreviousFormat}
+	join := &NodeJoin{Name: "n9", Node: 9, Protocol: base.OldestFormat}
 	if h.Apply(h.Applied()+1, Command{Body: join}).Result.Err == nil {
 		t.Error("it has joined")
 	}

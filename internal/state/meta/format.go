@@ -17,7 +17,7 @@ func (c *FormatRaise) apply(t *transition) *apierr.Error {
 }
 
 // Format returns the highest base.Format in which the cluster's servers may store data.
-func (s *State) Format() int { return max(s.format, base.PreviousFormat) }
+func (s *State) Format() int { return max(s.format, base.OldestFormat) }
 
 // Format returns the base.Format that the command gives the cluster, or 0 if it gives none.
 func (c Command) Format() int {
