@@ -134,6 +134,26 @@ func TestHubsPullOnAnEdgeClusterEnds(t *testing.T) {
 	}
 }
 
+// TestPlainConsumerRepeatsNoDelivery has the settings of an ordered consumer but mem_storage. Its
+// client would not drop a repetition.
+func TestPlainConsumerRepeatsNoDelivery(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		q := startJobs(t)
+		q.add("a")
+		q.Consumer("JOBS", "pool", `"deliver_subject":"_INBOX.x","ack_policy":"none","max_deliver":1,"flow_control":true,
+			"idle_heartbeat":30000000000,"inactive_threshold":60000000000`)
+		for _, want := range []int{1, 0} {
+			reader := q.At(t, 1)
+			sub := servertest.Subscribe(t, reader, "_INBOX.x", "")
+			time.Sleep(time.Second)
+			if n, _, _ := sub.Pending(); n != want {
+				t.Fatalf("%d deliveries, want %d", n, want)
+			}
+			reader.Close()
+		}
+	})
+}
+
 // TestOrderedConsumerRepeatsItsLastDelivery loses the last chunks of an object with the reader's
 // connection. The reader notices that only at a message.
 func TestOrderedConsumerRepeatsItsLastDelivery(t *testing.T) {
@@ -143,7 +163,7 @@ func TestOrderedConsumerRepeatsItsLastDelivery(t *testing.T) {
 				q := startJobs(t)
 				q.add("a*3")
 				q.Consumer("JOBS", "pool", `"deliver_subject":"_INBOX.x","ack_policy":"none","max_deliver":1,"flow_control":true,
-					"idle_heartbeat":30000000000,"inactive_threshold":60000000000`)
+					"mem_storage":true,"idle_heartbeat":30000000000,"inactive_threshold":60000000000`)
 				q.moveTo(2)
 				reader := q.At(t, server)
 				first := servertest.Subscribe(t, reader, "_INBOX.x", "")

@@ -20,12 +20,12 @@ const (
 )
 
 // isOrdered reports whether the consumer has the configuration that stock clients give their
-// ordered push consumers. For buckets, some of them leave out max_deliver.
+// ordered push consumers. For buckets, some of them leave out max_deliver and mem_storage.
 func (r *Runner) isOrdered() bool {
 	c := r.cfg
 	ofBucket := strings.HasPrefix(r.id.Stream, "KV_") || strings.HasPrefix(r.id.Stream, "OBJ_")
 	ofOneClient := c.Durable == "" && c.DeliverGroup == "" && !c.Sourcing && !c.Direct
-	return ofOneClient && !r.takesAcks && c.FlowControl && (c.MaxDeliver == 1 || ofBucket)
+	return ofOneClient && !r.takesAcks && c.FlowControl && (c.MaxDeliver == 1 && c.MemoryStorage || ofBucket)
 }
 
 // repeatLast sends the last delivery again, under the same consumer sequence, to a client that may
