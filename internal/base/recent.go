@@ -1,6 +1,10 @@
 package base
 
-import "time"
+import (
+	"maps"
+	"slices"
+	"time"
+)
 
 // Recent is a map whose entries expire between Keep and twice Keep after they were last set. It has
 // two generations. The younger replaces the older after Keep, or when it has Max entries. In the
@@ -30,6 +34,11 @@ func (r *Recent[K, V]) Get(key K, now time.Time) (V, bool) {
 		value, ok = r.old[key]
 	}
 	return value, ok
+}
+
+// Keys returns the keys of both generations, so that some may be expired or come twice.
+func (r *Recent[K, V]) Keys() []K {
+	return slices.AppendSeq(slices.Collect(maps.Keys(r.old)), maps.Keys(r.young))
 }
 
 // Delete forgets an entry.

@@ -3,11 +3,13 @@ package jetstream
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"weir/internal/base"
 	"weir/internal/jetstream/ackpublish"
 	"weir/internal/jetstream/replica"
 	"weir/internal/jetstream/runner"
+	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
 	"weir/internal/state/groupstate"
 	"weir/internal/state/meta"
@@ -51,9 +53,10 @@ func (n *Node) holdDelivery(ctx context.Context, c ackpublish.Claim) (d groupsta
 	subj, ok := runner.ReadSubject(c.Subject)
 	ack, numbered := runner.ParseAckTokens(subj.Rest)
 	acc := n.cfg.Accounts.Expect(c.Account)
-	if !ok || subj.Flow || !numbered || acc == nil || subj.Scope != "" && subj.Scope != runner.Scope(n.cfg.Domain, acc.Hash()) {
+	if !ok || subj.Flow || !numbered || api.IsStamped(c.Subject) || acc == nil || subj.Scope != "" && subj.Scope != runner.Scope(n.cfg.Domain, acc.Hash()) {
 		return d, 0, apierr.WeirAckInvalid(fmt.Sprintf("%q is not the reply subject of a delivery in this account", c.Subject))
 	}
+	ack.Remote = strings.HasSuffix(c.Subject, api.RemoteAckSuffix)
 	p := n.ConsumerRunner(c.Account, subj.Stream, subj.Consumer, 0)
 	// This node may not know a new stream yet.
 	if g := n.MetaReplica(); p.Missing && g != nil {

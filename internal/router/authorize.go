@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"weir/internal/auth/account"
-	"weir/internal/base"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/subject"
 	"weir/internal/protocol/wire"
@@ -16,6 +15,8 @@ import (
 type Sender interface {
 	// Permissions returns the user's permissions, or nil if the user may do everything.
 	Permissions() *account.Permissions
+	// Denies reports whether a deny rule covers another name of a message.
+	Denies(subj string) bool
 	// MayAcknowledge reports whether the connection may publish to the ack subject of a delivery.
 	MayAcknowledge(subj string) bool
 }
@@ -32,9 +33,9 @@ func (r *Router) Authorize(acc *account.Account, by Sender, m *Msg) *Implied {
 		case Requested:
 			return p.CanPublishAll(i.Subject, r.WithoutDomain(acc, i.Subject))
 		case Renamed:
-			return !p.DeniesPublish(i.Subject)
-		case Acknowledged, Acknowledging:
-			return len(i.Subject) <= MaxAckSubject && by.MayAcknowledge(i.Subject)
+			return !by.Denies(i.Subject)
+		case Acknowledged:
+			return len(i.Subject) <= MaxAckSubject && by.MayAcknowledge(i.Subject) && !by.Denies(api.WithoutScope(i.Subject))
 		case Destination:
 			return p.CanPublish(i.Subject) || r.manages(acc, p, i) && !p.DeniesPublish(i.Subject)
 		}
@@ -118,9 +119,6 @@ func disarm(m *Msg, forbidden *Implied) bool {
 	switch forbidden.Use {
 	case Destination: // JetStream decides, because a consumer that has the subject already may keep it
 		m.Header = wire.AppendHeader(m.Header, api.ForbiddenHeader, forbidden.field)
-	case Acknowledging:
-		m.Reply = []byte(api.ForeignAck(forbidden.Subject))
-		return api.IsForeignAck(base.View(m.Reply)) // not if the first number is missing
 	case Answered:
 		m.UnstoredAnswers = true
 		return forbidden.Subject[0] != '$' // a key is no client's inbox

@@ -9,6 +9,8 @@ import (
 
 type salesOnly struct{}
 
+func (salesOnly) Denies(string) bool { return false }
+
 func (salesOnly) MayAcknowledge(string) bool { return false }
 
 func (salesOnly) Permissions() *account.Permissions {

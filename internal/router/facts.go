@@ -1,6 +1,7 @@
 package router
 
 import (
+	"slices"
 	"strings"
 
 	"weir/internal/protocol/api"
@@ -37,50 +38,27 @@ func (r *Router) Declare(account string, f Fact) *Sub {
 	return r.Attract(account, string(f), FactGroup)
 }
 
-// knows reports whether this server or another one has declared a fact.
-func (a *accountSubs) knows(f Fact) (here, elsewhere bool) {
-	return hasGroup(a.local.Match(string(f)), FactGroup), len(membersOf(a.remote.Match(string(f)), FactGroup)) > 0
+// knows reports whether a server of this JetStream has declared a fact.
+func (a *accountSubs) knows(f Fact) bool {
+	return hasGroup(a.local.Match(string(f)), FactGroup) ||
+		slices.ContainsFunc(membersOf(a.remote.Match(string(f)), FactGroup), func(in *peerInterest) bool { return in.peer.stamp() == api.NoStamp })
 }
 
-// # Standing interest in acks
-//
-// A worker may acknowledge over another link than that of its delivery. So links to other
-// JetStreams announce interest in the acks of every stream with the fact TakesAcks. Streams on both
-// sides may have the same name. Therefore a server does not send the acks of its own consumers for
-// such interest, and the receiver marks them with api.StrayHeader, because nats-server does.
+// ackInterestSuffix matches the consumer and the five numbers of an ack.
+const ackInterestSuffix = ".*.*.*.*.*.>"
 
-// standingSuffix matches the consumer and the five numbers of an ack. It tells standing interest
-// from the interest that is announced with a delivery.
-const standingSuffix = ".*.*.*.*.*.>"
-
-// StandingAcks returns the pattern that a link announces for a member of FactGroup, and the name of
-// the stream. Both are empty unless the fact is TakesAcks.
-func StandingAcks(fact string) (pattern, stream string) {
+// AckInterest returns the pattern that links to other JetStreams announce for a member of
+// FactGroup, and the name of the stream. Both are empty unless the fact is TakesAcks. A worker may
+// acknowledge over another link than that of its delivery, so every link announces the pattern.
+func AckInterest(fact string) (pattern, stream string) {
 	name, ok := strings.CutPrefix(fact, takesAcksPrefix)
 	if !ok {
 		return "", ""
 	}
-	return api.AckPrefix + name + standingSuffix, name[strings.LastIndexByte(name, '.')+1:]
+	return api.AckPrefix + name + ackInterestSuffix, name[strings.LastIndexByte(name, '.')+1:]
 }
 
-func (in *peerInterest) isStanding() bool { return IsStanding(in.of.subject) }
-
-// IsStanding reports whether a pattern is a result of StandingAcks.
-func IsStanding(pattern string) bool {
-	return strings.HasPrefix(pattern, api.AckPrefix) && strings.HasSuffix(pattern, standingSuffix)
-}
-
-// isOwnAck reports whether an ack is for a consumer of this JetStream. A server without a replica
-// goes by the name of the stream.
-func (r *Router) isOwnAck(subs *accountSubs, subj string) bool {
-	names, ok := strings.CutPrefix(api.ConsumerPrefix(subj), api.AckPrefix)
-	if !ok || api.IsForeignAck(subj) {
-		return false
-	}
-	stream := names[:strings.LastIndexByte(names[:len(names)-1], '.')]
-	here, elsewhere := subs.knows(TakesAcks(stream))
-	if here && r.streams != nil {
-		return r.streams.TakesAck(subs.name, subj)
-	}
-	return elsewhere
+// IsAckInterest reports whether a pattern is a result of AckInterest.
+func IsAckInterest(pattern string) bool {
+	return strings.HasPrefix(pattern, api.AckPrefix) && strings.HasSuffix(pattern, ackInterestSuffix)
 }

@@ -1,7 +1,6 @@
 package router
 
 import (
-	"slices"
 	"strings"
 	"sync"
 
@@ -51,6 +50,9 @@ func (s *Source) mayGet(in *peerInterest, m *Msg) bool {
 	if !s.reaches(in.peer) || m.Crossed && in.peer.imports() {
 		return false
 	}
+	if isSigned(m.Route()) && !strings.HasPrefix(in.of.subject, replyPrefix) {
+		return false // older servers would give it to every subscriber
+	}
 	return in.peer.restricted == nil || in.peer.restricted.Admits(m.Route(), in.of.queue)
 }
 
@@ -83,9 +85,10 @@ var forwardings = sync.Pool{New: func() any { return new(forwarding) }}
 // beginForwarding starts a forwarding with the peers that have plain subscriptions for m.
 func (r *Router) beginForwarding(subs *accountSubs, remote *subject.Result[*peerInterest], from *Source, m *Msg) *forwarding {
 	f := forwardings.Get().(*forwarding)
-	isOwnAck := slices.ContainsFunc(remote.Plain, (*peerInterest).isStanding) && r.isOwnAck(subs, base.View(m.Route()))
+	// The exit of a leaf node's link would drop an own ack; this saves the way there.
+	isOwnAck := len(remote.Plain) > 0 && r.isOwnAck(subs, base.View(m.Route()))
 	for _, in := range remote.Plain {
-		if from.mayGet(in, m) && !(isOwnAck && in.isStanding()) {
+		if from.mayGet(in, m) && !(isOwnAck && in.behindLeaf.Load()) {
 			f.share(in.peer)
 		}
 	}

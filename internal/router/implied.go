@@ -42,8 +42,6 @@ const (
 	Renamed
 	// Acknowledged is the ack subject of a delivery that the message acknowledges.
 	Acknowledged
-	// Acknowledging is a reply subject on which any answer would acknowledge a delivery.
-	Acknowledging
 	// Answered is a reply subject under which a stream would store the answer.
 	Answered
 	// Traced is a subject under which a stream would store the message's trace.
@@ -60,15 +58,12 @@ func (r *Router) implied(acc *account.Account, m *Msg) (list []Implied) {
 	if len(m.Header) > 0 {
 		list = r.impliedByHeader(list, acc, m.Header)
 	}
-	switch {
-	case strings.HasPrefix(reply, api.AckPrefix):
-		if r.streams != nil && r.streams.TakesAck(acc.Name(), reply) {
-			list = append(list, Implied{Subject: reply, Use: Acknowledging})
-		}
-	case !r.writes(acc, reply):
 	// A service may store its answers in a stream by its own permissions, except in a bucket.
-	case reply[0] == '$' || LeadsToCommand(acc, subj) || r.isStored(acc, subj):
+	if r.writes(acc, reply) && (reply[0] == '$' || LeadsToCommand(acc, subj) || r.isStored(acc, subj)) {
 		list = append(list, Implied{Subject: reply, Use: Answered})
+	}
+	if short := api.WithoutScope(subj); short != subj {
+		list = append(list, Implied{Subject: short, Use: Renamed})
 	}
 	if len(m.To) > 0 {
 		if bucket := r.bucketOf(acc, subj, base.View(m.Subject)); bucket != "" {

@@ -6,7 +6,6 @@ import (
 
 	"weir/internal/auth/account"
 	"weir/internal/base"
-	"weir/internal/protocol/api"
 	"weir/internal/protocol/ascii"
 	"weir/internal/protocol/subject"
 	"weir/internal/protocol/wire"
@@ -53,8 +52,7 @@ type importing struct {
 	env     ImportEnv
 	replies replies
 	pulls   pullInboxes
-	acks    ackReturns
-	secret  []byte // signs the reply subjects of GuardAnswers
+	secret  []byte // see signed_replies.go
 
 	mu       sync.Mutex                  // held during UpdateImports; locked before interestMu
 	services map[*account.Account][]*Sub // the subscriptions that serve each account's imports
@@ -182,13 +180,16 @@ func (r *Router) deliverShadow(s *Sub, from *Source, m *Msg) bool {
 	if s.of.client == nil && r.writes(s.of.acc, base.View(Unmarked(out.Reply))) {
 		out.Reply = nil // the exporter has chosen where a stream of the importer would answer
 	}
-	return r.deliver(s.of, from, withSafeReply(s.of.acc, &out))
+	return r.deliver(s.of, from, withSafeReply(s.of.acc, r.stampDelivery(s.of.subs, stampOf(s.acc), &out)))
 }
 
 // requestService publishes m in the account that exports the service. It returns false if the
 // service has no subscriber.
 func (r *Router) requestService(s *Sub, from *Source, m *Msg) bool {
 	if from.crossings >= maxCrossings {
+		return false
+	}
+	if m = r.ackForAccount(s, m); m == nil {
 		return false
 	}
 	out, ok := cross(s.service.Mapping, m)
@@ -227,27 +228,14 @@ func (r *Router) requestService(s *Sub, from *Source, m *Msg) bool {
 	if from.trace.Only() { // there is no answer
 		return r.Publish(s.service.From, across, &out) > 0
 	}
-	if r.keepsAckSubject(s.acc, s.service.From, m) {
-		out.Reply = m.Reply
+	if isAck(m.Reply) {
+		out.Reply = r.ackSubjectFor(s.service.From, s.acc, m)
 		return r.Publish(s.service.From, across, &out) > 0
 	}
 	latency := r.measure(s, across.info, m)
 	var name string
 	if len(m.Reply) > 0 {
-		e := &replyRoute{in: s.service.From, to: s.acc, subject: string(m.Reply), many: s.service.Many, threshold: s.service.Threshold, latency: latency}
-		if r.importing.env.Many(out.Route(), m.Payload) {
-			e.many, e.untilStatus = true, true
-		}
-		e.many = e.many || bytes.HasPrefix(m.Reply, []byte(api.AckPrefix)) // an ack may follow "in progress"
-		if tail := r.importing.env.Tail(m.Reply); tail != nil {
-			e.many, e.tail = true, string(tail)
-		} else if latency != nil {
-			e.tail = measuredTail
-		}
-		if e.untilStatus && e.tail == "" {
-			e.prefix = r.importing.pulls.prefixFor(e.in, e.to, e.subject)
-		}
-		name = r.importing.replies.add(e)
+		name = r.routeAnswers(s, m, out.Route(), latency)
 		out.Reply = []byte(name)
 	}
 	delivered := r.Publish(s.service.From, across, &out)
@@ -256,6 +244,24 @@ func (r *Router) requestService(s *Sub, from *Source, m *Msg) bool {
 		latency.failed(latencyNoResponders)
 	}
 	return delivered > 0
+}
+
+// routeAnswers returns the reply subject that the request m gets in the account of the service,
+// where its subject is there.
+func (r *Router) routeAnswers(s *Sub, m *Msg, there []byte, latency *measurement) string {
+	e := &replyRoute{in: s.service.From, to: s.acc, subject: string(m.Reply), many: s.service.Many, threshold: s.service.Threshold, latency: latency}
+	if r.importing.env.Many(there, m.Payload) {
+		e.many, e.untilStatus = true, true
+	}
+	if tail := r.importing.env.Tail(m.Reply); tail != nil {
+		e.many, e.tail = true, string(tail)
+	} else if latency != nil {
+		e.tail = measuredTail
+	}
+	if e.untilStatus && e.tail == "" {
+		e.prefix = r.importing.pulls.prefixFor(e.in, e.to, e.subject)
+	}
+	return r.importing.replies.add(e)
 }
 
 // describeRequestor returns the information about a request's sender that the service may see.
@@ -281,7 +287,9 @@ func (r *Router) forwardAnswer(sub *Sub, from Source, m *Msg) {
 		return
 	}
 	name := string(m.Route())
-	if reply := r.importing.guarded(sub.acc.Name(), name); reply != "" {
+	if to, reply := r.importing.verify(sub.acc.Name(), name); to != "" {
+		r.returnAck(sub.acc, to, reply, from, m)
+	} else if reply != "" {
 		r.Publish(sub.acc, Source{unstored: true, batch: from.batch}, rerouted(m, []byte(reply)))
 	} else if e, ok := r.importing.replies.lookUp(name, sub.acc, m); ok {
 		r.answerAlong(e, from, m)
@@ -303,7 +311,7 @@ func (r *Router) answerAlong(e *replyRoute, from Source, m *Msg) {
 		out.Reply = []byte(r.importing.replies.add(&replyRoute{in: e.to, to: e.in, subject: string(m.Reply), threshold: e.threshold}))
 	}
 	across := Source{may: min(from.may, Acknowledgement), batch: from.batch, crossings: from.crossings + 1}
-	if r.Publish(e.to, across, &out) == 0 {
+	if r.Publish(e.to, across, r.stampDelivery(r.subsOf(e.to), stampOf(e.in), &out)) == 0 {
 		r.importing.replies.drop(e.name) // no answer will come
 		e.latency.failed(latencyNoRequestor)
 	}

@@ -78,7 +78,7 @@ func (in *Inbound) Deliver(account []byte, m *Msg, queues []string) {
 }
 
 // DeliverAck gives an ack or an answer to flow control to JetStream on this node, which otherwise
-// takes no message from a gateway.
+// takes no message from a gateway. One from a leaf node also reaches imports.
 func (in *Inbound) DeliverAck(account []byte, m *Msg) {
 	subs, from := in.subsOf(account), in.from
 	m = in.admit(subs, &from, rerouted(m, Unmarked(m.Route())), true)
@@ -87,7 +87,9 @@ func (in *Inbound) DeliverAck(account []byte, m *Msg) {
 	}
 	in.router.rememberMark(subs, m)
 	for _, s := range subs.local.MatchBytes(m.Route()).Plain {
-		if s.local && s.handler != nil && s.service == nil {
+		if s.service != nil {
+			in.router.deliver(s, &from, m)
+		} else if s.local && s.handler != nil {
 			s.handler(s, from, withoutMark(m))
 		}
 	}

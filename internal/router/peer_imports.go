@@ -16,6 +16,7 @@ import (
 // own clients and leaves.
 type importedPeer struct {
 	Peer
+	router  *Router
 	account *account.Account // the importing account
 	stream  *account.StreamImport
 	// members counts the members of each of the peer's subscriptions. total sums them by their
@@ -60,7 +61,8 @@ func (p *importedPeer) Deliver(_ string, b *Batch, m *Msg, queues []string) {
 		}
 		out.Header = WithoutTrace(out.Header)
 	}
-	p.Peer.Deliver(p.account.Name(), b, withSafeReply(p.account, &out), queues)
+	m = p.router.stampDelivery(p.router.subsOf(p.account), stampOf(p.stream.From), &out)
+	p.Peer.Deliver(p.account.Name(), b, withSafeReply(p.account, m), queues)
 }
 
 // Admits reports whether the peer may receive the message under its subject in the importing
@@ -97,7 +99,7 @@ func (r *Router) importedPeerLocked(p *peer, acc *account.Account, im *account.S
 			return known
 		}
 	}
-	added := r.addPeerLocked(&importedPeer{p.Peer, acc, im, make(map[interestKey]int), make(map[interestKey]int)})
+	added := r.addPeerLocked(&importedPeer{p.Peer, r, acc, im, make(map[interestKey]int), make(map[interestKey]int)})
 	p.imported = append(p.imported, added)
 	return added
 }

@@ -27,7 +27,7 @@ func TestImportedMessagesForLeaves(t *testing.T) {
 	}
 	for _, allow := range []bool{false, true} {
 		h := &hearer{}
-		p := &importedPeer{Peer: h, account: account.New("APP"), stream: &account.StreamImport{Mapping: mapping, AllowTrace: allow}}
+		p := &importedPeer{Peer: h, router: New(0), account: account.New("APP"), stream: &account.StreamImport{From: account.New("SVC"), Mapping: mapping, AllowTrace: allow}}
 		only := "NATS/1.0\r\nNats-Trace-Dest: t\r\nNats-Trace-Only: true\r\n\r\n"
 		p.Deliver("SVC", nil, &Msg{Subject: []byte("news.a"), Header: []byte(only)}, nil)
 		p.Deliver("SVC", nil, &Msg{Subject: []byte("news.b")}, nil)

@@ -106,7 +106,7 @@ func (x *pullInboxes) listenLocked(p *pullInbox, listen bool) {
 	r := x.router
 	switch {
 	case listen && p.sub == nil:
-		p.sub = &Sub{Subject: p.prefix + ">", handler: r.forwardAnswer, acc: p.in, subs: r.subsOf(p.in)}
+		p.sub = &Sub{Subject: p.prefix + ">", handler: r.forwardAnswer, answers: true, acc: p.in, subs: r.subsOf(p.in)}
 		p.sub.subs.local.Insert(p.sub.Subject, "", p.sub)
 		r.changeInterestLocked(p.sub, +1)
 		p.goneFor = 0

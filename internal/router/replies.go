@@ -97,7 +97,7 @@ func (im *importing) makes(subj string) bool {
 // requestor returns the account that answers on the reply subject name go to, and their subject
 // there. The account is nil if the route no longer lets answers through.
 func (im *importing) requestor(in *account.Account, name string) (*account.Account, string) {
-	if reply := im.guarded(in.Name(), name); reply != "" {
+	if to, reply := im.verify(in.Name(), name); reply != "" && to == "" {
 		return in, reply
 	}
 	return im.importer(in.Name(), name)

@@ -39,7 +39,7 @@ func (r *Router) routeByInterest(subs *accountSubs, from *Source, m *Msg) (deliv
 // deliver hands m to one subscription. It returns false if the subscription does not take the
 // message.
 func (r *Router) deliver(s *Sub, from *Source, m *Msg) bool {
-	if s.closed.Load() {
+	if s.closed.Load() || !s.answers && isSigned(m.Route()) {
 		return false
 	}
 	if IsMarked(m.Reply) {

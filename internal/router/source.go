@@ -90,7 +90,7 @@ type Source struct {
 	kind     Kind
 	may      Command // the highest kind of command that the message may be
 	noEcho   bool
-	unstored bool   // no stream gets the message; see unstored_answers.go
+	unstored bool   // no stream gets the message; see signed_replies.go
 	within   string // if set, the message's subject has to match this pattern
 	// returned is set if peer has sent the message back. It says how the message had entered the
 	// cluster.
@@ -181,6 +181,10 @@ func (s Source) Connection() uint64 {
 
 // Crossed reports whether the message comes from another account.
 func (s Source) Crossed() bool { return s.crossings > 0 }
+
+// IsRemote reports whether the message comes from another account, or has entered the cluster here
+// over a link.
+func (s Source) IsRemote() bool { return s.Crossed() || s.peer != nil && s.kind != KindRoute }
 
 // Node returns the node of the cluster that forwarded the message, or 0 if the message entered the
 // cluster here.

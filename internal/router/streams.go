@@ -12,9 +12,9 @@ type Streams interface {
 	// Storing returns the configuration of the stream that stores a subject, or nil. known is false
 	// if this server does not have the list of streams.
 	Storing(account, subj string) (cfg *api.StreamConfig, known bool)
-	// TakesAck reports whether this server knows a consumer of its own JetStream that an ack on
-	// the subject would reach.
-	TakesAck(account, subj string) bool
+	// AckScope returns the tokens that name an account of this JetStream in ack subjects of
+	// version 2.
+	AckScope(account string) string
 }
 
 // ServeStreams sets the source of facts about streams. Call it once, before the first message.
@@ -73,8 +73,7 @@ func (r *Router) streamAt(at place) (stream string, noAck bool) {
 	}
 	for _, g := range r.subsOf(at.acc).remote.Match(at.subj).Queues {
 		if strings.HasPrefix(g.Name, LeaderGroup) {
-			_, noAck := r.subsOf(at.acc).knows(OnlyListens(g.Name))
-			return g.Name, noAck
+			return g.Name, len(membersOf(r.subsOf(at.acc).remote.Match(string(OnlyListens(g.Name))), FactGroup)) > 0
 		}
 	}
 	return "", false

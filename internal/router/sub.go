@@ -42,6 +42,7 @@ type Sub struct {
 	local   bool
 	traces  bool
 	stores  bool
+	answers bool         // the handler is Router.forwardAnswer
 	rank    atomic.Int32 // rank in a group with a leader, or 0
 
 	// of is the subscription that this subscription is a shadow of, and stream is the import behind

@@ -83,7 +83,7 @@ func (r *Router) listenToAnswers(accounts ...*account.Account) error {
 		if r.importing.answers[acc] {
 			continue
 		}
-		if _, err := r.Subscribe(acc, r.importing.replies.prefix+">", "", r.forwardAnswer, SubOptions{}); err != nil {
+		if err := r.insert(acc, &Sub{Subject: r.importing.replies.prefix + ">", handler: r.forwardAnswer, answers: true}); err != nil {
 			return err
 		}
 		r.importing.answers[acc] = true

@@ -70,7 +70,7 @@ func TestPushThroughServiceImport(t *testing.T) {
 			untilMessages(t, shop, "JOBS", 0)
 			if name == "namesake" {
 				untilMessages(t, office, "JOBS", 1)
-			} else if _, err := job.Metadata(); err != nil {
+			} else if _, err := job.Metadata(); err != nil && imports != "" {
 				t.Errorf("%s: %v", job.Reply, err)
 			}
 		})

@@ -3,7 +3,6 @@ package server
 import (
 	"weir/internal/jetstream/runner"
 	"weir/internal/protocol/api"
-	"weir/internal/state/groupstate"
 	"weir/internal/state/meta"
 )
 
@@ -20,18 +19,10 @@ func (f streamFacts) Storing(account, subj string) (cfg *api.StreamConfig, known
 	return cfg, known
 }
 
-// TakesAck knows the consumers of the streams that have a replica on this server.
-func (f streamFacts) TakesAck(account, subj string) (takes bool) {
-	ack, _ := runner.ReadSubject(subj)
-	node, acc := f.s.Node(), f.s.accounts.Account(account)
-	if node == nil || acc == nil || ack.Scope != "" && ack.Scope != runner.Scope(f.s.conf().JetStream.Domain, acc.Hash()) {
-		return false
+func (f streamFacts) AckScope(account string) string {
+	acc := f.s.accounts.Account(account)
+	if acc == nil {
+		return ""
 	}
-	if st := node.Stream(account, ack.Stream); st != nil {
-		st.View(func(m *groupstate.Machine) {
-			c := m.Consumer(ack.Consumer)
-			takes = c != nil && (c.Config.AckPolicy == api.AckExplicit || c.Config.AckPolicy == api.AckAll)
-		})
-	}
-	return takes
+	return runner.Scope(f.s.conf().JetStream.Domain, acc.Hash())
 }

@@ -96,6 +96,8 @@ type sender struct{ s *Session }
 
 func (x sender) Permissions() *account.Permissions { return x.s.user.Permissions }
 
+func (x sender) Denies(subj string) bool { return x.s.user.Permissions.DeniesPublish(subj) }
+
 // MayAcknowledge does not cache its result, because each delivery has a different subject. It does
 // not use up the permission to reply, as the publish may fail and be repeated.
 func (x sender) MayAcknowledge(subj string) bool {
@@ -107,7 +109,7 @@ func (s *Session) checkSubject(m *router.Msg) (ok bool, err error) {
 	if bytes.Equal(m.Subject, s.lastSubject) {
 		return true, nil
 	}
-	if !router.IsMarked(m.Subject) && s.publishPermitted(router.Unguarded(m.Subject)) {
+	if !router.IsMarked(m.Subject) && router.PermitsAnswer(m.Subject, s.publishPermitted) {
 		if subject.ValidLiteral(base.View(m.Subject)) && !namesDomain(m.Subject) {
 			s.lastSubject = append(s.lastSubject[:0], m.Subject...)
 			return true, nil

@@ -90,10 +90,10 @@ func (d *Dispatcher) newAckList(acc *account.Account, subj string) *ackList {
 }
 
 // add takes an ack by the numbers of its subject. It returns false if these are not the five
-// numbers of a delivery, or if the runner is ending.
+// numbers of this JetStream's delivery, or if the runner is ending.
 func (l *ackList) add(numbers string) bool {
 	a, ok := runner.ParseAckTokens(numbers)
-	if !ok || strings.Count(numbers, ".") != 4 {
+	if !ok || strings.Count(numbers, ".") != 4 || api.HasStamp(numbers) {
 		return false
 	}
 	if l.run != nil {

@@ -49,8 +49,11 @@ func (e *edge) intercept(rt *router.Router, acc *account.Account, take router.Ha
 }
 
 // read turns a client's message into a request. subj is m.Subject. It returns nil if the request is
-// for another account.
+// for another account, or is an ack for another JetStream.
 func (e *edge) read(sub *router.Sub, from router.Source, m *router.Msg, subj string, hasStream func(account, stream string) bool) *Request {
+	if api.IsStamped(subj) {
+		return nil
+	}
 	if imported := sub.Imported(m); (imported || from.Crossed()) && !e.concerns(sub.Account(), subj, imported, hasStream) {
 		return nil
 	}
@@ -65,6 +68,9 @@ func (e *edge) read(sub *router.Sub, from router.Source, m *router.Msg, subj str
 	}
 	if len(m.Header) > 0 {
 		r.Header = append([]byte(nil), wire.DelHeader(m.Header, router.RequestInfoHeader)...)
+	}
+	if from.IsRemote() && isAck(r) {
+		r.Header = wire.SetHeader(r.Header, api.RemoteAckHeader, "1")
 	}
 	if len(m.Payload) > 0 {
 		r.Body = append([]byte(nil), m.Payload...)

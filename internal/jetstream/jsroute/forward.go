@@ -2,9 +2,11 @@ package jsroute
 
 import (
 	"encoding/binary"
+	"strings"
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/protocol/api"
 )
 
 const (
@@ -21,7 +23,9 @@ const (
 // (to is 0), or if the request cannot be sent now.
 func (d *Dispatcher) Send(r *Request, to base.NodeID) {
 	if to != 0 && (r.Hops < patientHops || r.state == retried) && !d.isOutdated(r) {
-		if r.Everywhere && !answersMessage(r) { // that node has received the request itself
+		// That node has received the request itself. But a hub sends an answer to flow control only
+		// over the link that has asked for it.
+		if r.Everywhere && !strings.HasPrefix(r.Subject, api.FlowPrefix) {
 			if wantsMessages(r) {
 				d.witness(r, to)
 			}

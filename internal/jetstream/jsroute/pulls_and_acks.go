@@ -17,11 +17,11 @@ import (
 // client's own node. It is a fast path of handleData that needs no Request. It returns false in all
 // other cases, which are left to handleData.
 func (d *Dispatcher) ackHere(sub *router.Sub, from router.Source, m *router.Msg, subj string) bool {
-	if !strings.HasPrefix(subj, api.AckPrefix) || sub.Imported(m) || from.Crossed() || needsSender(m.Payload) || len(m.Header) > 0 {
+	if !strings.HasPrefix(subj, api.AckPrefix) || sub.Imported(m) || from.IsRemote() || needsSender(m.Payload) || len(m.Header) > 0 {
 		return false
 	}
 	s, _ := runner.ReadSubject(subj)
-	if s.Scope != "" {
+	if s.Scope != "" || api.HasStamp(s.Rest) {
 		return false
 	}
 	_, run := d.localRunner(sub.Account().Name(), s.Stream, s.Consumer)
@@ -135,7 +135,8 @@ func (d *Dispatcher) deliver(st *replica.Stream, run *runner.Runner, r *Request,
 		if !ok {
 			return true // not an ack: ignored
 		}
-		a.Reply, a.Payload, a.Doubt = r.Reply, r.Body, runner.ReadDoubt(r.Header)
+		a.Reply, a.Payload = r.Reply, r.Body
+		a.ReadHeader(r.Header)
 		if len(r.Client) > 0 {
 			a.From = d.pathOf(r).connection()
 		}

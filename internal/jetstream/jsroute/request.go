@@ -14,7 +14,6 @@ import (
 	"weir/internal/jetstream/pulls"
 	"weir/internal/jetstream/runner"
 	"weir/internal/protocol/api"
-	"weir/internal/protocol/wire"
 )
 
 // Request is a client's message to a JetStream subject, on its way to the node that answers it.
@@ -222,11 +221,3 @@ func wantsMessages(r *Request) bool {
 }
 
 func isAck(r *Request) bool { return strings.HasPrefix(r.Subject, api.AckPrefix) }
-
-// answersMessage reports whether r is an ack or an answer to flow control. A hub sends these back
-// over the link on which it received the message, regardless of where the consumer runs now. It
-// sends a stray ack over all links.
-func answersMessage(r *Request) bool {
-	_, stray := wire.GetHeader(r.Header, api.StrayHeader)
-	return !stray && isData(r.Subject) && !strings.HasPrefix(r.Subject, api.NextPrefix)
-}

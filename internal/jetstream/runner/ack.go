@@ -24,8 +24,11 @@ type Ack struct {
 	// From is the connection that has sent a progress report, a receipt or a pull; nil if it is not
 	// known.
 	From Connection
-	// Doubt is nil unless the ack may be meant for another consumer of this name.
-	Doubt *Doubt
+	// Remote means that the ack has come over a link or from another account.
+	Remote bool
+	// SentTo is nil unless a server repeats the ack. It is the runner that the ack was first sent
+	// to.
+	SentTo *Appointment
 }
 
 // appendAckTokens appends the numeric tokens of an ack subject: those that ParseAckTokens reads,
@@ -42,11 +45,8 @@ func appendAckTokens(b []byte, a *Ack, pending uint64) []byte {
 func (a Ack) Subject(prefix string) string { return string(appendAckTokens([]byte(prefix), &a, 0)) }
 
 // ParseAckTokens parses the numeric tokens of an ack subject, which follow the consumer's name. ok
-// is false if they are missing or not numbers, and for an api.ForeignAck.
+// is false if they are missing or not numbers.
 func ParseAckTokens(tokens string) (a Ack, ok bool) {
-	if api.AreForeignNumbers(tokens) {
-		return a, false
-	}
 	var n [3]uint64
 	for i := range n {
 		n[i], tokens, ok = cutNumber(tokens)
@@ -103,11 +103,14 @@ func (r *Runner) handleAck(a *Ack, now time.Time) {
 		r.takeReceipt(a)
 		return
 	}
-	if a.Doubt != nil && !r.isProven(a) {
+	if r.isForNamesake(a) {
+		return
+	}
+	if a.SentTo != nil && !r.isProven(a) {
 		r.takeUnproven(a, now)
 		return
 	}
-	a.Doubt = nil
+	a.SentTo = nil
 	r.active = now
 	r.noteAnswer(a)
 	if a.Stream > r.state.Delivered.Stream {

@@ -4,6 +4,7 @@ import (
 	"strconv"
 	"time"
 
+	"weir/internal/protocol/api"
 	"weir/internal/protocol/wire"
 	"weir/internal/router"
 	"weir/internal/state/msg"
@@ -249,7 +250,7 @@ func (r *Runner) readNew(m *msg.Message) outcome {
 func (r *Runner) noteDelivery(m *msg.Message, was pendingMsg, w *request, gated bool) {
 	r.state.Delivered.Consumer++
 	cseq, first := r.state.Delivered.Consumer, was.state == notPending
-	p := pendingMsg{consumer: was.consumer, delivery: cseq, deliveries: r.usedDeliveries(was) + 1, state: atGate, alone: was.alone}
+	p := pendingMsg{consumer: was.consumer, delivery: cseq, stored: m.Time, deliveries: r.usedDeliveries(was) + 1, state: atGate, alone: was.alone}
 	if first {
 		p.consumer = cseq
 		r.firstInTurn++
@@ -320,7 +321,7 @@ func (r *Runner) put(w *request, reply []byte, m *msg.Message, size int, gated b
 
 func (r *Runner) send(to, subj, reply, hdr, data []byte) {
 	s := r.scratch
-	s.out = router.Msg{To: to, Subject: subj, Reply: reply, Header: hdr, Payload: data}
+	s.out = router.Msg{To: to, Subject: subj, Reply: reply, Header: hdr, Payload: data, NeedsNoAck: !r.takesAcks || r.cfg.AckPolicy == api.AckFlowControl}
 	r.env.Deliver(&s.batch, &s.out)
 }
 

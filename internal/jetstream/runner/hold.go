@@ -69,6 +69,9 @@ func (r *Runner) takeHold(a *Ack, by consumer.Holder) error {
 	if r.cfg.AckPolicy != api.AckExplicit {
 		return apierr.WeirAckInvalid("the consumer " + r.id.Consumer + " does not have ack policy explicit")
 	}
+	if r.isForNamesake(a) {
+		return apierr.WeirAckLost("another consumer of that name has delivered it")
+	}
 	if a.Stream > r.state.Delivered.Stream {
 		r.takeAckOfPredecessor(a)
 		if r.awaitsStore {

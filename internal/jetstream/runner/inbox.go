@@ -166,7 +166,7 @@ func (r *Runner) ReplaceBy(to *Runner) {
 	r.last(func(r *Runner) {
 		acks := slices.Concat(r.workers.receipts(), r.pulls.recall(), r.postponed)
 		for _, a := range acks {
-			a.Doubt = r.doubtOfSuccessor(a)
+			a.SentTo = r.firstRunnerOf(a)
 		}
 		pulls, pin, retryAfter := r.pulls.queue.list, r.pin.pinState, r.jobs.RetryAfter
 		if r.sweep != nil && r.sweep.before != nil {

@@ -43,6 +43,7 @@ type pendingMsg struct {
 	consumer, delivery uint64
 	deadline           int64      // the end of its ack wait or of its rest, unix ns; 0 if it has none
 	sent               int64      // the time of the last delivery, unix ns; 0 if that is not known
+	stored             int64      // the message's timestamp, unix ns; 0 if that is not known
 	to                 *recipient // of the last delivery; nil if nothing is known of it
 	deliveries         uint32
 	stamp              uint32 // identifies its current entry in a dueQueue

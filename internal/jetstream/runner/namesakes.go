@@ -13,9 +13,12 @@ import (
 // # Acks that may be meant for a namesake
 //
 // An ack names its stream and its consumer, and names are given out again. An ack that a server
-// repeats may reach a consumer that was reset or recreated meanwhile. An ack from a leaf node may
-// be for a consumer of another JetStream. Such an ack counts only with a proof that it is for this
-// consumer. Without one the message is delivered again, which is the lesser harm.
+// repeats may reach a consumer that was reset or recreated meanwhile. Such an ack counts only with
+// a proof that it is for this consumer. Without one the message is delivered again, which is the
+// lesser harm.
+//
+// A remote ack may be for a consumer of another JetStream or account, whose stream may be a mirror
+// with the same timestamps. So it never proves a delivery; see docs/developers/acks.md.
 
 // Appointment identifies a runner among all that a cluster ever had.
 type Appointment struct {
@@ -34,32 +37,23 @@ func (to Appointment) MarkRepeated(header []byte) []byte {
 	return wire.SetHeader(header, api.RepeatedHeader, fmt.Sprintf(appointmentFormat, uint64(to.Group), to.Consumer, to.Epoch))
 }
 
-// Doubt says why an ack needs a proof.
-type Doubt struct {
-	stray    bool // see api.StrayHeader
-	repeated bool
-	first    Appointment // the runner that a repeated ack was sent to
+// ReadHeader sets the fields of an ack that servers send in its header.
+func (a *Ack) ReadHeader(header []byte) {
+	_, a.Remote = wire.GetHeader(header, api.RemoteAckHeader)
+	if text, repeated := wire.GetHeader(header, api.RepeatedHeader); repeated {
+		a.SentTo = new(Appointment)
+		if _, err := fmt.Sscanf(string(text), appointmentFormat, &a.SentTo.Group, &a.SentTo.Consumer, &a.SentTo.Epoch); err != nil {
+			*a.SentTo = Appointment{}
+		}
+	}
 }
 
-// ReadDoubt returns the Doubt in the header of an ack, or nil.
-func ReadDoubt(header []byte) *Doubt {
-	_, stray := wire.GetHeader(header, api.StrayHeader)
-	text, repeated := wire.GetHeader(header, api.RepeatedHeader)
-	if !stray && !repeated {
-		return nil
+// headerForSuccessor returns the header of an ack that this runner passes on to another node.
+func (r *Runner) headerForSuccessor(a *Ack) (header []byte) {
+	if a.Remote {
+		header = wire.SetHeader(nil, api.RemoteAckHeader, "1")
 	}
-	d := &Doubt{stray: stray, repeated: repeated}
-	if _, err := fmt.Sscanf(string(text), appointmentFormat, &d.first.Group, &d.first.Consumer, &d.first.Epoch); err != nil {
-		d.first = Appointment{}
-	}
-	return d
-}
-
-func (d *Doubt) header() (header []byte) {
-	if d.stray {
-		header = wire.SetHeader(nil, api.StrayHeader, "1")
-	}
-	return d.first.MarkRepeated(header)
+	return r.firstRunnerOf(a).MarkRepeated(header)
 }
 
 func (r *Runner) appointment() Appointment { return Appointment{r.id.Group, r.id.ID, r.id.Epoch} }
@@ -71,22 +65,38 @@ func (r *Runner) continues(first Appointment) bool {
 	return first == r.appointment() || next == r.appointment() && r.state.Continues
 }
 
-// doubtOfSuccessor returns the Doubt for an ack that this runner passes on.
-func (r *Runner) doubtOfSuccessor(a *Ack) *Doubt {
-	if a.Doubt != nil && a.Doubt.repeated && !r.continues(a.Doubt.first) {
-		return a.Doubt
+// firstRunnerOf returns the Ack.SentTo of an ack that this runner passes on.
+func (r *Runner) firstRunnerOf(a *Ack) *Appointment {
+	if a.SentTo != nil && !r.continues(*a.SentTo) {
+		return a.SentTo
 	}
-	return &Doubt{stray: a.Doubt != nil && a.Doubt.stray, repeated: true, first: r.appointment()}
+	return new(r.appointment())
 }
 
-// isProven reports whether an ack with a Doubt is for this consumer. The timestamp of its message
-// proves the stream. A message that is newer than the consumer's creation and its last reset was
-// never delivered by a predecessor.
+// isProven reports whether a repeated ack is for this consumer. The timestamp of its message proves
+// the stream. A message that is newer than the consumer's creation and its last reset was never
+// delivered by a predecessor.
 func (r *Runner) isProven(a *Ack) bool {
-	if a.Doubt.repeated && !r.continues(a.Doubt.first) {
-		return a.Stream > r.state.GivenBefore && r.hasMessageOf(r.env.SlowStore, a)
+	return r.continues(*a.SentTo) || a.Stream > r.state.GivenBefore && r.hasMessageOf(r.env.SlowStore, a)
+}
+
+// isForNamesake reports whether a remote ack cannot stem from a delivery of this consumer, because
+// its message was not sent yet, or has another timestamp here.
+func (r *Runner) isForNamesake(a *Ack) bool {
+	p, _ := r.pending.get(a.Stream)
+	switch {
+	case !a.Remote:
+		return false
+	case p.deliveries == 1 && (p.state == atGate || p.sending == notSent):
+		return true
+	case a.Time == 0: // no server makes such a subject
+		return false
+	case p.stored != 0:
+		return p.stored != a.Time
 	}
-	return !a.Doubt.stray || r.hasMessageOf(r.env.SlowStore, a)
+	ok, err := r.env.SlowStore.Load(a.Stream, &r.scratch.m, r.scratch.buf)
+	r.mustAwait(err)
+	return err != nil || ok && r.scratch.m.Time != a.Time
 }
 
 // hasMessageOf reports whether the stream has a message with the sequence and timestamp of an ack.
@@ -103,7 +113,6 @@ func (r *Runner) takeUnproven(a *Ack, now time.Time) {
 	rest, pulls := bytes.CutPrefix(a.Payload, NextWord)
 	_, isPending := r.pending.get(a.Stream)
 	switch {
-	case a.Doubt.stray:
 	case pulls:
 		r.pulls.take(a.pull(rest), now)
 	case !isPending && !r.hasLetters && r.keys == nil:

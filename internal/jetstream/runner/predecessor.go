@@ -17,8 +17,9 @@ const maxInherited = maxUncommittedOps + maxDeltaOps
 // Gated deliveries are committed or reserved before they are sent, so a gated runner needs no such
 // proof. A consumer with keys does not deliver in order, and delivers such messages again. No
 // runner inherits messages that clients may have received before the consumer was created or reset.
+// A remote ack proves nothing, because a mirror has the timestamps of its origin.
 func (r *Runner) takeAckOfPredecessor(a *Ack) {
-	if a.Stream <= r.state.GivenBefore || a.Stream > r.state.Inherits || r.gated || r.keys != nil || !r.takesAcks || r.awaitsStore {
+	if a.Remote || a.Stream <= r.state.GivenBefore || a.Stream > r.state.Inherits || r.gated || r.keys != nil || !r.takesAcks || r.awaitsStore {
 		return
 	}
 	m := &r.scratch.m

@@ -347,7 +347,7 @@ func (wp *waitingPulls) recall() (acks []*Ack) {
 // they are sent only if they were postponed. Receipts go first, and say who has which message.
 func (wp *waitingPulls) passOn(acks []*Ack) {
 	again := func(a *Ack) {
-		header := wp.r.doubtOfSuccessor(a).header()
+		header := wp.r.headerForSuccessor(a)
 		if a.From != nil {
 			a.From.PassOnAck(a.Subject(wp.r.ackPrefix), a.Reply, header, a.Payload)
 		} else {

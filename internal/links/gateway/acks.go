@@ -8,7 +8,6 @@ import (
 	"weir/internal/base"
 	"weir/internal/links/cluster"
 	"weir/internal/protocol/api"
-	"weir/internal/protocol/wire"
 	"weir/internal/router"
 )
 
@@ -41,7 +40,7 @@ type ackSubs struct {
 // subject, before the message goes out.
 func (o *outbound) askForAcks(account string, reply []byte) {
 	key := accountSubject{account, api.ConsumerPrefix(base.View(reply))}
-	if key.subject == "" || o.shared.Load() || o.peer.relays() {
+	if key.subject == "" || o.Stamp() == api.NoStamp {
 		return
 	}
 	g, a := o.gateways, &o.gateways.acks
@@ -75,25 +74,30 @@ func (in *inbound) isAckForHere(m *router.Msg) bool {
 	if api.ConsumerPrefix(base.View(router.Unmarked(m.Route()))) == "" {
 		return false
 	}
-	asked := slices.Contains(in.queues, ackGroup+g.hash) || router.IsMarked(m.Route())
-	return asked && (in.isNatsServer() || !in.peer.relays() && !g.sharesWith(in.cluster))
+	return (slices.Contains(in.queues, ackGroup+g.hash) || router.IsMarked(m.Route())) && in.stamp() != api.NoStamp
 }
 
-// markStray marks an ack unless this server has sent deliveries of its consumer to other clusters.
-// A cluster of nats-server has the standing interest of router.StandingAcks, and so also sends the
-// acks for its own consumers.
-func (in *inbound) markStray(account string, m router.Msg) *router.Msg {
-	a, key := &in.gateways.acks, accountSubject{account, api.ConsumerPrefix(base.View(m.Route()))}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if in.isNatsServer() && strings.HasPrefix(key.subject, api.AckPrefix) && a.recent[key] == nil && a.older[key] == nil {
-		m.Header = wire.SetHeader(m.Header, api.StrayHeader, "1")
+// Stamp implements router.Border.
+func (o *outbound) Stamp() api.Stamp { return api.Stamp(o.stamp.Load()) }
+
+// stampOf returns api.NoStamp if the clients of both clusters use the same JetStream.
+func (g *Gateways) stampOf(cluster string, peer *info) api.Stamp {
+	if peer.isNatsServer() || !peer.relays() && !g.sharesWith(cluster) && !(&info{Nodes: g.clusterNodes()}).relays() {
+		return api.StampOf("gateway " + cluster)
 	}
-	return &m
+	return api.NoStamp
+}
+
+// stamp is the Stamp of the connection in the other direction, on which the acks will leave.
+func (in *inbound) stamp() api.Stamp {
+	if out, ok := in.gateways.Gateway(in.hash).(router.Border); ok {
+		return out.Stamp()
+	}
+	return in.gateways.stampOf(in.cluster, in.peer)
 }
 
 // isNatsServer reports whether the peer is a server of nats-server.
-func (in *inbound) isNatsServer() bool { return len(in.peer.Nodes) == 0 }
+func (i *info) isNatsServer() bool { return len(i.Nodes) == 0 }
 
 // relays reports whether the peer's cluster is one of Weir without JetStream. Its servers bring the
 // acks of their clients to the consumers themselves. A server without a cluster block does not.

@@ -19,6 +19,7 @@ type inbound struct {
 	*textlink.Link
 	gateways *Gateways
 	cluster  string
+	hash     []byte // of cluster
 	router   router.PeerInfo
 	peer     *info
 	own      *info // as sent in the handshake
@@ -36,7 +37,7 @@ func (g *Gateways) newInbound(setup *textlink.Setup, hello *connect, peer, own *
 	config := g.linkConfig()
 	config.Protocol = wire.Gateway
 	in := &inbound{
-		Link: textlink.New(setup, config), gateways: g, cluster: hello.Gateway, peer: peer, own: own,
+		Link: textlink.New(setup, config), gateways: g, cluster: hello.Gateway, hash: []byte(router.GatewayHash(hello.Gateway)), peer: peer, own: own,
 		router:   router.PeerInfo{Kind: router.KindGateway, Name: peer.ServerName, ID: g.cfg.NextID()},
 		standing: make(map[string][]byte), told: make(map[string]bool),
 	}
@@ -113,14 +114,14 @@ func (in *inbound) tellAllLocked(account string, lines []byte) {
 
 // Interest sends a change of interest in this cluster.
 func (in *inbound) Interest(i router.Interest) {
-	if i.Queue == router.FactGroup && in.isNatsServer() {
-		i.Subject, _ = router.StandingAcks(i.Subject)
+	if i.Queue == router.FactGroup && in.peer.isNatsServer() {
+		i.Subject, _ = router.AckInterest(i.Subject)
 		if i.Subject == "" {
 			return
 		}
 		i.Queue = ackGroup + in.gateways.hash
 	}
-	if in.isNatsServer() { // its gateways send no number of members
+	if in.peer.isNatsServer() { // its gateways send no number of members
 		i.Count = min(i.Count, 1)
 	}
 	if strings.HasPrefix(i.Subject, router.LoopPrefix) {
@@ -169,7 +170,7 @@ func (in inboundReader) Message(account []byte, m *wire.Msg, queues [][]byte) er
 		in.endOptimism(string(account))
 	}
 	leafCluster := ""
-	if len(queues) > 0 && !in.isNatsServer() {
+	if len(queues) > 0 && !in.peer.isNatsServer() {
 		if name, ok := bytes.CutPrefix(queues[0], []byte(leafOrigin)); ok {
 			leafCluster, queues = string(name), queues[1:]
 		}
@@ -178,11 +179,14 @@ func (in inboundReader) Message(account []byte, m *wire.Msg, queues [][]byte) er
 	for _, queue := range queues {
 		in.queues = append(in.queues, in.gateways.groups.Here(queue))
 	}
-	if in.isNatsServer() { // it has not checked that the publisher may acknowledge
+	if in.peer.isNatsServer() { // it has not checked that the publisher may acknowledge
 		m.Header = router.WithoutAck(m.Header, "from a cluster of nats-server")
 	}
+	if router.NamesAcks(m) {
+		m = in.messages.FromBorder(account, in.stamp(), m)
+	}
 	if in.isAckForHere(m) {
-		in.messages.DeliverAck(account, in.markStray(string(account), *m))
+		in.messages.DeliverAck(account, m)
 	}
 	in.messages.DeliverFromLeaf(leafCluster, account, m, in.queues)
 	return nil

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weir/internal/links/textlink"
+	"weir/internal/protocol/api"
 	"weir/internal/protocol/subject"
 	"weir/internal/protocol/wire"
 	"weir/internal/router"
@@ -28,8 +29,8 @@ type outbound struct {
 
 	// theirs converts the names of the other cluster's leader groups; see shared.go.
 	theirs     textlink.Groups
-	interestMu sync.Mutex  // held while interest in such groups is recorded
-	shared     atomic.Bool // the last result of isShared
+	interestMu sync.Mutex    // held while interest in such groups is recorded
+	stamp      atomic.Uint32 // see Stamp; it follows isShared
 
 	mu       sync.Mutex
 	accounts map[string]*interestMode // by account, for accounts whose mode is known
@@ -39,6 +40,7 @@ func (g *Gateways) newOutbound(r *remote, setup *textlink.Setup, peer *info) *ou
 	config := g.linkConfig()
 	config.Protocol = wire.Gateway
 	o := &outbound{Link: textlink.New(setup, config), gateways: g, remote: r, peer: peer, accounts: make(map[string]*interestMode), theirs: textlink.NewGroups(r.name)}
+	o.stamp.Store(uint32(g.stampOf(r.name, peer)))
 	o.router = router.PeerInfo{Kind: router.KindGateway, Name: peer.ServerName, ID: g.cfg.NextID()}
 	return o
 }
@@ -123,6 +125,11 @@ func (o *outbound) deliver(account string, b *router.Batch, m *router.Msg, queue
 
 func (o *outbound) forward(account string, b *router.Batch, m *router.Msg, queues []string) {
 	g := o.gateways
+	if stamp := o.Stamp(); stamp != api.NoStamp {
+		if m = g.cfg.Router.ToBorder(account, stamp, !o.peer.isNatsServer(), m); m == nil {
+			return
+		}
+	}
 	o.askForAcks(account, m.Reply)
 	marks := len(m.Reply) > 0 && !router.IsMarked(m.Reply) && g.recent.match(account, m.Reply)
 	if marks || len(m.Header) > 0 && !o.peer.Headers {

@@ -27,9 +27,8 @@ func (o *outbound) noteInterest(i router.Interest) {
 }
 
 func (o *outbound) isShared() bool {
-	shared := o.gateways.sharesWith(o.remote.name)
-	o.shared.Store(shared)
-	return shared
+	o.stamp.Store(uint32(o.gateways.stampOf(o.remote.name, o.peer)))
+	return o.gateways.sharesWith(o.remote.name)
 }
 
 func (g *Gateways) sharesWith(cluster string) bool {

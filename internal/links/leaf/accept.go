@@ -269,9 +269,10 @@ func (a *admission) link(user *account.User) (*link, error) {
 	}
 	l.peer.Store(&Facts{
 		ServerID: c.ServerID, Name: c.Name, Version: c.Version, Cluster: c.Cluster, Domain: c.Domain, JetStream: c.JetStream,
-		Headers: c.Headers && a.info.Headers, Account: c.RemoteAccount, MaxPayload: c.MaxPayload,
+		Headers: c.Headers && a.info.Headers, Account: c.RemoteAccount, MaxPayload: c.MaxPayload, KeepsAcks: c.KeepsAcks,
 	})
-	l.rights = newRights(user, l.server.cfg.Domain, l.server.cfg.Clock)
+	l.rights = newRights(l)
+	l.initAcks()
 	l.replies.SetPermission(user.Permissions.Responses())
 	l.setRules(rulesOf(user))
 	return l, a.setup.WriteLine("INFO", base.JSON(a.info.connected(user)))

@@ -8,13 +8,12 @@ import (
 	"sync"
 
 	"weir/internal/protocol/wire"
-	"weir/internal/router"
 )
 
 // answers holds the patterns of ack and flow control subjects in which interest was announced to a
 // peer. These subjects have no subscription, because every server takes the acks for its consumers
 // directly from its own clients. The interest is announced just before a message that may need an
-// ack is sent to the peer. Acks that take another way than their delivery are in late_acks.go.
+// ack is sent to the peer. Acks that take another way than their delivery are in acks.go.
 //
 // The link does not see when a stream is deleted, so it ends the interest in the patterns that were
 // used longest ago.
@@ -27,12 +26,12 @@ type answers struct {
 // maxAnswers bounds how many patterns are in answers.recent.
 const maxAnswers = 4 << 10
 
-// askForAnswers announces interest in the answers to a message, before the message goes out.
-func (l *link) askForAnswers(m *router.Msg) {
-	if !bytes.HasPrefix(m.Reply, []byte("$JS.")) {
+// askForAnswers announces interest in a reply subject, before its message goes out.
+func (l *link) askForAnswers(reply []byte) {
+	if !bytes.HasPrefix(reply, []byte("$JS.")) {
 		return
 	}
-	for _, pattern := range l.answers.ask(m.Reply, l.server.cfg.Answers, l.tellPattern) {
+	for _, pattern := range l.answers.ask(reply, l.server.cfg.Answers, l.tellPattern) {
 		if !l.server.cfg.Router.IsSubscribed(l.account, pattern) {
 			l.Send(wire.Leaf.AppendInterest(nil, "", pattern, "", 0))
 		}

@@ -195,7 +195,9 @@ func (d *dialling) link(c *connect) *link {
 	l.peer.Store(&Facts{
 		ServerID: d.info.ServerID, Name: d.info.ServerName, Version: d.info.Version, Cluster: d.info.Cluster, Domain: d.info.Domain,
 		JetStream: d.info.JetStream, Headers: d.info.Headers && c.Headers, KnowsGroups: d.info.isApart, MaxPayload: d.info.MaxPayload,
+		KeepsAcks: d.info.KeepsAcks,
 	})
+	l.initAcks()
 	l.setRules(nil, nil)
 	return l
 }
@@ -207,7 +209,7 @@ func (d *dialling) introduce() (*connect, error) {
 		Version: wire.ServerVersion, ServerID: s.cfg.ServerID, Name: s.cfg.ServerName, Domain: s.cfg.Domain, Cluster: s.clusterName(),
 		JetStream: d.account.JetStream() != nil, Headers: !s.cfg.Limits().NoHeaders, IsHub: r.conf.Hub, DenyPublish: r.conf.DenyImports,
 		Isolate: r.conf.RequestIsolation, Compression: d.compression, RemoteAccount: d.account.Name(), Protocol: protocolVersion,
-		MaxPayload: s.cfg.Limits().MaxPayload,
+		MaxPayload: s.cfg.Limits().MaxPayload, KeepsAcks: true,
 	}
 	return c, d.logIn(c)
 }

@@ -37,8 +37,9 @@ type info struct {
 	RemoteAccount string `json:"remote_account,omitempty"`
 	IsSystem      bool   `json:"acc_is_sys,omitempty"`
 	// Import and Export are the subjects that the leaf may receive and send.
-	Import *config.SubjectPermission `json:"import,omitempty"`
-	Export *config.SubjectPermission `json:"export,omitempty"`
+	Import    *config.SubjectPermission `json:"import,omitempty"`
+	Export    *config.SubjectPermission `json:"export,omitempty"`
+	KeepsAcks bool                      `json:"keeps_acks,omitempty"` // see Facts
 
 	isApart bool // the domain had the suffix apart, so the hub is a Weir server
 }
@@ -66,6 +67,7 @@ type connect struct {
 	Protocol       int      `json:"protocol,omitempty"`
 	ProxySignature string   `json:"proxy_sig,omitempty"`
 	MaxPayload     int      `json:"max_payload,omitempty"` // only Weir sends it
+	KeepsAcks      bool     `json:"keeps_acks,omitempty"`  // see Facts
 
 	// Clients and gateways that dialled the wrong port send these.
 	Lang    string `json:"lang,omitempty"`
@@ -81,7 +83,7 @@ func (s *Server) info() info {
 			Proto: protocolVersion, Headers: !s.cfg.Limits().NoHeaders, AuthRequired: true, MaxPayload: s.cfg.Limits().MaxPayload,
 			JetStream: s.cfg.JetStream(), Domain: s.cfg.Domain + apart, Cluster: s.cfg.Cluster, APILevel: s.cfg.APILevel,
 		},
-		Compression: settings.Compression.Mode, InfoOnConnect: true,
+		Compression: settings.Compression.Mode, InfoOnConnect: true, KeepsAcks: true,
 	}
 	if len(settings.Remotes) > 0 {
 		// This name keeps subjects of a hub that is also a leaf from going back to its cluster.

@@ -7,6 +7,7 @@ import (
 	"weir/internal/auth/account"
 	"weir/internal/base"
 	"weir/internal/config"
+	"weir/internal/protocol/api"
 	"weir/internal/protocol/subject"
 )
 
@@ -28,7 +29,8 @@ func newFilter(rules *config.SubjectPermission, denied ...[]string) *filter {
 	return f
 }
 
-// free lists the prefixes that every filter passes: replies, acks and loop detection subjects.
+// free lists the prefixes that every filter passes: replies, acks and loop detection subjects. No
+// link is closed for them, but an ack that the filter denies is dropped.
 var free = []string{"_R_.", "$JS.ACK.", "_GR_.", "$GR.", "$LDS."}
 
 func isFree(subj string) bool {
@@ -46,6 +48,13 @@ func (f *filter) passesTo(literal, queue string) bool {
 	}
 	return (!f.limited || account.AllowsSubscription(f.allow, literal, queue)) &&
 		!slices.ContainsFunc(f.deny, func(r account.Rule) bool { return r.IsFor(queue) && subject.Match(literal, r.Subject) })
+}
+
+// denies reports whether a deny rule covers an ack, in either version of its subject.
+func (f *filter) denies(ack string) bool {
+	return slices.ContainsFunc(f.deny, func(r account.Rule) bool {
+		return r.IsFor("") && (subject.Match(ack, r.Subject) || subject.Match(api.WithoutScope(ack), r.Subject))
+	})
 }
 
 // wants reports whether any message may cross for a subscription. For a subscription with

@@ -82,6 +82,8 @@ type Facts struct {
 	// KnowsGroups means that the hub accepts queue subscriptions from a leaf whose user may only
 	// subscribe as a member of that queue group. nats-server ends such a connection.
 	KnowsGroups bool
+	// KeepsAcks means that the other side never sends the acks of its own consumers.
+	KeepsAcks bool
 }
 
 // Server holds the leaf node links of one server.
@@ -104,7 +106,8 @@ type Server struct {
 	listener net.Listener
 	links    map[*link]bool
 	remotes  []*remote
-	legacies base.Recent[peerKey, legacy]
+	// delivered has the deliveries to each peer, for its next link.
+	delivered base.Recent[peerKey, *deliveries]
 	// loops holds the loop detection subject of each account that has links.
 	loops map[*account.Account]string
 	// elsewhere counts the leaves of accounts on other nodes of the cluster.
@@ -125,7 +128,7 @@ func New(cfg Config) *Server {
 		cfg: cfg, groups: textlink.NewGroups(cfg.Domain + " " + cmp.Or(cfg.Cluster, cfg.ServerName)),
 		links: make(map[*link]bool), loops: make(map[*account.Account]string),
 		elsewhere: make(map[*account.Account]int64),
-		legacies:  base.Recent[peerKey, legacy]{Keep: keepLegacies, Max: maxLegacies},
+		delivered: base.Recent[peerKey, *deliveries]{Keep: keepPeers, Max: maxPeers},
 	}
 	s.random.Seed(cfg.Seed)
 	s.ctx, s.cancel = context.WithCancel(context.Background())

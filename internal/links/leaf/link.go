@@ -49,8 +49,7 @@ type link struct {
 	out, in atomic.Pointer[filter]
 
 	answers *answers
-	// standing has the standing interest that the peer was told. The router's lock guards it.
-	standing map[standingKey]bool
+	acks    acks
 
 	mu    sync.Mutex
 	begun bool // interest is being sent to the peer
@@ -81,7 +80,8 @@ func (l *link) Info() *router.PeerInfo { return &l.info }
 
 // Admits reports whether a message may go to the peer.
 func (l *link) Admits(subject []byte, queue string) bool {
-	return l.out.Load().passesTo(base.View(subject), queue)
+	out, subj := l.out.Load(), base.View(router.Unmarked(subject))
+	return out.passesTo(base.View(subject), queue) && !(strings.HasPrefix(subj, api.AckPrefix) && out.denies(subj))
 }
 
 // Deliver forwards a message.
@@ -90,6 +90,9 @@ func (l *link) Deliver(name string, b *router.Batch, m *router.Msg, queues []str
 }
 
 func (l *link) deliver(name string, b *router.Batch, m *router.Msg, queues []string) {
+	if m = l.server.cfg.Router.ToBorder(name, l.acks.stamp, l.acks.leadsOn.Load(), m); m == nil {
+		return
+	}
 	if len(m.Reply) > 0 && l.replies.Any() {
 		l.replies.Allow(m.Reply, l.server.cfg.Clock.Now())
 	}
@@ -98,15 +101,10 @@ func (l *link) deliver(name string, b *router.Batch, m *router.Msg, queues []str
 		out.Header = l.headerFor(m.Header)
 		m = &out
 	}
-	if l.rights != nil {
-		l.rights.noteDelivery(m.Reply)
-		if subj := base.View(m.Subject); len(m.To) == 0 && api.IsForeignAck(subj) {
-			out := *m
-			out.Subject = []byte(api.OriginalAck(subj))
-			m = &out
-		}
+	if reply := base.View(router.Unmarked(m.Reply)); strings.HasPrefix(reply, api.AckPrefix) {
+		l.acks.delivered.note(reply, l.server.cfg.Clock.Now())
 	}
-	l.askForAnswers(m)
+	l.askForAnswers(m.Reply)
 	l.SendMessage(l, b, name, l.fitAnswer(m), l.server.groups.Names(queues))
 }
 
@@ -135,8 +133,8 @@ func (l *link) Interest(i router.Interest) {
 	case i.Queue == router.FactGroup:
 		l.tellFact(i)
 		return
-	case i.Queue == "" && router.IsStanding(i.Subject):
-		l.tellStanding(i.Subject, false, i.Count > 0 && l.in.Load().overlaps(i.Subject, ""))
+	case i.Queue == "" && router.IsAckInterest(i.Subject):
+		l.tellAcks(toldAcks{i.Subject, false}, i.Count > 0 && l.in.Load().overlaps(i.Subject, ""))
 		return
 	case i.Count == 0 && l.answers.wants(i.Subject):
 		return
@@ -174,7 +172,7 @@ func (l *link) begin() {
 		info := l.describe()
 		s.cfg.Connected(&info)
 	}
-	l.inherit()
+	l.askForOpenAcks()
 	to := router.Audience{Kind: l.info.Kind, Peer: l, Account: l.account.Name(), Isolated: l.isolated}
 	s.cfg.Router.AddInterestListener(to, l)
 	l.adviseOfDomain()
@@ -198,7 +196,7 @@ func (l *link) forget() (begun bool) {
 	l.mu.Unlock()
 	if begun {
 		l.server.cfg.Router.RemoveInterestListener(l)
-		l.bequeath()
+		l.keepDeliveries()
 	}
 	l.server.cfg.Router.PeerGone(l)
 	return begun

@@ -10,6 +10,7 @@ import (
 	"weir/internal/base"
 	"weir/internal/links/sockets"
 	"weir/internal/links/textlink"
+	"weir/internal/protocol/api"
 	"weir/internal/protocol/wire"
 	"weir/internal/router"
 )
@@ -25,8 +26,8 @@ type receiver struct {
 	may, get *filter
 	// knowsPeer is set after the first loop detection subject, which is the peer's own.
 	knowsPeer  bool
-	lastAck    []byte         // the subject of the last ack that was no stray
-	violations sockets.Rarely // limits how often refused messages are logged
+	ackSubs    map[string]bool // the peer's ack interest, if its user has a limit of subscriptions
+	violations sockets.Rarely  // limits how often refused messages are logged
 }
 
 func newReceiver(l *link) *receiver {
@@ -117,13 +118,31 @@ func (r *receiver) Interest(_, subj, queue []byte, count int) error {
 			}
 		}
 	}
-	if l.out.Load().wants(text, string(queue)) {
-		l.server.cfg.Router.PeerInterest(l, router.Interest{Account: l.account.Name(), Subject: text, Queue: group, Count: count})
+	return r.subscribe(router.Interest{Account: l.account.Name(), Subject: text, Queue: group, Count: count}, string(queue))
+}
+
+// subscribe records interest within the user's limit of subscriptions. Ack interest is no client's
+// subscription. It has the same limit for itself, beyond which it is ignored.
+func (r *receiver) subscribe(i router.Interest, queue string) error {
+	l, limit := r.link, -1
+	if l.user != nil {
+		limit = l.user.SubscriptionLimit()
 	}
-	if l.user != nil && count > 0 {
-		if limit := l.user.SubscriptionLimit(); limit >= 0 && l.server.cfg.Router.NumPeerSubs(l) > limit {
-			return &textlink.End{Reason: "Maximum Subscriptions Exceeded", Text: "maximum subscriptions exceeded"}
+	if limit >= 0 && queue == "" && router.IsAckInterest(i.Subject) {
+		switch {
+		case i.Count == 0:
+			delete(r.ackSubs, i.Subject)
+		case len(r.ackSubs) >= limit:
+			return nil
+		default:
+			base.Put(&r.ackSubs, i.Subject, true)
 		}
+	}
+	if l.out.Load().wants(i.Subject, queue) {
+		l.server.cfg.Router.PeerInterest(l, i)
+	}
+	if limit >= 0 && i.Count > 0 && l.server.cfg.Router.NumPeerSubs(l)-len(r.ackSubs) > limit {
+		return &textlink.End{Reason: "Maximum Subscriptions Exceeded", Text: "maximum subscriptions exceeded"}
 	}
 	return nil
 }
@@ -151,9 +170,11 @@ func (r *receiver) Message(_ []byte, m *wire.Msg, queues [][]byte) error {
 	l, in, subj := r.link, r.link.in.Load(), m.Route()
 	// The rules apply to the subject that an answer is delivered on, not to the form in which it
 	// travels.
-	checked := router.Unguarded(router.Unmarked(subj))
-	plain := in.passes(checked)
-	r.takeQueues(queues, func(queue string) bool { return in.passesTo(base.View(checked), queue) })
+	checked := router.Unmarked(subj)
+	plain := router.PermitsAnswer(checked, in.passes)
+	r.takeQueues(queues, func(queue string) bool {
+		return router.PermitsAnswer(checked, func(subj []byte) bool { return in.passesTo(base.View(subj), queue) })
+	})
 	if !plain && len(r.queues) == 0 {
 		if !l.replies.Use(subj, l.server.cfg.Clock.Now()) {
 			if r.may == nil || r.may.passes(subj) {
@@ -164,19 +185,21 @@ func (r *receiver) Message(_ []byte, m *wire.Msg, queues [][]byte) error {
 		plain = true
 		r.takeQueues(queues, func(string) bool { return true })
 	}
-	r.markStray(m)
-	if !plain {
-		if r.authorize(m) {
-			r.inbound.DeliverToGroups(r.account, m, r.queues, 1)
-		}
+	if api.IsStamped(base.View(router.Unmarked(m.Reply))) {
+		l.acks.leadsOn.Store(true)
+	}
+	m = r.inbound.FromBorder(r.account, l.acks.stamp, m)
+	if plain && !router.Map(l.account, m) {
 		return nil
 	}
-	if !router.Map(l.account, m) || !r.authorize(m) {
-		return nil
-	}
-	if bytes.Equal(subj, m.Route()) {
+	ack := base.View(router.Unmarked(m.Route()))
+	switch {
+	case strings.HasPrefix(ack, api.AckPrefix) && r.takeAck(ack, m), !r.authorize(m):
+	case !plain:
+		r.inbound.DeliverToGroups(r.account, m, r.queues, 1)
+	case bytes.Equal(subj, m.Route()):
 		r.inbound.Deliver(r.account, m, r.queues)
-	} else {
+	default:
 		r.inbound.DeliverMapped(r.account, m)
 	}
 	return nil

@@ -39,35 +39,22 @@ func ConsumerPrefix(subj string) string {
 	return subj[:len(subj)-len(rest)]
 }
 
-// Servers set these headers on acks that may be meant for another consumer of the same name. The
-// consumer then checks the ack; see runner.Doubt.
+// WithoutScope returns the subject of an ack in version 1, and other subjects as they are.
+func WithoutScope(subj string) string {
+	if !strings.HasPrefix(subj, AckPrefix) || scopeTokens(subj) == 0 {
+		return subj
+	}
+	return AckPrefix + strings.SplitN(subj, ".", 5)[4]
+}
+
+// Servers add these to acks that may be meant for another consumer of the same name; see
+// runner/namesakes.go.
 const (
 	// RepeatedHeader marks an ack that a server sends for the second time.
 	RepeatedHeader = "Weir-Repeated"
-	// StrayHeader marks an ack that has come by a way which no delivery is known to have taken.
-	StrayHeader = "Weir-Stray"
+	// RemoteAckHeader marks an ack that has come over a link or from another account.
+	RemoteAckHeader = "Weir-Stray"
+	// RemoteAckSuffix does the same for the subject in the header Weir-Ack. No server reads the
+	// last token of that subject.
+	RemoteAckSuffix = "~"
 )
-
-// ForeignAck returns an ack subject that no consumer takes, for a delivery from a leaf node whose
-// consumer has a namesake here. Its first number gets a leading zero, which is the only change
-// after which clients read the same metadata and need the same permissions.
-func ForeignAck(subj string) string {
-	names := ConsumerPrefix(subj)
-	return names + "0" + subj[len(names):]
-}
-
-// IsForeignAck reports whether a subject is a result of ForeignAck.
-func IsForeignAck(subj string) bool {
-	return strings.HasPrefix(subj, AckPrefix) && AreForeignNumbers(subj[len(ConsumerPrefix(subj)):])
-}
-
-// AreForeignNumbers is IsForeignAck for the part of a subject after the consumer's name.
-func AreForeignNumbers(numbers string) bool {
-	return len(numbers) > 1 && numbers[0] == '0' && numbers[1] != '.'
-}
-
-// OriginalAck undoes ForeignAck.
-func OriginalAck(subj string) string {
-	names := ConsumerPrefix(subj)
-	return names + subj[len(names)+1:]
-}

@@ -49,6 +49,24 @@ func WithoutAck(header []byte, reason string) []byte {
 	return wire.SetHeader(header, AckHeader, reason)
 }
 
+// mapAckHeaders returns m, or a copy in which change has replaced each subject in AckHeader.
+func mapAckHeaders(m *Msg, change func(ack string) string) *Msg {
+	if !bytes.Contains(m.Header, ackHeader) {
+		return m
+	}
+	var lines []byte
+	for line := range bytes.Lines(m.Header) {
+		value, ok := bytes.CutPrefix(line, []byte(AckHeader+":"))
+		if ack := bytes.TrimSpace(value); ok && isAck(ack) {
+			line = bytes.Replace(line, ack, []byte(change(string(ack))), 1)
+		}
+		lines = append(lines, line...)
+	}
+	out := *m
+	out.Header = lines
+	return &out
+}
+
 // withoutOrders disarms the headers that ask for an ack or a trace, in a message that the server
 // publishes on behalf of a user. Streams do so when they store a publish, but a backup or the
 // origin of a mirror may bring such headers.

@@ -1,0 +1,77 @@
+package api
+
+import (
+	"hash/crc32"
+	"strings"
+)
+
+// Stamp identifies the link or account from which a delivery has come, so that its ack goes back
+// there and to no other consumer of the same name. It is written into the ack subject as leading
+// zeros, the only change after which clients read the same metadata and need the same permissions.
+//
+// The delivery count gets one zero, by which servers of 0.6.0 know the ack as another's, too. Each
+// of the stampedNumbers gets as many zeros as stampBits bits of the stamp say.
+type Stamp uint16
+
+// NoStamp is the result of CutStamp for a plain subject. StampOf never returns it.
+const NoStamp Stamp = 0
+
+const (
+	stampBits = 5
+	maxZeros  = 1<<stampBits - 1
+	// stamped is set in every Stamp, above the bits that are written.
+	stamped Stamp = 1 << (stampBits * len(stampedNumbers))
+)
+
+// stampedNumbers are the positions of both sequences and of the number of pending messages.
+var stampedNumbers = [...]int{1, 2, 4}
+
+// StampOf returns the stamp for a name.
+func StampOf(name string) Stamp { return Stamp(crc32.ChecksumIEEE([]byte(name))) | stamped }
+
+// Put returns a plain ack subject with the stamp, or "" if the subject lacks a number.
+func (s Stamp) Put(ack string) string {
+	names := ConsumerPrefix(ack)
+	numbers := strings.Split(ack[len(names):], ".")
+	if names == "" || len(numbers) < 5 || leadingZeros("0"+numbers[0]) == 0 {
+		return ""
+	}
+	numbers[0] = "0" + numbers[0]
+	for i, at := range stampedNumbers {
+		numbers[at] = strings.Repeat("0", int(s>>(i*stampBits)&maxZeros)) + numbers[at]
+	}
+	return names + strings.Join(numbers, ".")
+}
+
+// CutStamp undoes Stamp.Put. It returns other subjects as they are.
+func CutStamp(subj string) (plain string, s Stamp) {
+	if !IsStamped(subj) {
+		return subj, NoStamp
+	}
+	names := ConsumerPrefix(subj)
+	numbers := strings.Split(subj[len(names):], ".")
+	numbers[0] = numbers[0][leadingZeros(numbers[0]):]
+	for i, at := range stampedNumbers {
+		if at < len(numbers) {
+			zeros := leadingZeros(numbers[at])
+			numbers[at], s = numbers[at][zeros:], s|Stamp(zeros&maxZeros)<<(i*stampBits)
+		}
+	}
+	return names + strings.Join(numbers, "."), s | stamped
+}
+
+// IsStamped reports whether a subject is that of an ack, and has a stamp.
+func IsStamped(subj string) bool {
+	return strings.HasPrefix(subj, AckPrefix) && HasStamp(subj[len(ConsumerPrefix(subj)):])
+}
+
+// HasStamp is IsStamped for the part of an ack subject after the consumer's name.
+func HasStamp(numbers string) bool { return leadingZeros(numbers) > 0 }
+
+// leadingZeros counts the zeros before the number at the start of text.
+func leadingZeros(text string) (n int) {
+	for n+1 < len(text) && text[n] == '0' && text[n+1]-'0' <= 9 {
+		n++
+	}
+	return n
+}

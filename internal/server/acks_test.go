@@ -1,0 +1,353 @@
+package server_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"weir/internal/base/basetest"
+	"weir/internal/host/virtual/virtualtest"
+	"weir/internal/server"
+	"weir/internal/server/servertest"
+)
+
+// This file has one case for each rule of docs/developers/acks.md. TestAcksInAFleet combines them.
+
+// unfinished returns how many messages the consumer w of ORDERS has not finished.
+func unfinished(t *testing.T, nc *nats.Conn) (n int) {
+	t.Helper()
+	time.Sleep(time.Second)
+	info := mustAPI(t, nc, "CONSUMER.INFO.ORDERS.w", "")
+	for _, field := range []string{"num_pending", "num_ack_pending"} {
+		var count int
+		if _, err := fmt.Sscan(servertest.Pick(t, info, field), &count); err != nil {
+			t.Fatal(err)
+		}
+		n += count
+	}
+	return n
+}
+
+func nextOrder(t *testing.T, nc *nats.Conn, prefix string) *nats.Msg {
+	t.Helper()
+	return request(t, nc, prefix+".CONSUMER.MSG.NEXT.ORDERS.w", "1")
+}
+
+// TestBacklogOutlastsAcksOfAnEdge restarts the hub or an edge, whose consumer has a backlog. Then
+// another edge finishes the same messages of its mirror.
+func TestBacklogOutlastsAcksOfAnEdge(t *testing.T) {
+	for _, name := range []string{"hub", "edge"} {
+		virtualtest.Case(t, name, func(t *testing.T) {
+			f := startFleet(t, 0)
+			f.fill()
+			idle, busy := map[string]*site{"hub": f.hub, "edge": f.edges[0]}[name], f.edges[1]
+			if idle != f.hub {
+				mustAPI(t, f.hub.nc, "CONSUMER.DELETE.ORDERS.w", "")
+			}
+			f.restart(idle.server, false)
+			request(t, f.hub.nc, "orders", "")
+			for range 20 {
+				request(t, busy.nc, nextOrder(t, busy.nc, "$JS.API").Reply, "+ACK")
+			}
+			if n := unfinished(t, idle.nc); n != fleetOrders+1 {
+				t.Errorf("%d of %d messages are left", n, fleetOrders+1)
+			}
+		})
+	}
+}
+
+// TestRemoteAckProvesNoDelivery has an ack with the right timestamp for a message that a restarted
+// consumer has never delivered.
+func TestRemoteAckProvesNoDelivery(t *testing.T) {
+	for _, way := range []string{"ack", "header", "import"} {
+		virtualtest.Case(t, way, func(t *testing.T) {
+			f := startFleet(t, 0)
+			mustAPI(t, f.tenant.nc, "STREAM.DELETE.ORDERS", "")
+			for range 3 {
+				request(t, f.hub.nc, "orders", "")
+			}
+			f.restart(f.hub.server, false)
+			m := &nats.Msg{Subject: nextOrder(t, f.edges[0].nc, "$JS.API").Reply}
+			from := map[string]*site{"ack": f.kiosk, "header": f.kiosk, "import": f.tenant}[way]
+			if way == "header" {
+				m = &nats.Msg{Subject: "out.hub", Header: nats.Header{"Weir-Ack": {m.Subject}}}
+			}
+			published(t, from.nc, m)
+			if n := unfinished(t, f.hub.nc); n != 3 {
+				t.Errorf("%d of 3 messages are left", n)
+			}
+		})
+	}
+}
+
+// TestRemoteAckOfAnotherMessage has an ack whose numbers fit a running job, but not its timestamp.
+func TestRemoteAckOfAnotherMessage(t *testing.T) {
+	for _, restarts := range []bool{false, true} {
+		virtualtest.Case(t, fmt.Sprint("restart ", restarts), func(t *testing.T) {
+			f := startFleet(t, 0)
+			request(t, f.hub.nc, "orders", "")
+			nextOrder(t, f.hub.nc, "$JS.API")
+			time.Sleep(time.Second)
+			if restarts {
+				f.restart(f.hub.server, false)
+			}
+			const ack = "$JS.ACK.ORDERS.w.1.1.1.12345.0"
+			published(t, f.kiosk.nc, &nats.Msg{Subject: ack})
+			published(t, f.kiosk.nc, &nats.Msg{Subject: "out.hub", Header: nats.Header{"Weir-Ack": {ack}}})
+			if unfinished(t, f.hub.nc) != 1 {
+				t.Error("the job is finished")
+			}
+		})
+	}
+}
+
+// TestOlderEdgeSendsItsOwnAcks plays an edge of nats-server, which announces its consumer, or of
+// 0.5.0, which does not. Both send the acks of their own consumer wherever there is interest.
+func TestOlderEdgeSendsItsOwnAcks(t *testing.T) {
+	for _, announces := range []bool{true, false} {
+		virtualtest.Case(t, fmt.Sprint("announces ", announces), func(t *testing.T) {
+			f := startFleet(t, 0)
+			request(t, f.hub.nc, "orders", "")
+			job, owner := nextOrder(t, f.edges[0].nc, "$JS.API"), f.edges[0]
+			interest := ""
+			if announces {
+				job, owner, interest = nextOrder(t, f.hub.nc, "$JS.API"), f.hub, "LS+ $JS.ACK.ORDERS.w.*.*.*.*.*\r\n"
+			} else {
+				for _, s := range []*site{f.edges[1], f.edges[2], f.tenant, f.far, f.hub} {
+					mustAPI(t, s.nc, "STREAM.DELETE.ORDERS", "")
+				}
+				f.restart(f.hub.server, false)
+			}
+			asOlderEdge(t, f.Servers[0], interest+"LMSG "+job.Reply+" 0\r\n\r\n")
+			if unfinished(t, owner.nc) != 1 {
+				t.Errorf("the job of %s is finished", owner.name)
+			}
+		})
+	}
+}
+
+// asOlderEdge sends text on a new leaf node connection, which lasts until the end of the test.
+func asOlderEdge(t *testing.T, hub *server.Server, text string) {
+	nc := virtualtest.Dial(t, hub.Leaves().Addr().String())
+	t.Cleanup(func() { nc.Close() })
+	fmt.Fprint(nc, `CONNECT {"user":"app","pass":"pw","name":"older","server_id":"older","headers":true}`+"\r\n"+text)
+}
+
+// TestOlderEdgeAcknowledgesAfterRestart has such an edge without a stream of its own. The hub knows
+// of no delivery to it.
+func TestOlderEdgeAcknowledgesAfterRestart(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		f := startFleet(t, 0)
+		request(t, f.hub.nc, "orders", "")
+		asOlderEdge(t, f.Servers[0], "LMSG "+nextOrder(t, f.hub.nc, "$JS.API").Reply+" 0\r\n\r\n")
+		if unfinished(t, f.hub.nc) != 0 {
+			t.Error("the job is not finished")
+		}
+	})
+}
+
+// TestAckPassesAnEdgeWithEdges has a namesake on an edge, and the consumer on a leaf node of that.
+func TestAckPassesAnEdgeWithEdges(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		var chain []*nats.Conn
+		remote := ""
+		for _, name := range []string{"top", "middle", "bottom"} {
+			s := servertest.Start(t, fmt.Sprintf(`server_name: %s, jetstream { domain: %[1]s }, leafnodes { listen: "127.0.0.1:-1" %s }`, name, remote))
+			remote = fmt.Sprintf(`, remotes: [{url: "nats-leaf://%s"}]`, s.Leaves().Addr())
+			nc := servertest.Connect(t, s, "")
+			queueJob(t, nc, name)
+			chain = append(chain, nc)
+		}
+		time.Sleep(time.Second)
+		request(t, chain[1], "$JS.API.CONSUMER.MSG.NEXT.JOBS.W", "1")
+		request(t, chain[0], request(t, chain[0], "$JS.bottom.API.CONSUMER.MSG.NEXT.JOBS.W", "1").Reply, "+ACK")
+		request(t, chain[2], request(t, chain[2], "$JS.top.API.CONSUMER.MSG.NEXT.JOBS.W", "1").Reply, "+ACK")
+		for i, left := range []int{0, 1, 0} {
+			untilMessages(t, chain[i], "JOBS", left)
+		}
+	})
+}
+
+// TestHubWorksForEqualEdges has no stream on the hub. Its worker holds a job of each edge.
+func TestHubWorksForEqualEdges(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		f := startFleet(t, 0)
+		request(t, f.hub.nc, "orders", "")
+		untilMessages(t, f.edges[1].nc, "ORDERS", 1)
+		for _, s := range []*site{f.tenant, f.far, f.hub} {
+			mustAPI(t, s.nc, "STREAM.DELETE.ORDERS", "")
+		}
+		time.Sleep(time.Second)
+		job, plain := nextOrder(t, f.hub.nc, "$JS.edge0.API"), nextOrder(t, f.edges[1].nc, "$JS.API").Reply
+		request(t, f.hub.nc, job.Reply, "+ACK")
+		published(t, f.hub.nc, &nats.Msg{Subject: plain}) // it does not say which edge is meant
+		if first, second := unfinished(t, f.edges[0].nc), unfinished(t, f.edges[1].nc); first != 0 || second != 1 {
+			t.Errorf("the edges have %d and %d jobs, want 0 and 1", first, second)
+		}
+	})
+}
+
+// TestLeafWithoutRightFinishesNoJob has the hub's worker hold a job, whose ack the kiosk guesses.
+func TestLeafWithoutRightFinishesNoJob(t *testing.T) {
+	const pull = "$JS.hub.API.CONSUMER.MSG.NEXT.ORDERS.w"
+	for name, c := range map[string]struct {
+		worked      bool // the kiosk has taken a job while it had all of these rights
+		allow, deny []string
+		knowsTime   bool
+	}{
+		"revoked":            {worked: true, allow: []string{"out.hub"}, knowsTime: true},
+		"denied":             {worked: true, allow: []string{"out.hub", pull}, deny: []string{"$JS.ACK.>"}, knowsTime: true},
+		"cannot pull":        {allow: []string{"out.hub", "$JS.API.>"}, knowsTime: true},
+		"has not pulled":     {allow: []string{"out.hub", "$JS.hub.API.CONSUMER.>"}},
+		"is denied the pull": {allow: []string{"out.hub", pull}, deny: []string{"$JS.API.CONSUMER.MSG.NEXT.>"}, knowsTime: true},
+	} {
+		virtualtest.Case(t, name, func(t *testing.T) {
+			f := startFleet(t, 0)
+			setRights := func(allow, deny []string) {
+				f.kiosk.allow, f.kiosk.deny = allow, deny
+				f.configure()
+				time.Sleep(time.Minute)
+			}
+			request(t, f.hub.nc, "orders", "")
+			request(t, f.hub.nc, "orders", "")
+			if c.worked {
+				setRights([]string{"out.hub", pull}, c.deny)
+				nextOrder(t, f.kiosk.nc, "$JS.hub.API")
+			}
+			setRights(c.allow, c.deny)
+			ack := nextOrder(t, f.hub.nc, "$JS.API").Reply
+			if !c.knowsTime {
+				ack = "$JS.ACK.ORDERS.w.1.1.1.0.0"
+			}
+			published(t, f.kiosk.nc, &nats.Msg{Subject: ack})
+			published(t, f.kiosk.nc, &nats.Msg{Subject: "out.hub", Header: nats.Header{"Weir-Ack": {ack}}})
+			if n := unfinished(t, f.hub.nc); n != 2 {
+				t.Errorf("%d of 2 jobs are left", n)
+			}
+		})
+	}
+}
+
+func TestLeafThatIsDeniedTheAPIManagesNothing(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		hub, edge := hubAndEdge(t, `publish: {allow: [sales, "$JS.>"], deny: "$JS.API.>"}`, "")
+		mustAPI(t, hub, "STREAM.CREATE.KV_cfg", `{"name":"KV_cfg","subjects":["$KV.cfg.>"]}`)
+		mustAPI(t, hub, "STREAM.CREATE.S", `{"name":"S"}`)
+		answer := request(t, edge, "$JS.hub.API.CONSUMER.CREATE.S.C",
+			`{"stream_name":"S","config":{"name":"C","ack_policy":"explicit","metadata":{"weir.dead_letter":"$KV.cfg.price"}}}`)
+		if !strings.Contains(string(answer.Data), "no permission to publish to $KV.cfg.price") {
+			t.Errorf("the leaf node gets %s", answer.Data)
+		}
+	})
+}
+
+// TestTypedPrefixPassesNoPermission lets a user type the form of a signed reply subject, and the
+// long form of an ack that is denied.
+func TestTypedPrefixPassesNoPermission(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		c := servertest.StartClusterWith(t, 3, `accounts { A { jetstream: enabled, users: [{user: app, password: app}
+			{user: clerk, password: clerk, permissions: {publish: {allow: [sales, "$JS.ACK.>"], deny: "$JS.ACK.JOBS.>"}}}] } }`)
+		app, clerk := c.ConnectAs(0, "app"), c.ConnectAs(0, "clerk", nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}))
+		long := strings.Replace(holdJob(t, app, "jobs").Reply, "ACK.", "ACK._."+c.Servers[0].Accounts().Account("A").Hash()+".", 1)
+		listeners := []*nats.Subscription{servertest.Subscribe(t, app, "_R_.>", ""), servertest.Subscribe(t, c.ConnectAs(1, "app"), "*.any.>", "")}
+		time.Sleep(time.Second)
+		published(t, clerk, &nats.Msg{Subject: "_R_.any.tokens.~x.sales"})
+		published(t, clerk, &nats.Msg{Subject: long})
+		published(t, clerk, &nats.Msg{Subject: "sales", Header: nats.Header{"Weir-Ack": {long}}})
+		for _, sub := range listeners {
+			if m, err := sub.NextMsg(time.Second); err == nil {
+				t.Errorf("a subscriber of %s gets %s", sub.Subject, m.Subject)
+			}
+		}
+		untilMessages(t, app, "JOBS", 1)
+	})
+}
+
+// TestServiceWorkerAcknowledges has workers of an account that does not import acks, with the
+// rights that 0.5.0 and 0.6.0 asked for. Their job takes an hour, and its message is replaced.
+func TestServiceWorkerAcknowledges(t *testing.T) {
+	for _, rights := range []string{`{allow: "_R_.>", deny: "$JS.>"}`, `"$JS.ACK.JOBS.W.>"`} {
+		virtualtest.Case(t, rights, func(t *testing.T) {
+			s := servertest.Start(t, `jetstream: enabled, accounts {
+				SHOP { jetstream: enabled, users: [{user: shop, password: pw}], imports: [{service: {account: HQ, subject: work}}] }
+				HQ { users: [{user: hq, password: pw, permissions: {publish: `+rights+`}}], exports: [{service: work}] } }`)
+			shop, office := servertest.Connect(t, s, "shop"), servertest.Connect(t, s, "hq")
+			jobs := servertest.Subscribe(t, office, "work", "")
+			mustAPI(t, shop, "STREAM.CREATE.JOBS", `{"name":"JOBS","subjects":["a","b"],"max_msgs_per_subject":1}`)
+			addWorkers(t, shop, "JOBS", `"deliver_subject":"work","ack_policy":"all","ack_wait":36000000000000`)
+			var replies []string
+			for _, subj := range []string{"a", "b", "b"} {
+				request(t, shop, subj, "")
+				job, err := jobs.NextMsg(basetest.Patience)
+				if err != nil {
+					t.Fatal(err)
+				}
+				replies = append(replies, job.Reply)
+			}
+			time.Sleep(time.Hour)
+			request(t, office, replies[1], "+ACK")
+			if n := servertest.Pick(t, mustAPI(t, shop, "CONSUMER.INFO.JOBS.W", ""), "num_ack_pending"); n != "1" {
+				t.Errorf("%s messages wait for an ack, want 1", n)
+			}
+		})
+	}
+}
+
+func TestTenantHearsNoAcksOfAnother(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		f := startFleet(t, 0)
+		acks, jobs := servertest.Subscribe(t, f.tenant.nc, "$JS.ACK.>", ""), servertest.Subscribe(t, f.office.nc, "work.hub", "")
+		servertest.Subscribe(t, f.office.nc, "work.tenant", "")
+		request(t, f.hub.nc, "orders", "")
+		job, err := jobs.NextMsg(basetest.Patience)
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		request(t, f.office.nc, job.Reply, "+TERM the card is blocked")
+		if m, err := acks.NextMsg(time.Second); err == nil {
+			t.Errorf("the tenant reads %q", m.Data)
+		}
+	})
+}
+
+// TestDeliveryWithoutAcksKeepsItsMetadata pushes to a service whose account imports no acks.
+func TestDeliveryWithoutAcksKeepsItsMetadata(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		shop, office := shopAndOffice(t, "")
+		feed := servertest.Subscribe(t, office, "from.shop", "")
+		mustAPI(t, shop, "STREAM.CREATE.FEED", `{"name":"FEED"}`)
+		addWorkers(t, shop, "FEED", `"deliver_subject":"from.shop","ack_policy":"none"`)
+		request(t, shop, "FEED", "")
+		m, err := feed.NextMsg(basetest.Patience)
+		if err == nil {
+			_, err = m.Metadata()
+		}
+		if err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// TestStreamsOfAnEdgeAreNoSubscriptions has more streams with consumers than the hub allows
+// subscriptions.
+func TestStreamsOfAnEdgeAreNoSubscriptions(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := servertest.Start(t, `server_name: hub, leafnodes { listen: "127.0.0.1:-1" }
+			accounts { A { limits: {max_subscriptions: 60}, users: [{user: app, password: pw}] } }`)
+		hub, edge := servertest.Connect(t, s, "app"), servertest.Connect(t, servertest.Start(t, fmt.Sprintf(
+			`server_name: edge, jetstream { domain: edge }, leafnodes { remotes: [{url: "nats-leaf://app:pw@%s"}] }`, s.Leaves().Addr())), "")
+		for i := range 35 {
+			name := fmt.Sprint("S", i)
+			mustAPI(t, edge, "STREAM.CREATE."+name, `{"name":"`+name+`"}`)
+			addWorkers(t, edge, name, explicitAcks)
+		}
+		for range 20 {
+			time.Sleep(time.Second / 3)
+			request(t, hub, "$JS.edge.API.INFO", "")
+		}
+	})
+}
