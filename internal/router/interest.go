@@ -265,6 +265,15 @@ func (r *Router) SetInterestWatcher(f func(account, subject string)) {
 	r.watcher.Store(&f)
 }
 
+// Recheck calls the interest watcher for all interest of a peer.
+func (r *Router) Recheck(p Peer) {
+	for _, i := range r.InterestOf(p) {
+		if f := r.watcher.Load(); f != nil {
+			(*f)(i.Account, i.Subject)
+		}
+	}
+}
+
 func (r *Router) notifyWatcher(account, subj string) {
 	if r.importing != nil {
 		r.importing.pulls.interestChangedLocked(account, subj)

@@ -55,6 +55,7 @@ type (
 )
 
 func (e *gatewayEnd) RTT() time.Duration { return e.rtt }
+func (e *gatewayEnd) CanAnswer() bool    { return true }
 
 // DeliverFromLeaf does not mark the message as coming from a leaf node, because nats-server does
 // not either.

@@ -63,6 +63,8 @@ type Gateway interface {
 	leafForwarder
 	// RTT returns the round-trip time. The nearest cluster with a member serves a queue group.
 	RTT() time.Duration
+	// CanAnswer is false while the other cluster may still lack its connection to this one.
+	CanAnswer() bool
 }
 
 // Restricted is a peer that is not allowed to receive everything that its side subscribes to. The

@@ -245,12 +245,15 @@ func (r *Router) IsSubscribed(acc *account.Account, subj string) bool {
 
 // HasListener reports whether a client, here or on a peer, has subscribed to exactly this subject,
 // in the group queue if that is not empty. Subscriptions to a pattern do not count, except in
-// another cluster, which may announce only a pattern.
+// another cluster, which may announce only a pattern. Its clients count once they can acknowledge.
 func (r *Router) HasListener(acc *account.Account, literal, queue string) bool {
 	s := r.subsOf(acc)
 	return listens(s.local.Match(literal), queue, func(sub *Sub) bool { return sub.Subject == literal }) ||
 		listens(s.remote.Match(literal), queue, func(in *peerInterest) bool {
-			return in.of.subject == literal || in.peer.kind == KindGateway
+			if g, ok := in.peer.Peer.(Gateway); ok && in.peer.kind == KindGateway {
+				return g.CanAnswer()
+			}
+			return in.of.subject == literal
 		})
 }
 

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"weir/internal/base"
 	"weir/internal/links/cluster"
@@ -75,6 +76,31 @@ func (in *inbound) isAckForHere(m *router.Msg) bool {
 		return false
 	}
 	return (slices.Contains(in.queues, ackGroup+g.hash) || router.IsMarked(m.Route())) && in.stamp() != api.NoStamp
+}
+
+// A server of nats-server dials a second after its start, or after the loss of its connection, and
+// drops acks until then. It may dial another node of this cluster, so the wait has a bound.
+const (
+	wayBackCheck = 100 * time.Millisecond
+	wayBackTime  = 3 * time.Second
+)
+
+// CanAnswer implements router.Gateway.
+func (o *outbound) CanAnswer() bool { return !o.peer.isNatsServer() || o.hasWayBack.Load() }
+
+// awaitWayBack sets hasWayBack a moment after the other cluster has dialled this server.
+func (o *outbound) awaitWayBack() {
+	g, dialled := o.gateways, false
+	for waited := time.Duration(0); !dialled && waited < wayBackTime; waited += wayBackCheck {
+		g.mu.Lock()
+		dialled = slices.ContainsFunc(g.inbound, func(in *inbound) bool { return in.peer.ServerID == o.peer.ServerID })
+		g.mu.Unlock()
+		if !base.Sleep(g.cfg.Clock, wayBackCheck, g.ctx.Done()) {
+			return
+		}
+	}
+	o.hasWayBack.Store(true)
+	g.cfg.Router.Recheck(o)
 }
 
 // Stamp implements router.Border.

@@ -420,6 +420,28 @@ func TestOnlyWhatIsWanted(t *testing.T) {
 	})
 }
 
+// TestNoDeliveryBeforeTheWayBack has a subscriber on nats-server, which has not dialled this server
+// yet. Its ack would be dropped there.
+func TestNoDeliveryBeforeTheWayBack(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		r := listenAsRemote(t)
+		x := startSite(t, func(c *Config) { c.Settings.Remotes = []config.GatewayRemote{r.configured("CB")} })
+		woken := make(chan bool, 2)
+		x.router.SetInterestWatcher(func(string, string) { woken <- true })
+		r.welcome(infoB).send("RS+ A work\n")
+		<-woken
+		time.Sleep(time.Second)
+		if x.router.HasListener(x.acc, "work", "") {
+			t.Error("consumers deliver before the other cluster has dialled")
+		}
+		time.Sleep(wayBackTime) // it may have dialled another node
+		if len(woken) == 0 || !x.router.HasListener(x.acc, "work", "") {
+			t.Errorf("consumers were woken %d times, or do not deliver", len(woken))
+		}
+		x.router.SetInterestWatcher(func(string, string) {})
+	})
+}
+
 // TestOptimisticPeer checks that old servers receive all messages except those in which they
 // announced no interest, until they switch to interest-only mode.
 func TestOptimisticPeer(t *testing.T) {

@@ -31,6 +31,7 @@ type outbound struct {
 	theirs     textlink.Groups
 	interestMu sync.Mutex    // held while interest in such groups is recorded
 	stamp      atomic.Uint32 // see Stamp; it follows isShared
+	hasWayBack atomic.Bool   // see CanAnswer
 
 	mu       sync.Mutex
 	accounts map[string]*interestMode // by account, for accounts whose mode is known
@@ -62,6 +63,9 @@ func (g *Gateways) runOutbound(o *outbound) {
 			}
 		}
 	})
+	if !o.CanAnswer() {
+		g.running.Go(o.awaitWayBack)
+	}
 	end := o.Run(outboundReader{o})
 	g.Faults.Ended(end)
 	g.setOutbound(o.remote, nil)
