@@ -175,8 +175,3 @@ func (r *Router) ackSubjectFor(workers, consumers *account.Account, m *Msg) []by
 	}
 	return r.importing.signed(r.importing.replies.prefix, workers.Name(), consumers.Name(), ack)
 }
-
-// PassesAckOn reports whether an ack that no consumer here takes may reach another JetStream.
-func (r *Router) PassesAckOn(acc *account.Account, subj string) bool {
-	return r.HasPeerInterest(acc, subj) && !r.isOwnAck(r.subsOf(acc), subj)
-}

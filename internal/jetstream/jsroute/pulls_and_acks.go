@@ -90,7 +90,7 @@ func (d *Dispatcher) isElsewhere(r *Request, s dataSubject) bool {
 		return false
 	}
 	acc := d.cfg.Accounts.Account(r.Account)
-	return acc != nil && d.cfg.Router.PassesAckOn(acc, r.Subject)
+	return acc != nil && d.cfg.Router.HasPeerInterest(acc, r.Subject)
 }
 
 // isOff reports whether JetStream was turned off for an account that had it.
@@ -171,7 +171,7 @@ func (d *Dispatcher) noConsumer(r *Request) {
 		return
 	}
 	acc := d.cfg.Accounts.Account(r.Account)
-	if acc == nil || !isAck(r) || !d.cfg.Router.PassesAckOn(acc, r.Subject) {
+	if acc == nil || !isAck(r) || !d.cfg.Router.HasPeerInterest(acc, r.Subject) {
 		d.NoResponders(r)
 	}
 }
