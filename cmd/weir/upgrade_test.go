@@ -8,6 +8,7 @@ import (
 
 	"weir/internal/base"
 	"weir/internal/host/virtual/virtualtest"
+	"weir/internal/jetstream/replica"
 	"weir/internal/server"
 	"weir/internal/server/servertest"
 	"weir/internal/state/groupstate"
@@ -152,4 +153,23 @@ func TestUpgradeOfSingleServer(t *testing.T) {
 			o.wantLayout(base.Format)
 		})
 	}
+}
+
+// The test plays the leader of a later release, which raises the level of a stream's log.
+func TestReplicasStopAtUnknownLevel(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		o := startOperated(t, 3, "")
+		o.Stream("S", 3)
+		o.Publish("S.x", 3)
+		s := o.Servers[o.Server(o.Info("S").Cluster.Leader)].Node().Stream(o.Account, "S")
+		raise := groupstate.Append(nil, groupstate.Origin{}, &groupstate.Raise{Level: base.Format + 1})
+		if err := s.Group().Propose(raise); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute)
+		o.want("status", 1, "upgrade this server")
+		if s.Condition() != replica.Broken || s.Store().Reader().State().Msgs != 3 {
+			t.Errorf("the replica has %+v after %v", s.Store().Reader().State(), s.Failure())
+		}
+	})
 }

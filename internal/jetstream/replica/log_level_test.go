@@ -64,10 +64,10 @@ func useNewEntry(c *nodetest.Cluster, stream string) {
 		c.T.Fatal(err, r.Err)
 	}
 	c.Runner(stream, "ordered")
-	if err := s.Group().Propose(groupstate.Append(nil, groupstate.Origin{}, &groupstate.Raise{Level: base.Protocol})); err != nil {
+	if err := s.Group().Propose(groupstate.Append(nil, groupstate.Origin{}, &groupstate.Raise{Level: base.Format})); err != nil {
 		c.T.Fatal(err)
 	}
-	c.Until("the level of this release", func() bool { return logLevel(s) == base.Protocol })
+	c.Until("the level of this release", func() bool { return logLevel(s) == base.Format })
 }
 
 // TestOlderServerJoinsLater checks that a stream with newer log entries is not scaled onto an older
@@ -130,7 +130,7 @@ func TestUnseenReplica(t *testing.T) {
 		}
 		useNewEntry(c, "S")
 		for _, h := range c.All {
-			c.Until("the entry on "+h.Name, func() bool { return logLevel(h.Stream("S")) == base.Protocol })
+			c.Until("the entry on "+h.Name, func() bool { return logLevel(h.Stream("S")) == base.Format })
 		}
 		for _, h := range c.All {
 			c.Kill(h)

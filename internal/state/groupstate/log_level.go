@@ -2,6 +2,7 @@ package groupstate
 
 import (
 	"encoding/binary"
+	"fmt"
 
 	"weir/internal/base"
 )
@@ -9,7 +10,8 @@ import (
 // The level of a command, or of a field of a command, is the base.Format that introduced it. It may
 // be proposed only when the cluster has that format, and the servers of all members of the group
 // know it (replica.Stream.Understands). Otherwise a replica that does not know a command would
-// fail, and a replica that does not know a field would diverge.
+// fail, and a replica that does not know a field would diverge. A Raise must precede the first
+// entry of a new level, because that is where a replica of an earlier release stops.
 const (
 	OptionsLevel    = 1 // options in a consumer's metadata
 	AckPublishLevel = 1 // publishes that acknowledge deliveries
@@ -60,7 +62,19 @@ type Raise struct {
 func (*Raise) kind() Kind { return KindRaise }
 
 func (a *applier) raise(c *Raise) error {
+	if err := checkLevel(c.Level); err != nil {
+		return err
+	}
 	a.raiseLevel(c.Level)
+	return nil
+}
+
+// checkLevel stops a replica at a level of a later release, whose entries it would apply by older
+// rules. The error is no corruption, so the replica keeps its data, and continues after an upgrade.
+func checkLevel(level int) error {
+	if level > base.Format {
+		return fmt.Errorf("the stream has format %d, and Weir %s knows up to %d: upgrade this server", level, base.Version, base.Format)
+	}
 	return nil
 }
 
@@ -74,5 +88,5 @@ func (m *Machine) loadLevel() error {
 	if !r.Done() {
 		return base.Corruptf("level of the log does not decode")
 	}
-	return nil
+	return checkLevel(m.level)
 }

@@ -3,6 +3,7 @@ package groupstate
 import (
 	"testing"
 
+	"weir/internal/base"
 	"weir/internal/protocol/api"
 	"weir/internal/state/consumer"
 	"weir/internal/state/stream"
@@ -67,5 +68,15 @@ func TestLevel(t *testing.T) {
 				t.Errorf("level %d, want %d", got, c.want)
 			}
 		})
+	}
+}
+
+// A snapshot brings the level of a later release without the entry that has raised it.
+func TestStoreOfUnknownLevelIsRefused(t *testing.T) {
+	w := &world{t: t}
+	w.reset(api.FileStorage)
+	w.store.Set(keyLevel, []byte{base.Format + 1})
+	if _, err := New(w.store, 0); err == nil || base.IsCorrupt(err) {
+		t.Errorf("the store opens with %v, want an error that is no corruption", err)
 	}
 }
