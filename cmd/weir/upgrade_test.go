@@ -173,3 +173,28 @@ func TestReplicasStopAtUnknownLevel(t *testing.T) {
 		}
 	})
 }
+
+// An older server that returns with an empty disk finds no leader, while the cluster works.
+func TestStatusNamesServerThatIsTooOld(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		o := startOperated(t, 3, "")
+		o.Stream("S", 3)
+		returnOlder := func(i int) {
+			o.Stop(i)
+			o.LoseStore(i)
+			base.Put(&o.Protocols, i, base.OldestFormat)
+			o.Start(i)
+			time.Sleep(30 * time.Second)
+		}
+		returnOlder(2)
+		o.want("status", 0, "n3 runs Weir "+base.OldestFormatRelease+", which is too old", "Upgrade it", "!no leader", "!--export", "!is offline")
+		o.want("upgrade", 0, "n3 "+base.OldestFormatRelease, "!no answer")
+		o.restartAs(2, 0)
+		time.Sleep(30 * time.Second)
+		o.want("status", 0, "OK", "!too old")
+
+		returnOlder(1)
+		returnOlder(2)
+		o.want("status", 1, "n2 and n3 are too old", "no majority")
+	})
+}

@@ -1,12 +1,14 @@
 package metagroup
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/jetstream/peers"
 	"weir/internal/links/rpc"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
@@ -73,10 +75,8 @@ func (m *Member) releaseOf(ctx context.Context, node base.NodeID) memberRelease 
 	switch protocol := m.protocolOf(node); {
 	case !m.cfg.Peers.Linked(node):
 		return memberRelease{}
-	case protocol == base.OldestProtocol:
-		return memberRelease{Version: base.OldestPeer}
 	case protocol < upgradeProtocol:
-		return memberRelease{Version: "0.5.0"}
+		return memberRelease{Version: releaseWith(protocol)}
 	case node == m.cfg.Identity.Node:
 		return m.ownRelease()
 	}
@@ -85,6 +85,34 @@ func (m *Member) releaseOf(ctx context.Context, node base.NodeID) memberRelease 
 		return memberRelease{}
 	}
 	return r
+}
+
+// releaseWith returns the first release that has a base.Protocol before this program's.
+func releaseWith(protocol int) string {
+	switch {
+	case protocol <= base.OldestProtocol:
+		return base.OldestPeer
+	case protocol < upgradeProtocol:
+		return "0.5.0"
+	}
+	return base.PreviousRelease
+}
+
+// TooOld returns the releases of the linked servers that the cluster refuses as too old, by their
+// names. Such a server has an empty disk or a disk that was set back, or else it would not start.
+func (m *Member) TooOld() (releases map[string]string) {
+	for _, id := range m.cfg.Peers.Which(func(p *peers.Peer) bool { return p.JetStream }) {
+		p := m.cfg.Peers.Peer(id)
+		m.View(func(s *meta.State) {
+			// Another cluster may have a meta group of its own.
+			x := s.Node(p.Name)
+			belongs := p.Cluster == "" || x != nil && x.Cluster == p.Cluster
+			if p.Node == id && belongs && s.IsTooOld(p.Protocol) {
+				base.Put(&releases, p.Name, releaseWith(p.Protocol))
+			}
+		})
+	}
+	return releases
 }
 
 // releases returns the releases of all members, sorted by their names.
@@ -133,7 +161,11 @@ func judgeUpgrade(format int, members []memberRelease) (u api.Upgrade) {
 
 // Upgrade asks all members, and says how far the upgrade has come.
 func (m *Member) Upgrade(ctx context.Context) api.Upgrade {
-	members := m.releases(ctx)
+	members, tooOld := m.releases(ctx), m.TooOld()
+	for i, r := range members {
+		// A server with an empty disk is another node than the member of its name.
+		members[i].Version = cmp.Or(r.Version, tooOld[r.name])
+	}
 	return judgeUpgrade(m.Format(), members)
 }
 

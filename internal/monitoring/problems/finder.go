@@ -2,6 +2,7 @@ package problems
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -22,6 +23,7 @@ func (fd *Finder) Find(f *Facts, now time.Time) Report {
 	s.report = Report{Server: f.Server, Problems: []Problem{}, Uncounted: f.Uncounted}
 	s.report.include(&f.Consumers, func(string) bool { return true })
 	s.cluster()
+	s.tooOld()
 	s.healing()
 	s.membership()
 	s.connections()
@@ -118,6 +120,22 @@ func (s *search) cluster() {
 			s.here(RouteFailed, Warning, "%s has no route to another server", "No server answers at an address in cluster.routes.",
 				"Start the missing server, or correct the routes.", r.Error)
 		}
+	}
+}
+
+// tooOld finds the servers that cannot take part because of their releases.
+func (s *search) tooOld() {
+	for _, name := range slices.Sorted(maps.Keys(s.TooOld)) {
+		p := Problem{
+			Kind: ServerTooOld, Severity: Warning, Subject: Subject{Server: name},
+			Title:  fmt.Sprintf("Server %s runs Weir %s, which is too old for the cluster", serverName(name), s.TooOld[name]),
+			Cause:  "That release cannot read what the cluster stores. Streams with a replica there have one copy less.",
+			Action: "Upgrade it to Weir " + base.Version + ", and restart no other server before.",
+		}
+		if s.report.NoMajority {
+			p.Severity, p.Cause = Critical, "That release cannot read what the cluster stores, and the other servers are no majority."
+		}
+		s.add(p)
 	}
 }
 

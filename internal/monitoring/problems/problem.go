@@ -70,6 +70,7 @@ const (
 	StreamLost       Kind = "stream_lost"
 	DataMissing      Kind = "data_missing"
 	ServerOffline    Kind = "server_offline"
+	ServerTooOld     Kind = "server_too_old"
 	ServerSilent     Kind = "server_silent"
 	NoMetaLeader     Kind = "no_meta_leader"
 	JetStreamWaits   Kind = "jetstream_waits"
@@ -142,6 +143,7 @@ var kinds = []kindRules{
 	{StreamLost, 0, "%d streams have lost their data"},
 	{DataMissing, 0, "Messages may be missing on %s"},
 	{ServerOffline, 0, "Servers %s are offline"},
+	{ServerTooOld, 0, "Servers %s are too old for the cluster"},
 	{ServerSilent, 0, "Servers %s do not answer"},
 	{NoMetaLeader, 0, "The cluster has no leader"},
 	{JetStreamWaits, 0, "JetStream waits for the operator on %s"},

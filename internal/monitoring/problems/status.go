@@ -66,11 +66,14 @@ func Silent(server string, now time.Time) Report {
 func Merge(reports []Report, now time.Time) Status {
 	st := Status{Status: OK, Now: now.UTC(), Servers: []string{}, Groups: []Group{}, Notes: mergeNotes(reports)}
 	var all []Problem
-	omitted, noMajority := map[Kind]int{}, false
+	omitted, noMajority, tooOld := map[Kind]int{}, false, tooOldServers(reports)
 	// Of equal problems the first counts. A server that has returned may not know who votes by now.
 	for _, r := range slices.SortedStableFunc(slices.Values(reports), func(a, b Report) int { return cmp.Compare(b.MetaIndex, a.MetaIndex) }) {
 		if r.Server != "" {
 			st.Servers = append(st.Servers, r.Server)
+		}
+		if slices.Contains(tooOld, r.Server) {
+			continue // it takes its own exclusion for a failure of the cluster
 		}
 		all, noMajority = append(all, r.Problems...), noMajority || r.NoMajority
 		for _, counts := range r.Omitted {
@@ -90,6 +93,9 @@ func Merge(reports []Report, now time.Time) Status {
 	if i := slices.IndexFunc(st.Groups, func(g Group) bool { return g.Kind == ServerSilent }); i >= 0 {
 		st.Unknown = append(st.Unknown, "The problems of "+st.Groups[i].names(func(p *Problem) string { return serverName(p.Server) })+" are missing from this list.")
 	}
+	if len(tooOld) > 0 {
+		st.Unknown = append(st.Unknown, "The problems of servers that are too old are missing from this list.")
+	}
 	if noMajority {
 		st.Unknown = append(st.Unknown, "Without a majority, consumers that ran on the missing servers are not listed, and the numbers of the others may be out of date.")
 	}
@@ -98,6 +104,17 @@ func Merge(reports []Report, now time.Time) Status {
 	}
 	st.Headline = st.Summary()
 	return st
+}
+
+func tooOldServers(reports []Report) (servers []string) {
+	for _, r := range reports {
+		for _, p := range r.Problems {
+			if p.Kind == ServerTooOld {
+				servers = append(servers, p.Server)
+			}
+		}
+	}
+	return servers
 }
 
 // Summary sums up the groups in one sentence. It only counts them, so it cannot contradict them.

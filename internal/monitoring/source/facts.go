@@ -78,6 +78,7 @@ func (s *server) metaFacts(f *problems.Facts) {
 			}
 		}
 	}
+	f.TooOld = s.Node.Meta().TooOld()
 	err := s.Node.MetaHealth()
 	status, joined := s.Node.Meta().Raft()
 	f.MetaIndex = status.Applied

@@ -103,6 +103,11 @@ func (t *transition) noteUpgraded(upgraded []base.NodeID) {
 	}
 }
 
+// IsTooOld reports whether admitVersion refuses a node with that base.Protocol.
+func (s *State) IsTooOld(protocol int) bool {
+	return protocol < s.format || protocol < HealingProtocol && s.healing.Used
+}
+
 // admitVersion checks the version of a node that becomes a member.
 func (t *transition) admitVersion(c *NodeJoin) *apierr.Error {
 	switch {
