@@ -184,12 +184,18 @@ func (s *Stream) encoding(c groupstate.Command) func(seq uint64) []byte {
 }
 
 // StateHash returns a hash of the replica's whole state, and the applied index that it belongs to.
-// It reads the whole store, and no entry is applied meanwhile.
+// It reads a snapshot of the whole store, so that neither entries nor a stop wait for it.
 func (s *Stream) StateHash() (applied, hash uint64, err error) {
 	s.applying.Lock()
-	defer s.applying.Unlock()
-	hash, err = s.store.Hash()
-	return s.store.Applied(), hash ^ s.machine.Hash(), err
+	image, err := s.store.Snapshot()
+	state := s.machine.Hash()
+	s.applying.Unlock()
+	if err != nil {
+		return 0, 0, err
+	}
+	defer image.Close()
+	hash, err = image.Hash()
+	return image.Index(), hash ^ state, err
 }
 
 // ProposeFunc proposes a command and returns at once. Unless it returns an error, done is called

@@ -34,6 +34,8 @@ type Cluster struct {
 	Servers []*server.Server
 	// Protocols has the server.Machine.Protocol of the servers that play an older release.
 	Protocols map[int]int
+	// WrapDisk, if set, wraps the disk in memory of each server that starts.
+	WrapDisk func(vfs.FS) vfs.FS
 	// onDisk: the servers have their stores on the machine's disk, and not in memory, where they
 	// start in a third of the time.
 	onDisk bool
@@ -105,6 +107,9 @@ func (c *Cluster) Machine(i int) server.Machine {
 	machine.Protocol = c.Protocols[i]
 	if !c.onDisk {
 		machine.Disk = c.Disk(i)
+	}
+	if c.WrapDisk != nil {
+		machine.Disk = c.WrapDisk(machine.Disk)
 	}
 	return machine
 }

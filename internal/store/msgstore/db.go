@@ -109,6 +109,7 @@ type DB struct {
 	nextNumber uint32
 	closed     bool
 	loading    sync.WaitGroup // stores that are being opened; Add is called with mu, before closed is set
+	reading    sync.WaitGroup // see indexSnapshot
 
 	// stagings has the *staging of each StoreID that is catching up. It needs no mu, which is held
 	// while a store that is closed waits for its merge.
@@ -470,8 +471,8 @@ func (db *DB) discard(number uint32, catalog, value []byte) error {
 	return nil
 }
 
-// Close makes all commits durable, if it can, and closes the DB. Snapshots must be closed before,
-// and stores must not be used afterwards.
+// Close makes all commits durable, if it can, and closes the DB. It waits until all snapshots are
+// closed and all scans have ended. Stores must not be used afterwards.
 func (db *DB) Close() error {
 	db.mu.Lock()
 	if db.closed {
@@ -492,6 +493,7 @@ func (db *DB) Close() error {
 	}
 	db.mu.Unlock()
 	db.loading.Wait()
+	db.reading.Wait()
 	close(db.closing)
 	err = errors.Join(err, db.p.Close(), db.files.Close())
 	if err == nil {

@@ -50,6 +50,24 @@ type (
 
 func pebbleOf(db *DB) *pebble.DB { return db.p.(*pebble.DB) }
 
+// indexSnapshot is a snapshot of Pebble. DB.Close waits for it, because Pebble panics if it is
+// closed while a snapshot is read.
+type indexSnapshot struct {
+	*pebble.Snapshot
+	done func()
+}
+
+// snapshotIndexLocked needs the mu of a store that is not closed.
+func (s *Store) snapshotIndexLocked() reader {
+	s.db.reading.Add(1)
+	return indexSnapshot{pebbleOf(s.db).NewSnapshot(), s.db.reading.Done}
+}
+
+func (i indexSnapshot) Close() error {
+	defer i.done()
+	return i.Snapshot.Close()
+}
+
 // batch gathers changes in memory. Its methods return no errors, because only Pebble's indexed
 // batches can fail before they are committed.
 type batch struct{ pebbleBatch }

@@ -9,6 +9,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -23,6 +24,7 @@ type Snapshot struct {
 	unpinFiles, unpinPayloads func()
 	meta                      meta
 	snap                      reader
+	storeClosed               *atomic.Bool
 }
 
 // Snapshot takes a snapshot as of the last Commit. The caller must close it.
@@ -32,7 +34,7 @@ func (s *Store) Snapshot() (*Snapshot, error) {
 	if err := s.readable(); err != nil {
 		return nil, err
 	}
-	return &Snapshot{s.segmentFiles, s.db.garbage.pin(s.number), s.payloads.Pin(s.unusedPayloads()), s.committed, pebbleOf(s.db).NewSnapshot()}, nil
+	return &Snapshot{s.segmentFiles, s.db.garbage.pin(s.number), s.payloads.Pin(s.unusedPayloads()), s.committed, s.snapshotIndexLocked(), &s.closed}, nil
 }
 
 // Index is the applied index of the snapshot.
@@ -193,29 +195,39 @@ func (i *Snapshot) ScanKeys(prefix []byte, visit func(key, value []byte) bool) e
 	return scanUser(i.snap, i.number, prefix, visit)
 }
 
-// Hash returns a digest of the committed messages, keys and state. Replicas with the same applied
-// index have the same hash. It reads the whole store.
+// Hash returns the Hash of a snapshot as of the last Commit.
 func (s *Store) Hash() (uint64, error) {
 	i, err := s.Snapshot()
 	if err != nil {
 		return 0, err
 	}
 	defer i.Close()
+	return i.Hash()
+}
+
+// Hash returns a digest of the messages, keys and state. Replicas with the same applied index have
+// the same hash. It reads the whole store, and ends with ErrClosed when the store is closed.
+func (i *Snapshot) Hash() (uint64, error) {
 	h := sha256.New()
 	state := i.meta
 	state.applied, state.openBase = 0, 0
 	h.Write(state.encode(nil))
 	var buf []byte
-	err = scanUser(i.snap, i.number, nil, func(key, value []byte) bool {
+	add := func(b []byte) error {
+		if i.storeClosed.Load() {
+			return ErrClosed
+		}
+		h.Write(b)
+		return nil
+	}
+	var closed error
+	err := scanUser(i.snap, i.number, nil, func(key, value []byte) bool {
 		buf = appendBytes(appendBytes(buf[:0], key), value)
-		h.Write(buf)
-		return true
+		closed = add(buf)
+		return closed == nil
 	})
-	if err == nil {
-		err = i.records(0, func(rec record) error {
-			h.Write(rec.bytes())
-			return nil
-		})
+	if err = cmp.Or(err, closed); err == nil {
+		err = i.records(0, func(rec record) error { return add(rec.bytes()) })
 	}
 	return binary.LittleEndian.Uint64(h.Sum(nil)), err
 }

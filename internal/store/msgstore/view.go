@@ -66,7 +66,7 @@ func (v view) forScan(f subject.Filter) (scan view, done func() error) {
 			area.subjects[name] = &entry{subject: name, total: e.total, open: slices.Clone(v.visibleOpen(e))}
 		}
 	}
-	snapshot := pebbleOf(v.s.db).NewSnapshot()
+	snapshot := v.s.snapshotIndexLocked()
 	v.area, v.index = area, snapshot
 	return v, snapshot.Close
 }
