@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"net/url"
 	"slices"
 	"strconv"
 	"testing"
@@ -123,7 +124,7 @@ func ReplicaOn(ctx context.Context, n *procs.Node, stream string) (*Replica, err
 			} `json:"stream_detail"`
 		} `json:"account_details"`
 	}
-	if err := n.Get(ctx, "/jsz?consumers=true&state-hash=true", &doc); err != nil {
+	if err := n.Get(ctx, "/jsz?consumers=true&state-hash=true&stream="+url.QueryEscape(stream), &doc); err != nil {
 		return nil, err
 	}
 	for _, a := range doc.Accounts {
