@@ -17,6 +17,7 @@ import (
 	"weir/internal/jetstream"
 	"weir/internal/jetstream/nodetest"
 	"weir/internal/protocol/api"
+	"weir/internal/state/groupstate"
 	"weir/internal/state/meta"
 )
 
@@ -103,6 +104,54 @@ func TestTermIsLedTwice(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.Until("no warning", func() bool { return len(n1.Node.Warnings()) == 0 })
+	})
+}
+
+// TestOtherHistoryBehindTheLog reverts a majority, which then stores other messages under the same
+// sequences. The third server returns behind the log, after more elections than logs remember. It
+// must get the whole stream, although its last message is equal in both histories.
+func TestOtherHistoryBehindTheLog(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCrashableCluster(t)
+		n1, n2, n3 := c.All[0], c.All[1], c.All[2]
+		c.CreateStream(nodetest.StreamConfig("S", api.FileStorage, 3), c.All...)
+		disk2, disk3 := copyDisk(n2), copyDisk(n3)
+		stamp := time.Now().UnixNano()
+		store := func(texts ...string) {
+			s := c.Leader("S").Stream("S")
+			for _, text := range texts {
+				publish := groupstate.AppendPublish(nil, groupstate.Origin{}, stamp)
+				if err := s.Group().Propose(groupstate.AppendMessage(publish, "S.x", nil, []byte(text))); err != nil {
+					t.Fatal(err)
+				}
+			}
+			time.Sleep(time.Second)
+		}
+		store("first history", "equal")
+		wantEqual(c, "S", 2)
+		killAll(c, c.All...)
+		n2.FS, n3.FS = disk2, disk3
+		startAll(c, n2, n3)
+		store("other history", "equal", "later")
+		for range 33 {
+			from, to := n2, n3
+			if c.Leader("S") == n3 {
+				from, to = n3, n2
+			}
+			if err := from.Stream("S").Group().TransferLeader(to.Stream("S").Replica()); err != nil {
+				t.Fatal(err)
+			}
+			c.Until("the next leader", to.Stream("S").Ready)
+		}
+		time.Sleep(time.Second)
+		for _, h := range c.Live() {
+			h.Node.Services().Stores.Checkpoint()
+			h.Stream("S").Group().CompactAll(h.Stream("S").Applied())
+		}
+		time.Sleep(time.Second)
+		startAll(c, n1)
+		wantEqual(c, "S", 3)
 	})
 }
 

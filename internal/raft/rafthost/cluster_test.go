@@ -162,6 +162,8 @@ type cluster struct {
 	awaited func(base.ReplicaID) bool
 	first   base.NodeID // the preferred first leader of groups that are opened
 	account string      // of groups that are opened later
+	// wrap, if set, returns the Machine for a group that is opened later.
+	wrap func(*machine) Machine
 }
 
 type testNode struct {
@@ -347,7 +349,11 @@ func (c *cluster) open(node base.NodeID, g base.GroupID, members []base.Replica)
 	m.mu.Lock()
 	m.leader = LeaderInfo{} // the machine may have served a group that was closed
 	m.mu.Unlock()
-	group, err := n.host.Open(GroupConfig{ID: g, Replica: replica(g, node).ID, Members: members, Machine: m, Account: c.account, Relaxed: c.relaxed, Early: c.early, Routine: c.routine, Awaited: c.awaited, Campaign: node == c.first})
+	var wrapped Machine = m
+	if c.wrap != nil {
+		wrapped = c.wrap(m)
+	}
+	group, err := n.host.Open(GroupConfig{ID: g, Replica: replica(g, node).ID, Members: members, Machine: wrapped, Account: c.account, Relaxed: c.relaxed, Early: c.early, Routine: c.routine, Awaited: c.awaited, Campaign: node == c.first})
 	c.must(err)
 	return group
 }

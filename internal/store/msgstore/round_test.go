@@ -2,6 +2,7 @@ package msgstore
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -27,12 +28,16 @@ type pair struct {
 	follower *Store
 	// states has the leader's content at the index of each round.
 	states map[uint64]*model
-	sent   int // bytes in both directions
+	sent   int    // bytes in both directions
+	odd    uint64 // the message to which fill gives another text
 
 	// How the next rounds go.
-	frames, cutAt      int // a round ends after so many frames, and breaks after so many bytes
-	inSteps, continues bool
-	isStopped          func() bool
+	frames, cutAt int // a round ends after so many frames, and breaks after so many bytes
+	inSteps       bool
+	// continues and includes are what the rounds say of the history of the follower and of its
+	// staging.
+	continues, includes bool
+	isStopped           func() bool
 }
 
 func never() bool { return false }
@@ -68,7 +73,7 @@ func newPair(t testing.TB, seed uint64, fs vfs.FS) *pair {
 
 // calm lets the next rounds run to their ends.
 func (p *pair) calm() {
-	p.frames, p.cutAt, p.continues, p.isStopped = math.MaxInt, math.MaxInt, true, never
+	p.frames, p.cutAt, p.continues, p.includes, p.isStopped = math.MaxInt, math.MaxInt, true, true, never
 }
 
 func (p *pair) advance(entries int) {
@@ -88,7 +93,7 @@ func (p *pair) round() (done bool, err error) {
 	defer image.Close()
 	p.states[p.m.applied] = p.m.clone()
 	return p.follower.CatchUp(&Round{
-		Origin: []byte("origin"), Includes: func([]byte) bool { return p.continues }, Continues: p.continues, InSteps: p.inSteps, IsStopped: p.isStopped,
+		Origin: []byte("origin"), Includes: func([]byte) bool { return p.includes }, Continues: p.continues, InSteps: p.inSteps, IsStopped: p.isStopped,
 		Begin: func(Lack) error { return nil }, Wrote: func(int) error { return nil },
 		Ask: func(request []byte) io.Reader {
 			var out bytes.Buffer
@@ -161,6 +166,9 @@ func (p *pair) fill(n int) {
 	for range n {
 		p.now++
 		m := msg.Message{Seq: p.m.last + 1, Time: p.now, Subject: p.subject(), Data: fmt.Appendf(nil, "<message %090d>", p.m.last+1)}
+		if m.Seq == p.odd {
+			m.Data[1] = 'M'
+		}
 		key := fmt.Sprintf("k%x", p.rng.Uint64())
 		p.must(p.s.Append(&m))
 		p.s.Set([]byte(key), nil)
@@ -201,7 +209,7 @@ func TestCatchUpEqualsLeader(t *testing.T) {
 func (p *pair) disturbedRound() {
 	oneIn := func(n int) bool { return p.rng.IntN(n) == 0 }
 	p.calm()
-	p.frames, p.inSteps, p.continues = 1+p.rng.IntN(12), !oneIn(3), !oneIn(25)
+	p.frames, p.inSteps, p.continues, p.includes = 1+p.rng.IntN(12), !oneIn(3), !oneIn(25), !oneIn(25)
 	p.isStopped = func() bool { return oneIn(8) }
 	if oneIn(4) {
 		p.cutAt = p.rng.IntN(4000)
@@ -273,6 +281,8 @@ func TestWholeCopyInDoubt(t *testing.T) {
 		"the follower is ahead":   func(p *pair) { p.follower.SetLast(1000, 0) },
 		"unknown erasures":        func(p *pair) { p.must(p.s.db.set(erasedMark(p.s.number, erasedBefore, p.m.applied+1))) },
 		"too much for one commit": func(p *pair) { p.inSteps, p.follower.db.oneCommit = false, 5 },
+		// The ten messages fit. How many keys come with them is known only at the end of the round.
+		"too many keys for one commit": func(p *pair) { p.inSteps, p.follower.db.oneCommit = false, 15 },
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := newPair(t, 1, vfs.NewMem())
@@ -286,6 +296,52 @@ func TestWholeCopyInDoubt(t *testing.T) {
 			if p.follower.number == number {
 				t.Error("the follower was changed in place")
 			}
+		})
+	}
+}
+
+// TestCatchUpFromAnotherHistory continues a catch-up from a leader whose stream differs in the text
+// of one message. In each case, only one of the guards can notice that.
+func TestCatchUpFromAnotherHistory(t *testing.T) {
+	t.Parallel()
+	const kept, lastStaged = 100, 0
+	for name, c := range map[string]struct {
+		odd                 uint64
+		continues, includes bool
+	}{
+		"the store has another history":   {kept / 2, false, true},
+		"the staging has another history": {kept + 1, true, false},
+		"the last kept message differs":   {kept, true, true},
+		"the last staged message differs": {lastStaged, true, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			fill := func(p *pair) {
+				p.rng = rand.New(rand.NewPCG(p.m.last, 1))
+				p.fill(kept)
+			}
+			first, second := newPair(t, 1, vfs.NewMem()), newPair(t, 1, vfs.NewMem())
+			fill(first)
+			first.catchUp()
+			fill(first)
+			first.frames = 5
+			_, err := first.round()
+			first.must(err)
+			staged := first.follower.staging.store.State().LastSeq
+			if staged <= kept+1 || staged >= 2*kept {
+				t.Fatalf("the round has ended at message %d", staged)
+			}
+
+			second.odd = cmp.Or(c.odd, staged)
+			fill(second)
+			fill(second)
+			first.follower, second.follower = second.follower, first.follower
+			second.continues, second.includes = c.continues, c.includes
+			done, err := second.round()
+			second.must(err)
+			if !done {
+				second.catchUp()
+			}
+			second.checkEqual()
 		})
 	}
 }
