@@ -26,3 +26,5 @@ func (n *Node) HandleMetaApplied(ctx context.Context, from base.NodeID, r replic
 func (n *Node) Host() *rafthost.Host { return n.host }
 
 func (n *Node) OpenAssigned(a *meta.Assignment, r base.Replica) bool { return n.bringUp(open, a, r) }
+
+func (n *Node) HasApplied(a *meta.Assignment, r base.Replica) bool { return n.hasApplied(a, r) }
