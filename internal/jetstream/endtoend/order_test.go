@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
 	"weir/internal/base/basetest"
 	"weir/internal/host/virtual/virtualtest"
+	"weir/internal/protocol/api"
 	"weir/internal/server/servertest"
 )
 
@@ -79,5 +81,38 @@ func TestRestoreInOrder(t *testing.T) {
 		next(1, "b6")
 		ack(second)
 		next(1, "a4")
+	})
+}
+
+// TestDeletedWaitingMessageIsCounted holds the manual to its word: the count of a consumer with an
+// order by key may include a deleted message, and is exact once the key has caught up.
+func TestDeletedWaitingMessageIsCounted(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		r := servertest.StartAPICluster(t, 1)
+		r.Stream("Q", 1, func(c *api.StreamConfig) { c.Retention = api.WorkQueueRetention })
+		r.Publish("Q.a", 3)
+		r.Publish("Q.b", 1)
+		r.Consumer("Q", "C", durable("C", `"metadata":{"weir.order_by":"subject"}`))
+		c, err := r.JS.Consumer(r.Ctx, "Q", "C")
+		if err != nil {
+			t.Fatal(err)
+		}
+		wantExcess := func(most int) {
+			t.Helper()
+			time.Sleep(time.Second)
+			info := r.ConsumerInfo("Q", "C")
+			if excess := int(info.NumPending) + info.NumAckPending - int(r.Info("Q").State.Msgs); excess < 0 || excess > most {
+				t.Errorf("the consumer counts %d more messages than the queue has, want 0 to %d", excess, most)
+			}
+		}
+		first := fetch(r, c, 2)[0] // 2 and 3 wait for it
+		wantExcess(0)
+		r.Must(r.App, "STREAM.MSG.DELETE.Q", `{"seq":2}`)
+		wantExcess(1)
+		if err := first.DoubleAck(r.Ctx); err != nil {
+			t.Fatal(err)
+		}
+		fetch(r, c, 1)
+		wantExcess(0)
 	})
 }
