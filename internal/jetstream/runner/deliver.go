@@ -339,7 +339,7 @@ func (r *Runner) heartbeat() []byte {
 }
 
 // ackReply returns the subject that acknowledges this delivery of m. The result is in the
-// executor's scratch memory.
+// turn's scratch memory.
 func (r *Runner) ackReply(m *msg.Message, deliveries, cseq uint64, again bool) []byte {
 	pending := r.pendingCount()
 	if !again && pending > 0 {

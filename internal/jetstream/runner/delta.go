@@ -47,7 +47,7 @@ type commitAction struct {
 	end    *pullEnd      // a status to send
 }
 
-// recorder gathers operations for the next delta, in the executor's scratch memory. Consecutive
+// recorder gathers operations for the next delta, in the turn's scratch memory. Consecutive
 // operations of one kind form a run, which stays open until another kind follows or the turn ends.
 // So a batch of messages is encoded as one operation.
 type recorder struct {

@@ -53,7 +53,7 @@ func (s *scratch) reuse(g *gatedMsg) {
 }
 
 // gate keeps a message back until all operations recorded so far are committed. It copies the
-// message's subject and reply subject from the worker's scratch memory.
+// message's subject and reply subject from the turn's scratch memory.
 func (r *Runner) gate(g *gatedMsg, hdr, data []byte) {
 	s := r.scratch
 	g.buf = slices.Grow(g.buf, len(s.subj)+len(s.reply)+len(hdr)+len(data))

@@ -7,7 +7,7 @@ import "weir/internal/state/msg"
 // tenants have published in the order in which they are served.
 //
 // The invariant: a guess only saves reads, and never decides which message is next. Like a run, it
-// is in the executor's scratch memory, and is valid only during one turn.
+// is in the turn's scratch memory, and is valid only during one turn.
 type guess struct {
 	turn uint64
 	msgs []msg.Message // ascending

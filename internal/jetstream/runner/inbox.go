@@ -45,7 +45,7 @@ func (l *ackList) release() {
 	}
 }
 
-// scratch is an executor's memory, lent to the runner that it runs.
+// scratch is the memory that the scheduler lends to a runner for one turn.
 type scratch struct {
 	m           msg.Message
 	buf         []byte // Header and Data of m point into it
@@ -75,7 +75,7 @@ type scratch struct {
 	free   []*gatedMsg // gated messages that were sent, kept for reuse
 }
 
-// The initial and the largest size of an executor's read buffers.
+// The initial and the largest size of the read buffers.
 const (
 	minReadBuf = 256 << 10
 	maxReadBuf = 1 << 20

@@ -160,7 +160,7 @@ type Runner struct {
 	done        bool // closed during this turn
 	// shrinkAt is when an idle runner gives its memory back.
 	shrinkAt time.Time
-	// scratch is the memory of the executor that runs the current turn.
+	// scratch is the memory of the current turn.
 	scratch *scratch
 }
 

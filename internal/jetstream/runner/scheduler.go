@@ -28,6 +28,9 @@ type Scheduler struct {
 	armed                          time.Duration // the elapsed time at which timer fires; forever if it is not set
 	closed                         bool
 	done                           sync.WaitGroup
+	// spare has the memory of finished turns. The next turn takes the last one, so there are only
+	// as many as there ever were turns at once, however many goroutines take turns.
+	spare []*scratch
 }
 
 // lane has the runners that wait for the goroutines of one pool, each at most once.
@@ -75,7 +78,7 @@ func NewScheduler(clock base.Clock, sizes limits.Sizing) *Scheduler {
 	return s
 }
 
-func (s *Scheduler) start(l *lane, p limits.Pool, run func(*Runner, func() *scratch)) {
+func (s *Scheduler) start(l *lane, p limits.Pool, run func(*Runner)) {
 	l.line.Share, l.ready.L = p.OfAccount, &s.mu
 	for range p.Size {
 		s.done.Go(func() { s.serve(l, run) })
@@ -139,8 +142,7 @@ func (s *Scheduler) InterestChanged(subj string) {
 }
 
 // serve passes the runners of a lane to run, with mu held, until the scheduler stops.
-func (s *Scheduler) serve(l *lane, run func(*Runner, func() *scratch)) {
-	memory := sync.OnceValue(newScratch) // most servers never need a searcher
+func (s *Scheduler) serve(l *lane, run func(*Runner)) {
 	s.mu.Lock()
 	for !s.closed {
 		if !l.line.Ready() {
@@ -149,38 +151,38 @@ func (s *Scheduler) serve(l *lane, run func(*Runner, func() *scratch)) {
 		}
 		account, r := l.line.Start()
 		l.signal()
-		run(r, memory)
+		run(r)
 		l.line.Done(account)
 		s.turnEnded.Broadcast()
 	}
 	s.mu.Unlock()
 }
 
-func (s *Scheduler) executeLocked(r *Runner, memory func() *scratch) {
+func (s *Scheduler) executeLocked(r *Runner) {
 	r.scheduling.queued = false
 	if r.scheduling.running || r.scheduling.claimed { // by a searcher
 		r.scheduling.again = true
 		return
 	}
-	if s.turnLocked(r, memory(), (*Runner).step) {
+	if s.turnLocked(r, (*Runner).step) {
 		// This executor returns to the line next, so no other has to be woken.
 		s.queueLocked(r)
 	}
 }
 
-func (s *Scheduler) searchLocked(r *Runner, memory func() *scratch) {
+func (s *Scheduler) searchLocked(r *Runner) {
 	r.scheduling.claimed = true
 	for r.scheduling.running {
 		s.turnEnded.Wait()
 	}
 	r.scheduling.claimed, r.scheduling.awaits = false, false
-	if s.turnLocked(r, memory(), (*Runner).searchStep) {
+	if s.turnLocked(r, (*Runner).searchStep) {
 		s.wakeLocked(r)
 	}
 }
 
 // fetchLocked waits for the disk, while the runner has its turns on the executors.
-func (s *Scheduler) fetchLocked(r *Runner, _ func() *scratch) {
+func (s *Scheduler) fetchLocked(r *Runner) {
 	fetch := r.scheduling.fetch
 	s.mu.Unlock()
 	if !r.isEnding() {
@@ -193,14 +195,22 @@ func (s *Scheduler) fetchLocked(r *Runner, _ func() *scratch) {
 
 // turnLocked runs one turn without the lock, and schedules a later turn, a search or a fetch. It
 // reports whether the runner needs another turn at once.
-func (s *Scheduler) turnLocked(r *Runner, memory *scratch, step func(*Runner, *scratch) (bool, time.Duration)) (again bool) {
+func (s *Scheduler) turnLocked(r *Runner, step func(*Runner, *scratch) (bool, time.Duration)) (again bool) {
 	r.scheduling.running, r.scheduling.again = true, false
 	if r.scheduling.fetched {
 		r.scheduling.fetched, r.scheduling.awaits, r.awaitsStore = false, false, false
 	}
+	var memory *scratch
+	if n := len(s.spare); n > 0 {
+		memory, s.spare = s.spare[n-1], s.spare[:n-1]
+	}
 	s.mu.Unlock()
+	if memory == nil {
+		memory = newScratch()
+	}
 	more, at := step(r, memory)
 	s.mu.Lock()
+	s.spare = append(s.spare, memory)
 	switch {
 	case more:
 	case r.done:

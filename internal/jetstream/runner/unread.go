@@ -23,7 +23,7 @@ type unread struct {
 }
 
 // run has the next matching messages, which were read together, and the number of all later ones.
-// It is valid only during one turn, because the messages are in the executor's scratch memory. A
+// It is valid only during one turn, because the messages are in the turn's scratch memory. A
 // change of the store after the run was read starts another turn.
 type run struct {
 	known bool
