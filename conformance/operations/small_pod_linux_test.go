@@ -3,6 +3,7 @@ package operations
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"regexp"
 	"runtime"
@@ -80,5 +81,34 @@ func TestOneWorkerNeedsFewBuffers(t *testing.T) {
 func TestLargeMessagesInASmallPod(t *testing.T) {
 	p := startPod(t, 256)
 	p.workOff(100, 8)
+	p.wantBelow(204)
+}
+
+func TestRandomGetsInASmallPod(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes minutes")
+	}
+	const keys = 500_000
+	key := func(i int) string {
+		r := rand.New(rand.NewPCG(uint64(i), 0))
+		var b []byte
+		for len(b) < 256 {
+			b = fmt.Appendf(b, "%016x", r.Uint64())
+		}
+		return string(b)
+	}
+	p := startPod(t, 256)
+	bucket := trial.Must(p.js.CreateKeyValue(p.ctx, jetstream.KeyValueConfig{Bucket: "B"}))
+	for i := range keys {
+		trial.Must(p.js.PublishAsync("$KV.B."+key(i), []byte("v")))
+		if i%1000 == 999 {
+			<-p.js.PublishAsyncComplete()
+		}
+	}
+	trial.InParallel(8, 100_000, func(int) {
+		if _, err := bucket.Get(p.ctx, key(rand.IntN(keys))); err != nil {
+			p.t.Error(err)
+		}
+	})
 	p.wantBelow(204)
 }

@@ -1,6 +1,10 @@
 package limits
 
-import "sync"
+import (
+	"cmp"
+	"math"
+	"sync"
+)
 
 // Pool is a number of goroutines, and how many of them the work of one account may occupy.
 type Pool struct{ Size, OfAccount int }
@@ -14,8 +18,9 @@ type Sizing struct {
 	// RaftWorkers run Raft. ApplyWorkers is one account's share of the workers that apply entries.
 	RaftWorkers, ApplyWorkers, FlushWorkers int
 
-	ReadAheadSlots     int
-	IndexCache, Tables int64 // bytes
+	ReadAheadSlots int
+	// These are bytes. ReadAhead is for all slots together, and MemTable is a part of IndexCache.
+	ReadAhead, IndexCache, MemTable, Tables int64
 }
 
 // Sizes returns the sizing for this machine.
@@ -23,7 +28,16 @@ func Sizes() Sizing { return sizesFor(Processors(), memoryAtStart()) }
 
 var memoryAtStart = sync.OnceValue(Size)
 
+// memoryOfProcessor is the memory that the workers of one processor call for. Their buffers take a
+// third of it if messages have 1 MiB.
+const memoryOfProcessor = 32 << 20
+
+// sizesFor takes a memory of 0 for one that is not known.
 func sizesFor(processors int, memory int64) Sizing {
+	// A small container without a limit on processors sees all those of its host.
+	limit := cmp.Or(memory, math.MaxInt64)
+	processors = int(min(int64(processors), max(limit/memoryOfProcessor, 2)))
+	index := min(max(memory/128, 256<<20), max(limit/4, 8<<20))
 	// A pool has further workers for the other accounts.
 	pool := func(ofAccount, further int) Pool { return Pool{ofAccount + max(further, ofAccount/4), ofAccount} }
 	most, half := processors-processors/8, max(processors/2, 1)
@@ -39,7 +53,9 @@ func sizesFor(processors int, memory int64) Sizing {
 		FlushWorkers: max(processors/4, 2),
 
 		ReadAheadSlots: max(4*processors, 8),
-		IndexCache:     max(memory/128, 256<<20),
-		Tables:         max(memory/512, 64<<20),
+		ReadAhead:      limit / 32,
+		IndexCache:     index,
+		MemTable:       min(index/8, 32<<20),
+		Tables:         min(max(memory/512, 64<<20), max(limit/16, 2<<20)),
 	}
 }

@@ -29,7 +29,7 @@ type Options struct {
 	// Default: see limits.Sizes.
 	CacheSize int64
 	// MemTableSize is the bytes of index changes between two flushes. They take about four times as
-	// much memory. Default: 32 MiB.
+	// much memory. Default: see limits.Sizes.
 	MemTableSize int64
 	SegmentSize  int64 // bytes at which a segment is complete; default 8 MiB
 	// MaxOpenFiles is how many segment files are kept open. Default: half of the process's limit,
@@ -64,7 +64,7 @@ func (o *Options) setDefaults() {
 		o.Logger = base.NopLogger{}
 	}
 	setDefault(&o.CacheSize, limits.Sizes().IndexCache)
-	setDefault(&o.MemTableSize, 32<<20)
+	setDefault(&o.MemTableSize, limits.Sizes().MemTable)
 	setDefault(&o.SegmentSize, 8<<20)
 	if o.Memory {
 		setDefault(&o.MaxOpenFiles, math.MaxInt) // open files cost nothing in memory
@@ -183,7 +183,7 @@ func Open(o Options) (*DB, error) {
 	db.p = p
 	close(db.opened)
 	db.tables.max = o.TableBytes
-	db.ahead = make(readAhead, limits.Sizes().ReadAheadSlots)
+	db.ahead = newReadAhead(limits.Sizes().ReadAheadSlots, limits.Sizes().ReadAhead)
 	if err := db.recover(); err != nil {
 		close(db.closing)
 		return nil, errors.Join(err, p.Close(), db.files.Close())

@@ -10,8 +10,18 @@ import (
 // its slot reads from the file.
 type readAhead []aheadSlot
 
+// newReadAhead returns slots that hold at most size bytes together, or one usual piece each.
+func newReadAhead(slots int, size int64) readAhead {
+	a := make(readAhead, slots)
+	for i := range a {
+		a[i].largest = max(size/int64(slots), aheadBytes)
+	}
+	return a
+}
+
 type aheadSlot struct {
-	piece atomic.Pointer[piece]
+	largest int64 // the size of the largest record that is kept
+	piece   atomic.Pointer[piece]
 	// begun and ended are the offsets at which the last read began and ended.
 	begun, ended atomic.Int64
 }
@@ -63,7 +73,7 @@ func (v view) committedEnd(g *segment) int64 {
 // read fills b with a record from the open file h. If reads are sequential, it also caches the
 // bytes that follow, up to the offset end.
 func (a *aheadSlot) read(h segmentReader, at recordPos, end int64, b []byte) error {
-	if !a.note(at) || end-at.off <= int64(at.size) {
+	if !a.note(at) || end-at.off <= int64(at.size) || int64(at.size) > a.largest {
 		err := h.Read(b, at.off)
 		if err != nil {
 			a.note(recordPos{}) // the read after a fetch is no repetition

@@ -59,3 +59,26 @@ func TestReadAhead(t *testing.T) {
 		t.Errorf("a message that was removed is there: %v, %v", ok, err)
 	}
 }
+
+// TestReadAheadKeepsNoRecordBeyondItsShare reads large messages in order. A small container could
+// not afford one of them in each slot.
+func TestReadAheadKeepsNoRecordBeyondItsShare(t *testing.T) {
+	db, s := openStore(t, vfs.NewMem())
+	defer db.Close()
+	db.ahead = newReadAhead(1, 256<<10)
+	db.opts.SegmentSize = 8 << 20
+	d := &driver{t: t, s: s}
+	for seq := range uint64(4) {
+		d.must(s.Append(&msg.Message{Seq: seq + 1, Subject: "s", Data: make([]byte, 300<<10)}))
+	}
+	d.must(s.Commit(s.Applied() + 1))
+	for seq := range uint64(4) {
+		var m msg.Message
+		if ok, err := s.Reader().Load(seq+1, &m, nil); !ok || err != nil || len(m.Data) != 300<<10 {
+			t.Fatalf("message %d: %v, %v", seq+1, ok, err)
+		}
+		if p := db.ahead[0].piece.Load(); p != nil {
+			t.Fatalf("the slot keeps %d bytes", len(p.b))
+		}
+	}
+}
