@@ -38,7 +38,7 @@ var starts = []start{
 
 // TestRollingUpgrade takes servers from an earlier release to this program, back, and forward
 // again, and finishes the upgrade, while applications of every kind work. With -short, servers are
-// killed only on the way back, and all stores are encrypted.
+// killed only on the way back, all stores are encrypted, and only the last release is upgraded.
 func TestRollingUpgrade(t *testing.T) {
 	oldest, last := trial.BuildRelease(t, trial.OldestFormat), trial.BuildRelease(t, trial.LastRelease)
 	programs := map[string]string{trial.OldestFormat: oldest, trial.LastRelease: last}
@@ -48,7 +48,7 @@ func TestRollingUpgrade(t *testing.T) {
 			servers int
 			key     string
 		}{{"encrypted cluster", 3, "key: secret"}, {"encrypted server", 1, "key: secret"}, {"cluster", 3, ""}, {"server", 1, ""}} {
-			if c.key == "" && testing.Short() {
+			if testing.Short() && (c.key == "" || from.release != trial.LastRelease || from.founder != from.release && c.servers == 1) {
 				continue
 			}
 			t.Run(from.name+"/"+c.name, func(t *testing.T) {
