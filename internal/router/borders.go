@@ -39,44 +39,10 @@ func stampOf(acc *account.Account) api.Stamp { return api.StampOf(acc.Name()) }
 
 func isAck(subj []byte) bool { return bytes.HasPrefix(subj, []byte(api.AckPrefix)) }
 
-// isOwnAck reports whether a subject is that of a plain ack for a stream of this JetStream.
-// Consumers take both versions of the subject, whichever they send.
-func (r *Router) isOwnAck(subs *accountSubs, subj string) bool {
-	names, ok := strings.CutPrefix(api.ConsumerPrefix(subj), api.AckPrefix)
-	if !ok || api.IsStamped(subj) {
-		return false
-	}
-	scoped := names[:strings.LastIndexByte(names[:len(names)-1], '.')]
-	stream := scoped[strings.LastIndexByte(scoped, '.')+1:]
-	if stream == scoped && r.streams != nil {
-		scoped = r.streams.AckScope(subs.name) + stream
-	}
-	return subs.knows(TakesAcks(stream)) || subs.knows(TakesAcks(scoped))
-}
-
-// isClaimed reports whether the stream of an ack may be beyond a border for which counts is true.
-// counts gets api.NoStamp for the leaf nodes of other servers, which this one cannot tell apart.
-func (subs *accountSubs) isClaimed(ack string, counts func(api.Stamp) bool) bool {
-	ack = api.ConsumerPrefix(ack) + "1.1.1.1.1" // one subject for each consumer suits the indexes' caches
-	// A pattern that names no stream is that of a listener.
-	claims := func(in *peerInterest) bool {
-		named, _ := strings.CutPrefix(in.of.subject, api.AckPrefix)
-		return named != in.of.subject && named[0] != '>' && named[0] != '*' && !in.isNear() && counts(in.peer.stamp())
-	}
-	imports := func(s *Sub) bool { return s.service != nil && counts(stampOf(s.service.From)) }
-	return slices.ContainsFunc(subs.remote.Match(ack).Plain, claims) ||
-		subs.aliased.Load() != nil && slices.ContainsFunc(subs.local.Match(ack).Plain, imports)
-}
-
-// isContested reports whether a delivery that comes in by a border needs its stamp.
-func (r *Router) isContested(subs *accountSubs, border api.Stamp, ack string) bool {
-	return r.isOwnAck(subs, ack) || subs.isClaimed(ack, func(other api.Stamp) bool { return other != border })
-}
-
 // stampDelivery applies the first rule. It returns m or a copy.
 func (r *Router) stampDelivery(subs *accountSubs, border api.Stamp, m *Msg) *Msg {
 	reply := Unmarked(m.Reply)
-	if !isAck(reply) || api.IsStamped(base.View(reply)) || !r.isContested(subs, border, base.View(reply)) {
+	if !isAck(reply) || api.IsStamped(base.View(reply)) || !r.claimsOf(subs, base.View(reply)).besides(border) {
 		return m
 	}
 	out := *m
@@ -97,11 +63,10 @@ func withMarksOf(like []byte, subj string) []byte {
 // if it stays. A stamp of another border crosses only if this one may lead there.
 func (r *Router) ackAcross(subs *accountSubs, border api.Stamp, leadsOn bool, ack string) string {
 	plain, stamp := api.CutStamp(ack)
-	isRival := func(other api.Stamp) bool { return other != border && other != api.NoStamp }
 	switch {
 	case stamp == border:
 		return plain
-	case stamp != api.NoStamp && leadsOn, stamp == api.NoStamp && !r.isOwnAck(subs, ack) && !subs.isClaimed(ack, isRival):
+	case stamp != api.NoStamp && leadsOn, stamp == api.NoStamp && !r.claimsOf(subs, ack).besides(border, api.NoStamp):
 		return ack
 	}
 	return ""
@@ -121,7 +86,7 @@ func (in *Inbound) FromBorder(account []byte, border api.Stamp, m *Msg) *Msg {
 
 // IsClaimedBy reports whether the JetStream beyond a link has a stream of the name in an ack.
 func (in *Inbound) IsClaimedBy(account []byte, border api.Stamp, ack string) bool {
-	return in.subsOf(account).isClaimed(ack, func(other api.Stamp) bool { return other == border })
+	return in.router.claimsOf(in.subsOf(account), ack).beyond[border]
 }
 
 // ToBorder prepares a message for a link to another JetStream. It returns m, a copy, or nil for an
@@ -137,10 +102,18 @@ func (r *Router) ToBorder(account string, border api.Stamp, leadsOn bool, m *Msg
 	if !isAck(subj) {
 		return m
 	}
-	if across := r.ackAcross(r.named(account), border, leadsOn, base.View(subj)); across != "" {
-		return rerouted(m, withMarksOf(m.Route(), across))
+	return withAck(m, r.ackAcross(r.named(account), border, leadsOn, base.View(subj)))
+}
+
+// withAck returns an ack with the subject that ackAcross has returned, or nil if it stays.
+func withAck(m *Msg, across string) *Msg {
+	switch across {
+	case "":
+		return nil
+	case base.View(m.Route()):
+		return m
 	}
-	return nil
+	return rerouted(m, withMarksOf(m.Route(), across))
 }
 
 // ackForAccount is ToBorder for the service import of s. The exporter may lead to any border but
@@ -151,11 +124,8 @@ func (r *Router) ackForAccount(s *Sub, m *Msg) *Msg {
 	}
 	ack := base.View(m.Route())
 	_, stamp := api.CutStamp(ack)
-	leadsOn := stamp != api.NoStamp && !s.subs.isClaimed(ack, func(other api.Stamp) bool { return other == stamp })
-	if across := r.ackAcross(s.subs, stampOf(s.service.From), leadsOn, ack); across != "" {
-		return rerouted(m, []byte(across))
-	}
-	return nil
+	leadsOn := stamp != api.NoStamp && !r.claimsOf(s.subs, ack).beyond[stamp]
+	return withAck(m, r.ackAcross(s.subs, stampOf(s.service.From), leadsOn, ack))
 }
 
 // ackSubjectFor returns the reply subject for a delivery to a service of the workers' account.
@@ -170,7 +140,7 @@ func (r *Router) ackSubjectFor(workers, consumers *account.Account, m *Msg) []by
 		there, ok := im.Mapping.Apply(ack)
 		return ok && there == ack && im.From.Name() == consumers.Name()
 	}
-	if len(m.To) > 0 && slices.ContainsFunc(workers.ServiceImports(), returns) && !workers.Maps(m.Reply) && !r.isContested(r.subsOf(workers), stampOf(consumers), ack) {
+	if len(m.To) > 0 && slices.ContainsFunc(workers.ServiceImports(), returns) && !workers.Maps(m.Reply) && !r.claimsOf(r.subsOf(workers), ack).besides(stampOf(consumers)) {
 		return m.Reply
 	}
 	return r.importing.signed(r.importing.replies.prefix, workers.Name(), consumers.Name(), ack)

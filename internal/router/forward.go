@@ -85,10 +85,9 @@ var forwardings = sync.Pool{New: func() any { return new(forwarding) }}
 // beginForwarding starts a forwarding with the peers that have plain subscriptions for m.
 func (r *Router) beginForwarding(subs *accountSubs, remote *subject.Result[*peerInterest], from *Source, m *Msg) *forwarding {
 	f := forwardings.Get().(*forwarding)
-	// The exit of a leaf node's link would drop an own ack; this saves the way there.
-	isOwnAck := len(remote.Plain) > 0 && r.isOwnAck(subs, base.View(m.Route()))
 	for _, in := range remote.Plain {
-		if from.mayGet(in, m) && !(isOwnAck && in.behindLeaf.Load()) {
+		// The server with the leaf node's link would drop an own ack, so it need not get it.
+		if from.mayGet(in, m) && !(in.behindLeaf.Load() && r.isOwnAck(subs, base.View(m.Route()))) {
 			f.share(in.peer)
 		}
 	}

@@ -230,6 +230,7 @@ func (r *Router) changeInterestLocked(s *Sub, delta int) {
 // members on this node.
 func (r *Router) tellLocked(of *peer, s *subjectInterest, before, after members) {
 	key := &s.interestKey
+	r.claims.noteChange(key)
 	if key.queue == "" && (before.near > 0) == (after.near > 0) && (before.far > 0) == (after.far > 0) {
 		return // for a plain subject, only the first and last subscriber matter
 	}
@@ -265,8 +266,9 @@ func (r *Router) SetInterestWatcher(f func(account, subject string)) {
 	r.watcher.Store(&f)
 }
 
-// Recheck calls the interest watcher for all interest of a peer.
+// Recheck is called when the Stamp of a gateway has changed, or its result of CanAnswer.
 func (r *Router) Recheck(p Peer) {
+	r.claims.changes.Add(1)
 	for _, i := range r.InterestOf(p) {
 		if f := r.watcher.Load(); f != nil {
 			(*f)(i.Account, i.Subject)

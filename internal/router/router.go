@@ -63,6 +63,7 @@ type Router struct {
 	tracing  *TraceEnv
 	receipts atomic.Pointer[Receipts] // nil unless ServeReceipts was called
 	streams  Streams                  // nil unless ServeStreams was called
+	claims   claimsCache
 	// late is nil unless KeepAnswers was called.
 	late *lateAnswers
 	// peerLost is nil unless WatchPeers was called.

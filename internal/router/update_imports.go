@@ -25,6 +25,7 @@ func (r *Router) UpdateImports(accounts []*account.Account) error {
 	im := r.importing
 	im.mu.Lock()
 	defer im.mu.Unlock()
+	defer r.claims.changes.Add(1)
 	for _, acc := range accounts {
 		if err := r.updateServices(acc); err != nil {
 			return err

@@ -17,7 +17,7 @@ import (
 // client's own node. It is a fast path of handleData that needs no Request. It returns false in all
 // other cases, which are left to handleData.
 func (d *Dispatcher) ackHere(sub *router.Sub, from router.Source, m *router.Msg, subj string) bool {
-	if !strings.HasPrefix(subj, api.AckPrefix) || sub.Imported(m) || from.IsRemote() || needsSender(m.Payload) || len(m.Header) > 0 {
+	if !strings.HasPrefix(subj, api.AckPrefix) || sub.Imported(m) || from.Crossed() || needsSender(m.Payload) || len(m.Header) > 0 {
 		return false
 	}
 	s, _ := runner.ReadSubject(subj)
@@ -29,7 +29,7 @@ func (d *Dispatcher) ackHere(sub *router.Sub, from router.Source, m *router.Msg,
 		return false
 	}
 	a, ok := runner.ParseAckTokens(s.Rest)
-	a.Reply, a.Payload = string(m.Reply), append([]byte(nil), m.Payload...)
+	a.Reply, a.Payload, a.Remote = string(m.Reply), append([]byte(nil), m.Payload...), from.IsRemote()
 	return ok && run.Ack(a)
 }
 

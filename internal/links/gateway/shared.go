@@ -27,7 +27,9 @@ func (o *outbound) noteInterest(i router.Interest) {
 }
 
 func (o *outbound) isShared() bool {
-	o.stamp.Store(uint32(o.gateways.stampOf(o.remote.name, o.peer)))
+	if stamp := uint32(o.gateways.stampOf(o.remote.name, o.peer)); o.stamp.Swap(stamp) != stamp {
+		o.gateways.cfg.Router.Recheck(o)
+	}
 	return o.gateways.sharesWith(o.remote.name)
 }
 
