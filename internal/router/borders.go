@@ -3,11 +3,13 @@ package router
 import (
 	"bytes"
 	"slices"
+	"strconv"
 	"strings"
 
 	"weir/internal/auth/account"
 	"weir/internal/base"
 	"weir/internal/protocol/api"
+	"weir/internal/protocol/wire"
 )
 
 // # Acks at borders
@@ -50,6 +52,28 @@ func (r *Router) stampDelivery(subs *accountSubs, border api.Stamp, m *Msg) *Msg
 	return &out
 }
 
+// VoidStamp returns a message whose reply subject has api.VoidStamp in place of its stamp. That is
+// for peers that may not send the ack themselves, and must not have a service send it.
+func VoidStamp(m *Msg) *Msg {
+	out := *m
+	plain, _ := api.CutStamp(base.View(Unmarked(m.Reply)))
+	out.Reply = withMarksOf(m.Reply, api.VoidStamp.Put(plain))
+	return &out
+}
+
+// withStampBytes adds api.StampBytesHeader to a pull that leaves by a border, if its deliveries
+// will get a stamp. subj is the subject that the pull has beyond the border.
+func (r *Router) withStampBytes(account string, border api.Stamp, subj []byte, m *Msg) *Msg {
+	request, _ := api.CutPrefix(base.View(subj))
+	names, isPull := strings.CutPrefix(request, api.NextPrefix[len(api.Prefix):])
+	if !isPull || !bytes.Contains(m.Payload, []byte("max_bytes")) || !r.claimsOf(r.named(account), api.AckPrefix+names+".1").besides(border) {
+		return m
+	}
+	out := *m
+	out.Header = wire.SetHeader(m.Header, api.StampBytesHeader, strconv.Itoa(border.Len()))
+	return &out
+}
+
 // withMarksOf returns subj with the gateways' marks of the subject like, or nil if subj is empty.
 func withMarksOf(like []byte, subj string) []byte {
 	if subj == "" {
@@ -60,13 +84,15 @@ func withMarksOf(like []byte, subj string) []byte {
 }
 
 // ackAcross applies the second rule. It returns the subject that an ack has beyond a border, or ""
-// if it stays. A stamp of another border crosses only if this one may lead there.
+// if it stays. A stamp of another border crosses only if that border is not here, and this one may
+// lead there.
 func (r *Router) ackAcross(subs *accountSubs, border api.Stamp, leadsOn bool, ack string) string {
 	plain, stamp := api.CutStamp(ack)
-	switch {
-	case stamp == border:
+	if stamp == border {
 		return plain
-	case stamp != api.NoStamp && leadsOn, stamp == api.NoStamp && !r.claimsOf(subs, ack).besides(border, api.NoStamp):
+	}
+	c := r.claimsOf(subs, ack)
+	if stamp == api.NoStamp && !c.besides(border, api.NoStamp) || stamp != api.NoStamp && leadsOn && !c.beyond[stamp] {
 		return ack
 	}
 	return ""
@@ -100,7 +126,7 @@ func (r *Router) ToBorder(account string, border api.Stamp, leadsOn bool, m *Msg
 	})
 	subj := Unmarked(m.Route())
 	if !isAck(subj) {
-		return m
+		return r.withStampBytes(account, border, subj, m)
 	}
 	return withAck(m, r.ackAcross(r.named(account), border, leadsOn, base.View(subj)))
 }
@@ -116,23 +142,23 @@ func withAck(m *Msg, across string) *Msg {
 	return rerouted(m, withMarksOf(m.Route(), across))
 }
 
-// ackForAccount is ToBorder for the service import of s. The exporter may lead to any border but
-// the importer's other ones.
-func (r *Router) ackForAccount(s *Sub, m *Msg) *Msg {
-	if !isAck(m.Route()) {
+// toAccount is ToBorder for the service import of s.
+func (r *Router) toAccount(s *Sub, m *Msg) *Msg {
+	if isAck(m.Route()) {
+		return withAck(m, r.ackAcross(s.subs, stampOf(s.service.From), true, base.View(m.Route())))
+	}
+	if !strings.HasPrefix(s.service.Mapping.To(), "$JS.") {
 		return m
 	}
-	ack := base.View(m.Route())
-	_, stamp := api.CutStamp(ack)
-	leadsOn := stamp != api.NoStamp && !r.claimsOf(s.subs, ack).beyond[stamp]
-	return withAck(m, r.ackAcross(s.subs, stampOf(s.service.From), leadsOn, ack))
+	there, _ := s.service.Mapping.Apply(string(m.Route()))
+	return r.withStampBytes(s.subs.name, stampOf(s.service.From), []byte(there), m)
 }
 
 // ackSubjectFor returns the reply subject for a delivery to a service of the workers' account.
 // Clients read metadata from the ack subject. So it stays if no ack has to return, or if that
 // account imports it and no other stream contests it there.
 func (r *Router) ackSubjectFor(workers, consumers *account.Account, m *Msg) []byte {
-	if m.NeedsNoAck {
+	if m.NeedsNoAck && isAck(m.Reply) {
 		return r.stampDelivery(r.subsOf(workers), stampOf(consumers), m).Reply
 	}
 	ack := string(m.Reply)
@@ -140,7 +166,7 @@ func (r *Router) ackSubjectFor(workers, consumers *account.Account, m *Msg) []by
 		there, ok := im.Mapping.Apply(ack)
 		return ok && there == ack && im.From.Name() == consumers.Name()
 	}
-	if len(m.To) > 0 && slices.ContainsFunc(workers.ServiceImports(), returns) && !workers.Maps(m.Reply) && !r.claimsOf(r.subsOf(workers), ack).besides(stampOf(consumers)) {
+	if len(m.To) > 0 && isAck(m.Reply) && slices.ContainsFunc(workers.ServiceImports(), returns) && !workers.Maps(m.Reply) && !r.claimsOf(r.subsOf(workers), ack).besides(stampOf(consumers)) {
 		return m.Reply
 	}
 	return r.importing.signed(r.importing.replies.prefix, workers.Name(), consumers.Name(), ack)

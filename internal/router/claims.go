@@ -8,26 +8,30 @@ import (
 	"weir/internal/protocol/api"
 )
 
-// claims says where there are streams of the name in a plain ack subject. It is immutable.
+// claims says where there are streams of the name in a plain ack subject.
 type claims struct {
 	own bool
 	// beyond has the borders with such a stream. api.NoStamp stands for the leaf nodes of other
 	// servers, which this one cannot tell apart.
 	beyond map[api.Stamp]bool
-
-	subs    *accountSubs
-	prefix  string // see api.ConsumerPrefix
-	changes uint64 // claimsCache.changes before the claims were collected
 }
 
-// claimsCache saves each delivery and ack at a border five searches of the indexes, which took a
-// fifth of an edge's processor time.
+// cachedClaims is immutable. Its own follows the facts, for servers without a list of streams.
+type cachedClaims struct {
+	claims
+	subs          *accountSubs
+	prefix        string // see api.ConsumerPrefix
+	scope, stream string // parts of prefix
+	changes       uint64 // claimsCache.changes before the claims were collected
+}
+
+// claimsCache saves each delivery and ack at a border its searches of the indexes.
 //
-// The invariant: changes grows after each change of what Router.collectClaims reads. That is
+// The invariant: changes grows after each change of what cachedClaims.collect reads. That is
 // interest in acks and facts (noteChange), imports, and the stamps of gateways (Router.Recheck).
 type claimsCache struct {
 	changes atomic.Uint64
-	slots   [1024]atomic.Pointer[claims]
+	slots   [1024]atomic.Pointer[cachedClaims]
 }
 
 var claimsSeed = maphash.MakeSeed()
@@ -39,16 +43,21 @@ func (c *claimsCache) noteChange(key *interestKey) {
 }
 
 // claimsOf returns the claims to the stream of an ack.
-func (r *Router) claimsOf(subs *accountSubs, ack string) *claims {
+func (r *Router) claimsOf(subs *accountSubs, ack string) claims {
 	prefix, changes := api.ConsumerPrefix(ack), r.claims.changes.Load()
 	slot := &r.claims.slots[maphash.String(claimsSeed, prefix)%uint64(len(r.claims.slots))]
 	c := slot.Load()
 	if c == nil || c.changes != changes || c.subs != subs || c.prefix != prefix {
-		c = &claims{subs: subs, prefix: strings.Clone(prefix), changes: changes, beyond: make(map[api.Stamp]bool)}
-		r.collectClaims(c)
+		c = &cachedClaims{subs: subs, prefix: strings.Clone(prefix), changes: changes}
+		c.collect()
 		slot.Store(c)
 	}
-	return c
+	if r.streams != nil {
+		if has, known := r.streams.Has(subs.name, c.scope, c.stream); known {
+			return claims{has, c.beyond}
+		}
+	}
+	return c.claims
 }
 
 // isOwnAck reports whether a subject is that of a plain ack for a stream of this JetStream.
@@ -56,18 +65,15 @@ func (r *Router) isOwnAck(subs *accountSubs, subj string) bool {
 	return strings.HasPrefix(subj, api.AckPrefix) && !api.IsStamped(subj) && r.claimsOf(subs, subj).own
 }
 
-func (r *Router) collectClaims(c *claims) {
+func (c *cachedClaims) collect() {
 	names, ok := strings.CutPrefix(c.prefix, api.AckPrefix)
 	if !ok {
 		return
 	}
-	// Consumers take both versions of the subject, whichever they send.
 	scoped := names[:strings.LastIndexByte(names[:len(names)-1], '.')]
-	stream := scoped[strings.LastIndexByte(scoped, '.')+1:]
-	if stream == scoped && r.streams != nil {
-		scoped = r.streams.AckScope(c.subs.name) + stream
-	}
-	c.own = c.subs.knows(TakesAcks(stream)) || c.subs.knows(TakesAcks(scoped))
+	cut := strings.LastIndexByte(scoped, '.') + 1
+	c.scope, c.stream = scoped[:cut], scoped[cut:]
+	c.own, c.beyond = c.subs.knows(TakesAcks(c.stream)) || c.subs.knows(TakesAcks(scoped)), make(map[api.Stamp]bool)
 	ack := c.prefix + "1.1.1.1.1"
 	for _, in := range c.subs.remote.Match(ack).Plain {
 		// A pattern that names no stream is that of a listener.
@@ -84,7 +90,7 @@ func (r *Router) collectClaims(c *claims) {
 }
 
 // besides reports whether there is a claim other than those of the given borders.
-func (c *claims) besides(borders ...api.Stamp) bool {
+func (c claims) besides(borders ...api.Stamp) bool {
 	others := len(c.beyond)
 	for _, border := range borders {
 		if c.beyond[border] {

@@ -189,7 +189,7 @@ func (r *Router) requestService(s *Sub, from *Source, m *Msg) bool {
 	if from.crossings >= maxCrossings {
 		return false
 	}
-	if m = r.ackForAccount(s, m); m == nil {
+	if m = r.toAccount(s, m); m == nil {
 		return false
 	}
 	out, ok := cross(s.service.Mapping, m)
@@ -228,7 +228,7 @@ func (r *Router) requestService(s *Sub, from *Source, m *Msg) bool {
 	if from.trace.Only() { // there is no answer
 		return r.Publish(s.service.From, across, &out) > 0
 	}
-	if isAck(m.Reply) {
+	if isAck(m.Reply) || isSignedAck(base.View(m.Reply)) {
 		out.Reply = r.ackSubjectFor(s.service.From, s.acc, m)
 		return r.Publish(s.service.From, across, &out) > 0
 	}

@@ -93,11 +93,21 @@ func isSigned(subj []byte) bool {
 // permissions. For a signed subject, the reply subject in it decides. An ack for another account
 // may also be permitted as any answer to that account is, by a rule for _R_.
 func PermitsAnswer(subj []byte, permits func([]byte) bool) bool {
-	signature, reply := splitSigned(base.View(subj))
+	_, reply := splitSigned(base.View(subj))
 	if reply == "" {
 		return permits(subj)
 	}
-	return permits(subj[len(subj)-len(reply):]) || len(signature) > signatureLength && permits(subj)
+	inner := subj[len(subj)-len(reply):]
+	if !isSignedAck(base.View(subj)) {
+		return permits(inner)
+	}
+	return permits(subj) || PermitsAnswer(inner, permits) // a delivery may pass several imports
+}
+
+// isSignedAck reports whether a subject has the form of a signed one for another account.
+func isSignedAck(subj string) bool {
+	signature, reply := splitSigned(subj)
+	return reply != "" && len(signature) > signatureLength
 }
 
 // returnAck brings an ack back to the account to, while that imports from the account of the

@@ -12,9 +12,9 @@ type Streams interface {
 	// Storing returns the configuration of the stream that stores a subject, or nil. known is false
 	// if this server does not have the list of streams.
 	Storing(account, subj string) (cfg *api.StreamConfig, known bool)
-	// AckScope returns the tokens that name an account of this JetStream in ack subjects of
-	// version 2.
-	AckScope(account string) string
+	// Has reports whether there is a stream of the name in an ack subject, also while its servers
+	// are offline. scope has the tokens before that name, in version 2 of the subject.
+	Has(account, scope, stream string) (has, known bool)
 }
 
 // ServeStreams sets the source of facts about streams. Call it once, before the first message.

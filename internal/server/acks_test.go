@@ -219,11 +219,14 @@ func TestLeafWithoutRightFinishesNoJob(t *testing.T) {
 			}
 			setRights(c.allow, c.deny)
 			ack := nextOrder(t, f.hub.nc, "$JS.API").Reply
+			acks := []string{ack}
 			if !c.knowsTime {
-				ack = "$JS.ACK.ORDERS.w.1.1.1.0.0"
+				acks = []string{"$JS.ACK.ORDERS.w.1.1.1.0.0", "$JS.ACK.ORDERS.w.1.1.1.1x.0", "$JS.ACK.ORDERS.w.1.1.1.9999999999999999999.0"}
 			}
-			published(t, f.kiosk.nc, &nats.Msg{Subject: ack})
-			published(t, f.kiosk.nc, &nats.Msg{Subject: "out.hub", Header: nats.Header{"Weir-Ack": {ack}}})
+			for _, ack := range acks {
+				published(t, f.kiosk.nc, &nats.Msg{Subject: ack})
+				published(t, f.kiosk.nc, &nats.Msg{Subject: "out.hub", Header: nats.Header{"Weir-Ack": {ack}}})
+			}
 			if n := unfinished(t, f.hub.nc); n != 2 {
 				t.Errorf("%d of 2 jobs are left", n)
 			}
@@ -256,6 +259,8 @@ func TestTypedPrefixPassesNoPermission(t *testing.T) {
 		time.Sleep(time.Second)
 		published(t, clerk, &nats.Msg{Subject: "_R_.any.tokens.~x.sales"})
 		published(t, clerk, &nats.Msg{Subject: long})
+		mustAPI(t, app, "STREAM.CREATE.SALES", `{"name":"SALES","subjects":["sales"]}`)
+		time.Sleep(time.Second)
 		published(t, clerk, &nats.Msg{Subject: "sales", Header: nats.Header{"Weir-Ack": {long}}})
 		for _, sub := range listeners {
 			if m, err := sub.NextMsg(time.Second); err == nil {
@@ -348,6 +353,142 @@ func TestStreamsOfAnEdgeAreNoSubscriptions(t *testing.T) {
 		for range 20 {
 			time.Sleep(time.Second / 3)
 			request(t, hub, "$JS.edge.API.INFO", "")
+		}
+	})
+}
+
+// TestStampedPullKeepsToItsBytes counts as the stock Go client does, which drops what exceeds
+// max_bytes.
+func TestStampedPullKeepsToItsBytes(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		f := startFleet(t, 0)
+		f.fill()
+		for worker, from := range map[*site]struct {
+			owner  *site
+			prefix string
+		}{f.hub: {f.edges[0], "$JS.edge0.API"}, f.edges[1]: {f.hub, "$JS.hub.API"}, f.tenant: {f.hub, "fromA"}} {
+			name := "all" + worker.name
+			mustAPI(t, from.owner.nc, "CONSUMER.CREATE.ORDERS."+name, `{"stream_name":"ORDERS","config":{"durable_name":"`+name+`","ack_policy":"none"}}`)
+			inbox, bytes := servertest.Subscribe(t, worker.nc, nats.NewInbox(), ""), 0
+			published(t, worker.nc, &nats.Msg{Subject: from.prefix + ".CONSUMER.MSG.NEXT.ORDERS." + name, Reply: inbox.Subject, Data: []byte(`{"batch":100,"max_bytes":3000}`)})
+			for m, err := inbox.NextMsg(time.Second); err == nil && m.Reply != ""; m, err = inbox.NextMsg(time.Second) {
+				bytes += len(m.Subject) + len(m.Reply)
+			}
+			if bytes > 3000 || bytes < 2800 {
+				t.Errorf("%s gets %d bytes for a pull of 3000", worker.name, bytes)
+			}
+		}
+	})
+}
+
+// TestForgedStampFinishesNothing has a leaf node name a real stamped subject as its reply subject.
+func TestForgedStampFinishesNothing(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		f := startFleet(t, 0)
+		f.kiosk.allow = []string{"sales"}
+		f.configure()
+		request(t, f.hub.nc, "orders", "")
+		servertest.ServeText(t, f.hub.nc, "sales", "")
+		time.Sleep(time.Minute)
+		job := nextOrder(t, f.hub.nc, "$JS.edge0.API")
+		nc := virtualtest.Dial(t, f.Servers[0].Leaves().Addr().String())
+		defer nc.Close()
+		fmt.Fprint(nc, `CONNECT {"user":"edge3","pass":"pw","name":"other","server_id":"other"}`+"\r\nLMSG sales "+job.Reply+" 0\r\n\r\n")
+		if unfinished(t, f.edges[0].nc) != 1 {
+			t.Error("the job is finished")
+		}
+	})
+}
+
+// TestStreamWithoutConsumersContestsItsName creates the edge's first consumer while its worker
+// holds a job of the hub.
+func TestStreamWithoutConsumersContestsItsName(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		hub, edge := hubAndEdge(t, `publish: ">"`, "")
+		queueJob(t, hub, "hub")
+		mustAPI(t, edge, "STREAM.CREATE.JOBS", `{"name":"JOBS","subjects":["edge"],"retention":"workqueue"}`)
+		job := request(t, edge, "$JS.hub.API.CONSUMER.MSG.NEXT.JOBS.W", "1")
+		holdJob(t, edge, "edge")
+		request(t, edge, job.Reply, "+ACK")
+		untilMessages(t, hub, "JOBS", 0)
+		untilMessages(t, edge, "JOBS", 1)
+	})
+}
+
+// TestEdgeTellsItsHubsApart joins one account of an edge to two accounts of a hub.
+func TestEdgeTellsItsHubsApart(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := servertest.Start(t, `server_name: hub, jetstream: enabled, leafnodes { listen: "127.0.0.1:-1" }
+			accounts { X { jetstream: enabled, users: [{user: x, password: pw}] }, Y { jetstream: enabled, users: [{user: y, password: pw}] } }`)
+		edge := servertest.Connect(t, servertest.Start(t, fmt.Sprintf(`server_name: edge, leafnodes { remotes: [
+			{url: "nats-leaf://x:pw@%s"}, {url: "nats-leaf://y:pw@%[1]s"}] }`, s.Leaves().Addr())), "")
+		x, y := servertest.Connect(t, s, "x"), servertest.Connect(t, s, "y")
+		holdJob(t, y, "y")
+		acks, jobs := servertest.Subscribe(t, y, "$JS.ACK.>", ""), servertest.Subscribe(t, edge, "pushed", "")
+		time.Sleep(time.Second)
+		mustAPI(t, x, "STREAM.CREATE.JOBS", `{"name":"JOBS","retention":"workqueue"}`)
+		addWorkers(t, x, "JOBS", `"deliver_subject":"pushed",`+explicitAcks)
+		request(t, x, "JOBS", "")
+		job, err := jobs.NextMsg(basetest.Patience)
+		if err != nil {
+			t.Fatal(err)
+		}
+		request(t, edge, job.Reply, "+ACK")
+		untilMessages(t, x, "JOBS", 0)
+		if m, err := acks.NextMsg(time.Second); err == nil {
+			t.Errorf("the other account hears %s", m.Subject)
+		}
+	})
+}
+
+// TestDenyRulesOfALinkStopAcks has a job on one side, and its worker on the other.
+func TestDenyRulesOfALinkStopAcks(t *testing.T) {
+	for _, key := range []string{"deny_exports", "deny_imports"} {
+		virtualtest.Case(t, key, func(t *testing.T) {
+			s := servertest.Start(t, `server_name: hub, jetstream { domain: hub }, leafnodes { listen: "127.0.0.1:-1" }`)
+			owner, worker, prefix := servertest.Connect(t, s, ""), servertest.Connect(t, servertest.Start(t, fmt.Sprintf(
+				`server_name: edge, jetstream { domain: edge }, leafnodes { remotes: [{url: "nats-leaf://%s", %s: "$JS.ACK.>"}] }`, s.Leaves().Addr(), key)), ""), "$JS.hub.API"
+			if key == "deny_imports" {
+				owner, worker, prefix = worker, owner, "$JS.edge.API"
+			}
+			queueJob(t, owner, "jobs")
+			mustAPI(t, owner, "STREAM.CREATE.OUT", `{"name":"OUT"}`)
+			time.Sleep(time.Second)
+			job := request(t, worker, prefix+".CONSUMER.MSG.NEXT.JOBS.W", "1")
+			published(t, worker, &nats.Msg{Subject: job.Reply})
+			published(t, worker, &nats.Msg{Subject: "OUT", Header: nats.Header{"Weir-Ack": {job.Reply}}})
+			time.Sleep(time.Second)
+			untilMessages(t, owner, "JOBS", 1)
+		})
+	}
+}
+
+// TestAckReturnsThroughTwoImports reports progress first. After the import has ended, no ack
+// returns.
+func TestAckReturnsThroughTwoImports(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		const accounts = `jetstream: enabled, accounts {
+			SHOP { jetstream: enabled, users: [{user: shop, password: pw}], imports: [%s] }
+			RELAY { exports: [{service: work}], imports: [{service: {account: HQ, subject: work}}] }
+			HQ { users: [{user: hq, password: pw}], exports: [{service: work}] } }`
+		s := servertest.StartReloaded(t, fmt.Sprintf(accounts, "{service: {account: RELAY, subject: work}}"))
+		shop, office := s.User("shop"), s.User("hq")
+		jobs := servertest.Subscribe(t, office, "work", "")
+		mustAPI(t, shop, "STREAM.CREATE.JOBS", `{"name":"JOBS","retention":"workqueue"}`)
+		addWorkers(t, shop, "JOBS", `"deliver_subject":"work",`+explicitAcks)
+		for left := range 2 {
+			request(t, shop, "JOBS", "")
+			job, err := jobs.NextMsg(basetest.Patience)
+			if err != nil {
+				t.Fatal(err)
+			}
+			request(t, office, job.Reply, "+WPI")
+			if left == 1 {
+				s.MustChange(fmt.Sprintf(accounts, "{service: {account: HQ, subject: work}, to: other}"))
+			}
+			published(t, office, &nats.Msg{Subject: job.Reply})
+			time.Sleep(time.Second)
+			untilMessages(t, shop, "JOBS", left)
 		}
 	})
 }

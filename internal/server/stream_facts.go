@@ -19,10 +19,8 @@ func (f streamFacts) Storing(account, subj string) (cfg *api.StreamConfig, known
 	return cfg, known
 }
 
-func (f streamFacts) AckScope(account string) string {
-	acc := f.s.accounts.Account(account)
-	if acc == nil {
-		return ""
-	}
-	return runner.Scope(f.s.conf().JetStream.Domain, acc.Hash())
+func (f streamFacts) Has(account, scope, stream string) (has, known bool) {
+	node, acc := f.s.Node(), f.s.accounts.Account(account)
+	known = node != nil && acc != nil && node.View(func(m *meta.State) { has = m.Stream(account, stream) != nil })
+	return known && has && (scope == "" || scope == runner.Scope(f.s.conf().JetStream.Domain, acc.Hash())), known
 }

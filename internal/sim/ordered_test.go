@@ -57,7 +57,7 @@ func (o *ordered) follow(n *node) {
 	inbox := o.inbox()
 	cfg := api.ConsumerConfig{
 		Name: "ordered" + strconv.Itoa(o.number), DeliverSubject: inbox + "msg", DeliverPolicy: o.policy, FilterSubject: ">", ReplayPolicy: api.ReplayInstant,
-		AckPolicy: api.AckNone, AckWait: 22 * time.Hour, MaxDeliver: 1, FlowControl: true, Heartbeat: time.Second, MemoryStorage: true,
+		AckPolicy: api.AckNone, AckWait: 22 * time.Hour, MaxDeliver: 1, FlowControl: true, Heartbeat: time.Second,
 		InactiveThreshold: briefThreshold, MemoryStorage: true, Replicas: 1,
 	}
 	if o.last > 0 {

@@ -14,14 +14,14 @@ type clientPath struct {
 	d                    *Dispatcher
 	account, subj, reply string
 	origin               base.NodeID
-	client               []byte
+	header, client       []byte
 	hops                 byte
 	losses               uint64 // the losses of the link to origin when the request arrived
 }
 
 func (d *Dispatcher) pathOf(r *Request) *clientPath {
 	return &clientPath{
-		d: d, account: r.Account, subj: r.Subject, reply: r.Reply, client: r.Client, origin: r.Origin, hops: min(r.Hops, 1), losses: d.losses.of(r.Origin),
+		d: d, account: r.Account, subj: r.Subject, reply: r.Reply, header: r.Header, client: r.Client, origin: r.Origin, hops: min(r.Hops, 1), losses: d.losses.of(r.Origin),
 	}
 }
 
@@ -52,7 +52,7 @@ func (p *clientPath) PassOnAck(subj, reply string, header, payload []byte) {
 // PassOn sends the rest of the pull to the next runner. It goes by way of the client's node, which
 // remembers where its clients' pulls wait.
 func (p *clientPath) PassOn(rest []byte) {
-	p.d.Handle(&Request{Account: p.account, Subject: p.subj, Reply: p.reply, Body: rest, Client: p.client, Origin: p.origin, Hops: p.hops, isRest: true})
+	p.d.Handle(&Request{Account: p.account, Subject: p.subj, Reply: p.reply, Header: p.header, Body: rest, Client: p.client, Origin: p.origin, Hops: p.hops, isRest: true})
 }
 
 // Cut reports whether the link to the client's node was lost since the request arrived.

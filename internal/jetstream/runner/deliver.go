@@ -142,6 +142,9 @@ func (r *Runner) deliverOne(w *request, now time.Time) outcome {
 		return waits // for the count in the ack subject
 	}
 	size := len(m.Subject) + len(reply) + len(m.Header) + len(m.Data)
+	if w != nil && r.id.Scope == "" { // version 2 of the subject needs no stamp
+		size += w.stampBytes
+	}
 	if w != nil && w.limited && size > w.maxBytes {
 		r.pulls.queue.remove(w)
 		r.pulls.endStatus(w, 409, "Message Size Exceeds MaxBytes")

@@ -31,6 +31,8 @@ type PullRequest struct {
 	LeafLink uint64
 	// Inbox is the subject of the client's subscription. Empty means Reply.
 	Inbox string
+	// StampBytes is the value of api.StampBytesHeader.
+	StampBytes int
 }
 
 // PullSource is the path from the client's node by which a request came.
@@ -168,7 +170,7 @@ func (wp *waitingPulls) enqueue(req PullRequest, n *api.ConsumerNextRequest, now
 	inbox := cmp.Or(req.Inbox, reply)
 	wp.queue.keep(func(w *request) bool { return w.inbox != inbox || !w.wasCut() && !w.precedes(&req, now) })
 	w := &request{
-		came: now, inbox: inbox, leafLink: req.LeafLink,
+		came: now, inbox: inbox, leafLink: req.LeafLink, stampBytes: req.StampBytes,
 		reply: reply, to: []byte(reply),
 		batch: n.Batch, maxBytes: n.MaxBytes, limited: n.MaxBytes > 0, noWait: n.NoWait,
 		id: n.ID, priority: n.Priority, minPending: n.MinPending, minAckPending: n.MinAckPending,

@@ -2,6 +2,8 @@ package leaf
 
 import (
 	"cmp"
+	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -9,6 +11,7 @@ import (
 
 	"weir/internal/auth/account"
 	"weir/internal/base"
+	"weir/internal/config"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/wire"
 	"weir/internal/router"
@@ -91,7 +94,18 @@ func (l *link) initAcks() {
 		fresh.permissions, fresh.consumers.Max = l.user.Permissions, maxPermitted
 	}
 	l.acks.stamp = api.StampOf(key.name + " " + l.peer.Load().Account)
-	l.acks.leadsOn.Store(l.user == nil && !s.cfg.Settings().Enabled()) // all that an edge gets comes from a hub
+	if l.remote != nil {
+		settings := s.cfg.Settings()
+		hubs := slices.DeleteFunc(slices.Clone(settings.Remotes), func(c config.LeafRemote) bool { return c.LocalAccount() != l.remote.conf.LocalAccount() })
+		switch {
+		case len(hubs) > 1: // they may be accounts of one server
+			at := slices.IndexFunc(hubs, func(c config.LeafRemote) bool { return c.Identity() == l.remote.conf.Identity() })
+			l.acks.stamp = api.StampOf(key.name + " " + strconv.Itoa(at))
+		case !settings.Enabled(): // all that this server gets comes from this hub
+			l.acks.stamp = api.ShortStamp
+			l.acks.leadsOn.Store(true)
+		}
+	}
 	s.mu.Lock()
 	last, found := s.delivered.Get(key, s.cfg.Clock.Now())
 	s.mu.Unlock()
@@ -163,6 +177,22 @@ func (l *link) tellAcks(key toldAcks, needs bool) {
 	if !l.acks.told[toldAcks{key.pattern, !key.own}] {
 		l.Send(wire.Leaf.AppendInterest(nil, "", key.pattern, "", count))
 	}
+}
+
+// fromBorder applies the rules for the ack subjects that a message from the peer names.
+func (r *receiver) fromBorder(m *wire.Msg) *wire.Msg {
+	l, reply := r.link, base.View(router.Unmarked(m.Reply))
+	switch {
+	case !api.IsStamped(reply):
+	case l.rights != nil && (!l.rights.permissions.CanPublish(reply) || l.in.Load().denies(reply)):
+		m = router.VoidStamp(m)
+	default:
+		l.acks.leadsOn.Store(true)
+	}
+	if l.user == nil { // for a user, Router.Authorize refuses the message
+		m.Header = l.in.Load().withoutDeniedAcks(m.Header)
+	}
+	return r.inbound.FromBorder(r.account, l.acks.stamp, m)
 }
 
 // takeAck decides how far an ack from the peer goes. It returns true if the ack needs no more.

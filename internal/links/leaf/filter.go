@@ -9,6 +9,8 @@ import (
 	"weir/internal/config"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/subject"
+	"weir/internal/protocol/wire"
+	"weir/internal/router"
 )
 
 // filter says which subjects may cross a link in one direction. It is immutable. Interest in a
@@ -55,6 +57,21 @@ func (f *filter) denies(ack string) bool {
 	return slices.ContainsFunc(f.deny, func(r account.Rule) bool {
 		return r.IsFor("") && (subject.Match(ack, r.Subject) || subject.Match(api.WithoutScope(ack), r.Subject))
 	})
+}
+
+// withoutDeniedAcks returns a header in which router.AckHeader names no ack that the filter denies.
+func (f *filter) withoutDeniedAcks(header []byte) []byte {
+	denied := false
+	if len(f.deny) > 0 {
+		wire.VisitHeaders(header, func(key, value []byte) bool {
+			denied = string(key) == router.AckHeader && f.denies(base.View(value))
+			return !denied
+		})
+	}
+	if denied {
+		return router.WithoutAck(header, "denied on a leaf node connection")
+	}
+	return header
 }
 
 // wants reports whether any message may cross for a subscription. For a subscription with

@@ -98,7 +98,7 @@ func (l *link) deliver(name string, b *router.Batch, m *router.Msg, queues []str
 	}
 	if len(m.Header) > 0 {
 		out := *m
-		out.Header = l.headerFor(m.Header)
+		out.Header = l.headerFor(l.out.Load().withoutDeniedAcks(m.Header))
 		m = &out
 	}
 	if reply := base.View(router.Unmarked(m.Reply)); strings.HasPrefix(reply, api.AckPrefix) {

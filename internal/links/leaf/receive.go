@@ -185,10 +185,7 @@ func (r *receiver) Message(_ []byte, m *wire.Msg, queues [][]byte) error {
 		plain = true
 		r.takeQueues(queues, func(string) bool { return true })
 	}
-	if api.IsStamped(base.View(router.Unmarked(m.Reply))) {
-		l.acks.leadsOn.Store(true)
-	}
-	m = r.inbound.FromBorder(r.account, l.acks.stamp, m)
+	m = r.fromBorder(m)
 	if plain && !router.Map(l.account, m) {
 		return nil
 	}

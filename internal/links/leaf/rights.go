@@ -3,6 +3,7 @@ package leaf
 import (
 	"errors"
 	"slices"
+	"strconv"
 	"strings"
 
 	"weir/internal/auth/account"
@@ -67,7 +68,10 @@ func (r *rights) MayAcknowledge(ack string) bool {
 // The ack needs a timestamp, which the consumer checks, so that guessed numbers do not count.
 func (r *rights) mayPull(ack string) bool {
 	l, tokens := r.link, strings.Split(api.WithoutScope(ack), ".")
-	if len(tokens) < 9 || api.IsStamped(ack) || !strings.ContainsAny(tokens[7][:min(1, len(tokens[7]))], "123456789") {
+	if len(tokens) < 9 || api.IsStamped(ack) {
+		return false
+	}
+	if at, err := strconv.ParseInt(tokens[7], 10, 64); err != nil || at == 0 || tokens[7][0] == '+' {
 		return false
 	}
 	pull, domain := pullRequest+tokens[2]+"."+tokens[3], l.server.cfg.Domain

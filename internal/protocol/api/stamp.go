@@ -2,6 +2,7 @@ package api
 
 import (
 	"hash/crc32"
+	"slices"
 	"strings"
 )
 
@@ -13,8 +14,15 @@ import (
 // of the stampedNumbers gets as many zeros as stampBits bits of the stamp say.
 type Stamp uint16
 
-// NoStamp is the result of CutStamp for a plain subject. StampOf never returns it.
-const NoStamp Stamp = 0
+// StampOf returns none of these.
+const (
+	// NoStamp is the result of CutStamp for a plain subject.
+	NoStamp Stamp = 0
+	// VoidStamp is that of no border, so that its ack reaches no consumer.
+	VoidStamp = stamped
+	// ShortStamp is for the only border that a server has.
+	ShortStamp = stamped | 1
+)
 
 const (
 	stampBits = 5
@@ -27,21 +35,38 @@ const (
 var stampedNumbers = [...]int{1, 2, 4}
 
 // StampOf returns the stamp for a name.
-func StampOf(name string) Stamp { return Stamp(crc32.ChecksumIEEE([]byte(name))) | stamped }
+func StampOf(name string) Stamp {
+	return max(Stamp(crc32.ChecksumIEEE([]byte(name)))|stamped, ShortStamp+1)
+}
+
+// StampBytesHeader tells the consumer of a pull how many bytes a stamp will add to each message.
+// Clients count them for max_bytes, and some drop what exceeds it.
+const StampBytesHeader = "Weir-Stamp-Bytes"
+
+// Len returns how many bytes the stamp adds to a subject.
+func (s Stamp) Len() int {
+	const ack = AckPrefix + "S.C.1.1.1.1.1"
+	return len(s.Put(ack)) - len(ack)
+}
 
 // Put returns a plain ack subject with the stamp, or "" if the subject lacks a number.
 func (s Stamp) Put(ack string) string {
 	names := ConsumerPrefix(ack)
-	numbers := strings.Split(ack[len(names):], ".")
-	if names == "" || len(numbers) < 5 || leadingZeros("0"+numbers[0]) == 0 {
+	numbers := ack[len(names):]
+	if names == "" || strings.Count(numbers, ".") < 4 || numbers[0]-'0' > 9 {
 		return ""
 	}
-	numbers[0] = "0" + numbers[0]
-	for i, at := range stampedNumbers {
-		numbers[at] = strings.Repeat("0", int(s>>(i*stampBits)&maxZeros)) + numbers[at]
+	out, at := append(append(make([]byte, 0, 128), names...), '0'), 0
+	for number := range strings.SplitAfterSeq(numbers, ".") {
+		if i := slices.Index(stampedNumbers[:], at); i >= 0 {
+			out = append(out, allZeros[:s>>(i*stampBits)&maxZeros]...)
+		}
+		out, at = append(out, number...), at+1
 	}
-	return names + strings.Join(numbers, ".")
+	return string(out)
 }
+
+var allZeros = strings.Repeat("0", maxZeros)
 
 // CutStamp undoes Stamp.Put. It returns other subjects as they are.
 func CutStamp(subj string) (plain string, s Stamp) {
