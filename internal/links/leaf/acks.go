@@ -2,7 +2,6 @@ package leaf
 
 import (
 	"cmp"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -11,7 +10,6 @@ import (
 
 	"weir/internal/auth/account"
 	"weir/internal/base"
-	"weir/internal/config"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/wire"
 	"weir/internal/router"
@@ -93,19 +91,7 @@ func (l *link) initAcks() {
 	if l.rights != nil {
 		fresh.permissions, fresh.consumers.Max = l.user.Permissions, maxPermitted
 	}
-	l.acks.stamp = api.StampOf(key.name + " " + l.peer.Load().Account)
-	if l.remote != nil {
-		settings := s.cfg.Settings()
-		hubs := slices.DeleteFunc(slices.Clone(settings.Remotes), func(c config.LeafRemote) bool { return c.LocalAccount() != l.remote.conf.LocalAccount() })
-		switch {
-		case len(hubs) > 1: // they may be accounts of one server
-			at := slices.IndexFunc(hubs, func(c config.LeafRemote) bool { return c.Identity() == l.remote.conf.Identity() })
-			l.acks.stamp = api.StampOf(key.name + " " + strconv.Itoa(at))
-		case !settings.Enabled(): // all that this server gets comes from this hub
-			l.acks.stamp = api.ShortStamp
-			l.acks.leadsOn.Store(true)
-		}
-	}
+	l.chooseStamp(key.name)
 	s.mu.Lock()
 	last, found := s.delivered.Get(key, s.cfg.Clock.Now())
 	s.mu.Unlock()
@@ -114,6 +100,29 @@ func (l *link) initAcks() {
 		l.acks.delivered = last
 	}
 	l.keepDeliveries()
+}
+
+// chooseStamp sets a stamp that the peer's next link gets, too.
+func (l *link) chooseStamp(name string) {
+	if l.remote == nil {
+		l.acks.stamp = api.StampOf(name + " " + l.peer.Load().Account)
+		return
+	}
+	// Remotes may be accounts of one hub, which has not named its account yet.
+	settings, place, hubs := l.server.cfg.Settings(), 0, 0
+	for i, c := range settings.Remotes {
+		if c.Identity() == l.remote.conf.Identity() {
+			place = i
+		}
+		if c.LocalAccount() == l.remote.conf.LocalAccount() {
+			hubs++
+		}
+	}
+	l.acks.stamp = api.StampOf(name + " " + strconv.Itoa(place))
+	if hubs == 1 && !settings.Enabled() { // all that the account gets comes from this hub
+		l.acks.stamp = api.ShortStamp + api.Stamp(place)
+		l.acks.leadsOn.Store(true)
+	}
 }
 
 // keepDeliveries keeps the link's deliveries for the peer's next link.

@@ -20,7 +20,7 @@ const (
 	NoStamp Stamp = 0
 	// VoidStamp is that of no border, so that its ack reaches no consumer.
 	VoidStamp = stamped
-	// ShortStamp is for the only border that a server has.
+	// ShortStamp is for an edge's only hub.
 	ShortStamp = stamped | 1
 )
 
