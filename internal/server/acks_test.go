@@ -1,7 +1,9 @@
 package server_test
 
 import (
+	"bufio"
 	"fmt"
+	"net"
 	"strings"
 	"testing"
 	"time"
@@ -130,10 +132,11 @@ func TestOlderEdgeSendsItsOwnAcks(t *testing.T) {
 }
 
 // asOlderEdge sends text on a new leaf node connection, which lasts until the end of the test.
-func asOlderEdge(t *testing.T, hub *server.Server, text string) {
+func asOlderEdge(t *testing.T, hub *server.Server, text string) net.Conn {
 	nc := virtualtest.Dial(t, hub.Leaves().Addr().String())
 	t.Cleanup(func() { nc.Close() })
 	fmt.Fprint(nc, `CONNECT {"user":"app","pass":"pw","name":"older","server_id":"older","headers":true}`+"\r\n"+text)
+	return nc
 }
 
 // TestOlderEdgeAcknowledgesAfterRestart has such an edge without a stream of its own. The hub knows
@@ -489,6 +492,57 @@ func TestAckReturnsThroughTwoImports(t *testing.T) {
 			published(t, office, &nats.Msg{Subject: job.Reply})
 			time.Sleep(time.Second)
 			untilMessages(t, shop, "JOBS", left)
+		}
+	})
+}
+
+// TestResultAcknowledgesNoNamesake stores a result on the hub, for a job of an edge.
+func TestResultAcknowledgesNoNamesake(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		f := startFleet(t, 0)
+		request(t, f.hub.nc, "orders", "")
+		nextOrder(t, f.hub.nc, "$JS.API")
+		published(t, f.hub.nc, &nats.Msg{Subject: "out.hub", Header: nats.Header{"Weir-Ack": {nextOrder(t, f.hub.nc, "$JS.edge0.API").Reply}}})
+		if unfinished(t, f.hub.nc) != 1 {
+			t.Error("the hub's job is finished")
+		}
+	})
+}
+
+// TestAckInterestOfALeafIsBounded announces more streams than the leaf node may have subscriptions.
+func TestAckInterestOfALeafIsBounded(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		hub := servertest.Start(t, `leafnodes { listen: "127.0.0.1:-1" }
+			accounts { A { limits: {max_subscriptions: 10}, users: [{user: app, password: pw}] } }`)
+		var interest strings.Builder
+		for i := range 100 {
+			fmt.Fprintf(&interest, "LS+ $JS.ACK.S%d.*.*.*.*.*.>\r\n", i)
+		}
+		asOlderEdge(t, hub, interest.String())
+		time.Sleep(time.Second)
+		for stream, want := range map[string]bool{"S9": true, "S10": false} {
+			if hub.Router().HasPeerInterest(hub.Accounts().Account("A"), "$JS.ACK."+stream+".w.1.1.1.1.1") != want {
+				t.Errorf("interest in the acks of %s: %v", stream, !want)
+			}
+		}
+	})
+}
+
+// TestTypedPrefixReachesNoOlderEdge has an edge that would give it to a subscriber of all subjects.
+func TestTypedPrefixReachesNoOlderEdge(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		hub := servertest.Start(t, `leafnodes { listen: "127.0.0.1:-1" }, authorization { users: [{user: app, password: pw}
+			{user: clerk, password: pw, permissions: {publish: sales}}] }`)
+		edge := asOlderEdge(t, hub, "LS+ >\r\n")
+		time.Sleep(time.Second)
+		clerk := servertest.Connect(t, hub, "clerk")
+		published(t, clerk, &nats.Msg{Subject: "_R_.any.~x.sales"})
+		published(t, clerk, &nats.Msg{Subject: "sales"})
+		lines := bufio.NewScanner(edge)
+		for lines.Scan() && !strings.HasPrefix(lines.Text(), "LMSG ") {
+		}
+		if lines.Text() != "LMSG sales 0" {
+			t.Errorf("the edge first gets %q", lines.Text())
 		}
 	})
 }
