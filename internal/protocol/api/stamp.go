@@ -59,7 +59,11 @@ func (s Stamp) Put(ack string) string {
 	out, at := append(append(make([]byte, 0, 128), names...), '0'), 0
 	for number := range strings.SplitAfterSeq(numbers, ".") {
 		if i := slices.Index(stampedNumbers[:], at); i >= 0 {
+			if number == "" || number[0]-'0' > 9 {
+				return ""
+			}
 			out = append(out, allZeros[:s>>(i*stampBits)&maxZeros]...)
+			number = number[leadingZeros(number):] // or else a peer could choose the stamp
 		}
 		out, at = append(out, number...), at+1
 	}

@@ -25,15 +25,16 @@ func TestStampKeepsTheNumbers(t *testing.T) {
 	}
 }
 
-// FuzzStamp checks that no reply subject of a peer comes out as an ack without a stamp.
+// FuzzStamp checks that no reply subject of a peer comes out with another stamp than its link's.
 func FuzzStamp(f *testing.F) {
-	for _, rest := range []string{"S.C.1.1.1.1.0", "S.C..1.1.1.0", "S.C.1.1.1.1", "S.C.x.1.1.1.0", "S", "S.C.01"} {
+	for _, rest := range []string{"S.C.1.1.1.1.0", "S.C..1.1.1.0", "S.C.1.1.1.1", "S.C.x.1.1.1.0", "S", "S.C.01", "S.C.1.001.01.1.000", "S.C.1.x..1."} {
 		f.Add(rest)
 	}
 	f.Fuzz(func(t *testing.T, rest string) {
 		CutStamp(AckPrefix + rest)
-		if got := StampOf("edge").Put(AckPrefix + rest); got != "" && !IsStamped(got) {
-			t.Errorf("%q has no stamp", got)
+		got := StampOf("edge").Put(AckPrefix + rest)
+		if _, stamp := CutStamp(got); got != "" && stamp != StampOf("edge") {
+			t.Errorf("%q has the stamp %d", got, stamp)
 		}
 	})
 }
