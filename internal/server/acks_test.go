@@ -224,7 +224,8 @@ func TestLeafWithoutRightFinishesNoJob(t *testing.T) {
 			ack := nextOrder(t, f.hub.nc, "$JS.API").Reply
 			acks := []string{ack}
 			if !c.knowsTime {
-				acks = []string{"$JS.ACK.ORDERS.w.1.1.1.0.0", "$JS.ACK.ORDERS.w.1.1.1.1x.0", "$JS.ACK.ORDERS.w.1.1.1.9999999999999999999.0"}
+				acks = []string{"$JS.ACK.ORDERS.w.1.1.1.0.0", "$JS.ACK.ORDERS.w.1.1.1.1x.0", "$JS.ACK.ORDERS.w.1.1.1.9999999999999999999.0",
+					"$JS.ACK.ORDERS.w.1.1.1.-9223372036854775808.0"}
 			}
 			for _, ack := range acks {
 				published(t, f.kiosk.nc, &nats.Msg{Subject: ack})

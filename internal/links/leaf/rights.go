@@ -71,7 +71,7 @@ func (r *rights) mayPull(ack string) bool {
 	if len(tokens) < 9 || api.IsStamped(ack) {
 		return false
 	}
-	if at, err := strconv.ParseInt(tokens[7], 10, 64); err != nil || at == 0 || tokens[7][0] == '+' {
+	if at, err := strconv.ParseInt(tokens[7], 10, 64); err != nil || at <= 0 || tokens[7][0] == '+' {
 		return false
 	}
 	pull, domain := pullRequest+tokens[2]+"."+tokens[3], l.server.cfg.Domain
