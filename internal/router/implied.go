@@ -38,7 +38,7 @@ type Use uint8
 const (
 	// Requested is a request whose work the message does. The subject may have wildcards.
 	Requested Use = iota
-	// Renamed is a name of the message. It needs no permission, but must not be denied.
+	// Renamed is another name of the message. It needs no permission, but must not be denied.
 	Renamed
 	// Acknowledged is the ack subject of a delivery that the message acknowledges.
 	Acknowledged
@@ -62,7 +62,7 @@ func (r *Router) implied(acc *account.Account, m *Msg) (list []Implied) {
 	if r.writes(acc, reply) && (reply[0] == '$' || LeadsToCommand(acc, subj) || r.isStored(acc, subj)) {
 		list = append(list, Implied{Subject: reply, Use: Answered})
 	}
-	if short := api.WithoutScope(subj); short != subj || isSignedAck(subj) {
+	if short := api.WithoutScope(subj); short != subj {
 		list = append(list, Implied{Subject: short, Use: Renamed})
 	}
 	if len(m.To) > 0 {

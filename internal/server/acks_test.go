@@ -278,7 +278,7 @@ func TestTypedPrefixPassesNoPermission(t *testing.T) {
 // TestServiceWorkerAcknowledges has workers of an account that does not import acks, with the
 // rights that 0.5.0 and 0.6.0 asked for. Their job takes an hour, and its message is replaced.
 func TestServiceWorkerAcknowledges(t *testing.T) {
-	for _, rights := range []string{`{allow: "_R_.>", deny: "$JS.>"}`, `"$JS.ACK.JOBS.W.>"`} {
+	for _, rights := range []string{`{allow: "_R_.>", deny: "$JS.>"}`, `"$JS.ACK.JOBS.W.>"`, `{deny: ">"}, allow_responses: {expires: 2h}`} {
 		virtualtest.Case(t, rights, func(t *testing.T) {
 			s := servertest.Start(t, `jetstream: enabled, accounts {
 				SHOP { jetstream: enabled, users: [{user: shop, password: pw}], imports: [{service: {account: HQ, subject: work}}] }
