@@ -10,13 +10,14 @@ import (
 
 // claims says where there are streams of the name in a plain ack subject.
 type claims struct {
-	own bool
+	// takesAcks is what all servers know of own: that a replica has declared TakesAcks.
+	own, takesAcks bool
 	// beyond has the borders with such a stream. api.NoStamp stands for the leaf nodes of other
 	// servers, which this one cannot tell apart.
 	beyond map[api.Stamp]bool
 }
 
-// cachedClaims is immutable. Its own follows the facts, for servers without a list of streams.
+// cachedClaims is immutable.
 type cachedClaims struct {
 	claims
 	subs          *accountSubs
@@ -52,17 +53,23 @@ func (r *Router) claimsOf(subs *accountSubs, ack string) claims {
 		c.collect()
 		slot.Store(c)
 	}
+	found := c.claims
 	if r.streams != nil {
 		if has, known := r.streams.Has(subs.name, c.scope, c.stream); known {
-			return claims{has, c.beyond}
+			found.own = has
 		}
 	}
-	return c.claims
+	return found
 }
 
-// isOwnAck reports whether a subject is that of a plain ack for a stream of this JetStream.
+// isOwnAck reports whether a subject is that of a plain ack which no server of this JetStream
+// lets out.
 func (r *Router) isOwnAck(subs *accountSubs, subj string) bool {
-	return strings.HasPrefix(subj, api.AckPrefix) && !api.IsStamped(subj) && r.claimsOf(subs, subj).own
+	if !strings.HasPrefix(subj, api.AckPrefix) || api.IsStamped(subj) {
+		return false
+	}
+	c := r.claimsOf(subs, subj)
+	return c.own && c.takesAcks
 }
 
 func (c *cachedClaims) collect() {
@@ -73,7 +80,8 @@ func (c *cachedClaims) collect() {
 	scoped := names[:strings.LastIndexByte(names[:len(names)-1], '.')]
 	cut := strings.LastIndexByte(scoped, '.') + 1
 	c.scope, c.stream = scoped[:cut], scoped[cut:]
-	c.own, c.beyond = c.subs.knows(TakesAcks(c.stream)) || c.subs.knows(TakesAcks(scoped)), make(map[api.Stamp]bool)
+	c.takesAcks = c.subs.knows(TakesAcks(c.stream)) || c.subs.knows(TakesAcks(scoped))
+	c.own, c.beyond = c.takesAcks, make(map[api.Stamp]bool)
 	ack := c.prefix + "1.1.1.1.1"
 	for _, in := range c.subs.remote.Match(ack).Plain {
 		// A pattern that names no stream is that of a listener.

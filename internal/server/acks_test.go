@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"fmt"
 	"net"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -545,5 +546,23 @@ func TestTypedPrefixReachesNoOlderEdge(t *testing.T) {
 		if lines.Text() != "LMSG sales 0" {
 			t.Errorf("the edge first gets %q", lines.Text())
 		}
+	})
+}
+
+// TestAckLeavesByAServerWithoutJetStream has the edge's link on such a server, which does not know
+// the hub's stream of the same name.
+func TestAckLeavesByAServerWithoutJetStream(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		c := servertest.StartCluster(t, 3)
+		hub, _ := c.Connect(0)
+		mustAPI(t, hub, "STREAM.CREATE.JOBS", `{"name":"JOBS"}`)
+		routes := regexp.MustCompile(`routes: .*\]`).FindString(c.Configs[0])
+		core := servertest.Start(t, `server_name: core, leafnodes { listen: "127.0.0.1:-1" }, cluster { name: test, listen: "127.0.0.1:-1", `+routes+" }")
+		edge := servertest.Connect(t, servertest.Start(t, fmt.Sprintf(
+			`server_name: edge, jetstream { domain: edge }, leafnodes { remotes: [{url: "nats-leaf://%s"}] }`, core.Leaves().Addr())), "")
+		queueJob(t, edge, "edge")
+		time.Sleep(5 * time.Second)
+		request(t, hub, request(t, hub, "$JS.edge.API.CONSUMER.MSG.NEXT.JOBS.W", "1").Reply, "+ACK")
+		untilMessages(t, edge, "JOBS", 0)
 	})
 }
