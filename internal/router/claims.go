@@ -29,7 +29,7 @@ type cachedClaims struct {
 // claimsCache saves each delivery and ack at a border its searches of the indexes.
 //
 // The invariant: changes grows after each change of what cachedClaims.collect reads. That is
-// interest in acks and facts (noteChange), imports, and the stamps of gateways (Router.Recheck).
+// interest in acks and facts (noteChange), imports, and the stamps of links (Router.Recheck).
 type claimsCache struct {
 	changes atomic.Uint64
 	slots   [1024]atomic.Pointer[cachedClaims]

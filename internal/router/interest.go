@@ -266,7 +266,7 @@ func (r *Router) SetInterestWatcher(f func(account, subject string)) {
 	r.watcher.Store(&f)
 }
 
-// Recheck is called when the Stamp of a gateway has changed, or its result of CanAnswer.
+// Recheck is called when the Stamp of a peer has changed, or its result of CanAnswer.
 func (r *Router) Recheck(p Peer) {
 	r.claims.changes.Add(1)
 	for _, i := range r.InterestOf(p) {

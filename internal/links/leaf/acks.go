@@ -2,7 +2,6 @@ package leaf
 
 import (
 	"cmp"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -19,7 +18,7 @@ import (
 
 // acks is a link's state for acks.
 type acks struct {
-	stamp     api.Stamp
+	stamp     atomic.Uint32
 	delivered *deliveries
 	// leadsOn means that the peer may know the stamps of other links; see Router.ToBorder.
 	leadsOn atomic.Bool
@@ -68,7 +67,7 @@ const (
 )
 
 // Stamp implements router.Border.
-func (l *link) Stamp() api.Stamp { return l.acks.stamp }
+func (l *link) Stamp() api.Stamp { return api.Stamp(l.acks.stamp.Load()) }
 
 // peerKey has no name for a server without server_name, which has another one after each start.
 func (l *link) peerKey() peerKey {
@@ -91,7 +90,7 @@ func (l *link) initAcks() {
 	if l.rights != nil {
 		fresh.permissions, fresh.consumers.Max = l.user.Permissions, maxPermitted
 	}
-	l.chooseStamp(key.name)
+	l.chooseStamp()
 	s.mu.Lock()
 	last, found := s.delivered.Get(key, s.cfg.Clock.Now())
 	s.mu.Unlock()
@@ -102,27 +101,29 @@ func (l *link) initAcks() {
 	l.keepDeliveries()
 }
 
-// chooseStamp sets a stamp that the peer's next link gets, too.
-func (l *link) chooseStamp(name string) {
-	if l.remote == nil {
-		l.acks.stamp = api.StampOf(name + " " + l.peer.Load().Account)
-		return
-	}
-	// Remotes may be accounts of one hub, which has not named its account yet.
-	settings, place, hubs := l.server.cfg.Settings(), 0, 0
-	for i, c := range settings.Remotes {
-		if c.Identity() == l.remote.conf.Identity() {
-			place = i
-		}
-		if c.LocalAccount() == l.remote.conf.LocalAccount() {
+// chooseStamp sets a stamp that the peer's next link gets, too. It is called again when a hub has
+// named its account, because two remotes may be accounts of one hub.
+func (l *link) chooseStamp() {
+	peer, settings := l.peer.Load(), l.server.cfg.Settings()
+	stamp := api.StampOf(l.peerKey().name + " " + peer.Account + " " + l.account.Name())
+	hubs, all := 0, 0
+	for _, c := range settings.Remotes {
+		if c.LocalAccount() == l.account.Name() {
 			hubs++
 		}
+		if acc := l.server.cfg.Accounts.Account(c.LocalAccount()); acc == nil || !acc.IsSystem() {
+			all++
+		}
 	}
-	l.acks.stamp = api.StampOf(name + " " + strconv.Itoa(place))
-	if hubs == 1 && !settings.Enabled() { // all that the account gets comes from this hub
-		l.acks.stamp = api.ShortStamp + api.Stamp(place)
-		l.acks.leadsOn.Store(true)
+	if l.remote != nil && hubs == 1 {
+		// Other stamps come from this hub, or are those of own leaf nodes, which an older hub would
+		// not tell from its own acks.
+		l.acks.leadsOn.Store(!settings.Enabled() || peer.KeepsAcks)
+		if !settings.Enabled() && all == 1 {
+			stamp = api.ShortStamp
+		}
 	}
+	l.acks.stamp.Store(uint32(stamp))
 }
 
 // keepDeliveries keeps the link's deliveries for the peer's next link.
@@ -201,7 +202,7 @@ func (r *receiver) fromBorder(m *wire.Msg) *wire.Msg {
 	if l.user == nil { // for a user, Router.Authorize refuses the message
 		m.Header = l.in.Load().withoutDeniedAcks(m.Header)
 	}
-	return r.inbound.FromBorder(r.account, l.acks.stamp, m)
+	return r.inbound.FromBorder(r.account, l.Stamp(), m)
 }
 
 // takeAck decides how far an ack from the peer goes. It returns true if the ack needs no more.
@@ -216,7 +217,7 @@ func (r *receiver) takeAck(ack string, m *wire.Msg) (done bool) {
 		return true
 	case !r.isUncertain(ack):
 		return false
-	case !r.inbound.IsClaimedBy(r.account, l.acks.stamp, ack) && r.authorize(m):
+	case !r.inbound.IsClaimedBy(r.account, l.Stamp(), ack) && r.authorize(m):
 		r.inbound.DeliverAck(r.account, m)
 	}
 	return true

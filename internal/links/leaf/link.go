@@ -90,7 +90,7 @@ func (l *link) Deliver(name string, b *router.Batch, m *router.Msg, queues []str
 }
 
 func (l *link) deliver(name string, b *router.Batch, m *router.Msg, queues []string) {
-	if m = l.server.cfg.Router.ToBorder(name, l.acks.stamp, l.acks.leadsOn.Load(), m); m == nil {
+	if m = l.server.cfg.Router.ToBorder(name, l.Stamp(), l.acks.leadsOn.Load(), m); m == nil {
 		return
 	}
 	if len(m.Reply) > 0 && l.replies.Any() {

@@ -62,6 +62,8 @@ func (r *receiver) Info(document []byte) error {
 		peer := *l.peer.Load()
 		peer.Account, peer.IsSystem = doc.RemoteAccount, doc.IsSystem
 		l.peer.Store(&peer)
+		l.chooseStamp()
+		l.server.cfg.Router.Recheck(l)
 	}
 	if doc.ConnectInfo || doc.Import != nil || doc.Export != nil {
 		l.setRules(doc.Export, doc.Import)
