@@ -133,6 +133,12 @@ func (a *app) fetch(stream string) (list []jetstream.Msg) {
 	return list
 }
 
+// awaitStored waits until a delivery outlasts a kill. Before that, its ack from beyond a link or an
+// import would not count.
+func (a *app) awaitStored(reply string) {
+	get(a.site.admin.Conn().RequestWithContext(a.ctx, reply, []byte("+WPI")))
+}
+
 // checkDelivery wants a job to have its own subject, and a reply subject that clients can read.
 func checkDelivery(stream, subject, reply string) {
 	equal("subject", subject, "app."+stream)
@@ -156,6 +162,7 @@ func publisher(a *app) func() {
 func fetcher(a *app) func() {
 	a.createQueue("fetch", jetstream.WorkQueuePolicy, "")
 	held := a.fetch("fetch")
+	a.awaitStored(held[jobs-1].Reply())
 	return func() {
 		check(errors.Join(held[0].InProgress(), held[0].Ack(), held[1].Term(), held[2].Ack(), held[3].DoubleAck(a.ctx), held[4].DoubleAck(a.ctx)))
 		a.awaitEmpty("fetch")
@@ -183,6 +190,7 @@ func pushWorker(a *app) func() {
 	for range jobs {
 		held = append(held, get(sub.NextMsgWithContext(a.ctx)))
 	}
+	a.awaitStored(held[jobs-1].Reply)
 	return func() {
 		for _, m := range held {
 			checkDelivery("push", m.Subject, m.Reply)
