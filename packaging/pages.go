@@ -12,7 +12,7 @@ import (
 // the source, which is not installed.
 var manualPages = []string{
 	"README.md", "SECURITY.md", "docs/*.*", "docs/console/*", "docs/examples/*.*",
-	"docs/developers/differences.md", "docs/developers/measurements.md",
+	"docs/developers/acks.md", "docs/developers/differences.md", "docs/developers/measurements.md",
 }
 
 const architecture = "docs/ARCHITECTURE.md" // a page for developers, which is not installed
