@@ -37,6 +37,11 @@ func (o operator) wantLayout(want int) {
 
 // startUpgrading starts a cluster whose third server plays the release of the oldest format.
 func startUpgrading(t *testing.T, finishAfter string) operator {
+	return startUpgradingFrom(t, base.OldestFormat, finishAfter)
+}
+
+// startUpgradingFrom starts a cluster whose third server announces an older protocol.
+func startUpgradingFrom(t *testing.T, protocol int, finishAfter string) operator {
 	o := startOperated(t, 3, "finish_upgrade_after: "+finishAfter)
 	o.want("upgrade", 0, "The upgrade is finished") // as in every new cluster
 	o.Shutdown()
@@ -44,7 +49,7 @@ func startUpgrading(t *testing.T, finishAfter string) operator {
 		o.LoseStore(i)
 		o.Configs[i] = regexp.MustCompile(`store_dir: "[^"]*"`).ReplaceAllString(o.Configs[i], `store_dir: "/data"`)
 	}
-	o.Protocols = map[int]int{2: base.OldestFormat}
+	o.Protocols = map[int]int{2: protocol}
 	o.StartAll()
 	o.ConnectAll(t)
 	return o
@@ -77,9 +82,9 @@ func TestUpgradeIsFinishedByCommand(t *testing.T) {
 			t.Errorf("a new format before the finish: %v", err)
 		}
 
-		o.want("upgrade finish", 0, "The upgrade is finished", "can still go back to "+base.PreviousRelease)
+		o.want("upgrade finish", 0, "The upgrade is finished", "cannot go back")
 		o.wantLayout(base.Format)
-		o.Until("the stream uses the new format", func() bool { return level() == base.Format })
+		o.Until("the stream uses the new format", func() bool { return level() == groupstate.FineLossesLevel })
 		time.Sleep(10 * time.Second)
 		o.want("upgrade finish --json", 0, `"finished":true`)
 		o.want("status", 0, "OK", "!upgrade")
@@ -93,6 +98,19 @@ func TestUpgradeIsFinishedByCommand(t *testing.T) {
 		o.Start(2)
 		o.Until("an older server is refused", func() bool { return o.Logged("server n3 cannot read") > 0 })
 		o.restartAs(2, 0)
+		o.wantLayout(base.Format)
+	})
+}
+
+// A cluster that is founded with a server of the previous release has the format of that release.
+func TestUpgradeFromPreviousFormat(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		o := startUpgradingFrom(t, base.PreviousFormat, "false")
+		o.want("upgrade finish", 1, `server "n3"`, "upgrade it first")
+		o.restartAs(2, 0)
+		o.want("upgrade", 0, "is not finished", "can go back to "+base.PreviousRelease)
+		o.wantLayout(base.PreviousFormat)
+		o.want("upgrade finish", 0, "The upgrade is finished", "cannot go back")
 		o.wantLayout(base.Format)
 	})
 }

@@ -31,7 +31,7 @@ type start struct {
 }
 
 var starts = []start{
-	{"finished", trial.LastRelease, trial.LastRelease, "upgrade finish", "can still go back to 0.6.0", "can still go back to 0.6.0"},
+	{"finished", trial.LastRelease, trial.LastRelease, "upgrade finish", "runs Weir 0.6.0; upgrade it first", "can go back to 0.6.0"},
 	{"unfinished", trial.OldestFormat, trial.LastRelease, "upgrade", "is not finished", "can go back to 0.5.0"},
 	{"oldest format", trial.OldestFormat, trial.OldestFormat, "upgrade finish", "runs Weir 0.5.0; upgrade it first", "can go back to 0.5.0"},
 }
@@ -161,17 +161,16 @@ func (r *rollout) command(program, command, want string) {
 	}
 }
 
-// checkFinished starts earlier releases on a store after the finish. The release of the oldest
-// format must refuse the store. The last release has this program's format, and must work with it.
+// checkFinished starts earlier releases on a store after the finish. They must refuse the store.
 func (r *rollout) checkFinished(node *procs.Node) {
 	node.Kill()
 	before := listFiles(r.t, node.StoreDir())
-	out, err := exec.CommandContext(r.ctx, r.programs[trial.OldestFormat], "-c", node.ConfigFile()).CombinedOutput()
-	if err == nil || !strings.Contains(string(out), "Nothing was changed") || !maps.Equal(before, listFiles(r.t, node.StoreDir())) {
-		r.t.Errorf("the release of the oldest format does not refuse the store, or changes it: %v\n%s", err, out)
+	for release, program := range r.programs {
+		out, err := exec.CommandContext(r.ctx, program, "-c", node.ConfigFile()).CombinedOutput()
+		if err == nil || !strings.Contains(string(out), "Nothing was changed") || !maps.Equal(before, listFiles(r.t, node.StoreDir())) {
+			r.t.Errorf("release %s does not refuse the store, or changes it: %v\n%s", release, err, out)
+		}
 	}
-	r.start(node, r.programs[trial.LastRelease])
-	node.Kill()
 	r.start(node, trial.Weir)
 }
 

@@ -9,7 +9,7 @@ const Version = "0.7.0"
 // Protocol is the version of everything that the servers of a cluster send each other: frames,
 // calls, and the commands in the logs of streams. Each release that adds to them has the next
 // number. A server uses an addition only towards servers whose Protocol has it.
-const Protocol = 7
+const Protocol = 8
 
 // OldestProtocol is the Protocol of the release OldestPeer. Servers with a lower Protocol cannot
 // join the cluster.
@@ -20,8 +20,9 @@ const (
 
 // Format is the version of everything that a server stores: its files, its logs and its backups.
 // It is the Protocol of the last release that stored something in a new way. Format 7 has
-// meta.FormatRaise, and message stores that are merged in several commits.
-const Format = 7
+// meta.FormatRaise, and message stores that are merged in several commits. Format 8 keeps metadata
+// as it is declared, and an operator's alarms beside it.
+const Format = 8
 
 // PreviousFormat is the Format of PreviousRelease. A cluster keeps its format until its upgrade is
 // finished, so that its servers can go back.

@@ -34,8 +34,10 @@ func (m *Member) leaderChanged(before, now *rafthost.LeaderInfo) {
 func (m *Member) firstCommand(voters []base.Replica) *meta.MetaInit {
 	cmd := &meta.MetaInit{ClusterID: m.boot.Membership().ClusterID, Format: base.Format}
 	for _, r := range voters {
-		if m.protocolOf(r.Node) < base.Format {
+		if protocol := m.protocolOf(r.Node); protocol < base.PreviousFormat {
 			cmd.Format = 0
+		} else {
+			cmd.Format = min(cmd.Format, protocol)
 		}
 		name := cmp.Or(m.boot.Membership().NameOf(r.Node), m.NodeName(r.Node), r.Node.String())
 		// The tags allow a first stream to be placed before the node has reported its storage

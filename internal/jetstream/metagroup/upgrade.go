@@ -65,7 +65,7 @@ func (m *Member) adoptFormat(format int) error {
 
 func (m *Member) ownRelease() memberRelease {
 	return memberRelease{
-		Version: base.Version, Format: base.Format, Layout: m.cfg.Stores.Layout(),
+		Version: base.Version, Format: min(base.Format, m.cfg.Protocol), Layout: m.cfg.Stores.Layout(),
 		Ran: time.Duration(m.runTime.Load()), FinishAfter: m.cfg.Server.FinishUpgradeAfter(),
 	}
 }

@@ -30,7 +30,7 @@ type Body interface {
 type MetaInit struct {
 	ClusterID string     `json:"cluster_id"`
 	Nodes     []NodeSpec `json:"nodes"`
-	// Format is the base.Format of the new cluster, or 0 if a founder runs an older release.
+	// Format is the highest base.Format that all founders know, or 0 for base.OldestFormat.
 	Format int `json:"format,omitempty"`
 	// Upgraded lists the nodes that have HealingProtocol. It is part of this command because an
 	// older server that joins later must be able to read the entry. compat(0.4.0)
