@@ -46,8 +46,11 @@ func (c *accountCommand) connected(names []string, work func() error) (err error
 	defer stop()
 	ctx, refused := context.WithCancelCause(interrupted)
 	defer refused(nil)
-	c.ctx, c.login.context = ctx, cmp.Or(c.login.context, selectedContext())
-	c.nc, err = c.login.connect(c.flags.Name(), refused, c.natsOptions)
+	c.ctx = ctx
+	if !c.login.noContext {
+		c.login.context = cmp.Or(c.login.context, selectedContext())
+	}
+	c.nc, err = c.login.connect(c.environment, c.flags.Name(), refused)
 	if err != nil {
 		return err
 	}

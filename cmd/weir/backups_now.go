@@ -35,7 +35,7 @@ func (env *environment) saveNow(args []string) error {
 	defer stop()
 	ctx, refused := context.WithCancelCause(interrupted)
 	defer refused(nil)
-	nc, err := login.connect("weir backups now", refused, env.natsOptions)
+	nc, err := login.connect(env, "weir backups now", refused)
 	if err != nil {
 		return err
 	}

@@ -6,19 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
-// natsContext has the settings of a context of the nats command that Weir's commands use.
-type natsContext struct {
-	URL, User, Password, Token string
-	Creds, NKey, Cert, Key, CA string
-	Domain                     string `json:"jetstream_domain"`
-	InboxPrefix                string `json:"inbox_prefix"`
-	TLSFirst                   bool   `json:"tls_first"`
-}
+// The NATS project has two libraries for contexts. One would make every program that embeds Weir
+// depend on nats-server, and the other lacks embedded credentials.
 
 func contextDir() string {
 	home, _ := os.UserHomeDir() // without it, no context is found
@@ -31,44 +27,87 @@ func selectedContext() string {
 	return strings.TrimSpace(string(name))
 }
 
-// readContext reads a context by its name, from where the nats command saves it.
-func readContext(name string) (*natsContext, error) {
-	home, _ := os.UserHomeDir() // if this fails, the error below names the path
-	dir := contextDir()
-	text, err := os.ReadFile(filepath.Join(dir, name+".json"))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%s has no context %q; see nats context ls", dir, name)
+// readContext returns the settings of a context of the nats command, by its name or its file.
+func readContext(name string) (settings map[string]any, err error) {
+	text, err := os.ReadFile(filepath.Join(contextDir(), name+".json"))
+	if errors.Is(err, fs.ErrNotExist) && (filepath.Ext(name) == ".json" || filepath.Base(name) != name) {
+		text, err = os.ReadFile(name)
 	}
-	c := new(natsContext)
-	if err == nil {
-		err = json.Unmarshal(text, c)
-	}
-	if err != nil {
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil, fmt.Errorf("%s has no context %q; see nats context ls", contextDir(), name)
+	case err != nil:
 		return nil, fmt.Errorf("context %s: %w", name, err)
+	case json.Unmarshal(text, &settings) != nil: // that error could quote a piece of a secret
+		return nil, fmt.Errorf("context %s is not valid JSON", name)
 	}
-	for _, path := range []*string{&c.Creds, &c.NKey, &c.Cert, &c.Key, &c.CA} {
-		if rest, ok := strings.CutPrefix(*path, "~"); ok {
-			*path = filepath.Join(home, rest)
-		}
-	}
-	return c, nil
+	return settings, nil
+}
+
+// idleSettings of a context change neither the servers nor the login, at least not by themselves.
+var idleSettings = []string{
+	"name", "description", "color_scheme", "jetstream_event_prefix",
+	"windows_cert_match_by", "windows_cert_match", "windows_ca_certs_match",
 }
 
 // applyContext fills in the settings that neither flags nor variables have set. It takes the
-// context's credentials only if no other credentials were given.
+// context's credentials only if no other credentials were given. A setting that Weir does not
+// follow is an error, because it may lead to other servers or another account.
 func (l *login) applyContext() error {
 	if l.context == "" {
 		return nil
 	}
-	c, err := readContext(l.context)
+	settings, err := readContext(l.context)
 	if err != nil {
 		return err
 	}
-	if l.user+l.token+l.creds+l.nkey == "" {
-		l.user, l.password, l.token, l.creds, l.nkey = c.User, cmp.Or(l.password, c.Password), c.Token, c.Creds, c.NKey
+	var c login
+	fields := map[string]*string{
+		"url": &c.server, "socks_proxy": &c.proxy, "inbox_prefix": &c.inboxPrefix, "jetstream_domain": &c.domain, "jetstream_api_prefix": &c.apiPrefix,
+		"user": &c.user, "password": &c.password, "token": &c.token, "creds": &c.creds, "nkey": &c.nkey, "user_jwt": &c.jwt, "user_seed": &c.seed,
+		"cert": &c.cert, "key": &c.key, "ca": &c.ca,
 	}
-	l.server, l.domain = cmp.Or(l.server, c.URL), cmp.Or(l.domain, c.Domain)
-	l.cert, l.key, l.ca = cmp.Or(l.cert, c.Cert), cmp.Or(l.key, c.Key), cmp.Or(l.ca, c.CA)
-	l.inboxPrefix, l.tlsFirst = c.InboxPrefix, c.TLSFirst
+	for _, key := range slices.Sorted(maps.Keys(settings)) {
+		value := settings[key]
+		text, isText := value.(string)
+		switch {
+		case isText && fields[strings.ToLower(key)] != nil:
+			*fields[strings.ToLower(key)] = text
+		case value == nil, value == "", value == false, slices.Contains(idleSettings, key):
+		case key == "tls_first" && value == true:
+			l.tlsFirst = true
+		case key == "nsc" && l.hasCredentials() && (l.server != "" || settings["url"] != nil && settings["url"] != ""):
+		case key == "windows_cert_store" && l.cert != "":
+		default:
+			return fmt.Errorf("context %s sets %q, which weir cannot follow. Use flags and --no-context, or another context", l.context, key)
+		}
+	}
+	for _, path := range []*string{&c.creds, &c.nkey, &c.cert, &c.key, &c.ca} {
+		*path = expandPath(*path)
+	}
+	l.fillIn(&c)
 	return nil
+}
+
+func (l *login) fillIn(c *login) {
+	if !l.hasCredentials() {
+		l.user, l.password, l.token = c.user, cmp.Or(l.password, c.password), c.token
+		l.creds, l.nkey, l.jwt, l.seed = c.creds, c.nkey, c.jwt, cmp.Or(l.seed, c.seed)
+	}
+	if l.domain+l.apiPrefix == "" {
+		l.domain, l.apiPrefix = c.domain, c.apiPrefix
+	}
+	l.server, l.proxy, l.inboxPrefix = cmp.Or(l.server, c.server), cmp.Or(l.proxy, c.proxy), cmp.Or(l.inboxPrefix, c.inboxPrefix)
+	l.cert, l.key, l.ca = cmp.Or(l.cert, c.cert), cmp.Or(l.key, c.key), cmp.Or(l.ca, c.ca)
+}
+
+// expandPath replaces variables and a leading "~". A variable that is not set stays, so that the
+// path does not become empty.
+func expandPath(path string) string {
+	path = os.Expand(path, func(name string) string { return cmp.Or(os.Getenv(name), "$"+name) })
+	if rest, ok := strings.CutPrefix(path, "~"); ok {
+		home, _ := os.UserHomeDir() // without it, the file is not found
+		return filepath.Join(home, rest)
+	}
+	return path
 }

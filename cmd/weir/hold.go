@@ -76,7 +76,7 @@ func (env *environment) askAsOperator(l *login, name, since string, subject func
 	defer stop()
 	asking, refused := context.WithCancelCause(interrupted)
 	defer refused(nil)
-	nc, err := l.connect(name, refused, env.natsOptions)
+	nc, err := l.connect(env, name, refused)
 	if err != nil {
 		return nil, err
 	}

@@ -2,17 +2,20 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"flag"
 	"fmt"
-	"io/fs"
 	"net"
 	"net/url"
 	"os"
+	"strconv"
 	"strings"
 
 	"github.com/nats-io/nats.go"
+	"golang.org/x/net/proxy"
 
+	"weir/internal/base"
 	"weir/internal/config/syntax"
 	"weir/internal/protocol/api"
 )
@@ -20,10 +23,13 @@ import (
 // login holds the servers and credentials with which a command connects. They come from the same
 // flags and variables as for the nats command.
 type login struct {
-	server, user, password, token, creds, nkey, cert, key, ca, domain string
-	// context names a context of the nats command, which may also set the fields below.
-	context, inboxPrefix string
-	tlsFirst             bool
+	server, proxy, domain, apiPrefix, inboxPrefix string
+	user, password, token, creds, nkey, jwt, seed string
+	cert, key, ca                                 string
+	tlsFirst                                      bool
+	// context names a context of the nats command, which may also set the fields above.
+	context   string
+	noContext bool
 }
 
 func (l *login) define(set *flag.FlagSet) {
@@ -31,49 +37,56 @@ func (l *login) define(set *flag.FlagSet) {
 		to             *string
 		name, variable string
 	}{
-		{&l.server, "server", "NATS_URL"}, {&l.server, "s", "NATS_URL"}, {&l.user, "user", "NATS_USER"}, {&l.password, "password", "NATS_PASSWORD"},
-		{&l.token, "token", "NATS_TOKEN"}, {&l.creds, "creds", "NATS_CREDS"}, {&l.nkey, "nkey", "NATS_NKEY"},
-		{&l.cert, "tlscert", "NATS_CERT"}, {&l.key, "tlskey", "NATS_KEY"}, {&l.ca, "tlsca", "NATS_CA"}, {&l.domain, "js-domain", ""},
-		{&l.context, "context", "NATS_CONTEXT"},
+		{&l.server, "server", "NATS_URL"}, {&l.server, "s", "NATS_URL"}, {&l.proxy, "socks-proxy", "NATS_SOCKS_PROXY"},
+		{&l.user, "user", "NATS_USER"}, {&l.password, "password", "NATS_PASSWORD"}, {&l.token, "token", "NATS_TOKEN"},
+		{&l.creds, "creds", "NATS_CREDS"}, {&l.nkey, "nkey", "NATS_NKEY"}, {&l.jwt, "jwt", "NATS_JWT"}, {&l.seed, "seed", "NATS_SEED"},
+		{&l.cert, "tlscert", "NATS_CERT"}, {&l.key, "tlskey", "NATS_KEY"}, {&l.ca, "tlsca", "NATS_CA"},
+		{&l.domain, "js-domain", ""}, {&l.apiPrefix, "js-api-prefix", ""}, {&l.inboxPrefix, "inbox-prefix", ""},
 	} {
 		set.StringVar(f.to, f.name, os.Getenv(f.variable), "")
 	}
+	set.BoolVar(&l.tlsFirst, "tlsfirst", false, "")
+	// The later of these two flags counts, so that a context can be added to printed advice.
+	set.StringVar(&l.context, "context", os.Getenv("NATS_CONTEXT"), "")
+	set.BoolFunc("no-context", "", func(value string) (err error) {
+		l.noContext, err = strconv.ParseBool(value)
+		if l.noContext {
+			l.context = ""
+		}
+		return err
+	})
 }
 
-// isGiven reports whether a flag or a variable says where or how to log in.
-func (l *login) isGiven() bool { return *l != login{} }
+// isGiven reports whether the login says where or how to log in.
+func (l *login) isGiven() bool { return *l != login{noContext: l.noContext} }
+
+func (l *login) hasCredentials() bool { return l.user+l.token+l.creds+l.nkey+l.jwt != "" }
 
 // connect logs in. told receives asynchronous errors, such as the server's refusal of a request.
-func (l *login) connect(name string, told func(error), more []nats.Option) (*nats.Conn, error) {
+func (l *login) connect(env *environment, name string, told func(error)) (*nats.Conn, error) {
 	if err := l.applyContext(); err != nil {
 		return nil, err
 	}
-	options := []nats.Option{
-		nats.Name(name), nats.MaxReconnects(-1),
-		nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { told(err) }),
+	if l.domain != "" && l.apiPrefix != "" {
+		return nil, errors.New("a JetStream domain and an API prefix exclude each other")
 	}
-	switch {
-	case l.creds != "":
-		options = append(options, nats.UserCredentials(l.creds))
-	case l.nkey != "":
-		sign, err := nats.NkeyOptionFromSeed(l.nkey)
-		if errors.As(err, new(*fs.PathError)) {
-			// The path is left out, because it may be the seed itself.
-			return nil, errors.New("--nkey names no file that can be read")
-		} else if err != nil {
-			return nil, fmt.Errorf("--nkey: %s must have a user's seed on a line of its own, without spaces: %w", l.nkey, err)
+	options, err := l.credentials()
+	if err != nil {
+		return nil, err
+	}
+	options = append(options, nats.Name(name), nats.MaxReconnects(-1), nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { told(err) }))
+	options = append(options, env.natsOptions...)
+	path := func(file string) string { return strings.TrimPrefix(file, "file://") }
+	for _, file := range []string{l.cert, l.key, l.ca} {
+		if _, err := os.Stat(path(file)); file != "" && err != nil { // the value may be the key itself
+			return nil, errors.New("--tlscert, --tlskey or --tlsca names no file that can be read")
 		}
-		options = append(options, sign)
-	case l.token != "" || l.password == "" && l.user != "":
-		options = append(options, nats.Token(cmp.Or(l.token, l.user)))
-	case l.user != "":
-		options = append(options, nats.UserInfo(l.user, l.password))
 	}
 	if l.cert != "" || l.key != "" {
-		options = append(options, nats.ClientCert(l.cert, l.key))
+		options = append(options, nats.ClientCert(path(l.cert), path(l.key)))
 	}
 	if l.ca != "" {
-		options = append(options, nats.RootCAs(l.ca))
+		options = append(options, nats.RootCAs(path(l.ca)))
 	}
 	if l.inboxPrefix != "" {
 		options = append(options, nats.CustomInboxPrefix(l.inboxPrefix))
@@ -81,7 +94,14 @@ func (l *login) connect(name string, told func(error), more []nats.Option) (*nat
 	if l.tlsFirst {
 		options = append(options, nats.TLSHandshakeFirst())
 	}
-	nc, err := nats.Connect(cmp.Or(l.server, nats.DefaultURL), append(options, more...)...)
+	if l.proxy != "" {
+		dialer, err := proxyDialer(l.proxy, env.network)
+		if err != nil {
+			return nil, err
+		}
+		options = append(options, nats.SetCustomDialer(dialer), nats.SkipHostLookup())
+	}
+	nc, err := nats.Connect(cmp.Or(l.server, nats.DefaultURL), options...)
 	if errors.Is(err, nats.ErrAuthorization) {
 		err = fmt.Errorf("%w. Log in with --user and --password, --creds or --context", err)
 	}
@@ -89,6 +109,26 @@ func (l *login) connect(name string, told func(error), more []nats.Option) (*nat
 		return nil, withoutSecrets(cmp.Or(l.server, nats.DefaultURL), err)
 	}
 	return nc, nil
+}
+
+func proxyDialer(address string, network base.Network) (dialer proxy.Dialer, err error) {
+	u, err := url.Parse(address)
+	if err == nil {
+		dialer, err = proxy.FromURL(u, directDialer{network})
+	}
+	if err != nil { // which would repeat the password
+		return nil, errors.New("--socks-proxy must be a URL such as socks5://host:1080")
+	}
+	return dialer, nil
+}
+
+// directDialer reaches a proxy.
+type directDialer struct{ network base.Network }
+
+func (d directDialer) Dial(_, address string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), statusTimeout)
+	defer cancel()
+	return d.network.Dial(ctx, address)
 }
 
 // withoutSecrets names the servers in the error of a connection, without the passwords and tokens
@@ -106,8 +146,11 @@ func withoutSecrets(servers string, err error) error {
 	return fmt.Errorf("%s: %w", shown, err)
 }
 
-// apiSubject returns the subject of a JetStream API request, in the login's domain if it has one.
+// apiSubject returns the subject of a JetStream API request, with the login's domain or prefix.
 func (l *login) apiSubject(request string) string {
+	if l.apiPrefix != "" {
+		return strings.TrimSuffix(l.apiPrefix, ".") + "." + request
+	}
 	if l.domain != "" {
 		return api.DomainPrefix(l.domain) + request
 	}

@@ -46,12 +46,12 @@ func (env *environment) restoreBackups(args []string) error {
 		return err
 	}
 	refused := make(chan error, 1)
-	nc, err := login.connect("weir backups restore", func(err error) {
+	nc, err := login.connect(env, "weir backups restore", func(err error) {
 		select {
 		case refused <- err:
 		default:
 		}
-	}, env.natsOptions)
+	})
 	if err != nil {
 		return err
 	}

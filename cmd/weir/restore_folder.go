@@ -38,7 +38,7 @@ func (env *environment) restoreFolder(login *login, dir string, req *api.Backups
 	defer stop()
 	ctx, refused := context.WithCancelCause(interrupted)
 	defer refused(nil)
-	nc, err := login.connect("weir backups restore", refused, env.natsOptions)
+	nc, err := login.connect(env, "weir backups restore", refused)
 	if err != nil {
 		return err
 	}

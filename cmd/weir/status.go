@@ -104,7 +104,7 @@ func (env *environment) statusOverNATS(l *login) (*problems.Status, error) {
 	defer stop()
 	asking, refused := context.WithCancelCause(interrupted)
 	defer refused(nil)
-	nc, err := l.connect("weir status", refused, env.natsOptions)
+	nc, err := l.connect(env, "weir status", refused)
 	if err != nil {
 		return nil, err
 	}
