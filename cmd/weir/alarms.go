@@ -32,7 +32,7 @@ Flags:
 var alarmKeys = []string{consumer.MaxWaitOption, consumer.MaySkipOption}
 
 func (env *environment) alarms(args []string) error {
-	c, changes := env.newAccountCommand("weir alarms"), map[string]string{}
+	c, changes := env.newSession("weir alarms", ofAccount).withJSON(), map[string]string{}
 	c.flags.Func("max-wait", "", func(value string) error {
 		d, err := parseDays(value)
 		if err != nil || d < time.Second {
@@ -62,6 +62,7 @@ func (env *environment) alarms(args []string) error {
 			changes[key] = ""
 		}
 	}
+	c.changes = len(changes) > 0
 	return c.connected(names, func() error { return c.changeAlarms(names, changes) })
 }
 
@@ -75,7 +76,7 @@ func parseDays(text string) (time.Duration, error) {
 }
 
 // changeAlarms sends the configuration back as it came, so that fields of newer releases stay.
-func (c *accountCommand) changeAlarms(names []string, changes map[string]string) error {
+func (c *session) changeAlarms(names []string, changes map[string]string) error {
 	var info struct{ Config map[string]json.RawMessage }
 	get, put, update := "STREAM.INFO.", "STREAM.UPDATE.", any(&info.Config)
 	if len(names) == 2 {

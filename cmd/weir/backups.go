@@ -150,13 +150,15 @@ func (env *environment) removeBackups(args []string) error {
 	return err
 }
 
+var errInterrupted = errors.New("interrupted")
+
 // interruptible returns a context that ends when the process is told to stop.
 func (env *environment) interruptible() (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	go func() {
 		select {
 		case <-env.signals:
-			cancel(errors.New("interrupted"))
+			cancel(errInterrupted)
 		case <-ctx.Done():
 		}
 	}()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"time"
 
@@ -23,33 +22,27 @@ const (
 
 // saveNow asks the servers to back up streams at once, and waits until they are done.
 func (env *environment) saveNow(args []string) error {
-	login, req := new(login), new(api.BackupsSaveRequest)
-	set := flag.NewFlagSet("weir backups now", flag.ContinueOnError)
-	login.define(set)
+	s, req := env.newSession("weir backups now", ofServers), new(api.BackupsSaveRequest)
+	set := s.flags
 	set.StringVar(&req.Account, "account", "", "")
 	if ok, err := env.parse(set, args, nowUsage); !ok {
 		return err
 	}
-	req.Streams = set.Args()
-	interrupted, stop := env.interruptible()
-	defer stop()
-	ctx, refused := context.WithCancelCause(interrupted)
-	defer refused(nil)
-	nc, err := login.connect(env, "weir backups now", refused)
+	req.Streams, s.changes = set.Args(), true
+	return s.connected(nil, func() error { return s.save(req) })
+}
+
+func (s *session) save(req *api.BackupsSaveRequest) error {
+	doc, err := s.awaitSaved(s.ctx, s.nc, s.login.apiSubject("BACKUPS.SAVE"), req)
 	if err != nil {
 		return err
 	}
-	defer nc.Close()
-	doc, err := env.awaitSaved(ctx, nc, login.apiSubject("BACKUPS.SAVE"), req)
-	if err != nil {
-		return err
+	for _, stream := range doc.Unsaved {
+		fmt.Fprintf(s.stdout, "%s FAILED: %s\n", streamLabel(stream.Account, stream.Name), stream.Error)
 	}
-	for _, s := range doc.Unsaved {
-		fmt.Fprintf(env.stdout, "%s FAILED: %s\n", streamLabel(s.Account, s.Name), s.Error)
-	}
-	fmt.Fprintf(env.stdout, "%s saved, %d failed\n", base.Counted(doc.Saved, "stream"), doc.Failed+doc.Unled)
+	fmt.Fprintf(s.stdout, "%s saved, %d failed\n", base.Counted(doc.Saved, "stream"), doc.Failed+doc.Unled)
 	if doc.InMemory > 0 {
-		fmt.Fprintf(env.stdout, "%s in memory, and never saved\n", base.Counted(doc.InMemory, "more is", "more are"))
+		fmt.Fprintf(s.stdout, "%s in memory, and never saved\n", base.Counted(doc.InMemory, "more is", "more are"))
 	}
 	if doc.Failed+doc.Unled > 0 {
 		return errors.New("not all streams are saved")

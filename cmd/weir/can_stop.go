@@ -10,29 +10,27 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/nats-io/nats.go"
-
 	"weir/internal/base"
 	"weir/internal/monitoring/monitor"
 )
 
 // canStop prints whether a server may stop now, and sets the exit status accordingly. A server
 // that stops for good must not have the only replica of a stream.
-func (env *environment) canStop(server, address string, l *login, asJSON, all, forGood bool) (err error) {
-	var z *monitor.Stopz
-	if address != "" || !l.isGiven() {
-		z, err = env.stopzOverHTTP(server, cmp.Or(address, defaultMonitorURL))
-	} else {
-		z, err = env.stopzOverNATS(server, l)
+func (c *statusCommand) canStop(server string) error {
+	ask := c.stopzOverNATS
+	if c.monitor != nil {
+		ask = c.stopzOverHTTP
 	}
+	z, err := ask(server)
 	if err != nil {
 		return err
 	}
-	z.CanStop = z.CanStop && (!forGood || z.Singles.Count == 0)
-	if asJSON {
-		err = printJSON(env.stdout, z)
+	z.CanStop = z.CanStop && (!c.forGood || z.Singles.Count == 0)
+	if c.json {
+		err = printJSON(c.stdout, z)
 	} else {
-		printStopz(env.stdout, z, all)
+		printStopz(c.stdout, z, c.all)
+		c.printSource(false)
 	}
 	if err == nil && !z.CanStop {
 		return exitStatus(1)
@@ -40,17 +38,14 @@ func (env *environment) canStop(server, address string, l *login, asJSON, all, f
 	return err
 }
 
-func (env *environment) stopzOverHTTP(server, address string) (*monitor.Stopz, error) {
-	question, err := url.Parse(address)
-	if err != nil {
-		return nil, err
-	}
+func (c *statusCommand) stopzOverHTTP(server string) (*monitor.Stopz, error) {
+	question := *c.monitor
 	question.RawQuery = url.Values{"server": {server}}.Encode()
-	code, text, err := env.get(question.JoinPath("stopz"), statusTimeout)
+	code, text, err := c.get(question.JoinPath("stopz"), statusTimeout)
 	z := new(monitor.Stopz)
 	switch {
 	case err != nil:
-		return nil, err
+		return nil, c.withContextHint(err)
 	case code == http.StatusNotFound:
 		return nil, fmt.Errorf("%s has no /stopz: it needs Weir 0.5.0 or later", question.Host)
 	case code != http.StatusOK || json.Unmarshal(text, z) != nil:
@@ -59,9 +54,8 @@ func (env *environment) stopzOverHTTP(server, address string) (*monitor.Stopz, e
 	return z, nil
 }
 
-func (env *environment) stopzOverNATS(server string, l *login) (*monitor.Stopz, error) {
-	subject := func(nc *nats.Conn) string { return "$SYS.REQ.SERVER." + nc.ConnectedServerId() + ".STOPZ" }
-	answer, err := env.askAsOperator(l, "weir status", "0.5.0", subject, monitor.StopzOptions{Server: server})
+func (c *statusCommand) stopzOverNATS(server string) (*monitor.Stopz, error) {
+	answer, err := c.askAsOperator("$SYS.REQ.SERVER."+c.nc.ConnectedServerId()+".STOPZ", "0.5.0", monitor.StopzOptions{Server: server})
 	if err != nil {
 		return nil, err
 	}

@@ -102,8 +102,8 @@ Usage:
     weir status [flags] [URL]
 
 URL is the monitoring port of any server (http://127.0.0.1:8222). With one of the
-flags or variables for a login, and no URL, the command asks as a client instead:
-a user of the system account sees everything, other users their own account.
+flags or variables for a login, or a context, and no URL, the command asks as a client
+instead: a user of the system account sees everything, other users their own account.
 
 Flags:
         --all                up to 100 problems of each kind, in place of 3
@@ -222,9 +222,26 @@ Flags:
 
 const loginUsage = `    -s, --server URL         servers to connect to ($NATS_URL)
         --context NAME       a context of the nats command ($NATS_CONTEXT)
+        --no-context         use no context, not even the selected one
+        --user, --password   ($NATS_USER, $NATS_PASSWORD); for other logins see weir help login
+`
+
+const connectUsage = `Flags of the commands that connect: status, alarms, jobs, letters, hold, upgrade,
+backups restore and backups now. They are those of the nats command.
+
+    -s, --server URL         servers to connect to ($NATS_URL)
+        --context NAME       a context of the nats command, or its file ($NATS_CONTEXT)
+        --no-context         use no context, not even the selected one
         --user, --password   ($NATS_USER, $NATS_PASSWORD)
         --token              ($NATS_TOKEN)
         --creds, --nkey      files ($NATS_CREDS, $NATS_NKEY)
+        --jwt, --seed        a user's JWT and seed ($NATS_JWT, $NATS_SEED)
         --tlscert, --tlskey, --tlsca   files ($NATS_CERT, $NATS_KEY, $NATS_CA)
+        --tlsfirst           begin with the TLS handshake
+        --socks-proxy URL    such as socks5://host:1080 ($NATS_SOCKS_PROXY)
         --js-domain NAME     the JetStream domain of the servers
+        --js-api-prefix SUBJECT   where the account imports the JetStream API of another
+        --inbox-prefix SUBJECT    in place of _INBOX
+
+A secret may also be file://PATH or env://VARIABLE.
 `

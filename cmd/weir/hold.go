@@ -2,16 +2,11 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"time"
 
-	"github.com/nats-io/nats.go"
-
-	"weir/internal/base"
 	"weir/internal/jetstream/jsapi"
 	"weir/internal/protocol/apierr"
 )
@@ -31,9 +26,8 @@ Flags:
 
 // hold sets or ends a hold, and prints the holds that are in force.
 func (env *environment) hold(args []string) error {
-	login, req := new(login), new(jsapi.HoldRequest)
-	set := flag.NewFlagSet("weir hold", flag.ContinueOnError)
-	login.define(set)
+	s, req := env.newSession("weir hold", ofServers), new(jsapi.HoldRequest)
+	set := s.flags
 	set.DurationVar(&req.For, "for", 0, "")
 	set.BoolVar(&req.End, "end", false, "")
 	if ok, err := env.parse(set, args, holdUsage); !ok {
@@ -46,7 +40,12 @@ func (env *environment) hold(args []string) error {
 	case !req.IsValid():
 		return errors.New("hold needs either a time, as in --for 2h, or --end")
 	}
-	answer, err := env.askAsOperator(login, "weir hold", "0.5.0", func(*nats.Conn) string { return login.apiSubject("SERVER.HOLD") }, req)
+	s.changes = true
+	return s.connected(nil, func() error { return s.changeHold(req) })
+}
+
+func (s *session) changeHold(req *jsapi.HoldRequest) error {
+	answer, err := s.askAsOperator(s.login.apiSubject("SERVER.HOLD"), "0.5.0", req)
 	if err != nil {
 		return err
 	}
@@ -61,34 +60,10 @@ func (env *environment) hold(args []string) error {
 		return errors.New(doc.Error.Description)
 	}
 	for _, h := range doc.Holds {
-		fmt.Fprintf(env.stdout, "On hold until %s: %s\n", h.Until.Format(time.DateTime+" MST"), cmp.Or(visibleWord(h.Server), "all servers"))
+		fmt.Fprintf(s.stdout, "On hold until %s: %s\n", h.Until.Format(time.DateTime+" MST"), cmp.Or(visibleWord(h.Server), "all servers"))
 	}
 	if len(doc.Holds) == 0 {
-		fmt.Fprintln(env.stdout, "No server is on hold.")
+		fmt.Fprintln(s.stdout, "No server is on hold.")
 	}
 	return nil
-}
-
-// askAsOperator logs in, and sends one request that only the system account may send. Servers
-// know the request from the release since on.
-func (env *environment) askAsOperator(l *login, name, since string, subject func(*nats.Conn) string, request any) ([]byte, error) {
-	interrupted, stop := env.interruptible()
-	defer stop()
-	asking, refused := context.WithCancelCause(interrupted)
-	defer refused(nil)
-	nc, err := l.connect(env, name, refused)
-	if err != nil {
-		return nil, err
-	}
-	defer nc.Close()
-	ctx, cancel := context.WithTimeoutCause(asking, statusTimeout, fmt.Errorf("no answer: this needs a user of the system account, Weir %s or later, and a majority of the servers", since))
-	defer cancel()
-	answer, err := nc.RequestWithContext(ctx, subject(nc), base.JSON(request))
-	switch {
-	case errors.Is(err, nats.ErrNoResponders):
-		return nil, fmt.Errorf("log in to a cluster as a user of the system account; the servers need Weir %s or later", since)
-	case err != nil:
-		return nil, cmp.Or(context.Cause(ctx), err)
-	}
-	return answer.Data, nil
 }

@@ -21,13 +21,13 @@ Flags:
 ` + loginUsage
 
 type jobsCommand struct {
-	*accountCommand
+	*session
 	stream, consumer string
 	seq              uint64
 }
 
 func (env *environment) jobs(args []string) error {
-	c := jobsCommand{accountCommand: env.newAccountCommand("weir jobs")}
+	c := jobsCommand{session: env.newSession("weir jobs", ofAccount).withJSON()}
 	ok, err := env.parse(c.flags, args, jobsUsage)
 	if !ok {
 		return err
@@ -39,7 +39,7 @@ func (env *environment) jobs(args []string) error {
 	case verb == "show" && n == 4:
 		work = c.show
 	case verb == "retry" && (n == 3 || n == 4):
-		work = c.retry
+		work, c.changes = c.retry, true
 	default:
 		return errors.New("jobs takes list, show or retry, with a stream and a consumer; see weir jobs -h")
 	}

@@ -1,13 +1,11 @@
 package main
 
 import (
-	"bufio"
 	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"weir/internal/base"
@@ -37,14 +35,14 @@ Flags:
 ` + loginUsage
 
 type lettersCommand struct {
-	*accountCommand
+	*session
 	store        string
 	chosen       api.LettersRequest
 	toAll, force bool
 }
 
 func (env *environment) letters(args []string) error {
-	c := lettersCommand{accountCommand: env.newAccountCommand("weir letters")}
+	c := lettersCommand{session: env.newSession("weir letters", ofAccount).withJSON()}
 	c.define()
 	if ok, err := env.parse(c.flags, args, lettersUsage); !ok {
 		return err
@@ -62,6 +60,7 @@ func (env *environment) letters(args []string) error {
 		return fmt.Errorf("%q is not a subject", s)
 	}
 	c.store, c.chosen.From, c.chosen.UpTo = c.flags.Arg(1), seq, seq
+	c.changes = verb == "send-back" || verb == "discard"
 	return c.connected([]string{c.store}, work)
 }
 
@@ -94,7 +93,7 @@ func (c *lettersCommand) define() {
 
 // eachPageOfLetters visits the letters that a request chooses. It sets the request's UpTo, so that
 // another call leaves out newer letters.
-func (c *accountCommand) eachPageOfLetters(store string, chosen *api.LettersRequest, visit func([]api.Letter) error) error {
+func (c *session) eachPageOfLetters(store string, chosen *api.LettersRequest, visit func([]api.Letter) error) error {
 	progress := c.newProgress()
 	for req := *chosen; ; {
 		var page api.LettersResponse
@@ -230,18 +229,8 @@ func (c *lettersCommand) askToDiscard() (n int, err error) {
 	if err != nil || n == 0 {
 		return 0, err
 	}
-	fmt.Fprintf(c.stderr, "Discard %s of %s? No worker will process them. [y/N] ", base.Counted(n, "letter"), visibleWord(c.store))
-	answer := make(chan string, 1)
-	go func() { // after a signal, this read ends with the process
-		line, _ := bufio.NewReader(c.stdin).ReadString('\n') // no input means no
-		answer <- strings.ToLower(strings.TrimSpace(line))
-	}()
-	select {
-	case word := <-answer:
-		if word == "y" || word == "yes" {
-			return n, nil
-		}
-	case <-c.ctx.Done():
+	if c.confirm(fmt.Sprintf("Discard %s of %s", base.Counted(n, "letter"), visibleWord(c.store)), "No worker will process them.") {
+		return n, nil
 	}
 	return 0, errors.New("nothing was discarded; --force does not ask")
 }

@@ -64,9 +64,6 @@ func (l *login) hasCredentials() bool { return l.user+l.token+l.creds+l.nkey+l.j
 
 // connect logs in. told receives asynchronous errors, such as the server's refusal of a request.
 func (l *login) connect(env *environment, name string, told func(error)) (*nats.Conn, error) {
-	if err := l.applyContext(); err != nil {
-		return nil, err
-	}
 	if l.domain != "" && l.apiPrefix != "" {
 		return nil, errors.New("a JetStream domain and an API prefix exclude each other")
 	}

@@ -65,6 +65,7 @@ type environment struct {
 	stdin          io.Reader
 	stdout, stderr io.Writer
 	signals        <-chan os.Signal
+	terminal       bool         // a person can read questions and answer them
 	service        bool         // the process is a service of Windows, and has no other output than the log
 	ready          func() error // tells the service manager that clients can connect
 	newServer      func(*config.Config, base.Logger) (instance, error)
@@ -84,7 +85,7 @@ func main() {
 	signals := make(chan os.Signal, 8)
 	env := &environment{
 		program: os.Args[0], stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, signals: signals, ready: reportReady, newServer: newServer,
-		network: base.SystemNetwork, disk: vfs.Default,
+		network: base.SystemNetwork, disk: vfs.Default, terminal: isTerminal(os.Stdin) && isTerminal(os.Stderr),
 	}
 	if isService() {
 		os.Exit(env.runService(signals, os.Args[1:]))

@@ -21,7 +21,16 @@ import (
 	"weir/internal/server"
 )
 
-func TestMain(m *testing.M) { basetest.RunWithBallast(m) }
+func TestMain(m *testing.M) {
+	// No context or variable of the developer may choose the servers.
+	os.Setenv("XDG_CONFIG_HOME", "no such directory")
+	for _, variable := range os.Environ() {
+		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "NATS_") {
+			os.Unsetenv(name)
+		}
+	}
+	basetest.RunWithBallast(m)
+}
 
 // fakeServer records the calls of its methods.
 type fakeServer struct {

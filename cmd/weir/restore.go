@@ -1,9 +1,9 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"slices"
 	"strings"
@@ -19,9 +19,9 @@ var clock = base.SystemClock
 
 // restoreBackups asks the servers to restore the backups in their bucket, and shows their progress.
 func (env *environment) restoreBackups(args []string) error {
-	login, r := new(login), &restore{env: env, results: map[string]*api.RestoredStream{}}
-	set := flag.NewFlagSet("weir backups restore", flag.ContinueOnError)
-	login.define(set)
+	r := &restore{session: env.newSession("weir backups restore", ofServers), results: map[string]*api.RestoredStream{}}
+	r.changes = true
+	set := r.flags
 	set.StringVar(&r.req.Account, "account", "", "")
 	dir := set.String("from", "", "")
 	set.StringVar(&r.req.As, "as", "", "")
@@ -40,24 +40,12 @@ func (env *environment) restoreBackups(args []string) error {
 		r.req.Streams = set.Args()
 	}
 	if *dir != "" {
-		return env.restoreFolder(login, *dir, &r.req)
+		return r.restoreFolder(*dir, &r.req)
 	}
 	if err := r.req.Check(); err != nil {
 		return err
 	}
-	refused := make(chan error, 1)
-	nc, err := login.connect(env, "weir backups restore", func(err error) {
-		select {
-		case refused <- err:
-		default:
-		}
-	})
-	if err != nil {
-		return err
-	}
-	defer nc.Close()
-	r.subject = login.apiSubject("BACKUPS.RESTORE") // the context may have named the domain
-	return r.follow(nc, refused)
+	return r.connected(nil, r.follow)
 }
 
 // parseTime parses a date with an optional time of day. A time without a zone is local time.
@@ -72,9 +60,8 @@ func parseTime(text string) (t time.Time, err error) {
 
 // restore follows a restore over all servers that take part in it.
 type restore struct {
-	env     *environment
-	req     api.BackupsRestoreRequest
-	subject string
+	*session
+	req api.BackupsRestoreRequest
 	// results holds the result of each finished stream, by account and name. A server that
 	// continues the work of another server reports the streams that were already restored as
 	// existing.
@@ -92,11 +79,11 @@ const (
 )
 
 // follow requests the restore, and repeats the request if the server that does the work is lost.
-func (r *restore) follow(nc *nats.Conn, refused <-chan error) error {
+func (r *restore) follow() error {
 	heard := clock.Now()
 	r.shown = heard
 	for {
-		err := r.ask(nc, refused, &heard)
+		err := r.attempt(&heard)
 		if !errors.Is(err, errNoLeader) || clock.Now().Sub(heard) > leaderPatience {
 			return err
 		}
@@ -104,12 +91,12 @@ func (r *restore) follow(nc *nats.Conn, refused <-chan error) error {
 	}
 }
 
-// ask sends the request and shows its answers until the final answer. It sets heard to the time of
-// the latest answer.
-func (r *restore) ask(nc *nats.Conn, refused <-chan error, heard *time.Time) error {
+// attempt sends the request and shows its answers until the final answer. It sets heard to the time
+// of the latest answer.
+func (r *restore) attempt(heard *time.Time) error {
 	answers, over := make(chan *nats.Msg), make(chan struct{})
 	defer close(over)
-	sub, err := nc.Subscribe(nc.NewInbox(), func(m *nats.Msg) {
+	sub, err := r.nc.Subscribe(r.nc.NewInbox(), func(m *nats.Msg) {
 		select {
 		case answers <- m:
 		case <-over:
@@ -121,7 +108,7 @@ func (r *restore) ask(nc *nats.Conn, refused <-chan error, heard *time.Time) err
 	defer sub.Unsubscribe() //nolint:errcheck // the connection may be closed
 	body, err := json.Marshal(&r.req)
 	if err == nil {
-		err = nc.PublishRequest(r.subject, sub.Subject, body)
+		err = r.nc.PublishRequest(r.login.apiSubject("BACKUPS.RESTORE"), sub.Subject, body)
 	}
 	if err != nil {
 		return err
@@ -130,10 +117,11 @@ func (r *restore) ask(nc *nats.Conn, refused <-chan error, heard *time.Time) err
 	defer look.Stop()
 	for {
 		select {
-		case <-r.env.signals:
+		case <-r.ctx.Done():
+			if err := context.Cause(r.ctx); !errors.Is(err, errInterrupted) {
+				return err
+			}
 			return errors.New("the servers continue. Run the same command again to follow them")
-		case err := <-refused:
-			return err
 		case now := <-look.C():
 			if now.Sub(last) > restoreSilence {
 				return errNoLeader
@@ -190,7 +178,7 @@ func (r *restore) take(doc *api.BackupsRestoreResponse) (done bool) {
 		for _, s := range doc.Running {
 			now = append(now, fmt.Sprintf("%s %d%% (%s)", streamLabel(s.Account, s.Name), 100*s.Sent/max(s.Messages, 1), base.Size(s.Bytes)))
 		}
-		fmt.Fprintf(r.env.stdout, "%d of %s; now %s\n", doc.Restored+doc.Existing+doc.Failed, base.Counted(doc.Total, "stream"), strings.Join(now, ", "))
+		fmt.Fprintf(r.stdout, "%d of %s; now %s\n", doc.Restored+doc.Existing+doc.Failed, base.Counted(doc.Total, "stream"), strings.Join(now, ", "))
 	}
 	return doc.Done
 }
@@ -199,21 +187,21 @@ func (r *restore) show(key string, s *api.RestoredStream) {
 	switch {
 	case s.Existing:
 	case s.Error != "":
-		fmt.Fprintf(r.env.stdout, "%s FAILED: %s\n", key, s.Error)
+		fmt.Fprintf(r.stdout, "%s FAILED: %s\n", key, s.Error)
 	default:
 		from := ""
 		if s.Cluster != "" {
 			from = ", from cluster " + s.Cluster
 		}
-		fmt.Fprintf(r.env.stdout, "%s restored: %s, as of %s%s\n", key, base.Counted(s.Messages, "message"), localTime(s.Time), from)
+		fmt.Fprintf(r.stdout, "%s restored: %s, as of %s%s\n", key, base.Counted(s.Messages, "message"), localTime(s.Time), from)
 		for _, note := range s.Notes {
-			fmt.Fprintf(r.env.stdout, "    %s\n", note)
+			fmt.Fprintf(r.stdout, "    %s\n", note)
 		}
 		if s.MaxAge > 0 {
-			fmt.Fprintf(r.env.stdout, "    It deletes those older than %v again, as its max_age says. A copy keeps them: add --as NAME\n", s.MaxAge)
+			fmt.Fprintf(r.stdout, "    It deletes those older than %v again, as its max_age says. A copy keeps them: add --as NAME\n", s.MaxAge)
 		}
 		if s.HadReplicas > 0 {
-			fmt.Fprintf(r.env.stdout, "    It has %s and had %d, as there are not enough servers\n", base.Counted(s.Replicas, "replica"), s.HadReplicas)
+			fmt.Fprintf(r.stdout, "    It has %s and had %d, as there are not enough servers\n", base.Counted(s.Replicas, "replica"), s.HadReplicas)
 		}
 	}
 }
@@ -241,12 +229,12 @@ func (r *restore) conclude(last *api.BackupsRestoreResponse) error {
 	default:
 		return errors.New("the bucket has no such backups. Check that the backups block names the folder, and that accounts have the same names")
 	}
-	fmt.Fprintf(r.env.stdout, "%s restored, %s already, %d failed\n", base.Counted(restored, "stream"), base.Counted(existing, "exists", "exist"), len(failed))
+	fmt.Fprintf(r.stdout, "%s restored, %s already, %d failed\n", base.Counted(restored, "stream"), base.Counted(existing, "exists", "exist"), len(failed))
 	if existing > 0 && (len(r.req.Streams) > 0 || r.req.Before != nil) && r.req.As == "" {
-		fmt.Fprintln(r.env.stdout, "What exists stays as it is. To get the backup as a copy beside it: weir backups restore STREAM --as NAME")
+		fmt.Fprintln(r.stdout, "What exists stays as it is. To get the backup as a copy beside it: weir backups restore STREAM --as NAME", r.targetFlags())
 	}
 	if last.Deleted > 0 {
-		fmt.Fprintf(r.env.stdout, "%s deleted. To restore one, name it: weir backups restore STREAM\n", base.Counted(last.Deleted, "more was", "more were"))
+		fmt.Fprintf(r.stdout, "%s deleted. To restore one, name it: weir backups restore STREAM %s\n", base.Counted(last.Deleted, "more was", "more were"), r.targetFlags())
 	}
 	slices.Sort(failed)
 	switch {

@@ -21,7 +21,7 @@ import (
 
 // restoreFolder restores the backup in a folder as a copy, in the account of the user. The nats
 // command can give a stream no other name, and the stream's max_age would delete old messages.
-func (env *environment) restoreFolder(login *login, dir string, req *api.BackupsRestoreRequest) error {
+func (s *session) restoreFolder(dir string, req *api.BackupsRestoreRequest) error {
 	if req.As == "" || !reflect.DeepEqual(req, &api.BackupsRestoreRequest{As: req.As}) {
 		return errors.New("--from DIR needs --as NAME, and takes no other choice. To restore the stream itself, run nats backup restore stream DIR")
 	}
@@ -34,16 +34,11 @@ func (env *environment) restoreFolder(login *login, dir string, req *api.Backups
 		return err
 	}
 	defer archive.Close()
-	interrupted, stop := env.interruptible()
-	defer stop()
-	ctx, refused := context.WithCancelCause(interrupted)
-	defer refused(nil)
-	nc, err := login.connect(env, "weir backups restore", refused)
-	if err != nil {
-		return err
-	}
-	defer nc.Close()
-	u := &upload{ctx: ctx, nc: nc, subject: login.apiSubject("STREAM.RESTORE." + req.As), patience: restoreSilence}
+	return s.connected(nil, func() error { return s.uploadCopy(req.As, head, archive) })
+}
+
+func (s *session) uploadCopy(name string, head []byte, archive *os.File) error {
+	u := &upload{ctx: s.ctx, nc: s.nc, subject: s.login.apiSubject("STREAM.RESTORE." + name), patience: restoreSilence}
 	var ready api.StreamRestoreResponse
 	if err := u.ask(head, &ready); err != nil {
 		return err
@@ -55,12 +50,12 @@ func (env *environment) restoreFolder(login *login, dir string, req *api.Backups
 	}
 	// The empty chunk ends the archive. If that is incomplete, the server drops the stream at once.
 	var info api.StreamInfo
-	err = u.ask(nil, &info)
+	err := u.ask(nil, &info)
 	if sendErr != nil {
 		return fmt.Errorf("%s: %w", archive.Name(), sendErr)
 	}
 	if err == nil {
-		fmt.Fprintf(env.stdout, "%s restored: %s\n", offsite.Visible(req.As), base.Counted(info.State.Msgs, "message"))
+		fmt.Fprintf(s.stdout, "%s restored: %s\n", offsite.Visible(name), base.Counted(info.State.Msgs, "message"))
 	}
 	return err
 }

@@ -1,10 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"net"
@@ -31,42 +31,76 @@ type exitStatus int
 
 func (s exitStatus) Error() string { return fmt.Sprint("exit status ", int(s)) }
 
+type statusCommand struct {
+	*session
+	all, forGood bool
+	// monitor is the monitoring port that the command asks. It is nil if it asks as a client.
+	monitor *url.URL
+	advice  string // the result of adviceFlags, once it is known
+}
+
 // status prints what is wrong in a cluster.
 func (env *environment) status(args []string) error {
-	login := new(login)
-	set := flag.NewFlagSet("weir status", flag.ContinueOnError)
-	login.define(set)
-	asJSON, all := set.Bool("json", false, ""), set.Bool("all", false, "")
-	forGood := set.Bool("for-good", false, "")
-	var toStop *string // an empty name, from a script's unset variable, must not pass as no flag
+	c := &statusCommand{session: env.newSession("weir status", ofServers).withJSON()}
+	set, work := c.flags, c.list
+	set.BoolVar(&c.all, "all", false, "")
+	set.BoolVar(&c.forGood, "for-good", false, "")
+	stops := false // an empty name, from a script's unset variable, must not pass as no flag
 	set.Func("can-stop", "", func(name string) error {
-		toStop = &name
+		stops, work = true, func() error { return c.canStop(name) }
 		return nil
 	})
 	if ok, err := env.parse(set, args, statusUsage); !ok {
 		return err
 	}
-	var st *problems.Status
-	var err error
-	switch address := set.Arg(0); {
+	address := set.Arg(0)
+	switch {
 	case set.NArg() > 1 || address != "" && !strings.HasPrefix(address, "http://") && !strings.HasPrefix(address, "https://"):
 		return errors.New("status takes the URL of a monitoring port, such as http://127.0.0.1:8222. For a client port use --server")
-	case toStop != nil:
-		return env.canStop(*toStop, address, login, *asJSON, *all, *forGood)
-	case *forGood:
+	case c.forGood && !stops:
 		return errors.New("--for-good needs --can-stop SERVER")
-	case address != "" || !login.isGiven():
-		st, err = env.statusOverHTTP(address)
-	default:
-		st, err = env.statusOverNATS(login)
 	}
+	return c.run(func() error {
+		if err := c.reach(address); err != nil {
+			return err
+		}
+		return work()
+	})
+}
+
+// reach sets the monitoring port, or logs in if there is a login and no address.
+func (c *statusCommand) reach(address string) (err error) {
+	if address == "" {
+		c.overHTTP = !c.login.isGiven()
+		if err := c.chooseServers(); err != nil {
+			return err
+		}
+		if c.login.isGiven() {
+			return c.connect()
+		}
+	}
+	c.monitor, err = url.Parse(cmp.Or(address, defaultMonitorURL))
+	if err != nil { // which would repeat a password
+		return errors.New("the address of the monitoring port is not a URL")
+	}
+	return nil
+}
+
+func (c *statusCommand) list() error {
+	ask := c.statusOverNATS
+	if c.monitor != nil {
+		ask = c.statusOverHTTP
+	}
+	st, err := ask()
 	if err != nil {
 		return err
 	}
-	if *asJSON {
-		err = printJSON(env.stdout, st)
+	c.aimAdvice(st)
+	if c.json {
+		err = printJSON(c.stdout, st)
 	} else {
-		printStatus(env.stdout, st, *all)
+		printStatus(c.stdout, st, c.all)
+		c.printSource(mentionsCommands(st))
 	}
 	if err == nil && st.Status == string(problems.Critical) {
 		return exitStatus(1)
@@ -74,18 +108,12 @@ func (env *environment) status(args []string) error {
 	return err
 }
 
-func (env *environment) statusOverHTTP(address string) (*problems.Status, error) {
-	if address == "" {
-		address = defaultMonitorURL
-	}
-	question, err := url.Parse(address)
-	if err != nil {
-		return nil, err
-	}
-	code, text, err := env.get(question.JoinPath("statusz"), statusTimeout)
+func (c *statusCommand) statusOverHTTP() (*problems.Status, error) {
+	question := c.monitor
+	code, text, err := c.get(question.JoinPath("statusz"), statusTimeout)
 	switch {
 	case errors.As(err, new(*net.OpError)):
-		return nil, fmt.Errorf("%w. Name a server's monitoring port, or its client port with --server", err)
+		return nil, c.withContextHint(fmt.Errorf("%w. Name a server's monitoring port, or its client port with --server", err))
 	case err != nil:
 		return nil, err
 	case code == http.StatusNotFound:
@@ -99,17 +127,9 @@ func (env *environment) statusOverHTTP(address string) (*problems.Status, error)
 }
 
 // statusOverNATS asks as a user of the system account, or else for the user's own account.
-func (env *environment) statusOverNATS(l *login) (*problems.Status, error) {
-	interrupted, stop := env.interruptible()
-	defer stop()
-	asking, refused := context.WithCancelCause(interrupted)
-	defer refused(nil)
-	nc, err := l.connect(env, "weir status", refused)
-	if err != nil {
-		return nil, err
-	}
-	defer nc.Close()
-	ctx, cancel := context.WithTimeout(asking, statusTimeout)
+func (c *statusCommand) statusOverNATS() (*problems.Status, error) {
+	nc := c.nc
+	ctx, cancel := context.WithTimeout(c.ctx, statusTimeout)
 	defer cancel()
 	answer, err := nc.RequestWithContext(ctx, "$SYS.REQ.ACCOUNT.PING.STATUSZ", nil)
 	if errors.Is(err, nats.ErrNoResponders) {

@@ -23,7 +23,6 @@ import (
 // weir runs a command with some input, and checks its exit status and its output.
 func (s *shop) weir(input string, status int, pattern string, args ...string) {
 	s.t.Helper()
-	s.t.Setenv("XDG_CONFIG_HOME", "no such directory")
 	var out bytes.Buffer
 	env := &environment{
 		stdin: strings.NewReader(input), stdout: &out, stderr: &out,
@@ -48,7 +47,7 @@ func (s *shop) wantProblem(stream, pattern string) problems.Problem {
 // follow runs the command of a problem as a shell reads it, and checks that the problem ends.
 func (s *shop) follow(p problems.Problem) {
 	s.t.Helper()
-	if _, out := weirStatus(s.t, monitorURL(s.cluster.Servers[0]), "--all"); !strings.Contains(out, "  "+p.Command+"\n") {
+	if _, out := weirStatus(s.t, monitorURL(s.cluster.Servers[0]), "--all"); !strings.Contains(out, "  "+p.Command+"\n") || !strings.Contains(p.Command, s.cluster.Servers[0].ClientURL()) {
 		s.t.Fatalf("%q is not in:\n%s", p.Command, out)
 	}
 	words, err := exec.Command("sh", "-c", `weir() { printf '%s\n' "$@"; }; `+p.Command).Output()

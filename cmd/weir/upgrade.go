@@ -4,12 +4,9 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"text/tabwriter"
 	"time"
-
-	"github.com/nats-io/nats.go"
 
 	"weir/internal/base"
 	"weir/internal/monitoring/problems"
@@ -31,10 +28,8 @@ Flags:
 
 // upgrade shows or finishes an upgrade.
 func (env *environment) upgrade(args []string) error {
-	login := new(login)
-	set := flag.NewFlagSet("weir upgrade", flag.ContinueOnError)
-	login.define(set)
-	asJSON := set.Bool("json", false, "")
+	s := env.newSession("weir upgrade", ofServers).withJSON()
+	set := s.flags
 	if ok, err := env.parse(set, args, upgradeUsage); !ok {
 		return err
 	}
@@ -42,31 +37,36 @@ func (env *environment) upgrade(args []string) error {
 	if set.NArg() > 0 && !finish {
 		return errors.New(`upgrade takes "finish", or no argument`)
 	}
-	u, err := env.askUpgrade(login, "INFO")
+	s.changes = finish
+	return s.connected(nil, func() error { return s.showUpgrade(finish) })
+}
+
+func (s *session) showUpgrade(finish bool) error {
+	u, err := s.askUpgrade("INFO")
 	switch {
 	case err != nil || !finish || u.Finished:
 	case u.Obstacle != "": // a meta leader of an older release would not answer at all
 		err = errors.New(apierr.WeirUpgradeUnfinished(u.Obstacle).Description)
 	default:
-		u, err = env.askUpgrade(login, "FINISH")
+		u, err = s.askUpgrade("FINISH")
 	}
 	if err != nil {
 		return err
 	}
-	if *asJSON {
-		return json.NewEncoder(env.stdout).Encode(u)
+	if s.json {
+		return json.NewEncoder(s.stdout).Encode(u)
 	}
-	table := tabwriter.NewWriter(env.stdout, 0, 0, 2, ' ', 0)
+	table := tabwriter.NewWriter(s.stdout, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "SERVER\tRELEASE")
-	for _, s := range u.Servers {
-		fmt.Fprintf(table, "%s\t%s\n", visibleWord(s.Name), cmp.Or(visibleWord(s.Release), "no answer"))
+	for _, server := range u.Servers {
+		fmt.Fprintf(table, "%s\t%s\n", visibleWord(server.Name), cmp.Or(visibleWord(server.Release), "no answer"))
 	}
 	fmt.Fprintf(table, "\n%s\n", describeUpgrade(u, base.SystemClock.Now()))
 	return table.Flush()
 }
 
-func (env *environment) askUpgrade(l *login, request string) (*api.Upgrade, error) {
-	answer, err := env.askAsOperator(l, "weir upgrade", "0.6.0", func(*nats.Conn) string { return l.apiSubject("SERVER.UPGRADE." + request) }, struct{}{})
+func (s *session) askUpgrade(request string) (*api.Upgrade, error) {
+	answer, err := s.askAsOperator(s.login.apiSubject("SERVER.UPGRADE."+request), "0.6.0", struct{}{})
 	if err != nil {
 		return nil, err
 	}

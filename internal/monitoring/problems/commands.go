@@ -10,9 +10,9 @@ import (
 // withAlarms adds the command weir alarms with some flags, for the subject of the problem. It adds
 // none for a name that a terminal would not show as it is.
 func (p Problem) withAlarms(flags string) Problem {
-	names := shellWord(p.Stream)
+	names := ShellWord(p.Stream)
 	if p.Consumer != "" {
-		names += " " + shellWord(p.Consumer)
+		names += " " + ShellWord(p.Consumer)
 	}
 	switch {
 	case !utf8.ValidString(names), strings.ContainsFunc(names, func(r rune) bool { return !unicode.IsPrint(r) }):
@@ -30,9 +30,10 @@ func (p Problem) unlessMaySkip() Problem {
 	return p.withAlarms("--may-skip")
 }
 
-var plainWord = regexp.MustCompile(`^[\w-]+$`)
+var plainWord = regexp.MustCompile(`^[\w./:-]+$`)
 
-func shellWord(name string) string {
+// ShellWord quotes a name for a shell, if it needs that.
+func ShellWord(name string) string {
 	if plainWord.MatchString(name) {
 		return name
 	}

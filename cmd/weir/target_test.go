@@ -1,0 +1,225 @@
+package main
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"weir/internal/base"
+	"weir/internal/host/virtual/virtualtest"
+	"weir/internal/server"
+	"weir/internal/server/servertest"
+)
+
+// desk is a user's machine in the virtual network, so the default addresses reach only servers of
+// the test.
+type desk struct {
+	t        *testing.T
+	terminal bool
+	input    string
+}
+
+func newDesk(t *testing.T) *desk {
+	if virtualtest.Network(t) == nil {
+		t.Fatal("the default addresses would be those of the real machine")
+	}
+	return &desk{t: t}
+}
+
+// withContexts gives a test an empty folder of contexts.
+func withContexts(t *testing.T) { t.Setenv("XDG_CONFIG_HOME", t.TempDir()) }
+
+func (d *desk) write(path, text string) string {
+	d.t.Helper()
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		d.t.Fatal(err)
+	}
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		d.t.Fatal(err)
+	}
+	return path
+}
+
+type settings = map[string]any
+
+func (d *desk) saveContext(name string, c settings) string {
+	return d.write(filepath.Join(contextDir(), name+".json"), string(base.JSON(c)))
+}
+
+func (d *desk) selectContext(name string) { d.write(contextDir()+".txt", name) }
+
+func (d *desk) run(command string) (int, string) {
+	var out bytes.Buffer
+	env := &environment{
+		stdin: strings.NewReader(d.input), stdout: &out, stderr: &out, terminal: d.terminal, network: virtualtest.Host(d.t),
+		natsOptions: []nats.Option{nats.SetCustomDialer(virtualtest.StockDialer(d.t)), nats.SkipHostLookup()},
+	}
+	return env.run(strings.Fields(command)), out.String()
+}
+
+func (d *desk) want(command string, status int, texts ...string) string {
+	d.t.Helper()
+	got, out := d.run(command)
+	return expectOutput(d.t, got, out, status, texts...)
+}
+
+// startAt starts a server without accounts. Its monitoring port is 4000 above its client port.
+func startAt(t *testing.T, name string, port int) *servertest.Cluster {
+	config := fmt.Sprintf(`server_name: %s, listen: "127.0.0.1:%d", http: "127.0.0.1:%d", jetstream { store_dir: "/data" }`, name, port, port+4000)
+	c := &servertest.Cluster{T: t, Configs: []string{config}, Servers: make([]*server.Server, 1)}
+	t.Cleanup(c.Shutdown)
+	c.StartAll()
+	return c
+}
+
+// requests counts what a server has been asked, by clients and on its pages of the status.
+func requests(t *testing.T, s *server.Server) int {
+	if s == nil {
+		return 0
+	}
+	var varz struct {
+		Messages int            `json:"in_msgs"`
+		Pages    map[string]int `json:"http_req_stats"`
+	}
+	if err := json.Unmarshal([]byte(page(s, "/varz")), &varz); err != nil {
+		t.Fatal(err)
+	}
+	return varz.Messages + varz.Pages["/statusz"] + varz.Pages["/stopz"]
+}
+
+func TestWhichServerIsReached(t *testing.T) {
+	withContexts(t)
+	const ofServers, reads, changes = 0, 1, 2
+	folder := t.TempDir()
+	commands := map[string]int{
+		"status": ofServers, "status --can-stop n1": ofServers, "upgrade": ofServers, "upgrade finish": ofServers, "hold --for 1h": ofServers,
+		"backups now": ofServers, "backups restore": ofServers, "backups restore --as COPY --from " + folder: ofServers,
+		"alarms S": reads, "jobs list S c": reads, "jobs show S c 1": reads, "letters list S": reads, "letters show S 1": reads,
+		"alarms S --may-skip": changes, "jobs retry S c": changes, "letters send-back S": changes, "letters discard S -f": changes,
+	}
+	all := func(name string) [3]string { return [3]string{name, name, name} }
+	virtualtest.Run(t, func(t *testing.T) {
+		d := newDesk(t)
+		here, there := startAt(t, "here", 4222), startAt(t, "there", 4223)
+		d.write(filepath.Join(folder, documentFile), `{"config":{"name":"S"}}`)
+		d.write(filepath.Join(folder, archiveFile), "")
+		file := d.saveContext("prod", settings{"url": "127.0.0.1:4223"})
+		d.saveContext("mine", settings{"url": "127.0.0.1:4222,127.0.0.1:4299"})
+		for _, c := range []struct {
+			selected, flags, variable, input string
+			terminal, stopsHere              bool
+			want                             [3]string
+		}{
+			{want: all("here")},
+			{terminal: true, want: all("here")},
+			{flags: "-s 127.0.0.1:4223", want: all("there")},
+			{flags: "--context prod", want: all("there")},
+			{flags: "--context " + file, want: all("there")},
+			{flags: "--no-context --context prod", want: all("there")},
+			{variable: "NATS_URL=127.0.0.1:4223", want: all("there")},
+			{variable: "NATS_CONTEXT=prod", want: all("there")},
+			{variable: "NATS_CONTEXT=prod", flags: "--no-context", want: all("here")},
+			{selected: "mine", flags: "--context prod", terminal: true, want: all("there")},
+			{selected: "mine", want: all("here")},
+			{selected: "mine", terminal: true, want: all("here")},
+			{selected: "prod", flags: "--no-context", terminal: true, want: all("here")},
+			{selected: "prod", flags: "-s 127.0.0.1:4222", terminal: true, want: all("here")},
+			{selected: "prod", want: [3]string{"here", "there", ""}},
+			{selected: "prod", input: "c\n", want: [3]string{"here", "there", ""}},
+			{selected: "prod", terminal: true, want: all("")},
+			{selected: "prod", terminal: true, input: "m\n", want: all("here")},
+			{selected: "prod", terminal: true, input: "c\n", want: all("there")},
+			{selected: "deleted", want: [3]string{"here", "", ""}},
+			{selected: "prod", stopsHere: true, want: [3]string{"", "there", "there"}},
+			{selected: "prod", terminal: true, want: all("there")},
+		} {
+			d.selectContext(c.selected)
+			d.terminal, d.input = c.terminal, c.input
+			t.Setenv("NATS_URL", "")
+			t.Setenv("NATS_CONTEXT", "")
+			if name, value, ok := strings.Cut(c.variable, "="); ok {
+				t.Setenv(name, value)
+			}
+			if c.stopsHere {
+				here.Stop(0)
+			}
+			for command, kind := range commands {
+				a, b := requests(t, here.Servers[0]), requests(t, there.Servers[0])
+				status, out := d.run(command + " " + c.flags)
+				reached := ""
+				if requests(t, here.Servers[0]) > a {
+					reached = "here"
+				}
+				if requests(t, there.Servers[0]) > b {
+					reached += "there"
+				}
+				switch {
+				case reached != c.want[kind]:
+					t.Errorf("%s with %+v reached %q:\n%s", command, c, reached, out)
+				case reached == "" && (status != 1 || !strings.Contains(out, "context")):
+					t.Errorf("%s with %+v gives status %d and no advice:\n%s", command, c, status, out)
+				case reached != "" && (kind == changes || strings.HasPrefix(command, "backups")) && !strings.Contains(out, "Using server "+reached):
+					t.Errorf("%s with %+v does not name its server:\n%s", command, c, out)
+				}
+			}
+		}
+	})
+}
+
+// A script on a server may have a context for another server of the same cluster.
+func TestContextOfTheSameCluster(t *testing.T) {
+	withContexts(t)
+	virtualtest.Run(t, func(t *testing.T) {
+		d, s := newDesk(t), startClusterShop(t)
+		s.cluster.Stop(0)
+		s.cluster.Configs[0] = strings.Replace(s.cluster.Configs[0], "127.0.0.1:-1", localAddress, 1)
+		s.cluster.Start(0)
+		s.cluster.Ready(0)
+		_, s.js = s.cluster.Connect(0)
+		s.scene("S", streamConfig{})
+		d.saveContext("peer", settings{"url": s.cluster.Servers[1].ClientURL()})
+		d.selectContext("peer")
+		d.want("alarms S --may-skip", 0, "Using cluster ", "(context peer)")
+	})
+}
+
+// The advice of weir status changes the cluster that it is about, whatever is selected.
+func TestAdviceLeadsBack(t *testing.T) {
+	withContexts(t)
+	virtualtest.Run(t, func(t *testing.T) {
+		d := newDesk(t)
+		for name, port := range map[string]int{"here": 4222, "there": 4223} {
+			s := &shop{t: t, cluster: startAt(t, name, port)}
+			_, s.js = s.cluster.Connect(0)
+			_, err := s.js.CreateStream(t.Context(), streamConfig{Name: "S", Subjects: []string{"S.*"}, MaxMsgs: 1})
+			s.check(err)
+			scene{s, "S"}.consumer(consumerConfig{})
+			scene{s, "S"}.send(3)
+		}
+		time.Sleep(20 * time.Second)
+		d.saveContext("prod", settings{"url": "127.0.0.1:4223"})
+		d.saveContext("hub", settings{"url": "127.0.0.1:4223", "jetstream_domain": "hub"})
+		d.selectContext("hub")
+		advice := regexp.MustCompile(`(?m)^ +weir (alarms .*)$`)
+		for flags, want := range map[string]string{
+			"": "here", "http://127.0.0.1:8223": "there", "--context prod": "there", "--context hub": "there", "-s nats://me:secret@127.0.0.1:4222": "here",
+		} {
+			out := d.want("status "+flags, 1, "weir alarms")
+			command := strings.ReplaceAll(advice.FindStringSubmatch(out)[1], "'", "")
+			d.want(command, 0, "Using server "+want)
+			d.want(strings.Replace(command, "--may-skip", "--reset", 1), 0)
+			time.Sleep(10 * time.Second)
+			if strings.Contains(out, "secret") {
+				t.Error(out)
+			}
+		}
+	})
+}
