@@ -13,7 +13,7 @@ import (
 
 const holdUsage = `Suspends automatic repairs, moves and the loss of votes, for maintenance. The hold
 applies to one server, or to all if you name none. It ends by itself, and weir status
-shows it. Log in as a user of the system account.
+shows it. Log in as a user of the system account, unless the servers have no accounts.
 
 Usage:
     weir hold [SERVER] --for TIME [flags]
@@ -57,7 +57,7 @@ func (s *session) changeHold(req *jsapi.HoldRequest) error {
 	case errors.Is(doc.Error, apierr.JSClusterServerNotMemberErr):
 		return fmt.Errorf("the cluster has no JetStream server %q", req.Server)
 	default:
-		return errors.New(doc.Error.Description)
+		return operatorError(doc.Error)
 	}
 	for _, h := range doc.Holds {
 		fmt.Fprintf(s.stdout, "On hold until %s: %s\n", h.Until.Format(time.DateTime+" MST"), cmp.Or(visibleWord(h.Server), "all servers"))

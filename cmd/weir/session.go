@@ -17,6 +17,7 @@ import (
 	"weir/internal/base"
 	"weir/internal/monitoring/problems"
 	"weir/internal/protocol/api"
+	"weir/internal/protocol/apierr"
 )
 
 // session is a command that talks to running servers. All such commands choose their servers, log
@@ -164,6 +165,14 @@ func (s *session) askAsOperator(subject, since string, request any) ([]byte, err
 		return nil, cmp.Or(context.Cause(ctx), err)
 	}
 	return answer.Data, nil
+}
+
+// operatorError returns the error in an answer to askAsOperator, with advice.
+func operatorError(e *apierr.Error) error {
+	if errors.Is(e, apierr.WeirNeedsSystemAccount) {
+		return errors.New(e.Description + ". Log in with --user and --password, --creds or --context. In weir dev, that is --user sys --password sys")
+	}
+	return errors.New(e.Description)
 }
 
 // parseSeq reads the sequence in the first of some arguments. It returns 0 if there is none.

@@ -75,7 +75,7 @@ func (s *session) askUpgrade(request string) (*api.Upgrade, error) {
 		return nil, err
 	}
 	if doc.Error != nil {
-		return nil, errors.New(doc.Error.Description)
+		return nil, operatorError(doc.Error)
 	}
 	return &doc.Upgrade, nil
 }

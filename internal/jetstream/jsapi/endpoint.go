@@ -40,7 +40,8 @@ type endpoint struct {
 	// system means that only the system account may use the endpoint. Other accounts get no answer.
 	system bool
 	// orGlobal opens such an endpoint to the global account, if the configuration has no accounts.
-	// No user can log in to the system account then.
+	// No user can log in to the system account then. These endpoints are Weir's own, and answer
+	// other accounts with an error.
 	orGlobal bool
 	// forSystem means that the system account may use the endpoint too, although it has no streams.
 	forSystem bool
@@ -193,7 +194,7 @@ type call struct {
 func (s *Service) newCall(r *jsroute.Request) *call {
 	e, args := find(r.Subject)
 	acc := s.cfg.Accounts.Expect(r.Account)
-	if e == nil || acc == nil || !s.mayUse(e, acc) {
+	if e == nil || acc == nil || !s.mayUse(e, acc) && !e.orGlobal {
 		return nil
 	}
 	begun := r.Since
@@ -254,6 +255,8 @@ func (c *call) passedOn() bool {
 // authorise returns an error if the account may not make the request.
 func (c *call) authorise() *apierr.Error {
 	switch {
+	case !c.svc.mayUse(c.endpoint, c.acc):
+		return apierr.WeirNeedsSystemAccount
 	case c.acc.JetStream() == nil && !c.endpoint.system && !(c.endpoint.forSystem && c.acc.IsSystem()):
 		return apierr.JSNotEnabledForAccountErr
 	case api.LevelTooHigh(c.Header):

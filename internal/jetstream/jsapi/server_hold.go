@@ -26,8 +26,7 @@ type HoldResponse struct {
 	Holds []meta.Hold `json:"holds,omitempty"`
 }
 
-// serverHold answers $JS.API.SERVER.HOLD (system account) on the meta leader. The request exists
-// only in Weir.
+// serverHold answers $JS.API.SERVER.HOLD on the meta leader. The request exists only in Weir.
 func (c *call) serverHold() *apierr.Error {
 	var req HoldRequest
 	if err := c.read(&req); err != nil {

@@ -90,7 +90,7 @@ func systemTable() []*endpoint {
 			failure: func(r api.Response) any { return api.MetaRescueResponse{Response: r} }},
 		{subject: "SERVER.REMOVE", by: jsroute.MetaLeader, waits: true, clustered: true, system: true, response: "meta_server_remove", handle: (*call).serverRemove},
 		{subject: "SERVER.EVACUATE", by: jsroute.MetaLeader, waits: true, clustered: true, system: true, response: "meta_server_evacuate", handle: (*call).serverEvacuate},
-		{subject: "SERVER.HOLD", by: jsroute.MetaLeader, waits: true, clustered: true, system: true, response: "io.weir.jetstream.api.v1.server_hold_response", handle: (*call).serverHold},
+		{subject: "SERVER.HOLD", by: jsroute.MetaLeader, waits: true, clustered: true, system: true, orGlobal: true, response: "io.weir.jetstream.api.v1.server_hold_response", handle: (*call).serverHold},
 		{subject: "SERVER.UPGRADE.INFO", by: jsroute.AnyNode, waits: true, system: true, orGlobal: true, response: upgradeResponse, handle: (*call).upgradeInfo},
 		{subject: "SERVER.UPGRADE.FINISH", by: jsroute.MetaLeader, waits: true, system: true, orGlobal: true, response: upgradeResponse, handle: (*call).upgradeFinish},
 		{subject: "ACCOUNT.PURGE.*", by: jsroute.MetaLeader, waits: true, system: true, response: "account_purge", handle: (*call).accountPurge},

@@ -228,4 +228,6 @@ var (
 	WeirUpgradeUnfinished = with(503, 60014, "the upgrade cannot be finished: %v")
 	// WeirUpgradeFinished means that a server that wants to join cannot read the cluster's format.
 	WeirUpgradeFinished = with(503, 60015, "the cluster stores data in a format that server %v cannot read: upgrade that server")
+	// WeirNeedsSystemAccount answers a hold or an upgrade that another account asks for.
+	WeirNeedsSystemAccount = &Error{403, 60016, "only a user of the system account may ask this"}
 )
