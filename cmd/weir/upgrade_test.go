@@ -35,13 +35,8 @@ func (o operator) wantLayout(want int) {
 	}
 }
 
-// startUpgrading starts a cluster whose third server plays the release of the oldest format.
+// startUpgrading starts a cluster whose third server plays the previous release.
 func startUpgrading(t *testing.T, finishAfter string) operator {
-	return startUpgradingFrom(t, base.OldestFormat, finishAfter)
-}
-
-// startUpgradingFrom starts a cluster whose third server announces an older protocol.
-func startUpgradingFrom(t *testing.T, protocol int, finishAfter string) operator {
 	o := startOperated(t, 3, "finish_upgrade_after: "+finishAfter)
 	o.want("upgrade", 0, "The upgrade is finished") // as in every new cluster
 	o.Shutdown()
@@ -49,7 +44,7 @@ func startUpgradingFrom(t *testing.T, protocol int, finishAfter string) operator
 		o.LoseStore(i)
 		o.Configs[i] = regexp.MustCompile(`store_dir: "[^"]*"`).ReplaceAllString(o.Configs[i], `store_dir: "/data"`)
 	}
-	o.Protocols = map[int]int{2: protocol}
+	o.Protocols = map[int]int{2: base.PreviousFormat}
 	o.StartAll()
 	o.ConnectAll(t)
 	return o
@@ -65,8 +60,8 @@ func TestUpgradeIsFinishedByCommand(t *testing.T) {
 			return level
 		}
 		understands := func() error { return o.Servers[0].Node().Stream(o.Account, "S").Understands(base.Format) }
-		o.want("upgrade", 0, "n1 "+base.Version, "n3 "+base.OldestFormatRelease, "can go back to "+base.OldestFormatRelease)
-		o.want("upgrade finish", 1, `server "n3" runs Weir `+base.OldestFormatRelease)
+		o.want("upgrade", 0, "n1 "+base.Version, "n3 "+base.PreviousRelease, "can go back to "+base.PreviousRelease)
+		o.want("upgrade finish", 1, `server "n3" runs Weir `+base.PreviousRelease)
 		o.Refused(o.Sys, "SERVER.UPGRADE.FINISH", "", 60014)
 		o.Stop(2)
 		o.want("upgrade finish", 1, `server "n3" does not answer`)
@@ -77,8 +72,8 @@ func TestUpgradeIsFinishedByCommand(t *testing.T) {
 		o.want("status", 0, "OK", "is not finished")
 		o.want("upgrade now", 1, "finish")
 		operator{o.APICluster, t, "app"}.want("upgrade finish", 1, "system account")
-		o.wantLayout(base.OldestFormat)
-		if err := understands(); err == nil || !strings.Contains(err.Error(), "weir upgrade finish") || level() > base.OldestFormat {
+		o.wantLayout(base.PreviousFormat)
+		if err := understands(); err == nil || !strings.Contains(err.Error(), "weir upgrade finish") || level() > base.PreviousFormat {
 			t.Errorf("a new format before the finish: %v", err)
 		}
 
@@ -94,23 +89,10 @@ func TestUpgradeIsFinishedByCommand(t *testing.T) {
 
 		o.Stop(2)
 		o.LoseStore(2)
-		o.Protocols[2] = base.OldestFormat
+		o.Protocols[2] = base.PreviousFormat
 		o.Start(2)
 		o.Until("an older server is refused", func() bool { return o.Logged("server n3 cannot read") > 0 })
 		o.restartAs(2, 0)
-		o.wantLayout(base.Format)
-	})
-}
-
-// A cluster that is founded with a server of the previous release has the format of that release.
-func TestUpgradeFromPreviousFormat(t *testing.T) {
-	virtualtest.Run(t, func(t *testing.T) {
-		o := startUpgradingFrom(t, base.PreviousFormat, "false")
-		o.want("upgrade finish", 1, `server "n3"`, "upgrade it first")
-		o.restartAs(2, 0)
-		o.want("upgrade", 0, "is not finished", "can go back to "+base.PreviousRelease)
-		o.wantLayout(base.PreviousFormat)
-		o.want("upgrade finish", 0, "The upgrade is finished", "cannot go back")
 		o.wantLayout(base.Format)
 	})
 }
@@ -120,7 +102,7 @@ func TestUpgradeIsFinishedByRunningTime(t *testing.T) {
 		o := startUpgrading(t, `"60s"`)
 		time.Sleep(90 * time.Second)
 		o.Stop(2)
-		if err := o.Disk(2).RemoveAll("/data/weir/" + storedir.SpoolDir); err != nil { // as 0.5.0 does
+		if err := o.Disk(2).RemoveAll("/data/weir/" + storedir.SpoolDir); err != nil { // as another release does
 			t.Fatal(err)
 		}
 		o.restartAs(2, 0)
@@ -137,7 +119,7 @@ func TestUpgradeIsFinishedByRunningTime(t *testing.T) {
 		o.Shutdown()
 		o.StartAll()
 		o.want("upgrade", 0, "can go back", " s), or until")
-		o.wantLayout(base.OldestFormat)
+		o.wantLayout(base.PreviousFormat)
 		time.Sleep(25 * time.Second)
 		o.want("upgrade", 0, "The upgrade is finished")
 		o.wantLayout(base.Format)
@@ -160,12 +142,12 @@ func TestUpgradeOfSingleServer(t *testing.T) {
 		virtualtest.Case(t, name, func(t *testing.T) {
 			config := `listen: "127.0.0.1:-1", jetstream { store_dir: "/data", finish_upgrade_after: "1m" }, ` + c.logins
 			o := operator{&servertest.APICluster{Cluster: &servertest.Cluster{
-				T: t, Configs: []string{config}, Servers: make([]*server.Server, 1), Protocols: map[int]int{0: base.OldestFormat},
+				T: t, Configs: []string{config}, Servers: make([]*server.Server, 1), Protocols: map[int]int{0: base.PreviousFormat},
 			}}, t, "app"}
 			defer o.Shutdown()
 			o.StartAll()
 			o.restartAs(0, 0)
-			o.wantLayout(base.OldestFormat)
+			o.wantLayout(base.PreviousFormat)
 			o.want("upgrade finish", c.status, c.text)
 			time.Sleep(70 * time.Second)
 			o.wantLayout(base.Format)
@@ -200,13 +182,13 @@ func TestStatusNamesServerThatIsTooOld(t *testing.T) {
 		returnOlder := func(i int) {
 			o.Stop(i)
 			o.LoseStore(i)
-			base.Put(&o.Protocols, i, base.OldestFormat)
+			base.Put(&o.Protocols, i, base.PreviousFormat)
 			o.Start(i)
 			time.Sleep(30 * time.Second)
 		}
 		returnOlder(2)
-		o.want("status", 0, "n3 runs Weir "+base.OldestFormatRelease+", which is too old", "Upgrade it", "!no leader", "!--export", "!is offline")
-		o.want("upgrade", 0, "n3 "+base.OldestFormatRelease, "!no answer")
+		o.want("status", 0, "n3 runs Weir "+base.PreviousRelease+", which is too old", "Upgrade it", "!no leader", "!--export", "!is offline")
+		o.want("upgrade", 0, "n3 "+base.PreviousRelease, "!no answer")
 		o.restartAs(2, 0)
 		time.Sleep(30 * time.Second)
 		o.want("status", 0, "OK", "!too old")

@@ -47,21 +47,27 @@ func TestUpgradeOfOlderReleases(t *testing.T) {
 				})
 			}
 
-			if err := c.Stop(ctx); err != nil {
-				t.Fatal(err)
-			}
-			for _, node := range c.Nodes {
-				node.Replace(trial.Weir)
-			}
-			if err := c.Start(ctx); err != nil {
-				t.Fatal(err)
-			}
+			upgradeTogether(ctx, t, c)
 			nc, js := trial.Connect(t, c.URLs())
 			w := workload.StartWorker(ctx, workload.MakeWork(ctx, t, js))
 			w.Finish(ctx, t)
 			workload.CheckStream(ctx, t, nc, acked, w)
 			checkAlone(ctx, t, nc, alone)
 		})
+	}
+}
+
+// upgradeTogether stops all servers, and starts this program in their places.
+func upgradeTogether(ctx context.Context, t *testing.T, c *procs.Cluster) {
+	t.Helper()
+	if err := c.Stop(ctx); err != nil {
+		t.Fatal(err)
+	}
+	for _, node := range c.Nodes {
+		node.Replace(trial.Weir)
+	}
+	if err := c.Start(ctx); err != nil {
+		t.Fatal(err)
 	}
 }
 

@@ -21,24 +21,16 @@ import (
 // start is the state from which servers are upgraded.
 type start struct {
 	name string
-	// founder is the revision that forms the cluster, and release the one that runs it before the
-	// upgrade. If they differ, the upgrade from the one to the other is not finished.
-	founder, release string
-	// mixed is a command for a cluster of both releases, and mixedSays a part of its output.
-	mixed, mixedSays string
-	// upgradedSays is what weir upgrade says when all servers run this program.
-	upgradedSays string
+	// founder is the revision that forms the cluster, which then runs the last release. If the two
+	// differ, the upgrade from the one to the other is not finished.
+	founder string
 }
 
-var starts = []start{
-	{"finished", trial.LastRelease, trial.LastRelease, "upgrade finish", "runs Weir 0.6.0; upgrade it first", "can go back to 0.6.0"},
-	{"unfinished", trial.OldestFormat, trial.LastRelease, "upgrade", "is not finished", "can go back to 0.5.0"},
-	{"oldest format", trial.OldestFormat, trial.OldestFormat, "upgrade finish", "runs Weir 0.5.0; upgrade it first", "can go back to 0.5.0"},
-}
+var starts = []start{{"finished", trial.LastRelease}, {"unfinished", trial.OldestFormat}}
 
-// TestRollingUpgrade takes servers from an earlier release to this program, back, and forward
+// TestRollingUpgrade takes servers from the last release to this program, back, and forward
 // again, and finishes the upgrade, while applications of every kind work. With -short, servers are
-// killed only on the way back, all stores are encrypted, and only the last release is upgraded.
+// killed only on the way back, and all stores are encrypted.
 func TestRollingUpgrade(t *testing.T) {
 	oldest, last := trial.BuildRelease(t, trial.OldestFormat), trial.BuildRelease(t, trial.LastRelease)
 	programs := map[string]string{trial.OldestFormat: oldest, trial.LastRelease: last}
@@ -48,7 +40,7 @@ func TestRollingUpgrade(t *testing.T) {
 			servers int
 			key     string
 		}{{"encrypted cluster", 3, "key: secret"}, {"encrypted server", 1, "key: secret"}, {"cluster", 3, ""}, {"server", 1, ""}} {
-			if testing.Short() && (c.key == "" || from.release != trial.LastRelease || from.founder != from.release && c.servers == 1) {
+			if testing.Short() && c.key == "" {
 				continue
 			}
 			t.Run(from.name+"/"+c.name, func(t *testing.T) {
@@ -74,7 +66,7 @@ type rollout struct {
 }
 
 func (r *rollout) run() {
-	ctx, t, release := r.ctx, r.t, r.programs[r.from.release]
+	ctx, t, release := r.ctx, r.t, r.programs[trial.LastRelease]
 	_, r.js = trial.Connect(t, r.URLs())
 	w := workload.StartWorker(ctx, workload.MakeWorkWith(ctx, t, r.js, len(r.Nodes)))
 	alone := storeAlone(ctx, t, r.js)
@@ -82,7 +74,7 @@ func (r *rollout) run() {
 	r.publishers = workload.StartPublishers(ctx, t, r.URLs(), "work", 2)
 	r.apps = startApplications(ctx, t, r.Cluster, r.js)
 	r.progress()
-	if r.from.founder != r.from.release {
+	if r.from.founder != trial.LastRelease {
 		for _, node := range r.Nodes {
 			trial.RestartAs(ctx, t, node, release)
 			r.progress()
@@ -90,18 +82,19 @@ func (r *rollout) run() {
 	}
 
 	r.rollForward()
-	r.command(trial.Weir, "upgrade", r.from.upgradedSays)
+	r.command(trial.Weir, "upgrade", "can go back to 0.6.0")
 	if !testing.Short() {
 		r.killInTurn(trial.Weir)
 	}
 	r.command(trial.Weir, "backups now", "streams saved")
+	r.checkRefusal(r.Nodes[0], trial.OldestFormat)
 	r.killInTurn(release)
 	r.command(release, "backups now", "streams saved")
 	r.command(release, "backups restore", "exist already")
 	r.rollForward()
-	r.command(trial.Weir, "upgrade", r.from.upgradedSays)
+	r.command(trial.Weir, "upgrade", "can go back to 0.6.0")
 	r.command(trial.Weir, "upgrade finish", "The upgrade is finished")
-	r.checkFinished(r.Nodes[len(r.Nodes)-1])
+	r.checkRefusal(r.Nodes[len(r.Nodes)-1], trial.OldestFormat, trial.LastRelease)
 
 	acked := r.publishers.Finish(t)
 	r.apps.finish(ctx, t)
@@ -128,7 +121,7 @@ func (r *rollout) rollForward() {
 		if i == len(r.Nodes)-1 {
 			return
 		}
-		r.command(trial.Weir, r.from.mixed, r.from.mixedSays)
+		r.command(trial.Weir, "upgrade finish", "runs Weir 0.6.0; upgrade it first")
 		for _, next := range r.Nodes {
 			workload.Lead(r.ctx, r.t, r.js.Conn(), r.Cluster, r.js, next)
 			r.progress()
@@ -161,12 +154,12 @@ func (r *rollout) command(program, command, want string) {
 	}
 }
 
-// checkFinished starts earlier releases on a store after the finish. They must refuse the store.
-func (r *rollout) checkFinished(node *procs.Node) {
+// checkRefusal starts earlier releases on the store of a server. They must refuse it.
+func (r *rollout) checkRefusal(node *procs.Node, releases ...string) {
 	node.Kill()
 	before := listFiles(r.t, node.StoreDir())
-	for release, program := range r.programs {
-		out, err := exec.CommandContext(r.ctx, program, "-c", node.ConfigFile()).CombinedOutput()
+	for _, release := range releases {
+		out, err := exec.CommandContext(r.ctx, r.programs[release], "-c", node.ConfigFile()).CombinedOutput()
 		if err == nil || !strings.Contains(string(out), "Nothing was changed") || !maps.Equal(before, listFiles(r.t, node.StoreDir())) {
 			r.t.Errorf("release %s does not refuse the store, or changes it: %v\n%s", release, err, out)
 		}

@@ -14,8 +14,8 @@ const Protocol = 8
 // OldestProtocol is the Protocol of the release OldestPeer. Servers with a lower Protocol cannot
 // join the cluster.
 const (
-	OldestProtocol = 5
-	OldestPeer     = "0.4.0"
+	OldestProtocol = 7
+	OldestPeer     = "0.6.0"
 )
 
 // Format is the version of everything that a server stores: its files, its logs and its backups.
@@ -25,30 +25,25 @@ const (
 const Format = 8
 
 // PreviousFormat is the Format of PreviousRelease. A cluster keeps its format until its upgrade is
-// finished, so that its servers can go back.
+// finished, so that its servers can go back. They go no further, so it is also the least layout of
+// a store.
 const (
 	PreviousFormat  = 7
 	PreviousRelease = "0.6.0"
 )
 
-// OldestFormat is the format of a cluster that has recorded none, and the layout of a store that no
-// cluster has raised. It is the Format of OldestFormatRelease. It does not follow PreviousFormat,
-// because a cluster may come from PreviousRelease without having finished the upgrade to that.
-const (
-	OldestFormat        = 6
-	OldestFormatRelease = "0.5.0"
-)
+// OldestFormat is the format of a cluster that has recorded none. It does not follow
+// PreviousFormat, because a cluster may come from PreviousRelease without having finished the
+// upgrade to that.
+const OldestFormat = 6
 
-// BackTo returns the oldest release to which the servers of a cluster with a format can go back, or
-// "" if no earlier release reads that format.
+// BackTo returns the release to which the servers of a cluster with a format can go back, or "" if
+// no earlier release reads that format.
 func BackTo(format int) string {
-	switch {
-	case format > PreviousFormat:
+	if format > PreviousFormat {
 		return ""
-	case format == PreviousFormat:
-		return PreviousRelease
 	}
-	return OldestFormatRelease
+	return PreviousRelease
 }
 
 // Commit returns the abbreviated hash of the commit that the program was built from, or "" if it

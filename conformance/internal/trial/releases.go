@@ -16,7 +16,7 @@ import (
 var Releases = []string{"f736735", "fc79b4b", "abde577", "7ce38d2", "31cb942", "5049a7d", "c796d6e"}
 
 // TooOld are the releases whose servers cannot be in one cluster with this program.
-var TooOld = Releases[:4]
+var TooOld = Releases[:6]
 
 // LastRelease is the release before this program.
 var LastRelease = Releases[len(Releases)-1]

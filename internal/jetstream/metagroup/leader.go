@@ -34,11 +34,7 @@ func (m *Member) leaderChanged(before, now *rafthost.LeaderInfo) {
 func (m *Member) firstCommand(voters []base.Replica) *meta.MetaInit {
 	cmd := &meta.MetaInit{ClusterID: m.boot.Membership().ClusterID, Format: base.Format}
 	for _, r := range voters {
-		if protocol := m.protocolOf(r.Node); protocol < base.PreviousFormat {
-			cmd.Format = 0
-		} else {
-			cmd.Format = min(cmd.Format, protocol)
-		}
+		cmd.Format = min(cmd.Format, max(m.protocolOf(r.Node), base.OldestProtocol))
 		name := cmp.Or(m.boot.Membership().NameOf(r.Node), m.NodeName(r.Node), r.Node.String())
 		// The tags allow a first stream to be placed before the node has reported its storage
 		// limits.

@@ -39,8 +39,6 @@ var (
 )
 
 const (
-	// upgradeProtocol is the base.Protocol from which a node knows these methods. compat(0.5.0)
-	upgradeProtocol = 7
 	// upgradeBeat is how often a member counts its run time, and the leader asks for all of them.
 	upgradeBeat = 2 * time.Second
 	// saveRunTimeEvery bounds how much of the run time a crash loses.
@@ -64,19 +62,21 @@ func (m *Member) adoptFormat(format int) error {
 }
 
 func (m *Member) ownRelease() memberRelease {
+	version := base.Version
+	if m.cfg.Protocol < base.Protocol { // tests play the previous release
+		version = base.PreviousRelease
+	}
 	return memberRelease{
-		Version: base.Version, Format: min(base.Format, m.cfg.Protocol), Layout: m.cfg.Stores.Layout(),
+		Version: version, Format: min(base.Format, m.cfg.Protocol), Layout: m.cfg.Stores.Layout(),
 		Ran: time.Duration(m.runTime.Load()), FinishAfter: m.cfg.Server.FinishUpgradeAfter(),
 	}
 }
 
 // releaseOf asks a node for its release. The result has no Version if the node does not answer.
 func (m *Member) releaseOf(ctx context.Context, node base.NodeID) memberRelease {
-	switch protocol := m.protocolOf(node); {
+	switch {
 	case !m.cfg.Peers.Linked(node):
 		return memberRelease{}
-	case protocol < upgradeProtocol:
-		return memberRelease{Version: releaseWith(protocol)}
 	case node == m.cfg.Identity.Node:
 		return m.ownRelease()
 	}
@@ -85,17 +85,6 @@ func (m *Member) releaseOf(ctx context.Context, node base.NodeID) memberRelease 
 		return memberRelease{}
 	}
 	return r
-}
-
-// releaseWith returns the first release that has a base.Protocol before this program's.
-func releaseWith(protocol int) string {
-	switch {
-	case protocol <= base.OldestProtocol:
-		return base.OldestPeer
-	case protocol < upgradeProtocol:
-		return "0.5.0"
-	}
-	return base.PreviousRelease
 }
 
 // TooOld returns the releases of the linked servers that the cluster refuses as too old, by their
@@ -108,7 +97,7 @@ func (m *Member) TooOld() (releases map[string]string) {
 			x := s.Node(p.Name)
 			belongs := p.Cluster == "" || x != nil && x.Cluster == p.Cluster
 			if p.Node == id && belongs && s.IsTooOld(p.Protocol) {
-				base.Put(&releases, p.Name, releaseWith(p.Protocol))
+				base.Put(&releases, p.Name, base.PreviousRelease)
 			}
 		})
 	}

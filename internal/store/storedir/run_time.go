@@ -13,8 +13,8 @@ import (
 )
 
 // runTimeFile says how long a release has run on the store during an unfinished upgrade. The count
-// must begin again after the server has gone back. So the file is in SpoolDir, which 0.5.0 deletes
-// when it starts; later releases delete the file of another release (ClearSpool).
+// must begin again after the server has gone back. So each release deletes the file of another one
+// when it starts (ClearSpool).
 const runTimeFile = "upgrade.json"
 
 type runTime struct {
