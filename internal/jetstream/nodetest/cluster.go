@@ -37,7 +37,6 @@ type Cluster struct {
 	TrimInterval time.Duration // 0 is the default
 	LogTail      uint64        // 0 is the default
 	CatchUpStep  int           // 0 is the default
-	Protocol     int           // 0 is the default; with base.OldestFormat, the upgrade is not finished
 	diskBeat     time.Duration // 0 is the default
 	Clock        base.Clock    // nil is the system's
 	T            testing.TB
@@ -127,7 +126,7 @@ func (c *Cluster) Create(h *Server) {
 		Accounts: registry, Router: h.Router, Links: links{c.Net, id.Node}, Roster: roster, Unreached: func() []string { return c.Net.unreached(id.Node) },
 		Clock: cmp.Or(c.Clock, base.SystemClock), Logger: testLogger{c.T}, TickInterval: 30 * time.Millisecond,
 		LogSegment: cmp.Or(c.LogSegment, 1<<20), LargeFrom: c.LargeFrom, BalanceAfter: c.BalanceAfter, TrimInterval: c.TrimInterval, DiskBeat: c.diskBeat,
-		LogTail: c.LogTail, CatchUpStep: c.CatchUpStep, Protocol: c.Protocol,
+		LogTail: c.LogTail, CatchUpStep: c.CatchUpStep,
 	})
 	if err != nil {
 		c.T.Fatal(err)

@@ -54,7 +54,6 @@ func (s *Stream) CatchUp(offer *rafthost.Offer) (done bool, err error) {
 				i.in.Reader = offer.Ask(request)
 				return &i.in
 			},
-			InSteps: s.memory || s.env.Stores.Layout() >= msgstore.StepsFormat,
 			// A survey may continue with a memory replica as soon as its group has stopped.
 			IsStopped: func() bool { return !s.memory && offer.IsStopped() },
 		})

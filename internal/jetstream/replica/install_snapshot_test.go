@@ -11,13 +11,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"weir/internal/base"
 	"weir/internal/jetstream"
 	"weir/internal/jetstream/nodetest"
 	"weir/internal/protocol/api"
 	"weir/internal/raft/rafthost"
 	"weir/internal/state/meta"
-	"weir/internal/store/msgstore"
 )
 
 // A stream that cannot move because its new server has no disk space keeps running on its old
@@ -81,7 +79,7 @@ func TestInterruptedMerge(t *testing.T) {
 				c.Publish("S")
 			}
 			time.Sleep(time.Minute) // for a checkpoint
-			disk := failMerge(h, mergeWrites)
+			disk := failMerge(h)
 			c.Start(h)
 			c.Until("the merge fails", func() bool { return disk.writes.Load() > mergeWrites })
 			time.Sleep(10 * time.Second)
@@ -108,56 +106,6 @@ func TestInterruptedMerge(t *testing.T) {
 	}
 }
 
-// TestMergeBeforeTheFinish ends a large merge at each of its first writes. Before the upgrade is
-// finished, the store must have one whole state, because 0.5.0 does not know the mark of a merge.
-func TestMergeBeforeTheFinish(t *testing.T) {
-	t.Parallel()
-	for protocol, wantMarks := range map[int]bool{base.OldestFormat: false, base.Protocol: true} {
-		hasMarks := false
-		for writes := range int64(mergeWrites + 1) {
-			synctest.Test(t, func(t *testing.T) { hasMarks = leavesMark(t, protocol, writes) || hasMarks })
-		}
-		if hasMarks != wantMarks {
-			t.Errorf("with protocol %d, a store is left between two states: %t", protocol, hasMarks)
-		}
-	}
-}
-
-// leavesMark fills the disk of a returning replica after some writes of its merge, and kills its
-// server. It reports whether the store is marked as merging.
-func leavesMark(t *testing.T, protocol int, writes int64) bool {
-	c := nodetest.NewCluster(t, 3)
-	c.LogTail, c.CatchUpStep, c.Protocol = rafthost.NoTail, 2, protocol
-	c.LaunchWith(jetstream.NoEvents{}, 3)
-	c.CreateStream(nodetest.StreamConfig("S", api.FileStorage, 3), c.All...)
-	c.Publish("S")
-	c.UntilEqual("S")
-	h := c.Other("S")
-	s := h.Stream("S")
-	c.Stop(h)
-	for range 30 {
-		c.Publish("S")
-	}
-	time.Sleep(time.Minute) // for a checkpoint
-	files := h.FS
-	disk := failMerge(h, writes)
-	c.Start(h)
-	c.Until("the merge", func() bool { return disk.writes.Load() > 0 })
-	time.Sleep(10 * time.Second)
-	c.Kill(h)
-
-	db, err := msgstore.Open(msgstore.Options{FS: files, Dir: "store/streams"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer db.Close()
-	store, err := db.Store(s.GroupID(), s.Replica())
-	if err != nil {
-		t.Fatal(err)
-	}
-	return store.IsMerging()
-}
-
 // mergeDisk is full after some writes to the segments that a stopped server has, until it is slow
 // instead.
 type mergeDisk struct {
@@ -167,7 +115,7 @@ type mergeDisk struct {
 
 const mergeWrites = 3
 
-func failMerge(h *nodetest.Server, after int64) *mergeDisk {
+func failMerge(h *nodetest.Server) *mergeDisk {
 	stores, err := h.FS.List("store/streams/segments")
 	if err != nil || len(stores) != 1 {
 		h.T.Fatal(stores, err)
@@ -178,7 +126,7 @@ func failMerge(h *nodetest.Server, after int64) *mergeDisk {
 		case op.Kind != errorfs.OpFileWriteAt && op.Kind != errorfs.OpFileWrite, !strings.Contains(op.Path, "segments/"+stores[0]):
 		case d.isSlow.Load():
 			time.Sleep(600 * time.Millisecond)
-		case d.writes.Add(1) > after:
+		case d.writes.Add(1) > mergeWrites:
 			return syscall.ENOSPC
 		}
 		return nil

@@ -139,7 +139,6 @@ type DB struct {
 	leastRun    int    // see the constant leastRun
 	resetFrom   uint64 // see resetThreshold
 	purgeVisits int
-	oneCommit   uint64 // see maxOneCommit
 }
 
 // catalogEntry holds the facts that are known of a store whether or not it is open.
@@ -158,8 +157,8 @@ func Open(o Options) (*DB, error) {
 	o.setDefaults()
 	db := &DB{
 		opts: o, catalog: map[StoreID]catalogEntry{}, open: map[StoreID]*Store{}, leastRun: leastRun, resetFrom: resetThreshold, purgeVisits: purgeVisits, begun: make(chan begun, maxWriteback),
-		oneCommit: maxOneCommit, checkpointMu: base.NewLongMutex(),
-		failedCh: make(chan struct{}), opened: make(chan struct{}), closing: make(chan struct{}),
+		checkpointMu: base.NewLongMutex(),
+		failedCh:     make(chan struct{}), opened: make(chan struct{}), closing: make(chan struct{}),
 	}
 	segments, index := o.FS.PathJoin(o.Dir, "segments"), o.FS.PathJoin(o.Dir, "index")
 	for _, dir := range []string{segments, index} {

@@ -12,9 +12,6 @@ import (
 // state: nothing can be read or applied, also after a restart, until FinishMerge has repeated the
 // merge to its end. So each part of a merge must do no harm when it is repeated.
 
-// StepsFormat is the base.Format from which a merge may take several commits.
-const StepsFormat = 7
-
 // ErrMerging is returned by a store that is between two states.
 var ErrMerging = errors.New("the replica is storing the messages that it had missed")
 
@@ -34,12 +31,12 @@ func (s *Store) FinishMerge(isStopped func() bool) error {
 	if err := s.usable(); err != nil || !s.IsMerging() {
 		return err
 	}
-	return s.merge(true, isStopped)
+	return s.merge(isStopped)
 }
 
-func (s *Store) merge(inSteps bool, isStopped func() bool) error {
+func (s *Store) merge(isStopped func() bool) error {
 	s.merging.Store(true)
-	m := merger{s: s, g: s.staging, inSteps: inSteps, isStopped: isStopped}
+	m := merger{s: s, g: s.staging, isStopped: isStopped}
 	err := m.run()
 	if err == nil {
 		s.staging = nil
@@ -56,7 +53,6 @@ func (s *Store) merge(inSteps bool, isStopped func() bool) error {
 type merger struct {
 	s         *Store
 	g         *staging
-	inSteps   bool
 	isStopped func() bool
 }
 
@@ -87,9 +83,9 @@ func (m merger) run() error {
 	return s.reach(g.want)
 }
 
-// step commits the changes so far, if that is allowed and due.
+// step commits the changes so far, if that is due.
 func (m merger) step() error {
-	if !m.inSteps || m.s.changes+len(m.s.changedKeys) < m.s.db.opts.CatchUpStep {
+	if m.s.changes+len(m.s.changedKeys) < m.s.db.opts.CatchUpStep {
 		return nil
 	}
 	return m.commit()
@@ -137,7 +133,7 @@ func (m merger) appendStaged() error {
 		if from := max(s.cur.state.LastSeq+1, state.state.FirstSeq); seg.last >= from {
 			err = staged.segmentRecords(seg, from, add)
 		}
-		if err == nil && m.inSteps && n+1 < len(segs) {
+		if err == nil && n+1 < len(segs) {
 			err = m.release(staged, seg)
 		}
 		if err != nil {

@@ -45,12 +45,11 @@ func (p *pair) flushedRounds() (err error) {
 // follower has its old state or its new one, and catches up from there.
 func TestCrashWhileCatchingUp(t *testing.T) {
 	t.Parallel()
-	for seed, wrap := range []func(vfs.FS) vfs.FS{plainFS, encrypting(t), plainFS} {
+	for seed, wrap := range []func(vfs.FS) vfs.FS{plainFS, encrypting(t)} {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			mem := vfs.NewCrashableMem()
 			c := &crasher{mem: mem, every: math.MaxInt, rng: rand.New(rand.NewPCG(uint64(seed), 7))}
 			p := newPair(t, uint64(seed+1), wrap(errorfs.Wrap(mem, c)))
-			p.inSteps = seed < 2
 			c.setEvery(basetest.OneIn(3))
 			for range 2 {
 				p.lagBehind()
@@ -73,9 +72,8 @@ func TestCrashWhileCatchingUp(t *testing.T) {
 				p.checkFollower()
 				p.catchUp()
 			}
-			// Without steps, 0.5.0 must find a whole state after each crash.
-			if (merges > 0) != p.inSteps {
-				t.Errorf("%d of %d crashes have left a merge", merges, len(c.crashes))
+			if merges == 0 {
+				t.Errorf("none of %d crashes has left a merge", len(c.crashes))
 			}
 		})
 	}

@@ -23,9 +23,7 @@ type Round struct {
 	// each batch of messages that was stored.
 	Begin func(Lack) error
 	Wrote func(bytes int) error
-	// InSteps allows a merge in several commits, which needs StepsFormat. IsStopped is asked
-	// between them.
-	InSteps   bool
+	// IsStopped is asked between the commits of a merge.
 	IsStopped func() bool
 }
 
@@ -44,7 +42,6 @@ const mergeRoom = 4 * collectAt
 var (
 	errUnrelated = errors.New("its messages differ from the sender's")
 	errErasures  = errors.New("the sender does not know which messages were erased meanwhile")
-	errOneCommit = errors.New("it lacks too much to be changed in place before the upgrade is finished")
 )
 
 // CatchUp receives one round of what the store lacks of a snapshot. If done is true, the store has
@@ -66,7 +63,7 @@ func (s *Store) CatchUp(round *Round) (done bool, err error) {
 	case err == nil:
 		return done, nil
 	case r.isInterrupted || s.Err() != nil:
-	case errors.Is(err, errUnrelated), errors.Is(err, errErasures), errors.Is(err, errOneCommit):
+	case errors.Is(err, errUnrelated), errors.Is(err, errErasures):
 		s.db.opts.Logger.Noticef("message store %s gets a whole copy: %v", s.id, err)
 		return false, s.restartStaging(false)
 	default:
@@ -90,7 +87,6 @@ type roundReader struct {
 	g *staging
 	// isInterrupted means that the round was refused or broke off. The staging is intact then.
 	isInterrupted bool
-	keyBytes      int // of the patch
 }
 
 // prepare keeps the staging of earlier rounds if the sender has its history, or begins another.
@@ -163,13 +159,7 @@ func (r *roundReader) begin(kind byte, payload []byte) error {
 	}
 	lack := Lack{Stream: h.want.state.Bytes, Left: h.bytes, Room: h.bytes}
 	if h.kept.seq > 0 {
-		if !r.mayMerge(staged.Msgs+h.messages, h.want.state.Msgs) {
-			return errOneCommit
-		}
-		lack.Room += staged.Bytes + h.bytes
-		if r.InSteps {
-			lack.Room = min(lack.Room, h.bytes+mergeRoom)
-		}
+		lack.Room += min(staged.Bytes+h.bytes, mergeRoom)
 	}
 	if err := r.Begin(lack); err != nil {
 		r.isInterrupted = true
@@ -191,16 +181,6 @@ func (r *roundReader) has(w witness) bool {
 	var m msg.Message
 	ok, err := in.Load(w.seq, &m, nil)
 	return ok && err == nil && digest(appendRecord(nil, &m)) == w.digest
-}
-
-// maxOneCommit bounds the changes of a merge in one commit. Each takes some 350 bytes of memory.
-const maxOneCommit = 1 << 18
-
-// mayMerge reports whether a merge is allowed that adds so many messages, and leaves so many.
-func (r *roundReader) mayMerge(added, left uint64) bool {
-	const keySize = 16 // about the least that a key and its value take
-	all := r.s.cur.state.Msgs + added
-	return r.InSteps || added+all-min(all, left)+uint64(r.keyBytes/keySize) <= r.s.db.oneCommit
 }
 
 func (r *roundReader) takeErased(payload []byte) error {
@@ -250,12 +230,13 @@ func (r *roundReader) takeRecords(payload []byte) error {
 // takePatch keeps a frame for the end of the catch-up. Staged messages are deleted at once.
 func (r *roundReader) takePatch(kind byte, payload []byte) error {
 	g, staged := r.g, r.g.store
-	if kind != frameGaps {
-		r.keyBytes += len(payload)
-	} else if err := staged.deleteGaps(payload, staged.stepStaged); err != nil {
-		return err
-	} else if err := staged.commitStaged(0); err != nil {
-		return err
+	if kind == frameGaps {
+		if err := staged.deleteGaps(payload, staged.stepStaged); err != nil {
+			return err
+		}
+		if err := staged.commitStaged(0); err != nil {
+			return err
+		}
 	}
 	g.patches++
 	return r.s.db.set(appendUintKey(nil, g.number, kindPatch, g.patches), append([]byte{kind}, payload...))
@@ -265,8 +246,7 @@ func (r *roundReader) takePatch(kind byte, payload []byte) error {
 // messages to keep or to erase.
 func (r *roundReader) install() error {
 	s, g := r.s, r.g
-	staged, want := g.store.cur.state.Msgs, g.want.state.Msgs
-	inPlace := staged < want
+	inPlace := g.store.cur.state.Msgs < g.want.state.Msgs
 	err := scanErased(s.db.p, g.number, func(seq, _ uint64) (err error) {
 		if !inPlace && g.continues {
 			inPlace, err = s.Has(seq)
@@ -278,10 +258,8 @@ func (r *roundReader) install() error {
 		return err
 	case !inPlace || !g.continues:
 		return s.switchToStaging()
-	case !r.mayMerge(staged, want):
-		return errOneCommit
 	}
-	return s.merge(r.InSteps, r.IsStopped)
+	return s.merge(r.IsStopped)
 }
 
 // switchToStaging gives the staged store its keys, and puts it in the place of the store.

@@ -13,7 +13,8 @@ import (
 // roundHeader begins a round.
 type roundHeader struct {
 	want meta // of the snapshot
-	// messages and bytes estimate what the receiver lacks.
+	// messages and bytes estimate what the receiver lacks. compat(0.6.0): only that release reads
+	// messages.
 	messages, bytes uint64
 	// kept and staged are the last messages of the snapshot up to inventory.after and
 	// inventory.last.

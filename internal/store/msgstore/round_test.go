@@ -33,7 +33,6 @@ type pair struct {
 
 	// How the next rounds go.
 	frames, cutAt int // a round ends after so many frames, and breaks after so many bytes
-	inSteps       bool
 	// continues and includes are what the rounds say of the history of the follower and of its
 	// staging.
 	continues, includes bool
@@ -65,7 +64,7 @@ func openSmall(t testing.TB, fs vfs.FS) *Store {
 
 func newPair(t testing.TB, seed uint64, fs vfs.FS) *pair {
 	d := &driver{t: t, rng: rand.New(rand.NewPCG(seed, 9)), s: openSmall(t, vfs.NewMem()), m: newModel(), subjects: []int{4, 40, 1000}[seed%3], big: seed%4 == 0}
-	p := &pair{driver: d, fs: fs, follower: openSmall(t, fs), states: map[uint64]*model{0: newModel()}, inSteps: true}
+	p := &pair{driver: d, fs: fs, follower: openSmall(t, fs), states: map[uint64]*model{0: newModel()}}
 	p.calm()
 	t.Cleanup(func() { p.must(errors.Join(p.s.db.Close(), p.follower.db.Close())) })
 	return p
@@ -93,7 +92,7 @@ func (p *pair) round() (done bool, err error) {
 	defer image.Close()
 	p.states[p.m.applied] = p.m.clone()
 	return p.follower.CatchUp(&Round{
-		Origin: []byte("origin"), Includes: func([]byte) bool { return p.includes }, Continues: p.continues, InSteps: p.inSteps, IsStopped: p.isStopped,
+		Origin: []byte("origin"), Includes: func([]byte) bool { return p.includes }, Continues: p.continues, IsStopped: p.isStopped,
 		Begin: func(Lack) error { return nil }, Wrote: func(int) error { return nil },
 		Ask: func(request []byte) io.Reader {
 			var out bytes.Buffer
@@ -209,7 +208,7 @@ func TestCatchUpEqualsLeader(t *testing.T) {
 func (p *pair) disturbedRound() {
 	oneIn := func(n int) bool { return p.rng.IntN(n) == 0 }
 	p.calm()
-	p.frames, p.inSteps, p.continues, p.includes = 1+p.rng.IntN(12), !oneIn(3), !oneIn(25), !oneIn(25)
+	p.frames, p.continues, p.includes = 1+p.rng.IntN(12), !oneIn(25), !oneIn(25)
 	p.isStopped = func() bool { return oneIn(8) }
 	if oneIn(4) {
 		p.cutAt = p.rng.IntN(4000)
@@ -278,11 +277,8 @@ func TestWholeCopyInDoubt(t *testing.T) {
 			_, _, err := p.follower.Delete(50, false)
 			p.must(err)
 		},
-		"the follower is ahead":   func(p *pair) { p.follower.SetLast(1000, 0) },
-		"unknown erasures":        func(p *pair) { p.must(p.s.db.set(erasedMark(p.s.number, erasedBefore, p.m.applied+1))) },
-		"too much for one commit": func(p *pair) { p.inSteps, p.follower.db.oneCommit = false, 5 },
-		// The ten messages fit. How many keys come with them is known only at the end of the round.
-		"too many keys for one commit": func(p *pair) { p.inSteps, p.follower.db.oneCommit = false, 15 },
+		"the follower is ahead": func(p *pair) { p.follower.SetLast(1000, 0) },
+		"unknown erasures":      func(p *pair) { p.must(p.s.db.set(erasedMark(p.s.number, erasedBefore, p.m.applied+1))) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := newPair(t, 1, vfs.NewMem())
