@@ -256,7 +256,7 @@ func (n *Node) openHost() (err error) {
 	n.host, err = rafthost.New(rafthost.Options{
 		Node: n.cfg.Identity.Node, FileLog: n.stores.FileLog, MemLog: n.stores.MemLog,
 		Transport: raftTransport{n.cfg.Links}, Clock: n.cfg.Clock, Logger: n.cfg.Logger, NodeName: n.NodeName, RTT: n.cfg.RTT,
-		TickInterval: n.cfg.TickInterval, TailEntries: n.cfg.LogTail, Plain: n.cfg.PlainRaft, Protocol: n.Table.Protocol, RoundTime: n.cfg.RoundTime,
+		TickInterval: n.cfg.TickInterval, TailEntries: n.cfg.LogTail, Plain: n.cfg.PlainRaft, RoundTime: n.cfg.RoundTime,
 	})
 	return err
 }

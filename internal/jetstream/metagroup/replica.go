@@ -72,7 +72,7 @@ type Replica struct {
 	written  uint64 // index of the snapshot in the store; checkpoints only
 }
 
-var _ rafthost.Machine = (*Replica)(nil)
+var _ rafthost.WholeMachine = (*Replica)(nil)
 
 // newReplica returns a replica with the state that its store holds. Open starts its Raft group.
 func newReplica(cfg replicaConfig, id base.ReplicaID) (*Replica, error) {

@@ -79,3 +79,12 @@ func (s *Stream) WrapMachineStore(wrap func(stream.Store) stream.Store) {
 func (s *Stream) HandOffInChunks(ctx context.Context, list groupstate.Runners, why MoveReason) (bool, error) {
 	return s.handOffInChunks(ctx, list, why)
 }
+
+// BreakOffCatchUp begins a round of a catch-up, whose sender is lost with an error.
+func (s *Stream) BreakOffCatchUp(lost error) error {
+	_, err := s.install(s.Applied()+1, func(i *installation) (bool, error) {
+		i.in.err = lost
+		return false, lost
+	})
+	return err
+}

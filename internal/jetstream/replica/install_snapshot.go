@@ -36,7 +36,7 @@ func (f *installFailure) pause() time.Duration {
 	return installPause
 }
 
-// installation is one transfer of a snapshot, or of a round of it, into the replica's store.
+// installation is one round of a catch-up into the replica's store.
 type installation struct {
 	*Stream
 	index        uint64 // of the snapshot
@@ -49,7 +49,7 @@ type installation struct {
 func (s *Stream) CatchUp(offer *rafthost.Offer) (done bool, err error) {
 	return s.install(offer.Index, func(i *installation) (bool, error) {
 		return s.store.CatchUp(&msgstore.Round{
-			Origin: offer.Origin, Includes: offer.Includes, Continues: offer.Continues, Begin: i.begin, Wrote: i.wroteResumably,
+			Origin: offer.Origin, Includes: offer.Includes, Continues: offer.Continues, Begin: i.begin, Wrote: i.wrote,
 			Ask: func(request []byte) io.Reader {
 				i.in.Reader = offer.Ask(request)
 				return &i.in
@@ -58,22 +58,6 @@ func (s *Stream) CatchUp(offer *rafthost.Offer) (done bool, err error) {
 			IsStopped: func() bool { return !s.memory && offer.IsStopped() },
 		})
 	})
-}
-
-// Restore replaces the store by a whole snapshot. compat(0.5.0): only that release sends one.
-func (s *Stream) Restore(index uint64, r io.Reader) error {
-	_, err := s.install(index, func(i *installation) (bool, error) {
-		i.in.Reader = r
-		state, whole, err := msgstore.PeekSnapshot(&i.in)
-		if err == nil {
-			err = i.begin(msgstore.Lack{Stream: state.Bytes, Left: state.Bytes, Room: state.Bytes})
-		}
-		if err == nil {
-			err = s.store.RestoreWithProgress(whole, i.wrote)
-		}
-		return err == nil, err
-	})
-	return err
 }
 
 // install calls receive. If that has brought the store to the index, it loads the state machine.
@@ -131,14 +115,10 @@ func (i *installation) begin(lack msgstore.Lack) error {
 	return nil
 }
 
-func (i *installation) wrote(bytes int) {
+// wrote counts received messages, and makes them durable now and then.
+func (i *installation) wrote(bytes int) error {
 	i.claim.Wrote(bytes)
 	i.copying.wrote(bytes)
-}
-
-// wroteResumably also makes the received messages durable now and then.
-func (i *installation) wroteResumably(bytes int) error {
-	i.wrote(bytes)
 	if i.memory || !i.copying.isFlushDue(i.env.Clock.Elapsed()) {
 		return nil
 	}

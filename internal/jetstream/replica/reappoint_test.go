@@ -5,7 +5,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/iotest"
 	"testing/synctest"
 	"time"
 
@@ -135,7 +134,7 @@ func TestRunnersComeBackAfterBrokenImage(t *testing.T) {
 		demand(t, s, &groupstate.ConsumerCreate{Time: time.Now().UnixNano(), Runner: s.Replica(), Config: nodetest.ConsumerConfig("C")})
 		h.Until("runner", func() bool { return s.Runner("C") != nil })
 		broken := errors.New("the peer's node is down")
-		if err := s.Restore(s.Applied()+1, iotest.ErrReader(broken)); !errors.Is(err, broken) {
+		if err := s.BreakOffCatchUp(broken); !errors.Is(err, broken) {
 			t.Fatal(err)
 		}
 		h.Until("runner again", func() bool { return s.Runner("C") != nil })

@@ -34,8 +34,8 @@ type Group struct {
 	cond sync.Cond // on mu: a worker has released the group
 	in   inbox
 	// queued and running mean that the group waits for a Raft worker, or is being run by one.
-	// applyQueued and applying mean the same for the apply workers. holds counts the calls of
-	// Machine.Restore that suspend applying.
+	// applyQueued and applying mean the same for the apply workers. holds counts the incoming
+	// snapshots that suspend applying.
 	queued, running       bool
 	applyQueued, applying bool
 	holds                 int

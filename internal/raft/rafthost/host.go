@@ -34,9 +34,6 @@ type Options struct {
 	// RTT returns the approximate round-trip time to a node, or 0 if it is not known. It is called
 	// under locks of the host. Default: always 0.
 	RTT func(base.NodeID) time.Duration
-	// Protocol returns the base.Protocol of a node. It is called without locks. Default: that of
-	// this program.
-	Protocol func(base.NodeID) int
 	// RoundTime is how long one round of a catch-up sends messages; negative means as short as
 	// possible. Default: 10 s.
 	RoundTime time.Duration
@@ -87,9 +84,6 @@ func (o *Options) setDefaults() error {
 	}
 	if o.RTT == nil {
 		o.RTT = func(base.NodeID) time.Duration { return 0 }
-	}
-	if o.Protocol == nil {
-		o.Protocol = func(base.NodeID) int { return base.Protocol }
 	}
 	o.RoundTime = cmp.Or(o.RoundTime, 10*time.Second)
 	if o.Rand == nil {

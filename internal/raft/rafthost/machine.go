@@ -90,10 +90,10 @@ type LeaderInfo struct {
 func (l *LeaderInfo) IsFirst() bool { return l.FormerTerm <= bootstrapTerm }
 
 // Machine is a group's replicated state machine. Its methods are called on the host's apply
-// goroutines, one at a time per group and in log order, and never under a lock of the host. Only
-// Restore runs on a goroutine of its own, and no other method is called meanwhile. The methods may
-// call the group's methods, except those that wait (ChangeMembers, ReadIndex, WaitApplied). They
-// must not call Host.Close or Host.Remove for their own group.
+// goroutines, one at a time per group and in log order, and never under a lock of the host. The
+// methods may call the group's methods, except those that wait (ChangeMembers, ReadIndex,
+// WaitApplied). They must not call Host.Close or Host.Remove for their own group. To take the
+// snapshots of a leader, a Machine is also a WholeMachine or a RoundMachine.
 type Machine interface {
 	// Apply applies committed entries. Their indexes are consecutive and follow Applied, except
 	// that a new group's first entry has index 2, because index 1 stands for its initial members.
@@ -105,10 +105,6 @@ type Machine interface {
 	Applied() uint64
 	// Snapshot returns a snapshot of the state as of the last Apply.
 	Snapshot() (Snapshot, error)
-	// Restore replaces all state by a snapshot that Snapshot.WriteTo wrote. It must be atomic
-	// across a crash: stage the new state, then switch. If r returns an error other than io.EOF,
-	// Restore keeps the old state and returns the error.
-	Restore(index uint64, r io.Reader) error
 	// LeaderChange announces a new leader or the loss of one. This replica's own leadership is
 	// announced twice: when elected and when Ready.
 	LeaderChange(info LeaderInfo)
@@ -117,4 +113,14 @@ type Machine interface {
 	// Stopped reports that the replica has failed, from corruption (base.IsCorrupt) or another
 	// error. No method is called afterwards.
 	Stopped(err error)
+}
+
+// WholeMachine is a Machine that takes a snapshot in one piece.
+type WholeMachine interface {
+	Machine
+	// Restore replaces all state by a snapshot that Snapshot.WriteTo wrote. It runs on a goroutine
+	// of its own, and no other method is called meanwhile. It must be atomic across a crash: stage
+	// the new state, then switch. If r returns an error other than io.EOF, Restore keeps the old
+	// state and returns the error.
+	Restore(index uint64, r io.Reader) error
 }

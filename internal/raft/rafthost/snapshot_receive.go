@@ -37,8 +37,6 @@ func (h *Host) handleSnapBegin(from base.NodeID, id base.GroupID, to base.Replic
 		g.control(func() { g.node.stepSnapshot(s) })
 		return
 	}
-	// compat(0.5.0): the heartbeats of that release do not tell how far the group is.
-	g.control(func() { g.node.learnCommit(s.term, s.image.index) })
 	if !h.streams.add(s) {
 		// An earlier transfer to this group may be from a former leader. Abort it, so that the next
 		// attempt succeeds.

@@ -22,9 +22,6 @@ import (
 // a round that leaves something over for a failed snapshot, and asks for the next. If the log was
 // compacted past the last round, Raft asks again as well. So no catch-up depends on a long log.
 
-// roundsProtocol is the base.Protocol from which a node takes rounds. compat(0.5.0)
-const roundsProtocol = 7
-
 // RoundSnapshot is the Snapshot of a RoundMachine.
 type RoundSnapshot interface {
 	Snapshot
@@ -35,7 +32,7 @@ type RoundSnapshot interface {
 // RoundMachine is a Machine that can catch up in rounds.
 type RoundMachine interface {
 	Machine
-	// CatchUp is called instead of Restore, under the same rules. The state must be that of the
+	// CatchUp is called under the rules of WholeMachine.Restore. The state must be that of the
 	// snapshot if done is true, and unchanged otherwise.
 	CatchUp(*Offer) (done bool, err error)
 }
@@ -107,12 +104,12 @@ func (w *chunkWriter) writeRound(snap RoundSnapshot) error {
 
 // receive passes a snapshot, or a round of it, to the state machine.
 func (g *Group) receive(s *snapshotStream) error {
-	if s.history == nil {
-		return g.machine.Restore(s.image.index, &chunkReader{s: s})
+	if whole, ok := g.machine.(WholeMachine); ok && s.history == nil {
+		return whole.Restore(s.image.index, &chunkReader{s: s})
 	}
 	machine, ok := g.machine.(RoundMachine)
-	if !ok {
-		return errors.New("the state machine takes only whole snapshots")
+	if !ok || s.history == nil {
+		return errors.New("the state machine takes no snapshot of this kind")
 	}
 	g.mu.Lock()
 	applied := position{g.applied.Load(), g.appliedTerm}

@@ -124,7 +124,7 @@ func (s *snapshotStream) pause(d time.Duration) {
 // write streams the snapshot, closes it, and waits for the receiver's verdict.
 func (s *snapshotStream) write(snap Snapshot) (err error) {
 	w := &chunkWriter{s: s}
-	if partial, ok := snap.(RoundSnapshot); ok && s.group.h.o.Protocol(s.peer) >= roundsProtocol {
+	if partial, ok := snap.(RoundSnapshot); ok {
 		err = w.writeRound(partial)
 	} else {
 		s.send(recordSnapBegin, 0, s.appendBegin)

@@ -2,7 +2,6 @@ package msgstore
 
 import (
 	"bufio"
-	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -16,15 +15,11 @@ import (
 // and then switches to that number in one step. If Restore returns nil, the new content is durable.
 // After an error, either the old content is unchanged, or the store is unusable until it is opened
 // again. Restore belongs to the apply side, and discards uncommitted changes.
-func (s *Store) Restore(r io.Reader) error { return s.RestoreWithProgress(r, func(int) {}) }
-
-// RestoreWithProgress is like Restore, and calls wrote with the size of each batch of messages that
-// it has written to the disk.
-func (s *Store) RestoreWithProgress(r io.Reader, wrote func(bytes int)) error {
+func (s *Store) Restore(r io.Reader) error {
 	if err := s.DropStaging(); err != nil {
 		return err
 	}
-	staged, err := s.stage(r, wrote)
+	staged, err := s.stage(r)
 	if err != nil {
 		return fmt.Errorf("restore store %s: %w", s.id, err)
 	}
@@ -71,12 +66,12 @@ func (db *DB) setNumber(id StoreID, number uint32, applied uint64) {
 }
 
 // stage reads a snapshot into a new store that is not in the catalog.
-func (s *Store) stage(r io.Reader, wrote func(bytes int)) (*Store, error) {
+func (s *Store) stage(r io.Reader) (*Store, error) {
 	staged, err := s.newStaged()
 	if err != nil {
 		return nil, err
 	}
-	if err := staged.fill(r, wrote); err != nil {
+	if err := staged.fill(r); err != nil {
 		s.db.garbage.addStore(staged.number)
 		return nil, errors.Join(err, staged.close(), s.db.deleteStoreKeys(staged.number))
 	}
@@ -95,15 +90,8 @@ func readHeader(in *bufio.Reader) (meta, error) {
 	return decodeMeta(payload[1:])
 }
 
-// PeekSnapshot returns the state that the snapshot in r has, and a reader of the whole snapshot.
-func PeekSnapshot(r io.Reader) (msg.State, io.Reader, error) {
-	var read bytes.Buffer
-	m, err := readHeader(bufio.NewReader(io.TeeReader(r, &read)))
-	return m.state, io.MultiReader(&read, r), err
-}
-
 // fill reads a snapshot into an empty store.
-func (s *Store) fill(r io.Reader, wrote func(bytes int)) error {
+func (s *Store) fill(r io.Reader) error {
 	in := bufio.NewReaderSize(r, 64<<10)
 	want, err := readHeader(in)
 	if err != nil {
@@ -138,9 +126,6 @@ func (s *Store) fill(r io.Reader, wrote func(bytes int)) error {
 		}
 		if err != nil {
 			return err
-		}
-		if kind == frameRecords {
-			wrote(len(payload))
 		}
 	}
 }

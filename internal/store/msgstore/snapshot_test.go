@@ -15,7 +15,6 @@ import (
 	"weir/internal/base"
 	"weir/internal/base/basetest"
 	"weir/internal/state/msg"
-	"weir/internal/store/storedir"
 )
 
 // TestImage takes snapshots while writes continue, restores them into a store with different
@@ -24,36 +23,6 @@ func TestImage(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(basetest.Rounds(1)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { testImage(t, seed) })
-	}
-}
-
-func TestRestoreReportsOnlyWrittenBytes(t *testing.T) {
-	const messages, size = 40, 16 << 10
-	fs := vfs.NewMem()
-	from, err := openTest(t, vfs.NewMem()).Store(1, 1)
-	d := &driver{t: t}
-	d.must(err)
-	to, err := openTest(t, fs).Store(1, 1)
-	d.must(err)
-	for seq := range uint64(messages) {
-		d.must(from.Append(&msg.Message{Seq: seq + 1, Subject: "a", Data: make([]byte, size)}))
-	}
-	d.must(from.Commit(1))
-	image, err := from.Snapshot()
-	d.must(err)
-	var b bytes.Buffer
-	_, err = image.WriteTo(&b)
-	d.must(errors.Join(err, image.Close()))
-
-	reported := 0
-	d.must(to.RestoreWithProgress(&b, func(bytes int) {
-		reported += bytes
-		if used := storedir.Size(fs, ""); used < uint64(reported) {
-			t.Errorf("%d bytes are reported, and the disk has %d", reported, used)
-		}
-	}))
-	if reported < messages*size {
-		t.Errorf("%d bytes are reported for %d", reported, messages*size)
 	}
 }
 

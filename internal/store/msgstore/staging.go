@@ -11,8 +11,7 @@ import (
 
 // staging is what a store has received for a catch-up that is not complete. It is a second store
 // with the messages after the owner's last one, and with the patch: the frames that change what the
-// owner has. It outlasts restarts. It is not in the catalog, so 0.5.0 deletes it as a leftover.
-// Only the owner's apply side uses it.
+// owner has. It outlasts restarts, and is not in the catalog. Only the owner's apply side uses it.
 type staging struct {
 	stagingRecord
 	number uint32
