@@ -77,8 +77,8 @@ func (n *Node) handleLinks(context.Context, base.NodeID, rpc.None) ([]base.NodeI
 	return n.Peers(), nil
 }
 
-// linkTable has the nodes that each node is linked to. A node that is missing, as one of 0.5.0 is,
-// counts as linked to all.
+// linkTable has the nodes that each node is linked to. A node that is missing counts as linked
+// to all.
 type linkTable map[base.NodeID][]base.NodeID
 
 func (t linkTable) connects(a, b base.NodeID) bool {

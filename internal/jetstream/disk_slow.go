@@ -15,8 +15,7 @@ import (
 // this node leads and runs. So the node then only follows. It asks the others only while its own
 // operations take long, and stays as it is if theirs do, too.
 
-// methodDiskSpeed asks a node how its disk performs. A node of 0.4.0 answers with an error, and
-// does not count as quicker.
+// methodDiskSpeed asks a node how its disk performs.
 var methodDiskSpeed = rpc.Method[rpc.None, diskwatch.Speed]{Number: 70, Limit: diskwatch.Period}
 
 // watchDiskSpeed notices when the disk is slow and when it keeps up again.

@@ -104,7 +104,7 @@ func (h peerHandler) PeerUp(p cluster.PeerInfo) {
 	h.remember(p.Name, "online")
 	h.s.counts.NodeUp(p.Node)
 	h.s.leafCounts.NodeUp(p.Node)
-	h.s.pulls.NodeUp(p.Node, p.Protocol)
+	h.s.pulls.NodeUp(p.Node)
 	h.s.js.Load().peerUp(&p, false, p.JetStream)
 	if h.s.resolver != nil {
 		h.s.resolver.PeerUp()

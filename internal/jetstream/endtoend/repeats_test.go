@@ -5,12 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"weir/internal/base"
 	"weir/internal/host/virtual/virtualtest"
-	"weir/internal/protocol/api"
 	"weir/internal/server/servertest"
 )
 
@@ -39,11 +36,6 @@ func TestAnsweredRequestsAreNotRepeated(t *testing.T) {
 			r.Must(r.App, "STREAM.DELETE.OTHER", nil)
 			r.Must(r.App, "STREAM.CREATE.OLD", old)
 			r.Must(r.App, "STREAM.DELETE.OLD", nil)
-			// compat(0.5.0): that release marks the requests that it repeats.
-			repeated := &nats.Msg{Subject: "$JS.API.STREAM.CREATE.OLD", Header: nats.Header{api.RepeatedHeader: {"1"}}, Data: base.JSON(old)}
-			if m, err := r.App.RequestMsg(repeated, time.Second); err != nil || servertest.Parse(t, m).Code() != 10008 {
-				t.Errorf("a repeated request gets %v, %v", m, err)
-			}
 			time.Sleep(time.Second)
 			end(r.Cluster, leader)
 			time.Sleep(10 * time.Second)

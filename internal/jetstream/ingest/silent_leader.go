@@ -12,7 +12,7 @@ import (
 // See "When the leader is silent" in the DESIGN.md of package leaderchange.
 
 // FrameAwaited names a silent node, and the groups whose publishers wait for an answer from there.
-// Wire format. Servers of 0.4.0 ignore it.
+// Wire format.
 const FrameAwaited byte = 10
 
 const (

@@ -207,12 +207,9 @@ func (d *Dispatcher) HandleFrame(from base.NodeID, kind byte, frame []byte) {
 			return
 		}
 		r.losses = d.losses.of(r.Origin)
-		switch {
-		case d.isRepeatedChange(r):
-			d.giveUpInDoubt(r)
-		case d.cfg.IsFar != nil && d.cfg.IsFar(from):
+		if d.cfg.IsFar != nil && d.cfg.IsFar(from) {
 			d.handleFar(r)
-		default:
+		} else {
 			d.Handle(r)
 		}
 	}

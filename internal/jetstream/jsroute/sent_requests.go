@@ -8,8 +8,6 @@ import (
 
 	"weir/internal/base"
 	"weir/internal/jetstream/runner"
-	"weir/internal/protocol/api"
-	"weir/internal/protocol/wire"
 )
 
 // Repeat says what the client's server does with an API request when the node that it was sent to
@@ -115,13 +113,6 @@ func isChange(cfg *Config, r *Request) bool {
 // because the link to this node was lost meanwhile. The client may have made later changes.
 func (d *Dispatcher) isOutdated(r *Request) bool {
 	return r.Origin != d.edge.node && r.losses != d.losses.of(r.Origin) && isChange(&d.cfg, r)
-}
-
-// isRepeatedChange reports whether the client's node has sent a change for the second time.
-// compat(0.5.0): only that release does so.
-func (d *Dispatcher) isRepeatedChange(r *Request) bool {
-	_, repeated := wire.GetHeader(r.Header, api.RepeatedHeader)
-	return repeated && isChange(&d.cfg, r)
 }
 
 // giveUpInDoubt ends a request that may have been answered already.

@@ -24,8 +24,6 @@ import (
 const (
 	// FrameKind is the request kind of notes on the links of a cluster.
 	FrameKind = 66
-	// notesProtocol is the base.Protocol from which a node takes notes.
-	notesProtocol = 6
 	// ReturnTime is how long a client has after its subscription to pull by itself.
 	ReturnTime = 300 * time.Millisecond
 	// firstNoteDelay spares the notes for a fetch that is served at once.
@@ -240,10 +238,7 @@ func (t *Tracker) keepLocked(key noteKey, n note) {
 }
 
 // NodeUp gives all notes to a node of the cluster, which may have restarted and lost its own.
-func (t *Tracker) NodeUp(node base.NodeID, protocol int) {
-	if protocol < notesProtocol { // compat(0.4.0)
-		return
-	}
+func (t *Tracker) NodeUp(node base.NodeID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.nodes = append(t.nodes, node)

@@ -7,7 +7,6 @@ import "fmt"
 var ReceiptWord = []byte("+GOT")
 
 // unwatchedReceipt is the format of a receipt for a worker that is not watched, with its workerKey.
-// compat(0.4.0): its runners ignore it, like any ack with an unknown payload.
 const unwatchedReceipt = "+GOT %d %d %q"
 
 // maxReceipt bounds the payload of a receipt, in bytes.

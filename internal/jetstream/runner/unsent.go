@@ -178,7 +178,7 @@ func (r *Runner) doubtEndsAt() time.Time {
 }
 
 // doubtPending repeats all pending messages, and ends the reservation that has left them in doubt.
-// compat(0.4.0): its runners reserve with the ack policy all, and record no doubts.
+// Only the runners of 0.4.0 have stored such reservations, with the ack policy all.
 func (r *Runner) doubtPending() {
 	for seq, p := range r.pending.all() {
 		if p.state == inFlight {

@@ -72,7 +72,6 @@ func TestNothingOvertakesWhenMaxDeliverIsRemoved(t *testing.T) {
 	})
 }
 
-// compat(0.4.0)
 func TestInheritedReservationWithAckAll(t *testing.T) {
 	bubble(t, ackingAll(5), func(w *world) {
 		w.publish("s", "x", "y", "z")

@@ -125,7 +125,6 @@ func (m *Mesh) newLink(conn net.Conn, mine, h *hello, kind linkKind, t *target) 
 		dialed: t != nil, route: t != nil && t.route, user: h.User, password: h.Password,
 		start: m.cfg.Clock.Now(), ended: make(chan struct{}), withheld: make(map[interestKey]router.Interest),
 	}
-	l.pacing.answers = h.Info.Protocol >= pacingProtocol
 	l.out = sockets.NewSender(conn, sockets.Options{
 		Clock: m.cfg.Clock, Log: m.cfg.Log, MaxPending: int64(m.present.Load().MaxPendingData),
 		Timeout: func() (time.Duration, bool) { return m.present.Load().WriteTimeout, false },

@@ -20,8 +20,6 @@ const (
 	// A node has relinkTime and relinkTrips round trips to link again.
 	relinkTime  = 500 * time.Millisecond
 	relinkTrips = 5
-	// witnessProtocol is the base.Protocol from which a node announces silent peers.
-	witnessProtocol = 6
 )
 
 // lostRoute is a node to which this node has lost all links.
@@ -41,7 +39,7 @@ func (m *Mesh) noteLostRouteLocked(lost *peer) {
 	var witnesses []*link
 	var roundTrip time.Duration
 	for _, p := range m.peers {
-		if p.up && p.info.Protocol >= witnessProtocol && p.data.hearsLocked(lost.info.Node) { // compat(0.4.0)
+		if p.up && p.data.hearsLocked(lost.info.Node) {
 			witnesses = append(witnesses, p.data)
 			roundTrip = max(roundTrip, time.Duration(p.raft.stats.rtt.Load()))
 		}

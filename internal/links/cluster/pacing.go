@@ -21,8 +21,6 @@ import (
 // room for several windows.
 
 const (
-	// pacingProtocol is the base.Protocol from which a node answers such questions.
-	pacingProtocol = 6
 	// windowsPerClient is max_pending divided by the window.
 	windowsPerClient = 16
 	// forgetFlows is how often the flows are dropped that no consumer has asked about for so long.
@@ -31,8 +29,6 @@ const (
 
 // pacing has the flows of one data link that have unconfirmed bytes or congested receivers.
 type pacing struct {
-	answers bool // the peer has pacingProtocol; compat(0.4.0)
-
 	mu      sync.Mutex
 	flows   map[flowKey]*flow
 	sweptAt time.Duration
@@ -53,9 +49,6 @@ type flow struct {
 // Lags implements router.Paced.
 func (l *link) Lags(account string, literal []byte, sent int, wake func()) bool {
 	p, now := &l.pacing, l.mesh.cfg.Clock.Elapsed()
-	if !p.answers {
-		return false
-	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if now-p.sweptAt >= forgetFlows {

@@ -13,8 +13,7 @@ import (
 //
 // So the answer to a pre-vote names the sender's last applied change. A replica that has no leader
 // and has this entry commits it, too. Raft does not use the fields Commit and RejectHint in such an
-// answer, so they carry the entry's index and term. Releases up to 0.4.0 leave them empty, and
-// ignore them.
+// answer, so they carry the entry's index and term.
 
 // nameLastChange adds the position of the last applied change of members to the answer to a
 // pre-vote. If that entry is compacted, the last compacted entry stands for it.

@@ -156,8 +156,8 @@ func (s *Store) resumeStaging() (err error) {
 	if err != nil || len(g.store.segs) == 0 {
 		return err
 	}
-	// compat(0.5.0): that release may have deleted the files, and crashed before the keys were
-	// gone.
+	// Release 0.5.0 took a staging for a leftover. It may have deleted the files, and crashed
+	// before the keys were gone.
 	fs := s.db.opts.FS
 	names, err := fs.List(s.db.files.StorePath(g.number))
 	slices.Sort(names)
