@@ -12,7 +12,6 @@ import (
 
 	"weir/internal/base"
 	"weir/internal/protocol/api"
-	"weir/internal/state/meta"
 )
 
 const (
@@ -35,7 +34,7 @@ func TestHealing(t *testing.T) {
 		"deaths": (*healing).threeOfFiveDie, "new-names": (*healing).allAreReplaced, "interrupted": (*healing).repairsAreInterrupted,
 		"last-copy": (*healing).returnsToDeadHolders, "partition": (*healing).partitionLasts, "zone": (*healing).zoneIsDown,
 		"cluster": (*healing).clusterIsDown, "full": (*healing).disksFill, "growth": (*healing).threeBecomeSix,
-		"unnoticed": (*healing).movesGoUnnoticed, "older": (*healing).olderServers, "maintenance": (*healing).maintenance,
+		"unnoticed": (*healing).movesGoUnnoticed, "maintenance": (*healing).maintenance,
 	})
 }
 
@@ -356,34 +355,6 @@ func (h *healing) movesGoUnnoticed() {
 	if unanswered.Load() != 0 {
 		h.fail("%d publishes have no answer", unanswered.Load())
 	}
-}
-
-// olderServers has two members at the protocol of the last release, so that each meta leader sees
-// one. The second dies before its upgrade, and the others restart and forget its version.
-// compat(0.4.0)
-func (h *healing) olderServers() {
-	h.nodes[0].protocol, h.nodes[1].protocol = meta.HealingProtocol-1, meta.HealingProtocol-1
-	h.found(5)
-	h.movesNothing("a member is older", func() {
-		h.die(h.nodes[4])
-		h.pass(3 * replaceAfter)
-		h.die(h.nodes[:4]...)
-		h.nodes[0].protocol, h.nodes[1].protocol = 0, 0
-		h.start(h.nodes[0], h.nodes[2], h.nodes[3], h.nodes[4])
-		h.pass(4 * replaceAfter)
-	})
-	js := h.leader().life.js()
-	if err := js.Meta().Hold(h.t.Context(), "", time.Hour); err == nil || err.ErrCode != 60013 {
-		h.fail("a hold beside an older server: %v", err)
-	}
-	js.View(func(s *meta.State) {
-		if s.Image().Used {
-			h.fail("the log has a command that would stop an older server")
-		}
-	})
-	h.start(h.nodes[1])
-	h.pass(replaceAfter)
-	h.die(h.victim())
 }
 
 // maintenance does what must move nothing. In the end a hold expires.

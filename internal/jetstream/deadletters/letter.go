@@ -10,7 +10,6 @@ import (
 	"weir/internal/protocol/ascii"
 	"weir/internal/protocol/wire"
 	"weir/internal/state/consumer"
-	"weir/internal/state/groupstate"
 	"weir/internal/state/stream"
 )
 
@@ -76,11 +75,9 @@ func (l *letter) addTo(header []byte) []byte {
 	return header
 }
 
-// escapedFor returns the headers of a letter or a returned message in ASCII, for the stream that is
-// to store them.
-func (l *Letters) escapedFor(to base.GroupID, header []byte) []byte {
-	// compat(0.4.0): that release would send a letter back on the escaped subject.
-	if ascii.Is(header) || l.env.AllUnderstand(to, groupstate.EscapedLevel) != nil {
+// escaped returns the headers of a letter or a returned message in ASCII.
+func escaped(header []byte) []byte {
+	if ascii.Is(header) {
 		return header
 	}
 	return ascii.EscapeOwn(header)

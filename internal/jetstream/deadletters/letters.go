@@ -61,8 +61,6 @@ type Replica interface {
 	// stream.
 	Taking(subject string) (group base.GroupID, name string)
 	Named(name, subject string) (group base.GroupID, has bool)
-	// AllUnderstand returns nil if the servers of a stream understand commands of a level.
-	AllUnderstand(stream base.GroupID, level int) error
 	// Failed is called once for each new reason why letters of a consumer cannot be stored.
 	Failed(consumer uint64, why string)
 }

@@ -55,15 +55,12 @@ func (l *Letters) message(m *msg.Message, toConsumer bool) (to base.GroupID, pub
 	}
 	manner, onlyTo := groupstate.Returned, ""
 	if toConsumer {
-		if err := l.env.AllUnderstand(to, groupstate.JobsLevel); err != nil {
-			return 0, nil, apierr.WeirNeedsUpgrade(err)
-		}
 		manner = groupstate.ReturnedToOne
 		onlyTo, _ = ascii.GetHeader(m.Header, deadConsumer)
 	}
 	return to, &ackpublish.Publish{
 		Moves: &groupstate.Delivery{Group: l.env.Group, Seq: m.Seq}, Manner: manner,
-		Body: groupstate.AppendMessage(nil, literal, l.escapedFor(to, returnedHeader(m.Header, onlyTo)), m.Data),
+		Body: groupstate.AppendMessage(nil, literal, escaped(returnedHeader(m.Header, onlyTo)), m.Data),
 	}, nil
 }
 

@@ -58,7 +58,7 @@ func (l *Letters) store(consumer, seq uint64) error {
 	}
 	result, err := l.env.Store(l.env.Context, group, &ackpublish.Publish{
 		Moves: &groupstate.Delivery{Group: l.env.Group, Consumer: consumer, Seq: seq}, Manner: groupstate.Letter,
-		Body: groupstate.AppendMessage(nil, to, l.escapedFor(group, letter.addTo(m.Header)), m.Data),
+		Body: groupstate.AppendMessage(nil, to, escaped(letter.addTo(m.Header)), m.Data),
 	})
 	switch {
 	case err != nil:

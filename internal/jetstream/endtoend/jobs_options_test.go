@@ -9,12 +9,8 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"weir/internal/base"
 	"weir/internal/host/virtual/virtualtest"
-	"weir/internal/jetstream/peers"
 	"weir/internal/protocol/api"
-	"weir/internal/server/servertest"
-	"weir/internal/state/groupstate"
 )
 
 // refuses checks that a consumer is refused with an error that has each of the words.
@@ -216,52 +212,6 @@ func TestPauseResetPurgeOfJobs(t *testing.T) {
 			})
 		})
 	}
-}
-
-// TestJobsNeedAllReplicas lets the servers take one of them for the release before. No request then
-// gives a consumer options for jobs, or drops them in silence.
-func TestJobsNeedAllReplicas(t *testing.T) {
-	virtualtest.Run(t, func(t *testing.T) {
-		q := startWithLetters(t, api.LimitsRetention, jetstream.ConsumerConfig{}, "rate=5/s")
-		withRate := backup(q.APICluster, q.App, "JOBS")
-		q.recreate(q.cfg, "rate=")
-		q.add("a")
-		q.must(q.worker("w", 0).take("a1")[0].Term())
-		q.stored("DEAD", 1)
-		// Each server sees the next one as older, so it does not matter which of them leads.
-		announce := func(protocol int) {
-			for i, s := range q.Servers {
-				next := q.Servers[(i+1)%3]
-				s.Node().PeerUp(peers.Peer{Node: next.Node().ID(), Name: next.Name(), JetStream: true, Protocol: protocol})
-			}
-		}
-		q.Stream("NEW", 3)
-		announce(groupstate.JobsLevel - 1)
-		for _, option := range []string{
-			`"weir.retry_after":"1s"`, `"weir.ack_wait_after_disconnect":"1s"`, `"weir.rate":"1/s"`, `"weir.worker_in_flight":"1"`,
-			`"weir.fair_by":"subject:2"`, `"weir.priority_by":"subject:2","weir.priorities":"a"`,
-		} {
-			a := q.Refused(q.App, "CONSUMER.CREATE.NEW.c", servertest.ConsumerBody("NEW", "", "c", durable("c", `"metadata":{`+option+`}`)), 60011)
-			if !strings.Contains(string(a.Raw), "has an older version") {
-				t.Errorf("answer %s", a.Raw)
-			}
-		}
-		q.Refused(q.App, "CONSUMER.INFO.NEW.c", nil, 10014)
-		q.Consumer("NEW", "c", durable("c", `"metadata":{"weir.order_by":"subject"}`))
-		q.Refused(q.App, "CONSUMER.CREATE.NEW.c",
-			servertest.ConsumerBody("NEW", "update", "c", durable("c", `"metadata":{"weir.order_by":"subject","weir.rate":"1/s"}`)), 60011)
-
-		q.Must(q.App, "STREAM.DELETE.JOBS", nil)
-		if a := restore(q.APICluster, q.App, withRate); a.Error == nil || !strings.Contains(a.Error.Description, "has an older version") {
-			t.Errorf("restore: %s", a.Raw)
-		}
-		q.Stream("JOBS", 3)
-		q.create(q.cfg, "")
-		q.Refused(q.App, "STREAM.MSG.RETURN.DEAD", api.StreamMsgReturnRequest{Seq: 1, ToConsumer: true}, 60011)
-		announce(base.Protocol)
-		q.change("rate=5/s")
-		q.sendBack(true, 1)
-	})
 }
 
 // TestBusyJobsAreChanged updates and moves a consumer again and again while workers acknowledge and

@@ -3,6 +3,7 @@ package jsapi
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 
@@ -180,26 +181,13 @@ func (c *consumerCreation) begin() *apierr.Error {
 			return err
 		}
 	}
-	hasJobs := consumer.HasJobOptions(req.Config.Metadata)
-	if hasJobs {
-		if err := st.Understands(groupstate.JobsLevel); err != nil {
-			return apierr.WeirNeedsUpgrade(err)
-		}
-	}
-	countsLosses, err := st.MayCountLosses(req.Config.Metadata)
-	if err != nil {
-		return apierr.WeirNeedsUpgrade(err)
-	}
+	st.CountFineLosses()
+	removed := removalBy(st, &req.Config)
 	cmd := &groupstate.ConsumerCreate{
 		Time: c.svc.cfg.Clock.Now().UnixNano(), Action: groupstate.Action(req.Action), Pedantic: req.Pedantic,
-		Config: req.Config, Limits: c.svc.consumerLimits(c.acc, st, &req.Config), Runner: st.ChooseRunner(c.clientNode()), Options: hasOptions, Jobs: hasJobs,
-		Losses: countsLosses,
-	}
-	removed := removalBy(st, &req.Config)
-	var refused *apierr.Error
-	cmd.KeepsLetters, refused = removed.keepsLetters(st)
-	if refused != nil {
-		return refused
+		Config: req.Config, Limits: c.svc.consumerLimits(c.acc, st, &req.Config), Runner: st.ChooseRunner(c.clientNode()),
+		Options: hasOptions, Jobs: consumer.HasJobOptions(req.Config.Metadata), Losses: true,
+		KeepsLetters: slices.Contains(removed.options, consumer.DeadLetterOption),
 	}
 	st.RetireForUpdate(cmd)
 	answer := func(r groupstate.Reply) *apierr.Error {

@@ -8,7 +8,6 @@ import (
 
 	"weir/internal/jetstream/replica"
 	"weir/internal/protocol/api"
-	"weir/internal/protocol/apierr"
 	"weir/internal/state/consumer"
 	"weir/internal/state/groupstate"
 )
@@ -40,19 +39,6 @@ func removalBy(st *replica.Stream, asked *api.ConsumerConfig) (r removal) {
 		}
 	})
 	return r
-}
-
-// keepsLetters reports whether the update removes the dead letter option and all replicas will
-// still store the waiting letters. An update that would drop letters is refused.
-func (r *removal) keepsLetters(st *replica.Stream) (bool, *apierr.Error) {
-	if !slices.Contains(r.options, consumer.DeadLetterOption) {
-		return false, nil
-	}
-	err := st.Understands(groupstate.LettersLevel)
-	if err != nil && r.letters > 0 {
-		return false, apierr.JSConsumerCreateErrF(fmt.Sprintf("%s cannot be removed while dead letters wait: %v", consumer.DeadLetterOption, err))
-	}
-	return err == nil, nil
 }
 
 // reportRemoval names the options that an update has removed, in the log and in an advisory.

@@ -3,7 +3,6 @@ package metagroup
 import (
 	"context"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -138,7 +137,6 @@ func (m *Member) healOnce() {
 	if term := g.Leader().Term; h.tenure == nil || h.tenure.term != term {
 		h.tenure = &tenure{term: term}
 	}
-	older := m.recordVersions(m.cfg.Context, g)
 	facts, sizes := m.gatherFacts(g, h.tenure)
 	var plan meta.Plan
 	pause := roundPause
@@ -146,7 +144,6 @@ func (m *Member) healOnce() {
 		plan = h.tenure.policy.Next(p, facts)
 		pause += time.Duration(p.State.Len()) * streamPause
 	})
-	plan.Outlook.Older = older
 	m.logOutlook(h.outlook.Swap(&plan.Outlook), &plan.Outlook)
 	if err := m.carryOut(g, &plan); err != nil {
 		m.cfg.Logger.Debugf("Heal the cluster: %v", err)
@@ -204,7 +201,7 @@ func (m *Member) carryOut(g *Replica, plan *meta.Plan) error {
 	ctx, cancel := context.WithTimeout(m.cfg.Context, proposalTimeout)
 	defer cancel()
 	if !plan.Heal.IsEmpty() {
-		if err := m.proposeHealing(ctx, g, &plan.Heal); err != nil {
+		if err := proposeHealing(ctx, g, &plan.Heal); err != nil {
 			return err
 		}
 		m.reportServers(&plan.Heal)
@@ -231,38 +228,7 @@ func (m *Member) demote(ctx context.Context, g *Replica, n *meta.Node) error {
 	return nil
 }
 
-// recordVersions records in the meta state that all members know the commands for healing, once
-// this node has seen that. Until then it returns the names of the other members. compat(0.4.0)
-func (m *Member) recordVersions(ctx context.Context, g *Replica) (older []string) {
-	var list []base.Replica
-	g.View(func(s *meta.State) {
-		if !s.KnowsHealing() {
-			list = s.MetaReplicas()
-		}
-	})
-	var upgraded []base.NodeID
-	for _, r := range list {
-		if r.Node == m.cfg.Identity.Node || m.cfg.Peers.Protocol(r.Node) >= meta.HealingProtocol {
-			upgraded = append(upgraded, r.Node)
-		} else {
-			older = append(older, m.NodeName(r.Node))
-		}
-	}
-	if len(list) > 0 && len(older) == 0 {
-		if _, err := g.Propose(ctx, &meta.MetaInit{Upgraded: upgraded}); err != nil {
-			m.cfg.Logger.Debugf("Record the versions of the servers: %v", err)
-		}
-	}
-	return older
-}
-
-// proposeHealing proposes a command that older servers do not know, unless one of them is a member.
-func (m *Member) proposeHealing(ctx context.Context, g *Replica, body meta.Body) *apierr.Error {
-	m.admitting.Lock()
-	defer m.admitting.Unlock()
-	if older := m.recordVersions(ctx, g); len(older) > 0 {
-		return apierr.WeirServerTooOld(strings.Join(older, ", "))
-	}
+func proposeHealing(ctx context.Context, g *Replica, body meta.Body) *apierr.Error {
 	result, err := g.Propose(ctx, body)
 	if err != nil {
 		return apierr.JSClusterNotAvailErr
@@ -281,7 +247,7 @@ func (m *Member) Hold(ctx context.Context, server string, d time.Duration) *apie
 		cmd.Until = m.cfg.Server.Now().Add(d).UTC()
 	}
 	defer m.healSoon()
-	return m.proposeHealing(ctx, m.MetaReplica(), cmd)
+	return proposeHealing(ctx, m.MetaReplica(), cmd)
 }
 
 // NoteEvacuated keeps balancing and placement from giving replicas to a node until it restarts. The

@@ -101,8 +101,7 @@ type Member struct {
 	restoring    base.Coalescer // see restoreAllReplicas
 	changing     base.LongMutex // held from the choice of a change of members to its end
 	healing      healing
-	// admitting keeps an older server from joining between the check of the members' versions and
-	// the proposal of a command that it does not know.
+	// admitting keeps an older server from joining while an upgrade is being finished.
 	admitting base.LongMutex
 	runTime   atomic.Int64 // in nanoseconds; see WatchUpgrade
 	// foreignClusters holds the names of the clusters that were found to have their own meta group.

@@ -39,7 +39,6 @@ type loadTarget struct {
 type loading interface {
 	ProposeFunc(c groupstate.Command, done func(groupstate.Reply, error)) error
 	CheckSpace(size int) *apierr.Error
-	Understands(level int) error
 	reserve(bytes int)
 	isMirror() bool
 	sharesDisk() bool

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"weir/internal/protocol/api"
-	"weir/internal/protocol/apierr"
 	"weir/internal/state/consumer"
 	"weir/internal/state/groupstate"
 	"weir/internal/store/backup"
@@ -27,18 +26,7 @@ func (l *loader) consumer(c *backup.Consumer, last uint64) error {
 	}
 	limits := l.to.Limits
 	limits.Relaxed = consumer.NeedsRelaxed(&c.Config)
-	list := loadCommands(c, now.UnixNano(), last, limits)
-	if err := l.to.Understands(groupstate.LossesLevel); err != nil && hasAlarms(c) {
-		return fmt.Errorf("consumer %q: %w", c.Config.Name, apierr.WeirNeedsUpgrade(err))
-	}
-	// Attempts alone are no reason to refuse a backup.
-	switch err := l.to.Understands(groupstate.JobsLevel); {
-	case err == nil:
-		list = append(list, loadOps(c)...)
-	case hasJobs(c):
-		return fmt.Errorf("consumer %q: %w", c.Config.Name, apierr.WeirNeedsUpgrade(err))
-	}
-	for _, cmd := range list {
+	for _, cmd := range append(loadCommands(c, now.UnixNano(), last, limits), loadOps(c)...) {
 		if err := l.propose(fmt.Sprintf("consumer %q", c.Config.Name), cmd, 0); err != nil {
 			return err
 		}

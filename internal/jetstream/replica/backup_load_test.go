@@ -81,5 +81,3 @@ func (s *slowTarget) ProposeFunc(cmd groupstate.Command, done func(groupstate.Re
 	})
 	return nil
 }
-
-func (*slowTarget) Understands(int) error { return nil }

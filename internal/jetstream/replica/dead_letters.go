@@ -34,17 +34,6 @@ func (s lettersReplica) Named(name, literal string) (base.GroupID, bool) {
 	return 0, false
 }
 
-func (s lettersReplica) AllUnderstand(group base.GroupID, level int) error {
-	if a := s.env.Meta.AssignmentByGroup(group); a != nil {
-		for _, r := range a.Replicas {
-			if err := s.env.understands(r.Node, level); err != nil {
-				return err
-			}
-		}
-	}
-	return s.env.mayStore(level)
-}
-
 func (s lettersReplica) Failed(consumer uint64, why string) {
 	if r := s.runners.get(consumer); r != nil {
 		s.env.Events.RunnerEvent(s.Stream, r.Identity(), runner.Event{Kind: runner.EventLetterFailed, Reason: why})

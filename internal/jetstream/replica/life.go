@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"slices"
 
 	"weir/internal/base"
 	"weir/internal/protocol/api"
@@ -21,7 +20,7 @@ import (
 // LifeIsDue reports whether the stream continues after a survey, and has yet to begin its new life.
 // The leader begins it before it takes messages or adds members.
 func (s *Stream) LifeIsDue() (due bool) {
-	if a := s.Assignment(); a.FollowsSurvey() && s.hasLives(a) {
+	if a := s.Assignment(); a.FollowsSurvey() && hasLives(a) {
 		s.View(func(m *groupstate.Machine) { due = m.Stream().Survey() != a.Seed.Since })
 	}
 	return due
@@ -29,20 +28,12 @@ func (s *Stream) LifeIsDue() (due bool) {
 
 // hasLives reports whether the stream gets a new identity when it has lost messages. A mirror does
 // not, because it copies them again under the same sequences.
-//
-// compat(0.4.0): nor does a stream with a replica on that release. If a server of unknown release
-// turns out to be older, its replica stops until it is upgraded.
-func (s *Stream) hasLives(a *meta.Assignment) bool {
-	return a.Config.Mirror == nil && !slices.ContainsFunc(slices.Concat(a.Replicas, s.Voters()), func(r base.Replica) bool {
-		err := s.env.understands(r.Node, groupstate.LivesLevel)
-		return err != nil && !errors.Is(err, errUnknownLevel)
-	})
-}
+func hasLives(a *meta.Assignment) bool { return a.Config.Mirror == nil }
 
 // beginLife gives the stream a new identity. The name of the life is random, because a server that
 // is set back would count to the same number again.
 func (s *Stream) beginLife(ctx context.Context, a *meta.Assignment) error {
-	if !s.hasLives(a) {
+	if !hasLives(a) {
 		return nil
 	}
 	cmd := &groupstate.BeginLife{Name: rand.Text()}

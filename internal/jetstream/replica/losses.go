@@ -1,43 +1,21 @@
 package replica
 
 import (
-	"errors"
 	"slices"
 	"time"
 
 	"weir/internal/state/consumer"
 	"weir/internal/state/groupstate"
-	"weir/internal/state/meta"
 )
 
-// MayCountLosses reports whether a command for a consumer may raise the log to
-// groupstate.LossesLevel. The error says why not, if the consumer's metadata needs that level.
-func (s *Stream) MayCountLosses(metadata map[string]string) (bool, error) {
-	s.debug("raise the level of the log", s.countFineLosses())
-	if s.level.Load() >= groupstate.LossesLevel {
-		return true, nil
-	}
-	err := s.Understands(groupstate.LossesLevel)
-	if consumer.HasAlarms(metadata) {
-		return err == nil, err
-	}
-	return err == nil && s.env.isUpgraded(true), nil
+// CountFineLosses raises the log to groupstate.FineLossesLevel ahead of a command for a consumer,
+// if the cluster has that format.
+func (s *Stream) CountFineLosses() {
+	s.debug("raise the level of the log", s.raiseIfUnderstood(groupstate.FineLossesLevel))
 }
 
-// isUpgraded reports whether all servers of the cluster know groupstate.LossesLevel. A stream that
-// counted losses earlier could not move to the others. unknown is the answer for a server that was
-// never linked. compat(0.4.0)
-func (env *Services) isUpgraded(unknown bool) bool {
-	var nodes []*meta.Node
-	env.Meta.View(func(s *meta.State) { nodes = s.Nodes() })
-	return !slices.ContainsFunc(nodes, func(n *meta.Node) bool {
-		err := env.understands(n.ID, groupstate.LossesLevel)
-		return err != nil && !n.Removed && n.Cluster == env.Cluster && !(unknown && errors.Is(err, errUnknownLevel))
-	})
-}
-
-// MissesLosses reports whether the stream could lose messages, and does not count that yet.
-func (s *Stream) MissesLosses() (misses bool) {
+// missesLosses reports whether the stream could lose messages, and does not count that yet.
+func (s *Stream) missesLosses() (misses bool) {
 	if s.level.Load() < groupstate.LossesLevel {
 		s.View(func(m *groupstate.Machine) {
 			misses = m.Exists() && (m.NumListed() > 0 || groupstate.NeedsConsumers(m.Stream().Config()))
@@ -49,17 +27,15 @@ func (s *Stream) MissesLosses() (misses bool) {
 // beginCountingLosses is the leader's duty for a stream of an older release, and for one that has
 // had no consumer yet.
 func (s *Stream) beginCountingLosses() error {
-	mayLose := s.level.Load() >= groupstate.LossesLevel || s.MissesLosses() || s.Assignment().Config.AllowMsgSchedules
+	mayLose := s.level.Load() >= groupstate.LossesLevel || s.missesLosses() || s.Assignment().Config.AllowMsgSchedules
 	if mayLose && s.Understands(groupstate.FineLossesLevel) == nil {
-		return s.countFineLosses()
+		return s.raiseIfUnderstood(groupstate.FineLossesLevel)
 	}
-	if !s.MissesLosses() || !s.env.isUpgraded(false) {
+	if !s.missesLosses() {
 		return nil
 	}
 	return s.raiseIfUnderstood(groupstate.LossesLevel)
 }
-
-func (s *Stream) countFineLosses() error { return s.raiseIfUnderstood(groupstate.FineLossesLevel) }
 
 // ConsumerLosses are the messages that a consumer has lost.
 type ConsumerLosses struct {

@@ -78,7 +78,6 @@ func (g runnerGroup) View(id uint64, read func(*consumer.Consumer)) {
 }
 
 func (g runnerGroup) Patience() time.Duration   { return g.outbox.Patience() }
-func (g runnerGroup) KnowsRecentOps() bool      { return g.Understands(groupstate.RecentOpsLevel) == nil }
 func (g runnerGroup) Live() bool                { return g.MayDeliver() }
 func (g runnerGroup) LastLoss() time.Time       { return g.env.Peers.LastLoss() }
 func (g runnerGroup) Expire(id runner.Identity) { g.dropConsumer(id) }

@@ -38,7 +38,6 @@ func (*benchNode) HasInterest(string) bool                { return true }
 func (*benchNode) HasListener(string, string) bool        { return true }
 func (*benchNode) Congested([]byte, int, func()) bool     { return false }
 func (*benchNode) Live() bool                             { return true }
-func (*benchNode) KnowsRecentOps() bool                   { return false }
 func (*benchNode) Patience() time.Duration                { return 20 * time.Millisecond }
 
 // BenchmarkDeliver pulls 128 byte messages in batches of 500 and acks each; an

@@ -63,9 +63,6 @@ type Group interface {
 	// Patience returns how long the record of a delivery may be kept back, so that its ack can go
 	// into the same delta.
 	Patience() time.Duration
-	// KnowsRecentOps reports whether all replicas of the group understand reservations and
-	// attempts.
-	KnowsRecentOps() bool
 	// Live is false while this node has no contact with the group. No message may be delivered
 	// then.
 	Live() bool

@@ -206,7 +206,6 @@ type world struct {
 	wire     []string  // the lines that were sent to clients; see out
 	deaf     map[string]bool
 	noGroup  map[string]bool // queue groups without members, as "subject queue"
-	reserves bool            // the replicas understand reservations
 	stalled  bool            // nothing commits
 	patience time.Duration
 	dead     bool // the runner's node has lost contact with its group
@@ -347,7 +346,6 @@ func (w *world) Live() (is bool) {
 }
 
 func (w *world) View(_ uint64, read func(*consumer.Consumer)) { w.set(func() { read(w.state) }) }
-func (w *world) KnowsRecentOps() bool                         { return w.reserves }
 func (w *world) Patience() time.Duration                      { return w.patience }
 func (w *world) LastLoss() time.Time                          { return time.Time{} }
 func (w *world) Expire(Identity)                              { w.set(func() { w.expired++ }) }

@@ -134,7 +134,7 @@ func newJobsModel(t *testing.T, seed uint64) *jobsModel {
 	m := &jobsModel{w: newWorld(t, cfg), rng: rng, jobs: map[uint64]*modelJob{}, sent: map[string][]time.Time{}, keys: storedKeys{}, isFull: seed%4 == 0}
 	w := m.w
 	w.settle()
-	w.reserves, w.onMsg, w.applied = true, m.delivered, m.checkState
+	w.onMsg, w.applied = m.delivered, m.checkState
 	w.tune = func(r *Runner) {
 		r.maxRetries = 20
 		if r.keys != nil {

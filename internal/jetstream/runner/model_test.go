@@ -51,7 +51,6 @@ func runModel(t *testing.T, seed uint64, policy api.AckPolicy) {
 	}
 	w := newWorld(t, cfg)
 	m := &model{w: w, rng: rng, onWire: map[uint64]int{}, excused: map[uint64]int{}, committed: map[uint64]bool{}, acks: map[uint64]uint64{}}
-	w.reserves = seed%4 == 1 || seed%8 == 3
 	w.onMsg = m.delivered
 	w.applied = m.check
 	w.refuseAtRandom(seed)

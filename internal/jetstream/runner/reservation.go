@@ -77,7 +77,7 @@ func (r *Runner) reserve(delivered int) {
 		return
 	}
 	to, ended := min(at+uint64(length), r.store.State().LastSeq), v.ended
-	if to < max(v.asked, at)+max(half, 1) || !r.env.KnowsRecentOps() {
+	if to < max(v.asked, at)+max(half, 1) {
 		return
 	}
 	v.asked = to

@@ -16,7 +16,6 @@ func rushing(t *testing.T, change func(*api.ConsumerConfig), f func(w *world)) {
 	cfg.MaxDeliver = 2
 	change(&cfg)
 	bubble(t, cfg, func(w *world) {
-		w.reserves = true
 		for range 1000 {
 			w.store.add("s", "x")
 		}
@@ -63,18 +62,6 @@ func TestWhatIsReserved(t *testing.T) {
 			}
 		})
 	}
-}
-
-func TestNothingIsReservedBesideOlderReplicas(t *testing.T) {
-	rushing(t, unchanged, func(w *world) {
-		w.reserves = false
-		w.resume()
-		w.sentOf(40)
-		w.set(func() { w.stalled = true })
-		if got := w.sentOf(1); got != 0 {
-			t.Errorf("%d messages are sent before their commit", got)
-		}
-	})
 }
 
 // A redelivery waits for its commit, and reserved messages do not overtake it.

@@ -100,7 +100,7 @@ func (r *Runner) recordAttempt(seq uint64, p pendingMsg, how string) {
 		r.rememberGivingUp().noteReason(how)
 	}
 	isShown := strings.HasPrefix(how, endedByNak+":") || r.isJobQueue && r.pending.len() <= maxPendingForAttempts
-	if !r.sendsLetters() && !isShown || p.state.awaitsRetry() || !r.env.KnowsRecentOps() {
+	if !r.sendsLetters() && !isShown || p.state.awaitsRetry() {
 		return
 	}
 	a := consumer.Attempt{Delivery: p.deliveries, Time: r.now.UnixNano(), Ended: how}

@@ -45,8 +45,6 @@ type Facts struct {
 
 	// Streams lists the streams that may have a problem.
 	Streams []Stream
-	// Uncounted means that some streams do not count lost messages yet.
-	Uncounted bool
 	// Consumers is the result of the last survey of this server's consumers.
 	Consumers Report
 }

@@ -20,7 +20,7 @@ type Finder struct {
 func (fd *Finder) Find(f *Facts, now time.Time) Report {
 	fd.disk.note(f, now)
 	s := search{Facts: f, disk: &fd.disk, now: now, before: fd.began, began: map[Key]time.Time{}, listed: listing{}}
-	s.report = Report{Server: f.Server, Problems: []Problem{}, Uncounted: f.Uncounted}
+	s.report = Report{Server: f.Server, Problems: []Problem{}}
 	s.report.include(&f.Consumers, func(string) bool { return true })
 	s.cluster()
 	s.tooOld()

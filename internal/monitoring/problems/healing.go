@@ -86,9 +86,6 @@ func (s *search) announce(o *meta.Outlook) {
 			s.note("%s is replaced in %s, unless it returns.", serverName(x.Name), Duration(x.ReplacedIn))
 		}
 	}
-	if len(o.Older) > 0 && o.Settings != (meta.Settings{}) {
-		s.note("The cluster does not repair or balance itself until it has seen Weir 0.5.0 or later on %s.", names(o.Older, len(o.Older)))
-	}
 	if o.RebalanceIn > 0 {
 		s.note("The servers are filled unevenly. Balancing begins in %s.", Duration(o.RebalanceIn))
 	}

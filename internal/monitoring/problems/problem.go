@@ -226,8 +226,6 @@ type Report struct {
 	MetaIndex uint64 `json:"meta_index,omitempty"`
 	// NoMajority means that this server reaches too few others for a meta leader.
 	NoMajority bool `json:"no_majority,omitempty"`
-	// Uncounted means that some streams do not count lost messages yet.
-	Uncounted bool `json:"uncounted,omitempty"`
 }
 
 const (

@@ -99,9 +99,6 @@ func Merge(reports []Report, now time.Time) Status {
 	if noMajority {
 		st.Unknown = append(st.Unknown, "Without a majority, consumers that ran on the missing servers are not listed, and the numbers of the others may be out of date.")
 	}
-	if slices.ContainsFunc(reports, func(r Report) bool { return r.Uncounted }) {
-		st.Unknown = append(st.Unknown, "Some streams do not count lost messages until all servers are online with Weir 0.5.0 or later.")
-	}
 	st.Headline = st.Summary()
 	return st
 }

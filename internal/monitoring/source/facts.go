@@ -140,7 +140,6 @@ func (s *server) streamFacts(f *problems.Facts) {
 			alarms, fault := streamAlarms(a.Config)
 			x.ConsumerOption, x.UnknownOption = ignoredOptions(a.Config)
 			x.BadOption, x.Unclaimed, x.Gaps = fault, unclaimed(st, s.Clock.Now()), originGaps(st, alarms)
-			f.Uncounted = f.Uncounted || st.MissesLosses()
 			if b := s.Backup(st); b != nil {
 				x.Backup, x.BackupLoss, x.Unsaved, x.BackupUnread = b.Error, b.Loss, b.Unsaved, b.Unread
 			}

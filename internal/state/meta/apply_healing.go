@@ -11,15 +11,14 @@ import (
 // This file has the commands with which a cluster heals and balances itself. None of them gives up
 // data, or changes how many replicas a stream has. Policy decides when they are proposed.
 
-// HealingProtocol is the base.Protocol from which a server knows these commands.
-const HealingProtocol = 6
+// healingProtocol is the base.Protocol from which a server knows these commands.
+const healingProtocol = 6
 
 // Healing is the state of these commands, apart from Node.Absent and Assignment.Auto.
 type Healing struct {
-	// Known means that every member knows the commands. Until then none may be proposed, because an
-	// older server stops at a command that it does not know. compat(0.4.0)
-	Known bool `json:"healing_known,omitempty"`
-	// Used means that the log has such a command, so no older server can join. compat(0.4.0)
+	// Known means that every member knows the commands, and Used that the log has one. No server
+	// that does not know them can link any more, but replicas must agree on what older entries did.
+	Known bool   `json:"healing_known,omitempty"`
 	Used  bool   `json:"healing_used,omitempty"`
 	Holds []Hold `json:"holds,omitempty"`
 }
@@ -79,9 +78,6 @@ type PlannedMove struct {
 // HoldSet replaces the hold of a server, or that of all servers. A zero Until ends the hold.
 type HoldSet Hold
 
-// KnowsHealing reports whether Heal and HoldSet may be proposed.
-func (s *State) KnowsHealing() bool { return s.healing.Known }
-
 // Holds returns the holds. A hold stays until the meta leader finds that it has expired.
 func (s *State) Holds() []Hold { return s.healing.Holds }
 
@@ -95,7 +91,7 @@ func (c *Heal) IsEmpty() bool {
 	return len(c.Expired)+len(c.Absent)+len(c.Back)+len(c.Remove)+len(c.GiveUp)+len(c.Begin) == 0
 }
 
-// noteUpgraded sets Healing.Known if the list has all members. compat(0.4.0)
+// noteUpgraded sets Healing.Known if the list has all members.
 func (t *transition) noteUpgraded(upgraded []base.NodeID) {
 	isOlder := func(r base.Replica) bool { return !slices.Contains(upgraded, r.Node) }
 	if len(upgraded) > 0 && !slices.ContainsFunc(t.MetaReplicas(), isOlder) {
@@ -103,18 +99,16 @@ func (t *transition) noteUpgraded(upgraded []base.NodeID) {
 	}
 }
 
-// IsTooOld reports whether admitVersion refuses a node with that base.Protocol.
-func (s *State) IsTooOld(protocol int) bool {
-	return protocol < s.format || protocol < HealingProtocol && s.healing.Used
-}
+// IsTooOld reports whether admitVersion refuses a linked node with that base.Protocol.
+func (s *State) IsTooOld(protocol int) bool { return protocol < s.format }
 
 // admitVersion checks the version of a node that becomes a member.
 func (t *transition) admitVersion(c *NodeJoin) *apierr.Error {
 	switch {
 	case c.Protocol < t.format:
 		return apierr.WeirUpgradeFinished(c.Name)
-	case c.Protocol >= HealingProtocol:
-	case t.healing.Used: // compat(0.4.0)
+	case c.Protocol >= healingProtocol:
+	case t.healing.Used:
 		return apierr.WeirServerTooOld(c.Name)
 	default:
 		t.healing.Known = false

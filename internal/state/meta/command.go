@@ -32,8 +32,7 @@ type MetaInit struct {
 	Nodes     []NodeSpec `json:"nodes"`
 	// Format is the highest base.Format that all founders know, or 0 for base.OldestFormat.
 	Format int `json:"format,omitempty"`
-	// Upgraded lists the nodes that have HealingProtocol. It is part of this command because an
-	// older server that joins later must be able to read the entry. compat(0.4.0)
+	// Upgraded lists the nodes that have healingProtocol. Only earlier releases propose it.
 	Upgraded []base.NodeID `json:"upgraded,omitempty"`
 }
 

@@ -12,9 +12,6 @@ type Settings struct {
 // do. It names servers by their names.
 type Outlook struct {
 	Settings
-	// Older lists the members that are not known to understand automatic moves. Nothing runs until
-	// they are upgraded or removed.
-	Older []string `json:"older,omitempty"`
 	// Differing lists the servers whose Settings are not those of the meta leader.
 	Differing []string        `json:"differing,omitempty"`
 	Holds     []Hold          `json:"holds,omitempty"`

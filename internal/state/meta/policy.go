@@ -107,8 +107,6 @@ func (p *Policy) Pace(planner *Planner, settings Settings) time.Duration {
 		return s.loads[n.ID].HAStreams > 0 && (n.Absent && settings.ReplaceAfter > 0 || sheds && settings.RebalanceAfter > 0)
 	}
 	switch {
-	case !s.KnowsHealing():
-		return 0
 	case len(s.moving)+len(p.last.Moves)+len(p.last.Obstacles) > 0, slices.ContainsFunc(s.Nodes(), isPressed):
 		return quick
 	case settings.RebalanceAfter > 0:

@@ -60,8 +60,7 @@ func (m *model) do(body Body) Effects {
 func (m *model) join(cluster string, tags ...string) *machine {
 	x := &machine{id: base.NodeID(len(m.machines) + 1), room: 1 << 50}
 	m.machines = append(m.machines, x)
-	n := m.do(&NodeJoin{Name: fmt.Sprint("n", len(m.machines)), Node: x.id, Cluster: cluster, Tags: tags, Protocol: HealingProtocol}).Result.Node
-	m.do(&MetaInit{Upgraded: []base.NodeID{x.id}}) // counts for the first node
+	n := m.do(&NodeJoin{Name: fmt.Sprint("n", len(m.machines)), Node: x.id, Cluster: cluster, Tags: tags, Protocol: base.Protocol}).Result.Node
 	m.voters = append(m.voters, base.Replica{ID: n.Replica, Node: x.id})
 	return x
 }

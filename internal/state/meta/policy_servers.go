@@ -76,8 +76,6 @@ func (r *round) whyKept(n *Node, nodes []*Node) string {
 	switch {
 	case r.ReplaceAfter == 0:
 		return "replace_offline_after is false"
-	case !r.State.KnowsHealing():
-		return "not all servers are known to run Weir 0.5.0 or later"
 	case r.State.IsHeld(n):
 		return "it is on hold"
 	case !isClusterOnline(nodes, n.Cluster, r.Linked):

@@ -148,19 +148,6 @@ func TestHoldsAndSwitch(t *testing.T) {
 	m.expect(minute, 1, 3)
 }
 
-func TestOlderServerStopsHealing(t *testing.T) {
-	m, _ := withOneDown(t, 4)
-	m.machines = append(m.machines, &machine{id: 5})
-	m.do(&NodeJoin{Name: "old", Node: 5, Cluster: "C"})
-	m.do(&MetaInit{Upgraded: []base.NodeID{1, 2, 3, 4}})
-	m.expect(hour, 0, 5)
-	m.do(&MetaInit{Upgraded: []base.NodeID{1, 2, 3, 4, 5}})
-	m.expect(2*minute, 1, 5)
-	if err := m.Apply(m.Applied()+1, Command{Body: &NodeJoin{Name: "late", Node: 6}}).Result.Err; err == nil || err.ErrCode != 60013 {
-		t.Errorf("an older server joins: %v", err)
-	}
-}
-
 func TestWeakestStreamsGoFirst(t *testing.T) {
 	m := newModel(t, 1).add(6)
 	m.create(10, 100*mib, 1, 2, 3, 4, 5)
