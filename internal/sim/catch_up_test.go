@@ -76,6 +76,9 @@ func (h *healing) returnsToLargeStream() {
 	if got := snapshotBytes(n); got == 0 || got > largeStream/100 {
 		h.fail("a server that has missed a few small messages gets %d bytes of snapshots", got)
 	}
+	if n.wholeCopies.Load() > 0 {
+		h.fail("a server that has missed a few small messages logs a whole copy")
+	}
 }
 
 // busyStreamIsCopied writes 40 % of what the line carries.
@@ -96,6 +99,9 @@ func (h *healing) busyStreamIsCopied() {
 	}
 	if snapshotBytes(spare) > size {
 		h.fail("a stream of %d bytes took %d", size, snapshotBytes(spare))
+	}
+	if got := spare.wholeCopies.Load(); got != 1 {
+		h.fail("a copy in many rounds is logged %d times", got)
 	}
 }
 

@@ -31,6 +31,8 @@ type node struct {
 	life     *life
 	lives    int
 	absences absences
+	// wholeCopies counts the lines of its log that say that it copies the stream S0 in full.
+	wholeCopies atomic.Int32
 }
 
 // life is a server's process, from its start until it stops or crashes.
@@ -216,8 +218,12 @@ func (l serverLog) print(level, format string, args []any) {
 	if strings.HasPrefix(text, "Route to ") && !strings.HasSuffix(text, "Retrying") {
 		w.routeChanges.add()
 	}
+	if strings.Contains(text, "A > S0 is copied in full from n") {
+		n.wholeCopies.Add(1)
+	}
 	// A replica that is copied or replaced in the end would hide a fault of its catch-up.
-	if (strings.Contains(text, "gets a whole copy") && !w.setsBack.Load() && !n.disk.mayForget.Load()) || strings.Contains(text, "its messages make") {
+	isDoubted := strings.Contains(text, "because its messages differ") || strings.Contains(text, "because the sender does not know")
+	if (isDoubted && !w.setsBack.Load() && !n.disk.mayForget.Load()) || strings.Contains(text, "its messages make") {
 		w.fail("%s: %s", n.name, text)
 	}
 	if stream, _, ok := strings.Cut(text, " may lack acknowledged messages"); ok {

@@ -54,6 +54,9 @@ func (s *Stream) CatchUp(offer *rafthost.Offer) (done bool, err error) {
 				i.in.Reader = offer.Ask(request)
 				return &i.in
 			},
+			Whole: func(why error) {
+				s.env.Logger.Noticef("JetStream stream %s > %s is copied in full from %s, because %v", s.account, s.name, s.env.Meta.NodeName(offer.From), why)
+			},
 			// A survey may continue with a memory replica as soon as its group has stopped.
 			IsStopped: func() bool { return !s.memory && offer.IsStopped() },
 		})

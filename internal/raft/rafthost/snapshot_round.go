@@ -39,6 +39,7 @@ type RoundMachine interface {
 
 // Offer is a snapshot from which a RoundMachine may ask for what it lacks.
 type Offer struct {
+	From base.NodeID
 	// Index is the snapshot's index. Origin names its last entry, for Includes in later rounds.
 	Index  uint64
 	Origin []byte
@@ -114,7 +115,9 @@ func (g *Group) receive(s *snapshotStream) error {
 	g.mu.Lock()
 	applied := position{g.applied.Load(), g.appliedTerm}
 	g.mu.Unlock()
-	done, err := machine.CatchUp(&Offer{Index: s.image.index, Origin: s.history.encode(), Continues: s.history.includes(g.historyUpTo(applied)), s: s})
+	done, err := machine.CatchUp(&Offer{
+		From: s.peer, Index: s.image.index, Origin: s.history.encode(), Continues: s.history.includes(g.historyUpTo(applied)), s: s,
+	})
 	if err == nil && !done {
 		return errAnotherRound
 	}

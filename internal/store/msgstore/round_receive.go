@@ -23,6 +23,8 @@ type Round struct {
 	// each batch of messages that was stored.
 	Begin func(Lack) error
 	Wrote func(bytes int) error
+	// Whole is called with the reason when the first round of a whole copy has begun.
+	Whole func(why error)
 	// IsStopped is asked between the commits of a merge.
 	IsStopped func() bool
 }
@@ -38,10 +40,13 @@ type Lack struct {
 // mergeRoom is about the most that a merge has on the disk twice.
 const mergeRoom = 4 * collectAt
 
-// These errors make the catch-up begin again, with the whole stream.
+// These are the reasons for a whole copy. With the first two, a round ends and the catch-up begins
+// again.
 var (
 	errUnrelated = errors.New("its messages differ from the sender's")
 	errErasures  = errors.New("the sender does not know which messages were erased meanwhile")
+	errNew       = errors.New("this replica is new or empty")
+	errHistory   = errors.New("its history is not known to be the sender's: the stream has had too many leaders meanwhile, or disks were set back")
 )
 
 // CatchUp receives one round of what the store lacks of a snapshot. If done is true, the store has
@@ -64,7 +69,7 @@ func (s *Store) CatchUp(round *Round) (done bool, err error) {
 		return done, nil
 	case r.isInterrupted || s.Err() != nil:
 	case errors.Is(err, errUnrelated), errors.Is(err, errErasures):
-		s.db.opts.Logger.Noticef("message store %s gets a whole copy: %v", s.id, err)
+		s.whyWhole = err
 		return false, s.restartStaging(false)
 	default:
 		err = errors.Join(err, s.DropStaging())
@@ -165,8 +170,24 @@ func (r *roundReader) begin(kind byte, payload []byte) error {
 		r.isInterrupted = true
 		return err
 	}
+	if len(g.origin) == 0 {
+		r.reportWhole()
+	}
 	g.origin, g.want, g.patches = r.Origin, h.want, 0
 	return r.s.saveStaging()
+}
+
+// reportWhole calls Whole if the new staging is to get the whole stream.
+func (r *roundReader) reportWhole() {
+	switch s := r.s; {
+	case s.whyWhole != nil && !r.g.continues:
+		r.Whole(s.whyWhole)
+	case s.cur.state.LastSeq == 0:
+		r.Whole(errNew)
+	case !r.g.continues:
+		r.Whole(errHistory)
+	}
+	r.s.whyWhole = nil
 }
 
 // has reports whether the store or its staging has a message of the sender.

@@ -30,6 +30,8 @@ type pair struct {
 	states map[uint64]*model
 	sent   int    // bytes in both directions
 	odd    uint64 // the message to which fill gives another text
+	// whyWhole has the reasons of the whole copies so far.
+	whyWhole []error
 
 	// How the next rounds go.
 	frames, cutAt int // a round ends after so many frames, and breaks after so many bytes
@@ -93,7 +95,7 @@ func (p *pair) round() (done bool, err error) {
 	p.states[p.m.applied] = p.m.clone()
 	return p.follower.CatchUp(&Round{
 		Origin: []byte("origin"), Includes: func([]byte) bool { return p.includes }, Continues: p.continues, IsStopped: p.isStopped,
-		Begin: func(Lack) error { return nil }, Wrote: func(int) error { return nil },
+		Begin: func(Lack) error { return nil }, Wrote: func(int) error { return nil }, Whole: func(why error) { p.whyWhole = append(p.whyWhole, why) },
 		Ask: func(request []byte) io.Reader {
 			var out bytes.Buffer
 			frames := 0
@@ -291,6 +293,9 @@ func TestWholeCopyInDoubt(t *testing.T) {
 			p.catchUp()
 			if p.follower.number == number {
 				t.Error("the follower was changed in place")
+			}
+			if why := p.whyWhole; len(why) != 2 || why[0] != errNew || !errors.Is(why[1], errUnrelated) && !errors.Is(why[1], errErasures) {
+				t.Errorf("whole copies are reported because %v", why)
 			}
 		})
 	}

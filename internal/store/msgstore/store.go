@@ -54,6 +54,7 @@ type Store struct {
 	selections selection.Set
 	searchCost atomic.Uint64 // see Reader.Searched
 	staging    *staging      // nil unless the store is catching up; apply side only
+	whyWhole   error         // why the staging was begun again, until Round.Whole has been told
 	merging    atomic.Bool   // see IsMerging
 	mergeMu    sync.Mutex    // held by FinishMerge
 	core
