@@ -13,5 +13,5 @@ func (c *call) streamMsgDelete() *apierr.Error {
 	if st == nil {
 		return err
 	}
-	return c.propose(st, &groupstate.DeleteMsg{Seq: req.Seq, NoErase: req.NoErase}, c.applied)
+	return c.proposeRemoval(st, &groupstate.DeleteMsg{Seq: req.Seq, NoErase: req.NoErase}, c.applied)
 }

@@ -34,7 +34,7 @@ func (c *call) streamPurge() *apierr.Error {
 			cmd.Below = below
 		}
 	}
-	return c.propose(st, cmd, func(r groupstate.Reply) *apierr.Error {
+	return c.proposeRemoval(st, cmd, func(r groupstate.Reply) *apierr.Error {
 		return c.answer(api.StreamPurgeResponse{
 			SuccessResponse: api.SuccessResponse{Response: c.response(), Success: true}, Purged: r.Purged,
 		})
