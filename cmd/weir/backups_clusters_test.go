@@ -188,12 +188,44 @@ func TestApplicationFirst(t *testing.T) {
 		s.has("ORDERS", words{"early": 2})
 		s.restore(advice+" --as KEPT", 0)
 		s.has("KEPT", words{"real": 20})
-		s.restore("ORDERS --as USERS --before 2100-01-01", 1, "another stream has this name")
+		s.restore(advice+" --as USERS --before 2100-01-01", 1, "another stream has this name")
 		s.must("STREAM.DELETE.ORDERS", "")
-		s.restore("ORDERS", 0)
+		s.restore(advice, 0)
 		s.has("ORDERS", words{"real": 20})
 		s.restore("", 0, "0 failed")
 	})
+}
+
+// TestTwoHistoriesOfAStream: a new cluster has a stream that did not come from the bucket, but from
+// an application or an export. Unless that stream was always empty, a restore shows both and asks.
+func TestTwoHistoriesOfAStream(t *testing.T) {
+	for name, own := range map[string]int{"empty": 0, "with messages": 7} {
+		virtualtest.Case(t, name, func(t *testing.T) {
+			prod := production(t)
+			former := "--cluster " + clusterOf(prod.Server)
+			prod.Shutdown()
+			s := startSite(t, prod.bucket, "")
+			s.create("ORDERS")
+			s.publish("ORDERS", own, "new")
+			s.saved()
+			s.must("STREAM.DELETE.ORDERS", "")
+			if own == 0 {
+				s.restore("ORDERS", 0)
+				s.has("ORDERS", words{"real": 20})
+				return
+			}
+			this := "--cluster " + clusterOf(s.Server)
+			both := []string{former + " for the former cluster's, with 20 messages", this + " for this cluster's, with 7 messages"}
+			s.restore("ORDERS", 1, both...)
+			s.restore("", 1, append(both, "USERS restored")...)
+			s.create("ORDERS") // an application that was faster
+			s.saved()
+			s.restore("ORDERS --as KEPT", 1, both...)
+			s.must("STREAM.DELETE.ORDERS", "")
+			s.restore("ORDERS "+this, 0)
+			s.has("ORDERS", words{"new": 7})
+		})
+	}
 }
 
 // TestApplicationFirstAndLostAgain wipes a new cluster in which applications created streams before

@@ -67,6 +67,10 @@ func (j *restoreJob) refine(ctx context.Context, w *wanted, live *meta.Assignmen
 	if live != nil && !live.Restoring && j.req.As == "" {
 		return
 	}
+	w.err = j.contents.CheckCertain(ctx, w.from)
+	if w.err != nil {
+		return
+	}
 	if w.named {
 		w.from = j.passOverEmpty(ctx, w.from)
 	}

@@ -2,8 +2,11 @@ package offsite
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"time"
+
+	"weir/internal/base"
 )
 
 // Choice is the backup of a stream that a query selects.
@@ -18,15 +21,17 @@ type Choice struct {
 
 	life *life
 	seen time.Time // until when the cluster that wrote the backup had been running
+	// rival is the restoring cluster's own backup of the stream, if it was passed over.
+	rival *Choice
 }
 
-// young is the age up to which a stream in a new cluster is assumed to have been created by an
-// application that was faster than the restore.
+// young is the age up to which a stream in a new cluster may have been created by an application
+// that was faster than the restore.
 const young = day
 
 // Choose returns the backup of a stream that the query selects, or nil if there is none. isRestored
 // means that the restoring cluster has the stream and that a restore created it. The error is a
-// *WhichCluster.
+// *WhichCluster. Call CheckCertain before the backup is restored.
 func (c *Contents) Choose(ctx context.Context, s *Saved, isRestored bool) (*Choice, error) {
 	if c.chosen != nil {
 		return c.firstOf(s, c.line), nil
@@ -59,9 +64,31 @@ func (c *Contents) Choose(ctx context.Context, s *Saved, isRestored bool) (*Choi
 	case isRestored || !hidden:
 		return own, nil
 	case isClear && own.life.last.Sub(began) < young:
+		other.rival = own
 		return other, nil
 	}
 	return nil, c.askForCluster(ctx, "several clusters have backups of "+Visible(s.Account)+" > "+Visible(s.Stream))
+}
+
+// CheckCertain returns a *WhichCluster if the chosen backup is another cluster's, and this cluster
+// has saved messages under the same name. Either may be meant: this cluster's stream may be an
+// application's mistake, or may have come from an export.
+func (c *Contents) CheckCertain(ctx context.Context, chosen *Choice) error {
+	for own := chosen.rival; own != nil; own = own.Former {
+		if b, err := c.store.Read(ctx, own.Entry); err != nil || b.State.LastSeq > 0 {
+			return &WhichCluster{fmt.Sprintf("two clusters have backups of this stream. Add --cluster %s for the former cluster's, %s, or --cluster %s for this cluster's, %s",
+				ShortID(chosen.Cluster), c.describeBackup(ctx, chosen.Entry), ShortID(own.Cluster), c.describeBackup(ctx, own.Entry))}
+		}
+	}
+	return nil
+}
+
+func (c *Contents) describeBackup(ctx context.Context, e Entry) string {
+	content := "which cannot be read"
+	if b, err := c.store.Read(ctx, e); err == nil {
+		content = "with " + base.Counted(b.State.Msgs, "message")
+	}
+	return fmt.Sprintf("%s as of %s UTC", content, e.Time.UTC().Format(time.DateTime))
 }
 
 // hidesEarlier reports whether the backup latest is from a cluster that has replaced another
