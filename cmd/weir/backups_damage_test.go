@@ -1,10 +1,12 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"weir/internal/base/basetest"
 	"weir/internal/host/virtual/virtualtest"
@@ -122,5 +124,30 @@ func TestCopyNamesItsDangers(t *testing.T) {
 		s.publish("S", 1, "old")
 		s.saved()
 		s.restore("S --as OLD", 0, "drops these messages as duplicates", "old values would replace newer ones")
+	})
+}
+
+// TestCopyNamesTheAckFloors checks that restoring a copy says which work consumers would repeat.
+func TestCopyNamesTheAckFloors(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startSite(t, t.TempDir(), "")
+		s.create("S")
+		s.publish("S", 10, "old")
+		for name, acked := range map[string]int{"billing": 4, "audit": 7} {
+			s.must("CONSUMER.CREATE.S."+name, fmt.Sprintf(`{"stream_name":"S","config":{"durable_name":%q,"ack_policy":"explicit"}}`, name))
+			for range acked {
+				m, err := s.app.Request("$JS.API.CONSUMER.MSG.NEXT.S."+name, nil, time.Second)
+				if err == nil {
+					err = m.AckSync()
+				}
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+		s.saved()
+		s.must("STREAM.PURGE.S", "")
+		s.restore("S --as OLD --before "+time.Now().UTC().Format(time.RFC3339), 0,
+			"opt_start_seq 5 leaves out", "billing would continue at sequence 5", "audit would continue at sequence 8")
 	})
 }

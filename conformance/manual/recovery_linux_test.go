@@ -101,14 +101,19 @@ for i in 1 2 3; do weir --signal reload=${pids[i]}; until grep 'Reloaded server'
 	{section: "All disks are lost", before: replicated + "weir backups now\nwipe 1 2 3\nup 1 2 3\n", after: consumerContinues},
 	{
 		section: "Bring back deleted messages", inline: true,
-		before: replicated + `weir backups now
+		before: replicated + `nats consumer next ORDERS billing --ack
+nats pub orders.eu 'one pallet' --jetstream
+weir backups now
 TIME=$(date '+%F %T')
 until [ "$(date '+%F %T')" != "$TIME" ]; do sleep 0.1; done # --before includes its whole second
 nats stream purge ORDERS --force
 weir backups now
 `,
-		names: []string{"2026-12-23 18:00", "$TIME", "SUBJECT", "orders.eu", "--config new.json", "--config new.json --force"},
-		then:  map[string]string{"nats stream edit": "has ORDERS 1\n"},
+		names: []string{"2026-12-23 18:00", "$TIME", "SUBJECT", "orders.eu", "--config new.json", "--config new.json --force", " 41", " 2"},
+		then: map[string]string{
+			"nats stream edit":  "has ORDERS 1\n",
+			"nats consumer add": "nats consumer next ORDERS_OLD billing | grep 'str seq: 2 '\nhas ORDERS 1\n",
+		},
 		skip:  "restore ORDERS$", // it needs a stream that was deleted
 		after: "weir backups now\nnats stream rm ORDERS --force\nweir backups restore ORDERS\n" + consumerContinues,
 	},

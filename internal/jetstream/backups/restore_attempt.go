@@ -1,10 +1,13 @@
 package backups
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -103,12 +106,32 @@ func (j *restoreJob) copyNotes(b *offsite.Backup) (notes []string) {
 			until.Add(time.Second).UTC().Format(time.DateTime), offsite.Visible(b.Stream)))
 	}
 	if b.Config.MaxMsgsPer > 0 || b.Config.AllowRollup {
-		notes = append(notes, "Do not add the copy as a source: its old values would replace newer ones. Put single values back")
+		return append(notes, "Do not add the copy as a source: its old values would replace newer ones. Put single values back")
+	}
+	return append(notes, repetitionNotes(b)...)
+}
+
+// repetitionNotes says where each consumer stood, the one that was furthest behind first.
+func repetitionNotes(b *offsite.Backup) []string {
+	const repeated = "Consumers get every message that you put back, also those that they have acknowledged. "
+	ackFloors, err := b.AckFloors()
+	if err != nil {
+		return []string{repeated + "Their positions in this backup cannot be read"}
+	} else if len(ackFloors) == 0 {
+		return nil
+	}
+	names := slices.SortedFunc(maps.Keys(ackFloors), func(a, b string) int { return cmp.Or(cmp.Compare(ackFloors[a], ackFloors[b]), cmp.Compare(a, b)) })
+	notes := []string{fmt.Sprintf(repeated+"A source with opt_start_seq %d leaves out what all had acknowledged by this backup", ackFloors[names[0]]+1)}
+	for _, name := range names[:min(len(names), maxNotes)] {
+		notes = append(notes, fmt.Sprintf("Consumer %s would continue at sequence %d", offsite.Visible(name), ackFloors[name]+1))
+	}
+	if len(names) > maxNotes {
+		notes = append(notes, base.Counted(len(names)-maxNotes, "more consumer")+" had come at least as far")
 	}
 	return notes
 }
 
-// maxNotes limits the skipped ranges that an answer lists. The log has all of them.
+// maxNotes limits the consumers and skipped ranges that an answer lists. The log has all ranges.
 const maxNotes = 20
 
 func noteSkipped(s *api.RestoredStream, d *offsite.Damage) {

@@ -18,6 +18,24 @@ func (b *Backup) Copied() ([]string, error) {
 	return state.Copied, nil
 }
 
+// AckFloors returns, for each durable consumer, the sequence up to which it had acknowledged all
+// its messages.
+func (b *Backup) AckFloors() (map[string]uint64, error) {
+	in, floors := b.openHead(), map[string]uint64{}
+	if _, err := in.State(); err != nil {
+		return nil, err
+	}
+	for {
+		c, err := in.Consumer()
+		if c == nil {
+			return floors, err
+		}
+		if c.Config.Durable != "" {
+			floors[c.Config.Durable] = c.State.AckFloor.Stream
+		}
+	}
+}
+
 // Continue changes the backup so that the restored stream continues after the sequence last, as if
 // the messages up to there had been deleted. A backup that already reaches last is not changed.
 func (b *Backup) Continue(last uint64) error {
