@@ -154,6 +154,23 @@ done
 		after: "node short.mjs &\nuntil grep -q '^jobs.globex' said; do sleep 0.1; done\nkill $!\n" + jobWorker("node jobs.mjs"),
 	},
 	{page: "docs/jobs.md", section: "A worker", library: java, before: dev, after: jobWorker(`java -cp "$NATS_JAVA_JAR" $MANUAL/examples/Jobs.java`)},
+	{
+		// Each of the four threads meets a stack overflow in the parser.
+		page: "docs/jobs.md", section: "A worker", variant: " with errors", library: java, before: dev,
+		after: `nats pub jobs.deep "$(printf '[%.0s' $(seq 100000))" --count 4 --quiet
+nats pub jobs.deep '{}' --jetstream
+java -cp "$NATS_JAVA_JAR" $MANUAL/examples/Jobs.java &
+`,
+		answers: []string{"jobs.deep: failed: java.lang.StackOverflowError", "jobs.deep: done"},
+	},
+	{
+		page: "docs/jobs.md", section: "A worker", variant: " with a login", library: javaScript, names: []string{"--replicas 3", ""},
+		before: javaScripts + `weir --addr 127.0.0.1 --jetstream --store_dir store --user app --pass 1p@ss > weir.log 2>&1 &
+until grep -q 'Server is ready' weir.log; do sleep 0.1; done
+export NATS_URL=nats://app:1p%40ss@127.0.0.1
+`,
+		files: map[string]string{"import {": "short.mjs"}, after: "node jobs.mjs &\n", answers: []string{"jobs.acme: done"},
+	},
 	{page: "docs/jobs.md", section: "A worker", library: python, before: dev, after: jobWorker("python3 $MANUAL/examples/jobs.py")},
 	{
 		// TestWorkerOfTheManual puts the same worker under load.

@@ -43,7 +43,7 @@ public class Jobs {
         try {
             work(job.getData());
             System.out.println(job.getSubject() + ": done");
-        } catch (Exception e) {
+        } catch (Throwable e) { // an Error, such as a stack overflow, would end this thread in silence
             String reason = Objects.requireNonNullElse(e.getMessage(), e.toString());
             System.out.println(job.getSubject() + ": failed: " + reason);
             answer = e instanceof Permanent ? "+TERM " + reason : "-NAK {\"reason\": " + new JsonValue(reason).toJson() + "}";
@@ -61,7 +61,7 @@ public class Jobs {
                 if (job != null) {
                     run(nc, job);
                 }
-            } catch (Exception e) {
+            } catch (Throwable e) {
                 System.out.println(e);
                 TimeUnit.SECONDS.sleep(1);
             }

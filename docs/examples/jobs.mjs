@@ -41,7 +41,12 @@ async function run(job) {
 
 const atOnce = 4;
 const name = `worker-${hostname()}-${process.pid}`;
-const nc = await connect({ servers: process.env.NATS_URL?.split(","), name, maxReconnectAttempts: -1 });
+// The client ignores "user:password@" and "token@" in a URL, so they become options.
+const inURL = /([^/,:\s]+)(?::([^/,]*))?@/g;
+const [, user, pass] = inURL.exec(process.env.NATS_URL ?? "")?.map((s) => s && decodeURIComponent(s)) ?? [];
+const login = pass === undefined ? { token: user } : { user, pass };
+const servers = process.env.NATS_URL?.replace(inURL, "").split(",");
+const nc = await connect({ servers, ...login, name, maxReconnectAttempts: -1 });
 const manager = await jetstreamManager(nc);
 const config = {
   durable_name: "workers",
