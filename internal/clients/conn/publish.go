@@ -75,7 +75,7 @@ func (s *Session) checkImplied(m *router.Msg) error {
 	if s.user.Permissions == nil {
 		return nil
 	}
-	switch refused := s.router.Authorize(s.account, sender{s}, m); {
+	switch refused := s.router.Authorize(s.account, sender{s, s.user.Permissions}, m); {
 	case refused == nil:
 		return nil
 	case len(refused.Subject) > router.MaxAckSubject:
@@ -91,17 +91,26 @@ func (s *Session) checkImplied(m *router.Msg) error {
 	}
 }
 
+// MayPull implements pulls.Connection. It uses none of the reader's fields.
+func (s *Session) MayPull(m *router.Msg) bool {
+	p, subj := s.present.Load().Permissions, string(m.Subject)
+	return p == nil || p.CanPublishEither(subj, s.router.WithoutDomain(s.account, subj)) && s.router.Authorize(s.account, sender{s, p}, m) == nil
+}
+
 // sender is a session as a router.Sender.
-type sender struct{ s *Session }
+type sender struct {
+	s *Session
+	p *account.Permissions
+}
 
-func (x sender) Permissions() *account.Permissions { return x.s.user.Permissions }
+func (x sender) Permissions() *account.Permissions { return x.p }
 
-func (x sender) Denies(subj string) bool { return x.s.user.Permissions.DeniesPublish(subj) }
+func (x sender) Denies(subj string) bool { return x.p.DeniesPublish(subj) }
 
 // MayAcknowledge does not cache its result, because each delivery has a different subject. It does
 // not use up the permission to reply, as the publish may fail and be repeated.
 func (x sender) MayAcknowledge(subj string) bool {
-	return x.s.user.Permissions.CanPublish(subj) || x.s.replies.Permits([]byte(subj), x.s.server.clock.Now())
+	return x.p.CanPublish(subj) || x.s.replies.Permits([]byte(subj), x.s.server.clock.Now())
 }
 
 // checkSubject does the checks of checkPublish that concern the subject.

@@ -139,7 +139,6 @@ func (c *Client) add(sub *router.Sub, m *router.Msg, r Request, link router.Peer
 	p.request = nil
 	if in.needsRepeat && p.open.isZero() && len(m.Header)+len(m.Payload) <= maxRepeated {
 		p.request = &router.Msg{Subject: []byte(p.subject), Reply: []byte(p.reply), Header: bytes.Clone(m.Header), Payload: bytes.Clone(m.Payload)}
-		p.request.UnstoredAnswers = m.UnstoredAnswers
 	}
 	in.largest = in.largest.AtLeast(r.Count)
 	p.open, p.last = p.open.plus(r.Count), r
@@ -254,11 +253,31 @@ func (c *Client) endLocked(in *inbox, p *pull, rest Count) {
 	if rest.isZero() {
 		return
 	}
-	if !c.mayRepeat(p) || !c.repeat(in.sub, p, rest) {
-		c.conn.SendStatus(in.sub, p.reply, Ended(rest))
-	}
+	c.repeatOrEnd(in, p, rest)
 	c.takeLocked(in, p, rest)
 	p.unsent = p.unsent.atMost(p.open)
+}
+
+// repeatOrEnd decides how a client gets over the loss of a pull, whatever the cause was: the server
+// pulls the rest in the client's place, or sends the status on which the client pulls again.
+func (c *Client) repeatOrEnd(in *inbox, p *pull, rest Count) {
+	cfg, sub, reply := &c.tracker.cfg, in.sub, p.reply
+	// The rest of several pulls may be more than the consumer allows for one.
+	m := c.repetition(p, rest.atMost(in.largest))
+	if m == nil {
+		c.conn.SendStatus(sub, reply, Ended(rest))
+		return
+	}
+	cfg.Clock.AfterFunc(repeatPause, func() {
+		switch {
+		case sub.Closed():
+		case !c.conn.MayPull(m):
+			c.conn.SendStatus(sub, reply, Ended(rest))
+		case !c.Publish(cfg.Router, router.FromClient(c.conn, true, nil), m):
+			status := router.NoResponders(m)
+			cfg.Router.DeliverTo(c.conn.Account(), c.conn, nil, &status)
+		}
+	})
 }
 
 // mayRepeat reports whether the client needs a pull repeated, and would still be waiting for it.
@@ -272,26 +291,21 @@ func (c *Client) mayRepeat(p *pull) bool {
 	return p.until.Sub(c.tracker.cfg.Clock.Now()) > 2*repeatPause
 }
 
-// repeat pulls the rest in the client's place. It returns false if the pull is no JSON document.
-func (c *Client) repeat(sub *router.Sub, p *pull, rest Count) bool {
-	cfg, m := &c.tracker.cfg, *p.request
+// repetition returns the request for the rest of a pull. It returns nil unless mayRepeat holds and
+// the pull is a JSON document.
+func (c *Client) repetition(p *pull, rest Count) *router.Msg {
 	var next api.ConsumerNextRequest
-	if json.Unmarshal(m.Payload, &next) != nil {
-		return false
+	if !c.mayRepeat(p) || json.Unmarshal(p.request.Payload, &next) != nil {
+		return nil
 	}
 	next.Batch, next.MaxBytes = int(rest.Messages), int(rest.Bytes)
 	if next.Expires > 0 {
-		next.Expires = max(p.until.Sub(cfg.Clock.Now())-repeatPause, 1)
+		next.Expires = max(p.until.Sub(c.tracker.cfg.Clock.Now())-repeatPause, 1)
 		next.Heartbeat = min(next.Heartbeat, next.Expires/2) // a longer interval would be refused
 	}
+	m := *p.request
 	m.Payload = base.JSON(&next)
-	cfg.Clock.AfterFunc(repeatPause, func() {
-		if !sub.Closed() && !c.Publish(cfg.Router, router.FromClient(c.conn, true, nil), &m) {
-			status := router.NoResponders(&m)
-			cfg.Router.DeliverTo(c.conn.Account(), c.conn, nil, &status)
-		}
-	})
-	return true
+	return &m
 }
 
 // after calls f with the lock held, unless the inbox has ended by then.

@@ -53,6 +53,7 @@ type connection struct {
 func (*connection) Flush() <-chan struct{}         { return nil }
 func (*connection) Ended(*router.Sub)              {}
 func (*connection) WantsNoResponders() bool        { return true }
+func (*connection) MayPull(*router.Msg) bool       { return true }
 func (c *connection) Describe() *router.ClientInfo { return &c.info }
 func (c *connection) Account() *account.Account    { return c.w.acc }
 func (c *connection) Pulls() *Client               { return &c.pulls }
@@ -316,6 +317,25 @@ func TestMemoryIsBounded(t *testing.T) {
 		w.share(noteKey{}, note{})
 		if full != maxNotes || len(w.notes) > 0 {
 			w.t.Errorf("%d notes, and %d after their time", full, len(w.notes))
+		}
+	})
+}
+
+// The consumer's max_batch may refuse the sum of two pulls, and the second pull has a minute left.
+func TestReconnectRepeatsOnePullUntilItExpires(t *testing.T) {
+	run(t, "C", "a.*", func(w *world) {
+		w.pull("a.1", `{"batch":5,"expires":61320000000,"group":"g"}`)
+		w.pull("a.2", `{"batch":5,"expires":61320000000,"group":"g"}`)
+		time.Sleep(time.Second)
+		w.connect("C", "a.*")
+		w.want()
+		time.Sleep(time.Minute)
+		w.connect("C", "a.*")
+		w.want("a.2 408 {5 0}")
+		w.hub.mu.Lock()
+		defer w.hub.mu.Unlock()
+		if again := w.hub.pulls[2:]; !slices.Equal(again, []string{`{"expires":60000000000,"batch":5,"group":"g"}`}) {
+			w.t.Errorf("repeated: %s", again)
 		}
 	})
 }

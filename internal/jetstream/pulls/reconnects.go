@@ -16,7 +16,7 @@ import (
 //
 // Such a client subscribes to its inbox again and waits, although its pulls, or their messages, may
 // have been lost with its server. So every server of the cluster keeps a note of what the inbox
-// waits for. The server on which the inbox appears again ends these pulls.
+// waits for. The server on which the inbox appears again ends or repeats these pulls.
 //
 // A note is sent with each pull. It is corrected for the messages that were sent at least
 // transitTime ago. Later messages still count as open, as they may be lost with the connection.
@@ -48,6 +48,9 @@ type note struct {
 	open, largest Count
 	until         time.Time
 	restored      bool // it was read from the journal, and may be outdated
+	// request is the pull.request of the latest pull, and expires the end of that pull.
+	request *router.Msg
+	expires time.Time
 }
 
 // noting is an inbox's part in this.
@@ -126,6 +129,7 @@ func (in *inbox) current() note {
 		if !p.open.isZero() && p.last.Waits() && !in.pullsAtReconnect {
 			patience := lateness + missedHeartbeats*min(p.last.Heartbeat, p.last.Lifetime(), noteLease)
 			n.reply, n.open, n.until = p.reply, n.open.plus(p.open), p.until.Add(patience)
+			n.request, n.expires = p.request, p.until
 		}
 	}
 	return n
@@ -203,7 +207,11 @@ func (c *Client) Subscribed(sub *router.Sub) {
 
 func (c *Client) endInheritedLocked(in *inbox) {
 	if n := in.inherited; !n.open.isZero() {
-		c.conn.SendStatus(in.sub, n.reply, Ended(n.open))
+		p := &pull{reply: n.reply, open: n.open, until: n.expires, request: n.request}
+		if n.request != nil {
+			p.last = Read(n.request.Payload)
+		}
+		c.repeatOrEnd(in, p, n.open)
 		c.takeLocked(in, nil, n.open)
 	}
 }
@@ -271,14 +279,21 @@ func (t *Tracker) sendLocked(kind byte, key noteKey, n note, to ...base.NodeID) 
 }
 
 // appendNote encodes account, inbox and reply subject, the two Counts, and the milliseconds from
-// since to the end of the note.
+// since to the end of the note. If the note has a request, its subject, header and payload follow,
+// and the milliseconds to its end. Servers that do not know of requests stop reading before them.
 func appendNote(dst []byte, key noteKey, n note, since time.Time) []byte {
 	for _, text := range [...]string{key.account, key.inbox, n.reply} {
 		dst = base.AppendBlock(dst, text)
 	}
-	left := max(n.until.Sub(since).Milliseconds(), 0)
-	for _, v := range [...]int64{n.open.Messages, n.open.Bytes, n.largest.Messages, n.largest.Bytes, left} {
+	left := func(end time.Time) int64 { return max(end.Sub(since).Milliseconds(), 0) }
+	for _, v := range [...]int64{n.open.Messages, n.open.Bytes, n.largest.Messages, n.largest.Bytes, left(n.until)} {
 		dst = binary.AppendUvarint(dst, uint64(v))
+	}
+	if m := n.request; m != nil {
+		for _, part := range [...][]byte{m.Subject, m.Header, m.Payload} {
+			dst = base.AppendBlock(dst, part)
+		}
+		dst = binary.AppendUvarint(dst, uint64(left(n.expires)))
 	}
 	return dst
 }
@@ -289,6 +304,11 @@ func decodeNote(data []byte, since time.Time) (key noteKey, n note, ok bool) {
 	key = noteKey{string(d.Block()), string(d.Block())}
 	n = note{reply: string(d.Block()), open: Count{next(), next()}, largest: Count{next(), next()}}
 	n.until = since.Add(time.Duration(next()) * time.Millisecond)
+	if len(d.Rest) > 0 {
+		part := func() []byte { return append([]byte(nil), d.Block()...) } // data is not ours to keep
+		n.request = &router.Msg{Subject: part(), Reply: []byte(n.reply), Header: part(), Payload: part()}
+		n.expires = since.Add(time.Duration(next()) * time.Millisecond)
+	}
 	return key, n, !d.Bad && (n.open.isZero() || subject.ValidLiteral(n.reply))
 }
 

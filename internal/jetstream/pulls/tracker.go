@@ -55,6 +55,9 @@ type Connection interface {
 	Account() *account.Account
 	// Pulls returns the connection's Client.
 	Pulls() *Client
+	// MayPull checks a pull that the server sends in the client's place against the rights that the
+	// client has now. Like router.Authorize, it may change m. It is called without a lock.
+	MayPull(m *router.Msg) bool
 	// SendStatus sends a status to the client without showing it to Client.Intercept.
 	SendStatus(sub *router.Sub, reply string, status []byte)
 }
