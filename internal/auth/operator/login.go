@@ -25,6 +25,8 @@ type Login struct {
 	Account     *account.Account
 	// AccountClaims are the claims of Account.
 	AccountClaims *jwt.AccountClaims
+	// AccountSignsWith reports whether a key may sign in the name of Account.
+	AccountSignsWith func(key string) bool
 }
 
 // refusal is the reason why a login fails, in the words of nats-server's log.
@@ -106,7 +108,7 @@ func (a *Authority) user(ctx context.Context, in *Login, proof bool) (*account.U
 	if err != nil {
 		return nil, refusalf("Account JWT lookup error: %v", err)
 	}
-	in.Account, in.AccountClaims = a.cfg.Accounts.Account(key), l.claims
+	in.Account, in.AccountClaims, in.AccountSignsWith = a.cfg.Accounts.Account(key), l.claims, l.signsWith
 	s, err := a.standing(claims, l)
 	if err != nil {
 		return nil, err
@@ -176,10 +178,10 @@ const (
 // signing key.
 func (a *Authority) standing(claims *jwt.UserClaims, l *loaded) (*standing, error) {
 	s := &standing{claims: claims, account: l.claims, limits: claims.UserPermissionLimits}
-	if !signedBy(l.claims, claims.Issuer, claims.IssuerAccount) {
+	if !l.hasIssued(claims.Issuer, claims.IssuerAccount) {
 		return nil, ErrIssuer
 	}
-	if claims.Issuer == l.claims.Subject {
+	if l.isIdentity(claims.Issuer) {
 		if op := signer(a.operator.Load(), l.claims.Issuer); op != nil && op.StrictSigningKeyUsage {
 			return nil, ErrIssuer
 		}

@@ -185,7 +185,7 @@ func (a *Authority) activated(importer string, im *jwt.Import, now time.Time) (u
 	if err != nil || token.Subject != importer || token.ImportType != im.Type || inTime(&token.ClaimsData, now) != nil {
 		return until, false
 	}
-	if !signedBy(exporter.claims, token.Issuer, token.IssuerAccount) {
+	if !exporter.hasIssued(token.Issuer, token.IssuerAccount) {
 		return until, false
 	}
 	there := importOf(importer, im, true)
@@ -199,15 +199,6 @@ func (a *Authority) activated(importer string, im *jwt.Import, now time.Time) (u
 		}
 	}
 	return expiry(&token.ClaimsData), true
-}
-
-// signedBy reports whether issuer is the account's identity key or one of its signing keys. With a
-// signing key, the claims must also name the account, which is passed as named.
-func signedBy(c *jwt.AccountClaims, issuer, named string) bool {
-	if issuer == c.Subject {
-		return named == "" || named == c.Subject
-	}
-	return named == c.Subject && c.SigningKeys.Contains(issuer)
 }
 
 // Facts are what monitoring shows of an account's claims.

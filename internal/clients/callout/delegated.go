@@ -30,16 +30,16 @@ func (d *Delegated) Authenticate(ctx context.Context, in *operator.Login) (*acco
 	c := *in.Credentials
 	c.JWT = in.Token // the configured default sentinel, if the client had no token
 	c.Client.TokenName, c.Client.TokenTags = in.Claims.Name, in.Claims.Tags
-	return d.requester.decide(ctx, s, &c, func(r *reply) (*account.User, error) { return d.judge(ctx, r, in.AccountClaims) })
+	return d.requester.decide(ctx, s, &c, func(r *reply) (*account.User, error) { return d.judge(ctx, r, in) })
 }
 
 // judge checks the answer of an account's service and returns the user that it describes.
-func (d *Delegated) judge(ctx context.Context, r *reply, service *jwt.AccountClaims) (*account.User, error) {
-	if !signs(service, r.response) {
+func (d *Delegated) judge(ctx context.Context, r *reply, in *operator.Login) (*account.User, error) {
+	if !signs(in, r.response) {
 		return nil, errUnknownSigner
 	}
 	target := cmp.Or(r.user.IssuerAccount, r.user.Issuer)
-	if target != r.service && !slices.ContainsFunc(service.Authorization.AllowedAccounts, func(a string) bool { return a == target || a == jwt.AnyAccount }) {
+	if target != r.service && !slices.ContainsFunc(in.AccountClaims.Authorization.AllowedAccounts, func(a string) bool { return a == target || a == jwt.AnyAccount }) {
 		return nil, refusef("Account %q not permitted as valid account option for auth callout for account %q", target, r.service)
 	}
 	u, err := d.authority().User(ctx, r.user, r.client)
@@ -54,7 +54,7 @@ func (d *Delegated) judge(ctx context.Context, r *reply, service *jwt.AccountCla
 
 // signs reports whether an answer was signed with one of the keys of the service's account. It need
 // not name the account.
-func signs(service *jwt.AccountClaims, r *jwt.AuthorizationResponseClaims) bool {
-	named := r.IssuerAccount == "" || r.IssuerAccount == service.Subject
-	return named && (r.Issuer == service.Subject || service.SigningKeys.Contains(r.Issuer))
+func signs(in *operator.Login, r *jwt.AuthorizationResponseClaims) bool {
+	named := r.IssuerAccount == "" || r.IssuerAccount == in.AccountClaims.Subject
+	return named && in.AccountSignsWith(r.Issuer)
 }

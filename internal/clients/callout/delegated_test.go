@@ -6,6 +6,8 @@ import (
 
 	"github.com/nats-io/jwt/v2"
 	"github.com/nats-io/nkeys"
+
+	"weir/internal/auth/operator"
 )
 
 // TestAnotherAccountSigns checks that an answer is refused if the user's account has signed it
@@ -16,7 +18,8 @@ func TestAnotherAccountSigns(t *testing.T) {
 	service.Authorization.AllowedAccounts.Add(jwt.AnyAccount)
 	r := &reply{response: jwt.NewAuthorizationResponseClaims(own), user: jwt.NewUserClaims(own)}
 	r.response.Issuer, r.user.Issuer = other, other
-	if u, err := new(Delegated).judge(t.Context(), r, service); !errors.Is(err, errUnknownSigner) {
+	in := &operator.Login{AccountClaims: service, AccountSignsWith: func(key string) bool { return key == own }}
+	if u, err := new(Delegated).judge(t.Context(), r, in); !errors.Is(err, errUnknownSigner) {
 		t.Errorf("let in %v, %v", u, err)
 	}
 }

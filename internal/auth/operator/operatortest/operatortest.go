@@ -3,12 +3,16 @@
 package operatortest
 
 import (
+	"encoding/base64"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/nats-io/jwt/v2"
 	"github.com/nats-io/nkeys"
+
+	"weir/internal/base"
 )
 
 // Key is an identity or signing key.
@@ -63,7 +67,9 @@ type Account struct {
 	Claims *jwt.AccountClaims
 	// Signer is the key that signs the account, by default its operator's.
 	Signer Key
-	t      testing.TB
+	// More has further fields of the claims, which the JWT library does not know.
+	More map[string]any
+	t    testing.TB
 }
 
 // Account makes an account without limits; edits change its claims.
@@ -86,7 +92,21 @@ func (o *Operator) SystemAccount() *Account {
 }
 
 // Token is the account's JWT with the claims that it has now.
-func (a *Account) Token() string { return encode(a.t, a.Claims, a.Signer) }
+func (a *Account) Token() string {
+	token := encode(a.t, a.Claims, a.Signer)
+	if a.More == nil {
+		return token
+	}
+	parts, text := strings.Split(token, "."), base64.RawURLEncoding
+	payload, err := text.DecodeString(parts[1])
+	more := strings.TrimSuffix(string(base.JSON(a.More)), "}")
+	signed := parts[0] + "." + text.EncodeToString([]byte(strings.Replace(string(payload), `"nats":{`, `"nats":`+more+",", 1)))
+	signature, signErr := a.Signer.Sign([]byte(signed))
+	if err := errors.Join(err, signErr); err != nil {
+		a.t.Fatal(err)
+	}
+	return signed + "." + text.EncodeToString(signature)
+}
 
 // SigningKey adds a key that may sign users in place of the account's identity key. With a
 // template, the key's users get the template's permissions and limits.
