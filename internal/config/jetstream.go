@@ -38,7 +38,7 @@ func readEnabled(d *decoder, f *field) (on, ok bool) {
 func jetStreamSchema() schema[JetStream] {
 	return schemaOf(blockJetStream, map[string]handler[JetStream]{
 		"enabled":  put(readBool, func(j *JetStream) *bool { return &j.Enabled }),
-		"strict":   decodeStrict,
+		"strict":   put(readBool, func(j *JetStream) *bool { return &j.Strict }),
 		"key":      put(readKey, func(j *JetStream) *string { return &j.Encryption.Key }),
 		"prev_key": put(readString, func(j *JetStream) *string { return &j.Encryption.PrevKey }),
 		"cipher":   put(readCipher, func(j *JetStream) *string { return &j.Encryption.Cipher }),
@@ -51,18 +51,6 @@ func jetStreamSchema() schema[JetStream] {
 		"meta_compact_sync":       noEffect[JetStream](readBool),
 		"max_concurrent_io":       noEffect[JetStream](readCount),
 	})
-}
-
-// decodeStrict warns of strict: false, because Weir is always strict.
-func decodeStrict(d *decoder, f *field, j *JetStream) {
-	strict, ok := readBool(d, f)
-	if !ok {
-		return
-	}
-	j.Strict = strict
-	if !strict {
-		d.warn(f, "has no effect: requests with unknown fields are refused")
-	}
 }
 
 // decodeExtensionHint accepts no_extend only, as Weir behaves like that.

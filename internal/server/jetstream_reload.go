@@ -33,6 +33,7 @@ func (s *Server) updateJetStream(cfg *config.Config, next *jetStream) {
 		cfg = js.withCapacity(cfg)
 		js.node.Update(func(c *jetstream.Config) { configureJetStream(c, cfg) })
 		js.api.SetLimits(&cfg.JetStream.Limits)
+		js.api.SetStrict(cfg.JetStream.Strict)
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 func (c *call) accountStreamMove() *apierr.Error {
 	var req api.StreamMoveRequest
 	if len(c.Body) > 0 {
-		if err := decode(c.Body, &req); err != nil {
+		if err := c.decode(&req); err != nil {
 			return err
 		}
 	}

@@ -15,7 +15,7 @@ import (
 func backupsRestore(c *call) *apierr.Error {
 	var req api.BackupsRestoreRequest
 	if !isEmpty(c.Body) {
-		if err := decode(c.Body, &req); err != nil {
+		if err := c.decode(&req); err != nil {
 			return err
 		}
 	}

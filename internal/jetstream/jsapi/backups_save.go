@@ -27,7 +27,7 @@ const maxUnsaved = 50
 func backupsSave(c *call) *apierr.Error {
 	var req api.BackupsSaveRequest
 	if !isEmpty(c.Body) {
-		if err := decode(c.Body, &req); err != nil {
+		if err := c.decode(&req); err != nil {
 			return err
 		}
 	}

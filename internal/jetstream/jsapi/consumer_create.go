@@ -52,7 +52,7 @@ func (c *call) consumerDurableCreate() *apierr.Error {
 func (c *call) decodeConsumer() (*api.ConsumerCreateRequest, *apierr.Error) {
 	req := new(api.ConsumerCreateRequest)
 	if len(c.Body) > 0 {
-		if err := decode(c.Body, req); err != nil {
+		if err := c.decode(req); err != nil {
 			return req, err
 		}
 	}

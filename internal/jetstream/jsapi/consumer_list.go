@@ -9,7 +9,7 @@ import (
 // names. The request's field subject is accepted and ignored.
 func (c *call) consumerNames() *apierr.Error {
 	var req api.ConsumerNamesRequest
-	st, err := c.replica(decodeOptional(c.Body, &req))
+	st, err := c.replica(c.decodeOptional(&req))
 	if st == nil {
 		return err
 	}
@@ -22,7 +22,7 @@ func (c *call) consumerNames() *apierr.Error {
 // consumer infos. They reflect all deliveries and acks from before the request.
 func (c *call) consumerList() *apierr.Error {
 	var req api.ConsumerListRequest
-	st, err := c.replica(decodeOptional(c.Body, &req))
+	st, err := c.replica(c.decodeOptional(&req))
 	if st == nil {
 		return err
 	}

@@ -10,7 +10,7 @@ import (
 // request without a time, or with a time in the past, resumes the consumer.
 func (c *call) consumerPause() *apierr.Error {
 	var req api.ConsumerPauseRequest
-	st, err := c.replica(decodeOptional(c.Body, &req))
+	st, err := c.replica(c.decodeOptional(&req))
 	if st == nil {
 		return err
 	}

@@ -14,10 +14,13 @@ import (
 	"weir/internal/protocol/apierr"
 )
 
-// decode parses a JSON body strictly: unknown fields and data after the document are errors.
-func decode(body []byte, doc any) *apierr.Error {
+// decode parses a JSON body. Data after the document is an error, and so are unknown fields if
+// strict is true.
+func decode(body []byte, doc any, strict bool) *apierr.Error {
 	d := json.NewDecoder(bytes.NewReader(body))
-	d.DisallowUnknownFields()
+	if strict {
+		d.DisallowUnknownFields()
+	}
 	if err := d.Decode(doc); err != nil {
 		if syntax := (*json.SyntaxError)(nil); errors.As(err, &syntax) {
 			return apierr.JSInvalidJSONErr(fmt.Sprintf("%v at offset %d", err, syntax.Offset))
@@ -53,11 +56,11 @@ func encodable(doc any) *apierr.Error {
 
 // decodeOptional parses the body of a request that may be empty. A body that does not start like a
 // JSON object or array counts as empty.
-func decodeOptional(body []byte, doc any) *apierr.Error {
-	if begin := bytes.TrimLeft(body, " \t\r\n"); len(begin) == 0 || begin[0] != '{' && begin[0] != '[' {
+func (c *call) decodeOptional(doc any) *apierr.Error {
+	if begin := bytes.TrimLeft(c.Body, " \t\r\n"); len(begin) == 0 || begin[0] != '{' && begin[0] != '[' {
 		return nil
 	}
-	return decode(body, doc)
+	return c.decode(doc)
 }
 
 // read parses the body of a request that must not be empty.
@@ -65,7 +68,7 @@ func (c *call) read(doc any) *apierr.Error {
 	if isEmpty(c.Body) {
 		return apierr.JSBadRequestErr
 	}
-	return decode(c.Body, doc)
+	return c.decode(doc)
 }
 
 // readNothing refuses a request whose body is not empty.

@@ -3,6 +3,7 @@ package jsapi
 import (
 	"testing"
 
+	"weir/internal/jetstream/jsroute"
 	"weir/internal/jetstream/replica"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
@@ -24,7 +25,7 @@ func TestDecode(t *testing.T) {
 		`{"config":{"bad":[]}}`: `invalid JSON: json: unknown field "config"`,
 	} {
 		var req api.StreamCreateRequest
-		check(t, body, decode([]byte(body), &req), want)
+		check(t, body, decode([]byte(body), &req, true), want)
 	}
 }
 
@@ -40,8 +41,8 @@ func TestDecodeTimes(t *testing.T) {
 		`{"pause_until":"2030-01-01T00:00:00+23:59"}`:             nil,
 	} {
 		if doc == nil {
-			check(t, body, decode([]byte(body), new(api.ConsumerPauseRequest)), "")
-		} else if decode([]byte(body), doc) == nil {
+			check(t, body, decode([]byte(body), new(api.ConsumerPauseRequest), true), "")
+		} else if decode([]byte(body), doc, true) == nil {
 			t.Errorf("%s was accepted", body)
 		}
 	}
@@ -66,14 +67,17 @@ func check(t *testing.T, what string, err *apierr.Error, want string) {
 }
 
 func TestOptionalBodies(t *testing.T) {
-	var req api.StreamNamesRequest
+	decodeOptional := func(body string) *apierr.Error {
+		c := call{Request: &jsroute.Request{Body: []byte(body)}, endpoint: new(endpoint)}
+		return c.decodeOptional(new(api.StreamNamesRequest))
+	}
 	for _, body := range []string{"", "x", "  ", "5", `"a"`} {
-		if err := decodeOptional([]byte(body), &req); err != nil {
+		if err := decodeOptional(body); err != nil {
 			t.Errorf("%q: %v", body, err)
 		}
 	}
-	if decodeOptional([]byte(` {"foo":1}`), &req) == nil {
-		t.Error("an unknown field passed")
+	if decodeOptional(` {"subject":1}`) == nil {
+		t.Error("a wrong value passed")
 	}
 	for body, want := range map[string]bool{"": true, " ": true, "{}": true, " { } ": true, "xx": false, `{"a":1}`: false, "[]": false} {
 		if isEmpty([]byte(body)) != want {

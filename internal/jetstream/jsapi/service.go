@@ -77,6 +77,7 @@ type Service struct {
 	creates  keyedQueue // orders the creation of push consumers
 	limits   limitAdvisor
 	allowed  atomic.Pointer[config.JetStreamLimits] // the currently configured limits
+	unknown  unknownFields
 	stats    stats
 	restorer *backups.Restorer
 
@@ -152,6 +153,7 @@ func newService(requests *jsroute.Dispatcher, cfg Config) *Service {
 		waiters:  fair.NewQueue[func()](waitBacklog, waitersOfAccount),
 	}
 	s.allowed.Store(&s.cfg.JetStream.Limits)
+	s.SetStrict(cfg.JetStream.Strict)
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	perWriter := (requestBacklog + numWriters - 1) / numWriters
 	for range numWriters {

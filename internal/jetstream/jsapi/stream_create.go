@@ -75,7 +75,7 @@ func (c *call) streamCreate() *apierr.Error {
 // stream.
 func (c *call) readStream(have *meta.Assignment, onlyCreates bool) (req api.StreamCreateRequest, err *apierr.Error) {
 	if len(c.Body) > 0 {
-		err = decode(c.Body, &req)
+		err = c.decode(&req)
 	}
 	if err == nil {
 		err = cmp.Or(checkStreamEnums(&req.StreamConfig), checkStreamLengths(&req.StreamConfig))

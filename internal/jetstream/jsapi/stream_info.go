@@ -23,7 +23,7 @@ const (
 // the deleted sequences and the subjects with their counts if asked for.
 func (c *call) streamInfo() *apierr.Error {
 	var req api.StreamInfoRequest
-	st, wrong := c.replica(decodeOptional(c.Body, &req))
+	st, wrong := c.replica(c.decodeOptional(&req))
 	if st == nil {
 		return wrong
 	}

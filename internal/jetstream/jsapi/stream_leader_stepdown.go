@@ -17,7 +17,7 @@ import (
 // decodeStepdown returns the requested placement of the new leader, or nil if any member will do.
 func (c *call) decodeStepdown() (*api.Placement, *apierr.Error) {
 	var req api.LeaderStepdownRequest
-	err := decodeOptional(c.Body, &req)
+	err := c.decodeOptional(&req)
 	return req.Placement, err
 }
 

@@ -18,7 +18,7 @@ const listPage = 256
 // stream whose nodes are all offline is described from its assignment.
 func (c *call) streamList() *apierr.Error {
 	var req api.StreamListRequest
-	if err := decodeOptional(c.Body, &req); err != nil {
+	if err := c.decodeOptional(&req); err != nil {
 		return err
 	}
 	list := c.streams(req.Subject)

@@ -15,7 +15,7 @@ const namesPage = 1024
 // of all streams or of those with a subject that overlaps the given one.
 func (c *call) streamNames() *apierr.Error {
 	var req api.StreamNamesRequest
-	if err := decodeOptional(c.Body, &req); err != nil {
+	if err := c.decodeOptional(&req); err != nil {
 		return err
 	}
 	if (req.Subject == "" || subject.HasWildcard(req.Subject)) && c.movesToScanners() {

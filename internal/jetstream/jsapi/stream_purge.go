@@ -12,7 +12,7 @@ import (
 // below a sequence, or all but the newest.
 func (c *call) streamPurge() *apierr.Error {
 	var req api.StreamPurgeRequest
-	wrong := decodeOptional(c.Body, &req)
+	wrong := c.decodeOptional(&req)
 	if wrong == nil && req.Sequence > 0 && req.Keep > 0 {
 		wrong = apierr.JSBadRequestErr
 	}

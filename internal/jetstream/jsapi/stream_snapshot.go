@@ -48,7 +48,7 @@ func (c *call) streamSnapshot() *apierr.Error {
 		return wrong
 	}
 	var req api.StreamSnapshotRequest
-	if err := decode(c.Body, &req); err != nil {
+	if err := c.decode(&req); err != nil {
 		return err
 	}
 	if !subject.ValidLiteral(req.DeliverSubject) || router.LeadsToCommand(c.acc, req.DeliverSubject) {
