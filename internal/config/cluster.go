@@ -4,8 +4,10 @@ import (
 	"fmt"
 	"net"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"weir/internal/config/syntax"
 	"weir/internal/protocol/subject"
@@ -25,10 +27,33 @@ func clusterSchema() schema[Cluster] {
 
 		"pool_size":     noEffect[Cluster](readInt),
 		"accounts":      noEffect[Cluster](readStrings),
-		"compression":   func(d *decoder, f *field, _ *Cluster) { readCompression(d, f) }, // see Cluster
+		"compression":   decodeRouteCompression,
 		"ping_interval": noEffect[Cluster](readDuration),
 		"ping_max":      noEffect[Cluster](readCount),
 	})
+}
+
+// decodeRouteCompression warns if the configuration asks for compressed routes.
+func decodeRouteCompression(d *decoder, f *field, _ *Cluster) {
+	if c, ok := readCompression(d, f); ok && !slices.Contains([]string{"off", "accept", "s2_uncompressed"}, c.Mode) {
+		d.warn(f, "has no effect: routes are not compressed, so expect more traffic between the servers")
+	}
+}
+
+// RouteLoginTime is how long the handshake of a route may take.
+const RouteLoginTime = 3 * time.Second
+
+// routeAuthSchema warns of a timeout that allows more time than a route gets.
+func routeAuthSchema() schema[Authorization] {
+	s := singleUserSchema(blockAuthorization)
+	timeout := s.keys["timeout"]
+	s.keys["timeout"] = func(d *decoder, f *field, a *Authorization) {
+		timeout(d, f, a)
+		if a.Timeout > RouteLoginTime {
+			d.warn(f, "has no effect: a route has %v to log in", RouteLoginTime)
+		}
+	}
+	return s
 }
 
 // RoutePermissions select the subjects that may be imported from other servers and exported to

@@ -202,7 +202,7 @@ func blockReaders() map[any]reader {
 		reflect.TypeFor[MQTT]():              blockOf(mqttSchema),
 		reflect.TypeFor[LeafNodes]():         blockOf(leafSchema),
 		reflect.TypeFor[LeafAuthorization](): blockOf(leafAuthSchema),
-		"route login":                        blockOf(func() schema[Authorization] { return singleUserSchema(blockAuthorization) }),
+		"route login":                        blockOf(routeAuthSchema),
 		"gateway login":                      blockOf(gatewayAuthSchema),
 		"login":                              blockOf(func() schema[Authorization] { return singleUserSchema(blockListenerAuthorization, "token") }),
 	}

@@ -74,6 +74,7 @@ func decodeSyncInterval(d *decoder, f *field, j *JetStream) {
 	}
 	if every, ok := readDuration(d, f); ok {
 		j.SyncInterval = every
+		d.warn(f, "has no effect: every message is synced before its ack, unless its stream has persist_mode async")
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/config"
 	"weir/internal/config/tlsconf"
 	"weir/internal/links/sockets"
 	"weir/internal/router"
@@ -26,7 +27,7 @@ import (
 const (
 	heartbeatEvery   = time.Second
 	deadAfter        = 3 * time.Second // a link fails after this long without data
-	handshakeTimeout = 3 * time.Second
+	handshakeTimeout = config.RouteLoginTime
 	dialTimeout      = 2 * time.Second
 	backoffMin       = 100 * time.Millisecond
 	backoffMax       = time.Second
