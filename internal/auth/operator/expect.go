@@ -59,3 +59,14 @@ func (a *Authority) seekAgain(key string) {
 	a.expected[key].timer = nil
 	a.fetches.Go(func() { a.seek(key) })
 }
+
+// Lacks reports whether an account was deleted, or is expected and a lookup has failed.
+func (a *Authority) Lacks(key string) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if l := a.accounts[key]; l != nil {
+		return l.deleted
+	}
+	e := a.expected[key]
+	return e != nil && e.pause > firstExpectPause
+}

@@ -115,7 +115,8 @@ func (w *problemWatch) logLocked(m *Monitor) {
 		}
 	}
 	for _, p := range w.last.Problems {
-		if _, known := lasting[p.Key()]; !known && p.Kind.IsFlow() && p.Severity == problems.Critical && len(lasting) < maxLogged {
+		stops := p.Kind.IsFlow() && p.Severity == problems.Critical || p.Kind == problems.AccountUnusable
+		if _, known := lasting[p.Key()]; !known && stops && len(lasting) < maxLogged {
 			lasting[p.Key()] = p.Title
 			m.logger.Warnf("Account %s: %s. %s %s", p.Account, p.Title, p.Cause, p.Action)
 		}

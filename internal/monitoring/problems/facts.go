@@ -43,6 +43,7 @@ type Facts struct {
 	KeptRoom             string   // the copies that take room on the disk beside the streams
 	Takeover             *Takeover
 
+	UnusableAccounts []UnusableAccount
 	// Streams lists the streams that may have a problem.
 	Streams []Stream
 	// Consumers is the result of the last survey of this server's consumers.

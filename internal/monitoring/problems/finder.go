@@ -30,6 +30,7 @@ func (fd *Finder) Find(f *Facts, now time.Time) Report {
 	s.clients()
 	s.store()
 	s.takeover()
+	s.unusableAccounts()
 	for i := range f.Streams {
 		s.stream(&f.Streams[i])
 	}

@@ -79,6 +79,7 @@ const (
 	DiskFull         Kind = "disk_full"
 	StreamOffline    Kind = "stream_offline"
 	StreamLeaderless Kind = "stream_leaderless"
+	AccountUnusable  Kind = "account_unusable"
 	ReplicaFailed    Kind = "replica_failed"
 	MessagesLost     Kind = "messages_lost"
 	MessagesDropped  Kind = "messages_dropped"
@@ -152,6 +153,7 @@ var kinds = []kindRules{
 	{DiskFull, 0, "The disks of %s are full"},
 	{StreamOffline, 0, "%d streams are offline"},
 	{StreamLeaderless, moment, "%d streams have no leader"},
+	{AccountUnusable, 0, "%d accounts have streams that clients cannot use"},
 	{ReplicaFailed, 0, "%d replicas have failed"},
 	{MessagesLost, 0, "%d consumers have lost messages"},
 	{MessagesDropped, 0, "%d streams have dropped messages for lack of a consumer"},

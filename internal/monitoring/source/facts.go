@@ -62,6 +62,7 @@ func (s *server) facts() *problems.Facts {
 	s.healingFacts(&f.Healing)
 	s.storeFacts(f)
 	s.streamFacts(f)
+	f.UnusableAccounts = s.unusableAccounts()
 	return f
 }
 
