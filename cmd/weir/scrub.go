@@ -42,7 +42,12 @@ func (env *environment) scrub(args []string) error {
 		if err != nil {
 			return err
 		}
-		*data, encryption = cmp.Or(*data, cfg.JetStream.StorePath()), cfg.JetStream.Encryption
+		cfg.JetStream.StoreDir = cmp.Or(*data, cfg.JetStream.StoreDir)
+		found, err := storedir.Find(vfs.Default, &cfg.JetStream)
+		if err != nil {
+			return err
+		}
+		*data, encryption = filepath.Dir(found), cfg.JetStream.Encryption
 	}
 	dir := filepath.Join(*data, "weir")
 	if exists(vfs.Default, filepath.Join(*data, storedir.IdentityFile)) { // the store itself, such as a former one

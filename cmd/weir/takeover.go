@@ -21,6 +21,7 @@ import (
 	"weir/internal/jetstream/takeover"
 	"weir/internal/server"
 	"weir/internal/store/natsstore"
+	"weir/internal/store/storedir"
 )
 
 // takeover lists the data that Weir would take over from the nats-server with the given
@@ -40,8 +41,11 @@ func (env *environment) takeover(args []string) error {
 	if err != nil {
 		return err
 	}
-	to := filepath.Join(cfg.JetStream.StorePath(), "weir")
-	from := natsstore.Open(vfs.Default, filepath.Join(cfg.JetStream.StorePath(), natsstore.Dir), cfg.JetStream.Encryption)
+	to, err := storedir.Find(vfs.Default, &cfg.JetStream)
+	if err != nil {
+		return err
+	}
+	from := natsstore.Open(vfs.Default, filepath.Join(filepath.Dir(to), natsstore.Dir), cfg.JetStream.Encryption)
 	switch {
 	case *without != "":
 		return takeover.Without(vfs.Default, to, *without)
@@ -99,6 +103,9 @@ func (env *environment) dryRun(cfg *config.Config, from *natsstore.Store, to str
 		return err
 	} else if len(unstored) > 0 && user == "" {
 		return fmt.Errorf("nats-server was killed, and the last messages of %s are only in its logs: start it once more on all servers, and stop it with SIGTERM", base.Counted(len(unstored), "stream"))
+	}
+	if err := storedir.CheckVolume(vfs.Default, to); err != nil {
+		return fmt.Errorf("the server would not start: %w", err)
 	}
 	if err := cmp.Or(plan.Fits(server.TakeoverSpace(cfg, to), to), checkPeers(cfg, plan.Cluster)); err != nil {
 		return fmt.Errorf("the takeover would wait: %w", err)

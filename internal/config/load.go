@@ -116,8 +116,12 @@ func (d *decoder) result(c *Config) error {
 	return c.Validate()
 }
 
+// ImageStoreDir returns the directory that the image gives to a server without a store_dir. It is
+// empty outside of the image.
+func ImageStoreDir() string { return os.Getenv("WEIR_IMAGE_STORE_DIR") }
+
 // StorePath returns JetStream's store directory: StoreDir, or a directory below the system's
-// temporary directory.
+// temporary directory. The image has more places; see storedir.Find.
 func (j *JetStream) StorePath() string {
 	if j.StoreDir != "" {
 		return j.StoreDir

@@ -5,17 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"time"
-
-	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"weir/internal/auth/account"
 	"weir/internal/base"
 	"weir/internal/config"
 	"weir/internal/host/diskwatch"
-	"weir/internal/host/hostfs"
 	"weir/internal/host/limits"
 	"weir/internal/jetstream"
 	"weir/internal/jetstream/backups"
@@ -45,6 +41,8 @@ type jetStream struct {
 	backups  *backups.Saver
 	takeover *takeover.Service // nil if there is nothing to take over from
 	capacity *capacity
+	// isTemporary means that the store is deleted with the container.
+	isTemporary bool
 
 	// relay has the server's clients use the JetStream of other nodes while it is off here; nil
 	// outside of a cluster.
@@ -90,54 +88,16 @@ func (s *Server) use(js *jetStream) {
 	}
 }
 
-// storeFS is where JetStream keeps its files.
-type storeFS struct {
-	fs  vfs.FS
-	dir string
-}
-
-// storeOf says where a configuration has its store. One in memory lasts as long as the server.
-func (s *Server) storeOf(cfg *config.Config) storeFS {
-	if !cfg.JetStream.InMemory {
-		store := storeFS{hostfs.New(s.disk, s.clock, s.log), filepath.Join(cfg.JetStream.StorePath(), "weir")}
-		if cfg.JetStream.StoreDir == "" {
-			if s.temporaryStore == "" {
-				s.temporaryStore = s.freeStore(store)
-			}
-			store.dir = s.temporaryStore
-		}
-		return store
-	}
-	if s.memoryStore == nil {
-		s.memoryStore = vfs.NewMem()
-	}
-	return storeFS{s.memoryStore, "weir"}
-}
-
-// freeStore returns the first store in the temporary directory that no other server uses. Tests
-// start several servers without a store_dir, and nats-server lets them share one.
-func (s *Server) freeStore(store storeFS) string {
-	dir, end := store.dir, s.clock.Now().Add(restartOverlap/5)
-	inUse := func() bool { return raftlog.InUse(store.fs, filepath.Join(dir, storedir.RaftDir)) }
-	for inUse() && s.clock.Now().Before(end) {
-		base.Sleep(s.clock, restartOverlap/100, nil)
-	}
-	for n := 2; inUse(); n++ {
-		dir = fmt.Sprintf("%s-%d", store.dir, n)
-	}
-	if dir != store.dir {
-		s.log.Warnf("Another server uses the store in %s, so this one has its data in %s. Give each a store_dir", store.dir, dir)
-	}
-	return dir
-}
-
 // openStore finds the store of a configuration and says who the server is with it. A server without
 // JetStream has none, and has another identity each time.
 func (s *Server) openStore(cfg *config.Config) (storeFS, storedir.Identity, error) {
 	if !cfg.JetStream.Enabled {
 		return storeFS{}, storedir.Identity{Node: storedir.NewNodeID(), Name: s.name}, nil
 	}
-	store := s.storeOf(cfg)
+	store, err := s.storeOf(cfg)
+	if err != nil {
+		return store, storedir.Identity{}, err
+	}
 	id, err := storedir.Open(store.fs, store.dir, cfg.ServerName, cfg.Cluster.Enabled(), cfg.JetStream.Encryption)
 	if s.takeovers.putAsideAfterWrongKey(store, cfg, err) {
 		return s.openStore(cfg)
@@ -152,7 +112,8 @@ func (s *Server) openStore(cfg *config.Config) (storeFS, storedir.Identity, erro
 // after that one has started the server once.
 func nameOwner(err error) error {
 	if errors.Is(err, os.ErrPermission) && os.Getuid() >= 0 { // Windows has no such number
-		return fmt.Errorf("%w. The server runs as user %d, who must own the directory and all that is in it", err, os.Getuid())
+		return fmt.Errorf("%w. The server runs as user %d, who must own the directory and all that is in it. "+
+			`Run "chown -R %[2]d" on it, or run the server as its owner`, err, os.Getuid())
 	}
 	return err
 }
@@ -187,6 +148,9 @@ func (s *Server) newJetStream(cfg *config.Config, store storeFS, identity stored
 	}
 	if !identity.IsNew() {
 		diskwatch.Await(store.fs, store.dir, s.clock, s.log)
+	}
+	if js.isTemporary = storedir.IsTemporary(store.fs, store.dir, &cfg.JetStream); js.isTemporary {
+		s.log.Warnf("JetStream store %s is deleted with the container. To keep it, copy it to a named volume, and mount that on %s", store.dir, store.fs.PathDir(store.dir))
 	}
 	store.warnOfSmallDisk(cfg.JetStream.MaxStore, s.log)
 	js.capacity = &capacity{at: store}

@@ -95,8 +95,7 @@ type Server struct {
 	// memoryStore holds the files of an in-memory JetStream store. It is nil until such a store has
 	// been opened.
 	memoryStore vfs.FS
-	// temporaryStore is where the data is without a store_dir; empty until it is chosen.
-	temporaryStore string
+	chosenStore chosenStore
 	// renewing counts the goroutines that give the server a new store or wait for its streams; see
 	// startAnew, takeovers.start and openGate.
 	renewing sync.WaitGroup

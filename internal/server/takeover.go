@@ -39,7 +39,7 @@ func (t *takeovers) newService(js *jetStream, cfg *config.Config) *takeover.Serv
 	return takeover.New(takeover.Config{
 		Node: js.node, Name: s.name, Cluster: s.meshName(), From: js.store.oldStore(cfg),
 		FS: js.store.fs, Dir: js.store.dir, Account: takeover.MayHaveStreams(s.accounts), Clock: s.clock, Logger: s.log,
-		HasLeaves: cfg.LeafNodes.Enabled() || len(cfg.LeafNodes.Remotes) > 0,
+		IsTemporary: js.isTemporary, HasLeaves: cfg.LeafNodes.Enabled() || len(cfg.LeafNodes.Remotes) > 0,
 		Room: func() takeover.Space {
 			return takeover.Space{Disk: js.store.freeWithLog(), Limit: js.node.Room().MaxStore}
 		},
@@ -111,7 +111,10 @@ func (t *takeovers) findConflict(cfg *config.Config) *conflict {
 	if !cfg.JetStream.Enabled || cfg.JetStream.InMemory {
 		return nil
 	}
-	store := s.storeOf(cfg)
+	store, err := s.storeOf(cfg)
+	if err != nil {
+		return nil // opening the store reports the error
+	}
 	chosen := takeover.Chosen(store.fs, store.dir)
 	found := takeover.FindConflict(store.fs, store.dir, store.oldStore(cfg))
 	if found == nil {

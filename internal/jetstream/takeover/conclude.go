@@ -63,6 +63,8 @@ func (s *Service) conclude() error {
 		s.cfg.Logger.Warnf("JetStream has taken over only a part of the data of nats-server. Keep %s on all servers until you can do without the rest: %s", from, m.rest())
 	case changed.After(m.Changed):
 		s.cfg.Logger.Warnf("nats-server wrote to %s at %s, after Weir took its streams over. Weir has found no change of their content", from, at)
+	case s.cfg.IsTemporary:
+		s.cfg.Logger.Warnf("JetStream has taken over all streams of nats-server. Keep %s, because the copy in %s is deleted with the container", from, s.cfg.Dir)
 	case !hasEnded:
 		s.cfg.Logger.Noticef("JetStream has taken over all streams of nats-server. You can delete %s. Until then, you can also go back: "+
 			"nats-server finds everything there as it was", from)

@@ -27,6 +27,8 @@ type Config struct {
 	FS   vfs.FS
 	Dir  string
 	Room func() Space
+	// IsTemporary means that Dir is deleted with the container.
+	IsTemporary bool
 	// HasLeaves is set for a server with leaf node connections.
 	HasLeaves bool
 	// Account returns an error for an account that cannot have streams.

@@ -1,0 +1,124 @@
+package storedir
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"weir/internal/config"
+	"weir/internal/host/hostfs"
+	"weir/internal/store/natsstore"
+)
+
+// storeName is the name of a store's directory. It is always beside the directory of nats-server,
+// never inside it, so every release finds the store below the same store_dir.
+const storeName = "weir"
+
+// Find returns the directory of a configuration's store, which need not exist. It changes nothing.
+//
+// There is a choice only in the image and without a store_dir. The places are a fixed list, so that
+// no change of mounts or files hides a store.
+func Find(fs vfs.FS, js *config.JetStream) (string, error) {
+	if js.StoreDir != "" || config.ImageStoreDir() == "" {
+		return filepath.Join(js.StorePath(), storeName), nil
+	}
+	var places, found, closed []string
+	for _, home := range []string{config.ImageStoreDir(), js.StorePath(), homeOfNATS()} {
+		dir := filepath.Join(home, storeName)
+		places = append(places, dir)
+		switch _, err := fs.Stat(dir); {
+		case errors.Is(err, os.ErrNotExist):
+		case err != nil:
+			closed = append(closed, dir)
+		case hasFiles(fs, dir):
+			found = append(found, dir)
+		}
+	}
+	switch {
+	case len(found) > 1:
+		return "", fmt.Errorf("there are stores in %s. Choose one: set store_dir to the directory above it", strings.Join(found, " and in "))
+	case len(found) == 1:
+		return found[0], nil
+	case len(closed) > 0: // it may hide the store, and opening it names the owner that it needs
+		return closed[0], nil
+	}
+	return placeOfNew(fs, places), nil
+}
+
+// placeOfNew chooses the place of a new store: beside the streams of nats-server, or else on a
+// volume, or else beside the volume that CheckVolume is to report.
+func placeOfNew(fs vfs.FS, places []string) string {
+	mounts := readMounts(fs)
+	for _, suits := range []func(dir string) bool{
+		func(dir string) bool { return hasStreams(fs, oldDir(dir)) },
+		func(dir string) bool { return mounts.Of(dir).Keeps() },
+		func(dir string) bool { return mounts.Of(oldDir(dir)).Keeps() },
+	} {
+		if i := slices.IndexFunc(places, suits); i >= 0 {
+			return places[i]
+		}
+	}
+	return places[0]
+}
+
+// CheckVolume refuses a new store in dir if a volume is mounted on the directory of nats-server, and
+// the store would have none. That volume was meant for the data. A store that exists is never
+// refused, and neither is one for which the operator has created the directory.
+func CheckVolume(fs vfs.FS, dir string) error {
+	if _, err := fs.Stat(dir); !errors.Is(err, os.ErrNotExist) || len(Aside(fs, dir)) > 0 {
+		return nil
+	}
+	mounts, home, old := readMounts(fs), filepath.Dir(dir), oldDir(dir)
+	const text = "a volume is mounted on %s, but Weir would store in %s, %s. Mount a second volume on %s. " +
+		"Or mount this one there instead, with any files of nats-server moved into a directory %s on it"
+	switch theirs := mounts.Of(old); {
+	case !theirs.Keeps():
+	case mounts.Of(dir).Temporary:
+		return fmt.Errorf(text, old, dir, "which is deleted with the container", home, natsstore.Dir)
+	case !mounts.InContainer && mounts.IsPoint(old) && !mounts.IsPoint(home):
+		return fmt.Errorf(text+". To store outside of the volume, create %[2]s", old, dir, "which is not on it", home, natsstore.Dir)
+	}
+	return nil
+}
+
+// IsTemporary reports whether the store in dir is deleted with its container. Tests, which often run
+// in containers, name a temporary directory on purpose, so that does not count outside of the image.
+func IsTemporary(fs vfs.FS, dir string, js *config.JetStream) bool {
+	isTest := config.ImageStoreDir() == "" && strings.HasPrefix(js.StoreDir, os.TempDir()+string(filepath.Separator))
+	return !isTest && !js.InMemory && readMounts(fs).Of(dir).Temporary
+}
+
+// Overlooked returns the store_dir that has nats-server's default directory, if that holds streams
+// and the store in dir is not beside it. On a host these may be leftovers of any user's tests, so
+// they are not taken over unasked.
+func Overlooked(fs vfs.FS, dir string) string {
+	old := filepath.Join(homeOfNATS(), natsstore.Dir)
+	if accounts, _ := natsstore.Open(fs, old, config.Encryption{}).Accounts(); len(accounts) > 0 && old != oldDir(dir) {
+		return homeOfNATS()
+	}
+	return ""
+}
+
+// homeOfNATS is the store_dir of a nats-server that was given none.
+func homeOfNATS() string { return filepath.Join(os.TempDir(), "nats") }
+
+// oldDir returns the directory of nats-server beside the store in dir.
+func oldDir(dir string) string { return filepath.Join(filepath.Dir(dir), natsstore.Dir) }
+
+// hasStreams reports whether a directory of nats-server has streams, or cannot be read.
+func hasStreams(fs vfs.FS, old string) bool {
+	return !natsstore.Open(fs, old, config.Encryption{}).IsEmpty()
+}
+
+// hasFiles reports whether a directory has entries, or cannot be read.
+func hasFiles(fs vfs.FS, dir string) bool {
+	names, err := fs.List(dir)
+	return len(names) > 0 || err != nil
+}
+
+func readMounts(fs vfs.FS) hostfs.Mounts { return hostfs.ReadMounts(fs, config.ImageStoreDir() != "") }
