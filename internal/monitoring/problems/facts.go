@@ -41,6 +41,7 @@ type Facts struct {
 	OlderDisks           []string // the messages that were lost because servers were set back
 	KeptCopies           []string // the former replicas that wait until their streams work
 	KeptRoom             string   // the copies that take room on the disk beside the streams
+	TemporaryStore       string   // the store's directory, if it is deleted with the container
 	Takeover             *Takeover
 
 	UnusableAccounts []UnusableAccount

@@ -239,6 +239,11 @@ func (s *search) store() {
 		s.here(DataMissing, Critical, "Acknowledged messages may be missing on %s", "Servers were set back to older disks or replicas were given up, and streams have continued without some messages.",
 			"The error names the streams, and any copies that the server has saved. Restore what you need, then delete the copies.", strings.Join(s.OlderDisks, "\n"))
 	}
+	if s.TemporaryStore != "" {
+		s.here(NoVolume, Warning, "The data of %s is deleted with its container", "Its store is in the container itself, in memory, or in a volume without a name.",
+			"Stop the server, and copy the store to a named volume before you remove the container. Mount that volume on the store_dir.",
+			"the store is in "+s.TemporaryStore)
+	}
 	if len(s.KeptCopies) > 0 {
 		s.here(CopyKept, Warning, "%s keeps former replicas that may be the last copies", "Their streams have moved to other replicas, and not all of these work.",
 			`Start the servers of these streams, and the copies are deleted. If the servers are lost, stop this one and run "weir scrub -c FILE --export DIR".`, strings.Join(s.KeptCopies, "\n"))

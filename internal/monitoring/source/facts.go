@@ -98,6 +98,9 @@ func (s *server) storeFacts(f *problems.Facts) {
 	if free, size, err := s.Node.DiskUsage(); err == nil { // a store in memory has no disk
 		f.DiskFree, f.DiskSize = free, size
 	}
+	if s.StoreIsTemporary {
+		f.TemporaryStore = s.StoreDir
+	}
 	f.MaxStored, f.KeptRoom = s.Node.Room().MaxStore, s.Node.KeptRoom()
 	for _, w := range s.Node.Warnings() {
 		switch w.About {

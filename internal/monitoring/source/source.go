@@ -34,6 +34,8 @@ type Server struct {
 	Config       func() *config.Config // the current configuration
 	ConfigLoaded func() time.Time      // when the configuration was loaded
 	Clock        base.Clock
+	// StoreIsTemporary means that StoreDir is deleted with the container.
+	StoreIsTemporary bool
 
 	Accounts *account.Registry
 	Router   *router.Router
