@@ -29,10 +29,17 @@ type document = map[string]any
 // image writes a container image for docker load and podman load: an OCI layout, with the
 // manifest.json of older docker versions beside it.
 func (r *release) image(t target, name string, files []file) (err error) {
-	layer, plain, err := r.imageLayer(files)
+	plain, err := r.imageLayer(files)
 	if err != nil {
 		return err
 	}
+	var packed bytes.Buffer
+	w := gzip.NewWriter(&packed)
+	_, err = w.Write(plain)
+	if err := errors.Join(err, w.Close()); err != nil {
+		return err
+	}
+	layer := packed.Bytes()
 	config, err := json.Marshal(document{
 		"architecture": t.arch, "os": t.os, "created": r.time, "config": r.container(),
 		"rootfs": document{"type": "layers", "diff_ids": []string{digest(plain)}},
@@ -76,7 +83,7 @@ func (r *release) image(t target, name string, files []file) (err error) {
 func (r *release) container() document {
 	return document{
 		"User":         "65532:65532",
-		"Env":          []string{"PATH=/usr/local/bin"},
+		"Env":          []string{"PATH=/usr/local/bin", "WEIR_IMAGE_STORE_DIR=/data"},
 		"Entrypoint":   []string{"/usr/local/bin/weir"},
 		"Cmd":          []string{"--config", "/" + imageConfigs[0].path},
 		"ExposedPorts": document{"4222/tcp": document{}, "6222/tcp": document{}, "8222/tcp": document{}},
@@ -85,18 +92,22 @@ func (r *release) container() document {
 	}
 }
 
-// imageLayer is the file system of the image, packed and plain. It has the program, and an empty
-// directory for data: a volume takes the owner of the directory that it covers. The hooks of the
-// NATS Helm chart and the entrypoints of Compose files call the links named nats-server.
-func (r *release) imageLayer(files []file) (packed, plain []byte, err error) {
+// imageLayer is the file system of the image, as a tar archive. It has the program, and empty
+// directories where users of nats-server mount their data. A new volume takes the owner and the mode
+// of the directory that it covers, so these are open to any user that a container may run as. The
+// hooks of the NATS Helm chart and the entrypoints of Compose files call the links named
+// nats-server.
+func (r *release) imageLayer(files []file) ([]byte, error) {
 	var list []entry
 	for _, dir := range []string{
 		"etc/", "etc/nats/", "etc/weir/", "usr/", "usr/local/", "usr/local/bin/", "usr/share/", "usr/share/doc/", "usr/share/doc/weir/",
 	} {
 		list = append(list, entry{tar.Header{Typeflag: tar.TypeDir, Name: dir, Mode: 0o755}, nil})
 	}
+	for _, dir := range []string{"data/", "data/jetstream/", "tmp/", "tmp/nats/", "tmp/nats/jetstream/"} {
+		list = append(list, entry{tar.Header{Typeflag: tar.TypeDir, Name: dir, Mode: 0o1777, Uid: imageUser, Gid: imageUser}, nil})
+	}
 	list = append(list,
-		entry{tar.Header{Typeflag: tar.TypeDir, Name: "data/", Mode: 0o750, Uid: imageUser, Gid: imageUser}, nil},
 		entry{tar.Header{Typeflag: tar.TypeSymlink, Name: "usr/local/bin/nats-server", Linkname: "weir", Mode: 0o777}, nil},
 		entry{tar.Header{Typeflag: tar.TypeSymlink, Name: "nats-server", Linkname: "usr/local/bin/weir", Mode: 0o777}, nil},
 	)
@@ -111,14 +122,9 @@ func (r *release) imageLayer(files []file) (packed, plain []byte, err error) {
 			list = append(list, regular("usr/share/doc/weir/"+f.archive, f.mode, f.content))
 		}
 	}
-	var b, z bytes.Buffer
-	if err := writeEntries(&b, r.time, list); err != nil {
-		return nil, nil, err
-	}
-	w := gzip.NewWriter(&z)
-	_, err = w.Write(b.Bytes())
-	err = errors.Join(err, w.Close())
-	return z.Bytes(), b.Bytes(), err
+	var b bytes.Buffer
+	err := writeEntries(&b, r.time, list)
+	return b.Bytes(), err
 }
 
 func digest(blob []byte) string {

@@ -83,7 +83,7 @@ pod() { # pod NUMBER MODE OWNER: of the volume
 	mkdir -p $1/etc/nats-config
 	cp hosts $1/etc/hosts
 	cp nats.conf $1/etc/nats-config
-	rmdir $1/data
+	rm -r $1/data
 	mkdir -m $2 $1/data
 	chown $3 $1/data
 	ip netns exec nats-$1 env -i PATH=/usr/local/bin SERVER_NAME=nats-$1 APP_PASSWORD=change-me ADMIN_PASSWORD=change-me-too \
@@ -135,7 +135,7 @@ func tryChart(t *testing.T, r *release, files []file) {
 		t.Fatal(err, found)
 	}
 	dir := t.TempDir()
-	_, layer, err := r.imageLayer(files)
+	layer, err := r.imageLayer(files)
 	if err != nil {
 		t.Fatal(err)
 	}
