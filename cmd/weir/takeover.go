@@ -104,7 +104,7 @@ func (env *environment) dryRun(cfg *config.Config, from *natsstore.Store, to str
 	} else if len(unstored) > 0 && user == "" {
 		return fmt.Errorf("nats-server was killed, and the last messages of %s are only in its logs: start it once more on all servers, and stop it with SIGTERM", base.Counted(len(unstored), "stream"))
 	}
-	if err := storedir.CheckVolume(vfs.Default, to); err != nil {
+	if err := storedir.CheckVolume(vfs.Default, to, &cfg.JetStream); err != nil {
 		return fmt.Errorf("the server would not start: %w", err)
 	}
 	if err := cmp.Or(plan.Fits(server.TakeoverSpace(cfg, to), to), checkPeers(cfg, plan.Cluster)); err != nil {

@@ -38,7 +38,7 @@ func (s *Server) storeOf(cfg *config.Config) (storeFS, error) {
 	}
 	dir, err := storedir.Find(fs, js)
 	if err == nil {
-		err = storedir.CheckVolume(fs, dir)
+		err = storedir.CheckVolume(fs, dir, js)
 	}
 	if err != nil {
 		return storeFS{}, fmt.Errorf("JetStream store: %w", err)

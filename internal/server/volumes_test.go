@@ -45,6 +45,8 @@ func TestVolumesAndTheStore(t *testing.T) {
 		"a read-only volume":         {withDir, docker + mountLine("/", "/data/jetstream", "ro"), "/data", "", "Keep /data/jetstream, because"},
 		"a test in a container":      {`jetstream { store_dir: /tmp/t }`, docker, "/tmp/t", "", "You can delete"},
 		"a path with a space":        {`jetstream { store_dir: "/my data" }`, docker + mountLine("/", `/my\040data`, "rw"), "/my data", "", "You can delete"},
+		"a volume on its default":    {`jetstream: enabled`, host + mountLine("/", "/tmp/nats/jetstream", "rw"), "/tmp/nats", "", "/tmp/weir/weir, which is not on it. Start with --store_dir /tmp/nats"},
+		"or above, in a container":   {`jetstream: enabled`, docker + mountLine("/", "/tmp/nats", "rw"), "/tmp/nats", "", "with the container. Start with --store_dir /tmp/nats"},
 		"the default of nats-server": {`jetstream: enabled`, host, "/tmp/nats", "", "start with --store_dir /tmp/nats"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -1,6 +1,7 @@
 package storedir
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -69,21 +70,28 @@ func placeOfNew(fs vfs.FS, places []string) string {
 // CheckVolume refuses a new store in dir if a volume is mounted on the directory of nats-server, and
 // the store would have none. That volume was meant for the data. A store that exists is never
 // refused, and neither is one for which the operator has created the directory.
-func CheckVolume(fs vfs.FS, dir string) error {
+func CheckVolume(fs vfs.FS, dir string, js *config.JetStream) error {
 	if _, err := fs.Stat(dir); !errors.Is(err, os.ErrNotExist) || len(Aside(fs, dir)) > 0 {
 		return nil
 	}
-	mounts, home, old := readMounts(fs), filepath.Dir(dir), oldDir(dir)
-	const text = "a volume is mounted on %s, but Weir would store in %s, %s. Mount a second volume on %s. " +
-		"Or mount this one there instead, with any files of nats-server moved into a directory %s on it"
-	switch theirs := mounts.Of(old); {
-	case !theirs.Keeps():
-	case mounts.Of(dir).Temporary:
-		return fmt.Errorf(text, old, dir, "which is deleted with the container", home, natsstore.Dir)
-	case !mounts.InContainer && mounts.IsPoint(old) && !mounts.IsPoint(home):
-		return fmt.Errorf(text+". To store outside of the volume, create %[2]s", old, dir, "which is not on it", home, natsstore.Dir)
+	mounts, home := readMounts(fs), filepath.Dir(dir)
+	check := func(old, remedy string) error {
+		const text = "a volume is mounted on %s, but Weir would store in %s, %s. %s"
+		switch theirs := mounts.Of(old); {
+		case !theirs.Keeps():
+		case mounts.Of(dir).Temporary:
+			return fmt.Errorf(text, theirs.Point, dir, "which is deleted with the container", remedy)
+		case !mounts.InContainer && mounts.IsPoint(old) && !mounts.IsPoint(home):
+			return fmt.Errorf(text+". To store outside of the volume, create %[2]s", theirs.Point, dir, "which is not on it", remedy)
+		}
+		return nil
 	}
-	return nil
+	err := check(oldDir(dir), "Mount a second volume on "+home+". Or mount this one there instead, with any files of nats-server moved into a directory jetstream on it")
+	if err != nil || js.StoreDir != "" {
+		return err
+	}
+	remedy := "Start with --store_dir " + homeOfNATS()
+	return cmp.Or(check(homeOfNATS(), remedy), check(filepath.Join(homeOfNATS(), natsstore.Dir), remedy))
 }
 
 // IsTemporary reports whether the store in dir is deleted with its container. Tests, which often run
