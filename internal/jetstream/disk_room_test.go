@@ -21,7 +21,7 @@ import (
 
 // setRoom sets the free space, in bytes, of a server's 1 GiB disk.
 func setRoom(h *nodetest.Server, free uint64) {
-	vfs.Root(h.FS).(*vfs.MemFS).TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: free, TotalBytes: 1 << 30, UsedBytes: 1<<30 - free})
+	vfs.Root(h.FS).(*vfs.MemFS).TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: free, TotalBytes: 2 << 30, UsedBytes: 2<<30 - free})
 }
 
 // purge purges a stream through its leader.

@@ -87,6 +87,8 @@ type Config struct {
 	TickInterval time.Duration
 	// LogSegment is the size of the Raft log's files in bytes; 0 is its default.
 	LogSegment int64
+	// LogRoom is the log's share of the disk in bytes; see stores.Config.
+	LogRoom int64
 	// LogTail is how many entries the log keeps from before the last checkpoint, for replicas that
 	// lag; 0 is the Raft host's default.
 	LogTail uint64

@@ -10,7 +10,7 @@ import (
 func (n *Node) openStores() (err error) {
 	n.stores, err = stores.Open(stores.Config{
 		Tasks: n.tasks, FS: n.cfg.FS, Dir: n.cfg.Dir, Disk: n.disk, Logger: n.cfg.Logger, Identity: &n.cfg.Identity, Replicas: storedReplicas{n},
-		LogSegment: n.cfg.LogSegment, LargeFrom: n.cfg.LargeFrom, CatchUpStep: n.cfg.CatchUpStep, CheckpointInterval: n.cfg.CheckpointInterval, TrimInterval: n.cfg.TrimInterval,
+		LogSegment: n.cfg.LogSegment, LogRoom: n.cfg.LogRoom, LargeFrom: n.cfg.LargeFrom, CatchUpStep: n.cfg.CatchUpStep, CheckpointInterval: n.cfg.CheckpointInterval, TrimInterval: n.cfg.TrimInterval,
 	})
 	return err
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"weir/internal/auth/account"
@@ -41,6 +42,8 @@ type jetStream struct {
 	backups  *backups.Saver
 	takeover *takeover.Service // nil if there is nothing to take over from
 	capacity *capacity
+	// toldReserved is the sum of max_bytes when followDisk last compared it with the room.
+	toldReserved atomic.Int64
 	// isTemporary means that the store is deleted with the container.
 	isTemporary bool
 
@@ -152,14 +155,14 @@ func (s *Server) newJetStream(cfg *config.Config, store storeFS, identity stored
 	if js.isTemporary = storedir.IsTemporary(store.fs, store.dir, &cfg.JetStream); js.isTemporary {
 		s.log.Warnf("JetStream store %s is deleted with the container. To keep it, copy it to a named volume, and mount that on %s", store.dir, store.fs.PathDir(store.dir))
 	}
-	store.warnOfSmallDisk(cfg.JetStream.MaxStore, s.log)
-	js.capacity = &capacity{at: store}
+	js.capacity = newCapacity(store)
+	js.capacity.warnOfSmallDisk(cfg.JetStream.MaxStore, s.log)
 	cfg = js.withCapacity(cfg)
 	nodeConfig := jetstream.Config{
 		Identity: identity, Name: s.name, Cluster: s.meshName(), Domain: cfg.JetStream.Domain,
 		AckV2:   func() bool { return s.conf().FeatureFlags[config.FlagAckV2] },
 		ReplyV2: func() bool { return s.conf().FeatureFlags[config.FlagReplyV2] },
-		FS:      store.fs, Dir: store.dir,
+		FS:      store.fs, Dir: store.dir, LogRoom: js.capacity.logRoom(),
 		UniqueTag: cfg.JetStream.UniqueTag, PlainRaft: cfg.JetStream.PlainRaft,
 		Accounts: s.accounts, Router: s.router, Links: s.links(), RTT: s.links().RTT, Pulls: s.pulls,
 		Protocol: s.protocol, Roster: s.roster, Unreached: s.mesh.Unreached, IsSilent: s.mesh.IsSilent, Clock: s.clock, Logger: s.log,

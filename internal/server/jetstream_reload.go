@@ -30,6 +30,9 @@ func (s *Server) updateJetStream(cfg *config.Config, next *jetStream) {
 	case next != nil:
 		s.turnJetStream(next)
 	case js.node != nil:
+		if limit := cfg.JetStream.MaxStore; limit != js.node.Room().MaxStore {
+			js.capacity.warnOfSmallDisk(limit, s.log)
+		}
 		cfg = js.withCapacity(cfg)
 		js.node.Update(func(c *jetstream.Config) { configureJetStream(c, cfg) })
 		js.api.SetLimits(&cfg.JetStream.Limits)

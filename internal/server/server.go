@@ -296,7 +296,7 @@ func (s *Server) startAll() error {
 	s.mesh.Announce()
 	s.addresses.announce()
 	go base.Every(s.clock, tidyEvery, s.closing, func(time.Time) { s.router.Tidy() })
-	go base.Every(s.clock, tidyEvery, s.closing, func(time.Time) { s.followDisk() })
+	go base.Every(s.clock, followDiskEvery, s.closing, func(time.Time) { s.followDisk() })
 	s.checkBucket(nil)
 	s.log.Noticef("Server is ready")
 	return nil

@@ -1,13 +1,16 @@
 package server
 
 import (
+	"cmp"
 	"math"
 	"sync"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"weir/internal/base"
 	"weir/internal/config"
+	"weir/internal/host/diskwatch"
 	"weir/internal/host/limits"
 )
 
@@ -17,111 +20,160 @@ const (
 	defaultMaxStore  = 1 << 40
 )
 
-// logRoom is the disk space that is set aside for the Raft log, whose files have 16 MiB. It keeps
-// four files, and under load about sixteen before a checkpoint releases some.
-const logRoom = (4 + 16) * 16 << 20
-
 // withCapacity returns the configuration with the bounds for streams that it leaves out.
 func (js *jetStream) withCapacity(old *config.Config) *config.Config {
 	cfg := *old
 	block := &cfg.JetStream
 	if isUnset(block.MaxMemory) {
-		block.MaxMemory, _ = js.capacity.get()
+		block.MaxMemory = js.capacity.memory
 	}
 	if isUnset(block.MaxStore) {
 		if block.InMemory {
 			block.MaxStore = block.MaxMemory
 		} else {
-			_, block.MaxStore = js.capacity.get()
+			block.MaxStore = js.capacity.defaultLimit()
 		}
 	}
 	return &cfg
 }
 
-// capacity is the memory and the disk space that streams may use unless the configuration says so.
-// It is measured when it is first needed.
+// capacity is the room that a store has on its disk. One number, diskwatch.Budget.Streams, bounds
+// the default of max_file_store and decides which limits are reported. Measuring it visits all files
+// of the store, so that waits until the free space alone does not answer a question.
 type capacity struct {
-	at storeFS
+	at     storeFS
+	memory int64 // the default of max_memory_store
 
-	mu            sync.Mutex
-	memory, store int64
-	free          uint64 // the fewest free bytes of the disk since the last measurement
-	measured      bool
+	mu       sync.Mutex
+	budget   diskwatch.Budget
+	measured bool
+	free     uint64 // the fewest free bytes of the disk since the last measurement
+	limit    int64  // the default of max_file_store; it never shrinks, because streams rely on it
 }
 
-func (c *capacity) get() (memory, store int64) {
+// newCapacity gives memory streams half of the memory, as the garbage collector needs some of it.
+func newCapacity(at storeFS) *capacity {
+	return &capacity{at: at, memory: cmp.Or(limits.Size()/2, defaultMaxMemory)}
+}
+
+// enough returns the budget. If the free space alone gives a budget that suffices, it returns that.
+func (c *capacity) enough(suffices func(diskwatch.Budget) bool) diskwatch.Budget {
+	if disk, err := c.at.fs.GetDiskUsage(c.at.dir); err == nil && suffices(diskwatch.Divide(disk, 0)) {
+		return diskwatch.Divide(disk, 0)
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.measured {
-		c.memory, c.store, c.free = c.at.measureCapacity()
-		c.measured = true
-	}
-	return c.memory, c.store
+	c.measureOnceLocked()
+	return c.budget
 }
 
-// grow measures the disk again if much more of it is free than before, and reports whether streams
-// may now use much more. That happens when a server has started on a full disk and the operator has
-// made room. The capacity never shrinks, because streams rely on it.
-func (c *capacity) grow() bool {
+func (c *capacity) measureOnceLocked() {
+	if !c.measured {
+		c.budget, c.free = c.at.measure()
+		c.limit, c.measured = defaultLimit(c.budget), true
+	}
+}
+
+func (c *capacity) logRoom() int64 {
+	return c.enough(func(b diskwatch.Budget) bool { return b.Log == diskwatch.MaxLog }).Log
+}
+
+// roomFor returns how many of the wanted bytes streams can hold.
+func (c *capacity) roomFor(wanted int64) int64 {
+	return min(wanted, c.enough(func(b diskwatch.Budget) bool { return b.Streams >= wanted }).Streams)
+}
+
+func (c *capacity) defaultLimit() int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.measureOnceLocked()
+	return c.limit
+}
+
+// follow measures the disk again if much more of it is free than before, as when the operator has
+// made room. It raises the default limit to what streams have reserved, as far as the disk has room:
+// they were accepted under an earlier default, and drop old messages only at their own limits.
+func (c *capacity) follow(reserved int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	disk, err := c.at.fs.GetDiskUsage(c.at.dir)
 	if err != nil || !c.measured {
-		return false
-	}
-	c.free = min(c.free, disk.AvailBytes)
-	if disk.AvailBytes-c.free <= uint64(c.store/4) {
-		return false
-	}
-	var store int64
-	_, store, c.free = c.at.measureCapacity()
-	if store-c.store <= c.store/8 {
-		return false
-	}
-	c.store = store
-	return true
-}
-
-// followDisk raises the default of max_file_store when the disk has got more room.
-func (s *Server) followDisk() {
-	js, block := s.js.Load(), &s.conf().JetStream
-	if js.node == nil || !isUnset(block.MaxStore) || block.InMemory || !js.capacity.grow() {
 		return
 	}
-	s.live.reloading.Lock()
-	defer s.live.reloading.Unlock()
-	if s.IsRunning() && s.js.Load() == js {
-		s.updateJetStream(s.conf(), nil)
-		s.log.Noticef("JetStream: the disk has more room, streams may now use %s", base.Size(js.node.Room().MaxStore))
+	much := c.limit / 4
+	if lacking := reserved - c.budget.Streams; lacking > 0 {
+		much = min(much, max(lacking, c.budget.Log))
+	}
+	if c.free = min(c.free, disk.AvailBytes); disk.AvailBytes-c.free > uint64(much) {
+		c.budget, c.free = c.at.measure()
+		if limit := defaultLimit(c.budget); limit-c.limit > c.limit/8 {
+			c.limit = limit
+		}
+	}
+	c.limit = max(c.limit, min(reserved, c.budget.Streams))
+}
+
+// measure returns the budget of the store, and the free bytes of its disk. What is stored counts as
+// usable, so that a server does not get less with each start.
+func (at storeFS) measure() (diskwatch.Budget, uint64) {
+	disk, err := at.fs.GetDiskUsage(at.dir)
+	if err != nil {
+		return diskwatch.Budget{Log: diskwatch.MaxLog, Streams: math.MaxInt64}, 0
+	}
+	return diskwatch.Divide(disk, storedBytes(at.fs, at.dir)+diskwatch.Reserved(at.fs, at.dir, disk)), disk.AvailBytes
+}
+
+// defaultLimit returns three quarters of the usable space, as nats-server does, unless streams have
+// less room than that.
+func defaultLimit(b diskwatch.Budget) int64 {
+	if b.Streams == math.MaxInt64 {
+		return defaultMaxStore
+	}
+	return min(b.Usable/4*3, b.Streams)
+}
+
+// followDisk keeps the default of max_file_store in step with the disk and the streams, and logs
+// when the streams' limits no longer fit.
+func (s *Server) followDisk() {
+	js, block := s.js.Load(), &s.conf().JetStream
+	if js.node == nil || block.InMemory {
+		return
+	}
+	js.capacity.follow(js.node.Load().ReservedStore)
+	if isUnset(block.MaxStore) && js.capacity.defaultLimit() > js.node.Room().MaxStore {
+		s.live.reloading.Lock()
+		if s.IsRunning() && s.js.Load() == js {
+			s.updateJetStream(s.conf(), nil)
+			s.log.Noticef("JetStream: streams may now use %s of the disk", base.Size(js.node.Room().MaxStore))
+		}
+		s.live.reloading.Unlock()
+	}
+	reserved, room := js.reservations()
+	if told := js.toldReserved.Swap(reserved); reserved > room && reserved > told {
+		s.log.Warnf("JetStream: the max_bytes of the file streams add up to %s, but this server has room for %s. "+
+			"Streams may refuse messages before they drop old ones. Lower max_bytes, or provide more room", base.Size(reserved), base.Size(room))
 	}
 }
 
-// measureCapacity returns what streams may use on this machine: three quarters of the free disk, as
-// nats-server does, and half of the memory, as the garbage collector needs some of it. The log has
-// its room first, and what is stored already counts as free, so that a server does not get less
-// with each start.
-func (at storeFS) measureCapacity() (memory, store int64, free uint64) {
-	memory, store = defaultMaxMemory, defaultMaxStore
-	if total := limits.Size(); total > 0 {
-		memory = total / 2
-	}
-	if disk, err := at.fs.GetDiskUsage(at.dir); err == nil {
-		room := int64(min(disk.AvailBytes, math.MaxInt64/2)) + storedBytes(at.fs, at.dir)
-		store, free = (room-min(logRoom, room/4*3))/4*3, disk.AvailBytes
-	}
-	return memory, store, free
+// followDiskEvery is short, because followDisk reports a limit when it is set.
+const followDiskEvery = time.Second
+
+// reservations returns the sum of max_bytes of the file streams on this server, and how much of it
+// the disk and max_file_store allow.
+func (js *jetStream) reservations() (reserved, room int64) {
+	reserved = js.node.Load().ReservedStore
+	return reserved, min(js.capacity.roomFor(reserved), js.node.Room().MaxStore)
 }
 
 // warnOfSmallDisk says that the configuration promises streams more than the disk has: they would
 // fill it before they are full.
-func (at storeFS) warnOfSmallDisk(maxStore int64, log base.Logger) {
-	disk, err := at.fs.GetDiskUsage(at.dir)
-	if err != nil || isUnset(maxStore) || maxStore <= int64(min(disk.AvailBytes, math.MaxInt64)) {
+func (c *capacity) warnOfSmallDisk(maxStore int64, log base.Logger) {
+	if isUnset(maxStore) {
 		return
 	}
-	if room := int64(disk.AvailBytes) + storedBytes(at.fs, at.dir); maxStore > room {
+	if room := c.roomFor(maxStore); room < maxStore {
 		log.Warnf("max_file_store is %s, but streams can have no more than %s on the disk with %s: set it lower, or leave it out",
-			base.Size(maxStore), base.Size(room), at.dir)
+			base.Size(maxStore), base.Size(room), c.at.dir)
 	}
 }
 

@@ -1,11 +1,14 @@
 package server_test
 
 import (
+	"net/http/httptest"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"weir/internal/base"
 	"weir/internal/base/basetest"
@@ -13,6 +16,7 @@ import (
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/server"
 	"weir/internal/server/servertest"
+	"weir/internal/store/storedir"
 )
 
 // sizedDisk is a disk that reports the free bytes that a test sets.
@@ -54,5 +58,106 @@ func TestDefaultStoreGrowsWithTheDisk(t *testing.T) {
 		if s.Node().Room().MaxStore < 70<<30 {
 			t.Errorf("the limit has shrunk to %d", s.Node().Room().MaxStore)
 		}
+	})
+}
+
+// volume is a disk of a fixed size, of which others have taken a part.
+type volume struct {
+	vfs.FS
+	size   uint64
+	others atomic.Uint64
+	least  atomic.Uint64 // the fewest free bytes that were reported
+}
+
+func newVolume(size uint64) *volume {
+	v := &volume{FS: vfs.NewMem(), size: size}
+	v.least.Store(size)
+	return v
+}
+
+func (v *volume) GetDiskUsage(string) (vfs.DiskUsage, error) {
+	used := v.others.Load() + storedir.Size(v.FS, "/store")
+	if _, err := v.Stat("/store/weir/reserve"); err == nil {
+		used += v.size / 32 // allocated, but not written
+	}
+	free := v.size - min(used, v.size)
+	v.least.Store(min(v.least.Load(), free))
+	return vfs.DiskUsage{AvailBytes: free, TotalBytes: v.size}, nil
+}
+
+func (v *volume) start(t *testing.T, keys string) *successor {
+	s := &successor{t: t, dir: "/store", disk: v}
+	s.start(keys)
+	return s
+}
+
+func (s *successor) limitStream(maxBytes int64) {
+	s.t.Helper()
+	if _, err := s.js.CreateOrUpdateStream(s.t.Context(), jetstream.StreamConfig{Name: "S", MaxBytes: maxBytes}); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func TestSmallVolumeRefusesNothing(t *testing.T) {
+	for _, size := range []int{400, 100_000} { // small messages are written to the log, large ones beside it
+		virtualtest.Run(t, func(t *testing.T) {
+			v := newVolume(32 << 20)
+			s := v.start(t, "")
+			s.limitStream(21 << 20)
+			for range 45 {
+				for range 1 << 20 / size {
+					if _, err := s.js.PublishAsync("S", make([]byte, size)); err != nil {
+						t.Fatal(err)
+					}
+				}
+				<-s.js.PublishAsyncComplete()
+				time.Sleep(50 * time.Millisecond)
+			}
+			stream, err := s.js.Stream(t.Context(), "S")
+			if err != nil || stream.CachedInfo().State.LastSeq != uint64(1<<20/size*45) || s.log.HasLevel("WRN", "ERR") {
+				t.Errorf("messages of %d bytes were refused, with at least %d bytes free: %v\n%s", size, v.least.Load(), err, s.log.All())
+			}
+		})
+	}
+}
+
+func TestDefaultStoreAfterARestart(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		v := newVolume(1 << 30)
+		for range 2 {
+			s := v.start(t, "")
+			s.limitStream(700 << 20)
+			if got := s.Node().Room().MaxStore; got != 768<<20 {
+				t.Errorf("streams may use %d bytes", got)
+			}
+			s.Shutdown()
+		}
+		v.others.Store(120 << 20)
+		s := v.start(t, "")
+		basetest.Until(t, "the limit covers the stream", func() bool { return s.Node().Room().MaxStore == 700<<20 })
+	})
+}
+
+func TestLimitsBeyondTheDiskAreReported(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		v := newVolume(1 << 30)
+		v.others.Store(512 << 20)
+		s := v.start(t, ", max_file_store: 500MB")
+		isReported := func() bool {
+			answer := httptest.NewRecorder()
+			s.Monitor().HandlerWithout().ServeHTTP(answer, httptest.NewRequest("GET", "/healthz?details=1", nil))
+			return strings.Contains(answer.Body.String(), `"limits_too_high"`)
+		}
+		s.until("max_file_store is 500 MiB, but streams can have no more than 376 MiB")
+		s.limitStream(370 << 20)
+		time.Sleep(time.Minute)
+		if isReported() || s.log.Has("max_bytes") {
+			t.Fatalf("a limit that fits is reported:\n%s", s.log.All())
+		}
+		s.limitStream(450 << 20)
+		s.until("add up to 450 MiB, but this server has room for 376 MiB")
+		basetest.Until(t, "the problem is listed", isReported)
+		v.others.Store(400 << 20)
+		basetest.Until(t, "the problem has ended", func() bool { return !isReported() })
 	})
 }

@@ -65,7 +65,8 @@ func TakeoverSpace(cfg *config.Config, dir string) takeover.Space {
 	}
 	space := takeover.Space{Disk: at.freeWithLog(), Limit: cfg.JetStream.MaxStore}
 	if isUnset(space.Limit) {
-		_, space.Limit, _ = at.measureCapacity()
+		budget, _ := at.measure()
+		space.Limit = defaultLimit(budget)
 	}
 	return space
 }

@@ -3,6 +3,7 @@ package server_test
 import (
 	"archive/tar"
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -12,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/klauspost/compress/s2"
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -27,6 +29,7 @@ import (
 type successor struct {
 	t      *testing.T
 	dir    string
+	disk   vfs.FS // nil for the real disk
 	config string // set only for a server of a cluster
 	*server.Server
 	log *servertest.LogLines
@@ -84,7 +87,9 @@ func (s *successor) startWith(text string) {
 		s.t.Fatal(err)
 	}
 	s.log = &servertest.LogLines{}
-	s.Server, err = server.New(cfg, s.log, servertest.Machine(s.t))
+	machine := servertest.Machine(s.t)
+	machine.Disk = cmp.Or(s.disk, machine.Disk)
+	s.Server, err = server.New(cfg, s.log, machine)
 	if err != nil {
 		s.t.Fatal(err)
 	}

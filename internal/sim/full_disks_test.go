@@ -13,7 +13,7 @@ import (
 
 // setFree says how much of a disk of 1 GiB is free.
 func (d *disk) setFree(free uint64) {
-	d.contents().Unwrap().(*vfs.MemFS).TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: free, TotalBytes: 1 << 30, UsedBytes: 1<<30 - free})
+	d.contents().Unwrap().(*vfs.MemFS).TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: free, TotalBytes: 2 << 30, UsedBytes: 2<<30 - free})
 }
 
 // TestTwoDisksFillAtOnce fills the disks of both followers before either learns of the other. A

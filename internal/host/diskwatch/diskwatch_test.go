@@ -104,7 +104,7 @@ func TestOpeningWaitsForDisk(t *testing.T) {
 func TestReserve(t *testing.T) {
 	mem := vfs.NewMem()
 	free := func(mb uint64) {
-		mem.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: mb << 20, TotalBytes: 1 << 30, UsedBytes: (1024 - mb) << 20})
+		mem.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: mb << 20, TotalBytes: 2 << 30, UsedBytes: (2048 - mb) << 20})
 	}
 	free(1000)
 	fs := Watch(mem, "", base.SystemClock, make(warnings, 10))

@@ -54,8 +54,12 @@ const (
 	maxReserve = 64 << 20
 )
 
+// reservesNeeded times the reserve must be free for a low disk to take messages again: the reserve
+// itself, the size below which the disk counts as low, and a distance from that.
+const reservesNeeded = 3
+
 // reserveOf returns the full size of the reserve on a disk of total bytes.
-func reserveOf(total uint64) uint64 { return min(total/16, maxReserve) }
+func reserveOf(total uint64) uint64 { return min(total/32, maxReserve) }
 
 // A disk has plenty of room while plentyReserves full reserves fit on it; no writer fills that much
 // between two calls of Look. The reserve is then at least reserveFactor times the store's size, up
@@ -127,7 +131,7 @@ func (r *Room) Look() {
 	switch free, reserve := r.Free(); {
 	case !r.IsLow() && free < reserve:
 		r.giveBackLocked()
-	case free >= 3*reserve:
+	case free >= reservesNeeded*reserve:
 		size := r.wanted()
 		if r.isReserved && size <= r.size.Load() {
 			return

@@ -12,7 +12,7 @@ import (
 // crash.
 func (s *Stores) CheckpointFiles() {
 	trimmed := s.cfg.Clock.Now()
-	s.cfg.Every(checkPressureEvery, func(now time.Time) {
+	s.cfg.Every(s.sizes.lookEvery, func(now time.Time) {
 		if now.Sub(trimmed) >= s.cfg.TrimInterval {
 			trimmed = now
 			s.FileLog.Trim(spareLogs)
@@ -54,8 +54,10 @@ func (s *Stores) tidy(db *msgstore.DB) {
 func (s *Stores) isDue() bool {
 	since := s.cfg.Clock.Elapsed() - time.Duration(s.lastSaved.Load())
 	failed := *s.saveFailure.Load() != nil
-	return since >= s.cfg.CheckpointInterval || s.cfg.Disk.IsFull() || failed && since >= saveAgain || s.unsaved.Load() >= maxUnsaved ||
-		s.FileLog.Stats().BytesWritten-s.savedLog.Load() >= maxUnsavedLog || len(s.FileLog.Pressure()) > 0
+	// A full disk or a pressed log may last, and must not cause a checkpoint at each of many looks.
+	isTight := since >= checkPressureEvery/2 && (s.cfg.Disk.IsFull() || len(s.FileLog.Pressure()) > 0)
+	return since >= s.cfg.CheckpointInterval || isTight || failed && since >= saveAgain || s.unsaved.Load() >= maxUnsaved ||
+		s.FileLog.Stats().BytesWritten-s.savedLog.Load() >= s.sizes.unsavedLog
 }
 
 // saveAgain is the pause before a failed checkpoint is retried.
@@ -139,7 +141,7 @@ func (s *Stores) saveStreams(memory, patient bool) error {
 		}
 	}
 	if !memory {
-		held := MaxHeldPayloads
+		held := s.sizes.heldPayloads
 		if s.cfg.Disk.IsFull() {
 			held = 0
 		}

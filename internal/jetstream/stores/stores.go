@@ -35,6 +35,8 @@ type Config struct {
 	Replicas Replicas
 	// LogSegment is the size of the Raft log's files in bytes. 0 selects the default.
 	LogSegment int64
+	// LogRoom is the log's share of the disk in bytes; see diskwatch.Budget. 0 selects the largest.
+	LogRoom int64
 	// LargeFrom is the size in bytes from which a message counts as large. 0 selects the default.
 	LargeFrom   int
 	CatchUpStep int // see msgstore.Options
@@ -81,6 +83,7 @@ type Stores struct {
 	Checkpoints base.LongMutex
 
 	cfg        Config
+	sizes      sizes
 	identity   atomic.Pointer[storedir.Identity] // as last saved
 	identityMu sync.Mutex                        // held while the identity is saved
 	payloads   *msgfile.Payloads
@@ -96,7 +99,7 @@ type Stores struct {
 // Open opens the logs and databases. The caller must run CheckpointFiles, CheckpointMemory,
 // SaveConsumers and Watch.
 func Open(cfg Config) (*Stores, error) {
-	s := &Stores{cfg: cfg, Checkpoints: base.NewLongMutex()}
+	s := &Stores{cfg: cfg, sizes: sizesFor(cfg.LogRoom), Checkpoints: base.NewLongMutex()}
 	s.saveFailure.Store(new(error))
 	s.identity.Store(cfg.Identity)
 	var memory sync.WaitGroup
@@ -117,12 +120,12 @@ func (s *Stores) openFile() (err error) {
 		return err
 	}
 	large := cmp.Or(s.cfg.LargeFrom, largeMessage)
-	s.payloads, err = msgfile.OpenPayloads(fs, fs.PathJoin(dir, storedir.PayloadsDir), s.cfg.LogSegment/8)
+	s.payloads, err = msgfile.OpenPayloads(fs, fs.PathJoin(dir, storedir.PayloadsDir), cmp.Or(s.cfg.LogSegment/8, s.sizes.messageFile))
 	if err != nil {
 		return fmt.Errorf("open payloads: %w", err)
 	}
 	s.FileLog, err = raftlog.Open(raftlog.Options{
-		FS: fs, Dir: fs.PathJoin(dir, storedir.RaftDir), Logger: s.cfg.Logger, Clock: s.cfg.Clock, SegmentSize: s.cfg.LogSegment,
+		FS: fs, Dir: fs.PathJoin(dir, storedir.RaftDir), Logger: s.cfg.Logger, Clock: s.cfg.Clock, SegmentSize: s.cfg.LogSegment, Shrink: s.sizes.shrink,
 		Locked:   func() error { return s.cfg.Identity.Claim(fs, dir) },
 		Payloads: largeEntries{s.payloads, large}, PayloadEntry: s.cfg.LargeFrom, PayloadWrite: s.cfg.LargeFrom,
 	})
@@ -132,6 +135,7 @@ func (s *Stores) openFile() (err error) {
 	s.FileDB, err = msgstore.Open(msgstore.Options{
 		FS: fs, Dir: fs.PathJoin(dir, storedir.StreamsDir), Logger: s.cfg.Logger, BeforeSync: s.FileLog.SyncApplied, Damaged: s.cfg.Replicas.Damaged,
 		Payloads: s.payloads, LinkLeast: large, LogEnds: s.logEnds, SealEpoch: s.FileLog.SealEpoch, CatchUpStep: s.cfg.CatchUpStep,
+		SegmentSize: s.sizes.messageFile,
 	})
 	if err != nil {
 		return fmt.Errorf("open message store: %w", err)

@@ -36,6 +36,8 @@ type Facts struct {
 	// The sizes are in bytes. MaxStored is 0 or less if there is no limit.
 	DiskFree, DiskSize, Stored uint64
 	MaxStored                  int64
+	// Reserved is the sum of max_bytes of the file streams, of which RoomForReserved bytes fit.
+	Reserved, RoomForReserved int64
 
 	Clock, BackupsDiffer string
 	OlderDisks           []string // the messages that were lost because servers were set back

@@ -239,6 +239,11 @@ func (s *search) store() {
 		s.here(DataMissing, Critical, "Acknowledged messages may be missing on %s", "Servers were set back to older disks or replicas were given up, and streams have continued without some messages.",
 			"The error names the streams, and any copies that the server has saved. Restore what you need, then delete the copies.", strings.Join(s.OlderDisks, "\n"))
 	}
+	if s.Reserved > s.RoomForReserved {
+		s.here(LimitsTooHigh, Warning, "The streams of %s cannot reach their max_bytes", "They may refuse messages before they drop old ones.",
+			"Lower their max_bytes, or give the server a larger disk and max_file_store.",
+			"max_bytes add up to "+base.Size(s.Reserved)+", and there is room for "+base.Size(s.RoomForReserved))
+	}
 	if s.TemporaryStore != "" {
 		s.here(NoVolume, Warning, "The data of %s is deleted with its container", "Its store is in the container itself, in memory, or in a volume without a name.",
 			"Stop the server, and copy the store to a named volume before you remove the container. Mount that volume on the store_dir.",

@@ -110,6 +110,7 @@ const (
 	ServerRemoved    Kind = "server_removed"
 	ServerReplaced   Kind = "server_replaced"
 	SettingsDiffer   Kind = "settings_differ"
+	LimitsTooHigh    Kind = "limits_too_high"
 	NoVolume         Kind = "no_volume"
 	CopyKept         Kind = "copy_kept"
 	BackupsFail      Kind = "backups_fail"
@@ -185,6 +186,7 @@ var kinds = []kindRules{
 	{ServerRemoved, 0, "Servers %s were removed from the cluster"},
 	{ServerReplaced, 0, "Servers %s are offline and were replaced"},
 	{SettingsDiffer, moment, "The servers have different settings for repairs and balancing"},
+	{LimitsTooHigh, 0, "The streams of %s cannot reach their max_bytes"},
 	{NoVolume, 0, "The data of %s is deleted with their containers"},
 	{CopyKept, 0, "%s keep former replicas that may be the last copies"},
 	{BackupsFail, 0, "The backups of %d streams fail"},

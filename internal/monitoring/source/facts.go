@@ -98,6 +98,7 @@ func (s *server) storeFacts(f *problems.Facts) {
 	if free, size, err := s.Node.DiskUsage(); err == nil { // a store in memory has no disk
 		f.DiskFree, f.DiskSize = free, size
 	}
+	f.Reserved, f.RoomForReserved = s.Reservations()
 	if s.StoreIsTemporary {
 		f.TemporaryStore = s.StoreDir
 	}

@@ -36,6 +36,8 @@ type Server struct {
 	Clock        base.Clock
 	// StoreIsTemporary means that StoreDir is deleted with the container.
 	StoreIsTemporary bool
+	// Reservations returns the sum of max_bytes of the file streams here, and how much of it fits.
+	Reservations func() (reserved, room int64)
 
 	Accounts *account.Registry
 	Router   *router.Router

@@ -18,14 +18,15 @@ func (l *Log) Synced() uint64 { return l.synced.Load() }
 // Syncs returns a channel that is signalled when Synced has changed. It supports only one receiver.
 func (l *Log) Syncs() <-chan struct{} { return l.syncs }
 
-// Distance returns roughly how many bytes lie between a place and a later place.
+// Distance returns roughly how many bytes lie between a place and a later place. It counts too
+// many for a log with shrunk files, because their length at that time is unknown.
 func (l *Log) Distance(from, to uint64) uint64 {
 	const offset = 1<<offsetBits - 1
-	files, bytes := maker{size: l.opts.SegmentSize}, to&offset
+	files, bytes := maker{size: l.opts.longest}, to&offset
 	for number := from >> offsetBits; number < to>>offsetBits; number++ {
 		size := uint64(files.sizeOf(number))
 		if number == from>>offsetBits && from&offset > size { // the file is longer than usual
-			size = max(from&offset, uint64(l.opts.SegmentSize))
+			size = max(from&offset, uint64(l.opts.longest))
 		}
 		bytes += size
 	}

@@ -40,6 +40,9 @@ type Options struct {
 	// SegmentSize is the length of a file in bytes. The default is 16 MiB. With shorter files, a
 	// busy new log spends less effort on files that it does not use yet.
 	SegmentSize int64
+	// Shrink makes the default SegmentSize this many times smaller, for a small disk. It may differ
+	// from one start to the next.
+	Shrink float64
 	// KeepSegments is how many files may be in use before the oldest is recycled, provided that
 	// nothing in it is needed. The default is 2, or 4 with the default SegmentSize. With a higher
 	// number, the state of idle groups is copied forward less often.
@@ -66,6 +69,9 @@ type Options struct {
 	PayloadEntry, PayloadWrite int
 	// Locked, if not nil, is called once the directory is locked, before any file is read.
 	Locked func() error
+
+	// longest is the length that a file may have had at another start.
+	longest int64
 }
 
 // LargeEntry is the default of Options.PayloadEntry.
@@ -73,9 +79,11 @@ const LargeEntry = 16 << 10
 
 func (o Options) withDefaults() Options {
 	if o.SegmentSize == 0 {
-		o.SegmentSize, o.KeepSegments, o.PressureSegments = 16<<20, cmp.Or(o.KeepSegments, 4), cmp.Or(o.PressureSegments, 16)
+		o.longest, o.KeepSegments, o.PressureSegments = 16<<20, cmp.Or(o.KeepSegments, 4), cmp.Or(o.PressureSegments, 16)
+		o.SegmentSize = int64(float64(o.longest)/max(o.Shrink, 1)) / firstSize * firstSize
 	}
 	o.SegmentSize = max(o.SegmentSize, 2*dataStart)
+	o.longest = max(o.longest, o.SegmentSize)
 	o.KeepSegments = cmp.Or(o.KeepSegments, 2)
 	o.PressureSegments = cmp.Or(o.PressureSegments, 4)
 	o.CacheBytes = cmp.Or(o.CacheBytes, 64<<20)

@@ -90,3 +90,38 @@ func TestFileOfEarlierReleases(t *testing.T) {
 		t.Error("the file is still there")
 	}
 }
+
+// A log that is shrunk gives up its long files, and does not underrate what they held.
+func TestShrunkLog(t *testing.T) {
+	fs, next := vfs.NewMem(), uint64(1)
+	data := strings.Repeat("x", 32<<10)
+	write := func(l *Log, files uint64) {
+		for ; l.currentFile() < files; next++ {
+			if err := appendWait(l, Batch{Group: 1, Replica: 1, Entries: entries(next, 1, data)}); err != nil {
+				t.Fatal(err)
+			}
+			l.Group(1, 1).Compact(next)
+		}
+	}
+	l := mustOpen(t, Options{FS: fs, Dir: "raft", Shrink: 16})
+	write(l, 5)
+	from, to := l.Opened(), l.Synced()
+	distance := l.Distance(from, to)
+	if err := l.Close(); err != nil {
+		t.Fatal(err)
+	}
+	l = mustOpen(t, Options{FS: fs, Dir: "raft", Shrink: 64})
+	if got := l.Distance(from, to); got < distance {
+		t.Errorf("the distance was %d bytes, and is %d", distance, got)
+	}
+	write(l, 20)
+	if err := l.Close(); err != nil {
+		t.Fatal(err)
+	}
+	names, _ := fs.List("raft")
+	for _, name := range names {
+		if info, err := fs.Stat("raft/" + name); err != nil || info.Size() > 256<<10 {
+			t.Errorf("%s is still long: %v", name, err)
+		}
+	}
+}

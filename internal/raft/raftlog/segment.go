@@ -165,6 +165,12 @@ func (m *maker) makeOf(number uint64, recycle string, size int64) (_ *segment, e
 		if err := m.takeFree(recycle, tmp); err != nil {
 			return nil, fmt.Errorf("recycle log file: %w", err)
 		}
+		// A file from before the log was shrunk would keep its length for ever.
+		if info, err := m.fs.Stat(tmp); err == nil && info.Size() > 2*m.size {
+			if err := m.fs.Remove(tmp); err != nil {
+				return nil, fmt.Errorf("remove long log file: %w", err)
+			}
+		}
 	}
 	f, err := m.fs.OpenReadWrite(tmp, vfs.WriteCategoryUnspecified)
 	if err != nil {

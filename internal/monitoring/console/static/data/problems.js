@@ -60,7 +60,7 @@ const labels = {
   server_offline: "offline", stream_offline: "offline", stream_leaderless: "no leader", copy_kept: "keeps old replicas", disk_slow: "slow disk",
   messages_dropped: "drops messages", clients_refused: "refuses clients", logins_refused: "refuses logins", slow_clients: "drops slow clients",
   schedules_lost: "lost schedules", origin_gap: "missed messages", server_too_old: "too old",
-  copy_stalled: "replica does not catch up", no_volume: "no volume",
+  copy_stalled: "replica does not catch up", no_volume: "no volume", limits_too_high: "limits too high",
   move_blocked: "replicas cannot move",
 };
 
