@@ -93,7 +93,7 @@ func (r *release) container() document {
 }
 
 // imageLayer is the file system of the image, as a tar archive. It has the program, and empty
-// directories where users of nats-server mount their data. A new volume takes the owner and the mode
+// directories where users of nats-server mount their data. A new volume takes the owner and mode
 // of the directory that it covers, so these are open to any user that a container may run as. The
 // hooks of the NATS Helm chart and the entrypoints of Compose files call the links named
 // nats-server.

@@ -152,7 +152,8 @@ func (s *Server) newJetStream(cfg *config.Config, store storeFS, identity stored
 	if !identity.IsNew() {
 		diskwatch.Await(store.fs, store.dir, s.clock, s.log)
 	}
-	if js.isTemporary = storedir.IsTemporary(store.fs, store.dir, &cfg.JetStream); js.isTemporary {
+	js.isTemporary = storedir.IsTemporary(store.fs, store.dir, &cfg.JetStream)
+	if js.isTemporary {
 		s.log.Warnf("JetStream store %s is deleted with the container. To keep it, copy it to a named volume, and mount that on %s", store.dir, store.fs.PathDir(store.dir))
 	}
 	js.capacity = newCapacity(store)

@@ -38,8 +38,8 @@ func (js *jetStream) withCapacity(old *config.Config) *config.Config {
 }
 
 // capacity is the room that a store has on its disk. One number, diskwatch.Budget.Streams, bounds
-// the default of max_file_store and decides which limits are reported. Measuring it visits all files
-// of the store, so that waits until the free space alone does not answer a question.
+// the default of max_file_store and decides which limits are reported. Measuring visits all files
+// of the store, so it waits until the free space alone does not answer a question.
 type capacity struct {
 	at     storeFS
 	memory int64 // the default of max_memory_store
@@ -91,7 +91,7 @@ func (c *capacity) defaultLimit() int64 {
 }
 
 // follow measures the disk again if much more of it is free than before, as when the operator has
-// made room. It raises the default limit to what streams have reserved, as far as the disk has room:
+// made room. It raises the default limit to what streams have reserved, if the disk has room:
 // they were accepted under an earlier default, and drop old messages only at their own limits.
 func (c *capacity) follow(reserved int64) {
 	c.mu.Lock()
@@ -104,7 +104,8 @@ func (c *capacity) follow(reserved int64) {
 	if lacking := reserved - c.budget.Streams; lacking > 0 {
 		much = min(much, max(lacking, c.budget.Log))
 	}
-	if c.free = min(c.free, disk.AvailBytes); disk.AvailBytes-c.free > uint64(much) {
+	c.free = min(c.free, disk.AvailBytes)
+	if disk.AvailBytes-c.free > uint64(much) {
 		c.budget, c.free = c.at.measure()
 		if limit := defaultLimit(c.budget); limit-c.limit > c.limit/8 {
 			c.limit = limit

@@ -16,7 +16,7 @@ type Budget struct {
 	Streams int64
 }
 
-// The log gets logShare of the usable space, within these bounds. It has its full size from 4 GiB on.
+// The log gets logShare of the usable space, within these bounds. It is largest from 4 GiB on.
 const (
 	MaxLog   = 320 << 20
 	minLog   = 5 << 20
@@ -27,14 +27,14 @@ const (
 func Divide(disk vfs.DiskUsage, stored int64) Budget {
 	b := Budget{Usable: int64(min(disk.AvailBytes, math.MaxInt64/2)) + stored}
 	b.Log = min(max(int64(float64(b.Usable)*logShare), minLog), MaxLog)
-	// The reserve follows the size of the disk. Where others have nearly filled a large disk, streams
+	// The reserve follows the size of the disk. If others have nearly filled a large disk, streams
 	// keep a small share, so that they can be created.
 	b.Streams = max(b.Usable-b.Log-reservesNeeded*int64(reserveOf(disk.TotalBytes)), b.Usable/16*3)
 	return b
 }
 
 // Reserved returns the bytes of the reserve in dir, which the size of its file does not show. It
-// leaves out the reserve on a disk with plenty of room, which may be of any size up to the full one.
+// leaves out the reserve on a disk with plenty of room, where its size is not known.
 func Reserved(fs vfs.FS, dir string, disk vfs.DiskUsage) int64 {
 	full := reserveOf(disk.TotalBytes)
 	if info, err := fs.Stat(fs.PathJoin(dir, reserveFile)); err == nil && disk.AvailBytes < plentyReserves*full {

@@ -30,7 +30,7 @@ type Mounts struct {
 }
 
 var (
-	// temporarySource matches the directories in which Docker and Podman, containerd, and CRI-O keep
+	// temporarySource matches the directories in which Docker, Podman, containerd and CRI-O keep
 	// volumes without a name, and Kubernetes keeps an emptyDir.
 	temporarySource = regexp.MustCompile(`/[0-9a-f]{64}/_data$|/volumes/[0-9a-f]{64}$|/[0-9a-f]{64}/userdata/|/kubernetes\.io~empty-dir/`)
 	// engineMount matches the files that these engines mount into every container. Hosts may have a

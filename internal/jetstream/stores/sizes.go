@@ -26,8 +26,8 @@ func sizesFor(logRoom int64) sizes {
 	if logRoom == 0 || logRoom >= diskwatch.MaxLog {
 		return sizes{shrink: 1, messageFile: messageFile, unsavedLog: maxUnsavedLog, heldPayloads: MaxHeldPayloads, lookEvery: checkPressureEvery}
 	}
-	// Publishers can fill the share within a second, and it takes up to three checkpoints to free the
-	// room of a deleted message.
+	// Publishers can fill the share within a second, and it takes up to three checkpoints to free
+	// the room of a deleted message.
 	return sizes{
 		shrink: diskwatch.MaxLog / float64(logRoom), messageFile: messageFile * logRoom / diskwatch.MaxLog,
 		unsavedLog: uint64(logRoom / 5), heldPayloads: MaxHeldPayloads / 4, lookEvery: checkPressureEvery / 20,

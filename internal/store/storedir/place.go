@@ -67,7 +67,7 @@ func placeOfNew(fs vfs.FS, places []string) string {
 	return places[0]
 }
 
-// CheckVolume refuses a new store in dir if a volume is mounted on the directory of nats-server, and
+// CheckVolume refuses a new store in dir if a volume is mounted on nats-server's directory, and
 // the store would have none. That volume was meant for the data. A store that exists is never
 // refused, and neither is one for which the operator has created the directory.
 func CheckVolume(fs vfs.FS, dir string, js *config.JetStream) error {
@@ -94,8 +94,8 @@ func CheckVolume(fs vfs.FS, dir string, js *config.JetStream) error {
 	return cmp.Or(check(homeOfNATS(), remedy), check(filepath.Join(homeOfNATS(), natsstore.Dir), remedy))
 }
 
-// IsTemporary reports whether the store in dir is deleted with its container. Tests, which often run
-// in containers, name a temporary directory on purpose, so that does not count outside of the image.
+// IsTemporary reports whether the store in dir is deleted with its container. Tests often run in
+// containers and name a temporary directory on purpose, so that counts only in the image.
 func IsTemporary(fs vfs.FS, dir string, js *config.JetStream) bool {
 	isTest := config.ImageStoreDir() == "" && strings.HasPrefix(js.StoreDir, os.TempDir()+string(filepath.Separator))
 	return !isTest && !js.InMemory && readMounts(fs).Of(dir).Temporary
