@@ -198,3 +198,18 @@ func TestStatusNamesServerThatIsTooOld(t *testing.T) {
 		o.want("status", 1, "n2 and n3 are too old", "no majority")
 	})
 }
+
+// One server of a cluster is upgraded, and skips the release that the others need.
+func TestStatusNamesServersThatCannotLink(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		o := startOperated(t, 3, "")
+		o.Stream("S", 3)
+		for i := 1; i < 3; i++ {
+			o.Stop(i)
+			base.Put(&o.Protocols, i, base.OldestProtocol-1)
+			o.Start(i)
+		}
+		time.Sleep(30 * time.Second)
+		o.want("status", 1, "n2 and n3 are too old", "Upgrade", "!--export", "!offline")
+	})
+}

@@ -81,6 +81,8 @@ func (m *Mesh) acceptHandshake(accepted net.Conn) (*link, error) {
 	if r != refuseSelf && !m.admits(conn, h.User, h.Password) {
 		// Without the right password a peer does not learn the result of verify, either.
 		r = refusef("%s by server %q: the user or password of its route is wrong. Set the same cluster.authorization on all servers", violation, h.Info.Name)
+	} else {
+		m.noteIfTooOld(&h.Info)
 	}
 	if r != nil {
 		return nil, refuse(conn, r)

@@ -220,6 +220,7 @@ func (m *Mesh) dialHandshake(conn net.Conn, t *target, kind linkKind) (*link, er
 		return nil, err
 	}
 	if r := m.verify(h); r != nil {
+		m.noteIfTooOld(&h.Info)
 		return nil, refuse(conn, r)
 	}
 	m.mu.Lock()

@@ -243,6 +243,7 @@ type Mesh struct {
 	// refusedNodes holds the time of the latest refusal of a dialing node, by the text of the
 	// refusal; see Problems.
 	refusedNodes map[string]time.Time
+	tooOld       map[string]time.Time // the same for nodes that are too old, by their names
 	lostRoutes   map[base.NodeID]*lostRoute
 
 	// data holds the data links, which receive changes of interest. The slice is replaced as a

@@ -157,3 +157,27 @@ func (m *Mesh) noteRefused(host string, err error) {
 }
 
 const maxRefusedNodes = 64
+
+// noteIfTooOld remembers a node that verify refuses for its release.
+func (m *Mesh) noteIfTooOld(info *PeerInfo) {
+	if info.Protocol >= base.OldestProtocol {
+		return
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if len(m.tooOld) >= maxRefusedNodes {
+		clear(m.tooOld)
+	}
+	base.Put(&m.tooOld, info.Name, m.cfg.Clock.Now())
+}
+
+// IsTooOld reports whether a node of that name was lately refused for its release. m may be nil.
+func (m *Mesh) IsTooOld(name string) bool {
+	if m == nil {
+		return false
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	last, ok := m.tooOld[name]
+	return ok && m.cfg.Clock.Now().Sub(last) <= refusedFor
+}

@@ -20,7 +20,7 @@ type Facts struct {
 	NoLeader  string
 	Routes    []Route  // the routes that fail
 	Links     []string // why gateways and remotes of leaf nodes have no connection
-	// TooOld has the releases of the linked servers that the cluster refuses, by their names.
+	// TooOld has the releases of the servers that the cluster refuses, by their names.
 	TooOld map[string]string
 
 	Rejected     []Rejected

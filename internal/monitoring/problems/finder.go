@@ -89,6 +89,9 @@ func (s *search) cluster() {
 	s.report.MetaIndex = s.MetaIndex
 	s.report.NoMajority = s.Voters > 0 && online <= s.Voters/2
 	for _, peer := range offline {
+		if s.TooOld[peer.Name] != "" {
+			continue
+		}
 		if peer.Replaced {
 			s.replaced(peer)
 			continue

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/base"
 	"weir/internal/clients/conn"
 	"weir/internal/config/tlsconf"
 	"weir/internal/host/diskwatch"
@@ -80,6 +81,11 @@ func (s *server) metaFacts(f *problems.Facts) {
 		}
 	}
 	f.TooOld = s.Node.Meta().TooOld()
+	for _, peer := range f.Offline {
+		if s.Mesh.IsTooOld(peer.Name) || s.Far.IsTooOld(peer.Name) {
+			base.Put(&f.TooOld, peer.Name, "older than "+base.OldestPeer)
+		}
+	}
 	err := s.Node.MetaHealth()
 	status, joined := s.Node.Meta().Raft()
 	f.MetaIndex = status.Applied
