@@ -43,6 +43,11 @@ func TestRemovedMessagesAreNotDelivered(t *testing.T) {
 		virtualtest.Case(t, name, func(t *testing.T) {
 			r, leader, follower := startWithRunnerOnFollower(t)
 			worker := r.At(t, follower)
+			for i := range r.Servers { // the other replicas answer at once
+				r.App = r.At(t, i)
+				r.Consumer("S", fmt.Sprint("other", i), `"ack_policy":"explicit","inactive_threshold":60000000000`)
+			}
+			r.App = r.At(t, leader)
 			virtualtest.Network(t).SetDelay(r.Host(leader).Name(), r.Host(follower).Name(), 100*time.Millisecond)
 			remove(r)
 			m, err := worker.Request("$JS.API.CONSUMER.MSG.NEXT.S.c", nil, time.Second)
@@ -56,21 +61,44 @@ func TestRemovedMessagesAreNotDelivered(t *testing.T) {
 	}
 }
 
-// TestDeletesWaitTogether sends more deletes than a server has waiters, while the consumer's server
-// is far away. Their waits must not add up.
-func TestDeletesWaitTogether(t *testing.T) {
-	virtualtest.Run(t, func(t *testing.T) {
-		const deletes = 200
-		r, leader, follower := startWithRunnerOnFollower(t)
-		r.Publish("S.a", deletes)
-		virtualtest.Network(t).SetDelay(r.Host(leader).Name(), r.Host(follower).Name(), 700*time.Millisecond)
-		began := time.Now()
-		for _, a := range r.Together(r.App, deletes, func(i int) (string, any) { return "STREAM.MSG.DELETE.S", fmt.Sprintf(`{"seq":%d}`, i+1) }) {
-			if a.Error != nil {
-				t.Fatal(a.Error)
+// TestWaitingDeletesDelayNothing sends more deletes than a server has workers, while the consumer's
+// server is far away or silent. Their waits must not add up, nor delay other requests.
+func TestWaitingDeletesDelayNothing(t *testing.T) {
+	for name, delay := range map[string]time.Duration{"far": 700 * time.Millisecond, "silent": time.Minute} {
+		virtualtest.Case(t, name, func(t *testing.T) {
+			const deletes = 200
+			r, leader, follower := startWithRunnerOnFollower(t)
+			r.Publish("S.a", deletes)
+			virtualtest.Network(t).SetDelay(r.Host(leader).Name(), r.Host(follower).Name(), delay)
+			defer virtualtest.Network(t).Heal()
+			answers, err := r.App.SubscribeSync("answers")
+			for i := 1; i <= deletes && err == nil; i++ {
+				err = r.App.PublishRequest("$JS.API.STREAM.MSG.DELETE.S", "answers", fmt.Appendf(nil, `{"seq":%d}`, i))
 			}
-		}
-		if took := time.Since(began); took > replica.CallTimeout+time.Second/2 {
+			began := time.Now()
+			time.Sleep(100 * time.Millisecond)
+			r.Must(r.App, "STREAM.MSG.GET.S", fmt.Sprintf(`{"seq":%d}`, deletes+1))
+			if took := time.Since(began); took > 200*time.Millisecond {
+				t.Errorf("a read is answered after %v", took)
+			}
+			for i := 0; i < deletes && err == nil; i++ {
+				_, err = answers.NextMsg(time.Minute)
+			}
+			if took := time.Since(began); err != nil || took > replica.CallTimeout+100*time.Millisecond {
+				t.Errorf("the deletes took %v: %v", took, err)
+			}
+		})
+	}
+}
+
+// TestDeleteWaitsOnlyForRunners delays the follower that runs no consumer.
+func TestDeleteWaitsOnlyForRunners(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		r, leader, follower := startWithRunnerOnFollower(t)
+		virtualtest.Network(t).SetDelay(r.Host(leader).Name(), r.Host((follower+1)%3).Name(), 500*time.Millisecond)
+		began := time.Now()
+		removals["delete"](r)
+		if took := time.Since(began); took > 100*time.Millisecond {
 			t.Errorf("the deletes took %v", took)
 		}
 	})

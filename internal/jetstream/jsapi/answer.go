@@ -112,12 +112,12 @@ func (c *call) applied(groupstate.Reply) *apierr.Error { return c.ok() }
 // and answers. If the command certainly was not accepted, the call is retried on the leader. If the
 // outcome is unknown, there is no answer and the client has to repeat the request.
 func (c *call) propose(st *replica.Stream, cmd groupstate.Command, done func(groupstate.Reply) *apierr.Error) *apierr.Error {
-	return c.proposeTurn(st, cmd, func() []base.ReplicaID { return nil }, done, func() {})
+	return c.proposeTurn(st, cmd, nil, done, func() {})
 }
 
-// proposeTurn is like propose, with two more callbacks. done waits until the replicas that awaited
-// returns have applied the command, too. over runs last, whatever the outcome.
-func (c *call) proposeTurn(st *replica.Stream, cmd groupstate.Command, awaited func() []base.ReplicaID, done func(groupstate.Reply) *apierr.Error, over func()) *apierr.Error {
+// proposeTurn is like propose, with two more callbacks. settle, if not nil, runs after the command
+// is applied and before done; it may wait for other nodes. over runs last, whatever the outcome.
+func (c *call) proposeTurn(st *replica.Stream, cmd groupstate.Command, settle func(), done func(groupstate.Reply) *apierr.Error, over func()) *apierr.Error {
 	err := st.ProposeFunc(cmd, func(r groupstate.Reply, err error) {
 		if err != nil {
 			c.fail(c.notDone(err))
@@ -133,14 +133,12 @@ func (c *call) proposeTurn(st *replica.Stream, cmd groupstate.Command, awaited f
 			})
 			over()
 		}
-		replicas := awaited()
-		if len(replicas) == 0 || r.Err != nil {
+		if settle == nil || r.Err != nil {
 			c.svc.laterFor(c.Account, answer)
 			return
 		}
-		wait := st.RunnerWait(replicas)
 		c.svc.whenSettled(c.Account, func() {
-			wait()
+			settle()
 			answer()
 		})
 	})
@@ -155,17 +153,20 @@ func (c *call) proposeTurn(st *replica.Stream, cmd groupstate.Command, awaited f
 // answer waits until its runner knows of the change, so that a pull sent after the answer sees the
 // change.
 func (c *call) proposeChange(st *replica.Stream, consumer string, cmd groupstate.Command, done func(groupstate.Reply) *apierr.Error, over func()) *apierr.Error {
-	var awaited []base.ReplicaID
+	var settle func()
 	if runner := st.RunnerOf(consumer); runner != 0 {
-		awaited = append(awaited, runner)
+		settle = func() { st.AwaitRunner(runner) }
 	}
-	return c.proposeTurn(st, cmd, func() []base.ReplicaID { return awaited }, done, over)
+	return c.proposeTurn(st, cmd, settle, done, over)
 }
 
 // proposeRemoval is propose for a command that removes messages. The answer waits until all runners
-// know of that, so that none delivers such a message afterwards.
+// know of that, so that none delivers such a message afterwards. done must not block.
 func (c *call) proposeRemoval(st *replica.Stream, cmd groupstate.Command, done func(groupstate.Reply) *apierr.Error) *apierr.Error {
-	return c.proposeTurn(st, cmd, st.OthersWithRunners, done, func() {})
+	return c.propose(st, cmd, func(r groupstate.Reply) *apierr.Error {
+		st.AfterRunners(func() { c.contain(func() *apierr.Error { return done(r) }) })
+		return nil
+	})
 }
 
 // notDone handles a call whose only action was to propose a command, when the command was not

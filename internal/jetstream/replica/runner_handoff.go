@@ -77,40 +77,22 @@ func (s *Stream) retireRunners(list groupstate.Runners) {
 	})
 }
 
-// OthersWithRunners returns the other replicas that run consumers.
-func (s *Stream) OthersWithRunners() (list []base.ReplicaID) {
-	for _, r := range s.Voters() {
-		if r.ID != s.replica && s.runners.load.Of(r.ID) > 0 {
-			list = append(list, r.ID)
-		}
-	}
-	return list
-}
-
-// RunnerWait returns a function that waits until some replicas have applied all entries that this
-// replica's store has now, so that their runners know of them. The wait ends CallTimeout from now
-// at the latest, so waits that queue behind each other do not add up.
-func (s *Stream) RunnerWait(replicas []base.ReplicaID) (wait func()) {
+// AwaitRunner waits until the replica at has applied all entries that this replica's store has, so
+// that its runners know of them. It waits for callTimeout at most.
+func (s *Stream) AwaitRunner(at base.ReplicaID) {
 	ctx, cancel := context.WithTimeout(s.env.Context, CallTimeout)
-	index := s.store.Applied()
-	return func() {
-		defer cancel()
-		base.AwaitEach(ctx, replicas, func(at base.ReplicaID, done func()) {
-			s.env.Spawn(func() {
-				defer done()
-				s.awaitApplied(ctx, at, index)
-			})
-		})
-	}
-}
-
-func (s *Stream) awaitApplied(ctx context.Context, at base.ReplicaID, index uint64) {
+	defer cancel()
 	if at == s.replica {
-		s.debug("wait for its runners", s.group.WaitApplied(ctx, index))
+		s.debug("wait for its runners", s.group.WaitApplied(ctx, s.store.Applied()))
 		return
 	}
+	s.awaitApplied(ctx, at, s.store.Applied())
+}
+
+// awaitApplied waits until another replica has applied an entry, or cannot be asked.
+func (s *Stream) awaitApplied(ctx context.Context, at base.ReplicaID, index uint64) {
 	request := AppliedRequest{Group: s.id, Replica: at, Index: index}
-	for state := IsBehind; state == IsBehind; { // a slow replica answers IsBehind, and is asked again
+	for state := IsBehind; state == IsBehind; { // a slow replica answers isBehind, and is asked again
 		state, _ = MethodApplied.Call(ctx, s.env.Calls, s.NodeOf(at), request)
 	}
 }

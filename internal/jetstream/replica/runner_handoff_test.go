@@ -64,9 +64,9 @@ func TestRetireOfRunnerToCome(t *testing.T) {
 	})
 }
 
-// TestRunnerWait: the answer that a consumer has changed waits for its runner, also on a replica
+// TestAwaitRunner: the answer that a consumer has changed waits for its runner, also on a replica
 // that has been behind for a while.
-func TestRunnerWait(t *testing.T) {
+func TestAwaitRunner(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := nodetest.StartCluster(t, 3)
@@ -77,7 +77,7 @@ func TestRunnerWait(t *testing.T) {
 		hears := time.AfterFunc(time.Second, func() { c.SetDeaf(0) })
 		defer hears.Stop()
 		r, want := behind.Stream("S"), leader.Store().Applied()
-		leader.RunnerWait([]base.ReplicaID{r.Replica()})()
+		leader.AwaitRunner(r.Replica())
 		if got := r.Store().Applied(); got < want {
 			t.Errorf("the replica has applied the entries up to %d, not yet %d", got, want)
 		}

@@ -15,6 +15,7 @@ import (
 type runnerSet struct {
 	env  *runner.Env
 	load balance.Load // how many consumers each replica of the group runs
+	wait runnerWait
 
 	mu     sync.RWMutex
 	byID   map[uint64]*runner.Runner // by consumer ID
