@@ -134,10 +134,10 @@ func TestCopyNamesTheAckFloors(t *testing.T) {
 		s.create("S")
 		s.publish("S", 10, "old")
 		for name, acked := range map[string]int{"billing": 4, "audit": 7} {
-			s.must("CONSUMER.CREATE.S."+name, fmt.Sprintf(`{"stream_name":"S","config":{"durable_name":%q,"ack_policy":"explicit"}}`, name))
-			for range acked {
+			s.must("CONSUMER.CREATE.S."+name, fmt.Sprintf(`{"stream_name":"S","config":{"name":%q,"ack_policy":"explicit","inactive_threshold":3600000000000}}`, name))
+			for i := range acked + 1 {
 				m, err := s.app.Request("$JS.API.CONSUMER.MSG.NEXT.S."+name, nil, time.Second)
-				if err == nil {
+				if err == nil && i < acked { // the last one stays open
 					err = m.AckSync()
 				}
 				if err != nil {
@@ -148,6 +148,6 @@ func TestCopyNamesTheAckFloors(t *testing.T) {
 		s.saved()
 		s.must("STREAM.PURGE.S", "")
 		s.restore("S --as OLD --before "+time.Now().UTC().Format(time.RFC3339), 0,
-			"opt_start_seq 5 leaves out", "billing would continue at sequence 5", "audit would continue at sequence 8")
+			"also those that they have acknowledged", "billing would continue at sequence 5", "audit would continue at sequence 8")
 	})
 }

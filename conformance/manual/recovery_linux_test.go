@@ -111,8 +111,8 @@ weir backups now
 `,
 		names: []string{"2026-12-23 18:00", "$TIME", "SUBJECT", "orders.eu", "--config new.json", "--config new.json --force", " 41", " 2"},
 		then: map[string]string{
-			"nats stream edit":  "has ORDERS 1\n",
-			"nats consumer add": "nats consumer next ORDERS_OLD billing | grep 'str seq: 2 '\nhas ORDERS 1\n",
+			"nats stream edit":  "has ORDERS 2\n",
+			"nats consumer add": "nats consumer next ORDERS_OLD billing | grep 'str seq: 2 '\n",
 		},
 		skip:  "restore ORDERS$", // it needs a stream that was deleted
 		after: "weir backups now\nnats stream rm ORDERS --force\nweir backups restore ORDERS\n" + consumerContinues,

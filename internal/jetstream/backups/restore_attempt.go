@@ -113,17 +113,17 @@ func (j *restoreJob) copyNotes(b *offsite.Backup) (notes []string) {
 
 // repetitionNotes says where each consumer stood, the one that was furthest behind first.
 func repetitionNotes(b *offsite.Backup) []string {
-	const repeated = "Consumers get every message that you put back, also those that they have acknowledged. "
+	const repeated = "Consumers get every message that you put back, also those that they have acknowledged"
 	ackFloors, err := b.AckFloors()
 	if err != nil {
-		return []string{repeated + "Their positions in this backup cannot be read"}
+		return []string{repeated, "Their positions in this backup cannot be read"}
 	} else if len(ackFloors) == 0 {
 		return nil
 	}
 	names := slices.SortedFunc(maps.Keys(ackFloors), func(a, b string) int { return cmp.Or(cmp.Compare(ackFloors[a], ackFloors[b]), cmp.Compare(a, b)) })
-	notes := []string{fmt.Sprintf(repeated+"A source with opt_start_seq %d leaves out what all had acknowledged by this backup", ackFloors[names[0]]+1)}
+	notes := []string{repeated}
 	for _, name := range names[:min(len(names), maxNotes)] {
-		notes = append(notes, fmt.Sprintf("Consumer %s would continue at sequence %d", offsite.Visible(name), ackFloors[name]+1))
+		notes = append(notes, fmt.Sprintf("Consumer %s would continue at sequence %d of the copy", offsite.Visible(name), ackFloors[name]+1))
 	}
 	if len(names) > maxNotes {
 		notes = append(notes, base.Counted(len(names)-maxNotes, "more consumer")+" had come at least as far")

@@ -18,8 +18,8 @@ func (b *Backup) Copied() ([]string, error) {
 	return state.Copied, nil
 }
 
-// AckFloors returns, for each durable consumer, the sequence up to which it had acknowledged all
-// its messages.
+// AckFloors returns, for each consumer, the sequence up to which it had acknowledged all its
+// messages.
 func (b *Backup) AckFloors() (map[string]uint64, error) {
 	in, floors := b.openHead(), map[string]uint64{}
 	if _, err := in.State(); err != nil {
@@ -30,9 +30,7 @@ func (b *Backup) AckFloors() (map[string]uint64, error) {
 		if c == nil {
 			return floors, err
 		}
-		if c.Config.Durable != "" {
-			floors[c.Config.Durable] = c.State.AckFloor.Stream
-		}
+		floors[c.Config.Name] = c.State.AckFloor.Stream
 	}
 }
 
