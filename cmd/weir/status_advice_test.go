@@ -17,6 +17,7 @@ import (
 
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/monitoring/problems"
+	"weir/internal/protocol/api"
 	"weir/internal/server/servertest"
 )
 
@@ -121,7 +122,7 @@ func TestGapOfASource(t *testing.T) {
 		origin := s.scene("ORIGIN", streamConfig{MaxMsgs: 20})
 		origin.send(10)
 		setSources := func(on bool) {
-			for name, filter := range map[string]string{"ALL": "", "SOME": "ORIGIN.1"} {
+			for name, filter := range map[string]string{"ALL": "", "WIDE": "ORIGIN.>", "SOME": "ORIGIN.1"} {
 				cfg := streamConfig{Name: name}
 				if on {
 					cfg.Sources = []*jetstream.StreamSource{{Name: origin.name, FilterSubject: filter}}
@@ -136,8 +137,35 @@ func TestGapOfASource(t *testing.T) {
 		setSources(false)
 		origin.send(100)
 		setSources(true)
-		s.wantProblem("SOME", "warning .* has missed up to 80 messages")
+		s.wantNoProblem("SOME")
+		s.wantProblem("WIDE", "critical .* has missed 80 messages")
 		s.follow(s.wantProblem("ALL", "critical .* has missed 80 messages. ORIGIN deleted its messages 11 to 90"))
+	})
+}
+
+func TestFilteredCopiesMissNothingByARestart(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		o := startOperated(t, 3, "")
+		o.Stream("EV", 3, func(c *api.StreamConfig) { c.MaxMsgs = 20 })
+		from := &api.StreamSource{Name: "EV", FilterSubject: "EV.rare"}
+		o.Stream("MIRROR", 3, func(c *api.StreamConfig) { c.Subjects, c.Mirror = nil, from })
+		o.Stream("SOURCE", 3, func(c *api.StreamConfig) { c.Sources = []*api.StreamSource{from} })
+		copyOne := func(total uint64) {
+			o.Publish("EV.rare", 1)
+			servertest.UntilCopied(o.Ctx, t, o.JS, "MIRROR", total)
+			servertest.UntilCopied(o.Ctx, t, o.JS, "SOURCE", total)
+		}
+		copyOne(1)
+		o.Publish("EV.other", 100)
+		o.Shutdown()
+		o.StartAll()
+		o.ConnectAll(t)
+		time.Sleep(30 * time.Second)
+		copyOne(2)
+		o.want("status", 0, "OK", "!missed")
+		if o.Logged("before they were copied") > 0 {
+			t.Error("the log reports a gap")
+		}
 	})
 }
 

@@ -12,18 +12,19 @@ import (
 type Gap struct {
 	Origin      string
 	First, Last uint64
-	// Exact is false if the copy may have wanted only some of these messages, or none.
+	// Exact is false if the origin has not said what it has deleted.
 	Exact   bool
 	Noticed time.Time
 }
 
-// noteGap compares the position at which copying continues with the start of the origin.
+// noteGap compares the position at which copying continues with the start of the origin. The
+// position of a filtered copy is its last matching message, and nothing tells whether any of the
+// deleted messages after it matched.
 func (f *fetcher) noteGap(c *consumerInfo, position uint64) {
-	filtered := len(c.Config.Filters()) > 0
-	gap := &Gap{f.Config.Name, position + 1, 0, c.deleted != nil && !filtered, f.env.Clock.Now()}
+	filtered := len(c.Config.Filters()) > 0 && !c.wantsAll
+	gap := &Gap{f.Config.Name, position + 1, 0, c.deleted != nil, f.env.Clock.Now()}
 	switch {
-	case position == 0, stream.HoldsValues(gap.Origin):
-	case filtered && c.Config.Durable != "": // acks of other consumers delete the messages in between
+	case position == 0, filtered, stream.HoldsValues(gap.Origin):
 	case c.deleted != nil:
 		gap.Last = *c.deleted
 	default:
