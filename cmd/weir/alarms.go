@@ -12,6 +12,7 @@ import (
 
 	"weir/internal/base"
 	"weir/internal/protocol/api"
+	"weir/internal/protocol/apierr"
 	"weir/internal/state/consumer"
 )
 
@@ -75,27 +76,57 @@ func parseDays(text string) (time.Duration, error) {
 	return time.ParseDuration(text)
 }
 
-// changeAlarms sends the configuration back as it came, so that fields of newer releases stay.
-func (c *session) changeAlarms(names []string, changes map[string]string) error {
-	var info struct{ Config map[string]json.RawMessage }
-	get, put, update := "STREAM.INFO.", "STREAM.UPDATE.", any(&info.Config)
+// alarmsInfo is the part of the info of a stream or consumer that has its alarms.
+type alarmsInfo struct {
+	Config map[string]json.RawMessage
+	Alarms map[string]string
+}
+
+func (info *alarmsInfo) metadata() (map[string]string, error) {
+	metadata := map[string]string{}
+	err := json.Unmarshal(info.Config["metadata"], &metadata)
+	return metadata, err
+}
+
+// sendAlarms makes the changes, if there are any, and returns the info after them.
+func (c *session) sendAlarms(names []string, changes map[string]string) (*alarmsInfo, error) {
+	name, info := strings.Join(names, "."), new(alarmsInfo)
+	get, put, request := "STREAM.INFO.", "STREAM.UPDATE.", map[string]any{"set_alarms": changes}
+	update := any(&info.Config)
 	if len(names) == 2 {
-		get, put = "CONSUMER.INFO.", "CONSUMER.CREATE."
+		get, put, request["stream_name"] = "CONSUMER.INFO.", "CONSUMER.CREATE.", names[0]
 		update = map[string]any{"stream_name": names[0], "action": api.ActionUpdate, "config": update}
 	}
-	name, metadata := strings.Join(names, "."), map[string]string{}
-	err := c.ask(get+name, struct{}{}, &info)
-	if err == nil {
-		err = json.Unmarshal(info.Config["metadata"], &metadata)
+	if len(changes) == 0 {
+		return info, c.ask(get+name, struct{}{}, info)
 	}
-	if err == nil && len(changes) > 0 {
-		maps.Copy(metadata, changes)
-		info.Config["metadata"] = base.JSON(metadata)
-		err = c.ask(put+name, update, nil)
+	if err := c.ask(put+name, request, info); !errors.Is(err, errOlderServers) && !errors.Is(err, apierr.WeirNeedsUpgrade("")) {
+		return info, err
 	}
+	// compat(0.6.0): until the upgrade is finished, the alarms are in the metadata. The
+	// configuration is sent back as it came, so that fields of newer releases stay.
+	if err := c.ask(get+name, struct{}{}, info); err != nil {
+		return nil, err
+	}
+	metadata, err := info.metadata()
+	if err != nil {
+		return nil, err
+	}
+	maps.Copy(metadata, changes)
+	info.Config["metadata"] = base.JSON(metadata)
+	return info, c.ask(put+name, update, nil)
+}
+
+func (c *session) changeAlarms(names []string, changes map[string]string) error {
+	info, err := c.sendAlarms(names, changes)
 	if err != nil {
 		return err
 	}
+	metadata, err := info.metadata()
+	if err != nil {
+		return err
+	}
+	maps.Copy(metadata, info.Alarms)
 	maps.DeleteFunc(metadata, func(key, value string) bool { return value == "" || !consumer.IsAlarm(key) })
 	if c.json {
 		return printLine(c.stdout, metadata)

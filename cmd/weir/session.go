@@ -127,6 +127,9 @@ func (s *session) confirm(action, consequence string) bool {
 // requestTimeout allows for a search on a cold disk.
 const requestTimeout = 30 * time.Second
 
+// errOlderServers is the error of a request with a field that the servers do not know.
+var errOlderServers = errors.New("this needs servers of Weir 0.6.0 or later")
+
 // ask sends a request to the JetStream API. answer may be nil.
 func (s *session) ask(request string, body, answer any) error {
 	ctx, cancel := context.WithTimeoutCause(s.ctx, requestTimeout, errors.New("the servers do not answer"))
@@ -146,7 +149,7 @@ func (s *session) ask(request string, body, answer any) error {
 	case response.Error == nil:
 		return json.Unmarshal(m.Data, answer)
 	case strings.Contains(response.Error.Description, "unknown field"):
-		return errors.New("this needs servers of Weir 0.6.0 or later")
+		return errOlderServers
 	}
 	response.Error.Description = visibleWord(response.Error.Description)
 	return response.Error

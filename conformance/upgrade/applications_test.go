@@ -37,7 +37,7 @@ func startApplications(ctx context.Context, t *testing.T, c *procs.Cluster, js j
 	replicas := len(c.Nodes)
 	all := &applications{byName: map[string]*application{
 		"keys": keys(ctx, js, replicas), "objects": objects(ctx, js, replicas), "jobs": jobs(ctx, t, js, replicas),
-		"streams": declarations(js, replicas), "devices": devices(t, c),
+		"streams": declarations(js, replicas), "devices": devices(t, c), "alarms": alarms(ctx, js, replicas),
 	}}
 	ctx, all.stop = context.WithCancel(ctx)
 	for _, a := range all.byName {
@@ -103,6 +103,30 @@ func keys(ctx context.Context, js jetstream.JetStream, replicas int) *applicatio
 				return err
 			}
 			return expect(string(entry.Value()), "second")
+		},
+	}
+}
+
+// alarms declares consumers with a time in days, which no store may have before the upgrade is
+// finished. Release 0.5.0 refuses it, and gets hours.
+func alarms(ctx context.Context, js jetstream.JetStream, replicas int) *application {
+	stream := trial.Must(js.CreateStream(ctx, jetstream.StreamConfig{Name: "ALARMS", Replicas: replicas}))
+	return &application{
+		write: func(ctx context.Context, n int) (err error) {
+			for _, wait := range []string{"1d", "24h"} {
+				cfg := jetstream.ConsumerConfig{Durable: strconv.Itoa(n), Metadata: map[string]string{"weir.max_wait": wait}}
+				if _, err = stream.CreateOrUpdateConsumer(ctx, cfg); err == nil {
+					break
+				}
+			}
+			return err
+		},
+		check: func(ctx context.Context, n int) error {
+			c, err := stream.Consumer(ctx, strconv.Itoa(n))
+			if err != nil {
+				return err
+			}
+			return expect(strings.Replace(c.CachedInfo().Config.Metadata["weir.max_wait"], "1d", "24h", 1), "24h")
 		},
 	}
 }

@@ -92,6 +92,9 @@ func openStores(t *testing.T, name string) {
 		continueSources(r, want)
 	}
 	checkLosses(r)
+	if bytes.Contains(r.Must(r.App, "STREAM.NAMES", nil).Raw, []byte("UPGRADEALARMS")) { // from format 8 on
+		checkAlarms(r)
+	}
 }
 
 // hasSources reports whether the store has the streams of addSources. Stores before 0.4.0 do not.
@@ -179,6 +182,7 @@ func writeStores(t *testing.T, name string) {
 	r.Until("the copy has all", func() bool { return r.Info("UPGRADECOPY").State.LastSeq == last })
 	addSources(r)
 	addLosses(r)
+	addAlarms(r)
 	for _, consumer := range []string{"busy", "filtered", "fresh"} {
 		r.Consumer("UPGRADEALL", consumer, durable(consumer, ""))
 		r.Consumer("UPGRADECOPY", consumer, durable(consumer, ""))

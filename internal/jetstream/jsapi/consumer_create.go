@@ -24,6 +24,9 @@ import (
 // consumer is not durable.
 func (c *call) consumerCreate() *apierr.Error {
 	req, err := c.decodeConsumer()
+	if err == nil && req.SetAlarms != nil {
+		return c.setConsumerAlarms(req)
+	}
 	if err == nil {
 		err = c.nameFromSubject(&req.Config)
 	}
@@ -39,6 +42,8 @@ func (c *call) consumerDurableCreate() *apierr.Error {
 	req, err := c.decodeConsumer()
 	switch {
 	case err != nil:
+	case req.SetAlarms != nil:
+		return c.setConsumerAlarms(req)
 	case req.Config.Durable == "":
 		err = apierr.JSConsumerDurableNameNotSetErr
 	case req.Config.Durable != c.consumer():
@@ -68,7 +73,7 @@ func (c *call) decodeConsumer() (*api.ConsumerCreateRequest, *apierr.Error) {
 		return req, apierr.JSStreamMismatchErr
 	}
 	dropStatus(req.Config.Metadata)
-	daysToHours(req.Config.Metadata, consumer.MaxWaitOption, "weir.retry_after", "weir.ack_wait_after_disconnect")
+	req.Config.Alarms = nil
 	return req, checkConsumerLengths(&req.Config)
 }
 
@@ -174,7 +179,7 @@ func (c *consumerCreation) begin() *apierr.Error {
 	if err := c.checkDestinations(); err != nil {
 		return err
 	}
-	keepOperatorsSettings(st, req)
+	asDeclared, leftOut := c.declare()
 	hasOptions := consumer.HasOptions(req.Config.Metadata)
 	if hasOptions {
 		if err := c.checkDeadLetter(); err != nil {
@@ -186,12 +191,13 @@ func (c *consumerCreation) begin() *apierr.Error {
 	cmd := &groupstate.ConsumerCreate{
 		Time: c.svc.cfg.Clock.Now().UnixNano(), Action: groupstate.Action(req.Action), Pedantic: req.Pedantic,
 		Config: req.Config, Limits: c.svc.consumerLimits(c.acc, st, &req.Config), Runner: st.ChooseRunner(c.clientNode()),
-		Options: hasOptions, Jobs: consumer.HasJobOptions(req.Config.Metadata), Losses: true,
+		Options: hasOptions, Jobs: consumer.HasJobOptions(req.Config.Metadata), Losses: true, Declared: asDeclared,
 		KeepsLetters: slices.Contains(removed.options, consumer.DeadLetterOption),
 	}
 	st.RetireForUpdate(cmd)
 	answer := func(r groupstate.Reply) *apierr.Error {
 		c.reportRemoval(&removed)
+		c.reportLeftOut("Consumer", st.Name()+" > "+req.Config.Name, leftOut)
 		return c.describeConsumer(st, r.Consumer.Name, func(info *api.ConsumerInfo) *apierr.Error {
 			if info == nil { // the consumer was created, but is already deleted
 				info = c.svc.asMade(st, r.Consumer)
@@ -219,22 +225,6 @@ func (c *consumerCreation) clientNode() base.NodeID {
 		return 0
 	}
 	return c.Origin
-}
-
-// keepOperatorsSettings copies the alarms of an existing consumer into a request, and its pause
-// into one that only creates. That lets a program repeat its request after an operator has acted.
-func keepOperatorsSettings(st *replica.Stream, req *api.ConsumerCreateRequest) {
-	var existing map[string]string
-	onlyCreates := req.Action == api.ActionCreate
-	st.View(func(m *groupstate.Machine) {
-		if x := m.Consumer(req.Config.Name); x != nil {
-			existing = x.Config.Metadata
-			if onlyCreates {
-				req.Config.PauseUntil = x.Config.PauseUntil
-			}
-		}
-	})
-	req.Config.Metadata = declaredMetadata(req.Config.Metadata, existing, onlyCreates)
 }
 
 // keepsThreshold reports whether a consumer has just become durable but would still be deleted when
@@ -288,6 +278,7 @@ func (s *Service) asMade(st *replica.Stream, x *consumer.Consumer) *api.Consumer
 		cfg := *x.Config
 		info.Name, info.Created, info.Config = x.Name, x.Created, &cfg
 	})
+	info.MoveAlarms()
 	info.Config.Metadata = withVersion(info.Config.Metadata)
 	return info
 }

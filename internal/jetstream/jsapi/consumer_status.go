@@ -22,7 +22,7 @@ func addStatus(info *api.ConsumerInfo) {
 	if n := info.NumHeld; n > 0 {
 		m[statusPrefix+"held_by_publishes"] = strconv.Itoa(n)
 	}
-	if n := info.NumLost; n > 0 {
+	if n := info.NumLost; n > 0 && consumer.HasDeliveryOptions(m) {
 		m[statusPrefix+"lost"] = strconv.FormatUint(n, 10)
 	}
 	if l := info.DeadLetters; l != nil {

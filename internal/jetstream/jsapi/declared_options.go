@@ -1,47 +1,131 @@
 package jsapi
 
 import (
+	"reflect"
 	"regexp"
-	"strconv"
-	"strings"
 
-	"weir/internal/base"
+	"weir/internal/protocol/api"
+	"weir/internal/protocol/apierr"
 	"weir/internal/state/consumer"
+	"weir/internal/state/groupstate"
+	"weir/internal/state/meta"
 )
 
-// Applications declare their streams and consumers at each start, and operators set the keys of
-// consumer.Alarms beside them. A request is rewritten before it is proposed, so the log has only
-// what earlier releases understand, too.
+// Applications declare their streams and consumers at each start, and operators set alarms beside
+// them; see consumer.Declared. An operator's request has the subject of an update, so it needs the
+// same permissions. Until the upgrade to format 8 is finished, the alarms are in the metadata, and
+// declarations are rewritten to keep them.
 
-// declaredMetadata returns the metadata that a request stands for, given that of the existing
-// stream or consumer. A key of Alarms stays unless the request names it, and an empty value removes
-// it. A request that only creates also accepts the existing value.
-func declaredMetadata(asked, existing map[string]string, onlyCreates bool) map[string]string {
-	for _, key := range []string{consumer.MaxWaitOption, consumer.MaySkipOption} {
-		value, named := asked[key]
-		if kept, has := existing[key]; has && (!named || onlyCreates) {
-			base.Put(&asked, key, kept)
-		} else if value == "" {
-			delete(asked, key)
-		}
+// mayKeepDeclared returns an error if the upgrade to format 8 is not finished.
+func (c *call) mayKeepDeclared() error { return c.node.Meta().MayStore(groupstate.DeclaredLevel) }
+
+// declareStream gives a requested configuration the metadata and the alarms to store. have is nil
+// if there is no such stream.
+func (c *call) declareStream(cfg *api.StreamConfig, have *meta.Assignment, onlyCreates bool) {
+	var d consumer.Declared
+	if have != nil && have.Config != nil {
+		d = consumer.DeclaredOfStream(have.Config)
 	}
-	return asked
+	switch {
+	case have != nil && onlyCreates && d.IsRepeatedBy(cfg.Metadata):
+	case c.mayKeepDeclared() != nil:
+		d = consumer.Declared{Metadata: d.Merge(cfg.Metadata)}
+	default:
+		d = d.Redeclare(cfg.Metadata)
+	}
+	cfg.Metadata, cfg.Alarms = d.Metadata, d.Alarms
 }
 
-// days matches the days at the start of a time in a list of times.
-var days = regexp.MustCompile(`(^|,)\s*\d{1,5}d`)
+// declareRestored is declareStream for the configuration in a backup.
+func (c *call) declareRestored(cfg *api.StreamConfig) {
+	cfg.UnpackAlarms()
+	d := consumer.DeclaredOfStream(cfg).Redeclare(cfg.Metadata)
+	if c.mayKeepDeclared() != nil {
+		d = d.Flatten()
+	}
+	cfg.Metadata, cfg.Alarms = d.Metadata, d.Alarms
+}
 
-// daysToHours rewrites some options that take times, so that 1d becomes 24h.
-func daysToHours(metadata map[string]string, keys ...string) {
-	for _, key := range keys {
-		if value, ok := metadata[key]; ok {
-			metadata[key] = days.ReplaceAllStringFunc(value, func(match string) string {
-				at := strings.IndexAny(match, "0123456789")
-				n, _ := strconv.Atoi(match[at : len(match)-1]) // the pattern has checked it
-				return match[:at] + strconv.Itoa(24*n) + "h"
-			})
+// declare is declareStream for a consumer, whose alarms the state machine decides. A request that
+// only creates also gets the consumer's pause, so that a program can repeat its request after an
+// operator has acted.
+func (c *consumerCreation) declare() (asDeclared bool, leftOut []string) {
+	cfg, onlyCreates := &c.req.Config, c.req.Action == api.ActionCreate
+	var old *api.ConsumerConfig
+	c.st.View(func(m *groupstate.Machine) {
+		if x := m.Consumer(cfg.Name); x != nil {
+			old = x.Config
+		}
+	})
+	var d consumer.Declared
+	if old != nil {
+		d = consumer.DeclaredOf(old)
+	}
+	if old != nil && onlyCreates {
+		cfg.PauseUntil = old.PauseUntil
+		if d.IsRepeatedBy(cfg.Metadata) {
+			cfg.Metadata = api.ClientMetadata(d.Metadata)
 		}
 	}
+	matters := consumer.HasAlarms(d.Metadata) || consumer.HasAlarms(cfg.Metadata) || !consumer.IsPlain(cfg.Metadata)
+	if matters && c.st.RaiseTo(groupstate.DeclaredLevel) == nil {
+		return true, d.LeftOut(d.Redeclare(cfg.Metadata))
+	}
+	cfg.Metadata = d.Merge(cfg.Metadata)
+	return false, nil
+}
+
+// reportLeftOut logs the keys that stay in force although an update has removed them.
+func (c *call) reportLeftOut(what, names string, keys []string) {
+	for _, key := range keys {
+		c.svc.cfg.Logger.Noticef(`%s %s > %s: an update has removed %s from its metadata. It stays in force, because an operator may have set it. "weir alarms --reset" ends it`,
+			what, c.Account, names, key)
+	}
+}
+
+// checkAlarms refuses an operator's request that has a configuration, or a wrong change.
+func checkAlarms(config any, changes map[string]string) *apierr.Error {
+	fault := consumer.CheckChanges(changes)
+	if !reflect.ValueOf(config).IsZero() {
+		fault = "want no configuration beside it"
+	}
+	if fault != "" {
+		return apierr.JSInvalidJSONErr("set_alarms: " + fault)
+	}
+	return nil
+}
+
+// withAlarms returns a stream's configuration after the changes of an operator's request.
+func (c *call) withAlarms(have *meta.Assignment, changes map[string]string) (api.StreamConfig, *apierr.Error) {
+	if have == nil {
+		return api.StreamConfig{}, apierr.JSStreamNotFoundErr
+	}
+	if err := c.mayKeepDeclared(); err != nil {
+		return api.StreamConfig{}, apierr.WeirNeedsUpgrade(err)
+	}
+	cfg, d := *have.Config, consumer.DeclaredOfStream(have.Config).Change(changes)
+	cfg.Metadata, cfg.Alarms = d.Metadata, d.Alarms
+	return cfg, nil
+}
+
+// setConsumerAlarms answers an operator's request for a consumer on the stream's leader.
+func (c *call) setConsumerAlarms(req *api.ConsumerCreateRequest) *apierr.Error {
+	st, err := c.replica(checkAlarms(req.Config, req.SetAlarms))
+	if st == nil {
+		return err
+	}
+	if err := st.RaiseTo(groupstate.DeclaredLevel); err != nil {
+		return apierr.WeirNeedsUpgrade(err)
+	}
+	name := c.consumer()
+	return c.proposeChange(st, name, &groupstate.ConsumerAlarms{Name: name, Changes: req.SetAlarms}, func(groupstate.Reply) *apierr.Error {
+		return c.describeConsumer(st, name, func(info *api.ConsumerInfo) *apierr.Error {
+			if info == nil {
+				return apierr.JSConsumerNotFoundErr
+			}
+			return c.answer(api.ConsumerCreateResponse{Response: c.response(), ConsumerInfo: info})
+		})
+	}, func() {})
 }
 
 // bareOption matches an option whose value in a request is no string.

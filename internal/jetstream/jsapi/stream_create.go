@@ -14,7 +14,6 @@ import (
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
 	"weir/internal/protocol/wire"
-	"weir/internal/state/consumer"
 	"weir/internal/state/meta"
 	"weir/internal/state/stream"
 )
@@ -80,12 +79,10 @@ func (c *call) readStream(have *meta.Assignment, onlyCreates bool) (req api.Stre
 	if err == nil {
 		err = cmp.Or(checkStreamEnums(&req.StreamConfig), checkStreamLengths(&req.StreamConfig))
 	}
-	var existing map[string]string
-	if have != nil && have.Config != nil {
-		existing = have.Config.Metadata
+	if err == nil && req.SetAlarms != nil {
+		return req, checkAlarms(req.StreamConfig, req.SetAlarms)
 	}
-	daysToHours(req.Metadata, consumer.MaxWaitOption)
-	req.Metadata = declaredMetadata(req.Metadata, existing, onlyCreates)
+	c.declareStream(&req.StreamConfig, have, onlyCreates)
 	return req, err
 }
 

@@ -80,8 +80,10 @@ func (s *Service) OfflineInfo(a *meta.Assignment) *api.StreamInfo {
 		name := s.node.NodeName(r.Node)
 		cluster.Replicas = append(cluster.Replicas, &api.PeerInfo{Name: name, Peer: meta.PeerID(name), Offline: true, Active: s.node.Away(r.Node)})
 	}
-	return &api.StreamInfo{
+	info := &api.StreamInfo{
 		Config: *a.Config, Created: time.Unix(0, a.Created).UTC(), Domain: s.cfg.Domain,
 		Cluster: cluster, Timestamp: s.cfg.Clock.Now().UTC(),
 	}
+	info.MoveAlarms()
+	return info
 }

@@ -103,6 +103,7 @@ func (c *call) decodeRestore() (api.StreamConfig, *apierr.Error) {
 	if err := checkTier(c.acc, req.Config.Replicas); err != nil {
 		return req.Config, err
 	}
+	c.declareRestored(&req.Config)
 	return stream.CheckAlone(req.Config, c.svc.streamLimits(c.acc, &req.Config), false)
 }
 

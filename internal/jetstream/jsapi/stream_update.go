@@ -6,6 +6,7 @@ import (
 	"weir/internal/base"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
+	"weir/internal/state/consumer"
 	"weir/internal/state/meta"
 	"weir/internal/state/stream"
 )
@@ -28,11 +29,15 @@ func (c *call) streamUpdate() *apierr.Error {
 		}
 	}
 	for range planAttempts {
-		cmds, err := c.plannedUpdate()
+		have := c.svc.assignment(c.Account, c.stream())
+		cmds, err := c.plannedUpdate(have)
 		if err != nil {
 			return err
 		}
 		if stale, err := c.proposeUpdate(cmds); !stale {
+			if now := c.svc.assignment(c.Account, have.Name); now != nil {
+				c.reportLeftOut("Stream", have.Name, consumer.DeclaredOfStream(have.Config).LeftOut(consumer.DeclaredOfStream(now.Config)))
+			}
 			return err
 		}
 	}
@@ -62,8 +67,7 @@ func (c *call) proposeUpdate(cmds []*meta.StreamUpdate) (stale bool, err *apierr
 
 // plannedUpdate returns the commands that lead to the requested configuration. Only the last of
 // them triggers an answer.
-func (c *call) plannedUpdate() ([]*meta.StreamUpdate, *apierr.Error) {
-	have := c.svc.assignment(c.Account, c.stream())
+func (c *call) plannedUpdate(have *meta.Assignment) ([]*meta.StreamUpdate, *apierr.Error) {
 	cfg, err := c.readUpdate(have)
 	if err == nil {
 		err = cmp.Or(c.checkOrigins(&cfg), checkCopiesOnce(c, &cfg))
@@ -100,6 +104,9 @@ func (c *call) plannedUpdate() ([]*meta.StreamUpdate, *apierr.Error) {
 // stream's current configuration.
 func (c *call) readUpdate(have *meta.Assignment) (api.StreamConfig, *apierr.Error) {
 	req, err := c.readStream(have, false)
+	if err == nil && req.SetAlarms != nil {
+		return c.withAlarms(have, req.SetAlarms)
+	}
 	limits := c.svc.streamLimits(c.acc, &req.StreamConfig)
 	if err == nil {
 		err = checkTier(c.acc, req.Replicas)

@@ -27,6 +27,8 @@ type loadTarget struct {
 	Replicas int // how many the stream should have
 	// Limits are the account's limits for consumers.
 	Limits consumer.Limits
+	// Flattens means that the upgrade to format 8 is not finished; see consumer.Declared.Flatten.
+	Flattens bool
 	// Refused is set in a takeover. It is called for each consumer that is refused, and the load
 	// continues without that consumer and without checking for space. If Refused is nil, a refused
 	// consumer or a lack of room ends the load.

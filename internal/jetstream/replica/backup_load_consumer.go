@@ -26,6 +26,9 @@ func (l *loader) consumer(c *backup.Consumer, last uint64) error {
 	}
 	limits := l.to.Limits
 	limits.Relaxed = consumer.NeedsRelaxed(&c.Config)
+	if l.to.Flattens && needsDeclared(c) {
+		c.Config.Metadata, c.Config.Alarms = consumer.DeclaredOf(&c.Config).Flatten().Metadata, nil
+	}
 	for _, cmd := range append(loadCommands(c, now.UnixNano(), last, limits), loadOps(c)...) {
 		if err := l.propose(fmt.Sprintf("consumer %q", c.Config.Name), cmd, 0); err != nil {
 			return err
@@ -39,6 +42,7 @@ func loadCommands(c *backup.Consumer, now int64, last uint64, limits consumer.Li
 	st := &c.State
 	cmd := &groupstate.LoadConsumer{
 		Time: now, Config: c.Config, Limits: limits, Delivered: consumer.Pair(st.Delivered), AckFloor: consumer.Pair(st.AckFloor),
+		Declared: needsDeclared(c),
 	}
 	var pending []consumer.Pending
 	for _, seq := range slices.Sorted(maps.Keys(st.Pending)) {
@@ -73,6 +77,10 @@ func loadCommands(c *backup.Consumer, now int64, last uint64, limits consumer.Li
 // hasAlarms reports whether an archived consumer has options, and consumer.Alarms beside them.
 func hasAlarms(c *backup.Consumer) bool {
 	return c.State.Own != nil && c.State.Own.Options && consumer.HasAlarms(c.Config.Metadata)
+}
+
+func needsDeclared(c *backup.Consumer) bool {
+	return consumer.NeedsDeclared(&c.Config, c.State.Own != nil && c.State.Own.Options)
 }
 
 // hasJobs reports whether options for jobs are in force for an archived consumer.

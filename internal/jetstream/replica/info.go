@@ -27,6 +27,7 @@ func (s *Stream) Info() *api.StreamInfo {
 	if a := s.Assignment(); info.Config.Name == "" && a.Config != nil { // this replica has not applied its first entry yet
 		info.Config, info.Created = *a.Config, time.Unix(0, a.Created).UTC()
 	}
+	info.MoveAlarms()
 	consumers := info.State.Consumers
 	info.State = StreamState(s.store.Reader().State())
 	info.State.Consumers = consumers
@@ -136,7 +137,7 @@ func (s *Stream) consumerInfo(name string, store msgstore.Reader) (*api.Consumer
 		if c := m.Consumer(name); c != nil {
 			id, runsOn, place = c.ID, c.Runner, placeOf(c, now)
 			s.fillConsumer(info, c, now)
-			if consumer.HasOptions(c.Config.Metadata) {
+			if consumer.HasOptions(c.Config.Metadata) || c.Config.Alarms != nil {
 				for _, t := range c.Losses() {
 					info.NumLost += t.N
 				}
@@ -197,6 +198,7 @@ func (s *Stream) SyncConsumers(names ...string) {
 func (s *Stream) fillConsumer(info *api.ConsumerInfo, c *consumer.Consumer, now time.Time) {
 	cfg := *c.Config
 	info.Config, info.Created = &cfg, c.Created
+	info.MoveAlarms()
 	info.Delivered = api.SequenceInfo{Consumer: c.Delivered.Consumer, Stream: c.Delivered.Stream, Last: optionalTime(c.LastDelivered)}
 	floor := c.Floor()
 	info.AckFloor = api.SequenceInfo{Consumer: floor.Consumer, Stream: floor.Stream, Last: optionalTime(c.LastAcked)}

@@ -34,16 +34,27 @@ func (s *Stream) raiseIfUnderstood(level int) error {
 	return s.propose(&groupstate.Raise{Level: level})
 }
 
+// RaiseTo raises the stream's log to a level ahead of the next command, or says why the upgrade is
+// not finished. The level must be above base.OldestFormat. Once the cluster has that format, it has
+// no members of an earlier release, so an offline server is no obstacle.
+func (s *Stream) RaiseTo(level int) error {
+	if int(s.level.Load()) >= level {
+		return nil
+	}
+	if err := s.env.mayStore(level); err != nil {
+		return err
+	}
+	s.debug("raise the level of the log", s.propose(&groupstate.Raise{Level: level})) // the command fails, too
+	return nil
+}
+
 // mayStore returns an error if an earlier release could not read entries of a level, and servers
 // may still go back to it.
 func (env *Services) mayStore(level int) error {
 	if level <= base.OldestFormat {
 		return nil
 	}
-	if format := env.Meta.Format(); level > format {
-		return fmt.Errorf(`servers can still go back to Weir %s: run "weir upgrade finish" first`, base.BackTo(format))
-	}
-	return nil
+	return env.Meta.MayStore(level)
 }
 
 func (env *Services) understands(node base.NodeID, level int) error {

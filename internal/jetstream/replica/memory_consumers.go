@@ -75,7 +75,7 @@ func (s *Stream) beginAgain(ctx context.Context, a *meta.Assignment, exists bool
 			continue
 		}
 		r, err := s.Propose(ctx, &groupstate.LoadConsumer{
-			Time: c.Created, Config: c.Config, Options: c.Options,
+			Time: c.Created, Config: c.Config, Options: c.Options, Declared: consumer.NeedsDeclared(&c.Config, c.Options),
 			Jobs: c.Options && consumer.HasJobOptions(c.Config.Metadata), Losses: c.Options && consumer.HasAlarms(c.Config.Metadata),
 			Delivered: consumer.Pair{Stream: last}, AckFloor: consumer.Pair{Stream: last},
 		})

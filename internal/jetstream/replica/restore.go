@@ -122,7 +122,10 @@ func (s *Stream) LoadBackup(ctx context.Context, from io.Reader, limits consumer
 }
 
 func (s *Stream) asTarget(limits consumer.Limits) *loadTarget {
-	return &loadTarget{Stream: s.account + " > " + s.name, Clock: s.env.Clocks.Stamping(), Logger: s.env.Logger, Replicas: int(s.copies()), Limits: limits, loading: s}
+	return &loadTarget{
+		Stream: s.account + " > " + s.name, Clock: s.env.Clocks.Stamping(), Logger: s.env.Logger, Replicas: int(s.copies()), Limits: limits,
+		Flattens: s.env.mayStore(groupstate.DeclaredLevel) != nil, loading: s,
+	}
 }
 
 func (s *Stream) isMirror() bool { return s.AppliedConfig().Mirror != nil }

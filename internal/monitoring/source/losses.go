@@ -18,7 +18,7 @@ const mqttMessages = "$MQTT_msgs"
 func streamAlarms(cfg *api.StreamConfig) (a consumer.Alarms, fault string) {
 	// Without limits, MQTT messages are deleted only when their publishers want them to expire.
 	limitsMQTT := cfg.Name == mqttMessages && (cfg.MaxMsgs > 0 || cfg.MaxBytes > 0 || cfg.MaxAge > 0)
-	return consumer.Alarms{MaySkip: stream.HoldsValues(cfg.Name) && !limitsMQTT}.With(cfg.Metadata)
+	return consumer.Alarms{MaySkip: stream.HoldsValues(cfg.Name) && !limitsMQTT}.With(consumer.DeclaredOfStream(cfg))
 }
 
 // addAlarms adds what the operator expects of a consumer, given the alarms of its stream.
@@ -30,7 +30,7 @@ func addAlarms(c *problems.Consumer, cfg *api.ConsumerConfig, a consumer.Alarms)
 	if c.Stream == mqttMessages && c.StreamConfig.MaxAge <= 0 && c.Lost != nil && c.Lost.Limit == 0 {
 		a.MaySkip = true
 	}
-	a, _ = a.With(cfg.Metadata) // a request with a wrong value is refused
+	a, _ = a.With(consumer.DeclaredOf(cfg)) // a request with a wrong value is refused
 	c.MaySkip, c.MaxWait = a.MaySkip, a.MaxWait
 }
 

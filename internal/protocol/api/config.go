@@ -71,6 +71,7 @@ type StreamConfig struct {
 	AllowBatched           bool                 `json:"allow_batched,omitempty"`
 	PersistMode            string               `json:"persist_mode,omitempty"`
 	Metadata               map[string]string    `json:"metadata,omitempty"`
+	Alarms                 *Alarms              `json:"weir_alarms,omitempty"` // only in stores
 }
 
 // Placement says where replicas of a stream should live.
@@ -160,6 +161,7 @@ type ConsumerConfig struct {
 	PriorityGroups     []string          `json:"priority_groups,omitempty"`
 	PriorityPolicy     PriorityPolicy    `json:"priority_policy,omitempty"`
 	PinnedTTL          time.Duration     `json:"priority_timeout,omitempty"`
+	Alarms             *Alarms           `json:"weir_alarms,omitempty"` // only in stores
 }
 
 // Filters returns the consumer's filter subjects, whichever field names them.

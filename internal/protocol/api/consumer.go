@@ -18,6 +18,8 @@ type ConsumerCreateRequest struct {
 	Config   ConsumerConfig `json:"config"`
 	Action   string         `json:"action,omitempty"`
 	Pedantic bool           `json:"pedantic,omitempty"`
+	// SetAlarms is as in StreamCreateRequest.
+	SetAlarms map[string]string `json:"set_alarms,omitempty"`
 }
 
 // ConsumerInfo describes a consumer.
@@ -49,6 +51,8 @@ type ConsumerInfo struct {
 	DeadLetters *ConsumerDeadLetters `json:"dead_letters,omitempty"`
 	// Jobs is set for a consumer with options for jobs.
 	Jobs *ConsumerJobs `json:"jobs,omitempty"`
+	// Alarms is the result of Alarms.Beside.
+	Alarms map[string]string `json:"alarms,omitempty"`
 }
 
 // ConsumerDeadLetters says how many given-up messages are not yet stored as dead letters, and why

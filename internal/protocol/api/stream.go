@@ -14,6 +14,9 @@ import (
 type StreamCreateRequest struct {
 	StreamConfig
 	Pedantic bool `json:"pedantic,omitempty"`
+	// SetAlarms takes the place of the configuration in an update. It has an operator's changes of
+	// Alarms.Set, where an empty value removes a key.
+	SetAlarms map[string]string `json:"set_alarms,omitempty"`
 }
 
 // StreamInfo describes a stream.
@@ -26,6 +29,8 @@ type StreamInfo struct {
 	Mirror     *StreamSourceInfo  `json:"mirror,omitempty"`
 	Sources    []StreamSourceInfo `json:"sources,omitempty"`
 	Alternates []StreamAlternate  `json:"alternates,omitempty"`
+	// Alarms is the result of Alarms.Beside.
+	Alarms map[string]string `json:"alarms,omitempty"`
 	// Timestamp is when the description was made.
 	Timestamp time.Time `json:"ts"`
 }

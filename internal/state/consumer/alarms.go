@@ -34,8 +34,19 @@ func HasAlarms(metadata map[string]string) bool {
 	return waits || skips
 }
 
-// With returns a with the valid values that metadata has. fault describes an invalid one.
-func (a Alarms) With(metadata map[string]string) (_ Alarms, fault string) {
+// With returns a with the valid values that are in force for a stream or consumer. fault describes
+// an invalid one in its metadata.
+func (a Alarms) With(d Declared) (_ Alarms, fault string) {
+	if d.Alarms == nil {
+		return a.read(d.Metadata) // as the releases before format 8 read it
+	}
+	a, fault = a.read(Plain(d.Metadata))
+	a, _ = a.read(d.Alarms.Beside(d.Metadata)) // only valid values are stored
+	return a, fault
+}
+
+// read is With for Plain metadata.
+func (a Alarms) read(metadata map[string]string) (_ Alarms, fault string) {
 	if value, ok := metadata[MaxWaitOption]; ok {
 		if d, err := time.ParseDuration(value); err == nil && d >= time.Second {
 			a.MaxWait = d
@@ -61,7 +72,7 @@ func withoutAlarms(c *api.ConsumerConfig) (*api.ConsumerConfig, *apierr.Error) {
 	if !HasAlarms(c.Metadata) {
 		return c, nil
 	}
-	if _, fault := (Alarms{}).With(c.Metadata); fault != "" {
+	if _, fault := (Alarms{}).read(c.Metadata); fault != "" {
 		return nil, apierr.JSConsumerInvalidPolicyErrF(fault)
 	}
 	rest := *c

@@ -100,9 +100,27 @@ func HasOptions(metadata map[string]string) bool {
 	return false
 }
 
+// HasDeliveryOptions reports whether metadata has an option that is no alarm.
+func HasDeliveryOptions(metadata map[string]string) bool {
+	for key := range metadata {
+		if strings.HasPrefix(key, OptionPrefix) && !IsAlarm(key) {
+			return true
+		}
+	}
+	return false
+}
+
 // ParseOptions parses the options of a configuration that has passed Check. It returns nil if there
 // are none.
 func ParseOptions(c *api.ConsumerConfig) (*Options, *apierr.Error) {
+	plain := *c
+	plain.Metadata = Plain(c.Metadata)
+	return ParsePlainOptions(&plain)
+}
+
+// ParsePlainOptions is ParseOptions for the log entries of releases 0.5.0 and 0.6.0, which refuse
+// metadata that is not Plain.
+func ParsePlainOptions(c *api.ConsumerConfig) (*Options, *apierr.Error) {
 	c, refused := withoutAlarms(c)
 	if refused != nil {
 		return nil, refused

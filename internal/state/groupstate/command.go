@@ -53,6 +53,7 @@ const (
 	KindRaise             Kind = 36
 	KindLoadOps           Kind = 37
 	KindBeginLife         Kind = 38
+	KindConsumerAlarms    Kind = 39
 )
 
 // Origin says who proposed a command, so that its result reaches the waiting client. Seq numbers
@@ -144,6 +145,15 @@ type ConsumerCreate struct {
 	KeepsLetters bool `json:"keeps_letters,omitempty"`
 	// Losses means that all replicas know LossesLevel.
 	Losses bool `json:"losses,omitempty"`
+	// Declared means that all replicas know DeclaredLevel.
+	Declared bool `json:"declared,omitempty"`
+}
+
+// ConsumerAlarms has an operator's changes of a consumer's alarms, which have passed
+// consumer.CheckChanges.
+type ConsumerAlarms struct {
+	Name    string            `json:"name"`
+	Changes map[string]string `json:"changes"`
 }
 
 // ConsumerDelete removes a consumer. ID, unless 0, must match the consumer's, so that deleting an
@@ -204,11 +214,13 @@ type LoadConsumer struct {
 	// LastPerSubject and Refiltered are as in consumer.Consumer.
 	LastPerSubject uint64 `json:"last_per_subject,omitempty"`
 	Refiltered     uint64 `json:"refiltered,omitempty"`
-	// Options, Jobs and Losses are as in ConsumerCreate, and Classes as in consumer.Options.
-	Options bool     `json:"options,omitempty"`
-	Jobs    bool     `json:"jobs,omitempty"`
-	Losses  bool     `json:"losses,omitempty"`
-	Classes []string `json:"classes,omitempty"`
+	// Options, Jobs, Losses and Declared are as in ConsumerCreate, and Classes as in
+	// consumer.Options.
+	Options  bool     `json:"options,omitempty"`
+	Jobs     bool     `json:"jobs,omitempty"`
+	Losses   bool     `json:"losses,omitempty"`
+	Declared bool     `json:"declared,omitempty"`
+	Classes  []string `json:"classes,omitempty"`
 	// Skipped and Waiting are for a consumer that has keys. With Jobs, LoadOps has the waiting
 	// keys.
 	Skipped uint64                `json:"skipped,omitempty"`
@@ -284,6 +296,7 @@ func (*Purge) kind() Kind             { return KindPurge }
 func (*DeleteMsg) kind() Kind         { return KindDeleteMsg }
 func (*ConsumerCreate) kind() Kind    { return KindConsumerCreate }
 func (*ConsumerDelete) kind() Kind    { return KindConsumerDelete }
+func (*ConsumerAlarms) kind() Kind    { return KindConsumerAlarms }
 func (*ConsumerPause) kind() Kind     { return KindConsumerPause }
 func (*ConsumerReset) kind() Kind     { return KindConsumerReset }
 func (*Expire) kind() Kind            { return KindExpire }

@@ -1,6 +1,7 @@
 package groupstate
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -20,11 +21,15 @@ func (a *applier) consumerCreate(cmd *ConsumerCreate) error {
 	if cmd.Losses {
 		a.raiseLevel(LossesLevel)
 	}
+	if cmd.Declared {
+		a.raiseLevel(DeclaredLevel)
+	}
 	cfg, options, refused := a.checkConsumer(cmd.Config, cmd.Limits, cmd.Pedantic, cmd.Options, cmd.Jobs)
 	if refused != nil {
 		return a.reply(Reply{Err: refused})
 	}
 	old := a.byName[cfg.Name]
+	cfg.Alarms = a.alarmsAfter(old, &cfg)
 	switch {
 	case old == nil && cmd.Action == ActionUpdate:
 		return a.reply(Reply{Err: apierr.JSConsumerDoesNotExist})
@@ -50,6 +55,20 @@ func (a *applier) consumerCreate(cmd *ConsumerCreate) error {
 	return nil
 }
 
+// alarmsAfter returns the alarms beside a configuration that replaces that of old, which may be
+// nil. The same metadata changes nothing, so that a repeated request finds the same configuration.
+func (a *applier) alarmsAfter(old *consumer.Consumer, cfg *api.ConsumerConfig) *api.Alarms {
+	switch {
+	case a.level < DeclaredLevel:
+		return nil
+	case old == nil:
+		return consumer.Declared{}.Redeclare(cfg.Metadata).Alarms
+	case maps.Equal(api.ClientMetadata(old.Config.Metadata), api.ClientMetadata(cfg.Metadata)):
+		return old.Config.Alarms
+	}
+	return consumer.DeclaredOf(old.Config).Redeclare(cfg.Metadata).Alarms
+}
+
 // checkConsumer validates the configuration of a new or updated consumer. It also parses the
 // options if hasOptions is true, as far as the release that wrote the entry knew them.
 func (a *applier) checkConsumer(asked api.ConsumerConfig, l consumer.Limits, pedantic, hasOptions, hasJobs bool) (cfg api.ConsumerConfig, o *consumer.Options, refused *apierr.Error) {
@@ -64,8 +83,10 @@ func (a *applier) checkConsumer(asked api.ConsumerConfig, l consumer.Limits, ped
 	cfg, refused = consumer.Check(asked, a.stream.Config(), l, pedantic)
 	switch {
 	case refused != nil || !hasOptions:
-	case a.level >= LossesLevel:
+	case a.level >= DeclaredLevel:
 		o, refused = consumer.ParseOptions(&cfg)
+	case a.level >= LossesLevel:
+		o, refused = consumer.ParsePlainOptions(&cfg)
 	case hasJobs:
 		o, refused = consumer.ParseOptionsWithoutAlarms(&cfg)
 	default:
@@ -280,6 +301,18 @@ func (a *applier) consumerPause(cmd *ConsumerPause) error {
 	a.reply(Reply{Consumer: c})
 	c.SaveConfig(a.store)
 	return nil
+}
+
+func (a *applier) consumerAlarms(cmd *ConsumerAlarms) error {
+	a.raiseLevel(DeclaredLevel)
+	c := a.byName[cmd.Name]
+	if c == nil {
+		return a.reply(Reply{Err: apierr.JSConsumerNotFoundErr})
+	}
+	c.ChangeAlarms(cmd.Changes)
+	a.changed(ConsumerUpdated, c)
+	c.SaveConfig(a.store)
+	return a.reply(Reply{Consumer: c})
 }
 
 func (a *applier) consumerReset(cmd *ConsumerReset) error {

@@ -33,6 +33,9 @@ func (a *applier) loadConsumer(cmd *LoadConsumer) error {
 	if cmd.Losses {
 		a.raiseLevel(LossesLevel)
 	}
+	if cmd.Declared {
+		a.raiseLevel(DeclaredLevel)
+	}
 	cfg, options, refused := a.checkConsumer(cmd.Config, cmd.Limits, false, cmd.Options, cmd.Jobs)
 	switch limit := a.maxConsumers(cmd.Limits); {
 	case refused != nil:

@@ -26,6 +26,7 @@ const (
 	LivesLevel      = 6 // BeginLife, and the times of stream.Bookmark
 	LossesLevel     = 6 // consumer.Losses, consumer.Alarms and Unclaimed
 	FineLossesLevel = 7 // consumer.Ops.FinishedLate, Unclaimed.Schedules and Unclaimed.Ended
+	DeclaredLevel   = 8 // consumer.Declared, and ConsumerAlarms
 )
 
 // keyLevel is the key of Machine.level, which is stored as a uvarint. No key of a stream or of a

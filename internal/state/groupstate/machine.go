@@ -268,6 +268,7 @@ var appliers = [...]func(*applier) error{
 	KindTake:              (*applier).take,
 	KindRaise:             document((*applier).raise),
 	KindBeginLife:         document((*applier).beginLife),
+	KindConsumerAlarms:    document((*applier).consumerAlarms),
 }
 
 // document applies a command whose body is JSON.

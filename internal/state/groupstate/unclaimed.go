@@ -87,7 +87,7 @@ func (m *Machine) countDropped(messages consumer.Tally) {
 func (m *Machine) noteMissing(c *consumer.Consumer, cmd *ConsumerDelete, released uint64) {
 	inactive := cmd.Epoch != 0
 	isMissed := len(m.byID) == 0 || inactive && c.Config.Durable != ""
-	alarms, _ := consumer.Alarms{MaySkip: consumer.IsWatcher(c.Config)}.With(c.Config.Metadata)
+	alarms, _ := consumer.Alarms{MaySkip: consumer.IsWatcher(c.Config)}.With(consumer.DeclaredOf(c.Config))
 	if !isMissed || !counts(c.Config) || alarms.MaySkip {
 		return
 	}
@@ -112,8 +112,8 @@ func (m *Machine) noteMissing(c *consumer.Consumer, cmd *ConsumerDelete, release
 // noteEnded is noteMissing for a stream with limits.
 func (m *Machine) noteEnded(c *consumer.Consumer, now int64) {
 	cfg, u := m.stream.Config(), &m.unclaimed
-	alarms, _ := consumer.Alarms{}.With(cfg.Metadata)
-	alarms, _ = alarms.With(c.Config.Metadata)
+	alarms, _ := consumer.Alarms{}.With(consumer.DeclaredOfStream(cfg))
+	alarms, _ = alarms.With(consumer.DeclaredOf(c.Config))
 	if m.level < FineLossesLevel || stream.HoldsValues(cfg.Name) || (alarms.MaxWait == 0 && u.Ended.IsAwaited(now)) {
 		return
 	}

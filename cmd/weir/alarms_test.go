@@ -1,0 +1,120 @@
+package main
+
+import (
+	"fmt"
+	"maps"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"weir/internal/base"
+	"weir/internal/host/virtual/virtualtest"
+)
+
+// declarer declares the stream S or its consumer c, and returns the options that it reads back.
+type declarer func(onlyCreates bool, options ...string) (map[string]string, error)
+
+func (o operator) declareStream(onlyCreates bool, options ...string) (map[string]string, error) {
+	declare := o.JS.UpdateStream
+	if onlyCreates {
+		declare = o.JS.CreateStream
+	}
+	s, err := declare(o.Ctx, streamConfig{Name: "S", Subjects: []string{"S.>"}, Replicas: 3, MaxMsgs: 1, Metadata: metadata(options...)})
+	if err != nil {
+		return nil, err
+	}
+	return s.CachedInfo().Config.Metadata, nil
+}
+
+func (o operator) declareConsumer(onlyCreates bool, options ...string) (map[string]string, error) {
+	declare := o.JS.UpdateConsumer
+	if onlyCreates {
+		declare = o.JS.CreateConsumer
+	}
+	c, err := declare(o.Ctx, "S", consumerConfig{Durable: "c", AckPolicy: jetstream.AckExplicitPolicy, Metadata: metadata(options...)})
+	if err != nil {
+		return nil, err
+	}
+	return c.CachedInfo().Config.Metadata, nil
+}
+
+// An operator sets weir.may_skip while it is still stored in the metadata, and the application
+// declares weir.max_wait. Both must stay in force through the finish.
+func TestAlarmsThroughTheUpgrade(t *testing.T) {
+	for _, names := range []string{"S", "S c"} {
+		virtualtest.Case(t, names, func(t *testing.T) {
+			o := startUpgrading(t, "false")
+			app, declare := operator{o.APICluster, t, "app"}, declarer(o.declareStream)
+			if names != "S" {
+				o.Stream("S", 3)
+				declare = o.declareConsumer
+			}
+			const create, update, day = true, false, "weir.max_wait=1d"
+			want := func(onlyCreates bool, declared, stored string) {
+				t.Helper()
+				got, err := declare(onlyCreates, strings.Fields(declared)...)
+				maps.DeleteFunc(got, func(key, _ string) bool { return strings.HasPrefix(key, "_nats.") })
+				if (err != nil) != (stored == "refused") || err == nil && !maps.Equal(got, metadata(strings.Fields(stored)...)) {
+					t.Errorf("%q gives %v and %v, want %q", declared, got, err, stored)
+				}
+			}
+			inForce := func(flags, maxWait, maySkip string) {
+				t.Helper()
+				app.want("alarms "+names+" "+flags, 0, fmt.Sprintf("weir.max_wait %s weir.may_skip %s", maxWait, maySkip))
+			}
+			const former = "weir.max_wait=24h weir.may_skip=true"
+			want(create, day, "weir.max_wait=24h")
+			inForce("--may-skip", "24h", "true")
+			want(create, day, former)
+			want(update, day, former)
+			want(create, day+" weir.may_skip=false", "refused")
+
+			o.restartAs(2, 0)
+			o.want("upgrade finish", 0, "The upgrade is finished")
+			o.Until("all servers know of the finish", func() bool {
+				return o.Servers[0].Node().Format()+o.Servers[1].Node().Format()+o.Servers[2].Node().Format() == 3*base.Format
+			})
+			want(create, day, former)
+			want(update, day, day)
+			inForce("", "1d", "true")
+			if n := o.Logged("has removed weir.may_skip"); n != 1 {
+				t.Errorf("the log names the inherited key %d times", n)
+			}
+			want(update, "", "")
+			inForce("", "not set", "true")
+			want(update, "weir.may_skip=false", "weir.may_skip=false")
+			inForce("", "not set", "false")
+
+			inForce("--may-skip --max-wait 2h", "2h", "true")
+			want(create, "weir.may_skip=false", "weir.may_skip=false")
+			inForce("--reset", "not set", "false")
+			want(update, "", "")
+			inForce("", "not set", "not set")
+		})
+	}
+}
+
+func TestInheritedAlarmSilencesLossesUntilReset(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		o := startUpgrading(t, "false")
+		app := operator{o.APICluster, t, "app"}
+		must := func(_ map[string]string, err error) {
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		must(o.declareStream(true, "weir.may_skip=true"))
+		must(o.declareConsumer(true))
+		o.restartAs(2, 0)
+		o.want("upgrade finish", 0, "The upgrade is finished")
+		must(o.declareStream(false))
+		o.Publish("S.a", 5)
+		time.Sleep(20 * time.Second)
+		o.want("status", 0, "!has lost")
+		app.want("alarms S --reset", 0, "may_skip not set")
+		time.Sleep(20 * time.Second)
+		o.want("status", 1, "has lost 4 messages")
+	})
+}

@@ -1,0 +1,67 @@
+package api
+
+import (
+	"encoding/json"
+	"maps"
+
+	"weir/internal/base"
+)
+
+// Alarms has the values of weir.max_wait and weir.may_skip that are stored beside the metadata of a
+// stream or consumer. It is a field of the stored configuration, so that it is replicated and saved
+// with that. Clients neither declare it nor read it there. It is never changed, only replaced.
+type Alarms struct {
+	// Set has the values of an operator. They override the metadata.
+	Set map[string]string `json:"set,omitempty"`
+	// Inherited has the values that the metadata had before format 8, when operators and
+	// applications both wrote there. Each stays in force until a declaration changes it.
+	Inherited map[string]string `json:"inherited,omitempty"`
+}
+
+// Beside returns the values that are in force in addition to the metadata, or in its place. a may
+// be nil.
+func (a *Alarms) Beside(metadata map[string]string) (values map[string]string) {
+	if a == nil {
+		return nil
+	}
+	values = maps.Clone(a.Set)
+	for key, value := range a.Inherited {
+		if metadata[key] == "" && values[key] == "" {
+			base.Put(&values, key, value)
+		}
+	}
+	return values
+}
+
+// MoveAlarms takes the alarms out of the configuration, and shows them beside it.
+func (info *StreamInfo) MoveAlarms() {
+	info.Alarms, info.Config.Alarms = info.Config.Alarms.Beside(info.Config.Metadata), nil
+}
+
+// MoveAlarms is StreamInfo.MoveAlarms for a consumer. The info must own its configuration.
+func (info *ConsumerInfo) MoveAlarms() {
+	info.Alarms, info.Config.Alarms = info.Config.Alarms.Beside(info.Config.Metadata), nil
+}
+
+// packedAlarms is the metadata key that has a stream's Alarms on their way through a backup.
+const packedAlarms = "weir.alarms"
+
+// PackAlarms returns the configuration as a backup describes it. Clients drop the fields that they
+// do not know, so the alarms are in the metadata.
+func (c StreamConfig) PackAlarms() StreamConfig {
+	if c.Alarms != nil {
+		c.Metadata = maps.Clone(c.Metadata)
+		base.Put(&c.Metadata, packedAlarms, string(base.JSON(c.Alarms)))
+		c.Alarms = nil
+	}
+	return c
+}
+
+// UnpackAlarms reverses PackAlarms. A value that PackAlarms has not written stays in the metadata.
+func (c *StreamConfig) UnpackAlarms() {
+	c.Alarms = nil
+	if a := new(Alarms); json.Unmarshal([]byte(c.Metadata[packedAlarms]), a) == nil {
+		c.Alarms = a
+		delete(c.Metadata, packedAlarms)
+	}
+}
