@@ -72,6 +72,9 @@ func decodeAccountJetStream(d *decoder, f *field, a *Account) {
 
 func accountJetStreamSchema() schema[AccountJetStream] {
 	return schemaOf(blockAccountJetStream, map[string]handler[AccountJetStream]{
+		"max_streams":  decodeAccountStreams,
+		"key_value":    addStreams[AccountJetStream](readKeyValueBucket),
+		"object_store": addStreams[AccountJetStream](readObjectBucket),
 		// The option has no effect, because Raft traffic goes over the links between servers and
 		// not through any account.
 		"cluster_traffic": noEffect[AccountJetStream](readString),

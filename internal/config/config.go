@@ -357,6 +357,8 @@ type JetStream struct {
 	Strict     bool            `reload:"live"`
 	Encryption Encryption      `key:"/jetstream"`
 	Limits     JetStreamLimits `reload:"live"`
+	// Streams are the streams and buckets of all accounts, in the order of the text.
+	Streams []Stream `reload:"live"`
 }
 
 // JetStreamLimits bound what any account may ask for; 0 is unlimited.

@@ -43,6 +43,10 @@ func jetStreamSchema() schema[JetStream] {
 		"prev_key": put(readString, func(j *JetStream) *string { return &j.Encryption.PrevKey }),
 		"cipher":   put(readCipher, func(j *JetStream) *string { return &j.Encryption.Cipher }),
 
+		"streams":      addStreams[JetStream](readStream),
+		"key_value":    addStreams[JetStream](readKeyValueBucket),
+		"object_store": addStreams[JetStream](readObjectBucket),
+
 		"extension_hint":          decodeExtensionHint,
 		"sync_interval":           decodeSyncInterval,
 		"max_outstanding_catchup": noEffect[JetStream](readSize),

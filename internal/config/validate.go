@@ -40,6 +40,7 @@ func (c *Config) Validate() error {
 	v.mqtt()
 	v.console()
 	v.backups()
+	v.streams()
 	v.gateway()
 	v.leafNodes()
 	return v.faults.Err()
@@ -52,6 +53,9 @@ func (c *Config) advice() (warnings Errors) {
 	}
 	if c.JetStream.Enabled && c.JetStream.StoreDir == "" && !c.JetStream.InMemory && ImageStoreDir() == "" {
 		warnings.Addf(c.keyPos[blockTop+" jetstream"], "jetstream has no store_dir, so data goes to the temporary directory %s", c.JetStream.StorePath())
+	}
+	if streams := c.JetStream.Streams; len(streams) > 0 && !c.JetStream.Enabled {
+		warnings.Addf(streams[0].pos, "this server creates no streams or buckets, because its JetStream is off")
 	}
 	if a := c.Authorization.Callout; a != nil && !slices.ContainsFunc(a.Users, c.hasUser) {
 		warnings.Addf(c.keyPos[blockCallout+" auth_users"],

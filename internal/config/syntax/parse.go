@@ -128,7 +128,7 @@ func (p *parser) field() error {
 	if !separated {
 		p.skipToBrace()
 	}
-	f := &Field{Key: key, Pos: pos, After: p.secretBefore(pos)}
+	f := &Field{Key: key, Pos: pos, Quoted: quoted, After: p.secretBefore(pos)}
 	if p.done() || p.peek() == '\n' || p.atComment() {
 		return syntaxError(pos, "%s has no value", f.Name(p.secret))
 	}

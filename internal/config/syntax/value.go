@@ -70,6 +70,8 @@ type Field struct {
 	// After is the key of an unquoted secret earlier on the same line. This field's key may be a
 	// part of that secret.
 	After string
+	// Quoted says that the key is in quotes, as in JSON.
+	Quoted bool
 	// Used says that a variable referred to this field. Such a field may have any
 	// name.
 	Used bool
