@@ -44,6 +44,9 @@ func (env *environment) serve(args []string) error {
 		return err
 	}
 	if f.check {
+		if err := server.CheckStreams(cfg); err != nil && f.reload == "" {
+			return err
+		}
 		if err := env.reportValid(cfg); err != nil || f.reload == "" {
 			return err
 		}
@@ -96,6 +99,9 @@ const needsRestartStatus = 3
 func (env *environment) testReload(f *serveFlags, old *config.Config) error {
 	next, err := config.Load(f.reload, f.overrides...)
 	if err != nil {
+		return err
+	}
+	if err := server.CheckStreams(next); err != nil {
 		return err
 	}
 	if err := server.CheckReload(old, next); err != nil {

@@ -47,6 +47,18 @@ weir jobs show JOBS workers 5 | grep 'ended: '
 `
 }
 
+// configuredQueue runs the worker of jobs.md on the queue of configuration.md. The worker sets the
+// options that the file has, so it must leave the consumer as it is.
+const configuredQueue = `nats consumer info JOBS workers --json | jq .config | grep -v weir.status > declared
+cp $MANUAL/examples/jobs.go worker.go
+(cd $MANUAL/../conformance && go build -o $OLDPWD/worker $OLDPWD/worker.go)
+./worker &
+nats pub jobs.acme 'no JSON' --jetstream
+until grep -q 'jobs.acme: done' said && nats stream get DEAD 1 > /dev/null 2>&1; do sleep 0.1; done
+nats consumer info JOBS workers --json | jq .config | grep -v weir.status | diff declared -
+nats stream info KV_settings
+`
+
 // Client libraries that examples use.
 var (
 	python     = library{" Python", "python3 -c 'import nats.js'", "pip install nats-py"}
@@ -228,8 +240,22 @@ until weir health http://127.0.0.1:8221; do sleep 0.1; done
 			"weir -c":       "nats --user app --password one stream ls\n",
 			"weir --signal": "until grep Reloaded server*.log; do sleep 0.1; done\n",
 		},
-		// This is the heading of a table, not a command.
-		skip: "^weir --signal$", answers: []string{`"name":"n1"`},
+		// The first is the heading of a table. The others belong to the next walks.
+		skip: "^weir --signal$|^weir (status|-t)$|queue.conf|jobs.acme|settings", answers: []string{`"name":"n1"`},
+	},
+	{page: "docs/configuration.md", section: "Streams and buckets", after: configuredQueue, answers: []string{"Replicas: 1"}},
+	{
+		page: "docs/configuration.md", section: "Streams and buckets", variant: "three servers", skip: "^weir -c|^nats", answers: []string{"Replicas: 3"},
+		after: `for i in 1 2 3; do
+	sed "s/^REPLICAS: 1/REPLICAS: 3/; s/weir-data/store$i/" queue.conf > $i.conf
+	echo "server_name: n$i, port: $((4221 + i))
+	cluster { name: c, port: 622$i, routes: [ nats://127.0.0.1:6221, nats://127.0.0.1:6222, nats://127.0.0.1:6223 ] }" >> $i.conf
+	weir -c $i.conf > server$i.log 2>&1 &
+done
+until grep 'workers of the configuration exists' server?.log; do sleep 0.1; done
+nats pub jobs.acme '{"seconds": 1}' --jetstream
+nats kv put settings colour blue
+` + configuredQueue,
 	},
 	{
 		page: "docs/tls.md", section: "Make certificates", tools: []string{"openssl", "curl"}, hosts: []string{"host1", "host2", "host3"},

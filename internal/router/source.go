@@ -118,6 +118,10 @@ var (
 	Requesting = Source{may: Request}
 )
 
+// RequestingAs is Requesting with a description of the sender, for requests that the server makes
+// in place of a client.
+func RequestingAs(c *ClientInfo) Source { return Source{may: Request, info: c} }
+
 // Within returns the source for a message whose subject the server was told, in a header, a reply
 // subject or an answer. The message reaches no receiver unless its subject matches the pattern.
 func Within(pattern string) Source { return Source{may: CommandOf(pattern), within: pattern} }

@@ -16,6 +16,7 @@ import (
 	"weir/internal/host/limits"
 	"weir/internal/jetstream"
 	"weir/internal/jetstream/backups"
+	"weir/internal/jetstream/configured"
 	"weir/internal/jetstream/ingest"
 	"weir/internal/jetstream/jsapi"
 	"weir/internal/jetstream/jsroute"
@@ -46,6 +47,8 @@ type jetStream struct {
 	toldReserved atomic.Int64
 	// isTemporary means that the store is deleted with the container.
 	isTemporary bool
+	// configured creates the streams of the configuration.
+	configured *configured.Service
 
 	// relay has the server's clients use the JetStream of other nodes while it is off here; nil
 	// outside of a cluster.
@@ -190,6 +193,7 @@ func (s *Server) newJetStream(cfg *config.Config, store storeFS, identity stored
 	js.requests = jsroute.New(js.node, s.routing(cfg.JetStream.Domain))
 	js.taker = js.requests
 	js.backups = s.startBackups(js.node)
+	js.configured = s.newConfigured(js, cfg)
 	js.api = jsapi.New(js.node, js.requests, jsapi.Config{
 		Name: s.name, ServerID: s.id, Cluster: s.meshName(), Domain: cfg.JetStream.Domain,
 		JetStream: cfg.JetStream, Router: s.router, Accounts: s.accounts, Logger: s.log, Clock: s.clock,
@@ -242,6 +246,7 @@ func (js *jetStream) stop(end func(*jetstream.Node, context.Context) error, drai
 		drained()
 		return nil
 	}
+	js.configured.Stop()
 	js.backups.Stop()
 	if js.takeover != nil {
 		js.takeover.Stop()

@@ -37,6 +37,7 @@ func (s *Server) updateJetStream(cfg *config.Config, next *jetStream) {
 		js.node.Update(func(c *jetstream.Config) { configureJetStream(c, cfg) })
 		js.api.SetLimits(&cfg.JetStream.Limits)
 		js.api.SetStrict(cfg.JetStream.Strict)
+		js.configured.Update(cfg)
 	}
 }
 
@@ -128,6 +129,7 @@ func (s *Server) turnJetStream(next *jetStream) {
 		s.log.Errorf("%v", err)
 	}
 	if next.node != nil {
+		next.configured.Start()
 		s.awaitStreams()
 	}
 	s.monitor.See(source.New(s.seen()))

@@ -24,6 +24,7 @@ const openingTime = 10 * time.Second
 func (s *Server) openGate() {
 	open := func() {
 		s.awaitOpening()
+		s.awaitConfigured()
 		if !base.IsClosed(s.closing) {
 			close(s.opened)
 		}

@@ -290,9 +290,12 @@ func (s *Server) startAll() error {
 	if err := s.leaves.Listen(); err != nil {
 		return err
 	}
+	s.takeovers.start()
+	if js := s.js.Load(); js.node != nil {
+		js.configured.Start()
+	}
 	s.openGate()
 	s.leaves.Dial()
-	s.takeovers.start()
 	s.mesh.Announce()
 	s.addresses.announce()
 	go base.Every(s.clock, tidyEvery, s.closing, func(time.Time) { s.router.Tidy() })
@@ -364,6 +367,9 @@ func (s *Server) unready() error {
 	}
 	if unfinished == nil && !base.IsClosed(s.opened) {
 		unfinished = errors.New("JetStream is opening its streams")
+	}
+	if _, tried := js.configured.Progress(); unfinished == nil && !tried {
+		unfinished = errors.New("JetStream is creating the streams of the configuration")
 	}
 	return cmp.Or(js.node.Healthy(), unfinished)
 }

@@ -49,6 +49,8 @@ type Facts struct {
 	UnusableAccounts []UnusableAccount
 	// Streams lists the streams that may have a problem.
 	Streams []Stream
+	// Configured lists the streams and consumers that are not as the configuration says.
+	Configured []Configured
 	// Consumers is the result of the last survey of this server's consumers.
 	Consumers Report
 }

@@ -34,6 +34,9 @@ func (fd *Finder) Find(f *Facts, now time.Time) Report {
 	for i := range f.Streams {
 		s.stream(&f.Streams[i])
 	}
+	for i := range f.Configured {
+		s.configured(&f.Configured[i])
+	}
 	fd.began = s.began
 	slices.SortStableFunc(s.report.Problems, graver)
 	return s.report

@@ -124,6 +124,9 @@ const (
 	TakeoverRuns     Kind = "takeover_runs"
 	CatchingUp       Kind = "catching_up"
 	Draining         Kind = "draining"
+
+	ConfiguredMissing Kind = "configured_missing"
+	ConfiguredDiffers Kind = "configured_differs"
 )
 
 // kindRules are what all problems of a kind have in common.
@@ -161,6 +164,7 @@ var kinds = []kindRules{
 	{MessagesDropped, 0, "%d streams have dropped messages for lack of a consumer"},
 	{SchedulesLost, 0, "%d streams have lost schedules"},
 	{OriginGap, 0, "%d streams have missed messages of their origins"},
+	{ConfiguredMissing, 0, "%d streams or consumers of the configuration are missing"},
 	{ClientsRefused, 0, "Clients are refused on %s"},
 	{AccountFull, 0, "%d streams refuse messages: their account is at its limit"},
 	{PublishesRefused, 0, "%d streams refuse messages"},
@@ -195,6 +199,7 @@ var kinds = []kindRules{
 	{StreamNearlyFull, 0, "%d streams are nearly full"},
 	{NewLetters, 0, "%d consumers have new dead letters"},
 	{ConsumerMistake, 0, "%d consumers have doubtful settings"},
+	{ConfiguredDiffers, 0, "%d streams or consumers differ from the configuration"},
 	{OptionIgnored, 0, "%d streams have options without effect"},
 	{ConsumerUnused, 0, "%d consumers have no clients"},
 	{TakeoverRuns, 0, "%s take over the streams of nats-server"},

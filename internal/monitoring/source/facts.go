@@ -64,6 +64,7 @@ func (s *server) facts() *problems.Facts {
 	s.storeFacts(f)
 	s.streamFacts(f)
 	f.UnusableAccounts = s.unusableAccounts()
+	s.configuredFacts(f)
 	return f
 }
 

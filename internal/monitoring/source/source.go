@@ -12,6 +12,7 @@ import (
 	"weir/internal/config"
 	"weir/internal/config/tlsconf"
 	"weir/internal/jetstream"
+	"weir/internal/jetstream/configured"
 	"weir/internal/jetstream/jsapi"
 	"weir/internal/jetstream/replica"
 	"weir/internal/jetstream/takeover"
@@ -50,6 +51,8 @@ type Server struct {
 	Node     *jetstream.Node     // nil without JetStream
 	API      *jsapi.Service      // nil without JetStream
 	Operator *operator.Authority // nil outside of operator mode
+	// Configured creates the streams of the configuration. It is nil without JetStream.
+	Configured *configured.Service
 	// Takeover returns the progress of taking over the streams of nats-server, or nil if there was
 	// no takeover.
 	Takeover func() *takeover.Status

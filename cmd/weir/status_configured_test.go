@@ -1,0 +1,162 @@
+package main
+
+import (
+	"encoding/json"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"weir/internal/host/virtual/virtualtest"
+	"weir/internal/protocol/api"
+	"weir/internal/server/servertest"
+)
+
+// withStreams is configure with some streams in the account APP.
+func (s *site) withStreams(block, streams string) string {
+	return strings.Replace(s.configure(block+"\nevery: 5s"), "APP { jetstream: enabled,", "APP { jetstream { streams { "+streams+" } },", 1)
+}
+
+// startConfigured is startSite for a server with streams in its configuration.
+func startConfigured(t *testing.T, bucket, block, streams string) *site {
+	t.Helper()
+	s := &site{t: t, bucket: bucket, file: writeConf(t, "")}
+	s.Reloaded = servertest.StartReloaded(t, s.withStreams(block, streams))
+	s.app = s.User("app")
+	return s
+}
+
+// statusHas waits for the server's next comparison, and checks the output of weir status.
+func (s *site) statusHas(texts ...string) string {
+	s.t.Helper()
+	time.Sleep(6 * time.Second)
+	_, out := weirStatus(s.t, "--all", "--server", s.ClientURL(), "--user", "admin", "--password", "pw")
+	expectOutput(s.t, 0, oneLine(out), 0, texts...)
+	return out
+}
+
+var printedRequest = regexp.MustCompile(`nats request .*?'\$JS\.API\.(\S+)' '(.*)'`)
+
+// follow sends the requests that weir status has printed as commands.
+func (s *site) follow(out string, want int) {
+	s.t.Helper()
+	commands := printedRequest.FindAllStringSubmatch(out, -1)
+	if len(commands) != want {
+		s.t.Fatalf("want %d commands:\n%s", want, out)
+	}
+	for _, c := range commands {
+		s.must(c[1], c[2])
+	}
+}
+
+const configuredOrders = "ORDERS { consumers { billing {} } }"
+
+func TestConfiguredStreamsWaitForARestore(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		bucket := t.TempDir()
+		const streams = configuredOrders + ", EVENTS {}"
+		old := startConfigured(t, bucket, "", streams)
+		old.publish("ORDERS", 3, "order")
+		old.publish("EVENTS", 1, "event")
+		old.saved()
+		old.Shutdown()
+
+		// The disk is lost.
+		s := startConfigured(t, bucket, "", streams+", NEW {}")
+		s.statusHas("CRITICAL", "Stream ORDERS is missing", "the backups have a stream of this name", "weir backups restore")
+		s.has("ORDERS", nil)
+		s.has("NEW", words{})
+		s.restore("ORDERS", 0, "ORDERS restored: 3 messages")
+		s.has("ORDERS", words{"order": 3})
+		s.follow(s.statusHas("Stream EVENTS is missing"), 1)
+		s.has("EVENTS", words{})
+		s.statusHas("nothing needs attention")
+
+		// A stream is deleted by accident, and the server is reloaded.
+		s.saved()
+		s.must("STREAM.DELETE.ORDERS", "")
+		s.must("STREAM.DELETE.NEW", "")
+		time.Sleep(time.Minute) // the bucket notes the deletions
+		s.statusHas("Stream ORDERS is missing", "it was deleted")
+		s.MustChange(s.withStreams("", streams+", NEW { storage: memory }"))
+		s.statusHas("the backups have a stream of this name")
+		s.restore("ORDERS", 0, "ORDERS restored: 3 messages")
+		s.statusHas("nothing needs attention")
+		s.has("NEW", words{})
+	})
+}
+
+func TestConfiguredStreamsWaitForBackupsThatMayHaveThem(t *testing.T) {
+	virtualtest.Case(t, "not mounted", func(t *testing.T) {
+		s := startConfigured(t, t.TempDir()+"/absent", "", configuredOrders)
+		s.statusHas("Stream ORDERS is missing", "the backups cannot be read")
+		s.has("ORDERS", nil)
+		s.bucket = t.TempDir()
+		s.MustChange(s.withStreams("", configuredOrders))
+		s.statusHas("nothing needs attention")
+		s.must("CONSUMER.INFO.ORDERS.billing", "")
+	})
+	virtualtest.Case(t, "an export", func(t *testing.T) {
+		s := startConfigured(t, t.TempDir(), "read_only: true", configuredOrders)
+		s.statusHas("Stream ORDERS is missing", "read_only")
+		s.has("ORDERS", nil)
+	})
+}
+
+func TestStatusSaysHowTheFileDiffers(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startConfigured(t, t.TempDir(), "", configuredOrders+", GONE {}, FIXED { consumers { c {} } }")
+		change := func(streams string) { s.MustChange(s.withStreams("", streams)) }
+		s.publish("ORDERS", 3, "order")
+		change(`ORDERS { description: "a -- b", max_msgs: 5, max_age: "24h", consumers { billing { ack_wait: "1m", metadata { weir.retry_after: "1s" } }, audit {} } }
+			FIXED { storage: memory, consumers { c { metadata { weir.fair_by: "subject:1" } } } }`)
+		out := s.statusHas("Stream ORDERS differs from the configuration", "max_age is not set, and 24h0m0s in the file; max_msgs is -1, and 5 in the file",
+			"Consumer ORDERS > billing differs", `ack_wait is 30s, and 1m0s in the file; metadata weir.retry_after is not set, and "1s" in the file`,
+			"can not change storage type", "weir.fair_by cannot be updated")
+		s.has("ORDERS", words{"order": 3})
+		s.has("GONE", words{})
+		s.must("CONSUMER.INFO.ORDERS.audit", "")
+		s.follow(out, 2)
+		if out := s.statusHas("Stream FIXED differs"); strings.Contains(out, "ORDERS") {
+			t.Errorf("after the commands:\n%s", out)
+		}
+
+		// A stream is created as soon as its obstacle is gone.
+		change("OTHER { subjects: GONE }")
+		s.statusHas("Stream OTHER is missing", "subjects overlap")
+		s.must("STREAM.DELETE.GONE", "")
+		s.statusHas("nothing needs attention")
+		s.has("OTHER", words{})
+
+		// What the API answers can stand in the file.
+		var stream, consumer json.RawMessage
+		s.ask("STREAM.INFO.ORDERS", "", &stream)
+		s.ask("CONSUMER.INFO.ORDERS.billing", "", &consumer)
+		s.must("CONSUMER.DELETE.ORDERS.billing", "")
+		change("ORDERS { include '" + writeConf(t, string(stream)) + "', consumers { billing { include '" + writeConf(t, string(consumer)) + "' } } }")
+		s.statusHas("nothing needs attention")
+		var info api.ConsumerInfo
+		if !s.ask("CONSUMER.INFO.ORDERS.billing", "", &info) || info.Config.AckWait != time.Minute || info.Config.AckPolicy != api.AckExplicit {
+			t.Errorf("the consumer is %+v", info.Config)
+		}
+	})
+}
+
+func TestCheckReportsFaultsOfStreams(t *testing.T) {
+	for text, faults := range map[string][]string{
+		"jetstream { streams {\nA { max_mgs: 1 }\nB { retention: work }\nC { max_age: 2m }\nD { name: E }\nF { max_msg_size: 4GB }\n}\nkey_value { 'a.b' { history: 65 } } }": {
+			`:2: unknown key "max_mgs" in block A; did you mean max_msgs?`, `:3: key "retention" must be limits, interest or workqueue`, `:4: key "max_age" is the number 2000000`,
+			`:5: block "D" has another name`, `:6: key "max_msg_size" is out of range`, `:8: bucket "a.b" must have a history`, `:8: bucket "a.b" may have only`,
+		},
+		"jetstream { streams { KV_a {} }\nkey_value { a {} } }":                     {`:2: stream "KV_a" is defined twice`},
+		"accounts { A { jetstream: enabled } }\njetstream { streams { S {} } }":     {`:2: stream "S" belongs in the jetstream block of an account`},
+		"jetstream: enabled\naccounts { A { jetstream { max_streams { S {} } } } }": {`:2: key "max_streams" must be an integer`},
+		"jetstream { streams {\nA { subjects: 'a.>' }\nB { subjects: a.b }\nC { replicas: 3 }\n'D.E' {}\nF { consumers {\nc { metadata { weir.retry_after: soon } } } } } }": {
+			`:3: stream "B": its subjects overlap with those of stream "A"`, `:4: stream "C": replicas > 1`, `:5: stream "D.E": stream name`, `:7: consumer "c": weir.retry_after`,
+		},
+	} {
+		h := newHarness()
+		status := h.env.run([]string{"-t", "-c", writeConf(t, text)})
+		expectOutput(t, status, h.stderr.String(), 1, faults...)
+	}
+}

@@ -1,0 +1,42 @@
+package configured
+
+import (
+	"slices"
+
+	"weir/internal/config"
+	"weir/internal/protocol/apierr"
+	"weir/internal/protocol/subject"
+)
+
+// Check returns the streams and consumers of a configuration that the API would refuse, as a
+// config.Errors. It needs no server, so it knows neither limits nor the streams that exist.
+func Check(file *config.Config) error {
+	var faults config.Errors
+	var valid []*streamEntry
+	for _, s := range file.JetStream.Streams {
+		e := newStreamEntry(&s)
+		if e.invalid == nil && e.want.Replicas > 1 && !file.Cluster.Enabled() {
+			e.invalid = apierr.JSStreamReplicasNotSupportedErr
+		}
+		if e.invalid != nil {
+			faults.Addf(s.Pos(), "stream %q: %v", s.Config.Name, e.invalid)
+			continue
+		}
+		if i := slices.IndexFunc(valid, e.overlaps); i >= 0 {
+			faults.Addf(s.Pos(), "stream %q: its subjects overlap with those of stream %q", s.Config.Name, valid[i].name.Stream)
+		}
+		valid = append(valid, e)
+		for i, c := range e.consumers {
+			if c.invalid != nil {
+				faults.Addf(s.Consumers[i].Pos(), "consumer %q: %v", c.name.Consumer, c.invalid)
+			}
+		}
+	}
+	return faults.Err()
+}
+
+func (e *streamEntry) overlaps(other *streamEntry) bool {
+	return e.name.Account == other.name.Account && slices.ContainsFunc(e.want.Subjects, func(own string) bool {
+		return slices.ContainsFunc(other.want.Subjects, func(theirs string) bool { return subject.Overlap(own, theirs) })
+	})
+}

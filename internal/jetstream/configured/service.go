@@ -1,0 +1,126 @@
+// Package configured creates the streams and consumers that the configuration names, and compares
+// them with those that exist. It never changes or deletes one. See Service.
+package configured
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"weir/internal/auth/account"
+	"weir/internal/base"
+	"weir/internal/config"
+	"weir/internal/jetstream"
+	"weir/internal/jetstream/takeover"
+	"weir/internal/router"
+	"weir/internal/store/offsite"
+)
+
+// Config gives the Service access to its server.
+type Config struct {
+	Node     *jetstream.Node
+	Takeover *takeover.Service // may be nil
+	// Backups returns the backups in the currently configured bucket.
+	Backups  func() (*offsite.Store, error)
+	Router   *router.Router
+	Accounts *account.Registry
+	Clock    base.Clock
+	Logger   base.Logger
+}
+
+// Service works through the streams of one server's configuration, in rounds.
+//
+// It creates a stream or consumer with the request that a client would send, and repeats that until
+// it has seen the stream or consumer exist. From then until the next start or reload it only
+// compares. So an operator can delete a stream and restore it, and no empty stream gets between.
+//
+// Servers do not coordinate. The API creates a name once, and a server whose file is different
+// reports the difference.
+//
+// A missing stream is not created while its messages may be elsewhere: see round.hold.
+type Service struct {
+	cfg    Config
+	ctx    context.Context
+	cancel context.CancelFunc
+	wg     sync.WaitGroup
+
+	plan     atomic.Pointer[plan]
+	findings atomic.Pointer[[]Finding] // of the last round
+	created  atomic.Int64
+}
+
+// plan is the work for one start or reload. Only the service's goroutine uses its entries.
+type plan struct {
+	streams  []*streamEntry
+	backups  config.Backups
+	tried    atomic.Bool   // a round has ended
+	replaced chan struct{} // closed by the next reload, or by Stop
+}
+
+// New returns a service whose work begins with Start.
+func New(cfg Config, file *config.Config) *Service {
+	s := &Service{cfg: cfg}
+	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.findings.Store(new([]Finding))
+	s.Update(file)
+	return s
+}
+
+// Update begins again with a configuration that was reloaded.
+func (s *Service) Update(file *config.Config) {
+	next := &plan{streams: entriesOf(file.JetStream.Streams), backups: file.Backups, replaced: make(chan struct{})}
+	next.tried.Store(len(next.streams) == 0)
+	if old := s.plan.Swap(next); old != nil {
+		close(old.replaced)
+	}
+}
+
+// Start begins the work. Call it once the API takes requests.
+func (s *Service) Start() { s.wg.Go(s.run) }
+
+// Stop ends the work.
+func (s *Service) Stop() {
+	s.cancel()
+	s.Update(&config.Config{})
+	s.wg.Wait()
+}
+
+// Progress returns how many streams and consumers the service has created, and whether it has tried
+// each once since the last start or reload.
+func (s *Service) Progress() (created int64, tried bool) {
+	return s.created.Load(), s.plan.Load().tried.Load()
+}
+
+// Findings lists the streams and consumers that are not as the configuration says.
+func (s *Service) Findings() []Finding { return *s.findings.Load() }
+
+// The pause between two rounds grows from firstPause to lastPause. While no round can begin, it
+// stays below readyPause.
+const (
+	firstPause = 2 * time.Millisecond
+	readyPause = 100 * time.Millisecond
+	lastPause  = 5 * time.Second
+)
+
+func (s *Service) run() {
+	for p := s.plan.Load(); s.ctx.Err() == nil; p = s.plan.Load() {
+		if len(p.streams) == 0 {
+			s.findings.Store(new([]Finding))
+			<-p.replaced
+			continue
+		}
+		for pause := firstPause; ; {
+			if s.cfg.Node.MetaHealth() == nil && s.cfg.Takeover.Unfinished() == nil {
+				(&round{Service: s, plan: p}).run()
+				p.tried.Store(true)
+				pause = min(max(2*pause, readyPause), lastPause)
+			} else {
+				pause = min(2*pause, readyPause)
+			}
+			if !base.Sleep(s.cfg.Clock, pause, p.replaced) {
+				break
+			}
+		}
+	}
+}

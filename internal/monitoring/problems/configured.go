@@ -1,0 +1,69 @@
+package problems
+
+import (
+	"strings"
+)
+
+// Configured is a stream or consumer that is not as this server's configuration says.
+type Configured struct {
+	Subject
+	// Missing says why it does not exist, as a part of a sentence. It is empty if it exists.
+	Missing string
+	// Deleted means that it has existed, and Refused that the API does not create it. If neither
+	// is set, a missing stream waits because its messages may be elsewhere.
+	Deleted, Refused bool
+	Differences      []string
+	// Error belongs to Missing, or says why no update can apply the differences.
+	Error string
+	// Request and Body are the API request that creates or updates it, or are empty.
+	Request, Body string
+}
+
+// configured finds the streams and consumers that are not as the configuration says. The problems
+// name no server, so that servers with the same file report one problem.
+func (s *search) configured(c *Configured) {
+	what, file := "Stream "+c.Stream, "the configuration of "+serverName(s.Server)
+	if c.Consumer != "" {
+		what = "Consumer " + c.Stream + " > " + c.Consumer
+	}
+	p := Problem{
+		Kind: ConfiguredMissing, Severity: Critical, Subject: c.Subject, Title: what + " is missing", Command: requestCommand(c.Request, c.Body),
+		Cause: "It is in " + file + ", but " + c.Missing + ".",
+	}
+	switch {
+	case c.Missing == "":
+		p.Kind, p.Severity, p.Title = ConfiguredDiffers, Warning, what+" differs from "+file
+		p.Cause = "The server does not change it: " + strings.Join(c.Differences, "; ") + "."
+		p.Action = "Correct the file and reload. Or apply the file as a user of the account: lower limits delete messages."
+		if c.Error != "" {
+			p.Cause += " No update can apply the file: " + c.Error + "."
+			p.Action = "Correct the file and reload. Or delete it with all that it holds, and reload."
+		}
+	case c.Refused:
+		p.Cause = "It is in " + file + ", but " + c.Missing + ": " + c.Error + "."
+		p.Action = "Remove the cause, or correct the file and reload. The server keeps trying."
+	case c.Deleted:
+		p.Severity = Warning
+		p.Action = "Restore it, or remove it from the file and reload. Or create it anew as a user of the account."
+	default:
+		p.Detail = c.Error
+		p.Action = `Bring its messages back first, such as with "weir backups restore". Only to start without them, create it empty as a user of the account.`
+	}
+	s.add(p)
+}
+
+// maxCommand bounds a command, which cannot be shortened as other texts are.
+const maxCommand = 8 << 10
+
+// requestCommand returns the command that sends an API request, or "".
+func requestCommand(subject, body string) string {
+	if subject == "" || len(body) > maxCommand {
+		return ""
+	}
+	body = strings.ReplaceAll(body, " -- ", ` -\u002d `) // weir status would put its flags there
+	flag := ""
+	if strings.Contains(subject+body, "{{") { // as in a subject transform
+		flag = "--no-templates "
+	}
+	return "nats request " + flag + ShellWord(subject) + " " + ShellWord(body)
+}

@@ -1,0 +1,21 @@
+package source
+
+import (
+	"weir/internal/jetstream/configured"
+	"weir/internal/monitoring/problems"
+)
+
+// configuredFacts lists the streams and consumers that are not as the configuration says.
+func (s *server) configuredFacts(f *problems.Facts) {
+	for _, x := range s.Configured.Findings() {
+		c := problems.Configured{
+			Subject: problems.Subject{Account: x.Account, Stream: x.Stream, Consumer: x.Consumer},
+			Missing: string(x.Missing), Deleted: x.Missing == configured.Deleted, Refused: x.Missing == configured.Refused,
+			Differences: x.Differences, Request: x.Remedy.Subject, Body: x.Remedy.Body,
+		}
+		if x.Err != nil {
+			c.Error = x.Err.Error()
+		}
+		f.Configured = append(f.Configured, c)
+	}
+}
