@@ -55,7 +55,7 @@ func hasDestination(l *config.Log) bool { return l.File != "" || l.Syslog || l.R
 // update applies a configuration. After an error nothing has changed.
 func (l *serverLog) update(cfg *config.Config) error {
 	if l.own != nil {
-		if err := l.own.Update(cfg.Log.Options()); err != nil {
+		if err := l.own.Update(cfg.LogOptions()); err != nil {
 			return err
 		}
 	}

@@ -162,6 +162,7 @@ func ignoredKeys(c *config.Config, hasLogger bool) (warnings config.Errors) {
 		{"prof_port", c.ProfPort != 0, "serve net/http/pprof in the program"},
 		{"prof_block_rate", c.ProfBlockRate != 0, "call runtime.SetBlockProfileRate in the program"},
 		{"log_file", hasLogger && c.Log.File != "", logger},
+		{"log_format", hasLogger && c.Log.Format == config.LogJSON, logger},
 		{"syslog", hasLogger && c.Log.Syslog, logger},
 		{"remote_syslog", hasLogger && c.Log.RemoteSyslog != "", logger},
 	} {

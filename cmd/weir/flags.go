@@ -7,6 +7,7 @@ import (
 	"io"
 	"math"
 	"strconv"
+	"strings"
 
 	"weir/internal/config"
 )
@@ -31,6 +32,7 @@ type serveFlags struct {
 	set *flag.FlagSet
 }
 
+// parseServeFlags returns the flags before a wrong one with its error.
 func parseServeFlags(args []string) (*serveFlags, error) {
 	f := &serveFlags{set: flag.NewFlagSet("weir", flag.ContinueOnError)}
 	f.set.SetOutput(io.Discard)
@@ -41,9 +43,9 @@ func parseServeFlags(args []string) (*serveFlags, error) {
 		f.help = true
 		return f, nil
 	case f.invalid != nil:
-		return nil, f.invalid
+		return f, f.invalid
 	case err != nil:
-		return nil, fmt.Errorf("%w; see weir help", err)
+		return f, fmt.Errorf("%w; see weir help", err)
 	}
 	switch f.set.Arg(0) {
 	case "":
@@ -52,7 +54,7 @@ func parseServeFlags(args []string) (*serveFlags, error) {
 	case "version":
 		f.version = true
 	default:
-		return nil, fmt.Errorf("unexpected argument%s; see weir help", f.describeArgument())
+		return f, fmt.Errorf("unexpected argument%s; see weir help", f.describeArgument())
 	}
 	return f, nil
 }
@@ -116,6 +118,14 @@ func (f *serveFlags) defineServer() {
 }
 
 func (f *serveFlags) defineLog() {
+	f.set.Func("log_format", "", func(v string) error {
+		format := config.LogFormat(strings.ToLower(v))
+		if format != config.LogText && format != config.LogJSON {
+			return errors.New("must be text or json")
+		}
+		f.overrides = append(f.overrides, func(c *config.Config) { c.Log.Format = format })
+		return nil
+	})
 	f.text(func(c *config.Config, v string) { c.Log.File = v }, "l", "log")
 	f.bool(func(c *config.Config, v bool) { c.Log.Syslog = v }, "s", "syslog")
 	f.text(func(c *config.Config, v string) { c.Log.RemoteSyslog = v }, "r", "remote_syslog")

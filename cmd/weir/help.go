@@ -49,6 +49,7 @@ Logging:
     -s, --syslog                     log to this machine's syslog, or to the Windows event log
     -r, --remote_syslog URL          log to the syslog at udp://HOST:PORT or tcp://HOST:PORT
         --log_size_limit BYTES       rotate the log file at this size
+        --log_format FORMAT          text, or json for an object on each line (text)
     -T, --logtime=BOOL               timestamps on lines (true)
         --logtime_utc                timestamps in UTC
     -D, --debug                      debug lines

@@ -56,7 +56,7 @@ func (p *process) update(cfg *config.Config) error {
 // Close removes the ports file. The pid file stays.
 func (p *process) Close() error { return removePorts(p.ports) }
 
-func logOptions(cfg *config.Config) logging.Options { return cfg.Log.Options() }
+func logOptions(cfg *config.Config) logging.Options { return cfg.LogOptions() }
 
 // schemes holds the URL schemes for the ports file.
 type schemes struct{ clients, nodes, monitoring, webSocket string }

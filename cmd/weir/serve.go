@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"syscall"
 
 	"weir/internal/base"
@@ -17,7 +19,7 @@ import (
 func (env *environment) serve(args []string) error {
 	f, err := parseServeFlags(args)
 	if err != nil {
-		return err
+		return env.failAs(logOptions(f.withoutFile()), err)
 	}
 	switch {
 	case f.help:
@@ -39,9 +41,12 @@ func (env *environment) serve(args []string) error {
 	if env.service {
 		f.overrides = append(f.overrides, logToSystem)
 	}
-	cfg, err := f.load()
-	if err != nil {
+	readable := f.withoutFile() // the keys of a file with faults still say how to log them
+	cfg, err := f.loadWith(func(c *config.Config) { readable = c })
+	if err != nil && f.check {
 		return err
+	} else if err != nil {
+		return env.failAs(logOptions(readable), err)
 	}
 	if f.check {
 		if err := server.CheckStreams(cfg); err != nil && f.reload == "" {
@@ -56,14 +61,37 @@ func (env *environment) serve(args []string) error {
 	opts.Writer = env.stderr
 	log, err := logging.New(opts)
 	if err != nil {
-		return err
+		return env.failAs(opts, err)
 	}
-	defer log.Close()
 	err = env.runServer(cfg, log, f.load)
 	if err != nil && (cfg.Log.File != "" || cfg.Log.Syslog && !env.service || cfg.Log.RemoteSyslog != "") {
 		log.Fatalf("%v", err)
 	}
-	return err
+	log.Close()
+	return env.failAs(opts, err)
+}
+
+// withoutFile returns the configuration that the flags alone make, unchecked.
+func (f *serveFlags) withoutFile() *config.Config {
+	cfg := config.Default()
+	for _, override := range f.overrides {
+		override(cfg)
+	}
+	return cfg
+}
+
+// failAs returns the error that ends a server. If its log is JSON, failAs writes each line of the
+// error to standard error as JSON, and returns only the exit status.
+func (env *environment) failAs(of logging.Options, err error) error {
+	if err == nil || !of.JSON {
+		return err
+	}
+	log, _ := logging.New(logging.Options{JSON: true, Server: of.Server, Time: of.Time, UTC: of.UTC, Writer: env.stderr}) // opens nothing
+	defer log.Close()
+	for line := range strings.SplitSeq(err.Error(), "\n") {
+		log.Fatalf("%s", line)
+	}
+	return exitStatus(1)
 }
 
 // logToSystem sends the log to the system log, unless the configuration names another destination.
@@ -71,11 +99,14 @@ func logToSystem(c *config.Config) {
 	c.Log.Syslog = c.Log.Syslog || c.Log.File == "" && c.Log.RemoteSyslog == ""
 }
 
-func (f *serveFlags) load() (*config.Config, error) {
+func (f *serveFlags) load() (*config.Config, error) { return f.loadWith() }
+
+func (f *serveFlags) loadWith(more ...config.Override) (*config.Config, error) {
+	overrides := slices.Concat(f.overrides, more)
 	if f.config == "" {
-		return config.New(f.overrides...)
+		return config.New(overrides...)
 	}
-	return config.Load(f.config, f.overrides...)
+	return config.Load(f.config, overrides...)
 }
 
 func (env *environment) reportValid(cfg *config.Config) error {

@@ -141,24 +141,35 @@ const (
 type Log struct {
 	Debug        bool
 	Trace        bool
-	TraceVerbose bool   // the same as Trace
-	TraceHeaders bool   // implies Trace; headers without payloads
-	MaxTracedLen int    `key:"max_traced_msg_len" read:"limit"` // bytes of a payload shown in a trace; 0 is all
-	Time         bool   `key:"logtime"`                         // timestamps on lines
-	UTC          bool   `key:"logtime_utc"`
-	File         string `key:"log_file"` // empty is standard error
-	Syslog       bool   // lines go to this machine's syslog, unless there is a File
-	RemoteSyslog string `read:"syslog"`                  // the URL of a remote syslog daemon
-	SizeLimit    int64  `key:"log_size_limit"`           // bytes after which File is rotated; 0 is never
-	MaxFiles     int    `key:"log_max_num" read:"limit"` // rotated files that are kept, File included; 0 is all
+	TraceVerbose bool      // the same as Trace
+	TraceHeaders bool      // implies Trace; headers without payloads
+	MaxTracedLen int       `key:"max_traced_msg_len" read:"limit"` // bytes of a payload shown in a trace; 0 is all
+	Format       LogFormat `key:"log_format"`                      // empty is text
+	Time         bool      `key:"logtime"`                         // timestamps on lines
+	UTC          bool      `key:"logtime_utc"`
+	File         string    `key:"log_file"` // empty is standard error
+	Syslog       bool      // lines go to this machine's syslog, unless there is a File
+	RemoteSyslog string    `read:"syslog"`                  // the URL of a remote syslog daemon
+	SizeLimit    int64     `key:"log_size_limit"`           // bytes after which File is rotated; 0 is never
+	MaxFiles     int       `key:"log_max_num" read:"limit"` // rotated files that are kept, File included; 0 is all
 }
 
 // Traces reports whether each operation of clients is logged.
 func (l *Log) Traces() bool { return l.Trace || l.TraceVerbose || l.TraceHeaders }
 
-// Options returns the same settings in the form that package logging takes.
-func (l *Log) Options() logging.Options {
+// LogFormat is the format of log lines.
+type LogFormat string
+
+const (
+	LogText LogFormat = "text"
+	LogJSON LogFormat = "json"
+)
+
+// LogOptions returns the settings of the log in the form that package logging takes.
+func (c *Config) LogOptions() logging.Options {
+	l := &c.Log
 	return logging.Options{
+		JSON: l.Format == LogJSON, Server: c.ServerName,
 		Debug: l.Debug, Trace: l.Traces(), Time: l.Time, UTC: l.UTC,
 		Syslog: l.Syslog, RemoteSyslog: l.RemoteSyslog,
 		File: l.File, SizeLimit: l.SizeLimit, MaxFiles: l.MaxFiles,

@@ -51,6 +51,8 @@ func topSchema() schema[Config] {
 		"https":   listen(func(c *Config) (*string, *int) { return &c.HTTPHost, &c.HTTPSPort }),
 		"console": decodeConsole,
 
+		"log_format": put(keyword(LogText, LogJSON), func(c *Config) *LogFormat { return &c.Log.Format }),
+
 		"operator":         decodeOperators,
 		"resolver":         func(d *decoder, f *field, c *Config) { decodeResolver(d, f, &c.Resolver) },
 		"resolver_tls":     put(readTLS(tlsOutgoing), func(c *Config) **TLS { return &c.Resolver.TLS }),

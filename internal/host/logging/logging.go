@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"weir/internal/base"
 )
@@ -21,6 +22,10 @@ type Options struct {
 	Trace bool
 	Time  bool // timestamps on lines
 	UTC   bool // timestamps in UTC
+	// JSON makes each line an object, with the field names of package slog. Server is its field
+	// server; empty is the name of the machine.
+	JSON   bool
+	Server string
 	// File is the path that is appended to. Empty: lines go to Writer, and without
 	// one to standard error.
 	File   string
@@ -234,7 +239,9 @@ func (l *Logger) Tracef(format string, args ...any) {
 
 func (l *Logger) write(level, format string, args []any) {
 	l.mu.Lock()
-	if l.syslog != nil {
+	if l.syslog != nil && l.opts.JSON {
+		l.syslog.write(level, string(l.opts.line(l.pid, level, format, args...)))
+	} else if l.syslog != nil {
 		l.syslog.write(level, text(level, format, args))
 	}
 	if l.syslog != nil || l.out == nil {
@@ -248,13 +255,19 @@ func (l *Logger) write(level, format string, args []any) {
 }
 
 func (opts *Options) line(pid, level, format string, args ...any) []byte {
-	b := append([]byte{'['}, pid...)
-	b = append(b, "] "...)
+	var now time.Time
 	if opts.Time {
-		now := opts.Clock.Now()
+		now = opts.Clock.Now()
 		if opts.UTC {
 			now = now.UTC()
 		}
+	}
+	if opts.JSON {
+		return opts.object(now, level, text(level, format, args))
+	}
+	b := append([]byte{'['}, pid...)
+	b = append(b, "] "...)
+	if opts.Time {
 		b = now.AppendFormat(b, "2006/01/02 15:04:05.000000 ")
 	}
 	b = append(b, level...)
