@@ -228,6 +228,21 @@ func TestTwoHistoriesOfAStream(t *testing.T) {
 	}
 }
 
+// TestEmptiedStreamIsAHistory: a work queue whose jobs are done must not get old jobs back unasked.
+func TestEmptiedStreamIsAHistory(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		prod := production(t)
+		prod.Shutdown()
+		s := startSite(t, prod.bucket, "")
+		s.create("ORDERS")
+		s.publish("ORDERS", 3, "done")
+		s.must("STREAM.PURGE.ORDERS", "")
+		s.saved()
+		s.must("STREAM.DELETE.ORDERS", "")
+		s.restore("ORDERS", 1, "for this cluster's, with 0 messages")
+	})
+}
+
 // TestApplicationFirstAndLostAgain wipes a new cluster in which applications created streams before
 // the restore. The backups of its empty streams must not be taken for those of production.
 func TestApplicationFirstAndLostAgain(t *testing.T) {

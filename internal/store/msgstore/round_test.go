@@ -343,6 +343,9 @@ func TestCatchUpFromAnotherHistory(t *testing.T) {
 				second.catchUp()
 			}
 			second.checkEqual()
+			if why := second.whyWhole; !c.continues && (len(why) != 1 || why[0] != errHistory) {
+				t.Errorf("whole copies are reported because %v", why)
+			}
 		})
 	}
 }
