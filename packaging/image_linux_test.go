@@ -127,7 +127,7 @@ func TestImageWarnsWithoutAVolume(t *testing.T) {
 		{service{"", volumes{"/data": t.TempDir(), "/tmp": "tmpfs"}, "-js"}, false},
 	} {
 		box := im.run(t, c.service)
-		box.until("Server is ready")
+		box.want("$JS.API.STREAM.CREATE.S", `{"name":"S"}`, `"created"`) // JetStream has a leader
 		program := fmt.Sprintf("/proc/%d/root/usr/local/bin/weir", box.cmd.Process.Pid)
 		text, err := exec.Command(program, "status", "http://"+box.until(`http monitor on (\S+)`)).CombinedOutput()
 		if strings.Contains(string(text), "is deleted with its container") != c.want || err != nil {
