@@ -35,7 +35,7 @@ var alarmKeys = []string{consumer.MaxWaitOption, consumer.MaySkipOption}
 func (env *environment) alarms(args []string) error {
 	c, changes := env.newSession("weir alarms", ofAccount).withJSON(), map[string]string{}
 	c.flags.Func("max-wait", "", func(value string) error {
-		d, err := parseDays(value)
+		d, err := base.ParseDuration(value)
 		if err != nil || d < time.Second {
 			return errors.New("want a time of at least 1s, such as 5m or 1d")
 		}
@@ -65,15 +65,6 @@ func (env *environment) alarms(args []string) error {
 	}
 	c.changes = len(changes) > 0
 	return c.connected(names, func() error { return c.changeAlarms(names, changes) })
-}
-
-// parseDays is time.ParseDuration that also reads whole days.
-func parseDays(text string) (time.Duration, error) {
-	if number, ok := strings.CutSuffix(text, "d"); ok {
-		days, err := strconv.ParseUint(number, 10, 16)
-		return time.Duration(days) * 24 * time.Hour, err
-	}
-	return time.ParseDuration(text)
 }
 
 // alarmsInfo is the part of the info of a stream or consumer that has its alarms.

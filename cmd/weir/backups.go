@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"weir/internal/base"
 	"weir/internal/config"
@@ -67,10 +68,7 @@ func (env *environment) readBackups(command string, args []string) (*savedStream
 		set.BoolVar(&s.asJSON, "json", false, "")
 	}
 	unencrypted := set.Bool("allow-unencrypted", false, "")
-	set.Func("before", "", func(text string) (err error) {
-		s.query.Before, err = parseTime(text)
-		return err
-	})
+	defineTime(set, "before", func(t time.Time) { s.query.Before = t })
 	if ok, err := env.parse(set, args, backupsUsage); !ok {
 		return nil, err
 	}

@@ -64,7 +64,7 @@ func (env *environment) fetchBackups(args []string) error {
 		default:
 			fmt.Fprintf(env.stdout, "%s: %s (%s), as of %s\n", name, base.Counted(b.State.Msgs-skipped, "message"), base.Size(b.State.Bytes), localTime(b.Time))
 			if w.note != "" {
-				fmt.Fprintf(env.stdout, "    %s\n", w.note)
+				fmt.Fprintf(env.stdout, "    %s\n", inLocalTime(w.note))
 			}
 			chosen = append(chosen, w.from)
 		}

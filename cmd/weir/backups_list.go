@@ -60,7 +60,7 @@ func (env *environment) listBackups(args []string) error {
 	default:
 		err = printBackups(env.stdout, rows, len(s.args) == 0)
 		if len(clusters) > 1 {
-			fmt.Fprintf(env.stdout, "\nSeveral clusters have backups here:\n    %s\n", strings.Join(described, "\n    "))
+			fmt.Fprintf(env.stdout, "\nSeveral clusters have backups here:\n    %s\n", inLocalTime(strings.Join(described, "\n    ")))
 		}
 	}
 	if err != nil {
@@ -180,8 +180,6 @@ func printBackups(w io.Writer, rows []listedBackup, isSummary bool) error {
 	}
 	return table.Flush()
 }
-
-func localTime(t time.Time) string { return t.Local().Format(time.DateTime) }
 
 // listedBackup is a row of the list.
 type listedBackup struct {

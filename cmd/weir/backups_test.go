@@ -65,7 +65,7 @@ func TestListAndFetchBackups(t *testing.T) {
 		service := backups.StartSaver(backups.ForNode(srv.Node(), clock, base.NopLogger{}, func() (backups.Settings, error) {
 			return backups.Settings{Store: store, Every: time.Second, Keep: time.Hour}, nil
 		}))
-		row := regexp.MustCompile(`(?m)^\$G +ORDERS +\S+ \S+ +100 +[0-9.]+ KiB +\d+ `)
+		row := regexp.MustCompile(`(?m)^\$G +ORDERS +\S+ \S+ \S+ +100 +[0-9.]+ KiB +\d+ `)
 		time.Sleep(5 * time.Second)
 		if status, out := run("list", "-c", file); status != 0 || !row.MatchString(out) || !strings.Contains(out, "EVENTS") {
 			t.Fatalf("list: %d %s", status, out)
@@ -82,7 +82,7 @@ func TestListAndFetchBackups(t *testing.T) {
 		}{
 			{"needs the configuration file", []string{"list"}},
 			{"no backups of account shop, but of $G", []string{"list", "-c", file, "--account", "shop"}},
-			{"no backups from before 1999-01-01 00:00:00. The oldest is from", []string{"list", "-c", file, "--before", "1999-01-01"}},
+			{"no backups from before 1999-01-01 00:00:00 " + time.Date(1999, 1, 1, 0, 0, 0, 0, time.Local).Format("MST") + ". The oldest is from", []string{"list", "-c", file, "--before", "1999-01-01"}},
 			{"there is no backup of NONE", []string{"list", "-c", file, "NONE"}},
 			{"there is no backup of ORDERS", []string{"fetch", "-c", file, "--before", "2020-01-01", fetched, "ORDERS"}},
 			{"there is no backup of ORDERS", []string{"fetch", "-c", file, fetched, "ORDERS", "--before", "2020-01-01"}},

@@ -179,7 +179,7 @@ Usage:
 FILE is the configuration of a server. Commands with -c need no running server.
 
 Flags, before other arguments:
-        --before TIME    only backups before a time, such as "2026-12-24 18:00"
+        --before TIME    only backups before a time: 2h ago, or "2026-12-24 18:00"
         --account NAME   only streams of this account
         --cluster ID     only backups of this cluster, if several have some
         --json           list as JSON
@@ -198,7 +198,7 @@ A user of the system account restores the streams of all accounts, other users
 those of their own. Without a STREAM, streams that were deleted stay deleted.
 
 Flags:
-        --before TIME        the last backups before a time, such as "2026-12-24 18:00"
+        --before TIME        the last backups before a time: 2h ago, or "2026-12-24 18:00"
         --account NAME       for the system account: only the streams of this account
         --as NAME            restore one STREAM as a copy, beside the one that exists
         --from DIR           with --as: not from the bucket, but from a folder with one

@@ -5,8 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"time"
 
+	"weir/internal/base"
 	"weir/internal/jetstream/jsapi"
 	"weir/internal/protocol/apierr"
 )
@@ -20,7 +20,7 @@ Usage:
     weir hold [SERVER] --end [flags]
 
 Flags:
-        --for TIME           how long, such as 30m or 2h; replaces an earlier time
+        --for TIME           how long, such as 30m, 2h or 1d; replaces an earlier time
         --end                end the hold now
 ` + loginUsage
 
@@ -28,7 +28,10 @@ Flags:
 func (env *environment) hold(args []string) error {
 	s, req := env.newSession("weir hold", ofServers), new(jsapi.HoldRequest)
 	set := s.flags
-	set.DurationVar(&req.For, "for", 0, "")
+	set.Func("for", "", func(text string) (err error) {
+		req.For, err = base.ParseDuration(text)
+		return err
+	})
 	set.BoolVar(&req.End, "end", false, "")
 	if ok, err := env.parse(set, args, holdUsage); !ok {
 		return err
@@ -60,7 +63,7 @@ func (s *session) changeHold(req *jsapi.HoldRequest) error {
 		return operatorError(doc.Error)
 	}
 	for _, h := range doc.Holds {
-		fmt.Fprintf(s.stdout, "On hold until %s: %s\n", h.Until.Format(time.DateTime+" MST"), cmp.Or(visibleWord(h.Server), "all servers"))
+		fmt.Fprintf(s.stdout, "On hold until %s: %s\n", localTime(h.Until), cmp.Or(visibleWord(h.Server), "all servers"))
 	}
 	if len(doc.Holds) == 0 {
 		fmt.Fprintln(s.stdout, "No server is on hold.")

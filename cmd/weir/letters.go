@@ -27,7 +27,7 @@ Usage:
 Flags:
         --reason TEXT        the worker's reason contains this text
         --subject SUBJECT    the original subject; it may have wildcards
-        --since, --until TIME   when it was given up: 2h or 1d ago, or 2030-01-31T08:00:00Z
+        --since, --until TIME   when it was given up: 2h or 1d ago, or "2030-01-31 08:00"
         --stream, --consumer NAME   where it was given up
         --to-all             send back to all consumers, not only the one that gave it up
     -f, --force              discard without asking
@@ -76,16 +76,8 @@ func (c *lettersCommand) define() {
 			return nil
 		})
 	}
-	for name, to := range map[string]*time.Time{"since": &s.Since, "until": &s.Until} {
-		c.flags.Func(name, "", func(value string) error {
-			if ago, err := parseDays(value); err == nil && ago >= 0 {
-				*to = clock.Now().Add(-ago)
-			} else if to.UnmarshalText([]byte(value)) != nil {
-				return errors.New("want a time such as 2h, 1d or 2030-01-31T08:00:00Z")
-			}
-			return nil
-		})
-	}
+	defineTime(c.flags, "since", func(t time.Time) { s.Since = t })
+	defineTime(c.flags, "until", func(t time.Time) { s.Until = t })
 	c.flags.BoolVar(&c.toAll, "to-all", false, "")
 	c.flags.BoolVar(&c.force, "force", false, "")
 	c.flags.BoolVar(&c.force, "f", false, "")

@@ -15,8 +15,6 @@ import (
 	"weir/internal/protocol/api"
 )
 
-var clock = base.SystemClock
-
 // restoreBackups asks the servers to restore the backups in their bucket, and shows their progress.
 func (env *environment) restoreBackups(args []string) error {
 	r := &restore{session: env.newSession("weir backups restore", ofServers), results: map[string]*api.RestoredStream{}}
@@ -28,11 +26,7 @@ func (env *environment) restoreBackups(args []string) error {
 	set.BoolVar(&r.req.AllowUnencrypted, "allow-unencrypted", false, "")
 	set.BoolVar(&r.req.SkipDamaged, "skip-damaged", false, "")
 	set.StringVar(&r.req.Cluster, "cluster", "", "")
-	set.Func("before", "", func(text string) error {
-		t, err := parseTime(text)
-		r.req.Before = &t
-		return err
-	})
+	defineTime(set, "before", func(t time.Time) { r.req.Before = &t })
 	if ok, err := env.parse(set, args, restoreUsage); !ok {
 		return err
 	}
@@ -46,16 +40,6 @@ func (env *environment) restoreBackups(args []string) error {
 		return err
 	}
 	return r.connected(nil, r.follow)
-}
-
-// parseTime parses a date with an optional time of day. A time without a zone is local time.
-func parseTime(text string) (t time.Time, err error) {
-	for _, layout := range []string{time.RFC3339, "2006-01-02 15:04:05", "2006-01-02 15:04", "2006-01-02"} {
-		if t, err = time.ParseInLocation(layout, text, time.Local); err == nil {
-			return t, nil
-		}
-	}
-	return t, errors.New(`must be a time such as "2026-12-24 18:00" or 2026-12-24T18:00:00Z`)
 }
 
 // restore follows a restore over all servers that take part in it.
@@ -157,9 +141,9 @@ func readRestore(m *nats.Msg) (*api.BackupsRestoreResponse, error) {
 	case e.ErrCode == unavailable:
 		return nil, errNoLeader
 	case doc.Server != "":
-		return nil, fmt.Errorf("server %s: %s", doc.Server, e.Description)
+		return nil, fmt.Errorf("server %s: %s", doc.Server, inLocalTime(e.Description))
 	default:
-		return nil, errors.New(e.Description)
+		return nil, errors.New(inLocalTime(e.Description))
 	}
 }
 
@@ -187,7 +171,7 @@ func (r *restore) show(key string, s *api.RestoredStream) {
 	switch {
 	case s.Existing:
 	case s.Error != "":
-		fmt.Fprintf(r.stdout, "%s FAILED: %s\n", key, s.Error)
+		fmt.Fprintf(r.stdout, "%s FAILED: %s\n", key, inLocalTime(s.Error))
 	default:
 		from := ""
 		if s.Cluster != "" {
@@ -195,7 +179,7 @@ func (r *restore) show(key string, s *api.RestoredStream) {
 		}
 		fmt.Fprintf(r.stdout, "%s restored: %s, as of %s%s\n", key, base.Counted(s.Messages, "message"), localTime(s.Time), from)
 		for _, note := range s.Notes {
-			fmt.Fprintf(r.stdout, "    %s\n", note)
+			fmt.Fprintf(r.stdout, "    %s\n", inLocalTime(note))
 		}
 		if s.MaxAge > 0 {
 			fmt.Fprintf(r.stdout, "    It deletes those older than %v again, as its max_age says. A copy keeps them: add --as NAME\n", s.MaxAge)
@@ -225,7 +209,7 @@ func (r *restore) conclude(last *api.BackupsRestoreResponse) error {
 	switch {
 	case last.Total+last.Deleted > 0:
 	case r.req.Before != nil:
-		return fmt.Errorf("the bucket has no such backups from before %s. To see what it has: weir backups list -c FILE", r.req.Before.Local().Format(time.DateTime))
+		return fmt.Errorf("the bucket has no such backups from before %s. To see what it has: weir backups list -c FILE", localTime(*r.req.Before))
 	default:
 		return errors.New("the bucket has no such backups. Check that the backups block names the folder, and that accounts have the same names")
 	}

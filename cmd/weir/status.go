@@ -237,7 +237,7 @@ func paragraph(w io.Writer, label string, indent int, text string) {
 	}
 	margin := statusIndent + indent
 	line := fmt.Sprintf("%-*s", margin-1, visibleWord(label))
-	for word := range strings.SplitSeq(text, " ") {
+	for word := range strings.SplitSeq(inLocalTime(text), " ") {
 		if word = visibleWord(word); len(line) >= margin && len(line)+1+len(word) > statusWidth {
 			fmt.Fprintln(w, line)
 			line = strings.Repeat(" ", margin-1)

@@ -25,7 +25,7 @@ func (t table) row(cells ...any) {
 		if at, ok := cell.(*time.Time); ok && at == nil {
 			cell = ""
 		} else if ok {
-			cell = at.UTC().Format(time.RFC3339)
+			cell = localTime(*at)
 		}
 		texts[i] = cmp.Or(visibleWord(fmt.Sprint(cell)), "-")
 	}

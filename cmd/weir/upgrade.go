@@ -100,5 +100,5 @@ func describeUpgrade(u *api.Upgrade, now time.Time) string {
 		return text + ",\nuntil you run \"weir upgrade finish\"."
 	}
 	return fmt.Sprintf("%s,\nuntil %s (in %s), or until you run \"weir upgrade finish\".",
-		text, now.Add(*u.FinishesIn).Format("2006-01-02 15:04 MST"), problems.Duration(*u.FinishesIn))
+		text, localTime(now.Add(*u.FinishesIn)), problems.Duration(*u.FinishesIn))
 }

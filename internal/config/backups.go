@@ -7,10 +7,10 @@ import (
 	"path"
 	"reflect"
 	"regexp"
-	"strconv"
 	"strings"
 	"time"
 
+	"weir/internal/base"
 	"weir/internal/config/syntax"
 )
 
@@ -130,32 +130,15 @@ func readCredentialsSource(d *decoder, f *field) (string, bool) {
 	return source, ok
 }
 
-// readPeriod reads a duration that may have days, also without quotes: this block has no sizes with
-// which it could be confused.
+// readPeriod reads a duration, also without quotes: this block has no sizes with which it could be
+// confused.
 func readPeriod(d *decoder, f *field) (time.Duration, bool) {
-	period, err := parsePeriod(f.Value.Text)
+	period, err := base.ParseDuration(f.Value.Text)
 	if kind := f.Value.Kind; err != nil || period <= 0 || kind != syntax.KindString && kind != syntax.KindInt {
 		d.fault(f, "must be a duration such as 10m or 7d, not %s", syntax.Describe(f.Value))
 		return 0, false
 	}
 	return period, true
-}
-
-func parsePeriod(text string) (time.Duration, error) {
-	days, rest, hasDays := strings.Cut(text, "d")
-	if !hasDays {
-		return time.ParseDuration(text)
-	}
-	n, err := strconv.ParseUint(days, 10, 16)
-	if err != nil {
-		return 0, err
-	}
-	period := time.Duration(n) * 24 * time.Hour
-	if rest == "" {
-		return period, nil
-	}
-	more, err := time.ParseDuration(rest)
-	return period + more, err
 }
 
 func (v *validator) backups() {

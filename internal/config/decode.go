@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/base"
 	"weir/internal/config/syntax"
 	"weir/internal/protocol/subject"
 )
@@ -295,7 +296,7 @@ func readDuration(d *decoder, f *field) (time.Duration, bool) {
 func readSeconds(d *decoder, f *field) (time.Duration, bool) {
 	switch v := f.Value; {
 	case v.Kind == syntax.KindString:
-		t, err := time.ParseDuration(v.Text)
+		t, err := base.ParseDuration(v.Text)
 		if err == nil {
 			return t, true
 		}

@@ -7,10 +7,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/nats-io/nkeys"
+
+	"weir/internal/base"
 	"weir/internal/config/syntax"
 	"weir/internal/protocol/subject"
-
-	"github.com/nats-io/nkeys"
 )
 
 func leafRemoteSchema() schema[LeafRemote] {
@@ -216,7 +217,7 @@ func decodeThresholds(d *decoder, f *field, c *Compression) {
 	c.Thresholds = nil
 	last := time.Duration(0)
 	for _, text := range texts {
-		v, err := time.ParseDuration(text)
+		v, err := base.ParseDuration(text)
 		if err != nil || v < 0 || v != 0 && v < last || len(c.Thresholds) == 4 {
 			d.fault(f, "must have up to four rising durations such as \"10ms\"")
 			return

@@ -302,7 +302,7 @@ func decodeHandshakeFirst(d *decoder, f *field, t *tlsDecoder) {
 	case "auto", "auto_fallback":
 		set(true, defaultHandshakeFallback)
 	default:
-		delay, err := time.ParseDuration(text)
+		delay, err := base.ParseDuration(text)
 		if err != nil || delay < 0 {
 			d.faults.Addf(f.Value.Pos, "field %q's value %q is invalid", f.Key, syntax.Conceal(f.Value, f.Value.Text))
 			return

@@ -102,8 +102,8 @@ func (j *restoreJob) prepare(ctx context.Context, c *client, w *wanted) (b *offs
 // the original stream.
 func (j *restoreJob) copyNotes(b *offsite.Backup) (notes []string) {
 	if until := b.State.LastTime.Add(b.Config.Duplicates); until.After(j.cfg.Clock.Now()) {
-		notes = append(notes, fmt.Sprintf("Until %s UTC, %s drops these messages as duplicates if they have a Nats-Msg-Id. Put them back later",
-			until.Add(time.Second).UTC().Format(time.DateTime), offsite.Visible(b.Stream)))
+		notes = append(notes, fmt.Sprintf("Until %s, %s drops these messages as duplicates if they have a Nats-Msg-Id. Put them back later",
+			base.FormatTime(until.Add(time.Second).UTC()), offsite.Visible(b.Stream)))
 	}
 	if b.Config.MaxMsgsPer > 0 || b.Config.AllowRollup {
 		return append(notes, "Do not add the copy as a source: its old values would replace newer ones. Put single values back")

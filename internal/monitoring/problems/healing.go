@@ -53,7 +53,7 @@ func (s *search) healing() {
 		if hold.Server != "" {
 			who = serverName(hold.Server) + " is"
 		}
-		s.note("%s on hold until %s: no repair, move or loss of a vote.", who, hold.Until.UTC().Format("2006-01-02 15:04:05 MST"))
+		s.note("%s on hold until %s: no repair, move or loss of a vote.", who, base.FormatTime(hold.Until.UTC()))
 	}
 	s.copies(h.Copies)
 	if h.Upgrading {

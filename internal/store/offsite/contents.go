@@ -147,7 +147,7 @@ func (c *Contents) Clusters(ctx context.Context) (ids, lines []string) {
 }
 
 func (c *Contents) describe(ctx context.Context, x *cluster) string {
-	text := fmt.Sprintf("%s: %s, running until %s UTC", c.store.label(ctx, x), base.Counted(x.streams, "stream"), x.seen.UTC().Format(time.DateTime))
+	text := fmt.Sprintf("%s: %s, running until %s", c.store.label(ctx, x), base.Counted(x.streams, "stream"), base.FormatTime(x.seen.UTC()))
 	for _, parent := range slices.Sorted(maps.Keys(x.parents)) {
 		text += ", restored from " + ShortID(parent)
 	}
