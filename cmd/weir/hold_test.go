@@ -36,3 +36,17 @@ func TestMissingSystemLoginIsNamedAtOnce(t *testing.T) {
 		d.want("hold --for 1h --user ops --password pw -s "+c.Servers[0].ClientURL(), 0, "On hold until")
 	})
 }
+
+func TestFinishAsksInATerminal(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		d, o := newDesk(t), startUpgrading(t, "false")
+		o.restartAs(2, 0)
+		time.Sleep(time.Minute)
+		finish := "upgrade finish --user sys --password pw -s " + o.Servers[0].ClientURL()
+		d.terminal = true
+		d.want(finish, 1, "Finish the upgrade in cluster ", "cannot be undone", "stays unfinished")
+		o.want("upgrade", 0, "is not finished")
+		d.input = "y\n"
+		d.want(finish, 0, "The upgrade is finished")
+	})
+}

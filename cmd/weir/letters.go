@@ -14,15 +14,16 @@ import (
 	"weir/internal/protocol/wire"
 )
 
-const lettersUsage = `Works on dead letters. STREAM is the stream that stores them, and SEQ a letter's sequence
-there. Without SEQ, a command takes all letters that its flags choose. You can interrupt
-and repeat each command. Log in as a user of the stream's account.
+const lettersUsage = `Works on dead letters. STREAM is the stream that stores them, and LETTER a letter's
+sequence there, not that of its job. Without LETTER, a command takes all letters that its
+flags choose. You can interrupt and repeat each command. Log in as a user of the stream's
+account.
 
 Usage:
     weir letters list STREAM [flags]
-    weir letters show STREAM SEQ [flags]
-    weir letters send-back STREAM [SEQ] [flags]
-    weir letters discard STREAM [SEQ] [flags]
+    weir letters show STREAM LETTER [flags]
+    weir letters send-back STREAM [LETTER] [flags]
+    weir letters discard STREAM [LETTER] [flags]
 
 Flags:
         --reason TEXT        the worker's reason contains this text
@@ -111,7 +112,7 @@ func (c *lettersCommand) checkFound(n int) error {
 func (c *lettersCommand) list() error {
 	t := newTable(c.stdout)
 	if !c.json {
-		t.row("SEQ", "GIVEN UP", "CONSUMER", "JOB", "SUBJECT", "REASON")
+		t.row("LETTER", "GIVEN UP", "CONSUMER", "JOB", "SUBJECT", "REASON")
 	}
 	return c.eachPageOfLetters(c.store, &c.chosen, func(page []api.Letter) error {
 		for _, l := range page {
@@ -139,6 +140,7 @@ func (c *lettersCommand) show() error {
 		return printLine(c.stdout, map[string]any{"letter": l, "message": stored.Message})
 	}
 	t := newTable(c.stdout)
+	t.row("Letter", fmt.Sprintf("%d of %s", l.Seq, c.store))
 	t.row("Job", fmt.Sprintf("%d of %s, consumer %s", l.StreamSeq, l.Stream, l.Consumer))
 	t.row("Subject", l.Subject)
 	t.row("Given up", &l.Time)
@@ -204,6 +206,9 @@ func (c *lettersCommand) discard() error {
 		})
 		errs = slices.DeleteFunc(errs, func(err error) bool { return err == nil })
 		discarded += len(page) - len(errs)
+		if c.force && c.chosen.From > 0 && discarded == 1 && !c.json {
+			errs = append(errs, c.showJobsOf(page, 1))
+		}
 		return cmp.Or(errs...)
 	})
 	if err != nil {
@@ -214,15 +219,33 @@ func (c *lettersCommand) discard() error {
 
 // askToDiscard counts the chosen letters. If there are any, it fails unless the user agrees.
 func (c *lettersCommand) askToDiscard() (n int, err error) {
+	const shown = 10
+	var first []api.Letter
 	err = c.eachPageOfLetters(c.store, &c.chosen, func(page []api.Letter) error {
-		n += len(page)
+		n, first = n+len(page), append(first, page[:min(len(page), shown-len(first))]...)
 		return nil
 	})
 	if err != nil || n == 0 {
+		return 0, err
+	}
+	if err := c.showJobsOf(first, n); err != nil {
 		return 0, err
 	}
 	if c.confirm(fmt.Sprintf("Discard %s of %s", base.Counted(n, "letter"), visibleWord(c.store)), "No worker will process them.") {
 		return n, nil
 	}
 	return 0, errors.New("nothing was discarded; --force does not ask")
+}
+
+// showJobsOf says which jobs are in the first of n letters.
+func (c *lettersCommand) showJobsOf(first []api.Letter, n int) error {
+	t := newTable(c.stderr)
+	t.row("LETTER", "JOB", "SUBJECT", "REASON")
+	for _, l := range first {
+		t.row(l.Seq, fmt.Sprint(l.StreamSeq, " of ", l.Stream), l.Subject, l.Reason)
+	}
+	if n > len(first) {
+		fmt.Fprintf(t, "and %d more\n", n-len(first))
+	}
+	return t.Flush()
 }

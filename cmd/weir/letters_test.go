@@ -52,14 +52,15 @@ func TestLetters(t *testing.T) {
 			{"letters list DEAD --until 1d", "", 0, "REASON$"},
 			{"letters list DEAD --consumer other", "", 0, "REASON$"},
 			{"letters list NONE", "", 1, "stream not found"},
-			{"letters show DEAD 7", "", 0, "of JOBS, consumer c .* Payload"},
+			{"letters show DEAD 7", "", 0, "Letter 7 of DEAD Job .* of JOBS, consumer c .* Payload"},
 			{"letters show DEAD 9", "", 1, "no dead letter 9"},
 			{"jobs show JOBS c 4", "", 0, "dead_letter: .* Letter DEAD 2 Attempt 1"},
 			{"letters send-back DEAD --reason smtp --subject *.1 --since 1h", "", 0, "Sent back 3 letters"},
 			{"letters send-back DEAD --reason smtp --subject *.1 --json", "", 0, `{"returned":0}`},
 			{"letters send-back DEAD 2", "", 1, "no dead letter 2"},
 			{"letters discard DEAD --reason= --force", "", 1, "it is empty"},
-			{"letters discard DEAD", "", 1, "Discard 5 letters .* nothing was discarded"},
+			{"letters discard DEAD", "", 1, "Discard 5 letters of DEAD in cluster test .* nothing was discarded"},
+			{"letters discard DEAD 3", "n\n", 1, `LETTER JOB SUBJECT REASON 3 7 of JOBS JOBS.0 SMTP is down for mail 2 Discard 1 letter`},
 			{"letters discard DEAD --reason 2j", "Y\r\n", 0, "Discarded 2 letters"},
 		})
 		s.check(s.js.DeleteConsumer(t.Context(), "JOBS", "c"))

@@ -23,13 +23,16 @@ Usage:
     weir upgrade finish [flags]
 
 Flags:
+    -f, --force              finish without asking; scripts are never asked
         --json               print JSON
 ` + loginUsage
 
 // upgrade shows or finishes an upgrade.
 func (env *environment) upgrade(args []string) error {
 	s := env.newSession("weir upgrade", ofServers).withJSON()
-	set := s.flags
+	set, force := s.flags, false
+	set.BoolVar(&force, "force", false, "")
+	set.BoolVar(&force, "f", false, "")
 	if ok, err := env.parse(set, args, upgradeUsage); !ok {
 		return err
 	}
@@ -38,15 +41,17 @@ func (env *environment) upgrade(args []string) error {
 		return errors.New(`upgrade takes "finish", or no argument`)
 	}
 	s.changes = finish
-	return s.connected(nil, func() error { return s.showUpgrade(finish) })
+	return s.connected(nil, func() error { return s.showUpgrade(finish, s.terminal && !force) })
 }
 
-func (s *session) showUpgrade(finish bool) error {
+func (s *session) showUpgrade(finish, asks bool) error {
 	u, err := s.askUpgrade("INFO")
 	switch {
 	case err != nil || !finish || u.Finished:
 	case u.Obstacle != "": // a meta leader of an older release would not answer at all
 		err = errors.New(apierr.WeirUpgradeUnfinished(u.Obstacle).Description)
+	case asks && !s.confirm("Finish the upgrade", "This cannot be undone: the servers can no longer go back to "+cmp.Or(visibleWord(u.BackTo), "an older format")+"."):
+		err = errors.New("the upgrade stays unfinished; --force does not ask")
 	default:
 		u, err = s.askUpgrade("FINISH")
 	}
