@@ -7,7 +7,7 @@ Usage:
     weir dev [flags]       run a cluster on this machine; see weir dev -h
     weir status [URL]      list what is wrong in a cluster; see weir status -h
     weir alarms STREAM     say how long messages may wait, or that they may be lost
-    weir jobs COMMAND      list, trace and retry a consumer's jobs; see weir jobs -h
+    weir jobs [COMMAND]    show queues; list, retry and cancel jobs; see weir jobs -h
     weir letters COMMAND   list, send back and discard dead letters; see weir letters -h
     weir hold [SERVER]     suspend automatic repairs for maintenance; see weir hold -h
     weir upgrade [finish]  show or finish an upgrade; see weir upgrade -h

@@ -1,22 +1,29 @@
 package main
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 
 	"weir/internal/protocol/api"
 )
 
-const jobsUsage = `Shows and retries the jobs of a consumer. SEQ is a job's sequence in its stream. Log in
-as a user of the stream's account.
+const jobsUsage = `Shows, retries and cancels the jobs of queues. A queue is a durable consumer, and JOB a
+job's sequence in its stream. Log in as a user of the stream's account.
 
 Usage:
+    weir jobs [flags]                              all queues, with their jobs by state
+    weir jobs list STREAM [flags]                  the same for one stream
     weir jobs list STREAM CONSUMER [flags]         jobs that were delivered and are not finished
-    weir jobs show STREAM CONSUMER SEQ [flags]     what has become of one job
-    weir jobs retry STREAM CONSUMER [SEQ] [flags]  end the wait of one retry, or of all
+    weir jobs show STREAM CONSUMER JOB [flags]     what has become of one job
+    weir jobs retry STREAM CONSUMER [JOB] [flags]  end the wait of one retry, or of all
+    weir jobs cancel STREAM CONSUMER JOB [flags]   delete a job that no worker has
 
 Flags:
+        --state STATE        list the jobs that are waiting, delayed, running, retrying or dead
+        --subject SUBJECT    list only the jobs of this subject; it may have wildcards
+        --limit N            list at most N jobs (100 with --state; 0 means all)
+    -f, --force              cancel without asking
         --json               print JSON, one object on each line
 ` + loginUsage
 
@@ -24,71 +31,48 @@ type jobsCommand struct {
 	*session
 	stream, consumer string
 	seq              uint64
+	choice           jobChoice
+	force            bool
 }
 
 func (env *environment) jobs(args []string) error {
 	c := jobsCommand{session: env.newSession("weir jobs", ofAccount).withJSON()}
+	c.choice.define(c.flags)
+	c.flags.BoolVar(&c.force, "force", false, "")
+	c.flags.BoolVar(&c.force, "f", false, "")
 	ok, err := env.parse(c.flags, args, jobsUsage)
 	if !ok {
 		return err
 	}
 	var work func() error
-	switch verb, n := c.flags.Arg(0), c.flags.NArg(); {
+	verb, n := c.flags.Arg(0), c.flags.NArg()
+	switch {
+	case n == 0, verb == "list" && n < 3:
+		work = c.listQueues
 	case verb == "list" && n == 3:
 		work = c.list
 	case verb == "show" && n == 4:
 		work = c.show
 	case verb == "retry" && (n == 3 || n == 4):
 		work, c.changes = c.retry, true
+	case verb == "cancel" && n == 4:
+		work, c.changes = c.cancel, true
 	default:
-		return errors.New("jobs takes list, show or retry, with a stream and a consumer; see weir jobs -h")
+		return errors.New("jobs takes list, show, retry or cancel, with a stream and a consumer; see weir jobs -h")
+	}
+	if c.choice != (jobChoice{}) && (verb != "list" || n != 3) {
+		return errors.New("--state, --subject and --limit are only for weir jobs list STREAM CONSUMER")
 	}
 	c.stream, c.consumer = c.flags.Arg(1), c.flags.Arg(2)
-	c.seq, err = parseSeq(c.flags.Args()[3:])
+	c.seq, err = parseSeq(c.flags.Args()[min(n, 3):])
 	if err != nil {
 		return err
 	}
-	return c.connected([]string{c.stream, c.consumer}, work)
+	return c.connected(c.flags.Args()[min(n, 1):min(n, 3)], work)
 }
 
 func (c *jobsCommand) askConsumer(request string, body, answer any) error {
 	return c.ask("CONSUMER."+request+"."+c.stream+"."+c.consumer, body, answer)
-}
-
-func (c *jobsCommand) list() error {
-	t := newTable(c.stdout)
-	if !c.json {
-		t.row("SEQ", "SUBJECT", "STATE", "DELIVERIES", "DUE", "WORKER", "LAST FAILURE")
-	}
-	for from := uint64(1); from > 0; {
-		var page api.ConsumerPendingResponse
-		if err := c.askConsumer("PENDING", api.ConsumerPendingRequest{From: from, Limit: 200}, &page); err != nil {
-			return err
-		}
-		for _, m := range page.Messages {
-			failure := ""
-			if n := len(m.Attempts); n > 0 {
-				failure = m.Attempts[n-1].Ended
-			}
-			if !c.json {
-				t.row(m.Seq, m.Subject, m.State, m.Deliveries, m.Due, workerName(m.Client), failure)
-			} else if err := printLine(c.stdout, m); err != nil {
-				return err
-			}
-		}
-		if err := t.Flush(); err != nil {
-			return err
-		}
-		from = page.Next
-	}
-	return nil
-}
-
-func workerName(c *api.PendingClient) string {
-	if c == nil {
-		return ""
-	}
-	return cmp.Or(c.Name, fmt.Sprint("connection ", c.ID)) + " on " + c.Server
 }
 
 func (c *jobsCommand) retry() error {
@@ -100,4 +84,34 @@ func (c *jobsCommand) retry() error {
 		return fmt.Errorf("job %d waits for no retry; see weir jobs show", c.seq)
 	}
 	return c.printResult("Ended the wait of", "retried", answer.Retried, "job")
+}
+
+// cancel deletes a job's message. No request does that only if no worker has the job, so it looks
+// again after its question.
+func (c *jobsCommand) cancel() error {
+	fate, err := c.cancellable()
+	if err != nil {
+		return err
+	}
+	if !c.force {
+		action := fmt.Sprintf("Cancel job %d of %s (%s, %s)", c.seq, visibleWord(c.stream), visibleWord(fate.Subject), fate.State)
+		if !c.confirm(action, "This deletes its message, for all consumers of the stream.") {
+			return errors.New("nothing was cancelled; --force does not ask")
+		}
+		if _, err := c.cancellable(); err != nil {
+			return err
+		}
+	}
+	if err := c.ask("STREAM.MSG.DELETE."+c.stream, api.StreamMsgDeleteRequest{Seq: c.seq, NoErase: true}, nil); err != nil {
+		return err
+	}
+	return c.printResult("Cancelled", "cancelled", 1, "job")
+}
+
+func (c *jobsCommand) cancellable() (*jobFate, error) {
+	fate, err := c.fate()
+	if err == nil && !slices.Contains([]api.PendingState{jobWaiting, jobDelayed, api.PendingRetry, api.PendingDue}, fate.State) {
+		err = fmt.Errorf("job %d cannot be cancelled. %s", c.seq, fate.Meaning)
+	}
+	return fate, err
 }

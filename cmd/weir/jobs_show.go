@@ -2,24 +2,25 @@ package main
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"time"
 
 	"weir/internal/protocol/api"
-	"weir/internal/protocol/apierr"
-	"weir/internal/protocol/subject"
-	"weir/internal/state/consumer"
 )
 
 // jobFate is what has become of a job.
 type jobFate struct {
 	api.PendingMessage
 	Meaning string `json:"meaning"`
+	// Schedule is the header Nats-Schedule of a delayed job.
+	Schedule string `json:"schedule,omitempty"`
 	// LetterStream and LetterSeq say where its dead letter is.
 	LetterStream string `json:"letter_stream,omitempty"`
 	LetterSeq    uint64 `json:"letter_seq,omitempty"`
 }
+
+// These are the states of jobs before their first delivery.
+const jobWaiting, jobDelayed api.PendingState = "waiting", "delayed"
 
 // jobStates explains the states of a jobFate. Servers keep no record of a finished job.
 var jobStates = map[api.PendingState]string{
@@ -27,25 +28,34 @@ var jobStates = map[api.PendingState]string{
 	api.PendingRetry:    "It waits for its retry.",
 	api.PendingDue:      "It is delivered again when a worker asks.",
 	api.PendingGivenUp:  "It was given up, and its dead letter is not stored yet.",
-	"waiting":           "It waits for its first delivery.",
+	jobDelayed:          "It is a schedule, which adds the job when it is due.",
+	jobWaiting:          "It waits for its first delivery.",
 	"dead_letter":       "It was given up, and has a dead letter.",
 	"filtered":          "The consumer's filter does not match it.",
 	"abandoned":         "It stays in the work queue without an ack, and is not delivered again.",
-	"ended":             "The consumer is done with it, and there is no dead letter.",
+	"ended":             "The consumer is done with it, and there is no dead letter. Servers keep no record of whether it was acknowledged, skipped, deleted or sent back.",
+}
+
+func (c *jobsCommand) fate() (*jobFate, error) {
+	var page api.ConsumerPendingResponse
+	if err := c.askConsumer("PENDING", api.ConsumerPendingRequest{From: c.seq, Limit: 1, Trace: true}, &page); err != nil {
+		return nil, err
+	}
+	fate := &jobFate{PendingMessage: api.PendingMessage{Seq: c.seq}}
+	if len(page.Messages) > 0 && page.Messages[0].Seq == c.seq {
+		fate.PendingMessage = page.Messages[0]
+	} else if err := c.trace(fate, page.Undelivered); err != nil {
+		return nil, err
+	}
+	fate.Meaning = cmp.Or(fate.Meaning, jobStates[fate.State])
+	return fate, nil
 }
 
 func (c *jobsCommand) show() error {
-	var page api.ConsumerPendingResponse
-	if err := c.askConsumer("PENDING", api.ConsumerPendingRequest{From: c.seq, Limit: 1, Trace: true}, &page); err != nil {
+	fate, err := c.fate()
+	if err != nil {
 		return err
 	}
-	fate := jobFate{PendingMessage: api.PendingMessage{Seq: c.seq}}
-	if len(page.Messages) > 0 && page.Messages[0].Seq == c.seq {
-		fate.PendingMessage = page.Messages[0]
-	} else if err := c.trace(&fate, page.Undelivered); err != nil {
-		return err
-	}
-	fate.Meaning = jobStates[fate.State] + fate.Meaning
 	if c.json {
 		return printLine(c.stdout, fate)
 	}
@@ -56,7 +66,9 @@ func (c *jobsCommand) show() error {
 	if fate.Client != nil {
 		t.row("Worker", workerName(fate.Client))
 	}
-	if fate.Due != nil {
+	if fate.Schedule != "" {
+		t.row("Due", (&delayedJob{Due: fate.Due, Schedule: fate.Schedule}).when())
+	} else if fate.Due != nil {
 		t.row("Due again", fate.Due)
 	}
 	if fate.LetterSeq > 0 {
@@ -69,51 +81,62 @@ func (c *jobsCommand) show() error {
 // trace finds the fate of a job that is not pending.
 func (c *jobsCommand) trace(fate *jobFate, undelivered bool) error {
 	var stream api.StreamInfo
-	var info api.ConsumerInfo
-	var stored api.StreamMsgGetResponse
-	err := c.ask("STREAM.MSG.GET."+c.stream, api.StreamMsgGetRequest{Seq: c.seq}, &stored)
-	if err == nil || errors.Is(err, apierr.JSNoMessageFoundErr) {
-		err = cmp.Or(c.ask("STREAM.INFO."+c.stream, struct{}{}, &stream), c.askConsumer("INFO", struct{}{}, &info))
-	}
-	exists := stored.Message != nil
-	if exists {
-		fate.Subject = stored.Message.Subject
-	}
-	switch {
-	case err != nil:
+	stored, err := c.message(c.stream, api.StreamMsgGetRequest{Seq: c.seq})
+	if err != nil {
 		return err
+	}
+	q, err := c.queue(c.stream, c.consumer)
+	if err := cmp.Or(err, c.ask("STREAM.INFO."+c.stream, struct{}{}, &stream)); err != nil {
+		return err
+	}
+	if stored != nil {
+		fate.Subject = stored.Subject
+	}
+	switch d := asDelayed(stored); {
 	case c.seq > stream.State.LastSeq:
 		return fmt.Errorf("the stream ends at sequence %d", stream.State.LastSeq)
 	case undelivered:
-		fate.State = "waiting"
+		fate.State = jobWaiting
 		return nil
-	case exists && !subject.NewFilter(info.Config.Filters()...).Match(fate.Subject):
+	case d != nil && stream.Config.AllowMsgSchedules && q.takes(d.Subject):
+		fate.State, fate.Subject, fate.Due, fate.Schedule = jobDelayed, d.Subject, d.Due, d.Schedule
+		return nil
+	case stored != nil && !q.takes(fate.Subject):
 		fate.State = "filtered"
 		return nil
-	case exists && stream.Config.Retention == api.WorkQueueRetention:
+	case stored != nil && stream.Config.Retention == api.WorkQueueRetention:
 		fate.State = "abandoned"
 	default:
-		fate.State, fate.Meaning = "ended", " Servers keep no record of whether it was acknowledged, skipped, deleted or sent back."
+		fate.State = "ended"
 	}
-	return c.findLetter(fate, info.Config.Metadata[consumer.DeadLetterOption], stream.Created)
+	return q.findLetter(fate, &stream, stored)
 }
 
-// findLetter looks for a job's letter on a subject. Letters from before the stream's creation
-// belong to an earlier stream.
-func (c *jobsCommand) findLetter(fate *jobFate, on string, since time.Time) error {
-	if on == "" {
-		return nil
-	}
-	var taking api.StreamNamesResponse
-	if err := c.ask("STREAM.NAMES", map[string]string{"subject": on}, &taking); err != nil || len(taking.Streams) == 0 {
+// findLetter looks for the latest letter of a job. stored is the job's message, or nil.
+func (q *queue) findLetter(fate *jobFate, stream *api.StreamInfo, stored *api.StoredMsg) error {
+	store, err := q.letterStream()
+	if err != nil || store == "" {
 		return err
 	}
-	req := api.LettersRequest{Filter: on, Letters: &api.LetterSelection{Stream: c.stream, Consumer: c.consumer, Seq: c.seq, Since: since}}
-	return c.eachPageOfLetters(taking.Streams[0], &req, func(page []api.Letter) error {
-		for _, l := range page {
-			fate.State, fate.Meaning, fate.Subject, fate.Deliveries, fate.Attempts = "dead_letter", "", l.Subject, l.Deliveries, l.Attempts
-			fate.LetterStream, fate.LetterSeq = taking.Streams[0], l.Seq
+	var l api.Letter
+	req := api.LettersRequest{Filter: q.letterSubject(), Letters: &api.LetterSelection{Stream: q.Stream, Consumer: q.Name, Seq: fate.Seq}}
+	err = q.eachPageOfLetters(store, &req, func(page []api.Letter) error {
+		if len(page) > 0 {
+			l = page[len(page)-1]
 		}
 		return nil
 	})
+	if err != nil || l.Seq == 0 || stored != nil && l.Time.Before(stored.Time) && l.Time.Before(stream.Created) {
+		return err
+	}
+	fate.LetterStream, fate.LetterSeq = store, l.Seq
+	// A letter from before the stream's creation is of an earlier stream with that name, unless a
+	// restore has renewed that time. Only a message that is older than its stream shows a restore.
+	isOlder := func(t time.Time) bool { return t.Unix() > 0 && t.Before(stream.Created) }
+	if isOlder(l.Time) && !isOlder(stream.State.FirstTime) && !isOlder(stream.State.LastTime) {
+		fate.Meaning = "The consumer is done with it. A dead letter has its sequence, but is older than the stream: it is this job's only if the stream was restored."
+		return nil
+	}
+	fate.State, fate.Meaning, fate.Subject, fate.Deliveries, fate.Attempts = "dead_letter", "", l.Subject, l.Deliveries, l.Attempts
+	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"weir/internal/base"
@@ -101,12 +102,49 @@ func (c *session) eachPageOfLetters(store string, chosen *api.LettersRequest, vi
 	}
 }
 
-// checkFound returns an error if the command names one letter, and has found none.
+// checkFound returns an error if the command has found no letter, and names either one letter or
+// the stream of the jobs.
 func (c *lettersCommand) checkFound(n int) error {
-	if n == 0 && c.chosen.From > 0 {
+	if n > 0 {
+		return nil
+	}
+	if stores := c.storesOfJobs(); len(stores) > 0 {
+		return fmt.Errorf("%s has jobs, and stores no dead letters. They are in %s", visibleWord(c.store), visibleWord(strings.Join(stores, " and ")))
+	}
+	if c.chosen.From > 0 {
 		return fmt.Errorf("there is no dead letter %d", c.chosen.From)
 	}
 	return nil
+}
+
+// storesOfJobs returns the streams to which the queues of the named stream send their letters,
+// unless it is a stream for letters itself. It returns none if the user may not find that out.
+func (c *lettersCommand) storesOfJobs() (stores []string) {
+	of := func(stream string) (stores []string, ok bool) {
+		queues, missing, err := c.queuesOf(stream)
+		asked := map[string]bool{}
+		for _, q := range queues {
+			if !asked[q.letterSubject()] && err == nil {
+				var store string
+				store, err = q.letterStream()
+				stores, asked[q.letterSubject()] = append(stores, store), true
+			}
+		}
+		slices.Sort(stores)
+		return slices.DeleteFunc(slices.Compact(stores), func(name string) bool { return name == "" }), err == nil && len(missing) == 0
+	}
+	stores, ok := of(c.store)
+	if !ok || len(stores) == 0 {
+		return nil
+	}
+	all, err := c.streamNames("")
+	if err != nil || slices.ContainsFunc(all, func(stream string) bool {
+		theirs, ok := of(stream)
+		return !ok || slices.Contains(theirs, c.store)
+	}) {
+		return nil
+	}
+	return stores
 }
 
 func (c *lettersCommand) list() error {
@@ -114,7 +152,9 @@ func (c *lettersCommand) list() error {
 	if !c.json {
 		t.row("LETTER", "GIVEN UP", "CONSUMER", "JOB", "SUBJECT", "REASON")
 	}
-	return c.eachPageOfLetters(c.store, &c.chosen, func(page []api.Letter) error {
+	listed := 0
+	err := c.eachPageOfLetters(c.store, &c.chosen, func(page []api.Letter) error {
+		listed += len(page)
 		for _, l := range page {
 			if !c.json {
 				t.row(l.Seq, &l.Time, l.Consumer, l.StreamSeq, l.Subject, l.Reason)
@@ -124,6 +164,10 @@ func (c *lettersCommand) list() error {
 		}
 		return t.Flush()
 	})
+	if err != nil || c.chosen.From > 0 {
+		return err
+	}
+	return c.checkFound(listed)
 }
 
 func (c *lettersCommand) show() error {

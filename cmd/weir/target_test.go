@@ -102,8 +102,8 @@ func TestWhichServerIsReached(t *testing.T) {
 	commands := map[string]int{
 		"status": ofServers, "status --can-stop n1": ofServers, "upgrade": ofServers, "upgrade finish": ofServers, "hold --for 1h": ofServers,
 		"backups now": ofServers, "backups restore": ofServers, "backups restore --as COPY --from " + folder: ofServers,
-		"alarms S": reads, "jobs list S c": reads, "jobs show S c 1": reads, "letters list S": reads, "letters show S 1": reads,
-		"alarms S --may-skip": changes, "jobs retry S c": changes, "letters send-back S": changes, "letters discard S -f": changes,
+		"alarms S": reads, "jobs": reads, "jobs list S c": reads, "jobs show S c 1": reads, "letters list S": reads, "letters show S 1": reads,
+		"alarms S --may-skip": changes, "jobs retry S c": changes, "jobs cancel S c 1 -f": changes, "letters send-back S": changes, "letters discard S -f": changes,
 	}
 	all := func(name string) [3]string { return [3]string{name, name, name} }
 	virtualtest.Run(t, func(t *testing.T) {

@@ -1,0 +1,188 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"weir/internal/base"
+	"weir/internal/monitoring/problems"
+	"weir/internal/protocol/api"
+)
+
+// queueCounts says how a queue is doing.
+type queueCounts struct {
+	Stream   string `json:"stream"`
+	Consumer string `json:"consumer"`
+	Waiting  uint64 `json:"waiting"`
+	Delayed  int    `json:"delayed"`
+	// MoreDelayed means that the stream has too many subjects to look at all of them.
+	MoreDelayed bool `json:"more_delayed,omitempty"`
+	Running     int  `json:"running"`
+	Retrying    int  `json:"retrying"`
+	// Dead counts the letters on LetterSubject, which other queues may share.
+	Dead          uint64 `json:"dead"`
+	LetterSubject string `json:"letter_subject,omitempty"`
+	LetterStream  string `json:"letter_stream,omitempty"`
+	// Oldest is when the oldest job was added that waits, runs or is retried.
+	Oldest *time.Time `json:"oldest,omitempty"`
+	Paused bool       `json:"paused,omitempty"`
+}
+
+// mostSchedules is how many subjects of a stream are read to count its delayed jobs.
+const mostSchedules = 1000
+
+// listQueues lists the queues of the account, or of one stream. A stream that does not answer keeps
+// no other out of the list.
+func (c *jobsCommand) listQueues() (err error) {
+	streams := []string{c.stream}
+	if c.stream == "" {
+		if streams, err = c.streamNames(""); err != nil {
+			return err
+		}
+		streams = slices.DeleteFunc(streams, func(name string) bool { return strings.HasPrefix(name, "$MQTT_") })
+	}
+	found, errs := make([][]queueCounts, len(streams)), make([]error, len(streams))
+	base.Parallel(streamsAtOnce, len(streams), func(i int) {
+		found[i], errs[i] = c.countQueues(streams[i])
+		if errs[i] != nil {
+			errs[i] = fmt.Errorf("%s: %w", visibleWord(streams[i]), errs[i])
+		}
+	})
+	list := slices.Concat(found...)
+	if err = errors.Join(errs...); err != nil && len(list) == 0 {
+		return err
+	}
+	return cmp.Or(c.printQueues(list), err)
+}
+
+const streamsAtOnce = 4
+
+func (c *jobsCommand) printQueues(list []queueCounts) error {
+	if c.json {
+		for _, q := range list {
+			if err := printLine(c.stdout, q); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	t := newTable(c.stdout)
+	t.row("STREAM", "CONSUMER", "WAITING", "DELAYED", "RUNNING", "RETRYING", "DEAD", "OLDEST", "LETTERS")
+	for _, q := range list {
+		name, delayed, dead, age, letters := q.Consumer, strconv.Itoa(q.Delayed), "", "", ""
+		if q.Paused {
+			name += " (paused)"
+		}
+		if q.MoreDelayed {
+			delayed += "+"
+		}
+		if q.LetterStream != "" {
+			dead, letters = fmt.Sprint(q.Dead), q.LetterSubject+" in "+q.LetterStream
+		}
+		if q.Oldest != nil {
+			age = problems.Duration(clock.Now().Sub(*q.Oldest))
+		}
+		t.row(q.Stream, name, q.Waiting, delayed, q.Running, q.Retrying, dead, age, letters)
+	}
+	return t.Flush()
+}
+
+func (s *session) countQueues(stream string) ([]queueCounts, error) {
+	queues, missing, err := s.queuesOf(stream)
+	if len(missing) > 0 {
+		err = fmt.Errorf("no answer from %s", visibleWord(strings.Join(missing, ", ")))
+	}
+	if len(queues) == 0 {
+		return nil, err
+	}
+	list, errs := make([]queueCounts, len(queues)), make([]error, len(queues))
+	base.Parallel(requestsAtOnce, len(queues), func(i int) {
+		q := queues[i]
+		list[i] = queueCounts{Stream: q.Stream, Consumer: q.Name, Waiting: q.NumPending, Paused: q.Paused, LetterSubject: q.letterSubject()}
+		errs[i] = cmp.Or(q.countUnfinished(&list[i]), q.countDead(&list[i]))
+	})
+	if failure := cmp.Or(cmp.Or(errs...), s.countDelayed(stream, queues, list)); failure != nil {
+		return nil, failure
+	}
+	return list, err
+}
+
+// countUnfinished counts the running and retrying jobs, and finds the oldest job.
+func (q *queue) countUnfinished(n *queueCounts) error {
+	const onePage = 1000
+	delivered := q.NumAckPending + q.Jobs.NumRetries()
+	if q.NumPending == 0 && delivered == 0 {
+		return nil
+	}
+	// Jobs before the ack floor are finished, and the first one behind it is not.
+	from := q.Delivered.Stream + 1
+	if q.overtakes() {
+		from = q.AckFloor.Stream + 1
+	}
+	if delivered > 0 {
+		page, err := q.pending(api.ConsumerPendingRequest{Limit: onePage})
+		if err != nil {
+			return err
+		}
+		states := map[string]int{}
+		for _, m := range page.Messages {
+			states[stateOf(m.State)]++
+			from = min(from, m.Seq)
+		}
+		n.Running, n.Retrying = states["running"], states["retrying"]
+		if page.Next > 0 { // without weir.retry_after, only the list tells a retry from a running job
+			if q.Jobs != nil && q.Jobs.Retries != nil {
+				n.Retrying = q.Jobs.Retries.Waiting
+			}
+			n.Running = max(page.Total-n.Retrying-states[""], 0)
+		}
+	}
+	return q.eachStored(">", from, func(m *api.StoredMsg) error {
+		n.Oldest = &m.Time
+		return nil
+	}, func() bool { return n.Oldest == nil })
+}
+
+func (q *queue) countDead(n *queueCounts) (err error) {
+	n.LetterStream, err = q.letterStream()
+	if err != nil || n.LetterStream == "" {
+		return err
+	}
+	var store api.StreamInfo
+	err = q.ask("STREAM.INFO."+n.LetterStream, api.StreamInfoRequest{SubjectsFilter: n.LetterSubject}, &store)
+	n.Dead = store.State.Subjects[n.LetterSubject]
+	return err
+}
+
+func (s *session) countDelayed(name string, queues []*queue, list []queueCounts) error {
+	var stream api.StreamInfo
+	if err := s.ask("STREAM.INFO."+name, struct{}{}, &stream); err != nil {
+		return err
+	}
+	var filters []string
+	for _, q := range queues {
+		if !slices.Contains(q.Config.Filters(), ">") {
+			filters = append(filters, q.Config.Filters()...)
+		}
+	}
+	err := s.eachSchedule(&stream, filters, mostSchedules, func(d *delayedJob) error {
+		for i, q := range queues {
+			if q.takes(d.Subject) {
+				list[i].Delayed++
+			}
+		}
+		return nil
+	})
+	if !errors.Is(err, errEnough) {
+		return err
+	}
+	for i := range list {
+		list[i].MoreDelayed = true
+	}
+	return nil
+}
