@@ -1,6 +1,7 @@
 package main
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -99,5 +100,24 @@ func TestLetterOfARestoredStream(t *testing.T) {
 		site.must("STREAM.DELETE.JOBS", "")
 		work(jetstream.Msg.Ack)
 		d.want(show, 0, "ended: ", "only if the stream was restored")
+	})
+}
+
+// While a service is down, the status quotes the workers, and its commands list the jobs.
+func TestAdviceInAnOutage(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		d, s := newDesk(t), startClusterShop(t)
+		s.scene("DEAD", streamConfig{})
+		jobs := s.scene("JOBS", streamConfig{})
+		c := jobs.consumer(consumerConfig{MaxDeliver: 2}, "weir.retry_after=50s", "weir.dead_letter=DEAD.jobs")
+		jobs.send(60)
+		time.Sleep(15 * time.Second)
+		for _, pattern := range []string{"^warning .* fails all its messages. 60 messages wait", "^critical .* gives up its messages"} {
+			jobs.take(c, 60, s.nak("the service is down"))
+			time.Sleep(45 * time.Second)
+			p := s.wantProblem("JOBS", pattern+`.*"the service is down"`)
+			d.want(strings.TrimPrefix(p.Command, "weir "), 0, "JOBS.1", "the service is down")
+			time.Sleep(12 * time.Second)
+		}
 	})
 }

@@ -7,9 +7,17 @@ import (
 	"unicode/utf8"
 )
 
-// withAlarms adds the command weir alarms with some flags, for the subject of the problem. It adds
-// none for a name that a terminal would not show as it is.
-func (p Problem) withAlarms(flags string) Problem {
+// withAlarms adds the command weir alarms with some flags.
+func (p Problem) withAlarms(flags string) Problem { return p.withCommand("weir alarms", flags) }
+
+// withJobs adds the command that lists the consumer's jobs in a state, with their failures.
+func (p Problem) withJobs(state string) Problem {
+	return p.withCommand("weir jobs list", "--state "+state)
+}
+
+// withCommand adds a command with some flags, for the subject of the problem. It adds none for a
+// name that a terminal would not show as it is.
+func (p Problem) withCommand(command, flags string) Problem {
 	names := ShellWord(p.Stream)
 	if p.Consumer != "" {
 		names += " " + ShellWord(p.Consumer)
@@ -17,9 +25,9 @@ func (p Problem) withAlarms(flags string) Problem {
 	switch {
 	case !utf8.ValidString(names), strings.ContainsFunc(names, func(r rune) bool { return !unicode.IsPrint(r) }):
 	case strings.HasPrefix(p.Stream, "-"), strings.HasPrefix(p.Consumer, "-"):
-		p.Command = "weir alarms " + flags + " -- " + names
+		p.Command = command + " " + flags + " -- " + names
 	default:
-		p.Command = "weir alarms " + names + " " + flags
+		p.Command = command + " " + names + " " + flags
 	}
 	return p
 }

@@ -117,6 +117,8 @@ type Consumer struct {
 	// MissingToken an option that names a token which the subjects lack.
 	Reason, OrderBy, MissingToken string `json:"-"`
 	Keyless                       int    `json:"-"`
+	// Failure is how the last attempt of the oldest message that has failed ended, or empty.
+	Failure string `json:"-"`
 	// Plan is set together with Jobs.
 	Plan *JobPlan `json:"-"`
 	// Began is when this server began to run the consumer. Totals count from then on.
@@ -131,6 +133,8 @@ type Consumer struct {
 	// losingSince and lostBefore are as in lossHistory.
 	losingSince time.Time
 	lostBefore  uint64
+	// failsSince is since when many deliveries have failed without an ack, or zero.
+	failsSince time.Time
 	// newLetters counts the dead letters since lettersSince, if they are enough for a warning.
 	newLetters   uint64
 	lettersSince time.Time
@@ -291,10 +295,17 @@ func (c *Consumer) Problem(now time.Time) *Problem {
 		}
 		what, cause, action := c.describe(now)
 		p := c.problem(kind, severity, c.since, what, cause, action)
-		if kind == ConsumerUnused {
+		switch {
+		case kind == ConsumerUnused:
 			p = p.withAlarms(fmt.Sprintf("--max-wait %dd", (c.OldestAge+12*time.Hour)/(24*time.Hour)+1))
+		case kind == MessagesGivenUp && c.DeadLetter != "":
+			p = p.withJobs("dead")
+		case c.limit == api.HeldByRetries, c.limit == api.HeldByTooManyRetries:
+			p = p.withJobs("retrying")
 		}
 		return &p
+	case !c.failsSince.IsZero():
+		return new(c.failingProblem())
 	case c.hasExceeded(now):
 		return new(c.exceededProblem())
 	case c.hasMistake():
@@ -337,12 +348,11 @@ func (c *Consumer) describe(now time.Time) (what, cause, action string) {
 	case GivingUp:
 		fate := "No dead letters keep them: let the application set weir.dead_letter."
 		if c.DeadLetter != "" {
-			fate = "Their dead letters go to " + c.DeadLetter + "."
+			fate = "Their dead letters go to " + c.DeadLetter + "." + c.frequentReason()
 		} else if l := c.Lost; l != nil {
 			fate = "It has given up " + number(l.MaxDeliver+l.Terminated) + " so far. " + fate
 		}
-		return "gives up its messages", "Many messages reach max_deliver, or clients terminate them. " + fate,
-			"Read the clients' logs, and check that ack_wait (" + c.AckWait.String() + ") is long enough. Pause the consumer until they are mended, so that no more messages are given up."
+		return "gives up its messages", "Many messages reach max_deliver, or clients terminate them. " + fate, c.adviceForGivingUp()
 	case Blocked:
 		w := c.Order.Longest
 		return "has blocked keys",

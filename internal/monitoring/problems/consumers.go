@@ -1,6 +1,7 @@
 package problems
 
 import (
+	"cmp"
 	"maps"
 	"time"
 
@@ -36,6 +37,9 @@ type history struct {
 	last         Totals
 	givenUpAtAck uint64
 	lastGivenUp  time.Time
+	// failuresAtAck is Consumer.failures at the last survey that saw new acks.
+	failuresAtAck uint64
+	failsSince    time.Time
 	// beforeGivingUp is the totals before the present run of messages that were given up.
 	beforeGivingUp Totals
 	givesUpSince   time.Time
@@ -105,6 +109,13 @@ func (cs *Consumers) Judge(c *Consumer) {
 		c.newLetters, c.lettersSince = c.Totals.givenUpSince(h.beforeGivingUp), h.givesUpSince
 		cs.found.add(cs.listed, NewLetters, c.Account, c.lettersProblem)
 	}
+	if !h.onlyFails(c, now) {
+		h.failsSince = time.Time{}
+	} else {
+		h.failsSince = cmp.Or(h.failsSince, now)
+		c.failsSince = h.failsSince
+		cs.found.add(cs.listed, MessagesFail, c.Account, c.failingProblem)
+	}
 	if c.hasMistake() {
 		cs.found.add(cs.listed, ConsumerMistake, c.Account, c.mistakeProblem)
 	}
@@ -138,6 +149,9 @@ func (cs *Consumers) End() Report {
 
 // note adds the present state of a consumer to its history.
 func (h *history) note(c *Consumer, now time.Time) {
+	if c.Totals.Acked != h.last.Acked || h.marks[0].at.IsZero() || c.failures() < h.failuresAtAck {
+		h.failuresAtAck = c.failures()
+	}
 	if h.marks[0].at.IsZero() {
 		h.last, h.givenUpAtAck = c.Totals, c.Totals.GivenUp
 		if c.Totals.Acked == 0 && now.Sub(c.LastUsed) < givenUpTime {

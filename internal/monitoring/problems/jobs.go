@@ -112,11 +112,11 @@ func (c *Consumer) describeLimit() (cause, action string) {
 		return fmt.Sprintf("The consumer is at max_ack_pending (%s).", number(c.MaxAckPending)),
 			"Raise max_ack_pending if clients are idle. Otherwise make them faster, or add clients."
 	case api.HeldByRetries:
-		return counted(retries, "message has failed and waits", "messages have failed and wait") + " for " + c.option("weir.retry_after") + ".",
-			"Read the clients' logs to see why the messages fail. More clients do not help."
+		return counted(retries, "message has failed and waits", "messages have failed and wait") + " for " + c.option("weir.retry_after") + "." + c.lastFailure(),
+			"Correct the cause of the failures. More clients do not help."
 	case api.HeldByTooManyRetries:
-		return counted(retries, "message waits", "messages wait") + " for a retry. So many count for max_ack_pending, so the consumer delivers no new messages.",
-			"Read the clients' logs to see why the messages fail. Then shorten weir.retry_after, or set max_deliver and weir.dead_letter so that retries end."
+		return counted(retries, "message waits", "messages wait") + " for a retry. So many count for max_ack_pending, so the consumer delivers no new messages." + c.lastFailure(),
+			"Correct the cause of the failures. Then shorten weir.retry_after, or set max_deliver and weir.dead_letter so that retries end."
 	case api.HeldByTooManyTenants:
 		return counted(c.Jobs.TenantsWaiting, "tenant has", "tenants have") + " a backlog, and the consumer has no room for more. Messages of further tenants, even urgent ones, wait in the order of the stream.",
 			"Check that " + c.option("weir.fair_by") + " names a tenant, and not a single job. If it does, work off the backlog, or split the tenants among several consumers."
@@ -124,6 +124,38 @@ func (c *Consumer) describeLimit() (cause, action string) {
 		return "The consumer still reads its backlog to find the tenants and priorities.", "Wait until it has read the backlog. Subjects are read faster than headers."
 	}
 	return "", ""
+}
+
+// manyFailures is how many deliveries must fail without an ack in between to be a problem.
+const manyFailures = 50
+
+// failures grows with each failed delivery of a consumer with retries: the message then either
+// waits, or was delivered again.
+func (c *Consumer) failures() uint64 {
+	if !c.hasRetries() {
+		return 0
+	}
+	return uint64(c.Jobs.Retries.Waiting) + c.Totals.Redelivered
+}
+
+// onlyFails reports whether clients fail all of many messages, before that shows in another way.
+func (h *history) onlyFails(c *Consumer, now time.Time) bool {
+	return c.State == Active && c.MaxWait == 0 && c.failures() >= h.failuresAtAck+manyFailures && c.Jobs.Retries.Waiting >= manyGivenUp &&
+		now.Sub(c.Began) >= leastWorkTime && now.Sub(c.LastAcked) >= leastWorkTime
+}
+
+func (c *Consumer) failingProblem() Problem {
+	return c.problem(MessagesFail, Warning, c.failsSince, "fails all its messages",
+		counted(c.Jobs.Retries.Waiting, "message waits", "messages wait")+" for a retry, and clients acknowledge none."+c.lastFailure(),
+		"Correct the cause. Pause the consumer until then, so that the messages keep their attempts.").withJobs("retrying")
+}
+
+// lastFailure returns a space and a sentence about Failure, or "".
+func (c *Consumer) lastFailure() string {
+	if c.Failure == "" {
+		return ""
+	}
+	return fmt.Sprintf(" The oldest has failed with %q.", c.Failure)
 }
 
 // option writes the key of an option with its value.

@@ -109,7 +109,7 @@ func TestJobQueuesOverTime(t *testing.T) {
 			c.MostDelivered, c.LastAcked, c.LastUsed = &DeliveredMessage{7, 9}, time.Time{}, noon
 		}, "", ""},
 		{"more and more retries", func(c *Consumer, s int) { growing(c, 1, ""); retrying(c, 10+10*s) },
-			"180: warning backlog_grows", "9,010 messages have failed and wait for weir.retry_after (1m,10m). Read the clients' logs"},
+			"180: warning backlog_grows", "9,010 messages have failed and wait for weir.retry_after (1m,10m). Correct the cause"},
 		{"retries that are due, and slow clients", func(c *Consumer, s int) { growing(c, 1, ""); retrying(c, 10+10*s); c.NumDue = 10 + 9*s },
 			"180: warning backlog_grows", "Start more clients"},
 		{"too many retries", func(c *Consumer, s int) {

@@ -25,10 +25,27 @@ func adviceForLetters(cause error) string {
 
 // lettersProblem describes a consumer that stores many dead letters, but finishes most messages.
 func (c *Consumer) lettersProblem() Problem {
-	cause := "They go to " + c.DeadLetter + "."
-	if c.Reason != "" {
-		cause += fmt.Sprintf(" A frequent reason is %q.", c.Reason)
+	return c.problem(NewLetters, Warning, c.lettersSince, "has "+counted(c.newLetters, "new dead letter", "new dead letters"), "They go to "+c.DeadLetter+"."+c.frequentReason(),
+		"Read them, correct the cause, and send them back with weir letters.").withJobs("dead")
+}
+
+// frequentReason returns a space and a sentence about why messages become dead letters, or "".
+func (c *Consumer) frequentReason() string {
+	if c.Reason == "" {
+		return ""
 	}
-	return c.problem(NewLetters, Warning, c.lettersSince, "has "+counted(c.newLetters, "new dead letter", "new dead letters"), cause,
-		"Read them with weir letters, correct the cause, and send them back.")
+	return fmt.Sprintf(" A frequent reason is %q.", c.Reason)
+}
+
+// adviceForGivingUp says what to do about a consumer that gives up many messages.
+func (c *Consumer) adviceForGivingUp() string {
+	const pause = "Pause the consumer until the cause is corrected, so that no more messages are given up."
+	if c.DeadLetter == "" {
+		return "Read the clients' logs, and check that ack_wait (" + c.AckWait.String() + ") is long enough. " + pause
+	}
+	action := pause + " Then send the letters back with weir letters."
+	if c.Reason == "ack_wait" {
+		return "Check that ack_wait (" + c.AckWait.String() + ") is long enough. " + action
+	}
+	return action
 }

@@ -118,6 +118,7 @@ const (
 	StorageLow       Kind = "storage_low"
 	StreamNearlyFull Kind = "stream_nearly_full"
 	OptionIgnored    Kind = "option_ignored"
+	MessagesFail     Kind = "messages_fail"
 	NewLetters       Kind = "new_letters"
 	ConsumerMistake  Kind = "consumer_mistake"
 	ConsumerUnused   Kind = "consumer_unused"
@@ -176,6 +177,7 @@ var kinds = []kindRules{
 	{KeysBlocked, 0, "%d consumers have blocked keys"},
 	{ConsumerStalled, 0, "%d consumers are stalled"},
 	{BacklogGrows, 0, "%d consumers fall behind"},
+	{MessagesFail, 0, "%d consumers fail all their messages"},
 	{TooManyTenants, 0, "%d consumers have too many tenants"},
 	{RepairBlocked, 0, "Replicas of %s cannot be replaced"},
 	{MoveBlocked, 0, "Replicas cannot move off %s"},

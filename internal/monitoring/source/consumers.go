@@ -13,6 +13,7 @@ import (
 	"weir/internal/monitoring/problems"
 	"weir/internal/protocol/api"
 	"weir/internal/state/consumer"
+	"weir/internal/state/groupstate"
 )
 
 // visitConsumers describes the consumers that this server runs, by account, stream and name.
@@ -63,6 +64,9 @@ func consumerStatus(st *replica.Stream, w *replica.ConsumerWork) problems.Consum
 	if w.Jobs != nil {
 		c.Plan = jobPlan(w.Config)
 	}
+	if w.Jobs != nil && w.Jobs.Retries != nil && w.Jobs.Retries.Waiting > 0 {
+		c.Failure = oldestFailure(st, w.Name)
+	}
 	if !w.Awaited.Resting {
 		c.AwaitedActive = timeOf(w.Awaited.Time)
 	}
@@ -70,6 +74,23 @@ func consumerStatus(st *replica.Stream, w *replica.ConsumerWork) problems.Consum
 		c.MostDelivered = &problems.DeliveredMessage{Seq: m.Seq, Deliveries: uint64(m.Deliveries)}
 	}
 	return c
+}
+
+// oldestFailure returns why the oldest of a consumer's first pending messages has last failed.
+func oldestFailure(st *replica.Stream, name string) (reason string) {
+	left := 100
+	st.View(func(m *groupstate.Machine) {
+		if c := m.Consumer(name); c != nil {
+			c.AscendPending(0, func(p consumer.Pending) bool {
+				if attempts := c.AttemptsOf(p.Seq); len(attempts) > 0 {
+					reason = api.ReasonGroup(api.WorkersReason(attempts[len(attempts)-1].Ended))
+				}
+				left--
+				return reason == "" && left > 0
+			})
+		}
+	})
+	return reason
 }
 
 // jobPlan returns the settings of a consumer with options for jobs.
