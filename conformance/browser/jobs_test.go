@@ -259,7 +259,7 @@ func TestWhyAJobDoesNotRun(t *testing.T) {
 	c := startCluster(t, 3, strings.Replace(accounts, "{ user: reader,", `{ user: limited, password: pw, permissions: {
 		publish: { deny: "$JS.API.CONSUMER.PENDING.>" } } }, { user: reader,`, 1))
 	busyJobQueue(t, c, markup+strings.Repeat("t", 500), markup+strings.Repeat("c", 3000), func(jetstream.Msg) {})
-	const address, pending = "#/consumers/APP/JOBS/mailer", "table[aria-label='Pending messages']"
+	const address, pending = "#/consumers/APP/JOBS/mailer", "table[aria-label='Unfinished deliveries']"
 	for _, width := range []int{1280, 360} {
 		p := open(t, c.Nodes[0], int64(width))
 		p.login("app")
@@ -277,14 +277,14 @@ func TestWhyAJobDoesNotRun(t *testing.T) {
 		p.shoot(fmt.Sprint("jobs-", width))
 		p.wantOnlyText(width)
 		p.wantAccessible()
-		p.do("turn the page", click("nav[aria-label='Pages of pending messages'] button:last-child"))
+		p.do("turn the page", click("nav[aria-label='Pages of unfinished deliveries'] button:last-child"))
 		p.until("wait for the second page", `document.querySelectorAll("`+pending+` tbody tr").length === 17 && location.hash.includes("from=")`)
 		both := first + read[string](p, `document.querySelector("`+pending+`").innerText`)
 		if retries, flying, held := strings.Count(both, "waits for retry"), strings.Count(both, "in flight"), strings.Count(both, "ccc on n3"); retries != 25 || flying != 12 || held != 12 {
 			t.Errorf("%d retries, %d in flight, %d with the client:\n%s", retries, flying, held, both)
 		}
 		p.wantOnlyText(width)
-		p.do("turn back", click("nav[aria-label='Pages of pending messages'] button"))
+		p.do("turn back", click("nav[aria-label='Pages of unfinished deliveries'] button"))
 		p.until("wait for the first page", `document.querySelectorAll("`+pending+` tbody tr").length === 20`)
 	}
 
@@ -309,7 +309,7 @@ func TestRetryButtons(t *testing.T) {
 	take(t, failing, 3, func(m jetstream.Msg) error {
 		return nc.Publish(m.Reply(), fmt.Appendf(nil, `-NAK {"reason":%q}`, "Müller "+markup))
 	})
-	const pending = "table[aria-label='Pending messages']"
+	const pending = "table[aria-label='Unfinished deliveries']"
 	p := open(t, c.Nodes[0], 1280)
 	waiting := func(n int) {
 		p.until(fmt.Sprint(n, " jobs wait"), fmt.Sprintf(`!document.querySelector("dialog") && document.querySelector(%q)?.innerText.split("waits for retry").length === %d`, pending, n+1))

@@ -63,6 +63,7 @@ const labels = {
   copy_stalled: "replica does not catch up", no_volume: "no volume", limits_too_high: "limits too high",
   move_blocked: "replicas cannot move",
   configured_missing: "missing", configured_differs: "differs from the file",
+  new_letters: "new dead letters", messages_fail: "all messages fail",
 };
 
 export function labelOf({ kind, severity }) {

@@ -43,8 +43,8 @@ export function Consumer({ session, account, stream, name }) {
     ${c.problem ? html`<${Problems} of=${[c.problem]}>${culprit && html`<a href=${to("messages", account, stream, { seq: culprit })}>Show the message</a>`}<//>` : html`<p class="why">${why(c, metadata)}</p>`}
     <${Pace} of=${c} />
     <${Losses} of=${c} />
-    ${login && c.num_ack_pending + numRetries(c) > 0 && html`<${Pending} key=${JSON.stringify([c.account, c.stream, c.name])} session=${session} login=${login} of=${c} />`}
     <${Backlogs} of=${c.jobs} />
+    ${login && c.num_ack_pending + numRetries(c) > 0 && html`<${Pending} key=${JSON.stringify([c.account, c.stream, c.name])} session=${session} login=${login} of=${c} />`}
     ${c.num_ack_pending > 0 && html`<${Holders} session=${session} login=${login} of=${c} done=${live.again} />`}
     <div class="two tall"><${Panel} title="Progress"><${Facts} of=${[
       ["Unprocessed", plural(c.num_pending, "message")],

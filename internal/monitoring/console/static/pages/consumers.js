@@ -17,7 +17,13 @@ export const ConsumerState = ({ of }) => html`<span title=${why(of)}><${Tag} is=
 // levelOfAll is the colour of the count of a state: the gravest that its rows have.
 function levelOfAll(list, state) {
   const usual = stateNames[state].level, levels = list.filter((c) => c.state === state).map(levelOfState);
-  return usual === "ok" ? usual : ["bad", "warn", "idle"].find((level) => levels.includes(level)) ?? usual;
+  return (usual === "ok" ? ["bad", "warn"] : ["bad", "warn", "idle"]).find((level) => levels.includes(level)) ?? usual;
+}
+
+// warned says how many rows of a healthy state show a problem in place of that state.
+function warned(list, state) {
+  const n = stateNames[state].level === "ok" ? list.filter((c) => c.state === state && c.problem).length : 0;
+  return n > 0 ? `, ${count(n)} with a problem` : "";
 }
 
 // ConsumerList lists all consumers, or those of a stream, with a button to create one.
@@ -32,7 +38,7 @@ export function ConsumerList({ session, account, stream, create }) {
       <select aria-label="State" value=${state} onChange=${(e) => choose({ state: e.target.value, page: undefined })}><option value="">All states</option><option value="stuck">Need attention</option>
         ${Object.entries(stateNames).map(([key, s]) => html`<option key=${key} value=${key}>${s.name}</option>`)}</select>
       ${live.data && Object.entries(stateNames).filter(([key]) => live.data.states[key]).map(([key, s]) =>
-        html`<button key=${key} type="button" class="plain" onClick=${() => choose({ state: key, page: undefined })}><${Tag} is=${levelOfAll(live.data.list, key)}>${s.name} (${count(live.data.states[key])})<//></button>`)}
+        html`<button key=${key} type="button" class="plain" onClick=${() => choose({ state: key, page: undefined })}><${Tag} is=${levelOfAll(live.data.list, key)}>${s.name} (${count(live.data.states[key])}${warned(live.data.list, key)})<//></button>`)}
       ${create && html`<span class="right">${create}</span>`}</div>
     ${!live.data ? html`<${Waiting} live=${live} />` : html`<${Problem} error=${live.error} />
     <${Panel}><${Table} name="Consumers" rows=${live.data.list} total=${live.data.total} missing=${live.missing} ordered first="lag" id=${(c) => JSON.stringify([c.account, c.stream, c.name])}

@@ -51,7 +51,7 @@ export function Pending({ session, login, of: { account, stream, name } }) {
   const [chosen, setFrom] = useChoice("from"), from = /^[1-9]\d{0,18}$/.test(chosen) ? chosen : "";
   const [earlier, setEarlier] = useState([]), [opened, setOpened] = useState();
   const live = useLive(() => ask(login, `$JS.API.CONSUMER.PENDING.${stream}.${name}`, { from_seq: parse(from || "0"), limit: pendingAtOnce }), [session, account, stream, name, from]);
-  const title = "Pending messages";
+  const title = "Unfinished deliveries";
   if (live.error) return html`<${Panel} title=${title}><p class="soft">They cannot be listed. ${visible(live.error.message)}</p><//>`;
   if (!live.data) return html`<${Panel} title=${title}><p class="soft">Loading…</p><//>`;
   const { total, messages, next_seq: next } = live.data;
@@ -72,7 +72,7 @@ export function Pending({ session, login, of: { account, stream, name } }) {
       { title: "Change", bare: true, show: (m) => m.state === "retry" && html`<${Retry} session=${session} login=${login} of=${{ stream, name }} seq=${m.seq} done=${live.again} />` },
     ]} />
     ${opened && html`<${Attempts} seq=${String(opened.seq)} attempts=${opened.attempts.map((a, position) => ({ ...a, position, at: a.time }))} close=${() => setOpened(undefined)} />`}
-    ${(from || next) && html`<nav class="row" aria-label="Pages of pending messages">
+    ${(from || next) && html`<nav class="row" aria-label="Pages of unfinished deliveries">
       <button type="button" disabled=${!from} onClick=${turn(earlier.slice(0, -1), earlier.at(-1) ?? "")}>${from && earlier.length === 0 ? "First" : "Previous"}</button>
       <button type="button" disabled=${!next || String(next) === from} onClick=${turn([...earlier, from], next)}>Next</button></nav>`}<//>`;
 }

@@ -108,13 +108,14 @@ function List({ session, status, login, title, account, stream, name, subject, s
     ${(list.length > 0 || reason) && html`<${Reasons} of=${list} here=${reason} whole=${found.data?.done} />`}
     <${Panel}>${session.actions && html`<div class="row selection" hidden=${list.length === 0}><label><input type="checkbox" checked=${list.length > 0 && chosen.length === list.length}
         onChange=${(e) => select(list, e.target.checked)} /> ${chosen.length > 0 ? `${count(chosen.length)} of ${count(list.length)} selected` : `Select all ${count(list.length)}`}</label>
-      <span class="right row"><${Change} ...${change} title="Send back" what=${some} disabled=${chosen.length === 0} question="The messages go back to their stream, as new ones."
+      <span class="right row"><${Change} ...${change} title="Send back" what=${some} disabled=${chosen.length === 0} question=${html`The messages go back to their stream, as new ones. ${jobsIn(chosen)}`}
           run=${(typed) => each(chosen, (seq) => sendOneBack(login, sendBack, { seq, ...receivers(typed) }))}><${Receivers} /><//>
-        <${Change} ...${change} title="Discard" what=${some} disabled=${chosen.length === 0} danger question="This deletes the letters. No client will process them."
+        <${Change} ...${change} title="Discard" what=${some} disabled=${chosen.length === 0} danger question=${html`This deletes the letters. No client will process them. ${jobsIn(chosen)}`}
           run=${() => discard(chosen)} /></span></div>`}
     <${Table} name="Dead letters" rows=${list} ordered id=${(m) => String(m.seq)} empty=${!found.data ? "Searching…" : !found.data.done ? "There are none so far." : isFiltered ? "Nothing matches the filters." : "There are none."} columns=${[
-      { title: "Message", show: (m) => html`${session.actions && html`<input type="checkbox" aria-label="Select message ${String(m.stream_seq)}" checked=${selected.has(m.seq)}
-          onChange=${(e) => select([m], e.target.checked)} /> `}<a href=${to("messages", account, store, { seq: String(m.seq) })}>${String(m.stream_seq)}</a>` },
+      { title: "Letter", show: (m) => html`${session.actions && html`<input type="checkbox" aria-label="Select letter ${String(m.seq)}" checked=${selected.has(m.seq)}
+          onChange=${(e) => select([m], e.target.checked)} /> `}<a href=${to("messages", account, store, { seq: String(m.seq) })}>Letter ${String(m.seq)}</a>` },
+      { title: "Job", number: true, show: (m) => String(m.stream_seq) },
       { title: "Subject", beside: true, show: (m) => html`<span class="mono"><${Name} of=${m.subject} most=${40} /></span>` },
       { title: "Reason", bare: true, show: (m) => html`<${Name} of=${m.reason} most=${60} />` },
       { title: "Deliveries", number: true, show: (m) => count(m.deliveries) },
@@ -126,6 +127,10 @@ function List({ session, status, login, title, account, stream, name, subject, s
     ${found.data?.done === false && html`<div class="row"><button type="button" onClick=${() => setTimes(times + 1)}>Read newer letters</button></div>`}<//>
     ${opened && html`<${Attempts} seq=${String(opened.stream_seq)} attempts=${opened.attempts.map((a, position) => ({ ...a, position, at: a.time }))} close=${() => setOpened(undefined)} />`}`;
 }
+
+// jobsIn says which jobs are in the first of some letters.
+const jobsIn = (letters) => html`${letters.slice(0, 3).map((m) => html`<br />Letter ${String(m.seq)}: job ${String(m.stream_seq)}, <${Name} of=${m.subject} most=${40} />, <${Name} of=${m.reason} most=${60} />`)}
+  ${letters.length > 3 && html`<br />and ${count(letters.length - 3)} more`}`;
 
 // mostReasons bounds the buttons for reasons, which may differ in each letter.
 const mostReasons = 8;

@@ -40,4 +40,4 @@ export const ProblemTag = ({ of }) => html`<span title=${said(of.title)}><${Tag}
 export const Unknown = ({ status }) => (status.data?.problems.unknown ?? []).map((text) => html`<p class="notice unknown">${said(text)}</p>`);
 
 // Notes say what the cluster does by itself, which is no problem.
-export const Notes = ({ of = [] }) => of.length > 0 && html`<div class="notes"><${Panel} title="Repairs and moves">${of.map((text) => html`<p>${said(text)}</p>`)}<//></div>`;
+export const Notes = ({ of = [] }) => of.length > 0 && html`<div class="notes"><${Panel} title="Repairs, moves and upgrades">${of.map((text) => html`<p>${said(text)}</p>`)}<//></div>`;

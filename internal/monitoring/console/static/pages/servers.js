@@ -34,6 +34,7 @@ export function ServerTable({ session, servers, plain }) {
   return html`<${Table} name="Servers" rows=${rows} id=${(s) => s.id} first="server" columns=${[
     { title: "Server", value: (s) => s.name, show: (s) => html`<${Link} to=${["servers", s.name]} />${servers.meta?.leader === s.name && html` <span class="soft">leader</span>`}` },
     { title: "State", beside: true, value: (s) => s.health?.status ?? "", show: (s) => html`<${ServerState} of=${s} />` },
+    (!plain || new Set(servers.list.map((s) => s.varz?.weir_version)).size > 1) && { title: "Release", value: (s) => s.varz?.weir_version ?? "", show: online((s) => visible(s.varz.weir_version ?? "–")) },
     { title: "CPU, last hour", spark: true, show: (s) => html`<${Spark} of=${series(s, "cpu")} />` },
     { title: "CPU", number: true, value: (s) => s.varz?.cpu ?? -1, show: online((s) => percent(s.varz.cpu)) },
     { title: "Memory", minor: true, number: true, value: (s) => s.varz?.mem ?? -1, show: online((s) => bytes(s.varz.mem)) },
