@@ -44,7 +44,7 @@ func TestFinishAsksInATerminal(t *testing.T) {
 		time.Sleep(time.Minute)
 		finish := "upgrade finish --user sys --password pw -s " + o.Servers[0].ClientURL()
 		d.terminal = true
-		d.want(finish, 1, "Finish the upgrade in cluster ", "cannot be undone", "stays unfinished")
+		d.want(finish, 1, "Finish the upgrade on cluster ", "cannot be undone", "stays unfinished")
 		o.want("upgrade", 0, "is not finished")
 		d.input = "y\n"
 		d.want(finish, 0, "The upgrade is finished")

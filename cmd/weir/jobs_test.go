@@ -47,7 +47,7 @@ func TestQueueByState(t *testing.T) {
 			{"jobs retry JOBS c --subject JOBS.0", "", 1, "only for weir jobs list"},
 			{"jobs cancel JOBS c 4 -f", "", 1, "cannot be cancelled. A worker has it"},
 			{"jobs cancel JOBS c 1 -f", "", 1, "cannot be cancelled"},
-			{"jobs cancel JOBS c 5", "", 1, `Cancel job 5 of JOBS \(JOBS.0, waiting\) in cluster test .* nothing was cancelled`},
+			{"jobs cancel JOBS c 5", "", 1, `Cancel job 5 of JOBS \(JOBS.0, waiting\) on cluster test .* nothing was cancelled`},
 			{"jobs cancel JOBS c 5", "y\n", 0, "Cancelled 1 job"},
 			{"jobs cancel JOBS c 2 -f", "", 0, "Cancelled 1 job"},
 			{"jobs cancel JOBS c 11 -f", "", 0, "Cancelled 1 job"},

@@ -62,7 +62,7 @@ func TestLetters(t *testing.T) {
 			{"letters send-back DEAD --reason smtp --subject *.1 --json", "", 0, `{"returned":0}`},
 			{"letters send-back DEAD 2", "", 1, "no dead letter 2"},
 			{"letters discard DEAD --reason= --force", "", 1, "it is empty"},
-			{"letters discard DEAD", "", 1, "Discard 5 letters of DEAD in cluster test .* nothing was discarded"},
+			{"letters discard DEAD", "", 1, "Discard 5 letters of DEAD on cluster test .* nothing was discarded"},
 			{"letters discard DEAD 3", "n\n", 1, `LETTER JOB SUBJECT REASON 3 7 of JOBS JOBS.0 SMTP is down for mail 2 Discard 1 letter`},
 			{"letters discard DEAD --reason 2j", "Y\r\n", 0, "Discarded 2 letters"},
 		})

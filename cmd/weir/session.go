@@ -120,7 +120,7 @@ func (s *session) askUser(question string) string {
 
 // confirm asks whether to do something in the session's cluster.
 func (s *session) confirm(action, consequence string) bool {
-	answer := s.askUser(fmt.Sprintf("%s in %s? %s [y/N] ", action, s.place(), consequence))
+	answer := s.askUser(fmt.Sprintf("%s on %s? %s [y/N] ", action, s.place(), consequence))
 	return answer == "y" || answer == "yes"
 }
 
