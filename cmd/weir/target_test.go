@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -85,6 +86,7 @@ func requests(t *testing.T, s *server.Server) int {
 	if s == nil {
 		return 0
 	}
+	synctest.Wait() // a connection counts its messages after it has handled them
 	var varz struct {
 		Messages int            `json:"in_msgs"`
 		Pages    map[string]int `json:"http_req_stats"`
