@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"weir/internal/host/virtual/virtualtest"
+	"weir/internal/router"
 )
 
 // cWorker sends what js_PullSubscribeAsync of the C client sends. That function pulls without an
@@ -95,20 +96,49 @@ func TestAsynchronousPullOfCOutlivesReconnects(t *testing.T) {
 	}
 }
 
-// The worker comes back as a user who may not pull.
+// The worker comes back as a user who may not pull, or may not do what the pull's header asks for.
 func TestPullIsNotRepeatedWithoutTheRightToPull(t *testing.T) {
+	for name, denied := range map[string]string{"subject": "$JS.API.>", "header": "$JS.ACK.>"} {
+		virtualtest.Case(t, name, func(t *testing.T) {
+			q := startJobs(t)
+			q.create(jetstream.ConsumerConfig{}, "")
+			q.moveTo(1)
+			q.Stop(2)
+			q.Configs[2] = strings.Replace(q.Configs[2], `{user: "app", `,
+				`{user: "reader", password: "pw", permissions { publish { deny: "`+denied+`" } } }, {user: "app", `, 1)
+			q.Start(2)
+			q.Ready(2)
+			w := q.connectC("app", 1)
+			const header, body = "NATS/1.0\r\n" + router.AckHeader + ": $JS.ACK.JOBS.pool.1.9.9.1.0\r\n\r\n", `{"batch":3}`
+			_, err := fmt.Fprintf(w, "HPUB $JS.API.CONSUMER.MSG.NEXT.JOBS.pool _INBOX.c.1 %d %d\r\n%s\r\n", len(header), len(header+body), header+body)
+			q.must(err)
+			w.expect("")
+			q.Kill(1)
+			w = q.connectC("reader", 2)
+			w.expect("408")
+			q.add("a")
+			w.expect("")
+		})
+	}
+}
+
+// The message arrives just before the connection ends, so the servers cannot know that it has.
+func TestFinishedFetchTakesNoMessageAfterAReconnect(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		q := startJobs(t)
 		q.create(jetstream.ConsumerConfig{}, "")
-		q.moveTo(1)
-		q.Stop(2)
-		q.Configs[2] = strings.Replace(q.Configs[2], `{user: "app", `,
-			`{user: "reader", password: "pw", permissions { publish { deny: "$JS.API.>" } } }, {user: "app", `, 1)
-		q.Start(2)
-		q.Ready(2)
-		q.startC(1)
-		q.Kill(1)
-		w := q.connectC("reader", 2)
+		w := q.connectC("app", 1)
+		_, err := fmt.Fprint(w, "PUB $JS.API.CONSUMER.MSG.NEXT.JOBS.pool _INBOX.c.1 33\r\n"+`{"batch":1,"expires":90000000000}`+"\r\n")
+		q.must(err)
+		w.expect("")
+		q.add("first")
+		q.must(w.SetReadDeadline(time.Now().Add(time.Second)))
+		for line := ""; !strings.HasPrefix(line, "MSG JOBS.first"); {
+			line, err = w.lines.ReadString('\n')
+			q.must(err)
+		}
+		w.Close()
+		w = q.connectC("app", 1)
 		w.expect("408")
 		q.add("a")
 		w.expect("")

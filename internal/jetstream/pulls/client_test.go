@@ -206,11 +206,7 @@ func TestPullIsRepeatedUntilItExpires(t *testing.T) {
 		w.want()
 		w.status("a.x", Ended(Count{3, 0}))
 		w.want("a.x 408 {3 0}")
-		w.hub.mu.Lock()
-		defer w.hub.mu.Unlock()
-		if again := w.hub.pulls[1:]; !slices.Equal(again, []string{`{"expires":1000000000,"batch":3,"group":"g"}`}) {
-			w.t.Errorf("repeated: %s", again)
-		}
+		w.wantRepeated(1, `{"expires":1000000000,"batch":3,"group":"g"}`)
 	})
 }
 
@@ -321,21 +317,58 @@ func TestMemoryIsBounded(t *testing.T) {
 	})
 }
 
-// The consumer's max_batch may refuse the sum of two pulls, and the second pull has a minute left.
-func TestReconnectRepeatsOnePullUntilItExpires(t *testing.T) {
+// wantRepeated checks the pulls that have reached the hub after those of the client.
+func (w *world) wantRepeated(after int, want ...string) {
+	w.t.Helper()
+	w.hub.mu.Lock()
+	defer w.hub.mu.Unlock()
+	if again := w.hub.pulls[after:]; !slices.Equal(again, want) {
+		w.t.Errorf("repeated: %s, want %s", again, want)
+	}
+}
+
+// The consumer's max_batch may refuse the sum of two pulls.
+func TestReconnectRepeatsOnePull(t *testing.T) {
 	run(t, "C", "a.*", func(w *world) {
-		w.pull("a.1", `{"batch":5,"expires":61320000000,"group":"g"}`)
-		w.pull("a.2", `{"batch":5,"expires":61320000000,"group":"g"}`)
+		w.pull("a.1", `{"batch":5,"group":"g"}`)
+		w.pull("a.2", `{"batch":5,"group":"g"}`)
 		time.Sleep(time.Second)
 		w.connect("C", "a.*")
 		w.want()
-		time.Sleep(time.Minute)
-		w.connect("C", "a.*")
-		w.want("a.2 408 {5 0}")
-		w.hub.mu.Lock()
-		defer w.hub.mu.Unlock()
-		if again := w.hub.pulls[2:]; !slices.Equal(again, []string{`{"expires":60000000000,"batch":5,"group":"g"}`}) {
-			w.t.Errorf("repeated: %s", again)
-		}
+		w.wantRepeated(2, `{"batch":5,"group":"g"}`)
 	})
+}
+
+// The note still counts the message as open, but the fetch has returned.
+func TestReconnectRepeatsNoFetch(t *testing.T) {
+	for _, c := range [][2]string{
+		{"C", `{"batch":1,"expires":30000000000}`}, {"python3", `{"batch":1,"expires":30000000000}`}, {"python3", `{"batch":1}`},
+	} {
+		run(t, c[0], "a.*", func(w *world) {
+			w.pull("a.1", c[1])
+			time.Sleep(time.Second)
+			w.deliver("a.1", 1)
+			w.connect(c[0], "a.*")
+			w.want("a.1 408 {1 0}")
+			w.wantRepeated(1)
+		})
+	}
+}
+
+func TestNoteOfAnOlderServerKeepsTheRestoredRequest(t *testing.T) {
+	for reply, statuses := range map[string][]string{"_INBOX.a.1": nil, "_INBOX.a.2": {"a.2 408 {5 0}"}} {
+		run(t, "C", "a.*", func(w *world) {
+			w.pull("a.1", `{"batch":5}`)
+			time.Sleep(time.Second)
+			w.connect("C", "other")
+			key := noteKey{"A", "_INBOX.a.*"}
+			n, _ := w.noteOf(key)
+			n.restored = true
+			w.share(key, n)
+			n.reply, n.request = reply, nil
+			w.HandleFrame(0, FrameKind, appendNote([]byte{keptNote}, key, n, time.Now()))
+			w.connect("C", "a.*")
+			w.want(statuses...)
+		})
+	}
 }

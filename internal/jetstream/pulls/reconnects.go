@@ -48,9 +48,8 @@ type note struct {
 	open, largest Count
 	until         time.Time
 	restored      bool // it was read from the journal, and may be outdated
-	// request is the pull.request of the latest pull, and expires the end of that pull.
+	// request is the pull.request of the latest pull if the client neverPullsAgain, or else nil.
 	request *router.Msg
-	expires time.Time
 }
 
 // noting is an inbox's part in this.
@@ -129,7 +128,10 @@ func (in *inbox) current() note {
 		if !p.open.isZero() && p.last.Waits() && !in.pullsAtReconnect {
 			patience := lateness + missedHeartbeats*min(p.last.Heartbeat, p.last.Lifetime(), noteLease)
 			n.reply, n.open, n.until = p.reply, n.open.plus(p.open), p.until.Add(patience)
-			n.request, n.expires = p.request, p.until
+			n.request = nil
+			if in.neverPullsAgain {
+				n.request = p.request
+			}
 		}
 	}
 	return n
@@ -207,11 +209,7 @@ func (c *Client) Subscribed(sub *router.Sub) {
 
 func (c *Client) endInheritedLocked(in *inbox) {
 	if n := in.inherited; !n.open.isZero() {
-		p := &pull{reply: n.reply, open: n.open, until: n.expires, request: n.request}
-		if n.request != nil {
-			p.last = Read(n.request.Payload)
-		}
-		c.repeatOrEnd(in, p, n.open)
+		c.repeatOrEnd(in, &pull{reply: n.reply, open: n.open, request: n.request}, n.open)
 		c.takeLocked(in, nil, n.open)
 	}
 }
@@ -279,21 +277,20 @@ func (t *Tracker) sendLocked(kind byte, key noteKey, n note, to ...base.NodeID) 
 }
 
 // appendNote encodes account, inbox and reply subject, the two Counts, and the milliseconds from
-// since to the end of the note. If the note has a request, its subject, header and payload follow,
-// and the milliseconds to its end. Servers that do not know of requests stop reading before them.
+// since to the end of the note. If the note has a request, its subject, header and payload follow.
+// Servers that do not know of requests stop reading before them.
 func appendNote(dst []byte, key noteKey, n note, since time.Time) []byte {
 	for _, text := range [...]string{key.account, key.inbox, n.reply} {
 		dst = base.AppendBlock(dst, text)
 	}
-	left := func(end time.Time) int64 { return max(end.Sub(since).Milliseconds(), 0) }
-	for _, v := range [...]int64{n.open.Messages, n.open.Bytes, n.largest.Messages, n.largest.Bytes, left(n.until)} {
+	left := max(n.until.Sub(since).Milliseconds(), 0)
+	for _, v := range [...]int64{n.open.Messages, n.open.Bytes, n.largest.Messages, n.largest.Bytes, left} {
 		dst = binary.AppendUvarint(dst, uint64(v))
 	}
 	if m := n.request; m != nil {
 		for _, part := range [...][]byte{m.Subject, m.Header, m.Payload} {
 			dst = base.AppendBlock(dst, part)
 		}
-		dst = binary.AppendUvarint(dst, uint64(left(n.expires)))
 	}
 	return dst
 }
@@ -307,7 +304,6 @@ func decodeNote(data []byte, since time.Time) (key noteKey, n note, ok bool) {
 	if len(d.Rest) > 0 {
 		part := func() []byte { return append([]byte(nil), d.Block()...) } // data is not ours to keep
 		n.request = &router.Msg{Subject: part(), Reply: []byte(n.reply), Header: part(), Payload: part()}
-		n.expires = since.Add(time.Duration(next()) * time.Millisecond)
 	}
 	return key, n, !d.Bad && (n.open.isZero() || subject.ValidLiteral(n.reply))
 }
@@ -322,6 +318,9 @@ func (t *Tracker) HandleFrame(_ base.NodeID, _ byte, frame []byte) {
 	}
 	t.mu.Lock()
 	if own, known := t.notes[key]; kind == freshNote || !known || own.restored && own.until.Sub(n.until) < transitTime {
+		if kind == keptNote && n.request == nil && n.reply == own.reply {
+			n.request = own.request // an older server has kept the note without it
+		}
 		t.keepLocked(key, n)
 	}
 	t.mu.Unlock()

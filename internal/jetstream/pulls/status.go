@@ -58,6 +58,10 @@ type habits struct {
 	countsBelowZero bool
 	// needsRepeat means that the client may keep waiting, or end for good, after an early Ended.
 	needsRepeat bool
+	// neverPullsAgain means that the client would end for good at a status, and listens until then.
+	// Only its pull is repeated at a reconnect: the rest of a pull is a guess there, and a fetch
+	// that has returned would get messages that no one reads.
+	neverPullsAgain bool
 	// pullsAtShutdown means that the client, or a loop of fetches, answers "Server Shutdown" with a
 	// pull. Unless it pullsAtReconnect, it then waits for that pull, which no server has noted.
 	pullsAtShutdown bool
@@ -76,8 +80,10 @@ func habitsOf(lang, inbox string, r Request) habits {
 		return habits{pullsAtReconnect: true}
 	case "java", ".NET", "python":
 		return habits{pullsAtShutdown: true}
-	case "python3", "C":
+	case "python3":
 		return habits{needsRepeat: true, pullsAtShutdown: true}
+	case "C": // a fetch that waits always has an expiry
+		return habits{needsRepeat: true, neverPullsAgain: r.Expires == 0, pullsAtShutdown: true}
 	}
 	return habits{}
 }
