@@ -2,6 +2,7 @@ package problems
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -29,6 +30,15 @@ const (
 // maxNamedStreams is how many streams of an unusable account a problem names.
 const maxNamedStreams = 10
 
+// purgeAdvice has to hold although a server knows only its own accounts.
+const purgeAdvice = ` Only if no server should have them any more, run "nats server account purge %s" as a user of the system account.` +
+	" That deletes them for good on all servers, also where clients still use them."
+
+// lacksAccount reports whether the configuration lacks an account, whose replicas then fail.
+func (s *search) lacksAccount(name string) bool {
+	return slices.ContainsFunc(s.UnusableAccounts, func(a UnusableAccount) bool { return a.Name == name && a.Why == NotConfigured })
+}
+
 func (s *search) unusableAccounts() {
 	for _, a := range s.UnusableAccounts {
 		cause, back := a.Why.describe(serverName(s.Server))
@@ -37,10 +47,10 @@ func (s *search) unusableAccounts() {
 			list += " and " + number(more) + " more"
 		}
 		s.add(Problem{
-			Kind: AccountUnusable, Severity: Warning, Subject: Subject{Account: a.Name},
-			Title:  fmt.Sprintf("Account %s has %s that clients cannot use", a.Name, counted(len(a.Streams), "stream", "streams")),
+			Kind: AccountUnusable, Severity: Warning, Subject: Subject{Server: s.Server, Account: a.Name},
+			Title:  counted(len(a.Streams), "stream", "streams") + " cannot be used on " + serverName(s.Server),
 			Cause:  fmt.Sprintf("%s Its streams keep their messages and their room: %s.", cause, list),
-			Action: fmt.Sprintf(`%s To delete them for good, run "nats server account purge %s" as a user of the system account.`, back, ShellWord(a.Name)),
+			Action: back + fmt.Sprintf(purgeAdvice, ShellWord(a.Name)),
 		})
 	}
 }

@@ -159,7 +159,7 @@ var kinds = []kindRules{
 	{DiskFull, 0, "The disks of %s are full"},
 	{StreamOffline, 0, "%d streams are offline"},
 	{StreamLeaderless, moment, "%d streams have no leader"},
-	{AccountUnusable, 0, "%d accounts have streams that clients cannot use"},
+	{AccountUnusable, 0, "Streams cannot be used on %s, for lack of their account"},
 	{ReplicaFailed, 0, "%d replicas have failed"},
 	{MessagesLost, 0, "%d consumers have lost messages"},
 	{MessagesDropped, 0, "%d streams have dropped messages for lack of a consumer"},

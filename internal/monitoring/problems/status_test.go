@@ -37,6 +37,7 @@ func TestWhatFactsMean(t *testing.T) {
 		return stream(Stream{LastStored: noon.Add(-storedAgo), Refusals: []Refusal{{e, 3, noon.Add(-ago)}}})
 	}
 	withoutN3 := Facts{Voters: 3, Offline: []Peer{{Name: "n3", Away: time.Hour}}, Routes: []Route{{Peer: "n3", Unreached: true}, {Unreached: true}}}
+	withoutA := Facts{UnusableAccounts: []UnusableAccount{{"A", NotConfigured, []string{"S"}}}, Streams: []Stream{{Account: "A", Name: "S", Failed: "no account"}}}
 	withStreams := func(f Facts, list ...Stream) Facts { f.Streams = list; return f }
 	for _, c := range []struct {
 		name       string
@@ -62,6 +63,10 @@ func TestWhatFactsMean(t *testing.T) {
 			"critical: The disks of n1 and n2 are full", ""},
 		{"little room", one(Facts{DiskFree: 9 << 30, DiskSize: 100 << 30}), "warning: The disk of n1 is nearly full", "9 GiB of 100 GiB"},
 		{"two certificates", one(Facts{Certificates: []ExpiringCertificate{{false, "soon"}, {true, "expired"}}}), "critical: A certificate of n1 is not valid", "Expired."},
+		{"one server without an account", []Facts{{}, withoutA, {}}, "warning: 1 stream cannot be used on n2", "Only if no server should have them"},
+		{"two of them", []Facts{withoutA, withoutA, {}}, "warning: Streams cannot be used on n1 and n2, for lack of their account", "also where clients still use them"},
+		{"and a failure in another account", one(withStreams(withoutA, Stream{Account: "B", Name: "T", Failed: "x"})),
+			"warning: 1 stream cannot be used on n1; warning: Stream T has failed on n1", ""},
 		{"lost data", stream(Stream{Loss: "its data is gone; restore it", Leaderless: true, Failed: "x"}), "critical: Stream S has lost its data", "Restore it."},
 		{"an account at its limit", refused(apierr.JSAccountResourcesExceededErr, 0, 0), "critical: Stream S refuses messages: account A is at its limit", "10002"},
 		{"a full stream", refused(apierr.JSStreamStoreFailedF("maximum bytes exceeded"), 5*time.Minute, time.Hour), "critical: Stream S refuses messages", "discard: new"},

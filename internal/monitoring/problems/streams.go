@@ -28,7 +28,7 @@ func (s *search) stream(st *Stream) {
 	case st.Leaderless:
 		add(StreamLeaderless, Critical, "has no leader", "It stores and delivers no messages.", "Start the servers that have its replicas: it needs a majority.")
 	}
-	if st.Failed != "" && st.Loss == "" {
+	if st.Failed != "" && st.Loss == "" && !s.lacksAccount(st.Account) {
 		add(ReplicaFailed, Warning, "has failed on "+serverName(s.Server), "That replica has stopped.", "Remove the cause that the error names. The server's log has more.",
 			func(p *Problem) { p.Server, p.Detail = s.Server, st.Failed })
 	}
