@@ -1,7 +1,12 @@
 package jsapi
 
 import (
+	"cmp"
+	"encoding/json"
 	"fmt"
+	"reflect"
+	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -41,12 +46,45 @@ func (c *call) decode(doc any) *apierr.Error {
 		return err
 	}
 	if !c.svc.unknown.refused.Load() {
-		c.logUnknown(field, "The field is ignored")
+		visitUnknown(c.Body, reflect.TypeOf(doc), func(name string) { c.logUnknown(strconv.Quote(name), "The field is ignored") })
 		return decode(c.Body, doc, false)
 	}
 	const advice = "Upgrade the client, or set jetstream.strict to false on the servers"
 	c.logUnknown(field, "The request is refused. "+advice)
 	return apierr.JSInvalidJSONErr(unknownField + field + ". " + advice)
+}
+
+// visitUnknown calls visit for each field of a JSON value that the type t lacks, at any depth.
+// encoding/json names only the first. A value of the wrong type is left to the decoder.
+func visitUnknown(value []byte, t reflect.Type, visit func(name string)) {
+	switch t.Kind() {
+	case reflect.Pointer:
+		visitUnknown(value, t.Elem(), visit)
+	case reflect.Slice:
+		var items []json.RawMessage
+		if json.Unmarshal(value, &items) == nil {
+			for _, item := range items {
+				visitUnknown(item, t.Elem(), visit)
+			}
+		}
+	case reflect.Struct:
+		var members map[string]json.RawMessage
+		if json.Unmarshal(value, &members) != nil {
+			return
+		}
+		fields := reflect.VisibleFields(t)
+		for name, member := range members {
+			i := slices.IndexFunc(fields, func(f reflect.StructField) bool {
+				tag, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+				return f.IsExported() && strings.EqualFold(name, cmp.Or(tag, f.Name))
+			})
+			if i < 0 {
+				visit(name)
+			} else {
+				visitUnknown(member, fields[i].Type, visit)
+			}
+		}
+	}
 }
 
 // logUnknown logs the first request of an account that has an unknown field.
