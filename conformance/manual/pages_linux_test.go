@@ -177,11 +177,11 @@ java -cp "$NATS_JAVA_JAR" $MANUAL/examples/Jobs.java &
 	},
 	{
 		page: "docs/jobs.md", section: "A worker", variant: " with a login", library: javaScript, names: []string{"--replicas 3", ""},
-		before: javaScripts + `weir --addr 127.0.0.1 --jetstream --store_dir store --user app --pass 1p@ss > weir.log 2>&1 &
+		before: javaScripts + `weir --addr 127.0.0.1 --jetstream --store_dir store --user app --pass 50%off@ > weir.log 2>&1 &
 until grep -q 'Server is ready' weir.log; do sleep 0.1; done
-export NATS_URL=nats://app:1p%40ss@127.0.0.1
+export NATS_URL=nats://app:50%25off%40@127.0.0.1
 `,
-		files: map[string]string{"import {": "short.mjs"}, after: "node jobs.mjs &\n", answers: []string{"jobs.acme: done"},
+		files: map[string]string{"import {": "short.mjs"}, after: "NATS_URL=nats://app:50%off%40@127.0.0.1 node jobs.mjs &\n", answers: []string{"jobs.acme: done"},
 	},
 	{page: "docs/jobs.md", section: "A worker", library: python, before: dev, after: jobWorker("python3 $MANUAL/examples/jobs.py")},
 	{

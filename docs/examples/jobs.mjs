@@ -1,6 +1,7 @@
 // A worker for the stream JOBS of ../jobs.md. Put your code into work.
 // Needs: npm install @nats-io/transport-node @nats-io/jetstream
 import { hostname } from "node:os";
+import { unescape } from "node:querystring";
 import { setTimeout as sleep } from "node:timers/promises";
 import { jetstream, jetstreamManager } from "@nats-io/jetstream";
 import { connect, nanos } from "@nats-io/transport-node";
@@ -43,7 +44,7 @@ const atOnce = 4;
 const name = `worker-${hostname()}-${process.pid}`;
 // The client ignores "user:password@" and "token@" in a URL, so they become options.
 const inURL = /([^/,:\s]+)(?::([^/,]*))?@/g;
-const [, user, pass] = inURL.exec(process.env.NATS_URL ?? "")?.map((s) => s && decodeURIComponent(s)) ?? [];
+const [, user, pass] = inURL.exec(process.env.NATS_URL ?? "")?.map((s) => s && unescape(s)) ?? [];
 const login = pass === undefined ? { token: user } : { user, pass };
 const servers = process.env.NATS_URL?.replace(inURL, "").split(",");
 const nc = await connect({ servers, ...login, name, maxReconnectAttempts: -1 });
