@@ -40,6 +40,15 @@ func TestRestrictedIdentityKeySignsNoUsers(t *testing.T) {
 	}
 }
 
+func TestIdentityKeyThatTheTokenRepeatsSignsUsers(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		o := operatortest.NewOperator(t)
+		a := o.Account("A")
+		a.More = map[string]any{"public_key": a.Public}
+		servertest.StartOperated(t, o, "", a).Connect(a.User("joe"))
+	})
+}
+
 // An identity key that was replaced counts as any other key.
 func TestFormerIdentityKeyAsScopedSigningKey(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {

@@ -431,3 +431,24 @@ func TestTrustedKeys(t *testing.T) {
 	w.Update(&config.Operator{TrustedKeys: []string{operatortest.NewKey(t, nkeys.CreateOperator).Public}})
 	w.refused("account validation failed", credentials(b.User("joe")))
 }
+
+func TestAccountIsNotLackingDuringItsFirstLookup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		answer := make(chan struct{})
+		w := newWorld(t, nil, func(c *Config) {
+			c.Fetch = func(context.Context, string) (string, error) {
+				<-answer
+				return "", errors.New("account jwt not found")
+			}
+		})
+		key := w.operator.Account("A").Public
+		w.Expect(key)
+		synctest.Wait()
+		during := w.Lacks(key)
+		close(answer)
+		synctest.Wait()
+		if after := w.Lacks(key); during || !after {
+			t.Errorf("the account is lacking during the lookup: %v, and after it: %v", during, after)
+		}
+	})
+}
