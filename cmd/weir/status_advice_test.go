@@ -138,7 +138,7 @@ func TestGapOfASource(t *testing.T) {
 		origin.send(100)
 		setSources(true)
 		s.wantNoProblem("SOME")
-		s.wantProblem("WIDE", "critical .* has missed 80 messages")
+		s.wantNoProblem("WIDE")
 		s.follow(s.wantProblem("ALL", "critical .* has missed 80 messages. ORIGIN deleted its messages 11 to 90"))
 	})
 }
@@ -157,6 +157,10 @@ func TestFilteredCopiesMissNothingByARestart(t *testing.T) {
 		}
 		copyOne(1)
 		o.Publish("EV.other", 100)
+		// The filter now matches all subjects, but not all that the origin has stored.
+		narrowed := o.Info("EV").Config
+		narrowed.Subjects = []string{"EV.rare"}
+		o.Must(o.App, "STREAM.UPDATE.EV", narrowed)
 		o.Shutdown()
 		o.StartAll()
 		o.ConnectAll(t)

@@ -53,9 +53,6 @@ func (c *call) identify(st *replica.Stream, filter subject.Filter) (kinship, *ap
 		deleted = 0
 	}
 	c.replyHeader = wire.SetHeader(c.replyHeader, api.DeletedHeader, strconv.FormatUint(deleted, 10))
-	if matchesAll(filter, st.Assignment().Config) {
-		c.replyHeader = wire.SetHeader(c.replyHeader, api.UnfilteredHeader, "true")
-	}
 	shared, err := st.SharedWith(bookmark, filter)
 	switch {
 	case errors.Is(err, replica.ErrMirrorBehind) && k.isOther(): // the source starts over anyway
@@ -66,16 +63,6 @@ func (c *call) identify(st *replica.Stream, filter subject.Filter) (kinship, *ap
 		c.replyHeader = wire.SetHeader(c.replyHeader, api.SharedHeader, strconv.FormatUint(shared, 10))
 	}
 	return k, nil
-}
-
-// matchesAll reports whether a filter is known to match every message that a stream stores.
-func matchesAll(filter subject.Filter, cfg *api.StreamConfig) bool {
-	if len(cfg.Subjects) == 0 || len(cfg.Sources) > 0 || cfg.SubjectTransform != nil {
-		return filter.All()
-	}
-	return filter.All() || !slices.ContainsFunc(cfg.Subjects, func(stored string) bool {
-		return !slices.ContainsFunc(filter.Subjects(), func(wanted string) bool { return subject.Subset(stored, wanted) })
-	})
 }
 
 func (k *kinship) isOther() bool { return k.known != "" && k.known != k.identity }

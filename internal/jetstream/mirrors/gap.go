@@ -21,10 +21,9 @@ type Gap struct {
 // position of a filtered copy is its last matching message, and nothing tells whether any of the
 // deleted messages after it matched.
 func (f *fetcher) noteGap(c *consumerInfo, position uint64) {
-	filtered := len(c.Config.Filters()) > 0 && !c.wantsAll
 	gap := &Gap{f.Config.Name, position + 1, 0, c.deleted != nil, f.env.Clock.Now()}
 	switch {
-	case position == 0, filtered, stream.HoldsValues(gap.Origin):
+	case position == 0, len(c.Config.Filters()) > 0, stream.HoldsValues(gap.Origin):
 	case c.deleted != nil:
 		gap.Last = *c.deleted
 	default:

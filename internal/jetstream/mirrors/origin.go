@@ -217,7 +217,6 @@ type consumerInfo struct {
 	ancestors string // the origin's ancestors; see stream.SharedWith
 	wentBack  bool   // the origin differs from its copy after the sequence shared
 	shared    uint64
-	wantsAll  bool               // see api.UnfilteredHeader
 	deleted   *uint64            // see api.DeletedHeader; nil if the origin does not say
 	Name      string             `json:"name"`
 	Config    api.ConsumerConfig `json:"config"`
@@ -292,7 +291,6 @@ func readAnswer(request string, m *router.Msg) (consumerInfo, error) {
 	if seq, err := strconv.ParseUint(string(deleted), 10, 64); err == nil {
 		answer.deleted = &seq
 	}
-	_, answer.wantsAll = wire.GetHeader(m.Header, api.UnfilteredHeader)
 	if answer.Error != nil {
 		answer.Error.Description = base.Shorten(answer.Error.Description, maxQuoted)
 		return answer.consumerInfo, answer.Error

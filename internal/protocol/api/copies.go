@@ -8,9 +8,6 @@ const (
 	// DeletedHeader is in answers. The origin has deleted all messages up to that sequence. It is 0
 	// if newer values may have replaced them.
 	DeletedHeader = "Weir-Deleted"
-	// UnfilteredHeader is in answers with DeletedHeader, if the consumer's filter matches all
-	// subjects of the origin.
-	UnfilteredHeader = "Weir-Unfiltered"
 	// BookmarkHeader is in requests, and says how far the origin was copied.
 	BookmarkHeader = "Weir-Bookmark"
 	// SharedHeader is in the answers of a stream that has gone back behind the bookmark. It has the
