@@ -69,14 +69,11 @@ func TestAlarmsThroughTheUpgrade(t *testing.T) {
 			inForce("--may-skip", "24h", "true")
 			want(create, day, former)
 			want(update, day, former)
-			want(create, day+" weir.may_skip=false", "refused")
+			want(create, "weir.max_wait=5m weir.may_skip=false", former)
 
-			o.restartAs(2, 0)
-			o.want("upgrade finish", 0, "The upgrade is finished")
-			o.Until("all servers know of the finish", func() bool {
-				return o.Servers[0].Node().Format()+o.Servers[1].Node().Format()+o.Servers[2].Node().Format() == 3*base.Format
-			})
+			o.finishUpgrade()
 			want(create, day, former)
+			want(create, "weir.max_wait=5m", former)
 			want(update, day, day)
 			inForce("", "1d", "true")
 			if n := o.Logged("has removed weir.may_skip"); n != 1 {
@@ -86,6 +83,7 @@ func TestAlarmsThroughTheUpgrade(t *testing.T) {
 			inForce("", "not set", "true")
 			want(update, "weir.may_skip=false", "weir.may_skip=false")
 			inForce("", "not set", "false")
+			want(create, "weir.may_skip=true", "refused")
 
 			inForce("--may-skip --max-wait 2h", "2h", "true")
 			want(create, "weir.may_skip=false", "weir.may_skip=false")
@@ -94,6 +92,39 @@ func TestAlarmsThroughTheUpgrade(t *testing.T) {
 			inForce("", "not set", "not set")
 		})
 	}
+}
+
+// An application has declared weir.may_skip before the finish. A reset must not keep it from
+// starting.
+func TestResetAfterTheUpgrade(t *testing.T) {
+	for after, updates := range map[string]bool{"true": true, "not set": false} {
+		virtualtest.Case(t, after, func(t *testing.T) {
+			o := startUpgrading(t, "false")
+			app := operator{o.APICluster, t, "app"}
+			declareBoth := func(onlyCreates bool) {
+				t.Helper()
+				for _, declare := range []declarer{o.declareStream, o.declareConsumer} {
+					if _, err := declare(onlyCreates, "weir.may_skip=true"); err != nil {
+						t.Fatal(err)
+					}
+				}
+			}
+			declareBoth(true)
+			o.finishUpgrade()
+			declareBoth(!updates)
+			app.want("alarms S --reset", 0, "may_skip "+after)
+			app.want("alarms S c --reset", 0, "may_skip "+after)
+			declareBoth(true)
+		})
+	}
+}
+
+func (o operator) finishUpgrade() {
+	o.restartAs(2, 0)
+	o.want("upgrade finish", 0, "The upgrade is finished")
+	o.Until("all servers know of the finish", func() bool {
+		return o.Servers[0].Node().Format()+o.Servers[1].Node().Format()+o.Servers[2].Node().Format() == 3*base.Format
+	})
 }
 
 func TestInheritedAlarmSilencesLossesUntilReset(t *testing.T) {

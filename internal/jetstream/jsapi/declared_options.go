@@ -39,7 +39,7 @@ func (c *call) declareStream(cfg *api.StreamConfig, have *meta.Assignment, onlyC
 // declareRestored is declareStream for the configuration in a backup.
 func (c *call) declareRestored(cfg *api.StreamConfig) {
 	cfg.UnpackAlarms()
-	d := consumer.DeclaredOfStream(cfg).Redeclare(cfg.Metadata)
+	d := consumer.DeclaredOfStream(cfg).Change(nil)
 	if c.mayKeepDeclared() != nil {
 		d = d.Flatten()
 	}

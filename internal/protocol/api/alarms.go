@@ -14,8 +14,11 @@ type Alarms struct {
 	// Set has the values of an operator. They override the metadata.
 	Set map[string]string `json:"set,omitempty"`
 	// Inherited has the values that the metadata had before format 8, when operators and
-	// applications both wrote there. Each stays in force until a declaration changes it.
+	// applications both wrote there. Each stays in force until a declaration changes it. A key
+	// with an empty value is not in force, but a create may still differ in it.
 	Inherited map[string]string `json:"inherited,omitempty"`
+	// Updated means that an update has declared the metadata since the keys were inherited.
+	Updated bool `json:"updated,omitempty"`
 }
 
 // Beside returns the values that are in force in addition to the metadata, or in its place. a may
@@ -26,7 +29,7 @@ func (a *Alarms) Beside(metadata map[string]string) (values map[string]string) {
 	}
 	values = maps.Clone(a.Set)
 	for key, value := range a.Inherited {
-		if metadata[key] == "" && values[key] == "" {
+		if value != "" && metadata[key] == "" && values[key] == "" {
 			base.Put(&values, key, value)
 		}
 	}

@@ -16,7 +16,8 @@ import (
 // there is any key of an alarm. Before, operators wrote their alarms into the metadata, so a
 // declaration kept the keys that it did not name, and metadata was stored in its Plain form.
 // Nothing says who wrote such a key. It is therefore inherited: it stays in force when a
-// declaration leaves it out, and belongs to the application once a declaration changes it.
+// declaration leaves it out, and belongs to the application once an update changes it. A create may
+// name another value, because an operator may have replaced that of the application.
 //
 // The methods change no map.
 type Declared struct {
@@ -74,18 +75,30 @@ func validAlarms(from map[string]string) (valid map[string]string) {
 	return valid
 }
 
+// inherit is validAlarms, but keeps the other keys of alarms with an empty value.
+func inherit(from map[string]string) map[string]string {
+	inherited := validAlarms(from)
+	for _, key := range alarmKeys {
+		if _, has := from[key]; has {
+			base.Put(&inherited, key, inherited[key])
+		}
+	}
+	return inherited
+}
+
 // stored returns a copy of the alarms. Without any, all keys in the metadata are from before format
 // 8.
 func (d Declared) stored() api.Alarms {
 	if d.Alarms == nil {
-		return api.Alarms{Inherited: validAlarms(d.Metadata)}
+		return api.Alarms{Inherited: inherit(d.Metadata)}
 	}
-	return api.Alarms{Set: validAlarms(d.Alarms.Set), Inherited: validAlarms(d.Alarms.Inherited)}
+	return api.Alarms{Set: validAlarms(d.Alarms.Set), Inherited: inherit(d.Alarms.Inherited), Updated: d.Alarms.Updated}
 }
 
 // newDeclared leaves out empty maps, so that the result equals its decoded JSON.
 func newDeclared(metadata map[string]string, a api.Alarms) Declared {
-	a.Set, a.Inherited = validAlarms(a.Set), validAlarms(a.Inherited)
+	a.Set, a.Inherited = validAlarms(a.Set), inherit(a.Inherited)
+	a.Updated = a.Updated && a.Inherited != nil
 	if a.Set == nil && a.Inherited == nil && !HasAlarms(metadata) {
 		return Declared{Metadata: metadata}
 	}
@@ -96,24 +109,26 @@ func newDeclared(metadata map[string]string, a api.Alarms) Declared {
 // consumer.
 func (d Declared) Redeclare(asked map[string]string) Declared {
 	a := d.stored()
-	for _, key := range alarmKeys {
+	a.Updated = true
+	maps.DeleteFunc(a.Inherited, func(key, inherited string) bool {
 		was, had := d.Metadata[key]
-		if value, named := asked[key]; named && (!had || value != was) {
-			delete(a.Inherited, key)
-		}
-	}
+		value, named := asked[key]
+		return inherited == "" || named && (!had || value != was)
+	})
 	return newDeclared(asked, a)
 }
 
-// Change returns the result of an operator's changes. An empty value removes the operator's own
-// value and an inherited one, and never that of the application.
+// Change returns the result of an operator's changes. An empty value ends the operator's own value
+// and an inherited one. It leaves metadata that an update has declared as it is.
 func (d Declared) Change(changes map[string]string) Declared {
 	a, metadata := d.stored(), maps.Clone(d.Metadata)
 	for key, value := range changes {
 		base.Put(&a.Set, key, value)
-		if value == "" && a.Inherited[key] != "" {
-			delete(a.Inherited, key)
-			delete(metadata, key)
+		if _, inherited := a.Inherited[key]; inherited && value == "" {
+			a.Inherited[key] = ""
+			if !a.Updated {
+				delete(metadata, key)
+			}
 		}
 	}
 	return newDeclared(metadata, a)
@@ -146,9 +161,14 @@ func (d Declared) Merge(asked map[string]string) map[string]string {
 }
 
 // IsRepeatedBy reports whether a request that only creates asks for the metadata that d has. The
-// request may leave out inherited keys, and write a value in another way.
+// request may differ in inherited keys, and write a value in another way.
 func (d Declared) IsRepeatedBy(asked map[string]string) bool {
-	return maps.Equal(api.ClientMetadata(d.Merge(asked)), api.ClientMetadata(Plain(d.Metadata)))
+	asked, have := api.ClientMetadata(Plain(asked)), api.ClientMetadata(Plain(d.Metadata))
+	for key := range d.stored().Inherited {
+		delete(asked, key)
+		delete(have, key)
+	}
+	return maps.Equal(asked, have)
 }
 
 // Flatten returns the form from before format 8 in which the same values are in force.

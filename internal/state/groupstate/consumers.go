@@ -1,7 +1,6 @@
 package groupstate
 
 import (
-	"maps"
 	"slices"
 	"strings"
 
@@ -29,7 +28,7 @@ func (a *applier) consumerCreate(cmd *ConsumerCreate) error {
 		return a.reply(Reply{Err: refused})
 	}
 	old := a.byName[cfg.Name]
-	cfg.Alarms = a.alarmsAfter(old, &cfg)
+	cfg.Alarms = a.alarmsAfter(cmd.Action, old, &cfg)
 	switch {
 	case old == nil && cmd.Action == ActionUpdate:
 		return a.reply(Reply{Err: apierr.JSConsumerDoesNotExist})
@@ -56,14 +55,14 @@ func (a *applier) consumerCreate(cmd *ConsumerCreate) error {
 }
 
 // alarmsAfter returns the alarms beside a configuration that replaces that of old, which may be
-// nil. The same metadata changes nothing, so that a repeated request finds the same configuration.
-func (a *applier) alarmsAfter(old *consumer.Consumer, cfg *api.ConsumerConfig) *api.Alarms {
+// nil. A create changes nothing, so that a repeated one finds the same configuration.
+func (a *applier) alarmsAfter(action Action, old *consumer.Consumer, cfg *api.ConsumerConfig) *api.Alarms {
 	switch {
 	case a.level < DeclaredLevel:
 		return nil
 	case old == nil:
 		return consumer.Declared{}.Redeclare(cfg.Metadata).Alarms
-	case maps.Equal(api.ClientMetadata(old.Config.Metadata), api.ClientMetadata(cfg.Metadata)):
+	case action == ActionCreate:
 		return old.Config.Alarms
 	}
 	return consumer.DeclaredOf(old.Config).Redeclare(cfg.Metadata).Alarms
