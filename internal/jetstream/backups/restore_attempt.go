@@ -34,7 +34,7 @@ func (j *restoreJob) attempt(ctx context.Context, acc *account.Account, w *wante
 		f()
 	}
 	change(func() { now.Messages, now.Sent, now.Bytes, now.Skipped, now.Notes = b.State.Msgs, 0, 0, 0, notes })
-	deliver, err := c.begin(ctx, &api.StreamRestoreRequest{Config: b.Config.PackAlarms(), State: b.State})
+	deliver, err := c.begin(ctx, &api.StreamRestoreRequest{Config: b.Config, State: b.State})
 	if err != nil {
 		return err
 	}

@@ -216,12 +216,21 @@ func TestAlarmsOutlastABackup(t *testing.T) {
 		r := servertest.StartAPICluster(t, 3)
 		addAlarms(r)
 		b := backup(r, r.App, "UPGRADEALARMS")
-		b.Config.Alarms = nil // stock clients do not know the field
+		// Other servers store this configuration as it is.
+		if got := api.ClientMetadata(b.Config.Metadata); b.Config.Alarms != nil || !maps.Equal(got, withAlarms(r)[0].metadata) {
+			t.Errorf("the backup has the metadata %v and the alarms %v", got, b.Config.Alarms)
+		}
 		r.Must(r.App, "STREAM.DELETE.UPGRADEALARMS", nil)
 		if answer := restore(r, r.App, b); answer.Error != nil {
 			t.Fatalf("%s", answer.Raw)
 		}
 		checkAlarms(r)
+		for _, d := range withAlarms(r) { // the keys are still the application's, and not inherited
+			d.metadata = map[string]string{"weir.max_wait": "5m"}
+			if answer := d.declare("create"); answer.Error == nil {
+				t.Errorf("a create with another value gets %s", answer.Raw)
+			}
+		}
 	})
 }
 

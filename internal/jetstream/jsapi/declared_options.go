@@ -1,6 +1,7 @@
 package jsapi
 
 import (
+	"context"
 	"reflect"
 	"regexp"
 
@@ -36,14 +37,37 @@ func (c *call) declareStream(cfg *api.StreamConfig, have *meta.Assignment, onlyC
 	cfg.Metadata, cfg.Alarms = d.Metadata, d.Alarms
 }
 
-// declareRestored is declareStream for the configuration in a backup.
-func (c *call) declareRestored(cfg *api.StreamConfig) {
-	cfg.UnpackAlarms()
-	d := consumer.DeclaredOfStream(cfg).Change(nil)
+// declareRestored is declareStream for the configuration in a backup. alarms are those in its
+// archive, or nil.
+func (c *call) declareRestored(cfg *api.StreamConfig, alarms *api.Alarms) {
+	d := consumer.Declared{Metadata: cfg.Metadata, Alarms: alarms}.Change(nil)
 	if c.mayKeepDeclared() != nil {
 		d = d.Flatten()
 	}
 	cfg.Metadata, cfg.Alarms = d.Metadata, d.Alarms
+}
+
+// setAlarms adds the alarms in an archive to the configuration of the restored stream.
+func (in *restoreReceiver) setAlarms(alarms *api.Alarms) error {
+	ctx, cancel := context.WithTimeout(in.svc.ctx, proposeTimeout)
+	defer cancel()
+	for {
+		have := in.node.Meta().AssignmentByGroup(in.st.Group().ID())
+		if have == nil {
+			return apierr.JSStreamNotFoundErr
+		}
+		cfg := *have.Config
+		in.declareRestored(&cfg, alarms)
+		r, err := in.node.Meta().Propose(ctx, &meta.StreamUpdate{
+			Account: have.Account, Name: have.Name, Config: encodeConfig(&cfg), IfRevision: have.Revision, Preferred: have.Preferred,
+		})
+		switch {
+		case err == nil && r.Err != nil:
+			return r.Err
+		case err != nil || !r.Stale:
+			return err
+		}
+	}
 }
 
 // declare is declareStream for a consumer, whose alarms the state machine decides. A request that

@@ -103,7 +103,7 @@ func (c *call) decodeRestore() (api.StreamConfig, *apierr.Error) {
 	if err := checkTier(c.acc, req.Config.Replicas); err != nil {
 		return req.Config, err
 	}
-	c.declareRestored(&req.Config)
+	c.declareRestored(&req.Config, nil)
 	return stream.CheckAlone(req.Config, c.svc.streamLimits(c.acc, &req.Config), false)
 }
 
@@ -226,7 +226,7 @@ func (in *restoreReceiver) take(_ *router.Sub, _ router.Source, m *router.Msg) {
 // load stores the backup in the stream and then makes the stream visible.
 func (in *restoreReceiver) load() error {
 	ctx := in.svc.ctx
-	if err := in.st.LoadBackup(ctx, in, in.svc.restoreLimits(in.acc, in.st)); err != nil {
+	if err := in.st.LoadBackup(ctx, in, in.svc.restoreLimits(in.acc, in.st), in.setAlarms); err != nil {
 		return err
 	}
 	for !in.ended { // skip what the compression wrote after the archive

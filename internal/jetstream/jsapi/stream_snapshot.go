@@ -82,7 +82,7 @@ func (c *call) sendSnapshot(st *replica.Stream, b *replica.Backup, req *api.Stre
 	start := c.svc.cfg.Clock.Now().UTC()
 	out, err := c.newSnapshotWriter(req)
 	if err == nil {
-		c.answer(api.StreamSnapshotResponse{Response: c.response(), Config: new(b.Config.PackAlarms()), State: &b.State})
+		c.answer(api.StreamSnapshotResponse{Response: c.response(), Config: &b.Config, State: &b.State})
 		c.svc.advise(c.acc, "STREAM.SNAPSHOT_CREATE."+c.stream(), &api.SnapshotCreate{
 			JSAdvisory: c.svc.newAdvisory("snapshot_create", c.stream(), ""), State: b.State,
 			Client: c.ClientInfo(),

@@ -30,6 +30,7 @@ func (s *Stream) TakeBackup() (*Backup, error) {
 		b.State.Consumers = m.NumListed()
 		b.Copied, b.Former = m.Stream().Copied(), m.Stream().FormerOrigins()
 	})
+	b.Alarms, b.Config.Alarms = b.Config.Alarms, nil
 	return b, nil
 }
 

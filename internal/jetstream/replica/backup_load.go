@@ -10,6 +10,7 @@ import (
 
 	"weir/internal/base"
 	"weir/internal/jetstream/ingest"
+	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
 	"weir/internal/raft/rafthost"
 	"weir/internal/state/consumer"
@@ -29,6 +30,8 @@ type loadTarget struct {
 	Limits consumer.Limits
 	// Flattens means that the upgrade to format 8 is not finished; see consumer.Declared.Flatten.
 	Flattens bool
+	// SetAlarms stores the alarms of the stream, if the archive has any. It is nil in a takeover.
+	SetAlarms func(*api.Alarms) error
 	// Refused is set in a takeover. It is called for each consumer that is refused, and the load
 	// continues without that consumer and without checking for space. If Refused is nil, a refused
 	// consumer or a lack of room ends the load.
@@ -57,6 +60,9 @@ const (
 func loadArchive(ctx context.Context, in backup.Archive, to *loadTarget) error {
 	l := &loader{ctx: ctx, to: to, slots: make(chan struct{}, maxLoading)}
 	state, err := in.State()
+	if err == nil && state.Alarms != nil && to.SetAlarms != nil {
+		err = to.SetAlarms(state.Alarms)
+	}
 	if err != nil {
 		return err
 	}

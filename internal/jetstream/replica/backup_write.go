@@ -16,6 +16,7 @@ import (
 // stream can be written meanwhile.
 type Backup struct {
 	Config api.StreamConfig
+	Alarms *api.Alarms // taken out of Config, which clients and other servers get
 	State  api.StreamState
 	Copied []string          // see stream.Stream.Copied
 	Former map[string]uint64 // see stream.Stream.FormerOrigins
@@ -52,7 +53,7 @@ func (b *Backup) begin(out *backup.Writer, withConsumers bool) error {
 			return err
 		}
 	}
-	state := backup.State{StreamState: b.State, Copied: b.Copied, Former: b.Former}
+	state := backup.State{StreamState: b.State, Copied: b.Copied, Former: b.Former, Alarms: b.Alarms}
 	state.Consumers = len(list)
 	if err := out.State(&state); err != nil {
 		return err

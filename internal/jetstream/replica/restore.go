@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weir/internal/jetstream/members"
+	"weir/internal/protocol/api"
 	"weir/internal/state/consumer"
 	"weir/internal/state/groupstate"
 	"weir/internal/state/meta"
@@ -109,8 +110,8 @@ func (s *Stream) EndRestore(ctx context.Context, kept bool) error {
 var errDeleted = errors.New("the stream was deleted")
 
 // LoadBackup reads a backup to its end and loads it into the stream. limits are the account's
-// limits for consumers.
-func (s *Stream) LoadBackup(ctx context.Context, from io.Reader, limits consumer.Limits) (err error) {
+// limits for consumers. setAlarms is as in loadTarget.
+func (s *Stream) LoadBackup(ctx context.Context, from io.Reader, limits consumer.Limits, setAlarms func(*api.Alarms) error) (err error) {
 	kept := s.newSpool(ctx)
 	defer kept.Close()
 	in, err := backup.Open(from, kept)
@@ -118,7 +119,9 @@ func (s *Stream) LoadBackup(ctx context.Context, from io.Reader, limits consumer
 		return err
 	}
 	defer func() { err = errors.Join(err, in.Close()) }()
-	return loadArchive(ctx, in, s.asTarget(limits))
+	to := s.asTarget(limits)
+	to.SetAlarms = setAlarms
+	return loadArchive(ctx, in, to)
 }
 
 func (s *Stream) asTarget(limits consumer.Limits) *loadTarget {

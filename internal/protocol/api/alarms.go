@@ -1,7 +1,6 @@
 package api
 
 import (
-	"encoding/json"
 	"maps"
 
 	"weir/internal/base"
@@ -44,27 +43,4 @@ func (info *StreamInfo) MoveAlarms() {
 // MoveAlarms is StreamInfo.MoveAlarms for a consumer. The info must own its configuration.
 func (info *ConsumerInfo) MoveAlarms() {
 	info.Alarms, info.Config.Alarms = info.Config.Alarms.Beside(info.Config.Metadata), nil
-}
-
-// packedAlarms is the metadata key that has a stream's Alarms on their way through a backup.
-const packedAlarms = "weir.alarms"
-
-// PackAlarms returns the configuration as a backup describes it. Clients drop the fields that they
-// do not know, so the alarms are in the metadata.
-func (c StreamConfig) PackAlarms() StreamConfig {
-	if c.Alarms != nil {
-		c.Metadata = maps.Clone(c.Metadata)
-		base.Put(&c.Metadata, packedAlarms, string(base.JSON(c.Alarms)))
-		c.Alarms = nil
-	}
-	return c
-}
-
-// UnpackAlarms reverses PackAlarms. A value that PackAlarms has not written stays in the metadata.
-func (c *StreamConfig) UnpackAlarms() {
-	c.Alarms = nil
-	if a := new(Alarms); json.Unmarshal([]byte(c.Metadata[packedAlarms]), a) == nil {
-		c.Alarms = a
-		delete(c.Metadata, packedAlarms)
-	}
 }

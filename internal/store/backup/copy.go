@@ -17,8 +17,8 @@ func CopyConfig(from *api.StreamConfig, name, description string) api.StreamConf
 	}
 }
 
-// OnlyMessages turns the state into that of a copy, which has no consumers and no origins.
-func (s *State) OnlyMessages() { s.Consumers, s.Copied, s.Former = 0, nil, nil }
+// OnlyMessages turns the state into that of a copy, which has no consumers, origins or alarms.
+func (s *State) OnlyMessages() { s.Consumers, s.Copied, s.Former, s.Alarms = 0, nil, nil, nil }
 
 // WriteCopy reads an archive that a Writer wrote, and writes the archive of its copy.
 func WriteCopy(to io.Writer, from io.Reader, now int64) error {

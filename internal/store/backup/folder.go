@@ -23,7 +23,6 @@ type Folder struct {
 // Write writes the directory durably, or removes it after an error. The description is written last
 // and marks the backup as complete.
 func (d *Folder) Write(fs vfs.FS, dir string, archive func(io.Writer) error) (err error) {
-	d.Config = d.Config.PackAlarms()
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, fs.RemoveAll(dir))

@@ -23,12 +23,13 @@ const (
 
 // State is the stream's state. Copied says how far each source was copied, in the form of the start
 // of a Nats-Stream-Source header: the origin, a sequence, and the filters and destinations. Former
-// says how far other origins were copied, by stream.OriginKey. Only Weir writes these two fields,
-// and nats-server ignores them.
+// says how far other origins were copied, by stream.OriginKey. Alarms are those beside the stream's
+// metadata. Only Weir writes these three fields, and nats-server ignores them.
 type State struct {
 	api.StreamState
 	Copied []string          `json:"copied,omitempty"`
 	Former map[string]uint64 `json:"former,omitempty"`
+	Alarms *api.Alarms       `json:"weir_alarms,omitempty"`
 }
 
 // Consumer is a consumer's entry.
