@@ -11,6 +11,7 @@ import (
 
 	"weir/internal/base"
 	"weir/internal/host/virtual/virtualtest"
+	"weir/internal/protocol/api"
 )
 
 // declarer declares the stream S or its consumer c, and returns the options that it reads back.
@@ -147,5 +148,21 @@ func TestInheritedAlarmSilencesLossesUntilReset(t *testing.T) {
 		app.want("alarms S --reset", 0, "may_skip not set")
 		time.Sleep(20 * time.Second)
 		o.want("status", 1, "has lost 4 messages")
+	})
+}
+
+func TestAlarmsAreRestoredFromTheBucket(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startSite(t, t.TempDir(), "every: 24h")
+		s.create("S")
+		s.publish("S", 1, "saved")
+		s.must("STREAM.UPDATE.S", `{"set_alarms":{"weir.may_skip":"true"}}`)
+		s.saveNow()
+		s.must("STREAM.DELETE.S", "")
+		s.restore("S", 0)
+		var info api.StreamInfo
+		if !s.ask("STREAM.INFO.S", "", &info) || info.Alarms["weir.may_skip"] != "true" || api.ClientMetadata(info.Config.Metadata) != nil {
+			t.Errorf("the stream has the alarms %v and the metadata %v", info.Alarms, info.Config.Metadata)
+		}
 	})
 }

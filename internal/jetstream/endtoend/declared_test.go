@@ -215,6 +215,9 @@ func TestAlarmsOutlastABackup(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		r := servertest.StartAPICluster(t, 3)
 		addAlarms(r)
+		// Only format 8 stores days in an option.
+		r.Must(r.App, "CONSUMER.CREATE.UPGRADEALARMS.days",
+			`{"stream_name":"UPGRADEALARMS","config":{"durable_name":"days","ack_policy":"explicit","metadata":{"weir.retry_after":"1d"}}}`)
 		b := backup(r, r.App, "UPGRADEALARMS")
 		// Other servers store this configuration as it is.
 		if got := api.ClientMetadata(b.Config.Metadata); b.Config.Alarms != nil || !maps.Equal(got, withAlarms(r)[0].metadata) {

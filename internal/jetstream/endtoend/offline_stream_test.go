@@ -52,6 +52,7 @@ func TestAllPeersOffline(t *testing.T) {
 		r.Stream("GONE", 2, onlyOn(excludes("n1", "n2", "n3")...))
 		r.Stream("HERE", 3, onlyOn(excludes("n4", "n5")...))
 		r.Consumer("GONE", "c", durable("c", ""))
+		r.Must(r.App, "STREAM.UPDATE.GONE", `{"set_alarms":{"weir.may_skip":"true"}}`)
 		stopServer(r, "n4")
 		stopServer(r, "n5")
 		r.Until("links to n4 and n5 are gone", func() bool {
@@ -84,6 +85,9 @@ func TestAllPeersOffline(t *testing.T) {
 			gone := list.Streams[1]
 			if gone.Config.Name != "GONE" || gone.Created.IsZero() || gone.State.Msgs != 0 || len(gone.Cluster.Replicas) != 2 || !gone.Cluster.Replicas[0].Offline {
 				t.Errorf("%+v", gone)
+			}
+			if gone.Config.Alarms != nil || gone.Alarms["weir.may_skip"] != "true" {
+				t.Errorf("the alarms are not beside the configuration: %+v", gone)
 			}
 		})
 		virtualtest.Step(t, "MonitoringReportsThem", func() {

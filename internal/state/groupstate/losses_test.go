@@ -219,6 +219,17 @@ func TestBacklogOfAnInactiveConsumerIsCountedInSteps(t *testing.T) {
 	}
 }
 
+func TestOperatorSaysThatAnInactiveConsumerMaySkip(t *testing.T) {
+	s := newSweeper(t, api.StreamConfig{Retention: api.InterestRetention}, 0)
+	s.apply(Origin{1, 1}, &ConsumerCreate{Losses: true, Config: api.ConsumerConfig{Name: "idle", Durable: "idle"}})
+	s.apply(Origin{1, 1}, &ConsumerAlarms{Name: "idle", Changes: map[string]string{consumer.MaySkipOption: "true"}})
+	s.publishOne()
+	s.apply(Origin{1, 1}, &ConsumerDelete{Name: "idle", Epoch: 1})
+	if u := s.m.Unclaimed(); s.m.Consumer("idle") != nil || u.Dropped.N != 0 || u.Missing != "" {
+		t.Errorf("%+v", u)
+	}
+}
+
 // The entries of release 0.4.0 must have the same effect as they have there.
 func TestOlderLogsCountNoLosses(t *testing.T) {
 	s := newSweeper(t, api.StreamConfig{MaxMsgs: 1, Retention: api.WorkQueueRetention}, 3)
