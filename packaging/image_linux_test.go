@@ -106,13 +106,46 @@ func TestImageStartsNoSecondStore(t *testing.T) {
 	start(service{"0:0", volumes{"/data": data}, "-js"})
 	both := service{"", volumes{"/data": data, "/tmp": tmp}, "-js"}
 	must(t, os.Chown(data, 0, 0))
-	for _, mode := range []os.FileMode{0o755, 0o750} {
-		must(t, os.Chmod(data, mode))
-		im.run(t, both).until(`weir: JetStream store /data/weir: .*permission denied.*chown -R 65532`)
-	}
-	start(service{"", both.volumes, "-js -sd /tmp/weir"})
+	must(t, os.Chmod(data, 0o755))
+	im.run(t, both).until(`weir: JetStream store /data/weir: .*permission denied.*chown -R 65532`)
+	start(service{"", both.volumes, "-js -sd /tmp/nats"})
 	both.user = "0:0"
-	im.run(t, both).until(`weir: .*there are stores in /data/weir and in /tmp/weir/weir`)
+	im.run(t, both).until(`weir: .*there are stores in /data/weir and in /tmp/nats/weir`)
+}
+
+// Up to 0.6.0, a server without a store_dir always stored in the temporary directory.
+func TestImageKeepsToTheTemporaryDirectory(t *testing.T) {
+	im := builtImage(t)
+	emptyDir := func(t *testing.T) string {
+		dir := path.Join(t.TempDir(), "kubernetes.io~empty-dir", "tmp")
+		must(t, os.MkdirAll(dir, 0o755))
+		return dir
+	}
+	t.Run("on an emptyDir", func(t *testing.T) {
+		s := service{"", volumes{"/tmp": emptyDir(t)}, "-js"}
+		im.wantKept(t, s, s)
+	})
+	t.Run("when /data cannot be written", func(t *testing.T) {
+		for mode, tmp := range map[os.FileMode]string{0o755: t.TempDir(), 0o555: emptyDir(t), 0o700: t.TempDir()} {
+			data := t.TempDir()
+			must(t, os.WriteFile(path.Join(data, "notes"), nil, 0o644))
+			must(t, os.Chmod(data, mode))
+			s := service{"", volumes{"/tmp": tmp, "/data": data}, "-js"}
+			im.wantKept(t, s, s)
+		}
+	})
+	t.Run("beside a leftover in /data", func(t *testing.T) {
+		both := volumes{"/tmp": t.TempDir(), "/data": unnamedVolume(t)}
+		c := im.run(t, service{"", both, "-js -sd /data"})
+		c.until("Server is ready")
+		c.remove()
+		im.wantKept(t, service{"", both, "-js -sd /tmp/weir"}, service{"", both, "-js"})
+	})
+	t.Run("that is /data", func(t *testing.T) {
+		im.settings["Env"] = append(im.settings["Env"].([]string), "TMPDIR=/data")
+		data := volumes{"/data": t.TempDir()}
+		im.wantKept(t, service{"", data, "-js -sd /data/weir"}, service{"", data, "-js"})
+	})
 }
 
 func TestImageWarnsWithoutAVolume(t *testing.T) {

@@ -23,38 +23,35 @@ const storeName = "weir"
 // Find returns the directory of a configuration's store, which need not exist. It changes nothing.
 //
 // There is a choice only in the image and without a store_dir. The places are a fixed list, so that
-// no change of mounts or files hides a store.
+// no change of mounts hides a store. A store in the place that is usual outside of the image wins.
 func Find(fs vfs.FS, js *config.JetStream) (string, error) {
 	if js.StoreDir != "" || config.ImageStoreDir() == "" {
 		return filepath.Join(js.StorePath(), storeName), nil
 	}
-	var places, found, closed []string
-	for _, home := range []string{config.ImageStoreDir(), js.StorePath(), homeOfNATS()} {
-		dir := filepath.Join(home, storeName)
-		places = append(places, dir)
-		switch _, err := fs.Stat(dir); {
-		case errors.Is(err, os.ErrNotExist):
-		case err != nil:
-			closed = append(closed, dir)
-		case hasFiles(fs, dir):
-			found = append(found, dir)
-		}
+	usual := filepath.Join(js.StorePath(), storeName)
+	if isStore(fs, usual) {
+		return usual, nil
 	}
-	switch {
-	case len(found) > 1:
-		return "", fmt.Errorf("there are stores in %s. Choose one: set store_dir to the directory above it", strings.Join(found, " and in "))
-	case len(found) == 1:
-		return found[0], nil
-	case len(closed) > 0: // it may hide the store, and opening it names the owner that it needs
-		return closed[0], nil
+	others := []string{filepath.Join(config.ImageStoreDir(), storeName), filepath.Join(homeOfNATS(), storeName)}
+	switch first, second := isStore(fs, others[0]), isStore(fs, others[1]); {
+	case first && second:
+		return "", fmt.Errorf("there are stores in %s. Choose one: set store_dir to the directory above it", strings.Join(others, " and in "))
+	case first:
+		return others[0], nil
+	case second:
+		return others[1], nil
 	}
-	return placeOfNew(fs, places), nil
+	return placeOfNew(fs, usual, others), nil
 }
 
 // placeOfNew chooses the place of a new store: beside the streams of nats-server, or else on a
-// volume, or else beside the volume that CheckVolume is to report.
-func placeOfNew(fs vfs.FS, places []string) string {
+// volume, or else beside the volume that CheckVolume is to report. If the usual place has a mount,
+// it comes first, and gives way only to places that can be written.
+func placeOfNew(fs vfs.FS, usual string, places []string) string {
 	mounts := readMounts(fs)
+	if mount := mounts.Of(usual); len(mount.Point) > len("/") && !mount.ReadOnly {
+		places = slices.Insert(slices.DeleteFunc(places, hostfs.CannotCreate), 0, usual)
+	}
 	for _, suits := range []func(dir string) bool{
 		func(dir string) bool { return hasStreams(fs, oldDir(dir)) },
 		func(dir string) bool { return mounts.Of(dir).Keeps() },
@@ -123,10 +120,13 @@ func hasStreams(fs vfs.FS, old string) bool {
 	return !natsstore.Open(fs, old, config.Encryption{}).IsEmpty()
 }
 
-// hasFiles reports whether a directory has entries, or cannot be read.
-func hasFiles(fs vfs.FS, dir string) bool {
+// isStore reports whether a directory has the files of a store, or exists and cannot be read.
+func isStore(fs vfs.FS, dir string) bool {
+	if _, err := fs.Stat(dir); err != nil {
+		return false
+	}
 	names, err := fs.List(dir)
-	return len(names) > 0 || err != nil
+	return err != nil || slices.Contains(names, IdentityFile) || slices.Contains(names, RaftDir)
 }
 
 func readMounts(fs vfs.FS) hostfs.Mounts { return hostfs.ReadMounts(fs, config.ImageStoreDir() != "") }
