@@ -36,6 +36,8 @@ func TestVolumesAndTheStore(t *testing.T) {
 	for name, c := range map[string]struct{ config, mounts, home, made, want string }{
 		"a host":                     {withDir, host + old, "/data", "", "To store outside of the volume, create /data/weir"},
 		"a service":                  {withDir, host + mountLine("/data", "/data", "rw") + old, "/data", "", "which is not on it"},
+		"a disk's own jetstream":     {withDir, host + mountLine("/jetstream", "/data/jetstream", "rw"), "/data", "", "which is not on it"},
+		"jetstream on itself":        {withDir, host + mountLine("/data/jetstream", "/data/jetstream", "rw"), "/data", "", done},
 		"the directory was created":  {withDir, host + old, "/data", "/data/weir", done},
 		"the store was put aside":    {withDir, host + old, "/data", "/data/weir.removed-1", done},
 		"a host with two volumes":    {withDir, host + mountLine("/", "/data", "rw") + old, "/data", "", done},

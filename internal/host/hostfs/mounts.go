@@ -1,6 +1,7 @@
 package hostfs
 
 import (
+	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -45,6 +46,12 @@ var (
 func ReadMounts(fs vfs.FS, inImage bool) Mounts {
 	text, _ := ReadFile(fs, "/proc/self/mountinfo")
 	mounts := Mounts{fs: fs, InContainer: inImage || engineMount.Match(text)}
+	sources := map[[2]string]string{} // by device and mount point
+	for line := range strings.Lines(string(text)) {
+		if fields := strings.Fields(line); len(fields) > 4 {
+			sources[[2]string{fields[2], fields[4]}] = fields[3]
+		}
+	}
 	for line := range strings.Lines(string(text)) {
 		before, after, _ := strings.Cut(line, " - ")
 		fields := strings.Fields(before)
@@ -52,7 +59,7 @@ func ReadMounts(fs vfs.FS, inImage bool) Mounts {
 			continue
 		}
 		source, point, options := fields[3], unescapeMount.Replace(fields[4]), strings.Split(fields[5], ",")
-		if !mounts.InContainer && source != "/" && strings.HasSuffix(fields[4], source) {
+		if !mounts.InContainer && isOnItself(sources, fields[2], source, fields[4]) {
 			continue // systemd mounts the writable directories of a service on themselves
 		}
 		// A directory of a tmpfs belongs to the host, and outlives the container.
@@ -63,6 +70,17 @@ func ReadMounts(fs vfs.FS, inImage bool) Mounts {
 		})
 	}
 	return mounts
+}
+
+// isOnItself reports whether a mount above point shows the same directory of the device there.
+func isOnItself(sources map[[2]string]string, device, source, point string) bool {
+	for above := point; above != path.Dir(above); {
+		above = path.Dir(above)
+		if root, ok := sources[[2]string{device, above}]; ok && path.Join(root, strings.TrimPrefix(point, above)) == source {
+			return true
+		}
+	}
+	return false
 }
 
 // Of returns the mount that holds a path, which need not exist. It is empty if none is known.
