@@ -37,9 +37,8 @@ func (js *jetStream) withCapacity(old *config.Config) *config.Config {
 	return &cfg
 }
 
-// capacity is the room that a store has on its disk. One number, diskwatch.Budget.Streams, bounds
-// the default of max_file_store and decides which limits are reported. Measuring visits all files
-// of the store, so it waits until the free space alone does not answer a question.
+// capacity is the room that a store has on its disk. Measuring visits all files of the store, so it
+// waits until the free space alone does not answer a question.
 type capacity struct {
 	at     storeFS
 	memory int64 // the default of max_memory_store
@@ -47,7 +46,7 @@ type capacity struct {
 	mu       sync.Mutex
 	budget   diskwatch.Budget
 	measured bool
-	free     uint64 // the fewest free bytes of the disk since the last measurement
+	free     uint64 // the free bytes of the disk at the last measurement
 	limit    int64  // the default of max_file_store; it never shrinks, because streams rely on it
 }
 
@@ -63,15 +62,19 @@ func (c *capacity) enough(suffices func(diskwatch.Budget) bool) diskwatch.Budget
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.measureOnceLocked()
-	return c.budget
+	return c.budgetLocked()
 }
 
-func (c *capacity) measureOnceLocked() {
-	if !c.measured {
+// budgetLocked measures again if the free space has changed by a 64th of the usable space, because
+// other programs may have taken or freed that.
+func (c *capacity) budgetLocked() diskwatch.Budget {
+	disk, err := c.at.fs.GetDiskUsage(c.at.dir)
+	change := max(disk.AvailBytes, c.free) - min(disk.AvailBytes, c.free)
+	if !c.measured || err == nil && change > uint64(c.budget.Usable/64) {
 		c.budget, c.free = c.at.measure()
-		c.limit, c.measured = defaultLimit(c.budget), true
+		c.measured = true
 	}
+	return c.budget
 }
 
 func (c *capacity) logRoom() int64 {
@@ -83,35 +86,14 @@ func (c *capacity) roomFor(wanted int64) int64 {
 	return min(wanted, c.enough(func(b diskwatch.Budget) bool { return b.Streams >= wanted }).Streams)
 }
 
+// defaultLimit grows when the disk has much more room, as when the operator has made some.
 func (c *capacity) defaultLimit() int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.measureOnceLocked()
+	if limit := defaultLimit(c.budgetLocked()); limit-c.limit > c.limit/8 {
+		c.limit = limit
+	}
 	return c.limit
-}
-
-// follow measures the disk again if much more of it is free than before, as when the operator has
-// made room. It raises the default limit to what streams have reserved, if the disk has room:
-// they were accepted under an earlier default, and drop old messages only at their own limits.
-func (c *capacity) follow(reserved int64) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	disk, err := c.at.fs.GetDiskUsage(c.at.dir)
-	if err != nil || !c.measured {
-		return
-	}
-	much := c.limit / 4
-	if lacking := reserved - c.budget.Streams; lacking > 0 {
-		much = min(much, max(lacking, c.budget.Log))
-	}
-	c.free = min(c.free, disk.AvailBytes)
-	if disk.AvailBytes-c.free > uint64(much) {
-		c.budget, c.free = c.at.measure()
-		if limit := defaultLimit(c.budget); limit-c.limit > c.limit/8 {
-			c.limit = limit
-		}
-	}
-	c.limit = max(c.limit, min(reserved, c.budget.Streams))
 }
 
 // measure returns the budget of the store, and the free bytes of its disk. What is stored counts as
@@ -124,23 +106,24 @@ func (at storeFS) measure() (diskwatch.Budget, uint64) {
 	return diskwatch.Divide(disk, storedBytes(at.fs, at.dir)+diskwatch.Reserved(at.fs, at.dir, disk)), disk.AvailBytes
 }
 
-// defaultLimit returns three quarters of the usable space, as nats-server does, unless streams have
-// less room than that.
+// defaultLimit returns three quarters of the usable space, as nats-server does, after the room of
+// the largest log. What a smaller log leaves of that is for the index, which no limit counts: with
+// a subject for each small message it is nearly as large as the streams, and it cannot be written
+// on a full disk.
 func defaultLimit(b diskwatch.Budget) int64 {
 	if b.Streams == math.MaxInt64 {
 		return defaultMaxStore
 	}
-	return min(b.Usable/4*3, b.Streams)
+	return min((b.Usable-min(diskwatch.MaxLog, b.Usable/4*3))/4*3, b.Streams)
 }
 
-// followDisk keeps the default of max_file_store in step with the disk and the streams, and logs
-// when the streams' limits no longer fit.
+// followDisk keeps the default of max_file_store in step with the disk, and logs when the streams'
+// limits no longer fit.
 func (s *Server) followDisk() {
 	js, block := s.js.Load(), &s.conf().JetStream
 	if js.node == nil || block.InMemory {
 		return
 	}
-	js.capacity.follow(js.node.Load().ReservedStore)
 	if isUnset(block.MaxStore) && js.capacity.defaultLimit() > js.node.Room().MaxStore {
 		s.live.reloading.Lock()
 		if s.IsRunning() && s.js.Load() == js {

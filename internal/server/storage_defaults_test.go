@@ -1,6 +1,7 @@
 package server_test
 
 import (
+	"crypto/rand"
 	"net/http/httptest"
 	"strings"
 	"sync/atomic"
@@ -78,7 +79,7 @@ func newVolume(size uint64) *volume {
 func (v *volume) GetDiskUsage(string) (vfs.DiskUsage, error) {
 	used := v.others.Load() + storedir.Size(v.FS, "/store")
 	if _, err := v.Stat("/store/weir/reserve"); err == nil {
-		used += v.size / 32 // allocated, but not written
+		used += v.size / 16 // allocated, but not written
 	}
 	free := v.size - min(used, v.size)
 	v.least.Store(min(v.least.Load(), free))
@@ -102,7 +103,7 @@ func TestSmallVolumeRefusesNothing(t *testing.T) {
 	for _, size := range []int{400, 100_000} { // small messages are written to the log, large ones beside it
 		virtualtest.Run(t, func(t *testing.T) {
 			v := newVolume(32 << 20)
-			s := v.start(t, "")
+			s := v.start(t, ", max_file_store: 21MB")
 			s.limitStream(21 << 20)
 			for range 45 {
 				for range 1 << 20 / size {
@@ -126,15 +127,46 @@ func TestDefaultStoreAfterARestart(t *testing.T) {
 		v := newVolume(1 << 30)
 		for range 2 {
 			s := v.start(t, "")
-			s.limitStream(700 << 20)
-			if got := s.Node().Room().MaxStore; got != 768<<20 {
+			s.limitStream(500 << 20)
+			if got := s.Node().Room().MaxStore; got != 528<<20 {
 				t.Errorf("streams may use %d bytes", got)
 			}
 			s.Shutdown()
 		}
-		v.others.Store(120 << 20)
+	})
+}
+
+// The index of many subjects takes room that no limit counts.
+func TestSmallKeysReachTheDefaultLimitFirst(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := newVolume(16<<20).start(t, "")
+		if _, err := s.js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S", Subjects: []string{"S.*"}, MaxMsgsPerSubject: 1}); err != nil {
+			t.Fatal(err)
+		}
+		var refusal error
+		for refusal == nil {
+			for range 1000 {
+				if _, err := s.js.PublishAsync("S."+rand.Text(), nil); err != nil {
+					t.Fatal(err)
+				}
+			}
+			<-s.js.PublishAsyncComplete()
+			time.Sleep(50 * time.Millisecond)
+			_, refusal = s.js.Publish(t.Context(), "S."+rand.Text(), nil)
+		}
+		if s.log.Has("nearly full") || s.Node().Room().MaxStore > 3<<20 {
+			t.Errorf("the limit is %d, and the refusal is: %v\n%s", s.Node().Room().MaxStore, refusal, s.log.All())
+		}
+	})
+}
+
+func TestRoomThatOthersTakeLaterIsMissed(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		v := newVolume(1 << 30)
 		s := v.start(t, "")
-		basetest.Until(t, "the limit covers the stream", func() bool { return s.Node().Room().MaxStore == 700<<20 })
+		v.others.Store(512 << 20)
+		s.limitStream(450 << 20)
+		s.until("add up to 450 MiB, but this server has room for 280 MiB")
 	})
 }
 
@@ -148,16 +180,16 @@ func TestLimitsBeyondTheDiskAreReported(t *testing.T) {
 			s.Monitor().HandlerWithout().ServeHTTP(answer, httptest.NewRequest("GET", "/healthz?details=1", nil))
 			return strings.Contains(answer.Body.String(), `"limits_too_high"`)
 		}
-		s.until("max_file_store is 500 MiB, but streams can have no more than 376 MiB")
-		s.limitStream(370 << 20)
+		s.until("max_file_store is 500 MiB, but streams can have no more than 280 MiB")
+		s.limitStream(270 << 20)
 		time.Sleep(time.Minute)
 		if isReported() || s.log.Has("max_bytes") {
 			t.Fatalf("a limit that fits is reported:\n%s", s.log.All())
 		}
 		s.limitStream(450 << 20)
-		s.until("add up to 450 MiB, but this server has room for 376 MiB")
+		s.until("add up to 450 MiB, but this server has room for 280 MiB")
 		basetest.Until(t, "the problem is listed", isReported)
-		v.others.Store(400 << 20)
+		v.others.Store(300 << 20)
 		basetest.Until(t, "the problem has ended", func() bool { return !isReported() })
 	})
 }

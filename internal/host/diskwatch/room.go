@@ -59,7 +59,7 @@ const (
 const reservesNeeded = 3
 
 // reserveOf returns the full size of the reserve on a disk of total bytes.
-func reserveOf(total uint64) uint64 { return min(total/32, maxReserve) }
+func reserveOf(total uint64) uint64 { return min(total/16, maxReserve) }
 
 // A disk has plenty of room while plentyReserves full reserves fit on it; no writer fills that much
 // between two calls of Look. The reserve is then at least reserveFactor times the store's size, up
