@@ -32,6 +32,8 @@ type login struct {
 	noContext bool
 }
 
+const proxyVariable = "NATS_SOCKS_PROXY"
+
 func (l *login) define(set *flag.FlagSet) {
 	for _, f := range []struct {
 		to             *string

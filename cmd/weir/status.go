@@ -47,6 +47,7 @@ func (env *environment) status(args []string) error {
 	set.BoolVar(&c.forGood, "for-good", false, "")
 	stops := false // an empty name, from a script's unset variable, must not pass as no flag
 	set.Func("can-stop", "", func(name string) error {
+		c.audience = ofThisMachine
 		stops, work = true, func() error { return c.canStop(name) }
 		return nil
 	})

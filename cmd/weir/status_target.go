@@ -54,7 +54,7 @@ func (s *session) clientAddress(monitor *url.URL) string {
 		return unknownServer
 	}
 	address := net.JoinHostPort(monitor.Hostname(), strconv.Itoa(varz.Port))
-	if info, _ := s.greeting(address); info == nil || info.ServerID != varz.ID {
+	if info := s.greeting(address); info == nil || info.ServerID != varz.ID {
 		return unknownServer
 	}
 	return "nats://" + address

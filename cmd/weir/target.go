@@ -7,11 +7,10 @@ import (
 	"fmt"
 	"io"
 	"net/url"
-	"slices"
+	"os"
+	"regexp"
 	"strings"
 	"time"
-
-	"github.com/nats-io/nats.go"
 
 	"weir/internal/monitoring/problems"
 	"weir/internal/protocol/wire"
@@ -31,6 +30,8 @@ const (
 	ofServers audience = iota
 	// ofAccount is for commands that stand beside those of nats, about the streams of an account.
 	ofAccount
+	// ofThisMachine is for an answer on which scripts act here. A selected context never applies.
+	ofThisMachine
 )
 
 // chooseServers decides whether the context that "nats context select" has chosen applies, and sets
@@ -48,82 +49,63 @@ func (s *session) chooseServers() error {
 		return nil
 	}
 	s.guessed = true
-	switch {
-	case !s.terminal && s.audience == ofServers:
-		return nil
-	case !s.terminal && !s.changes:
-		l.context = selected
-		return nil
-	}
-	local, listens := s.greeting(localAddress)
-	monitored := s.overHTTP && s.listens(strings.TrimPrefix(defaultMonitorURL, "http://"))
-	if !listens && !monitored {
-		l.context = selected
-		return nil
-	}
-	if s.leadsTo(selected, local) {
-		if !monitored { // that port shows all accounts
-			l.context = selected
+	applies := s.audience == ofAccount
+	if s.terminal && s.audience != ofThisMachine { // a script may have a terminal, too
+		monitored := s.overHTTP && s.listens(strings.TrimPrefix(defaultMonitorURL, "http://"))
+		switch {
+		case monitored: // that port shows all accounts
+		case namesThisMachine(selected):
+			applies = true
+		case s.changes && (s.audience == ofServers || s.listens(localAddress)):
+			return s.askWhich(selected)
+		case !applies:
+			applies = !s.listens(localAddress)
 		}
-		return nil
 	}
-	return s.askWhich(selected)
-}
-
-// askWhich lets the user choose between this machine and the selected context.
-func (s *session) askWhich(selected string) error {
-	both := fmt.Sprintf("a server runs on this machine, but the selected context %s leads elsewhere", visibleWord(selected))
-	answer := ""
-	if s.terminal {
-		answer = s.askUser(fmt.Sprintf("Which do you mean? %s.\nThis [m]achine, or the [c]ontext? ", strings.ToUpper(both[:1])+both[1:]))
-	}
-	switch answer {
-	case "m", "machine":
-	case "c", "context":
-		s.login.context = selected
-	default:
-		return fmt.Errorf("%s. Add --no-context for this machine, or --context %s", both, problems.ShellWord(selected))
+	if applies {
+		l.context = selected
 	}
 	return nil
 }
 
-// leadsTo reports whether a context leads to a server, or to another one of its cluster. It does
-// not compare names, which different clusters share.
-func (s *session) leadsTo(name string, server *wire.Info) bool {
-	l := s.login
-	l.context = name
-	if server == nil || l.applyContext() != nil {
-		return false
+// askWhich lets the user choose between this machine and the selected context.
+func (s *session) askWhich(selected string) error {
+	switch s.askUser(fmt.Sprintf("Where do you want this change: on this [m]achine, or in the selected [c]ontext %s? ", visibleWord(selected))) {
+	case "m", "machine":
+	case "c", "context":
+		s.login.context = selected
+	default:
+		return fmt.Errorf("nothing was changed. Add --no-context for this machine, or --context %s", problems.ShellWord(selected))
 	}
-	if s.audience == ofServers && (l.apiPrefix != "" || l.domain != "" && l.domain != server.Domain) {
-		return false
-	}
-	if l.proxy == "" && slices.Contains([]string{"", nats.DefaultURL, localAddress}, l.server) {
-		return true // also if the login fails
-	}
-	nc, err := l.connect(s.environment, s.flags.Name(), func(error) {})
-	if err != nil {
-		return false
-	}
-	defer nc.Close()
-	return nc.ConnectedServerId() == server.ServerID || l.proxy == "" && slices.Contains(server.ConnectURLs, nc.ConnectedAddr())
+	return nil
 }
 
-// greeting returns the INFO of the server at an address. It is nil if TLS comes first there.
-func (s *session) greeting(address string) (info *wire.Info, listens bool) {
+// namesThisMachine reports whether a context has only the default address, and leads no further.
+func namesThisMachine(context string) bool {
+	l := login{context: context}
+	if l.applyContext() != nil || l.proxy+l.domain+l.apiPrefix+os.Getenv(proxyVariable) != "" {
+		return false
+	}
+	return defaultServer.MatchString(l.server)
+}
+
+var defaultServer = regexp.MustCompile(`^((nats|tls)://)?([^,@]*@)?(127\.0\.0\.1|localhost|\[::1\])(:4222)?$|^$`)
+
+// greeting returns the INFO of the server at an address, or nil.
+func (s *session) greeting(address string) (info *wire.Info) {
 	ctx, cancel := context.WithTimeout(s.ctx, greetingTimeout)
 	defer cancel()
 	conn, err := s.network.Dial(ctx, address)
 	if err != nil {
-		return nil, false
+		return nil
 	}
 	context.AfterFunc(ctx, func() { conn.Close() })
 	const enough = 1 << 20
 	line, _ := bufio.NewReader(io.LimitReader(conn, enough)).ReadString('\n') // a part is no JSON
 	if json.Unmarshal([]byte(strings.TrimPrefix(line, "INFO ")), &info) != nil {
-		return nil, true
+		return nil
 	}
-	return info, true
+	return info
 }
 
 func (s *session) listens(address string) bool {

@@ -99,26 +99,26 @@ func requests(t *testing.T, s *server.Server) int {
 
 func TestWhichServerIsReached(t *testing.T) {
 	withContexts(t)
-	const ofServers, reads, changes = 0, 1, 2
+	const ofServers, reads, changes, operates, gates = 0, 1, 2, 3, 4
 	folder := t.TempDir()
 	commands := map[string]int{
-		"status": ofServers, "status --can-stop n1": ofServers, "upgrade": ofServers, "upgrade finish": ofServers, "hold --for 1h": ofServers,
-		"backups now": ofServers, "backups restore": ofServers, "backups restore --as COPY --from " + folder: ofServers,
+		"status": ofServers, "status --can-stop n1": gates, "upgrade": ofServers, "upgrade finish -f": operates, "hold --for 1h": operates,
+		"backups now": operates, "backups restore": operates, "backups restore --as COPY --from " + folder: operates,
 		"alarms S": reads, "jobs": reads, "jobs list S c": reads, "jobs show S c 1": reads, "letters list S": reads, "letters show S 1": reads,
 		"alarms S --may-skip": changes, "jobs retry S c": changes, "jobs cancel S c 1 -f": changes, "letters send-back S": changes, "letters discard S -f": changes,
 	}
-	all := func(name string) [3]string { return [3]string{name, name, name} }
+	all := func(name string) [5]string { return [5]string{name, name, name, name, name} }
 	virtualtest.Run(t, func(t *testing.T) {
 		d := newDesk(t)
 		here, there := startAt(t, "here", 4222), startAt(t, "there", 4223)
 		d.write(filepath.Join(folder, documentFile), `{"config":{"name":"S"}}`)
 		d.write(filepath.Join(folder, archiveFile), "")
 		file := d.saveContext("prod", settings{"url": "127.0.0.1:4223"})
-		d.saveContext("mine", settings{"url": "127.0.0.1:4222,127.0.0.1:4299"})
+		d.saveContext("mine", settings{"url": "nats://127.0.0.1:4222"})
 		for _, c := range []struct {
 			selected, flags, variable, input string
 			terminal, stopsHere              bool
-			want                             [3]string
+			want                             [5]string
 		}{
 			{want: all("here")},
 			{terminal: true, want: all("here")},
@@ -134,14 +134,15 @@ func TestWhichServerIsReached(t *testing.T) {
 			{selected: "mine", terminal: true, want: all("here")},
 			{selected: "prod", flags: "--no-context", terminal: true, want: all("here")},
 			{selected: "prod", flags: "-s 127.0.0.1:4222", terminal: true, want: all("here")},
-			{selected: "prod", want: [3]string{"here", "there", ""}},
-			{selected: "prod", input: "c\n", want: [3]string{"here", "there", ""}},
-			{selected: "prod", terminal: true, want: all("")},
-			{selected: "prod", terminal: true, input: "m\n", want: all("here")},
-			{selected: "prod", terminal: true, input: "c\n", want: all("there")},
-			{selected: "deleted", want: [3]string{"here", "", ""}},
-			{selected: "prod", stopsHere: true, want: [3]string{"", "there", "there"}},
-			{selected: "prod", terminal: true, want: all("there")},
+			{selected: "prod", want: [5]string{"here", "there", "there", "here", "here"}},
+			{selected: "prod", input: "c\n", want: [5]string{"here", "there", "there", "here", "here"}},
+			{selected: "prod", terminal: true, want: [5]string{"here", "there", "", "", "here"}},
+			{selected: "prod", terminal: true, input: "m\n", want: [5]string{"here", "there", "here", "here", "here"}},
+			{selected: "prod", terminal: true, input: "c\n", want: [5]string{"here", "there", "there", "there", "here"}},
+			{selected: "deleted", want: [5]string{"here", "", "", "here", "here"}},
+			{selected: "prod", stopsHere: true, want: [5]string{"", "there", "there", "", ""}},
+			{selected: "prod", terminal: true, want: [5]string{"there", "there", "there", "", ""}},
+			{selected: "prod", terminal: true, input: "c\n", want: [5]string{"there", "there", "there", "there", ""}},
 		} {
 			d.selectContext(c.selected)
 			d.terminal, d.input = c.terminal, c.input
@@ -168,7 +169,7 @@ func TestWhichServerIsReached(t *testing.T) {
 					t.Errorf("%s with %+v reached %q:\n%s", command, c, reached, out)
 				case reached == "" && (status != 1 || !strings.Contains(out, "context")):
 					t.Errorf("%s with %+v gives status %d and no advice:\n%s", command, c, status, out)
-				case reached != "" && (kind == changes || strings.HasPrefix(command, "backups")) && !strings.Contains(out, "Using server "+reached):
+				case reached != "" && (kind == changes || kind == operates) && !strings.Contains(out, "Using server "+reached):
 					t.Errorf("%s with %+v does not name its server:\n%s", command, c, out)
 				}
 			}

@@ -23,7 +23,7 @@ Usage:
     weir upgrade finish [flags]
 
 Flags:
-    -f, --force              finish without asking; scripts are never asked
+    -f, --force              finish without asking; it asks only if the input is a terminal
         --json               print JSON
 ` + loginUsage
 
