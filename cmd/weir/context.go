@@ -50,6 +50,11 @@ var idleSettings = []string{
 	"windows_cert_match_by", "windows_cert_match", "windows_ca_certs_match",
 }
 
+// borrowedSettings are all that a selected context lends to a command with other servers.
+var borrowedSettings = []string{
+	"user", "password", "token", "creds", "nkey", "cert", "key", "ca", "tls_first", "inbox_prefix", "jetstream_domain",
+}
+
 // applyContext fills in the settings that neither flags nor variables have set. It takes the
 // context's credentials only if no other credentials were given. A setting that Weir does not
 // follow is an error, because it may lead to other servers or another account.
@@ -71,6 +76,7 @@ func (l *login) applyContext() error {
 		value := settings[key]
 		text, isText := value.(string)
 		switch {
+		case l.borrows && !slices.Contains(borrowedSettings, strings.ToLower(key)):
 		case isText && fields[strings.ToLower(key)] != nil:
 			*fields[strings.ToLower(key)] = text
 		case value == nil, value == "", value == false, slices.Contains(idleSettings, key):

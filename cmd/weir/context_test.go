@@ -102,6 +102,11 @@ func TestContextReachesTheStreamsThatNatsReaches(t *testing.T) {
 		d.want("alarms S --context prefix", 0, "1h")
 		d.want("alarms S --context prefix --may-skip", 0, "API prefix owner.API", "1h")
 		d.want("alarms S --context prefix --js-api-prefix $JS.API", 0, "2h")
+		for key, value := range map[string]string{"jetstream_api_prefix": "owner.API", "socks_proxy": "socks5://127.0.0.1:4299", "nsc": "nsc://O/A/u"} {
+			d.saveContext("other", settings{"url": "127.0.0.1:4299", "user": "guest", "password": "pw", key: value})
+			d.selectContext("other")
+			d.want("alarms S -s "+s.ClientURL(), 0, "2h")
+		}
 
 		direct := startAt(t, "direct", 4223).Servers[0]
 		proxy := serveProxy(t, strings.TrimPrefix(s.ClientURL(), "nats://"))

@@ -30,6 +30,8 @@ type login struct {
 	// context names a context of the nats command, which may also set the fields above.
 	context   string
 	noContext bool
+	// borrows means that the context is only the selected one, and other servers are named.
+	borrows bool
 }
 
 const proxyVariable = "NATS_SOCKS_PROXY"

@@ -43,7 +43,7 @@ func (s *session) chooseServers() error {
 	case l.context != "" || l.noContext || selected == "":
 		return nil
 	case l.server != "" && s.audience == ofAccount:
-		l.context = selected // for the login, as with nats
+		l.context, l.borrows = selected, true
 		return nil
 	case l.server != "":
 		return nil
