@@ -41,9 +41,9 @@ func (l *login) define(set *flag.FlagSet) {
 		to             *string
 		name, variable string
 	}{
-		{&l.server, "server", "NATS_URL"}, {&l.server, "s", "NATS_URL"}, {&l.proxy, "socks-proxy", "NATS_SOCKS_PROXY"},
+		{&l.server, "server", "NATS_URL"}, {&l.server, "s", "NATS_URL"}, {&l.proxy, "socks-proxy", ""},
 		{&l.user, "user", "NATS_USER"}, {&l.password, "password", "NATS_PASSWORD"}, {&l.token, "token", "NATS_TOKEN"},
-		{&l.creds, "creds", "NATS_CREDS"}, {&l.nkey, "nkey", "NATS_NKEY"}, {&l.jwt, "jwt", "NATS_JWT"}, {&l.seed, "seed", "NATS_SEED"},
+		{&l.creds, "creds", "NATS_CREDS"}, {&l.nkey, "nkey", "NATS_NKEY"}, {&l.jwt, "jwt", ""}, {&l.seed, "seed", ""},
 		{&l.cert, "tlscert", "NATS_CERT"}, {&l.key, "tlskey", "NATS_KEY"}, {&l.ca, "tlsca", "NATS_CA"},
 		{&l.domain, "js-domain", ""}, {&l.apiPrefix, "js-api-prefix", ""}, {&l.inboxPrefix, "inbox-prefix", ""},
 	} {
@@ -59,6 +59,15 @@ func (l *login) define(set *flag.FlagSet) {
 		}
 		return err
 	})
+}
+
+// applyVariables reads the variables that do not by themselves make a command log in, or lead it
+// away from this machine.
+func (l *login) applyVariables() {
+	l.jwt, l.seed = cmp.Or(l.jwt, os.Getenv("NATS_JWT")), cmp.Or(l.seed, os.Getenv("NATS_SEED"))
+	if l.server+l.context != "" {
+		l.proxy = cmp.Or(l.proxy, os.Getenv(proxyVariable))
+	}
 }
 
 // isGiven reports whether the login says where or how to log in.

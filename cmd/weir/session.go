@@ -64,6 +64,7 @@ func (s *session) run(work func() error) error {
 
 // connect logs in to the servers that chooseServers has chosen.
 func (s *session) connect() (err error) {
+	s.login.applyVariables()
 	if err := s.login.applyContext(); err != nil {
 		return err
 	}

@@ -226,3 +226,19 @@ func TestAdviceLeadsBack(t *testing.T) {
 		}
 	})
 }
+
+// Variables that are set for the nats command do not lead a hook away from its server.
+func TestVariablesWithoutServers(t *testing.T) {
+	withContexts(t)
+	virtualtest.Run(t, func(t *testing.T) {
+		d := newDesk(t)
+		d.terminal = true
+		startAt(t, "here", 4222)
+		startAt(t, "there", 4223)
+		t.Setenv(proxyVariable, serveProxy(t, "127.0.0.1:4223"))
+		d.want("upgrade finish -f", 0, "Using server here")
+		d.want("upgrade finish -f -s "+localAddress, 0, "Using server there")
+		t.Setenv("NATS_JWT", "of.another.cluster")
+		d.want("status", 0, "Asked "+defaultMonitorURL)
+	})
+}
