@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"weir/internal/protocol/api"
 )
@@ -93,6 +94,13 @@ func (c *jobsCommand) cancel() error {
 	if err != nil {
 		return err
 	}
+	stored, err := c.message(c.stream, api.StreamMsgGetRequest{Seq: c.seq})
+	if err != nil {
+		return err
+	}
+	if d := asDelayed(stored); d != nil && !strings.HasPrefix(d.Schedule, "@at") && !(c.force && c.json) {
+		fmt.Fprintf(c.stderr, "Job %d is the schedule %q. Cancelling it ends all its repeats.\n", c.seq, d.Schedule)
+	}
 	if !c.force {
 		action := fmt.Sprintf("Cancel job %d of %s (%s, %s)", c.seq, visibleWord(c.stream), visibleWord(fate.Subject), fate.State)
 		if !c.confirm(action, "This deletes its message, for all consumers of the stream.") {
@@ -110,8 +118,44 @@ func (c *jobsCommand) cancel() error {
 
 func (c *jobsCommand) cancellable() (*jobFate, error) {
 	fate, err := c.fate()
-	if err == nil && !slices.Contains([]api.PendingState{jobWaiting, jobDelayed, api.PendingRetry, api.PendingDue}, fate.State) {
-		err = fmt.Errorf("job %d cannot be cancelled. %s", c.seq, fate.Meaning)
+	if err != nil {
+		return nil, err
 	}
-	return fate, err
+	if !slices.Contains([]api.PendingState{jobWaiting, jobDelayed, api.PendingRetry, api.PendingDue}, fate.State) {
+		return nil, fmt.Errorf("job %d cannot be cancelled. %s", c.seq, fate.Meaning)
+	}
+	return fate, c.checkNoWorkerHasIt()
+}
+
+// checkNoWorkerHasIt asks all consumers of the stream, because they share the job's message.
+func (c *jobsCommand) checkNoWorkerHasIt() error {
+	consumers, missing, err := c.consumersWithAcks(c.stream)
+	if err != nil {
+		return err
+	}
+	if len(missing) > 0 {
+		return fmt.Errorf("job %d cannot be cancelled now: consumer %s does not say whether a worker has it", c.seq, visibleWord(missing[0]))
+	}
+	for _, q := range consumers {
+		if q.Delivered.Stream < c.seq || q.AckFloor.Stream >= c.seq {
+			continue
+		}
+		page, err := q.pending(api.ConsumerPendingRequest{From: c.seq, Limit: 1})
+		if err != nil {
+			return err
+		}
+		if len(page.Messages) > 0 && page.Messages[0].Seq == c.seq && !wasHandedBack(&page.Messages[0]) {
+			return fmt.Errorf("job %d cannot be cancelled. A worker of consumer %s got it, and may still run it. To delete it anyway, use nats stream rmm", c.seq, visibleWord(q.Name))
+		}
+	}
+	return nil
+}
+
+// wasHandedBack reports whether a job's last delivery ended with a nak. After a timeout, a slow
+// worker may still run it.
+func wasHandedBack(m *api.PendingMessage) bool {
+	if n := len(m.Attempts); n > 0 && uint64(m.Attempts[n-1].Delivery) == uint64(m.Deliveries) {
+		return stateOf(m.State) == "retrying" && strings.HasPrefix(m.Attempts[n-1].Ended, "nak")
+	}
+	return m.State == api.PendingRetry // not all consumers record attempts
 }

@@ -121,3 +121,28 @@ func TestAdviceInAnOutage(t *testing.T) {
 		}
 	})
 }
+
+func TestCancelSparesWorkers(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startClusterShop(t)
+		jobs := s.scene("JOBS", streamConfig{AllowMsgSchedules: true})
+		c := jobs.consumer(consumerConfig{AckWait: time.Minute})
+		_, err := s.js.CreateConsumer(t.Context(), "JOBS", consumerConfig{Durable: "idle"})
+		s.check(err)
+		jobs.send(3)
+		_, err = s.js.PublishMsg(t.Context(), &nats.Msg{Subject: "JOBS.often", Header: nats.Header{"Nats-Schedule": {"@every 24h"}, "Nats-Schedule-Target": {"JOBS.1"}}})
+		s.check(err)
+		jobs.take(c, 1, nil)
+		jobs.take(c, 1, func(m jetstream.Msg) error { return m.NakWithDelay(time.Hour) })
+		jobs.take(c, 1, s.nak("busy"))
+		s.weir("", 1, "A worker of consumer c got it", "jobs", "cancel", "JOBS", "idle", "1", "-f")
+		time.Sleep(2 * time.Minute)
+		s.play([]commandStep{
+			{"jobs show JOBS c 1", "", 0, "due: "},
+			{"jobs cancel JOBS c 1 -f", "", 1, "may still run it"},
+			{"jobs cancel JOBS idle 2 -f", "", 0, "Cancelled 1 job"},
+			{"jobs cancel JOBS c 3 -f", "", 0, "Cancelled 1 job"},
+			{"jobs cancel JOBS idle 4", "", 1, `"@every 24h". Cancelling it ends all its repeats. Cancel job 4`},
+		})
+	})
+}

@@ -30,13 +30,18 @@ func (s *session) queue(stream, name string) (*queue, error) {
 // queuesOf returns the durable consumers of a stream that take acks, and the names of the consumers
 // that have not answered.
 func (s *session) queuesOf(stream string) (list []*queue, missing []string, err error) {
+	list, missing, err = s.consumersWithAcks(stream)
+	return slices.DeleteFunc(list, func(q *queue) bool { return q.Config.Durable == "" && q.Config.InactiveThreshold != 0 }), missing, err
+}
+
+func (s *session) consumersWithAcks(stream string) (list []*queue, missing []string, err error) {
 	for offset := 0; ; {
 		var page api.ConsumerListResponse
 		if err := s.ask("CONSUMER.LIST."+stream, api.PagedRequest{Offset: offset}, &page); err != nil {
 			return nil, nil, err
 		}
 		for _, info := range page.Consumers {
-			if c := info.Config; c != nil && c.AckPolicy != api.AckNone && (c.Durable != "" || c.InactiveThreshold == 0) {
+			if c := info.Config; c != nil && c.AckPolicy != api.AckNone {
 				list = append(list, &queue{s, info})
 			}
 		}
