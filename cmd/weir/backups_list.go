@@ -164,10 +164,10 @@ func printBackups(w io.Writer, rows []listedBackup, isSummary bool) error {
 	}
 	fmt.Fprintln(table, "\tCLUSTER")
 	for _, r := range rows {
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s", offsite.Visible(r.saved.Account), offsite.Visible(r.saved.Stream), localTime(r.entry.Time), r.contents)
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s", offsite.Visible(r.saved.Account), offsite.Visible(r.saved.Stream), backupTime(r.entry.Time), r.contents)
 		all := r.saved.Backups
 		if isSummary {
-			fmt.Fprintf(table, "\t%d\t%s", len(all), localTime(all[len(all)-1].Time))
+			fmt.Fprintf(table, "\t%d\t%s", len(all), backupTime(all[len(all)-1].Time))
 		}
 		fmt.Fprint(table, "\t", offsite.ShortID(r.entry.Cluster))
 		if isSummary && r.saved.Deleted {

@@ -65,7 +65,7 @@ func TestListAndFetchBackups(t *testing.T) {
 		service := backups.StartSaver(backups.ForNode(srv.Node(), clock, base.NopLogger{}, func() (backups.Settings, error) {
 			return backups.Settings{Store: store, Every: time.Second, Keep: time.Hour}, nil
 		}))
-		row := regexp.MustCompile(`(?m)^\$G +ORDERS +\S+ \S+ \S+ +100 +[0-9.]+ KiB +\d+ `)
+		row := regexp.MustCompile(`(?m)^\$G +ORDERS +\S+ \S+ +100 +[0-9.]+ KiB +\d+ `)
 		time.Sleep(5 * time.Second)
 		if status, out := run("list", "-c", file); status != 0 || !row.MatchString(out) || !strings.Contains(out, "EVENTS") {
 			t.Fatalf("list: %d %s", status, out)

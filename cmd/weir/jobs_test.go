@@ -36,7 +36,7 @@ func TestQueueByState(t *testing.T) {
 			{"jobs", "", 0, `OLDEST LETTERS DEAD c 1 .* JOBS c 6 2 1 2 1 3\d s DEAD.jobs in DEAD$`},
 			{"jobs list JOBS --json", "", 0, `^{"stream":"JOBS","consumer":"c","waiting":6,"delayed":2,"running":1,"retrying":2,"dead":1,`},
 			{"jobs list JOBS c", "", 0, "4 JOBS.1 in_flight .* 6 more jobs wait"},
-			{"jobs list JOBS c --state waiting --limit 2", "", 0, `ADDED 5 JOBS.0 \S+ \S+ \S+ 6 JOBS.1 \S+ \S+ \S+ These are the first 2`},
+			{"jobs list JOBS c --state waiting --limit 2", "", 0, `ADDED 5 JOBS.0 \S+ 6 JOBS.1 \S+ These are the first 2`},
 			{"jobs list JOBS c --state waiting --subject *.1 --json", "", 0, `^{"seq":6,\S* {"seq":8,\S* {"seq":10,\S*$`},
 			{"jobs list JOBS c --state delayed", "", 0, `JOBS.1 @every 24h JOBS.often \d+ JOBS.1 2099-01-3.* JOBS.once$`},
 			{"jobs list JOBS c --state delayed --subject JOBS.0", "", 0, "SUBJECT$"},

@@ -45,8 +45,9 @@ func TestLetters(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		s.publish("DEAD", 0) // no letter
 		s.wantProblem("JOBS", `warning .* has 8 new dead letters.*"SMTP is down for mail …"`)
+		s.weir("", 0, "mail 5", "letters", "list", "DEAD", "--since", "2h ago")
 		s.play([]commandStep{
-			{"letters list DEAD", "", 0, `c 4 JOBS.1 SMTP is down for mail 1 .*2J`},
+			{"letters list DEAD", "", 0, ` 2 \S+ c 4 JOBS.1 SMTP is down for mail 1 .*2J`},
 			{"letters list DEAD --json --reason terminated", "", 0, `^{"seq":7,.* {"seq":8,`},
 			{"letters list DEAD --since 5s", "", 0, "REASON$"},
 			{"letters list DEAD --until 1d", "", 0, "REASON$"},

@@ -189,7 +189,7 @@ func asDelayed(m *api.StoredMsg) *delayedJob {
 
 func (d *delayedJob) when() string {
 	if d.Due != nil {
-		return localTime(*d.Due)
+		return timeWord(*d.Due)
 	}
 	return d.Schedule
 }

@@ -25,7 +25,7 @@ func (t table) row(cells ...any) {
 		if at, ok := cell.(*time.Time); ok && at == nil {
 			cell = ""
 		} else if ok {
-			cell = localTime(*at)
+			cell = timeWord(*at)
 		}
 		texts[i] = cmp.Or(visibleWord(fmt.Sprint(cell)), "-")
 	}

@@ -3,6 +3,7 @@ package main
 import (
 	"flag"
 	"regexp"
+	"strings"
 	"time"
 
 	"weir/internal/base"
@@ -16,13 +17,19 @@ var usersZone = time.Local
 // defineTime defines a flag for a point in time.
 func defineTime(set *flag.FlagSet, name string, take func(time.Time)) {
 	set.Func(name, "", func(text string) error {
-		t, err := base.ParseTime(text, clock.Now().In(usersZone))
+		t, err := base.ParseTime(strings.TrimSuffix(text, " ago"), clock.Now().In(usersZone))
 		take(t)
 		return err
 	})
 }
 
-// localTime writes a time as all commands do.
+// timeWord writes a time for a table, as one word, because scripts count the words of a row.
+func timeWord(t time.Time) string { return t.In(usersZone).Format(time.RFC3339) }
+
+// backupTime writes a time for the table of backups, where scripts expect two words.
+func backupTime(t time.Time) string { return t.In(usersZone).Format(time.DateTime) }
+
+// localTime writes a time for a sentence.
 func localTime(t time.Time) string { return base.FormatTime(t.In(usersZone)) }
 
 var serversTime = regexp.MustCompile(`\d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC`)
