@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"weir/internal/config"
 	"weir/internal/monitoring/problems"
 	"weir/internal/protocol/api"
 )
@@ -60,14 +61,23 @@ func (s *session) clientAddress(monitor *url.URL) string {
 	return "nats://" + address
 }
 
-// aimAdvice adds the adviceFlags to the commands of a status.
+// aimAdvice adds the adviceFlags to the commands of a status, and blanks if they need a login.
 func (c *statusCommand) aimAdvice(st *problems.Status) {
 	for _, g := range st.Groups {
 		for i, p := range g.Problems {
+			if p.Command == "" {
+				continue
+			}
+			flags := c.adviceFlags()
+			if c.monitor == nil {
+				flags += c.loginBlanks()
+			} else if p.Account != "" && p.Account != config.GlobalAccount {
+				flags += userBlanks
+			}
 			if before, after, ok := strings.Cut(p.Command, " -- "); ok {
-				g.Problems[i].Command = before + " " + c.adviceFlags() + " -- " + after
-			} else if p.Command != "" {
-				g.Problems[i].Command += " " + c.adviceFlags()
+				g.Problems[i].Command = before + " " + flags + " -- " + after
+			} else {
+				g.Problems[i].Command += " " + flags
 			}
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
+	"flag"
 	"fmt"
 	"io"
 	"net/url"
@@ -160,7 +161,7 @@ const unknownServer = "HOST:PORT"
 // streams. They include no secret.
 func (s *session) targetFlags() string {
 	given := &s.given
-	flags := s.serverFlags()
+	flags := s.serverFlags() + s.loginBlanks()
 	for _, f := range [][2]string{{"--js-domain", given.domain}, {"--js-api-prefix", given.apiPrefix}} {
 		if f[1] != "" {
 			flags += " " + f[0] + " " + problems.ShellWord(f[1])
@@ -183,4 +184,22 @@ func (s *session) serverFlags() string {
 		return context
 	}
 	return flags + " " + context
+}
+
+// userBlanks stands in advice for a login that the user has to fill in.
+const userBlanks = " --user USER --password PASSWORD"
+
+// loginBlanks returns the flags of the login that was on the command line, with blanks for their
+// values. Without them, advice would act in the account of no_auth_user.
+func (s *session) loginBlanks() (flags string) {
+	s.flags.Visit(func(f *flag.Flag) {
+		switch f.Name {
+		case "user", "password", "token", "creds", "nkey", "jwt", "seed", "tlscert", "tlskey":
+			flags += " --" + f.Name + " " + strings.ToUpper(f.Name)
+		}
+	})
+	if flags == "" && strings.Contains(s.given.server, "@") {
+		return userBlanks
+	}
+	return flags
 }

@@ -235,10 +235,41 @@ func TestVariablesWithoutServers(t *testing.T) {
 		d.terminal = true
 		startAt(t, "here", 4222)
 		startAt(t, "there", 4223)
-		t.Setenv(proxyVariable, serveProxy(t, "127.0.0.1:4223"))
+		t.Setenv("NATS_SOCKS_PROXY", serveProxy(t, "127.0.0.1:4223"))
 		d.want("upgrade finish -f", 0, "Using server here")
 		d.want("upgrade finish -f -s "+localAddress, 0, "Using server there")
 		t.Setenv("NATS_JWT", "of.another.cluster")
 		d.want("status", 0, "Asked "+defaultMonitorURL)
+	})
+}
+
+// Without a login, advice about one account would change the account of no_auth_user.
+func TestAdviceStaysInItsAccount(t *testing.T) {
+	withContexts(t)
+	virtualtest.Run(t, func(t *testing.T) {
+		d := newDesk(t)
+		s := servertest.Start(t, `jetstream: enabled, http: "127.0.0.1:-1", no_auth_user: b, accounts {
+			A { jetstream: enabled, users: [{user: a, password: pw}] }
+			B { jetstream: enabled, users: [{user: b, password: pw}] }
+		}`)
+		for user, messages := range map[string]int{"a": 3, "b": 0} {
+			nc := servertest.Connect(t, s, user)
+			servertest.Ask(t, nc, "$JS.API.STREAM.CREATE.S", `{"name":"S","max_msgs":1}`)
+			servertest.Ask(t, nc, "$JS.API.CONSUMER.CREATE.S.c", `{"stream_name":"S","config":{"durable_name":"c","ack_policy":"explicit"}}`)
+			for range messages {
+				servertest.Ask(t, nc, "S", "{}")
+			}
+		}
+		time.Sleep(20 * time.Second)
+		command := ""
+		for _, flags := range []string{monitorURL(s), "-s " + s.ClientURL() + " --user a --password pw", "-s " + strings.Replace(s.ClientURL(), "//", "//a:pw@", 1)} {
+			out := d.want("status "+flags, 1, "weir alarms")
+			if strings.Contains(out, "pw") {
+				t.Error(out)
+			}
+			command = regexp.MustCompile(`(?m)^ +weir (alarms .*)$`).FindStringSubmatch(out)[1]
+			d.want(command, 1, "Log in with")
+		}
+		d.want(strings.NewReplacer("USER", "a", "PASSWORD", "pw").Replace(command), 0, "true")
 	})
 }
