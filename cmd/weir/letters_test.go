@@ -8,6 +8,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"weir/internal/base/basetest"
 	"weir/internal/host/virtual/virtualtest"
 )
 
@@ -37,7 +38,10 @@ func TestLetters(t *testing.T) {
 		jobs.send(30)
 		for i := range 6 {
 			jobs.take(c, 1, s.nak(fmt.Sprintf(`{"reason":"SMTP is down for mail %d"}`, i)))
-			time.Sleep(10 * time.Millisecond) // so that the letters are in order
+			basetest.Until(t, "the letter is stored", func() bool { // letters may overtake each other
+				dead, err := s.js.Stream(t.Context(), "DEAD")
+				return err == nil && dead.CachedInfo().State.Msgs > uint64(i)
+			})
 			jobs.take(c, 2, jetstream.Msg.Ack)
 		}
 		jobs.take(c, 2, func(job jetstream.Msg) error { return job.TermWithReason("\u009b2J\x1b[2J") })
