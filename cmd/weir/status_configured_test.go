@@ -1,12 +1,22 @@
 package main
 
 import (
+	"archive/tar"
+	"bytes"
 	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/klauspost/compress/s2"
+
+	"weir/internal/config"
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/protocol/api"
 	"weir/internal/server/servertest"
@@ -159,4 +169,48 @@ func TestCheckReportsFaultsOfStreams(t *testing.T) {
 		status := h.env.run([]string{"-t", "-c", writeConf(t, text)})
 		expectOutput(t, status, h.stderr.String(), 1, faults...)
 	}
+}
+
+func TestStatusLeadsToALateTakeover(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		dir := t.TempDir()
+		text := fmt.Sprintf("jetstream { store_dir: %q, streams { PURGED { subjects: purged } } }\n", dir)
+		onDisk := func(c *config.Config) { c.JetStream.InMemory = false }
+		servertest.StartReloaded(t, text, onDisk).Shutdown()
+		packed, err := os.ReadFile("../../internal/store/natsstore/testdata/2.15.4/killed.tar.s2")
+		if err == nil {
+			packed, err = s2.Decode(nil, packed)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		for r := tar.NewReader(bytes.NewReader(packed)); ; {
+			h, err := r.Next()
+			if err != nil {
+				break
+			}
+			if h.Typeflag == tar.TypeReg {
+				path := filepath.Join(dir, h.Name)
+				data, err := io.ReadAll(r)
+				err = errors.Join(err, os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, data, 0o600))
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+		start := func() (*servertest.Reloaded, string) {
+			s := servertest.StartReloaded(t, text, onDisk)
+			time.Sleep(6 * time.Second)
+			_, out := weirStatus(t, "--all", "--server", s.ClientURL())
+			return s, oneLine(out)
+		}
+		s, out := start()
+		expectOutput(t, 0, out, 0, "has not taken over the streams of nats-server", "weir takeover --again -c FILE")
+		s.Shutdown()
+		h := newHarness()
+		expectOutput(t, h.env.run([]string{"takeover", "--again", "-c", writeConf(t, text)}), h.stderr.String(), 0)
+		if s, out = start(); strings.Contains(out, "has not taken over") || !s.Log.Has("took over stream $G > PURGED") {
+			t.Errorf("%s\n%s", out, s.Log.All())
+		}
+	})
 }

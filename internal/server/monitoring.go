@@ -81,6 +81,7 @@ func (s *Server) seen() source.Server {
 		Accounts: s.accounts, Router: s.router, Clients: s.clients, TLS: s.tls, Mesh: s.mesh, Gateways: s.gateways, Far: s.farMesh(), Leaves: s.leaves, Node: js.node, API: js.api, Operator: s.operator,
 		ConnectURLs: s.addresses.allClient, Leaving: s.addresses.leaving.Load, MonitorAddr: s.monitorAddr, PeerCache: s.revocations.peerCache,
 		WebSocketURLs: s.addresses.allWebSocket, Takeover: s.takeovers.status, Backup: js.backupOf, Configured: js.configured,
+		TakeoverSkipped: js.takeover.Skipped,
 	}
 }
 

@@ -135,9 +135,21 @@ func (m *mark) rest() string {
 	return all[0]
 }
 
+// Skipped returns the accounts whose streams in the old store are not taken over, because Weir has
+// had streams of its own. It may be called on a nil service.
+func (s *Service) Skipped() []string {
+	if s == nil || !s.skipped.Load() {
+		return nil
+	}
+	accounts, _ := s.cfg.From.Accounts() // the log has warned, also of a store that is unreadable
+	return accounts
+}
+
 func (s *Service) warnOfOwnStreams() {
+	s.skipped.Store(true)
 	s.cfg.Logger.Warnf("JetStream does not take over the streams of nats-server in %s, as it has had streams of its own. "+
-		"To move them, back them up with nats-server and restore them; if you do not need them, delete the directory", s.cfg.From.Path())
+		"To take them in place of these, stop Weir and run on all servers: weir takeover --again -c FILE. "+
+		"To add them, back them up with nats-server and restore them; if you do not need them, delete the directory", s.cfg.From.Path())
 }
 
 // concludeWithoutMark handles a server that has an old store but no mark. Either the server was

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -66,8 +67,9 @@ type Service struct {
 	wg     sync.WaitGroup
 	reporter
 
-	assigning sync.Mutex // held while this server assigns streams
-	marking   sync.Mutex // held while the mark changes
+	assigning sync.Mutex  // held while this server assigns streams
+	marking   sync.Mutex  // held while the mark changes
+	skipped   atomic.Bool // see Skipped
 
 	mu      sync.Mutex
 	waiting []job

@@ -45,6 +45,7 @@ type Facts struct {
 	KeptRoom             string   // the copies that take room on the disk beside the streams
 	TemporaryStore       string   // the store's directory, if it is deleted with the container
 	Takeover             *Takeover
+	TakeoverSkipped      []string // the accounts whose streams of nats-server came too late
 
 	UnusableAccounts []UnusableAccount
 	// Streams lists the streams that may have a problem.

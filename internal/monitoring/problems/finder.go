@@ -268,6 +268,14 @@ func (s *search) store() {
 }
 
 func (s *search) takeover() {
+	for _, account := range s.TakeoverSkipped { // by account, so that its users see it
+		s.add(Problem{
+			Kind: TakeoverSkipped, Severity: Warning, Subject: Subject{Account: account}, Title: "Weir has not taken over the streams of nats-server",
+			Cause: "It had streams of its own before it found them. Empty streams from the configuration count, too.",
+			Action: `To start from the data of nats-server, stop all servers, run "weir takeover --again -c FILE" on each, and start them. ` +
+				`That puts all streams of Weir aside. To keep those, move the directory "jetstream" out of store_dir.`,
+		})
+	}
 	t := s.Takeover
 	switch {
 	case t == nil:

@@ -123,6 +123,7 @@ const (
 	ConsumerMistake  Kind = "consumer_mistake"
 	ConsumerUnused   Kind = "consumer_unused"
 	TakeoverRuns     Kind = "takeover_runs"
+	TakeoverSkipped  Kind = "takeover_skipped"
 	CatchingUp       Kind = "catching_up"
 	Draining         Kind = "draining"
 
@@ -166,6 +167,7 @@ var kinds = []kindRules{
 	{SchedulesLost, 0, "%d streams have lost schedules"},
 	{OriginGap, 0, "%d streams have missed messages of their origins"},
 	{ConfiguredMissing, 0, "%d streams or consumers of the configuration are missing"},
+	{TakeoverSkipped, 0, "The streams of nats-server were not taken over for %d accounts"},
 	{ClientsRefused, 0, "Clients are refused on %s"},
 	{AccountFull, 0, "%d streams refuse messages: their account is at its limit"},
 	{PublishesRefused, 0, "%d streams refuse messages"},

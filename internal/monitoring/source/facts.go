@@ -65,6 +65,7 @@ func (s *server) facts() *problems.Facts {
 	s.streamFacts(f)
 	f.UnusableAccounts = s.unusableAccounts()
 	s.configuredFacts(f)
+	f.TakeoverSkipped = s.TakeoverSkipped()
 	return f
 }
 

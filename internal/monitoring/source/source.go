@@ -56,6 +56,8 @@ type Server struct {
 	// Takeover returns the progress of taking over the streams of nats-server, or nil if there was
 	// no takeover.
 	Takeover func() *takeover.Status
+	// TakeoverSkipped returns the accounts whose streams of nats-server came too late.
+	TakeoverSkipped func() []string
 	// Backup returns the state of the backups of a stream that this server leads, or nil if it has
 	// none.
 	Backup func(*replica.Stream) *monitor.StreamBackup

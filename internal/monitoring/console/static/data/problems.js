@@ -62,7 +62,7 @@ const labels = {
   schedules_lost: "lost schedules", origin_gap: "missed messages", server_too_old: "too old",
   copy_stalled: "replica does not catch up", no_volume: "no volume", limits_too_high: "limits too high",
   move_blocked: "replicas cannot move",
-  configured_missing: "missing", configured_differs: "differs from the file",
+  configured_missing: "missing", configured_differs: "differs from the file", takeover_skipped: "no takeover",
   new_letters: "new dead letters", messages_fail: "all messages fail",
 };
 
