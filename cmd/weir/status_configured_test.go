@@ -158,6 +158,11 @@ func TestCheckReportsFaultsOfStreams(t *testing.T) {
 			`:2: unknown key "max_mgs" in block A; did you mean max_msgs?`, `:3: key "retention" must be limits, interest or workqueue`, `:4: key "max_age" is the number 2000000`,
 			`:5: block "D" has another name`, `:6: key "max_msg_size" is out of range`, `:8: bucket "a.b" must have a history`, `:8: bucket "a.b" may have only`,
 		},
+		"jetstream { streams { A {} }\nstreams { B {}\nB { consumers { c {} }\nconsumers { d {} } } } }": {
+			`:2: key "streams" is given twice`, `:3: key "B" is given twice`, `:4: key "consumers" is given twice`,
+		},
+		"jetstream { key_value { a {} } }\njetstream: enabled":                      {`:2: key "jetstream" is given twice`},
+		"accounts { A { jetstream { streams { S {} }\nstreams: 3 } } }":             {`:2: key "streams" is given twice`},
 		"jetstream { streams { KV_a {} }\nkey_value { a {} } }":                     {`:2: stream "KV_a" is defined twice`},
 		"accounts { A { jetstream: enabled } }\njetstream { streams { S {} } }":     {`:2: stream "S" belongs in the jetstream block of an account`},
 		"jetstream: enabled\naccounts { A { jetstream { max_streams { S {} } } } }": {`:2: key "max_streams" must be an integer`},

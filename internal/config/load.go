@@ -56,6 +56,7 @@ func parseConfig(src syntax.Source, text, name string, overrides []Override) (*C
 	c.Gateway.Authorization.Timeout, c.Limits.MaxConnectLine = 0, 0
 	d := &decoder{cfg: c}
 	d.warnOfInvisible(root)
+	d.refuseReplacedStreams(root, "")
 	topSchema().decode(d, root, c)
 	for _, override := range overrides {
 		override(c)

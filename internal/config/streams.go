@@ -55,16 +55,44 @@ func decodeAccountStreams(d *decoder, f *field, j *AccountJetStream) {
 	}
 }
 
-// eachNamed calls read for each block within a block. It leaves out the definitions of variables.
+// eachNamed calls read for each block within a block. Other values may define variables.
 func eachNamed(d *decoder, f *field, read func(*field)) {
 	if f.Used && f.Value.Kind != syntax.KindBlock || !d.is(f, syntax.KindBlock) {
 		return
 	}
 	for _, named := range f.Value.Fields.Fields {
-		if !named.Used && d.is(named, syntax.KindBlock) {
+		if (!named.Used || named.Value.Kind == syntax.KindBlock) && d.is(named, syntax.KindBlock) {
 			read(named)
 		}
 	}
+}
+
+// refuseReplacedStreams reports each key that is given again, if streams or consumers would vanish
+// with its earlier block. path has the keys around b, in lower case.
+func (d *decoder) refuseReplacedStreams(b *block, path string) {
+	for _, f := range b.Fields {
+		for old := f.Replaced; old != nil; old = old.Replaced {
+			if definesStreams(old, path) {
+				d.faults.Addf(f.Pos, "key %q is given twice, which would drop the streams or consumers at %s: join the two", f.Key, old.Pos)
+			}
+		}
+		if f.Value.Kind == syntax.KindBlock {
+			d.refuseReplacedStreams(f.Value.Fields, pathOf(f, path))
+		}
+	}
+}
+
+// streamPath matches the path of a stream, a bucket or a consumer.
+var streamPath = regexp.MustCompile(`^(/accounts/[^/]*)?/jetstream/(streams|key_value|object_store)/[^/]*(/consumers/[^/]*)?$`)
+
+func pathOf(f *field, around string) string {
+	return around + "/" + strings.ReplaceAll(strings.ToLower(f.Key), "/", "_")
+}
+
+func definesStreams(f *field, around string) bool {
+	path := pathOf(f, around)
+	return f.Value.Kind == syntax.KindBlock &&
+		(streamPath.MatchString(path) || slices.ContainsFunc(f.Value.Fields.Fields, func(in *field) bool { return definesStreams(in, path) }))
 }
 
 func readStream(d *decoder, f *field, s *Stream) {

@@ -203,3 +203,12 @@ func TestTakeoverComesBeforeConfiguredStreams(t *testing.T) {
 		}
 	})
 }
+
+func TestConfiguredStreamMayBeAVariable(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := servertest.StartReloaded(t, `jetstream { streams { AGE: "1h", A { max_age: $AGE, consumers { c {}, d: $c } }, B: $A } }`)
+		if s.Log.Count("of the configuration exists now") != 6 {
+			t.Error(s.Log.All())
+		}
+	})
+}

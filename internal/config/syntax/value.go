@@ -75,6 +75,8 @@ type Field struct {
 	// Used says that a variable referred to this field. Such a field may have any
 	// name.
 	Used bool
+	// Replaced is the earlier field of the block with the same key, or nil.
+	Replaced *Field
 }
 
 // Block holds the fields of a `{ … }` or of a whole file. A key that is given
@@ -99,6 +101,7 @@ func (b *Block) find(key string) *Field {
 // put appends a field, and removes an earlier field with the same key.
 func (b *Block) put(f *Field) {
 	if len(b.Fields) < manyFields || b.keys[f.Key] {
+		f.Replaced = b.find(f.Key)
 		b.Fields = slices.DeleteFunc(b.Fields, func(old *Field) bool { return old.Key == f.Key })
 	}
 	b.Fields = append(b.Fields, f)
