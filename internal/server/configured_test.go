@@ -191,6 +191,37 @@ func TestTakeoverComesBeforeConfiguredStreams(t *testing.T) {
 		s.until("You can delete")
 		checkPurgedIsTakenOver(s)
 	})
+	virtualtest.Case(t, "many streams are damaged", func(t *testing.T) {
+		s := succeed(t, "killed")
+		streams := "NEW {}"
+		for i := range 103 {
+			dir := filepath.Join(s.dir, "jetstream/$G/streams", fmt.Sprint("S", i))
+			if err := os.CopyFS(dir, os.DirFS(filepath.Join(s.dir, "jetstream/$G/streams/PURGED"))); err != nil {
+				t.Fatal(err)
+			}
+			if err := os.WriteFile(filepath.Join(dir, "meta.inf"), []byte("damaged"), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			streams = fmt.Sprintf("S%d {}, %s", i, streams)
+		}
+		s.start(", streams { " + streams + " }")
+		s.until("NEW of the configuration exists now")
+		if n := s.log.Count("exists now"); n != 1 {
+			t.Errorf("%d streams are created", n)
+		}
+	})
+	virtualtest.Case(t, "the mark is unreadable", func(t *testing.T) {
+		s := succeed(t, "killed")
+		s.start("")
+		s.until("You can delete")
+		s.Shutdown()
+		marks, _ := filepath.Glob(filepath.Join(s.dir, "*/takeover.json"))
+		if err := os.WriteFile(marks[0], []byte("damaged"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		s.start(", " + configuredPurged)
+		s.until("NEW of the configuration is missing, because nats-server")
+	})
 	virtualtest.Case(t, "a stream is damaged", func(t *testing.T) {
 		s := succeed(t, "killed")
 		if err := os.WriteFile(filepath.Join(s.dir, "jetstream/$G/streams/PURGED/meta.inf"), []byte("damaged"), 0o600); err != nil {

@@ -85,6 +85,11 @@ func (a *assigner) reportLosses() {
 			}
 		}
 	})
+	if len(a.lost) > 0 { // lost records only the first ones, because it writes the mark for each
+		if err := a.s.changeMark(func(m *mark) { m.lose(a.lost...) }); err != nil {
+			a.s.cfg.Logger.Errorf("JetStream takeover: %v", err)
+		}
+	}
 	for _, what := range a.lost {
 		a.s.lost(what)
 	}

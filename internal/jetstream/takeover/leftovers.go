@@ -3,8 +3,12 @@ package takeover
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 )
+
+// wholeStream matches the losses of a mark that concern a whole stream.
+var wholeStream = regexp.MustCompile(`^stream [^>]+ > \S+ (is lost|(of server .+ )?is left out)`)
 
 // Leftovers are the streams of nats-server that a takeover has not brought over.
 type Leftovers struct {
@@ -37,8 +41,7 @@ func (l *Leftovers) Of(account, stream string) error {
 			return fmt.Errorf("the streams of account %s come over when it has JetStream on all servers", account)
 		}
 		for _, text := range m.Lost {
-			rest, isNamed := strings.CutPrefix(text, "stream "+account+" > "+stream+" ")
-			if isNamed && (strings.HasPrefix(rest, "is lost") || strings.Contains(rest, "is left out")) {
+			if strings.HasPrefix(text, "stream "+account+" > "+stream+" ") && wholeStream.MatchString(text) {
 				return errors.New(text)
 			}
 		}

@@ -46,13 +46,14 @@ type outset struct {
 	Lost []string `json:"lost,omitempty"`
 }
 
-// maxLost limits the losses that a mark lists. The log has all of them.
+// maxLost limits the losses that a mark lists, except those of whole streams, which Leftovers
+// needs. The log has all of them.
 const maxLost = 100
 
 // lose adds losses to the mark.
 func (o *outset) lose(list ...string) {
 	for _, what := range list {
-		if len(o.Lost) < maxLost && !slices.Contains(o.Lost, what) {
+		if (len(o.Lost) < maxLost || wholeStream.MatchString(what)) && !slices.Contains(o.Lost, what) {
 			o.Lost = append(o.Lost, what)
 		}
 	}
