@@ -219,3 +219,23 @@ func TestStatusLeadsToALateTakeover(t *testing.T) {
 		}
 	})
 }
+
+func TestPrintedCommandChangesOnlyWhatIsListed(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startConfigured(t, t.TempDir(), "", `S { duplicate_window: "1h", consumers { c { max_ack_pending: 5, max_batch: 3 }, d {} } }, SHORT { duplicate_window: "1h" }`)
+		s.MustChange(s.withStreams("", `S { max_msgs: 7, consumers { c { max_deliver: 3 }, d {} } }, SHORT { max_age: "10m" }`))
+		s.follow(s.statusHas("duplicate_window is 1h0m0s, and 2m0s in the file; max_age"), 3)
+		s.statusHas("nothing needs attention")
+		var stream api.StreamInfo
+		var consumer api.ConsumerInfo
+		s.ask("STREAM.INFO.S", "", &stream)
+		s.ask("CONSUMER.INFO.S.c", "", &consumer)
+		if c := consumer.Config; stream.Config.Duplicates != time.Hour || c.MaxAckPending != 5 || c.MaxRequestBatch != 3 {
+			t.Errorf("%+v\n%+v", stream.Config, c)
+		}
+
+		// A consumer that is deleted stays so.
+		s.must("CONSUMER.DELETE.S.d", "")
+		s.statusHas("Consumer S > d is missing", "it was deleted")
+	})
+}

@@ -13,9 +13,9 @@ import (
 
 // entry is a stream or consumer of the configuration, and what the service knows of it.
 type entry struct {
-	name             Name
-	creation, update Request
-	invalid          error // why the API would refuse it on any server
+	name     Name
+	creation Request
+	invalid  error // why the API would refuse it on any server
 
 	seen    bool // it has existed since the last start or reload
 	finding *Finding
@@ -52,22 +52,23 @@ func newStreamEntry(s *config.Stream) *streamEntry {
 	name, body := s.Config.Name, encode(keysOf(s.Config))
 	e := &streamEntry{file: s.Config, entry: entry{
 		name:     Name{Account: s.Account, Stream: name},
-		creation: Request{api.Prefix + "STREAM.CREATE." + name, body}, update: Request{api.Prefix + "STREAM.UPDATE." + name, body},
+		creation: Request{api.Prefix + "STREAM.CREATE." + name, body},
 	}}
 	var refused *apierr.Error
 	e.want, refused = stream.Check(s.Config, stream.Limits{}, false)
 	e.invalid = asError(refused)
 	for _, c := range s.Consumers {
-		request := func(action string) Request {
-			body := encode(map[string]any{"stream_name": name, "action": action, "config": keysOf(c.Config)})
-			return Request{api.Prefix + "CONSUMER.CREATE." + name + "." + c.Config.Name, body}
-		}
 		_, refused := checkConsumer(c.Config, &e.want)
 		e.consumers = append(e.consumers, &consumerEntry{file: c.Config, entry: entry{
-			name: Name{s.Account, name, c.Config.Name}, creation: request(api.ActionCreate), update: request(api.ActionUpdate), invalid: asError(refused),
+			name: Name{s.Account, name, c.Config.Name}, creation: consumerRequest(name, api.ActionCreate, c.Config), invalid: asError(refused),
 		}})
 	}
 	return e
+}
+
+func consumerRequest(stream, action string, cfg api.ConsumerConfig) Request {
+	body := encode(map[string]any{"stream_name": stream, "action": action, "config": keysOf(cfg)})
+	return Request{api.Prefix + "CONSUMER.CREATE." + stream + "." + cfg.Name, body}
 }
 
 // checkConsumer returns the configuration of a consumer with the API's defaults.
@@ -101,29 +102,34 @@ func (e *entry) missing(why Reason, err error) *Finding {
 	return f
 }
 
-// differing returns nil without differences. refused is the API's objection to an update.
-func (e *entry) differing(differences []string, refused *apierr.Error) *Finding {
+// differing returns nil without differences. refused is the API's objection to the update.
+func (e *entry) differing(differences []string, update Request, refused *apierr.Error) *Finding {
 	if len(differences) == 0 {
 		return nil
 	}
 	f := &Finding{Name: e.name, Differences: differences, Err: asError(refused)}
 	if refused == nil {
-		f.Remedy = e.update
+		f.Remedy = update
 	}
 	return f
 }
 
-// compare leaves out the defaults that depend on the limits of a server or on another stream.
+// compare leaves out the defaults that depend on the limits of a server or on another stream. Its
+// update keeps their values, so that it changes only the listed differences.
 func (e *streamEntry) compare(have *api.StreamConfig) *Finding {
-	want, refused := stream.CheckUpdate(have, e.file, stream.Limits{}, false)
-	want.MirrorDirect = have.MirrorDirect
-	if e.file.Duplicates == 0 {
-		want.Duplicates = have.Duplicates
+	asked := e.file
+	if asked.Mirror != nil {
+		asked.MirrorDirect = have.MirrorDirect
 	}
-	return e.differing(differences(*have, want), refused)
+	if asked.Duplicates == 0 && (asked.MaxAge == 0 || have.Duplicates <= asked.MaxAge) {
+		asked.Duplicates = have.Duplicates
+	}
+	want, refused := stream.CheckUpdate(have, asked, stream.Limits{}, false)
+	return e.differing(differences(*have, want), Request{api.Prefix + "STREAM.UPDATE." + asked.Name, encode(keysOf(asked))}, refused)
 }
 
 // compare leaves out a pause, and the defaults that depend on the limits of a server or an account.
+// Its update keeps their values.
 func (e *consumerEntry) compare(have *api.ConsumerConfig, of *api.StreamConfig) *Finding {
 	want, refused := checkConsumer(e.file, of)
 	if refused == nil {
@@ -134,7 +140,9 @@ func (e *consumerEntry) compare(have *api.ConsumerConfig, of *api.StreamConfig) 
 		}
 	}
 	want.PauseUntil = have.PauseUntil
-	want.MaxAckPending = cmp.Or(e.file.MaxAckPending, have.MaxAckPending)
-	want.MaxRequestBatch = cmp.Or(e.file.MaxRequestBatch, have.MaxRequestBatch)
-	return e.differing(differences(*have, want), refused)
+	kept := e.file
+	kept.MaxAckPending = cmp.Or(kept.MaxAckPending, have.MaxAckPending)
+	kept.MaxRequestBatch = cmp.Or(kept.MaxRequestBatch, have.MaxRequestBatch)
+	want.MaxAckPending, want.MaxRequestBatch = kept.MaxAckPending, kept.MaxRequestBatch
+	return e.differing(differences(*have, want), consumerRequest(e.name.Stream, api.ActionUpdate, kept), refused)
 }
