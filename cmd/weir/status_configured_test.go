@@ -88,11 +88,27 @@ func TestConfiguredStreamsWaitForARestore(t *testing.T) {
 		s.must("STREAM.DELETE.NEW", "")
 		time.Sleep(time.Minute) // the bucket notes the deletions
 		s.statusHas("Stream ORDERS is missing", "it was deleted")
-		s.MustChange(s.withStreams("", streams+", NEW { storage: memory }"))
-		s.statusHas("the backups have a stream of this name")
+		s.MustChange(s.withStreams("", streams+", RENAMED { subjects: NEW }"))
+		s.statusHas("the backups have a stream of this name", "a folder of its own")
 		s.restore("ORDERS", 0, "ORDERS restored: 3 messages")
 		s.statusHas("nothing needs attention")
-		s.has("NEW", words{})
+		s.has("RENAMED", words{})
+	})
+}
+
+func TestConfiguredStreamLeavesItsSubjectsToARestore(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		bucket := t.TempDir()
+		old := startConfigured(t, bucket, "", "OLD {}")
+		old.publish("OLD", 3, "order")
+		old.saved()
+		old.Shutdown()
+
+		s := startConfigured(t, bucket, "", "NEW { subjects: OLD }, OTHER {}")
+		s.statusHas("Stream NEW is missing", "another stream with its subjects", "stream OLD")
+		s.has("OTHER", words{})
+		s.restore("OLD", 0, "OLD restored: 3 messages")
+		s.statusHas("Stream NEW is missing", "subjects overlap")
 	})
 }
 

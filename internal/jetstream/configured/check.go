@@ -36,7 +36,11 @@ func Check(file *config.Config) error {
 }
 
 func (e *streamEntry) overlaps(other *streamEntry) bool {
-	return e.name.Account == other.name.Account && slices.ContainsFunc(e.want.Subjects, func(own string) bool {
-		return slices.ContainsFunc(other.want.Subjects, func(theirs string) bool { return subject.Overlap(own, theirs) })
+	return e.name.Account == other.name.Account && overlap(e.want.Subjects, other.want.Subjects)
+}
+
+func overlap(a, b []string) bool {
+	return slices.ContainsFunc(a, func(own string) bool {
+		return slices.ContainsFunc(b, func(theirs string) bool { return subject.Overlap(own, theirs) })
 	})
 }

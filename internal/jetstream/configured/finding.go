@@ -25,6 +25,7 @@ const (
 	NotTakenOver   Reason = "nats-server may have a stream of this name that was not taken over"
 	ReadOnly       Reason = "the backups are read_only, as during a restore"
 	Saved          Reason = "the backups have a stream of this name"
+	SubjectsSaved  Reason = "the backups have another stream with its subjects"
 	BackupsUnknown Reason = "the backups cannot be read, and may have a stream of this name"
 )
 

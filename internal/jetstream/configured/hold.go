@@ -1,9 +1,15 @@
 package configured
 
 import (
+	"cmp"
+	"fmt"
+	"strings"
 	"time"
 
+	"weir/internal/base"
 	"weir/internal/protocol/api"
+	"weir/internal/state/meta"
+	"weir/internal/store/offsite"
 )
 
 // bucketTime is how long the bucket may take to list the backups of one stream.
@@ -34,12 +40,50 @@ func (r *round) hold(e *streamEntry) (Reason, error) {
 	case e.saved:
 		return Saved, nil
 	}
+	for _, other := range r.restorable(e.name.Account) {
+		if overlap(e.want.Subjects, other.Subjects) && r.cfg.Node.AssignmentOf(e.name.Account, other.Name) == nil {
+			return SubjectsSaved, fmt.Errorf("stream %s", other.Name)
+		}
+	}
 	return "", nil
 }
 
+// restorable returns the streams of an account that only the backups of an earlier cluster have. It
+// asks once for each plan, and returns what it could read in time: a large bucket must not keep
+// every new stream waiting, and a restore says so if subjects are taken.
+func (r *round) restorable(account string) []api.StreamConfig {
+	list, asked := r.plan.restorable[account]
+	if asked {
+		return list
+	}
+	var own string
+	r.cfg.Node.View(func(s *meta.State) { own = strings.ToLower(s.ClusterID()) })
+	ctx, cancel := r.within(bucketTime)
+	defer cancel()
+	var unread error
+	store, err := r.cfg.Backups()
+	if err == nil {
+		err = store.Catalog(ctx, account, "", func(s *offsite.Saved) error {
+			if s.Err != nil || s.Deleted || s.Backups[0].Cluster == own || r.cfg.Node.AssignmentOf(account, s.Stream) != nil {
+				return nil
+			}
+			if b, err := store.Read(ctx, s.Backups[0]); err != nil {
+				unread = err
+			} else {
+				list = append(list, b.Config)
+			}
+			return ctx.Err()
+		})
+	}
+	if err = cmp.Or(err, unread); err != nil && r.ctx.Err() == nil {
+		r.cfg.Logger.Warnf("JetStream cannot compare the subjects in the configuration with all backups of account %s: %v", account, err)
+	}
+	base.Put(&r.plan.restorable, account, list)
+	return list
+}
+
 // isSaved reports whether the bucket has messages of a stream of that name. A stream that was
-// deleted counts, because that may have been an accident. It does not count for a memory stream,
-// which is missing after every restart of a single server.
+// deleted counts, because that may have been an accident.
 func (r *round) isSaved(e *streamEntry) (bool, error) {
 	store, err := r.cfg.Backups()
 	if err != nil {
@@ -47,5 +91,5 @@ func (r *round) isSaved(e *streamEntry) (bool, error) {
 	}
 	ctx, cancel := r.within(bucketTime)
 	defer cancel()
-	return store.Has(ctx, e.name.Account, e.name.Stream, e.want.Storage != api.MemoryStorage)
+	return store.Has(ctx, e.name.Account, e.name.Stream)
 }

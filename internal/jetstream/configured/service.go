@@ -13,6 +13,7 @@ import (
 	"weir/internal/config"
 	"weir/internal/jetstream"
 	"weir/internal/jetstream/takeover"
+	"weir/internal/protocol/api"
 	"weir/internal/router"
 	"weir/internal/store/offsite"
 )
@@ -56,6 +57,8 @@ type plan struct {
 	backups  config.Backups
 	tried    atomic.Bool   // a round has ended
 	replaced chan struct{} // closed by the next reload, or by Stop
+
+	restorable map[string][]api.StreamConfig // by account, see round.restorable
 }
 
 // New returns a service whose work begins with Start.

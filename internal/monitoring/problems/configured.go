@@ -47,7 +47,8 @@ func (s *search) configured(c *Configured) {
 		p.Action = "Restore it, or remove it from the file and reload. Or create it anew as a user of the account."
 	default:
 		p.Detail = c.Error
-		p.Action = `Bring its messages back first, such as with "weir backups restore". Only to start without them, create it empty as a user of the account.`
+		p.Action = `Bring its messages back first, such as with "weir backups restore". Only to start without them, create it empty as a user of the account. ` +
+			"If the backups are those of another cluster that still runs, give this one a folder of its own instead, and reload."
 	}
 	s.add(p)
 }
