@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"weir/internal/base/basetest"
 	"weir/internal/config"
 	"weir/internal/host/virtual/virtualtest"
+	"weir/internal/monitoring/monitor"
 	"weir/internal/server"
 	"weir/internal/server/servertest"
 	"weir/internal/state/meta"
@@ -120,6 +122,10 @@ func TestConfiguredStreamWaitsForEnoughServers(t *testing.T) {
 		c.Start(0)
 		c.Start(1)
 		basetest.Until(t, "two servers are too few", func() bool { return c.Logged("JOBS of the configuration is missing") > 0 })
+		if isHealthy(c.Servers[0]) {
+			t.Error("the server is healthy at once")
+		}
+		basetest.Until(t, "the next server may start", func() bool { return isHealthy(c.Servers[0]) && isHealthy(c.Servers[1]) })
 		c.Start(2)
 		basetest.Until(t, "the consumer exists", func() bool { return c.Logged("JOBS > w of the configuration exists") > 0 })
 	})
@@ -240,6 +246,28 @@ func TestConfiguredStreamMayBeAVariable(t *testing.T) {
 		s := servertest.StartReloaded(t, `jetstream { streams { AGE: "1h", A { max_age: $AGE, consumers { c {}, d: $c } }, B: $A } }`)
 		if s.Log.Count("of the configuration exists now") != 6 {
 			t.Error(s.Log.All())
+		}
+	})
+}
+
+func isHealthy(s *server.Server) bool {
+	return s.Monitor().Healthz(monitor.HealthzOptions{}).Status == "ok"
+}
+
+func TestHealthyServerHasItsConfiguredStreams(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		const same = "A { replicas: 3 }, JOBS { replicas: 3, consumers { w {} } }"
+		c := configuredCluster(t, 3, same, same, same)
+		for i := range c.Servers {
+			c.Start(i)
+		}
+		for began := time.Now(); !slices.ContainsFunc(c.Servers, isHealthy); time.Sleep(time.Millisecond) {
+			if time.Since(began) > time.Minute {
+				t.Fatal("no server is healthy")
+			}
+		}
+		if c.Logged("JOBS > w of the configuration exists") == 0 {
+			t.Error("a server is healthy before the consumer exists")
 		}
 	})
 }

@@ -29,6 +29,7 @@ import (
 	"weir/internal/config/tlsconf"
 	"weir/internal/host/limits"
 	"weir/internal/jetstream"
+	"weir/internal/jetstream/configured"
 	"weir/internal/jetstream/pulls"
 	"weir/internal/jetstream/takeover"
 	"weir/internal/links/cluster"
@@ -369,7 +370,7 @@ func (s *Server) unready() error {
 		unfinished = errors.New("JetStream is opening its streams")
 	}
 	if _, tried := js.configured.Progress(); unfinished == nil && !tried {
-		unfinished = errors.New("JetStream is creating the streams of the configuration")
+		unfinished = configured.ErrStarting
 	}
 	return cmp.Or(js.node.Healthy(), unfinished)
 }

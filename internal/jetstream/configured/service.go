@@ -4,6 +4,9 @@ package configured
 
 import (
 	"context"
+	"errors"
+	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -49,6 +52,8 @@ type Service struct {
 	plan     atomic.Pointer[plan]
 	findings atomic.Pointer[[]Finding] // of the last round
 	created  atomic.Int64
+	// startEnds is when Starting ends, as an elapsed time of the clock.
+	startEnds atomic.Int64
 }
 
 // plan is the work for one start or reload. Only the service's goroutine uses its entries.
@@ -67,6 +72,9 @@ func New(cfg Config, file *config.Config) *Service {
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.findings.Store(new([]Finding))
 	s.Update(file)
+	if len(file.JetStream.Streams) > 0 {
+		s.startEnds.Store(math.MaxInt64)
+	}
 	return s
 }
 
@@ -95,6 +103,37 @@ func (s *Service) Progress() (created int64, tried bool) {
 	return s.created.Load(), s.plan.Load().tried.Load()
 }
 
+// ErrStarting is why a server is not ready while its streams are created.
+var ErrStarting = errors.New("JetStream is creating the streams of the configuration")
+
+// Starting returns ErrStarting from a start until the streams and consumers exist. The wait is
+// bounded once JetStream works, because a stream may need a server that starts only when this one
+// is healthy, or can never be created. A reload does not begin it again.
+func (s *Service) Starting() error {
+	if int64(s.cfg.Clock.Elapsed()) < s.startEnds.Load() {
+		return ErrStarting
+	}
+	return nil
+}
+
+// Starting lasts for at most firstRoundTime of the first round, and for retryTime after it.
+const (
+	firstRoundTime = 15 * time.Second
+	retryTime      = 5 * time.Second
+)
+
+func (s *Service) endStartWithin(d time.Duration) {
+	s.startEnds.Store(min(s.startEnds.Load(), int64(s.cfg.Clock.Elapsed()+d)))
+}
+
+// isPending reports whether the next rounds may create the stream or one of its consumers.
+func (e *streamEntry) isPending() bool {
+	if !e.seen {
+		return e.invalid == nil && (e.finding == nil || e.finding.Missing == Refused)
+	}
+	return slices.ContainsFunc(e.consumers, func(c *consumerEntry) bool { return !c.seen && c.invalid == nil })
+}
+
 // Findings lists the streams and consumers that are not as the configuration says.
 func (s *Service) Findings() []Finding { return *s.findings.Load() }
 
@@ -110,12 +149,19 @@ func (s *Service) run() {
 	for p := s.plan.Load(); s.ctx.Err() == nil; p = s.plan.Load() {
 		if len(p.streams) == 0 {
 			s.findings.Store(new([]Finding))
+			s.endStartWithin(0)
 			<-p.replaced
 			continue
 		}
 		for pause := firstPause; ; {
 			if s.cfg.Node.MetaHealth() == nil && s.cfg.Takeover.Unfinished() == nil {
+				s.endStartWithin(firstRoundTime)
 				(&round{Service: s, plan: p}).run()
+				if slices.ContainsFunc(p.streams, (*streamEntry).isPending) {
+					s.endStartWithin(retryTime)
+				} else {
+					s.endStartWithin(0)
+				}
 				p.tried.Store(true)
 				pause = min(max(2*pause, readyPause), lastPause)
 			} else {

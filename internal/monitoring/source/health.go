@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"fmt"
 
 	"weir/internal/auth/operator"
@@ -21,7 +22,7 @@ func (s *server) health(opts monitor.HealthzOptions) monitor.Health {
 	if s.Node != nil {
 		c.NeedsRestart = s.Node.NeedsRestart()
 		c.Meta = s.Node.MetaHealth
-		c.Node = s.Node.Failure
+		c.Node = func() error { return cmp.Or(s.Node.Failure(), s.Configured.Starting()) }
 		c.Streams = s.streamHealth
 	}
 	// No JetStream request works while a takeover waits, on whichever server it arrives.
