@@ -177,11 +177,12 @@ func TestCheckReportsFaultsOfStreams(t *testing.T) {
 		"jetstream { streams { A {} }\nstreams { B {}\nB { consumers { c {} }\nconsumers { d {} } } } }": {
 			`:2: key "streams" is given twice`, `:3: key "B" is given twice`, `:4: key "consumers" is given twice`,
 		},
-		"jetstream { key_value { a {} } }\njetstream: enabled":                      {`:2: key "jetstream" is given twice`},
-		"accounts { A { jetstream { streams { S {} }\nstreams: 3 } } }":             {`:2: key "streams" is given twice`},
-		"jetstream { streams { KV_a {} }\nkey_value { a {} } }":                     {`:2: stream "KV_a" is defined twice`},
-		"accounts { A { jetstream: enabled } }\njetstream { streams { S {} } }":     {`:2: stream "S" belongs in the jetstream block of an account`},
-		"jetstream: enabled\naccounts { A { jetstream { max_streams { S {} } } } }": {`:2: key "max_streams" must be an integer`},
+		"jetstream { key_value { a {} } }\njetstream: enabled":                           {`:2: key "jetstream" is given twice`},
+		"accounts { A { jetstream { streams { S {} }\nstreams: 3 } } }":                  {`:2: key "streams" is given twice`},
+		"jetstream { streams { Q { retention: workqueue, consumers { a {}\nb {} } } } }": {`:2: consumer "b": on a work queue`},
+		"jetstream { streams { KV_a {} }\nkey_value { a {} } }":                          {`:2: stream "KV_a" is defined twice`},
+		"accounts { A { jetstream: enabled } }\njetstream { streams { S {} } }":          {`:2: stream "S" belongs in the jetstream block of an account`},
+		"jetstream: enabled\naccounts { A { jetstream { max_streams { S {} } } } }":      {`:2: key "max_streams" must be an integer`},
 		"jetstream { streams {\nA { subjects: 'a.>' }\nB { subjects: a.b }\nC { replicas: 3 }\n'D.E' {}\nF { consumers {\nc { metadata { weir.retry_after: soon } } } } } }": {
 			`:3: stream "B": its subjects overlap with those of stream "A"`, `:4: stream "C": replicas > 1`, `:5: stream "D.E": stream name`, `:7: consumer "c": weir.retry_after`,
 		},
@@ -254,4 +255,10 @@ func TestPrintedCommandChangesOnlyWhatIsListed(t *testing.T) {
 		s.must("CONSUMER.DELETE.S.d", "")
 		s.statusHas("Consumer S > d is missing", "it was deleted")
 	})
+}
+
+func TestCheckOfAReloadReportsFaultsOfStreams(t *testing.T) {
+	h := newHarness()
+	status := h.env.run([]string{"-t", "-c", writeConf(t, "jetstream {}"), "--test_reload", writeConf(t, "jetstream { streams { C { replicas: 3 } } }")})
+	expectOutput(t, status, h.stderr.String(), 1, `stream "C": replicas > 1`)
 }

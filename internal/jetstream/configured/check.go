@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"weir/internal/config"
+	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
 	"weir/internal/protocol/subject"
 )
@@ -29,6 +30,8 @@ func Check(file *config.Config) error {
 		for i, c := range e.consumers {
 			if c.invalid != nil {
 				faults.Addf(s.Consumers[i].Pos(), "consumer %q: %v", c.name.Consumer, c.invalid)
+			} else if j := slices.IndexFunc(e.consumers[:i], c.overlaps); j >= 0 && e.want.Retention == api.WorkQueueRetention {
+				faults.Addf(s.Consumers[i].Pos(), "consumer %q: on a work queue it needs a filter that does not overlap with consumer %q", c.name.Consumer, e.consumers[j].name.Consumer)
 			}
 		}
 	}
@@ -37,6 +40,11 @@ func Check(file *config.Config) error {
 
 func (e *streamEntry) overlaps(other *streamEntry) bool {
 	return e.name.Account == other.name.Account && overlap(e.want.Subjects, other.want.Subjects)
+}
+
+func (e *consumerEntry) overlaps(other *consumerEntry) bool {
+	own, theirs := e.file.Filters(), other.file.Filters()
+	return other.invalid == nil && (len(own) == 0 || len(theirs) == 0 || overlap(own, theirs))
 }
 
 func overlap(a, b []string) bool {
