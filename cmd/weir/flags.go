@@ -59,6 +59,14 @@ func parseServeFlags(args []string) (*serveFlags, error) {
 	return f, nil
 }
 
+// parseRest reads the flags after a wrong argument, because they may say how to log the error.
+func (f *serveFlags) parseRest() {
+	for rest := f.set.Args(); len(rest) > 0; {
+		_ = f.set.Parse(rest) // only the first error is reported
+		rest = rest[max(1, len(rest)-f.set.NArg()):]
+	}
+}
+
 // describeArgument names an argument that is no flag, unless it may be the rest of a
 // password.
 func (f *serveFlags) describeArgument() string {

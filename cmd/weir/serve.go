@@ -19,6 +19,7 @@ import (
 func (env *environment) serve(args []string) error {
 	f, err := parseServeFlags(args)
 	if err != nil {
+		f.parseRest()
 		return env.failAs(logOptions(f.withoutFile()), err)
 	}
 	switch {

@@ -20,6 +20,7 @@ func TestFailedStartIsLoggedAsJSON(t *testing.T) {
 		{[]string{"--log_format", "json", "-n", "n1", "-c", writeConf(t, "{")}, 1, "is not closed"},
 		{[]string{"--log_format", "json", "-n", "n1", "-l", file}, 1, "open the log file"},
 		{[]string{"--log_format", "json", "-n", "n1", "--zork"}, 1, "-zork"},
+		{[]string{"--zork", "1", "---", "--log_format", "json", "-n", "n1"}, 1, "-zork"},
 	} {
 		h := newHarness()
 		h.startErr = errors.New("the port is in use")
