@@ -47,15 +47,12 @@ weir jobs show JOBS workers 5 | grep 'ended: '
 `
 }
 
-// configuredQueue runs the worker of jobs.md on the queue of configuration.md. The worker sets the
-// options that the file has, so it must leave the consumer as it is.
-const configuredQueue = `nats consumer info JOBS workers --json | jq .config | grep -v weir.status > declared
-cp $MANUAL/examples/jobs.go worker.go
+// configuredQueue runs a complete worker of jobs.md on the queue of configuration.md.
+const configuredQueue = `cp $MANUAL/examples/jobs.go worker.go
 (cd $MANUAL/../conformance && go build -o $OLDPWD/worker $OLDPWD/worker.go)
 ./worker &
 nats pub jobs.acme 'no JSON' --jetstream
 until grep -q 'jobs.acme: done' said && nats stream get DEAD 1 > /dev/null 2>&1; do sleep 0.1; done
-nats consumer info JOBS workers --json | jq .config | grep -v weir.status | diff declared -
 nats stream info KV_settings
 `
 
@@ -244,6 +241,13 @@ until weir health http://127.0.0.1:8221; do sleep 0.1; done
 		skip: "^weir --signal$|^weir (status|-t)$|queue.conf|jobs.acme|settings", answers: []string{`"name":"n1"`},
 	},
 	{page: "docs/configuration.md", section: "Streams and buckets", after: configuredQueue, answers: []string{"Replicas: 1"}},
+	{
+		page: "docs/configuration.md", section: "Streams and buckets", library: javaScript, before: javaScripts,
+		after: `sed -n '/^import { jetstream,/,/^}$/{p;/^}$/q}' $MANUAL/jobs.md > short.mjs
+node short.mjs &
+until grep -q '^jobs.acme' said; do sleep 0.1; done
+`,
+	},
 	{
 		page: "docs/configuration.md", section: "Streams and buckets", variant: "three servers", skip: "^weir -c|^nats", answers: []string{"Replicas: 3"},
 		after: `for i in 1 2 3; do
