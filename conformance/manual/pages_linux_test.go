@@ -336,7 +336,7 @@ nats consumer add S C --pull --ack explicit --defaults
 		page: "docs/upgrading.md", inline: true, hosts: []string{"host1"},
 		before: "mkdir -p /run/weir\necho 'pidfile: /run/weir/weir.pid' > weir.conf\nserve host1 weir.conf\n",
 		names:  []string{"ldm=PID", "ldm=/run/weir/weir.pid"},
-		skip:   "^weir (upgrade|status|hold)", // TestRollingUpgrade and the walk of clustering.md run them
+		skip:   "^weir (upgrade|status|hold|alarms)", // TestRollingUpgrade and other walks run them
 		after:  "wait\ngrep 'lame duck' host1.log\n",
 	},
 	{
