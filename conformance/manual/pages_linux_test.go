@@ -439,7 +439,7 @@ until grep 'Slow Consumer Detected' weir.log; do nats bench pub news --size 100K
 	{
 		page: "docs/console.md", inline: true, tools: []string{"curl"}, before: dev,
 		after: "curl -sf http://127.0.0.1:8222/console/\n",
-		skip:  "^weir (console|dev)", // the first is a client's name; the cluster already runs
+		skip:  "^weir (console|dev|letters$)", // two are only names; the cluster already runs
 	},
 	{
 		page: "docs/leaf-nodes.md", hosts: []string{"hub.example.com", "edge"},
