@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weir/internal/base"
+	"weir/internal/base/basetest"
 )
 
 // TestPageCacheOfTheKernel checks what pagedFile expects of Linux and of Go's runtime.
@@ -31,12 +32,12 @@ func TestPageCacheOfTheKernel(t *testing.T) {
 	if err := ReadCached(f, b[:1], 0); errors.Is(err, errors.ErrUnsupported) {
 		t.Skip("the temporary directory is not on ext4, XFS or Btrfs")
 	}
-	if err := unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED); err != nil {
-		t.Fatal(err)
-	}
-	if err := ReadCached(f, b, 0); !errors.Is(err, ErrUncached) {
-		t.Errorf("a file that is not cached: %v", err)
-	}
+	basetest.Until(t, "the file is not cached", func() bool { // the kernel may ignore an advice
+		if err := unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED); err != nil {
+			t.Fatal(err)
+		}
+		return errors.Is(ReadCached(f, b, 0), ErrUncached)
+	})
 	if n, err := f.ReadAt(b, 3); err != io.EOF || !bytes.Equal(b[:n], data[3:]) {
 		t.Errorf("a read beyond the end: %d bytes, %v", n, err)
 	}
