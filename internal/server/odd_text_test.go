@@ -49,12 +49,22 @@ var streamBodies = []string{
 	`{"name":"NEW","sources":[{"name":"S","filter_subject":"S.>","external":{"api":"$JS.edge.API","deliver":"copies"}}]}`,
 	`{"name":"NEW","sources":[{"name":"S","subject_transforms":[{"src":"S.>","dest":"NEW.kept.>"}]}],"republish":{"src":">","dest":"NEW.out.>"}}`,
 	`{"name":"NEW","sources":[{"name":"S","consumer":{"name":"COPY","deliver_subject":"NEW.copy"}}]}`,
+	`{"name":"NEW",` + storedAlarms + `}`,
+	`{"name":"NEW","set_alarms":{"weir.max_wait":"1m"}}`,
 }
 
-var consumerBodies = []string{
+const storedAlarms = `"weir_alarms":{"set":{"weir.max_wait":"1m"},"inherited":{"weir.max_wait":"1m"}}`
+
+// withAlarms returns the body of a request for a consumer, and two with the fields for alarms.
+func withAlarms(body string) []string {
+	const consumer = `{"stream_name":"S","config":{"name":"NEW","durable_name":"NEW","ack_policy":"explicit"`
+	return []string{body, consumer + "," + storedAlarms + "}}", consumer + `},"set_alarms":{"weir.max_wait":"1m"}}`}
+}
+
+var consumerBodies = withAlarms(
 	`{"stream_name":"S","config":{"name":"NEW","deliver_subject":"NEW.push","deliver_group":"group","ack_policy":"explicit","sample_freq":"100%",
 		"metadata":{"key":"value","weir.dead_letter":"LETTERS"}}}`,
-}
+)
 
 var apiRequests = []apiRequest{
 	{subject: "STREAM.CREATE.NEW", document: api.StreamCreateRequest{}, bodies: streamBodies, after: useStream},
@@ -74,9 +84,9 @@ var apiRequests = []apiRequest{
 	{subject: "DIRECT.GET.S", document: api.StreamMsgGetRequest{}},
 	{subject: "CONSUMER.CREATE.S", document: api.ConsumerCreateRequest{}, bodies: consumerBodies},
 	{subject: "CONSUMER.CREATE.S.NEW", document: api.ConsumerCreateRequest{}, after: useConsumer,
-		bodies: []string{`{"stream_name":"S","config":{"ack_policy":"explicit","metadata":{"key":"value","weir.order_by":"subject"}}}`}},
+		bodies: withAlarms(`{"stream_name":"S","config":{"ack_policy":"explicit","metadata":{"key":"value","weir.order_by":"subject"}}}`)},
 	{subject: "CONSUMER.DURABLE.CREATE.S.NEW", document: api.ConsumerCreateRequest{}, after: useConsumer,
-		bodies: []string{`{"stream_name":"S","config":{"durable_name":"NEW","ack_policy":"explicit","priority_policy":"pinned_client","priority_groups":["group"],"metadata":{"key":"value"}}}`}},
+		bodies: withAlarms(`{"stream_name":"S","config":{"durable_name":"NEW","ack_policy":"explicit","priority_policy":"pinned_client","priority_groups":["group"],"metadata":{"key":"value"}}}`)},
 	{subject: "CONSUMER.NAMES.S", document: api.ConsumerNamesRequest{}},
 	{subject: "CONSUMER.LIST.S", document: api.ConsumerNamesRequest{}},
 	{subject: "CONSUMER.UNPIN.S.C", document: api.ConsumerUnpinRequest{}},
