@@ -122,7 +122,7 @@ func TestGapOfASource(t *testing.T) {
 		origin := s.scene("ORIGIN", streamConfig{MaxMsgs: 20})
 		origin.send(10)
 		setSources := func(on bool) {
-			for name, filter := range map[string]string{"ALL": "", "WIDE": "ORIGIN.>", "SOME": "ORIGIN.1"} {
+			for name, filter := range map[string]string{"ALL": "", "WIDE": ">", "SOME": "ORIGIN.1"} {
 				cfg := streamConfig{Name: name}
 				if on {
 					cfg.Sources = []*jetstream.StreamSource{{Name: origin.name, FilterSubject: filter}}
@@ -138,7 +138,7 @@ func TestGapOfASource(t *testing.T) {
 		origin.send(100)
 		setSources(true)
 		s.wantNoProblem("SOME")
-		s.wantNoProblem("WIDE")
+		s.wantProblem("WIDE", "critical .* has missed 80 messages")
 		s.follow(s.wantProblem("ALL", "critical .* has missed 80 messages. ORIGIN deleted its messages 11 to 90"))
 	})
 }

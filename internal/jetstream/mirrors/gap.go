@@ -22,8 +22,9 @@ type Gap struct {
 // deleted messages after it matched.
 func (f *fetcher) noteGap(c *consumerInfo, position uint64) {
 	gap := &Gap{f.Config.Name, position + 1, 0, c.deleted != nil, f.env.Clock.Now()}
+	filters := c.Config.Filters()
 	switch {
-	case position == 0, len(c.Config.Filters()) > 0, stream.HoldsValues(gap.Origin):
+	case position == 0, len(filters) > 0 && !slices.Contains(filters, ">"), stream.HoldsValues(gap.Origin):
 	case c.deleted != nil:
 		gap.Last = *c.deleted
 	default:
