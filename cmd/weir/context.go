@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"weir/internal/monitoring/problems"
 )
 
 // The NATS project has two libraries for contexts. One would make every program that embeds Weir
@@ -76,6 +78,9 @@ func (l *login) applyContext() error {
 		value := settings[key]
 		text, isText := value.(string)
 		switch {
+		case l.borrows && strings.EqualFold(key, "jetstream_api_prefix") && text != "" && l.domain+l.apiPrefix == "":
+			return fmt.Errorf("the selected context %s has an API prefix, which may or may not be meant for these servers. Add --context %s, or --no-context",
+				l.context, problems.ShellWord(l.context))
 		case l.borrows && !slices.Contains(borrowedSettings, strings.ToLower(key)):
 		case isText && fields[strings.ToLower(key)] != nil:
 			*fields[strings.ToLower(key)] = text

@@ -105,6 +105,11 @@ func TestContextReachesTheStreamsThatNatsReaches(t *testing.T) {
 		for key, value := range map[string]string{"jetstream_api_prefix": "owner.API", "socks_proxy": "socks5://127.0.0.1:4299", "nsc": "nsc://O/A/u"} {
 			d.saveContext("other", settings{"url": "127.0.0.1:4299", "user": "guest", "password": "pw", key: value})
 			d.selectContext("other")
+			if key == "jetstream_api_prefix" {
+				d.want("alarms S -s "+s.ClientURL(), 1, "has an API prefix", "--no-context")
+				d.want("alarms S --context other -s "+s.ClientURL(), 0, "1h")
+				continue
+			}
 			d.want("alarms S -s "+s.ClientURL(), 0, "2h")
 		}
 
