@@ -10,6 +10,7 @@ import (
 
 	"weir/internal/base"
 	"weir/internal/base/basetest"
+	"weir/internal/jetstream"
 	"weir/internal/jetstream/nodetest"
 	"weir/internal/jetstream/peers"
 	"weir/internal/protocol/api"
@@ -79,18 +80,18 @@ func TestStartWithAWrongClock(t *testing.T) {
 		c.Clock = clock
 		c.Create(h)
 		h.Node.Start()
+		self, nodes := h.Node.ID(), map[base.NodeID]*jetstream.Node{}
+		for _, x := range c.All { // the filter still runs while the test's end clears x.Node
+			nodes[x.Node.ID()] = x.Node
+		}
 		c.Net.Mu.Lock()
 		c.Net.Filter = func(from, to base.NodeID, kind byte, frame []byte) bool {
-			if from != h.Node.ID() || !nodetest.Calls(kind, frame, 32) {
+			if from != self || !nodetest.Calls(kind, frame, 32) {
 				return false
 			}
 			// The request for the time arrives late, and its sender continues meanwhile.
 			late := slices.Clone(frame)
-			for _, other := range c.All {
-				if node := other.Node; node.ID() == to {
-					time.AfterFunc(1500*time.Millisecond, func() { node.HandleFrame(from, kind, late) })
-				}
-			}
+			time.AfterFunc(1500*time.Millisecond, func() { nodes[to].HandleFrame(from, kind, late) })
 			return true
 		}
 		c.Net.Mu.Unlock()
