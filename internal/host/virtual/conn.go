@@ -85,7 +85,7 @@ func (c *conn) Write(b []byte) (written int, err error) {
 			return written, nil
 		}
 		c.out.changed.Broadcast()
-		c.out.wait(earlier(c.out.refusedAt, c.writeDeadline))
+		c.out.wait(earlier(c.out.nextTurn(), earlier(c.out.refusedAt, c.writeDeadline)))
 	}
 }
 

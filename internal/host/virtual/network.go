@@ -35,6 +35,7 @@ type Network struct {
 	conns     map[*conn]struct{} // open ends of connections
 	ports     int                // how many ports the network has chosen
 	faults    map[direction]fault
+	lines     map[direction]line
 }
 
 // direction is the way from one host to another, by their names.
@@ -60,6 +61,7 @@ func NewJitteryNetwork(random *rand.Rand, jitter time.Duration) *Network {
 	return &Network{
 		random: random, jitter: jitter, ips: map[string]netip.Addr{"localhost": Loopback},
 		listeners: map[netip.AddrPort]*listener{}, conns: map[*conn]struct{}{}, faults: map[direction]fault{},
+		lines: map[direction]line{},
 	}
 }
 
@@ -143,7 +145,7 @@ func (n *Network) wakeAll() {
 // latency returns a random latency for data that is sent now.
 func (n *Network) latency(d direction) time.Duration {
 	f := n.faults[d]
-	return Latency + n.upTo(n.jitter) + n.upTo(f.delay) + f.lag()
+	return Latency + n.lines[d].Delay + n.upTo(n.jitter) + n.upTo(f.delay) + f.lag()
 }
 
 func (n *Network) upTo(d time.Duration) time.Duration {

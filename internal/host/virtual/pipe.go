@@ -25,6 +25,7 @@ type pipe struct {
 	size   int       // bytes that count against room
 	room   int       // the most bytes that it holds
 	lastAt time.Time // when the newest chunk arrives
+	sentAt time.Time // when a line with a rate has sent the newest chunk
 	endAt  time.Time // when the end of the data arrives; zero while the writer has not closed
 	// endsWithReset means that the reader gets ECONNRESET after the data, and not io.EOF.
 	endsWithReset bool
@@ -80,6 +81,9 @@ const packetSize = 16 << 10
 
 // put sends as much of b as there is room for, and returns how much that is.
 func (p *pipe) put(b []byte) int {
+	if !p.abandoned && p.network.lines[p.way].Rate > 0 {
+		return p.putOnLine(b)
+	}
 	n := min(len(b), p.room-p.size)
 	p.size += n
 	switch rate := p.network.faults[p.way].rate; {
