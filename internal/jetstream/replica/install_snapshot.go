@@ -49,7 +49,7 @@ type installation struct {
 func (s *Stream) CatchUp(offer *rafthost.Offer) (done bool, err error) {
 	return s.install(offer.Index, func(i *installation) (bool, error) {
 		return s.store.CatchUp(&msgstore.Round{
-			Origin: offer.Origin, Includes: offer.Includes, Continues: offer.Continues, Begin: i.begin, Wrote: i.wrote,
+			History: offer.History, Includes: offer.Includes, Continues: offer.Continues, Begin: i.begin, Wrote: i.wrote,
 			Ask: func(request []byte) io.Reader {
 				i.in.Reader = offer.Ask(request)
 				return &i.in

@@ -40,9 +40,10 @@ type RoundMachine interface {
 // Offer is a snapshot from which a RoundMachine may ask for what it lacks.
 type Offer struct {
 	From base.NodeID
-	// Index is the snapshot's index. Origin names its last entry, for Includes in later rounds.
-	Index  uint64
-	Origin []byte
+	// Index is the snapshot's index. History describes the log up to it, for Includes in later
+	// rounds.
+	Index   uint64
+	History []byte
 	// Continues means that the last entry which the machine has applied is known to be in the
 	// snapshot's history.
 	Continues bool
@@ -50,9 +51,9 @@ type Offer struct {
 	s *snapshotStream
 }
 
-// Includes reports whether the snapshot of an earlier Origin is known to be in this one's history.
-func (o *Offer) Includes(origin []byte) bool {
-	earlier := decodeHistory(origin)
+// Includes reports whether the History of an earlier offer is known to be part of this one's.
+func (o *Offer) Includes(encoded []byte) bool {
+	earlier := decodeHistory(encoded)
 	return earlier != nil && o.s.history.includes(earlier)
 }
 
@@ -116,7 +117,7 @@ func (g *Group) receive(s *snapshotStream) error {
 	applied := position{g.applied.Load(), g.appliedTerm}
 	g.mu.Unlock()
 	done, err := machine.CatchUp(&Offer{
-		From: s.peer, Index: s.image.index, Origin: s.history.encode(), Continues: s.history.includes(g.historyUpTo(applied)), s: s,
+		From: s.peer, Index: s.image.index, History: s.history.encode(), Continues: s.history.includes(g.historyUpTo(applied)), s: s,
 	})
 	if err == nil && !done {
 		return errAnotherRound

@@ -19,9 +19,9 @@ type rounds struct {
 	search    time.Duration // how long a sender has nothing to write
 	ask       func(*Offer) io.Reader
 
-	mu     sync.Mutex
-	origin []byte // of the first offer
-	offers []judgement
+	mu      sync.Mutex
+	history []byte // of the first offer
+	offers  []judgement
 }
 
 // judgement is what an offer says of the receiver's state, and of the snapshot of the first offer.
@@ -65,10 +65,10 @@ func (m roundMachine) CatchUp(offer *Offer) (bool, error) {
 func (r *rounds) note(offer *Offer) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.origin == nil {
-		r.origin = offer.Origin
+	if r.history == nil {
+		r.history = offer.History
 	}
-	r.offers = append(r.offers, judgement{offer.Continues, offer.Includes(r.origin)})
+	r.offers = append(r.offers, judgement{offer.Continues, offer.Includes(r.history)})
 }
 
 func (r *rounds) count() int {

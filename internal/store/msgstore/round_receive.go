@@ -12,10 +12,10 @@ import (
 
 // Round is one round of a catch-up, as the caller of Store.CatchUp provides it.
 type Round struct {
-	// Origin names the sender's snapshot. Includes reports whether the snapshot of an earlier
-	// Origin is known to be part of this snapshot's history. Continues says the same of the store.
-	Origin    []byte
-	Includes  func(origin []byte) bool
+	// History describes the log that has led to the sender's snapshot. Includes reports whether the
+	// History of an earlier round is known to be part of it. Continues says the same of the store.
+	History   []byte
+	Includes  func(history []byte) bool
 	Continues bool
 	// Ask passes a request to Snapshot.WriteRound, and returns what that writes.
 	Ask func(request []byte) io.Reader
@@ -97,7 +97,7 @@ type roundReader struct {
 // prepare keeps the staging of earlier rounds if the sender has its history, or begins another.
 func (r *roundReader) prepare() error {
 	s, g := r.s, r.s.staging
-	fits := g != nil && (len(g.origin) == 0 || r.Includes(g.origin)) && (r.Continues || !g.continues)
+	fits := g != nil && (len(g.history) == 0 || r.Includes(g.history)) && (r.Continues || !g.continues)
 	if !fits || s.resumeStaging() != nil {
 		if err := s.restartStaging(r.Continues); err != nil {
 			return err
@@ -170,10 +170,10 @@ func (r *roundReader) begin(kind byte, payload []byte) error {
 		r.isInterrupted = true
 		return err
 	}
-	if len(g.origin) == 0 {
+	if len(g.history) == 0 {
 		r.reportWhole()
 	}
-	g.origin, g.want, g.patches = r.Origin, h.want, 0
+	g.history, g.want, g.patches = r.History, h.want, 0
 	return r.s.saveStaging()
 }
 

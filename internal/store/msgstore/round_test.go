@@ -94,7 +94,7 @@ func (p *pair) round() (done bool, err error) {
 	defer image.Close()
 	p.states[p.m.applied] = p.m.clone()
 	return p.follower.CatchUp(&Round{
-		Origin: []byte("origin"), Includes: func([]byte) bool { return p.includes }, Continues: p.continues, IsStopped: p.isStopped,
+		History: []byte("history"), Includes: func([]byte) bool { return p.includes }, Continues: p.continues, IsStopped: p.isStopped,
 		Begin: func(Lack) error { return nil }, Wrote: func(int) error { return nil }, Whole: func(why error) { p.whyWhole = append(p.whyWhole, why) },
 		Ask: func(request []byte) io.Reader {
 			var out bytes.Buffer
@@ -220,7 +220,7 @@ func (p *pair) disturbedRound() {
 	if !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, ErrMerging) {
 		p.must(err)
 	}
-	if g := p.follower.staging; g != nil && len(g.origin) == 0 && err == nil {
+	if g := p.follower.staging; g != nil && len(g.history) == 0 && err == nil {
 		p.t.Fatal("a follower with the leader's history begins again")
 	}
 	if oneIn(4) {

@@ -28,9 +28,9 @@ type stagingRecord struct {
 	// sequence after are kept. Otherwise after is 0, and the whole stream is staged.
 	continues bool
 	after     uint64
-	// origin names the snapshot of the last round, and want is the state of that snapshot.
-	origin []byte
-	want   meta
+	// history is the Round.History of the last round, and want is the state of its snapshot.
+	history []byte
+	want    meta
 	// erasedUpTo is the index up to which all erased messages are known.
 	erasedUpTo uint64
 	patches    uint64 // the number of frames in the patch
@@ -41,14 +41,14 @@ type stagingRecord struct {
 func (r *stagingRecord) encode() []byte {
 	b := appendUints([]byte{metaVersion}, uint64(r.owner.Group), uint64(r.owner.Replica), r.ownerApplied, r.after, r.erasedUpTo, r.patches)
 	b = base.AppendBool(base.AppendBool(b, r.continues), r.merging)
-	return r.want.encode(appendBytes(b, r.origin))
+	return r.want.encode(appendBytes(b, r.history))
 }
 
 func decodeStaging(b []byte) (r stagingRecord, err error) {
 	d := decodeRecord(b)
 	r.owner = StoreID{Group: base.GroupID(d.Uvarint()), Replica: base.ReplicaID(d.Uvarint())}
 	r.ownerApplied, r.after, r.erasedUpTo, r.patches = d.Uvarint(), d.Uvarint(), d.Uvarint(), d.Uvarint()
-	r.continues, r.merging, r.origin = d.Byte() != 0, d.Byte() != 0, d.Block()
+	r.continues, r.merging, r.history = d.Byte() != 0, d.Byte() != 0, d.Block()
 	if d.Bad {
 		return r, base.Corruptf("record of a catch-up does not decode")
 	}
