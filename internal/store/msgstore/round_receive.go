@@ -191,17 +191,17 @@ func (r *roundReader) reportWhole() {
 }
 
 // has reports whether the store or its staging has a message of the sender.
-func (r *roundReader) has(w witness) bool {
-	if w.seq == 0 {
+func (r *roundReader) has(want sample) bool {
+	if want.seq == 0 {
 		return true
 	}
 	in := r.s
-	if w.seq > r.g.after {
+	if want.seq > r.g.after {
 		in = r.g.store
 	}
 	var m msg.Message
-	ok, err := in.Load(w.seq, &m, nil)
-	return ok && err == nil && digest(appendRecord(nil, &m)) == w.digest
+	ok, err := in.Load(want.seq, &m, nil)
+	return ok && err == nil && digest(appendRecord(nil, &m)) == want.digest
 }
 
 func (r *roundReader) takeErased(payload []byte) error {

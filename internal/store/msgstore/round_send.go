@@ -18,12 +18,12 @@ type roundHeader struct {
 	messages, bytes uint64
 	// kept and staged are the last messages of the snapshot up to inventory.after and
 	// inventory.last.
-	kept, staged witness
+	kept, staged sample
 }
 
-// witness is a message that the receiver must have if it has the sender's history. Its sequence is
+// sample is a message that the receiver must have if it has the sender's history. Its sequence is
 // 0 if there is no such message.
-type witness struct{ seq, digest uint64 }
+type sample struct{ seq, digest uint64 }
 
 func (h *roundHeader) encode(dst []byte) []byte {
 	return h.want.encode(appendUints(append(dst, snapshotVersion), h.messages, h.bytes, h.kept.seq, h.kept.digest, h.staged.seq, h.staged.digest))
@@ -32,7 +32,7 @@ func (h *roundHeader) encode(dst []byte) []byte {
 func decodeRoundHeader(kind byte, b []byte) (h roundHeader, err error) {
 	d := base.Decoder{Rest: b}
 	version := d.Byte()
-	h.messages, h.bytes, h.kept, h.staged = d.Uvarint(), d.Uvarint(), witness{d.Uvarint(), d.Uvarint()}, witness{d.Uvarint(), d.Uvarint()}
+	h.messages, h.bytes, h.kept, h.staged = d.Uvarint(), d.Uvarint(), sample{d.Uvarint(), d.Uvarint()}, sample{d.Uvarint(), d.Uvarint()}
 	if kind != frameRound || version != snapshotVersion || d.Bad {
 		return h, base.Corruptf("not a round of version %d", snapshotVersion)
 	}
@@ -110,13 +110,13 @@ func (r roundWriter) writeHeader() error {
 		return err
 	}
 	h := roundHeader{want: r.meta}
-	h.kept, err = r.witnessUpTo(segs, r.has.after)
+	h.kept, err = r.sampleUpTo(segs, r.has.after)
 	if err != nil {
 		return err
 	}
 	h.staged = h.kept
 	if r.has.last > r.has.after {
-		h.staged, err = r.witnessUpTo(segs, r.has.last)
+		h.staged, err = r.sampleUpTo(segs, r.has.last)
 		if err != nil {
 			return err
 		}
@@ -134,20 +134,20 @@ func (r roundWriter) writeHeader() error {
 	return nil
 }
 
-// witnessUpTo returns the last message up to a sequence.
-func (i *Snapshot) witnessUpTo(segs []*segment, seq uint64) (w witness, err error) {
+// sampleUpTo returns the last message up to a sequence.
+func (i *Snapshot) sampleUpTo(segs []*segment, seq uint64) (last sample, err error) {
 	for _, g := range slices.Backward(segs) {
 		if max(g.base, i.meta.state.FirstSeq) > min(seq, g.last) || g.live() == 0 {
 			continue
 		}
-		err = i.liveRuns(g, i.meta.state.FirstSeq, func(first, last uint64) {
-			if first <= seq {
-				w.seq = min(last, seq)
+		err = i.liveRuns(g, i.meta.state.FirstSeq, func(from, to uint64) {
+			if from <= seq {
+				last.seq = min(to, seq)
 			}
 		})
-		if err == nil && w.seq > 0 {
-			err = i.segmentRecords(g, w.seq, func(rec record) error {
-				w.digest = digest(rec.bytes())
+		if err == nil && last.seq > 0 {
+			err = i.segmentRecords(g, last.seq, func(rec record) error {
+				last.digest = digest(rec.bytes())
 				return errEnough
 			})
 		}
@@ -156,9 +156,9 @@ func (i *Snapshot) witnessUpTo(segs []*segment, seq uint64) (w witness, err erro
 		}
 	}
 	if errors.Is(err, errEnough) {
-		return w, nil
+		return last, nil
 	}
-	return w, err
+	return last, err
 }
 
 func (r roundWriter) writeErased() error {
