@@ -60,7 +60,7 @@ func (n *Node) holdDelivery(ctx context.Context, c ackpublish.Claim) (d groupsta
 	p := n.ConsumerRunner(c.Account, subj.Stream, subj.Consumer, 0)
 	// This node may not know a new stream yet.
 	if g := n.MetaReplica(); p.Missing && g != nil {
-		if err := g.Group().CatchUp(ctx); err != nil {
+		if err := g.Group().AwaitCommitted(ctx); err != nil {
 			return d, 0, err
 		}
 		p = n.ConsumerRunner(c.Account, subj.Stream, subj.Consumer, 0)

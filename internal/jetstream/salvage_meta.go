@@ -75,7 +75,7 @@ func (s *salvager) recoverStreams(g *metagroup.Replica) error {
 	if len(deleted)+len(unknown) == 0 {
 		return nil
 	}
-	err := g.Group().CatchUp(s.Context)
+	err := g.Group().AwaitCommitted(s.Context)
 	for _, a := range deleted {
 		if err == nil {
 			_, err = s.recover(g, &meta.StreamDelete{Account: a.Account, Name: a.Name, Group: a.Group})

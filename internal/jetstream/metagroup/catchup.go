@@ -102,7 +102,7 @@ func (m *Member) setLate(late bool) {
 func (m *Member) isCaughtUp(g *Replica) bool {
 	ctx, cancel := context.WithTimeout(m.cfg.Context, time.Second)
 	defer cancel()
-	return g.Group().CatchUp(ctx) == nil
+	return g.Group().AwaitCommitted(ctx) == nil
 }
 
 // seesMajority reports whether this node is linked to enough members to elect a leader.
@@ -119,7 +119,7 @@ func (m *Member) askMembership(g *Replica) (other *Replica, err error) {
 	// A suspended server does not answer. The group may elect another leader long before the
 	// request times out, and a member that has caught up with that leader needs no answer.
 	m.cfg.Spawn(func() {
-		if g.Group().CatchUp(ctx) == nil && m.IsMember() && m.Removed() == nil {
+		if g.Group().AwaitCommitted(ctx) == nil && m.IsMember() && m.Removed() == nil {
 			cancel()
 		}
 	})

@@ -279,7 +279,7 @@ func (m *Member) Confirm(ctx context.Context) error {
 	if g == nil {
 		return ErrNoLeader
 	}
-	return g.Group().CatchUp(ctx)
+	return g.Group().AwaitCommitted(ctx)
 }
 
 func (m *Member) handleJoin(ctx context.Context, from base.NodeID, req JoinRequest) (JoinAnswer, error) {

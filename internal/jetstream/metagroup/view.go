@@ -92,7 +92,7 @@ func (v *Viewer) FindTaking(account, literal string) (group base.GroupID, name s
 // created a moment ago.
 func (v *Viewer) StreamTaking(ctx context.Context, account, literal string) string {
 	_, name := v.FindTaking(account, literal)
-	if g := v.replica.Load(); name == "" && g != nil && g.Group().CatchUp(ctx) == nil {
+	if g := v.replica.Load(); name == "" && g != nil && g.Group().AwaitCommitted(ctx) == nil {
 		_, name = v.FindTaking(account, literal)
 	}
 	return name

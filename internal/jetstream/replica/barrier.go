@@ -65,7 +65,7 @@ func (s *Stream) Barrier(ctx context.Context, level Level) error {
 		_, err := methodDetail.Call(ctx, s.env.Calls, s.lead.Load().LeaderNode, request)
 		return err
 	}
-	return s.group.CatchUp(ctx)
+	return s.group.AwaitCommitted(ctx)
 }
 
 // Await is Barrier with the time limit of a client's request.

@@ -117,9 +117,9 @@ func (n *raftNode) readConfirmed(rs raft.ReadState) {
 	n.g.mu.Unlock()
 }
 
-// CatchUp waits until this replica has applied all entries that its group had committed before the
-// call. Without a majority it waits until ctx ends, and fails.
-func (g *Group) CatchUp(ctx context.Context) error {
+// AwaitCommitted waits until this replica has applied all entries that its group had committed
+// before the call. Without a majority it waits until ctx ends, and fails.
+func (g *Group) AwaitCommitted(ctx context.Context) error {
 	index, err := g.ReadIndex(ctx)
 	if err != nil {
 		return err
