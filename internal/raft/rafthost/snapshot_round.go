@@ -145,12 +145,15 @@ func (h *Host) handleSnapProbe(from base.NodeID, d *base.Decoder) {
 	if s.next < sent {
 		status = snapLost
 	}
-	// Before the first chunk, the request may be lost. It may also be large and still on its way,
-	// so the pauses between its repetitions double.
+	// A probe before the first chunk may mean that the request was lost. But a large request may
+	// still be on its way on a slow line, where copies would only delay the chunks. So the request
+	// gets one probe's time for each chunk of its size. After that it is repeated only when the
+	// count of probes is a power of two, so that the pauses double.
 	asksAgain := request != nil && s.next+sent == 0
 	if asksAgain {
 		s.repeats++
-		asksAgain = s.repeats > len(request)/snapChunkBytes && bits.OnesCount(uint(s.repeats)) == 1
+		isOverdue, isPowerOfTwo := s.repeats > len(request)/snapChunkBytes, bits.OnesCount(uint(s.repeats)) == 1
+		asksAgain = isOverdue && isPowerOfTwo
 	}
 	s.mu.Unlock()
 	base.Wake(s.wake)

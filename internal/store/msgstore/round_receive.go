@@ -97,6 +97,9 @@ type roundReader struct {
 // prepare keeps the staging of earlier rounds if the sender has its history, or begins another.
 func (r *roundReader) prepare() error {
 	s, g := r.s, r.s.staging
+	// A sequence names the same message only within one history, and the sender may have changed
+	// since the last round. So it must have the history of the staged messages, unless the staging
+	// is new. If the staging builds on the store's messages, it must have their history, too.
 	fits := g != nil && (len(g.history) == 0 || r.Includes(g.history)) && (r.Continues || !g.continues)
 	if !fits || s.resumeStaging() != nil {
 		if err := s.restartStaging(r.Continues); err != nil {

@@ -121,17 +121,29 @@ func (r roundWriter) writeHeader() error {
 			return err
 		}
 	}
-	var messages, bytes, all float64
-	for _, g := range segs {
-		first := min(max(g.base, r.meta.state.FirstSeq), g.last)
-		share := min(1, float64(g.last-min(g.last, r.has.last))/float64(g.last-first+1))
-		messages, bytes, all = messages+share*float64(g.live()), bytes+share*float64(g.liveBytes()), all+float64(g.liveBytes())
-	}
-	h.messages, h.bytes = uint64(messages), uint64(bytes/max(all, 1)*float64(r.meta.state.Bytes))
+	h.messages, h.bytes = r.estimateLack(segs)
 	r.out.begin(frameRound)
 	r.out.buf = h.encode(r.out.buf)
 	r.out.end()
 	return nil
+}
+
+// estimateLack estimates the messages after the receiver's last one, without reading a segment.
+func (r roundWriter) estimateLack(segs []*segment) (messages, bytes uint64) {
+	var lackedMessages, lackedBytes, allBytes float64
+	for _, g := range segs {
+		// The receiver lacks all or none of each segment but one. That one counts by the share of
+		// its sequences that the receiver lacks, as if its messages were spread evenly.
+		first := min(max(g.base, r.meta.state.FirstSeq), g.last)
+		lackedSeqs := g.last - min(g.last, r.has.last)
+		share := min(1, float64(lackedSeqs)/float64(g.last-first+1))
+		lackedMessages += share * float64(g.live())
+		lackedBytes += share * float64(g.liveBytes())
+		allBytes += float64(g.liveBytes())
+	}
+	// Segments count the bytes of their records, but the receiver claims room in the bytes of
+	// msg.State. So the result is the lacked share of the stream's size.
+	return uint64(lackedMessages), uint64(lackedBytes / max(allBytes, 1) * float64(r.meta.state.Bytes))
 }
 
 // sampleUpTo returns the last message up to a sequence.
@@ -176,8 +188,11 @@ func (r roundWriter) writeErased() error {
 func (r roundWriter) writeRecords(isOver func() bool) error {
 	r.out.begin(frameRecords)
 	defer r.out.end()
+	// This is frameTarget, except in tests: their small CatchUpStep cuts a few messages into many
+	// frames. A round ends only after a full frame, so that each round brings the receiver forward.
+	frameBytes := frameTarget / maxChanges * r.db.opts.CatchUpStep
 	return r.records(r.has.last+1, func(rec record) error {
-		if len(r.out.buf) >= frameTarget/maxChanges*r.db.opts.CatchUpStep {
+		if len(r.out.buf) >= frameBytes {
 			if isOver() {
 				return errEnough
 			}

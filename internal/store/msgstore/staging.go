@@ -12,6 +12,31 @@ import (
 // staging is what a store has received for a catch-up that is not complete. It is a second store
 // with the messages after the owner's last one, and with the patch: the frames that change what the
 // owner has. It outlasts restarts, and is not in the catalog. Only the owner's apply side uses it.
+//
+// Its states follow from its fields:
+//
+//	restartStaging     begin               frameDone, install
+//	─────────────→ new ─────→ receiving ─────────────────────┬──→ is the owner's store
+//	                            │   ↑                        │    (switchToStaging)
+//	                 DB is      │   │ resumeStaging          ├──→ deleted (merge, one commit)
+//	                 reopened   ↓   │                        ↓
+//	                            closed                    merging ──→ deleted (last commit)
+//
+// In detail:
+//
+//  1. New: history is empty. The staging has no stored record, so a restart deletes it as a
+//     leftover. It has no messages either, so it suits every sender.
+//  2. Receiving: each round saves the record, appends messages and begins the patch again. A round
+//     that is refused or breaks off leaves all that it has stored to the next one.
+//  3. Closed: store is nil. DB.adoptStaging has found the record, and the next round opens the
+//     staged store.
+//  4. Merging: merging is set and stored, before the first of several commits changes the owner.
+//     The owner's old state is lost, so the only way out is to the end of the merge, also after a
+//     restart (Store.FinishMerge).
+//
+// In the first three states the owner is unchanged, and the staging can be deleted at any time
+// (Store.DropStaging). That happens when the owner applies an entry of the log, when a sender is
+// not known to have the staging's history, and when a round cannot be stored.
 type staging struct {
 	stagingRecord
 	number uint32
