@@ -25,11 +25,11 @@ func clusterSchema() schema[Cluster] {
 			}
 		},
 
-		"pool_size":     noEffect[Cluster](readInt),
-		"accounts":      noEffect[Cluster](readStrings),
-		"compression":   decodeRouteCompression,
-		"ping_interval": noEffect[Cluster](readDuration),
-		"ping_max":      noEffect[Cluster](readCount),
+		"ping_interval": put(readDuration, func(c *Cluster) *time.Duration { return &c.PingInterval }),
+
+		"pool_size":   noEffect[Cluster](readInt),
+		"accounts":    noEffect[Cluster](readStrings),
+		"compression": decodeRouteCompression,
 	})
 }
 

@@ -295,10 +295,8 @@ type AccountJetStream struct {
 
 // Cluster is the listener for other servers and where to find them.
 //
-// The options pool_size, accounts, compression, ping_interval and ping_max of
-// nats-server's route connections are accepted and checked but have no effect:
-// Weir's links have a fixed pair of connections, are not compressed, and have
-// their own heartbeat.
+// The options pool_size, accounts and compression of nats-server's route connections are accepted
+// and checked but have no effect: Weir's links have fixed connections.
 type Cluster struct {
 	Name string `read:"name"` // the same on all servers
 	Host string
@@ -321,6 +319,10 @@ type Cluster struct {
 	// means the same as for clients.
 	WriteDeadline       time.Duration `reload:"live"`
 	CloseOnWriteTimeout bool          `key:"write_timeout" reload:"live" read:"closes"`
+	// Core messages wait for a silent server for PingMax times PingInterval; 0 means the same as
+	// for clients.
+	PingInterval time.Duration `reload:"live"`
+	PingMax      int           `reload:"live" read:"count"`
 }
 
 // Enabled says whether the server is part of a cluster.

@@ -61,7 +61,7 @@ func (a *accountSubs) forwards(from Kind) bool {
 	if from == KindRoute {
 		return a.beyond.Load() > 0
 	}
-	return a.remote.Len() > 0
+	return a.remote.Len() > 0 || a.stalled.Load() != nil
 }
 
 // forwarding collects the peers that a message goes to, so that each gets it once, with the
@@ -160,6 +160,8 @@ func (f *forwarding) send(subs *accountSubs, from *Source, m *Msg) int {
 func (s *Source) forward(to *peer, account string, m *Msg, queues []string) {
 	if leaves, ok := to.Peer.(leafForwarder); ok && s.cluster != "" {
 		leaves.DeliverFromLeaf(s.cluster, account, s.batch, m, queues)
+	} else if to.stalling != nil && s.isOwn() {
+		to.stalling.DeliverOwn(account, s.batch, m, queues)
 	} else {
 		to.Deliver(account, s.batch, m, queues)
 	}

@@ -156,7 +156,7 @@ func (in *Inbound) deliverToGroups(subs *accountSubs, local *subject.Result[*Sub
 // forward is like deliverToGroups, but also forwards the message to other peers. It returns their
 // number.
 func (in *Inbound) forward(subs *accountSubs, local *subject.Result[*Sub], from *Source, m *Msg, queues []string) (peers int) {
-	remote := subs.remote.MatchBytes(m.Route())
+	remote := subs.matchPeers(local, from, m)
 	f := in.router.beginForwarding(subs, remote, from, m)
 	defer f.end(in.router)
 	var unserved []string

@@ -80,11 +80,14 @@ type Restricted interface {
 type peer struct {
 	Peer
 	restricted Restricted // the Peer, if it implements Restricted
+	stalling   Stalling   // the same for Stalling
 	kind       Kind
 	cluster    string
 	interest   []*peerInterest // in any order; guarded by the router's interestMu
 	gone       atomic.Bool     // set once the peer's interest is removed
 	imported   []*peer         // its importedPeers; guarded by interestMu
+	// kept is its interest from before a stall; guarded by interestMu.
+	kept map[interestKey]*peerInterest
 }
 
 // peerInterest is a peer's interest in one subject or queue group.
@@ -142,9 +145,13 @@ func (r *Router) PeerInterest(from Peer, i Interest) {
 }
 
 func (r *Router) addPeerLocked(from Peer) *peer {
-	info := from.Info()
-	restricted, _ := from.(Restricted)
-	p := &peer{Peer: from, restricted: restricted, kind: info.Kind, cluster: info.Cluster}
+	p := r.stalled[from] // both indexes must name the same peer, or it would get messages twice
+	if p == nil {
+		p = &peer{Peer: from, kind: from.Info().Kind, cluster: from.Info().Cluster}
+		p.restricted, _ = from.(Restricted)
+		p.stalling, _ = from.(Stalling)
+	}
+	p.gone.Store(false)
 	r.peers[from] = p
 	r.peerList = append(r.peerList, p)
 	return p
@@ -184,6 +191,12 @@ func (r *Router) changePeerInterestLocked(p *peer, subs *accountSubs, i Interest
 
 // PeerGone forgets all interest of a peer.
 func (r *Router) PeerGone(gone Peer) {
+	r.forget(gone, func(*peer) {})
+	r.PeerResumed(gone) // drops the interest from before a stall
+}
+
+// forget removes the interest of a peer. If it has any, first is called before, under interestMu.
+func (r *Router) forget(gone Peer, first func(*peer)) {
 	if r.peerLost != nil {
 		r.peerLost(gone)
 	}
@@ -194,6 +207,7 @@ func (r *Router) PeerGone(gone Peer) {
 	if p == nil {
 		return
 	}
+	first(p)
 	for _, imported := range p.imported {
 		r.removePeerLocked(imported)
 	}

@@ -139,7 +139,7 @@ func (r *Router) flush(from *Source, f Flusher) {
 
 // routeWithPeers serves queue groups and peers.
 func (r *Router) routeWithPeers(subs *accountSubs, local *subject.Result[*Sub], from *Source, m *Msg) (delivered int) {
-	remote := subs.remote.MatchBytes(m.Route())
+	remote := subs.matchPeers(local, from, m)
 	f := r.beginForwarding(subs, remote, from, m)
 	defer f.end(r)
 	if from.answered != nil {

@@ -74,6 +74,7 @@ type Router struct {
 	interest   interestTable
 	peers      map[Peer]*peer // the peers that have announced any interest
 	peerList   []*peer        // the same peers, for fast iteration
+	stalled    map[Peer]*peer // see stalled.go
 
 	mu     sync.Mutex
 	byName map[string]*accountSubs
@@ -91,6 +92,9 @@ type accountSubs struct {
 	name   string
 	local  subject.Index[*Sub]
 	remote subject.Index[*peerInterest]
+	// stalled has the interest of stalled peers. It is replaced as a whole, and is nil only before
+	// the first stall.
+	stalled atomic.Pointer[subject.Index[*peerInterest]]
 	// beyond counts the entries of remote that are not of this cluster's nodes. While it is
 	// 0 a message from a node of the cluster goes to no other peer.
 	beyond atomic.Int64

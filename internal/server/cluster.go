@@ -230,9 +230,18 @@ func (s *Server) isLocal(address string) bool {
 // connect_backoff.
 const longestBackoff = 30 * time.Second
 
+const (
+	// longestRoutePing bounds the ping_interval that routes inherit from clients.
+	longestRoutePing = 30 * time.Second
+	// mostRoutePings keeps the product of ping_interval and ping_max from overflowing.
+	mostRoutePings = 10_000
+)
+
 // configureLinks sets the link settings that a reload may change, except for the certificates.
 func configureLinks(c *cluster.Config, cfg *config.Config) {
 	c.Permissions = cluster.NewPermissions(cfg.Cluster.Permissions, cfg.SystemAccount)
+	interval := cmp.Or(cfg.Cluster.PingInterval, min(cfg.Limits.PingInterval, longestRoutePing))
+	c.StallTime = interval * time.Duration(min(cmp.Or(cfg.Cluster.PingMax, cfg.Limits.PingMax), mostRoutePings))
 	c.MaxBackoff, c.WriteTimeout = 0, 0
 	if cfg.Cluster.ConnectBackoff {
 		c.MaxBackoff = longestBackoff

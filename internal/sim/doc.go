@@ -41,6 +41,7 @@
 //	fleet_test.go       MQTT sessions, QoS 1 and 2, and wills
 //	leaf_test.go        mirrors and sources over the link of a leaf node
 //	interest_test.go    subscriptions and queue groups over routes, gateways and leaf nodes
+//	lines_test.go       order and loss of core messages on far, thin and stalling lines
 //
 // Some tests use a world without such a schedule. In metamorphic_test.go, a list of operations must
 // give equal results on different clusters. In older_disks_test.go, servers return with older

@@ -21,6 +21,8 @@ func (w *world) fault() {
 	}
 	n := w.nodes[w.rand.IntN(len(w.nodes))]
 	switch p := w.rand.IntN(100); {
+	case w.options.Lines:
+		w.lineFault(n)
 	case !n.up():
 		w.logf("start %s", n.name)
 		w.startNode(n)

@@ -40,7 +40,7 @@ func (w *world) form() bool {
 	first := len(w.history.asks) - 1 - w.rand.IntN(2) // the remaining requests are sent later
 	if w.options.Stock {
 		first = len(w.history.asks) // stock workers start only when their consumers exist
-	} else if w.options.Faults && !w.options.Jobs && w.chance(50) {
+	} else if w.options.Faults && !w.options.Jobs && !w.options.Lines && w.chance(50) {
 		return true
 	}
 	if !w.eventually(formTime, func() bool { w.history.askNext(w.someNode(), first); return w.history.made(first) }) {
@@ -159,6 +159,8 @@ func (w *world) favouredSide() side {
 		return w.sides["fleet"]
 	case o.Leaf && w.chance(25):
 		return w.sides["edge"]
+	case o.Lines && w.chance(40):
+		return w.sides["ticks"]
 	case o.Suspending && w.chance(20):
 		return w.sides["interest"]
 	}
@@ -192,6 +194,7 @@ func (w *world) stepDown(n *node) {
 func (w *world) heal() bool {
 	w.logf("heal: %s", w.history.summary())
 	w.network.Heal()
+	w.shortenLines()
 	if !w.startAll() || !w.replaceDamaged() {
 		return false
 	}

@@ -70,6 +70,7 @@ func (w *world) drawSides() {
 	add(o.Stock, "stock", newStock)
 	add(o.Devices, "fleet", newFleet)
 	add(o.Leaf, "edge", newEdge)
+	add(o.Lines, "ticks", newTicks)
 	add(o.Suspending, "interest", newInterest)
 	for _, name := range w.sideNames {
 		w.ears[name] = w.sides[name]

@@ -39,6 +39,7 @@ type Options struct {
 	Devices      bool // most steps are MQTT devices that send each other messages
 	Leaf         bool // the cluster has a leaf node
 	Suspending   bool // many faults are servers that are suspended for a while
+	Lines        bool // all faults are far, thin and stalling lines
 	SoundNetwork bool // no fault cuts or delays the network
 	RightClocks  bool // no clock is wrong or jumps
 

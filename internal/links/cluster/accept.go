@@ -135,9 +135,7 @@ func (m *Mesh) newLink(conn net.Conn, mine, h *hello, kind linkKind, t *target) 
 	if t != nil {
 		l.user, l.password = mine.User, mine.Password
 	}
-	if kind == linkData {
-		l.knows = h.Peers
-	}
+	l.stalling.possible = kind == linkData && !m.cfg.Far && min(mine.Info.Protocol, h.Info.Protocol) >= stallsProtocol
 	l.permissions.Store(m.present.Load().Permissions)
 	return l
 }

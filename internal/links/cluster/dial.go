@@ -150,9 +150,9 @@ func (m *Mesh) missingLink(t *target) (kind linkKind, any bool) {
 	switch {
 	case m.away:
 		return 0, false
-	case p == nil || p.data == nil:
+	case (p == nil || p.data == nil) && m.stalled[t.node] == nil:
 		return linkData, true
-	case p.raft == nil:
+	case p == nil || p.raft == nil:
 		return linkRaft, true
 	case p.large == nil:
 		return linkLarge, true

@@ -47,6 +47,9 @@ const (
 	frameLeafInterest frameType = 15 // as frameInterest: all members are behind leaf nodes
 	frameCrossed      frameType = 16 // the next message has Msg.Crossed set
 	frameSender       frameType = 17 // the Msg.Sender of the next message
+	frameOwnMessage   frameType = 18 // as frameMessage; the server has published it itself
+	frameStall        frameType = 19 // JSON stallStep; see stalls.go
+	frameResume       frameType = 20 // JSON stallStep
 	framePaceQuestion frameType = 24 // account, subject, 0; see pacing.go
 	framePaceAnswer   frameType = 25 // account, subject, 1 if its receivers are congested
 )
@@ -102,6 +105,11 @@ func appendInterest(dst []byte, i router.Interest) []byte {
 
 func appendMessage(dst []byte, account string, m *router.Msg, queues []string) []byte {
 	dst, at := beginFrame(dst, frameMessage)
+	return endFrame(appendMessageBody(dst, account, m, queues), at)
+}
+
+func appendOwnMessage(dst []byte, account string, m *router.Msg, queues []string) []byte {
+	dst, at := beginFrame(dst, frameOwnMessage)
 	return endFrame(appendMessageBody(dst, account, m, queues), at)
 }
 

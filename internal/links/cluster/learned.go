@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"slices"
 	"time"
 )
@@ -96,9 +97,9 @@ func (m *Mesh) reportedLocked(cfg *Config) map[string]address {
 	return reported
 }
 
-// noteSilentLocked records the peer as silent if its link ended because no data arrived.
-func (m *Mesh) noteSilentLocked(l *link, p *peer) {
-	if l.isSilent() && m.isCurrentLocked(l, m.present.Load()) {
+// noteSilentLocked records the peer as silent if its link left because no data arrived.
+func (m *Mesh) noteSilentLocked(l *link, p *peer, why error) {
+	if (errors.Is(why, errSilent) || errors.Is(why, errUnheard)) && m.isCurrentLocked(l, m.present.Load()) {
 		m.silent[p.info.Node] = silentPeer{address{Node: p.info.Node, Name: p.info.Name, Addr: p.info.Addr}, m.cfg.Clock.Now().Add(silentTime)}
 	}
 }

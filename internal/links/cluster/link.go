@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -45,6 +46,7 @@ const (
 var (
 	errShutdown   = errors.New("this node leaves the cluster")
 	errSilent     = fmt.Errorf("no data from the peer for %v", deadAfter)
+	errUnheard    = fmt.Errorf("the other server has received no data for %v", deadAfter)
 	errOverflow   = errors.New("slow peer: the send queue is full")
 	errOtherEnded = errors.New("another link to the peer has ended")
 	errReplaced   = errors.New("replaced by a new connection of the peer")
@@ -79,7 +81,8 @@ type link struct {
 	mark    router.Mark
 	failure error // why the link ended; the first reason counts
 
-	pacing pacing
+	pacing   pacing
+	stalling stalling
 
 	// ended is closed when the link is down and its interest is removed from the router.
 	ended chan struct{}
@@ -110,6 +113,17 @@ func (l *link) Info() *router.PeerInfo { return &l.info }
 func (l *link) Deliver(account string, b *router.Batch, m *router.Msg, queues []string) {
 	l.sendMessage(b, m, messageSize(account, m, queues), func(dst []byte) []byte {
 		return appendMessage(dst, account, m, queues)
+	})
+}
+
+// DeliverOwn implements router.Stalling.
+func (l *link) DeliverOwn(account string, b *router.Batch, m *router.Msg, queues []string) {
+	if !l.stalling.possible { // compat(0.6.0)
+		l.Deliver(account, b, m, queues)
+		return
+	}
+	l.sendMessage(b, m, messageSize(account, m, queues), func(dst []byte) []byte {
+		return appendOwnMessage(dst, account, m, queues)
 	})
 }
 
@@ -172,8 +186,13 @@ func (l *link) sendMessage(b *router.Batch, m *router.Msg, size int, encode func
 }
 
 // Flush starts writing the pending frames. It returns a non-nil channel while the send queue is
-// more than half full.
-func (l *link) Flush() <-chan struct{} { return l.out.Flush() }
+// more than half full. No publisher waits for a stalled link, whose peer may be dead.
+func (l *link) Flush() <-chan struct{} {
+	if congested := l.out.Flush(); congested != nil && !l.stalling.behind.Load() {
+		return congested
+	}
+	return nil
+}
 
 func (l *link) sendRaft(size int, fill func([]byte) []byte) bool {
 	err := l.trySend(l.mesh.present.Load().MaxPendingRaft, frameRaft, size, fill)
@@ -192,7 +211,7 @@ func (l *link) trySend(limit int, t frameType, size int, fill func([]byte) []byt
 	l.out.Lock()
 	defer l.out.Unlock()
 	switch {
-	case !l.out.OpenLocked():
+	case !l.out.OpenLocked() || l.stalling.out.Load():
 		return ErrNoLink
 	case l.out.PendingLocked()+size > limit:
 		return ErrQueueFull
@@ -238,12 +257,6 @@ func (l *link) closeAfterFlush() {
 	l.out.FinishLocked(nil, sockets.Parting{Write: flushTimeout, Close: flushTimeout})
 }
 
-func (l *link) isSilent() bool {
-	l.out.Lock()
-	defer l.out.Unlock()
-	return errors.Is(l.failure, errSilent)
-}
-
 // fail ends the link; run takes it down.
 func (l *link) fail(err error) {
 	l.out.Lock()
@@ -266,14 +279,23 @@ func (l *link) noteFailureLocked(err error) {
 // run serves a registered link until it fails, and then removes it from the mesh.
 func (l *link) run() {
 	go l.out.Run(l.conn)
+	l.begin()
+	l.fail(l.read())
+	<-l.out.Done()
+	if l.stalling.out.Load() {
+		l.mesh.endStalled(l)
+	} else {
+		l.mesh.leave(l, l.failure, false)
+	}
+	close(l.ended)
+}
+
+// begin reports a link that has joined the mesh, and sends this node's interest.
+func (l *link) begin() {
 	l.mesh.started(l)
 	if l.kind == linkData {
 		l.sendInterest()
 	}
-	l.fail(l.read())
-	<-l.out.Done()
-	l.mesh.unlink(l)
-	close(l.ended)
 }
 
 // read handles frames until the link fails.
@@ -313,18 +335,23 @@ func cause(err error) error {
 	return err
 }
 
-// heard is the io.Reader of a link. It counts the bytes read, and a read fails if the peer is
-// silent for deadAfter.
+// heard is the io.Reader of a link. It counts the bytes read. If the peer is silent for deadAfter,
+// the link stalls or the read fails.
 type heard struct{ *link }
 
 func (h heard) Read(b []byte) (int, error) {
-	if err := h.conn.SetReadDeadline(h.mesh.cfg.Clock.Now().Add(deadAfter)); err != nil {
-		return 0, err
+	for {
+		if err := h.conn.SetReadDeadline(h.mesh.cfg.Clock.Now().Add(deadAfter)); err != nil {
+			return 0, err
+		}
+		n, err := h.conn.Read(b)
+		if err == nil {
+			h.stats.inBytes.Add(int64(n))
+			h.stats.lastRead.Store(int64(h.mesh.cfg.Clock.Elapsed()))
+		}
+		if n > 0 || !errors.Is(err, os.ErrDeadlineExceeded) || !h.mayStall() {
+			return n, err
+		}
+		h.stall(h.stalling.round+1, errSilent)
 	}
-	n, err := h.conn.Read(b)
-	if err == nil {
-		h.stats.inBytes.Add(int64(n))
-		h.stats.lastRead.Store(int64(h.mesh.cfg.Clock.Elapsed()))
-	}
-	return n, err
 }

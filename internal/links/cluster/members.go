@@ -49,6 +49,9 @@ func (m *Mesh) tryRegister(l *link, h *hello) (old *link, _ *refusal) {
 	case l.as != m.node():
 		return nil, refuseRenamed
 	}
+	if old := m.replaceStalledLocked(l); old != nil {
+		return old, nil
+	}
 	p := m.peers[l.info.Node]
 	if p == nil {
 		p = &peer{info: h.Info}
@@ -70,14 +73,16 @@ func (m *Mesh) tryRegister(l *link, h *hello) (old *link, _ *refusal) {
 		}
 	}
 	if l.kind == linkData {
-		p.info = h.Info
+		delete(m.stalled, l.info.Node)
+		p.info, l.knows, l.start = h.Info, h.Peers, m.cfg.Clock.Now()
 		m.changeDataLinksLocked(func(links []*link) []*link { return append(links, l) })
 	}
 	return nil, nil
 }
 
-// unlink removes l from the mesh, and the peer's interest from the router.
-func (m *Mesh) unlink(l *link) {
+// leave removes l from the mesh, and the peer's interest from the router. The link has ended, or
+// else it is stalled.
+func (m *Mesh) leave(l *link, why error, stalled bool) {
 	if l.kind == linkData && !m.cfg.Far {
 		m.mu.Lock()
 		now := m.cfg.Clock.Now()
@@ -85,14 +90,23 @@ func (m *Mesh) unlink(l *link) {
 		m.lost[l.info.Node] = now // before the router forgets the peer
 		m.mu.Unlock()
 		l.interestMu.Lock()
-		l.gone = true
+		l.gone = !stalled
+		clear(l.withheld)
 		l.interestMu.Unlock()
-		m.router.PeerGone(l)
+		if stalled {
+			m.router.PeerStalled(l)
+		} else {
+			m.router.PeerGone(l)
+		}
 	}
 	lost := m.report(l.info.Node, func(p *peer) {
 		base.Assert(*p.slot(l.kind) == l, "the %s link to %s was replaced while it lived", l.kind, l.info.Name)
-		m.noteSilentLocked(l, p)
+		m.noteSilentLocked(l, p, why)
 		*p.slot(l.kind) = nil
+		if stalled {
+			l.synced, l.knows, l.stalling.overtaken = false, nil, 0
+			base.Put(&m.stalled, l.info.Node, l)
+		}
 		if l.kind == linkLarge && p.raft != nil {
 			p.raft.fail(errOtherEnded) // so that Raft resends the lost frames
 		}
@@ -103,9 +117,9 @@ func (m *Mesh) unlink(l *link) {
 		}
 	})
 	if m.ctx.Err() == nil {
-		m.cfg.Log.Debugf("Cluster %s link to %q ended: %v", l.kind, l.info.Name, l.failure)
+		m.cfg.Log.Debugf("Cluster %s link to %q ended: %v", l.kind, l.info.Name, why)
 		if lost {
-			m.cfg.Log.Warnf("%s to %s closed: %v. Reconnecting", m.routeKind(), l.info.Name, l.failure)
+			m.cfg.Log.Warnf("%s to %s closed: %v. Reconnecting", m.routeKind(), l.info.Name, why)
 		}
 	}
 	m.wakeTargets()

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"net"
 	"net/url"
@@ -26,7 +27,7 @@ import (
 // Times of the protocol.
 const (
 	heartbeatEvery   = time.Second
-	deadAfter        = 3 * time.Second // a link fails after this long without data
+	deadAfter        = 3 * time.Second // a link fails or stalls after this long without data
 	handshakeTimeout = config.RouteLoginTime
 	dialTimeout      = 2 * time.Second
 	backoffMin       = 100 * time.Millisecond
@@ -86,6 +87,8 @@ type Config struct {
 	// WriteTimeout ends a link when a write takes longer. With 0, a write may take any time as long
 	// as the peer sends heartbeats.
 	WriteTimeout time.Duration
+	// StallTime is how long core messages wait for a silent peer, at least deadAfter.
+	StallTime time.Duration
 
 	JetStream bool
 	Domain    string
@@ -152,11 +155,11 @@ type Handler interface {
 	// PeerUp is called when the data link and the Raft link work and the peer's interest is known.
 	PeerUp(PeerInfo)
 	PeerUpdated(PeerInfo)
-	// PeerDown is called when the data link or the Raft link has ended. The remaining links may
-	// still deliver frames.
+	// PeerDown is called when the data link or the Raft link has ended or stalled. The remaining
+	// links may still deliver frames.
 	PeerDown(base.NodeID)
-	// RequestsLost is called after PeerDown, when the data link has ended. Nothing more arrives on
-	// that link, and requests that were sent on it may be lost.
+	// RequestsLost is called after PeerDown, when the data link has ended or stalled. No more
+	// requests arrive on that link, and those that were sent on it may be lost.
 	RequestsLost(base.NodeID)
 	Raft(from base.NodeID, frame []byte)
 }
@@ -234,8 +237,9 @@ type Mesh struct {
 	closed   bool
 	away     bool // see Rejoin and stopAsCopy
 	peers    map[base.NodeID]*peer
-	routes   []*route           // configured
-	targets  map[string]*target // by address
+	stalled  map[base.NodeID]*link // data links that are in no peer; see stalls.go
+	routes   []*route              // configured
+	targets  map[string]*target    // by address
 	silent   map[base.NodeID]silentPeer
 	lost     map[base.NodeID]time.Time // when a node's data link last ended; see InContact
 	random   *rand.Rand
@@ -479,7 +483,7 @@ func (m *Mesh) link(node base.NodeID, kind linkKind) *link {
 }
 
 func (m *Mesh) linksLocked() []*link {
-	var links []*link
+	links := slices.Collect(maps.Values(m.stalled))
 	for _, p := range m.peers {
 		links = append(links, p.links()...)
 	}
@@ -495,6 +499,7 @@ func (m *Mesh) heartbeat() {
 		for _, l := range links {
 			l.ping()
 		}
+		m.checkStalls()
 	})
 }
 

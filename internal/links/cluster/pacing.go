@@ -73,6 +73,13 @@ func (l *link) Lags(account string, literal []byte, sent int, wake func()) bool 
 	return lags
 }
 
+// reset forgets all flows, because a stalled link loses their questions and answers.
+func (p *pacing) reset() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.flows = nil
+}
+
 // askLocked sends a question about a flow, unless one is open.
 func (l *link) askLocked(key flowKey, f *flow) {
 	if !f.asking {

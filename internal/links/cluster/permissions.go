@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"reflect"
 
 	"weir/internal/auth/account"
@@ -101,6 +102,10 @@ func (l *link) updatePermissions() {
 		return
 	}
 	l.permissions.Store(now)
+	if l.stalling.behind.Load() { // the router would keep its interest from before the stall
+		l.fail(errors.New("the permissions have changed"))
+		return
+	}
 	l.mesh.router.ReplayInterest(router.Audience{Kind: router.KindRoute}, repermit{l, old, now})
 	for _, i := range l.mesh.router.InterestOf(l) {
 		if !now.exports(&i) {

@@ -54,6 +54,8 @@ func (in *receiver) finishLarge(begun []byte) (rest []byte, err error) {
 func (in *receiver) handleFrame(t frameType, body []byte) error {
 	l := in.link
 	switch {
+	case l.stalling.out.Load() && !takesWhileStalled(t):
+		return nil
 	case t == framePing:
 		stamp, err := decodeStamp(body)
 		if err == nil {
@@ -81,33 +83,11 @@ func (in *receiver) handleFrame(t frameType, body []byte) error {
 func (in *receiver) handleDataFrame(t frameType, body []byte) error {
 	l := in.link
 	switch t {
-	case frameMessage:
-		if err := in.message.decode(body); err != nil {
-			return err
-		}
-		if in.isImported() {
-			in.inbound.Deliver(in.message.account, &in.message.msg, in.messageQueues())
-		}
-	case frameToGroups, frameReturn:
-		attempt, err := in.message.decodeAttempt(body)
-		if err != nil {
-			return err
-		}
-		take := in.inbound.DeliverToGroups
-		if t == frameReturn {
-			take = in.inbound.Returned
-		}
-		if in.isImported() {
-			take(in.message.account, &in.message.msg, in.messageQueues(), attempt)
-		}
-	case frameLeafMessage:
-		cluster, err := in.message.decodeFromLeaf(body)
-		if err != nil {
-			return err
-		}
-		if in.isImported() {
-			in.inbound.DeliverFromLeaf(in.names.get(cluster), in.message.account, &in.message.msg, in.messageQueues())
-		}
+	case frameMessage, frameOwnMessage, frameToGroups, frameReturn, frameLeafMessage:
+		return in.handleMessage(t, body)
+	case frameStall, frameResume:
+		in.batch.Flush() // streams get their messages before the handler learns of the stall
+		return l.handleStallStep(t, body)
 	case framePaceQuestion, framePaceAnswer:
 		return in.handlePace(t, body)
 	case frameCrossed:
@@ -122,6 +102,8 @@ func (in *receiver) handleDataFrame(t frameType, body []byte) error {
 		in.batch.Flush()
 		return l.mesh.request(l.info.Node, body)
 	case frameInterestDone:
+		l.mesh.router.PeerResumed(l)
+		l.stalling.behind.Store(false)
 		l.mesh.report(l.info.Node, func(*peer) {
 			l.synced = true
 			delete(l.mesh.lost, l.info.Node)
@@ -134,6 +116,36 @@ func (in *receiver) handleDataFrame(t frameType, body []byte) error {
 		l.mesh.handleAnnouncement(l, &a)
 	default:
 		return fmt.Errorf("%w: type %d on the %s link", errMalformed, t, l.kind)
+	}
+	return nil
+}
+
+// handleMessage handles the frames that have a message.
+func (in *receiver) handleMessage(t frameType, body []byte) (err error) {
+	var attempt int
+	var cluster []byte
+	m := &in.message
+	switch t {
+	case frameToGroups, frameReturn:
+		attempt, err = m.decodeAttempt(body)
+	case frameLeafMessage:
+		cluster, err = m.decodeFromLeaf(body)
+	default:
+		err = m.decode(body)
+	}
+	if err != nil || !in.isImported() {
+		return err
+	}
+	switch queues, ok := in.admitAfterStall(t, in.messageQueues()); {
+	case !ok:
+	case t == frameToGroups:
+		in.inbound.DeliverToGroups(m.account, &m.msg, queues, attempt)
+	case t == frameReturn:
+		in.inbound.Returned(m.account, &m.msg, queues, attempt)
+	case t == frameLeafMessage:
+		in.inbound.DeliverFromLeaf(in.names.get(cluster), m.account, &m.msg, queues)
+	default:
+		in.inbound.Deliver(m.account, &m.msg, queues)
 	}
 	return nil
 }

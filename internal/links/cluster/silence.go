@@ -8,9 +8,9 @@ import (
 
 // # Silent peers
 //
-// A link ends only after deadAfter, because its end loses messages and gives every stream work. But
-// clients that wait for a leader on a silent machine should not wait so long. So the mesh reports a
-// silence earlier, and keeps the links.
+// A link ends only after deadAfter, because its end gives every stream work. But clients that wait
+// for a leader on a silent machine should not wait so long. So the mesh reports a silence earlier,
+// and keeps the links.
 //
 // A peer is silent if none of its links has brought a byte for about a second, although it was
 // pinged. A busy peer is therefore never silent, however long its queues are. The time is counted
