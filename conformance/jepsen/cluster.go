@@ -51,7 +51,7 @@ const conf = `server_name: n%d
 listen: 0.0.0.0:4222
 http: 0.0.0.0:8222
 jetstream { store_dir: "%s", max_mem: 1G, max_file: 10G %s }
-cluster { name: C, listen: %s:6222, routes: [%s] }
+cluster { name: C, listen: %s:6222, routes: [%s], %s }
 accounts { $SYS { users = [ { user: "admin", pass: "admin" } ] } }
 `
 
@@ -64,7 +64,7 @@ func newCluster(r *run, bin, dir, tag string, n int, extra string) (*cluster, er
 	for i := 1; i <= n; i++ {
 		nd := &node{i: i, name: fmt.Sprint("n", i), dir: filepath.Join(dir, fmt.Sprint("n", i))}
 		c.nodes = append(c.nodes, nd)
-		text := fmt.Sprintf(conf, i, nd.dir, extra, addr(i), strings.Join(routes, ", "))
+		text := fmt.Sprintf(conf, i, nd.dir, extra, addr(i), strings.Join(routes, ", "), *links)
 		if err := os.WriteFile(nd.dir+".conf", []byte(text), 0o644); err != nil {
 			return nil, err
 		}

@@ -38,6 +38,7 @@ var (
 	only   = flag.String("faults", "", "kinds of faults, else some that the seed picks; or faults one by one, as in 'pause-leader@5s+2s,kill@9s+1s'; 'none' for none")
 	work   = flag.String("work", "", "workloads: append, register, queue, limit, copies, order, letters, handover, buffered, full, jobs; else all")
 	extra  = flag.String("extra", "", "more of the configuration's jetstream block")
+	links  = flag.String("cluster", "", "more of the configuration's cluster block")
 	tag    = flag.String("tag", "jep", "prefix of the network namespaces")
 	heal   = flag.Duration("heal", 90*time.Second, "within which everything must work again after the faults")
 	keep   = flag.Bool("keep", false, "keep the stores")

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net"
 	"net/url"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -25,19 +24,17 @@ func clusterSchema() schema[Cluster] {
 			}
 		},
 
+		"compression":   put(readRouteCompression, func(c *Cluster) *Compression { return &c.Compression }),
 		"ping_interval": put(readDuration, func(c *Cluster) *time.Duration { return &c.PingInterval }),
 
-		"pool_size":   noEffect[Cluster](readInt),
-		"accounts":    noEffect[Cluster](readStrings),
-		"compression": decodeRouteCompression,
+		"pool_size": noEffect[Cluster](readInt),
+		"accounts":  noEffect[Cluster](readStrings),
 	})
 }
 
-// decodeRouteCompression warns if the configuration asks for compressed routes.
-func decodeRouteCompression(d *decoder, f *field, _ *Cluster) {
-	if c, ok := readCompression(d, f); ok && !slices.Contains([]string{"off", "accept", "s2_uncompressed"}, c.Mode) {
-		d.warn(f, "has no effect: routes are not compressed, so expect more traffic between the servers")
-	}
+// readRouteCompression is readCompression for routes, where switching it on means s2_fast.
+func readRouteCompression(d *decoder, f *field) (Compression, bool) {
+	return readCompressionWith(d, f, "s2_fast", "accept")
 }
 
 // RouteLoginTime is how long the handshake of a route may take.

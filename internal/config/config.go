@@ -295,8 +295,8 @@ type AccountJetStream struct {
 
 // Cluster is the listener for other servers and where to find them.
 //
-// The options pool_size, accounts and compression of nats-server's route connections are accepted
-// and checked but have no effect: Weir's links have fixed connections.
+// The options pool_size and accounts of nats-server's route connections are accepted and checked
+// but have no effect: Weir's links have fixed connections.
 type Cluster struct {
 	Name string `read:"name"` // the same on all servers
 	Host string
@@ -323,6 +323,8 @@ type Cluster struct {
 	// for clients.
 	PingInterval time.Duration `reload:"live"`
 	PingMax      int           `reload:"live" read:"count"`
+	// Compression has no mode by default, which means accept.
+	Compression Compression `reload:"live"`
 }
 
 // Enabled says whether the server is part of a cluster.

@@ -167,21 +167,27 @@ func OlderVersion(text, than string) bool {
 }
 
 // readCompression reads a mode, a boolean, or a block with the mode and its thresholds.
-func readCompression(d *decoder, f *field) (c Compression, ok bool) {
+func readCompression(d *decoder, f *field) (Compression, bool) {
+	return readCompressionWith(d, f, compressionAuto, compressionAuto)
+}
+
+// readCompressionWith is readCompression with the mode that true and "on" stand for, and that of a
+// block which names none.
+func readCompressionWith(d *decoder, f *field, on, unnamed string) (c Compression, ok bool) {
 	switch f.Value.Kind {
 	case syntax.KindBool:
 		if f.Value.Bool {
-			return Compression{Mode: compressionAuto}, true
+			return Compression{Mode: on}, true
 		}
 		return Compression{Mode: "off"}, true
 	case syntax.KindBlock:
-		c.Mode = compressionAuto
+		c.Mode = unnamed
 		before := len(d.faults)
 		schema[Compression]{blockCompression, map[string]handler[Compression]{
 			"mode": func(d *decoder, f *field, c *Compression) {
 				if f.Value.Kind == syntax.KindBlock {
 					d.is(f, syntax.KindString)
-				} else if inner, ok := readCompression(d, f); ok {
+				} else if inner, ok := readCompressionWith(d, f, on, unnamed); ok {
 					c.Mode = inner.Mode
 				}
 			},
@@ -198,7 +204,9 @@ func readCompression(d *decoder, f *field) (c Compression, ok bool) {
 	case "off", "accept", "s2_fast", "s2_better", "s2_best", "s2_uncompressed", compressionAuto:
 	case "disabled":
 		c.Mode = "off"
-	case "on", "enabled", "auto":
+	case "on", "enabled":
+		c.Mode = on
+	case "auto":
 		c.Mode = compressionAuto
 	case "fast", "better", "best":
 		c.Mode = "s2_" + c.Mode

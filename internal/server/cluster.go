@@ -242,6 +242,7 @@ func configureLinks(c *cluster.Config, cfg *config.Config) {
 	c.Permissions = cluster.NewPermissions(cfg.Cluster.Permissions, cfg.SystemAccount)
 	interval := cmp.Or(cfg.Cluster.PingInterval, min(cfg.Limits.PingInterval, longestRoutePing))
 	c.StallTime = interval * time.Duration(min(cmp.Or(cfg.Cluster.PingMax, cfg.Limits.PingMax), mostRoutePings))
+	c.Compression = cfg.Cluster.Compression
 	c.MaxBackoff, c.WriteTimeout = 0, 0
 	if cfg.Cluster.ConnectBackoff {
 		c.MaxBackoff = longestBackoff

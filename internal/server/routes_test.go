@@ -3,6 +3,8 @@ package server_test
 import (
 	"errors"
 	"fmt"
+	"net/http/httptest"
+	"strings"
 	"testing"
 	"time"
 
@@ -13,6 +15,29 @@ import (
 	"weir/internal/server"
 	"weir/internal/server/servertest"
 )
+
+func TestReloadCompressesRoutes(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		addresses := virtualtest.FreeAddresses(t, 2)
+		config := func(i int, more string) string {
+			return fmt.Sprintf(`server_name: n%d, cluster { name: c, listen: %q, routes: [ "nats://%s" ], %s }`, i, addresses[i], addresses[0], more)
+		}
+		one, two := servertest.StartReloaded(t, config(0, "")), servertest.StartReloaded(t, config(1, ""))
+		for _, c := range []struct{ key, level string }{
+			{"compression: on", "s2_fast"}, {`compression { rtt_thresholds: ["1s"] }`, "off"}, {"compression: best", "s2_best"}, {"", "off"},
+		} {
+			one.MustChange(config(0, c.key))
+			basetest.Until(t, "the other server writes in "+c.level, func() bool {
+				page := httptest.NewRecorder()
+				two.MonitorHandler().ServeHTTP(page, httptest.NewRequest("GET", "/routez", nil))
+				return strings.Count(page.Body.String(), fmt.Sprintf("%q", c.level)) == 2
+			})
+		}
+		if one.Log.Has("closed") {
+			t.Error(one.Log.All())
+		}
+	})
+}
 
 // A server is suspended for 10 s, and a message for its subscriber is published halfway.
 func TestMessagesWaitAsLongAsPingsSay(t *testing.T) {

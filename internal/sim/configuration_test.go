@@ -45,7 +45,8 @@ func (n *node) configuration() string {
 		text += fmt.Sprintf("mqtt { port: %d }\n", mqttPort)
 	}
 	if len(w.nodes) > 1 {
-		text += fmt.Sprintf("cluster { name: %s, port: %d, routes: %s }\n", n.cluster(), routePort, w.urls(n.cluster(), routePort))
+		text += fmt.Sprintf("cluster { name: %s, port: %d, routes: %s, compression: %s }\n",
+			n.cluster(), routePort, w.urls(n.cluster(), routePort), n.compression())
 	}
 	if w.options.Clusters > 1 {
 		text += fmt.Sprintf("gateway { name: %s, port: %d, gateways: [\n", n.cluster(), gatewayPort)
@@ -55,6 +56,15 @@ func (n *node) configuration() string {
 		text += "] }\n"
 	}
 	return text
+}
+
+// compression is the mode of a server's routes. Tests with slow lines count on the size of their
+// padding, so only schedules compress.
+func (n *node) compression() string {
+	if o := &n.world.options; o.Steps > 0 {
+		return []string{"accept", "s2_fast", "s2_auto", "off"}[(int(o.Seed)+n.index)%4]
+	}
+	return "off"
 }
 
 // urls is the list of a port's addresses on all servers of a cluster.

@@ -131,7 +131,9 @@ func (m *Mesh) newLink(conn net.Conn, mine, h *hello, kind linkKind, t *target) 
 		Clock: m.cfg.Clock, Log: m.cfg.Log, MaxPending: int64(m.present.Load().MaxPendingData),
 		Timeout: func() (time.Duration, bool) { return m.present.Load().WriteTimeout, false },
 		Failed:  func(err error) { l.fail(fmt.Errorf("writing: %w", err)) },
+		Packer:  &l.compressor,
 	})
+	l.compressor.carriesRaft = kind != linkData
 	if t != nil {
 		l.user, l.password = mine.User, mine.Password
 	}

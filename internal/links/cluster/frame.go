@@ -50,6 +50,7 @@ const (
 	frameOwnMessage   frameType = 18 // as frameMessage; the server has published it itself
 	frameStall        frameType = 19 // JSON stallStep; see stalls.go
 	frameResume       frameType = 20 // JSON stallStep
+	frameCompressed   frameType = 21 // an S2 block of whole frames; see compression.go
 	framePaceQuestion frameType = 24 // account, subject, 0; see pacing.go
 	framePaceAnswer   frameType = 25 // account, subject, 1 if its receivers are congested
 )

@@ -86,7 +86,7 @@ func (m *Mesh) Info() PeerInfo {
 	info := PeerInfo{
 		Node: m.node(), ID: m.cfg.ID, Name: m.cfg.Name, Cluster: m.cfg.Cluster, Version: m.cfg.Version,
 		Addr: m.advertised(), JetStream: cfg.JetStream, Domain: cfg.Domain, Tags: cfg.Tags,
-		Protocol: base.Protocol,
+		Protocol: base.Protocol, Compression: cfg.compressionMode(),
 	}
 	if m.cfg.Describe != nil {
 		m.cfg.Describe(&info)

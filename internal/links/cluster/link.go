@@ -81,8 +81,9 @@ type link struct {
 	mark    router.Mark
 	failure error // why the link ended; the first reason counts
 
-	pacing   pacing
-	stalling stalling
+	pacing     pacing
+	stalling   stalling
+	compressor compressor
 
 	// ended is closed when the link is down and its interest is removed from the router.
 	ended chan struct{}

@@ -70,6 +70,7 @@ func (m *Mesh) tryRegister(l *link, h *hello) (old *link, _ *refusal) {
 	for _, other := range p.links() {
 		if other.incarnation != l.incarnation {
 			other.fail(errReplaced)
+			p.info.Compression = h.Info.Compression // the new run may be of another release
 		}
 	}
 	if l.kind == linkData {
@@ -77,6 +78,7 @@ func (m *Mesh) tryRegister(l *link, h *hello) (old *link, _ *refusal) {
 		p.info, l.knows, l.start = h.Info, h.Peers, m.cfg.Clock.Now()
 		m.changeDataLinksLocked(func(links []*link) []*link { return append(links, l) })
 	}
+	m.chooseCompressionLocked(p)
 	return nil, nil
 }
 
@@ -187,6 +189,7 @@ func (m *Mesh) handleAnnouncement(l *link, a *announcement) {
 	info.Addr = reachable(info.Addr, l.conn)
 	changed := !reflect.DeepEqual(info, p.info)
 	p.info, l.knows = info, a.Peers
+	m.chooseCompressionLocked(p)
 	m.reviseLearnedLocked()
 	up := p.up
 	m.mu.Unlock()

@@ -89,6 +89,8 @@ type Config struct {
 	WriteTimeout time.Duration
 	// StallTime is how long core messages wait for a silent peer, at least deadAfter.
 	StallTime time.Duration
+	// Compression without a mode has the mode accept.
+	Compression config.Compression
 
 	JetStream bool
 	Domain    string
@@ -138,6 +140,8 @@ type PeerInfo struct {
 	Tags      []string `json:"tags,omitempty"`
 	// Protocol is the node's base.Protocol.
 	Protocol int `json:"log_level,omitempty"`
+	// Compression is the node's configured mode.
+	Compression string `json:"compression,omitempty"`
 	// MetaGroup identifies the node's meta group, if the node has gateways. Clusters with the same
 	// meta group share their streams.
 	MetaGroup string `json:"meta_group,omitempty"`
@@ -500,6 +504,7 @@ func (m *Mesh) heartbeat() {
 			l.ping()
 		}
 		m.checkStalls()
+		m.chooseCompression() // s2_auto follows the round trip
 	})
 }
 

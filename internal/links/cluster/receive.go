@@ -18,6 +18,8 @@ type receiver struct {
 	queues  []string
 	inbound *router.Inbound
 	names   names // of accounts, queue groups and leaves' clusters
+	// expanding is set while the frames come from a frameCompressed.
+	expanding bool
 }
 
 // handleFrames handles every whole frame in buf and returns the rest.
@@ -54,6 +56,8 @@ func (in *receiver) finishLarge(begun []byte) (rest []byte, err error) {
 func (in *receiver) handleFrame(t frameType, body []byte) error {
 	l := in.link
 	switch {
+	case t == frameCompressed:
+		return in.handleCompressed(body)
 	case l.stalling.out.Load() && !takesWhileStalled(t):
 		return nil
 	case t == framePing:

@@ -21,6 +21,8 @@ type LinkStats struct {
 	Start      time.Time
 	LastRead   time.Time
 	RTT        time.Duration // 0: not measured yet
+	// Compression is the level in which this node writes. The counts are of uncompressed bytes.
+	Compression string
 
 	PendingBytes            int
 	InFrames, OutFrames     int64
@@ -78,8 +80,8 @@ func (l *link) describe() LinkStats {
 	return LinkStats{
 		Kind: l.kind.String(), Remote: l.conn.RemoteAddr().String(), Dialed: l.dialed, Configured: l.route,
 		Start: l.start, LastRead: base.TimeOf(l.mesh.cfg.Clock, time.Duration(c.lastRead.Load())), RTT: time.Duration(c.rtt.Load()),
-		PendingBytes: int(sent.Pending),
-		InFrames:     c.inFrames.Load(), OutFrames: c.outFrames.Load(),
+		PendingBytes: int(sent.Pending), Compression: l.compressor.state.Load().level,
+		InFrames: c.inFrames.Load(), OutFrames: c.outFrames.Load(),
 		InBytes: c.inBytes.Load(), OutBytes: sent.Written,
 		InMessages: c.inMessages.Load(), OutMessages: sent.Messages,
 	}

@@ -16,9 +16,9 @@ import (
 const violation = "authorization violation"
 
 // Update changes the configuration while the mesh runs. Only Routes, Advertise, User, Password,
-// Authorize, Permissions, MaxBackoff, WriteTimeout, StallTime, MaxPayload, Tags and
-// JetStream can be changed. TLS has its own Update, which must be called first. Links to peers that
-// are no longer authorized or pinned are closed.
+// Authorize, Permissions, MaxBackoff, WriteTimeout, StallTime, Compression, MaxPayload, Tags
+// and JetStream can be changed. TLS has its own Update, which must be called first. Links to peers
+// that are no longer authorized or pinned are closed.
 //
 // The nodes of a cluster are changed one after the other, and stay linked meanwhile. A node whose
 // password has changed closes the links of peers that logged in with the previous password. Those
@@ -52,7 +52,8 @@ func (m *Mesh) Update(change func(*Config)) {
 	m.mu.Lock()
 	m.reviseLearnedLocked()
 	m.mu.Unlock()
-	if newLogin || !reflect.DeepEqual(old.Tags, cfg.Tags) || old.Advertise != cfg.Advertise || old.JetStream != cfg.JetStream {
+	m.chooseCompression()
+	if newLogin || old.Compression.Mode != cfg.Compression.Mode || !reflect.DeepEqual(old.Tags, cfg.Tags) || old.Advertise != cfg.Advertise || old.JetStream != cfg.JetStream {
 		m.Announce()
 	}
 }

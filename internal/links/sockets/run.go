@@ -24,6 +24,7 @@ func (s *Sender) Run(conn net.Conn) {
 type taken struct {
 	buffers [][]byte
 	size    int64
+	torn    bool // see Sender.torn
 	// limit is the duration after which a patient write is reported to Options.Slow. With 0, the
 	// write is not reported.
 	limit time.Duration
@@ -35,6 +36,7 @@ func (s *Sender) write() error {
 	var t taken
 	for {
 		for s.take(&t) {
+			s.pack(&t)
 			err := t.writeTo(s.conn)
 			s.wrote(&t, err)
 			if err != nil {
@@ -68,8 +70,22 @@ func (s *Sender) take(t *taken) bool {
 	rest := copy(s.queue, s.queue[n:])
 	clear(s.queue[rest:])
 	s.queue, s.writing, s.busy = s.queue[:rest], true, t.size > base.SmallBuffer
+	t.torn, s.torn = s.torn, false
 	s.setDeadlineLocked(t)
 	return true
+}
+
+// pack lets Options.Packer replace the buffers of a write.
+func (s *Sender) pack(t *taken) {
+	for i, b := range t.buffers {
+		if i == 0 && t.torn || !s.packs(len(b)) {
+			continue
+		}
+		if packed := s.options.Packer.Pack(b); packed != nil {
+			base.FreeBuffer(b)
+			t.buffers[i] = packed
+		}
+	}
 }
 
 func (s *Sender) setDeadlineLocked(t *taken) {

@@ -54,6 +54,7 @@ type Sender struct {
 	pooled  int64    // the part of pending that was reported to the pool
 	busy    bool     // the writer took more than a small buffer last time
 	writing bool
+	torn    bool          // the beginning of the first buffer has been written
 	begun   time.Time     // when the last write began, or else when the Sender was created
 	limited bool          // the connection has a write deadline
 	calm    chan struct{} // nil unless publishers wait; closed when they may continue
@@ -79,7 +80,19 @@ type Options struct {
 	Slow    func(limit time.Duration)
 	// Failed is called by the writer when a write fails. It must abort the Sender.
 	Failed func(err error)
+	Packer Packer // may be nil
 }
+
+// Packer replaces buffers by shorter ones just before they are written. It gets only buffers that
+// begin and end where the owner's appends do. All counts and bounds are of the original bytes.
+type Packer interface {
+	// Packs reports whether Pack is worth calling for a buffer of a size.
+	Packs(size int) bool
+	// Pack returns a buffer from base.NewBuffer, or nil to leave buf as it is.
+	Pack(buf []byte) []byte
+}
+
+func (s *Sender) packs(size int) bool { return s.options.Packer != nil && s.options.Packer.Packs(size) }
 
 // Parting is how long the peer may take at the end of a connection.
 type Parting struct {
@@ -177,7 +190,10 @@ func (s *Sender) PutLocked(tail []byte) (fits bool) {
 func (s *Sender) AppendLocked(text []byte) (fits bool) {
 	fits = true
 	for len(text) > 0 && s.phase == open {
-		n := min(len(text), base.LargeBuffer)
+		n := len(text)
+		if s.options.Packer == nil {
+			n = min(n, base.LargeBuffer)
+		}
 		fits = s.PutLocked(append(s.RoomLocked(n), text[:n]...))
 		text = text[n:]
 	}
@@ -270,12 +286,15 @@ func (s *Sender) writeLittleLocked() {
 		return
 	}
 	buf := s.queue[0]
+	if s.torn || s.packs(len(buf)) {
+		return
+	}
 	s.queue, s.writing, s.begun = s.queue[:0], true, now
 	s.Unlock()
 	n := s.direct.write(buf)
 	s.Lock()
 	if n < len(buf) && s.phase != aborted {
-		s.queue = slices.Insert(s.queue, 0, buf[n:])
+		s.queue, s.torn = slices.Insert(s.queue, 0, buf[n:]), true
 	} else {
 		base.FreeBuffer(buf)
 	}

@@ -46,7 +46,7 @@ func describeLink(i int, l *cluster.LinkStats) *monitor.Route {
 	r := &monitor.Route{
 		RID: uint64(i + 1), RemoteID: l.Peer.ID, RemoteName: l.Peer.Name, DidSolicit: l.Dialed, IsConfigured: l.Configured,
 		Start: l.Start.UTC(), LastActivity: l.LastRead.UTC(), RTT: l.RTT, Pending: l.PendingBytes,
-		InMsgs: l.InMessages, OutMsgs: l.OutMessages, InBytes: l.InBytes, OutBytes: l.OutBytes, Compression: "off",
+		InMsgs: l.InMessages, OutMsgs: l.OutMessages, InBytes: l.InBytes, OutBytes: l.OutBytes, Compression: l.Compression,
 		NumSubs: uint32(l.NumSubs),
 	}
 	if host, port, err := net.SplitHostPort(l.Remote); err == nil {
