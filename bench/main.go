@@ -10,6 +10,7 @@
 //	waiting     publishers that wait for each ack, beside the least that this costs
 //	syncs       the same on disks whose syncs take milliseconds, and beside one slow disk
 //	latency     acks and deliveries at a fixed rate on cloud disks, also beside cold readers
+//	lines       bytes between servers, and work behind far, thin and stalling lines
 //	small       updates of keys, and objects, whose clients wait for each
 //	memory      the memory of clients, devices, streams and consumers
 //	failover    the wait for an ack after a leader is killed or goes silent
@@ -84,6 +85,8 @@ func main() {
 			work = runReturn
 		case "latency":
 			work = runLatency
+		case "lines":
+			work = runLines
 		case "small":
 			work = runSmall
 		case "processing":

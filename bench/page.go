@@ -31,6 +31,7 @@ type page struct {
 	Three, One         lines // the cells of `bench consuming`
 	Jobs               *jobFigures
 	Latency            string // the section that `bench latency` has written
+	Lines              string // the same of `bench lines`
 }
 
 // runPage is `bench page`: it takes the figures of docs/performance.md in one run, and writes that
@@ -70,6 +71,7 @@ func runPage(ctx context.Context) error {
 		return err
 	}
 	p.Latency = strings.TrimSuffix(latencySection.FindString(string(before)), "## ")
+	p.Lines = strings.TrimSuffix(linesSection.FindString(string(before)), "## ")
 	text, table, err := p.render()
 	if err != nil {
 		return err
