@@ -37,19 +37,6 @@ func (r *Router) NewRequester(acc *account.Account, prefix string) (q *Requester
 // Close ends the subscription for answers.
 func (q *Requester) Close() { q.router.Unsubscribe(q.sub) }
 
-// Request sends m and returns the first answer on m.Reply, or the cause of the end of ctx. Unlike a
-// Requester, it listens to that one subject only.
-func (r *Router) Request(ctx context.Context, acc *account.Account, from Source, m *Msg) (*Msg, error) {
-	in := Inbox{Answers: make(chan *Msg, 1)}
-	sub, err := r.Subscribe(acc, string(m.Reply), "", func(_ *Sub, _ Source, m *Msg) { in.add(m) }, SubOptions{})
-	if err != nil {
-		return nil, err
-	}
-	defer r.Unsubscribe(sub)
-	r.Publish(acc, from, m)
-	return in.first(ctx)
-}
-
 // Request sends m and returns the first answer, or the cause of the end of ctx.
 func (q *Requester) Request(ctx context.Context, from Source, m *Msg) (*Msg, error) {
 	in := q.NewInbox(1)

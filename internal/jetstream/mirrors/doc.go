@@ -12,8 +12,9 @@
 // The fetcher proposes the messages to the copying stream's own Raft group, together with their
 // sequences in the origin. Applying the entry stores the messages and the new position in the
 // origin atomically, and skips messages at or before the old position. So a fetcher may start over
-// at any time, and it does after every gap, silence or error: it asks for a new consumer that
-// starts after the position. A new leader does the same.
+// at any time, and it does after every gap or error: it asks for a new consumer that starts after
+// the position. A new leader does the same. After a silence, the fetcher first makes sure that
+// nothing is still on its way (probe.go).
 //
 // # Flow control
 //

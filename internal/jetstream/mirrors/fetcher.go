@@ -96,7 +96,7 @@ func (f *fetcher) run() {
 		err := f.fetch()
 		if err != nil && f.ctx.Err() == nil {
 			f.env.Log.Debugf("Stream %s > %s copies from %s: %v", f.Account, f.stream, f.Config.Name, err)
-			f.reportFailure(err)
+			f.inbox.setProblem(f.asProblem(err))
 		}
 		longest := lastPause
 		if errors.As(err, new(unusableConsumerError)) {
@@ -118,17 +118,15 @@ func (f *fetcher) sleep(parent context.Context, d time.Duration) bool {
 	return base.Sleep(f.env.Clock, d, parent.Done())
 }
 
-// reportFailure records why the fetcher has to start over, so that stream info can show it.
-func (f *fetcher) reportFailure(err error) {
-	e := apierr.From(err)
-	switch {
+// asProblem returns an error in the form in which stream info shows it.
+func (f *fetcher) asProblem(err error) *apierr.Error {
+	switch e := apierr.From(err); {
 	case e != nil:
+		return e
 	case f.isMirror:
-		e = apierr.JSMirrorConsumerSetupFailedErrF(err)
-	default:
-		e = apierr.JSSourceConsumerSetupFailedErrF(err)
+		return apierr.JSMirrorConsumerSetupFailedErrF(err)
 	}
-	f.inbox.setProblem(e)
+	return apierr.JSSourceConsumerSetupFailedErrF(err)
 }
 
 // fetch starts a consumer on the origin for the messages that the stream lacks, and stores the
@@ -232,6 +230,9 @@ func (f *fetcher) storeDelivered(c *consumerInfo) error {
 		if err := f.storeChecked(queue); err != nil {
 			return err
 		}
+		if broken == errSilent && !f.isConsumerLost() {
+			continue
+		}
 		if broken == errSilent && f.Config.Consumer != nil && !f.inbox.hasDelivered() {
 			return unusableConsumerError{fmt.Errorf("nothing heard of consumer %q on %q; it delivers to %q in its own account", c.Name,
 				f.Config.Consumer.DeliverSubject, c.Config.DeliverSubject)}
@@ -243,4 +244,14 @@ func (f *fetcher) storeDelivered(c *consumerInfo) error {
 			return broken
 		}
 	}
+}
+
+// isConsumerLost finds out whether a silent consumer is lost, or only behind a thin line.
+func (f *fetcher) isConsumerLost() bool {
+	if f.probe(f.ctx, f.inbox.wake, errSilent) == arrived {
+		base.Wake(f.inbox.wake) // for storeDelivered
+		return false
+	}
+	f.inbox.gaveUp()
+	return true
 }

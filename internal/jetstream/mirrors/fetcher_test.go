@@ -12,6 +12,9 @@ import (
 	"weir/internal/protocol/wire"
 )
 
+// silenceTimeout is how long a consumer may be silent before its fetcher probes.
+const silenceTimeout = 4 * heartbeat
+
 func sourceOf(change ...func(*api.StreamSource)) api.StreamConfig {
 	src := &api.StreamSource{Name: "O"}
 	for _, f := range change {

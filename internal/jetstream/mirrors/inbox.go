@@ -2,6 +2,7 @@ package mirrors
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -41,9 +42,13 @@ type inbox struct {
 	pending     uint64        // messages that the origin still has to deliver
 	caughtUp    bool          // the lag has been at most smallLag at least once
 	problem     *apierr.Error // why nothing is copied at present
+	overdue     *apierr.Error // the same while a probe is unanswered
 	lacks       *apierr.Error // why messages are missing that will not be copied
 	isEphemeral bool          // the consumer is ephemeral, so it cannot be paused
 	readers     []reader
+	// patience is how much longer than usual the consumer may be silent, because the line has been
+	// slow. It lasts until the stream has caught up.
+	patience time.Duration
 }
 
 // reader is a caller that waits until the messages that arrived before it are stored.
@@ -68,9 +73,7 @@ func (d *delivery) size() int { return len(d.subject) + len(d.header) + len(d.da
 
 const (
 	maxInboxBytes = 64 << 20
-	// silenceTimeout is how long a consumer with the default heartbeat may be silent before it
-	// counts as gone. A consumer with a longer interval may also miss three heartbeats.
-	silenceTimeout = 4 * heartbeat
+	maxPatience   = time.Minute
 	// smallLag is how many messages a mirror may lack when it begins to answer direct gets for its
 	// origin.
 	smallLag = 10
@@ -96,7 +99,11 @@ func (in *inbox) receive(_ *router.Sub, _ router.Source, m *router.Msg) {
 	if in.failure != nil {
 		return
 	}
-	in.lastActive = in.clock.Now()
+	now := in.clock.Now()
+	if silence := now.Sub(in.lastActive); in.isActive && silence > in.mayBeSilentLocked() {
+		in.patience = min(silence, maxPatience)
+	}
+	in.lastActive = now
 	if !in.isActive {
 		in.isActive, in.problem = true, nil
 	}
@@ -192,10 +199,28 @@ func (in *inbox) take() (queue []delivery, err error) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	queue, in.queue = in.queue, nil
-	if in.failure == nil && in.clock.Now().Sub(in.lastActive) > 3*in.heartbeat+heartbeat {
+	if in.failure == nil && in.clock.Now().Sub(in.lastActive) > in.mayBeSilentLocked() {
 		return queue, errSilent
 	}
+	if in.pending == 0 {
+		in.patience = 0
+	}
 	return queue, in.failure
+}
+
+// mayBeSilentLocked returns how long the consumer may be silent before the fetcher probes. It may
+// miss three heartbeats.
+func (in *inbox) mayBeSilentLocked() time.Duration { return 3*in.heartbeat + heartbeat + in.patience }
+
+// gaveUp records that the fetcher takes the consumer for lost. If that consumer had messages but
+// delivered none, the next one gets twice the time: the answer to a probe may overtake a large
+// message if the two come from different servers.
+func (in *inbox) gaveUp() {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if in.next == 1 && in.pending > 0 {
+		in.patience = min(in.patience+in.mayBeSilentLocked(), maxPatience)
+	}
 }
 
 func (in *inbox) hasDelivered() bool {
@@ -291,6 +316,13 @@ func (in *inbox) setProblem(e *apierr.Error) {
 	}
 }
 
+// setOverdue records for stream info what the fetcher waits for in vain. nil ends that.
+func (in *inbox) setOverdue(e *apierr.Error) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.overdue = e
+}
+
 // setLacks records for stream info why messages are missing. nil means that none are missing.
 func (in *inbox) setLacks(e *apierr.Error) {
 	in.mu.Lock()
@@ -302,10 +334,7 @@ func (in *inbox) setLacks(e *apierr.Error) {
 func (in *inbox) describe(info *api.StreamSourceInfo) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	info.Lag, info.Error = in.pending+in.unstored, in.problem
-	if info.Error == nil {
-		info.Error = in.lacks
-	}
+	info.Lag, info.Error = in.pending+in.unstored, cmp.Or(in.overdue, in.problem, in.lacks)
 	if !in.lastActive.IsZero() {
 		info.Active = in.clock.Now().Sub(in.lastActive)
 	}

@@ -1,12 +1,14 @@
 package mirrors
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/nats-io/nuid"
@@ -21,6 +23,7 @@ import (
 // These are the timeouts of requests to the origin's API.
 
 const (
+	// requestTimeout is how long an answer may take before the fetcher probes; see probe.go.
 	requestTimeout = 5 * time.Second
 	// unheardTimeout is the timeout when no subscription for the origin's API is known. The origin
 	// may be behind a leaf node connection that is down, so it is asked again soon.
@@ -68,30 +71,25 @@ func (f *fetcher) existingConsumer() (consumerInfo, error) {
 // makes the consumer durable (ADR-60).
 func (f *fetcher) createConsumer(deliver string, position uint64) (consumerInfo, error) {
 	cfg := f.consumer(deliver, position)
-	request := "CONSUMER.CREATE." + f.Config.Name
-	if cfg.FilterSubject != "" {
-		request += "." + cfg.Name + "." + cfg.FilterSubject
-	}
-	c, err := f.askToDeliver(request, api.ConsumerCreateRequest{Stream: f.Config.Name, Config: cfg})
+	c, err := f.ask(f.startRequest(), api.ConsumerCreateRequest{Stream: f.Config.Name, Config: cfg})
 	if errors.Is(err, apierr.JSInvalidJSONErr("")) {
 		// nats-server 2.12 refuses fields that it does not know.
 		cfg.Sourcing = false
-		return f.askToDeliver(request, api.ConsumerCreateRequest{Stream: f.Config.Name, Config: cfg})
+		return f.ask(f.startRequest(), api.ConsumerCreateRequest{Stream: f.Config.Name, Config: cfg})
 	}
 	return c, err
 }
 
-// askToDeliver sends the request that starts the deliveries. All rules that let a stream copy allow
-// this request, so a missing answer may mean that they do not allow its reply subject.
-func (f *fetcher) askToDeliver(request string, doc any) (consumerInfo, error) {
-	c, err := f.ask(request, doc)
-	if errors.Is(err, errNoAnswer) && f.ctx.Err() == nil {
-		f.tryOtherSubjects()
-		if f.Config.External != nil {
-			err = fmt.Errorf("%w. Over a leaf node, the permissions must allow answers on $JSC.R.>", err)
-		}
+// startRequest returns the request that starts the deliveries, without the prefix of the API. All
+// rules that let a stream copy allow this request.
+func (f *fetcher) startRequest() string {
+	if f.Config.Consumer != nil {
+		return "CONSUMER.RESET." + f.Config.Name + "." + f.Config.Consumer.Name
 	}
-	return c, err
+	if cfg := f.consumer("", 0); cfg.FilterSubject != "" {
+		return "CONSUMER.CREATE." + f.Config.Name + "." + cfg.Name + "." + cfg.FilterSubject
+	}
+	return "CONSUMER.CREATE." + f.Config.Name
 }
 
 // replaceConsumer records c as the current consumer and deletes the previous ephemeral consumer.
@@ -167,14 +165,14 @@ func (f *fetcher) checkConsumer() error {
 // hasLocalOrigin reports whether the origin is in the stream's own account and domain, which an
 // external prefix can name, too.
 func (f *fetcher) hasLocalOrigin() bool {
-	acc, rt, request := f.env.Account, f.env.Router, f.apiPrefix()+"CONSUMER.RESET."+f.Config.Name+"."+f.Config.Consumer.Name
+	acc, rt, request := f.env.Account, f.env.Router, f.apiPrefix()+f.startRequest()
 	return f.Config.External == nil || strings.HasPrefix(rt.WithoutDomain(acc, request), api.Prefix) && !rt.Imports(acc, request)
 }
 
 // resetConsumer makes the existing consumer that the configuration names redeliver all unconfirmed
 // messages. An origin that deletes confirmed messages would otherwise keep them forever.
 func (f *fetcher) resetConsumer() (consumerInfo, error) {
-	c, err := f.askToDeliver("CONSUMER.RESET."+f.Config.Name+"."+f.Config.Consumer.Name, api.ConsumerResetRequest{})
+	c, err := f.ask(f.startRequest(), api.ConsumerResetRequest{})
 	if err == nil && c.Config.AckPolicy != api.AckFlowControl {
 		err = f.needsFlowControl()
 	}
@@ -239,33 +237,71 @@ func (f *fetcher) ask(request string, doc any) (consumerInfo, error) {
 	return f.askIn(f.ctx, request, doc)
 }
 
-func (f *fetcher) askIn(parent context.Context, request string, doc any) (consumerInfo, error) {
+func (f *fetcher) askIn(ctx context.Context, request string, doc any) (consumerInfo, error) {
 	known := f.identity
 	if f.isMirror {
 		known = "" // a mirror continues with any origin of that name
 	}
-	timeout, problem := requestTimeout, fmt.Errorf("%w to", errNoAnswer)
-	if !f.env.Router.HasInterest(f.env.Account, f.apiPrefix()+request) {
-		timeout, problem = unheardTimeout, errors.New("no server is connected that answers")
-	}
-	ctx, cancel := context.WithCancel(parent)
-	defer cancel()
-	defer f.env.Clock.AfterFunc(timeout, cancel).Stop()
 	from, m := f.request(request)
 	m.Header, m.Payload = wire.HeaderBlock(api.StreamIdentityHeader, known), base.JSON(doc)
 	if b := f.bookmark(); b.Seq > 0 {
 		m.Header = wire.SetHeader(m.Header, api.BookmarkHeader, b.String())
 	}
-	answer, err := f.env.Router.Request(ctx, f.env.Account, from, m)
+	var answer *router.Msg
+	var once sync.Once
+	arrival := make(chan struct{})
+	sub, err := f.env.Router.Subscribe(f.env.Account, string(m.Reply), "", func(_ *router.Sub, _ router.Source, m *router.Msg) {
+		once.Do(func() {
+			answer = &router.Msg{Header: bytes.Clone(m.Header), Payload: bytes.Clone(m.Payload)}
+			close(arrival)
+		})
+	}, router.SubOptions{})
 	if err != nil {
-		return consumerInfo{}, fmt.Errorf("%w %s", problem, base.Shorten(string(m.Subject), maxQuoted))
+		return consumerInfo{}, err
+	}
+	defer f.env.Router.Unsubscribe(sub)
+	isHeard := f.isHeard(request)
+	f.env.Router.Publish(f.env.Account, from, m)
+	if err := f.awaitAnswer(ctx, request, isHeard, arrival); err != nil {
+		return consumerInfo{}, err
 	}
 	return readAnswer(request, answer)
 }
 
+// awaitAnswer waits until arrival is closed. It returns an error if the request or its answer is
+// lost.
+func (f *fetcher) awaitAnswer(ctx context.Context, request string, isHeard bool, arrival chan struct{}) error {
+	subj := base.Shorten(f.apiPrefix()+request, maxQuoted)
+	timeout, problem := requestTimeout, fmt.Errorf("no answer to %s", subj)
+	switch {
+	case !isHeard:
+		timeout, problem = unheardTimeout, fmt.Errorf("no server is connected that answers %s", subj)
+	case f.Config.External != nil && request == f.startRequest():
+		problem = fmt.Errorf("%w. Over a leaf node, the permissions must allow answers on $JSC.R.>", problem)
+	}
+	limited, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer f.env.Clock.AfterFunc(timeout, cancel).Stop()
+	select {
+	case <-arrival:
+		return nil
+	case <-limited.Done():
+	}
+	if !isHeard || ctx.Err() != nil {
+		return problem
+	}
+	switch f.probe(ctx, arrival, problem) {
+	case arrived:
+		return nil
+	case lostToRules:
+		f.tryOtherSubjects()
+	}
+	return problem
+}
+
 // request returns an empty request to the origin's API, and the source that may publish it.
 func (f *fetcher) request(request string) (router.Source, *router.Msg) {
-	m := &router.Msg{Subject: []byte(f.apiPrefix() + request), Reply: []byte(f.replyPrefix() + nuid.Next())}
+	m := &router.Msg{Subject: []byte(f.apiPrefix() + request), Reply: []byte(f.replyPrefix(f.formerSubjects) + nuid.Next())}
 	return router.RequestingOnly(f.env.Account, f.apiPrefix(), request), m
 }
 

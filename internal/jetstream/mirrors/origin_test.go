@@ -37,6 +37,10 @@ type origin struct {
 	consumers map[string]*originConsumer
 	requests  []string // verbs of the consumer requests received: "CREATE", "DELETE", ...
 	subs      []*router.Sub
+
+	isClogged bool // all that it sends waits in clogged
+	clogged   []*router.Msg
+	late      time.Duration // how long the stream's messages take, and nothing else
 }
 
 type originMsg struct {
@@ -105,9 +109,21 @@ func (o *origin) listen(subj string, handle func(*router.Msg)) {
 func (o *origin) change(f func()) { o.mu.Lock(); defer o.mu.Unlock(); f() }
 
 func (o *origin) send(subj, reply string, header []byte, data string) {
-	o.w.env.Router.Publish(o.w.env.Account, router.Internal,
-		&router.Msg{Subject: []byte(subj), Reply: []byte(reply), Header: header, Payload: []byte(data)})
+	o.transmit(&router.Msg{Subject: []byte(subj), Reply: []byte(reply), Header: header, Payload: []byte(data)})
 }
+
+func (o *origin) transmit(m *router.Msg) {
+	switch {
+	case o.isClogged:
+		o.clogged = append(o.clogged, m)
+	case o.late > 0 && m.To != nil:
+		time.AfterFunc(o.late, func() { o.arrive(m) })
+	default:
+		o.arrive(m)
+	}
+}
+
+func (o *origin) arrive(m *router.Msg) { o.w.env.Router.Publish(o.w.env.Account, router.Internal, m) }
 
 // publish stores messages on a subject, and delivers them.
 func (o *origin) publish(subj string, data ...string) {
@@ -136,6 +152,11 @@ func (o *origin) count(verb string) (n int) {
 func (o *origin) request(m *router.Msg) {
 	t := strings.SplitN(string(m.Subject), ".", 7)
 	verb := t[3]
+	if len(m.Payload) > 0 && m.Payload[0] != '{' {
+		o.requests = append(o.requests, "PROBE")
+		o.answer(m, apierr.JSInvalidJSONErr("no object"), nil)
+		return
+	}
 	o.requests = append(o.requests, verb)
 	if known, _ := wire.GetHeader(m.Header, api.StreamIdentityHeader); len(known) > 0 && string(known) != o.identity {
 		o.answer(m, apierr.JSConsumerStreamIdentityMismatchF(o.identity), nil)
@@ -241,8 +262,7 @@ func (o *origin) deliverAll() {
 // deliver sends the consumer's last message, under the subject that it was published to.
 func (o *origin) deliver(c *originConsumer, m originMsg) {
 	reply := fmt.Sprintf("$JS.ACK.O.%s.1.%d.%d.%d.%d", c.Name, c.next-1, c.delivered, time.Now().UnixNano(), o.pending(c))
-	o.w.env.Router.Publish(o.w.env.Account, router.Internal,
-		&router.Msg{To: []byte(c.DeliverSubject), Subject: []byte(m.subject), Reply: []byte(reply), Header: m.header, Payload: []byte(m.data)})
+	o.transmit(&router.Msg{To: []byte(c.DeliverSubject), Subject: []byte(m.subject), Reply: []byte(reply), Header: m.header, Payload: []byte(m.data)})
 }
 
 // confirm takes the answer to a flow control request.

@@ -1,8 +1,6 @@
 package mirrors
 
 import (
-	"errors"
-
 	"github.com/nats-io/nuid"
 
 	"weir/internal/jetstream/runner"
@@ -17,10 +15,8 @@ import (
 //
 // Rules that were written for Weir up to 0.4.0 may allow only the former subjects: answers below
 // _INBOX, and deliveries on <deliver prefix>.<id>. A server cannot read the rules of another one,
-// so a fetcher changes to the other set of subjects when its origin stays silent.
-
-// errNoAnswer means that a server listens to the origin's API, but no answer has arrived.
-var errNoAnswer = errors.New("no answer")
+// so a fetcher changes to the other set of subjects if only those bring the answer to a probe, or
+// if the origin answers but its consumer is never heard.
 
 // tryOtherSubjects changes between the subjects of nats-server and the former ones.
 func (f *fetcher) tryOtherSubjects() { f.formerSubjects = !f.formerSubjects }
@@ -28,9 +24,9 @@ func (f *fetcher) tryOtherSubjects() { f.formerSubjects = !f.formerSubjects }
 // replyPrefix returns the reply subject of a request without its last token. An origin in the same
 // account and domain answers to an inbox, because leaf nodes may be allowed to publish below
 // $JSC.R.
-func (f *fetcher) replyPrefix() string {
+func (f *fetcher) replyPrefix(former bool) string {
 	switch {
-	case f.Config.External == nil || f.formerSubjects:
+	case f.Config.External == nil || former:
 		return "_INBOX." + nuid.Next() + "."
 	case f.env.ReplyV2 == nil || !f.env.ReplyV2():
 		return "$JSC.R."

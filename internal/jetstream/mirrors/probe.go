@@ -1,0 +1,98 @@
+package mirrors
+
+import (
+	"context"
+	"time"
+
+	"github.com/nats-io/nuid"
+
+	"weir/internal/base"
+	"weir/internal/router"
+)
+
+// A delivery or an answer that is overdue may be lost, or it may wait in the queue of a thin line.
+// No timeout can tell which, and the line may begin at another server. A fetcher that starts over
+// too early makes the origin send the same messages again, behind those that it then discards.
+//
+// So the fetcher first sends a probe: a request that the origin refuses. The refusal waits in the
+// same queues as everything that the origin has sent before. If it arrives first, the rest is lost.
+// The probe has the subject that starts the deliveries, because permissions may allow no other.
+
+// probeBody is no JSON object, so no server acts on it. Audit advisories show it.
+const probeBody = `"a mirror or source checks that its origin answers"`
+
+// probeGrace is how long a probe may stay unanswered before stream info shows an error.
+const probeGrace = 2 * time.Second
+
+// verdict is the result of probing.
+type verdict int
+
+const (
+	arrived verdict = iota // the delivery or the answer was only late
+	lost                   // it will not arrive, or the fetcher was cancelled
+	// lostToRules means that the origin has answered only on the other subjects; see subjects.go.
+	lostToRules
+)
+
+// probe waits until arrival is signalled, or until it is certain that this will not happen. If that
+// takes long, stream info shows the error overdue meanwhile.
+func (f *fetcher) probe(ctx context.Context, arrival <-chan struct{}, overdue error) verdict {
+	request := f.startRequest()
+	if !f.isHeard(request) {
+		return lost
+	}
+	replies := []string{f.replyPrefix(f.formerSubjects) + nuid.Next()}
+	if f.Config.External != nil {
+		replies = append(replies, f.replyPrefix(!f.formerSubjects)+nuid.Next())
+	}
+	answered := make(chan verdict, 1) // the first answer counts
+	for i, reply := range replies {
+		sub, err := f.env.Router.Subscribe(f.env.Account, reply, "", func(*router.Sub, router.Source, *router.Msg) {
+			select {
+			case answered <- []verdict{lost, lostToRules}[i]:
+			default:
+			}
+		}, router.SubOptions{})
+		if err != nil {
+			return lost
+		}
+		defer f.env.Router.Unsubscribe(sub)
+	}
+	defer f.inbox.setOverdue(nil)
+	ticker := f.env.Clock.NewTicker(heartbeat)
+	defer ticker.Stop()
+	for waited := time.Duration(0); f.isHeard(request); waited += heartbeat {
+		if waited%requestTimeout == 0 { // probes may be lost, too
+			f.sendProbes(request, replies)
+		}
+		if waited == probeGrace {
+			f.inbox.setOverdue(f.asProblem(overdue))
+		}
+		select {
+		case <-arrival:
+			return arrived
+		case v := <-answered:
+			if base.IsClosed(arrival) { // this also takes a signal
+				return arrived
+			}
+			return v
+		case <-ctx.Done():
+			return lost
+		case <-ticker.C():
+		}
+	}
+	return lost
+}
+
+func (f *fetcher) sendProbes(request string, replies []string) {
+	for _, reply := range replies {
+		from, m := f.request(request)
+		m.Reply, m.Payload = []byte(reply), []byte(probeBody)
+		f.env.Router.Publish(f.env.Account, from, m)
+	}
+}
+
+// isHeard reports whether a server is connected that listens to a request.
+func (f *fetcher) isHeard(request string) bool {
+	return f.env.Router.HasInterest(f.env.Account, f.apiPrefix()+request)
+}
