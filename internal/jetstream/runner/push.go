@@ -17,12 +17,17 @@ const (
 	// unansweredFlowWindow is the window until a client has answered once. It is that of
 	// nats-server, on which users read so much without a permission to answer.
 	unansweredFlowWindow = 2 << 20
-	firstFlowWindow      = 256 << 10
 	minFlowWindow        = 64 << 10
 	maxFlowWindow        = 32 << 20
-	// firstFlowBytes are sent before the flow control request that measures the round trip to the
-	// client.
-	firstFlowBytes = 16 << 10
+	// firstCopyWindow is the first window of a mirror or source. It is small because all copies
+	// behind a link begin together when the link returns.
+	firstCopyWindow = 16 << 10
+	// longFlowTime is longer than the round trip of a line. A confirmation that takes so long has
+	// waited in a queue.
+	longFlowTime = time.Second
+	// muteCopyBeats is after how many heartbeats a copy that has never answered is taken for one
+	// that may not answer.
+	muteCopyBeats = 10
 	// flowDelay is how much longer than the fastest confirmation a confirmation may take and still
 	// count as prompt.
 	flowDelay = 250 * time.Millisecond
@@ -48,6 +53,8 @@ type pushState struct {
 	// fastest is how long the fastest confirmation took; 0 before the first.
 	fastest  time.Duration
 	nextFlow uint64
+	isCopy   bool // the client is a mirror or source
+	wasLate  bool // a confirmation of the copy has been late
 	// mayBeMute means that the client has never answered, and has the unansweredFlowWindow.
 	mayBeMute bool
 	// mayLackLast means that the last deliveries may be lost; see repeatLast.
@@ -96,8 +103,9 @@ func (s *pushState) checkInterest(now time.Time) {
 	case !was:
 		s.checkAt = time.Time{}
 		s.window, s.mayBeMute = unansweredFlowWindow, true
-		if r.cfg.Sourcing || r.cfg.Direct || s.takesAcks() { // a server, which reports no error if it may not answer
-			s.window, s.mayBeMute = firstFlowWindow, false
+		s.isCopy = r.cfg.Sourcing || r.cfg.Direct || s.takesAcks()
+		if s.isCopy { // a server, which reports no error if it may not answer
+			s.window, s.mayBeMute, s.wasLate = firstCopyWindow, false, false
 		}
 		if strings.HasPrefix(r.cfg.DeliverSubject, mqttSubjects) {
 			r.repeatPending()
@@ -130,8 +138,7 @@ func (s *pushState) sent(size, subject int, now time.Time) {
 	if s.mayBeMute { // long keys must not make the window smaller than on nats-server
 		s.unacked -= subject
 	}
-	measures := s.fastest == 0 && !s.mayBeMute && s.unacked >= firstFlowBytes
-	if s.asked == "" && (s.unacked >= s.window/2 || measures || s.takesAcks() && s.r.ackRoom() == 0) {
+	if s.asked == "" && (s.unacked >= s.window/2 || s.takesAcks() && s.r.ackRoom() == 0) {
 		s.ask()
 	}
 }
@@ -155,7 +162,7 @@ func (s *pushState) askAgain() {
 	s.stalledBeats++
 	if s.stalledBeats > 1 {
 		s.sendRequest(s.asked + "-" + strconv.Itoa(s.stalledBeats))
-		if s.fastest == 0 && s.window < unansweredFlowWindow { // a mirror's link may forbid the answer
+		if s.stalledBeats >= muteCopyBeats && s.fastest == 0 && s.window < unansweredFlowWindow {
 			s.window, s.mayBeMute = unansweredFlowWindow, true
 			s.r.retryAt = s.r.now
 		}
@@ -182,6 +189,9 @@ func (s *pushState) confirm(subj string, stored uint64) {
 	if s.takesAcks() && stored > 0 {
 		s.r.ackAll(&Ack{Stream: stored})
 	}
+	if s.isCopy && s.fastest == 0 { // the first message may be larger than the window
+		s.window = max(s.window, s.askedAt)
+	}
 	s.unacked -= s.askedAt
 	s.asked = ""
 	s.adaptWindow(s.r.now.Sub(s.askedOn))
@@ -204,12 +214,40 @@ func (s *pushState) adaptWindow(took time.Duration) {
 	if took = max(took, 1); s.fastest == 0 || took < s.fastest {
 		s.fastest = took
 	}
-	if limit := s.fastest + flowDelay; took > limit {
-		s.window = int(float64(s.window) * float64(limit) / float64(took))
-	} else {
+	switch limit := s.fastest + flowDelay; {
+	case s.isCopy:
+		s.adaptCopyWindow(took)
+	case took > limit:
+		s.window = max(scaled(s.window, limit, took), minFlowWindow)
+	default:
 		s.window *= 2
 	}
-	s.window = min(max(s.window, minFlowWindow), maxFlowWindow)
+	s.window = min(s.window, maxFlowWindow)
+}
+
+// adaptCopyWindow is adaptWindow for a mirror or source. Many of them may share a thin line, and
+// each sees the queue of all. So they take small steps: large ones, taken together, would make the
+// line alternate between a long queue and none.
+func (s *pushState) adaptCopyWindow(took time.Duration) {
+	// Only one request is under way, so a full line needs a queue of about one round trip.
+	limit := s.fastest + min(max(s.fastest, flowDelay), longFlowTime)
+	switch {
+	case took > limit:
+		// The smallest windows of many copies must not add up to a long queue.
+		least := min(s.window, minFlowWindow, scaled(minFlowWindow, longFlowTime, took))
+		s.window, s.wasLate = max(scaled(s.window, limit+took, 2*took), least, firstCopyWindow/4), true
+	case s.wasLate || took > longFlowTime:
+		s.window = min(scaled(s.window, took+flowDelay, took), 2*s.window)
+	case took < s.fastest+flowDelay/10 && s.window >= minFlowWindow && s.window < unansweredFlowWindow:
+		s.window *= 4 // a wide line makes up for the small first window
+	default:
+		s.window *= 2
+	}
+}
+
+// scaled returns size times a / b, but no more than maxFlowWindow.
+func scaled(size int, a, b time.Duration) int {
+	return int(min(float64(size)*float64(a)/float64(b), maxFlowWindow))
 }
 
 // end tells a mirror or source that its consumer was deleted, so that it creates another consumer

@@ -206,8 +206,8 @@ func TestFlowWindow(t *testing.T) {
 		{rtt: 100 * time.Millisecond, perMilli: 1250, min: 150_000, max: 700_000}, // 10 Mbit/s
 		{rtt: 100 * time.Millisecond, perMilli: 150, min: minFlowWindow, max: 100_000},
 	} {
-		s := &pushState{window: firstFlowWindow}
-		s.adaptWindow(link.rtt + time.Duration(firstFlowBytes/link.perMilli)*time.Millisecond)
+		s := &pushState{window: firstCopyWindow, isCopy: true}
+		s.adaptWindow(link.rtt + time.Duration(firstCopyWindow/2/link.perMilli)*time.Millisecond)
 		for range 50 {
 			s.adaptWindow(link.rtt + time.Duration(s.window/link.perMilli)*time.Millisecond)
 		}
