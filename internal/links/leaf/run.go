@@ -86,7 +86,7 @@ func (s *Server) add(l *link) (err error) {
 
 const duplicate = "Duplicate Remote LeafNode Connection"
 
-// secondInfo is how long a hub may take to answer CONNECT.
+// secondInfo is how long a hub may take to answer CONNECT, unless remote.patience is longer.
 const secondInfo = 2 * time.Second
 
 // start begins the link, unless the leaf has to wait for another INFO.
@@ -99,7 +99,7 @@ func (l *link) start() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.begun && !l.gone {
-		l.timer = l.server.cfg.Clock.AfterFunc(secondInfo, func() {
+		l.timer = l.server.cfg.Clock.AfterFunc(max(secondInfo, l.remote.patience()), func() {
 			const stale = "Stale Leaf Node Connection - Closing"
 			l.Close(&textlink.End{Reason: textlink.ReasonStale, Text: stale})
 		})
