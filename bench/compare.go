@@ -41,13 +41,16 @@ func (o *options) addContenders(flags *flag.FlagSet) {
 // has it, and one or several builds of Weir.
 func (o *options) contenders() (all []*contender) {
 	if o.peer != noPeer {
-		all = append(all, o.server("nats-server", o.peer, ""),
-			o.server("nats-server, `sync_interval: always`", o.peer, "sync_interval: always"))
+		all = append(all, o.server("nats-server", o.peer, ""), o.syncingPeer())
 	}
 	for _, bin := range strings.Split(o.weir, ",") {
 		all = append(all, o.server(filepath.Base(bin), bin, ""))
 	}
 	return all
+}
+
+func (o *options) syncingPeer() *contender {
+	return o.server("nats-server, `sync_interval: always`", o.peer, "sync_interval: always")
 }
 
 // compareTwo compares nats-server, with its defaults, and Weir.

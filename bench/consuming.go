@@ -8,6 +8,7 @@ import (
 	"math"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"weir/conformance/procs"
@@ -79,6 +80,7 @@ type line struct {
 	Name, Title string
 	Common      bool
 	peer, weir  figure
+	synced      figure // nats-server with `sync_interval: always`; only in the rows of publishers
 }
 
 // Ratio is Weir's rate divided by that of nats-server.
@@ -86,6 +88,22 @@ func (l line) Ratio() float64 { return l.weir.rate / l.peer.rate }
 
 // Rates returns two cells of a table: the rates of nats-server and Weir.
 func (l line) Rates() string { return thousands(l.peer.rate) + " | " + thousands(l.weir.rate) }
+
+// AllRates is Rates with the rate of nats-server that syncs in between. That cell is empty if it
+// was not measured.
+func (l line) AllRates() string {
+	synced := ""
+	if l.synced.rate > 0 {
+		synced = thousands(l.synced.rate)
+	}
+	return thousands(l.peer.rate) + " | " + synced + " | " + thousands(l.weir.rate)
+}
+
+// AllFigures is Figures with AllRates.
+func (l line) AllFigures() string { return l.AllRates() + strings.TrimPrefix(l.Figures(), l.Rates()) }
+
+// AllWaits is Waits for a table with the columns of AllRates.
+func (l line) AllWaits() string { return strings.Replace(l.Waits(), " | ", " |  | ", 1) }
 
 // Waits returns two cells of a table: the longest waits with nats-server and Weir.
 func (l line) Waits() string {
@@ -107,12 +125,16 @@ func micros(us float64) string {
 type lines []line
 
 // Mean is the geometric mean of the ratios.
-func (all lines) Mean() float64 {
-	sum := 0.0
+func (all lines) Mean() float64 { return all.MeanLine().Ratio() }
+
+// MeanLine has the geometric means of the rates.
+func (all lines) MeanLine() line {
+	var peer, weir float64
 	for _, l := range all {
-		sum += math.Log(l.Ratio())
+		peer, weir = peer+math.Log(l.peer.rate), weir+math.Log(l.weir.rate)
 	}
-	return math.Exp(sum / float64(len(all)))
+	n := float64(len(all))
+	return line{peer: figure{rate: math.Round(math.Exp(peer / n))}, weir: figure{rate: math.Round(math.Exp(weir / n))}}
 }
 
 // Named returns the line of a row or cell.

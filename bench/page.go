@@ -139,7 +139,7 @@ func (o *consuming) measurePage(ctx context.Context) (p *page, err error) {
 	if err != nil {
 		return nil, err
 	}
-	p.Publishing, err = o.compareRows(ctx, rows(), p.Steady)
+	p.Publishing, err = o.compareRows(ctx, rows(), p.Steady, true)
 	if err != nil {
 		return nil, err
 	}
@@ -149,7 +149,7 @@ func (o *consuming) measurePage(ctx context.Context) (p *page, err error) {
 		{name: "killed", clients: 1, size: 128, stream: true, run: loseLeader((*procs.Node).Kill, 0)},
 		{name: "silent", clients: 1, size: 128, stream: true, run: loseLeader((*procs.Node).Pause, 0)},
 		{name: "create", run: func(w *work) (figure, error) { return w.createConsumers(consumers) }},
-	}, 0)
+	}, 0, false)
 	if err != nil {
 		return nil, err
 	}
@@ -166,8 +166,8 @@ func (o *consuming) measurePage(ctx context.Context) (p *page, err error) {
 }
 
 // compareRows compares nats-server and Weir. A row that needs a steady state gets one round of that
-// length.
-func (o *options) compareRows(ctx context.Context, rows []row, steady time.Duration) (all lines, err error) {
+// length. With synced, rows on a stream also run on a nats-server that syncs before each ack.
+func (o *options) compareRows(ctx context.Context, rows []row, steady time.Duration, synced bool) (all lines, err error) {
 	for _, r := range rows {
 		one := *o
 		if r.atLeast > 0 {
@@ -175,8 +175,16 @@ func (o *options) compareRows(ctx context.Context, rows []row, steady time.Durat
 		}
 		one.rows = []row{r}
 		compare := func() error {
-			return one.compareTwo(ctx, func(r row, peer, weir figure) {
-				all = append(all, line{Name: r.name, Title: r.title, peer: peer, weir: weir})
+			servers := []*contender{one.server("nats-server", o.peer, ""), one.server("Weir", o.weir, "")}
+			if synced && r.stream {
+				servers = append(servers, one.syncingPeer())
+			}
+			return one.compare(ctx, servers, func(r row) {
+				l := line{Name: r.name, Title: r.title, peer: servers[0].middle(r), weir: servers[1].middle(r)}
+				if len(servers) > 2 {
+					l.synced = servers[2].middle(r)
+				}
+				all = append(all, l)
 			})
 		}
 		if err = compare(); err != nil && ctx.Err() == nil { // one timeout should not cost the figures of a long run

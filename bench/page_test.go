@@ -10,7 +10,7 @@ import (
 // at the end of a long run.
 func TestPageRenders(t *testing.T) {
 	measured := func(name, title string, common bool) line {
-		return line{name, title, common, figure{rate: 1000, cpu: 20, longest: 5e6}, figure{rate: 2500, cpu: 8, longest: 3e5}}
+		return line{name, title, common, figure{rate: 1000, cpu: 20, longest: 5e6}, figure{rate: 2500, cpu: 8, longest: 3e5}, figure{rate: 300}}
 	}
 	var p page
 	for _, r := range rows() {
@@ -29,13 +29,16 @@ func TestPageRenders(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"| `Fetch` of 10 | 1,000 | 2,500 | 2.50 | 20.0 | 8.0 |\n", "all 46 cells** | | | **2.50** |", "silent | 5.00 s | 0.30 s |\n",
-		"| tenants | 900 | 0.90 | 5.0 | 4.0 |\n"} {
+		"| tenants | 900 | 0.90 | 5.0 | 4.0 |\n", "window 500 | 1,000 | 300 | 2,500 | 2.50 | 20.0 | 8.0 |\n"} {
 		if !strings.Contains(string(text), want) {
 			t.Errorf("the page lacks %q:\n%s", want, text)
 		}
 	}
 	if section := jobsSection.Find(text); !strings.HasSuffix(string(section), "0 MiB |\n\n## ") {
 		t.Errorf("the section on jobs cannot be replaced: %s", section)
+	}
+	if want := "46 ways, per second | 1,000 |  | 2,500 |\n"; !strings.Contains(string(table), want) {
+		t.Errorf("the README's table lacks %q:\n%s", want, table)
 	}
 	readme, err := os.ReadFile("../README.md")
 	if err != nil || !readmeTable.Match(readme) || string(readmeTable.Find(table)) != string(table) {
