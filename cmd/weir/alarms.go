@@ -25,7 +25,7 @@ Usage:
 
 Flags:
         --max-wait TIME      how long a message may stay unprocessed, such as 5m or 1d
-        --may-skip[=false]   lost messages are no problem
+        --may-skip[=false]   do not report messages that limits delete unread
         --reset              remove the settings that no other flag names
         --json               print JSON
 ` + loginUsage

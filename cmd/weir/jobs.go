@@ -17,7 +17,7 @@ Usage:
     weir jobs list STREAM [flags]                  the same for one stream
     weir jobs list STREAM CONSUMER [flags]         jobs that were delivered and are not finished
     weir jobs show STREAM CONSUMER JOB [flags]     what has become of one job
-    weir jobs retry STREAM CONSUMER [JOB] [flags]  end the wait of one retry, or of all
+    weir jobs retry STREAM CONSUMER [JOB] [flags]  retry one failed job now, or all
     weir jobs cancel STREAM CONSUMER JOB [flags]   delete a job that no worker has
 
 Flags:
@@ -82,9 +82,9 @@ func (c *jobsCommand) retry() error {
 		return err
 	}
 	if c.seq > 0 && answer.Retried == 0 {
-		return fmt.Errorf("job %d waits for no retry; see weir jobs show", c.seq)
+		return fmt.Errorf("job %d is not waiting for a retry; see weir jobs show", c.seq)
 	}
-	return c.printResult("Ended the wait of", "retried", answer.Retried, "job")
+	return c.printResult("%s will be retried now.", "retried", answer.Retried, "job")
 }
 
 // cancel deletes a job's message. No request does that only if no worker has the job, so it looks
@@ -113,7 +113,7 @@ func (c *jobsCommand) cancel() error {
 	if err := c.ask("STREAM.MSG.DELETE."+c.stream, api.StreamMsgDeleteRequest{Seq: c.seq, NoErase: true}, nil); err != nil {
 		return err
 	}
-	return c.printResult("Cancelled", "cancelled", 1, "job")
+	return c.printResult("Cancelled %s.", "cancelled", 1, "job")
 }
 
 func (c *jobsCommand) cancellable() (*jobFate, error) {

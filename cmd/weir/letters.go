@@ -15,10 +15,10 @@ import (
 	"weir/internal/protocol/wire"
 )
 
-const lettersUsage = `Works on dead letters. STREAM is the stream that stores them, and LETTER a letter's
-sequence there, not that of its job. Without LETTER, a command takes all letters that its
-flags choose. You can interrupt and repeat each command. Log in as a user of the stream's
-account.
+const lettersUsage = `Works on a dead-letter queue (DLQ). STREAM is the stream that stores the dead letters,
+and LETTER the sequence of one there, not that of its job. Without LETTER, a command takes
+all dead letters that its flags choose. You can interrupt and repeat each command. Log in
+as a user of the stream's account.
 
 Usage:
     weir letters list STREAM [flags]
@@ -213,7 +213,7 @@ func (c *lettersCommand) sendBack() (err error) {
 		for _, f := range answer.Failed {
 			failed++
 			if failed <= shownFailures {
-				fmt.Fprintf(c.stderr, "Letter %d stays: %s\n", f.Seq, visibleWord(f.Error.Description))
+				fmt.Fprintf(c.stderr, "Dead letter %d stays: %s\n", f.Seq, visibleWord(f.Error.Description))
 			}
 		}
 		returned += answer.Returned
@@ -221,16 +221,16 @@ func (c *lettersCommand) sendBack() (err error) {
 		progress.show("Sending back from "+visibleWord(c.store), cmp.Or(req.From, req.UpTo), req.UpTo)
 	}
 	if failed > 0 {
-		err = fmt.Errorf("%s could not be sent back", base.Counted(failed, "letter"))
+		err = fmt.Errorf("%s could not be sent back", base.Counted(failed, "dead letter"))
 	}
-	return cmp.Or(c.printResult("Sent back", "returned", returned, "letter"), err, c.checkFound(returned))
+	return cmp.Or(c.printResult("Sent back %s.", "returned", returned, "dead letter"), err, c.checkFound(returned))
 }
 
 func stoppedAfter(letters int, err error) error {
 	if letters == 0 {
 		return err
 	}
-	return fmt.Errorf("%w, after at least %s. Repeat the command for the rest", err, base.Counted(letters, "letter"))
+	return fmt.Errorf("%w, after at least %s. Repeat the command for the rest", err, base.Counted(letters, "dead letter"))
 }
 
 func (c *lettersCommand) discard() error {
@@ -238,7 +238,7 @@ func (c *lettersCommand) discard() error {
 		if n, err := c.askToDiscard(); err != nil {
 			return err
 		} else if n == 0 {
-			return cmp.Or(c.printResult("Discarded", "discarded", 0, "letter"), c.checkFound(0))
+			return cmp.Or(c.printResult("Discarded %s.", "discarded", 0, "dead letter"), c.checkFound(0))
 		}
 	}
 	const atOnce = 64
@@ -258,7 +258,7 @@ func (c *lettersCommand) discard() error {
 	if err != nil {
 		return stoppedAfter(discarded, err)
 	}
-	return cmp.Or(c.printResult("Discarded", "discarded", discarded, "letter"), c.checkFound(discarded))
+	return cmp.Or(c.printResult("Discarded %s.", "discarded", discarded, "dead letter"), c.checkFound(discarded))
 }
 
 // askToDiscard counts the chosen letters. If there are any, it fails unless the user agrees.
@@ -275,7 +275,7 @@ func (c *lettersCommand) askToDiscard() (n int, err error) {
 	if err := c.showJobsOf(first, n); err != nil {
 		return 0, err
 	}
-	if c.confirm(fmt.Sprintf("Discard %s of %s", base.Counted(n, "letter"), visibleWord(c.store)), "No worker will process them.") {
+	if c.confirm(fmt.Sprintf("Discard %s of %s", base.Counted(n, "dead letter"), visibleWord(c.store)), "No worker will process them.") {
 		return n, nil
 	}
 	return 0, errors.New("nothing was discarded; --force does not ask")

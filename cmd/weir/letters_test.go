@@ -63,19 +63,19 @@ func TestLetters(t *testing.T) {
 			{"letters show DEAD 7", "", 0, "Letter 7 of DEAD Job .* of JOBS, consumer c .* Payload"},
 			{"letters show DEAD 9", "", 1, "no dead letter 9"},
 			{"jobs show JOBS c 4", "", 0, "dead_letter: .* Letter DEAD 2 Attempt 1"},
-			{"letters send-back DEAD --reason smtp --subject *.1 --since 1h", "", 0, "Sent back 3 letters"},
+			{"letters send-back DEAD --reason smtp --subject *.1 --since 1h", "", 0, "Sent back 3 dead letters"},
 			{"letters send-back DEAD --reason smtp --subject *.1 --json", "", 0, `{"returned":0}`},
 			{"letters send-back DEAD 2", "", 1, "no dead letter 2"},
 			{"letters discard DEAD --reason= --force", "", 1, "it is empty"},
-			{"letters discard DEAD", "", 1, "Discard 5 letters of DEAD on cluster test .* nothing was discarded"},
-			{"letters discard DEAD 3", "n\n", 1, `LETTER JOB SUBJECT REASON 3 7 of JOBS JOBS.0 SMTP is down for mail 2 Discard 1 letter`},
-			{"letters discard DEAD --reason 2j", "Y\r\n", 0, "Discarded 2 letters"},
+			{"letters discard DEAD", "", 1, "Discard 5 dead letters of DEAD on cluster test .* nothing was discarded"},
+			{"letters discard DEAD 3", "n\n", 1, `LETTER JOB SUBJECT REASON 3 7 of JOBS JOBS.0 SMTP is down for mail 2 Discard 1 dead letter`},
+			{"letters discard DEAD --reason 2j", "Y\r\n", 0, "Discarded 2 dead letters"},
 		})
 		s.check(s.js.DeleteConsumer(t.Context(), "JOBS", "c"))
 		s.play([]commandStep{
-			{"letters send-back DEAD", "", 1, "Letter 1 stays: consumer not found .* 3 letters could not"},
-			{"letters send-back DEAD 1 --to-all", "", 0, "Sent back 1 letter"},
-			{"letters discard DEAD -f", "", 0, "Discarded 2 letters"},
+			{"letters send-back DEAD", "", 1, "Dead letter 1 stays: consumer not found .* 3 dead letters could not"},
+			{"letters send-back DEAD 1 --to-all", "", 0, "Sent back 1 dead letter"},
+			{"letters discard DEAD -f", "", 0, "Discarded 2 dead letters"},
 		})
 	})
 }
@@ -98,8 +98,8 @@ func TestJobs(t *testing.T) {
 			{"jobs show JOBS c 3 --json", "", 0, `"state":"ended"`},
 			{"jobs show JOBS c 5", "", 0, "filtered: "},
 			{"jobs show JOBS c 6", "", 1, "ends at sequence 5"},
-			{"jobs retry JOBS c 4", "", 1, "waits for no retry"},
-			{"jobs retry JOBS c", "", 0, "of 1 job"},
+			{"jobs retry JOBS c 4", "", 1, "is not waiting for a retry"},
+			{"jobs retry JOBS c", "", 0, "1 job will be retried now"},
 			{"jobs list JOBS c --json", "", 0, `^{"seq":1,.*"state":"due"`},
 			{"jobs list JOBS x", "", 1, "consumer not found"},
 			{"jobs list JOBS *", "", 1, "not the name"},

@@ -56,10 +56,11 @@ func printLine(w io.Writer, doc any) error {
 }
 
 // printResult prints the result of a change, as a sentence or as a JSON object with one count.
-func (s *session) printResult(verb, field string, n int, noun string) error {
+// The sentence has a %s for the counted noun.
+func (s *session) printResult(sentence, field string, n int, noun string) error {
 	if s.json {
 		return printLine(s.stdout, map[string]int{field: n})
 	}
-	_, err := fmt.Fprintf(s.stdout, "%s %s.\n", verb, base.Counted(n, noun))
+	_, err := fmt.Fprintf(s.stdout, sentence+"\n", base.Counted(n, noun))
 	return err
 }

@@ -405,7 +405,7 @@ func TestLetterReturnsToItsConsumer(t *testing.T) {
 	p.shoot("jobs-letters")
 	p.press("Send all back")
 	p.do("send to all", click(".choices input[value=all]"), click(".confirm button.main"))
-	p.wait("dialog [role=status]", "1 letter sent back")
+	p.wait("dialog [role=status]", "1 dead letter sent back")
 	take(t, invoices, 1, func(m jetstream.Msg) error {
 		if meta, err := m.Metadata(); err != nil || meta.Sequence.Stream != 3 {
 			return fmt.Errorf("the other consumer receives %+v, %v; want only message 3", meta, err)

@@ -58,7 +58,7 @@ func TestSendADeadLetterBack(t *testing.T) {
 	p.until("one letter is left", `document.querySelectorAll("tbody tr").length === 1`)
 	p.press("Send all back")
 	p.do("send all back", click(".confirm button.main"))
-	p.wait("dialog [role=status]", "1 letter sent back")
+	p.wait("dialog [role=status]", "1 dead letter sent back")
 	orders, err := js.Stream(t.Context(), "ORDERS")
 	if err != nil {
 		t.Fatal(err)
@@ -129,6 +129,6 @@ func TestPagesOfAFailingQueue(t *testing.T) {
 		p.do("allow changes", click(".confirm button.main"))
 		p.wait(".confirm", "match the filters")
 		p.do("send them back", click(".confirm button.main"))
-		p.wait("dialog [role=status]", "2 letters sent back")
+		p.wait("dialog [role=status]", "2 dead letters sent back")
 	}
 }

@@ -136,15 +136,15 @@ done
 	},
 	{
 		page: "docs/processing.md", section: "Dead letters", files: map[string]string{"package main": "letters.go"},
-		before: dev + "(cd $MANUAL/../conformance && go run $OLDPWD/letters.go)\n", answers: []string{"terminated: no such customer: one pallet", "Sent back 1 letter."},
+		before: dev + "(cd $MANUAL/../conformance && go run $OLDPWD/letters.go)\n", answers: []string{"terminated: no such customer: one pallet", "Sent back 1 dead letter."},
 	},
 	{
 		page: "docs/processing.md", section: "Dead letters", library: python,
-		before: dev + "python3 $MANUAL/examples/letters.py\n", answers: []string{"terminated: one pallet", "Sent back 1 letter."},
+		before: dev + "python3 $MANUAL/examples/letters.py\n", answers: []string{"terminated: one pallet", "Sent back 1 dead letter."},
 	},
 	{
 		page: "docs/processing.md", section: "Dead letters", library: javaScript,
-		before: dev + javaScripts + "node letters.mjs\n", answers: []string{"terminated: no such customer: one pallet", "Sent back 1 letter."},
+		before: dev + javaScripts + "node letters.mjs\n", answers: []string{"terminated: no such customer: one pallet", "Sent back 1 dead letter."},
 	},
 	{
 		page: "docs/processing.md", section: "Acknowledge and publish in one step", before: dev, files: map[string]string{"package main": "once.go"},
@@ -194,7 +194,7 @@ until grep -q ' is ready' said; do sleep 0.1; done
 		names: []string{"--schedule-after 10m", "--schedule-after 2s"},
 		answers: []string{
 			"subj: mails.high.acme", "weir.tenant_rate: 600/m", "weir.status.retries_waiting", "nak: the service is down",
-			"terminated: permanent", "Sent back 1 letter.", "jobs.initech: done",
+			"terminated: permanent", "Sent back 1 dead letter.", "jobs.initech: done",
 		},
 	},
 	{

@@ -111,21 +111,21 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Consumer {{ $labels.consumer }} on {{ $labels.account }} > {{ $labels.stream }} cannot store its dead letters"
-          description: "Create a stream for the subject of the letters, or make room in it. weir status has the cause."
+          description: "Create a stream for the subject of the dead letters, or make room in it. weir status has the cause."
       - alert: WeirMessagesGivenUp
         expr: max by (job, account, stream, consumer) (weir_problem{kind="messages_given_up", level="critical"})
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "Consumer {{ $labels.consumer }} on {{ $labels.account }} > {{ $labels.stream }} gives up many of its messages"
-          description: "Read the clients' logs. Pause the consumer until they are mended."
+          description: "Read the clients' logs. Pause the consumer until they are fixed."
       - alert: WeirKeysBlocked
         expr: max by (job, account, stream, consumer) (weir_problem{kind="keys_blocked"})
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "Consumer {{ $labels.consumer }} on {{ $labels.account }} > {{ $labels.stream }} has blocked keys"
-          description: "weir status names the message that the others wait for. Mend the client, or skip the message."
+          description: "weir status names the message that the others wait for. Fix the client, or skip the message."
       - alert: WeirBacklogGrows
         expr: max by (job, account, stream, consumer) (weir_problem{kind="backlog_grows"})
         for: 10m

@@ -55,7 +55,7 @@ func (m *Member) reportEnded(a *meta.Assignment, isDone bool) {
 	counts.GivenUp.Add(1)
 	from, to := m.adviseMove(a, "given_up")
 	if m.healing.lines.admit() {
-		m.cfg.Logger.Noticef("JetStream stream %s > %s gives up its move from %s to %s: the old server is back, the copy has failed, or the stream was changed", a.Account, a.Name, from, to)
+		m.cfg.Logger.Noticef("JetStream stream %s > %s cancels its move from %s to %s: the old server is back, the copy has failed, or the stream was changed", a.Account, a.Name, from, to)
 	}
 }
 
@@ -124,7 +124,7 @@ func (l *moveLines) flush(now time.Duration, log base.Logger) {
 		return
 	}
 	if l.count > mostLines {
-		log.Noticef("JetStream: %d more moves of replicas began or were given up in the last %s", l.count-mostLines, linesPeriod)
+		log.Noticef("JetStream: %d more moves of replicas began or were cancelled in the last %s", l.count-mostLines, linesPeriod)
 	}
 	l.count, l.since = 0, now
 }

@@ -242,7 +242,7 @@ func (s *search) store() {
 			base.Size(s.DiskFree)+" are free, which lasts "+Duration(s.disk.fullIn(s.Facts, s.now))+" at the present rate.", freeDisk, "")
 	}
 	if len(s.OlderDisks) > 0 {
-		s.here(DataMissing, Critical, "Acknowledged messages may be missing on %s", "Servers were set back to older disks or replicas were given up, and streams have continued without some messages.",
+		s.here(DataMissing, Critical, "Acknowledged messages may be missing on %s", "Servers were set back to older disks or lost replicas were removed, and streams have continued without some messages.",
 			"The error names the streams, and any copies that the server has saved. Restore what you need, then delete the copies.", strings.Join(s.OlderDisks, "\n"))
 	}
 	if s.Reserved > s.RoomForReserved {

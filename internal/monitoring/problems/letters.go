@@ -12,15 +12,15 @@ import (
 func adviceForLetters(cause error) string {
 	switch {
 	case errors.Is(cause, api.ErrNoLetterStream):
-		return "Create a stream for the subject of the letters."
+		return "Create a stream for the subject of the dead letters."
 	case errors.Is(cause, api.ErrLetterUnread):
 		return "Check the server's disk and its log."
 	case errors.Is(cause, apierr.JSStreamStoreFailedF("")), errors.Is(cause, apierr.JSStreamMessageExceedsMaximumErr):
-		return "Make room in the stream of the letters, or change its limits or retention."
+		return "Make room in the dead-letter stream, or change its limits or retention."
 	case errors.Is(cause, apierr.JSAccountResourcesExceededErr), errors.Is(cause, apierr.JSInsufficientResourcesErr):
-		return "Make room for the letters, or raise the storage limits of the account or the servers."
+		return "Make room for the dead letters, or raise the storage limits of the account or the servers."
 	}
-	return "Check that the stream of the letters has a leader and accepts messages."
+	return "Check that the dead-letter stream has a leader and accepts messages."
 }
 
 // lettersProblem describes a consumer that stores many dead letters, but finishes most messages.
@@ -43,7 +43,7 @@ func (c *Consumer) adviceForGivingUp() string {
 	if c.DeadLetter == "" {
 		return "Read the clients' logs, and check that ack_wait (" + c.AckWait.String() + ") is long enough. " + pause
 	}
-	action := pause + " Then send the letters back with weir letters."
+	action := pause + " Then send the dead letters back with weir letters."
 	if c.Reason == "ack_wait" {
 		return "Check that ack_wait (" + c.AckWait.String() + ") is long enough. " + action
 	}

@@ -208,7 +208,7 @@ var (
 	// WeirNoLetter means that a message that is to be sent back is not a dead letter.
 	WeirNoLetter = with(400, 60006, "message %v is not a dead letter")
 	// WeirNotReturned means that it is not known whether a dead letter was sent back.
-	WeirNotReturned = with(503, 60007, "the stream did not answer: the letter may have been sent back. Repeat the request: %v")
+	WeirNotReturned = with(503, 60007, "the stream did not answer: the dead letter may have been sent back. Repeat the request: %v")
 	// WeirSubjectGone means that a dead letter cannot go back, as its stream no longer has its
 	// subject.
 	WeirSubjectGone = withTwo(400, 60008, "the stream %v has no subject for %v any more")

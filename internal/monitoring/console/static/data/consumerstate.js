@@ -8,7 +8,7 @@ export const stateNames = {
   late: { name: "late", level: "bad" },
   acks_full: { name: "stalled: ack limit", level: "bad" },
   redelivering: { name: "stalled: redelivering", level: "bad" },
-  letters_waiting: { name: "cannot store letters", level: "bad" },
+  letters_waiting: { name: "cannot store dead letters", level: "bad" },
   giving_up: { name: "gives up messages", level: "bad" },
   keys_blocked: { name: "keys blocked", level: "bad" },
   falling_behind: { name: "falls behind", level: "warn" },
@@ -143,7 +143,7 @@ export function outlook(c) {
 
 const obstacles = {
   paused: "Not while it is paused", no_client: "Not without clients", no_leader: "Not without a leader",
-  keys_blocked: "Not while keys are blocked", letters_waiting: "Not before its letters are stored",
+  keys_blocked: "Not while keys are blocked", letters_waiting: "Not before its dead letters are stored",
 };
 
 // keepsUpAge is the age, in nanoseconds, below which unprocessed messages are no backlog.

@@ -9,7 +9,7 @@ export const optionGroups = [
   ] },
   { title: "Dead letters", about: "keep the jobs that are given up", options: [
     { key: "weir.dead_letter", label: "Subject for dead letters", example: "dead.orders", help: "For jobs that reach max deliver or are terminated. A stream must store it." },
-    { key: "weir.dead_letter_expired", label: "Letters for expired jobs", choices: ["false", "true"], help: "Also keeps unfinished jobs that a limit of the stream removes." },
+    { key: "weir.dead_letter_expired", label: "Keep expired jobs", choices: ["false", "true"], help: "Also keeps unfinished jobs that a limit of the stream removes." },
   ] },
   { title: "Limits", about: "how fast, and how many for each worker", options: [
     { key: "weir.rate", label: "Rate", example: "200/s", help: "Deliveries to all workers together, per s, m or h." },
@@ -29,8 +29,8 @@ export const optionGroups = [
     { key: "weir.order_in_flight", label: "In flight for each key", example: "1", help: "So many jobs of a key may wait for their acks at once." },
   ] },
   { title: "Alerts", about: "when waiting or lost jobs are a problem", options: [
-    { key: "weir.max_wait", label: "Jobs may wait", example: "5m or 26h", help: "An older unprocessed job is critical. A younger one is no problem." },
-    { key: "weir.may_skip", label: "May skip jobs", choices: ["default", "true", "false"], help: "Jobs that a limit of the stream deletes are counted, and are no problem." },
+    { key: "weir.max_wait", label: "Jobs may wait", example: "5m or 26h", help: "An older unprocessed job is critical. A younger one is not reported." },
+    { key: "weir.may_skip", label: "May skip jobs", choices: ["default", "true", "false"], help: "Jobs that a limit of the stream deletes are counted, but not reported." },
   ] },
 ];
 

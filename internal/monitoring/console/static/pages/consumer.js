@@ -49,7 +49,7 @@ export function Consumer({ session, account, stream, name }) {
     <div class="two tall"><${Panel} title="Progress"><${Facts} of=${[
       ["Unprocessed", plural(c.num_pending, "message")],
       ["Oldest", c.oldest_seq && html`<a href=${to("messages", account, stream, { seq: c.oldest_seq })}>message ${count(c.oldest_seq)}</a>, stored ${nanoseconds(c.oldest_age)} ago`],
-      ["Letters not stored", c.dead_letters?.waiting > 0 && count(c.dead_letters.waiting)],
+      ["Dead letters not stored", c.dead_letters?.waiting > 0 && count(c.dead_letters.waiting)],
       ["Ack pending", c.max_ack_pending > 0 ? `${count(c.num_ack_pending)} of ${count(c.max_ack_pending)}` : count(c.num_ack_pending)],
       ["Waiting for retries", retries && `${plural(retries.waiting, "message")}${retries.due ? `, ${count(retries.due)} due` : ""}${retries.over_limit ? `, ${count(retries.over_limit)} of them as ack pending` : ""}`],
       ["Next retry", retries?.next && html`<${Due} at=${retries.next} />`],

@@ -49,7 +49,7 @@ async function findLetters(session, login, stream, name) {
   const subject = info.config.metadata?.["weir.dead_letter"];
   if (!subject) throw new Error("This consumer does not store what it gives up. Set weir.dead_letter in its metadata.");
   const store = await storeOf(login, subject);
-  if (!store) throw new Error(`No stream takes ${visible(subject)}: the letters wait until there is one.`);
+  if (!store) throw new Error(`No stream takes ${visible(subject)}: the dead letters wait until there is one.`);
   return { subject, store, waiting: info.dead_letters };
 }
 
@@ -86,8 +86,8 @@ function List({ session, status, login, title, account, stream, name, subject, s
     recountLetters();
     status.again();
   };
-  const change = { session, login, done }, sendBack = `$JS.API.STREAM.MSG.RETURN.${store}`, some = plural(chosen.length, "letter");
-  const all = isFiltered ? "letters that match the filters" : "letters of this consumer";
+  const change = { session, login, done }, sendBack = `$JS.API.STREAM.MSG.RETURN.${store}`, some = plural(chosen.length, "dead letter");
+  const all = isFiltered ? "dead letters that match the filters" : "dead letters of this consumer";
   const discard = (letters) => each(letters, (seq) => act(login, `$JS.API.STREAM.MSG.DELETE.${store}`, { seq, no_erase: true }));
   const discardMatches = async () => {
     for await (const page of pagesOf(login, store, request())) {
@@ -101,16 +101,16 @@ function List({ session, status, login, title, account, stream, name, subject, s
         question="All ${all} go back to their stream, also those that are not shown yet."><${Receivers} /><//>
       ${isFiltered ? html`<${Change} ...${change} title="Discard all" typed=${name} run=${discardMatches} question="This deletes all ${all}, also those that are not shown yet." />`
         : html`<${Change} ...${change} title="Discard all" typed=${name} request=${() => ({ subject: `$JS.API.STREAM.PURGE.${store}`, body: { filter: subject } })}
-        question=${html`This deletes all letters on <${Name} of=${subject} />, also those of other consumers.`} />`}</span></div>
+        question=${html`This deletes all dead letters on <${Name} of=${subject} />, also those of other consumers.`} />`}</span></div>
     <${Filters} hours=${hours} />
     <${Problem} error=${found.error} />
-    ${waiting?.error && html`<${Problem} error=${{ message: `${plural(waiting.waiting, "letter is", "letters are")} not stored yet: ${waiting.error}` }} />`}
+    ${waiting?.error && html`<${Problem} error=${{ message: `${plural(waiting.waiting, "dead letter is", "dead letters are")} not stored yet: ${waiting.error}` }} />`}
     ${(list.length > 0 || reason) && html`<${Reasons} of=${list} here=${reason} whole=${found.data?.done} />`}
     <${Panel}>${session.actions && html`<div class="row selection" hidden=${list.length === 0}><label><input type="checkbox" checked=${list.length > 0 && chosen.length === list.length}
         onChange=${(e) => select(list, e.target.checked)} /> ${chosen.length > 0 ? `${count(chosen.length)} of ${count(list.length)} selected` : `Select all ${count(list.length)}`}</label>
       <span class="right row"><${Change} ...${change} title="Send back" what=${some} disabled=${chosen.length === 0} question=${html`The messages go back to their stream, as new ones. ${jobsIn(chosen)}`}
           run=${(typed) => each(chosen, (seq) => sendOneBack(login, sendBack, { seq, ...receivers(typed) }))}><${Receivers} /><//>
-        <${Change} ...${change} title="Discard" what=${some} disabled=${chosen.length === 0} danger question=${html`This deletes the letters. No client will process them. ${jobsIn(chosen)}`}
+        <${Change} ...${change} title="Discard" what=${some} disabled=${chosen.length === 0} danger question=${html`This deletes the dead letters. No client will process them. ${jobsIn(chosen)}`}
           run=${() => discard(chosen)} /></span></div>`}
     <${Table} name="Dead letters" rows=${list} ordered id=${(m) => String(m.seq)} empty=${!found.data ? "Searching…" : !found.data.done ? "There are none so far." : isFiltered ? "Nothing matches the filters." : "There are none."} columns=${[
       { title: "Letter", show: (m) => html`${session.actions && html`<input type="checkbox" aria-label="Select letter ${String(m.seq)}" checked=${selected.has(m.seq)}
@@ -124,7 +124,7 @@ function List({ session, status, login, title, account, stream, name, subject, s
       { title: "Given up", number: true, show: (m) => html`<${Ago} at=${m.time} />` },
       { title: "Payload", bare: true, wide: true, fill: true, show: (m) => html`<span class="mono soft">${preview({ data: m.preview, size: m.size })}</span>` },
     ]} />
-    ${found.data?.done === false && html`<div class="row"><button type="button" onClick=${() => setTimes(times + 1)}>Read newer letters</button></div>`}<//>
+    ${found.data?.done === false && html`<div class="row"><button type="button" onClick=${() => setTimes(times + 1)}>Read newer dead letters</button></div>`}<//>
     ${opened && html`<${Attempts} seq=${String(opened.stream_seq)} attempts=${opened.attempts.map((a, position) => ({ ...a, position, at: a.time }))} close=${() => setOpened(undefined)} />`}`;
 }
 
@@ -149,7 +149,7 @@ async function each(letters, request) {
     try {
       await request(seq);
     } catch (error) {
-      return html`<p class="problem">Stopped after ${count(n)} of ${plural(letters.length, "letter")}: ${visible(error.message)}</p>`;
+      return html`<p class="problem">Stopped after ${count(n)} of ${plural(letters.length, "dead letter")}: ${visible(error.message)}</p>`;
     }
   }
   return undefined;
@@ -170,5 +170,5 @@ async function sendAllBack(login, subject, request) {
     failed.push(...answer.failed ?? []);
     next = answer.next_seq && { from_seq: answer.next_seq, up_to_seq: answer.up_to_seq };
   } while (next);
-  return html`<p>${plural(returned, "letter")} sent back.</p>${failed.length > 0 && html`<p class="problem">${count(failed.length)} failed: ${visible(failed[0].error?.description ?? failed[0].error)}</p>`}`;
+  return html`<p>${plural(returned, "dead letter")} sent back.</p>${failed.length > 0 && html`<p class="problem">${count(failed.length)} failed: ${visible(failed[0].error?.description ?? failed[0].error)}</p>`}`;
 }
