@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"maps"
 	"strconv"
 	"strings"
@@ -40,9 +39,6 @@ func (env *environment) alarms(args []string) error {
 			return errors.New("want a time of at least 1s, such as 5m or 1d")
 		}
 		changes[consumer.MaxWaitOption] = value
-		if strings.HasSuffix(value, "d") { // compat(0.5.0): that release knows no days
-			changes[consumer.MaxWaitOption] = fmt.Sprintf("%.0fh", d.Hours())
-		}
 		return nil
 	})
 	c.flags.BoolFunc("may-skip", "", func(value string) error {
