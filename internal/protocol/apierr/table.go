@@ -222,7 +222,7 @@ var (
 	// to.
 	WeirForbidden = withTwo(403, 60012, "%v: no permission to publish to %v")
 	// WeirServerTooOld means that a server may not know the meta group's commands for holds and
-	// automatic moves.
+	// automatic moves. Such servers can no longer link, so only the replay of an old log yields it.
 	WeirServerTooOld = with(503, 60013, "holds and automatic moves need Weir 0.5.0 on all servers: upgrade %v")
 	// WeirUpgradeUnfinished means that a server keeps an upgrade from being finished.
 	WeirUpgradeUnfinished = with(503, 60014, "the upgrade cannot be finished: %v")
