@@ -38,6 +38,16 @@ jobs:
           name: logs
           path: ${{ runner.temp }}/logs
 
+  vulnerabilities:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-go@v5
+        with:
+          go-version-file: go.mod
+      - run: .ci/vulncheck
+
   systems:
     strategy:
       fail-fast: false
