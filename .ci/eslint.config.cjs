@@ -6,5 +6,9 @@ const globals = require("globals");
 module.exports = [
   { ignores: ["**/vendor/"] },
   js.configs.recommended,
-  { languageOptions: { globals: globals.browser } },
+  {
+    languageOptions: { globals: globals.browser },
+    // In { key: _, ...others }, the unused name leaves a key out of the others.
+    rules: { "no-unused-vars": ["error", { ignoreRestSiblings: true }] },
+  },
 ];

@@ -28,7 +28,7 @@ const mostElsewhere = 2000;
 // what any client may ask.
 async function consumersElsewhere(login, { stream, name = "", state, sort = "lag", limit }) {
   const all = [];
-  let known = 0;
+  let known;
   do {
     const page = await ask(login, `$JS.API.CONSUMER.LIST.${stream}`, { offset: all.length });
     known = page.total;

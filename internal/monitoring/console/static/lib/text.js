@@ -2,6 +2,7 @@
 
 // hidden are characters that do not show, or that change the direction of what follows: names could
 // look like others.
+// eslint-disable-next-line no-control-regex -- the pattern is meant to find control characters
 const hidden = /[\u0000-\u001f\u007f-\u009f\u00ad\u061c\u180e\u200b-\u200f\u2028-\u202f\u2060-\u206f\ufeff\ufff9-\ufffb]/g;
 
 export const visible = (text) => String(text).replace(hidden, escapeCharacter);
