@@ -114,9 +114,7 @@ func (n *Node) awaitFarInterest(ctx context.Context, from base.NodeID, r *replic
 const interestPoll = 2 * time.Millisecond
 
 func (n *Node) askPeersApplied(ctx context.Context, r replica.AppliedRequest) {
-	ctx, cancel := context.WithTimeout(ctx, replica.AppliedTimeout)
-	defer cancel()
-	replica.MethodApplied.CallAll(ctx, n.calls, r, func(base.NodeID, replica.ApplyState, error) {})
+	replica.MethodApplied.Within(replica.AppliedTimeout).CallAll(ctx, n.calls, r, func(base.NodeID, replica.ApplyState, error) {})
 }
 
 // handleMetaApplied waits until this node's meta replica has applied the index of the request. The
@@ -145,7 +143,7 @@ var (
 	// methodFit asks whether the consumers of a stream are compatible with a configuration.
 	methodFit = rpc.Method[fitRequest, *apierr.Error]{Number: 15, Limit: replica.CallTimeout}
 	// methodProbe asks a node to prove that it can write to its disk.
-	methodProbe = rpc.Method[rpc.None, rpc.None]{Number: 20}
+	methodProbe = rpc.Method[rpc.None, rpc.None]{Number: 20, Limit: probeTime}
 	// methodHurry says that a client waits for a stream.
 	methodHurry = rpc.Method[base.GroupID, rpc.None]{Number: 62, Limit: replica.CallTimeout}
 )

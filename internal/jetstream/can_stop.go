@@ -35,7 +35,7 @@ type StopEffects struct {
 
 // EffectsOfStop finds out what depends on the server with the given name.
 func (n *Node) EffectsOfStop(server string) (*StopEffects, error) {
-	ctx, cancel := context.WithTimeout(n.ctx, replica.CallTimeout)
+	ctx, cancel := context.WithTimeout(n.ctx, n.Patience(replica.CallTimeout))
 	defer cancel()
 	isCurrent := n.meta.Confirm(ctx) == nil
 	var node *meta.Node

@@ -111,8 +111,6 @@ const probeTime = time.Second
 // peersThatWrite returns the linked nodes whose disks work. It has each write a file, because a
 // node may share the disk that hangs here and not have noticed yet.
 func (n *Node) peersThatWrite(ctx context.Context) map[base.NodeID]bool {
-	ctx, cancel := context.WithTimeout(ctx, probeTime)
-	defer cancel()
 	writes := make(map[base.NodeID]bool)
 	methodProbe.CallAll(ctx, n.calls, rpc.None{}, func(peer base.NodeID, _ rpc.None, err error) {
 		writes[peer] = err == nil

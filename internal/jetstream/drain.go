@@ -42,7 +42,7 @@ const (
 // waitHandedOff waits until no consumer runs here that could run elsewhere.
 func (n *Node) waitHandedOff(ctx context.Context) {
 	most := math.MaxInt
-	for waited := time.Duration(0); waited < handOffTime && ctx.Err() == nil; waited += handOffPoll {
+	for waited := time.Duration(0); waited < n.Patience(handOffTime) && ctx.Err() == nil; waited += handOffPoll {
 		left := n.MovableRunners()
 		if left < most {
 			most, waited = left, 0

@@ -54,7 +54,7 @@ func (n *Node) CatchUpMeta() {
 	if g.Applied() >= committed {
 		return
 	}
-	ctx, cancel := context.WithTimeout(n.ctx, replica.CallTimeout)
+	ctx, cancel := context.WithTimeout(n.ctx, n.Patience(replica.CallTimeout))
 	defer cancel()
 	if err := g.Group().WaitApplied(ctx, committed); err != nil {
 		n.cfg.Logger.Debugf("Catch up with the meta group: %v", err)

@@ -65,6 +65,8 @@ type Config struct {
 	Links    Links
 	// RTT returns the last round-trip time to a node, or 0 if it is not known. RTT may be nil.
 	RTT func(base.NodeID) time.Duration
+	// Distance returns the distance of a node, if it is known; see base.Distance. It may be nil.
+	Distance func(base.NodeID) (time.Duration, bool)
 	// Roster returns the servers that must be linked before the first meta group may form. It is
 	// not called without a cluster.
 	Roster func() metagroup.Roster
@@ -216,7 +218,8 @@ func (n *Node) initPeers() {
 	n.calls = rpc.NewEndpoint(rpc.Config{
 		Send: cfg.Links.SendRequest, Call: FrameCall, Reply: frameReply,
 		Peers: n.Peers, Spawn: n.tasks.Spawn, Context: n.ctx, HandlerTimeout: replica.ProposalTimeout,
-		Errors: append([]error{rafthost.ErrNotTaken, diskwatch.ErrStalled}, ackpublish.Errors...),
+		Distance: func(node base.NodeID) time.Duration { return n.Distance(node) },
+		Errors:   append([]error{rafthost.ErrNotTaken, diskwatch.ErrStalled}, ackpublish.Errors...),
 	})
 	n.Table = peers.New(peers.Config{
 		Tasks: n.tasks, Self: n.ID(), Life: n.rng.Uint64(), Calls: n.calls,
@@ -295,6 +298,9 @@ func (n *Node) Start() {
 		n.tasks.Spawn(n.reportLogEnds)
 		n.tasks.Spawn(n.meta.WatchRoom)
 		n.tasks.Spawn(n.meta.Heal)
+	}
+	if n.cfg.Cluster != "" && n.cfg.Distance != nil {
+		n.tasks.Spawn(func() { n.tasks.Every(peers.MeasureEvery, func(time.Time) { n.Measure(n.cfg.Distance) }) })
 	}
 	n.tasks.Spawn(n.watchDisk)
 	n.tasks.Spawn(n.watchDiskSpeed)

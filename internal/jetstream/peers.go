@@ -1,8 +1,6 @@
 package jetstream
 
 import (
-	"context"
-
 	"weir/internal/base"
 	"weir/internal/jetstream/ingest"
 	"weir/internal/jetstream/leaderchange"
@@ -94,9 +92,7 @@ func (n *Node) ID() base.NodeID { return n.cfg.Identity.Node }
 // Answers reports whether a node is online, by calling it. A node that is only slow to answer
 // counts as online if its link is still up after the call.
 func (n *Node) Answers(id base.NodeID) bool {
-	ctx, cancel := context.WithTimeout(n.ctx, replica.CallTimeout)
-	defer cancel()
-	_, err := metagroup.MethodHello.Call(ctx, n.calls, id, rpc.None{})
+	_, err := metagroup.MethodHello.Within(replica.CallTimeout).Call(n.ctx, n.calls, id, rpc.None{})
 	return err == nil || n.Linked(id)
 }
 

@@ -44,7 +44,7 @@ const consultTime = 500 * time.Millisecond
 // consultPeers asks the linked nodes for their time, and whether this node's disk was set back. The
 // node must know both before it stores a message.
 func (n *Node) consultPeers() {
-	ctx, cancel := context.WithTimeout(n.ctx, consultTime)
+	ctx, cancel := context.WithTimeout(n.ctx, n.Patience(consultTime))
 	defer cancel()
 	var clocks sync.WaitGroup
 	clocks.Go(func() { n.clocks.Read(ctx) })

@@ -155,7 +155,7 @@ func (n *Node) holdSurplus(h heldReplica, why error) {
 }
 
 func (n *Node) hasApplied(a *meta.Assignment, r base.Replica) bool {
-	ctx, cancel := context.WithTimeout(n.ctx, replica.CallTimeout)
+	ctx, cancel := context.WithTimeout(n.ctx, n.Patience(replica.CallTimeout))
 	defer cancel()
 	question := replica.AppliedRequest{Group: a.Group, Replica: r.ID, Index: a.MembersIndex}
 	if r.Node == n.ID() {

@@ -168,7 +168,7 @@ func (s *Server) newJetStream(cfg *config.Config, store storeFS, identity stored
 		ReplyV2: func() bool { return s.conf().FeatureFlags[config.FlagReplyV2] },
 		FS:      store.fs, Dir: store.dir, LogRoom: js.capacity.logRoom(),
 		UniqueTag: cfg.JetStream.UniqueTag, PlainRaft: cfg.JetStream.PlainRaft,
-		Accounts: s.accounts, Router: s.router, Links: s.links(), RTT: s.links().RTT, Pulls: s.pulls,
+		Accounts: s.accounts, Router: s.router, Links: s.links(), RTT: s.links().RTT, Distance: s.links().Distance, Pulls: s.pulls,
 		Protocol: s.protocol, Roster: s.roster, Unreached: s.mesh.Unreached, IsSilent: s.mesh.IsSilent, Clock: s.clock, Logger: s.log,
 	}
 	if s.cfg.Gateway.Enabled() {
@@ -251,7 +251,7 @@ func (js *jetStream) stop(end func(*jetstream.Node, context.Context) error, drai
 	if js.takeover != nil {
 		js.takeover.Stop()
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), drainTime)
+	ctx, cancel := context.WithTimeout(context.Background(), js.drainTime())
 	defer cancel()
 	// Others ask this server until they know the next leaders, and its own clients ask it until
 	// they are disconnected.
@@ -267,6 +267,10 @@ func (js *jetStream) stop(end func(*jetstream.Node, context.Context) error, drai
 	}
 	return nil
 }
+
+// drainTime returns how long draining may take. Consumers move first and leaderships next, and both
+// wait for other servers.
+func (js *jetStream) drainTime() time.Duration { return 2 * js.node.Patience(drainTime/2) }
 
 // configureJetStream sets what a reload may change. The bounds for streams are not left out any
 // more.

@@ -142,7 +142,7 @@ func (s *Server) turnJetStream(next *jetStream) {
 // first, while this node still answers.
 func (s *Server) retire(js *jetStream) {
 	if s.mesh != nil {
-		ctx, cancel := context.WithTimeout(context.Background(), drainTime)
+		ctx, cancel := context.WithTimeout(context.Background(), js.drainTime())
 		defer cancel()
 		if err := js.node.Drain(ctx); err != nil {
 			s.log.Warnf("JetStream leadership was not transferred to other servers: %v", err)

@@ -224,6 +224,8 @@ func (l nodeLinks) SendLargeRaft(to base.NodeID, size int, fill func([]byte) []b
 
 func (l nodeLinks) RTT(node base.NodeID) time.Duration { return l.to(node).RTT(node) }
 
+func (l nodeLinks) Distance(node base.NodeID) (time.Duration, bool) { return l.to(node).Distance(node) }
+
 // handleRequests sets the handler for some kinds of requests.
 func (l nodeLinks) handleRequests(owner string, kinds cluster.RequestKinds, handle cluster.RequestHandler) {
 	for _, mesh := range []*cluster.Mesh{l.near, l.far} {

@@ -19,8 +19,8 @@ const (
 	// patience is how long a delivery is held before its stream asks for the outcome of the
 	// publish. It is also the time between two such requests.
 	patience = 250 * time.Millisecond
-	// callTime bounds one call to another stream's leader.
-	callTime = time.Second
+	// nearCallTime bounds one call to another stream's leader on near lines.
+	nearCallTime = time.Second
 	// maxPaid bounds the deliveries that one call settles or asks about.
 	maxPaid = 1000
 	// maxOpen bounds the deliveries that the open publishes of one stream acknowledge together.
@@ -46,6 +46,8 @@ type Env struct {
 	// it stops. It does nothing once Context has ended.
 	Context context.Context
 	Spawn   func(func())
+	// Patience, unless nil, extends the time that near servers get to that for any server.
+	Patience func(near time.Duration) time.Duration
 	Replica
 	Others
 }
@@ -149,6 +151,13 @@ func (p *Party) start(j job) {
 	})
 }
 
+func (p *Party) callTime() time.Duration {
+	if p.env.Patience == nil {
+		return nearCallTime
+	}
+	return p.env.Patience(nearCallTime)
+}
+
 // pay delivers the acks that are owed to a stream, and then removes the debt from this stream's
 // state.
 func (p *Party) pay(to base.GroupID) (more bool) {
@@ -157,7 +166,7 @@ func (p *Party) pay(to base.GroupID) (more bool) {
 	if len(list) == 0 {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(p.env.Context, callTime)
+	ctx, cancel := context.WithTimeout(p.env.Context, p.callTime())
 	defer cancel()
 	if err := p.env.Settle(ctx, to, list); err != nil {
 		p.pause(patience)
@@ -182,7 +191,7 @@ func (p *Party) ask(of base.GroupID) (more bool) {
 	if len(held) == 0 {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(p.env.Context, callTime)
+	ctx, cancel := context.WithTimeout(p.env.Context, p.callTime())
 	defer cancel()
 	holders := make([]consumer.Holder, len(held))
 	for i := range held {

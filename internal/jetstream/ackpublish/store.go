@@ -321,7 +321,7 @@ func (p *Party) hold(ctx context.Context, ack string, by consumer.Holder) (d gro
 }
 
 func (p *Party) tryHold(ctx context.Context, ack string, by consumer.Holder) (groupstate.Delivery, error) {
-	ctx, cancel := context.WithTimeout(ctx, callTime)
+	ctx, cancel := context.WithTimeout(ctx, p.callTime())
 	defer cancel()
 	return p.env.Hold(ctx, ack, by)
 }
@@ -330,7 +330,7 @@ func (p *Party) tryHold(ctx context.Context, ack string, by consumer.Holder) (gr
 // holds the same delivery, the outcome of that publish decides.
 func (p *Party) insist(ctx context.Context, hold func(context.Context) error) error {
 	for {
-		try, cancel := context.WithTimeout(ctx, callTime)
+		try, cancel := context.WithTimeout(ctx, p.callTime())
 		err := hold(try)
 		cancel()
 		if err == nil || apierr.From(err) != nil || ctx.Err() != nil {
@@ -351,7 +351,7 @@ func (p *Party) release(held []groupstate.Delivery, by consumer.Holder) {
 		of[d.Group] = append(of[d.Group], groupstate.Settled{Consumer: d.Consumer, Seq: d.Seq, By: by})
 	}
 	p.env.Spawn(func() {
-		ctx, cancel := context.WithTimeout(p.env.Context, callTime)
+		ctx, cancel := context.WithTimeout(p.env.Context, p.callTime())
 		defer cancel()
 		for group, list := range of {
 			_ = p.env.Settle(ctx, group, list)

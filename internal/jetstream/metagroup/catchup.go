@@ -97,10 +97,10 @@ func (m *Member) setLate(late bool) {
 	}
 }
 
-// isCaughtUp waits up to a second for this member to apply everything that the group had committed
+// isCaughtUp waits a short time for this member to apply everything that the group had committed
 // before the call. It reports whether the member did.
 func (m *Member) isCaughtUp(g *Replica) bool {
-	ctx, cancel := context.WithTimeout(m.cfg.Context, time.Second)
+	ctx, cancel := context.WithTimeout(m.cfg.Context, m.cfg.Peers.Patience(time.Second))
 	defer cancel()
 	return g.Group().AwaitCommitted(ctx) == nil
 }
@@ -114,7 +114,7 @@ func (m *Member) seesMajority(g *Replica) bool {
 // is still a member. If another store has taken this store's place in the meantime, the node
 // rejoins under a new replica ID, and askMembership returns the new replica.
 func (m *Member) askMembership(g *Replica) (other *Replica, err error) {
-	ctx, cancel := context.WithTimeout(m.cfg.Context, m.AskTime)
+	ctx, cancel := context.WithTimeout(m.cfg.Context, m.cfg.Peers.Patience(m.AskTime))
 	defer cancel()
 	// A suspended server does not answer. The group may elect another leader long before the
 	// request times out, and a member that has caught up with that leader needs no answer.

@@ -47,7 +47,7 @@ func (m *Member) CheckClusterID(p *peers.Peer) {
 	m.cfg.Spawn(func() {
 		m.awaitLeader()
 		for until := m.cfg.Clock.Now().Add(callTimeout); ; {
-			ctx, cancel := context.WithTimeout(m.cfg.Context, callTimeout)
+			ctx, cancel := context.WithTimeout(m.cfg.Context, m.cfg.Peers.Patience(callTimeout))
 			h, err := MethodHello.Call(ctx, m.cfg.Calls, p.Node, rpc.None{})
 			cancel()
 			switch {

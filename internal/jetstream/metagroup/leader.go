@@ -71,7 +71,7 @@ func (m *Member) UpdateSelf() {
 		for m.selfOutdated() && !g.Leads() {
 			req := m.cfg.Server.Self()
 			req.Member = true
-			ctx, cancel := context.WithTimeout(m.cfg.Context, callTimeout)
+			ctx, cancel := context.WithTimeout(m.cfg.Context, m.cfg.Peers.Patience(callTimeout))
 			_, err := MethodJoin.Call(ctx, m.cfg.Calls, g.Leader().LeaderNode, req)
 			cancel()
 			if err != nil {

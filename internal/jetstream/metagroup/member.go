@@ -137,7 +137,7 @@ func (m *Member) Failure() error {
 func (m *Member) setFailure(err error) { m.failure.Store(&err) }
 
 const (
-	// callTimeout is the timeout of a call to another node.
+	// callTimeout is the timeout of a call to a near node.
 	callTimeout = 2 * time.Second
 	// proposalTimeout is how long a proposal may take to be applied.
 	proposalTimeout = 10 * time.Second
@@ -146,7 +146,7 @@ const (
 // Join finds or forms the meta group, then opens this node's replica.
 func (m *Member) Join() {
 	for !m.boot.IsDecided() {
-		ctx, cancel := context.WithTimeout(m.cfg.Context, 5*time.Second)
+		ctx, cancel := context.WithTimeout(m.cfg.Context, m.cfg.Peers.Patience(5*time.Second))
 		attempt := m.boot.Attempt
 		if m.cfg.Cluster == "" && m.boot.Membership() == nil {
 			attempt = m.boot.Alone

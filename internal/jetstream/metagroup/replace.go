@@ -17,7 +17,7 @@ func (m *Member) replaceReplica(as *storedir.Membership, why error) (*Replica, e
 	m.cfg.Logger.Errorf("JetStream: the log of the meta group is damaged, other servers fill a new one: %v", why)
 	m.setFailure(why)
 	for m.cfg.Context.Err() == nil {
-		ctx, cancel := context.WithTimeout(m.cfg.Context, callTimeout)
+		ctx, cancel := context.WithTimeout(m.cfg.Context, m.cfg.Peers.Patience(callTimeout))
 		a, err := m.newReplica(ctx, as.Replica)
 		cancel()
 		if err != nil {

@@ -132,7 +132,7 @@ func (c *Clocks) InDoubt() bool {
 // reread ends the doubt. The verdict follows a little later, so that the messages that have waited
 // are stored before leaderships move.
 func (c *Clocks) reread() {
-	ctx, cancel := context.WithTimeout(c.cfg.Context, rereadTime)
+	ctx, cancel := context.WithTimeout(c.cfg.Context, c.cfg.Peers.Patience(rereadTime))
 	defer cancel()
 	c.takeReadings(ctx)
 	c.rereading.Store(false)

@@ -41,6 +41,7 @@ type Table struct {
 	lastLoss  atomic.Pointer[time.Time]    // atomic because runners read it in each turn
 	hasFull   atomic.Bool                  // see HasFull; atomic because each publish reads it
 	changing  sync.Mutex                   // see Change; taken before mu
+	distances distances
 
 	mu        sync.RWMutex
 	linked    map[base.NodeID]Peer
@@ -58,6 +59,7 @@ func New(cfg Config) *Table {
 		cfg: cfg, own: Status{Life: cfg.Life}, statuses: make(map[base.NodeID]*Status), strange: make(map[base.NodeID]error),
 		linked: make(map[base.NodeID]Peer), left: make(map[base.NodeID]time.Time), protocols: make(map[base.NodeID]int),
 	}
+	t.distances.byNode.Store(new(map[base.NodeID]time.Duration))
 	methodStatus.Handle(cfg.Calls, t.handleStatus)
 	return t
 }

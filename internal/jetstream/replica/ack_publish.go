@@ -20,7 +20,7 @@ var ErrMoving = errors.New("the consumer is about to run elsewhere")
 
 func (s *Stream) ackPublishEnv() ackpublish.Env {
 	return ackpublish.Env{
-		Group: s.id, Clock: s.env.Clocks.Stamping(), Context: s.env.Context, Spawn: s.env.Spawn,
+		Group: s.id, Clock: s.env.Clocks.Stamping(), Context: s.env.Context, Spawn: s.env.Spawn, Patience: s.env.Peers.Patience,
 		Replica: partyReplica{s}, Others: s.env.AckPublishes.OthersOf(s.account, s.id),
 	}
 }

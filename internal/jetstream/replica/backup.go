@@ -13,7 +13,7 @@ import (
 // messages that were acknowledged before the call, and the progress of the runners on this node. It
 // fails without a majority.
 func (s *Stream) TakeBackup() (*Backup, error) {
-	awaitSynced(s.env.Context, s.runners.selectRunners((*runner.Runner).TakesAcks))
+	s.awaitSynced(s.env.Context, s.runners.selectRunners((*runner.Runner).TakesAcks))
 	if err := s.Await(Committed); err != nil {
 		return nil, err
 	}

@@ -58,7 +58,7 @@ func (s *Stream) Barrier(ctx context.Context, level Level) error {
 	case level == Sent && leads:
 		err := errors.Join(s.group.WaitApplied(ctx, s.group.Committed()), s.awaitPublished(ctx))
 		s.mirrors.AwaitArrived(ctx)
-		awaitSynced(ctx, s.deletingRunners())
+		s.awaitSynced(ctx, s.deletingRunners())
 		return cmp.Or(err, ctx.Err())
 	case level == Sent:
 		request := detailRequest{Account: s.account, Names: []string{s.name}, Brief: true}
@@ -72,7 +72,7 @@ func (s *Stream) Barrier(ctx context.Context, level Level) error {
 func (s *Stream) Await(level Level) error { return s.awaitFor(level, syncTime) }
 
 func (s *Stream) awaitFor(level Level, limit time.Duration) error {
-	ctx, cancel := context.WithTimeout(s.env.Context, limit)
+	ctx, cancel := context.WithTimeout(s.env.Context, s.patience(limit))
 	defer cancel()
 	err := s.Barrier(ctx, level)
 	s.debug("catch up", err)

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// CallTimeout is how long a call to another node may take.
+	// CallTimeout is how long a call to a near node may take.
 	CallTimeout = 2 * time.Second
 	// ProposalTimeout is how long a proposal may take to be applied. Then its result counts as
 	// unknown.
@@ -31,7 +31,7 @@ type groupCommand struct {
 // dropConsumer deletes a consumer that no client used for its inactive threshold.
 func (s *Stream) dropConsumer(id runner.Identity) {
 	s.env.Spawn(func() {
-		ctx, cancel := context.WithTimeout(s.env.Context, CallTimeout)
+		ctx, cancel := context.WithTimeout(s.env.Context, s.patience(CallTimeout))
 		defer cancel()
 		cmd := groupstate.ConsumerDelete{Name: id.Consumer, ID: id.ID, Epoch: id.Epoch, Time: s.env.Clock.Now().UnixNano()}
 		var err error
@@ -127,7 +127,7 @@ func (set *Set) localDetails(ctx context.Context, req detailRequest) map[string]
 	if req.Brief {
 		return found
 	}
-	awaitSynced(ctx, deleting)
+	base.AwaitEach(ctx, deleting, (*runner.Runner).Sync)
 	for _, s := range streams {
 		found[s.name] = s.Info()
 	}

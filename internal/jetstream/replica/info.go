@@ -177,8 +177,8 @@ func priorityGroups(c *consumer.Consumer) []api.PriorityGroupState {
 
 // awaitSynced waits until the deliveries and acks that the runners have handled so far are part of
 // the replicated state, for syncTime at most.
-func awaitSynced(ctx context.Context, list []*runner.Runner) {
-	ctx, cancel := context.WithTimeout(ctx, syncTime)
+func (s *Stream) awaitSynced(ctx context.Context, list []*runner.Runner) {
+	ctx, cancel := context.WithTimeout(ctx, s.patience(syncTime))
 	defer cancel()
 	base.AwaitEach(ctx, list, (*runner.Runner).Sync)
 }
@@ -192,7 +192,7 @@ func (s *Stream) SyncConsumers(names ...string) {
 			list = append(list, r)
 		}
 	}
-	awaitSynced(s.env.Context, list)
+	s.awaitSynced(s.env.Context, list)
 }
 
 func (s *Stream) fillConsumer(info *api.ConsumerInfo, c *consumer.Consumer, now time.Time) {

@@ -112,7 +112,7 @@ func (s *Stream) ListPending(name string, req *api.ConsumerPendingRequest) (*api
 			})
 		}
 	})
-	ctx, cancel := context.WithTimeout(s.env.Context, syncTime)
+	ctx, cancel := context.WithTimeout(s.env.Context, s.patience(syncTime))
 	defer cancel()
 	list, ok := run.Find(ctx, seqs)
 	if !ok {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"weir/internal/base"
 	"weir/internal/jetstream/members"
@@ -44,6 +45,11 @@ func (m *membership) NodeOf(id base.ReplicaID) base.NodeID {
 		}
 	}
 	return 0
+}
+
+// patience returns how long to wait for the other voters, if near is enough on near lines.
+func (m *membership) patience(near time.Duration) time.Duration {
+	return m.env.Peers.PatienceWith(m.Voters(), near)
 }
 
 // works reports whether a replica's node is linked and the replica has not failed.

@@ -151,7 +151,7 @@ func (s *Stream) requestAgain() error {
 	if len(idle) == 0 && !all {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(s.env.Context, CallTimeout)
+	ctx, cancel := context.WithTimeout(s.env.Context, s.patience(CallTimeout))
 	defer cancel()
 	request := reappointRequest{Group: s.id, Replica: s.replica, Consumers: idle}
 	switch {

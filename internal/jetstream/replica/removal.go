@@ -115,7 +115,5 @@ type AppliedRequest struct {
 const AppliedTimeout = 500 * time.Millisecond
 
 func (s *Stream) askApplied(ctx context.Context, r base.Replica, index uint64) (ApplyState, error) {
-	ctx, cancel := context.WithTimeout(ctx, AppliedTimeout)
-	defer cancel()
-	return MethodApplied.Call(ctx, s.env.Calls, r.Node, AppliedRequest{Group: s.id, Replica: r.ID, Index: index})
+	return MethodApplied.Within(AppliedTimeout).Call(ctx, s.env.Calls, r.Node, AppliedRequest{Group: s.id, Replica: r.ID, Index: index})
 }

@@ -16,8 +16,8 @@ import (
 	"weir/internal/state/msg"
 )
 
-// retireTime is how long runners may take to commit their deliveries and acks. After that, other
-// runners are appointed anyway.
+// retireTime is how long runners may take to commit their deliveries and acks on near lines. After
+// that, other runners are appointed anyway.
 const retireTime = 300 * time.Millisecond
 
 // HandOffRunners prepares the appointment of other runners, on the group's leader. The current
@@ -67,7 +67,7 @@ func (s *Stream) retireRunners(list groupstate.Runners) {
 			}
 		}
 	})
-	ctx, cancel := context.WithTimeout(s.env.Context, retireTime)
+	ctx, cancel := context.WithTimeout(s.env.Context, s.patience(retireTime))
 	defer cancel()
 	base.AwaitEach(ctx, slices.Collect(maps.Keys(byNode)), func(node base.NodeID, done func()) {
 		s.env.Spawn(func() {
@@ -80,7 +80,7 @@ func (s *Stream) retireRunners(list groupstate.Runners) {
 // AwaitRunner waits until the replica at has applied all entries that this replica's store has, so
 // that its runners know of them. It waits for callTimeout at most.
 func (s *Stream) AwaitRunner(at base.ReplicaID) {
-	ctx, cancel := context.WithTimeout(s.env.Context, CallTimeout)
+	ctx, cancel := context.WithTimeout(s.env.Context, s.patience(CallTimeout))
 	defer cancel()
 	if at == s.replica {
 		s.debug("wait for its runners", s.group.WaitApplied(ctx, s.store.Applied()))
@@ -130,7 +130,7 @@ func (set *Set) handleRetire(ctx context.Context, _ base.NodeID, r retireRequest
 // retireHere makes runners on this node stop delivering as soon as the log is applied up to index.
 // It waits until their deliveries and acks are committed, or ctx ends.
 func (s *Stream) retireHere(ctx context.Context, index uint64, ids []uint64) {
-	soon, cancel := context.WithTimeout(ctx, retireTime)
+	soon, cancel := context.WithTimeout(ctx, s.patience(retireTime))
 	defer cancel()
 	if s.group.WaitApplied(soon, index) != nil {
 		// This replica will learn late of the new runners, and must not deliver beside them.
@@ -143,7 +143,11 @@ func (s *Stream) retireHere(ctx context.Context, index uint64, ids []uint64) {
 			list = append(list, r)
 		}
 	}
-	base.AwaitEach(ctx, list, (*runner.Runner).Drain)
+	drainRunners(ctx, list, s.patience(runner.DrainTime))
+}
+
+func drainRunners(ctx context.Context, list []*runner.Runner, wait time.Duration) {
+	base.AwaitEach(ctx, list, func(r *runner.Runner, done func()) { r.Drain(wait, done) })
 }
 
 // handOffChunk is how many consumers are handed off at a time. No server runs a consumer during its
@@ -173,7 +177,7 @@ func (s *Stream) handOffInChunks(ctx context.Context, list groupstate.Runners, w
 // another replica could run. It waits until their deliveries and acks are committed, so that no
 // message is delivered again by another node, or by this node after a restart.
 func (set *Set) RetireRunners(ctx context.Context, all bool) {
-	ctx, cancel := context.WithTimeout(ctx, retireTime)
+	ctx, cancel := context.WithTimeout(ctx, set.env.Peers.Patience(retireTime))
 	defer cancel()
 	var list []*runner.Runner
 	for _, s := range set.AllStreams() {
@@ -181,7 +185,7 @@ func (set *Set) RetireRunners(ctx context.Context, all bool) {
 			list = append(list, s.runners.selectRunners(func(*runner.Runner) bool { return true })...)
 		}
 	}
-	base.AwaitEach(ctx, list, (*runner.Runner).Drain)
+	drainRunners(ctx, list, set.env.Peers.Patience(runner.DrainTime))
 }
 
 // passOnAcks saves the acks in deltas that the group refused because another runner was appointed.

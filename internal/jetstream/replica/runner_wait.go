@@ -24,7 +24,7 @@ func (s *Stream) AfterRunners(answer func()) {
 		return
 	}
 	answer = sync.OnceFunc(answer)
-	late := s.env.Clock.AfterFunc(CallTimeout, answer)
+	late := s.env.Clock.AfterFunc(s.patience(CallTimeout), answer)
 	w := &s.runners.wait
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -54,7 +54,7 @@ func (w *runnerWait) take() (answers []func()) {
 }
 
 func (s *Stream) awaitOtherRunners() {
-	ctx, cancel := context.WithTimeout(s.env.Context, CallTimeout)
+	ctx, cancel := context.WithTimeout(s.env.Context, s.patience(CallTimeout))
 	defer cancel()
 	index := s.store.Applied()
 	base.AwaitEach(ctx, s.othersWithRunners(), func(at base.ReplicaID, done func()) {

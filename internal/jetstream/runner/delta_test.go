@@ -90,7 +90,7 @@ func TestDeliveriesThatDoNotWait(t *testing.T) {
 		w.run.Sync(func() {})
 		w.isQueuedAt(1, 0, 1)
 		w.pull("a", "1")
-		w.run.Drain(func() {})
+		w.run.Drain(DrainTime, func() {})
 		w.isQueuedAt(2, 0, 2)
 	})
 	limited := explicit()

@@ -7,17 +7,17 @@ import (
 	"weir/internal/protocol/api"
 )
 
-// drainTime is how long a drained runner waits for its successor. After that it delivers again,
-// because the leader that should have appointed a successor has failed.
-const drainTime = time.Second
+// DrainTime is how long a drained runner should wait for its successor on near lines.
+const DrainTime = time.Second
 
 // Drain prepares the handoff to another runner, so that no message is delivered twice. This runner
 // stops delivering, and calls done once all its deliveries and acks are part of the replicated
 // state. Acks that arrive later are kept for the next runner. A runner that is closed first does
-// not call done.
-func (r *Runner) Drain(done func()) {
+// not call done. Without a successor it delivers again after wait, because the leader that should
+// have appointed one has failed.
+func (r *Runner) Drain(wait time.Duration, done func()) {
 	r.post(func(r *Runner) {
-		r.drainedUntil = r.now.Add(drainTime)
+		r.drainedUntil = r.now.Add(wait)
 		r.endReservation()
 		r.endDoubts(forever)
 		r.extendForSuccessor()

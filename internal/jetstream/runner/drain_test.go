@@ -34,7 +34,7 @@ func TestPullsArePassedOn(t *testing.T) {
 				w.run.Pull(PullRequest{Reply: "in", Body: []byte(c.body), From: &source{rest: &rest}})
 				w.after(time.Second)
 				if c.want != "" {
-					w.run.Drain(func() {})
+					w.run.Drain(DrainTime, func() {})
 				}
 				w.settle()
 				w.lines()

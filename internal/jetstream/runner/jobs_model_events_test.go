@@ -84,7 +84,7 @@ func (m *jobsModel) loseLink() {
 
 // move replaces the runner as planned.
 func (m *jobsModel) move() {
-	m.w.run.Drain(func() {})
+	m.w.run.Drain(DrainTime, func() {})
 	m.w.settle()
 	m.w.resume()
 	m.moves++

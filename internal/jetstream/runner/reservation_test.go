@@ -97,7 +97,7 @@ func TestReservationEnds(t *testing.T) {
 	for name, end := range map[string]func(*world){
 		"idle":    func(w *world) { w.after(2 * reservePeriod) },
 		"updated": func(w *world) { w.run.Update(&w.cfg, nil) },
-		"drained": func(w *world) { w.run.Drain(func() {}) },
+		"drained": func(w *world) { w.run.Drain(DrainTime, func() {}) },
 	} {
 		rushing(t, unchanged, func(w *world) {
 			w.sentOf(2)

@@ -103,6 +103,8 @@ type linkCounters struct {
 	lastRead                                 atomic.Int64 // when the latest read succeeded
 	rtt                                      atomic.Int64 // the round-trip time in nanoseconds
 	answered                                 atomic.Int64 // when the latest answered ping was sent
+
+	distance base.Distance
 }
 
 // Info describes the peer to the router.

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"time"
 
 	"weir/internal/base"
 	"weir/internal/protocol/subject"
@@ -70,7 +71,9 @@ func (in *receiver) handleFrame(t frameType, body []byte) error {
 		stamp, err := decodeStamp(body)
 		if err == nil {
 			l.stats.answered.Store(int64(stamp))
-			l.stats.rtt.Store(int64(l.mesh.cfg.Clock.Elapsed()) - int64(stamp))
+			now := l.mesh.cfg.Clock.Elapsed()
+			l.stats.rtt.Store(int64(now) - int64(stamp))
+			l.stats.distance.Note(now, now-time.Duration(stamp))
 		}
 		return err
 	case t == frameRefuse:

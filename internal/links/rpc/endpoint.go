@@ -42,6 +42,8 @@ type Config struct {
 	Call, Reply byte
 	// Peers are the nodes that CallAll asks.
 	Peers func() []base.NodeID
+	// Distance, unless nil, returns the distance of a node; see base.Distance.
+	Distance func(base.NodeID) time.Duration
 	// Spawn runs a handler on a goroutine whose end the node waits for.
 	Spawn func(func())
 	// Context ends handlers; HandlerTimeout bounds each of them.
@@ -80,6 +82,9 @@ type result struct {
 
 // NewEndpoint returns an endpoint without handlers.
 func NewEndpoint(cfg Config) *Endpoint {
+	if cfg.Distance == nil {
+		cfg.Distance = func(base.NodeID) time.Duration { return 0 }
+	}
 	return &Endpoint{cfg: cfg, handlers: make(map[byte]handler), calls: make(map[uint64]pending)}
 }
 

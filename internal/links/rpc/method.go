@@ -17,8 +17,14 @@ import (
 // fields that both know.
 type Method[Req, Resp any] struct {
 	Number byte
-	// Limit is how long a call may take; 0: as long as its context lasts.
+	// Limit is how long a call to a near node may take; 0: as long as its context lasts. A far node
+	// gets more time: see base.Patience.
 	Limit time.Duration
+}
+
+// Within returns the method with another Limit.
+func (m *Method[Req, Resp]) Within(limit time.Duration) *Method[Req, Resp] {
+	return &Method[Req, Resp]{Number: m.Number, Limit: limit}
 }
 
 // None is the type of a request or answer that says nothing.
@@ -46,7 +52,7 @@ func (m *Method[Req, Resp]) Call(ctx context.Context, e *Endpoint, to base.NodeI
 func (e *Endpoint) ask(ctx context.Context, limit time.Duration, to base.NodeID, number byte, req, resp any) error {
 	if limit > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, limit)
+		ctx, cancel = context.WithTimeout(ctx, base.Patience(limit, e.cfg.Distance(to)))
 		defer cancel()
 	}
 	body, err := encode(req)

@@ -1,0 +1,95 @@
+package endtoend
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"weir/internal/host/virtual"
+	"weir/internal/host/virtual/virtualtest"
+	"weir/internal/protocol/api"
+	"weir/internal/server/servertest"
+)
+
+// apart puts a line with a round trip between one server and some others.
+func apart(t *testing.T, roundTrip time.Duration, one string, others ...string) {
+	for _, other := range others {
+		virtualtest.Network(t).SetLine(one, other, virtual.Line{Delay: roundTrip / 2})
+	}
+}
+
+// measured is long enough for the servers to measure changed lines, and to spread their work.
+const measured = 45 * time.Second
+
+// startApart starts three servers with the same round trip between all.
+func startApart(t *testing.T, roundTrip time.Duration) *servertest.APICluster {
+	r := servertest.StartAPICluster(t, 3)
+	apart(t, roundTrip, "n1", "n2", "n3")
+	apart(t, roundTrip, "n2", "n3")
+	time.Sleep(measured)
+	return r
+}
+
+// stepDown moves the leadership of a stream ("S") or a consumer ("S.C") to a server.
+func stepDown(r *servertest.APICluster, kind, name, from, to string) {
+	if from != to {
+		r.Must(r.App, fmt.Sprintf("%s.LEADER.STEPDOWN.%s", kind, name), fmt.Sprintf(`{"placement":{"preferred":%q}}`, to))
+		time.Sleep(5 * time.Second)
+	}
+}
+
+// A server beyond a satellite link takes streams after a restart, and gives its replicas up.
+func TestServerBeyondASatellite(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		r := servertest.StartAPICluster(t, 3)
+		r.Stop(2)
+		apart(t, 600*time.Millisecond, "n3", "n1", "n2")
+		apart(t, 600*time.Millisecond, "n1", "n2")
+		time.Sleep(2 * time.Second)
+		r.Start(2)
+		r.Ready(2)
+		r.Stream("S", 1, func(c *api.StreamConfig) { c.Placement = &api.Placement{Tags: excludes("n1", "n2")} })
+		r.Publish("S.x", 1)
+		r.Update("S", func(c *api.StreamConfig) { c.Placement = &api.Placement{Tags: excludes("n2", "n3")} })
+		time.Sleep(time.Minute)
+		if info := r.Info("S"); fmt.Sprint(servertest.Members(info.Cluster)) != "[n1]" || info.State.Msgs != 1 {
+			t.Errorf("after the move: %+v with %d messages", info.Cluster, info.State.Msgs)
+		}
+	})
+}
+
+// A consumer that moves between far servers delivers no message twice.
+func TestConsumerMovesBetweenFarServers(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		r := startApart(t, 400*time.Millisecond)
+		stepDown(r, "STREAM", "S", r.Stream("S", 3).Cluster.Leader, "n1")
+		r.Consumer("S", "C", `"durable_name":"C","ack_policy":"explicit","ack_wait":600000000000`)
+		stepDown(r, "CONSUMER", "S.C", r.ConsumerInfo("S", "C").Cluster.Leader, "n2")
+		r.Publish("S.x", 1)
+		for range 40 {
+			r.App.Publish("S.x", nil)
+		}
+		worker, seen, done := r.At(t, 1), map[uint64]bool{}, make(chan struct{})
+		go func() {
+			defer close(done)
+			for range 40 {
+				time.Sleep(50 * time.Millisecond)
+				m, err := worker.Request("$JS.API.CONSUMER.MSG.NEXT.S.C", nil, 3*time.Second)
+				if err != nil || m.Reply == "" {
+					continue // the pull ended with the move
+				}
+				if meta, _ := m.Metadata(); seen[meta.Sequence.Stream] {
+					t.Errorf("message %d came twice", meta.Sequence.Stream)
+				} else {
+					seen[meta.Sequence.Stream] = true
+				}
+			}
+		}()
+		time.Sleep(time.Second)
+		stepDown(r, "CONSUMER", "S.C", "n2", "n3")
+		<-done
+		if len(seen) < 35 {
+			t.Errorf("%d messages came", len(seen))
+		}
+	})
+}
