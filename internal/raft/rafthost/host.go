@@ -56,6 +56,9 @@ type Options struct {
 	// MaxLogBacklog is how many bytes may wait for the disk before followers drop entries; see
 	// slow_disk.go. Default: 128 MiB.
 	MaxLogBacklog int64
+	// Memory is the server's memory in bytes, which bounds the windows of snapshot transfers.
+	// Default: limits.Size.
+	Memory int64
 	// TailEntries is how many entries Compact keeps for replicas that lag. Default: 1024.
 	TailEntries uint64
 }
@@ -96,6 +99,7 @@ func (o *Options) setDefaults() error {
 	o.MaxUncommittedBytes = cmp.Or(o.MaxUncommittedBytes, 32<<20)
 	o.MaxInboxBytes = cmp.Or(o.MaxInboxBytes, 32<<20)
 	o.MaxLogBacklog = cmp.Or(o.MaxLogBacklog, 128<<20)
+	o.Memory = cmp.Or(o.Memory, limits.Size())
 	o.TailEntries = cmp.Or(o.TailEntries, 1024)
 	if o.TailEntries == NoTail {
 		o.TailEntries = 0

@@ -59,7 +59,7 @@ func (h *Host) handleSnapChunk(from base.NodeID, d *base.Decoder) {
 	}
 	s.mu.Lock()
 	again := number < s.next
-	if number == s.next && !s.last && s.next-s.taken < snapWindow && s.err == nil {
+	if number == s.next && !s.last && s.next-s.taken < windowLimit(h.o.Memory) && s.err == nil {
 		if base.Checksum(data) != binary.LittleEndian.Uint32(sum) {
 			s.err = base.Corruptf("chunk %d of a snapshot came damaged", number)
 		}
@@ -79,22 +79,23 @@ func (h *Host) handleSnapChunk(from base.NodeID, d *base.Decoder) {
 func (h *Host) incoming(from base.NodeID, id uint64) *snapshotStream {
 	s := h.streams.get(streamKey{from, id, false})
 	if s == nil {
-		h.peers.now(from, recordSnapAck, func(b []byte) []byte { return appendSnapAck(append(b, 0, 0), id, 0, snapFailed) })
+		h.peers.now(from, recordSnapAck, func(b []byte) []byte {
+			return h.appendSnapAck(binary.AppendUvarint(append(b, 0, 0), id), 0, snapFailed)
+		})
 	}
 	return s
 }
 
-func appendSnapAck(b []byte, id, taken uint64, status snapStatus) []byte {
-	b = binary.AppendUvarint(b, id)
-	b = binary.AppendUvarint(b, taken)
-	return append(b, byte(status))
+func (h *Host) appendSnapAck(b []byte, taken uint64, status snapStatus) []byte {
+	b = append(binary.AppendUvarint(b, taken), byte(status))
+	return binary.AppendUvarint(b, windowLimit(h.o.Memory))
 }
 
 func (s *snapshotStream) ack(status snapStatus) {
 	s.mu.Lock()
 	taken := s.taken
 	s.mu.Unlock()
-	s.send(recordSnapAck, 0, func(b []byte) []byte { return append(binary.AppendUvarint(b, taken), byte(status)) })
+	s.send(recordSnapAck, 0, func(b []byte) []byte { return s.group.h.appendSnapAck(b, taken, status) })
 }
 
 // beginRestore runs on the apply worker and suspends applying for the group.
@@ -247,7 +248,7 @@ func (r *chunkReader) nextChunk() error {
 		got := err == nil && len(s.chunks) > 0
 		if got {
 			r.cur = s.chunks[0]
-			s.chunks = s.chunks[1:]
+			s.chunks[0], s.chunks = nil, s.chunks[1:]
 			s.taken++
 			s.transfers().Bytes.Add(uint64(len(r.cur)))
 		}

@@ -17,6 +17,7 @@ import (
 type rounds struct {
 	mayFinish atomic.Bool
 	search    time.Duration // how long a sender has nothing to write
+	padding   int           // bytes that a sender writes before the snapshot
 	ask       func(*Offer) io.Reader
 
 	mu      sync.Mutex
@@ -34,12 +35,12 @@ type roundMachine struct {
 
 type roundImage struct {
 	Snapshot
-	search time.Duration
+	*rounds
 }
 
 func (m roundMachine) Snapshot() (Snapshot, error) {
 	image, err := m.machine.Snapshot()
-	return roundImage{image, m.search}, err
+	return roundImage{image, m.rounds}, err
 }
 
 func (i roundImage) WriteRound(w io.Writer, request []byte, _ func() bool) error {
@@ -47,6 +48,9 @@ func (i roundImage) WriteRound(w io.Writer, request []byte, _ func() bool) error
 		return fmt.Errorf("the request is %q", request)
 	}
 	time.Sleep(i.search)
+	if _, err := w.Write(make([]byte, i.padding)); err != nil {
+		return err
+	}
 	_, err := i.WriteTo(w)
 	return err
 }

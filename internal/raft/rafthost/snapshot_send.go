@@ -146,18 +146,24 @@ func (s *snapshotStream) appendBegin(b []byte) []byte {
 
 // chunkWriter cuts a snapshot into chunks, and sends them.
 type chunkWriter struct {
-	s    *snapshotStream
-	buf  []byte
-	next uint64 // number of the next chunk
+	s     *snapshotStream
+	buf   []byte
+	next  uint64 // number of the next chunk
+	acked uint64 // snapshotStream.acked, as of the last call of noteAcks
 	// unacked are the chunks that the receiver has not consumed yet, oldest first.
 	unacked []sentChunk
 	isRound bool
+	window  window
 }
 
 type sentChunk struct {
 	number uint64
 	last   bool
 	data   []byte
+	// sent is the elapsed time of the first attempt. The receiver had acknowledged ackedBefore
+	// chunks by then.
+	sent        time.Duration
+	ackedBefore uint64
 }
 
 func (w *chunkWriter) Write(p []byte) (int, error) {
@@ -180,10 +186,12 @@ func (w *chunkWriter) Write(p []byte) (int, error) {
 
 // cut sends the chunk that was being filled, when the window allows.
 func (w *chunkWriter) cut(last bool) error {
-	if err := w.await(func() bool { return w.next-w.s.acked < snapWindow }); err != nil {
+	h := w.s.group.h
+	err := w.await(func() bool { return w.next-w.acked < w.window.size(min(w.s.limit, windowLimit(h.o.Memory))) })
+	if err != nil {
 		return err
 	}
-	c := sentChunk{w.next, last, w.buf}
+	c := sentChunk{w.next, last, w.buf, h.o.Clock.Elapsed(), w.acked}
 	w.next++
 	w.s.transfers().Bytes.Add(uint64(len(w.buf)))
 	w.buf = nil
@@ -207,7 +215,7 @@ func (w *chunkWriter) await(cond func() bool) error {
 	s, clock := w.s, w.s.group.h.o.Clock
 	expired := make(chan struct{}, 1)
 	arm := func() base.Timer {
-		return clock.AfterFunc(snapResend, func() {
+		return clock.AfterFunc(base.Patience(snapResend, s.group.h.o.RTT(s.peer)), func() {
 			base.Wake(expired)
 		})
 	}
@@ -216,6 +224,7 @@ func (w *chunkWriter) await(cond func() bool) error {
 	silent := clock.Now()
 	for {
 		s.mu.Lock()
+		w.noteAcks(s.acked)
 		err, done := s.err, cond()
 		switch s.status {
 		case snapFailed:
@@ -226,13 +235,9 @@ func (w *chunkWriter) await(cond func() bool) error {
 		if s.heard {
 			s.heard, silent = false, clock.Now()
 		}
-		acked := s.acked
 		s.mu.Unlock()
 		if err != nil || done {
 			return err
-		}
-		for len(w.unacked) > 1 && w.unacked[0].number < acked {
-			w.unacked = w.unacked[1:]
 		}
 		select {
 		case <-s.wake:
@@ -243,6 +248,21 @@ func (w *chunkWriter) await(cond func() bool) error {
 			w.resend()
 			t = arm()
 		}
+	}
+}
+
+// noteAcks releases the chunks that the receiver has consumed, and adjusts the window. The last
+// chunk stays, because its repetition asks for a lost answer.
+func (w *chunkWriter) noteAcks(acked uint64) {
+	for _, c := range w.unacked {
+		// Only rounds get a larger window: other transfers repeat it without proof of a loss.
+		if w.isRound && acked > w.acked && c.number == acked-1 {
+			w.window.note(acked-c.ackedBefore, w.s.group.h.o.Clock.Elapsed()-c.sent)
+		}
+	}
+	w.acked = acked
+	for len(w.unacked) > 1 && w.unacked[0].number < acked {
+		w.unacked[0], w.unacked = sentChunk{}, w.unacked[1:]
 	}
 }
 

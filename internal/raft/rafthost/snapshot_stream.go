@@ -15,15 +15,14 @@ import (
 //
 //	begin  stream, leader replica, Raft term, snapshot       sender → receiver
 //	chunk  stream, number, flags, CRC32C, bytes              sender → receiver
-//	ack    stream, chunks consumed, status                   receiver → sender
+//	ack    stream, chunks consumed, status, window limit     receiver → sender
 //
-// At most snapWindow chunks are sent beyond the last one that the receiver's state machine has
-// consumed. A sender that gets no answer sends the unconfirmed chunks again. Any answer proves that
-// the receiver is alive. A chunk of an unknown stream is answered with a failure. The sender
-// reports the outcome to Raft, which after a failure tries again at the next heartbeat.
+// A window bounds the chunks under way (snapshot_window.go). A sender that gets no answer sends the
+// unconfirmed chunks again. Any answer proves that the receiver is alive. A chunk of an unknown
+// stream is answered with a failure. The sender reports the outcome to Raft, which after a failure
+// tries again at the next heartbeat.
 const (
 	snapChunkBytes = 128 << 10
-	snapWindow     = 8
 	snapResend     = 500 * time.Millisecond
 	// snapRefusedPause is how long a sender waits after a busy receiver has refused a snapshot,
 	// because each attempt costs a new snapshot.
@@ -81,6 +80,8 @@ type snapshotStream struct {
 	lost   bool
 	acked  uint64
 	status snapStatus
+	// limit is the receiver's limit for the window of an outgoing transfer, or 0 before an ack.
+	limit uint64
 	// For an incoming transfer: the chunks that are received and not consumed, the number of the
 	// next chunk to receive, whether the last chunk has arrived, and how many chunks were consumed.
 	chunks [][]byte
@@ -212,12 +213,16 @@ func (s *snapshotStream) send(kind recordKind, size int, fill func([]byte) []byt
 
 func (h *Host) handleSnapAck(from base.NodeID, d *base.Decoder) {
 	id, acked, status := d.Uvarint(), d.Uvarint(), snapStatus(d.Byte())
+	limit := uint64(leastWindow)
+	if len(d.Rest) > 0 { // compat(0.6.0): that release names no limit
+		limit = d.Uvarint()
+	}
 	s := h.streams.get(streamKey{from, id, true})
 	if d.Bad || s == nil {
 		return
 	}
 	s.mu.Lock()
-	s.acked = max(s.acked, acked)
+	s.acked, s.limit = max(s.acked, acked), limit
 	s.heard = true
 	if status == snapLost {
 		s.lost = true
