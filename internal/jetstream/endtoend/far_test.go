@@ -2,6 +2,8 @@ package endtoend
 
 import (
 	"fmt"
+	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -91,5 +93,40 @@ func TestConsumerMovesBetweenFarServers(t *testing.T) {
 		if len(seen) < 35 {
 			t.Errorf("%d messages came", len(seen))
 		}
+	})
+}
+
+// Publishes and confirmed acks that overlap take one round trip each, also in a short burst.
+func TestOverlappingCallsTakeOneRoundTrip(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		const roundTrip, calls = 300 * time.Millisecond, 30
+		r := startApart(t, roundTrip)
+		stepDown(r, "STREAM", "S", r.Stream("S", 3).Cluster.Leader, "n1")
+		r.Consumer("S", "C", `"durable_name":"C","ack_policy":"explicit","ack_wait":600000000000`)
+		stepDown(r, "CONSUMER", "S.C", r.ConsumerInfo("S", "C").Cluster.Leader, "n1")
+		nc := r.At(t, 0)
+		overlap := func(subjects []string) {
+			var all sync.WaitGroup
+			for _, subj := range subjects {
+				all.Go(func() {
+					began := time.Now()
+					if _, err := nc.Request(subj, nil, servertest.RequestTime); err != nil || time.Since(began) > roundTrip*11/10 {
+						t.Errorf("%s took %v: %v", subj, time.Since(began), err)
+					}
+				})
+				time.Sleep(3 * time.Millisecond)
+			}
+			all.Wait()
+		}
+		overlap(slices.Repeat([]string{"S.x"}, calls))
+		var acks []string
+		for range calls {
+			m, err := nc.Request("$JS.API.CONSUMER.MSG.NEXT.S.C", nil, servertest.RequestTime)
+			if err != nil {
+				t.Fatal(err)
+			}
+			acks = append(acks, m.Reply)
+		}
+		overlap(acks)
 	})
 }

@@ -21,7 +21,7 @@ import (
 const (
 	MaxCommandBytes = 1 << 20
 	MaxCommandMsgs  = 2000
-	maxInflight     = 4 // publish commands proposed and not yet applied
+	maxInflight     = 4 // publish commands proposed and not yet applied, on near lines
 	// maxLargeInflight replaces maxInflight for large commands, which take a disk longer to write
 	// than to sync.
 	maxLargeInflight = 16
@@ -97,7 +97,8 @@ type Ingest struct {
 	calm     chan struct{} // closed when slowed publishers may continue; nil if none waits
 	slowed   []base.NodeID // nodes that were told to slow their publishers down
 
-	returning returning
+	returning     returning
+	awaitsSpacing bool // a timer will call endSpacing
 
 	lines      map[publisher]*line
 	lineBytes  int    // bytes in lines

@@ -32,6 +32,7 @@ type bench struct {
 	cfg       api.StreamConfig
 	lead      rafthost.LeaderInfo
 	refuse    error // the error for proposals; nil accepts them
+	spacing   time.Duration
 	proposed  int
 	reserved  int
 	abandoned []string
@@ -71,6 +72,7 @@ func (b *bench) Leader() *rafthost.LeaderInfo    { return &b.lead }
 func (b *bench) Former() base.NodeID             { return 0 }
 func (b *bench) Reserve(bytes int)               { b.reserved += bytes }
 func (b *bench) ProposeSoon()                    {}
+func (b *bench) Spacing() time.Duration          { return b.spacing }
 func (b *bench) TendSoon()                       {}
 
 func (b *bench) HasMessageID(string) bool { return false }
@@ -208,6 +210,24 @@ func TestRefusalIntoTheSameStream(t *testing.T) {
 		}
 		b.refuse = nil
 		b.commit()
+	})
+}
+
+// On a far line, further commands follow at a distance in time, and their number has a bound.
+func TestCommandsAreSpacedOnAFarLine(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBench(t, nil)
+		b.round, b.spacing = time.Second, 10*time.Millisecond
+		for _, want := range []int{maxInflight + 9, maxInflight + 19, base.MaxOverlaps} {
+			for range 1000 {
+				b.publish(message(5))
+				b.ProposeGathered()
+				time.Sleep(100 * time.Microsecond)
+			}
+			if got := len(b.inflight.list); got != want {
+				t.Errorf("%d commands are under way, want %d", got, want)
+			}
+		}
 	})
 }
 

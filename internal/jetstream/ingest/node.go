@@ -211,6 +211,8 @@ type Replica interface {
 	ReadExactly()
 	// Propose returns the term in which the command may enter the log.
 	Propose(cmd []byte) (term uint64, err error)
+	// Spacing returns base.Spacing for the distance of the majority.
+	Spacing() time.Duration
 	// HasMessageID reports whether the stream has a message with an id within its duplicate window.
 	HasMessageID(id string) bool
 	// CheckStorage returns an error if there is no room for a message with this header, and with a

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/internal/base"
 	"weir/internal/protocol/apierr"
 	"weir/internal/raft/rafthost"
 	"weir/internal/state/groupstate"
@@ -99,9 +100,31 @@ func (in *Ingest) mayProposeLocked() bool {
 		return len(in.urgent.list) < maxUrgent
 	}
 	if len(in.full) > 0 && len(in.full[0].cmd) >= MaxCommandBytes/2 {
-		return n < maxLargeInflight
+		return n < maxLargeInflight || in.isSpacedLocked()
 	}
-	return n == 0 || n < maxInflight && (in.bytes >= sharedBytes || in.round > shortRound)
+	return n == 0 || n < maxInflight && (in.bytes >= sharedBytes || in.round > shortRound) || in.isSpacedLocked()
+}
+
+// isSpacedLocked reports whether a further command may follow those in flight because the majority
+// is far away; see base.Spacing. If it is too early for that, a timer proposes the command later.
+func (in *Ingest) isSpacedLocked() bool {
+	spacing, list := in.replica.Spacing(), in.inflight.list
+	if spacing == 0 || len(list) >= base.MaxOverlaps || in.open == nil && len(in.full) == 0 {
+		return false
+	}
+	wait := spacing - in.node.Clock.Now().Sub(list[len(list)-1].sent).Abs()
+	if wait > 0 && !in.awaitsSpacing {
+		in.awaitsSpacing = true
+		in.node.Clock.AfterFunc(wait, in.endSpacing)
+	}
+	return wait <= 0
+}
+
+func (in *Ingest) endSpacing() {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.awaitsSpacing = false
+	in.proposeSoonLocked()
 }
 
 // exceedsInflightLocked reports whether the next command must wait because it would put too many

@@ -305,6 +305,7 @@ func (n *node) NoAck() bool                  { return false }
 func (n *node) Leader() *rafthost.LeaderInfo { l := n.lead; return &l }
 func (n *node) Former() base.NodeID          { return n.other }
 func (n *node) Reserve(bytes int)            { n.reserved += bytes }
+func (n *node) Spacing() time.Duration       { return 0 }
 func (n *node) ProposeSoon()                 { n.due = true }
 func (n *node) TendSoon()                    {}
 func (n *node) HasMessageID(id string) bool {

@@ -36,6 +36,7 @@ type deltaReplica interface {
 	flushSoon()
 	checkSoon()
 	nextPublish() time.Duration // see ingest.Ingest.NextCommand
+	Spacing() time.Duration
 	propose(groupstate.Command) error
 	sendDeltas(to base.NodeID, frame []byte)
 	passOnAcks(consumer uint64, list []groupstate.Delta)

@@ -34,6 +34,7 @@ func (r *fakeReplica) Leads() bool                 { return r.lead.Self }
 func (r *fakeReplica) flushSoon()                  {}
 func (r *fakeReplica) checkSoon()                  {}
 func (r *fakeReplica) nextPublish() time.Duration  { return 0 }
+func (r *fakeReplica) Spacing() time.Duration      { return 0 }
 func (r *fakeReplica) deltasCommitted(_, _ uint64) {}
 
 func (r *fakeReplica) propose(groupstate.Command) error {

@@ -9,7 +9,7 @@ import (
 )
 
 // deltaQueue gathers the deltas of all nodes' runners into commands while this replica leads. One
-// command is in flight at a time.
+// command is in flight at a time, unless the majority is far away (base.Spacing).
 //
 // A publisher that waits for each ack would wait for the sync of such a command, and then for its
 // own. So while a publish is expected, the deltas wait for it and share its sync.
@@ -20,9 +20,9 @@ type deltaQueue struct {
 	mu       sync.Mutex
 	waiting  []groupstate.Delta
 	size     int
-	inflight bool
-	since    time.Time  // when the command in flight was proposed
-	timer    base.Timer // set while the deltas wait for a publish
+	inflight int        // commands that were proposed since the last one was applied
+	since    time.Time  // when the last command was proposed
+	timer    base.Timer // set while the deltas wait for a publish, or for their spacing
 }
 
 // maxDeltaCommand bounds the bytes of one command, and maxQueuedDeltas the bytes in the queue.
@@ -59,16 +59,27 @@ func (q *deltaQueue) add(list []groupstate.Delta) {
 
 func sizeOfDelta(d groupstate.Delta) int { return len(d.Ops) + 32 }
 
-// Propose proposes the waiting deltas as one command, unless a command is in flight or a publish is
-// expected.
+// Propose proposes the waiting deltas as one command, unless they have to wait for a command in
+// flight or for a publish.
 func (q *deltaQueue) Propose() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.stopTimerLocked()
-	if q.inflight && q.clock.Now().Sub(q.since) < resendAfter || len(q.waiting) == 0 || !q.replica.Leads() {
+	if len(q.waiting) == 0 {
 		return
 	}
-	if wait := q.waitLocked(); wait > 0 {
+	var wait time.Duration
+	if q.inflight > 0 {
+		age, spacing := q.clock.Now().Sub(q.since), q.replica.Spacing()
+		if age < resendAfter && (spacing == 0 || q.inflight >= base.MaxOverlaps) {
+			return
+		}
+		wait = spacing - age
+	}
+	if !q.replica.Leads() {
+		return
+	}
+	if wait = max(wait, q.waitLocked()); wait > 0 {
 		q.timer = q.clock.AfterFunc(wait, q.Propose)
 		return
 	}
@@ -110,7 +121,7 @@ func (q *deltaQueue) proposeLocked(propose func(*groupstate.Deltas) error) error
 		q.waiting = nil
 	}
 	q.size -= size
-	q.inflight, q.since = true, now
+	q.inflight, q.since = q.inflight+1, now
 	q.stopTimerLocked()
 	return nil
 }
@@ -125,7 +136,7 @@ func (q *deltaQueue) stopTimerLocked() {
 // Applied is called when a command with deltas was applied. It proposes the next one.
 func (q *deltaQueue) Applied() {
 	q.mu.Lock()
-	q.inflight = false
+	q.inflight = 0
 	q.mu.Unlock()
 	q.Propose()
 }
@@ -134,7 +145,7 @@ func (q *deltaQueue) Applied() {
 func (q *deltaQueue) Clear() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.waiting, q.size, q.inflight = nil, 0, false
+	q.waiting, q.size, q.inflight = nil, 0, 0
 	q.stopTimerLocked()
 }
 

@@ -52,6 +52,9 @@ func (m *membership) patience(near time.Duration) time.Duration {
 	return m.env.Peers.PatienceWith(m.Voters(), near)
 }
 
+// Spacing returns how soon a command may follow those in flight; see base.Spacing.
+func (m *membership) Spacing() time.Duration { return m.env.Peers.Spacing(m.Voters()) }
+
 // works reports whether a replica's node is linked and the replica has not failed.
 func (m *membership) works(r base.Replica) bool {
 	return m.env.Peers.FailureOf(m.id, r) == nil && m.env.Peers.Linked(r.Node)
