@@ -130,3 +130,30 @@ func TestOverlappingCallsTakeOneRoundTrip(t *testing.T) {
 		overlap(acks)
 	})
 }
+
+// A follower that runs a consumer asks the leader once for the consumer's info. The info counts
+// the messages that the client has just sent.
+func TestConsumerInfoAtAFarFollower(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		const roundTrip = 80 * time.Millisecond
+		r := startApart(t, roundTrip)
+		stepDown(r, "STREAM", "S", r.Stream("S", 3).Cluster.Leader, "n1")
+		stepDown(r, "CONSUMER", "S.C", r.Consumer("S", "C", `"durable_name":"C"`).Cluster.Leader, "n3")
+		began := time.Now()
+		r.ConsumerInfo("S", "C")
+		if took := time.Since(began); took > roundTrip*21/10 {
+			t.Errorf("the info took %v", took)
+		}
+		apart(t, 5*roundTrip, "n1", "n2", "n3") // the request overtakes the commit
+		time.Sleep(time.Second)
+		nc := r.At(t, 2)
+		for want := range uint64(3) {
+			nc.Publish("S.x", nil)
+			var info api.ConsumerInfo
+			r.Must(nc, "CONSUMER.INFO.S.C", nil).Into(t, &info)
+			if info.NumPending != want+1 {
+				t.Errorf("%d of %d messages are pending", info.NumPending, want+1)
+			}
+		}
+	})
+}

@@ -170,15 +170,15 @@ func (s *Stream) awaitGroup(ctx context.Context) bool {
 	return s.Barrier(ctx, Committed) == nil || !s.canProgress()
 }
 
-// AwaitCurrent waits until this replica has applied all acknowledged messages, and the deliveries
-// and acks of the named consumer if it runs on this node. It returns false if that takes too long.
-// The state must not be shown then, as it could hide a backlog.
+// AwaitCurrent waits until this replica has applied all messages that were acknowledged or Sent,
+// and the deliveries and acks of the named consumer if it runs on this node. It returns false if
+// that takes too long. The state must not be shown then, as it could hide a backlog.
 func (s *Stream) AwaitCurrent(name string) bool {
-	ctx, cancel := context.WithTimeout(s.env.Context, currentTime)
+	ctx, cancel := context.WithTimeout(s.env.Context, syncTime+currentTime)
 	defer cancel()
 	if s.Leads() {
-		_ = s.Await(Acknowledged)
-	} else if !s.awaitGroup(ctx) {
+		_ = s.Await(Sent)
+	} else if !s.awaitLeader(ctx) {
 		return false
 	}
 	return s.awaitRunnersDone(ctx, []string{name})
