@@ -34,7 +34,7 @@ type metaServer struct {
 func (n metaServer) Self() metagroup.JoinRequest { return n.self() }
 
 func (n metaServer) Planner() meta.Planner {
-	return meta.Planner{MaxHAAssets: n.present.Load().MaxHAAssets, UniqueTag: n.cfg.UniqueTag, Rand: n.random}
+	return meta.Planner{MaxHAAssets: n.present.Load().MaxHAAssets, UniqueTag: n.cfg.UniqueTag, Rand: n.random, FarAmong: n.FarAmong}
 }
 
 func (n metaServer) OpenAlone(g *metagroup.Replica, as *storedir.Membership) error {

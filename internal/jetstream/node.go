@@ -300,7 +300,7 @@ func (n *Node) Start() {
 		n.tasks.Spawn(n.meta.Heal)
 	}
 	if n.cfg.Cluster != "" && n.cfg.Distance != nil {
-		n.tasks.Spawn(func() { n.tasks.Every(peers.MeasureEvery, func(time.Time) { n.Measure(n.cfg.Distance) }) })
+		n.tasks.Spawn(n.watchDistances)
 	}
 	n.tasks.Spawn(n.watchDisk)
 	n.tasks.Spawn(n.watchDiskSpeed)

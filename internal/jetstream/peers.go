@@ -1,6 +1,8 @@
 package jetstream
 
 import (
+	"time"
+
 	"weir/internal/base"
 	"weir/internal/jetstream/ingest"
 	"weir/internal/jetstream/leaderchange"
@@ -56,10 +58,32 @@ func (n *Node) PeerDown(node base.NodeID) {
 	n.host.PeerDown(node)
 	n.LinksChanged()
 	n.PublishersLost(node)
+	n.relieveFar()
 }
 
 // PeerSilent is called repeatedly while a linked node is silent.
-func (n *Node) PeerSilent(node base.NodeID) { n.env.Ingests.PeerSilent(node) }
+func (n *Node) PeerSilent(node base.NodeID) {
+	n.env.Ingests.PeerSilent(node)
+	n.relieveFar()
+}
+
+// relieveFar is called when elections may follow. A far server may win them, and should then pass
+// the leaderships on.
+func (n *Node) relieveFar() {
+	if n.HasFar() {
+		n.env.Balancer.Soon()
+	}
+}
+
+// watchDistances keeps the distances of the other nodes up to date until the node stops.
+func (n *Node) watchDistances() {
+	n.tasks.Every(peers.MeasureEvery, func(time.Time) {
+		n.Measure(n.cfg.Distance)
+		if n.Table.Compare() {
+			n.env.Balancer.Soon()
+		}
+	})
+}
 
 // RouteBroken reports that this node has lost its link to a server that others still hear.
 func (n *Node) RouteBroken(name string) { n.routes.Broken(name) }

@@ -39,6 +39,8 @@ type Stream interface {
 	Leads() bool
 	LeaderNode() base.NodeID
 	Voters() []base.Replica
+	// Far returns the nodes of the voters that are far away from the others.
+	Far() []base.NodeID
 	// IsSettled reports whether the voters are the replicas that the stream should have.
 	IsSettled() bool
 	// Candidates returns the voters that are online, are not leaving, and have caught up. waits is

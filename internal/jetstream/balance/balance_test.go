@@ -27,6 +27,7 @@ func (r replica) Replica() base.ReplicaID { return base.ReplicaID(r.node) }
 func (r replica) IsAlone() bool           { return len(r.nodes) == 1 }
 func (r replica) Leads() bool             { return r.leader == r.node }
 func (r replica) LeaderNode() base.NodeID { return r.leader }
+func (r replica) Far() []base.NodeID      { return nil }
 func (r replica) IsSettled() bool         { return true }
 
 func (r replica) Voters() (list []base.Replica) {

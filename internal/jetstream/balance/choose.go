@@ -17,6 +17,8 @@ type Candidate struct {
 	Leaving bool
 	// Behind is set if the replica has not caught up, so that its consumers would deliver late.
 	Behind bool
+	// Far is set if the replica's server is far away from those of the other replicas.
+	Far bool
 	// Runs counts the consumers that the replica runs.
 	Runs int
 }
@@ -31,14 +33,16 @@ func (c Candidate) IsFit() bool { return !c.Leaving && !c.Behind }
 //  1. A replica that stays, because the consumer would have to move again.
 //  2. A replica that has caught up.
 //  3. The replica on the client's server, so that no message passes through another server.
-//  4. The replica that runs the fewest consumers.
-//  5. The leader, because acks and new messages arrive there first.
+//  4. A replica that is not far away.
+//  5. The replica that runs the fewest consumers.
+//  6. The leader, because acks and new messages arrive there first.
 func Choose(candidates []Candidate, near base.NodeID) int {
 	best := slices.MinFunc(candidates, func(a, b Candidate) int {
 		return cmp.Or(
 			prefer(!a.Leaving, !b.Leaving),
 			prefer(!a.Behind, !b.Behind),
 			prefer(a.Node == near, b.Node == near),
+			prefer(!a.Far, !b.Far),
 			cmp.Compare(a.Runs, b.Runs),
 			prefer(a.Leads, b.Leads),
 		)

@@ -1,6 +1,7 @@
 package balance
 
 import (
+	"cmp"
 	"slices"
 
 	"weir/internal/base"
@@ -13,6 +14,9 @@ import (
 // nodes make at the same time show only in the next survey, so each node removes no more than its
 // share of a difference.
 type survey struct {
+	self        base.NodeID
+	withLeaders bool // see Balancer.withLeaders
+
 	led []Stream // streams that this node leads and has not checked yet
 	// runs counts the consumers of all streams by the node that runs them. singles is how many
 	// consumers may be moved only to even out these sums, although their own streams are balanced
@@ -43,7 +47,7 @@ func (b *Balancer) survey() *survey {
 	sums := func() map[base.NodeID]int { return make(map[base.NodeID]int) }
 	v := &survey{runs: sums(), leads: sums(), excess: sums(), yields: sums()}
 	shared := 0
-	var far []Stream
+	var elsewhere []Stream
 	for _, s := range b.cfg.Streams() {
 		if s.IsAlone() { // other nodes do not count it
 			continue
@@ -68,23 +72,24 @@ func (b *Balancer) survey() *survey {
 		case s.Runs(s.Replica()) > 0:
 			v.led = append(v.led, s)
 		default:
-			far = append(far, s)
+			elsewhere = append(elsewhere, s)
 		}
 	}
 	if shared > 0 {
-		v.singles = (missing(v.runs)*(len(v.led)+len(far)) + shared - 1) / shared
+		v.singles = (missing(v.runs)*(len(v.led)+len(elsewhere)) + shared - 1) / shared
 	}
-	v.led = append(v.led, far...) // last, because consumers that run here move without a call to another node
-	if shared > 0 && b.withLeaders() {
-		v.compareLeaders(b.cfg.Node, b.cfg.Leaderships())
+	v.led = append(v.led, elsewhere...) // last, because consumers that run here move without a call to another node
+	v.self, v.withLeaders = b.cfg.Node, b.withLeaders()
+	if shared > 0 && v.withLeaders {
+		v.compareLeaders(b.cfg.Leaderships())
 	}
 	return v
 }
 
 // compareLeaders decides how many leaderships each node may get. So far, excess has the number of
 // streams that this node leads and shares with each node. totals may be nil.
-func (v *survey) compareLeaders(self base.NodeID, totals map[base.NodeID]int) {
-	own := v.excess[self]
+func (v *survey) compareLeaders(totals map[base.NodeID]int) {
+	own := v.excess[v.self]
 	most, least := own, own
 	for node, total := range totals {
 		if _, shares := v.runs[node]; shares {
@@ -119,10 +124,11 @@ func (v *survey) next() (step []shift, size int) {
 		if !s.Leads() {
 			continue
 		}
-		m := shift{s: s, runners: v.moveRunners(s)}
+		far := s.Far()
+		m := shift{s: s, runners: v.moveRunners(s, far)}
 		// A stream that may have more consumers to move keeps its leader until they have moved.
 		if len(m.runners) <= 1 {
-			m.heir = v.moveLeader(s)
+			m.heir = v.moveLeader(s, far)
 		}
 		if len(m.runners) > 0 || m.heir != 0 {
 			step = append(step, m)
@@ -132,20 +138,24 @@ func (v *survey) next() (step []shift, size int) {
 	return step, size
 }
 
-// candidates returns the fit replicas of a stream, and records whether others have yet to catch up.
-func (v *survey) candidates(s Stream) []base.Replica {
+// candidates returns the fit replicas of a stream that are not far, and records whether others have
+// yet to catch up.
+func (v *survey) candidates(s Stream, far []base.NodeID) []base.Replica {
 	fit, waits := s.Candidates()
 	v.waits = v.waits || waits
-	return fit
+	return withoutFar(fit, far)
 }
 
 // moveRunners chooses consumers of a stream to move from the replica that runs the most to the
 // replica that runs the fewest. The sums over all streams break ties.
-func (v *survey) moveRunners(s Stream) groupstate.Runners {
-	if _, _, n := v.unevenRunners(s, s.Voters()); n == 0 {
+func (v *survey) moveRunners(s Stream, far []base.NodeID) groupstate.Runners {
+	if list := v.runnersFromFar(s, far); len(list) > 0 {
+		return list
+	}
+	if _, _, n := v.unevenRunners(s, withoutFar(s.Voters(), far)); n == 0 {
 		return nil
 	}
-	most, least, n := v.unevenRunners(s, v.candidates(s))
+	most, least, n := v.unevenRunners(s, v.candidates(s, far))
 	list := s.Choose(most.ID, least.ID, n)
 	if len(list) == 0 {
 		return nil
@@ -165,6 +175,12 @@ const (
 	runnersPart     = 64
 )
 
+// byRuns orders the replicas of a stream by its consumers that they run, and then by all consumers
+// of their nodes.
+func (v *survey) byRuns(s Stream) func(a, b base.Replica) int {
+	return func(a, b base.Replica) int { return cmp.Or(s.Runs(a.ID)-s.Runs(b.ID), v.runs[a.Node]-v.runs[b.Node]) }
+}
+
 // unevenRunners returns the replicas that run most and fewest consumers of a stream, and how many
 // are worth moving from one to the other.
 func (v *survey) unevenRunners(s Stream, among []base.Replica) (most, least base.Replica, n int) {
@@ -172,13 +188,7 @@ func (v *survey) unevenRunners(s Stream, among []base.Replica) (most, least base
 		return most, least, 0
 	}
 	load := func(r base.Replica) int { return s.Runs(r.ID) }
-	compare := func(a, b base.Replica) int {
-		if d := load(a) - load(b); d != 0 {
-			return d
-		}
-		return v.runs[a.Node] - v.runs[b.Node]
-	}
-	most, least = slices.MaxFunc(among, compare), slices.MinFunc(among, compare)
+	most, least = slices.MaxFunc(among, v.byRuns(s)), slices.MinFunc(among, v.byRuns(s))
 	switch difference := load(most) - load(least); {
 	case isWorth(load(most), load(least)):
 		n = min(difference/2, max(runnersTogether, load(most)/runnersPart))
@@ -190,19 +200,28 @@ func (v *survey) unevenRunners(s Stream, among []base.Replica) (most, least base
 
 // moveLeader chooses the replica that should lead a stream instead of this one. It returns 0 if no
 // transfer is worthwhile.
-func (v *survey) moveLeader(s Stream) base.ReplicaID {
+func (v *survey) moveLeader(s Stream, far []base.NodeID) base.ReplicaID {
+	if v.withLeaders && slices.Contains(far, v.self) {
+		return v.heirOfFar(s, far)
+	}
 	worth := func(r base.Replica) bool {
 		return v.yields[r.Node] > 0 && r.ID != s.Replica() && isWorth(v.leads[r.Node]+v.excess[r.Node], v.leads[r.Node])
 	}
-	voters := s.Voters()
-	if !slices.ContainsFunc(voters, worth) {
+	if !slices.ContainsFunc(withoutFar(s.Voters(), far), worth) {
 		return 0
 	}
-	fit := slices.DeleteFunc(v.candidates(s), func(r base.Replica) bool { return !worth(r) })
+	fit := slices.DeleteFunc(v.candidates(s, far), func(r base.Replica) bool { return !worth(r) })
 	if len(fit) == 0 {
 		return 0
 	}
 	heir := slices.MaxFunc(fit, func(a, b base.Replica) int { return v.excess[a.Node] - v.excess[b.Node] })
+	v.countTransfer(s, heir)
+	return heir.ID
+}
+
+// countTransfer notes that heir will lead a stream instead of this node.
+func (v *survey) countTransfer(s Stream, heir base.Replica) {
+	voters := s.Voters()
 	for node := range v.excess {
 		if v.hasTotals || slices.ContainsFunc(voters, func(r base.Replica) bool { return r.Node == node }) {
 			v.excess[node]--
@@ -211,5 +230,4 @@ func (v *survey) moveLeader(s Stream) base.ReplicaID {
 	v.excess[heir.Node]--
 	v.leads[heir.Node]++
 	v.yields[heir.Node]--
-	return heir.ID
 }

@@ -157,3 +157,92 @@ func TestConsumerInfoAtAFarFollower(t *testing.T) {
 		}
 	})
 }
+
+// spreadWork is a cluster with the streams S0, S1 and so on, each with the consumers C0 to C2.
+type spreadWork struct{ *servertest.APICluster }
+
+const spreadStreams = 6
+
+func (r spreadWork) create() {
+	for i := range spreadStreams {
+		r.Stream(fmt.Sprint("S", i), 3)
+		for k := range 3 {
+			r.Consumer(fmt.Sprint("S", i), fmt.Sprint("C", k), fmt.Sprintf(`"durable_name":"C%d"`, k))
+		}
+	}
+}
+
+// count returns how many streams each server leads, and how many consumers it runs.
+func (r spreadWork) count() (leads, runs map[string]int) {
+	leads, runs = map[string]int{}, map[string]int{}
+	for i := range spreadStreams {
+		leads[r.Info(fmt.Sprint("S", i)).Cluster.Leader]++
+		for k := range 3 {
+			runs[r.ConsumerInfo(fmt.Sprint("S", i), fmt.Sprint("C", k)).Cluster.Leader]++
+		}
+	}
+	return leads, runs
+}
+
+func (r spreadWork) wantNoneAt(server, when string) {
+	r.T.Helper()
+	if leads, runs := r.count(); leads[server]+runs[server] > 0 {
+		r.T.Errorf("%s: leaders %v, consumers %v", when, leads, runs)
+	}
+}
+
+func TestFarServerWorksOnlyIfItMust(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		r := spreadWork{servertest.StartAPICluster(t, 3)}
+		apart(t, 80*time.Millisecond, "n3", "n1", "n2")
+		time.Sleep(measured)
+		r.create()
+		r.wantNoneAt("n3", "new streams")
+
+		stepDown(r.APICluster, "STREAM", "S0", r.Info("S0").Cluster.Leader, "n3")
+		time.Sleep(measured)
+		if leader := r.Info("S0").Cluster.Leader; leader != "n3" {
+			t.Errorf("the operator chose n3, and %s leads", leader)
+		}
+
+		r.Stop(2)
+		r.Start(2)
+		time.Sleep(measured)
+		r.wantNoneAt("n3", "after its restart")
+
+		r.Kill(1)
+		time.Sleep(measured)
+		r.wantNoneAt("n3", "without n2")
+		r.Start(1)
+		time.Sleep(measured)
+
+		apart(t, 0, "n3", "n1")
+		apart(t, 80*time.Millisecond, "n2", "n1")
+		time.Sleep(2 * measured)
+		r.wantNoneAt("n2", "after the lines have changed")
+		if leads, runs := r.count(); leads["n3"] < 2 || runs["n3"] < 8 || leads["n1"] < 2 || runs["n1"] < 8 {
+			t.Errorf("the near servers share leaders %v and consumers %v", leads, runs)
+		}
+	})
+}
+
+// A server whose answers are slow most of the time is not far, and causes no balancing.
+func TestBusyServerIsNotFar(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		r := spreadWork{servertest.StartAPICluster(t, 3)}
+		r.create()
+		time.Sleep(measured)
+		for i := range spreadStreams { // any balancing would undo this
+			stepDown(r.APICluster, "STREAM", fmt.Sprint("S", i), r.Info(fmt.Sprint("S", i)).Cluster.Leader, "n3")
+		}
+		for range 4 {
+			apart(t, 400*time.Millisecond, "n3", "n1", "n2")
+			time.Sleep(12 * time.Second)
+			apart(t, 0, "n3", "n1", "n2")
+			time.Sleep(2 * time.Second)
+		}
+		if leads, _ := r.count(); leads["n3"] != spreadStreams {
+			t.Errorf("leaders: %v", leads)
+		}
+	})
+}

@@ -13,6 +13,11 @@ import (
 type distances struct {
 	byNode   atomic.Pointer[map[base.NodeID]time.Duration] // lacks the nodes that are not measured yet
 	farthest atomic.Int64
+	hasFar   atomic.Bool // see HasFar
+
+	// Table.mu guards these fields.
+	isNews   bool          // the distances in a status have changed since the last Compare
+	linkedAt time.Duration // the elapsed time of the last new link
 }
 
 // MeasureEvery is how often Measure should be called.

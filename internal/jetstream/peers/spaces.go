@@ -1,6 +1,7 @@
 package peers
 
 import (
+	"maps"
 	"reflect"
 
 	"weir/internal/state/meta"
@@ -23,12 +24,12 @@ func differs(a, b meta.Space) bool {
 	return max(stored, room) > b.Room/100 || stored > max(a.Stored/4, fewBytes) || a.IsCrowdedWith(0) != b.IsCrowdedWith(0)
 }
 
-// onlySpacesDiffer reports whether a node has sent a status just for its new measurements, which
-// give leaders nothing to do.
-func onlySpacesDiffer(before, now Status) bool {
-	if before.Spaces == now.Spaces {
+// onlyMeasurementsDiffer reports whether a node has sent a status just for its new measurements,
+// which give leaders nothing to do.
+func onlyMeasurementsDiffer(before, now Status) bool {
+	if before.Spaces == now.Spaces && maps.Equal(before.Distances, now.Distances) {
 		return false
 	}
-	before.Version, before.Spaces = now.Version, now.Spaces
+	before.Version, before.Spaces, before.Distances = now.Version, now.Spaces, now.Distances
 	return reflect.DeepEqual(before, now)
 }

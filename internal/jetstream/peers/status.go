@@ -2,6 +2,7 @@ package peers
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"syscall"
 	"time"
@@ -32,6 +33,9 @@ type Status struct {
 	Evacuated bool `json:"evacuated,omitempty"`
 	// Spaces is how much the node stores and could store; see SetSpaces.
 	Spaces meta.Spaces `json:"spaces,omitzero"`
+	// Distances are those to the other servers of the node's cluster; see far.go. The map is
+	// replaced, and never changed.
+	Distances map[base.NodeID]time.Duration `json:"distances,omitempty"`
 	// WrongClock means that most other nodes agree on a different time.
 	WrongClock bool            `json:"wrong_clock,omitempty"`
 	Failed     []FailedReplica `json:"failed,omitempty"`
@@ -187,11 +191,12 @@ func (t *Table) handleStatus(_ context.Context, from base.NodeID, s Status) (ans
 	known := t.statuses[from]
 	isNews := known == nil || known.Life != s.Life || known.Version < s.Version
 	if isNews {
+		t.distances.isNews = t.distances.isNews || !maps.Equal(t.toldByLocked(from), s.Distances)
 		t.statuses[from] = &s
 		t.noteFullLocked()
 	}
 	t.mu.Unlock()
-	if isNews && (known == nil || !onlySpacesDiffer(*known, s)) {
+	if isNews && (known == nil || !onlyMeasurementsDiffer(*known, s)) {
 		t.cfg.News()
 	}
 	return answer, nil

@@ -70,6 +70,7 @@ func (t *Table) Add(p Peer) {
 	defer t.mu.Unlock()
 	t.linked[p.Node], t.protocols[p.Node] = p, p.Protocol
 	delete(t.left, p.Node)
+	t.distances.linkedAt = t.cfg.Clock.Elapsed()
 	t.noteFullLocked()
 }
 

@@ -27,6 +27,9 @@ func pair(t *testing.T) (a, b *Table, news *int) {
 			Call: callKind, Reply: replyKind, Context: t.Context(), Spawn: func(f func()) { go f() }, HandlerTimeout: time.Second,
 			Peers: func() []base.NodeID { return []base.NodeID{other} },
 			Send: func(to base.NodeID, kind byte, frame []byte) error {
+				if to != other {
+					return rpc.ErrPeerDown
+				}
 				if kind == callKind {
 					calls[to].HandleCall(self, frame)
 				} else {

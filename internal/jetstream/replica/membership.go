@@ -55,6 +55,18 @@ func (m *membership) patience(near time.Duration) time.Duration {
 // Spacing returns how soon a command may follow those in flight; see base.Spacing.
 func (m *membership) Spacing() time.Duration { return m.env.Peers.Spacing(m.Voters()) }
 
+// Far returns the nodes of the voters that are far away from the others; see peers.Table.FarAmong.
+func (m *membership) Far() []base.NodeID {
+	if !m.env.Peers.HasFar() {
+		return nil
+	}
+	var nodes []base.NodeID
+	for _, r := range m.Voters() {
+		nodes = append(nodes, r.Node)
+	}
+	return m.env.Peers.FarAmong(nodes)
+}
+
 // works reports whether a replica's node is linked and the replica has not failed.
 func (m *membership) works(r base.Replica) bool {
 	return m.env.Peers.FailureOf(m.id, r) == nil && m.env.Peers.Linked(r.Node)

@@ -17,12 +17,12 @@ import (
 // leader knows how far the other replicas are.
 func (s *Stream) runnerCandidates() []balance.Candidate {
 	staying, leaving := s.fitVoters()
-	status := s.group.Status()
+	status, far := s.group.Status(), s.Far()
 	var list []balance.Candidate
 	for i, id := range slices.Concat(staying, leaving) {
 		list = append(list, balance.Candidate{
 			Replica: base.Replica{ID: id, Node: s.NodeOf(id)}, Leads: id == s.replica, Leaving: i >= len(staying),
-			Behind: !members.KeepsUp(&status, id), Runs: s.runners.load.Of(id),
+			Behind: !members.KeepsUp(&status, id), Far: slices.Contains(far, s.NodeOf(id)), Runs: s.runners.load.Of(id),
 		})
 	}
 	return list

@@ -27,6 +27,8 @@ type Planner struct {
 	Placed []Placed
 	// Sizes has the sizes of the streams. If it is nil, every stream counts as empty.
 	Sizes *Sizes
+	// FarAmong, unless nil, returns those of a stream's nodes that are far from the others.
+	FarAmong func([]base.NodeID) []base.NodeID
 }
 
 // Placed is a new stream with the nodes that were chosen for it.
@@ -54,6 +56,12 @@ func (p *Planner) Create(config *api.StreamConfig) (cluster string, nodes []base
 	follows := func(node base.NodeID) bool { return p.Status(p.State.NodeByID(node)).Follows }
 	if leaders := slices.DeleteFunc(slices.Clone(online), follows); len(leaders) > 0 {
 		online = leaders
+	}
+	if p.FarAmong != nil {
+		far := p.FarAmong(nodes)
+		if near := slices.DeleteFunc(slices.Clone(online), func(n base.NodeID) bool { return slices.Contains(far, n) }); len(near) > 0 {
+			online = near
+		}
 	}
 	if len(online) > 0 {
 		preferred = online[p.Rand.IntN(len(online))]
