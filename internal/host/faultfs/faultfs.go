@@ -33,6 +33,8 @@ type FS struct {
 	mem    *vfs.MemFS
 	fail   atomic.Pointer[func(name string) error]
 	miss   atomic.Pointer[func(name string)]
+	// Refused counts the calls of ReadCached for bytes that are not cached.
+	Refused atomic.Int64
 
 	mu    sync.Mutex
 	files map[string]*pages

@@ -24,6 +24,7 @@ func (fs *FS) Evict(miss func(name string)) {
 // ReadCached implements hostfs.CacheReader.
 func (f *file) ReadCached(b []byte, off int64) error {
 	if !f.isCached(off, len(b)) {
+		f.fs.Refused.Add(1)
 		return hostfs.ErrUncached
 	}
 	_, err := f.ReadAt(b, off)

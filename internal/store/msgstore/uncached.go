@@ -181,7 +181,9 @@ func (s *Store) fetch(p fileRange, limit *readLimit) {
 		_, err := p.read(f, *memory)
 		return errors.Is(err, hostfs.ErrUncached)
 	}
-	if !misses(h.Reader) {
+	// To ask for bytes that are not cached may begin to read them. So a guess is not checked before
+	// its turn in the limit. The bytes of a miss have been asked for already.
+	if !p.isGuess && !misses(h.Reader) {
 		return
 	}
 	limit.do(p.size, func(waits *int) { misses(msgfile.Reader{File: h.File, Waits: waits}) })

@@ -78,6 +78,29 @@ func TestQuickReaderFetchesSeveralMessagesAtOnce(t *testing.T) {
 	})
 }
 
+// Linux begins to read the bytes that it refuses to return at once. Syncs wait behind those reads.
+func TestFetchAsksForNoBytesBeyondTheLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs, s := openCold(t, func() {})
+		for seq := uint64(1); seq <= coldMessages; seq++ { // loads the tables
+			if _, err := s.Reader().Has(seq); err != nil {
+				t.Fatal(err)
+			}
+		}
+		disk := make(chan struct{})
+		defer synctest.Wait() // for the end of the fetch
+		defer close(disk)
+		fs.Evict(func(string) { <-disk })
+		_, _, err := s.Reader().Quick().ReadRun(7, subject.NewFilter("s.7"), make([]msg.Message, 0, maxRun), make([]byte, 64<<10))
+		fs.Refused.Store(0)
+		go missOf(err).Fetch([]uint64{100, 200, 300, 400})
+		synctest.Wait()
+		if n := fs.Refused.Load(); n != 1 {
+			t.Errorf("%d reads have begun, with a limit of 1", n)
+		}
+	})
+}
+
 func TestNoReaderWaitsWithTheStoreLocked(t *testing.T) {
 	var m msg.Message
 	seven := subject.NewFilter("*.7")
