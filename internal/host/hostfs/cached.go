@@ -12,8 +12,8 @@ var ErrUncached = errors.New("data is not in the page cache")
 // CacheReader is a file that can be read without waiting for the disk.
 type CacheReader interface {
 	// ReadCached fills b, or returns ErrUncached. It may do so for bytes beyond the end of the
-	// file, too. Any other error, such as errors.ErrUnsupported, means that the caller must use
-	// ReadAt.
+	// file, too. Where the filesystem does not tell, it does so after it has waited. Any other
+	// error, such as errors.ErrUnsupported, means that the caller must use ReadAt.
 	ReadCached(b []byte, off int64) error
 }
 

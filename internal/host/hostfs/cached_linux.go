@@ -5,46 +5,63 @@ package hostfs
 import (
 	"errors"
 	"os"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 	"unsafe"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sys/unix"
+
+	"weir/internal/base"
 )
 
 // pagedFile is a file of the machine that knows which of its bytes are in the page cache.
 type pagedFile struct {
 	vfs.File
-	raw syscall.RawConn // keeps the descriptor open during a call
-	// tells is false for filesystems that have a cache of their own or none, such as ZFS and tmpfs.
-	tells bool
+	raw   syscall.RawConn // keeps the descriptor open during a call
+	clock base.Clock
+	kind  cacheKind
 	asked sync.Once
 }
 
-func withPageCache(f vfs.File) vfs.File {
+// cacheKind is what a filesystem tells of its cache.
+type cacheKind int
+
+const (
+	tellsNothing cacheKind = iota // overlayfs, ZFS, NFS and tmpfs refuse RWF_NOWAIT
+	tellsAlways
+	// XFS also refuses cached bytes while another thread writes to the file.
+	tellsUnlessWritten
+)
+
+var cacheKinds = map[int64]cacheKind{
+	unix.EXT4_SUPER_MAGIC:  tellsAlways,
+	unix.BTRFS_SUPER_MAGIC: tellsAlways,
+	unix.XFS_SUPER_MAGIC:   tellsUnlessWritten,
+}
+
+func withPageCache(f vfs.File, clock base.Clock) vfs.File {
 	if conn, ok := f.(syscall.Conn); ok {
 		if raw, err := conn.SyscallConn(); err == nil {
-			return &pagedFile{File: f, raw: raw}
+			return &pagedFile{File: f, raw: raw, clock: clock}
 		}
 	}
 	return f
 }
 
-// with calls read with the file's descriptor, if the filesystem tells what it has cached.
+// with calls read with the file's descriptor, once kind is known.
 func (f *pagedFile) with(read func(fd uintptr) error) error {
-	err := errors.ErrUnsupported // also for a closed file, whose ReadAt has the right error
+	err := errors.ErrUnsupported // for a closed file, whose ReadAt has the right error
 	_ = f.raw.Control(func(fd uintptr) {
 		f.asked.Do(func() {
 			var fs unix.Statfs_t
-			known := []int64{unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC}
-			f.tells = unix.Fstatfs(int(fd), &fs) == nil && slices.Contains(known, fs.Type)
+			if unix.Fstatfs(int(fd), &fs) == nil {
+				f.kind = cacheKinds[fs.Type]
+			}
 		})
-		if f.tells {
-			err = read(fd)
-		}
+		err = read(fd)
 	})
 	return err
 }
@@ -53,15 +70,21 @@ func (f *pagedFile) with(read func(fd uintptr) error) error {
 // is in the cache saves that system call.
 var carefulReads atomic.Int32
 
+// ReadCached reports no doubtful miss in a file that is being written. Its readers are mostly live
+// consumers, which a false miss would put behind all that wait for the disk.
 func (f *pagedFile) ReadCached(b []byte, off int64) error {
-	err := f.with(func(fd uintptr) error {
-		if carefulReads.Load() > 0 {
-			carefulReads.Add(-1)
-			if lacksPages(fd, off, int64(len(b))) {
-				return ErrUncached
-			}
+	err := f.with(func(fd uintptr) (err error) {
+		switch {
+		case f.kind == tellsNothing:
+			err = f.readTimed(b, off)
+		case carefulReads.Load() > 0 && carefulReads.Add(-1) >= 0 && lacksPages(fd, off, int64(len(b))):
+			return ErrUncached
+		default:
+			_, err = readAtOnce(fd, b, off)
 		}
-		_, err := readAtOnce(fd, b, off)
+		if errors.Is(err, ErrUncached) && f.kind != tellsAlways && f.isBeingWritten(fd) {
+			return errors.ErrUnsupported
+		}
 		return err
 	})
 	if errors.Is(err, ErrUncached) {
@@ -70,10 +93,38 @@ func (f *pagedFile) ReadCached(b []byte, off int64) error {
 	return err
 }
 
+// slowRead is longer than a read from memory, and shorter than one from a network volume. Each byte
+// adds a nanosecond.
+const slowRead = 300 * time.Microsecond
+
+// readTimed takes a slow read for a miss. Its caller has then waited once, and leaves the reads
+// that follow to a goroutine that may wait.
+func (f *pagedFile) readTimed(b []byte, off int64) error {
+	begun := f.clock.Elapsed()
+	if _, err := f.File.ReadAt(b, off); err != nil {
+		return errors.ErrUnsupported
+	}
+	if f.clock.Elapsed()-begun > slowRead+time.Duration(len(b)) {
+		return ErrUncached
+	}
+	return nil
+}
+
+// isBeingWritten reports whether the file was changed within a second. It does not ask the server
+// of a network filesystem.
+func (f *pagedFile) isBeingWritten(fd uintptr) bool {
+	var stat unix.Statx_t
+	err := unix.Statx(int(fd), "", unix.AT_EMPTY_PATH|unix.AT_STATX_DONT_SYNC, unix.STATX_MTIME, &stat)
+	return err == nil && f.clock.Now().Sub(time.Unix(stat.Mtime.Sec, int64(stat.Mtime.Nsec))).Abs() < time.Second
+}
+
 // ReadAt lets other goroutines have the processor while it waits for the disk. It leaves errors and
 // the end of the file to the ordinary ReadAt.
 func (f *pagedFile) ReadAt(b []byte, off int64) (n int, err error) {
 	_ = f.with(func(fd uintptr) (err error) {
+		if f.kind == tellsNothing {
+			return nil
+		}
 		n, err = readAtOnce(fd, b, off)
 		if errors.Is(err, ErrUncached) {
 			n += readBlocking(fd, &b[n], len(b)-n, off+int64(n))

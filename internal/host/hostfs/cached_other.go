@@ -2,6 +2,10 @@
 
 package hostfs
 
-import "github.com/cockroachdb/pebble/v2/vfs"
+import (
+	"github.com/cockroachdb/pebble/v2/vfs"
 
-func withPageCache(f vfs.File) vfs.File { return f }
+	"weir/internal/base"
+)
+
+func withPageCache(f vfs.File, _ base.Clock) vfs.File { return f }

@@ -36,7 +36,7 @@ type FS struct {
 // New makes an FS.
 func New(below vfs.FS, clock base.Clock, log base.Logger) *FS {
 	fs := &FS{clock: clock, log: log}
-	opened := func(_ string, f vfs.File) vfs.File { return file{File{withPageCache(f)}, below == vfs.Default} }
+	opened := func(_ string, f vfs.File) vfs.File { return file{File{withPageCache(f, clock)}, below == vfs.Default} }
 	fs.Layer = Layer{FS: withSharing(below), Do: fs.patiently, Opened: opened}
 	return fs
 }
