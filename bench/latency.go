@@ -21,7 +21,7 @@ import (
 type latencyCase struct {
 	Title                  string
 	streams, rate, readers int
-	Peer, Weir             latencies
+	Peer, Weir, OnXFS      latencies
 }
 
 // latencies are the median and the 99th percentile of the waits, in ms.
@@ -47,7 +47,8 @@ type latencyFigures struct {
 
 var latencySection = regexp.MustCompile(`(?ms)^## Latency on cloud disks\n.*?^## `)
 
-// runLatency is `bench latency`. It needs Linux, root, and 12 GB of memory.
+// runLatency is `bench latency`. It needs Linux, root, systemd-analyze, mkfs.xfs, and 12 GB of
+// memory.
 func runLatency(ctx context.Context) error {
 	var o options
 	flags := flag.NewFlagSet("bench latency", flag.ExitOnError)
@@ -62,6 +63,10 @@ func runLatency(ctx context.Context) error {
 		return err
 	}
 	defer cleanUp()
+	o.weir, err = confined(o.weir, o.dir)
+	if err != nil {
+		return err
+	}
 	all := latencyFigures{machine(), o.length, []*latencyCase{
 		{Title: "1 stream", streams: 1, rate: 1000},
 		{Title: "500 streams", streams: 500, rate: 1000},
@@ -70,22 +75,24 @@ func runLatency(ctx context.Context) error {
 		{Title: "beside 48 readers", streams: 6, rate: 300, readers: 48},
 	}}
 	for _, together := range [][]*latencyCase{all.Cases[:2], all.Cases[2:]} {
-		for _, s := range []side{weirSide, peerSide} {
-			if err := o.measureLatency(ctx, s, together); err != nil {
-				return err
-			}
+		err = errors.Join(
+			o.measureLatency(ctx, weirSide, "ext4", together, func(c *latencyCase, l latencies) { c.Weir = l }),
+			o.measureLatency(ctx, weirSide, "xfs", together, func(c *latencyCase, l latencies) { c.OnXFS = l }),
+			o.measureLatency(ctx, peerSide, "ext4", together, func(c *latencyCase, l latencies) { c.Peer = l }))
+		if err != nil {
+			return err
 		}
 	}
 	return all.write(*root)
 }
 
 // measureLatency runs some cases on one new cluster, with new volumes.
-func (o options) measureLatency(ctx context.Context, s side, cases []*latencyCase) (err error) {
+func (o options) measureLatency(ctx context.Context, s side, fs string, cases []*latencyCase, keep func(*latencyCase, latencies)) (err error) {
 	if o.bin(s) == noPeer {
 		return nil
 	}
 	for range 3 {
-		dir, unmount, failed := mountVolume(ctx, o.dir)
+		dir, unmount, failed := mountVolume(ctx, o.dir, fs)
 		if failed != nil {
 			return failed
 		}
@@ -100,12 +107,8 @@ func (o options) measureLatency(ctx context.Context, s side, cases []*latencyCas
 			if err != nil {
 				return figure{}, fmt.Errorf("%s, %s: %w", o.bin(s), c.Title, err)
 			}
-			fmt.Fprintln(os.Stderr, filepath.Base(o.bin(s)), "|", c.Title, "|", l)
-			if s == weirSide {
-				c.Weir = l
-			} else {
-				c.Peer = l
-			}
+			fmt.Fprintln(os.Stderr, filepath.Base(o.bin(s)), "|", fs, "|", c.Title, "|", l)
+			keep(c, l)
 		}
 		return figure{}, nil
 	}})
@@ -113,7 +116,7 @@ func (o options) measureLatency(ctx context.Context, s side, cases []*latencyCas
 }
 
 // mountVolume mounts a file system of conformance/cloudvolume below a directory.
-func mountVolume(ctx context.Context, below string) (dir string, unmount func() error, err error) {
+func mountVolume(ctx context.Context, below, fs string) (dir string, unmount func() error, err error) {
 	bin, err := filepath.Abs(filepath.Join(below, "cloudvolume"))
 	if err != nil {
 		return "", nil, err
@@ -122,7 +125,7 @@ func mountVolume(ctx context.Context, below string) (dir string, unmount func() 
 		return "", nil, fmt.Errorf("build cloudvolume: %w: %s", err, out)
 	}
 	dir = fmt.Sprint(bin, time.Now().UnixNano())
-	cmd := exec.Command("nice", "-n", "-10", bin, dir) // a real volume does not wait for a processor
+	cmd := exec.Command("nice", "-n", "-10", bin, "-fs", fs, dir) // a real volume does not wait for a processor
 	cmd.Stderr = os.Stderr
 	in, inErr := cmd.StdinPipe()
 	out, outErr := cmd.StdoutPipe()

@@ -101,6 +101,8 @@ func main() {
 			work = runWaiting
 		case "neighbours":
 			work = runNeighbours
+		case confinedRole:
+			work = func(context.Context) error { return runConfined(os.Args[2], os.Args[3:]) }
 		case limitRole:
 			work = func(context.Context) error { return runLimitNode(os.Args[2], os.Args[3:]) }
 		}

@@ -1,7 +1,7 @@
 //go:build linux
 
-// Command cloudvolume mounts ext4 on a device that behaves like a network volume of a cloud, until
-// its standard input ends. It prints a line when the file system is ready, and needs root.
+// Command cloudvolume mounts ext4 or XFS on a device that behaves like a network volume of a cloud,
+// until its standard input ends. It prints a line when the file system is ready, and needs root.
 //
 //	cloudvolume [flags] DIRECTORY
 //
@@ -32,18 +32,19 @@ func main() {
 	flag.DurationVar(&v.latency, "latency", time.Millisecond, "time of one operation")
 	flag.Float64Var(&v.operations.rate, "iops", 3000, "operations a second")
 	flag.Float64Var(&v.bytes.rate, "bytes", 125<<20, "bytes a second")
+	kind := flag.String("fs", "ext4", "the file system: ext4 or xfs")
 	flag.Parse()
-	if flag.NArg() != 1 {
+	if flag.NArg() != 1 || formats[*kind] == "" {
 		log.Fatal("usage: cloudvolume [flags] DIRECTORY")
 	}
 	signal.Ignore(os.Interrupt) // the file system must be unmounted first
 	runtime.GOMAXPROCS(32)      // each operation sleeps in a system call, which is more exact than a timer
-	if err := v.serve(flag.Arg(0)); err != nil {
+	if err := v.serve(flag.Arg(0), formats[*kind]); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func (v *volume) serve(dir string) error {
+func (v *volume) serve(dir, format string) error {
 	fd, err := unix.MemfdCreate("volume", unix.MFD_CLOEXEC)
 	if err != nil {
 		return err
@@ -64,7 +65,7 @@ func (v *volume) serve(dir string) error {
 		return err
 	}
 	defer unix.Unmount(served, unix.MNT_DETACH)
-	if out, err := exec.Command("sh", "-ec", mountScript, "sh", served+"/image", dir).CombinedOutput(); err != nil {
+	if out, err := exec.Command("sh", "-ec", format+mountScript, "sh", served+"/image", dir).CombinedOutput(); err != nil {
 		return fmt.Errorf("mount %s: %w: %s", dir, err, out)
 	}
 	fmt.Println("mounted")
@@ -72,9 +73,14 @@ func (v *volume) serve(dir string) error {
 	return errors.Join(err, unix.Unmount(dir, unix.MNT_DETACH))
 }
 
+// formats has the commands that make a file system in the image $1.
+var formats = map[string]string{
+	"ext4": `mkfs.ext4 -qF -E assume_storage_prezeroed=1,nodiscard "$1"`,
+	"xfs":  `mkfs.xfs -qfK "$1"`,
+}
+
 // mountScript mounts the image $1 at $2. The loop device is freed with the file system.
 const mountScript = `
-mkfs.ext4 -qF -E assume_storage_prezeroed=1,nodiscard "$1"
 device=$(losetup --find --show --direct-io=on "$1")
 trap 'losetup --detach "$device"' EXIT
 mount -o noatime "$device" "$2"
