@@ -12,6 +12,8 @@ import (
 	"weir/internal/config"
 	"weir/internal/host/diskwatch"
 	"weir/internal/host/limits"
+	"weir/internal/store/msgstore"
+	"weir/internal/store/storedir"
 )
 
 // What streams may use where the machine does not say what it has.
@@ -47,7 +49,9 @@ type capacity struct {
 	budget   diskwatch.Budget
 	measured bool
 	free     uint64 // the free bytes of the disk at the last measurement
-	limit    int64  // the default of max_file_store; it never shrinks, because streams rely on it
+	// promised is the budget behind the default of max_file_store. Streams rely on that, so room
+	// that others take later does not lower it.
+	promised diskwatch.Budget
 }
 
 // newCapacity gives memory streams half of the memory, as the garbage collector needs some of it.
@@ -57,8 +61,8 @@ func newCapacity(at storeFS) *capacity {
 
 // enough returns the budget. If the free space alone gives a budget that suffices, it returns that.
 func (c *capacity) enough(suffices func(diskwatch.Budget) bool) diskwatch.Budget {
-	if disk, err := c.at.fs.GetDiskUsage(c.at.dir); err == nil && suffices(diskwatch.Divide(disk, 0)) {
-		return diskwatch.Divide(disk, 0)
+	if disk, err := c.at.fs.GetDiskUsage(c.at.dir); err == nil && suffices(diskwatch.Divide(disk, 0, 0)) {
+		return diskwatch.Divide(disk, 0, 0)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -86,14 +90,22 @@ func (c *capacity) roomFor(wanted int64) int64 {
 	return min(wanted, c.enough(func(b diskwatch.Budget) bool { return b.Streams >= wanted }).Streams)
 }
 
-// defaultLimit grows when the disk has much more room, as when the operator has made some.
+// defaultLimit is the room for streams, which follows the size of the index. It is at most three
+// quarters of the usable space, as in nats-server, and at least three quarters of what the largest
+// log would leave. It grows when the disk has much more room, as when the operator has made some.
 func (c *capacity) defaultLimit() int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if limit := defaultLimit(c.budgetLocked()); limit-c.limit > c.limit/8 {
-		c.limit = limit
+	b := c.budgetLocked()
+	if b.Streams == math.MaxInt64 {
+		return defaultMaxStore
 	}
-	return c.limit
+	if b.Usable-c.promised.Usable > c.promised.Usable/8 {
+		c.promised = b
+	}
+	p := c.promised
+	most := p.Usable / 4 * 3
+	return min(max(p.Streams+p.Index-b.Index, (p.Usable-min(diskwatch.MaxLog, most))/4*3), most)
 }
 
 // measure returns the budget of the store, and the free bytes of its disk. What is stored counts as
@@ -103,18 +115,9 @@ func (at storeFS) measure() (diskwatch.Budget, uint64) {
 	if err != nil {
 		return diskwatch.Budget{Log: diskwatch.MaxLog, Streams: math.MaxInt64}, 0
 	}
-	return diskwatch.Divide(disk, storedBytes(at.fs, at.dir)+diskwatch.Reserved(at.fs, at.dir, disk)), disk.AvailBytes
-}
-
-// defaultLimit returns three quarters of the usable space, as nats-server does, after the room of
-// the largest log. What a smaller log leaves of that is for the index, which no limit counts: with
-// a subject for each small message it is nearly as large as the streams, and it cannot be written
-// on a full disk.
-func defaultLimit(b diskwatch.Budget) int64 {
-	if b.Streams == math.MaxInt64 {
-		return defaultMaxStore
-	}
-	return min((b.Usable-min(diskwatch.MaxLog, b.Usable/4*3))/4*3, b.Streams)
+	stored := storedBytes(at.fs, at.dir) + diskwatch.Reserved(at.fs, at.dir, disk)
+	index := storedBytes(at.fs, at.fs.PathJoin(at.dir, storedir.StreamsDir, msgstore.IndexDir))
+	return diskwatch.Divide(disk, stored, index), disk.AvailBytes
 }
 
 // followDisk keeps the default of max_file_store in step with the disk, and logs when the streams'
@@ -124,13 +127,15 @@ func (s *Server) followDisk() {
 	if js.node == nil || block.InMemory {
 		return
 	}
-	if isUnset(block.MaxStore) && js.capacity.defaultLimit() > js.node.Room().MaxStore {
+	if old := js.node.Room().MaxStore; isUnset(block.MaxStore) && js.capacity.defaultLimit() != old {
 		s.live.reloading.Lock()
 		if s.IsRunning() && s.js.Load() == js {
 			s.updateJetStream(s.conf(), nil)
-			s.log.Noticef("JetStream: streams may now use %s of the disk", base.Size(js.node.Room().MaxStore))
 		}
 		s.live.reloading.Unlock()
+		if limit := js.node.Room().MaxStore; limit-old > old/8 {
+			s.log.Noticef("JetStream: streams may now use %s of the disk", base.Size(limit))
+		}
 	}
 	reserved, room := js.reservations()
 	if told := js.toldReserved.Swap(reserved); reserved > room && reserved > told {

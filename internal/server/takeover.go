@@ -65,8 +65,7 @@ func TakeoverSpace(cfg *config.Config, dir string) takeover.Space {
 	}
 	space := takeover.Space{Disk: at.freeWithLog(), Limit: cfg.JetStream.MaxStore}
 	if isUnset(space.Limit) {
-		budget, _ := at.measure()
-		space.Limit = defaultLimit(budget)
+		space.Limit = newCapacity(at).defaultLimit()
 	}
 	return space
 }

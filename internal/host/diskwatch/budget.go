@@ -12,7 +12,10 @@ type Budget struct {
 	Usable int64
 	// Log is for the Raft log, and for deleted messages that wait for a checkpoint.
 	Log int64
-	// Streams is the rest after the log and the reserve. Streams that hold more can fill the disk.
+	// Index is for the index, and for the files that it rewrites. It cannot do that on a full disk.
+	Index int64
+	// Streams is the rest after the log, the reserve and the index. Streams that hold more can fill
+	// the disk.
 	Streams int64
 }
 
@@ -23,13 +26,14 @@ const (
 	logShare = float64(MaxLog) / (4 << 30)
 )
 
-// Divide returns the budget of a store that has stored bytes on a disk.
-func Divide(disk vfs.DiskUsage, stored int64) Budget {
+// Divide returns the budget of a store that has stored bytes on a disk, its index among them.
+func Divide(disk vfs.DiskUsage, stored, index int64) Budget {
 	b := Budget{Usable: int64(min(disk.AvailBytes, math.MaxInt64/2)) + stored}
 	b.Log = min(max(int64(float64(b.Usable)*logShare), minLog), MaxLog)
+	b.Index = index + min(index, MaxLog)
 	// The reserve follows the size of the disk. If others have nearly filled a large disk, streams
 	// keep a small share, so that they can be created.
-	b.Streams = max(b.Usable-b.Log-reservesNeeded*int64(reserveOf(disk.TotalBytes)), b.Usable/16*3)
+	b.Streams = max(b.Usable-b.Log-b.Index-reservesNeeded*int64(reserveOf(disk.TotalBytes)), b.Usable/16*3)
 	return b
 }
 

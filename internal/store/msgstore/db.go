@@ -18,6 +18,9 @@ import (
 	"weir/internal/store/msgfile"
 )
 
+// IndexDir is the directory of the index, within Options.Dir.
+const IndexDir = "index"
+
 // Options says where and how a DB keeps its files. Zero values have defaults.
 type Options struct {
 	FS     vfs.FS // vfs.NewMem() for memory storage
@@ -160,7 +163,7 @@ func Open(o Options) (*DB, error) {
 		checkpointMu: base.NewLongMutex(),
 		failedCh:     make(chan struct{}), opened: make(chan struct{}), closing: make(chan struct{}),
 	}
-	segments, index := o.FS.PathJoin(o.Dir, "segments"), o.FS.PathJoin(o.Dir, "index")
+	segments, index := o.FS.PathJoin(o.Dir, "segments"), o.FS.PathJoin(o.Dir, IndexDir)
 	for _, dir := range []string{segments, index} {
 		if o.ReadOnly {
 			break
