@@ -11,8 +11,8 @@ import (
 // zeros, the only change after which clients read the same metadata and need the same permissions.
 //
 // The delivery count gets one zero, by which servers of 0.6.0 know the ack as another's, too. Each
-// of the stampedNumbers gets as many zeros as stampBits bits of the stamp say.
-type Stamp uint16
+// of the stampedNumbers gets as many further zeros as stampBits bits of the stamp say.
+type Stamp uint32
 
 // StampOf returns none of these.
 const (
@@ -31,12 +31,13 @@ const (
 	stamped Stamp = 1 << (stampBits * len(stampedNumbers))
 )
 
-// stampedNumbers are the positions of both sequences and of the number of pending messages.
-var stampedNumbers = [...]int{1, 2, 4}
+// stampedNumbers are the positions of both sequences, of the number of pending messages and of the
+// delivery count. The timestamp may be negative.
+var stampedNumbers = [...]int{1, 2, 4, 0}
 
 // StampOf returns the stamp for a name.
 func StampOf(name string) Stamp {
-	return max(Stamp(crc32.ChecksumIEEE([]byte(name)))|stamped, ShortStamp+1)
+	return max(Stamp(crc32.ChecksumIEEE([]byte(name)))%stamped|stamped, ShortStamp+1)
 }
 
 // StampBytesHeader tells the consumer of a pull how many bytes a stamp will add to each message.
@@ -53,7 +54,7 @@ func (s Stamp) Len() int {
 func (s Stamp) Put(ack string) string {
 	names := ConsumerPrefix(ack)
 	numbers := ack[len(names):]
-	if names == "" || strings.Count(numbers, ".") < 4 || numbers[0]-'0' > 9 {
+	if names == "" || strings.Count(numbers, ".") < 4 {
 		return ""
 	}
 	out, at := append(append(make([]byte, 0, 128), names...), '0'), 0
@@ -79,7 +80,7 @@ func CutStamp(subj string) (plain string, s Stamp) {
 	}
 	names := ConsumerPrefix(subj)
 	numbers := strings.Split(subj[len(names):], ".")
-	numbers[0] = numbers[0][leadingZeros(numbers[0]):]
+	numbers[0] = numbers[0][1:]
 	for i, at := range stampedNumbers {
 		if at < len(numbers) {
 			zeros := leadingZeros(numbers[at])

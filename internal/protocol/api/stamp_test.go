@@ -2,6 +2,7 @@ package api
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"strconv"
 	"strings"
 	"testing"
@@ -22,6 +23,20 @@ func TestStampKeepsTheNumbers(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+func TestEdgesOfAFleetHaveTheirOwnStamps(t *testing.T) {
+	random, fleets := rand.New(rand.NewPCG(1, 2)), 0
+	for range 100 {
+		stamps := make(map[Stamp]bool)
+		for range 200 {
+			stamps[StampOf(fmt.Sprint("edge", random.Int()))] = true
+		}
+		fleets += min(200-len(stamps), 1)
+	}
+	if fleets > 5 {
+		t.Errorf("%d of 100 fleets of 200 edges have two with one stamp", fleets)
 	}
 }
 
