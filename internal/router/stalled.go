@@ -28,14 +28,16 @@ type Stalling interface {
 // isOwn reports whether the server has published the message itself.
 func (s *Source) isOwn() bool { return s.kind == KindInternal || s.kind == KindCopy }
 
-// isCore reports whether a message is neither a command nor a consumer's delivery.
+// isCore reports whether a message is no command, and awaits no answer. Whoever has got no answer
+// may have repeated the message, and any subject may lead to a stream behind a leaf node.
 func isCore(m *Msg) bool {
-	return len(m.To) == 0 && !isAck(Unmarked(m.Reply)) && CommandOf(base.View(Unmarked(m.Subject))) == NoCommand
+	return len(m.To) == 0 && len(m.Reply) == 0 && CommandOf(base.View(Unmarked(m.Subject))) == NoCommand
 }
 
 // AfterStall decides about a message that a stalled peer had sent. Meanwhile the servers have
-// answered or repeated all that concerns JetStream, so that part must have no effect. It returns
-// the queue groups that still get the message, or false if no subscriber does.
+// answered or repeated all that concerns JetStream, and clients their requests, so that part must
+// have no effect. It returns the queue groups that still get the message, or false if no subscriber
+// does.
 func AfterStall(m *Msg, queues []string) ([]string, bool) {
 	queues = slices.DeleteFunc(queues, isStream)
 	if len(queues) == 1 && isEntry(queues[0]) {
@@ -98,7 +100,7 @@ func (a *accountSubs) matchPeers(local *subject.Result[*Sub], from *Source, m *M
 		stalled, remote := a.stalled.Load(), a.remote.MatchBytes(m.Route())
 		switch {
 		case a.stalled.Load() != stalled: // interest has moved between the two indexes meanwhile
-		case stalled == nil || (*stalled).Len() == 0 || len(m.Reply) > 0 || from.isOwn() || !isCore(m):
+		case stalled == nil || (*stalled).Len() == 0 || from.isOwn() || !isCore(m):
 			return remote
 		default:
 			return withStalled(local, remote, (*stalled).MatchBytes(m.Route()))

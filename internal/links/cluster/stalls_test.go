@@ -58,19 +58,21 @@ func wake(t *testing.T, a, b *node) {
 	a.fence(b)
 }
 
-func TestStallLosesOnlyWhatConcernsJetStream(t *testing.T) {
+func TestStallLosesOnlyRequestsAndWhatConcernsJetStream(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		a, b := stallingPair(t)
 		b.subscribe("$JS.API.X", "")
 		b.subscribe("jobs", "workers")
 		b.subscribe("shared", "workers")
 		a.subscribe("shared", "workers")
+		b.subscribe("stored", router.LeaderGroup+"S")
 		b.fence(a)
 		cutAll(t, 1, 2)
 		a.send("x", "", "before")
 		a.send("x", "inbox", "request")
 		a.send("x", "$JS.ACK.S.C.1.1.1.1.1", "delivery")
 		a.send("$JS.API.X", "", "command")
+		a.send("stored", "", "for a stream")
 		a.publish("x", "own")
 		if err := a.mesh.SendRequest(b.id, 's', nil); err != nil {
 			t.Fatal(err)
@@ -89,7 +91,7 @@ func TestStallLosesOnlyWhatConcernsJetStream(t *testing.T) {
 		}
 		time.Sleep(30 * time.Second)
 		wake(t, a, b)
-		b.wantMessages("n2 x before", "n2 x request", "n2 x during", "n2 jobs only member")
+		b.wantMessages("n2 x before", "n2 x during", "n2 jobs only member")
 		a.wantMessages(slices.Repeat([]string{"n1 shared other member"}, 20)...)
 		b.change(func() {
 			if slices.Contains(b.requests, "1 s ") {
