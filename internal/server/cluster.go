@@ -11,6 +11,7 @@ import (
 	"weir/internal/auth/account"
 	"weir/internal/base"
 	"weir/internal/config"
+	"weir/internal/host/limits"
 	"weir/internal/jetstream/metagroup"
 	"weir/internal/jetstream/pulls"
 	"weir/internal/links/cluster"
@@ -88,7 +89,7 @@ func (s *Server) describeToPeers(p *cluster.PeerInfo) {
 func (s *Server) configureCluster(c *cluster.Config, cfg *config.Config) {
 	login := &cfg.Cluster.Authorization
 	c.Advertise, c.Routes, c.Tags, c.MaxPayload = cfg.Cluster.Advertise, cfg.Cluster.Routes, cfg.Tags, cfg.Limits.MaxPayload
-	c.MaxPendingClient = cfg.Limits.MaxPending
+	c.MaxPendingClient, c.MaxPendingStalled = cfg.Limits.MaxPending, limits.Size()/8
 	c.User, c.Password = login.Username, login.Password
 	c.Authorize = func(conn net.Conn, user, password string) bool {
 		return s.admitServer(account.EntranceRoute, cfg, conn, user, password) == nil

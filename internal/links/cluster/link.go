@@ -175,7 +175,7 @@ func (l *link) sendMessage(b *router.Batch, m *router.Msg, size int, encode func
 	if !l.out.OpenLocked() {
 		return
 	}
-	if !l.out.PutLocked(encode(l.roomLocked(size, m))) {
+	if l.exceedsShareLocked() || !l.out.PutLocked(encode(l.roomLocked(size, m))) {
 		l.failLocked(errOverflow)
 		return
 	}

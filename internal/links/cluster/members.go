@@ -74,7 +74,7 @@ func (m *Mesh) tryRegister(l *link, h *hello) (old *link, _ *refusal) {
 		}
 	}
 	if l.kind == linkData {
-		delete(m.stalled, l.info.Node)
+		m.setStalledLocked(l.info.Node, nil)
 		p.info, l.knows, l.start = h.Info, h.Peers, m.cfg.Clock.Now()
 		m.changeDataLinksLocked(func(links []*link) []*link { return append(links, l) })
 	}
@@ -107,7 +107,7 @@ func (m *Mesh) leave(l *link, why error, stalled bool) {
 		*p.slot(l.kind) = nil
 		if stalled {
 			l.synced, l.knows, l.stalling.overtaken = false, nil, 0
-			base.Put(&m.stalled, l.info.Node, l)
+			m.setStalledLocked(l.info.Node, l)
 		}
 		if l.kind == linkLarge && p.raft != nil {
 			p.raft.fail(errOtherEnded) // so that Raft resends the lost frames

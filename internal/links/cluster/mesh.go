@@ -116,6 +116,8 @@ type Config struct {
 	// MaxPendingData and MaxPendingRaft bound the send queues of one peer, in bytes. 0 selects a
 	// default that has room for the largest messages.
 	MaxPendingData, MaxPendingRaft int
+	// MaxPendingStalled bounds the queues of all stalled links together, unless it is 0.
+	MaxPendingStalled int64
 	// MaxPendingClient is max_pending, presumably also that of the peers. Update may change it.
 	MaxPendingClient int64
 }
@@ -257,6 +259,9 @@ type Mesh struct {
 	// data holds the data links, which receive changes of interest. The slice is replaced as a
 	// whole under mu.
 	data atomic.Pointer[[]*link]
+
+	// numStalled is the length of stalled, for senders, which do not take mu.
+	numStalled atomic.Int64
 }
 
 // peer is another node with at least one link.

@@ -130,6 +130,22 @@ func (in *receiver) admitAfterStall(t frameType, queues []string) ([]string, boo
 	return queues, ok && t != frameOwnMessage && (len(queues) > 0 || t != frameToGroups && t != frameReturn)
 }
 
+// setStalledLocked records a node's stalled link, or with nil that it has none.
+func (m *Mesh) setStalledLocked(node base.NodeID, l *link) {
+	delete(m.stalled, node)
+	if l != nil {
+		base.Put(&m.stalled, node, l)
+	}
+	m.numStalled.Store(int64(len(m.stalled)))
+}
+
+// exceedsShareLocked reports whether a stalled link has more than its share of MaxPendingStalled.
+// No publisher waits for it, and a server that is cut off has such a queue for each peer.
+func (l *link) exceedsShareLocked() bool {
+	most := l.mesh.cfg.MaxPendingStalled
+	return l.stalling.out.Load() && most > 0 && int64(l.out.PendingLocked())*l.mesh.numStalled.Load() > most
+}
+
 // replaceStalledLocked ends the stalled links that a new link makes useless. It returns the link
 // that must be down before l may register, or nil.
 func (m *Mesh) replaceStalledLocked(l *link) (old *link) {
@@ -175,7 +191,7 @@ func (m *Mesh) checkStalls() {
 func (m *Mesh) endStalled(l *link) {
 	m.router.PeerResumed(l) // the router has only its interest from before the stall
 	m.mu.Lock()
-	delete(m.stalled, l.info.Node)
+	m.setStalledLocked(l.info.Node, nil)
 	m.mu.Unlock()
 	if m.ctx.Err() == nil {
 		m.cfg.Log.Warnf("Stalled route to %s ended: %v. Messages that still waited for it are lost", l.info.Name, l.failure)

@@ -167,6 +167,23 @@ func TestStallEnds(t *testing.T) {
 	}
 }
 
+func TestStalledLinksShareTheirMemory(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		a, b := stallingPair(t, func(cfg *Config) { cfg.MaxPendingStalled = 4 << 20 })
+		c := startNode(t, 3, onHost(t, 3, "host1"), waitsInStalls)
+		c.subscribe("x", "")
+		a.awaitUp(b, c)
+		c.fence(a)
+		cutAll(t, 1, 3)
+		stall(t, a, b)
+		a.awaitEvent("requests lost n3")
+		for range 7 << 20 / (64 << 10) { // each connection takes 4 MiB
+			a.send("x", "", string(make([]byte, 64<<10)))
+		}
+		a.awaitLog("ended: " + errOverflow.Error())
+	})
+}
+
 // The peer returns under another address, so no reset of the old connection arrives.
 func TestRestartedPeerReplacesStalledLink(t *testing.T) {
 	for _, id := range []base.NodeID{2, 3} { // with its store, and with an empty one
