@@ -46,8 +46,8 @@ type inbox struct {
 	lacks       *apierr.Error // why messages are missing that will not be copied
 	isEphemeral bool          // the consumer is ephemeral, so it cannot be paused
 	readers     []reader
-	// patience is how much longer than usual the consumer may be silent, because the line has been
-	// slow. It lasts until the stream has caught up.
+	// patience is how much longer than usual the consumer may be silent, because earlier ones
+	// delivered nothing in time. It lasts until the stream has caught up.
 	patience time.Duration
 }
 
@@ -99,11 +99,7 @@ func (in *inbox) receive(_ *router.Sub, _ router.Source, m *router.Msg) {
 	if in.failure != nil {
 		return
 	}
-	now := in.clock.Now()
-	if silence := now.Sub(in.lastActive); in.isActive && silence > in.mayBeSilentLocked() {
-		in.patience = min(silence, maxPatience)
-	}
-	in.lastActive = now
+	in.lastActive = in.clock.Now()
 	if !in.isActive {
 		in.isActive, in.problem = true, nil
 	}
