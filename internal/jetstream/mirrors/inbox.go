@@ -219,6 +219,13 @@ func (in *inbox) gaveUp() {
 	}
 }
 
+// isBehind reports whether the origin has said that more messages will follow.
+func (in *inbox) isBehind() bool {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.pending > 0
+}
+
 func (in *inbox) hasDelivered() bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()

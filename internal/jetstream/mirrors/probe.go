@@ -21,8 +21,12 @@ import (
 // probeBody is no JSON object, so no server acts on it. Audit advisories show it.
 const probeBody = `"a mirror or source checks that its origin answers"`
 
-// probeGrace is how long a probe may stay unanswered before stream info shows an error.
-const probeGrace = 2 * time.Second
+// probeGrace is how long a probe may stay unanswered before stream info shows an error. A copy
+// that is behind gets busyProbeGrace, because its own messages may fill the line.
+const (
+	probeGrace     = 2 * time.Second
+	busyProbeGrace = time.Minute
+)
 
 // verdict is the result of probing.
 type verdict int
@@ -58,6 +62,10 @@ func (f *fetcher) probe(ctx context.Context, arrival <-chan struct{}, overdue er
 		}
 		defer f.env.Router.Unsubscribe(sub)
 	}
+	grace := probeGrace
+	if f.inbox.isBehind() {
+		grace = busyProbeGrace
+	}
 	defer f.inbox.setOverdue(nil)
 	ticker := f.env.Clock.NewTicker(heartbeat)
 	defer ticker.Stop()
@@ -65,7 +73,7 @@ func (f *fetcher) probe(ctx context.Context, arrival <-chan struct{}, overdue er
 		if waited%requestTimeout == 0 { // probes may be lost, too
 			f.sendProbes(request, replies)
 		}
-		if waited == probeGrace {
+		if waited == grace {
 			f.inbox.setOverdue(f.asProblem(overdue))
 		}
 		select {

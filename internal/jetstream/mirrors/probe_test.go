@@ -51,18 +51,24 @@ func TestLateAnswerIsKept(t *testing.T) {
 	})
 }
 
-// A copy that is behind does not probe before each large message.
-func TestSlowLineIsRemembered(t *testing.T) {
+// A copy that is behind shows no error while large messages cross the line. Their delay does not
+// make it slower to notice a lost consumer.
+func TestSlowLineIsNoFault(t *testing.T) {
 	run(t, mirrorOf(), func(w *world) {
 		w.origin.publish("o.a", "first")
 		w.origin.change(func() { w.origin.isClogged, w.origin.busy = true, true })
-		w.origin.publish("o.a", "1", "2", "3", "4", "5")
-		for range 5 {
-			w.after(8 * time.Second)
-			w.origin.pass(1)
-		}
-		if n := w.origin.count("PROBE"); n != 1 {
-			t.Errorf("%d probes, want 1", n)
+		w.origin.publish("o.a", "1", "2", "3")
+		w.origin.pass(1)
+		w.after(40 * time.Second)
+		w.wantError(nil)
+		w.origin.pass(1)
+		w.origin.change(func() {
+			w.origin.clogged, w.origin.isClogged = nil, false
+			clear(w.origin.consumers)
+		})
+		w.after(silenceTimeout + 2*heartbeat)
+		if n := w.origin.count("CREATE"); n != 2 {
+			t.Errorf("it made %d consumers, want 2", n)
 		}
 	})
 }
