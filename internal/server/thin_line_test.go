@@ -108,6 +108,25 @@ func TestCopiesShareAThinLine(t *testing.T) {
 	}
 }
 
+// The first windows of many copies take the line longer than ten heartbeats. The last of them must
+// not count as unable to answer, and get a large window.
+func TestManyCopiesBeginTogether(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		origin, copying := overLeaf.start(t)
+		names := fillOrigins(t, origin, false, 80, 100, 4<<10)
+		if _, err := origin.Subscribe("echo", func(m *nats.Msg) { m.Respond(nil) }); err != nil {
+			t.Fatal(err)
+		}
+		basetest.Until(t, "the link", func() bool { _, err := copying.Request("echo", nil, 2*time.Second); return err == nil })
+		createCopies(t, copying, names, overLeaf.api, false)
+		for began := time.Now(); time.Since(began) < time.Minute; {
+			if _, err := copying.Request("echo", nil, 25*time.Second); err != nil {
+				t.Fatal(err)
+			}
+		}
+	})
+}
+
 // fillOrigins creates streams, each with so many random messages, and returns their names.
 func fillOrigins(t *testing.T, nc *nats.Conn, isTagged bool, streams, messages, size int) (names []string) {
 	js, _ := jetstream.New(nc)

@@ -25,8 +25,8 @@ const (
 	// longFlowTime is longer than the round trip of a line. A confirmation that takes so long has
 	// waited in a queue.
 	longFlowTime = time.Second
-	// muteCopyBeats is after how many heartbeats a copy that has never answered is taken for one
-	// that may not answer.
+	// muteCopyBeats is after how many heartbeats a copy that has never answered gets a larger
+	// window. It may lack the permission to answer, or wait behind many other copies.
 	muteCopyBeats = 10
 	// flowDelay is how much longer than the fastest confirmation a confirmation may take and still
 	// count as prompt.
@@ -162,8 +162,9 @@ func (s *pushState) askAgain() {
 	s.stalledBeats++
 	if s.stalledBeats > 1 {
 		s.sendRequest(s.asked + "-" + strconv.Itoa(s.stalledBeats))
-		if s.stalledBeats >= muteCopyBeats && s.fastest == 0 && s.window < unansweredFlowWindow {
-			s.window, s.mayBeMute = unansweredFlowWindow, true
+		if s.stalledBeats%muteCopyBeats == 0 && s.fastest == 0 && s.window < unansweredFlowWindow {
+			s.window = min(4*s.window, unansweredFlowWindow)
+			s.mayBeMute = s.window == unansweredFlowWindow
 			s.r.retryAt = s.r.now
 		}
 	}
