@@ -17,6 +17,7 @@ type distances struct {
 
 	// Table.mu guards these fields.
 	isNews   bool          // the distances in a status have changed since the last Compare
+	far      int           // how many of those distances are much longer than the shortest
 	linkedAt time.Duration // the elapsed time of the last new link
 }
 

@@ -27,9 +27,9 @@ const (
 func (t *Table) HasFar() bool { return t.distances.hasFar.Load() }
 
 // Compare tells the other nodes the distances that Measure has found. It reports whether work
-// should be spread again because a distance has changed. That is never so while all servers are
-// equally near. Nor is it when a far server becomes near: if load had made the server seem far, the
-// work would move back and forth.
+// should be spread again because a line has become far, or a new link is being measured. That is
+// never so while all servers are equally near. Nor is it when a far server becomes near: if load
+// had made the server seem far, the work would move back and forth.
 func (t *Table) Compare() (spread bool) {
 	t.tellDistances()
 	t.mu.Lock()
@@ -39,9 +39,17 @@ func (t *Table) Compare() (spread bool) {
 	}
 	t.distances.isNews = false
 	all := t.clusterDistancesLocked()
-	hasFar := len(all) > 0 && base.IsMuchFarther(slices.Max(all), slices.Min(all))
-	hadFar := t.distances.hasFar.Swap(hasFar)
-	return hasFar || hadFar && t.cfg.Clock.Elapsed()-t.distances.linkedAt < firstMeasures
+	slices.Sort(all)
+	farBefore := t.distances.far
+	t.distances.far = 0
+	for _, d := range all {
+		if base.IsMuchFarther(d, all[0]) {
+			t.distances.far++
+		}
+	}
+	t.distances.hasFar.Store(t.distances.far > 0)
+	isNewLink := t.cfg.Clock.Elapsed()-t.distances.linkedAt < firstMeasures
+	return t.distances.far > farBefore || isNewLink && t.distances.far+farBefore > 0
 }
 
 func (t *Table) tellDistances() {

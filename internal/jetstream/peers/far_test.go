@@ -61,7 +61,7 @@ func TestChangesOfDistance(t *testing.T) {
 		for _, step := range []struct {
 			third  time.Duration
 			spread bool
-		}{{1, false}, {6, false}, {80, true}, {90, false}, {1, false}} {
+		}{{1, false}, {6, false}, {80, true}, {90, false}, {55, false}, {1, false}} {
 			a.Measure(func(node base.NodeID) (time.Duration, bool) {
 				return map[base.NodeID]time.Duration{2: 1, 3: step.third}[node] * time.Millisecond, true
 			})
