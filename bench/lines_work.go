@@ -263,7 +263,7 @@ func (w *lineWork) overlap() (string, error) {
 		return "", err
 	}
 	w.net.change(func() { w.net.shape = shape{rtt: rtt} })
-	time.Sleep(3 * time.Second) // the servers measure the new round trip
+	time.Sleep(35 * time.Second) // Weir takes a line for longer once it has had no quick ping for 30 s
 	js, err := jetstream.New(w.conns[0])
 	if err != nil {
 		return "", err
