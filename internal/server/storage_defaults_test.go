@@ -14,6 +14,7 @@ import (
 	"weir/internal/base"
 	"weir/internal/base/basetest"
 	"weir/internal/config"
+	"weir/internal/host/hostfs"
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/server"
 	"weir/internal/server/servertest"
@@ -128,7 +129,7 @@ func TestDefaultStoreAfterARestart(t *testing.T) {
 		for range 2 {
 			s := v.start(t, "")
 			s.limitStream(700 << 20)
-			if got := s.Node().Room().MaxStore; got>>20 != 751 && got != 752<<20 {
+			if got := s.Node().Room().MaxStore; got != 768<<20 {
 				t.Errorf("streams may use %d bytes", got)
 			}
 			s.Shutdown()
@@ -160,13 +161,30 @@ func TestSmallKeysReachTheDefaultLimitFirst(t *testing.T) {
 	})
 }
 
+// With a large index, the default falls to what it was in 0.6.0, and no further.
+func TestIndexLowersTheDefaultStore(t *testing.T) {
+	for index, want := range map[int]int64{4: 38, 20: 11} { // in MiB
+		virtualtest.Run(t, func(t *testing.T) {
+			v := newVolume(60 << 20)
+			s := v.start(t, "")
+			if err := hostfs.WriteFile(v, "/store/weir/streams/index/ballast", make([]byte, index<<20)); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Minute)
+			if got := s.Node().Room().MaxStore; got>>20 != want {
+				t.Errorf("with an index of %d MiB, streams may use %d bytes", index, got)
+			}
+		})
+	}
+}
+
 func TestRoomThatOthersTakeLaterIsMissed(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		v := newVolume(1 << 30)
 		s := v.start(t, "")
 		v.others.Store(512 << 20)
 		s.limitStream(450 << 20)
-		s.until("add up to 450 MiB, but this server has room for 280 MiB")
+		s.until("add up to 450 MiB, but this server has room for 328 MiB")
 	})
 }
 
@@ -180,14 +198,14 @@ func TestLimitsBeyondTheDiskAreReported(t *testing.T) {
 			s.Monitor().HandlerWithout().ServeHTTP(answer, httptest.NewRequest("GET", "/healthz?details=1", nil))
 			return strings.Contains(answer.Body.String(), `"limits_too_high"`)
 		}
-		s.until("max_file_store is 500 MiB, but streams can have no more than 280 MiB")
-		s.limitStream(270 << 20)
+		s.until("max_file_store is 500 MiB, but streams can have no more than 328 MiB")
+		s.limitStream(320 << 20)
 		time.Sleep(time.Minute)
 		if isReported() || s.log.Has("max_bytes") {
 			t.Fatalf("a limit that fits is reported:\n%s", s.log.All())
 		}
 		s.limitStream(450 << 20)
-		s.until("add up to 450 MiB, but this server has room for 280 MiB")
+		s.until("add up to 450 MiB, but this server has room for 328 MiB")
 		basetest.Until(t, "the problem is listed", isReported)
 		v.others.Store(300 << 20)
 		basetest.Until(t, "the problem has ended", func() bool { return !isReported() })

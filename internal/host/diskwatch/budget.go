@@ -33,7 +33,7 @@ func Divide(disk vfs.DiskUsage, stored, index int64) Budget {
 	b.Index = index + min(index, MaxLog)
 	// The reserve follows the size of the disk. If others have nearly filled a large disk, streams
 	// keep a small share, so that they can be created.
-	b.Streams = max(b.Usable-b.Log-b.Index-reservesNeeded*int64(reserveOf(disk.TotalBytes)), b.Usable/16*3)
+	b.Streams = max(b.Usable-b.Log-b.Index-int64(freeToResume(reserveOf(disk.TotalBytes))), b.Usable/16*3)
 	return b
 }
 

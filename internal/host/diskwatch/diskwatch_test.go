@@ -116,7 +116,7 @@ func TestReserve(t *testing.T) {
 	}{
 		{"room", 500, false, true},
 		{"a write fails", 100, true, false},
-		{"too little for another reserve", 150, false, false},
+		{"too little for another reserve", 135, false, false},
 		{"room again", 200, false, true},
 		{"little room", 60, false, false},
 	} {

@@ -54,9 +54,9 @@ const (
 	maxReserve = 64 << 20
 )
 
-// reservesNeeded times the reserve must be free for a low disk to take messages again: the reserve
-// itself, the size below which the disk counts as low, and a distance from that.
-const reservesNeeded = 3
+// freeToResume is how much must be free for a low disk to take messages again: the reserve itself,
+// the size below which the disk counts as low, and a distance from that.
+func freeToResume(reserve uint64) uint64 { return 2*reserve + reserve/4 }
 
 // reserveOf returns the full size of the reserve on a disk of total bytes.
 func reserveOf(total uint64) uint64 { return min(total/16, maxReserve) }
@@ -131,7 +131,7 @@ func (r *Room) Look() {
 	switch free, reserve := r.Free(); {
 	case !r.IsLow() && free < reserve:
 		r.giveBackLocked()
-	case free >= reservesNeeded*reserve:
+	case free >= freeToResume(reserve):
 		size := r.wanted()
 		if r.isReserved && size <= r.size.Load() {
 			return
