@@ -106,6 +106,10 @@ func TestImageStartsNoSecondStore(t *testing.T) {
 	start(service{"0:0", volumes{"/data": data}, "-js"})
 	both := service{"", volumes{"/data": data, "/tmp": tmp}, "-js"}
 	must(t, os.Chown(data, 0, 0))
+	must(t, os.Chmod(data, 0o750))
+	c := im.run(t, service{"", volumes{"/data": data, "/tmp": t.TempDir()}, "-js"})
+	c.until(`/data may hold streams.*chown -R 65532`)
+	c.remove()
 	must(t, os.Chmod(data, 0o755))
 	im.run(t, both).until(`weir: JetStream store /data/weir: .*permission denied.*chown -R 65532`)
 	start(service{"", both.volumes, "-js -sd /tmp/nats"})

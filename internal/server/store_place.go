@@ -2,6 +2,7 @@ package server
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -48,6 +49,9 @@ func (s *Server) storeOf(cfg *config.Config) (storeFS, error) {
 			dir = s.freeStore(storeFS{fs, dir})
 		}
 		s.log.Noticef("JetStream stores its data in %s", dir)
+		for _, home := range storedir.Closed(fs, dir) {
+			s.log.Warnf("%s may hold streams, but this user cannot use it. To use them, run chown -R %d on it, and start with --store_dir %[1]s", home, os.Getuid())
+		}
 		if other := storedir.Overlooked(fs, dir); other != "" {
 			s.log.Noticef("nats-server has streams in %s. To take them over into a new store, start with --store_dir %[1]s", other)
 		}

@@ -32,7 +32,7 @@ func Find(fs vfs.FS, js *config.JetStream) (string, error) {
 	if isStore(fs, usual) {
 		return usual, nil
 	}
-	others := []string{filepath.Join(config.ImageStoreDir(), storeName), filepath.Join(homeOfNATS(), storeName)}
+	others := placesOfImage()
 	switch first, second := isStore(fs, others[0]), isStore(fs, others[1]); {
 	case first && second:
 		return "", fmt.Errorf("there are stores in %s. Choose one: set store_dir to the directory above it", strings.Join(others, " and in "))
@@ -42,6 +42,25 @@ func Find(fs vfs.FS, js *config.JetStream) (string, error) {
 		return others[1], nil
 	}
 	return placeOfNew(fs, usual, others), nil
+}
+
+// placesOfImage returns the further places in which the image looks for a store.
+func placesOfImage() []string {
+	return []string{filepath.Join(config.ImageStoreDir(), storeName), filepath.Join(homeOfNATS(), storeName)}
+}
+
+// Closed returns the directories that the image has passed over for the store in dir because its
+// user may not write them, and that may hold streams.
+func Closed(fs vfs.FS, dir string) (homes []string) {
+	if config.ImageStoreDir() == "" {
+		return nil
+	}
+	for _, place := range placesOfImage() {
+		if place != dir && hostfs.CannotCreate(place) && hasStreams(fs, oldDir(place)) {
+			homes = append(homes, filepath.Dir(place))
+		}
+	}
+	return homes
 }
 
 // placeOfNew chooses the place of a new store: beside the streams of nats-server, or else on a
