@@ -33,12 +33,17 @@ func (s *Server) updateJetStream(cfg *config.Config, next *jetStream) {
 		if limit := cfg.JetStream.MaxStore; limit != js.node.Room().MaxStore {
 			js.capacity.warnOfSmallDisk(limit, s.log)
 		}
-		cfg = js.withCapacity(cfg)
-		js.node.Update(func(c *jetstream.Config) { configureJetStream(c, cfg) })
+		js.updateNode(cfg)
 		js.api.SetLimits(&cfg.JetStream.Limits)
 		js.api.SetStrict(cfg.JetStream.Strict)
 		js.configured.Update(cfg)
 	}
+}
+
+// updateNode gives the node its settings, with today's defaults for the limits.
+func (js *jetStream) updateNode(cfg *config.Config) {
+	cfg = js.withCapacity(cfg)
+	js.node.Update(func(c *jetstream.Config) { configureJetStream(c, cfg) })
 }
 
 // prepareJetStream builds the replacement of the current jetStream if cfg turns JetStream on or

@@ -130,7 +130,7 @@ func (s *Server) followDisk() {
 	if old := js.node.Room().MaxStore; isUnset(block.MaxStore) && js.capacity.defaultLimit() != old {
 		s.live.reloading.Lock()
 		if s.IsRunning() && s.js.Load() == js {
-			s.updateJetStream(s.conf(), nil)
+			js.updateNode(s.conf())
 		}
 		s.live.reloading.Unlock()
 		if limit := js.node.Room().MaxStore; limit-old > old/8 {

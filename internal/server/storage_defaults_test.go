@@ -178,6 +178,21 @@ func TestIndexLowersTheDefaultStore(t *testing.T) {
 	}
 }
 
+func TestNewDefaultStoreIsNoReload(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		v := newVolume(1 << 30)
+		v.others.Store(512 << 20)
+		s := v.start(t, ", streams { S {} }")
+		basetest.Until(t, "the stream is deleted", func() bool { return s.js.DeleteStream(t.Context(), "S") == nil })
+		v.others.Store(0)
+		s.until("streams may now use")
+		time.Sleep(time.Minute)
+		if _, err := s.js.Stream(t.Context(), "S"); err == nil {
+			t.Error("the stream is back")
+		}
+	})
+}
+
 func TestRoomThatOthersTakeLaterIsMissed(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		v := newVolume(1 << 30)
