@@ -33,10 +33,19 @@ func (js *jetStream) withCapacity(old *config.Config) *config.Config {
 		if block.InMemory {
 			block.MaxStore = block.MaxMemory
 		} else {
-			block.MaxStore = js.capacity.defaultLimit()
+			block.MaxStore = js.defaultLimit()
 		}
 	}
 	return &cfg
+}
+
+// defaultLimit returns the default of max_file_store. Until the node has opened, the store's size
+// stands for what its streams have reserved.
+func (js *jetStream) defaultLimit() int64 {
+	if js.node == nil {
+		return js.capacity.defaultLimit(js.capacity.stored())
+	}
+	return js.capacity.defaultLimit(js.node.Load().ReservedStore)
 }
 
 // capacity is the room that a store has on its disk. Measuring visits all files of the store, so it
@@ -81,6 +90,13 @@ func (c *capacity) budgetLocked() diskwatch.Budget {
 	return c.budget
 }
 
+func (c *capacity) stored() int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	usable := c.budgetLocked().Usable
+	return usable - int64(c.free)
+}
+
 func (c *capacity) logRoom() int64 {
 	return c.enough(func(b diskwatch.Budget) bool { return b.Log == diskwatch.MaxLog }).Log
 }
@@ -91,9 +107,10 @@ func (c *capacity) roomFor(wanted int64) int64 {
 }
 
 // defaultLimit is the room for streams, which follows the size of the index. It is at most three
-// quarters of the usable space, as in nats-server, and at least three quarters of what the largest
-// log would leave. It grows when the disk has much more room, as when the operator has made some.
-func (c *capacity) defaultLimit() int64 {
+// quarters of the usable space, as in nats-server, unless streams have reserved more before. It is
+// at least three quarters of what the largest log would leave. It grows when the disk has much more
+// room, as when the operator has made some.
+func (c *capacity) defaultLimit(reserved int64) int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	b := c.budgetLocked()
@@ -105,7 +122,7 @@ func (c *capacity) defaultLimit() int64 {
 	}
 	p := c.promised
 	most := p.Usable / 4 * 3
-	return min(max(p.Streams+p.Index-b.Index, (p.Usable-min(diskwatch.MaxLog, most))/4*3), most)
+	return min(max(p.Streams+p.Index-b.Index, (p.Usable-min(diskwatch.MaxLog, most))/4*3), max(most, reserved))
 }
 
 // measure returns the budget of the store, and the free bytes of its disk. What is stored counts as
@@ -127,7 +144,7 @@ func (s *Server) followDisk() {
 	if js.node == nil || block.InMemory {
 		return
 	}
-	if old := js.node.Room().MaxStore; isUnset(block.MaxStore) && js.capacity.defaultLimit() != old {
+	if old := js.node.Room().MaxStore; isUnset(block.MaxStore) && js.defaultLimit() != old {
 		s.live.reloading.Lock()
 		if s.IsRunning() && s.js.Load() == js {
 			js.updateNode(s.conf())

@@ -65,7 +65,7 @@ func TakeoverSpace(cfg *config.Config, dir string) takeover.Space {
 	}
 	space := takeover.Space{Disk: at.freeWithLog(), Limit: cfg.JetStream.MaxStore}
 	if isUnset(space.Limit) {
-		space.Limit = newCapacity(at).defaultLimit()
+		space.Limit = newCapacity(at).defaultLimit(0)
 	}
 	return space
 }
