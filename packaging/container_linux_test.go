@@ -72,12 +72,16 @@ for m in $mounts; do
   from=${m%:*} to=root${m#*:}
   mkdir -p "$to"
   if [ "$from" = tmpfs ]; then mount -t tmpfs none "$to"; continue; fi
+  if [ "$from" != "${from#ro=}" ]; then mount --bind -o ro "${from#ro=}" "$to"; continue; fi
   [ -n "$(ls -A "$from")" ] || cp -a "$to/." "$from"
   mount --bind "$from" "$to"
 done
 exec env -i $ENVIRONMENT "$(command -v chroot)" --userspec="$user" root "$@"`
 
 type volumes = map[string]string
+
+// readOnly is a prefix for the directories in volumes.
+const readOnly = "ro="
 
 // service is an entry of a Compose file.
 type service struct {

@@ -138,6 +138,9 @@ func TestImageKeepsToTheTemporaryDirectory(t *testing.T) {
 			im.wantKept(t, s, s)
 		}
 	})
+	t.Run("when /data is mounted read-only", func(t *testing.T) {
+		im.run(t, service{"0:0", volumes{"/data": readOnly + t.TempDir()}, "-js"}).want("$JS.API.STREAM.CREATE.S", `{"name":"S"}`, `"created"`)
+	})
 	t.Run("beside a leftover in /data", func(t *testing.T) {
 		both := volumes{"/tmp": t.TempDir(), "/data": unnamedVolume(t)}
 		c := im.run(t, service{"", both, "-js -sd /data"})

@@ -65,10 +65,11 @@ func Closed(fs vfs.FS, dir string) (homes []string) {
 
 // placeOfNew chooses the place of a new store: beside the streams of nats-server, or else on a
 // volume, or else beside the volume that CheckVolume is to report. If the usual place has a mount,
-// it comes first, and gives way only to places that can be written.
+// or the image's own place is read-only, it comes first, and gives way only to places that can be
+// written.
 func placeOfNew(fs vfs.FS, usual string, places []string) string {
 	mounts := readMounts(fs)
-	if mount := mounts.Of(usual); len(mount.Point) > len("/") && !mount.ReadOnly {
+	if mount := mounts.Of(usual); !mount.ReadOnly && (len(mount.Point) > len("/") || mounts.Of(places[0]).ReadOnly) {
 		places = slices.Insert(slices.DeleteFunc(places, hostfs.CannotCreate), 0, usual)
 	}
 	for _, suits := range []func(dir string) bool{
