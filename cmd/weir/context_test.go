@@ -99,6 +99,7 @@ func TestContextReachesTheStreamsThatNatsReaches(t *testing.T) {
 			servertest.Ask(t, servertest.Connect(t, s, user), "$JS.API.STREAM.CREATE.S", `{"name":"S","metadata":{"weir.max_wait":"`+wait+`"}}`)
 		}
 		d.saveContext("prefix", settings{"url": s.ClientURL(), "user": "guest", "password": "pw", "jetstream_api_prefix": "owner.API"})
+		t.Setenv("NATS_JWT", "of.another.cluster")
 		d.want("alarms S --context prefix", 0, "1h")
 		d.want("alarms S --context prefix --may-skip", 0, "API prefix owner.API", "1h")
 		d.want("alarms S --context prefix --js-api-prefix $JS.API", 0, "2h")

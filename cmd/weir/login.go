@@ -62,11 +62,11 @@ func (l *login) define(set *flag.FlagSet) {
 }
 
 // applyVariables reads the variables that do not by themselves make a command log in, or lead it
-// away from this machine.
-func (l *login) applyVariables() {
-	l.jwt, l.seed = cmp.Or(l.jwt, os.Getenv("NATS_JWT")), cmp.Or(l.seed, os.Getenv("NATS_SEED"))
+// away from this machine. Each replaces only the same setting of a context, and none that is given.
+func (l *login) applyVariables(given *login) {
+	l.jwt, l.seed = cmp.Or(given.jwt, os.Getenv("NATS_JWT"), l.jwt), cmp.Or(given.seed, os.Getenv("NATS_SEED"), l.seed)
 	if l.server+l.context != "" {
-		l.proxy = cmp.Or(l.proxy, os.Getenv(proxyVariable))
+		l.proxy = cmp.Or(given.proxy, os.Getenv(proxyVariable), l.proxy)
 	}
 }
 

@@ -64,10 +64,10 @@ func (s *session) run(work func() error) error {
 
 // connect logs in to the servers that chooseServers has chosen.
 func (s *session) connect() (err error) {
-	s.login.applyVariables()
 	if err := s.login.applyContext(); err != nil {
 		return err
 	}
+	s.login.applyVariables(&s.given)
 	s.nc, err = s.login.connect(s.environment, s.flags.Name(), s.refused)
 	return s.withContextHint(err)
 }
