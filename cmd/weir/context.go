@@ -68,7 +68,7 @@ func (l *login) applyContext() error {
 	if err != nil {
 		return err
 	}
-	var c login
+	c, needsNSC := login{}, false
 	fields := map[string]*string{
 		"url": &c.server, "socks_proxy": &c.proxy, "inbox_prefix": &c.inboxPrefix, "jetstream_domain": &c.domain, "jetstream_api_prefix": &c.apiPrefix,
 		"user": &c.user, "password": &c.password, "token": &c.token, "creds": &c.creds, "nkey": &c.nkey, "user_jwt": &c.jwt, "user_seed": &c.seed,
@@ -87,17 +87,25 @@ func (l *login) applyContext() error {
 		case value == nil, value == "", value == false, slices.Contains(idleSettings, key):
 		case key == "tls_first" && value == true:
 			l.tlsFirst = true
-		case key == "nsc" && l.hasCredentials() && (l.server != "" || settings["url"] != nil && settings["url"] != ""):
+		case key == "nsc":
+			needsNSC = true
 		case key == "windows_cert_store" && l.cert != "":
 		default:
-			return fmt.Errorf("context %s sets %q, which weir cannot follow. Use flags and --no-context, or another context", l.context, key)
+			return l.cannotFollow(key)
 		}
 	}
 	for _, path := range []*string{&c.creds, &c.nkey, &c.cert, &c.key, &c.ca} {
 		*path = expandPath(*path)
 	}
 	l.fillIn(&c)
+	if needsNSC && (l.server == "" || !l.hasCredentials()) { // nsc would provide these
+		return l.cannotFollow("nsc")
+	}
 	return nil
+}
+
+func (l *login) cannotFollow(key string) error {
+	return fmt.Errorf("context %s sets %q, which weir cannot follow. Use flags and --no-context, or another context", l.context, key)
 }
 
 func (l *login) fillIn(c *login) {

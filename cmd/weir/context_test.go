@@ -34,7 +34,7 @@ func TestLoginsOfAContext(t *testing.T) {
 			refusal string
 		}{
 			{settings{"creds": file, "description": "mine", "tls_first": false, "windows_ca_certs_match": nil, "nsc": ""}, ""},
-			{settings{"creds": "file://" + file}, ""},
+			{settings{"creds": "file://" + file, "nsc": "nsc://O/A/u"}, ""},
 			{settings{"creds": "$FOLDER/u.creds"}, ""},
 			{settings{"creds": "env://CREDS"}, ""},
 			{settings{"creds": "data:;base64," + encoded}, ""},
