@@ -165,7 +165,7 @@ func (m *Mesh) replaceStalledLocked(l *link) (old *link) {
 //
 // A link may stay silent after the line has woken up: a firewall may have forgotten the
 // connection, and on older systems TCP pauses up to as long again as the stall has lasted.
-// JetStream needs a data link, so a server with JetStream waits only for deadAfter then.
+// The two cannot be told apart, so the link gets only deadAfter then.
 func (m *Mesh) checkStalls() {
 	cfg := m.present.Load()
 	m.mu.Lock()
@@ -181,7 +181,7 @@ func (m *Mesh) checkStalls() {
 		switch {
 		case silence >= cfg.StallTime:
 			l.fail(fmt.Errorf("no data for %v", cfg.StallTime))
-		case l.stalling.overtaken >= deadAfter && (cfg.JetStream || p.info.JetStream || 2*l.stalling.overtaken >= silence):
+		case l.stalling.overtaken >= deadAfter:
 			l.fail(errStallEnded)
 		}
 	}

@@ -16,7 +16,7 @@ import (
 	"weir/internal/router"
 )
 
-func waitsInStalls(cfg *Config) { cfg.StallTime, cfg.JetStream = time.Minute, true }
+func waitsInStalls(cfg *Config) { cfg.StallTime = time.Minute }
 
 // stallingPair starts two nodes. b subscribes to x.
 func stallingPair(t *testing.T, options ...func(*Config)) (a, b *node) {
@@ -207,7 +207,9 @@ func TestStalledConnectionNeverWakes(t *testing.T) {
 		var holes blackHoles
 		a, b := stallingPair(t, holes.wrap)
 		holes.open()
-		a.awaitEvent("requests lost n2")
+		stall(t, a, b)
+		time.Sleep(5 * deadAfter)
+		virtualtest.Network(t).Heal()
 		began := time.Now()
 		a.awaitUp(b)
 		if d := time.Since(began); d > 2*deadAfter {
