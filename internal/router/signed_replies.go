@@ -89,19 +89,23 @@ func isSigned(subj []byte) bool {
 	return reply != ""
 }
 
-// PermitsAnswer reports whether a user may publish to a subject, given a check of the user's
-// permissions. For a signed subject, the reply subject in it decides. An ack for another account
-// may also be permitted as any answer to that account is, by a rule for _R_.
-func PermitsAnswer(subj []byte, permits func([]byte) bool) bool {
+// PermitsAnswer reports whether a user may publish to a subject, given checks of the user's
+// permissions and of their deny rules. For a signed subject, the reply subject in it decides. An
+// ack for another account that is not denied may also be permitted as any answer to that account
+// is, by a rule for _R_.
+func PermitsAnswer(subj []byte, permits func([]byte) bool, denies func(string) bool) bool {
 	_, reply := splitSigned(base.View(subj))
 	if reply == "" {
 		return permits(subj)
 	}
-	inner := subj[len(subj)-len(reply):]
 	if !isSignedAck(base.View(subj)) {
-		return permits(inner)
+		return permits(subj[len(subj)-len(reply):])
 	}
-	return permits(subj) || PermitsAnswer(inner, permits) // a delivery may pass several imports
+	ack := reply
+	for isSignedAck(ack) { // a delivery may pass several imports
+		_, ack = splitSigned(ack)
+	}
+	return !denies(ack) && (permits(subj) || permits(subj[len(subj)-len(ack):]))
 }
 
 // isSignedAck reports whether a subject has the form of a signed one for another account.

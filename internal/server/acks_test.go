@@ -279,7 +279,10 @@ func TestTypedPrefixPassesNoPermission(t *testing.T) {
 // TestServiceWorkerAcknowledges has workers of an account that does not import acks, with the
 // rights that 0.5.0 and 0.6.0 asked for. Their job takes an hour, and its message is replaced.
 func TestServiceWorkerAcknowledges(t *testing.T) {
-	for _, rights := range []string{`{allow: "_R_.>", deny: "$JS.>"}`, `"$JS.ACK.JOBS.W.>"`, `{deny: ">"}, allow_responses: {expires: 2h}`} {
+	for rights, want := range map[string]string{
+		`"_R_.>"`: "1", `"$JS.ACK.JOBS.W.>"`: "1", `{deny: "_R_.>"}`: "1", `{deny: ">"}, allow_responses: {expires: 2h}`: "1",
+		`{deny: "$JS.ACK.>"}`: "2", `{allow: "_R_.>", deny: "$JS.>"}`: "2",
+	} {
 		virtualtest.Case(t, rights, func(t *testing.T) {
 			s := servertest.Start(t, `jetstream: enabled, accounts {
 				SHOP { jetstream: enabled, users: [{user: shop, password: pw}], imports: [{service: {account: HQ, subject: work}}] }
@@ -298,9 +301,10 @@ func TestServiceWorkerAcknowledges(t *testing.T) {
 				replies = append(replies, job.Reply)
 			}
 			time.Sleep(time.Hour)
-			request(t, office, replies[1], "+ACK")
-			if n := servertest.Pick(t, mustAPI(t, shop, "CONSUMER.INFO.JOBS.W", ""), "num_ack_pending"); n != "1" {
-				t.Errorf("%s messages wait for an ack, want 1", n)
+			published(t, office, &nats.Msg{Subject: replies[1]})
+			time.Sleep(time.Second)
+			if n := servertest.Pick(t, mustAPI(t, shop, "CONSUMER.INFO.JOBS.W", ""), "num_ack_pending"); n != want {
+				t.Errorf("%s messages wait for an ack, want %s", n, want)
 			}
 		})
 	}

@@ -118,7 +118,7 @@ func (s *Session) checkSubject(m *router.Msg) (ok bool, err error) {
 	if bytes.Equal(m.Subject, s.lastSubject) {
 		return true, nil
 	}
-	if !router.IsMarked(m.Subject) && router.PermitsAnswer(m.Subject, s.publishPermitted) {
+	if !router.IsMarked(m.Subject) && router.PermitsAnswer(m.Subject, s.publishPermitted, s.user.Permissions.DeniesPublish) {
 		if subject.ValidLiteral(base.View(m.Subject)) && !namesDomain(m.Subject) {
 			s.lastSubject = append(s.lastSubject[:0], m.Subject...)
 			return true, nil

@@ -173,9 +173,9 @@ func (r *receiver) Message(_ []byte, m *wire.Msg, queues [][]byte) error {
 	// The rules apply to the subject that an answer is delivered on, not to the form in which it
 	// travels.
 	checked := router.Unmarked(subj)
-	plain := router.PermitsAnswer(checked, in.passes)
+	plain := router.PermitsAnswer(checked, in.passes, in.denies)
 	r.takeQueues(queues, func(queue string) bool {
-		return router.PermitsAnswer(checked, func(subj []byte) bool { return in.passesTo(base.View(subj), queue) })
+		return router.PermitsAnswer(checked, func(subj []byte) bool { return in.passesTo(base.View(subj), queue) }, in.denies)
 	})
 	if !plain && len(r.queues) == 0 {
 		if !l.replies.Use(subj, l.server.cfg.Clock.Now()) {
