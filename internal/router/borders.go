@@ -52,6 +52,15 @@ func (r *Router) stampDelivery(subs *accountSubs, border api.Stamp, m *Msg) *Msg
 	return &out
 }
 
+// stampAnswer is stampDelivery for an answer that has passed the accounts from first to last. Its
+// ack may skip the others, by an import from the first.
+func (r *Router) stampAnswer(subs *accountSubs, first, last *account.Account, m *Msg) *Msg {
+	if first != last && r.claimsOf(subs, base.View(Unmarked(m.Reply))).beyond[stampOf(first)] {
+		last = first
+	}
+	return r.stampDelivery(subs, stampOf(last), m)
+}
+
 // VoidStamp returns a message whose reply subject has api.VoidStamp in place of its stamp. That is
 // for peers that may not send the ack themselves, and must not have a service send it.
 func VoidStamp(m *Msg) *Msg {

@@ -2,6 +2,7 @@ package router
 
 import (
 	"bytes"
+	"cmp"
 	"sync"
 
 	"weir/internal/auth/account"
@@ -310,8 +311,8 @@ func (r *Router) answerAlong(e *replyRoute, from Source, m *Msg) {
 		// If the answer has a reply subject, add a route in the opposite direction.
 		out.Reply = []byte(r.importing.replies.add(&replyRoute{in: e.to, to: e.in, subject: string(m.Reply), threshold: e.threshold}))
 	}
-	across := Source{may: min(from.may, Acknowledgement), batch: from.batch, crossings: from.crossings + 1}
-	if r.Publish(e.to, across, r.stampDelivery(r.subsOf(e.to), stampOf(e.in), &out)) == 0 {
+	across := Source{may: min(from.may, Acknowledgement), batch: from.batch, crossings: from.crossings + 1, answerOf: cmp.Or(from.answerOf, e.in)}
+	if r.Publish(e.to, across, r.stampAnswer(r.subsOf(e.to), across.answerOf, e.in, &out)) == 0 {
 		r.importing.replies.drop(e.name) // no answer will come
 		e.latency.failed(latencyNoRequestor)
 	}

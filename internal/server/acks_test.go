@@ -310,6 +310,25 @@ func TestServiceWorkerAcknowledges(t *testing.T) {
 	}
 }
 
+// TestPullThroughABroker has a worker whose account imports the acks from the owner, or from the
+// broker, too.
+func TestPullThroughABroker(t *testing.T) {
+	for _, acksFrom := range []string{"OWNER", "BROKER"} {
+		virtualtest.Case(t, acksFrom, func(t *testing.T) {
+			const exports = `exports: [{service: "$JS.API.CONSUMER.MSG.NEXT.>", response: stream}, {service: "$JS.ACK.>"}]`
+			const imports = `imports: [{service: {account: %s, subject: "$JS.API.CONSUMER.MSG.NEXT.>"}}, {service: {account: %s, subject: "$JS.ACK.>"}}]`
+			s := servertest.Start(t, `jetstream: enabled, accounts {
+				OWNER { jetstream: enabled, users: [{user: owner, password: pw}], `+exports+` }
+				BROKER { `+exports+`, `+fmt.Sprintf(imports, "OWNER", "OWNER")+` }
+				WORKER { users: [{user: worker, password: pw}], `+fmt.Sprintf(imports, "BROKER", acksFrom)+` } }`)
+			owner, worker := servertest.Connect(t, s, "owner"), servertest.Connect(t, s, "worker")
+			queueJob(t, owner, "jobs")
+			request(t, worker, request(t, worker, "$JS.API.CONSUMER.MSG.NEXT.JOBS.W", "1").Reply, "+ACK")
+			untilMessages(t, owner, "JOBS", 0)
+		})
+	}
+}
+
 func TestTenantHearsNoAcksOfAnother(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		f := startFleet(t, 0)
