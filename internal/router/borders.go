@@ -165,18 +165,18 @@ func (r *Router) toAccount(s *Sub, m *Msg) *Msg {
 
 // ackSubjectFor returns the reply subject for a delivery to a service of the workers' account.
 // Clients read metadata from the ack subject. So it stays if no ack has to return, or if that
-// account imports it and no other stream contests it there.
+// account imports it. An earlier stamp may lead elsewhere, unless no other stream has a claim.
 func (r *Router) ackSubjectFor(workers, consumers *account.Account, m *Msg) []byte {
-	if m.NeedsNoAck && isAck(m.Reply) {
-		return r.stampDelivery(r.subsOf(workers), stampOf(consumers), m).Reply
-	}
-	ack := string(m.Reply)
+	ack, subs, border := string(m.Reply), r.subsOf(workers), stampOf(consumers)
 	returns := func(im *account.ServiceImport) bool {
 		there, ok := im.Mapping.Apply(ack)
 		return ok && there == ack && im.From.Name() == consumers.Name()
 	}
-	if len(m.To) > 0 && isAck(m.Reply) && slices.ContainsFunc(workers.ServiceImports(), returns) && !workers.Maps(m.Reply) && !r.claimsOf(r.subsOf(workers), ack).besides(stampOf(consumers)) {
-		return m.Reply
+	isImported := func() bool {
+		return len(m.To) > 0 && slices.ContainsFunc(workers.ServiceImports(), returns) && !workers.Maps(m.Reply)
+	}
+	if isAck(m.Reply) && (m.NeedsNoAck || isImported() && !(api.IsStamped(ack) && r.claimsOf(subs, ack).besides(border))) {
+		return r.stampDelivery(subs, border, m).Reply
 	}
 	return r.importing.signed(r.importing.replies.prefix, workers.Name(), consumers.Name(), ack)
 }

@@ -51,10 +51,11 @@ func TestConsumerForwardsIntoAnotherAccount(t *testing.T) {
 }
 
 func TestPushThroughServiceImport(t *testing.T) {
-	for name, imports := range map[string]string{"acks imported": `{service: {account: SHOP, subject: "$JS.ACK.>"}}`, "acks not imported": "", "namesake": ""} {
+	const acks = `{service: {account: SHOP, subject: "$JS.ACK.>"}}`
+	for name, imports := range map[string]string{"acks imported": acks, "acks not imported": "", "namesake": "", "namesake, acks imported": acks} {
 		virtualtest.Case(t, name, func(t *testing.T) {
 			shop, office := shopAndOffice(t, imports)
-			if name == "namesake" {
+			if strings.HasPrefix(name, "namesake") {
 				holdJob(t, office, "own")
 			}
 			jobs := servertest.Subscribe(t, office, "from.shop", "")
@@ -68,9 +69,10 @@ func TestPushThroughServiceImport(t *testing.T) {
 			request(t, office, job.Reply, "+WPI")
 			request(t, office, job.Reply, "+ACK")
 			untilMessages(t, shop, "JOBS", 0)
-			if name == "namesake" {
+			if strings.HasPrefix(name, "namesake") {
 				untilMessages(t, office, "JOBS", 1)
-			} else if _, err := job.Metadata(); err != nil && imports != "" {
+			}
+			if _, err := job.Metadata(); err != nil && imports != "" {
 				t.Errorf("%s: %v", job.Reply, err)
 			}
 		})
