@@ -123,6 +123,22 @@ func TestSmallVolumeRefusesNothing(t *testing.T) {
 	}
 }
 
+// A short message must not keep the room of a long one whose file it has taken over.
+func TestSmallVolumeWithMessagesOfTwoSizes(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := newVolume(32<<20).start(t, "")
+		s.limitStream(20 << 20)
+		for _, size := range []int{125_000, 70_000} {
+			for range 30 << 20 / size {
+				if _, err := s.js.Publish(t.Context(), "S", make([]byte, size)); err != nil {
+					t.Fatalf("a message of %d bytes: %v", size, err)
+				}
+				time.Sleep(10 * time.Millisecond)
+			}
+		}
+	})
+}
+
 func TestDefaultStoreAfterARestart(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		v := newVolume(1 << 30)

@@ -124,6 +124,9 @@ func (s *Stores) openFile() (err error) {
 	if err != nil {
 		return fmt.Errorf("open payloads: %w", err)
 	}
+	if s.sizes.shrink > 1 {
+		s.payloads.NoReuse()
+	}
 	s.FileLog, err = raftlog.Open(raftlog.Options{
 		FS: fs, Dir: fs.PathJoin(dir, storedir.RaftDir), Logger: s.cfg.Logger, Clock: s.cfg.Clock, SegmentSize: s.cfg.LogSegment, Shrink: s.sizes.shrink,
 		Locked:   func() error { return s.cfg.Identity.Claim(fs, dir) },

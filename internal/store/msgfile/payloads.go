@@ -31,6 +31,7 @@ func (id StoreID) String() string { return fmt.Sprintf("%s/%s", id.Group, id.Rep
 type Payloads struct {
 	files    *Dir
 	fileSize int64
+	noReuse  bool
 	held     atomic.Pointer[map[StoreID][]uint64] // see Holding
 
 	mu       sync.Mutex
@@ -46,6 +47,10 @@ type Payload struct {
 	file uint64
 	off  uint32
 }
+
+// NoReuse makes p delete free files instead of overwriting them, which is slower but saves room: a
+// file keeps its length if it is reused for less data. Call it before any other method.
+func (p *Payloads) NoReuse() { p.noReuse = true }
 
 // OpenPayloads opens the payloads in dir, which it creates if needed. A file holds up to fileSize
 // bytes (8 MiB if fileSize is 0), and stays for as long as any of its messages is needed.

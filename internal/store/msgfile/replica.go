@@ -312,6 +312,9 @@ func (r *Replica) begin(id uint64) (*File, error) {
 func (r *Replica) takeSealed() *payloadFile {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if r.of.noReuse {
+		return nil
+	}
 	r.begun++
 	i := slices.IndexFunc(r.files, func(f *payloadFile) bool { return f.state == fileSealed })
 	if i < 0 {
