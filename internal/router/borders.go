@@ -52,13 +52,19 @@ func (r *Router) stampDelivery(subs *accountSubs, border api.Stamp, m *Msg) *Msg
 	return &out
 }
 
-// stampAnswer is stampDelivery for an answer that has passed the accounts from first to last. Its
-// ack may skip the others, by an import from the first.
-func (r *Router) stampAnswer(subs *accountSubs, first, last *account.Account, m *Msg) *Msg {
-	if first != last && r.claimsOf(subs, base.View(Unmarked(m.Reply))).beyond[stampOf(first)] {
-		last = first
+// passage lists the accounts that a delivery has left as an answer, from the last to the first.
+type passage struct {
+	border api.Stamp
+	before *passage
+}
+
+// stampAnswer is stampDelivery for an answer that has passed some accounts. Its ack may skip any of
+// them, so its border is the nearest one from which the acks are imported, or else the first.
+func (r *Router) stampAnswer(subs *accountSubs, p *passage, m *Msg) *Msg {
+	for p.before != nil && !r.claimsOf(subs, base.View(Unmarked(m.Reply))).beyond[p.border] {
+		p = p.before
 	}
-	return r.stampDelivery(subs, stampOf(last), m)
+	return r.stampDelivery(subs, p.border, m)
 }
 
 // VoidStamp returns a message whose reply subject has api.VoidStamp in place of its stamp. That is

@@ -2,7 +2,6 @@ package router
 
 import (
 	"bytes"
-	"cmp"
 	"sync"
 
 	"weir/internal/auth/account"
@@ -311,8 +310,12 @@ func (r *Router) answerAlong(e *replyRoute, from Source, m *Msg) {
 		// If the answer has a reply subject, add a route in the opposite direction.
 		out.Reply = []byte(r.importing.replies.add(&replyRoute{in: e.to, to: e.in, subject: string(m.Reply), threshold: e.threshold}))
 	}
-	across := Source{may: min(from.may, Acknowledgement), batch: from.batch, crossings: from.crossings + 1, answerOf: cmp.Or(from.answerOf, e.in)}
-	if r.Publish(e.to, across, r.stampAnswer(r.subsOf(e.to), across.answerOf, e.in, &out)) == 0 {
+	across := Source{may: min(from.may, Acknowledgement), batch: from.batch, crossings: from.crossings + 1}
+	if isAck(Unmarked(m.Reply)) {
+		across.passed = &passage{stampOf(e.in), from.passed}
+		out = *r.stampAnswer(r.subsOf(e.to), across.passed, &out)
+	}
+	if r.Publish(e.to, across, &out) == 0 {
 		r.importing.replies.drop(e.name) // no answer will come
 		e.latency.failed(latencyNoRequestor)
 	}

@@ -3,7 +3,6 @@ package router
 import (
 	"time"
 
-	"weir/internal/auth/account"
 	"weir/internal/base"
 )
 
@@ -97,13 +96,12 @@ type Source struct {
 	// cluster.
 	returned  Kind
 	crossings uint8 // number of account boundaries that the message has crossed
-	// answerOf is the account in which an answer was published, once it has left that account.
-	answerOf *account.Account
-	client   Client
-	peer     Peer
-	cluster  string // the cluster of the leaf that the message came from
-	entry    string // see entryOf
-	batch    *Batch
+	passed    *passage
+	client    Client
+	peer      Peer
+	cluster   string // the cluster of the leaf that the message came from
+	entry     string // see entryOf
+	batch     *Batch
 	// answered is the gateway that already has the message, and target is the node that must get
 	// it; see gateway_replies.go.
 	answered, target Peer

@@ -310,20 +310,25 @@ func TestServiceWorkerAcknowledges(t *testing.T) {
 	}
 }
 
-// TestPullThroughABroker has a worker whose account imports the acks from the owner, or from the
-// broker, too.
-func TestPullThroughABroker(t *testing.T) {
-	for _, acksFrom := range []string{"OWNER", "BROKER"} {
+// TestPullThroughBrokers has a worker whose account pulls by way of NEAR and FAR, and imports the
+// acks from one of them or from the owner.
+func TestPullThroughBrokers(t *testing.T) {
+	for _, acksFrom := range []string{"OWNER", "FAR", "NEAR"} {
 		virtualtest.Case(t, acksFrom, func(t *testing.T) {
 			const exports = `exports: [{service: "$JS.API.CONSUMER.MSG.NEXT.>", response: stream}, {service: "$JS.ACK.>"}]`
 			const imports = `imports: [{service: {account: %s, subject: "$JS.API.CONSUMER.MSG.NEXT.>"}}, {service: {account: %s, subject: "$JS.ACK.>"}}]`
 			s := servertest.Start(t, `jetstream: enabled, accounts {
 				OWNER { jetstream: enabled, users: [{user: owner, password: pw}], `+exports+` }
-				BROKER { `+exports+`, `+fmt.Sprintf(imports, "OWNER", "OWNER")+` }
-				WORKER { users: [{user: worker, password: pw}], `+fmt.Sprintf(imports, "BROKER", acksFrom)+` } }`)
+				FAR { `+exports+`, `+fmt.Sprintf(imports, "OWNER", "OWNER")+` }
+				NEAR { `+exports+`, `+fmt.Sprintf(imports, "FAR", "FAR")+` }
+				WORKER { users: [{user: worker, password: pw}], `+fmt.Sprintf(imports, "NEAR", acksFrom)+` } }`)
 			owner, worker := servertest.Connect(t, s, "owner"), servertest.Connect(t, s, "worker")
 			queueJob(t, owner, "jobs")
-			request(t, worker, request(t, worker, "$JS.API.CONSUMER.MSG.NEXT.JOBS.W", "1").Reply, "+ACK")
+			job := request(t, worker, "$JS.API.CONSUMER.MSG.NEXT.JOBS.W", "1")
+			if !strings.HasPrefix(job.Reply, "$JS.ACK.JOBS.W.1.1.1.") {
+				t.Errorf("%s has a stamp, although there is one stream", job.Reply)
+			}
+			request(t, worker, job.Reply, "+ACK")
 			untilMessages(t, owner, "JOBS", 0)
 		})
 	}
