@@ -101,11 +101,16 @@ func PermitsAnswer(subj []byte, permits func([]byte) bool, denies func(string) b
 	if !isSignedAck(base.View(subj)) {
 		return permits(subj[len(subj)-len(reply):])
 	}
-	ack := reply
-	for isSignedAck(ack) { // a delivery may pass several imports
-		_, ack = splitSigned(ack)
-	}
+	ack := Unsigned(reply)
 	return !denies(ack) && (permits(subj) || permits(subj[len(subj)-len(ack):]))
+}
+
+// Unsigned returns the ack within a signed subject for another account, or else the subject.
+func Unsigned(subj string) string {
+	for isSignedAck(subj) { // a delivery may pass several imports
+		_, subj = splitSigned(subj)
+	}
+	return subj
 }
 
 // isSignedAck reports whether a subject has the form of a signed one for another account.

@@ -334,6 +334,37 @@ func TestPullThroughBrokers(t *testing.T) {
 	}
 }
 
+// TestDenyRulesOfALinkStopSignedAcks has the worker of a service on an edge.
+func TestDenyRulesOfALinkStopSignedAcks(t *testing.T) {
+	for _, c := range []struct {
+		user, remote string
+		left         int
+	}{{"", "", 0}, {`permissions: {publish: {deny: "$JS.ACK.>"}}`, "", 1}, {"", `deny_exports: "$JS.ACK.>"`, 1}} {
+		virtualtest.Case(t, c.user+c.remote, func(t *testing.T) {
+			hub := servertest.Start(t, `server_name: hub, jetstream: enabled, leafnodes { listen: "127.0.0.1:-1" }, accounts {
+				SHOP { jetstream: enabled, users: [{user: shop, password: pw}], imports: [{service: {account: HQ, subject: work}}] }
+				HQ { users: [{user: app, password: pw, `+c.user+`}], exports: [{service: work}] } }`)
+			edge := servertest.Start(t, fmt.Sprintf(`leafnodes { remotes: [{url: "nats-leaf://app:pw@%s", %s}] }`, hub.Leaves().Addr(), c.remote))
+			shop, worker := servertest.Connect(t, hub, "shop"), servertest.Connect(t, edge, "")
+			jobs := servertest.Subscribe(t, worker, "work", "")
+			time.Sleep(time.Minute)
+			mustAPI(t, shop, "STREAM.CREATE.JOBS", `{"name":"JOBS","retention":"workqueue"}`)
+			addWorkers(t, shop, "JOBS", `"deliver_subject":"work",`+explicitAcks)
+			request(t, shop, "JOBS", "")
+			job, err := jobs.NextMsg(basetest.Patience)
+			if err != nil {
+				t.Fatal(err)
+			}
+			published(t, worker, &nats.Msg{Subject: job.Reply})
+			if c.user != "" { // an older edge leaves the check to its hub
+				asOlderEdge(t, hub, "LMSG "+job.Reply+" 0\r\n\r\n")
+			}
+			time.Sleep(time.Second)
+			untilMessages(t, shop, "JOBS", c.left)
+		})
+	}
+}
+
 func TestTenantHearsNoAcksOfAnother(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		f := startFleet(t, 0)

@@ -80,7 +80,7 @@ func (l *link) Info() *router.PeerInfo { return &l.info }
 
 // Admits reports whether a message may go to the peer.
 func (l *link) Admits(subject []byte, queue string) bool {
-	out, subj := l.out.Load(), base.View(router.Unmarked(subject))
+	out, subj := l.out.Load(), router.Unsigned(base.View(router.Unmarked(subject)))
 	return out.passesTo(base.View(subject), queue) && !(strings.HasPrefix(subj, api.AckPrefix) && out.denies(subj))
 }
 
