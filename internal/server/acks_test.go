@@ -365,6 +365,35 @@ func TestDenyRulesOfALinkStopSignedAcks(t *testing.T) {
 	}
 }
 
+// TestTenantCannotChooseAStamp has two tenants that push to one service. A leaf node of one sends
+// a delivery whose reply subject is that of the other's job.
+func TestTenantCannotChooseAStamp(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		const tenant = `exports: [{service: "$JS.ACK.>"}], imports: [{service: {account: HQ, subject: work}}]`
+		s := servertest.Start(t, `jetstream: enabled, leafnodes { listen: "127.0.0.1:-1" }, accounts {
+			SHOP { jetstream: enabled, users: [{user: shop, password: pw}], `+tenant+` }
+			RIVAL { users: [{user: app, password: pw}], `+tenant+` }
+			HQ { users: [{user: hq, password: pw}], exports: [{service: work}]
+				imports: [{service: {account: SHOP, subject: "$JS.ACK.>"}}, {service: {account: RIVAL, subject: "$JS.ACK.JOBS.>"}}] } }`)
+		shop, office := servertest.Connect(t, s, "shop"), servertest.Connect(t, s, "hq")
+		jobs := servertest.Subscribe(t, office, "work", "")
+		mustAPI(t, shop, "STREAM.CREATE.JOBS", `{"name":"JOBS","retention":"workqueue"}`)
+		addWorkers(t, shop, "JOBS", `"deliver_subject":"work",`+explicitAcks)
+		request(t, shop, "JOBS", "")
+		job, err := jobs.NextMsg(basetest.Patience)
+		if err == nil {
+			asOlderEdge(t, s, "LMSG work "+job.Reply+"@JOBS 0\r\n\r\n")
+			job, err = jobs.NextMsg(time.Second)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		published(t, office, &nats.Msg{Subject: job.Reply})
+		time.Sleep(time.Second)
+		untilMessages(t, shop, "JOBS", 1)
+	})
+}
+
 func TestTenantHearsNoAcksOfAnother(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		f := startFleet(t, 0)
