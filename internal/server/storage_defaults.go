@@ -107,9 +107,11 @@ func (c *capacity) roomFor(wanted int64) int64 {
 }
 
 // defaultLimit is the room for streams, which follows the size of the index. It is at most three
-// quarters of the usable space, as in nats-server, unless streams have reserved more before. It is
-// at least three quarters of what the largest log would leave. It grows when the disk has much more
-// room, as when the operator has made some.
+// quarters of the usable space, as in nats-server, and at least three quarters of what the largest
+// log would leave. It grows when the disk has much more room, as when the operator has made some.
+//
+// A fuller disk has a little less usable space, because the file system's own records grow. So the
+// limit covers what streams have reserved before, up to a 64th beyond the room.
 func (c *capacity) defaultLimit(reserved int64) int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -122,7 +124,8 @@ func (c *capacity) defaultLimit(reserved int64) int64 {
 	}
 	p := c.promised
 	most := p.Usable / 4 * 3
-	return min(max(p.Streams+p.Index-b.Index, (p.Usable-min(diskwatch.MaxLog, most))/4*3), max(most, reserved))
+	room := max(p.Streams+p.Index-b.Index, (p.Usable-min(diskwatch.MaxLog, most))/4*3)
+	return max(min(room, most), min(reserved, room+p.Usable/64))
 }
 
 // measure returns the budget of the store, and the free bytes of its disk. What is stored counts as

@@ -155,22 +155,25 @@ func TestDefaultStoreAfterARestart(t *testing.T) {
 
 // The file system's own records grow with the files, and count neither as free nor as stored.
 func TestFullStreamOutlastsARestart(t *testing.T) {
-	virtualtest.Run(t, func(t *testing.T) {
-		v := newVolume(128 << 20)
-		s := v.start(t, "")
-		s.limitStream(s.Node().Room().MaxStore)
-		for _, messages := range []int{200, 1} {
-			for range messages {
-				if _, err := s.js.Publish(t.Context(), "S", make([]byte, 1<<19)); err != nil {
-					t.Fatal(err)
+	for name, others := range map[string]uint64{"own disk": 0, "shared disk": 40 << 20} {
+		virtualtest.Case(t, name, func(t *testing.T) {
+			v := newVolume(128 << 20)
+			v.others.Store(others)
+			s := v.start(t, "")
+			s.limitStream(s.Node().Room().MaxStore)
+			for _, messages := range []int{400, 50} {
+				for range messages {
+					if _, err := s.js.Publish(t.Context(), "S", make([]byte, 1<<18)); err != nil {
+						t.Fatal(err)
+					}
+					time.Sleep(50 * time.Millisecond)
 				}
-				time.Sleep(50 * time.Millisecond)
+				s.Shutdown()
+				v.others.Store(others + 1<<20)
+				s = v.start(t, "")
 			}
-			s.Shutdown()
-			v.others.Store(2 << 20)
-			s = v.start(t, "")
-		}
-	})
+		})
+	}
 }
 
 // The index of many subjects takes room from the streams.
