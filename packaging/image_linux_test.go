@@ -108,7 +108,7 @@ func TestImageStartsNoSecondStore(t *testing.T) {
 	must(t, os.Chown(data, 0, 0))
 	must(t, os.Chmod(data, 0o750))
 	c := im.run(t, service{"", volumes{"/data": data, "/tmp": t.TempDir()}, "-js"})
-	c.until(`/data may hold streams.*in place of those in /tmp/weir/weir, run chown -R 65532`)
+	c.until(`/data may hold streams.*in place of those in /tmp/weir/weir, make it writable for user 65532`)
 	c.remove()
 	must(t, os.Chmod(data, 0o755))
 	im.run(t, both).until(`weir: JetStream store /data/weir: .*permission denied.*chown -R 65532`)

@@ -51,7 +51,7 @@ func (s *Server) storeOf(cfg *config.Config) (storeFS, error) {
 		s.log.Noticef("JetStream stores its data in %s", dir)
 		for _, home := range storedir.Closed(fs, dir) {
 			s.log.Warnf("%s may hold streams, but this user cannot use it. To use them in place of those in %s, "+
-				"run chown -R %d on it, and start with --store_dir %[1]s", home, dir, os.Getuid())
+				"make it writable for user %d (chown -R), and start with --store_dir %[1]s", home, dir, os.Getuid())
 		}
 		if other := storedir.Overlooked(fs, dir); other != "" {
 			s.log.Noticef("nats-server has streams in %s. To take them over into a new store, start with --store_dir %[1]s", other)
