@@ -1,0 +1,200 @@
+package server_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"weir/internal/base/basetest"
+	"weir/internal/host/virtual/virtualtest"
+	"weir/internal/server/servertest"
+)
+
+// This file has the cases of docs/developers/acks.md whose deliveries go to another account.
+
+// TestServiceWorkerAcknowledges has workers of an account that does not import acks, with the
+// rights that 0.5.0 and 0.6.0 asked for. Their job takes an hour, and its message is replaced.
+func TestServiceWorkerAcknowledges(t *testing.T) {
+	for rights, want := range map[string]string{
+		`"_R_.>"`: "1", `"$JS.ACK.JOBS.W.>"`: "1", `{deny: "_R_.>"}`: "1", `{deny: ">"}, allow_responses: {expires: 2h}`: "1",
+		`{deny: "$JS.ACK.>"}`: "2", `{allow: "_R_.>", deny: "$JS.>"}`: "2",
+	} {
+		virtualtest.Case(t, rights, func(t *testing.T) {
+			s := servertest.Start(t, `jetstream: enabled, accounts {
+				SHOP { jetstream: enabled, users: [{user: shop, password: pw}], imports: [{service: {account: HQ, subject: work}}] }
+				HQ { users: [{user: hq, password: pw, permissions: {publish: `+rights+`}}], exports: [{service: work}] } }`)
+			shop, office := servertest.Connect(t, s, "shop"), servertest.Connect(t, s, "hq")
+			jobs := servertest.Subscribe(t, office, "work", "")
+			mustAPI(t, shop, "STREAM.CREATE.JOBS", `{"name":"JOBS","subjects":["a","b"],"max_msgs_per_subject":1}`)
+			addWorkers(t, shop, "JOBS", `"deliver_subject":"work","ack_policy":"all","ack_wait":36000000000000`)
+			var replies []string
+			for _, subj := range []string{"a", "b", "b"} {
+				request(t, shop, subj, "")
+				job, err := jobs.NextMsg(basetest.Patience)
+				if err != nil {
+					t.Fatal(err)
+				}
+				replies = append(replies, job.Reply)
+			}
+			time.Sleep(time.Hour)
+			published(t, office, &nats.Msg{Subject: replies[1]})
+			time.Sleep(time.Second)
+			if n := servertest.Pick(t, mustAPI(t, shop, "CONSUMER.INFO.JOBS.W", ""), "num_ack_pending"); n != want {
+				t.Errorf("%s messages wait for an ack, want %s", n, want)
+			}
+		})
+	}
+}
+
+// TestPullThroughBrokers has a worker whose account pulls by way of NEAR and FAR, and imports the
+// acks from one of them or from the owner.
+func TestPullThroughBrokers(t *testing.T) {
+	for _, acksFrom := range []string{"OWNER", "FAR", "NEAR"} {
+		virtualtest.Case(t, acksFrom, func(t *testing.T) {
+			const exports = `exports: [{service: "$JS.API.CONSUMER.MSG.NEXT.>", response: stream}, {service: "$JS.ACK.>"}]`
+			const imports = `imports: [{service: {account: %s, subject: "$JS.API.CONSUMER.MSG.NEXT.>"}}, {service: {account: %s, subject: "$JS.ACK.>"}}]`
+			s := servertest.Start(t, `jetstream: enabled, accounts {
+				OWNER { jetstream: enabled, users: [{user: owner, password: pw}], `+exports+` }
+				FAR { `+exports+`, `+fmt.Sprintf(imports, "OWNER", "OWNER")+` }
+				NEAR { `+exports+`, `+fmt.Sprintf(imports, "FAR", "FAR")+` }
+				WORKER { users: [{user: worker, password: pw}], `+fmt.Sprintf(imports, "NEAR", acksFrom)+` } }`)
+			owner, worker := servertest.Connect(t, s, "owner"), servertest.Connect(t, s, "worker")
+			queueJob(t, owner, "jobs")
+			job := request(t, worker, "$JS.API.CONSUMER.MSG.NEXT.JOBS.W", "1")
+			if !strings.HasPrefix(job.Reply, "$JS.ACK.JOBS.W.1.1.1.") {
+				t.Errorf("%s has a stamp, although there is one stream", job.Reply)
+			}
+			request(t, worker, job.Reply, "+ACK")
+			untilMessages(t, owner, "JOBS", 0)
+		})
+	}
+}
+
+// TestDenyRulesOfALinkStopSignedAcks has the worker of a service on an edge.
+func TestDenyRulesOfALinkStopSignedAcks(t *testing.T) {
+	for _, c := range []struct {
+		user, remote string
+		left         int
+	}{{"", "", 0}, {`permissions: {publish: {deny: "$JS.ACK.>"}}`, "", 1}, {"", `deny_exports: "$JS.ACK.>"`, 1}} {
+		virtualtest.Case(t, c.user+c.remote, func(t *testing.T) {
+			hub := servertest.Start(t, `server_name: hub, jetstream: enabled, leafnodes { listen: "127.0.0.1:-1" }, accounts {
+				SHOP { jetstream: enabled, users: [{user: shop, password: pw}], imports: [{service: {account: HQ, subject: work}}] }
+				HQ { users: [{user: app, password: pw, `+c.user+`}], exports: [{service: work}] } }`)
+			edge := servertest.Start(t, fmt.Sprintf(`leafnodes { remotes: [{url: "nats-leaf://app:pw@%s", %s}] }`, hub.Leaves().Addr(), c.remote))
+			shop, worker := servertest.Connect(t, hub, "shop"), servertest.Connect(t, edge, "")
+			jobs := servertest.Subscribe(t, worker, "work", "")
+			time.Sleep(time.Minute)
+			mustAPI(t, shop, "STREAM.CREATE.JOBS", `{"name":"JOBS","retention":"workqueue"}`)
+			addWorkers(t, shop, "JOBS", `"deliver_subject":"work",`+explicitAcks)
+			request(t, shop, "JOBS", "")
+			job, err := jobs.NextMsg(basetest.Patience)
+			if err != nil {
+				t.Fatal(err)
+			}
+			published(t, worker, &nats.Msg{Subject: job.Reply})
+			if c.user != "" { // an older edge leaves the check to its hub
+				asOlderEdge(t, hub, "LMSG "+job.Reply+" 0\r\n\r\n")
+			}
+			time.Sleep(time.Second)
+			untilMessages(t, shop, "JOBS", c.left)
+		})
+	}
+}
+
+// TestTenantCannotChooseAStamp has two tenants that push to one service. A leaf node of one sends
+// a delivery whose reply subject is that of the other's job.
+func TestTenantCannotChooseAStamp(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		const tenant = `exports: [{service: "$JS.ACK.>"}], imports: [{service: {account: HQ, subject: work}}]`
+		s := servertest.Start(t, `jetstream: enabled, leafnodes { listen: "127.0.0.1:-1" }, accounts {
+			SHOP { jetstream: enabled, users: [{user: shop, password: pw}], `+tenant+` }
+			RIVAL { users: [{user: app, password: pw}], `+tenant+` }
+			HQ { users: [{user: hq, password: pw}], exports: [{service: work}]
+				imports: [{service: {account: SHOP, subject: "$JS.ACK.>"}}, {service: {account: RIVAL, subject: "$JS.ACK.JOBS.>"}}] } }`)
+		shop, office := servertest.Connect(t, s, "shop"), servertest.Connect(t, s, "hq")
+		jobs := servertest.Subscribe(t, office, "work", "")
+		mustAPI(t, shop, "STREAM.CREATE.JOBS", `{"name":"JOBS","retention":"workqueue"}`)
+		addWorkers(t, shop, "JOBS", `"deliver_subject":"work",`+explicitAcks)
+		request(t, shop, "JOBS", "")
+		job, err := jobs.NextMsg(basetest.Patience)
+		if err == nil {
+			asOlderEdge(t, s, "LMSG work "+job.Reply+"@JOBS 0\r\n\r\n")
+			job, err = jobs.NextMsg(time.Second)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		published(t, office, &nats.Msg{Subject: job.Reply})
+		time.Sleep(time.Second)
+		untilMessages(t, shop, "JOBS", 1)
+	})
+}
+
+func TestTenantHearsNoAcksOfAnother(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		f := startFleet(t, 0)
+		acks, jobs := servertest.Subscribe(t, f.tenant.nc, "$JS.ACK.>", ""), servertest.Subscribe(t, f.office.nc, "work.hub", "")
+		servertest.Subscribe(t, f.office.nc, "work.tenant", "")
+		request(t, f.hub.nc, "orders", "")
+		job, err := jobs.NextMsg(basetest.Patience)
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		request(t, f.office.nc, job.Reply, "+TERM the card is blocked")
+		if m, err := acks.NextMsg(time.Second); err == nil {
+			t.Errorf("the tenant reads %q", m.Data)
+		}
+	})
+}
+
+// TestDeliveryWithoutAcksKeepsItsMetadata pushes to a service whose account imports no acks.
+func TestDeliveryWithoutAcksKeepsItsMetadata(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		shop, office := shopAndOffice(t, "")
+		feed := servertest.Subscribe(t, office, "from.shop", "")
+		mustAPI(t, shop, "STREAM.CREATE.FEED", `{"name":"FEED"}`)
+		addWorkers(t, shop, "FEED", `"deliver_subject":"from.shop","ack_policy":"none"`)
+		request(t, shop, "FEED", "")
+		m, err := feed.NextMsg(basetest.Patience)
+		if err == nil {
+			_, err = m.Metadata()
+		}
+		if err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// TestAckReturnsThroughTwoImports reports progress first. After the import has ended, no ack
+// returns.
+func TestAckReturnsThroughTwoImports(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		const accounts = `jetstream: enabled, accounts {
+			SHOP { jetstream: enabled, users: [{user: shop, password: pw}], imports: [%s] }
+			RELAY { exports: [{service: work}], imports: [{service: {account: HQ, subject: work}}] }
+			HQ { users: [{user: hq, password: pw}], exports: [{service: work}] } }`
+		s := servertest.StartReloaded(t, fmt.Sprintf(accounts, "{service: {account: RELAY, subject: work}}"))
+		shop, office := s.User("shop"), s.User("hq")
+		jobs := servertest.Subscribe(t, office, "work", "")
+		mustAPI(t, shop, "STREAM.CREATE.JOBS", `{"name":"JOBS","retention":"workqueue"}`)
+		addWorkers(t, shop, "JOBS", `"deliver_subject":"work",`+explicitAcks)
+		for left := range 2 {
+			request(t, shop, "JOBS", "")
+			job, err := jobs.NextMsg(basetest.Patience)
+			if err != nil {
+				t.Fatal(err)
+			}
+			request(t, office, job.Reply, "+WPI")
+			if left == 1 {
+				s.MustChange(fmt.Sprintf(accounts, "{service: {account: HQ, subject: work}, to: other}"))
+			}
+			published(t, office, &nats.Msg{Subject: job.Reply})
+			time.Sleep(time.Second)
+			untilMessages(t, shop, "JOBS", left)
+		}
+	})
+}
