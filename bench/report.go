@@ -96,7 +96,8 @@ func cpuModel() string {
 	defer f.Close()
 	for lines := bufio.NewScanner(f); lines.Scan(); {
 		if name, value, ok := strings.Cut(lines.Text(), ":"); ok && strings.TrimSpace(name) == "model name" {
-			return strings.TrimSpace(value)
+			model, _, _ := strings.Cut(strings.ReplaceAll(value, "(R)", ""), " Processor") // to fit a line
+			return strings.TrimSpace(model)
 		}
 	}
 	return runtime.GOARCH
