@@ -212,6 +212,7 @@ func TestMistakesOfTheFirstDay(t *testing.T) {
 		s.scene("ACK_WAIT", streamConfig{}).consumer(consumerConfig{AckWait: 30000})
 		s.scene("TOKEN", streamConfig{}).consumer(consumerConfig{}, "weir.order_by=subject:3")
 		header := s.scene("HEADER", streamConfig{})
+		time.Sleep(time.Minute) // The leaders spread first. A new leader counts the messages anew.
 		header.send(20)
 		header.take(header.consumer(consumerConfig{}, "weir.order_by=header:Customer"), 20, jetstream.Msg.Ack)
 		s.wantNoProblem("DAYS")
