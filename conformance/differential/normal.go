@@ -71,6 +71,9 @@ var volatile = map[string]bool{
 	"peer": true, "pause_remaining": true, "pinned_client_id": true, "pinned_ts": true,
 }
 
+// strictAdvice is what Weir adds to the refusal of an unknown field.
+const strictAdvice = ". Upgrade the client, or set jetstream.strict to false on the servers"
+
 // normal replaces or removes the values of a document that may differ between the servers.
 func normal(doc any) any {
 	switch doc := doc.(type) {
@@ -87,6 +90,8 @@ func normal(doc any) any {
 			case k == "state" && isMap(v):
 				out[k] = state(v.(map[string]any))
 			case k == "error" && doc["lag"] != nil: // Weir reports an origin's error at once
+			case k == "description" && fmt.Sprint(doc["err_code"]) == fmt.Sprint(badJSON):
+				out[k] = strings.TrimSuffix(fmt.Sprint(v), strictAdvice)
 			case k == "hdrs":
 				out[k] = headerLines(v)
 			// Weir does not show the stream's -1 on a consumer.
