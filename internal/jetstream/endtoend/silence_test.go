@@ -107,10 +107,9 @@ func TestLeaderOutlastsASilence(t *testing.T) {
 	} {
 		virtualtest.Case(t, name, func(t *testing.T) {
 			w := startWired(t, 3)
-			for _, other := range c.towards {
-				virtualtest.Network(t).SetLag("n1", other, c.roundTrip/2)
-				virtualtest.Network(t).SetLag(other, "n1", c.roundTrip/2)
-			}
+			// All lines are equally long. A server that alone is far away gives its leaderships up.
+			apart(t, c.roundTrip, "n1", "n2", "n3")
+			apart(t, c.roundTrip, "n2", "n3")
 			for range 5 {
 				time.Sleep(2030 * time.Millisecond) // each silence begins at another point between two pings
 				w.cut(true, c.towards...)
