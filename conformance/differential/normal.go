@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/nats-io/nats.go"
+
+	"weir/conformance/internal/trial"
 )
 
 // document returns an answer in the form in which it is compared.
@@ -71,9 +73,6 @@ var volatile = map[string]bool{
 	"peer": true, "pause_remaining": true, "pinned_client_id": true, "pinned_ts": true,
 }
 
-// strictAdvice is what Weir adds to the refusal of an unknown field.
-const strictAdvice = ". Upgrade the client, or set jetstream.strict to false on the servers"
-
 // normal replaces or removes the values of a document that may differ between the servers.
 func normal(doc any) any {
 	switch doc := doc.(type) {
@@ -91,7 +90,7 @@ func normal(doc any) any {
 				out[k] = state(v.(map[string]any))
 			case k == "error" && doc["lag"] != nil: // Weir reports an origin's error at once
 			case k == "description" && fmt.Sprint(doc["err_code"]) == fmt.Sprint(badJSON):
-				out[k] = strings.TrimSuffix(fmt.Sprint(v), strictAdvice)
+				out[k] = strings.TrimSuffix(fmt.Sprint(v), trial.StrictAdvice)
 			case k == "hdrs":
 				out[k] = headerLines(v)
 			// Weir does not show the stream's -1 on a consumer.

@@ -35,6 +35,9 @@ var changing = regexp.MustCompile(`"(created|ts|timestamp|last_active|first_ts|l
 // goNames matches the names of Go types in JSON errors, which differ between the programs.
 var goNames = regexp.MustCompile(`Go (struct field \w*|value of type [\w.]+)`)
 
+// StrictAdvice is what Weir adds to the refusal of an unknown field.
+const StrictAdvice = ". Upgrade the client, or set jetstream.strict to false on the servers"
+
 // Normalized is a message as text, without what differs from run to run.
 func Normalized(m *nats.Msg) string {
 	var b strings.Builder
@@ -53,6 +56,7 @@ func Normalized(m *nats.Msg) string {
 	if err != nil {
 		return err.Error()
 	}
-	b.WriteString(goNames.ReplaceAllString(changing.ReplaceAllString(string(text), `"$1$2":"-"`), "Go"))
+	body := strings.ReplaceAll(string(text), StrictAdvice, "")
+	b.WriteString(goNames.ReplaceAllString(changing.ReplaceAllString(body, `"$1$2":"-"`), "Go"))
 	return b.String()
 }
