@@ -52,19 +52,39 @@ func (r *Router) stampDelivery(subs *accountSubs, border api.Stamp, m *Msg) *Msg
 	return &out
 }
 
-// passage lists the accounts that a delivery has left as an answer, from the last to the first.
+// passage lists the accounts that a delivery leaves as an answer, from the last to the first.
 type passage struct {
 	border api.Stamp
 	before *passage
 }
 
-// stampAnswer is stampDelivery for an answer that has passed some accounts. Its ack may skip any of
-// them, so its border is the nearest one from which the acks are imported, or else the first.
-func (r *Router) stampAnswer(subs *accountSubs, p *passage, m *Msg) *Msg {
-	for p.before != nil && !r.claimsOf(subs, base.View(Unmarked(m.Reply))).beyond[p.border] {
-		p = p.before
+// passageOf returns the passage of the answers to a request in an account.
+func passageOf(acc *account.Account, request string, crossings int) *passage {
+	p := &passage{border: stampOf(acc)}
+	if im, there := importOf(acc, request); im != nil && crossings < maxCrossings {
+		p.before = passageOf(im.From, there, crossings+1)
 	}
-	return r.stampDelivery(subs, p.border, m)
+	return p
+}
+
+// stamp returns the stamp for a delivery at the end of the passage, where there are these claims.
+// It needs none if only one of the accounts has a claim. Otherwise it gets that of the first,
+// because its ack may skip the others.
+func (p *passage) stamp(c claims) api.Stamp {
+	for ; c.besides(p.border); p = p.before {
+		if p.before == nil {
+			return p.border
+		}
+	}
+	return api.NoStamp
+}
+
+// stampAnswer is stampDelivery for an answer that has passed some accounts.
+func (r *Router) stampAnswer(subs *accountSubs, p *passage, m *Msg) *Msg {
+	if stamp := p.stamp(r.claimsOf(subs, base.View(Unmarked(m.Reply)))); stamp != api.NoStamp {
+		return r.stampDelivery(subs, stamp, m)
+	}
+	return m
 }
 
 // VoidStamp returns a message whose reply subject has api.VoidStamp in place of its stamp. That is
@@ -76,16 +96,25 @@ func VoidStamp(m *Msg) *Msg {
 	return &out
 }
 
+// limitsBytes is true for every pull with max_bytes, and false for most other messages.
+func limitsBytes(subj string, m *Msg) bool {
+	return strings.HasPrefix(subj, "$JS.") && bytes.Contains(m.Payload, []byte("max_bytes"))
+}
+
 // withStampBytes adds api.StampBytesHeader to a pull that leaves by a border, if its deliveries
-// will get a stamp. subj is the subject that the pull has beyond the border.
-func (r *Router) withStampBytes(account string, border api.Stamp, subj []byte, m *Msg) *Msg {
-	request, _ := api.CutPrefix(base.View(subj))
+// will get a stamp at the end of p. subj is the subject that the pull has beyond the border.
+func (r *Router) withStampBytes(account string, p *passage, subj string, m *Msg) *Msg {
+	request, _ := api.CutPrefix(subj)
 	names, isPull := strings.CutPrefix(request, api.NextPrefix[len(api.Prefix):])
-	if !isPull || !bytes.Contains(m.Payload, []byte("max_bytes")) || !r.claimsOf(r.named(account), api.AckPrefix+names+".1").besides(border) {
+	if !isPull {
+		return m
+	}
+	stamp := p.stamp(r.claimsOf(r.named(account), api.AckPrefix+names+".1"))
+	if stamp == api.NoStamp {
 		return m
 	}
 	out := *m
-	out.Header = wire.SetHeader(m.Header, api.StampBytesHeader, strconv.Itoa(border.Len()))
+	out.Header = wire.SetHeader(m.Header, api.StampBytesHeader, strconv.Itoa(stamp.Len()))
 	return &out
 }
 
@@ -139,11 +168,13 @@ func (r *Router) ToBorder(account string, border api.Stamp, leadsOn bool, m *Msg
 		}
 		return "from another JetStream"
 	})
-	subj := Unmarked(m.Route())
-	if !isAck(subj) {
-		return r.withStampBytes(account, border, subj, m)
+	switch subj := Unmarked(m.Route()); {
+	case isAck(subj):
+		return withAck(m, r.ackAcross(r.named(account), border, leadsOn, base.View(subj)))
+	case limitsBytes(base.View(subj), m):
+		return r.withStampBytes(account, &passage{border: border}, base.View(subj), m)
 	}
-	return withAck(m, r.ackAcross(r.named(account), border, leadsOn, base.View(subj)))
+	return m
 }
 
 // withAck returns an ack with the subject that ackAcross has returned, or nil if it stays.
@@ -162,11 +193,11 @@ func (r *Router) toAccount(s *Sub, m *Msg) *Msg {
 	if isAck(m.Route()) {
 		return withAck(m, r.ackAcross(s.subs, stampOf(s.service.From), true, base.View(m.Route())))
 	}
-	if !strings.HasPrefix(s.service.Mapping.To(), "$JS.") {
+	if !limitsBytes(s.service.Mapping.To(), m) {
 		return m
 	}
 	there, _ := s.service.Mapping.Apply(string(m.Route()))
-	return r.withStampBytes(s.subs.name, stampOf(s.service.From), []byte(there), m)
+	return r.withStampBytes(s.subs.name, passageOf(s.service.From, there, 1), there, m)
 }
 
 // ackSubjectFor returns the reply subject for a delivery to a service of the workers' account.

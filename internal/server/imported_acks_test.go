@@ -1,6 +1,7 @@
 package server_test
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -10,6 +11,7 @@ import (
 
 	"weir/internal/base/basetest"
 	"weir/internal/host/virtual/virtualtest"
+	"weir/internal/protocol/api"
 	"weir/internal/server/servertest"
 )
 
@@ -49,26 +51,66 @@ func TestServiceWorkerAcknowledges(t *testing.T) {
 	}
 }
 
-// TestPullThroughBrokers has a worker whose account pulls by way of NEAR and FAR, and imports the
-// acks from one of them or from the owner.
+// startBrokers starts a server on which WORKER pulls by way of NEAR and FAR from OWNER. acks says
+// from which accounts FAR, NEAR and WORKER import the acks. It returns a client of each account.
+func startBrokers(t *testing.T, acks [3]string) (clients []*nats.Conn) {
+	names, accounts := []string{"OWNER", "FAR", "NEAR", "WORKER"}, ""
+	for i, name := range names {
+		var imports []string
+		if i > 0 {
+			imports = []string{`{service: {account: ` + names[i-1] + `, subject: "$JS.API.CONSUMER.MSG.NEXT.JOBS.W"}}`}
+			for from := range strings.FieldsSeq(acks[i-1]) {
+				imports = append(imports, `{service: {account: `+from+`, subject: "$JS.ACK.>"}}`)
+			}
+		}
+		accounts += fmt.Sprintf(`%s { jetstream: enabled, users: [{user: %[1]s, password: pw}], imports: [%s]
+			exports: [{service: "$JS.API.CONSUMER.MSG.NEXT.>", response: stream}, {service: "$JS.ACK.>"}] }
+			`, name, strings.Join(imports, ", "))
+	}
+	s := servertest.Start(t, "jetstream: enabled, accounts {\n"+accounts+"}")
+	for _, name := range names {
+		clients = append(clients, servertest.Connect(t, s, name))
+	}
+	return clients
+}
+
+// TestPullThroughBrokers checks that an ack takes any way that leads to the owner, and that a pull
+// gets as many bytes as it has asked for.
 func TestPullThroughBrokers(t *testing.T) {
-	for _, acksFrom := range []string{"OWNER", "FAR", "NEAR"} {
-		virtualtest.Case(t, acksFrom, func(t *testing.T) {
-			const exports = `exports: [{service: "$JS.API.CONSUMER.MSG.NEXT.>", response: stream}, {service: "$JS.ACK.>"}]`
-			const imports = `imports: [{service: {account: %s, subject: "$JS.API.CONSUMER.MSG.NEXT.>"}}, {service: {account: %s, subject: "$JS.ACK.>"}}]`
-			s := servertest.Start(t, `jetstream: enabled, accounts {
-				OWNER { jetstream: enabled, users: [{user: owner, password: pw}], `+exports+` }
-				FAR { `+exports+`, `+fmt.Sprintf(imports, "OWNER", "OWNER")+` }
-				NEAR { `+exports+`, `+fmt.Sprintf(imports, "FAR", "FAR")+` }
-				WORKER { users: [{user: worker, password: pw}], `+fmt.Sprintf(imports, "NEAR", acksFrom)+` } }`)
-			owner, worker := servertest.Connect(t, s, "owner"), servertest.Connect(t, s, "worker")
+	for _, c := range []struct {
+		acks      [3]string
+		isStamped bool
+	}{
+		{[3]string{"OWNER", "FAR", "NEAR"}, false},
+		{[3]string{"OWNER", "FAR", "FAR"}, false},
+		{[3]string{"OWNER", "FAR", "OWNER"}, false},
+		{[3]string{"", "", "OWNER NEAR"}, true},
+		{[3]string{"", "OWNER", "FAR NEAR"}, true},
+		{[3]string{"OWNER", "OWNER FAR", "OWNER"}, true},
+	} {
+		virtualtest.Case(t, strings.Join(c.acks[:], ","), func(t *testing.T) {
+			const pull = "$JS.API.CONSUMER.MSG.NEXT.JOBS.W"
+			clients := startBrokers(t, c.acks)
+			owner, worker := clients[0], clients[3]
 			queueJob(t, owner, "jobs")
-			job := request(t, worker, "$JS.API.CONSUMER.MSG.NEXT.JOBS.W", "1")
-			if !strings.HasPrefix(job.Reply, "$JS.ACK.JOBS.W.1.1.1.") {
-				t.Errorf("%s has a stamp, although there is one stream", job.Reply)
+			job := request(t, worker, pull, "1")
+			if api.IsStamped(job.Reply) != c.isStamped {
+				t.Errorf("the job has the ack subject %s", job.Reply)
 			}
 			request(t, worker, job.Reply, "+ACK")
 			untilMessages(t, owner, "JOBS", 0)
+
+			request(t, owner, "jobs", "")
+			inbox := servertest.Subscribe(t, worker, nats.NewInbox(), "")
+			published(t, worker, &nats.Msg{Subject: pull, Reply: inbox.Subject, Data: []byte(`{"batch":9,"max_bytes":999,"expires":1000000000}`)})
+			job, err := inbox.NextMsg(time.Minute)
+			end, err2 := inbox.NextMsg(time.Minute)
+			if err := errors.Join(err, err2); err != nil {
+				t.Fatal(err)
+			}
+			if left, want := end.Header.Get("Nats-Pending-Bytes"), fmt.Sprint(999-job.Size()); left != want {
+				t.Errorf("the consumer says that %s bytes are left, and the client counts %s", left, want)
+			}
 		})
 	}
 }
@@ -197,4 +239,29 @@ func TestAckReturnsThroughTwoImports(t *testing.T) {
 			untilMessages(t, shop, "JOBS", left)
 		}
 	})
+}
+
+// Each import signs the ack subject once more, and a deny rule must see through all signatures.
+func TestDenyRuleStopsAckThroughThreeImports(t *testing.T) {
+	for denied, left := range map[string]int{"other": 0, "$JS.ACK.>": 1} {
+		virtualtest.Case(t, denied, func(t *testing.T) {
+			s := servertest.Start(t, `jetstream: enabled, accounts {
+				SHOP { jetstream: enabled, users: [{user: shop, password: pw}], imports: [{service: {account: NEAR, subject: work}}] }
+				NEAR { exports: [{service: work}], imports: [{service: {account: FAR, subject: work}}] }
+				FAR { exports: [{service: work}], imports: [{service: {account: HQ, subject: work}}] }
+				HQ { users: [{user: hq, password: pw, permissions: {publish: {deny: "`+denied+`"}}}], exports: [{service: work}] } }`)
+			shop, office := servertest.Connect(t, s, "shop"), servertest.Connect(t, s, "hq")
+			jobs := servertest.Subscribe(t, office, "work", "")
+			mustAPI(t, shop, "STREAM.CREATE.JOBS", `{"name":"JOBS","retention":"workqueue"}`)
+			addWorkers(t, shop, "JOBS", `"deliver_subject":"work",`+explicitAcks)
+			request(t, shop, "JOBS", "")
+			job, err := jobs.NextMsg(basetest.Patience)
+			if err != nil {
+				t.Fatal(err)
+			}
+			published(t, office, &nats.Msg{Subject: job.Reply})
+			time.Sleep(time.Second)
+			untilMessages(t, shop, "JOBS", left)
+		})
+	}
 }
