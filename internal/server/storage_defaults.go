@@ -111,7 +111,7 @@ func (c *capacity) roomFor(wanted int64) int64 {
 // log would leave. It grows when the disk has much more room, as when the operator has made some.
 //
 // A fuller disk has a little less usable space, because the file system's own records grow. So the
-// limit covers what streams have reserved before, up to a 64th beyond the room.
+// limit covers what streams have reserved before, but takes at most a fifth of the log's room.
 func (c *capacity) defaultLimit(reserved int64) int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -125,7 +125,7 @@ func (c *capacity) defaultLimit(reserved int64) int64 {
 	p := c.promised
 	most := p.Usable / 4 * 3
 	room := max(p.Streams+p.Index-b.Index, (p.Usable-min(diskwatch.MaxLog, most))/4*3)
-	return max(min(room, most), min(reserved, room+p.Usable/64))
+	return max(min(room, most), min(reserved, room+p.Log/5))
 }
 
 // measure returns the budget of the store, and the free bytes of its disk. What is stored counts as

@@ -176,6 +176,21 @@ func TestFullStreamOutlastsARestart(t *testing.T) {
 	}
 }
 
+func TestDefaultStoreAfterOthersHaveTakenTheRoom(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		v := newVolume(100 << 30)
+		s := v.start(t, "")
+		s.limitStream(70 << 30)
+		s.Shutdown()
+		v.others.Store(50 << 30)
+		s = v.start(t, "")
+		time.Sleep(time.Minute)
+		if got := s.Node().Room().MaxStore; got > int64(v.least.Load()) {
+			t.Errorf("streams may use %d MiB, and %d MiB are free", got>>20, v.least.Load()>>20)
+		}
+	})
+}
+
 // The index of many subjects takes room from the streams.
 func TestSmallKeysReachTheDefaultLimitFirst(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
