@@ -1,6 +1,7 @@
 package groupstate
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -84,7 +85,8 @@ func FuzzApply(f *testing.F) {
 	})
 }
 
-// FuzzNew overwrites a key in a machine's store. Loading must either succeed or report corruption.
+// FuzzNew overwrites a key in a machine's store. Loading must succeed, report corruption, or ask
+// for an upgrade.
 func FuzzNew(f *testing.F) {
 	m, sound := sample(f, api.InterestRetention)
 	var ops consumer.Ops
@@ -96,6 +98,7 @@ func FuzzNew(f *testing.F) {
 		f.Fatal(err)
 	}
 	f.Add(keyRelease, []byte(`{"filters":["s.>"],"from":1,"last":9}`))
+	f.Add(keyLevel, []byte{base.Format + 1})
 	if err := sound.ScanKeys(nil, func(key, value []byte) bool {
 		f.Add(key, value)
 		return true
@@ -107,7 +110,7 @@ func FuzzNew(f *testing.F) {
 		store.Set(key, value)
 		m, err := New(store, 1)
 		if err != nil {
-			if !base.IsCorrupt(err) {
+			if !base.IsCorrupt(err) && !strings.HasSuffix(err.Error(), "upgrade this server") {
 				t.Fatal(err)
 			}
 			return
