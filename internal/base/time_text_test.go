@@ -24,3 +24,20 @@ func TestTimesOfUsers(t *testing.T) {
 		}
 	}
 }
+
+// FuzzTimeText checks that a time that users can write reads back from the form that Weir prints.
+func FuzzTimeText(f *testing.F) {
+	for _, text := range []string{"1d12h", "90m", "2026-12-24 18:00", "2026-12-24 18:00:00 UTC", "2026-12-24T18:00:00+01:00"} {
+		f.Add(text)
+	}
+	now := time.Date(2026, 1, 2, 12, 0, 0, 0, time.UTC)
+	f.Fuzz(func(t *testing.T, text string) {
+		at, err := ParseTime(text, now)
+		if at = at.UTC(); err != nil || at.Year() < 0 || at.Year() > 9999 {
+			return
+		}
+		if back, err := ParseTime(FormatTime(at), now); err != nil || back.Unix() != at.Unix() {
+			t.Fatalf("%q is %v, which reads back as %v, %v", text, at, back, err)
+		}
+	})
+}

@@ -98,3 +98,19 @@ func TestNewerNoteReplacesARestoredOne(t *testing.T) {
 		})
 	}
 }
+
+// FuzzJournal checks that a note that decodes is found again in a journal, whatever follows it.
+func FuzzJournal(f *testing.F) {
+	epoch := time.UnixMilli(0)
+	f.Add(appendNote(nil, inboxA, note{reply: "_INBOX.a", open: Count{7, 0}, until: epoch.Add(time.Hour)}, epoch), []byte{3, 1})
+	f.Fuzz(func(t *testing.T, block, rest []byte) {
+		key, n, ok := decodeNote(block, epoch)
+		if !ok {
+			return
+		}
+		notes := decodeJournal(append(appendRecords([]byte{journalVersion}, map[noteKey]note{key: n}), rest...))
+		if got, found := notes[key]; !found || got.reply != n.reply || got.open != n.open {
+			t.Fatalf("%+v reads back as %+v, %v", n, got, found)
+		}
+	})
+}

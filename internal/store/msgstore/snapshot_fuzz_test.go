@@ -3,6 +3,8 @@ package msgstore
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
+	"io"
 	"slices"
 	"testing"
 
@@ -99,6 +101,49 @@ func FuzzIndexRecords(f *testing.F) {
 			if err != nil && !base.IsCorrupt(err) {
 				t.Fatal(err)
 			}
+		}
+	})
+}
+
+// FuzzRound gives a follower a round of arbitrary frames with correct checksums. The store can be
+// read after any round, and is unchanged unless the catch-up is done or a merge has begun.
+func FuzzRound(f *testing.F) {
+	// behind returns a follower that lacks messages, deletions, an erasure and keys.
+	behind := func(t testing.TB) *pair {
+		p := newPair(t, 1, vfs.NewMem())
+		p.fill(4)
+		p.catchUp()
+		p.fill(2)
+		p.remove(2, false)
+		p.remove(3, true)
+		return p
+	}
+	receive := func(p *pair, ask func(request []byte) io.Reader) (done bool, err error) {
+		return p.follower.CatchUp(&Round{
+			History: []byte("history"), Includes: func([]byte) bool { return true }, Continues: true, IsStopped: never,
+			Begin: func(Lack) error { return nil }, Wrote: func(int) error { return nil }, Whole: func(error) {}, Ask: ask,
+		})
+	}
+	p := behind(f)
+	image, err := p.s.Snapshot()
+	p.must(err)
+	_, err = receive(p, func(request []byte) io.Reader {
+		var out bytes.Buffer
+		p.must(image.WriteRound(&out, request, never))
+		f.Add(frames(out.Bytes()))
+		return &out
+	})
+	p.must(errors.Join(err, image.Close()))
+	f.Fuzz(func(t *testing.T, bare []byte) {
+		p := behind(t)
+		before, err := p.follower.Hash()
+		p.must(err)
+		done, failed := receive(p, func([]byte) io.Reader { return bytes.NewReader(sealFrames(bare)) })
+		if p.follower.Err() != nil {
+			return
+		}
+		if after, err := p.follower.Hash(); err != nil || !done && after != before {
+			t.Fatalf("after a round that ended with %v, the hash is %x, %v, and was %x", failed, after, err, before)
 		}
 	})
 }
