@@ -127,6 +127,15 @@ type lines []line
 // Mean is the geometric mean of the ratios.
 func (all lines) Mean() float64 { return all.MeanLine().Ratio() }
 
+// Spread describes the ratios, because a few large ones raise the mean.
+func (all lines) Spread() string {
+	var ratios []float64
+	for _, l := range all {
+		ratios = append(ratios, l.Ratio())
+	}
+	return fmt.Sprintf("range from %.1f to %.0f, and their median is %.1f", slices.Min(ratios), slices.Max(ratios), median(ratios))
+}
+
 // MeanLine has the geometric means of the rates.
 func (all lines) MeanLine() line {
 	var peer, weir float64

@@ -29,7 +29,7 @@ func TestPageRenders(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"| `Fetch` of 10 | 1,000 | 2,500 | 2.50 | 20.0 | 8.0 |\n", "all 46 cells** | | | **2.50** |", "silent | 5.00 s | 0.30 s |\n",
-		"| tenants | 900 | 0.90 | 5.0 | 4.0 |\n", "window 500 | 1,000 | 300 | 2,500 | 2.50 | 20.0 | 8.0 |\n"} {
+		"their median is 2.5.\n", "| tenants | 900 | 0.90 | 5.0 | 4.0 |\n", "window 500 | 1,000 | 300 | 2,500 | 2.50 | 20.0 | 8.0 |\n"} {
 		if !strings.Contains(string(text), want) {
 			t.Errorf("the page lacks %q:\n%s", want, text)
 		}
@@ -37,7 +37,7 @@ func TestPageRenders(t *testing.T) {
 	if section := jobsSection.Find(text); !strings.HasSuffix(string(section), "0 MiB |\n\n## ") {
 		t.Errorf("the section on jobs cannot be replaced: %s", section)
 	}
-	if want := "46 ways, per second | 1,000 |  | 2,500 |\n"; !strings.Contains(string(table), want) {
+	if want := "46 workloads, per second | 1,000 |  | 2,500 |\n"; !strings.Contains(string(table), want) {
 		t.Errorf("the README's table lacks %q:\n%s", want, table)
 	}
 	readme, err := os.ReadFile("../README.md")
