@@ -72,7 +72,7 @@ func (c *jobsCommand) show() error {
 		t.row("Due again", fate.Due)
 	}
 	if fate.LetterSeq > 0 {
-		t.row("Letter", fmt.Sprint(fate.LetterStream, " ", fate.LetterSeq))
+		t.row("Dead letter", fmt.Sprint(fate.LetterStream, " ", fate.LetterSeq))
 	}
 	t.attempts(fate.Attempts)
 	return t.Flush()

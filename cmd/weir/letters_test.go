@@ -62,7 +62,7 @@ func TestLetters(t *testing.T) {
 			{"letters list NONE", "", 1, "stream not found"},
 			{"letters show DEAD 7", "", 0, "Letter 7 of DEAD Job .* of JOBS, consumer c .* Payload"},
 			{"letters show DEAD 9", "", 1, "no dead letter 9"},
-			{"jobs show JOBS c 4", "", 0, "dead_letter: .* Letter DEAD 2 Attempt 1"},
+			{"jobs show JOBS c 4", "", 0, "dead_letter: .* Dead letter DEAD 2 Attempt 1"},
 			{"letters send-back DEAD --reason smtp --subject *.1 --since 1h", "", 0, "Sent back 3 dead letters"},
 			{"letters send-back DEAD --reason smtp --subject *.1 --json", "", 0, `{"returned":0}`},
 			{"letters send-back DEAD 2", "", 1, "no dead letter 2"},
