@@ -52,41 +52,6 @@ func (r *Router) stampDelivery(subs *accountSubs, border api.Stamp, m *Msg) *Msg
 	return &out
 }
 
-// passage lists the accounts that a delivery leaves as an answer, from the last to the first.
-type passage struct {
-	border api.Stamp
-	before *passage
-}
-
-// passageOf returns the passage of the answers to a request in an account.
-func passageOf(acc *account.Account, request string, crossings int) *passage {
-	p := &passage{border: stampOf(acc)}
-	if im, there := importOf(acc, request); im != nil && crossings < maxCrossings {
-		p.before = passageOf(im.From, there, crossings+1)
-	}
-	return p
-}
-
-// stamp returns the stamp for a delivery at the end of the passage, where there are these claims.
-// It needs none if only one of the accounts has a claim. Otherwise it gets that of the first,
-// because its ack may skip the others.
-func (p *passage) stamp(c claims) api.Stamp {
-	for ; c.besides(p.border); p = p.before {
-		if p.before == nil {
-			return p.border
-		}
-	}
-	return api.NoStamp
-}
-
-// stampAnswer is stampDelivery for an answer that has passed some accounts.
-func (r *Router) stampAnswer(subs *accountSubs, p *passage, m *Msg) *Msg {
-	if stamp := p.stamp(r.claimsOf(subs, base.View(Unmarked(m.Reply)))); stamp != api.NoStamp {
-		return r.stampDelivery(subs, stamp, m)
-	}
-	return m
-}
-
 // VoidStamp returns a message whose reply subject has api.VoidStamp in place of its stamp. That is
 // for peers that may not send the ack themselves, and must not have a service send it.
 func VoidStamp(m *Msg) *Msg {
@@ -96,20 +61,26 @@ func VoidStamp(m *Msg) *Msg {
 	return &out
 }
 
-// limitsBytes is true for every pull with max_bytes, and false for most other messages.
-func limitsBytes(subj string, m *Msg) bool {
-	return strings.HasPrefix(subj, "$JS.") && bytes.Contains(m.Payload, []byte("max_bytes"))
+// longestPull spares large messages the search of limitsBytes.
+const longestPull = 4096
+
+// limitsBytes is true for a pull with max_bytes, and false for most other messages.
+func limitsBytes(m *Msg) bool {
+	return len(m.Payload) <= longestPull && bytes.Contains(m.Payload, []byte("max_bytes"))
 }
 
-// withStampBytes adds api.StampBytesHeader to a pull that leaves by a border, if its deliveries
-// will get a stamp at the end of p. subj is the subject that the pull has beyond the border.
-func (r *Router) withStampBytes(account string, p *passage, subj string, m *Msg) *Msg {
+// ackOfPull returns the start of an ack subject of the consumer that a request pulls from.
+func ackOfPull(subj string) (ack string, isPull bool) {
 	request, _ := api.CutPrefix(subj)
 	names, isPull := strings.CutPrefix(request, api.NextPrefix[len(api.Prefix):])
 	if !isPull {
-		return m
+		return "", false
 	}
-	stamp := p.stamp(r.claimsOf(r.named(account), api.AckPrefix+names+".1"))
+	return api.AckPrefix + names + ".1", true
+}
+
+// withStampBytes tells the consumer of a pull how many bytes a stamp will add to its deliveries.
+func withStampBytes(m *Msg, stamp api.Stamp) *Msg {
 	if stamp == api.NoStamp {
 		return m
 	}
@@ -168,11 +139,12 @@ func (r *Router) ToBorder(account string, border api.Stamp, leadsOn bool, m *Msg
 		}
 		return "from another JetStream"
 	})
-	switch subj := Unmarked(m.Route()); {
-	case isAck(subj):
+	subj := Unmarked(m.Route())
+	if isAck(subj) {
 		return withAck(m, r.ackAcross(r.named(account), border, leadsOn, base.View(subj)))
-	case limitsBytes(base.View(subj), m):
-		return r.withStampBytes(account, &passage{border: border}, base.View(subj), m)
+	}
+	if ack, isPull := ackOfPull(base.View(subj)); isPull && limitsBytes(m) && r.claimsOf(r.named(account), ack).besides(border) {
+		return withStampBytes(m, border)
 	}
 	return m
 }
@@ -189,15 +161,14 @@ func withAck(m *Msg, across string) *Msg {
 }
 
 // toAccount is ToBorder for the service import of s.
-func (r *Router) toAccount(s *Sub, m *Msg) *Msg {
+func (r *Router) toAccount(s *Sub, from *Source, m *Msg) *Msg {
 	if isAck(m.Route()) {
 		return withAck(m, r.ackAcross(s.subs, stampOf(s.service.From), true, base.View(m.Route())))
 	}
-	if !limitsBytes(s.service.Mapping.To(), m) {
-		return m
+	if from.crossings == 0 && limitsBytes(m) { // the first import looks through the later ones
+		return withStampBytes(m, r.stampOfPull(s, m))
 	}
-	there, _ := s.service.Mapping.Apply(string(m.Route()))
-	return r.withStampBytes(s.subs.name, passageOf(s.service.From, there, 1), there, m)
+	return m
 }
 
 // ackSubjectFor returns the reply subject for a delivery to a service of the workers' account.

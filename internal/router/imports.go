@@ -189,7 +189,7 @@ func (r *Router) requestService(s *Sub, from *Source, m *Msg) bool {
 	if from.crossings >= maxCrossings {
 		return false
 	}
-	if m = r.toAccount(s, m); m == nil {
+	if m = r.toAccount(s, from, m); m == nil {
 		return false
 	}
 	out, ok := cross(s.service.Mapping, m)
@@ -312,8 +312,7 @@ func (r *Router) answerAlong(e *replyRoute, from Source, m *Msg) {
 	}
 	across := Source{may: min(from.may, Acknowledgement), batch: from.batch, crossings: from.crossings + 1}
 	if isAck(Unmarked(m.Reply)) {
-		across.passed = &passage{stampOf(e.in), from.passed}
-		out = *r.stampAnswer(r.subsOf(e.to), across.passed, &out)
+		across.passed = r.stampAnswer(e, from.passed, &out)
 	}
 	if r.Publish(e.to, across, &out) == 0 {
 		r.importing.replies.drop(e.name) // no answer will come

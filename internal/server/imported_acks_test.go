@@ -55,17 +55,19 @@ func TestServiceWorkerAcknowledges(t *testing.T) {
 // from which accounts FAR, NEAR and WORKER import the acks. It returns a client of each account.
 func startBrokers(t *testing.T, acks [3]string) (clients []*nats.Conn) {
 	names, accounts := []string{"OWNER", "FAR", "NEAR", "WORKER"}, ""
+	pull := "$JS.API.CONSUMER.MSG.NEXT.JOBS.W"
 	for i, name := range names {
 		var imports []string
 		if i > 0 {
-			imports = []string{`{service: {account: ` + names[i-1] + `, subject: "$JS.API.CONSUMER.MSG.NEXT.JOBS.W"}}`}
+			imports = []string{`{service: {account: ` + names[i-1] + `, subject: "` + pull + `"}, to: pull}`}
+			pull = "pull"
 			for from := range strings.FieldsSeq(acks[i-1]) {
 				imports = append(imports, `{service: {account: `+from+`, subject: "$JS.ACK.>"}}`)
 			}
 		}
 		accounts += fmt.Sprintf(`%s { jetstream: enabled, users: [{user: %[1]s, password: pw}], imports: [%s]
-			exports: [{service: "$JS.API.CONSUMER.MSG.NEXT.>", response: stream}, {service: "$JS.ACK.>"}] }
-			`, name, strings.Join(imports, ", "))
+			exports: [{service: %[3]q, response: stream}, {service: "$JS.ACK.>"}] }
+			`, name, strings.Join(imports, ", "), pull)
 	}
 	s := servertest.Start(t, "jetstream: enabled, accounts {\n"+accounts+"}")
 	for _, name := range names {
@@ -74,7 +76,7 @@ func startBrokers(t *testing.T, acks [3]string) (clients []*nats.Conn) {
 	return clients
 }
 
-// TestPullThroughBrokers checks that an ack takes any way that leads to the owner, and that a pull
+// TestPullThroughBrokers checks that an ack takes one way that leads to the owner, and that a pull
 // gets as many bytes as it has asked for.
 func TestPullThroughBrokers(t *testing.T) {
 	for _, c := range []struct {
@@ -86,23 +88,28 @@ func TestPullThroughBrokers(t *testing.T) {
 		{[3]string{"OWNER", "FAR", "OWNER"}, false},
 		{[3]string{"", "", "OWNER NEAR"}, true},
 		{[3]string{"", "OWNER", "FAR NEAR"}, true},
-		{[3]string{"OWNER", "OWNER FAR", "OWNER"}, true},
+		{[3]string{"OWNER", "FAR", "FAR NEAR"}, true},
+		{[3]string{"OWNER", "OWNER FAR", "NEAR"}, true},
+		{[3]string{"OWNER", "OWNER FAR", "OWNER"}, false},
 	} {
 		virtualtest.Case(t, strings.Join(c.acks[:], ","), func(t *testing.T) {
-			const pull = "$JS.API.CONSUMER.MSG.NEXT.JOBS.W"
 			clients := startBrokers(t, c.acks)
 			owner, worker := clients[0], clients[3]
 			queueJob(t, owner, "jobs")
-			job := request(t, worker, pull, "1")
+			acks := servertest.Subscribe(t, owner, "$JS.ACK.>", "")
+			job := request(t, worker, "pull", "1")
 			if api.IsStamped(job.Reply) != c.isStamped {
 				t.Errorf("the job has the ack subject %s", job.Reply)
 			}
 			request(t, worker, job.Reply, "+ACK")
 			untilMessages(t, owner, "JOBS", 0)
+			if n, _, err := acks.Pending(); n != 1 {
+				t.Errorf("the ack has arrived %d times: %v", n, err)
+			}
 
-			request(t, owner, "jobs", "")
+			request(t, owner, "jobs", "text") // an empty message would end the answers
 			inbox := servertest.Subscribe(t, worker, nats.NewInbox(), "")
-			published(t, worker, &nats.Msg{Subject: pull, Reply: inbox.Subject, Data: []byte(`{"batch":9,"max_bytes":999,"expires":1000000000}`)})
+			published(t, worker, &nats.Msg{Subject: "pull", Reply: inbox.Subject, Data: []byte(`{"batch":9,"max_bytes":999,"expires":1000000000}`)})
 			job, err := inbox.NextMsg(time.Minute)
 			end, err2 := inbox.NextMsg(time.Minute)
 			if err := errors.Join(err, err2); err != nil {
