@@ -15,8 +15,9 @@ func FuzzQuery(f *testing.F) {
 		f.Add(query)
 	}
 	m := New(testSource(), Options{Clock: stoppedClock{base.SystemClock, noon}, Logger: base.NopLogger{}})
+	paths := []string{"/connz", "/routez", "/subsz", "/jsz", "/accountz", "/accstatz", "/leafz", "/gatewayz", "/consumerz", "/trendz", "/eventz"}
 	f.Fuzz(func(t *testing.T, query string) {
-		for _, path := range []string{"/connz", "/routez", "/subsz", "/jsz", "/accountz", "/accstatz", "/leafz", "/gatewayz"} {
+		for _, path := range paths {
 			w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, path, nil)
 			r.URL.RawQuery = query
 			m.Handler().ServeHTTP(w, r)
