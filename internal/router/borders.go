@@ -61,13 +61,8 @@ func VoidStamp(m *Msg) *Msg {
 	return &out
 }
 
-// longestPull spares large messages the search of limitsBytes.
-const longestPull = 4096
-
 // limitsBytes is true for a pull with max_bytes, and false for most other messages.
-func limitsBytes(m *Msg) bool {
-	return len(m.Payload) <= longestPull && bytes.Contains(m.Payload, []byte("max_bytes"))
-}
+func limitsBytes(m *Msg) bool { return bytes.Contains(m.Payload, []byte("max_bytes")) }
 
 // ackOfPull returns the start of an ack subject of the consumer that a request pulls from.
 func ackOfPull(subj string) (ack string, isPull bool) {

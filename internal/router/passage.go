@@ -8,68 +8,73 @@ import (
 	"weir/internal/protocol/api"
 )
 
-// passage lists the accounts that the answer to a pull has passed, from the last to the first. Its
-// ack may skip any of them. So the list leaves out those from which no ack can return.
+// passage lists the accounts that the answer to a pull has been in, from the last to the first.
 type passage struct {
 	border api.Stamp // of the account
 	stamp  api.Stamp // that the delivery has there
-	before *passage
+	// returns means that imports lead an ack from this account to the first.
+	returns bool
+	before  *passage
 }
 
-// enter returns the stamp that the delivery has in the next account, where there are the claims c,
-// and the passage with that account. The delivery counts as coming from the earliest account whose
-// acks are imported, or else from the first.
-func (p *passage) enter(acc *account.Account, c claims) (api.Stamp, *passage) {
-	var from *passage
-	for passed := p; passed != nil; passed = passed.before {
-		if c.beyond[passed.border] || from == nil && passed.before == nil {
-			from = passed
+// enter adds the next account, where there are the claims c. An ack may skip accounts. So the
+// delivery counts as coming from the nearest one that is known to be a way back, as it was there.
+// Without one, it counts as coming from the nearest whose acks are imported, or else the first.
+func (p *passage) enter(acc *account.Account, c claims) *passage {
+	next, from := &passage{border: stampOf(acc), stamp: p.stamp, before: p}, p
+	for from.before != nil && !c.beyond[from.border] {
+		from = from.before
+	}
+	for way := from; way != nil && !next.returns; way = way.before {
+		if way.returns && c.beyond[way.border] {
+			from, next.stamp, next.returns = way, way.stamp, true
 		}
 	}
-	stamp := from.stamp
-	if stamp == api.NoStamp && c.besides(from.border) {
-		stamp = from.border
+	if next.stamp == api.NoStamp && c.besides(from.border) {
+		next.stamp = from.border
 	}
-	if !c.beyond[from.border] {
-		return stamp, p
-	}
-	return stamp, &passage{stampOf(acc), stamp, p}
+	return next
 }
 
 // stampAnswer is stampDelivery for an answer that takes a route. It changes the reply subject of m,
 // and returns the passage with that route. p is nil for the first route.
 func (r *Router) stampAnswer(e *replyRoute, p *passage, m *Msg) *passage {
-	plain, had := api.CutStamp(base.View(Unmarked(m.Reply)))
+	ack, had := api.CutStamp(base.View(Unmarked(m.Reply)))
 	if p == nil {
-		p = &passage{border: stampOf(e.in), stamp: had}
+		p = &passage{border: stampOf(e.in), stamp: had, returns: true}
 	}
-	stamp, p := p.enter(e.to, r.claimsOf(r.subsOf(e.to), plain))
-	switch stamp {
-	case had:
-	case api.NoStamp:
-		m.Reply = withMarksOf(m.Reply, plain)
-	default:
-		m.Reply = withMarksOf(m.Reply, stamp.Put(plain))
+	p = p.enter(e.to, r.claimsOf(r.subsOf(e.to), ack))
+	if p.stamp == had {
+		return p
 	}
+	if p.stamp != api.NoStamp {
+		ack = p.stamp.Put(ack)
+	}
+	m.Reply = withMarksOf(m.Reply, ack)
 	return p
 }
 
 // stampOfPull returns the stamp that stampAnswer will give to the answers to a request that takes
 // the service import of s.
-func (r *Router) stampOfPull(s *Sub, m *Msg) (stamp api.Stamp) {
+func (r *Router) stampOfPull(s *Sub, m *Msg) api.Stamp {
 	var importers []*account.Account
-	request, _ := s.service.Mapping.Apply(string(m.Route()))
-	acc := s.acc
-	for im, there := s.service, request; im != nil && len(importers) < maxCrossings; im, there = importOf(acc, there) {
-		importers, acc, request = append(importers, acc), im.From, there
+	acc, im := s.acc, s.service
+	request, _ := im.Mapping.Apply(string(m.Route()))
+	for im != nil && len(importers) < maxCrossings {
+		importers, acc = append(importers, acc), im.From
+		request, _ = acc.MapSubject(request)
+		var there string
+		if im, there = importOf(acc, request); im != nil {
+			request = there
+		}
 	}
 	ack, isPull := ackOfPull(request)
 	if !isPull {
 		return api.NoStamp
 	}
-	p := &passage{border: stampOf(acc)}
+	p := &passage{border: stampOf(acc), returns: true}
 	for _, next := range slices.Backward(importers) {
-		stamp, p = p.enter(next, r.claimsOf(r.subsOf(next), ack))
+		p = p.enter(next, r.claimsOf(r.subsOf(next), ack))
 	}
-	return stamp
+	return p.stamp
 }

@@ -52,22 +52,22 @@ func TestServiceWorkerAcknowledges(t *testing.T) {
 }
 
 // startBrokers starts a server on which WORKER pulls by way of NEAR and FAR from OWNER. acks says
-// from which accounts FAR, NEAR and WORKER import the acks. It returns a client of each account.
+// from which accounts FAR, NEAR and WORKER import the acks. The subject of a pull is "pull", which
+// OWNER maps to its consumer. It returns a client of each account.
 func startBrokers(t *testing.T, acks [3]string) (clients []*nats.Conn) {
 	names, accounts := []string{"OWNER", "FAR", "NEAR", "WORKER"}, ""
-	pull := "$JS.API.CONSUMER.MSG.NEXT.JOBS.W"
+	mappings := map[string]string{"OWNER": `pull: "$JS.API.CONSUMER.MSG.NEXT.JOBS.W"`}
 	for i, name := range names {
 		var imports []string
 		if i > 0 {
-			imports = []string{`{service: {account: ` + names[i-1] + `, subject: "` + pull + `"}, to: pull}`}
-			pull = "pull"
+			imports = []string{`{service: {account: ` + names[i-1] + `, subject: pull}}`}
 			for from := range strings.FieldsSeq(acks[i-1]) {
 				imports = append(imports, `{service: {account: `+from+`, subject: "$JS.ACK.>"}}`)
 			}
 		}
 		accounts += fmt.Sprintf(`%s { jetstream: enabled, users: [{user: %[1]s, password: pw}], imports: [%s]
-			exports: [{service: %[3]q, response: stream}, {service: "$JS.ACK.>"}] }
-			`, name, strings.Join(imports, ", "), pull)
+			exports: [{service: pull, response: stream}, {service: "$JS.ACK.>"}], mappings: {%s} }
+			`, name, strings.Join(imports, ", "), mappings[name])
 	}
 	s := servertest.Start(t, "jetstream: enabled, accounts {\n"+accounts+"}")
 	for _, name := range names {
@@ -120,6 +120,39 @@ func TestPullThroughBrokers(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A worker that imports no acks leaves them to a client of the broker, which needs its own stamp.
+func TestBrokerAcknowledgesForItsWorker(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		clients := startBrokers(t, [3]string{"OWNER", "OWNER FAR", ""})
+		queueJob(t, clients[0], "jobs")
+		request(t, clients[2], request(t, clients[3], "pull", "1").Reply, "+ACK")
+		untilMessages(t, clients[0], "JOBS", 0)
+	})
+}
+
+// The worker pulls from an edge, by way of an account of the hub. All three have a stream JOBS.
+func TestImportKeepsTheStampOfALink(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		const pull = "$JS.edge.API.CONSUMER.MSG.NEXT.JOBS.W"
+		hub := servertest.Start(t, `server_name: hub, jetstream { domain: hub }, leafnodes { listen: "127.0.0.1:-1" }, accounts {
+			A { jetstream: enabled, users: [{user: a, password: pw}], exports: [{service: "`+pull+`", response: stream}, {service: "$JS.ACK.>"}] }
+			B { jetstream: enabled, users: [{user: b, password: pw}]
+				imports: [{service: {account: A, subject: "`+pull+`"}}, {service: {account: A, subject: "$JS.ACK.>"}}] } }`)
+		edge := servertest.Start(t, fmt.Sprintf(`server_name: edge, jetstream { domain: edge }
+			leafnodes { remotes: [{url: "nats-leaf://a:pw@%s", account: L}] }
+			accounts { L { jetstream: enabled, users: [{user: l, password: pw}] } }`, hub.Leaves().Addr()))
+		linked(t, 1, hub, edge)
+		broker, worker, owner := servertest.Connect(t, hub, "a"), servertest.Connect(t, hub, "b"), servertest.Connect(t, edge, "l")
+		holdJob(t, broker, "a")
+		holdJob(t, worker, "b")
+		queueJob(t, owner, "edge")
+		request(t, worker, request(t, worker, pull, "1").Reply, "+ACK")
+		untilMessages(t, owner, "JOBS", 0)
+		untilMessages(t, broker, "JOBS", 1)
+		untilMessages(t, worker, "JOBS", 1)
+	})
 }
 
 // TestDenyRulesOfALinkStopSignedAcks has the worker of a service on an edge.
