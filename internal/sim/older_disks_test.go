@@ -382,21 +382,33 @@ func (r *rollback) kept(n *node) (all []byte) {
 	return all
 }
 
+// difference describes two replicas of a stream that differ. It is empty if there are none.
+func (r *rollback) difference() string {
+	states := map[base.GroupID]string{}
+	for _, n := range r.nodes {
+		for _, s := range n.life.js().AllStreams() {
+			state := r.stateOf(s)
+			if other, ok := states[s.Group().ID()]; ok && other != state {
+				return fmt.Sprintf("%s has %s, another server %s", n.name, state, other)
+			}
+			states[s.Group().ID()] = state
+		}
+	}
+	return ""
+}
+
 // judge checks a healthy cluster. If whole is set, no replicated stream may have lost a message.
 // witness says that at least one server kept running all the time.
 func (r *rollback) judge(whole, witness bool) {
-	live, states := map[string]bool{}, map[base.GroupID]string{}
+	// Even an idle stream gets entries, and its replicas do not apply them at the same moment.
+	if !r.eventually(time.Second, func() bool { return r.difference() == "" }) {
+		r.fail("healthy replicas differ: %s", r.difference())
+	}
+	live := map[string]bool{}
 	var kept []byte
 	for _, n := range r.nodes {
 		maps.Copy(live, r.held(n))
 		kept = append(kept, r.kept(n)...)
-		for _, s := range n.life.js().AllStreams() {
-			state := r.stateOf(s)
-			if other, ok := states[s.Group().ID()]; ok && other != state {
-				r.fail("healthy replicas differ: %s has %s, another server %s", n.name, state, other)
-			}
-			states[s.Group().ID()] = state
-		}
 	}
 	given := map[string]string{}
 	for _, a := range r.acks {
