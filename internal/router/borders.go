@@ -61,8 +61,13 @@ func VoidStamp(m *Msg) *Msg {
 	return &out
 }
 
-// limitsBytes is true for a pull with max_bytes, and false for most other messages.
-func limitsBytes(m *Msg) bool { return bytes.Contains(m.Payload, []byte("max_bytes")) }
+// longestSearch bounds the search of mayLimitBytes, which slows large requests by a third.
+const longestSearch = 4096
+
+// mayLimitBytes is true for every pull with max_bytes, and false for most other short messages.
+func mayLimitBytes(m *Msg) bool {
+	return len(m.Payload) > longestSearch || bytes.Contains(m.Payload, []byte("max_bytes"))
+}
 
 // ackOfPull returns the start of an ack subject of the consumer that a request pulls from.
 func ackOfPull(subj string) (ack string, isPull bool) {
@@ -138,7 +143,7 @@ func (r *Router) ToBorder(account string, border api.Stamp, leadsOn bool, m *Msg
 	if isAck(subj) {
 		return withAck(m, r.ackAcross(r.named(account), border, leadsOn, base.View(subj)))
 	}
-	if ack, isPull := ackOfPull(base.View(subj)); isPull && limitsBytes(m) && r.claimsOf(r.named(account), ack).besides(border) {
+	if ack, isPull := ackOfPull(base.View(subj)); isPull && mayLimitBytes(m) && r.claimsOf(r.named(account), ack).besides(border) {
 		return withStampBytes(m, border)
 	}
 	return m
@@ -160,7 +165,7 @@ func (r *Router) toAccount(s *Sub, from *Source, m *Msg) *Msg {
 	if isAck(m.Route()) {
 		return withAck(m, r.ackAcross(s.subs, stampOf(s.service.From), true, base.View(m.Route())))
 	}
-	if from.crossings == 0 && limitsBytes(m) { // the first import looks through the later ones
+	if from.crossings == 0 && mayLimitBytes(m) { // the first import looks through the later ones
 		return withStampBytes(m, r.stampOfPull(s, m))
 	}
 	return m
