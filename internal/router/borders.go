@@ -61,32 +61,23 @@ func VoidStamp(m *Msg) *Msg {
 	return &out
 }
 
-// longestSearch bounds the search of mayLimitBytes, which slows large requests by a third.
-const longestSearch = 4096
-
-// mayLimitBytes is true for every pull with max_bytes, and false for most other short messages.
-func mayLimitBytes(m *Msg) bool {
-	return len(m.Payload) > longestSearch || bytes.Contains(m.Payload, []byte("max_bytes"))
-}
-
-// ackOfPull returns the start of an ack subject of the consumer that a request pulls from.
-func ackOfPull(subj string) (ack string, isPull bool) {
-	request, _ := api.CutPrefix(subj)
+// ackOfLimitedPull returns the start of an ack subject of the consumer that m pulls from, if m is a
+// pull with max_bytes.
+func ackOfLimitedPull(m *Msg) (ack string, isLimited bool) {
+	request, _ := api.CutPrefix(base.View(Unmarked(m.Route())))
 	names, isPull := strings.CutPrefix(request, api.NextPrefix[len(api.Prefix):])
-	if !isPull {
+	if !isPull || !bytes.Contains(m.Payload, []byte("max_bytes")) {
 		return "", false
 	}
 	return api.AckPrefix + names + ".1", true
 }
 
-// withStampBytes tells the consumer of a pull how many bytes a stamp will add to its deliveries.
-func withStampBytes(m *Msg, stamp api.Stamp) *Msg {
+// withStampBytes returns the header of a pull that tells how many bytes a stamp adds to deliveries.
+func withStampBytes(header []byte, stamp api.Stamp) []byte {
 	if stamp == api.NoStamp {
-		return m
+		return header
 	}
-	out := *m
-	out.Header = wire.SetHeader(m.Header, api.StampBytesHeader, strconv.Itoa(stamp.Len()))
-	return &out
+	return wire.SetHeader(header, api.StampBytesHeader, strconv.Itoa(stamp.Len()))
 }
 
 // withMarksOf returns subj with the gateways' marks of the subject like, or nil if subj is empty.
@@ -143,8 +134,10 @@ func (r *Router) ToBorder(account string, border api.Stamp, leadsOn bool, m *Msg
 	if isAck(subj) {
 		return withAck(m, r.ackAcross(r.named(account), border, leadsOn, base.View(subj)))
 	}
-	if ack, isPull := ackOfPull(base.View(subj)); isPull && mayLimitBytes(m) && r.claimsOf(r.named(account), ack).besides(border) {
-		return withStampBytes(m, border)
+	if ack, isLimited := ackOfLimitedPull(m); isLimited && r.claimsOf(r.named(account), ack).besides(border) {
+		out := *m
+		out.Header = withStampBytes(m.Header, border)
+		return &out
 	}
 	return m
 }
@@ -160,13 +153,10 @@ func withAck(m *Msg, across string) *Msg {
 	return rerouted(m, withMarksOf(m.Route(), across))
 }
 
-// toAccount is ToBorder for the service import of s.
-func (r *Router) toAccount(s *Sub, from *Source, m *Msg) *Msg {
+// toAccount applies the second rule to the service import of s. It returns m, a copy, or nil.
+func (r *Router) toAccount(s *Sub, m *Msg) *Msg {
 	if isAck(m.Route()) {
 		return withAck(m, r.ackAcross(s.subs, stampOf(s.service.From), true, base.View(m.Route())))
-	}
-	if from.crossings == 0 && mayLimitBytes(m) { // the first import looks through the later ones
-		return withStampBytes(m, r.stampOfPull(s, m))
 	}
 	return m
 }

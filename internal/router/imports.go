@@ -189,7 +189,7 @@ func (r *Router) requestService(s *Sub, from *Source, m *Msg) bool {
 	if from.crossings >= maxCrossings {
 		return false
 	}
-	if m = r.toAccount(s, from, m); m == nil {
+	if m = r.toAccount(s, m); m == nil {
 		return false
 	}
 	out, ok := cross(s.service.Mapping, m)
@@ -200,6 +200,7 @@ func (r *Router) requestService(s *Sub, from *Source, m *Msg) bool {
 	if !Map(s.service.From, &out) {
 		return true
 	}
+	r.announceStamp(s, &out)
 	across := *from
 	if t := from.trace; t != nil {
 		t.requested(s.service.From.Name(), string(m.Route()), string(out.Route()))

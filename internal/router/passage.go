@@ -1,8 +1,6 @@
 package router
 
 import (
-	"slices"
-
 	"weir/internal/auth/account"
 	"weir/internal/base"
 	"weir/internal/protocol/api"
@@ -51,27 +49,19 @@ func (r *Router) stampAnswer(e *replyRoute, p *passage, m *Msg) *passage {
 	return p
 }
 
-// stampOfPull returns the stamp that stampAnswer will give to the answers to a request that takes
-// the service import of s.
-func (r *Router) stampOfPull(s *Sub, m *Msg) api.Stamp {
-	var importers []*account.Account
-	acc, im := s.acc, s.service
-	request, _ := im.Mapping.Apply(string(m.Route()))
-	for im != nil && len(importers) < maxCrossings {
-		importers, acc = append(importers, acc), im.From
-		request, _ = acc.MapSubject(request)
-		var there string
-		if im, there = importOf(acc, request); im != nil {
-			request = there
-		}
+// announceStamp tells a consumer which stamp its answers to the pull m will get from stampAnswer.
+// m has taken the import of s, and still has the importer's reply subject. Only the last import
+// does so: by then every mapping has chosen its destination, and the answers' routes exist.
+func (r *Router) announceStamp(s *Sub, m *Msg) {
+	ack, isLimited := ackOfLimitedPull(m)
+	if !isLimited || r.subsOf(s.service.From).imports(m.Route()) {
+		return
 	}
-	ack, isPull := ackOfPull(request)
-	if !isPull {
-		return api.NoStamp
+	p := &passage{border: stampOf(s.service.From), returns: true}
+	acc, reply := s.acc, string(m.Reply)
+	for crossings := 0; acc != nil && crossings < maxCrossings; crossings++ {
+		p = p.enter(acc, r.claimsOf(r.subsOf(acc), ack))
+		acc, reply = r.importing.importer(acc.Name(), reply)
 	}
-	p := &passage{border: stampOf(acc), returns: true}
-	for _, next := range slices.Backward(importers) {
-		p = p.enter(next, r.claimsOf(r.subsOf(next), ack))
-	}
-	return p.stamp
+	m.Header = withStampBytes(m.Header, p.stamp)
 }
