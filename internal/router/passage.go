@@ -28,8 +28,7 @@ func (p *passage) enter(acc *account.Account, c claims) *passage {
 			from, next.stamp, next.returns = way, way.stamp, true
 		}
 	}
-	// A stamp is only ever replaced, because a client of a skipped account may send the ack.
-	if next.stamp == api.NoStamp && (p.stamp != api.NoStamp || c.besides(from.border)) {
+	if next.stamp == api.NoStamp && c.besides(from.border) {
 		next.stamp = from.border
 	}
 	return next
@@ -43,9 +42,13 @@ func (r *Router) stampAnswer(e *replyRoute, p *passage, m *Msg) *passage {
 		p = &passage{border: stampOf(e.in), stamp: had, returns: true}
 	}
 	p = p.enter(e.to, r.claimsOf(r.subsOf(e.to), ack))
-	if p.stamp != had {
-		m.Reply = withMarksOf(m.Reply, p.stamp.Put(ack))
+	if p.stamp == had {
+		return p
 	}
+	if p.stamp != api.NoStamp {
+		ack = p.stamp.Put(ack)
+	}
+	m.Reply = withMarksOf(m.Reply, ack)
 	return p
 }
 

@@ -94,7 +94,8 @@ func TestPullThroughBrokers(t *testing.T) {
 		{[3]string{"", "OWNER", "FAR NEAR"}, true},
 		{[3]string{"OWNER", "FAR", "FAR NEAR"}, true},
 		{[3]string{"OWNER", "OWNER FAR", "NEAR"}, true},
-		{[3]string{"OWNER", "OWNER FAR", "OWNER"}, true},
+		{[3]string{"OWNER", "OWNER FAR", "OWNER"}, false},
+		{[3]string{"OWNER", "OWNER FAR", "FAR"}, false},
 	} {
 		virtualtest.Case(t, strings.Join(c.acks[:], ","), func(t *testing.T) {
 			clients := startBrokers(t, c.acks)
@@ -192,16 +193,14 @@ func TestOnlyPullsAreToldOfAStamp(t *testing.T) {
 	})
 }
 
-// A worker leaves its ack to a client of the broker, where the ack needs a stamp.
+// A worker that imports no acks leaves them to a client of the broker, which needs its own stamp.
 func TestBrokerAcknowledgesForItsWorker(t *testing.T) {
-	for _, imported := range []string{"", "OWNER"} {
-		virtualtest.Case(t, imported, func(t *testing.T) {
-			clients := startBrokers(t, [3]string{"OWNER", "OWNER FAR", imported})
-			queueJob(t, clients[0], "jobs")
-			request(t, clients[2], request(t, clients[3], "pull", "1").Reply, "+ACK")
-			untilMessages(t, clients[0], "JOBS", 0)
-		})
-	}
+	virtualtest.Run(t, func(t *testing.T) {
+		clients := startBrokers(t, [3]string{"OWNER", "OWNER FAR", ""})
+		queueJob(t, clients[0], "jobs")
+		request(t, clients[2], request(t, clients[3], "pull", "1").Reply, "+ACK")
+		untilMessages(t, clients[0], "JOBS", 0)
+	})
 }
 
 // The worker pulls from an edge, by way of an account of the hub. All three have a stream JOBS.
