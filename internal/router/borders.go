@@ -3,13 +3,11 @@ package router
 import (
 	"bytes"
 	"slices"
-	"strconv"
 	"strings"
 
 	"weir/internal/auth/account"
 	"weir/internal/base"
 	"weir/internal/protocol/api"
-	"weir/internal/protocol/wire"
 )
 
 // # Acks at borders
@@ -59,25 +57,6 @@ func VoidStamp(m *Msg) *Msg {
 	plain, _ := api.CutStamp(base.View(Unmarked(m.Reply)))
 	out.Reply = withMarksOf(m.Reply, api.VoidStamp.Put(plain))
 	return &out
-}
-
-// ackOfLimitedPull returns the start of an ack subject of the consumer that m pulls from, if m is a
-// pull with max_bytes.
-func ackOfLimitedPull(m *Msg) (ack string, isLimited bool) {
-	request, _ := api.CutPrefix(base.View(Unmarked(m.Route())))
-	names, isPull := strings.CutPrefix(request, api.NextPrefix[len(api.Prefix):])
-	if !isPull || !bytes.Contains(m.Payload, []byte("max_bytes")) {
-		return "", false
-	}
-	return api.AckPrefix + names + ".1", true
-}
-
-// withStampBytes returns the header of a pull that tells how many bytes a stamp adds to deliveries.
-func withStampBytes(header []byte, stamp api.Stamp) []byte {
-	if stamp == api.NoStamp {
-		return header
-	}
-	return wire.SetHeader(header, api.StampBytesHeader, strconv.Itoa(stamp.Len()))
 }
 
 // withMarksOf returns subj with the gateways' marks of the subject like, or nil if subj is empty.
@@ -134,12 +113,12 @@ func (r *Router) ToBorder(account string, border api.Stamp, leadsOn bool, m *Msg
 	if isAck(subj) {
 		return withAck(m, r.ackAcross(r.named(account), border, leadsOn, base.View(subj)))
 	}
-	if ack, isLimited := ackOfLimitedPull(m); isLimited && r.claimsOf(r.named(account), ack).besides(border) {
-		out := *m
-		out.Header = withStampBytes(m.Header, border)
-		return &out
-	}
-	return m
+	return announceStamp(m, func(ack string) api.Stamp {
+		if r.claimsOf(r.named(account), ack).besides(border) {
+			return border
+		}
+		return api.NoStamp
+	})
 }
 
 // withAck returns an ack with the subject that ackAcross has returned, or nil if it stays.

@@ -6,6 +6,7 @@ import (
 
 	"weir/internal/auth/account"
 	"weir/internal/base"
+	"weir/internal/protocol/api"
 	"weir/internal/protocol/ascii"
 	"weir/internal/protocol/subject"
 	"weir/internal/protocol/wire"
@@ -200,7 +201,7 @@ func (r *Router) requestService(s *Sub, from *Source, m *Msg) bool {
 	if !Map(s.service.From, &out) {
 		return true
 	}
-	r.announceStamp(s, &out)
+	out = *announceStamp(&out, func(ack string) api.Stamp { return r.stampOfAnswers(s, &out, ack) })
 	across := *from
 	if t := from.trace; t != nil {
 		t.requested(s.service.From.Name(), string(m.Route()), string(out.Route()))

@@ -52,19 +52,19 @@ func (r *Router) stampAnswer(e *replyRoute, p *passage, m *Msg) *passage {
 	return p
 }
 
-// announceStamp tells a consumer which stamp its answers to the pull m will get from stampAnswer.
-// m has taken the import of s, and still has the importer's reply subject. Only the last import
-// does so: by then every mapping has chosen its destination, and the answers' routes exist.
-func (r *Router) announceStamp(s *Sub, m *Msg) {
-	ack, isLimited := ackOfLimitedPull(m)
-	if !isLimited || r.subsOf(s.service.From).imports(m.Route()) {
-		return
+// stampOfAnswers returns the stamp that stampAnswer will give to the answers to the pull m. That
+// has taken the import of s, and still has the importer's reply subject. Only the last import knows
+// the stamp: by then every mapping has chosen its destination, and the answers' routes exist.
+func (r *Router) stampOfAnswers(s *Sub, m *Msg, ack string) api.Stamp {
+	if r.subsOf(s.service.From).imports(m.Route()) {
+		return api.NoStamp
 	}
 	p := &passage{border: stampOf(s.service.From), returns: true}
 	acc, reply := s.acc, string(m.Reply)
+	// A service that passes on its requests' reply subjects can make a way of any length.
 	for crossings := 0; acc != nil && crossings < maxCrossings; crossings++ {
 		p = p.enter(acc, r.claimsOf(r.subsOf(acc), ack))
 		acc, reply = r.importing.importer(acc.Name(), reply)
 	}
-	m.Header = withStampBytes(m.Header, p.stamp)
+	return p.stamp
 }

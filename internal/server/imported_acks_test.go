@@ -1,7 +1,6 @@
 package server_test
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -114,83 +113,10 @@ func TestPullThroughBrokers(t *testing.T) {
 
 			for _, pull := range []string{"pull", nextJob} {
 				request(t, owner, "jobs", "text") // an empty message would end the answers
-				request(t, worker, countsBytesAlike(t, worker, pull).Reply, "+ACK")
+				request(t, worker, countsBytesAlike(t, worker, pull, limitedPull).Reply, "+ACK")
 			}
 		})
 	}
-}
-
-// countsBytesAlike pulls the one job that waits, with max_bytes, and returns it. The consumer must
-// count its bytes as the client does.
-func countsBytesAlike(t *testing.T, worker *nats.Conn, pull string) *nats.Msg {
-	t.Helper()
-	inbox := servertest.Subscribe(t, worker, nats.NewInbox(), "")
-	published(t, worker, &nats.Msg{Subject: pull, Reply: inbox.Subject, Data: []byte(`{"batch":9,"max_bytes":999,"expires":1000000000}`)})
-	job, err := inbox.NextMsg(time.Minute)
-	end, err2 := inbox.NextMsg(time.Minute)
-	if err := errors.Join(err, err2); err != nil {
-		t.Fatal(err)
-	}
-	if left, want := end.Header.Get("Nats-Pending-Bytes"), fmt.Sprint(999-job.Size()); left != want {
-		t.Errorf("%s: the consumer says that %s bytes are left, and the client counts %s", pull, left, want)
-	}
-	return job
-}
-
-// TestWeightedPullCountsItsOwnStamp has a broker that sends each pull to one of two owners, whose
-// stamps differ in length.
-func TestWeightedPullCountsItsOwnStamp(t *testing.T) {
-	virtualtest.Run(t, func(t *testing.T) {
-		const exports = `exports: [{service: ">", response: stream}]`
-		s := servertest.Start(t, `jetstream: enabled, accounts {
-			EAST { jetstream: enabled, users: [{user: east, password: pw}], `+exports+` }
-			WEST { jetstream: enabled, users: [{user: west, password: pw}], `+exports+` }
-			BROKER { `+exports+`, mappings: {pull: [{destination: east, weight: 50}, {destination: west, weight: 50}]}, imports: [
-				{service: {account: EAST, subject: "`+nextJob+`"}, to: east}, {service: {account: EAST, subject: "$JS.ACK.>"}}
-				{service: {account: WEST, subject: "`+nextJob+`"}, to: west}, {service: {account: WEST, subject: "$JS.ACK.>"}}] }
-			WORKER { users: [{user: worker, password: pw}]
-				imports: [{service: {account: BROKER, subject: pull}}, {service: {account: BROKER, subject: "$JS.ACK.>"}}] } }`)
-		worker, owners := servertest.Connect(t, s, "worker"), map[string]*nats.Conn{}
-		for _, name := range []string{"east", "west"} {
-			owners[name] = servertest.Connect(t, s, name)
-			request(t, owners[name], holdJob(t, owners[name], "jobs").Reply, "+ACK")
-			request(t, owners[name], "jobs", name)
-		}
-		for range 30 {
-			job := countsBytesAlike(t, worker, "pull")
-			request(t, worker, job.Reply, "+ACK")
-			request(t, owners[string(job.Data)], "jobs", string(job.Data))
-		}
-	})
-}
-
-// The account imports the acks of two others, so that every name is contested in it.
-func TestOnlyPullsAreToldOfAStamp(t *testing.T) {
-	virtualtest.Run(t, func(t *testing.T) {
-		s := servertest.Start(t, `accounts {
-			EAST { users: [{user: east, password: pw}], exports: [{service: ">"}] }
-			WEST { exports: [{service: ">"}] }
-			WORKER { users: [{user: worker, password: pw}], imports: [{service: {account: EAST, subject: "$JS.>"}}
-				{service: {account: WEST, subject: "$JS.ACK.>"}}] } }`)
-		worker, requests := servertest.Connect(t, s, "worker"), servertest.Subscribe(t, servertest.Connect(t, s, "east"), "$JS.API.>", "")
-		for _, c := range []struct {
-			subject, body string
-			isTold        bool
-		}{
-			{nextJob, `{"max_bytes":999}`, true},
-			{nextJob, `{"batch":9}`, false},
-			{"$JS.API.STREAM.CREATE.JOBS", `{"max_bytes":999}`, false},
-		} {
-			published(t, worker, &nats.Msg{Subject: c.subject, Reply: "inbox", Data: []byte(c.body)})
-			m, err := requests.NextMsg(basetest.Patience)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if isTold := m.Header.Get(api.StampBytesHeader) != ""; isTold != c.isTold {
-				t.Errorf("%s %s has the header %v", c.subject, c.body, m.Header)
-			}
-		}
-	})
 }
 
 // A worker that imports no acks leaves them to a client of the broker, which needs its own stamp.

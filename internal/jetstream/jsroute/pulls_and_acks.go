@@ -124,7 +124,7 @@ func (d *Dispatcher) deliver(st *replica.Stream, run *runner.Runner, r *Request,
 		path := d.pathOf(r)
 		return run.Pull(runner.PullRequest{
 			Reply: r.Reply, Body: r.Body, Again: d.onceCaughtUp(st, r), From: path, Client: path.Client(), Connection: path.connection(),
-			Inbox: key.inbox.Subject, LeafLink: r.leafLink(), StampBytes: r.stampBytes(),
+			Inbox: key.inbox.Subject, LeafLink: r.leafLink(), StampBytes: run.StampBytes(r.Header),
 		})
 	case ack:
 		if r.Reply != "" && !run.TakesAcks() {

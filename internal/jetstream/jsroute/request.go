@@ -14,7 +14,6 @@ import (
 	"weir/internal/jetstream/pulls"
 	"weir/internal/jetstream/runner"
 	"weir/internal/protocol/api"
-	"weir/internal/protocol/wire"
 )
 
 // Request is a client's message to a JetStream subject, on its way to the node that answers it.
@@ -117,13 +116,6 @@ func (r *Request) leafLink() (id uint64) {
 		id, _ = strconv.ParseUint(string(digits), 10, 64)
 	}
 	return id
-}
-
-// stampBytes returns the value of api.StampBytesHeader, or 0.
-func (r *Request) stampBytes() int {
-	value, _ := wire.GetHeader(r.Header, api.StampBytesHeader)
-	n, _ := strconv.ParseUint(string(value), 10, 8)
-	return int(n)
 }
 
 var errBadFrame = errors.New("malformed frame")

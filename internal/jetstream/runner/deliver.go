@@ -142,7 +142,7 @@ func (r *Runner) deliverOne(w *request, now time.Time) outcome {
 		return waits // for the count in the ack subject
 	}
 	size := len(m.Subject) + len(reply) + len(m.Header) + len(m.Data)
-	if w != nil && r.id.Scope == "" { // version 2 of the subject needs no stamp
+	if w != nil {
 		size += w.stampBytes
 	}
 	if w != nil && w.limited && size > w.maxBytes {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weir/internal/protocol/api"
+	"weir/internal/protocol/wire"
 )
 
 // PullRequest is a client's request for messages. Its body is a JSON document or the number of
@@ -31,8 +32,18 @@ type PullRequest struct {
 	LeafLink uint64
 	// Inbox is the subject of the client's subscription. Empty means Reply.
 	Inbox string
-	// StampBytes is the value of api.StampBytesHeader.
+	// StampBytes is the result of Runner.StampBytes.
 	StampBytes int
+}
+
+// StampBytes returns the value of this consumer's api.StampBytesHeader in a pull's header, or 0.
+func (r *Runner) StampBytes(header []byte) int {
+	value, found := wire.GetHeader(header, api.StampBytesHeader(r.id.Scope != ""))
+	if !found {
+		return 0
+	}
+	n, _ := strconv.ParseUint(string(value), 10, 8)
+	return int(n)
 }
 
 // PullSource is the path from the client's node by which a request came.

@@ -40,9 +40,15 @@ func StampOf(name string) Stamp {
 	return max(Stamp(crc32.ChecksumIEEE([]byte(name)))%stamped|stamped, ShortStamp+1)
 }
 
-// StampBytesHeader tells the consumer of a pull how many bytes a stamp will add to each message.
-// Clients count them for max_bytes, and some drop what exceeds it.
-const StampBytesHeader = "Weir-Stamp-Bytes"
+// StampBytesHeader returns the header that tells the consumer of a pull how many bytes a stamp will
+// add to each message. Clients count them for max_bytes, and some drop what exceeds it. There is a
+// header for each version of the ack subject, because a border does not know the consumer's.
+func StampBytesHeader(isVersion2 bool) string {
+	if isVersion2 {
+		return "Weir-Stamp-Bytes-V2"
+	}
+	return "Weir-Stamp-Bytes"
+}
 
 // Len returns how many bytes the stamp adds to a subject.
 func (s Stamp) Len() int {

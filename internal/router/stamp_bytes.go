@@ -1,0 +1,42 @@
+package router
+
+import (
+	"bytes"
+	"strconv"
+	"strings"
+
+	"weir/internal/base"
+	"weir/internal/protocol/api"
+	"weir/internal/protocol/wire"
+)
+
+// This file tells the consumer of a pull with max_bytes how long the stamp of its deliveries is.
+
+// anyScope stands for the domain and account in version 2 of an ack subject. Borders do not know
+// those. Only imports with wildcards claim it, as they do the real ones.
+const anyScope = "_._."
+
+func limitsBytes(m *Msg) bool { return bytes.Contains(m.Payload, []byte("max_bytes")) }
+
+// announceStamp returns m, or a copy with api.StampBytesHeader if m is a pull that needs it.
+// stampFor returns the stamp that a delivery with a plain ack subject will get on its way back.
+func announceStamp(m *Msg, stampFor func(ack string) api.Stamp) *Msg {
+	request, _ := api.CutPrefix(base.View(Unmarked(m.Route())))
+	names, isPull := strings.CutPrefix(request, api.NextPrefix[len(api.Prefix):])
+	if !isPull || !limitsBytes(m) {
+		return m
+	}
+	for _, scope := range []string{"", anyScope} {
+		m = withStampBytes(m, scope != "", stampFor(api.AckPrefix+scope+names+".1.1.1.1.1"))
+	}
+	return m
+}
+
+func withStampBytes(m *Msg, isVersion2 bool, stamp api.Stamp) *Msg {
+	if stamp == api.NoStamp {
+		return m
+	}
+	out := *m
+	out.Header = wire.SetHeader(m.Header, api.StampBytesHeader(isVersion2), strconv.Itoa(stamp.Len()))
+	return &out
+}
