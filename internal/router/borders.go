@@ -129,7 +129,7 @@ func withAck(m *Msg, across string) *Msg {
 	case base.View(m.Route()):
 		return m
 	}
-	return rerouted(m, withMarksOf(m.Route(), across))
+	return announceOwnStamp(m, rerouted(m, withMarksOf(m.Route(), across)))
 }
 
 // toAccount applies the second rule to the service import of s. It returns m, a copy, or nil.

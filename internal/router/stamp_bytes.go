@@ -32,6 +32,17 @@ func announceStamp(m *Msg, stampFor func(ack string) api.Stamp) *Msg {
 	return m
 }
 
+// announceOwnStamp is announceStamp for an ack that also pulls, before and after a border. If it
+// loses its stamp there, then that is the stamp that the next deliveries get.
+func announceOwnStamp(before, after *Msg) *Msg {
+	ack := base.View(Unmarked(after.Route()))
+	if !limitsBytes(after) || api.IsStamped(ack) {
+		return after
+	}
+	_, stamp := api.CutStamp(base.View(Unmarked(before.Route())))
+	return withStampBytes(after, api.WithoutScope(ack) != ack, stamp)
+}
+
 func withStampBytes(m *Msg, isVersion2 bool, stamp api.Stamp) *Msg {
 	if stamp == api.NoStamp {
 		return m

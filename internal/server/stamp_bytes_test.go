@@ -118,6 +118,8 @@ func TestStampIsCountedInBothVersions(t *testing.T) {
 			if api.IsStamped(job.Reply) != c.isStamped {
 				t.Errorf("the job has the ack subject %s", job.Reply)
 			}
+			request(t, owner, "jobs", "text")
+			countsBytesAlike(t, worker, job.Reply, "+NXT "+limitedPull)
 		})
 	}
 }
@@ -136,6 +138,8 @@ func TestStampOfALinkIsCounted(t *testing.T) {
 			if api.IsStamped(job.Reply) != isStamped {
 				t.Errorf("the job has the ack subject %s", job.Reply)
 			}
+			request(t, edge, "edge", "text")
+			countsBytesAlike(t, hub, job.Reply, "+NXT "+limitedPull)
 		}
 	})
 }

@@ -135,7 +135,7 @@ func (d *Dispatcher) deliver(st *replica.Stream, run *runner.Runner, r *Request,
 		if !ok {
 			return true // not an ack: ignored
 		}
-		a.Reply, a.Payload = r.Reply, r.Body
+		a.Reply, a.Payload, a.StampBytes = r.Reply, r.Body, run.StampBytes(r.Header)
 		a.ReadHeader(r.Header)
 		if len(r.Client) > 0 {
 			a.From = d.pathOf(r).connection()

@@ -26,6 +26,8 @@ type Ack struct {
 	From Connection
 	// Remote means that the ack has come over a link or from another account.
 	Remote bool
+	// StampBytes is PullRequest.StampBytes for an ack that pulls.
+	StampBytes uint8
 	// SentTo is nil unless a server repeats the ack. It is the runner that the ack was first sent
 	// to.
 	SentTo *Appointment
@@ -162,7 +164,7 @@ func (r *Runner) handleAck(a *Ack, now time.Time) {
 
 // pull returns the pull of an ack with NextWord. rest is the payload after that word.
 func (a *Ack) pull(rest []byte) PullRequest {
-	req := PullRequest{Reply: a.Reply, Body: bytes.TrimSpace(rest), Connection: a.From}
+	req := PullRequest{Reply: a.Reply, Body: bytes.TrimSpace(rest), Connection: a.From, StampBytes: a.StampBytes}
 	if a.From != nil {
 		req.Client = a.From.Client()
 	}

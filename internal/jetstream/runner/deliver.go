@@ -143,7 +143,7 @@ func (r *Runner) deliverOne(w *request, now time.Time) outcome {
 	}
 	size := len(m.Subject) + len(reply) + len(m.Header) + len(m.Data)
 	if w != nil {
-		size += w.stampBytes
+		size += int(w.stampBytes)
 	}
 	if w != nil && w.limited && size > w.maxBytes {
 		r.pulls.queue.remove(w)

@@ -33,17 +33,17 @@ type PullRequest struct {
 	// Inbox is the subject of the client's subscription. Empty means Reply.
 	Inbox string
 	// StampBytes is the result of Runner.StampBytes.
-	StampBytes int
+	StampBytes uint8
 }
 
 // StampBytes returns the value of this consumer's api.StampBytesHeader in a pull's header, or 0.
-func (r *Runner) StampBytes(header []byte) int {
+func (r *Runner) StampBytes(header []byte) uint8 {
 	value, found := wire.GetHeader(header, api.StampBytesHeader(r.id.Scope != ""))
 	if !found {
 		return 0
 	}
 	n, _ := strconv.ParseUint(string(value), 10, 8)
-	return int(n)
+	return uint8(n)
 }
 
 // PullSource is the path from the client's node by which a request came.

@@ -31,7 +31,7 @@ type request struct {
 	batch          int    // messages still wanted
 	maxBytes       int    // bytes still wanted, if limited
 	limited        bool
-	stampBytes     int       // what a border adds to each message
+	stampBytes     uint8     // what a border adds to each message
 	expires        time.Time // zero: never
 	heartbeat      time.Duration
 	beatAt         time.Time // when the next heartbeat is due
