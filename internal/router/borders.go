@@ -113,7 +113,7 @@ func (r *Router) ToBorder(account string, border api.Stamp, leadsOn bool, m *Msg
 	if isAck(subj) {
 		return withAck(m, r.ackAcross(r.named(account), border, leadsOn, base.View(subj)))
 	}
-	return announceStamp(m, func(ack string) api.Stamp {
+	return r.announceStamp(account, m, func(ack string) api.Stamp {
 		if r.claimsOf(r.named(account), ack).besides(border) {
 			return border
 		}

@@ -201,7 +201,7 @@ func (r *Router) requestService(s *Sub, from *Source, m *Msg) bool {
 	if !Map(s.service.From, &out) {
 		return true
 	}
-	out = *announceStamp(&out, func(ack string) api.Stamp { return r.stampOfAnswers(s, &out, ack) })
+	out = *r.announceStamp(s.service.From.Name(), &out, func(ack string) api.Stamp { return r.stampOfAnswers(s, &out, ack) })
 	across := *from
 	if t := from.trace; t != nil {
 		t.requested(s.service.From.Name(), string(m.Route()), string(out.Route()))

@@ -12,21 +12,22 @@ import (
 
 // This file tells the consumer of a pull with max_bytes how long the stamp of its deliveries is.
 
-// anyScope stands for the domain and account in version 2 of an ack subject. Borders do not know
-// those. Only imports with wildcards claim it, as they do the real ones.
-const anyScope = "_._."
-
 func limitsBytes(m *Msg) bool { return bytes.Contains(m.Payload, []byte("max_bytes")) }
 
-// announceStamp returns m, or a copy with api.StampBytesHeader if m is a pull that needs it.
-// stampFor returns the stamp that a delivery with a plain ack subject will get on its way back.
-func announceStamp(m *Msg, stampFor func(ack string) api.Stamp) *Msg {
-	request, _ := api.CutPrefix(base.View(Unmarked(m.Route())))
+// announceStamp returns m, or a copy with api.StampBytesHeader if m is a pull in the account that
+// needs it. stampFor returns the stamp that a delivery with a plain ack subject will get.
+func (r *Router) announceStamp(account string, m *Msg, stampFor func(ack string) api.Stamp) *Msg {
+	subj := base.View(Unmarked(m.Route()))
+	request, _ := api.CutPrefix(subj)
 	names, isPull := strings.CutPrefix(request, api.NextPrefix[len(api.Prefix):])
-	if !isPull || !limitsBytes(m) {
+	if !isPull || !limitsBytes(m) || r.streams == nil {
 		return m
 	}
-	for _, scope := range []string{"", anyScope} {
+	var domain string
+	if !strings.HasPrefix(subj, api.Prefix) {
+		domain = strings.SplitN(subj, ".", 3)[1]
+	}
+	for _, scope := range []string{"", r.streams.Scope(domain, account)} {
 		m = withStampBytes(m, scope != "", stampFor(api.AckPrefix+scope+names+".1.1.1.1.1"))
 	}
 	return m

@@ -15,6 +15,8 @@ type Streams interface {
 	// Has reports whether there is a stream of the name in an ack subject, also while its servers
 	// are offline. scope has the tokens before that name, in version 2 of the subject.
 	Has(account, scope, stream string) (has, known bool)
+	// Scope returns those tokens for an account of a domain. An empty domain is this server's.
+	Scope(domain, account string) string
 }
 
 // ServeStreams sets the source of facts about streams. Call it once, before the first message.

@@ -70,7 +70,7 @@ func TestOnlyPullsAreToldOfAStamp(t *testing.T) {
 			WEST { exports: [{service: ">"}] }
 			WORKER { users: [{user: worker, password: pw}], imports: [{service: {account: EAST, subject: "$JS.>"}}
 				{service: {account: WEST, subject: "$JS.ACK.>"}}] } }`)
-		worker, requests := servertest.Connect(t, s, "worker"), servertest.Subscribe(t, servertest.Connect(t, s, "east"), "$JS.API.>", "")
+		worker, requests := servertest.Connect(t, s, "worker"), servertest.Subscribe(t, servertest.Connect(t, s, "east"), "$JS.>", "")
 		for _, c := range []struct {
 			subject, body string
 			isTold        bool
@@ -78,6 +78,7 @@ func TestOnlyPullsAreToldOfAStamp(t *testing.T) {
 			{nextJob, `{"max_bytes":999}`, true},
 			{nextJob, `{"batch":9}`, false},
 			{"$JS.API.STREAM.CREATE.JOBS", `{"max_bytes":999}`, false},
+			{api.StampOf("EAST").Put("$JS.ACK.JOBS.W.1.1.1.1.1"), "+ACK", false},
 		} {
 			published(t, worker, &nats.Msg{Subject: c.subject, Reply: "inbox", Data: []byte(c.body)})
 			m, err := requests.NextMsg(basetest.Patience)
@@ -91,25 +92,29 @@ func TestOnlyPullsAreToldOfAStamp(t *testing.T) {
 	})
 }
 
-// An own stream contests only version 1 of an ack subject. A second import contests both.
+// An own stream contests only version 1 of an ack subject. A second import contests those that it
+// matches.
 func TestStampIsCountedInBothVersions(t *testing.T) {
-	const secondImport = `{service: {account: OTHER, subject: "$JS.ACK.>"}}`
+	const acksOfOwner = "$JS.ACK.hub.5RkXjeVU.>"
 	for name, c := range map[string]struct {
 		isVersion2, isStamped bool
-		imports               string
+		second                string
 	}{
-		"own stream":               {false, true, ""},
-		"second import":            {false, true, secondImport},
-		"own stream, version 2":    {true, false, ""},
-		"second import, version 2": {true, true, secondImport},
+		"own stream":                {false, true, "nothing"},
+		"all acks":                  {false, true, "$JS.ACK.>"},
+		"version 2, own stream":     {true, false, "nothing"},
+		"version 2, all acks":       {true, true, "$JS.ACK.>"},
+		"version 2, this domain":    {true, true, "$JS.ACK.hub.>"},
+		"version 2, this account":   {true, true, acksOfOwner},
+		"version 2, another domain": {true, false, "$JS.ACK.edge.>"},
 	} {
 		virtualtest.Case(t, name, func(t *testing.T) {
-			s := servertest.Start(t, fmt.Sprintf(`jetstream: enabled, feature_flags { js_ack_fc_v2: %t }, accounts {
+			s := servertest.Start(t, fmt.Sprintf(`jetstream { domain: hub }, feature_flags { js_ack_fc_v2: %t }, accounts {
 				OWNER { jetstream: enabled, users: [{user: owner, password: pw}], exports: [{service: ">", response: stream}] }
 				OTHER { exports: [{service: ">"}] }
 				WORKER { jetstream: enabled, users: [{user: worker, password: pw}], imports: [
 					{service: {account: OWNER, subject: %q}, to: pull}, {service: {account: OWNER, subject: "$JS.ACK.>"}}
-					%s] } }`, c.isVersion2, nextJob, c.imports))
+					{service: {account: OTHER, subject: %q}}] } }`, c.isVersion2, nextJob, c.second))
 			owner, worker := servertest.Connect(t, s, "owner"), servertest.Connect(t, s, "worker")
 			holdJob(t, worker, "own")
 			request(t, owner, holdJob(t, owner, "jobs").Reply, "+ACK")
@@ -122,6 +127,26 @@ func TestStampIsCountedInBothVersions(t *testing.T) {
 			countsBytesAlike(t, worker, job.Reply, "+NXT "+limitedPull)
 		})
 	}
+}
+
+// The consumer is on an edge, and the hub's account imports the acks of that domain, too.
+func TestStampOfAnotherDomainIsCounted(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		const version2 = "feature_flags { js_ack_fc_v2: true }, "
+		hub := servertest.Start(t, version2+`server_name: hub, jetstream { domain: hub }, leafnodes { listen: "127.0.0.1:-1" }, accounts {
+			A { users: [{user: app, password: pw}], imports: [{service: {account: OTHER, subject: "$JS.ACK.edge.>"}}] }
+			OTHER { exports: [{service: ">"}] } }`)
+		edge := servertest.Start(t, fmt.Sprintf(version2+`server_name: edge, jetstream { domain: edge }
+			leafnodes { remotes: [{url: "nats-leaf://app:pw@%s"}] }`, hub.Leaves().Addr()))
+		linked(t, 1, hub, edge)
+		owner := servertest.Connect(t, edge, "")
+		request(t, owner, holdJob(t, owner, "jobs").Reply, "+ACK")
+		request(t, owner, "jobs", "text")
+		job := countsBytesAlike(t, servertest.Connect(t, hub, "app"), "$JS.edge.API.CONSUMER.MSG.NEXT.JOBS.W", limitedPull)
+		if !api.IsStamped(job.Reply) {
+			t.Errorf("the job has the ack subject %s", job.Reply)
+		}
+	})
 }
 
 // The hub pulls from the edge, at first without a stream of the name.

@@ -1,6 +1,8 @@
 package server
 
 import (
+	"cmp"
+
 	"weir/internal/jetstream/runner"
 	"weir/internal/protocol/api"
 	"weir/internal/state/meta"
@@ -20,7 +22,15 @@ func (f streamFacts) Storing(account, subj string) (cfg *api.StreamConfig, known
 }
 
 func (f streamFacts) Has(account, scope, stream string) (has, known bool) {
-	node, acc := f.s.Node(), f.s.accounts.Account(account)
-	known = node != nil && acc != nil && node.View(func(m *meta.State) { has = m.Stream(account, stream) != nil })
-	return known && has && (scope == "" || scope == runner.Scope(f.s.conf().JetStream.Domain, acc.Hash())), known
+	node := f.s.Node()
+	known = node != nil && f.s.accounts.Account(account) != nil && node.View(func(m *meta.State) { has = m.Stream(account, stream) != nil })
+	return known && has && (scope == "" || scope == f.Scope("", account)), known
+}
+
+func (f streamFacts) Scope(domain, account string) string {
+	acc := f.s.accounts.Account(account)
+	if acc == nil {
+		return ""
+	}
+	return runner.Scope(cmp.Or(domain, f.s.conf().JetStream.Domain), acc.Hash())
 }
