@@ -121,6 +121,7 @@ func continueSources(r *servertest.APICluster, stored []byte) {
 	if err := json.Unmarshal(stored, &before); err != nil {
 		r.T.Fatal(err)
 	}
+	awaitStream(r, "UPGRADEQUEUE")
 	awaitStream(r, "UPGRADEMEMORY")
 	r.Publish("UPGRADEQUEUE.new", 7)
 	r.Publish("UPGRADEMEMORY.new", 7)
