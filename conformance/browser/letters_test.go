@@ -1,11 +1,14 @@
 package browser
 
 import (
+	"context"
 	"fmt"
 	"testing"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"weir/conformance/internal/trial"
 )
 
 // TestSendADeadLetterBack finds the messages that a worker gave up, with their reasons. It discards
@@ -102,7 +105,19 @@ func TestPagesOfAFailingQueue(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	take(t, worker, 4, func(m jetstream.Msg) error { return m.TermWithReason("smtp is down for " + m.Subject()) })
+	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
+	defer cancel()
+	// Letters that wait together are stored in any order, and the pages below show their numbers.
+	for seq := range uint64(4) {
+		take(t, worker, 1, func(m jetstream.Msg) error { return m.TermWithReason("smtp is down for " + m.Subject()) })
+		trial.Eventually(ctx, t, "store the dead letter", func(ctx context.Context) error {
+			letters, err := js.Stream(ctx, "LETTERS")
+			if err == nil {
+				_, err = letters.GetMsg(ctx, seq+1)
+			}
+			return err
+		})
+	}
 	take(t, worker, 4, func(m jetstream.Msg) error { return m.TermWithReason("no such font") })
 	take(t, worker, 4, jetstream.Msg.Nak)
 	for i, width := range []int64{1440, 390} {
