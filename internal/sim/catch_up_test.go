@@ -22,8 +22,8 @@ const (
 	bulkSize = 25_000
 )
 
-// foundWithLargeStream starts three servers with the large stream S0.
-func (h *healing) foundWithLargeStream() {
+// foundWithStreamOf starts three servers with so many bytes in the stream S0.
+func (h *healing) foundWithStreamOf(bytes int) {
 	for _, n := range h.nodes[3:] {
 		n.spare = true
 	}
@@ -31,7 +31,7 @@ func (h *healing) foundWithLargeStream() {
 	h.leader()
 	sleep(5 * time.Second)
 	h.create("S0", 3, api.FileStorage)
-	h.grow(largeStream)
+	h.grow(bytes)
 	h.pass(time.Second)
 }
 
@@ -49,9 +49,11 @@ func (h *healing) slowDown(to *node) {
 	}
 }
 
-// beginLongRepair kills the first server, and adds a fourth behind slow lines.
-func (h *healing) beginLongRepair() (dead, spare *node) {
-	h.foundWithLargeStream()
+func (h *healing) beginLongRepair() (dead, spare *node) { return h.beginRepairOf(largeStream) }
+
+// beginRepairOf kills the first server of a stream, and adds a fourth behind slow lines.
+func (h *healing) beginRepairOf(bytes int) (dead, spare *node) {
+	h.foundWithStreamOf(bytes)
 	dead, spare = h.nodes[0], h.nodes[3]
 	h.add(spare)
 	h.slowDown(spare)
@@ -67,7 +69,7 @@ func snapshotBytes(n *node) int {
 
 func (h *healing) returnsToLargeStream() {
 	h.options.ShortLogs = true
-	h.foundWithLargeStream()
+	h.foundWithStreamOf(largeStream)
 	n := h.victim()
 	h.die(n)
 	h.pass(3 * replaceAfter)

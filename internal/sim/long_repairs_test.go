@@ -21,6 +21,7 @@ func TestLongRepairs(t *testing.T) {
 		"healthy": (*healing).operatorGoesByHealth, "can-stop": (*healing).operatorAsksFirst,
 		"no-votes": (*healing).returnWithoutVotes, "three-of-five": (*healing).threeOfFiveRun,
 		"farther": (*healing).returnsFarBehind, "nearer": (*healing).returnsBeforeTheCopyEnds,
+		"growing": (*healing).growsDuringTheCopy,
 	})
 }
 
@@ -85,15 +86,33 @@ func (h *healing) operatorGoesByHealth() {
 		n := h.voter()
 		h.maintain(n, step == 0 || h.chance(50))
 		h.start(n)
-		h.await(func() string {
-			for _, n := range h.upNodes() {
-				if err := n.life.js().Healthy(); err != nil {
-					return fmt.Sprint(n.name, ": ", err)
-				}
-			}
-			return ""
-		})
+		h.await(h.unhealthy)
 	}
+}
+
+// unhealthy returns why a server that runs fails its probe, or "".
+func (h *healing) unhealthy() string {
+	for _, n := range h.upNodes() {
+		if err := n.life.js().Healthy(); err != nil {
+			return fmt.Sprint(n.name, ": ", err)
+		}
+	}
+	return ""
+}
+
+// growsDuringTheCopy leaves a new replica with a few large entries to get after its snapshot.
+func (h *healing) growsDuringTheCopy() {
+	dead, spare := h.beginRepairOf(6 * slowLine)
+	h.awaitCopy(spare)
+	dead.disk = newDisk(h.newRand())
+	delete(h.stores, dead)
+	h.start(dead)
+	h.grow(12 * slowLine)
+	h.await(h.unhealthy)
+	h.nodes[1].stop()
+	h.checkAvailable(electionTime, "although all servers were healthy")
+	h.network.Heal()
+	h.start(h.nodes[1])
 }
 
 // operatorAsksFirst does not wait for the last server. Now and then a route is broken.

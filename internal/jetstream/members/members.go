@@ -206,11 +206,16 @@ func isUp(st *rafthost.Status, id base.ReplicaID) bool {
 // maxLag is how many entries a learner may lack and still become a voter.
 const maxLag = 1000
 
-// HasCaughtUp reports whether a member has all but at most maxLag of the committed entries.
+// maxLearnerTrail is how old the commits may be that a learner lacks when it becomes a voter. On a
+// slow line, even a few large entries keep it from acknowledging new ones for long.
+const maxLearnerTrail = 3 * time.Second
+
+// HasCaughtUp reports whether a member lacks only few committed entries, and only recent ones.
 func HasCaughtUp(st *rafthost.Status, id base.ReplicaID) bool {
 	for _, p := range st.Peers {
 		if p.ID == id {
-			return p.Match > 0 && p.Match+maxLag >= st.Committed
+			isRecent := p.Match >= st.Committed || p.Trails < maxLearnerTrail
+			return p.Match > 0 && p.Match+maxLag >= st.Committed && isRecent
 		}
 	}
 	return false
