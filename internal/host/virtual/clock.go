@@ -121,7 +121,10 @@ func (t *timer) Reset(d time.Duration) bool {
 // NewTicker ticks every d, but not while the host is suspended.
 func (c *Clock) NewTicker(d time.Duration) base.Ticker {
 	t := &ticker{c: make(chan time.Time, 1)}
-	t.arm(c, d)
+	tick := func() { t.tick(c.Now(), d) }
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.next = base.SystemClock.AfterFunc(d, func() { c.run(tick) })
 	return t
 }
 
@@ -132,19 +135,17 @@ type ticker struct {
 	stopped bool
 }
 
-func (t *ticker) arm(c *Clock, d time.Duration) {
+func (t *ticker) tick(now time.Time, next time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.stopped {
 		return
 	}
-	t.next = c.AfterFunc(d, func() {
-		select {
-		case t.c <- c.Now():
-		default:
-		}
-		t.arm(c, d)
-	})
+	select {
+	case t.c <- now:
+	default:
+	}
+	t.next.Reset(next)
 }
 
 func (t *ticker) C() <-chan time.Time { return t.c }

@@ -1,10 +1,12 @@
 package virtual
 
 import (
+	"cmp"
 	"io"
 	"net"
 	"net/netip"
 	"os"
+	"sync"
 	"syscall"
 	"time"
 )
@@ -18,6 +20,7 @@ type conn struct {
 
 	readDeadline, writeDeadline time.Time // by the right time, not by the host's clock
 	writing                     bool      // a Write is under way, which others must not interleave
+	written                     sync.Cond // wakes the next Write
 	closed                      bool
 }
 
@@ -27,6 +30,7 @@ func connect(a *Host, atA netip.AddrPort, b *Host, atB netip.AddrPort) (endA, en
 	there, back := newPipe(n, direction{a.name, b.name}), newPipe(n, direction{b.name, a.name})
 	endA, endB = &conn{host: a, addr: atA, in: back, out: there}, &conn{host: b, addr: atB, in: there, out: back}
 	endA.peer, endB.peer = endB, endA
+	endA.written.L, endB.written.L = &n.mu, &n.mu
 	n.conns[endA], n.conns[endB] = struct{}{}, struct{}{}
 	return endA, endB
 }
@@ -67,10 +71,10 @@ func (c *conn) Write(b []byte) (written int, err error) {
 	mu.Lock()
 	defer mu.Unlock()
 	for c.writing {
-		c.out.changed.Wait()
+		c.written.Wait()
 	}
 	c.writing = true
-	defer c.out.changed.Broadcast()
+	defer c.written.Signal()
 	defer func() { c.writing = false }()
 	for {
 		c.host.clock.await(mu)
@@ -81,10 +85,10 @@ func (c *conn) Write(b []byte) (written int, err error) {
 			return written, c.fail("write", os.NewSyscallError("write", syscall.EPIPE))
 		}
 		written += c.out.put(b[written:])
+		c.out.announce()
 		if written == len(b) {
 			return written, nil
 		}
-		c.out.changed.Broadcast()
 		c.out.wait(earlier(c.out.nextTurn(), earlier(c.out.refusedAt, c.writeDeadline)))
 	}
 }
@@ -119,15 +123,23 @@ func (c *conn) HasClosed() bool {
 }
 
 func (c *conn) SetDeadline(t time.Time) error {
-	return c.locked(func() { c.readDeadline, c.writeDeadline = c.rightTime(t), c.rightTime(t) })
+	return cmp.Or(c.SetReadDeadline(t), c.SetWriteDeadline(t))
 }
 
 func (c *conn) SetReadDeadline(t time.Time) error {
-	return c.locked(func() { c.readDeadline = c.rightTime(t) })
+	return c.locked(func() {
+		c.readDeadline = c.rightTime(t)
+		c.in.wakeAt(c.readDeadline)
+	})
 }
 
 func (c *conn) SetWriteDeadline(t time.Time) error {
-	return c.locked(func() { c.writeDeadline = c.rightTime(t) })
+	return c.locked(func() {
+		c.writeDeadline = c.rightTime(t)
+		if c.writing {
+			c.out.wakeAt(c.writeDeadline)
+		}
+	})
 }
 
 // rightTime converts a deadline from the host's clock.
@@ -138,7 +150,7 @@ func (c *conn) rightTime(t time.Time) time.Time {
 	return t.Add(-c.host.clock.Ahead())
 }
 
-// locked changes an open connection under the network's lock, and wakes its waiting calls.
+// locked changes an open connection under the network's lock.
 func (c *conn) locked(change func()) error {
 	c.host.network.mu.Lock()
 	defer c.host.network.mu.Unlock()
@@ -146,8 +158,6 @@ func (c *conn) locked(change func()) error {
 		return c.fail("set", net.ErrClosed)
 	}
 	change()
-	c.in.changed.Broadcast()
-	c.out.changed.Broadcast()
 	return nil
 }
 

@@ -20,6 +20,9 @@ type pipe struct {
 	network *Network
 	way     direction
 	changed sync.Cond // wakes the reader and the writer
+	// alarm signals changed at alarmAt, which is zero while it is not set.
+	alarm   base.Timer
+	alarmAt time.Time
 
 	chunks []chunk   // written and not read, the oldest first
 	size   int       // bytes that count against room
@@ -134,16 +137,37 @@ func (p *pipe) nextArrival() time.Time {
 	return p.endAt
 }
 
-// wait releases the lock until the pipe changes, or until the time until if that is not zero.
+// wait releases the lock until the pipe changes, at most until a time that is not zero.
 func (p *pipe) wait(until time.Time) {
-	if !until.IsZero() {
-		defer base.SystemClock.AfterFunc(until.Sub(now()), func() {
-			p.changed.L.Lock()
-			defer p.changed.L.Unlock()
-			p.changed.Broadcast()
-		}).Stop()
-	}
+	p.wakeAt(until)
 	p.changed.Wait()
+}
+
+// wakeAt wakes the reader and the writer at a time that is not zero, or before it.
+func (p *pipe) wakeAt(at time.Time) {
+	if earlier(p.alarmAt, at).Equal(p.alarmAt) {
+		return
+	}
+	p.alarmAt = at
+	if p.alarm != nil {
+		p.alarm.Reset(at.Sub(now()))
+		return
+	}
+	p.alarm = base.SystemClock.AfterFunc(at.Sub(now()), func() {
+		p.changed.L.Lock()
+		defer p.changed.L.Unlock()
+		p.alarmAt = time.Time{}
+		p.changed.Broadcast()
+	})
+}
+
+// announce wakes the reader when it has something new to see.
+func (p *pipe) announce() {
+	if at := p.nextArrival(); hasPassed(at) {
+		p.changed.Broadcast()
+	} else {
+		p.wakeAt(at)
+	}
 }
 
 // end sends the end of the data.
