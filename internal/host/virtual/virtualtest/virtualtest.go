@@ -25,6 +25,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"runtime"
+	"runtime/metrics"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -62,7 +63,9 @@ const windDown = 10 * time.Minute
 func Run(t *testing.T, test func(*testing.T)) {
 	t.Helper()
 	t.Setenv("WEIR_VIRTUAL_TIME", "1") // called only because Setenv panics in a parallel test
-	emptyPools()
+	if goroutinesCreated() > emptiedAt+goroutinesOfASubtest {
+		emptyPools()
+	}
 	defer emptyPools()
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(began))
@@ -96,6 +99,19 @@ func Step(t *testing.T, name string, step func()) {
 func emptyPools() {
 	runtime.GC()
 	runtime.GC()
+	emptiedAt = goroutinesCreated()
+}
+
+// emptiedAt is the value of goroutinesCreated when the pools were last emptied. If only the next
+// test and its subtest have begun since, no client or server has run, and they are still empty.
+var emptiedAt uint64
+
+const goroutinesOfASubtest = 2
+
+func goroutinesCreated() uint64 {
+	sample := []metrics.Sample{{Name: "/sched/goroutines-created:goroutines"}}
+	metrics.Read(sample)
+	return sample[0].Value.Uint64()
 }
 
 // Network is the network of a test, for its faults. It is nil outside of Run.
