@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -19,8 +20,11 @@ import (
 // limit of a container or service. A still lower limit of the garbage collector, as GOMEMLIMIT sets
 // it, counts as the collector's share of that size. Size returns 0 if no limit is known.
 func Size() int64 {
-	return withGoLimit(addressable(size(vfs.Default), strconv.IntSize), debug.SetMemoryLimit(-1))
+	return withGoLimit(addressable(systemSize(), strconv.IntSize), debug.SetMemoryLimit(-1))
 }
+
+// systemSize is read once, as the limit of the garbage collector and Sizes are set once.
+var systemSize = sync.OnceValue(func() int64 { return size(vfs.Default) })
 
 // addressable lowers a size to what a process can use. With 32 bits, Linux may give it only 2 GiB
 // of addresses, which the program and its stacks need, too.

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"net/http"
 	"path"
+	"sync"
 
 	"weir/internal/base"
 )
@@ -25,7 +26,9 @@ var contentTypes = map[string]string{
 
 // staticFiles serves the page. Browsers ask each time whether a file has changed, so that they do
 // not keep the page of an older release.
-func staticFiles() http.Handler {
+var staticFiles = sync.OnceValue(newStaticFiles)
+
+func newStaticFiles() http.Handler {
 	files, err := fs.Sub(embedded, "static")
 	base.Assert(err == nil, "embedded files: %v", err)
 	tags := map[string]string{}
