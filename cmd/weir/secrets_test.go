@@ -287,7 +287,9 @@ func (m *markedServer) searchPages() {
 	os.Args = m.args
 	for _, page := range findInSource(m.t, `"(/[a-z/]*)"`, "monitoring/monitor/monitor.go", "server/monitoring.go") {
 		for _, query := range []string{"", "?acc=$G&server=" + m.name, "?auth=1&state=all&subs=1&accounts=1&consumers=1&config=1&details=1"} {
-			m.searchPage(http.MethodGet, page+query, "")
+			if page != "/stacksz" || query == "" { // it is long, and takes no query
+				m.searchPage(http.MethodGet, page+query, "")
+			}
 		}
 	}
 }

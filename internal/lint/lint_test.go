@@ -35,16 +35,13 @@ func (f *sourceFile) at(n ast.Node) string {
 	return f.path + ":" + strconv.Itoa(f.fset.Position(n.Pos()).Line)
 }
 
-// parsed caches the result of sources.
-var parsed []*sourceFile
+// parsed caches the results of parse.
+var parsed = map[string]*sourceFile{}
 
 // sources parses all Go files of the module. Modules inside it have rules of
 // their own.
 func sources(t *testing.T) []*sourceFile {
 	t.Helper()
-	if parsed != nil {
-		return parsed
-	}
 	var files []*sourceFile
 	walk(t, func(name string) {
 		if strings.HasSuffix(name, ".go") {
@@ -54,7 +51,6 @@ func sources(t *testing.T) []*sourceFile {
 	if len(files) == 0 {
 		t.Fatal("no Go files found")
 	}
-	parsed = files
 	return files
 }
 
@@ -93,6 +89,9 @@ func walkModules(t *testing.T, all bool, visit func(name string)) {
 
 func parse(t *testing.T, name string) *sourceFile {
 	t.Helper()
+	if f := parsed[name]; f != nil {
+		return f
+	}
 	text, err := os.ReadFile(name)
 	if err != nil {
 		t.Fatal(err)
@@ -122,6 +121,7 @@ func parse(t *testing.T, name string) *sourceFile {
 		}
 		f.imports[local] = target
 	}
+	parsed[name] = f
 	return f
 }
 

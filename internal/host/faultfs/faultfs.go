@@ -219,7 +219,8 @@ type file struct {
 	name  string
 	pages *pages
 	at    int64
-	told  int // how many of pages.errors this file has reported
+	next  int64 // where File.Write continues
+	told  int   // how many of pages.errors this file has reported
 }
 
 func (f *file) ReadAt(b []byte, off int64) (int, error) {
@@ -261,7 +262,12 @@ func (f *file) WriteAt(b []byte, off int64) (int, error) {
 		delete(f.pages.lost, page)
 		f.pages.dirty[page] = stored
 	}
-	return f.File.WriteAt(b, off)
+	if off != f.next {
+		return f.File.WriteAt(b, off)
+	}
+	n, err := f.File.Write(b) // WriteAt extends a file byte by byte
+	f.next += int64(n)
+	return n, err
 }
 
 func (f *file) read(page int64) ([]byte, error) {

@@ -479,9 +479,12 @@ type testLogger struct {
 	node base.NodeID
 }
 
-func (l testLogger) Noticef(f string, a ...any) { l.t.Logf("%v: "+f, append([]any{l.node}, a...)...) }
-func (l testLogger) Warnf(f string, a ...any)   { l.Noticef(f, a...) }
-func (l testLogger) Errorf(f string, a ...any)  { l.Noticef(f, a...) }
+func (l testLogger) Noticef(f string, a ...any) {
+	fmt.Fprintf(l.t.Output(), "%v: %s\n", l.node, fmt.Sprintf(f, a...))
+}
+
+func (l testLogger) Warnf(f string, a ...any)  { l.Noticef(f, a...) }
+func (l testLogger) Errorf(f string, a ...any) { l.Noticef(f, a...) }
 func (l testLogger) Debugf(f string, a ...any) {
 	if testing.Verbose() {
 		l.Noticef(time.Now().Format("05.000 ")+f, a...)
