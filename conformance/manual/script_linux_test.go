@@ -41,7 +41,12 @@ type library struct{ language, find, install string }
 // inOwnNetwork returns the arguments of unshare that run a command with its own loopback interface
 // and mounts. Processes that the command leaves running end with it.
 func inOwnNetwork(command ...string) []string {
-	return append([]string{"--map-root-user", "--net", "--mount", "--pid", "--fork", "--kill-child"}, command...)
+	flags := []string{"--net", "--mount", "--pid", "--fork", "--kill-child"}
+	// In a user namespace, root could not read the clone of a user who has typed sudo.
+	if os.Geteuid() != 0 {
+		flags = append(flags, "--map-root-user")
+	}
+	return append(flags, command...)
 }
 
 // machines is a shell prelude. It sets up the reader's machine, which is named "here", and defines
