@@ -10,12 +10,14 @@ import (
 	"regexp"
 	"testing"
 
+	"weir/internal/base/basetest"
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/protocol/api"
 )
 
 // TestBackupsOfEarlierReleases restores the buckets that releases wrote. They are kept for ever.
 func TestBackupsOfEarlierReleases(t *testing.T) {
+	basetest.Long(t)
 	for _, c := range []struct{ name, block, flags string }{
 		{"v0.3.0-plain", "", ""},
 		{"v0.3.0-encrypted", "key: upgrade", ""},

@@ -16,6 +16,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"weir/internal/auth/operator/operatortest"
+	"weir/internal/base/basetest"
 	"weir/internal/clients/mqtt/mqtttest"
 	"weir/internal/config"
 	"weir/internal/config/syntax"
@@ -85,6 +86,7 @@ var withoutSecret = []string{
 // TestNoSecretIsShown marks every secret of the flags and the configuration. Then it searches all
 // monitoring pages, system requests, events and logs for the marks, also after a reload.
 func TestNoSecretIsShown(t *testing.T) {
+	basetest.Long(t)
 	checkSecretsAreMarked(t)
 	defer func(args []string) { os.Args = args }(os.Args)
 	virtualtest.Run(t, func(t *testing.T) {

@@ -23,6 +23,7 @@ const maxAge = 60 * peers.CompareEvery
 // TestLeaderWithAWrongClock moves the clock of a stream's leader by a year. No message expires
 // early, and another server takes over the leadership.
 func TestLeaderWithAWrongClock(t *testing.T) {
+	basetest.Long(t)
 	t.Parallel()
 	for _, ahead := range []time.Duration{365 * 24 * time.Hour, -365 * 24 * time.Hour} {
 		synctest.Test(t, func(t *testing.T) {
@@ -112,6 +113,7 @@ func TestStartWithAWrongClock(t *testing.T) {
 // TestClockIsSet moves the clocks of all servers forward, as after a virtual machine was suspended.
 // Messages that have reached max_age by the new time must expire promptly.
 func TestClockIsSet(t *testing.T) {
+	basetest.Long(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := nodetest.NewCluster(t, 3)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"weir/internal/base/basetest"
 	"weir/internal/host/hostfs"
 	"weir/internal/jetstream/nodetest"
 	"weir/internal/protocol/api"
@@ -101,6 +102,7 @@ func TestDivergedReplicaNeedsRoomForTwoCopies(t *testing.T) {
 }
 
 func TestDivergedReplicaWithoutRoom(t *testing.T) {
+	basetest.Long(t)
 	t.Parallel()
 	for _, remedy := range []string{"larger disk", "discard"} {
 		t.Run(remedy, func(t *testing.T) {

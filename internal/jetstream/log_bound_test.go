@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/internal/base/basetest"
 	"weir/internal/jetstream/nodetest"
 	"weir/internal/jetstream/stores"
 	"weir/internal/protocol/api"
@@ -18,9 +19,7 @@ import (
 // entries.
 func TestLogIsBounded(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("takes half a minute under the race detector, for the bytes that it publishes")
-	}
+	basetest.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		const (
 			messages = 60 // messages of 64 KiB between two moves

@@ -72,7 +72,7 @@ func TestAckReachesItsConsumerOrNone(t *testing.T) {
 		owners     []int
 		isVersion2 bool
 		sixths     int // the share of the imports that is tried
-	}{{[]int{0, 1, 2, 3}, false, 6}, {[]int{0, 2}, false, basetest.Rounds(1)}, {[]int{0, 2}, true, basetest.Rounds(1)}} {
+	}{{[]int{0, 1, 2, 3}, false, basetest.Rounds(2)}, {[]int{0, 2}, false, basetest.Rounds(1)}, {[]int{0, 2}, true, basetest.Rounds(1)}} {
 		virtualtest.Case(t, fmt.Sprint(c), func(t *testing.T) {
 			head := fmt.Sprintf("jetstream { domain: hub }, feature_flags { js_ack_fc_v2: %t }\n", c.isVersion2)
 			r := &importsRun{t: t, server: servertest.StartReloaded(t, head+ackImports(0).config()), owners: c.owners}

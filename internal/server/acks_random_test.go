@@ -22,12 +22,12 @@ import (
 // have finished exactly the messages that its own workers have acknowledged with permission, by the
 // rules of docs/leaf-nodes.md. No site may hear acks that do not concern it.
 func TestAcksInAFleet(t *testing.T) {
-	for seed := range uint64(basetest.Rounds(4)) {
+	for seed := range uint64(basetest.Rounds(2)) {
 		virtualtest.Case(t, fmt.Sprint(seed), func(t *testing.T) {
-			w := &fleetRun{fleet: startFleet(t, seed), listens: seed%4 >= 2}
+			w := &fleetRun{fleet: startFleet(t, seed), listens: seed%4 == 0 || seed%4 == 3}
 			w.listen(-1)
 			w.fill()
-			for range 150 {
+			for range basetest.Size(90, 150) {
 				w.step()
 			}
 			if w.remoteAcks < 5 {

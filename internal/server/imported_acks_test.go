@@ -18,8 +18,9 @@ import (
 // This file has the cases of docs/developers/acks.md whose deliveries go to another account.
 
 // TestServiceWorkerAcknowledges has workers of an account that does not import acks, with the
-// rights that 0.5.0 and 0.6.0 asked for. Their job takes an hour, and its message is replaced.
+// rights that 0.5.0 and 0.6.0 asked for. Their job takes long, and its message is replaced.
 func TestServiceWorkerAcknowledges(t *testing.T) {
+	basetest.Long(t)
 	for rights, want := range map[string]string{
 		`"_R_.>"`: "1", `"$JS.ACK.JOBS.W.>"`: "1", `{deny: "_R_.>"}`: "1", `{deny: ">"}, allow_responses: {expires: 2h}`: "1",
 		`{deny: "$JS.ACK.>"}`: "2", `{allow: "_R_.>", deny: "$JS.>"}`: "2",
@@ -41,7 +42,7 @@ func TestServiceWorkerAcknowledges(t *testing.T) {
 				}
 				replies = append(replies, job.Reply)
 			}
-			time.Sleep(time.Hour)
+			time.Sleep(basetest.Size(15*time.Minute, time.Hour))
 			published(t, office, &nats.Msg{Subject: replies[1]})
 			time.Sleep(time.Second)
 			if n := servertest.Pick(t, mustAPI(t, shop, "CONSUMER.INFO.JOBS.W", ""), "num_ack_pending"); n != want {

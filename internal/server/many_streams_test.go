@@ -15,9 +15,7 @@ import (
 // A cluster with more streams than may wake at a time comes back from a restart of all servers,
 // with its consumers. When it then loses its majority, the log counts the streams.
 func TestManyStreamsWakeInTurns(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it takes too long with the race detector, and rafthost tests the turns")
-	}
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		const streams = 460
 		c, ctx := servertest.StartCluster(t, 3), t.Context()

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/base/basetest"
 	"weir/internal/host/virtual/virtualtest"
 )
 
@@ -25,7 +26,7 @@ var (
 // publishes where it may, and names ack subjects, keys and requests wherever a message can.
 func TestHostileNeighbours(t *testing.T) {
 	for _, role := range []string{"vendor", "leaf", "partner", "clerk"} {
-		for seed := range uint64(3) {
+		for seed := range uint64(basetest.Rounds(2)) {
 			virtualtest.Case(t, fmt.Sprint(role, " ", seed), func(t *testing.T) {
 				h := hostile{startNeighbours(t), rand.New(rand.NewPCG(seed, 0))}
 				for range 100 {

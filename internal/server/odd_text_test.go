@@ -159,7 +159,11 @@ func TestOddTextStaysText(t *testing.T) {
 			random := rand.New(rand.NewPCG(uint64(seed), 0))
 			for _, r := range apiRequests {
 				for _, body := range r.oddBodies(t, random, root) {
-					if random.IntN(basetest.OneIn(1)) != 0 {
+					oneIn := 1
+					if len(body) > 100<<10 {
+						oneIn = 6 // the long texts take most of the time
+					}
+					if random.IntN(basetest.OneIn(oneIn)) != 0 {
 						continue
 					}
 					count++

@@ -101,6 +101,7 @@ func (s *successor) limitStream(maxBytes int64) {
 }
 
 func TestSmallVolumeRefusesNothing(t *testing.T) {
+	basetest.Long(t)
 	for _, size := range []int{400, 100_000} { // small messages are written to the log, large ones beside it
 		virtualtest.Run(t, func(t *testing.T) {
 			v := newVolume(32 << 20)
@@ -125,6 +126,7 @@ func TestSmallVolumeRefusesNothing(t *testing.T) {
 
 // A short message must not keep the room of a long one whose file it has taken over.
 func TestSmallVolumeWithMessagesOfTwoSizes(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		s := newVolume(32<<20).start(t, "")
 		s.limitStream(20 << 20)
@@ -155,6 +157,7 @@ func TestDefaultStoreAfterARestart(t *testing.T) {
 
 // The file system's own records grow with the files, and count neither as free nor as stored.
 func TestFullStreamOutlastsARestart(t *testing.T) {
+	basetest.Long(t)
 	for name, others := range map[string]uint64{"own disk": 0, "shared disk": 40 << 20} {
 		virtualtest.Case(t, name, func(t *testing.T) {
 			v := newVolume(128 << 20)
@@ -193,6 +196,7 @@ func TestDefaultStoreAfterOthersHaveTakenTheRoom(t *testing.T) {
 
 // The index of many subjects takes room from the streams.
 func TestSmallKeysReachTheDefaultLimitFirst(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		s := newVolume(16<<20).start(t, "")
 		if _, err := s.js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S", Subjects: []string{"S.*"}, MaxMsgsPerSubject: 1}); err != nil {

@@ -69,6 +69,7 @@ func (l thinLayout) start(t *testing.T) (origin, copying *nats.Conn) {
 // TestCopiesShareAThinLine lets copies catch up over a thin line. They use most of the line, and
 // leave room for requests unless a single message fills it.
 func TestCopiesShareAThinLine(t *testing.T) {
+	basetest.Long(t)
 	for _, c := range []struct {
 		name          string
 		layout        thinLayout
@@ -111,6 +112,7 @@ func TestCopiesShareAThinLine(t *testing.T) {
 // The first windows of many copies take the line longer than ten heartbeats. The last of them must
 // not count as unable to answer, and get a large window.
 func TestManyCopiesBeginTogether(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		origin, copying := overLeaf.start(t)
 		names := fillOrigins(t, origin, false, 80, 100, 4<<10)

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/internal/base/basetest"
 	"weir/internal/jetstream/replica"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/wire"
@@ -314,6 +315,7 @@ func TestAckAndPublish(t *testing.T) {
 // published. The crash comes a little later in each run, up to a time at which the result is
 // answered and its task acknowledged. A higher -seeds makes the steps smaller.
 func TestCrashWhilePublishing(t *testing.T) {
+	basetest.Long(t)
 	const end = 12 * time.Millisecond
 	for name, streams := range map[string][]string{
 		"of the results": {"RESULTS"}, "of the tasks": {"TASKS"}, "of both": {"TASKS", "RESULTS"}, "all nodes": nil,

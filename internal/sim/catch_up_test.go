@@ -15,12 +15,14 @@ func TestCatchUp(t *testing.T) {
 }
 
 const (
-	// slowLine is the rate of a slow line in bytes a second, and largeStream takes a minute on it.
-	slowLine    = 250_000
-	largeStream = 60 * slowLine
-	// bulkSize is the size of that stream's messages.
+	// slowLine is the rate of a slow line in bytes a second.
+	slowLine = 250_000
+	// bulkSize is the size of a large stream's messages.
 	bulkSize = 25_000
 )
+
+// largeStream returns the bytes of a stream whose copy takes several rounds on a slow line.
+func largeStream() int { return size(36, 60) * slowLine }
 
 // foundWithStreamOf starts three servers with so many bytes in the stream S0.
 func (h *healing) foundWithStreamOf(bytes int) {
@@ -49,7 +51,7 @@ func (h *healing) slowDown(to *node) {
 	}
 }
 
-func (h *healing) beginLongRepair() (dead, spare *node) { return h.beginRepairOf(largeStream) }
+func (h *healing) beginLongRepair() (dead, spare *node) { return h.beginRepairOf(largeStream()) }
 
 // beginRepairOf kills the first server of a stream, and adds a fourth behind slow lines.
 func (h *healing) beginRepairOf(bytes int) (dead, spare *node) {
@@ -69,13 +71,13 @@ func snapshotBytes(n *node) int {
 
 func (h *healing) returnsToLargeStream() {
 	h.options.ShortLogs = true
-	h.foundWithStreamOf(largeStream)
+	h.foundWithStreamOf(largeStream())
 	n := h.victim()
 	h.die(n)
 	h.pass(3 * replaceAfter)
 	h.start(n)
 	h.pass(5 * time.Second)
-	if got := snapshotBytes(n); got == 0 || got > largeStream/100 {
+	if got := snapshotBytes(n); got == 0 || got > largeStream()/100 {
 		h.fail("a server that has missed a few small messages gets %d bytes of snapshots", got)
 	}
 	if n.wholeCopies.Load() > 0 {
@@ -86,21 +88,21 @@ func (h *healing) returnsToLargeStream() {
 // busyStreamIsCopied writes 40 % of what the line carries.
 func (h *healing) busyStreamIsCopied() {
 	_, spare := h.beginLongRepair()
-	size := largeStream
+	bytes := largeStream()
 	for end := now().Add(3 * time.Minute); h.unhealed() != ""; sleep(250 * time.Millisecond) {
 		if now().After(end) {
 			h.t.Fatalf("the copy has not ended after %d bytes", snapshotBytes(spare))
 		}
 		h.publish("S0", bulkSize)
-		size += bulkSize
+		bytes += bulkSize
 		for _, n := range h.upNodes() {
 			if files := n.life.js().Services().Stores.FileLog.Stats().Segments; files > 8 {
 				h.t.Fatalf("the log of %s has %d files", n.name, files)
 			}
 		}
 	}
-	if snapshotBytes(spare) > size {
-		h.fail("a stream of %d bytes took %d", size, snapshotBytes(spare))
+	if snapshotBytes(spare) > bytes {
+		h.fail("a stream of %d bytes took %d", bytes, snapshotBytes(spare))
 	}
 	if got := spare.wholeCopies.Load(); got != 1 {
 		h.fail("a copy in many rounds is logged %d times", got)
@@ -113,7 +115,7 @@ func (h *healing) copyIsInterrupted() {
 	h.awaitCopy(spare)
 	total := 0
 	for _, fault := range h.rand.Perm(3) {
-		h.pass(h.between(5*time.Second, 14*time.Second))
+		h.pass(h.between(5*time.Second, size(8*time.Second, 14*time.Second)))
 		switch sender := h.byID[spare.life.js().Stream("A", "S0").LeaderNode()]; fault {
 		case 0:
 			h.cut(spare)
@@ -130,8 +132,8 @@ func (h *healing) copyIsInterrupted() {
 	}
 	h.await(h.unhealed)
 	total += snapshotBytes(spare)
-	if total > largeStream*12/10 {
-		h.fail("a stream of %d bytes took %d", largeStream, total)
+	if total > largeStream()*12/10 {
+		h.fail("a stream of %d bytes took %d", largeStream(), total)
 	}
 }
 

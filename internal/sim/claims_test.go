@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"weir/internal/base/basetest"
 	"weir/internal/store/storedir"
 )
 
@@ -31,6 +32,7 @@ func (s smallDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 //   - it gets as many streams as fit, so interrupted copies give their room back;
 //   - the server is not healthy until its disk has room for all.
 func TestCopiesShareASmallDisk(t *testing.T) {
+	basetest.Long(t)
 	const streams, messages, size = 5, 32, 16 << 10
 	eachSeed(t, max(*seeds/8, 2), func(t *testing.T, seed uint64) {
 		cryptotest.SetGlobalRandom(t, seed)

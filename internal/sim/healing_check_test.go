@@ -128,8 +128,11 @@ func (h *healing) publish(name string, padding int) bool {
 }
 
 // pass lets time pass under load.
-func (h *healing) pass(d time.Duration) {
-	for end := now().Add(d); now().Before(end); sleep(100 * time.Millisecond) {
+func (h *healing) pass(d time.Duration) { h.passInSteps(d, 100*time.Millisecond) }
+
+// passInSteps publishes a message and checks the promises at each step.
+func (h *healing) passInSteps(d, step time.Duration) {
+	for end := now().Add(d); now().Before(end); sleep(step) {
 		h.publish(h.names[h.rand.IntN(len(h.names))], 0)
 		h.look()
 	}
@@ -207,8 +210,9 @@ func (h *healing) movesNothing(what string, event func()) {
 // judge checks the end of a run. The streams of one replica may be offline.
 func (h *healing) judge() {
 	h.await(h.unhealed)
-	h.pass(3 * replaceAfter)
-	h.movesNothing("at rest", func() { h.pass(5 * replaceAfter) })
+	step := size(time.Second, 100*time.Millisecond)
+	h.passInSteps(3*replaceAfter, step)
+	h.movesNothing("at rest", func() { h.passInSteps(5*replaceAfter, step) })
 	for _, a := range h.assignments() {
 		if (len(a.Replicas) > 1 || h.count(a.Members, h.works) > 0) && !h.publish(a.Name, 0) {
 			h.fail("stream %s takes no message", a.Name)

@@ -332,7 +332,8 @@ func (h *healing) movesGoUnnoticed() {
 	h.add(h.nodes[3:]...)
 	h.pass(2 * time.Second)
 	var unanswered atomic.Int64
-	for i := range 1500 {
+	pause := size(6*time.Millisecond, 2*time.Millisecond)
+	for i := range int(3 * time.Second / pause) {
 		s, inbox, sent := tenantStream{"A", h.names[i%6]}, fmt.Sprint("_INBOX.timed.", i), now()
 		c := h.clientOf(h.someNode().life, s.account)
 		c.subscribe(inbox, func(m *message) {
@@ -343,7 +344,7 @@ func (h *healing) movesGoUnnoticed() {
 		})
 		unanswered.Add(1)
 		c.publish(s.name, inbox, nil, []byte(s.prefix()))
-		sleep(2 * time.Millisecond)
+		sleep(pause)
 		h.look()
 	}
 	for _, n := range h.nodes {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/base/basetest"
 	"weir/internal/jetstream/replica"
 	"weir/internal/jetstream/runner"
 	"weir/internal/protocol/api"
@@ -434,6 +435,7 @@ func (j *jobs) check() {
 // that its consumer moves only as planned. In three of four runs the clocks are right, so that the
 // times of retries and ack waits are checked exactly.
 func TestJobs(t *testing.T) {
+	basetest.Long(t)
 	t.Run("without faults", func(t *testing.T) {
 		simulate(t, Options{Seed: max(*seed, *first), Nodes: 3, Steps: 200, Jobs: true, RightClocks: true})
 	})

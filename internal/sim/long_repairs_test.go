@@ -82,7 +82,7 @@ func (h *healing) voter() *node {
 
 func (h *healing) operatorGoesByHealth() {
 	h.foundWithSlowLines()
-	for step := range 4 {
+	for step := range size(2, 4) {
 		n := h.voter()
 		h.maintain(n, step == 0 || h.chance(50))
 		h.start(n)
@@ -118,7 +118,7 @@ func (h *healing) growsDuringTheCopy() {
 // operatorAsksFirst does not wait for the last server. Now and then a route is broken.
 func (h *healing) operatorAsksFirst() {
 	h.foundWithSlowLines()
-	for range 4 {
+	for range size(2, 4) {
 		n, a, b := h.voter(), h.voter(), h.voter()
 		setCut := func(cut bool) {
 			h.network.SetCut(a.name, b.name, cut && a != b)
@@ -199,12 +199,12 @@ func (h *healing) returnsFarBehind() {
 	}
 	h.start(dead)
 	// With the shortest rounds, the copy uses half of its line and outlasts one wait.
-	for _, enough := range []int{largeStream * 2 / 3, math.MaxInt} {
+	for _, enough := range []int{largeStream() * 2 / 3, math.MaxInt} {
 		h.await(func() string {
 			if snapshotBytes(spare) > enough || h.leader().life.js().AssignmentOf("A", "S0").VotesOn(spare.life.js().ID()) {
 				return ""
 			}
-			if dead.life.js().Healthy() == nil && snapshotBytes(spare) < largeStream {
+			if dead.life.js().Healthy() == nil && snapshotBytes(spare) < largeStream() {
 				h.t.Fatalf("%s is healthy, although its vote does not work", dead.name)
 			}
 			return "the new replica does not vote"
@@ -219,7 +219,7 @@ func (h *healing) returnsBeforeTheCopyEnds() {
 	h.awaitCopy(spare)
 	h.start(dead)
 	h.await(h.unhealed)
-	if got := snapshotBytes(spare); got > largeStream/2 || dead.life.js().Stream("A", "S0") == nil {
+	if got := snapshotBytes(spare); got > largeStream()/2 || dead.life.js().Stream("A", "S0") == nil {
 		h.fail("the move has continued for %d bytes", got)
 	}
 }

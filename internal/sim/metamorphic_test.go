@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"regexp"
@@ -10,25 +11,27 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/internal/base/basetest"
 	"weir/internal/protocol/api"
 )
 
 var (
 	lists     = flag.Int("lists", 0, "how many lists of operations to play in all variants; 0: a fifth as many as -seeds, at least one")
 	firstList = flag.Uint64("first-list", 1, "the seed of the first of them")
-	listSize  = flag.Int("operations", 30, "how many operations a list has")
+	listSize  = flag.Int("operations", 0, "how many operations a list has; 0: 30, or 16 in a default run")
 )
 
 // TestEqualResults plays random lists of operations through the nodes of different clusters, with
 // crashes, step-downs and snapshots in between. Clients must see the same results on all of them.
 func TestEqualResults(t *testing.T) {
-	many := *lists
+	basetest.Long(t)
+	many, length := *lists, cmp.Or(*listSize, size(16, 30))
 	if many == 0 {
 		many = max(*seeds/5, 1)
 	}
 	for seed := *firstList; seed < *firstList+uint64(many); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			list := operationList(seed, *listSize)
+			list := operationList(seed, length)
 			references := map[*variant][]string{}
 			for i := range variants {
 				v := &variants[i]
@@ -52,7 +55,7 @@ func TestEqualResults(t *testing.T) {
 					}
 				}
 				t.Errorf("%s differs from %s after\n%s\n%s\nto repeat: go test ./internal/sim -run TestEqualResults -first-list %d -operations %d",
-					v.name, ref.name, strings.Join(texts, "\n"), difference, seed, *listSize)
+					v.name, ref.name, strings.Join(texts, "\n"), difference, seed, length)
 			}
 		})
 	}

@@ -36,7 +36,7 @@ import (
 //     or together with them;
 //   - a stream of one replica gives no sequence twice if another server ran all the time.
 func TestOlderDisks(t *testing.T) {
-	eachSeed(t, 2**seeds, func(t *testing.T, seed uint64) {
+	eachSeed(t, max(2**seeds, 3), func(t *testing.T, seed uint64) {
 		cryptotest.SetGlobalRandom(t, seed)
 		synctest.Test(t, func(t *testing.T) {
 			r := newRollback(t, seed, 3)

@@ -48,7 +48,7 @@ func operationList(seed uint64, length int) []operation {
 		list = append(list, g.next())
 	}
 	for i := range list {
-		list[i].gap, list[i].pick = i > 0 && i%7 == 0, g.rand.Uint64()
+		list[i].gap, list[i].pick = i > 0 && i%min(max(length/4, 1), 7) == 0, g.rand.Uint64()
 	}
 	return list
 }

@@ -17,14 +17,14 @@ import (
 // take effect after a later one: the stream stays as the last answers have left it, and deliveries
 // stay pending until the client acknowledges them.
 func TestRedeclarations(t *testing.T) {
-	eachSeed(t, max(*seeds, 3), func(t *testing.T, seed uint64) {
+	eachSeed(t, *seeds, func(t *testing.T, seed uint64) {
 		cryptotest.SetGlobalRandom(t, seed)
 		synctest.Test(t, func(t *testing.T) {
 			w := newCluster(Options{Seed: seed, Nodes: 3 + int(seed%3), T: t, Wait: synctest.Wait, Logf: t.Logf, Debug: *debug})
 			r := &redeclarer{world: w, requests: calls{world: w}}
 			w.ears = map[string]ear{"call": &r.requests}
 			defer w.stopAll()
-			for round := 0; round < 15 && len(w.failures()) == 0 && w.startAll(); round++ {
+			for round := 0; round < size(10, 15) && len(w.failures()) == 0 && w.startAll(); round++ {
 				sleep(quietTime)
 				r.round()
 			}

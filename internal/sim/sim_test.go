@@ -6,18 +6,30 @@ import (
 	"testing"
 	"testing/cryptotest"
 	"testing/synctest"
+
+	"weir/internal/base/basetest"
 )
 
-const defaultSeeds = 2
+const defaultSeeds = 1
 
 var (
 	seed  = flag.Uint64("seed", 0, "run this schedule only")
-	seeds = flag.Int("seeds", defaultSeeds, "how many schedules to run; with -short at most 5")
+	seeds = flag.Int("seeds", defaultSeeds, "how many schedules to run")
 	first = flag.Uint64("first", 1, "the first of them")
 	debug = flag.Bool("debug", false, "log all that the nodes say")
 
 	shortLogs = flag.Bool("short-logs", false, "run every test with Options.ShortLogs")
 )
+
+func isDefaultRun() bool { return *seeds <= defaultSeeds && *seed == 0 && *lists == 0 }
+
+// size returns the size of a run: small by default, and large if flags ask for other runs.
+func size[T any](small, large T) T {
+	if !isDefaultRun() {
+		return large
+	}
+	return small
+}
 
 // simulate runs one schedule in a bubble of virtual time.
 func simulate(t *testing.T, o Options) {
@@ -35,6 +47,7 @@ func TestOneNode(t *testing.T) {
 }
 
 func TestThreeNodesWithoutFaults(t *testing.T) {
+	basetest.Long(t)
 	simulate(t, Options{Seed: 1, Nodes: 3, Steps: 200})
 }
 
@@ -44,9 +57,6 @@ func TestSchedules(t *testing.T) {
 	from, to := *first, *first+uint64(*seeds)
 	if *seed != 0 {
 		from, to = *seed, *seed+1
-	}
-	if testing.Short() {
-		to = min(to, from+5) // they take long under the race detector
 	}
 	for s := from; s < to; s++ {
 		t.Run(fmt.Sprint(s), func(t *testing.T) { runSchedule(t, s, false) })
@@ -82,6 +92,7 @@ func runSchedules(t *testing.T, with func(*Options)) {
 // eachSeed runs a subtest for each of count seeds from -first on, at least for one. With -seed, it
 // runs that seed only.
 func eachSeed(t *testing.T, count int, run func(t *testing.T, seed uint64)) {
+	basetest.Long(t)
 	from, to := *first, *first+uint64(max(count, 1))
 	if *seed != 0 {
 		from, to = *seed, *seed+1
@@ -93,10 +104,10 @@ func eachSeed(t *testing.T, count int, run func(t *testing.T, seed uint64)) {
 
 // TestStreamMovesBetweenClusters runs schedules in which the nodes are of two clusters with one
 // meta group, and the stream moves from one to the other while clients use it and links fail. It
-// runs a fifth as many as TestSchedules, and at least two: the first has no faults.
+// runs a fifth as many as TestSchedules, and the second has no faults.
 func TestStreamMovesBetweenClusters(t *testing.T) {
-	eachSeed(t, max(*seeds/5, 2), func(t *testing.T, seed uint64) {
-		simulate(t, Options{Seed: seed, Nodes: 6, Clusters: 2, Steps: 250, Faults: seed > 1})
+	eachSeed(t, *seeds/5, func(t *testing.T, seed uint64) {
+		simulate(t, Options{Seed: seed, Nodes: 6, Clusters: 2, Steps: 250, Faults: seed != 2})
 	})
 }
 

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"weir/internal/base/basetest"
 )
 
 // outrunDisk makes the log of a node so slow that its replicas apply entries which only the other
@@ -62,6 +64,7 @@ func TestSlowDisksLosePower(t *testing.T) {
 // Schedules look too rarely to meet that moment often. It takes virtual time only if the store
 // waits for a sync of the log, so the test continues until that has happened.
 func TestSnapshotArrivesOnASlowDisk(t *testing.T) {
+	basetest.Long(t)
 	for run, met := 0, false; !met && !t.Failed(); run++ {
 		if run == 100 {
 			t.Fatal("no snapshot has waited for the disk")
@@ -110,6 +113,7 @@ func (w *world) catchUpSlowly() (met bool) {
 // TestPowerFailsDuringScaleDown scales the stream to one replica, whose disk is slow. Its power
 // fails when the other replicas have applied their removal, and it has not stored that yet.
 func TestPowerFailsDuringScaleDown(t *testing.T) {
+	basetest.Long(t)
 	eachSeed(t, 3, func(t *testing.T, seed uint64) {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(Options{T: t, Wait: synctest.Wait, Logf: t.Logf, Seed: seed, Nodes: 3, SlowDisks: true})

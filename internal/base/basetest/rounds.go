@@ -26,6 +26,22 @@ func OneIn(n int) int {
 	return max(n/times(), 1)
 }
 
+// Size returns the size of a test's work: small by default, and large with TEST_ROUNDS.
+func Size[T any](small, large T) T {
+	if times() > 1 {
+		return large
+	}
+	return small
+}
+
+// Long skips a test with -short.
+func Long(t testing.TB) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("too long for -short")
+	}
+}
+
 func times() int {
 	n, _ := strconv.Atoi(os.Getenv("TEST_ROUNDS"))
 	return max(n, 1)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/base/basetest"
 	"weir/internal/protocol/api"
 	"weir/internal/state/msg"
 	"weir/internal/store/bucket"
@@ -360,15 +361,14 @@ type nowhere struct{ bucket.Bucket }
 func (nowhere) Put(context.Context, string, []byte) error                     { return nil }
 func (nowhere) List(context.Context, string, func(bucket.Object) error) error { return nil }
 
-// TestMemory bounds the memory per stream of a server that saves 10,000 changing streams.
+// TestMemory bounds the memory per stream of a server that saves many changing streams.
 func TestMemory(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes minutes with the race detector")
-	}
-	const streams, most = 10000, 2000
+	basetest.Long(t)
+	const most = 2000
+	streams := basetest.Size[int64](2000, 10000)
 	synctest.Test(t, func(t *testing.T) {
 		before := heap()
-		w := start(t, streams, nowhere{})
+		w := start(t, int(streams), nowhere{})
 		defer w.service.Stop()
 		for range 2 {
 			for _, s := range w.streams {

@@ -46,9 +46,7 @@ var upgradeStreams = []string{"UPGRADE1", "UPGRADE3", "UPGRADECOPY"}
 // TestUpgrade opens every store of an older build, and checks that all data is intact and that the
 // streams keep working.
 func TestUpgrade(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes half a minute under the race detector, for the bytes that it reads")
-	}
+	basetest.Long(t)
 	if *writeUpgrade != "" {
 		virtualtest.Run(t, func(t *testing.T) { writeStores(t, filepath.Join(upgradeDir, *writeUpgrade)) })
 	}

@@ -32,9 +32,7 @@ const logEntries = 250
 // several ways: entry by entry, with several entries per commit, with restarts, and with snapshots
 // that are taken and restored. All comparable effects and states must be equal.
 func TestEqualLogsEqualStates(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes long under the race detector, and applies its logs on one goroutine")
-	}
+	basetest.Long(t)
 	for seed := *logFirst; seed < *logFirst+uint64(*logSeeds*basetest.Rounds(1)); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			log := newRandomLog(t, seed)

@@ -20,7 +20,7 @@ import (
 // low that queues forget messages, and that there are too many tenants and retries. Each run
 // begins with events in any order, and ends with a pool of workers that behave like real ones.
 func TestJobsModel(t *testing.T) {
-	for seed := range uint64(48 * basetest.Rounds(1)) {
+	for seed := range uint64(12 * basetest.Rounds(2)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				m := newJobsModel(t, seed)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/base/basetest"
 	"weir/internal/monitoring/problems"
 )
 
@@ -50,6 +51,7 @@ func (f *fakeStreams) run(m *Monitor, samples int) {
 }
 
 func TestTrendsAreOfTheBusiest(t *testing.T) {
+	basetest.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		const all = 1000
 		f := &fakeStreams{stored: make([]uint64, all), grow: make([]uint64, all), lag: make([]uint64, all)}

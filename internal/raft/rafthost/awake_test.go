@@ -5,12 +5,14 @@ import (
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/base/basetest"
 
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
 // When a node has very many awake groups, they get fewer ticks but still keep their leaders.
 func TestManyAwake(t *testing.T) {
+	basetest.Long(t)
 	simulate(t, 3, func(c *cluster) {
 		const groups = 2*groupsPerTick + 10
 		c.tune = func(o *Options) { o.QuiesceTicks = -1 }

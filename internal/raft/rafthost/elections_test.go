@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/base/basetest"
 )
 
 // When thousands of groups lose their leader, only a limited number campaign at a time. The meta
@@ -55,8 +56,9 @@ func TestElectionsTakeTurns(t *testing.T) {
 // When a node that led very many groups is lost, all groups soon have a new leader, although their
 // elections take turns.
 func TestLeaderOfManyKilled(t *testing.T) {
+	basetest.Long(t)
 	simulate(t, 3, func(c *cluster) {
-		const groups = 1024
+		groups := basetest.Size[base.GroupID](512, 1024)
 		for g := base.GroupID(10); g < 10+groups; g++ {
 			c.openAll(g, 1, 2, 3)
 		}

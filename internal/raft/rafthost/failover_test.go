@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/base/basetest"
 )
 
 func TestLeaderKilled(t *testing.T) {
@@ -200,6 +201,7 @@ func TestFirstLeaderOfSlowMembers(t *testing.T) {
 // In whichever order the members open a new group, they do not split the vote, so the first
 // election succeeds.
 func TestFirstLeaderWithoutARival(t *testing.T) {
+	basetest.Long(t)
 	simulate(t, 5, func(c *cluster) {
 		random := rand.New(rand.NewPCG(1, 2))
 		c.kill(5)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/base/basetest"
 
 	pb "go.etcd.io/raft/v3/raftpb"
 )
@@ -127,6 +128,7 @@ func TestSnapshotToLaggard(t *testing.T) {
 // TestLogIsKeptForSlowLink checks that a replica that returns over a slow link catches up from the
 // log, although compaction is requested meanwhile.
 func TestLogIsKeptForSlowLink(t *testing.T) {
+	basetest.Long(t)
 	simulate(t, 3, func(c *cluster) {
 		c.openAll(7, 1, 2, 3)
 		c.put(7, "first")

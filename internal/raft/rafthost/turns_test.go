@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/base/basetest"
 	"weir/internal/host/limits"
 )
 
@@ -59,6 +60,7 @@ func (c *cluster) awake(id base.NodeID) int {
 // After a restart of all nodes, a bounded number of groups is awake at a time, and a group for
 // which a client waits is opened and led before the others.
 func TestAllNodesRestartWithManyGroups(t *testing.T) {
+	basetest.Long(t)
 	simulateMany(t, func(c *cluster, ids []base.GroupID) {
 		for id, n := range c.nodes {
 			c.crash(id)

@@ -80,9 +80,13 @@ func (c *Cluster) StartAll() {
 	}
 }
 
-// Start starts a server that is down. Ready waits until it has joined the others.
+// Start starts a server that is down. Ready waits until it has joined the others. With -short, a
+// test with several servers is skipped.
 func (c *Cluster) Start(i int) {
 	c.T.Helper()
+	if len(c.Servers) > 1 {
+		basetest.Long(c.T)
+	}
 	cfg, err := config.Parse(c.Configs[i], "test")
 	if err != nil {
 		c.T.Fatal(err)

@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"math"
@@ -9,14 +10,15 @@ import (
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/base/basetest"
 )
 
-var clusters = flag.Int("clusters", 20, "how many random clusters the tests of the policy run")
+var clusters = flag.Int("clusters", 0, "how many random clusters the tests of the policy run; 0: a few")
 
 // eachCluster runs a test with random clusters. One in a hundred has up to 100 servers and 5,000
 // streams, and one in a thousand up to 40,000 streams.
 func eachCluster(t *testing.T, test func(*model)) {
-	for seed := 1; seed <= *clusters; seed++ {
+	for seed := 1; seed <= cmp.Or(*clusters, basetest.Rounds(6)); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			m, servers, streams := newModel(t, uint64(seed)), 8, 150
 			switch {

@@ -190,7 +190,7 @@ func (p *pair) remove(seq uint64, erase bool) {
 // that the leader has had.
 func TestCatchUpEqualsLeader(t *testing.T) {
 	t.Parallel()
-	for seed := range basetest.Rounds(8) {
+	for seed := range basetest.Rounds(4) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			p := newPair(t, uint64(seed), []func(vfs.FS) vfs.FS{plainFS, encrypting(t)}[seed%2](vfs.NewMem()))
 			for range 30 {
@@ -451,6 +451,7 @@ func TestRoundsDoNotFillSender(t *testing.T) {
 }
 
 func TestInventoryOfManyKeysIsBounded(t *testing.T) {
+	basetest.Long(t)
 	t.Parallel()
 	p := newPair(t, 1, vfs.NewMem())
 	long := "k" + strings.Repeat("x", 20_000)

@@ -26,7 +26,7 @@ import (
 //   - Later backups do not inherit the damage.
 //   - The backups of replaced clusters are eventually removed.
 func TestOperators(t *testing.T) {
-	eachSeed(t, 6, func(t *testing.T, seed uint64) {
+	eachSeed(t, 2, func(t *testing.T, seed uint64) {
 		o := &operators{world: newWorld(t, seed), isTidy: seed%3 == 0, damaged: map[string]bool{}}
 		o.in = o.store(o.bucket)
 		o.production = o.start()

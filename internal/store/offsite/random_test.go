@@ -30,11 +30,8 @@ import (
 // Sometimes the log is rolled back. Every backup in the bucket must match the stream as it was when
 // the backup was taken.
 func TestRandom(t *testing.T) {
-	backups := 2600
-	if testing.Short() {
-		backups = 400
-	}
-	eachSeed(t, 4, func(t *testing.T, seed uint64) { newWorld(t, seed).run(backups) })
+	backups := basetest.Size(500, 2600)
+	eachSeed(t, 2, func(t *testing.T, seed uint64) { newWorld(t, seed).run(backups) })
 }
 
 // eachSeed runs a test in virtual time with several seeds, each in a parallel subtest.

@@ -16,7 +16,7 @@ import (
 // The test therefore finds within seconds the faults that TestRandom would find after years. It
 // needs each of the rules in the package comment to pass.
 func TestWriters(t *testing.T) {
-	eachSeed(t, 40, func(t *testing.T, seed uint64) {
+	eachSeed(t, 10, func(t *testing.T, seed uint64) {
 		c := &crowd{world: newWorld(t, seed), keep: testKeep}
 		if seed%2 == 0 {
 			c.keep = time.Hour

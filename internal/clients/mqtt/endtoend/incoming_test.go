@@ -178,6 +178,7 @@ func TestReleasedByLostServer(t *testing.T) {
 // However often a client sends PUBLISH and PUBREL of one message, and whether there is room for it
 // in memory or not, it is delivered once; and the identifier is free for another one after that.
 func TestRepeatedPackets(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		s := startMQTT(t)
 		for name, connect := range map[string]mqtttest.Connect{"clean": clean, "kept": kept, "clean5-": clean5, "kept5-": kept5} {
@@ -186,7 +187,7 @@ func TestRepeatedPackets(t *testing.T) {
 				virtualtest.Step(t, name, func() {
 					l := listenMQTT(t, s.MQTTAddr(), "2"+name)
 					c := mqtttest.Login(t, s.MQTTAddr(), named(connect, name))
-					for round := range 3 {
+					for round := range basetest.Size(2, 3) {
 						var want []string
 						for id := uint16(1); id <= 4; id++ {
 							payload := bytes.Repeat([]byte{'a' + byte(id) + byte(4*round)}, size)

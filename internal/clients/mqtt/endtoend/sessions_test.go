@@ -100,6 +100,7 @@ func (s *mqttServer) consumers(stream string) (all []jetstream.ConsumerConfig) {
 // TestLargeSession checks that a session can be created, resumed and changed even if it has more
 // subscriptions than JetStream's request queues hold.
 func TestLargeSession(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		// One stream gets a quarter of the limit.
 		s := startMQTTWith(t, "request_queue_limit: 600, info_queue_limit: 150")
