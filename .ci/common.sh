@@ -7,7 +7,12 @@ export PATH=$tools/bin:$PATH
 
 # Under the race detector these packages take too long for .ci/run, so .ci/nightly runs them.
 # shellcheck disable=SC2034
-slow_under_race=(weir/cmd/weir weir/internal/{clients/mqtt/endtoend,jetstream/endtoend,server,store/msgstore,store/offsite})
+with_servers=(weir/internal/{server,jetstream/endtoend,clients/mqtt/endtoend} weir/cmd/weir)
+# shellcheck disable=SC2034
+slow_under_race=(weir/internal/store/{msgstore,offsite})
+
+# without prints the lines of its input that are not among its arguments.
+without() { grep -vxFf <(printf '%s\n' "$@"); }
 
 # skipped prints a line "SKIPPED NAME: REASON" for each test that logs of go test -v show as
 # skipped, and passes on the lines of scripts that begin with SKIPPED.

@@ -4,14 +4,36 @@ on:
   schedule:
     - cron: "17 2 * * *"
   workflow_dispatch:
+    inputs:
+      all:
+        description: Run all repeats and all old releases, as before a release
+        type: boolean
+
+env:
+  ALL: ${{ inputs.all && '--all' || '' }}
 
 permissions:
   contents: read
 
 jobs:
-  nightly:
+  plan:
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 5
+    outputs:
+      parts: ${{ steps.list.outputs.parts }}
+    steps:
+      - uses: actions/checkout@v4
+      - id: list
+        run: echo "parts=$(.ci/nightly ${ALL:+"$ALL"} --list | jq -Rnc '[inputs]')" >>"$GITHUB_OUTPUT"
+
+  nightly:
+    needs: plan
+    strategy:
+      fail-fast: false
+      matrix:
+        part: ${{ fromJSON(needs.plan.outputs.parts) }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
         with:
@@ -31,11 +53,11 @@ jobs:
           for jar in io.nats:jnats:RELEASE org.bouncycastle:bcprov-lts8on:RELEASE; do
             mvn -q dependency:copy -Dartifact=$jar -DoutputDirectory="$RUNNER_TEMP/java"
           done
-      - run: sudo env "PATH=$PATH" "NATS_JAVA_JAR=$RUNNER_TEMP/java/*" "OUT=$RUNNER_TEMP/logs" .ci/nightly
+      - run: sudo env "PATH=$PATH" "NATS_JAVA_JAR=$RUNNER_TEMP/java/*" "OUT=$RUNNER_TEMP/logs" .ci/nightly ${ALL:+"$ALL"} ${{ matrix.part }}
       - uses: actions/upload-artifact@v4
         if: always()
         with:
-          name: logs
+          name: logs-${{ matrix.part }}
           path: ${{ runner.temp }}/logs
 
   vulnerabilities:
@@ -60,4 +82,4 @@ jobs:
       - uses: actions/setup-go@v5
         with:
           go-version-file: go.mod
-      - run: go test -short -timeout 45m ./...
+      - run: go test -timeout 45m ./...

@@ -18,7 +18,7 @@ import (
 // TestUpgradeOfOlderReleases starts this program in a cluster of a release that is too old. The
 // servers refuse each other and say what to do. When all are upgraded, nothing is lost.
 func TestUpgradeOfOlderReleases(t *testing.T) {
-	for _, revision := range trial.TooOld {
+	for _, revision := range trial.InTurn(trial.TooOld) {
 		t.Run(revision, func(t *testing.T) {
 			release := trial.BuildRelease(t, revision)
 			ctx := trial.Context(t)

@@ -45,13 +45,17 @@ func TestRollingUpgrade(t *testing.T) {
 	for _, release := range []string{trial.OldestFormat, trial.OldestPeer, trial.LastRelease} {
 		programs[release] = trial.BuildRelease(t, release)
 	}
-	for _, from := range starts {
+	chosen := trial.InTurn(starts)
+	if testing.Short() {
+		chosen = starts[:1]
+	}
+	for _, from := range chosen {
 		for _, c := range []struct {
 			name    string
 			servers int
 			key     string
 		}{{"encrypted cluster", 3, "key: secret"}, {"encrypted server", 1, "key: secret"}, {"cluster", 3, ""}, {"server", 1, ""}} {
-			if testing.Short() && (c.key == "" || from.founder() != trial.LastRelease) {
+			if testing.Short() && c.key == "" {
 				continue
 			}
 			t.Run(from.name+"/"+c.name, func(t *testing.T) {

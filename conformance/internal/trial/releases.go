@@ -2,12 +2,12 @@ package trial
 
 import (
 	"context"
+	"crypto/rand"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"testing"
-
-	"crypto/rand"
 
 	"weir/conformance/procs"
 )
@@ -26,6 +26,16 @@ var OldestPeer = Releases[len(TooOld)]
 
 // OldestFormat is the release whose format a cluster keeps until it first finishes an upgrade.
 const OldestFormat = "5049a7d"
+
+// InTurn returns the cases with old releases that a test runs: all of them, or one if WEIR_DAY has
+// the number of a day, as in .ci/nightly.
+func InTurn[T any](cases []T) []T {
+	day, err := strconv.ParseUint(os.Getenv("WEIR_DAY"), 10, 31)
+	if err != nil {
+		return cases
+	}
+	return []T{cases[int(day)%len(cases)]}
+}
 
 // BuildRelease returns the program of a release. It builds the program from the repository's
 // history, and keeps it in the user's cache. It skips the test in a clone that lacks the release.
