@@ -158,7 +158,7 @@ func TestStatusOfAHoldAndARepair(t *testing.T) {
 		app.want("hold --for 1h", 1, "system account")
 		o.Kill(2)
 		time.Sleep(10 * time.Second)
-		o.want("status", 0, "Server n3 is offline", "n3 is replaced in 10 s")
+		o.want("status", 0, "Server n3 is offline", "no other server can take 1 of its replicas", "The others move in 10 s")
 
 		o.want("hold --for 1h", 0, "all servers")
 		o.want("hold n3 --for 30s", 0, "all servers", "n3")

@@ -177,7 +177,11 @@ func printStatus(w io.Writer, st *problems.Status, all bool) {
 			printProblem(w, &g, &p)
 		}
 		if more := g.Count - len(shown); more > 0 {
-			paragraph(w, "", 0, fmt.Sprintf("- and %d more", more))
+			hint := ""
+			if len(shown) < len(g.Problems) {
+				hint = "; see --all"
+			}
+			paragraph(w, "", 0, fmt.Sprintf("- and %d more", more)+hint)
 		}
 		if g.Action != "" {
 			paragraph(w, "", 0, "Next: "+g.Action)
@@ -192,9 +196,14 @@ func printStatus(w io.Writer, st *problems.Status, all bool) {
 		fmt.Fprintln(w)
 	}
 	servers := base.Counted(len(st.Servers), "server")
-	if st.Status == problems.OK {
+	switch account := visibleWord(st.Account); {
+	case st.Status == problems.OK && account != "":
+		fmt.Fprintf(w, "OK: nothing needs attention in account %s. This login does not see the servers' own problems.\n", account)
+	case st.Status == problems.OK:
 		fmt.Fprintf(w, "OK: nothing needs attention on %s.\n", servers)
-	} else {
+	case account != "":
+		fmt.Fprintf(w, "%s Checked account %s on %s.\n", st.Summary(), account, servers)
+	default:
 		fmt.Fprintf(w, "%s Checked %s.\n", st.Summary(), servers) // servers of 0.4.0 send no headline
 	}
 	for _, text := range st.Unknown {

@@ -32,12 +32,20 @@ type live struct {
 	process   Process
 	config    atomic.Pointer[config.Config]
 	loaded    atomic.Pointer[time.Time]
+	failure   atomic.Pointer[error] // the result of the last reload, or nil before the first
 }
 
 // conf returns the current configuration.
 func (s *Server) conf() *config.Config { return s.live.config.Load() }
 
 func (s *Server) configLoaded() time.Time { return *s.live.loaded.Load() }
+
+func (s *Server) failedReload() string {
+	if err := s.live.failure.Load(); err != nil && *err != nil {
+		return (*err).Error()
+	}
+	return ""
+}
 
 func (s *Server) adopt(cfg *config.Config) {
 	now := s.clock.Now()
@@ -62,6 +70,9 @@ func (s *Server) Reload() error {
 	err := s.reload()
 	if err != nil {
 		s.log.Errorf("Failed to reload server configuration: %v", err)
+	}
+	if !errors.Is(err, errNoFile) { // no later reload could end that problem
+		s.live.failure.Store(&err)
 	}
 	return err
 }

@@ -80,6 +80,8 @@ type Source struct {
 	Stop func(server string) (*Stopz, error)
 	// Facts reads what may be wrong with the server and its streams. It may be nil.
 	Facts func() *problems.Facts
+	// AccountFacts says how an account depends on the servers.
+	AccountFacts func(account string) problems.AccountFacts
 
 	// Accounts lists the names of all accounts. Account describes one account, or returns nil if it
 	// does not exist.

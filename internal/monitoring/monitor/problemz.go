@@ -25,25 +25,26 @@ func (m *Monitor) Problemz(opts ProblemzOptions) problems.Report {
 // Statusz is the document of /statusz: the problems of this server's cluster. It waits for the
 // other servers.
 func (m *Monitor) Statusz(opts ProblemzOptions) problems.Status {
-	return m.status(opts.Accounts, true)
+	reports := m.reports()
+	if len(opts.Accounts) > 0 {
+		for i := range reports {
+			reports[i] = reports[i].Of(opts.Accounts, true)
+		}
+	}
+	return problems.Merge(reports, m.now())
 }
 
 // AccountStatus is Statusz for the users of an account, who do not see the servers' problems.
 func (m *Monitor) AccountStatus(account string) problems.Status {
-	return m.status([]string{account}, false)
+	return problems.MergeFor(account, m.reports(), func() problems.AccountFacts { return m.source().AccountFacts(account) }, m.now())
 }
 
-func (m *Monitor) status(accounts []string, servers bool) problems.Status {
+func (m *Monitor) reports() []problems.Report {
 	reports := []problems.Report{m.watch.report(m, true)}
 	if m.otherReports != nil {
 		reports = append(reports, m.otherReports()...)
 	}
-	if len(accounts) > 0 {
-		for i := range reports {
-			reports[i] = reports[i].Of(accounts, servers)
-		}
-	}
-	return problems.Merge(reports, m.now())
+	return reports
 }
 
 // problemWatch has the last report of this server.

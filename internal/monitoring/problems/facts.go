@@ -18,6 +18,7 @@ type Facts struct {
 	MetaIndex uint64 // see Report
 	Offline   []Peer
 	NoLeader  string
+	Unjoined  bool     // with NoLeader: this server has not joined a meta group yet
 	Routes    []Route  // the routes that fail
 	Links     []string // why gateways and remotes of leaf nodes have no connection
 	// TooOld has the releases of the servers that the cluster refuses, by their names.
@@ -25,6 +26,7 @@ type Facts struct {
 
 	Rejected     []Rejected
 	Certificates []ExpiringCertificate
+	FailedReload string // why the last reload has failed
 	Draining     bool
 	Removed      bool   // an operator has removed this server from the cluster
 	CatchingUp   string // what this server has not caught up with

@@ -165,10 +165,19 @@ func (s *search) describeMinority(online int) (cause, action string) {
 // membership finds what keeps this server from taking its full part in the cluster.
 func (s *search) membership() {
 	if s.NoLeader != "" && !s.report.NoMajority {
-		s.add(Problem{
+		p := Problem{
 			Kind: NoMetaLeader, Severity: Critical, Title: "The cluster has no leader", Cause: "Streams cannot be created or edited.", Detail: s.NoLeader,
 			Action: "Servers that have their stores elect a leader within seconds. If they do not, check the network between them, and their logs. " + exportAdvice,
-		})
+		}
+		if s.Unjoined {
+			p.Cause = "JetStream has not formed or joined a cluster yet. The first start needs all servers."
+			p.Action = "Start all servers that the routes and gateways name. The log says which are missing."
+		}
+		s.add(p)
+	}
+	if s.FailedReload != "" {
+		s.here(ReloadFailed, Warning, "%s could not reload its configuration", "It runs with its earlier settings. A mistake in the file also prevents the next start.",
+			`Check the file with "weir -t -c FILE", correct it, and reload. If a key cannot be reloaded, restart the server.`, s.FailedReload)
 	}
 	if s.Removed {
 		s.here(ServerRemoved, Warning, "%s was removed from the cluster", "It takes no part in JetStream.", "Stop it, or restart it to let it join again with an empty store.", "")

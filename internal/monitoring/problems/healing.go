@@ -79,10 +79,20 @@ func (s *search) healing() {
 // announce says what will happen, and what will not.
 func (s *search) announce(o *meta.Outlook) {
 	for _, x := range o.Offline {
+		var f meta.Forecast
+		if i := slices.IndexFunc(o.Forecasts, func(f meta.Forecast) bool { return f.Server == x.Name }); i >= 0 {
+			f = o.Forecasts[i]
+		}
 		switch {
 		case x.Kept != "" && (x.Replicas > 0 || x.Votes):
 			s.note("%s is not replaced: %s.", serverName(x.Name), x.Kept)
-		case x.ReplacedIn > 0:
+		case x.ReplacedIn > 0 && f.Blocked > 0:
+			others := ""
+			if f.Placed > 0 {
+				others = " The others move in " + Duration(x.ReplacedIn) + "."
+			}
+			s.note("%s cannot be replaced: no other server can take %s of its replicas.%s Start it again, or add a suitable server.", serverName(x.Name), number(f.Blocked), others)
+		case x.ReplacedIn > 0 && f.Placed > 0:
 			s.note("%s is replaced in %s, unless it returns.", serverName(x.Name), Duration(x.ReplacedIn))
 		}
 	}

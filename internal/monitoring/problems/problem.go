@@ -127,6 +127,8 @@ const (
 	CatchingUp       Kind = "catching_up"
 	Draining         Kind = "draining"
 
+	ReloadFailed      Kind = "reload_failed"
+	ReplicasOffline   Kind = "replicas_offline"
 	ConfiguredMissing Kind = "configured_missing"
 	ConfiguredDiffers Kind = "configured_differs"
 )
@@ -160,6 +162,7 @@ var kinds = []kindRules{
 	{DiskFull, 0, "The disks of %s are full"},
 	{StreamOffline, 0, "%d streams are offline"},
 	{StreamLeaderless, moment, "%d streams have no leader"},
+	{ReplicasOffline, 0, "%d streams lack replicas"},
 	{AccountUnusable, 0, "Streams cannot be used on %s, for lack of their account"},
 	{ReplicaFailed, 0, "%d replicas have failed"},
 	{MessagesLost, 0, "%d consumers have lost messages"},
@@ -193,6 +196,7 @@ var kinds = []kindRules{
 	{ClockWrong, 0, "The clocks of %s are wrong"},
 	{ServerRemoved, 0, "Servers %s were removed from the cluster"},
 	{ServerReplaced, 0, "Servers %s are offline and were replaced"},
+	{ReloadFailed, 0, "%s could not reload their configurations"},
 	{SettingsDiffer, moment, "The servers have different settings for repairs and balancing"},
 	{LimitsTooHigh, 0, "The streams of %s cannot reach their max_bytes"},
 	{NoVolume, 0, "The data of %s is deleted with their containers"},

@@ -16,6 +16,8 @@ type Status struct {
 	Now      time.Time `json:"now"`
 	Servers  []string  `json:"servers"` // the servers that have reported
 	Groups   []Group   `json:"groups"`  // the gravest first
+	// Account is set if the status has only the problems of this account, and not those of servers.
+	Account string `json:"account,omitempty"`
 	// Notes say in sentences what the cluster does by itself, and what it will do.
 	Notes []string `json:"notes,omitempty"`
 	// Unknown says in sentences what the list cannot show.

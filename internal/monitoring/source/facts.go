@@ -9,6 +9,7 @@ import (
 
 	"weir/internal/base"
 	"weir/internal/clients/conn"
+	"weir/internal/config"
 	"weir/internal/config/tlsconf"
 	"weir/internal/host/diskwatch"
 	"weir/internal/jetstream"
@@ -28,7 +29,7 @@ var rejectionKinds = map[conn.Reason]problems.Kind{
 
 // facts reads what package problems needs to know, except for the consumers. It decides nothing.
 func (s *server) facts() *problems.Facts {
-	f := &problems.Facts{Server: s.Name, Draining: s.Leaving(), Links: slices.Concat(s.Gateways.Problems(), s.Leaves.Problems())}
+	f := &problems.Facts{Server: s.Name, Draining: s.Leaving(), FailedReload: s.FailedReload(), Links: slices.Concat(s.Gateways.Problems(), s.Leaves.Problems())}
 	now := s.Clock.Now()
 	for _, c := range tlsconf.Certificates(s.Config()) {
 		if warning := c.Warning(now); warning != "" {
@@ -69,6 +70,32 @@ func (s *server) facts() *problems.Facts {
 	return f
 }
 
+func (s *server) accountFacts(account string) (f problems.AccountFacts) {
+	cfg := s.Config()
+	f.InFile = account == config.GlobalAccount || slices.ContainsFunc(cfg.JetStream.Streams, func(x config.Stream) bool { return x.Account == account })
+	if s.Node == nil || errors.Is(s.Node.Failure(), diskwatch.ErrStalled) { // the state may wait for the disk
+		return f
+	}
+	s.Node.View(func(m *meta.State) {
+		names := map[base.NodeID]string{}
+		for _, n := range m.Nodes() {
+			names[n.ID] = n.Name
+		}
+		m.All(func(a *meta.Assignment) bool {
+			if a.Account == account {
+				p := problems.Placement{Stream: a.Name}
+				for _, r := range a.Members {
+					p.Servers = append(p.Servers, names[r.Node])
+				}
+				f.Streams = append(f.Streams, p)
+			}
+			return true
+		})
+	})
+	slices.SortFunc(f.Streams, func(a, b problems.Placement) int { return cmp.Compare(a.Stream, b.Stream) })
+	return f
+}
+
 func (s *server) metaFacts(f *problems.Facts) {
 	f.Removed = s.Node.Meta().Removed() != nil
 	if f.Removed {
@@ -96,7 +123,7 @@ func (s *server) metaFacts(f *problems.Facts) {
 	case joined && status.Err != nil:
 		f.Failure = err.Error()
 	case !joined || status.Leader.Leader == 0:
-		f.NoLeader = err.Error()
+		f.NoLeader, f.Unjoined = err.Error(), !joined
 	default:
 		f.CatchingUp = err.Error()
 	}

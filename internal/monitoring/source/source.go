@@ -34,6 +34,7 @@ type Server struct {
 	Started      time.Time
 	Config       func() *config.Config // the current configuration
 	ConfigLoaded func() time.Time      // when the configuration was loaded
+	FailedReload func() string         // why the last reload has failed, or ""
 	Clock        base.Clock
 	// StoreIsTemporary means that StoreDir is deleted with the container.
 	StoreIsTemporary bool
@@ -88,7 +89,7 @@ func New(seen Server) monitor.Source {
 		SubscriptionStats: s.subscriptionStats, Subscriptions: s.subscriptions, Match: subject.Match,
 		JetStream: s.jetStream, JetStreamAccounts: s.jetStreamAccounts, JetStreamAccount: s.jetStreamAccount, LedStreams: s.ledStreamsOf, VisitStreams: s.visitStreams,
 		ListedStreams: s.listedStreams, Consumers: s.visitConsumers, ConsumerSince: s.consumerSince, Holders: s.holders,
-		MetaLeader: s.metaLeader, RaftGroups: s.raftGroups, Health: s.health, Facts: s.facts, Stop: s.stopz,
+		MetaLeader: s.metaLeader, RaftGroups: s.raftGroups, Health: s.health, Facts: s.facts, AccountFacts: s.accountFacts, Stop: s.stopz,
 		Accounts: s.accountNames, Account: s.accountInfo, AccountStats: s.accountStats, AccountLimits: s.accountLimits,
 	}
 }

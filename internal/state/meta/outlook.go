@@ -21,6 +21,7 @@ type Outlook struct {
 	Queued      int        `json:"queued,omitempty"`
 	QueuedBytes int64      `json:"queued_bytes,omitempty"`
 	Obstacles   []Obstacle `json:"obstacles,omitempty"`
+	Forecasts   []Forecast `json:"forecasts,omitempty"`
 	// RebalanceIn is the time until an uneven cluster is balanced, or 0 if none is waiting for
 	// that.
 	RebalanceIn time.Duration `json:"rebalance_in,omitempty"`
@@ -38,6 +39,14 @@ type OfflineServer struct {
 	Kept     string `json:"kept,omitempty"`
 	Replicas int    `json:"replicas"`
 	Votes    bool   `json:"votes,omitempty"`
+}
+
+// Forecast says what a repair would do with the replicas of an offline server if it began now.
+type Forecast struct {
+	Server string `json:"server"`
+	// Placed counts the replicas that another server would take, and Blocked those that none would.
+	Placed  int `json:"placed"`
+	Blocked int `json:"blocked"`
 }
 
 // RunningMove is an automatic move that has begun. Bytes is the size of its stream.

@@ -21,6 +21,8 @@ type Policy struct {
 	clusters map[string]*balance
 	// last is the outlook of the last round that looked at streams.
 	last Outlook
+	// waits means that the last round found replicas whose repair is not due yet.
+	waits bool
 }
 
 // seat is a stream on a node.
@@ -88,10 +90,12 @@ func (p *Policy) Next(planner *Planner, facts *Facts) Plan {
 		r.Outlook = p.last
 	default:
 		r.planMoves()
+		r.forecast()
 	}
 	p.last = r.Outlook
 	r.Outlook.Settings, r.Outlook.RebalanceIn = facts.Settings, r.rebalanceIn()
 	r.expireHolds()
+	p.waits = false
 	r.planServers()
 	return r.Plan
 }
@@ -109,11 +113,18 @@ func (p *Policy) Pace(planner *Planner, settings Settings) time.Duration {
 	switch {
 	case len(s.moving)+len(p.last.Moves)+len(p.last.Obstacles) > 0, slices.ContainsFunc(s.Nodes(), isPressed):
 		return quick
+	case settings.RebalanceAfter > 0 && p.waits:
+		return max(quick, min(settings.RebalanceAfter/4, time.Minute, forecastFactor*quick))
 	case settings.RebalanceAfter > 0:
 		return max(quick, min(settings.RebalanceAfter/4, time.Minute))
+	case p.waits:
+		return forecastFactor * quick
 	}
 	return 0
 }
+
+// forecastFactor slows the pace while sizes are needed only for a Forecast.
+const forecastFactor = 20
 
 func isExcluded(n *Node) bool { return hasTag(n.Tags, "!jetstream") }
 

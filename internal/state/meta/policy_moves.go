@@ -115,6 +115,30 @@ func (r *round) repair() {
 	}
 }
 
+// forecast tries the repairs that are not due yet. It books their replicas on the round's servers,
+// so it comes after all real moves.
+func (r *round) forecast() {
+	for _, from := range r.servers {
+		if from.linked || from.node.Absent {
+			continue
+		}
+		f := Forecast{Server: from.Name}
+		for _, a := range from.streams {
+			if !a.mayMove() || !r.hasMajority(a) {
+				continue
+			}
+			if to := r.target(a, from, ServerOffline); to == nil {
+				f.Blocked++
+			} else {
+				f.Placed++
+				to.count(a, 1)
+				to.assign(a.Assignment, a.bytes)
+			}
+		}
+		r.Outlook.Forecasts = append(r.Outlook.Forecasts, f)
+	}
+}
+
 // drain moves all replicas off a server that may have none.
 func (r *round) drain(s *server) {
 	for _, a := range s.streams {

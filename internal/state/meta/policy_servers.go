@@ -46,6 +46,7 @@ func (r *round) planOffline(n *Node, nodes []*Node, missed map[base.NodeID]time.
 	case o.Kept != "":
 	case !n.Absent:
 		o.ReplacedIn = max(r.patience(n, nodes, missed)-o.For, 0)
+		r.waits = r.waits || r.State.loads[n.ID].HAStreams > 0
 		if o.ReplacedIn == 0 {
 			r.Heal.Absent = append(r.Heal.Absent, n.ID)
 		}
