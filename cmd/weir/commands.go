@@ -13,7 +13,7 @@ import (
 var usages = map[string]string{
 	"serve": usage, "help": usage, "version": usage, "dev": devUsage, "status": statusUsage, "health": healthUsage, "scrub": scrubUsage, "takeover": takeoverUsage,
 	"backups": backupsUsage, "backups list": backupsUsage, "backups fetch": backupsUsage, "backups remove": backupsUsage,
-	"login": connectUsage, "alarms": alarmsUsage, "jobs": jobsUsage, "letters": lettersUsage,
+	"login": connectUsage, "alarms": alarmsUsage, "apply": applyUsage, "jobs": jobsUsage, "letters": lettersUsage,
 	"hold": holdUsage, "upgrade": upgradeUsage, "upgrade finish": upgradeUsage, "backups give-up": backupsUsage, "backups restore": restoreUsage, "backups now": nowUsage,
 }
 

@@ -6,6 +6,7 @@ Usage:
     weir [serve] [flags]   run one server
     weir dev [flags]       run a cluster on this machine; see weir dev -h
     weir status [URL]      list what is wrong in a cluster; see weir status -h
+    weir apply -c FILE     create and change the streams of a file; see weir apply -h
     weir alarms STREAM     say how long messages may wait, or that they may be lost
     weir jobs [COMMAND]    show queues; list, retry and cancel jobs; see weir jobs -h
     weir letters COMMAND   list, send back and discard dead letters; see weir letters -h
@@ -227,7 +228,7 @@ const loginUsage = `    -s, --server URL         servers to connect to ($NATS_UR
         --user, --password   ($NATS_USER, $NATS_PASSWORD); for other logins see weir help login
 `
 
-const connectUsage = `Flags of the commands that connect: status, alarms, jobs, letters, hold, upgrade,
+const connectUsage = `Flags of the commands that connect: status, apply, alarms, jobs, letters, hold, upgrade,
 backups restore and backups now. They are those of the nats command.
 
     -s, --server URL         servers to connect to ($NATS_URL)

@@ -17,7 +17,7 @@ func TestManualHasFlags(t *testing.T) {
 		t.Fatal(err)
 	}
 	want, _, _ := strings.Cut(string(text), "## weir\n")
-	for _, c := range []struct{ command, usage string }{{"weir", usage}, {"weir dev", devUsage}, {"weir status", statusUsage}, {"weir alarms", alarmsUsage}, {"weir jobs", jobsUsage}, {"weir letters", lettersUsage}, {"weir hold", holdUsage}, {"weir upgrade", upgradeUsage}, {"weir health", healthUsage}, {"weir scrub", scrubUsage}, {"weir takeover", takeoverUsage}, {"weir backups", backupsUsage}, {"weir backups restore", restoreUsage}, {"weir backups now", nowUsage}, {"weir help login", connectUsage}} {
+	for _, c := range []struct{ command, usage string }{{"weir", usage}, {"weir dev", devUsage}, {"weir status", statusUsage}, {"weir apply", applyUsage}, {"weir alarms", alarmsUsage}, {"weir jobs", jobsUsage}, {"weir letters", lettersUsage}, {"weir hold", holdUsage}, {"weir upgrade", upgradeUsage}, {"weir health", healthUsage}, {"weir scrub", scrubUsage}, {"weir takeover", takeoverUsage}, {"weir backups", backupsUsage}, {"weir backups restore", restoreUsage}, {"weir backups now", nowUsage}, {"weir help login", connectUsage}} {
 		want += "## " + c.command + "\n\n```\n" + c.usage + "```\n\n"
 	}
 	want = strings.TrimSuffix(want, "\n")

@@ -126,6 +126,8 @@ func (env *environment) run(args []string) int {
 		err = env.backups(args)
 	case "status":
 		err = env.status(args)
+	case "apply":
+		err = env.apply(args)
 	case "alarms":
 		err = env.alarms(args)
 	case "jobs":

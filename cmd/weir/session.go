@@ -121,7 +121,7 @@ func (s *session) askUser(question string) string {
 
 // confirm asks whether to do something in the session's cluster.
 func (s *session) confirm(action, consequence string) bool {
-	answer := s.askUser(fmt.Sprintf("%s on %s? %s [y/N] ", action, s.place(), consequence))
+	answer := s.askUser(strings.TrimSpace(fmt.Sprintf("%s on %s? %s", action, s.place(), consequence)) + " [y/N] ")
 	return answer == "y" || answer == "yes"
 }
 

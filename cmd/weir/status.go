@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -185,7 +186,7 @@ func printStatus(w io.Writer, st *problems.Status, all bool) {
 		}
 		if g.Action != "" {
 			paragraph(w, "", 0, "Next: "+g.Action)
-			for _, p := range shown {
+			for _, p := range slices.CompactFunc(slices.Clone(shown), func(a, b problems.Problem) bool { return a.Command == b.Command }) {
 				printCommand(w, &p)
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -45,17 +46,21 @@ func (s *site) statusHas(texts ...string) string {
 	return out
 }
 
-var printedRequest = regexp.MustCompile(`nats request .*?'\$JS\.API\.(\S+)' '(.*)'`)
+var printedRequest = regexp.MustCompile(`nats request .*?'\$JS\.API\.(\S+)' '(.*)'|weir apply -c (\S+)`)
 
-// follow sends the requests that weir status has printed as commands.
+// follow runs the different commands that weir status has printed.
 func (s *site) follow(out string, want int) {
 	s.t.Helper()
-	commands := printedRequest.FindAllStringSubmatch(out, -1)
+	commands := slices.CompactFunc(printedRequest.FindAllStringSubmatch(out, -1), slices.Equal)
 	if len(commands) != want {
 		s.t.Fatalf("want %d commands:\n%s", want, out)
 	}
 	for _, c := range commands {
-		s.must(c[1], c[2])
+		if c[3] == "" {
+			s.must(c[1], c[2])
+		} else {
+			s.apply(nil, "--force -c "+strings.Trim(c[3], "'"), 0)
+		}
 	}
 }
 
@@ -74,6 +79,7 @@ func TestConfiguredStreamsWaitForARestore(t *testing.T) {
 		// The disk is lost.
 		s := startConfigured(t, bucket, "", streams+", NEW {}")
 		s.statusHas("CRITICAL", "Stream ORDERS is missing", "the backups have a stream of this name", "weir backups restore")
+		s.apply(nil, s.declaring(streams)+"--force", 1, "its messages may be in backups")
 		s.has("ORDERS", nil)
 		s.has("NEW", words{})
 		s.restore("ORDERS", 0, "ORDERS restored: 3 messages")
@@ -134,15 +140,16 @@ func TestStatusSaysHowTheFileDiffers(t *testing.T) {
 		s := startConfigured(t, t.TempDir(), "", configuredOrders+", GONE {}, FIXED { consumers { c {} } }")
 		change := func(streams string) { s.MustChange(s.withStreams("", streams)) }
 		s.publish("ORDERS", 3, "order")
-		change(`ORDERS { description: "a -- b", max_msgs: 5, max_age: "24h", consumers { billing { ack_wait: "1m", metadata { weir.retry_after: "1s" } }, audit {} } }
-			FIXED { storage: memory, consumers { c { metadata { weir.fair_by: "subject:1" } } } }`)
-		out := s.statusHas("Stream ORDERS differs from the configuration", "max_age is not set, and 24h0m0s in the file; max_msgs is -1, and 5 in the file",
-			"Consumer ORDERS > billing differs", `ack_wait is 30s, and 1m0s in the file; metadata weir.retry_after is not set, and "1s" in the file`,
+		const orders = `ORDERS { description: "a -- b", max_msgs: 5, max_age: "24h", consumers { billing { ack_wait: "1m", metadata { weir.retry_after: "1s" } }, audit {} } }`
+		change(orders + `, FIXED { storage: memory, consumers { c { metadata { weir.fair_by: "subject:1" } } } }`)
+		out := s.statusHas("Stream ORDERS differs from the configuration", "max_age is not set, and 24h in the file; max_msgs is unlimited, and 5 in the file",
+			"Consumer ORDERS > billing differs", `ack_wait is 30s, and 1m in the file; metadata weir.retry_after is not set, and "1s" in the file`,
 			"can not change storage type", "weir.fair_by cannot be updated")
 		s.has("ORDERS", words{"order": 3})
 		s.has("GONE", words{})
 		s.must("CONSUMER.INFO.ORDERS.audit", "")
-		s.follow(out, 2)
+		s.Write(s.withStreams("", orders))
+		s.follow(out, 1)
 		if out := s.statusHas("Stream FIXED differs"); strings.Contains(out, "ORDERS") {
 			t.Errorf("after the commands:\n%s", out)
 		}
@@ -241,7 +248,7 @@ func TestPrintedCommandChangesOnlyWhatIsListed(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		s := startConfigured(t, t.TempDir(), "", `S { duplicate_window: "1h", consumers { c { max_ack_pending: 5, max_batch: 3 }, d {} } }, SHORT { duplicate_window: "1h" }`)
 		s.MustChange(s.withStreams("", `S { max_msgs: 7, consumers { c { max_deliver: 3 }, d {} } }, SHORT { max_age: "10m" }`))
-		s.follow(s.statusHas("duplicate_window is 1h0m0s, and 2m0s in the file; max_age"), 3)
+		s.follow(s.statusHas("duplicate_window is 1h, and 2m in the file; max_age"), 1)
 		s.statusHas("nothing needs attention")
 		var stream api.StreamInfo
 		var consumer api.ConsumerInfo
@@ -268,7 +275,7 @@ func TestPrintedCommandKeepsTheMessagesOfAMissingConsumer(t *testing.T) {
 		const rest = "retention: interest, consumers { a { filter_subject: other }, b {} } }"
 		s := startConfigured(t, t.TempDir(), "", "S { max_consumers: 1, "+rest)
 		s.publish("S", 3, "order")
-		s.MustChange(s.withStreams("", "S { "+rest))
+		s.MustChange(s.withStreams("", "S { max_consumers: null, "+rest))
 		s.follow(s.statusHas("Consumer S > b is missing", "Stream S has limits retention until its consumers exist"), 1)
 		s.statusHas("nothing needs attention")
 		s.has("S", words{"order": 3})

@@ -238,7 +238,19 @@ until weir health http://127.0.0.1:8221; do sleep 0.1; done
 			"weir --signal": "until grep Reloaded server*.log; do sleep 0.1; done\n",
 		},
 		// The first is the heading of a table. The others belong to the next walks.
-		skip: "^weir --signal$|^weir (status|-t)$|queue.conf|jobs.acme|settings", answers: []string{`"name":"n1"`},
+		skip: "^weir --signal$|^weir (status|apply|-t)$|queue.conf|jobs.acme|settings", answers: []string{`"name":"n1"`},
+	},
+	{
+		page: "docs/configuration.md", section: "Change a stream", names: []string{"weir apply", "echo y | weir apply"},
+		before: `sed -n '/^REPLICAS: 1/,/^}$/p' $MANUAL/configuration.md > queue.conf
+weir -c queue.conf > weir.log 2>&1 &
+until nats kv put settings colour blue; do sleep 0.1; done
+sed -i 's/100MB/200MB/; s/history: 5/history: 10/' queue.conf
+weir --signal reload=$!
+until weir status --server 127.0.0.1 | grep 'weir apply -c'; do sleep 0.1; done
+`,
+		after:   "weir apply -c queue.conf\nuntil weir status --server 127.0.0.1 | grep ^OK; do sleep 0.1; done\n",
+		answers: []string{"max_bytes: 100MB -> 200MB", "history: 5 -> 10", "0 to create, 2 to change.", "Nothing to change."},
 	},
 	{page: "docs/configuration.md", section: "Streams and buckets", after: configuredQueue, answers: []string{"Replicas: 1"}},
 	{

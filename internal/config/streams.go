@@ -20,7 +20,8 @@ type Stream struct {
 	// Unknown says why Config lacks the intended settings. It does not keep a server from starting.
 	Unknown error
 
-	pos Pos
+	pos     Pos
+	wording Wording
 }
 
 // Consumer is a durable consumer that the server creates if it is missing.
@@ -28,7 +29,8 @@ type Consumer struct {
 	Config  api.ConsumerConfig // without the API's defaults
 	Unknown error              // as in Stream
 
-	pos Pos
+	pos     Pos
+	wording Wording
 }
 
 // Pos returns where the stream stands in the file.
@@ -36,6 +38,12 @@ func (s *Stream) Pos() Pos { return s.pos }
 
 // Pos returns where the consumer stands in the file.
 func (c *Consumer) Pos() Pos { return c.pos }
+
+// Wording says how the file words the stream's settings.
+func (s *Stream) Wording() Wording { return s.wording }
+
+// Wording says how the file words the consumer's settings.
+func (c *Consumer) Wording() Wording { return c.wording }
 
 // addStreams returns the handler of a block whose keys are the names of streams or buckets.
 func addStreams[T any](read func(*decoder, *field, *Stream)) handler[T] {
@@ -103,6 +111,7 @@ func definesStreams(f *field, around string) bool {
 
 func readStream(d *decoder, f *field, s *Stream) {
 	var unknownConsumers error
+	s.wording = wordingOf(f, "")
 	readDocument(d, f, &s.Config, map[string]func(*field){
 		"replicas": func(f *field) { s.Config.Replicas, _ = readCount(d, f) },
 		"consumers": func(f *field) {
@@ -121,7 +130,7 @@ func readStream(d *decoder, f *field, s *Stream) {
 
 func readConsumer(d *decoder, f *field) Consumer {
 	// The API's default is none, with which a failed delivery loses its message.
-	c := Consumer{Config: api.ConsumerConfig{AckPolicy: api.AckExplicit}, Unknown: emptyInclude(f), pos: f.Pos}
+	c := Consumer{Config: api.ConsumerConfig{AckPolicy: api.AckExplicit}, Unknown: emptyInclude(f), pos: f.Pos, wording: wordingOf(f, "")}
 	readDocument(d, f, &c.Config, nil)
 	d.nameAfter(f, &c.Config.Name, &c.Config.Durable)
 	return c
@@ -166,6 +175,7 @@ var validBucket = regexp.MustCompile(`^[\w-]+$`)
 func readObjectBucket(d *decoder, f *field, s *Stream) {
 	var b objectBucket
 	readFields(d, f, &b, nil)
+	s.wording = wordingOf(f, f.Key)
 	s.Config = b.stream(d, f, "OBJ_", "$O."+f.Key+".C.>", "$O."+f.Key+".M.>")
 }
 
@@ -178,7 +188,7 @@ func readKeyValueBucket(d *decoder, f *field, s *Stream) {
 	c := b.stream(d, f, "KV_", "$KV."+f.Key+".>")
 	c.MaxMsgsPer, c.MaxMsgSize, c.DenyDelete = int64(b.History), b.MaxValueSize, true
 	c.AllowMsgTTL, c.SubjectDeleteMarkerTTL = b.MarkerTTL > 0, b.MarkerTTL
-	s.Config = c
+	s.Config, s.wording = c, wordingOf(f, f.Key)
 }
 
 // stream returns what the streams of both kinds of buckets have in common.

@@ -11,12 +11,14 @@ import (
 
 // Check returns the streams and consumers of a configuration that the API would refuse, as a
 // config.Errors. It needs no server, so it knows neither limits nor the streams that exist.
-func Check(file *config.Config) error {
+func Check(file *config.Config) error { return check(file.JetStream.Streams, file.Cluster.Enabled()) }
+
+func check(streams []config.Stream, clustered bool) error {
 	var faults config.Errors
 	var valid []*streamEntry
-	for _, s := range file.JetStream.Streams {
+	for _, s := range streams {
 		e := newStreamEntry(&s)
-		if e.invalid == nil && e.want.Replicas > 1 && !file.Cluster.Enabled() {
+		if e.invalid == nil && e.want.Replicas > 1 && !clustered {
 			e.invalid = apierr.JSStreamReplicasNotSupportedErr
 		}
 		if e.invalid != nil {

@@ -1,6 +1,7 @@
 package configured
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -10,7 +11,11 @@ import (
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/config"
 	"weir/internal/protocol/api"
+	"weir/internal/protocol/apierr"
+	"weir/internal/protocol/subject"
+	"weir/internal/state/consumer"
 	"weir/internal/state/stream"
 )
 
@@ -36,31 +41,137 @@ func encode(doc any) string {
 	return strings.TrimSpace(text.String())
 }
 
-// differences describes each key in which an existing configuration differs from the wanted one.
-func differences[T any](have, want T) (list []string) {
-	is, should := settingsOf(have), settingsOf(want)
+// Difference is a setting that is not as the file says, in the file's words and units.
+type Difference struct {
+	Key, Is, Want string
+	// Unnamed means that the file leaves the setting out, so that Want is only its default. No
+	// update changes it.
+	Unnamed bool
+	// Deletes means that the change can delete messages.
+	Deletes bool
+}
+
+func (d Difference) String() string {
+	if d.Unnamed {
+		return fmt.Sprintf("%s is %s, which the file does not name", d.Key, d.Is)
+	}
+	return fmt.Sprintf("%s is %s, and %s in the file", d.Key, d.Is, d.Want)
+}
+
+// differences lists the settings in which an existing configuration differs from next, the result
+// of the update, and those in which it only differs from alone, the file with its defaults.
+func differences[T any](w config.Wording, have, next, alone T, deletes map[string]bool) (list []Difference) {
+	is, will, byDefault := settingsOf(have), settingsOf(next), settingsOf(alone)
 	all := maps.Clone(is)
-	maps.Copy(all, should)
+	maps.Copy(all, will)
+	maps.Copy(all, byDefault)
 	for _, key := range slices.Sorted(maps.Keys(all)) {
-		if a, b := is[key], should[key]; !reflect.DeepEqual(a, b) && show(a) != show(b) {
-			list = append(list, fmt.Sprintf("%s is %s, and %s in the file", key, show(a), show(b)))
+		word := w.Key(key)
+		d := Difference{Key: word, Is: show(word, is[key]), Want: asWritten(w, key, will[key]), Deletes: deletes[key]}
+		switch {
+		case isSame(key, is[key], will[key]) && (w.Names(key) || isSame(key, is[key], byDefault[key])):
+			continue
+		case isSame(key, is[key], will[key]):
+			d.Want, d.Unnamed, d.Deletes = show(word, byDefault[key]), true, false
 		}
+		list = append(list, d)
 	}
 	return list
 }
 
-// settingsOf is keysOf with a key for each entry of the metadata that no server has set.
+// asWritten shows the value that the file gives a setting, with the file's unit.
+func asWritten(w config.Wording, key string, value any) string {
+	_, isTime := value.(time.Duration)
+	isReplaced := key == "ack_wait" && w.Names("backoff")
+	if (isTime || isSize(key)) && !isReplaced {
+		return cmp.Or(w.WithUnit(key), show(key, value))
+	}
+	return show(w.Key(key), value)
+}
+
+// isSame compares two values of a setting. Until an upgrade is finished, servers store options in
+// their plain form.
+func isSame(key string, a, b any) bool {
+	option, isMetadata := strings.CutPrefix(key, "metadata ")
+	if isMetadata && a != nil && b != nil {
+		return maps.Equal(consumer.Plain(map[string]string{option: a.(string)}), consumer.Plain(map[string]string{option: b.(string)}))
+	}
+	return reflect.DeepEqual(a, b) || show(key, a) == show(key, b)
+}
+
+// settingsOf is keysOf with a key for each part of a setting, except for those that servers set.
 func settingsOf(cfg any) map[string]any {
-	keys := keysOf(cfg)
-	metadata, _ := keys["metadata"].(map[string]string)
-	delete(keys, "metadata")
-	delete(keys, "weir_alarms") // the server derives these, and operators set them
-	for key, value := range metadata {
-		if !strings.HasPrefix(key, "_nats.") {
-			keys["metadata "+key] = value
+	settings := map[string]any{}
+	for key, value := range keysOf(cfg) {
+		switch metadata, isMetadata := value.(map[string]string); {
+		case key == "weir_alarms": // the server derives these, and operators set them
+		case isMetadata:
+			for part, text := range metadata {
+				if !strings.HasPrefix(part, "_nats.") && !strings.HasPrefix(part, consumer.OptionPrefix+"status.") {
+					settings[key+" "+part] = text
+				}
+			}
+		case config.HasParts(key):
+			for part, v := range keysOf(reflect.Indirect(reflect.ValueOf(value)).Interface()) {
+				settings[key+" "+part] = v
+			}
+		default:
+			settings[key] = value
 		}
 	}
-	return keys
+	return settings
+}
+
+// overlay returns the configuration have with those settings of the file that it names.
+func overlay[T any](have, file T, names func(setting string) bool) (joined T, refused *apierr.Error) {
+	doc := map[string]any{}
+	for i, from := range []T{have, file} {
+		for setting, value := range settingsOf(from) {
+			switch key, part, isPart := strings.Cut(setting, " "); {
+			case names(setting) != (i == 1):
+			case isPart:
+				parts, _ := doc[key].(map[string]any)
+				base.Put(&parts, part, value)
+				doc[key] = parts
+			default:
+				doc[key] = value
+			}
+		}
+	}
+	if err := json.Unmarshal(base.JSON(doc), &joined); err != nil {
+		return file, apierr.JSInvalidJSONErr(err.Error())
+	}
+	return joined, nil
+}
+
+// deletingSettings says for which settings the change of a stream can delete messages.
+func deletingSettings(have, next *api.StreamConfig) map[string]bool {
+	lowers := func(from, to int64) bool { return to > 0 && (from <= 0 || to < from) }
+	return map[string]bool{
+		"max_age":                 lowers(int64(have.MaxAge), int64(next.MaxAge)),
+		"max_bytes":               lowers(have.MaxBytes, next.MaxBytes),
+		"max_msgs":                lowers(have.MaxMsgs, next.MaxMsgs),
+		"max_msgs_per_subject":    lowers(have.MaxMsgsPer, next.MaxMsgsPer),
+		"retention":               next.Retention == api.InterestRetention,
+		"discard":                 next.Discard == api.DiscardOld && (next.MaxBytes > 0 || next.MaxMsgs > 0),
+		"discard_new_per_subject": !next.DiscardNewPer && next.MaxMsgsPer > 0,
+	}
+}
+
+// releasingSettings is deletingSettings for a consumer. A stream with interest retention deletes
+// the messages that its consumers no longer want.
+func releasingSettings(have, next *api.ConsumerConfig, of *api.StreamConfig) map[string]bool {
+	if of.Retention != api.InterestRetention {
+		return nil
+	}
+	isDropped := func(old string) bool {
+		return !slices.ContainsFunc(next.Filters(), func(filter string) bool { return subject.Subset(old, filter) })
+	}
+	narrows := len(next.Filters()) > 0 && (len(have.Filters()) == 0 || slices.ContainsFunc(have.Filters(), isDropped))
+	return map[string]bool{
+		"filter_subject": narrows, "filter_subjects": narrows,
+		"inactive_threshold": next.InactiveThreshold > 0 && (have.InactiveThreshold == 0 || next.InactiveThreshold < have.InactiveThreshold),
+	}
 }
 
 // withTimesOf returns an origin with the start time of an existing one, if the two times differ
@@ -78,14 +189,60 @@ func withTimesOf(have *api.StreamConfig, from *api.StreamSource) *api.StreamSour
 	return &same
 }
 
-func show(value any) string {
+func isSize(key string) bool {
+	return strings.HasSuffix(key, "_bytes") || strings.HasSuffix(key, "_size")
+}
+
+// show writes the value of a key as a file would have it. It does not round.
+func show(key string, value any) string {
 	switch v := value.(type) {
 	case nil:
 		return "not set"
-	case time.Duration, []time.Duration:
-		return fmt.Sprint(v)
+	case time.Duration:
+		return showDuration(v)
+	case []time.Duration:
+		var times []string
+		for _, d := range v {
+			times = append(times, showDuration(d))
+		}
+		return "[" + strings.Join(times, ", ") + "]"
 	case *time.Time:
 		return v.UTC().Format(time.RFC3339Nano)
+	case api.Compression:
+		if key == "compress" {
+			return fmt.Sprint(v == api.S2Compression)
+		}
+	case int, int32, int64:
+		if n := reflect.ValueOf(v).Int(); n == -1 {
+			return "unlimited"
+		} else if isSize(key) {
+			return showSize(n)
+		}
 	}
 	return encode(value)
+}
+
+func showDuration(d time.Duration) string {
+	const day = 24 * time.Hour
+	switch {
+	case d > day && d%day == 0:
+		return fmt.Sprint(int64(d/day), "d")
+	case d > 0 && d%time.Hour == 0:
+		return strings.TrimSuffix(d.String(), "0m0s")
+	case d > 0 && d%time.Minute == 0:
+		return strings.TrimSuffix(d.String(), "0s")
+	}
+	return d.String()
+}
+
+func showSize(n int64) string {
+	for _, unit := range []struct {
+		name  string
+		bytes int64
+	}{{"TB", 1 << 40}, {"T", 1e12}, {"GB", 1 << 30}, {"G", 1e9}, {"MB", 1 << 20}, {"M", 1e6}, {"KB", 1 << 10}, {"K", 1e3}} {
+		if n%unit.bytes == 0 {
+			return fmt.Sprint(n/unit.bytes, unit.name)
+		}
+	}
+	return fmt.Sprint(n)
 }

@@ -3,6 +3,7 @@ package configured
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"weir/internal/config"
 	"weir/internal/protocol/api"
@@ -14,6 +15,7 @@ import (
 // entry is a stream or consumer of the configuration, and what the service knows of it.
 type entry struct {
 	name     Name
+	wording  config.Wording
 	creation Request
 	invalid  error // why the API would refuse it on any server
 	unknown  error // why the file lacks its settings, which also makes it invalid
@@ -59,7 +61,7 @@ func entriesOf(streams []config.Stream) []*streamEntry {
 func newStreamEntry(s *config.Stream) *streamEntry {
 	name := s.Config.Name
 	// The file may include the info of a stream that was not finished.
-	e := &streamEntry{file: s.Config.Finished(), entry: entry{name: Name{Account: s.Account, Stream: name}, unknown: s.Unknown}}
+	e := &streamEntry{file: s.Config.Finished(), entry: entry{name: Name{Account: s.Account, Stream: name}, unknown: s.Unknown, wording: s.Wording()}}
 	var refused *apierr.Error
 	// The info of a sealed stream or a former mirror has a setting that no new stream may have.
 	e.file.MirrorDirect = e.file.MirrorDirect && e.file.Mirror != nil
@@ -71,7 +73,7 @@ func newStreamEntry(s *config.Stream) *streamEntry {
 		_, refused := checkConsumer(c.Config, &e.want)
 		e.consumers = append(e.consumers, &consumerEntry{file: c.Config, entry: entry{
 			name: Name{s.Account, name, c.Config.Name}, creation: consumerRequest(name, api.ActionCreate, c.Config),
-			invalid: cmp.Or(c.Unknown, asError(refused)), unknown: c.Unknown,
+			invalid: cmp.Or(c.Unknown, asError(refused)), unknown: c.Unknown, wording: c.Wording(),
 		}})
 	}
 	return e
@@ -120,7 +122,7 @@ func (e *entry) missing(why Reason, err error) *Finding {
 }
 
 // differing returns nil without differences. refused is the API's objection to the update.
-func (e *entry) differing(differences []string, update Request, refused *apierr.Error) *Finding {
+func (e *entry) differing(differences []Difference, update Request, refused *apierr.Error) *Finding {
 	if e.unknown != nil {
 		return &Finding{Name: e.name, Err: e.unknown}
 	}
@@ -128,44 +130,61 @@ func (e *entry) differing(differences []string, update Request, refused *apierr.
 		return nil
 	}
 	f := &Finding{Name: e.name, Differences: differences, Err: asError(refused)}
-	if refused == nil {
+	if !slices.ContainsFunc(differences, func(d Difference) bool { return !d.Unnamed }) {
+		f.Err = nil
+	} else if refused == nil {
 		f.Remedy = update
 	}
 	return f
 }
 
 // compare leaves out the defaults that depend on the limits of a server or on another stream. Its
-// update keeps their values, so that it changes only the listed differences.
-func (e *streamEntry) compare(have *api.StreamConfig) *Finding {
-	asked, awaiting := e.file, have.Awaiting()
+// update changes only the settings that the file names, and next is the result.
+func (e *streamEntry) compare(have *api.StreamConfig) (f *Finding, next api.StreamConfig) {
+	file, awaiting := e.file, have.Awaiting()
 	have = new(have.Finished())
-	asked.MirrorDirect = have.MirrorDirect
-	asked.Mirror, asked.Sources = withTimesOf(have, asked.Mirror), nil
+	file.MirrorDirect = have.MirrorDirect
+	file.Mirror, file.Sources = withTimesOf(have, file.Mirror), nil
 	for _, from := range e.file.Sources {
-		asked.Sources = append(asked.Sources, withTimesOf(have, from))
+		file.Sources = append(file.Sources, withTimesOf(have, from))
 	}
-	if asked.Duplicates == 0 && (asked.MaxAge == 0 || have.Duplicates <= asked.MaxAge) {
-		asked.Duplicates = have.Duplicates
+	if file.Duplicates == 0 && (file.MaxAge == 0 || have.Duplicates <= file.MaxAge) {
+		file.Duplicates = have.Duplicates
 	}
-	want, refused := stream.CheckUpdate(have, asked, stream.Limits{}, false)
-	return e.differing(differences(*have, want), streamRequest("UPDATE", asked.WithAwaiting(awaiting)), refused)
+	asked, unreadable := overlay(*have, file, func(setting string) bool {
+		// The window must fit into max_age, and a bucket's marker_ttl needs TTLs.
+		return e.wording.Names(setting) || setting == "duplicate_window" || (setting == "allow_msg_ttl" && file.AllowMsgTTL)
+	})
+	asked.Mirror = withTimesOf(have, asked.Mirror)
+	next, refused := stream.CheckUpdate(have, asked, stream.Limits{}, false)
+	alone, _ := stream.CheckUpdate(have, file, stream.Limits{}, false) // no request asks for that
+	list := differences(e.wording, *have, next, alone, deletingSettings(have, &next))
+	return e.differing(list, streamRequest("UPDATE", asked.WithAwaiting(awaiting)), cmp.Or(unreadable, refused)), next
 }
 
 // compare leaves out a pause, and the defaults that depend on the limits of a server or an account.
-// Its update keeps their values.
+// Its update changes only the settings that the file names.
 func (e *consumerEntry) compare(have *api.ConsumerConfig, of *api.StreamConfig) *Finding {
-	want, refused := checkConsumer(e.file, of)
+	file := e.file
+	file.PauseUntil = have.PauseUntil
+	file.MaxAckPending = cmp.Or(file.MaxAckPending, have.MaxAckPending)
+	file.MaxRequestBatch = cmp.Or(file.MaxRequestBatch, have.MaxRequestBatch)
+	namesFilter := e.wording.Names("filter_subject") || e.wording.Names("filter_subjects")
+	asked, unreadable := overlay(*have, file, func(setting string) bool {
+		return e.wording.Names(setting) || setting == "name" || setting == "durable_name" || (namesFilter && strings.HasPrefix(setting, "filter_"))
+	})
+	next, refused := checkConsumer(asked, of)
 	if refused == nil {
-		asked, _ := consumer.ParseOptions(&want) // checkConsumer has parsed them
-		_, refused = consumer.CheckUpdate(have, &e.file, want)
+		options, _ := consumer.ParseOptions(&next) // checkConsumer has parsed them
+		_, refused = consumer.CheckUpdate(have, &asked, next)
 		if old, unknown := consumer.ParseOptions(have); unknown == nil {
-			refused = cmp.Or(refused, consumer.FollowOptions(old, asked))
+			refused = cmp.Or(refused, consumer.FollowOptions(old, options))
 		}
 	}
-	want.PauseUntil = have.PauseUntil
-	kept := e.file
-	kept.MaxAckPending = cmp.Or(kept.MaxAckPending, have.MaxAckPending)
-	kept.MaxRequestBatch = cmp.Or(kept.MaxRequestBatch, have.MaxRequestBatch)
-	want.MaxAckPending, want.MaxRequestBatch = kept.MaxAckPending, kept.MaxRequestBatch
-	return e.differing(differences(*have, want), consumerRequest(e.name.Stream, api.ActionUpdate, kept), refused)
+	alone, _ := checkConsumer(file, of) // no request asks for that
+	for _, cfg := range []*api.ConsumerConfig{&next, &alone} {
+		cfg.PauseUntil, cfg.MaxAckPending, cfg.MaxRequestBatch = file.PauseUntil, file.MaxAckPending, file.MaxRequestBatch
+	}
+	list := differences(e.wording, *have, next, alone, releasingSettings(have, &next, of))
+	return e.differing(list, consumerRequest(e.name.Stream, api.ActionUpdate, asked), cmp.Or(unreadable, refused))
 }

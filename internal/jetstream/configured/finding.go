@@ -36,14 +36,23 @@ type Request struct{ Subject, Body string }
 type Finding struct {
 	Name
 	Missing Reason // empty if it exists
-	// Differences has a text for each key that differs. It is empty if Err prevents a comparison.
-	Differences []string
+	// Differences has each key that differs. It is empty if Err prevents a comparison.
+	Differences []Difference
 	// Err is the error behind Missing, or the reason why no update can apply the differences.
 	Err error
 	// Meanwhile is a sentence about a stream that waits for the missing one, or empty.
 	Meanwhile string
-	// Remedy creates or updates it. It is empty if the API would refuse it.
+	// Remedy creates or updates it. It is empty if the API would refuse it, or if only unnamed
+	// settings differ.
 	Remedy Request
+}
+
+// Texts describes the differences.
+func (f *Finding) Texts() (list []string) {
+	for _, d := range f.Differences {
+		list = append(list, d.String())
+	}
+	return list
 }
 
 func (f *Finding) String() string {
@@ -51,7 +60,7 @@ func (f *Finding) String() string {
 	case f.Missing == "" && len(f.Differences) == 0:
 		return fmt.Sprintf("%s cannot be compared with the configuration: %v", f.Name, f.Err)
 	case f.Missing == "":
-		return fmt.Sprintf("%s differs from the configuration, and stays as it is: %s", f.Name, strings.Join(f.Differences, "; "))
+		return fmt.Sprintf("%s differs from the configuration, and stays as it is: %s", f.Name, strings.Join(f.Texts(), "; "))
 	case f.Err != nil:
 		return fmt.Sprintf("%s of the configuration is missing, because %s: %v", f.Name, f.Missing, f.Err)
 	}

@@ -5,9 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"weir/internal/base"
@@ -15,7 +13,6 @@ import (
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
 	"weir/internal/router"
-	"weir/internal/state/consumer"
 	"weir/internal/state/groupstate"
 	"weir/internal/state/meta"
 )
@@ -83,7 +80,8 @@ func (r *round) stream(e *streamEntry) {
 		e.finding = nil
 	case a != nil:
 		e.seen = true
-		r.note(&e.entry, e.compare(a.Config))
+		f, _ := e.compare(a.Config)
+		r.note(&e.entry, f)
 	case e.file.Sealed:
 		r.note(&e.entry, e.missing(Refused, errSealed))
 	case e.unknown != nil:
@@ -149,9 +147,6 @@ func (r *round) consumer(e *consumerEntry) (have *api.ConsumerConfig, err error)
 	err = r.request(e.name.Account, api.Prefix+"CONSUMER.INFO."+e.name.Stream+"."+e.name.Consumer, nil, &info)
 	if errors.Is(err, apierr.JSConsumerNotFoundErr) {
 		return nil, nil
-	}
-	if info.Config != nil {
-		maps.DeleteFunc(info.Config.Metadata, func(key, _ string) bool { return strings.HasPrefix(key, consumer.OptionPrefix+"status.") })
 	}
 	return info.Config, err
 }

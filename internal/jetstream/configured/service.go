@@ -1,6 +1,6 @@
 // Package configured creates the streams and consumers that the configuration names, and compares
 // them with those that exist. It never deletes one, and changes only a stream whose creation it has
-// yet to finish. See Service.
+// yet to finish. See Service. For weir apply, Changes plans the updates.
 package configured
 
 import (

@@ -13,6 +13,10 @@ type Configured struct {
 	// is set, a missing stream waits because its messages may be elsewhere.
 	Deleted, Refused bool
 	Differences      []string
+	// Unnamed means that some differences are in settings that the file leaves out, and Deletes
+	// that the update can delete messages.
+	Unnamed, Deletes bool
+	File             string // the path of the configuration; empty if a program has passed it as text
 	// Unfinished means that the stream takes no messages, because it waits for consumers.
 	Unfinished bool
 	// Error belongs to Missing, or says why the differences cannot be found or applied.
@@ -45,7 +49,7 @@ func (s *search) configured(c *Configured) {
 	case c.Missing == "":
 		p.Kind, p.Severity, p.Title = ConfiguredDiffers, Warning, what+" differs from "+file
 		p.Cause = "The server does not change it: " + strings.Join(c.Differences, "; ") + "."
-		p.Action = "Correct the file and reload. Or apply the file as a user of the account: lower limits delete messages."
+		p.Action, p.Command = c.adviceForDifferences(), c.applyCommand()
 		if c.Error != "" {
 			p.Cause += " No update can apply the file: " + c.Error + "."
 			p.Action = "Correct the file and reload. Or delete it with all that it holds, and reload."
@@ -54,14 +58,45 @@ func (s *search) configured(c *Configured) {
 		p.Cause = strings.TrimSpace("It is in " + file + ", but " + c.Missing + ": " + c.Error + ". " + c.Meanwhile)
 		p.Action = "Remove the cause, or correct the file and reload. The server keeps trying."
 	case c.Deleted:
-		p.Severity = Warning
+		p.Severity, p.Command = Warning, c.applyCommand()
 		p.Action = "Restore it, or remove it from the file and reload. Or create it anew as a user of the account."
 	default:
 		p.Detail = c.Error
-		p.Action = `Bring its messages back first, such as with "weir backups restore". Only to start without them, create it empty as a user of the account. ` +
+		p.Action = bringBack + `, such as with "weir backups restore". Only to start without them, create it empty as a user of the account. ` +
 			"If the backups are those of another cluster that still runs, give this one a folder of its own instead, and reload."
 	}
 	s.add(p)
+}
+
+const bringBack = "Bring its messages back first"
+
+// AwaitsMessages reports whether the problem is a missing stream whose messages may be elsewhere.
+func (p *Problem) AwaitsMessages() bool {
+	return p.Kind == ConfiguredMissing && strings.HasPrefix(p.Action, bringBack)
+}
+
+func (c *Configured) adviceForDifferences() string {
+	advice := "Correct the file and reload."
+	if c.Unnamed {
+		advice += " Add the settings that it does not name, with null for a default."
+	}
+	switch {
+	case c.Request == "":
+		return advice
+	case c.Deletes:
+		return advice + " Or apply the file as a user of the account, which can delete messages."
+	}
+	return advice + " Or apply the file as a user of the account."
+}
+
+const applyFile = "weir apply -c "
+
+// applyCommand returns the command that applies the file, or "" if that would not help.
+func (c *Configured) applyCommand() string {
+	if c.File == "" || c.Request == "" {
+		return requestCommand(c.Request, c.Body)
+	}
+	return applyFile + ShellWord(c.File)
 }
 
 // maxCommand bounds a command, which cannot be shortened as other texts are.

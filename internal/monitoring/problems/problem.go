@@ -12,6 +12,7 @@ package problems
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"weir/internal/base"
@@ -317,7 +318,11 @@ func (r Report) Of(accounts []string, servers bool) Report {
 	if !servers {
 		r.Activity = Activity{}
 		for i := range r.Problems {
-			r.Problems[i].Detail = ""
+			p := &r.Problems[i]
+			p.Detail = ""
+			if strings.HasPrefix(p.Command, applyFile) { // only operators see paths
+				p.Command = applyFile + "FILE"
+			}
 		}
 	}
 	return r
