@@ -32,7 +32,7 @@ func (r *release) files(ctx context.Context, t target, bin string) ([]file, erro
 			return nil, err
 		}
 		list = append(list, file{path: "/usr/share/man/man1/weir.1.gz", archive: "weir.1.gz", mode: 0o644, content: manual})
-		for _, c := range completions(r.help) {
+		for _, c := range r.completions {
 			list = append(list, file{path: c.path, archive: "completion/" + filepath.Base(c.path), mode: 0o644, content: []byte(c.text)})
 		}
 	}

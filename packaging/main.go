@@ -46,11 +46,12 @@ var targets = []target{
 
 // release is one build of everything.
 type release struct {
-	root    string // the root of the repository
-	out     string // where the results go
-	version string
-	time    time.Time // the time of all files, so that equal sources give equal results
-	help    string    // the output of weir help
+	root        string // the root of the repository
+	out         string // where the results go
+	version     string
+	time        time.Time // the time of all files, so that equal sources give equal results
+	help        string    // the output of weir help
+	completions []completion
 }
 
 func main() {
@@ -149,7 +150,8 @@ func newRelease(ctx context.Context, root, out string) (*release, error) {
 		return nil, fmt.Errorf("weir help: %w", err)
 	}
 	r.help = string(help)
-	return r, nil
+	r.completions, err = completions(ctx, bin)
+	return r, err
 }
 
 // clear empties the directory of results, but refuses to empty any other directory. The file of

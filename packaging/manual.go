@@ -2,7 +2,9 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"fmt"
+	"os/exec"
 	"regexp"
 	"strings"
 	"time"
@@ -50,14 +52,14 @@ func options(help string) (list []option) {
 }
 
 // command is one subcommand in the output of weir help.
-type command struct{ name, usage, does string }
+type command struct{ usage, does string }
 
-var commandLine = regexp.MustCompile(`(?m)^ {4}(weir \[?([a-z]+)\]?(?: \S+)?)(?: {2,}(.*))?$`)
+var commandLine = regexp.MustCompile(`(?m)^ {4}(weir \[?[a-z]+\]?(?: \S+)?)(?: {2,}(.*))?$`)
 
 // commands parses the subcommands in the output of weir help.
 func commands(help string) (list []command) {
 	for _, m := range commandLine.FindAllStringSubmatch(help, -1) {
-		list = append(list, command{name: m[2], usage: m[1], does: m[3]})
+		list = append(list, command{usage: m[1], does: m[2]})
 	}
 	return list
 }
@@ -124,49 +126,18 @@ func roff(s string) string {
 
 type completion struct{ path, text string }
 
-// completions returns the completion scripts for bash, zsh and fish.
-func completions(help string) []completion {
-	var names, words []string
-	for _, c := range commands(help) {
-		names = append(names, c.name)
-	}
-	subcommands := strings.Join(names, " ")
-	var fish strings.Builder
-	fmt.Fprintf(&fish, "complete -c weir -f -n __fish_use_subcommand -a %q\n", subcommands)
-	for _, o := range options(help) {
-		words = append(words, o.names...)
-		fish.WriteString("complete -c weir")
-		for _, n := range o.names {
-			switch bare := strings.TrimLeft(n, "-"); {
-			case strings.HasPrefix(n, "--"):
-				fish.WriteString(" -l " + bare)
-			case len(bare) == 1:
-				fish.WriteString(" -s " + bare)
-			default:
-				fish.WriteString(" -o " + bare)
-			}
+// completions asks the program for its completion scripts.
+func completions(ctx context.Context, program string) (list []completion, err error) {
+	for _, c := range []struct{ shell, path string }{
+		{"bash", "/usr/share/bash-completion/completions/weir"},
+		{"zsh", "/usr/share/zsh/vendor-completions/_weir"},
+		{"fish", "/usr/share/fish/vendor_completions.d/weir.fish"},
+	} {
+		text, err := exec.CommandContext(ctx, program, "completion", c.shell).Output()
+		if err != nil {
+			return nil, fmt.Errorf("weir completion %s: %w", c.shell, err)
 		}
-		if o.takes != "" {
-			fish.WriteString(" -r")
-		}
-		fmt.Fprintf(&fish, " -d '%s'\n", strings.NewReplacer(`\`, `\\`, "'", `\'`).Replace(o.does))
+		list = append(list, completion{c.path, string(text)})
 	}
-	all := strings.Join(words, " ")
-	return []completion{
-		{"/usr/share/bash-completion/completions/weir", fmt.Sprintf(`# completion of weir for bash
-_weir() {
-	local current=${COMP_WORDS[COMP_CWORD]} words="%s"
-	if [[ $COMP_CWORD == 1 ]]; then words="%s $words"; fi
-	if [[ $current == -* || $COMP_CWORD == 1 ]]; then
-		COMPREPLY=($(compgen -W "$words" -- "$current"))
-	fi
-}
-complete -o default -F _weir weir
-`, all, subcommands)},
-		{"/usr/share/zsh/vendor-completions/_weir", fmt.Sprintf(`#compdef weir
-if (( CURRENT == 2 )); then compadd -- %s; fi
-if [[ $PREFIX == -* ]]; then compadd -- %s; else _files; fi
-`, subcommands, all)},
-		{"/usr/share/fish/vendor_completions.d/weir.fish", fish.String()},
-	}
+	return list, nil
 }

@@ -31,7 +31,7 @@ func TestFilesOfAPackage(t *testing.T) {
 	t.Run("every command and flag of the help is in the manual and completed", func(t *testing.T) {
 		page := strings.ReplaceAll(string(manPage(r.help, r.version, time.Unix(0, 0))), `\-`, "-")
 		var completed string
-		for _, c := range completions(r.help) {
+		for _, c := range r.completions {
 			if strings.Contains(c.path, "bash") {
 				completed = c.text
 			}

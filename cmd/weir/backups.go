@@ -15,25 +15,13 @@ import (
 	"weir/internal/store/offsite"
 )
 
-// backups runs a command about the backups in a bucket.
+// backups answers the arguments of weir backups that begin with none of its commands.
 func (env *environment) backups(args []string) error {
 	command := ""
 	if len(args) > 0 {
 		command = args[0]
 	}
 	switch command {
-	case "list":
-		return env.listBackups(args[1:])
-	case "fetch":
-		return env.fetchBackups(args[1:])
-	case "restore":
-		return env.restoreBackups(args[1:])
-	case "now":
-		return env.saveNow(args[1:])
-	case "give-up":
-		return env.giveUpLosses(args[1:])
-	case "remove":
-		return env.removeBackups(args[1:])
 	case "-h", "--help", "help":
 		fmt.Fprint(env.stdout, backupsUsage)
 		return nil

@@ -51,7 +51,7 @@ func parseDevFlags(args []string) (*devFlags, error) {
 	set.BoolVar(&f.debug, "D", false, "")
 	set.BoolVar(&f.debug, "debug", false, "")
 	if err := set.Parse(args); err != nil {
-		return nil, err
+		return nil, flagError(set, err, "weir dev -h")
 	}
 	switch {
 	case set.NArg() > 0:

@@ -45,7 +45,7 @@ func parseServeFlags(args []string) (*serveFlags, error) {
 	case f.invalid != nil:
 		return f, f.invalid
 	case err != nil:
-		return f, fmt.Errorf("%w; see weir help", err)
+		return f, flagError(f.set, err, "weir help")
 	}
 	switch f.set.Arg(0) {
 	case "":

@@ -1,24 +1,6 @@
 package main
 
-const usage = `Weir, a messaging server that speaks the NATS protocol.
-
-Usage:
-    weir [serve] [flags]   run one server
-    weir dev [flags]       run a cluster on this machine; see weir dev -h
-    weir status [URL]      list what is wrong in a cluster; see weir status -h
-    weir apply -c FILE     create and change the streams of a file; see weir apply -h
-    weir alarms STREAM     say how long messages may wait, or that they may be lost
-    weir jobs [COMMAND]    show queues; list, retry and cancel jobs; see weir jobs -h
-    weir letters COMMAND   list, send back and discard dead letters; see weir letters -h
-    weir hold [SERVER]     suspend automatic repairs for maintenance; see weir hold -h
-    weir upgrade [finish]  show or finish an upgrade; see weir upgrade -h
-    weir scrub [flags]     check or export a stopped server's streams; see weir scrub -h
-    weir takeover [flags]  list the streams that come over from nats-server; see weir takeover -h
-    weir backups COMMAND   save streams in the bucket, or restore them; see weir backups -h
-    weir health [URL]      ask a server whether it is healthy (http://127.0.0.1:8222)
-    weir version
-    weir help [COMMAND]
-
+const serverFlags = `
 Server:
     -a, --addr, --net HOST           listen on this host (0.0.0.0)
     -p, --port PORT                  listen on this port for clients (4222; -1: any free one)

@@ -17,8 +17,14 @@ func TestManualHasFlags(t *testing.T) {
 		t.Fatal(err)
 	}
 	want, _, _ := strings.Cut(string(text), "## weir\n")
-	for _, c := range []struct{ command, usage string }{{"weir", usage}, {"weir dev", devUsage}, {"weir status", statusUsage}, {"weir apply", applyUsage}, {"weir alarms", alarmsUsage}, {"weir jobs", jobsUsage}, {"weir letters", lettersUsage}, {"weir hold", holdUsage}, {"weir upgrade", upgradeUsage}, {"weir health", healthUsage}, {"weir scrub", scrubUsage}, {"weir takeover", takeoverUsage}, {"weir backups", backupsUsage}, {"weir backups restore", restoreUsage}, {"weir backups now", nowUsage}, {"weir help login", connectUsage}} {
-		want += "## " + c.command + "\n\n```\n" + c.usage + "```\n\n"
+	want += "## weir\n\n```\n" + usage() + "```\n\n"
+	for _, c := range commands() {
+		if c.run == nil {
+			c.name = "help " + c.name
+		}
+		if c.usage != "" {
+			want += "## weir " + c.name + "\n\n```\n" + c.usage + "```\n\n"
+		}
 	}
 	want = strings.TrimSuffix(want, "\n")
 	if *updateManual {
@@ -44,6 +50,12 @@ func TestHelpAndSuggestions(t *testing.T) {
 		{"backup", 1, `did you mean "weir backups"?`},
 		{"backups lsit", 1, `did you mean "weir backups list"?`},
 		{"reload", 1, `did you mean "weir --signal reload"?`},
+		{"stop", 1, `did you mean "weir --signal term"?`},
+		{"help jobs list", 0, jobsUsage},
+		{"jobs ls", 1, `did you mean "weir jobs list"?`},
+		{"letters sendback DEAD", 1, `did you mean "weir letters send-back"?`},
+		{"--log-format json", 1, "did you mean --log_format?"},
+		{"apply --dryrun", 1, "did you mean --dry-run?"},
 		{"stream ls", 1, `did you mean "nats stream ls"?`},
 		{"weir.conf", 1, `did you mean "weir -c weir.conf"?`},
 		{"frobnicate", 1, `unknown command "frobnicate"; see weir help`},

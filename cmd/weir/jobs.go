@@ -21,7 +21,8 @@ Usage:
     weir jobs cancel STREAM CONSUMER JOB [flags]   delete a job that no worker has
 
 Flags:
-        --state STATE        list the jobs that are waiting, delayed, running, retrying or dead
+        --state STATE        list the jobs that are waiting, delayed, running, retrying or dead,
+                             or have a state that the list prints
         --subject SUBJECT    list only the jobs of this subject; it may have wildcards
         --limit N            list at most N jobs (100 with --state; 0 means all)
     -f, --force              cancel without asking
@@ -58,6 +59,8 @@ func (env *environment) jobs(args []string) error {
 		work, c.changes = c.retry, true
 	case verb == "cancel" && n == 4:
 		work, c.changes = c.cancel, true
+	case suggest([]string{"jobs", verb}) != "":
+		return unknownCommand([]string{"jobs", verb})
 	default:
 		return errors.New("jobs takes list, show, retry or cancel, with a stream and a consumer; see weir jobs -h")
 	}

@@ -20,10 +20,17 @@ type jobChoice struct {
 	limit          *uint64
 }
 
+// listedStates are the values of --state: the columns of weir jobs, and the states of single jobs.
+var listedStates = []string{"waiting", "delayed", "running", "retrying", "dead", "in_flight", "retry", "due", "given_up", "dead_letter"}
+
+func (j *jobChoice) takes(m *api.PendingMessage) bool {
+	return slices.Contains([]string{"", string(m.State), stateOf(m.State)}, j.state) && (j.subject == "" || subject.Match(m.Subject, j.subject))
+}
+
 func (j *jobChoice) define(set *flag.FlagSet) {
 	set.Func("state", "", func(value string) error {
 		j.state = value
-		if !slices.Contains([]string{"waiting", "delayed", "running", "retrying", "dead"}, value) {
+		if !slices.Contains(listedStates, value) {
 			return errors.New("want waiting, delayed, running, retrying or dead")
 		}
 		return nil
@@ -90,7 +97,7 @@ func (l *jobList) header(titles ...any) {
 func (c *jobsCommand) list() error {
 	l := &jobList{jobsCommand: c, table: newTable(c.stdout)}
 	var err error
-	if walk := map[string]func(*queue) error{"waiting": l.waiting, "delayed": l.delayed, "dead": l.dead}[c.choice.state]; walk == nil {
+	if walk := map[string]func(*queue) error{"waiting": l.waiting, "delayed": l.delayed, "dead": l.dead, "dead_letter": l.dead}[c.choice.state]; walk == nil {
 		err = l.delivered()
 	} else if q, missing := c.queue(c.stream, c.consumer); missing != nil {
 		err = missing
@@ -122,7 +129,7 @@ func (l *jobList) delivered() error {
 			return err
 		}
 		for _, m := range page.Messages {
-			if want := l.choice; want.state != "" && want.state != stateOf(m.State) || want.subject != "" && !subject.Match(m.Subject, want.subject) {
+			if !l.choice.takes(&m) {
 				continue
 			}
 			failure := ""

@@ -51,6 +51,9 @@ func (env *environment) letters(args []string) error {
 	}
 	verb, n := c.flags.Arg(0), c.flags.NArg()
 	work := map[string]func() error{"list": c.list, "show": c.show, "send-back": c.sendBack, "discard": c.discard}[verb]
+	if suggest([]string{"letters", verb}) != "" {
+		return unknownCommand([]string{"letters", verb})
+	}
 	if work == nil || n < 2 || n > 3 || (verb == "show" && n < 3) {
 		return errors.New("letters takes list, show, send-back or discard, with a stream; see weir letters -h")
 	}

@@ -1,16 +1,7 @@
 // Command weir is the Weir messaging server.
 //
-//	weir serve -c FILE   runs one server; so does `weir -c FILE`
-//	weir dev             runs a cluster of three on this machine
-//	weir scrub           checks what a stopped server has stored
-//	weir takeover        says what would come over from nats-server
-//	weir backups         restores streams from the bucket with their backups
-//	weir status          lists what is wrong in a running cluster
-//	weir hold            suspends automatic repairs, for maintenance
-//	weir upgrade         shows or finishes an upgrade
-//	weir health          asks a running server whether it is healthy
-//
-// Flags are nats-server's; see `weir help`.
+// Without a command it runs one server, with the flags of nats-server. commands.go lists the
+// commands.
 package main
 
 import (
@@ -112,41 +103,7 @@ func runsServer(args []string) bool {
 // run runs the subcommand that args name and gives the exit status.
 func (env *environment) run(args []string) int {
 	command, args := split(args)
-	var err error
-	switch command {
-	case "serve":
-		err = env.serve(args)
-	case "dev":
-		err = env.dev(args)
-	case "scrub":
-		err = env.scrub(args)
-	case "takeover":
-		err = env.takeover(args)
-	case "backups":
-		err = env.backups(args)
-	case "status":
-		err = env.status(args)
-	case "apply":
-		err = env.apply(args)
-	case "alarms":
-		err = env.alarms(args)
-	case "jobs":
-		err = env.jobs(args)
-	case "letters":
-		err = env.letters(args)
-	case "hold":
-		err = env.hold(args)
-	case "upgrade":
-		err = env.upgrade(args)
-	case "health":
-		err = env.health(args)
-	case "version":
-		env.printVersion()
-	case "help":
-		err = env.help(args)
-	default:
-		err = unknownCommand(append([]string{command}, args...))
-	}
+	err := env.dispatch(append([]string{command}, args...))
 	if status, ok := errors.AsType[exitStatus](err); ok {
 		return int(status)
 	}
@@ -169,7 +126,7 @@ func (env *environment) parse(set *flag.FlagSet, args []string, usage string) (o
 		fmt.Fprint(env.stdout, usage)
 		return false, nil
 	case err != nil:
-		return false, fmt.Errorf("%w; see %s -h", err, set.Name())
+		return false, flagError(set, err, set.Name()+" -h")
 	}
 	return true, nil
 }

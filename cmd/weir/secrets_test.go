@@ -122,7 +122,7 @@ func checkSecretsAreMarked(t *testing.T) {
 			names = append(names, row)
 		}
 	}
-	for _, m := range regexp.MustCompile(`(--\w+) ([A-Z]+)`).FindAllStringSubmatch(usage, -1) {
+	for _, m := range regexp.MustCompile(`(--\w+) ([A-Z]+)`).FindAllStringSubmatch(usage(), -1) {
 		if syntax.IsSecretName(m[1]) || syntax.IsSecretName(m[2]) || m[2] == "URL" {
 			names = append(names, m[1])
 		}

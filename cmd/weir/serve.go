@@ -24,7 +24,7 @@ func (env *environment) serve(args []string) error {
 	}
 	switch {
 	case f.help:
-		fmt.Fprint(env.stdout, usage)
+		fmt.Fprint(env.stdout, usage())
 		return nil
 	case f.helpTLS:
 		printTLSUsage(env.stdout)
