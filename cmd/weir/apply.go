@@ -52,7 +52,8 @@ func (env *environment) apply(args []string) error {
 	if c.path == "" || c.flags.NArg() > 0 {
 		return errors.New("apply takes a configuration file with -c; see weir apply -h")
 	}
-	if c.file, err = config.Load(c.path); err != nil {
+	c.file, err = config.Load(c.path)
+	if err != nil {
 		return err
 	}
 	c.changes = !c.dryRun
@@ -112,7 +113,7 @@ func (c *applyCommand) chooseStreams(own string) ([]config.Stream, error) {
 	case chosen == "":
 		return nil, fmt.Errorf("the account of this login is not known. Choose one with --account: %s", all)
 	case !slices.Contains(accounts, chosen):
-		return nil, fmt.Errorf("the file has no streams of account %s. Log in as a user of: %s", visibleWord(chosen), all)
+		return nil, fmt.Errorf("the file has no streams of account %s. Log in to one of these, or name it with --account: %s", visibleWord(chosen), all)
 	case chosen != own && slices.ContainsFunc(c.file.Accounts, func(a config.Account) bool { return a.Name == own }):
 		return nil, fmt.Errorf("this login is a user of account %s, and not of %s", visibleWord(own), visibleWord(chosen))
 	case len(accounts) > 1:

@@ -18,6 +18,7 @@ import (
 	"weir/internal/base"
 	"weir/internal/config"
 	"weir/internal/host/logging"
+	"weir/internal/server"
 )
 
 const (
@@ -32,7 +33,7 @@ const (
 
 type devFlags struct {
 	nodes          int
-	data           string
+	data, file     string
 	memory         bool
 	port, http     int
 	verbose, debug bool
@@ -42,6 +43,8 @@ func parseDevFlags(args []string) (*devFlags, error) {
 	f := &devFlags{}
 	set := flag.NewFlagSet("weir dev", flag.ContinueOnError)
 	set.SetOutput(io.Discard)
+	set.StringVar(&f.file, "c", "", "")
+	set.StringVar(&f.file, "config", "", "")
 	set.IntVar(&f.nodes, "nodes", 3, "")
 	set.StringVar(&f.data, "data", "weir-data", "")
 	set.BoolVar(&f.memory, "memory", false, "")
@@ -114,6 +117,9 @@ func (env *environment) runDev(f *devFlags) error {
 		if sig == syscall.SIGINT || sig == syscall.SIGTERM {
 			break
 		}
+		if sig == syscall.SIGHUP && f.file != "" {
+			reloadAll(env.stdout, nodes)
+		}
 	}
 	fmt.Fprintln(env.stdout, "\nStopping.")
 	stopping.Store(true)
@@ -140,36 +146,47 @@ func (f *devFlags) configs() ([]*config.Config, error) {
 			return nil, err
 		}
 	}
-	data, err := filepath.Abs(f.data)
-	if err != nil {
-		return nil, err
-	}
 	var all []*config.Config
-	console := true // open to all local users, like the client port
 	for i := range f.nodes {
-		name := devNodeName(i)
-		cfg, err := config.Parse(devUsers, "", func(c *config.Config) {
-			c.ServerName = name
-			c.Host, c.Port = devHost, f.port+i
-			c.HTTPHost, c.HTTPPort = devHost, f.http+i
-			c.Console.Enabled = &console
-			c.Console.Actions = true
-			c.JetStream.Enabled = true
-			c.JetStream.StoreDir = filepath.Join(data, name)
-			c.JetStream.InMemory = f.memory
-			c.Log.Debug = f.debug
-			if len(routes) > 0 {
-				c.Cluster.Name, c.Cluster.Host = devCluster, devHost
-				c.Cluster.Port, _ = strconv.Atoi(routes[i].Port())
-				c.Cluster.Routes = routes
-			}
-		})
+		cfg, err := f.config(i, routes)
 		if err != nil {
 			return nil, err
 		}
 		all = append(all, cfg)
 	}
 	return all, nil
+}
+
+// config is the configuration of the node with index i.
+func (f *devFlags) config(i int, routes []*url.URL) (*config.Config, error) {
+	data, err := filepath.Abs(f.data)
+	if err != nil {
+		return nil, err
+	}
+	streams, err := f.streams()
+	if err != nil {
+		return nil, err
+	}
+	cfg, err := config.Parse(devUsers, f.file, func(c *config.Config) {
+		c.ServerName = devNodeName(i)
+		c.Host, c.Port = devHost, f.port+i
+		c.HTTPHost, c.HTTPPort = devHost, f.http+i
+		c.Console.Enabled = new(true) // open to all local users, like the client port
+		c.Console.Actions = true
+		c.JetStream.Enabled, c.JetStream.Streams = true, streams
+		c.JetStream.StoreDir = filepath.Join(data, c.ServerName)
+		c.JetStream.InMemory = f.memory
+		c.Log.Debug = f.debug
+		if len(routes) > 0 {
+			c.Cluster.Name, c.Cluster.Host = devCluster, devHost
+			c.Cluster.Port, _ = strconv.Atoi(routes[i].Port())
+			c.Cluster.Routes = routes
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	return cfg, server.CheckStreams(cfg)
 }
 
 // freeRoutes finds n ports for the links between the nodes. They are free now;
@@ -190,7 +207,7 @@ func freeRoutes(n int) ([]*url.URL, error) {
 // startNodes starts the nodes. It returns the nodes that it started, even with an error.
 func (env *environment) startNodes(f *devFlags, configs []*config.Config, log base.Logger, stopping *atomic.Bool) ([]instance, error) {
 	var started []instance
-	for _, cfg := range configs {
+	for i, cfg := range configs {
 		srv, err := env.newServer(cfg, &nodeLogger{
 			base.PrefixLogger{Logger: log, Prefix: func() string { return cfg.ServerName + ": " }},
 			f.verbose || f.debug, stopping,
@@ -199,6 +216,10 @@ func (env *environment) startNodes(f *devFlags, configs []*config.Config, log ba
 			return started, fmt.Errorf("node %s: %w", cfg.ServerName, err)
 		}
 		started = append(started, srv)
+		srv.ReloadWith(server.Process{
+			Load:   func() (*config.Config, error) { return f.config(i, cfg.Cluster.Routes) },
+			Update: func(*config.Config) error { return nil },
+		})
 		if err := srv.Start(); err != nil {
 			return started, fmt.Errorf("node %s: %w", cfg.ServerName, err)
 		}
@@ -260,6 +281,10 @@ func (f *devFlags) printBanner(w io.Writer, configs []*config.Config) {
 		fmt.Fprintf(w, "\nData is in %s, and the next weir dev continues with it.\n", f.data)
 	}
 	fmt.Fprintf(w, "\nLook at it in a browser: http://%s:%d/console/ (log in as sys, password sys, to see all servers).\n", devHost, f.http)
+	if f.file != "" {
+		f.printFileAdvice(w, configs[0])
+		return
+	}
 	server := ""
 	if f.port != config.DefaultPort {
 		server = fmt.Sprintf(" -s nats://%s:%d", devHost, f.port)

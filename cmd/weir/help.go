@@ -68,6 +68,7 @@ const devUsage = `Runs a Weir cluster with JetStream on this machine, in one pro
 Usage:
     weir dev [flags]
 
+    -c, --config FILE  create the streams and buckets of this file; its other keys do not apply
         --nodes N      number of servers (3)
         --data DIR     directory for stored data (weir-data)
         --memory       store in memory only

@@ -114,7 +114,7 @@ func (env *environment) reportValid(cfg *config.Config) error {
 	for _, w := range cfg.Warnings {
 		fmt.Fprintf(env.stderr, "%s: warning: %s\n", env.name(), w)
 	}
-	for _, w := range server.CertificateWarnings(cfg) {
+	for _, w := range slices.Concat(server.CertificateWarnings(cfg), server.StreamWarnings(cfg)) {
 		fmt.Fprintf(env.stderr, "%s: warning: %s\n", env.name(), w)
 	}
 	_, err := fmt.Fprintf(env.stderr, "%s: configuration file %s is valid (%s)\n", env.name(), cfg.File, cfg.Digest)

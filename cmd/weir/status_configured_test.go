@@ -177,7 +177,7 @@ func TestStatusSaysHowTheFileDiffers(t *testing.T) {
 
 func TestCheckReportsFaultsOfStreams(t *testing.T) {
 	for text, faults := range map[string][]string{
-		"jetstream { streams {\nA { max_mgs: 1 }\nB { retention: work }\nC { max_age: 2m }\nD { name: E }\nF { max_msg_size: 4GB }\n}\nkey_value { 'a.b' { history: 65 } } }": {
+		"jetstream { streams {\nA { max_mgs: 1 }\nB { retention: queue }\nC { max_age: 2m }\nD { name: E }\nF { max_msg_size: 4GB }\n}\nkey_value { 'a.b' { history: 65 } } }": {
 			`:2: unknown key "max_mgs" in block A; did you mean max_msgs?`, `:3: key "retention" must be limits, interest or workqueue`, `:4: key "max_age" is the number 2000000`,
 			`:5: block "D" has another name`, `:6: key "max_msg_size" is out of range`, `:8: bucket "a.b" must have a history`, `:8: bucket "a.b" may have only`,
 		},

@@ -56,6 +56,9 @@ until grep -q 'jobs.acme: done' said && nats stream get DEAD 1 > /dev/null 2>&1;
 nats stream info KV_settings
 `
 
+// ownConsumer leaves it to a complete worker to create its consumer.
+const ownConsumer = "^nats consumer add"
+
 // Client libraries that examples use.
 var (
 	python     = library{" Python", "python3 -c 'import nats.js'", "pip install nats-py"}
@@ -165,7 +168,7 @@ done
 	{page: "docs/jobs.md", section: "A worker", library: java, before: dev, after: jobWorker(`java -cp "$NATS_JAVA_JAR" $MANUAL/examples/Jobs.java`)},
 	{
 		// Each of the four threads meets a stack overflow in the parser.
-		page: "docs/jobs.md", section: "A worker", variant: " with errors", library: java, before: dev,
+		page: "docs/jobs.md", section: "A worker", variant: " with errors", library: java, skip: ownConsumer, before: dev,
 		after: `nats pub jobs.deep "$(printf '[%.0s' $(seq 100000))" --count 4 --quiet
 nats pub jobs.deep '{}' --jetstream
 java -cp "$NATS_JAVA_JAR" $MANUAL/examples/Jobs.java &
@@ -173,19 +176,19 @@ java -cp "$NATS_JAVA_JAR" $MANUAL/examples/Jobs.java &
 		answers: []string{"jobs.deep: failed: java.lang.StackOverflowError", "jobs.deep: done"},
 	},
 	{
-		page: "docs/jobs.md", section: "A worker", variant: " with a login", library: javaScript, names: []string{"--replicas 3", ""},
+		page: "docs/jobs.md", section: "A worker", variant: " with a login", library: javaScript, skip: ownConsumer, names: []string{"--replicas 3", ""},
 		before: javaScripts + `weir --addr 127.0.0.1 --jetstream --store_dir store --user app --pass 50%off@ > weir.log 2>&1 &
 until grep -q 'Server is ready' weir.log; do sleep 0.1; done
 export NATS_URL=nats://app:50%25off%40@127.0.0.1
 `,
 		files: map[string]string{"import {": "short.mjs"}, after: "NATS_URL=nats://app:50%off%40@127.0.0.1 node jobs.mjs &\n", answers: []string{"jobs.acme: done"},
 	},
-	{page: "docs/jobs.md", section: "A worker", library: python, before: dev, after: jobWorker("python3 $MANUAL/examples/jobs.py")},
+	{page: "docs/jobs.md", section: "A worker", library: python, skip: ownConsumer, before: dev, after: jobWorker("python3 $MANUAL/examples/jobs.py")},
 	{
 		// TestWorkerOfTheManual puts the same worker under load.
 		page: "docs/jobs.md", before: dev + "cp $MANUAL/examples/jobs.go worker.go\n",
 		then: map[string]string{
-			"nats stream add DEAD": `(cd $MANUAL/../conformance && go build -o $OLDPWD/worker $OLDPWD/worker.go)
+			"nats consumer add JOBS": `(cd $MANUAL/../conformance && go build -o $OLDPWD/worker $OLDPWD/worker.go)
 ./worker &
 until grep -q ' is ready' said; do sleep 0.1; done
 `,
@@ -252,18 +255,28 @@ until weir status --server 127.0.0.1 | grep 'weir apply -c'; do sleep 0.1; done
 		after:   "weir apply -c queue.conf\nuntil weir status --server 127.0.0.1 | grep ^OK; do sleep 0.1; done\n",
 		answers: []string{"max_bytes: 100MB -> 200MB", "history: 5 -> 10", "0 to create, 2 to change.", "Nothing to change."},
 	},
+	{
+		page: "docs/configuration.md", section: "Streams and buckets", variant: "weir dev", before: "sed -i 's/^REPLICAS: 1/REPLICAS: 3/' queue.conf\n",
+		names: []string{"weir -c", "weir dev -c"},
+		after: `sed -i 's/max_deliver: 5/max_deliver: 7/' queue.conf
+eval "$(grep 'weir --signal' server1.log)"
+until grep Reloaded server1.log; do sleep 0.1; done
+eval "$(grep 'weir apply' server1.log) --force"
+` + configuredQueue + "weir apply -c queue.conf\n",
+		answers: []string{"Replicas: 3", "max_deliver: 5 -> 7", "Nothing to change."},
+	},
 	{page: "docs/configuration.md", section: "Streams and buckets", after: configuredQueue, answers: []string{"Replicas: 1"}},
 	{
 		page: "docs/configuration.md", section: "Streams and buckets", library: javaScript, before: javaScripts,
-		after: `sed -n '/^import { jetstream,/,/^}$/{p;/^}$/q}' $MANUAL/jobs.md > short.mjs
+		after: `sed -n '/^import { jetstream /,/^}$/{p;/^}$/q}' $MANUAL/jobs.md > short.mjs
 node short.mjs &
 until grep -q '^jobs.acme' said; do sleep 0.1; done
 `,
 	},
 	{
-		page: "docs/configuration.md", section: "Streams and buckets", variant: "three servers", skip: "^weir -c|^nats", answers: []string{"Replicas: 3"},
+		page: "docs/configuration.md", section: "Streams and buckets", variant: "three servers", skip: "^weir|^nats", answers: []string{"Replicas: 3"},
 		after: `for i in 1 2 3; do
-	sed "s/^REPLICAS: 1/REPLICAS: 3/; s/weir-data/store$i/" queue.conf > $i.conf
+	sed "s/^REPLICAS: 1/REPLICAS: 3/; s/weir-data/store$i/; s/8222/822$i/" queue.conf > $i.conf
 	echo "server_name: n$i, port: $((4221 + i))
 	cluster { name: c, port: 622$i, routes: [ nats://127.0.0.1:6221, nats://127.0.0.1:6222, nats://127.0.0.1:6223 ] }" >> $i.conf
 	weir -c $i.conf > server$i.log 2>&1 &

@@ -81,6 +81,16 @@ public class Jobs {
         }
     }
 
+    /** Creates the consumer if it is missing. One that exists stays as it is. */
+    static ConsumerContext consumer(StreamContext stream, ConsumerConfiguration config) throws Exception {
+        try {
+            return stream.getConsumerContext(config.getDurable());
+        } catch (JetStreamApiException e) {
+            if (e.getApiErrorCode() != 10014) throw e; // 10014: it does not exist
+            return stream.createOrUpdateConsumer(config);
+        }
+    }
+
     public static void main(String[] args) throws Exception {
         String name = "worker-" + ProcessHandle.current().pid();
         String servers = System.getenv().getOrDefault("NATS_URL", Options.DEFAULT_URL);
@@ -95,7 +105,7 @@ public class Jobs {
             .ackWait(Duration.ofSeconds(30)).maxDeliver(5).metadata(options).build();
         ConsumerContext jobs;
         try {
-            jobs = nc.getStreamContext("JOBS").createOrUpdateConsumer(config);
+            jobs = consumer(nc.getStreamContext("JOBS"), config);
         } catch (Exception e) {
             nc.close(); // its threads would keep the program running
             throw e;

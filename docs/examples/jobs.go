@@ -56,7 +56,7 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	consumer, err := js.CreateOrUpdateConsumer(stopping, "JOBS", jetstream.ConsumerConfig{
+	config := jetstream.ConsumerConfig{
 		Durable:       "workers",
 		FilterSubject: "jobs.>",
 		AckPolicy:     jetstream.AckExplicitPolicy,
@@ -69,7 +69,11 @@ func main() {
 			"weir.fair_by":                   "subject:2",
 			"weir.dead_letter":               "dead.jobs",
 		},
-	})
+	}
+	consumer, err := js.Consumer(stopping, "JOBS", "workers") // one that exists stays as it is
+	if errors.Is(err, jetstream.ErrConsumerNotFound) {
+		consumer, err = js.CreateConsumer(stopping, "JOBS", config)
+	}
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -63,9 +63,9 @@ const config = {
     "weir.dead_letter": "dead.jobs",
   },
 };
-await manager.consumers.add("JOBS", config).catch((error) => {
-  if (error.code !== 10148) throw error; // 10148: it exists with another configuration
-  return manager.consumers.update("JOBS", "workers", config);
+await manager.consumers.info("JOBS", "workers").catch((error) => { // one that exists stays as it is
+  if (error.code !== 10014) throw error; // 10014: it does not exist
+  return manager.consumers.add("JOBS", config);
 });
 const consumer = await jetstream(nc).consumers.get("JOBS", "workers");
 

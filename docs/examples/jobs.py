@@ -7,6 +7,7 @@ import socket
 
 import nats
 from nats.js.api import ConsumerConfig
+from nats.js.errors import NotFoundError
 
 AT_ONCE = 4
 
@@ -81,7 +82,10 @@ async def main():
         "weir.dead_letter": "dead.jobs",
     }
     config = ConsumerConfig(durable_name="workers", filter_subject="jobs.>", ack_wait=30, max_deliver=5, metadata=options)
-    await nc.jetstream().add_consumer("JOBS", config)
+    try:
+        await nc.jetstream().consumer_info("JOBS", "workers")  # one that exists stays as it is
+    except NotFoundError:
+        await nc.jetstream().add_consumer("JOBS", config)
     print(name, "is ready", flush=True)
     await asyncio.gather(*(take_jobs(nc, stopping) for _ in range(AT_ONCE)))
     await nc.flush()

@@ -68,6 +68,9 @@ func readFields(d *decoder, f *field, into any, others map[string]func(*field)) 
 			readValue(d, k, to.FieldByIndex(fields[key]))
 		case !k.Used:
 			hint := Closest(slices.Concat(slices.Sorted(maps.Keys(fields)), slices.Sorted(maps.Keys(others))), key)
+			if meant := keysOfFlags[strings.ReplaceAll(key, "-", "_")]; fields[meant] != nil {
+				hint = meant
+			}
 			if hint != "" {
 				hint = "; did you mean " + hint + "?"
 			}
@@ -106,6 +109,8 @@ var apiReaders = map[reflect.Type]reader{
 func readValue(d *decoder, f *field, to reflect.Value) {
 	switch kind := to.Kind(); {
 	case f.Quoted && f.Value.Text == "null" && (kind == reflect.Pointer || kind == reflect.Slice || kind == reflect.Map):
+	case spelling(f, to.Type()) != "":
+		d.fault(f, "cannot be %s; write %s", f.Value.Text, spelling(f, to.Type()))
 	case apiReaders[to.Type()] != nil:
 		apiReaders[to.Type()](d, f, to)
 	case kind == reflect.Pointer:
@@ -129,6 +134,7 @@ func readValue(d *decoder, f *field, to reflect.Value) {
 		to.SetBool(d.is(f, syntax.KindBool) && f.Value.Bool)
 	case kind == reflect.String:
 		text, _ := readString(d, f)
+		warnOfCommas(d, f)
 		to.SetString(text)
 	default:
 		readNumber(d, f, to)
@@ -158,6 +164,9 @@ func readNumber(d *decoder, f *field, to reflect.Value) {
 // in quotes. Otherwise a max_age that was meant in seconds would delete messages at once.
 func readAPIDuration(d *decoder, f *field) (time.Duration, bool) {
 	if v := f.Value; v.Kind == syntax.KindInt && isDigits(v.Text) && (f.Quoted || v.Int == 0) {
+		if v.Int > 0 && v.Int < int64(time.Millisecond) {
+			d.warn(f, "is %d nanoseconds, because the key is in quotes; for seconds write \"%ss\"", v.Int, v.Text)
+		}
 		return time.Duration(v.Int), true
 	}
 	return readInterval(d, f)

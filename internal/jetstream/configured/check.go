@@ -1,12 +1,14 @@
 package configured
 
 import (
+	"fmt"
 	"slices"
 
 	"weir/internal/config"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
 	"weir/internal/protocol/subject"
+	"weir/internal/state/consumer"
 )
 
 // Check returns the streams and consumers of a configuration that the API would refuse, as a
@@ -38,6 +40,30 @@ func check(streams []config.Stream, clustered bool) error {
 		}
 	}
 	return faults.Err()
+}
+
+// Warnings names the consumers that the API would refuse for their dead letters, if the streams of
+// the configuration were the only ones.
+func Warnings(file *config.Config) (list []string) {
+	all := entriesOf(file.JetStream.Streams)
+	for _, s := range file.JetStream.Streams {
+		for i, c := range newStreamEntry(&s).consumers {
+			to := c.file.Metadata[consumer.DeadLetterOption]
+			if to == "" || c.invalid != nil {
+				continue
+			}
+			var taking []string
+			for _, e := range all {
+				if e.name.Account == s.Account && overlap(e.want.Subjects, []string{to}) {
+					taking = append(taking, e.name.Stream)
+				}
+			}
+			if err := c.checkLetters(to, taking); err != nil {
+				list = append(list, fmt.Sprintf("%s: consumer %q cannot be created with the streams of this file: %v", s.Consumers[i].Pos(), c.name.Consumer, err))
+			}
+		}
+	}
+	return list
 }
 
 func (e *streamEntry) overlaps(other *streamEntry) bool {
