@@ -1,6 +1,6 @@
 // What the states of a consumer mean, for people.
 import { clockTime, count, due, duration, nanoseconds, plural, rate, time, visible } from "../lib/text.js";
-import { labelOf, levelOf } from "./problems.js";
+import { differencesOf, labelOf, levelOf } from "./problems.js";
 
 // stateNames has the word for each state, and the colour that it usually has.
 export const stateNames = {
@@ -24,6 +24,7 @@ export const stalled = ["acks_full", "redelivering", "no_client"];
 // stateOf is the name of a consumer's state, with how long or until when.
 export function stateOf(c) {
   if (c.problem && stateNames[c.state]?.level === "ok") return c.problem.kind === "messages_given_up" ? stateNames.giving_up.name : labelOf(c.problem);
+  if (differs(c)) return labelOf(differencesOf(c)[0]);
   if (c.state === "no_client") return `no clients for ${duration(Date.now() - Date.parse(c.last_used))}`;
   if (c.state === "paused") return `paused until ${clockTime(c.pause_until)}`;
   if (c.state === "active" && keepsToRate(c)) return "keeps to its rate";
@@ -35,8 +36,18 @@ export function stateOf(c) {
 // is the stream's problem, and servers of other domains describe none.
 export function levelOfState(c) {
   if (c.problem) return levelOf(c.problem);
+  if (differs(c)) return "warn";
   const usual = stateNames[c.state]?.level;
   return usual === "ok" || c.state === "no_leader" || c.elsewhere ? usual : "idle";
+}
+
+const differs = (c) => stateNames[c.state]?.level === "ok" && differencesOf(c).length > 0;
+
+// allBusy explains messages that wait while clients have others, and no client asks for more.
+function allBusy(c, running) {
+  const waiting = Number(c.num_pending) + (c.num_due ?? 0);
+  if (waiting === 0 || running <= 0 || c.num_waiting > 0 || c.push_bound) return undefined;
+  return `All clients are busy. They have ${plural(running, "message")}, and ${plural(waiting, "more waits", "more wait")} until one of them asks.`;
 }
 
 const keepsToRate = (c) => ["rate", "tenant_rate"].includes(c.jobs?.held_back);
@@ -60,7 +71,7 @@ export function heldBack({ jobs, max_ack_pending: limit }, metadata = {}) {
     case "tenant_in_flight":
       return `Each tenant with a backlog has as many messages in flight as it may (${option("weir.tenant_in_flight")}).`;
     case "worker_in_flight":
-      return `Each client that asks has as many messages in flight as it may (${option("weir.worker_in_flight")}).`;
+      return `All clients are busy. Each client that asks has as many messages in flight as it may (${option("weir.worker_in_flight")}).`;
     case "max_ack_pending":
       return `The consumer has as many messages in flight as it may (max_ack_pending: ${count(limit)}).`;
     case "retries":
@@ -97,7 +108,7 @@ export function statusOf(account, info) {
 
 // why says in a sentence why a consumer is in its state. Servers of other domains and of older
 // releases describe no problem.
-export function why(c, metadata) {
+export function why(c, metadata, running = c.num_ack_pending - (c.num_due ?? 0)) {
   if (c.problem) return visible(c.problem.cause);
   switch (c.state) {
     case "no_leader":
@@ -112,7 +123,7 @@ export function why(c, metadata) {
     case "paused":
       return `The consumer delivers nothing until ${time(c.pause_until)}.`;
     case "active":
-      return heldBack(c, metadata) ?? (c.max_wait ? `No message has waited longer than the ${nanoseconds(c.max_wait)} that it may (weir.max_wait).` : "Clients are processing messages.");
+      return heldBack(c, metadata) ?? allBusy(c, running) ?? (c.max_wait ? `No message has waited longer than the ${nanoseconds(c.max_wait)} that it may (weir.max_wait).` : "Clients are processing messages.");
   }
   return c.lost ? "No messages are left to process." : "Clients have acknowledged all messages.";
 }

@@ -43,6 +43,9 @@ export const problemsOfServer = (name) => latest.filter((p) => p.server === name
 export const problemsOfStream = (account, name) => latest.filter((p) => p.account === account && p.stream === name && !p.consumer);
 export const problemsOfConsumers = (account, name) => latest.filter((p) => p.account === account && p.stream === name && p.consumer);
 
+// differencesOf lists how a consumer differs from the file. Its own status does not know that.
+export const differencesOf = (c) => problemsOfConsumers(c.account, c.stream).filter((p) => p.consumer === c.name && p.kind === "configured_differs");
+
 export const levelOf = (problem) => problem.severity === "critical" ? "bad" : "warn";
 
 // wasReplaced reports whether a server is offline, and has neither a replica nor a vote any more.
@@ -83,6 +86,7 @@ export function pageOf({ kind, server, account, stream, consumer }) {
 // listOf is the parts of the address that lists the things of a group.
 export function listOf({ count, problems: [first] }) {
   if (count === 1) return pageOf(first);
+  if (first.kind.startsWith("configured")) return pageOf(first); // no list chooses these
   return first.consumer ? ["consumers", { state: "stuck" }] : pageOf(first).slice(0, 1);
 }
 

@@ -9,6 +9,7 @@ import { loginOf } from "../data/ask.js";
 import { consumer } from "../data/consumers.js";
 import { numRetries, outlook, why } from "../data/consumerstate.js";
 import { options } from "../data/options.js";
+import { differencesOf } from "../data/problems.js";
 import { trends } from "../data/trends.js";
 import { ConsumerState } from "./consumers.js";
 import { Backlogs, Due, Pending } from "./jobs.js";
@@ -41,6 +42,7 @@ export function Consumer({ session, account, stream, name }) {
       <span class="right row"><${Repair} session=${session} login=${login} of=${c} info=${info} done=${live.again} /></span></div>
     <${Problem} error=${live.error} />
     ${c.problem ? html`<${Problems} of=${[c.problem]}>${culprit && html`<a href=${to("messages", account, stream, { seq: culprit })}>Show the message</a>`}<//>` : html`<p class="why">${why(c, metadata)}</p>`}
+    <${Problems} of=${differencesOf(c)} />
     <${Pace} of=${c} />
     <${Losses} of=${c} />
     <${Backlogs} of=${c.jobs} />
@@ -52,7 +54,7 @@ export function Consumer({ session, account, stream, name }) {
       ["Dead letters not stored", c.dead_letters?.waiting > 0 && count(c.dead_letters.waiting)],
       ["Ack pending", c.max_ack_pending > 0 ? `${count(c.num_ack_pending)} of ${count(c.max_ack_pending)}` : count(c.num_ack_pending)],
       ["Waiting for retries", retries && `${plural(retries.waiting, "message")}${retries.due ? `, ${count(retries.due)} due` : ""}${retries.over_limit ? `, ${count(retries.over_limit)} of them as ack pending` : ""}`],
-      ["Next retry", retries?.next && html`<${Due} at=${retries.next} />`],
+      ["Next retry", retries?.next && (retries.due > 0 ? "when a client is free" : html`<${Due} at=${retries.next} />`)],
       ["Redelivered", count(c.num_redelivered)],
       ["Held by publishes", c.num_held && plural(c.num_held, "delivery", "deliveries")],
       ["Keys in flight", c.order && count(c.order.keys_in_flight)],

@@ -138,7 +138,7 @@ const mostReasons = 8;
 // Reasons has a button for each of the commonest reasons, which shows only its letters.
 function Reasons({ of, here, whole }) {
   const groups = [...Map.groupBy(of, (m) => m.group)].sort(([, a], [, b]) => b.length - a.length).slice(0, mostReasons);
-  const button = (reason, text, n) => html`<button key=${reason} type="button" aria-pressed=${here === reason} onClick=${() => choose({ reason, page: undefined })}>${text} ${n > 0 && html`<${Tag} is="idle">${count(n)}<//>`}</button>`;
+  const button = (reason, text, n) => html`<button key=${reason} type="button" aria-pressed=${here === reason} onClick=${() => choose({ reason, page: undefined })}><span class="reason">${text}</span> ${n > 0 && html`<${Tag} is="idle">${count(n)}<//>`}</button>`;
   return html`<div class="row reasons" role="group" aria-label="Reasons">${button("", whole || here ? "All reasons" : "The oldest", here ? 0 : of.length)}
     ${groups.filter(([reason]) => reason).map(([reason, list]) => button(reason, html`<${Name} of=${reason} most=${40} />`, list.length))}</div>`;
 }
