@@ -18,12 +18,7 @@ import (
 type queueCounts struct {
 	Stream   string `json:"stream"`
 	Consumer string `json:"consumer"`
-	Waiting  uint64 `json:"waiting"`
-	Delayed  int    `json:"delayed"`
-	// MoreDelayed means that the stream has too many subjects to look at all of them.
-	MoreDelayed bool `json:"more_delayed,omitempty"`
-	Running     int  `json:"running"`
-	Retrying    int  `json:"retrying"`
+	api.JobCounts
 	// Dead counts the letters on LetterSubject, which other queues may share.
 	Dead          uint64 `json:"dead"`
 	LetterSubject string `json:"letter_subject,omitempty"`
@@ -32,9 +27,6 @@ type queueCounts struct {
 	Oldest *time.Time `json:"oldest,omitempty"`
 	Paused bool       `json:"paused,omitempty"`
 }
-
-// mostSchedules is how many subjects of a stream are read to count its delayed jobs.
-const mostSchedules = 1000
 
 // listQueues lists the queues of the account, or of one stream. A stream that does not answer keeps
 // no other out of the list.
@@ -100,47 +92,47 @@ func (s *session) countQueues(stream string) ([]queueCounts, error) {
 	if len(queues) == 0 {
 		return nil, err
 	}
+	var info api.StreamInfo
+	if err := s.ask("STREAM.INFO."+stream, struct{}{}, &info); err != nil {
+		return nil, err
+	}
+	older := s.olderCounter(&info, queues)
 	list, errs := make([]queueCounts, len(queues)), make([]error, len(queues))
 	base.Parallel(requestsAtOnce, len(queues), func(i int) {
 		q := queues[i]
-		list[i] = queueCounts{Stream: q.Stream, Consumer: q.Name, Waiting: q.NumPending, Paused: q.Paused, LetterSubject: q.letterSubject()}
-		errs[i] = cmp.Or(q.countUnfinished(&list[i]), q.countDead(&list[i]))
+		list[i] = queueCounts{Stream: q.Stream, Consumer: q.Name, Paused: q.Paused, LetterSubject: q.letterSubject()}
+		errs[i] = cmp.Or(q.countUnfinished(&list[i], info.Config.AllowMsgSchedules, older), q.countDead(&list[i]))
 	})
-	if failure := cmp.Or(cmp.Or(errs...), s.countDelayed(stream, queues, list)); failure != nil {
+	if failure := cmp.Or(errs...); failure != nil {
 		return nil, failure
 	}
 	return list, err
 }
 
-// countUnfinished counts the running and retrying jobs, and finds the oldest job.
-func (q *queue) countUnfinished(n *queueCounts) error {
-	const onePage = 1000
-	delivered := q.NumAckPending + q.Jobs.NumRetries()
-	if q.NumPending == 0 && delivered == 0 {
-		return nil
-	}
+// countUnfinished asks the server for the counts, and finds the oldest job.
+func (q *queue) countUnfinished(n *queueCounts, hasSchedules bool, older func(*queue) (*api.ConsumerPendingResponse, error)) error {
 	// Jobs before the ack floor are finished, and the first one behind it is not.
 	from := q.Delivered.Stream + 1
 	if q.overtakes() {
 		from = q.AckFloor.Stream + 1
 	}
-	if delivered > 0 {
-		page, err := q.pending(api.ConsumerPendingRequest{Limit: onePage})
+	n.Waiting = q.NumPending
+	delivered := q.NumAckPending + q.Jobs.NumRetries()
+	if delivered > 0 || hasSchedules {
+		page, err := q.pending(api.ConsumerPendingRequest{Limit: 1, Count: true})
+		if errors.Is(err, errOlderServers) || (err == nil && page.Counts == nil) {
+			page, err = older(q)
+		}
 		if err != nil {
 			return err
 		}
-		states := map[string]int{}
-		for _, m := range page.Messages {
-			states[stateOf(m.State)]++
-			from = min(from, m.Seq)
+		n.JobCounts = *page.Counts
+		if len(page.Messages) > 0 {
+			from = min(from, page.Messages[0].Seq)
 		}
-		n.Running, n.Retrying = states["running"], states["retrying"]
-		if page.Next > 0 { // without weir.retry_after, only the list tells a retry from a running job
-			if q.Jobs != nil && q.Jobs.Retries != nil {
-				n.Retrying = q.Jobs.Retries.Waiting
-			}
-			n.Running = max(page.Total-n.Retrying-states[""], 0)
-		}
+	}
+	if n.Waiting == 0 && delivered == 0 {
+		return nil
 	}
 	return q.eachStored(">", from, func(m *api.StoredMsg) error {
 		n.Oldest = &m.Time
@@ -157,32 +149,4 @@ func (q *queue) countDead(n *queueCounts) (err error) {
 	err = q.ask("STREAM.INFO."+n.LetterStream, api.StreamInfoRequest{SubjectsFilter: n.LetterSubject}, &store)
 	n.Dead = store.State.Subjects[n.LetterSubject]
 	return err
-}
-
-func (s *session) countDelayed(name string, queues []*queue, list []queueCounts) error {
-	var stream api.StreamInfo
-	if err := s.ask("STREAM.INFO."+name, struct{}{}, &stream); err != nil {
-		return err
-	}
-	var filters []string
-	for _, q := range queues {
-		if !slices.Contains(q.Config.Filters(), ">") {
-			filters = append(filters, q.Config.Filters()...)
-		}
-	}
-	err := s.eachSchedule(&stream, filters, mostSchedules, func(d *delayedJob) error {
-		for i, q := range queues {
-			if q.takes(d.Subject) {
-				list[i].Delayed++
-			}
-		}
-		return nil
-	})
-	if !errors.Is(err, errEnough) {
-		return err
-	}
-	for i := range list {
-		list[i].MoreDelayed = true
-	}
-	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"weir/internal/base"
 	"weir/internal/protocol/api"
 )
 
@@ -63,6 +64,9 @@ func (c *jobsCommand) show() error {
 	t.row("Job", fate.Seq)
 	t.row("Subject", fate.Subject)
 	t.row("State", string(fate.State)+": "+fate.Meaning)
+	if why := c.whyItWaits(fate); why != "" {
+		t.row("Why", why)
+	}
 	if fate.Client != nil {
 		t.row("Worker", workerName(fate.Client))
 	}
@@ -75,7 +79,56 @@ func (c *jobsCommand) show() error {
 		t.row("Dead letter", fmt.Sprint(fate.LetterStream, " ", fate.LetterSeq))
 	}
 	t.attempts(fate.Attempts)
+	if payload := c.payload(fate); payload != "" {
+		t.row("Payload", payload)
+	}
 	return t.Flush()
+}
+
+// payload returns the start of a job's payload, or "" if it is gone or the user may not read it.
+func (c *jobsCommand) payload(fate *jobFate) string {
+	const shown = 400
+	stream, seq := c.stream, c.seq
+	if fate.State == "dead_letter" {
+		stream, seq = fate.LetterStream, fate.LetterSeq
+	}
+	var stored api.StreamMsgGetResponse
+	if !c.askIfAllowed(c.login.apiSubject("STREAM.MSG.GET."+stream), api.StreamMsgGetRequest{Seq: seq}, &stored) || stored.Message == nil {
+		return ""
+	}
+	data := stored.Message.Data
+	start := fmt.Sprintf("%.*s", shown, data) // counts whole characters
+	if len(start) < len(data) {
+		return fmt.Sprintf("%s... (%s in all)", visibleWord(start), base.Size(int64(len(data))))
+	}
+	return start
+}
+
+// whyItWaits says why a job that could run now does not, or returns "".
+func (c *jobsCommand) whyItWaits(fate *jobFate) string {
+	const busy = "All workers are busy."
+	var info api.ConsumerInfo
+	if fate.State != jobWaiting && fate.State != api.PendingDue {
+		return ""
+	}
+	if !c.askIfAllowed(c.login.apiSubject("CONSUMER.INFO."+c.stream+"."+c.consumer), struct{}{}, &info) || info.Config == nil {
+		return ""
+	}
+	switch held := cmp.Or(info.Jobs, new(api.ConsumerJobs)).HeldBack; {
+	case info.Paused:
+		return "The consumer is paused."
+	case held == api.HeldByWorkerInFlight:
+		return busy
+	case held != "":
+		return "The consumer is held back: " + string(held) + "."
+	case info.NumWaiting > 0 || info.PushBound:
+		return ""
+	}
+	var page api.ConsumerPendingResponse
+	if c.askConsumer("PENDING", api.ConsumerPendingRequest{Limit: 1, Count: true}, &page) == nil && page.Counts != nil && page.Counts.Running > 0 {
+		return busy
+	}
+	return "No worker asks for a job."
 }
 
 // trace finds the fate of a job that is not pending.

@@ -43,6 +43,7 @@ func TestDeclaredQueueWithBusyWorkers(t *testing.T) {
 		p.wait("main .tag.warn", "differs from the file")
 		p.wait(".why", "All clients are busy. They have 4 messages, and 6 more wait")
 		p.wait("main dd", "when a client is free")
+		p.until("the jobs are counted", `[...document.querySelectorAll(".counts strong")].map((e) => e.textContent).join() === "5,0,4,1,1"`)
 		p.shoot(fmt.Sprint("queue-", width))
 		p.wantAccessible()
 		p.visit("#/letters/APP/JOBS/workers", "workers")

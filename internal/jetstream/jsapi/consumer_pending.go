@@ -26,12 +26,15 @@ func (c *call) consumerPending() *apierr.Error {
 		return apierr.JSClusterNotAvailErr
 	}
 	doc, err := st.ListPending(c.consumer(), &req)
+	if doc != nil && req.Count {
+		doc.Counts, err = st.CountJobs(c.consumer())
+	}
 	switch {
 	case err != nil:
 		return c.readFailed(st, err)
 	case doc == nil && !st.HasConsumer(c.consumer()):
 		return apierr.JSConsumerNotFoundErr
-	case doc == nil:
+	case doc == nil, req.Count && doc.Counts == nil:
 		return apierr.JSClusterNotAvailErr
 	}
 	if req.Trace {

@@ -87,6 +87,9 @@ func StateOf(c *consumer.Consumer) State {
 	return st
 }
 
+// clockSlack is how far the clock of an earlier runner's server may be ahead.
+const clockSlack = time.Minute
+
 // adopt takes over the pending messages of earlier runners. The ack wait of each message counts
 // from its last delivery, except with an order by key: see buffers. With
 // weir.ack_wait_after_disconnect it begins again, because progress reports may have been lost, and
@@ -112,6 +115,9 @@ func (r *Runner) adopt(st *State) {
 			p = p.unsent(sendingOf(stored.Time))
 		case stored.Resting:
 			p.state, p.deadline = resting, max(stored.Time, 1)
+		case st.Options == nil && stored.Time > r.now.Add(clockSlack).UnixNano() && r.deadline(1, 1) != 0:
+			// A plain consumer records a nak with a long delay as a delivery in the future.
+			p.state, p.deadline, p.sent = resting, r.deadline(p.sent, uint64(p.deliveries)), 0
 		case r.jobs.WatchesClients:
 			p.state, p.deadline = inFlight, r.deadline(max(p.sent, r.now.UnixNano()), uint64(p.deliveries))
 		default:

@@ -65,6 +65,28 @@ func (s *pendingSet) loads(withResting bool) []Load {
 	return list
 }
 
+// Count returns how many messages clients have, and how many are to be delivered again. ok is false
+// if the runner ends first.
+func (r *Runner) Count(ctx context.Context) (counts api.JobCounts, ok bool) {
+	return askTurn(ctx, r, func() api.JobCounts {
+		n := &r.pending.count
+		return api.JobCounts{Running: n[atGate] + n[inFlight] + n[onHold], Retrying: r.pending.numRetries()}
+	})
+}
+
+// askTurn returns the result of a function that runs in the runner's next turn. ok is false if ctx
+// ends first, as it does when the runner has ended.
+func askTurn[T any](ctx context.Context, r *Runner, f func() T) (result T, ok bool) {
+	found := make(chan T, 1)
+	r.post(func(*Runner) { found <- f() })
+	select {
+	case result = <-found:
+		return result, true
+	case <-ctx.Done():
+		return result, false
+	}
+}
+
 // Whereabouts says where a pending message is.
 type Whereabouts struct {
 	Seq        uint64
@@ -118,14 +140,10 @@ func (r *Runner) whereabouts(seq uint64, p pendingMsg) Whereabouts {
 // AwaitsDelivery reports whether the consumer has yet to deliver a message for the first time. ok
 // is false if the runner ends first.
 func (r *Runner) AwaitsDelivery(ctx context.Context, m *msg.Message) (awaits, ok bool) {
-	found := make(chan bool, 1)
-	r.post(func(r *Runner) {
-		found <- r.filter.Match(m.Subject) && (m.Seq >= r.next || (r.keys != nil && r.awaitsDelivery(m.Seq)))
-	})
-	select {
-	case awaits = <-found:
-		return awaits, true
-	case <-ctx.Done():
-		return false, false
-	}
+	return askTurn(ctx, r, func() bool { return r.filter.Match(m.Subject) && r.isUndelivered(m.Seq) })
+}
+
+// isUndelivered is AwaitsDelivery for a message that the filter matches.
+func (r *Runner) isUndelivered(seq uint64) bool {
+	return seq >= r.next || (r.keys != nil && r.awaitsDelivery(seq))
 }

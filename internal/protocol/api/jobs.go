@@ -75,6 +75,8 @@ type ConsumerPendingRequest struct {
 	Limit int    `json:"limit,omitempty"`
 	// Trace asks what has become of the message From.
 	Trace bool `json:"trace,omitempty"`
+	// Count asks for the JobCounts.
+	Count bool `json:"count,omitempty"`
 }
 
 // ConsumerPendingResponse lists pending messages by stream sequence. If Next is set, there are
@@ -84,8 +86,19 @@ type ConsumerPendingResponse struct {
 	Total    int              `json:"total"`
 	Messages []PendingMessage `json:"messages"`
 	// With Trace, Undelivered means that the message waits for its first delivery.
-	Undelivered bool   `json:"undelivered,omitempty"`
-	Next        uint64 `json:"next_seq,omitempty"`
+	Undelivered bool       `json:"undelivered,omitempty"`
+	Next        uint64     `json:"next_seq,omitempty"`
+	Counts      *JobCounts `json:"counts,omitempty"`
+}
+
+// JobCounts counts the unfinished jobs of a consumer by their states.
+type JobCounts struct {
+	Waiting uint64 `json:"waiting"`
+	Delayed int    `json:"delayed"`
+	// MoreDelayed means that the stream has more schedules than were looked at.
+	MoreDelayed bool `json:"more_delayed,omitempty"`
+	Running     int  `json:"running"`
+	Retrying    int  `json:"retrying"`
 }
 
 // PendingMessage is a message that was delivered and is not finished.

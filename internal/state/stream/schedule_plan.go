@@ -219,3 +219,18 @@ func (s *Stream) IsPlanned(seq uint64) bool {
 
 // IsSchedule reports whether a message with these headers is a schedule, if its stream allows them.
 func IsSchedule(header []byte) bool { return len(headerValue(header, headerSchedule)) > 0 }
+
+// ScheduleTarget returns the subject of the messages that a schedule creates.
+func ScheduleTarget(header []byte) string { return string(headerValue(header, headerScheduleTarget)) }
+
+// Planned returns the sequences of the first schedules that are yet to fire. scan is the ScanKeys
+// of a stream's store.
+func Planned(scan func(prefix []byte, visit func(key, value []byte) bool) error, most int) (seqs []uint64, err error) {
+	err = scan([]byte{keyDue}, func(key, _ []byte) bool {
+		if len(key) == 9 { // Apply reports a damaged key
+			seqs = append(seqs, binary.BigEndian.Uint64(key[1:]))
+		}
+		return len(seqs) < most
+	})
+	return seqs, err
+}

@@ -13,7 +13,7 @@ export async function letters(session, options) {
   const asked = new Map();
   for (const c of found.list) {
     const key = JSON.stringify([c.account, c.dead_letter]);
-    if (!asked.has(key) && asked.size < mostAsked) asked.set(key, waiting(session, c).catch((error) => noteTimeout(session, c, error)));
+    if (!asked.has(key) && asked.size < mostAsked) asked.set(key, lettersOf(session, c).catch((error) => noteTimeout(session, c, error)));
   }
   const list = await Promise.all(found.list.map(async (c) => ({ ...c, letters: await asked.get(JSON.stringify([c.account, c.dead_letter])) })));
   return { ...found, list };
@@ -23,7 +23,8 @@ function noteTimeout(session, { account, dead_letter: subject }, error) {
   if (isTimeout(error)) noteMissing(loginOf(session, account), [`the stream of ${subject}`]);
 }
 
-async function waiting(session, { account, dead_letter: subject }) {
+// lettersOf describes the letters on the subject of one consumer.
+export async function lettersOf(session, { account, dead_letter: subject }) {
   const login = loginOf(session, account);
   if (!login) return undefined;
   const store = await storeOf(login, subject);

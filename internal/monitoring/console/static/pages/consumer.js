@@ -2,6 +2,7 @@
 import { html } from "../lib/html.js";
 import { to } from "../lib/address.js";
 import { Range, Trend } from "../lib/graph.js";
+import { useLive } from "../lib/live.js";
 import { Ago, Card, Facts, Link, Name, Panel, Problem, Waiting } from "../lib/parts.js";
 import { useSurvey } from "../lib/survey.js";
 import { count, nanoseconds, plural, rate, time } from "../lib/text.js";
@@ -12,7 +13,7 @@ import { options } from "../data/options.js";
 import { differencesOf } from "../data/problems.js";
 import { trends } from "../data/trends.js";
 import { ConsumerState } from "./consumers.js";
-import { Backlogs, Due, Pending } from "./jobs.js";
+import { Backlogs, Counts, Due, Pending, jobCounts } from "./jobs.js";
 import { Losses } from "./losses.js";
 import { Problems } from "./problems.js";
 import { Holders, Repair } from "./repair.js";
@@ -33,6 +34,8 @@ function Pace({ of: c }) {
 export function Consumer({ session, account, stream, name }) {
   const live = useSurvey(session, (s) => consumer(s, account, stream, name), [account, stream, name]);
   const hour = useSurvey(session, (s) => trends(s, { acc: account, stream }), [account, stream], 10000);
+  const isQueue = Boolean(live.data?.info) && live.data.info.config.ack_policy !== "none" && live.data.status.state !== "no_leader";
+  const counts = useLive(async () => isQueue ? jobCounts(session, loginOf(session, account), live.data.status) : null, [session, account, stream, name, isQueue, live.data?.status.dead_letter]).data;
   const title = html`<h1><${Link} to=${["streams", account, stream]} /> / <${Name} of=${name} /></h1>`;
   if (!live.data) return html`${title}<${Waiting} live=${live} />`;
   const { status: c, info } = live.data;
@@ -41,9 +44,10 @@ export function Consumer({ session, account, stream, name }) {
   return html`<div class="row">${title}<${ConsumerState} of=${c} />
       <span class="right row"><${Repair} session=${session} login=${login} of=${c} info=${info} done=${live.again} /></span></div>
     <${Problem} error=${live.error} />
-    ${c.problem ? html`<${Problems} of=${[c.problem]}>${culprit && html`<a href=${to("messages", account, stream, { seq: culprit })}>Show the message</a>`}<//>` : html`<p class="why">${why(c, metadata)}</p>`}
+    ${c.problem ? html`<${Problems} of=${[c.problem]}>${culprit && html`<a href=${to("messages", account, stream, { seq: culprit })}>Show the message</a>`}<//>` : html`<p class="why">${why(c, metadata, counts?.running)}</p>`}
     <${Problems} of=${differencesOf(c)} />
     <${Pace} of=${c} />
+    ${counts && html`<${Counts} of=${counts} />`}
     <${Losses} of=${c} />
     <${Backlogs} of=${c.jobs} />
     ${login && c.num_ack_pending + numRetries(c) > 0 && html`<${Pending} key=${JSON.stringify([c.account, c.stream, c.name])} session=${session} login=${login} of=${c} />`}

@@ -5,13 +5,29 @@ import { ask } from "../lib/api.js";
 import { Change } from "../lib/changes.js";
 import { parse } from "../lib/json.js";
 import { useLive } from "../lib/live.js";
-import { Ago, Name, Panel, Tag } from "../lib/parts.js";
+import { Ago, Card, Name, Panel, Tag } from "../lib/parts.js";
 import { Table } from "../lib/table.js";
 import { count, due, plural, time, visible } from "../lib/text.js";
+import { lettersOf } from "../data/letters.js";
 import { Attempts, endingOf } from "./attempts.js";
 
 // Due says when something is due.
 export const Due = ({ at }) => html`<span title=${time(at)}>${due(at)}</span>`;
+
+// jobCounts asks the server for a consumer's jobs by state. It returns null if the user may not ask,
+// or the server is too old.
+export async function jobCounts(session, login, c) {
+  const [page, letters] = await Promise.allSettled([
+    ask(login, `$JS.API.CONSUMER.PENDING.${c.stream}.${c.name}`, { limit: 1, count: true }), c.dead_letter && lettersOf(session, c),
+  ]);
+  return page.value?.counts ? { ...page.value.counts, dead: letters.value?.number } : null;
+}
+
+// Counts has the columns of weir jobs.
+export const Counts = ({ of: n }) => html`<div class="cards counts">${[
+  ["Waiting", count(n.waiting)], ["Delayed", `${count(n.delayed)}${n.more_delayed ? "+" : ""}`], ["Running", count(n.running)], ["Retrying", count(n.retrying)],
+  ["Dead letters", n.dead === undefined ? undefined : count(n.dead)],
+].map(([title, value]) => html`<${Card} title=${title} value=${value} />`)}</div>`;
 
 // Backlogs shows the undelivered messages of each priority, and of the largest tenants.
 export function Backlogs({ of: { priorities = [], tenants = [], tenants_waiting: waiting } = {} }) {

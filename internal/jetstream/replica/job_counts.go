@@ -1,0 +1,74 @@
+package replica
+
+import (
+	"context"
+
+	"weir/internal/protocol/api"
+	"weir/internal/protocol/subject"
+	"weir/internal/state/groupstate"
+	"weir/internal/state/msg"
+	"weir/internal/state/stream"
+)
+
+// CountJobs counts the jobs of a consumer that runs on this node. It returns nil if the consumer
+// does not run here, or has moved meanwhile.
+func (s *Stream) CountJobs(name string) (*api.JobCounts, error) {
+	run := s.Runner(name)
+	if run == nil {
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(s.env.Context, s.patience(syncTime))
+	defer cancel()
+	counts, ok := run.Count(ctx)
+	var place *consumerPlace
+	s.View(func(m *groupstate.Machine) {
+		if c := m.ConsumerByID(run.ConsumerID()); c != nil {
+			place = new(placeOf(c, s.env.Clock.Now()))
+		}
+	})
+	if !ok || place == nil {
+		return nil, nil
+	}
+	counts.Waiting = newPendingCounter(s.store.Reader()).Pending(place)
+	if !s.AppliedConfig().AllowMsgSchedules {
+		return &counts, nil
+	}
+	return &counts, s.countDelayed(place.filter, &counts)
+}
+
+// Only the message of a schedule has its target. These bound what one count reads.
+const (
+	mostSchedules     = 1000
+	mostScheduleBytes = 32 << 20
+)
+
+func (s *Stream) countDelayed(targets subject.Filter, counts *api.JobCounts) error {
+	s.applying.Lock()
+	image, err := s.store.Snapshot()
+	s.applying.Unlock()
+	if err != nil {
+		return err
+	}
+	defer image.Close()
+	seqs, err := stream.Planned(image.ScanKeys, mostSchedules+1)
+	if err != nil {
+		return err
+	}
+	var m msg.Message
+	buf, read := make([]byte, 4<<10), 0
+	for i, seq := range seqs {
+		if i == mostSchedules || read > mostScheduleBytes {
+			counts.MoreDelayed = true
+			break
+		}
+		ok, err := s.store.Reader().Load(seq, &m, buf)
+		if err != nil {
+			return err
+		}
+		read += len(m.Header) + len(m.Data)
+		if ok && targets.Match(stream.ScheduleTarget(m.Header)) {
+			counts.Delayed++
+		}
+	}
+	return nil
+}
