@@ -5,8 +5,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
+	"weir/internal/base"
+	"weir/internal/jetstream/runner"
 	"weir/internal/protocol/api"
+	"weir/internal/protocol/apierr"
 )
 
 const jobsUsage = `Shows, retries and cancels the jobs of queues. A queue is a durable consumer, and JOB a
@@ -90,8 +94,7 @@ func (c *jobsCommand) retry() error {
 	return c.printResult("%s will be retried now.", "retried", answer.Retried, "job")
 }
 
-// cancel deletes a job's message. No request does that only if no worker has the job, so it looks
-// again after its question.
+// cancel deletes a job's message. It looks at the job for its question, and the server decides.
 func (c *jobsCommand) cancel() error {
 	fate, err := c.cancellable()
 	if err != nil {
@@ -109,14 +112,31 @@ func (c *jobsCommand) cancel() error {
 		if !c.confirm(action, "This deletes its message, for all consumers of the stream.") {
 			return errors.New("nothing was cancelled; --force does not ask")
 		}
-		if _, err := c.cancellable(); err != nil {
-			return err
-		}
 	}
-	if err := c.ask("STREAM.MSG.DELETE."+c.stream, api.StreamMsgDeleteRequest{Seq: c.seq, NoErase: true}, nil); err != nil {
+	if err := c.askToCancel(); err != nil {
 		return err
 	}
 	return c.printResult("Cancelled %s.", "cancelled", 1, "job")
+}
+
+// askToCancel repeats its request for as long as a consumer that has moved may need.
+func (c *jobsCommand) askToCancel() error {
+	request := api.StreamMsgDeleteRequest{Cancel: &api.JobToCancel{Consumer: c.consumer, Seq: c.seq}, NoErase: true}
+	end := clock.Now().Add(runner.InheritTime + 5*time.Second)
+	for attempt := 0; ; attempt++ {
+		err := c.ask("STREAM.MSG.DELETE."+c.stream, request, nil)
+		switch {
+		case cannotCancel(err):
+			return c.cancelOnOlder()
+		case !errors.Is(err, apierr.WeirCancelLater("")) || clock.Now().After(end):
+			return err
+		case attempt == 1 && (c.terminal || !c.json):
+			fmt.Fprintf(c.stderr, "Waiting, because %v.\n", err)
+		}
+		if !base.Sleep(clock, 500*time.Millisecond, c.ctx.Done()) {
+			return err
+		}
+	}
 }
 
 func (c *jobsCommand) cancellable() (*jobFate, error) {
@@ -127,38 +147,5 @@ func (c *jobsCommand) cancellable() (*jobFate, error) {
 	if !slices.Contains([]api.PendingState{jobWaiting, jobDelayed, api.PendingRetry, api.PendingDue}, fate.State) {
 		return nil, fmt.Errorf("job %d cannot be cancelled. %s", c.seq, fate.Meaning)
 	}
-	return fate, c.checkNoWorkerHasIt()
-}
-
-// checkNoWorkerHasIt asks all consumers of the stream, because they share the job's message.
-func (c *jobsCommand) checkNoWorkerHasIt() error {
-	consumers, missing, err := c.consumersWithAcks(c.stream)
-	if err != nil {
-		return err
-	}
-	if len(missing) > 0 {
-		return fmt.Errorf("job %d cannot be cancelled now: consumer %s does not say whether a worker has it", c.seq, visibleWord(missing[0]))
-	}
-	for _, q := range consumers {
-		if q.Delivered.Stream < c.seq || q.AckFloor.Stream >= c.seq {
-			continue
-		}
-		page, err := q.pending(api.ConsumerPendingRequest{From: c.seq, Limit: 1})
-		if err != nil {
-			return err
-		}
-		if len(page.Messages) > 0 && page.Messages[0].Seq == c.seq && !wasHandedBack(&page.Messages[0]) {
-			return fmt.Errorf("job %d cannot be cancelled. A worker of consumer %s got it, and may still run it. To delete it anyway, use nats stream rmm", c.seq, visibleWord(q.Name))
-		}
-	}
-	return nil
-}
-
-// wasHandedBack reports whether a job's last delivery ended with a nak. After a timeout, a slow
-// worker may still run it.
-func wasHandedBack(m *api.PendingMessage) bool {
-	if n := len(m.Attempts); n > 0 && uint64(m.Attempts[n-1].Delivery) == uint64(m.Deliveries) {
-		return stateOf(m.State) == "retrying" && strings.HasPrefix(m.Attempts[n-1].Ended, "nak")
-	}
-	return m.State == api.PendingRetry // not all consumers record attempts
+	return fate, nil
 }

@@ -75,6 +75,10 @@ func (s *Stream) retireRunners(list groupstate.Runners) {
 			s.retireAt(ctx, node, byNode[node])
 		})
 	})
+	// A cancel that these runners have agreed to ends first. They agree to no further one.
+	if s.runners.cancels.take(ctx) {
+		s.runners.cancels.leave()
+	}
 }
 
 // AwaitRunner waits until the replica at has applied all entries that this replica's store has, so

@@ -13,9 +13,10 @@ import (
 
 // runnerSet has the runners of the consumers that are appointed to this replica.
 type runnerSet struct {
-	env  *runner.Env
-	load balance.Load // how many consumers each replica of the group runs
-	wait runnerWait
+	env     *runner.Env
+	load    balance.Load // how many consumers each replica of the group runs
+	wait    runnerWait
+	cancels cancelTurn
 
 	mu     sync.RWMutex
 	byID   map[uint64]*runner.Runner // by consumer ID

@@ -133,7 +133,7 @@ func (r *Runner) deliverOne(w *request, now time.Time) outcome {
 		r.passBy(m)
 		return moved
 	}
-	if r.isRefused(w, m) {
+	if (r.withheld != nil && r.withholds(m.Seq)) || r.isRefused(w, m) {
 		return waits
 	}
 	r.dropPayload(m)

@@ -49,7 +49,8 @@ type pendingMsg struct {
 	stamp              uint32 // identifies its current entry in a dueQueue
 	state              msgState
 	sending            sending
-	alone              bool // its last attempt runs alone
+	alone              bool   // its last attempt runs alone
+	ending             ending // of the last delivery, while the message awaits its retry
 }
 
 // recipient is the client of a delivery. The messages of a pull share one, so it is never changed.

@@ -42,6 +42,7 @@ func (r *Runner) fail(seq uint64, p pendingMsg, how string, delay time.Duration)
 		r.recordRest(seq, p, until)
 	}
 	next := p
+	next.ending = endingOf(how)
 	next.alone = p.alone && p.state.awaitsRetry() || r.mustRunAlone(p.deliveries, how)
 	if r.retries() {
 		next.to = nil // a million retries must not keep as many recipients

@@ -93,6 +93,7 @@ type Runner struct {
 	// resubscribed is set by the scheduler when a subscription to that subject begins or ends.
 	resubscribed atomic.Bool
 	refusal      *refusedDelivery // the latest one, or nil
+	withheld     *withheld        // nil unless a job is being cancelled
 
 	unread
 	skipping skipping

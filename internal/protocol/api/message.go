@@ -10,6 +10,14 @@ import (
 type StreamMsgDeleteRequest struct {
 	Seq     uint64 `json:"seq"`
 	NoErase bool   `json:"no_erase,omitempty"`
+	// Cancel stands in place of Seq, so that a server which ignores it deletes nothing.
+	Cancel *JobToCancel `json:"cancel,omitempty"`
+}
+
+// JobToCancel names a message to delete only if it waits for a consumer, and no worker has it.
+type JobToCancel struct {
+	Consumer string `json:"consumer"`
+	Seq      uint64 `json:"seq"`
 }
 
 // StreamMsgGetRequest names one message, or for a direct get a batch of them.

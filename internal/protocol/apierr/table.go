@@ -230,4 +230,9 @@ var (
 	WeirUpgradeFinished = with(503, 60015, "the cluster stores data in a format that server %v cannot read: upgrade that server")
 	// WeirNeedsSystemAccount answers a hold or an upgrade that another account asks for.
 	WeirNeedsSystemAccount = &Error{403, 60016, "only a user of the system account may ask this"}
+	// WeirNotCancelled and WeirCancelLater mean that nothing was deleted.
+	WeirNotCancelled = with(409, 60017, "the job cannot be cancelled. %v")
+	WeirCancelLater  = with(503, 60018, "the job cannot be cancelled yet: %v")
+	// WeirCancelUnsure means that a server or a consumer was lost during a cancel.
+	WeirCancelUnsure = with(503, 60019, "the job may be deleted, and a worker may have got it: %v")
 )

@@ -1,0 +1,176 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"weir/internal/base/basetest"
+	"weir/internal/host/virtual"
+	"weir/internal/host/virtual/virtualtest"
+	"weir/internal/protocol/api"
+	"weir/internal/server/servertest"
+)
+
+// cancel returns the code of the error, 0 for a success, or -1 without an answer.
+func (s scene) cancel(seq uint64) int {
+	var answer api.Response
+	m, err := s.js.Conn().Request("$JS.API.STREAM.MSG.DELETE."+s.name, fmt.Appendf(nil, `{"no_erase":true,"cancel":{"consumer":"c","seq":%d}}`, seq), 15*time.Second)
+	if err != nil || json.Unmarshal(m.Data, &answer) != nil {
+		return -1
+	}
+	if answer.Error != nil {
+		return int(answer.Error.ErrCode)
+	}
+	return 0
+}
+
+// race adds a job, and starts a cancel, a worker and a disturbance within a few milliseconds. It
+// returns the result of the cancel, and whether a worker has got the job.
+func (s scene) race(c jetstream.Consumer, random *rand.Rand, disturb func()) (code int, delivered bool) {
+	ack, err := s.js.Publish(s.t.Context(), s.name+".0", nil)
+	s.check(err)
+	work := func() {
+		if job, err := c.Next(jetstream.FetchMaxWait(100 * time.Millisecond)); err == nil {
+			meta, _ := job.Metadata() // every job has some
+			delivered = delivered || meta.Sequence.Stream == ack.Sequence
+			s.check(job.Ack())
+		}
+	}
+	var all sync.WaitGroup
+	for _, act := range []func(){work, disturb, func() { code = s.cancel(ack.Sequence) }} {
+		pause := time.Duration(random.IntN(8000)) * time.Microsecond
+		all.Go(func() {
+			time.Sleep(pause)
+			act()
+		})
+	}
+	all.Wait()
+	work()
+	return code, delivered
+}
+
+func startSlowShop(t *testing.T) *shop {
+	s := startClusterShop(t)
+	for i := range 9 {
+		virtualtest.Network(t).SetDelay(fmt.Sprint("n", 1+i/3), fmt.Sprint("n", 1+i%3), 2*time.Millisecond)
+	}
+	return s
+}
+
+func TestCancelsRaceWithWorkers(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s, random := startSlowShop(t), rand.New(rand.NewPCG(1, 2))
+		for i, options := range [][]string{nil, {"weir.retry_after=1s"}, {"weir.fair_by=subject:2"}, {"weir.order_by=subject:2"}} {
+			jobs := s.scene(fmt.Sprint("Q", i), streamConfig{Retention: jetstream.RetentionPolicy(i % 3)})
+			c, codes := jobs.consumer(consumerConfig{}, options...), map[int]int{}
+			for round := range 30 * basetest.Rounds(1) {
+				code, delivered := jobs.race(c, random, []func(){func() {}, jobs.move}[round%2])
+				codes[code]++
+				if delivered == (code == 0) || code == 60019 {
+					t.Errorf("%v, round %d: result %d, delivered: %v", options, round, code, delivered)
+				}
+			}
+			if codes[0] == 0 || codes[60017] == 0 {
+				t.Errorf("%v: one side has always won: %v", options, codes)
+			}
+		}
+	})
+}
+
+func TestCancelsRaceWithKills(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s, random := startSlowShop(t), rand.New(rand.NewPCG(3, 4))
+		for round := range basetest.Rounds(4) {
+			jobs, victim := s.scene(fmt.Sprint("Q", round), streamConfig{}), 1+random.IntN(2)
+			c := jobs.consumer(consumerConfig{MaxDeliver: round % 2 * 5})
+			code, delivered := jobs.race(c, random, func() { s.cluster.Kill(victim) })
+			s.cluster.Start(victim)
+			s.cluster.Ready(victim)
+			if code != 0 {
+				code = jobs.cancel(1)
+			}
+			if _, err := c.Next(jetstream.FetchMaxWait(time.Second)); code == 0 && (delivered || err == nil) {
+				t.Errorf("round %d: the job was cancelled and delivered", round)
+			}
+		}
+	})
+}
+
+func TestCancelAfterAMove(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startClusterShop(t)
+		jobs := s.scene("JOBS", streamConfig{})
+		jobs.consumer(consumerConfig{AckWait: 5 * time.Second})
+		jobs.send(2)
+		jobs.move()
+		s.weir("", 0, "has just moved.* Cancelled 1 job", "jobs", "cancel", "JOBS", "c", "1", "-f")
+	})
+}
+
+func TestCancelNeedsTheRightToDelete(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := &site{t: t, Reloaded: servertest.StartReloaded(t, `jetstream { streams { A { consumers { c {} } }, B { deny_delete: true, consumers { c {} } } } }
+			authorization { users: [{user: app, password: pw, permissions { publish { deny: "$JS.API.STREAM.MSG.DELETE.A" } }}] }`)}
+		s.app = s.User("app")
+		for stream, want := range map[string]string{"A": "Permissions Violation", "B": "The stream refuses"} {
+			s.publish(stream, 1, "job")
+			newDesk(t).want("jobs cancel "+stream+" c 1 -f --user app --password pw -s "+s.ClientURL(), 1, want)
+			s.has(stream, words{"job": 1})
+		}
+	})
+}
+
+func TestCancelledJobsLeaveTheCountsOfKeys(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startClusterShop(t)
+		for i, option := range []string{"weir.fair_by=subject:2", "weir.order_by=subject:2"} {
+			jobs := s.scene(fmt.Sprint("Q", i), streamConfig{})
+			for _, key := range []int{0, 0, 0, 0, 0, 0, 1, 1, 2, 3} {
+				s.publish(jobs.name, key)
+			}
+			c := jobs.consumer(consumerConfig{MaxDeliver: 5}, option)
+			first := jobs.take(c, 1, nil)
+			jobs.take(c, 3, nil)
+			for n, seq := range []string{"4", "8", "2", "5"} {
+				if n == 3 { // the next runner has only counts in memory
+					jobs.move()
+				}
+				s.weir("", 0, "Cancelled", "jobs", "cancel", jobs.name, "c", seq, "-f")
+				s.weir("", 0, fmt.Sprintf(" c %d 0 4 0 ", 5-n), "jobs", "list", jobs.name)
+			}
+			s.check(first.Ack())
+			jobs.take(c, 2, jetstream.Msg.Ack)
+		}
+	})
+}
+
+// The server of the runner is lost after it has agreed, and before it has applied the delete.
+func TestCancelWithoutConfirmationIsNoSuccess(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startClusterShop(t)
+		jobs := s.scene("JOBS", streamConfig{})
+		jobs.consumer(consumerConfig{})
+		for request, server := range map[string]string{"STREAM.LEADER.STEPDOWN.JOBS": "n1", "CONSUMER.LEADER.STEPDOWN.JOBS.c": "n2"} {
+			servertest.Ask(t, s.js.Conn(), api.Prefix+request, `{"placement":{"preferred":"`+server+`"}}`) // it may be there already
+			time.Sleep(time.Second)
+		}
+		jobs.send(1)
+		time.Sleep(time.Second)
+		for _, other := range []string{"n2", "n3"} {
+			virtualtest.Network(t).SetLine("n1", other, virtual.Line{Delay: 20 * time.Millisecond})
+		}
+		result := make(chan int)
+		go func() { result <- jobs.cancel(1) }()
+		time.Sleep(55 * time.Millisecond)
+		s.cluster.Kill(1)
+		if code := <-result; code != 60019 {
+			t.Errorf("result %d", code)
+		}
+	})
+}
