@@ -1,7 +1,9 @@
 package conn
 
 import (
+	"weir/internal/base"
 	"weir/internal/jetstream/pulls"
+	"weir/internal/protocol/api"
 	"weir/internal/router"
 )
 
@@ -20,6 +22,9 @@ func (s *Session) Flush() <-chan struct{} { return s.out.Flush() }
 
 // Receive queues a message for the client.
 func (s *Session) Receive(sub *router.Sub, b *router.Batch, m *router.Msg) bool {
+	if api.IsRepetition(base.View(m.Reply)) && !pulls.NeedsLastAgain(s.Describe().Lang) {
+		return false
+	}
 	return s.pulls.Intercept(sub, m) || s.receive(sub, b, m)
 }
 

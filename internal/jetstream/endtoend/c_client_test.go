@@ -43,7 +43,12 @@ func (q *jobQueue) startC(server int) *cWorker {
 // expect compares the subjects of the messages, and the codes of the statuses, of the next 15 s.
 func (w *cWorker) expect(want string) {
 	w.q.t.Helper()
-	w.q.must(w.SetReadDeadline(time.Now().Add(15 * time.Second)))
+	w.expectWithin(15*time.Second, want)
+}
+
+func (w *cWorker) expectWithin(d time.Duration, want string) {
+	w.q.t.Helper()
+	w.q.must(w.SetReadDeadline(time.Now().Add(d)))
 	var got []string
 	for {
 		line, err := w.lines.ReadString('\n')

@@ -3,6 +3,7 @@ package endtoend
 import (
 	"cmp"
 	"fmt"
+	"io"
 	"strings"
 	"testing"
 	"time"
@@ -162,20 +163,22 @@ func TestOrderedConsumerRepeatsItsLastDelivery(t *testing.T) {
 			virtualtest.Case(t, fmt.Sprint(name, " ", server), func(t *testing.T) {
 				q := startJobs(t)
 				q.add("a*3")
-				q.Consumer("JOBS", "pool", `"deliver_subject":"_INBOX.x","ack_policy":"none","max_deliver":1,"flow_control":true,
+				q.Consumer("JOBS", "pool", `"deliver_subject":"_INBOX.0","ack_policy":"none","max_deliver":1,"flow_control":true,
 					"mem_storage":true,"idle_heartbeat":30000000000,"inactive_threshold":60000000000`)
 				q.moveTo(2)
 				reader := q.At(t, server)
-				first := servertest.Subscribe(t, reader, "_INBOX.x", "")
+				first := servertest.Subscribe(t, reader, "_INBOX.0", "")
 				time.Sleep(time.Second)
 				if n, _, _ := first.Pending(); n != 3 {
 					t.Fatalf("%d deliveries of 3 messages", n)
 				}
 				end(q.Cluster, server)
 				reader.Close()
-				m, err := servertest.Subscribe(t, q.App, "_INBOX.x", "").NextMsg(10 * time.Second)
-				if err != nil || !strings.HasPrefix(m.Reply, "$JS.ACK.JOBS.pool.1.3.3.") {
-					t.Errorf("the reader gets %v, %v", m, err)
+				java := q.connectLibrary("java", 0, 0)
+				q.must(java.SetReadDeadline(time.Now().Add(10 * time.Second)))
+				got, _ := io.ReadAll(java) // until the deadline
+				if _, m, _ := strings.Cut(string(got), "MSG "); !strings.HasPrefix(m, "JOBS.a 1 $JS.ACK.JOBS.pool.1.3.3.") {
+					t.Errorf("the reader gets %q", got)
 				}
 			})
 		}

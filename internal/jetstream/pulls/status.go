@@ -71,7 +71,7 @@ type habits struct {
 }
 
 // habitsOf returns the habits of a client, by the language in its CONNECT, the subject of its
-// subscription, and its pull.
+// subscription, and its pull. It names only libraries that have been run.
 func habitsOf(lang, inbox string, r Request) habits {
 	switch lang {
 	case "go":
@@ -89,6 +89,18 @@ func habitsOf(lang, inbox string, r Request) habits {
 		return habits{needsRepeat: true, neverPullsAgain: r.Expires == 0, pullsAtShutdown: true}
 	}
 	return habits{}
+}
+
+// NeedsLastAgain reports whether a client gets the last delivery of an ordered push consumer again
+// after a reconnect. Java, JavaScript and .NET would never notice that their last messages were
+// lost. Go and nats-py notice it at a heartbeat. At a repetition they would ask for a new consumer,
+// while the old one still has its name and its place among max_consumers.
+func NeedsLastAgain(lang string) bool {
+	switch lang {
+	case "java", ".NET", "nats.js", "nats.ws", "nats.deno":
+		return true
+	}
+	return false
 }
 
 // isGoFetch tells a Fetch of the Go client from a Consume, by their default heartbeats. A Consume
