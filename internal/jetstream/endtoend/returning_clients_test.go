@@ -56,6 +56,7 @@ func TestPullsOfReturningLibraries(t *testing.T) {
 		"fetch of .NET":   {".NET", dotnet, dotnet, ""},
 		"nats-jetstream":  {"python", python, "", "408"},
 		"async-nats":      {"rust", rust, rust, "408"},
+		"unknown library": {"unknown", rust, rust, "408"},
 	} {
 		virtualtest.Case(t, name, func(t *testing.T) {
 			q := startJobs(t)

@@ -88,7 +88,7 @@ func habitsOf(lang, inbox string, r Request) habits {
 	case "C": // a fetch that waits always has an expiry
 		return habits{needsRepeat: true, neverPullsAgain: r.Expires == 0, pullsAtShutdown: true}
 	}
-	return habits{}
+	return habits{addsAtReconnect: true} // it may, because nats-server drops no pull without a status
 }
 
 // NeedsLastAgain reports whether a client gets the last delivery of an ordered push consumer again
