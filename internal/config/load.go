@@ -68,7 +68,7 @@ func parseConfig(src syntax.Source, text, name string, overrides []Override) (*C
 		d.applyGivenTLS()
 	}
 	for _, address := range []*string{&c.ClientAdvertise, &c.Cluster.Advertise, &c.Gateway.Advertise, &c.LeafNodes.Advertise, &c.WebSocket.Advertise} {
-		*address = withoutBrackets(*address)
+		*address = plainAddress(*address)
 	}
 	c.HTTPHost = cmp.Or(c.HTTPHost, c.Host)
 	for timeout, block := range map[*time.Duration]*TLS{

@@ -170,15 +170,16 @@ func readAdvertise(d *decoder, f *field) (string, bool) {
 	if !ok {
 		return "", false
 	}
-	if err := checkAdvertise(withoutBrackets(s)); err != "" {
+	if err := checkAdvertise(plainAddress(s)); err != "" {
 		d.fault(f, "%s", err)
 		return "", false
 	}
 	return s, true
 }
 
-// withoutBrackets returns ::1 for [::1], and other addresses as they are.
-func withoutBrackets(address string) string {
+// plainAddress returns an address without the spaces around it, and ::1 for [::1].
+func plainAddress(address string) string {
+	address = strings.TrimSpace(address)
 	if ip := strings.Trim(address, "[]"); address == "["+ip+"]" && net.ParseIP(ip) != nil {
 		return ip
 	}
