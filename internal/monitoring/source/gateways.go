@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -79,5 +80,6 @@ func (s *server) varzGateway() (v monitor.VarzGateway) {
 	for _, name := range slices.Sorted(maps.Keys(remotes)) {
 		v.Gateways = append(v.Gateways, monitor.VarzRemoteGateway{Name: name, TLSTimeout: v.TLSTimeout, URLs: remotes[name]})
 	}
+	v.TLSTimeout = cmp.Or(v.TLSTimeout, defaultTLSTimeout)
 	return v
 }

@@ -105,7 +105,7 @@ func (s *server) varzCluster() (v monitor.VarzCluster) {
 	}
 	v = monitor.VarzCluster{
 		Name: c.Name, Host: c.Host, Port: portOf(s.Mesh.Addr(), c.Port), AuthTimeout: c.Authorization.Timeout.Seconds(),
-		PoolSize: linksToNode, VarzWrites: varzWrites(c.WriteDeadline, c.CloseOnWriteTimeout),
+		TLSTimeout: defaultTLSTimeout, PoolSize: linksToNode, VarzWrites: varzWrites(c.WriteDeadline, c.CloseOnWriteTimeout),
 	}
 	for _, r := range c.Routes {
 		v.URLs = append(v.URLs, r.Host)

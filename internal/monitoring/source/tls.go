@@ -64,7 +64,7 @@ func (s *server) varzMQTT() monitor.VarzMQTT {
 	}
 	v := monitor.VarzMQTT{
 		Host: m.Host, Port: portOf(s.Clients.AddrAt(account.EntranceMQTT), m.Port), NoAuthUser: m.NoAuthUser, AuthTimeout: m.Authorization.Timeout.Seconds(),
-		JSDomain: m.Domain, AckWait: m.AckWait, MaxAckPending: uint16(m.MaxAckPending),
+		JSDomain: m.Domain, AckWait: m.AckWait, MaxAckPending: uint16(m.MaxAckPending), TLSTimeout: defaultTLSTimeout,
 	}
 	if m.TLS != nil {
 		v.TLSMap, v.TLSTimeout, v.TLSPinnedCerts = m.TLS.VerifyAndMap, m.TLS.Timeout.Seconds(), m.TLS.PinnedCerts
