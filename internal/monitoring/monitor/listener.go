@@ -41,6 +41,11 @@ const (
 	monitorStopTime     = time.Second
 )
 
+// monitorIdleTime is how long a connection may wait for its next request. Go would take the read
+// timeout, and close connections just as a scraper or a load balancer uses them again. Most of
+// these keep an idle connection for up to 90 s.
+const monitorIdleTime = 2 * time.Minute
+
 // Start listens on an address and serves until Stop, over HTTPS if secure is not nil.
 func (l *Listener) Start(address string, secure *tls.Config) error {
 	listener, err := l.network.Listen(address)
@@ -48,7 +53,7 @@ func (l *Listener) Start(address string, secure *tls.Config) error {
 		return fmt.Errorf("listen for monitoring: %w", err)
 	}
 	server := &http.Server{
-		Handler:     l.monitor.Handler(),
+		Handler: l.monitor.Handler(), IdleTimeout: monitorIdleTime,
 		ReadTimeout: monitorReadTimeout, WriteTimeout: monitorWriteTimeout, MaxHeaderBytes: monitorHeaderBytes,
 		ErrorLog: log.New(errorWriter{l.log, listener.Addr(), l.monitor.clock, new(sockets.Rarely)}, "", 0),
 	}
