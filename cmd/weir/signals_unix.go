@@ -5,7 +5,9 @@ package main
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -65,27 +67,46 @@ func findProcesses(target string) ([]int, error) {
 }
 
 // processesOfThisProgram lists other processes with this executable's name whose
-// id starts with prefix. It needs Linux's /proc.
-func processesOfThisProgram(prefix string) ([]int, error) {
-	commands, err := filepath.Glob("/proc/[0-9]*/cmdline")
-	if err != nil || len(commands) == 0 {
-		return nil, fmt.Errorf("running servers cannot be found on this system; give a process id")
+// id starts with prefix.
+func processesOfThisProgram(prefix string) (pids []int, err error) {
+	programs := programsInProc()
+	if len(programs) == 0 {
+		programs, err = programsByPS()
 	}
-	var pids []int
-	for _, path := range commands {
-		number := filepath.Base(filepath.Dir(path))
-		pid, err := strconv.Atoi(number)
-		if err != nil || pid == os.Getpid() || !strings.HasPrefix(number, prefix) {
-			continue
-		}
-		text, err := os.ReadFile(path)
-		if err != nil {
-			continue // the process has ended
-		}
-		name, _, _ := strings.Cut(string(text), "\x00")
-		if filepath.Base(name) == filepath.Base(os.Args[0]) {
+	for pid, name := range programs {
+		if pid != os.Getpid() && strings.HasPrefix(strconv.Itoa(pid), prefix) && filepath.Base(name) == filepath.Base(os.Args[0]) {
 			pids = append(pids, pid)
 		}
 	}
-	return pids, nil
+	slices.Sort(pids)
+	return pids, err
+}
+
+// programsInProc returns the program of each process, by its id. It needs Linux's /proc.
+func programsInProc() map[int]string {
+	programs := map[int]string{}
+	commands, _ := filepath.Glob("/proc/[0-9]*/cmdline") // the pattern is valid
+	for _, path := range commands {
+		text, _ := os.ReadFile(path) // a process that has ended has no name
+		if pid, err := strconv.Atoi(filepath.Base(filepath.Dir(path))); err == nil {
+			programs[pid], _, _ = strings.Cut(string(text), "\x00")
+		}
+	}
+	return programs
+}
+
+// programsByPS is programsInProc for other systems, such as macOS. The options are those of POSIX.
+func programsByPS() (map[int]string, error) {
+	out, err := exec.Command("ps", "-A", "-o", "pid=", "-o", "comm=").Output()
+	if err != nil {
+		return nil, fmt.Errorf("running servers cannot be found on this system (%w); give a process id", err)
+	}
+	programs := map[int]string{}
+	for line := range strings.Lines(string(out)) {
+		number, name, _ := strings.Cut(strings.TrimSpace(line), " ")
+		if pid, err := strconv.Atoi(number); err == nil {
+			programs[pid] = strings.TrimSpace(name)
+		}
+	}
+	return programs, nil
 }
