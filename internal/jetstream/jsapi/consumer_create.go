@@ -134,8 +134,12 @@ func (c *call) createConsumer(req *api.ConsumerCreateRequest, wrong *apierr.Erro
 		return apierr.JSConsumerInvalidDeliverSubject
 	}
 	key := c.Account + "\x00" + c.stream() + "\x00" + name
-	creation.over = sync.OnceFunc(func() { c.svc.creates.done(key) })
 	create := func() {
+		release := st.HoldNewConsumer(req.Config.Name)
+		creation.over = sync.OnceFunc(func() {
+			release()
+			c.svc.creates.done(key)
+		})
 		if !c.contain(creation.beginPush) {
 			creation.over()
 		}

@@ -21,6 +21,8 @@ type runnerSet struct {
 	mu     sync.RWMutex
 	byID   map[uint64]*runner.Runner // by consumer ID
 	byName map[string]*runner.Runner // so that acks find their runner without the lock of the state machine
+	// unanswered has the names for which HoldNewConsumer is in force.
+	unanswered map[string]bool
 
 	reappointment reappointment
 	staleness     staleness
@@ -107,6 +109,7 @@ func (s *Stream) syncRunner(change consumerChange) {
 		st.Continues = change.epoch == c.Epoch // else a later entry of this batch may be a reset
 	}
 	r := runner.New(s.runners.env, s.env.sched, id, c.Config, st)
+	r.HoldPushes(s.runners.unanswered[c.Name] && change.Change == groupstate.ConsumerMade)
 	s.runners.byID[c.ID], s.runners.byName[c.Name] = r, r
 	if old != nil {
 		old.ReplaceBy(r)

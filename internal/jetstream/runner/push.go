@@ -118,7 +118,10 @@ func (s *pushState) checkInterest(now time.Time) {
 const mqttSubjects = "$MQTT."
 
 // isReady reports whether the deliver subject takes another message.
-func (s *pushState) isReady() bool { return s.isBound() && !s.isStalled() }
+func (s *pushState) isReady() bool { return s.isBound() && !s.isStalled() && !s.r.pushesHeld.Load() }
+
+// HoldPushes stops the deliveries of a push consumer, or allows them from its next turn on.
+func (r *Runner) HoldPushes(held bool) { r.pushesHeld.Store(held) }
 
 // isStalled reports whether the client must answer a flow control request before it gets more
 // messages.

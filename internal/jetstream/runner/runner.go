@@ -92,6 +92,7 @@ type Runner struct {
 	watched     string // deliver subject whose interest the scheduler watches
 	// resubscribed is set by the scheduler when a subscription to that subject begins or ends.
 	resubscribed atomic.Bool
+	pushesHeld   atomic.Bool      // see HoldPushes
 	refusal      *refusedDelivery // the latest one, or nil
 	withheld     *withheld        // nil unless a job is being cancelled
 
