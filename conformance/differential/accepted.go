@@ -280,3 +280,34 @@ func upTo(a *answer) uint64 {
 }
 
 func statusOf(m *nats.Msg) string { return m.Header.Get("Status") }
+
+// chosen lists the accepted differences of creates, configured values and reconnects. Each pattern
+// is matched against "test: path: Weir's value | that of nats-server".
+var chosen = []*regexp.Regexp{
+	// Weir always syncs, has its own routes and compression between servers, and no default limit.
+	regexp.MustCompile(`: /jsz\.config\.(sync_always|compress_ok): |: /varz\.cluster\.pool_size: `),
+	regexp.MustCompile(`: /jsz\.limits\.default_max_consumers: \(none\) `),
+	// nats-server shows the cluster's deadline for these links.
+	regexp.MustCompile(`: /varz\.(gateway|leaf)\.write_deadline: `),
+	// nats-server takes one second if these timeouts have a unit.
+	regexp.MustCompile(`: /varz\.(mqtt|websocket)\.auth_timeout: \S+ \| 1$`),
+	// nats-server shows client_advertise as its address. Weir shows the listener, to which
+	// "weir status" connects.
+	regexp.MustCompile(`/advertised[^:]*: /varz\.host: `),
+	// Weir shows an advertised address as it uses it, without brackets or spaces.
+	regexp.MustCompile(`\.advertise: (::1 \| \[::1\]|localhost:\d+ \|  localhost:\d+ )$`),
+	// The server that a client returns to cannot know whether the pull or its messages were lost, so
+	// it ends the pull. Go and JavaScript have given it up, and need no status.
+	regexp.MustCompile(`/((java|python3)/(waits|ephemeral)|(rust|unknown)/(waits|ephemeral|pulls)): after\.idle: \[408 4\] \| \[\]$`),
+	// A new pull replaces that of the old connection, because the client has no room for both.
+	regexp.MustCompile(`/pulls: after\.num_waiting: 1 \| 2$`),
+	// An ordered reader gets its next heartbeat at once, to notice a gap. Some libraries notice one
+	// only at a message, and get their last delivery again; see pulls.NeedsLastAgain.
+	regexp.MustCompile(`/ordered: after\.idle: \[100\] \| \[\]$`),
+	regexp.MustCompile(`/(nats\.js|java)/ordered: after\.idle: \[before as 1 100\] \| \[\]$`),
+}
+
+func isChosen(test string, d difference) bool {
+	text := fmt.Sprintf("%s: %s: %s | %s", test, d.path, d.weir, d.nats)
+	return slices.ContainsFunc(chosen, func(pattern *regexp.Regexp) bool { return pattern.MatchString(text) })
+}

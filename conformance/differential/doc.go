@@ -5,4 +5,7 @@
 // What may differ is taken out first: times, names of servers, versions, figures of
 // replicas. Everything else has to be equal: status codes, error codes and texts,
 // publish acknowledgements, configurations, state, messages and their headers.
+//
+// Fixed cases compare every form of a create, the values that a configuration file
+// yields, and what a client gets when it returns with its inbox.
 package differential
