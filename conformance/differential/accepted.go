@@ -296,7 +296,7 @@ var chosen = []*regexp.Regexp{
 	regexp.MustCompile(`/advertised[^:]*: /varz\.host: `),
 	// Weir shows an advertised address as it uses it, without brackets or spaces.
 	regexp.MustCompile(`\.advertise: (::1 \| \[::1\]|localhost:\d+ \|  localhost:\d+ )$`),
-	// The server that a client returns to cannot know whether the pull or its messages were lost, so
+	// The next server of a client cannot know whether the pull or its messages were lost, so
 	// it ends the pull. Go and JavaScript have given it up, and need no status.
 	regexp.MustCompile(`/((java|python3)/(waits|ephemeral)|(rust|unknown)/(waits|ephemeral|pulls)): after\.idle: \[408 4\] \| \[\]$`),
 	// A new pull replaces that of the old connection, because the client has no room for both.

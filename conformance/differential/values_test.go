@@ -14,7 +14,7 @@ import (
 	"weir/conformance/procs"
 )
 
-// spellings has the ways to write each kind of value in testdata/values.conf, with # for the number.
+// spellings has the forms of each kind of value in testdata/values.conf, with # for the number.
 // Each run takes the next spelling of every kind, and the next alias of every key. An empty
 // spelling leaves the key out.
 var spellings = map[string][]string{
