@@ -43,7 +43,9 @@ func (s *Store) Commit(applied uint64) error {
 			return err
 		}
 	}
-	if s.db.mayDelayCommit() { // the iterator would keep all tables that are compacted meanwhile
+	// The iterator keeps all tables that compactions have replaced, or replace during a delay.
+	if ended := s.db.compactions.ended.Load(); ended != s.lookup.compactions || s.db.mayDelayCommit() {
+		s.lookup.compactions = ended
 		if err := s.lookup.close(); err != nil {
 			return err
 		}

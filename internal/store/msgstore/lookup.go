@@ -135,6 +135,8 @@ type lookup struct {
 	// unflushed is the number of the flush that will include the last range deletion of a purge.
 	// Until then, the iterator must see the memtables.
 	unflushed uint64
+	// compactions is how many had ended at the store's last Commit.
+	compactions uint64
 }
 
 func (l *lookup) total(s *Store, subj string) (t subjectTotal, err error) {

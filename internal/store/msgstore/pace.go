@@ -48,13 +48,16 @@ func (db *DB) mayDelayCommit() bool {
 	return db.unflushed.Load() >= db.opts.MemTableSize || db.compactions.isPaused()
 }
 
-// awaitFlush delays a Commit while a memtable or more waits for a flush to begin.
+// awaitFlush delays a Commit while a memtable or more waits for a flush to begin, or while it
+// would get too far ahead of paused compactions.
 func (db *DB) awaitFlush() error {
-	for db.unflushed.Load() >= db.opts.MemTableSize {
+	for db.unflushed.Load() >= db.opts.MemTableSize || db.holdsCommits() {
 		if err := errors.Join(db.failure(), db.shortage.err()); err != nil {
 			return err
 		}
-		if err := db.ensureFlush(); err != nil {
+		if db.holdsCommits() {
+			db.compactions.resume()
+		} else if err := db.ensureFlush(); err != nil {
 			return fmt.Errorf("flush index: %w", err)
 		}
 		if !base.Sleep(base.SystemClock, pacePause, db.closing) {

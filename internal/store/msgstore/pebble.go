@@ -187,15 +187,12 @@ func pebbleOptions(db *DB, log pebbleLogger) *pebble.Options {
 	}
 	opts.EventListener = &pebble.EventListener{
 		// Fail the DB, because Pebble would retry at once and for ever.
-		BackgroundError: func(err error) { db.fail(fmt.Errorf("write index: %w", err)) },
-		DataCorruption:  func(info pebble.DataCorruptionInfo) { db.fail(base.Corruptf("index: %v", info.Details)) },
-		FlushBegin: func(pebble.FlushInfo) {
-			db.flushing.Store(db.unflushed.Swap(0))
-			db.compactions.flushed.Store(true)
-		},
-		FlushEnd:          func(pebble.FlushInfo) { db.flushing.Store(0) },
+		BackgroundError:   func(err error) { db.fail(fmt.Errorf("write index: %w", err)) },
+		DataCorruption:    func(info pebble.DataCorruptionInfo) { db.fail(base.Corruptf("index: %v", info.Details)) },
+		FlushBegin:        func(pebble.FlushInfo) { db.flushing.Store(db.unflushed.Swap(0)) },
+		FlushEnd:          func(pebble.FlushInfo) { db.compactions.flushed.Add(max(db.flushing.Swap(0), 1)) },
 		CompactionBegin:   func(pebble.CompactionInfo) { db.compactions.begin() },
-		CompactionEnd:     func(pebble.CompactionInfo) { db.compactions.running.Add(-1) },
+		CompactionEnd:     func(pebble.CompactionInfo) { db.compactions.end() },
 		PossibleAPIMisuse: func(info pebble.PossibleAPIMisuseInfo) { o.Logger.Debugf("index: %v", info) },
 	}
 	for i := range opts.Levels {

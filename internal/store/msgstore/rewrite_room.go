@@ -41,15 +41,23 @@ func (db *DB) checkFlushRoom() error {
 	}
 }
 
+// holdsCommits reports whether commits must wait for the end of a pause, because much was flushed
+// during it. Pebble compacts the overlapping tables of level 0 all at once. If a purge ran on, its
+// deletes would gather there until that compaction never fits again.
+func (db *DB) holdsCommits() bool {
+	return db.compactions.isPaused() && db.compactions.flushed.Load()+db.flushing.Load() >= db.opts.MemTableSize/2
+}
+
 // giveBackTime is how long the tables of a cancelled compaction may keep their room.
 const giveBackTime = time.Second
 
 // compactions is the state of the index's compactions.
 type compactions struct {
 	running  atomic.Int32
+	ended    atomic.Uint64             // counts the compactions that have ended
 	written  atomic.Int64              // bytes since no compaction was running
 	pausedAt atomic.Pointer[time.Time] // nil unless compactions are paused
-	flushed  atomic.Bool               // a flush has begun since the pause did
+	flushed  atomic.Int64              // bytes of the flushes that have ended since the pause began
 	wake     func()                    // makes Pebble begin the compactions that wait
 }
 
@@ -59,6 +67,11 @@ func (c *compactions) begin() {
 	if c.running.Add(1) == 1 {
 		c.written.Store(0)
 	}
+}
+
+func (c *compactions) end() {
+	c.running.Add(-1)
+	c.ended.Add(1)
 }
 
 // Each attempt may write as many bytes as are free. So the pause is long unless the index has
@@ -71,11 +84,10 @@ const (
 // resume ends a pause that has lasted long enough.
 func (c *compactions) resume() {
 	pause := longPause
-	if c.flushed.Load() {
+	if c.flushed.Load() > 0 {
 		pause = shortPause
 	}
-	if at := c.pausedAt.Load(); at != nil && base.SystemClock.Now().Sub(*at) >= pause {
-		c.pausedAt.Store(nil)
+	if at := c.pausedAt.Load(); at != nil && base.SystemClock.Now().Sub(*at) >= pause && c.pausedAt.CompareAndSwap(at, nil) {
 		c.wake()
 	}
 }
@@ -83,7 +95,7 @@ func (c *compactions) resume() {
 // cancel pauses compactions, and returns the error with which Pebble gives one up quietly.
 func (c *compactions) cancel() error {
 	now := base.SystemClock.Now()
-	c.flushed.Store(false)
+	c.flushed.Store(0)
 	c.pausedAt.Store(&now)
 	return fmt.Errorf("the disk is nearly full: %w", pebble.ErrCancelledCompaction)
 }

@@ -1,0 +1,72 @@
+package msgstore
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/internal/state/msg"
+	"weir/internal/store/storedir"
+)
+
+// putLongKeys stores messages with subjects of their own, and moves their keys to the last level.
+func (c *crashingIndex) putLongKeys(n int) {
+	c.s.db.opts.SegmentSize = 256 << 10
+	random, key := rand.NewChaCha8([32]byte{}), make([]byte, 500)
+	for i := 1; i <= n; i++ {
+		random.Read(key)
+		c.must(c.s.Append(&msg.Message{Seq: uint64(i), Time: 1, Subject: fmt.Sprintf("%x", key)}))
+	}
+	c.save(0, 0)
+	c.must(pebbleOf(c.s.db).Compact(c.t.Context(), []byte{0}, []byte{255}, false))
+	synctest.Wait()
+}
+
+// purgeStep removes some of the oldest messages, and reports whether only ten are left.
+func (c *crashingIndex) purgeStep(most int) bool {
+	_, done, err := c.s.Purge(c.s.State().LastSeq-9, most)
+	c.must(err)
+	c.must(c.s.Commit(c.s.Applied() + 1))
+	synctest.Wait()
+	return done
+}
+
+// One compaction lacks room as a purge begins. The purge must not run away from the next ones.
+func TestPurgeWithKeepFreesAFullDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := new(tightDisk)
+		c := newCrashingIndex(t, disk.wrap)
+		c.putLongKeys(chunkSize)
+		disk.leave(2 << 20)
+		_ = c.s.db.compactions.cancel()
+		for !c.purgeStep(150) {
+			c.save(0, 0)
+		}
+		for range 3 {
+			time.Sleep(longPause)
+			c.save(0, 0)
+			synctest.Wait()
+		}
+		if n := storedir.Size(c.mem, "node/index"); n > 2<<20 {
+			t.Errorf("the index of ten messages takes %d bytes", n)
+		}
+		c.must(c.s.db.Close())
+	})
+}
+
+func TestPurgeKeepsNoReplacedTables(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCrashingIndex(t, plainFS)
+		c.putLongKeys(chunkSize)
+		for range 20 {
+			c.purgeStep(100)
+		}
+		c.purgeStep(1)
+		if n := pebbleOf(c.s.db).Metrics().Table.ZombieSize; n > 0 {
+			t.Errorf("replaced tables take %d bytes", n)
+		}
+		c.must(c.s.db.Close())
+	})
+}
