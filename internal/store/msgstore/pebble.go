@@ -166,6 +166,10 @@ const maxBaseLevel = 1 << 20
 // So on a small disk a compaction needs little room, and a purge drops most tables without one.
 const minTable = 64 << 10
 
+// maxUpperTable bounds the tables of the two levels that maxBaseLevel adds. Those of the last level
+// would otherwise be so large that each is rewritten several times for one flush.
+const maxUpperTable = 2 << 20
+
 func pebbleOptions(db *DB, log pebbleLogger) *pebble.Options {
 	o, fs := &db.opts, indexFS{db.opts.FS, db}
 	opts := &pebble.Options{
@@ -196,13 +200,13 @@ func pebbleOptions(db *DB, log pebbleLogger) *pebble.Options {
 		PossibleAPIMisuse: func(info pebble.PossibleAPIMisuseInfo) { o.Logger.Debugf("index: %v", info) },
 	}
 	for i := range opts.Levels {
+		opts.TargetFileSizes[i] = min(max(o.SegmentSize/4, minTable)<<i, maxUpperTable<<max(i-2, 0))
 		opts.Levels[i].FilterPolicy = bloom.FilterPolicy(10)
 		opts.Levels[i].FilterType = pebble.TableFilter
 		opts.Levels[i].BlockSize = 4 << 10 // most reads are of single keys, and not in the cache
 		opts.Levels[i].IndexBlockSize = 64 << 10
 		opts.Levels[i].Compression = func() *block.CompressionProfile { return block.FastestCompression }
 	}
-	opts.TargetFileSizes[0] = max(o.SegmentSize/4, minTable)
 	scheduler := stoppingScheduler{pebble.NewConcurrencyLimitSchedulerWithNoPeriodicGrantingForTest(), db}
 	opts.Experimental.CompactionScheduler, db.compactions.wake = scheduler, scheduler.wake
 	return opts
