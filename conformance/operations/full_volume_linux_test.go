@@ -25,8 +25,10 @@ type volumeLoad struct {
 	name   string
 	config jetstream.StreamConfig
 	next   func() *nats.Msg
-	free   func(context.Context, jetstream.JetStream, jetstream.Stream) error
+	free   wayOut
 }
+
+type wayOut func(context.Context, jetstream.JetStream, jetstream.Stream) error
 
 // longText makes the index grow faster than usual keys and ids do.
 func longText() (text string) {
@@ -42,29 +44,38 @@ func withLongID() *nats.Msg {
 	return &nats.Msg{Subject: "s.a", Header: nats.Header{"Nats-Msg-Id": {longText()}}}
 }
 
-func purgeAll(ctx context.Context, _ jetstream.JetStream, s jetstream.Stream) error {
-	return s.Purge(ctx)
+func byPurge(opts ...jetstream.StreamPurgeOpt) wayOut {
+	return func(ctx context.Context, _ jetstream.JetStream, s jetstream.Stream) error {
+		return s.Purge(ctx, opts...)
+	}
+}
+
+func byUpdate(change func(*jetstream.StreamConfig)) wayOut {
+	return func(ctx context.Context, js jetstream.JetStream, s jetstream.Stream) error {
+		config := s.CachedInfo().Config
+		change(&config)
+		_, err := js.UpdateStream(ctx, config)
+		return err
+	}
 }
 
 // A purge forgets no message ids, so it does not help a stream that has little else.
 var onlyIDs = jetstream.StreamConfig{Duplicates: 24 * time.Hour, MaxMsgs: 1000}
 
+var lastOfEach = jetstream.StreamConfig{MaxMsgsPerSubject: 1}
+
 var volumeLoads = []volumeLoad{
-	{"keys", jetstream.StreamConfig{MaxMsgsPerSubject: 1}, withLongKey, purgeAll},
-	{"ids", jetstream.StreamConfig{Duplicates: 24 * time.Hour}, withLongID, purgeAll},
-	{"large", jetstream.StreamConfig{}, func() *nats.Msg { return &nats.Msg{Subject: "s.a", Data: make([]byte, 100<<10)} }, purgeAll},
-	{"keep", jetstream.StreamConfig{MaxMsgsPerSubject: 1}, withLongKey, func(ctx context.Context, _ jetstream.JetStream, s jetstream.Stream) error {
-		return s.Purge(ctx, jetstream.WithPurgeKeep(1000))
-	}},
+	{"keys", lastOfEach, withLongKey, byPurge()},
+	{"ids", jetstream.StreamConfig{Duplicates: 24 * time.Hour}, withLongID, byPurge()},
+	{"large", jetstream.StreamConfig{}, func() *nats.Msg { return &nats.Msg{Subject: "s.a", Data: make([]byte, 100<<10)} }, byPurge()},
+	{"keep", lastOfEach, withLongKey, byPurge(jetstream.WithPurgeKeep(1000))},
+	{"subject", lastOfEach, withLongKey, byPurge(jetstream.WithPurgeSubject("s.*"), jetstream.WithPurgeKeep(1000))},
+	{"limit", lastOfEach, withLongKey, byUpdate(func(c *jetstream.StreamConfig) { c.MaxMsgs = 1000 })},
+	{"age", lastOfEach, withLongKey, byUpdate(func(c *jetstream.StreamConfig) { c.MaxAge, c.Duplicates = time.Second, time.Second })},
 	{"delete", onlyIDs, withLongID, func(ctx context.Context, js jetstream.JetStream, _ jetstream.Stream) error {
 		return js.DeleteStream(ctx, "S")
 	}},
-	{"window", onlyIDs, withLongID, func(ctx context.Context, js jetstream.JetStream, s jetstream.Stream) error {
-		config := s.CachedInfo().Config
-		config.Duplicates = time.Second
-		_, err := js.UpdateStream(ctx, config)
-		return err
-	}},
+	{"window", onlyIDs, withLongID, byUpdate(func(c *jetstream.StreamConfig) { c.Duplicates = time.Second })},
 }
 
 // TestFullVolume fills small volumes whose size is also max_file_store, as in the Helm chart. All

@@ -53,6 +53,9 @@ func (s *Store) Commit(applied uint64) error {
 	if err := s.db.awaitFlush(); err != nil {
 		return err
 	}
+	if err := s.awaitRoomForDeletes(); err != nil {
+		return err
+	}
 	if err := s.writeBuffer(); err != nil {
 		return err
 	}

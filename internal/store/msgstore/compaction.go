@@ -108,7 +108,7 @@ func (s *Store) compactSome() (more bool, err error) {
 	s.copying = c
 	size := c.size()
 	s.mu.Unlock()
-	if len(c.run) == 0 || !s.db.hasRoom(s.db.garbage.size(), size) {
+	if len(c.run) == 0 || !s.db.hasRoom(s.db.garbage.size(), size+s.db.toFlush()) {
 		return more, nil // the next Tidy asks again
 	}
 	fresh, err := c.copyLive()

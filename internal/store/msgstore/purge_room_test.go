@@ -1,8 +1,10 @@
 package msgstore
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,7 +16,7 @@ import (
 // putLongKeys stores messages with subjects of their own, and moves their keys to the last level.
 func (c *crashingIndex) putLongKeys(n int) {
 	c.s.db.opts.SegmentSize = 256 << 10
-	random, key := rand.NewChaCha8([32]byte{}), make([]byte, 500)
+	random, key := rand.NewChaCha8([32]byte{}), make([]byte, 300)
 	for i := 1; i <= n; i++ {
 		random.Read(key)
 		c.must(c.s.Append(&msg.Message{Seq: uint64(i), Time: 1, Subject: fmt.Sprintf("%x", key)}))
@@ -39,9 +41,9 @@ func TestPurgeWithKeepFreesAFullDisk(t *testing.T) {
 		disk := new(tightDisk)
 		c := newCrashingIndex(t, disk.wrap)
 		c.putLongKeys(chunkSize)
-		disk.leave(2 << 20)
+		disk.leave(3 << 19)
 		_ = c.s.db.compactions.cancel()
-		for !c.purgeStep(150) {
+		for !c.purgeStep(200) {
 			c.save(0, 0)
 		}
 		for range 3 {
@@ -56,12 +58,30 @@ func TestPurgeWithKeepFreesAFullDisk(t *testing.T) {
 	})
 }
 
+// A flush that waits for room would keep the store from being removed.
+func TestPurgeLeavesTheLastRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := new(tightDisk)
+		c := newCrashingIndex(t, disk.wrap)
+		c.putLongKeys(chunkSize)
+		disk.leave(1 << 20)
+		_, _, err := c.s.Purge(3000, chunkSize)
+		c.must(err)
+		if err := c.s.Commit(c.s.Applied() + 1); !errors.Is(err, syscall.ENOSPC) {
+			t.Errorf("deletes that do not fit are committed with the result %v", err)
+		}
+		c.must(c.s.db.Remove(1, 2))
+		_, err = c.s.db.Checkpoint()
+		c.must(errors.Join(err, c.s.db.Close()))
+	})
+}
+
 func TestPurgeKeepsNoReplacedTables(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCrashingIndex(t, plainFS)
 		c.putLongKeys(chunkSize)
 		for range 20 {
-			c.purgeStep(100)
+			c.purgeStep(150)
 		}
 		c.purgeStep(1)
 		if n := pebbleOf(c.s.db).Metrics().Table.ZombieSize; n > 0 {

@@ -1,6 +1,7 @@
 package msgstore
 
 import (
+	"errors"
 	"fmt"
 	"sync/atomic"
 	"syscall"
@@ -25,14 +26,55 @@ func (db *DB) hasRoom(taken, more int64) bool {
 	return err != nil || disk.TotalBytes == 0 || disk.AvailBytes >= uint64(more)+diskwatch.MustLeave(disk, uint64(taken+more))
 }
 
+// toFlush returns the bytes of the commits that are not yet in tables.
+func (db *DB) toFlush() int64 { return db.unflushed.Load() + db.flushing.Load() }
+
+// lastRoom is the room that commits leave, so that the server can start and remove a store.
+func (db *DB) lastRoom() int64 { return min(db.opts.MemTableSize/4, roomToOpen) }
+
+// deletesPatience is the longest delay of awaitRoomForDeletes.
+const deletesPatience = 5 * time.Second
+
+// awaitRoomForDeletes delays a Commit that removes many subjects from a nearly full disk, until the
+// index has compacted the earlier ones. With long subjects, one step of a purge is larger than a
+// memtable, and a few would take the whole reserve. It refuses a step that does not fit.
+func (s *Store) awaitRoomForDeletes() error {
+	db, size := s.db, int64(0)
+	for _, e := range s.shrunk {
+		if !e.inRun {
+			size += int64(len(e.subject))
+		}
+	}
+	if size < roomStep {
+		return nil
+	}
+	for waited := time.Duration(0); !db.hasRoom(0, db.toFlush()+backlogParts*size); waited += pacePause {
+		need := db.toFlush() + size + db.lastRoom()
+		if db.flushing.Load() == 0 && db.compactions.running.Load() == 0 && db.hasRoom(0, need) {
+			break
+		}
+		if waited >= deletesPatience {
+			if disk, err := db.opts.FS.GetDiskUsage(db.opts.Dir); err == nil && disk.AvailBytes < uint64(need) {
+				return fmt.Errorf("write index: %w", syscall.ENOSPC)
+			}
+			break
+		}
+		if err := errors.Join(db.failure(), s.lookup.close()); err != nil {
+			return err
+		}
+		if !base.Sleep(base.SystemClock, pacePause, db.closing) {
+			return ErrClosed
+		}
+	}
+	return nil
+}
+
 // checkFlushRoom refuses a Commit while compactions pause and the disk has little more room than
 // the next flushes need. The index would otherwise grow to the last byte, as when many keys expire.
-// The rest lets the server start, and remove a store.
 func (db *DB) checkFlushRoom() error {
-	rest := min(db.opts.MemTableSize/4, roomToOpen)
 	for {
 		at := db.compactions.pausedAt.Load()
-		if at == nil || db.hasRoom(0, db.unflushed.Load()+db.flushing.Load()+rest) {
+		if at == nil || db.hasRoom(0, db.toFlush()+db.lastRoom()) {
 			return nil
 		}
 		if base.SystemClock.Now().Sub(*at) >= giveBackTime || !base.Sleep(base.SystemClock, roomPause, db.closing) {
