@@ -52,7 +52,7 @@ var fates = []func(m *nats.Msg){
 }
 
 // TestDiskSpaceIsBounded states the bound of docs/planning.md: after any history and a rest, a
-// stream's files take at most one and a half times its bytes, plus 10 MiB.
+// stream's files take at most 1.75 times its bytes, plus 10 MiB.
 func TestDiskSpaceIsBounded(t *testing.T) {
 	const shrink = 32
 	for seed := range basetest.Rounds(6) {
