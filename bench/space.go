@@ -68,12 +68,14 @@ One server, two minutes after the load. This section has its own command:
 |---|---:|---:|
 %s
 Weir's [log and reserve](planning.md#size-the-disk) are left out. The writes are those that Linux
-counts for the process, scaled up from four minutes. They vary with the merges of the index that
-fall into that time. The file system's journal adds to them.
+counts for the process, scaled up from four minutes. These begin after 90 seconds of puts, in which
+the index merges the end of the load once. Rare deeper merges and the file system's journal add to
+the writes. nats-server's figure varies by a factor of two between runs.
 `
 
 const (
 	spaceRest    = 2 * time.Minute
+	spaceWarmUp  = 90 * time.Second // the first puts cause a merge that the load has left to do
 	spaceTrickle = 4 * time.Minute
 )
 
@@ -183,18 +185,22 @@ func (t *spaceTrial) stored() (int64, error) {
 
 // trickle repeats one of the row's messages each second, and returns the bytes written in a day.
 func (t *spaceTrial) trickle() (int64, error) {
-	before, err := t.written()
-	for end, tick := time.Now().Add(spaceTrickle), time.Tick(time.Second); err == nil && time.Now().Before(end); <-tick {
+	before, err := t.writtenAfter(spaceWarmUp)
+	if err != nil {
+		return 0, err
+	}
+	after, err := t.writtenAfter(spaceTrickle)
+	return (after - before) * int64(24*time.Hour/spaceTrickle), err
+}
+
+// writtenAfter puts a message each second for a time, and returns all that the server has written.
+func (t *spaceTrial) writtenAfter(d time.Duration) (bytes int64, err error) {
+	for end, tick := time.Now().Add(d), time.Tick(time.Second); err == nil && time.Now().Before(end); <-tick {
 		_, err = t.js.PublishMsg(t.ctx, t.next(rand.IntN(t.count)))
 	}
 	if err != nil {
 		return 0, err
 	}
-	after, err := t.written()
-	return (after - before) * int64(24*time.Hour/spaceTrickle), err
-}
-
-func (t *spaceTrial) written() (bytes int64, err error) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", t.node.PID()))
 	if err == nil {
 		_, rest, _ := strings.Cut(string(text), "\nwrite_bytes:")
