@@ -76,6 +76,26 @@ func TestPurgeLeavesTheLastRoom(t *testing.T) {
 	})
 }
 
+// Message ids are such keys. They all expire at once when a duplicate window is shortened.
+func TestRemovedKeysLeaveTheLastRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := new(tightDisk)
+		c := newCrashingIndex(t, disk.wrap)
+		disk.leave(1 << 20)
+		random, key := rand.NewChaCha8([32]byte{}), make([]byte, 600)
+		for range 3000 {
+			random.Read(key)
+			c.s.Unset(key)
+		}
+		if err := c.s.Commit(c.s.Applied() + 1); !errors.Is(err, syscall.ENOSPC) {
+			t.Errorf("deletes that do not fit are committed with the result %v", err)
+		}
+		c.must(c.s.db.Remove(1, 2))
+		_, err := c.s.db.Checkpoint()
+		c.must(errors.Join(err, c.s.db.Close()))
+	})
+}
+
 func TestPurgeKeepsNoReplacedTables(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCrashingIndex(t, plainFS)

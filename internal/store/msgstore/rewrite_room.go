@@ -35,11 +35,11 @@ func (db *DB) lastRoom() int64 { return min(db.opts.MemTableSize/4, roomToOpen) 
 // deletesPatience is the longest delay of awaitRoomForDeletes.
 const deletesPatience = 5 * time.Second
 
-// awaitRoomForDeletes delays a Commit that removes many subjects from a nearly full disk, until the
-// index has compacted the earlier ones. With long subjects, one step of a purge is larger than a
+// awaitRoomForDeletes delays a Commit that removes many subjects or keys from a nearly full disk,
+// until the index has compacted the earlier ones. If they are long, one step is larger than a
 // memtable, and a few would take the whole reserve. It refuses a step that does not fit.
 func (s *Store) awaitRoomForDeletes() error {
-	db, size := s.db, int64(0)
+	db, size := s.db, s.unsetBytes
 	for _, e := range s.shrunk {
 		if !e.inRun {
 			size += int64(len(e.subject))

@@ -10,6 +10,7 @@ type userKeys struct {
 	index       *DB
 	prefix      []byte              // of the store's keys in the index
 	changedKeys map[string]keyValue // since the last Commit
+	unsetBytes  int64               // the length of the keys that were removed since then
 	scratch     []byte
 	// loaded has the store's committed keys until ForgetKeys or the first Commit. If it is nil,
 	// they are read from the index.
@@ -33,6 +34,7 @@ func (u *userKeys) Set(key, value []byte) {
 // Unset removes a replicated key.
 func (u *userKeys) Unset(key []byte) {
 	u.changedKeys[string(key)] = keyValue{}
+	u.unsetBytes += int64(len(key))
 }
 
 // Get returns a copy of the value of key; false when it is not set.
@@ -123,5 +125,5 @@ func (u *userKeys) writeKeys(b batch) {
 		}
 	}
 	clear(u.changedKeys)
-	u.loaded = nil
+	u.loaded, u.unsetBytes = nil, 0
 }
