@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/base/basetest"
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/jetstream"
 	"weir/internal/protocol/api"
@@ -18,7 +17,7 @@ import (
 // stream has a publisher that never repeats a message.
 func TestPublishersDoNotNoticeBalancing(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
-		servers, streams := 6, basetest.Size(24, 60)
+		const servers, streams = 6, 60
 		r := servertest.StartAPICluster(t, servers)
 		for i := range streams {
 			name := fmt.Sprint("S", i)
