@@ -47,13 +47,15 @@ type Step struct {
 type phase int
 
 const (
-	freeSubjects phase = iota // updates of streams that give up subjects
+	freeSubjects phase = iota // updates of streams whose subjects go to others
 	updateStreams
 	createStreams
 	freeFilters // updates of consumers on work queues, whose filters must not overlap
 	createConsumers
 	keepInterest // updates of consumers that delete nothing
 	dropInterest
+	addSources    // streams that would drop unwanted messages get new ones once their readers exist
+	finishStreams // the same for subjects, and consumer_limits that the consumers had to meet first
 	beginInterest // streams get interest retention once their consumers and copies exist
 )
 
@@ -139,24 +141,19 @@ func (p *planner) planStream(e *streamEntry) {
 	if e.seen && e.finding == nil {
 		return
 	}
-	c, have, next := describe(&e.entry, e.file), p.have[e.name.Stream], p.next[e.name.Stream]
+	c := describe(&e.entry, e.file)
 	c.Refused = cmp.Or(c.Refused, p.checkStream(e))
+	switch cfg := e.file; {
+	case !e.seen:
+		if cfg.Retention == api.InterestRetention {
+			p.steps = append(p.steps, Step{c.Title, streamRequest("UPDATE", cfg), beginInterest})
+			cfg.Retention = api.LimitsRetention
+		}
+		p.steps = append(p.steps, Step{c.Title, streamRequest("CREATE", cfg), createStreams})
+	case e.changes():
+		c.Refused = cmp.Or(c.Refused, p.planUpdates(e))
+	}
 	p.changes = append(p.changes, c)
-	verb, cfg, when := "CREATE", e.file, createStreams
-	if e.seen {
-		if e.finding.Remedy == (Request{}) {
-			return
-		}
-		verb, cfg, when = "UPDATE", *next, updateStreams
-		if slices.ContainsFunc(have.Subjects, func(s string) bool { return !slices.Contains(next.Subjects, s) }) {
-			when = freeSubjects
-		}
-	}
-	if cfg.Retention == api.InterestRetention && (have == nil || have.Retention != api.InterestRetention) {
-		p.steps = append(p.steps, Step{c.Title, streamRequest("UPDATE", cfg), beginInterest})
-		cfg.Retention = api.LimitsRetention
-	}
-	p.steps = append(p.steps, Step{c.Title, streamRequest(verb, cfg), when})
 }
 
 var errSharedQueue = errors.New("it would take messages of a work queue before the queue's other new readers exist. Reload the servers first, which create them safely")
@@ -224,7 +221,7 @@ func (p *planner) planConsumer(e *consumerEntry) {
 	p.changes = append(p.changes, c)
 	switch {
 	case !e.seen:
-		p.steps = append(p.steps, Step{c.Title, e.creation, createConsumers})
+		p.steps = append(p.steps, Step{c.Title, consumerRequest(e.name.Stream, api.ActionCreate, withLimitsOf(p.next[e.name.Stream], e.file)), createConsumers})
 	case e.finding.Remedy == Request{}:
 	case p.next[e.name.Stream].Retention == api.WorkQueueRetention:
 		p.steps = append(p.steps, Step{c.Title, e.finding.Remedy, freeFilters})

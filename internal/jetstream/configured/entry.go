@@ -97,6 +97,13 @@ func checkConsumer(file api.ConsumerConfig, of *api.StreamConfig) (api.ConsumerC
 	return want, refused
 }
 
+// withLimitsOf fills in the defaults of a stream, which may get them only after its consumers.
+func withLimitsOf(of *api.StreamConfig, cfg api.ConsumerConfig) api.ConsumerConfig {
+	cfg.MaxAckPending = cmp.Or(cfg.MaxAckPending, of.ConsumerLimits.MaxAckPending)
+	cfg.InactiveThreshold = cmp.Or(cfg.InactiveThreshold, max(of.ConsumerLimits.InactiveThreshold, 0))
+	return cfg
+}
+
 func asError(refused *apierr.Error) error {
 	if refused == nil {
 		return nil
@@ -186,5 +193,5 @@ func (e *consumerEntry) compare(have *api.ConsumerConfig, of *api.StreamConfig) 
 		cfg.PauseUntil, cfg.MaxAckPending, cfg.MaxRequestBatch = file.PauseUntil, file.MaxAckPending, file.MaxRequestBatch
 	}
 	list := differences(e.wording, *have, next, alone, releasingSettings(have, &next, of))
-	return e.differing(list, consumerRequest(e.name.Stream, api.ActionUpdate, asked), cmp.Or(unreadable, refused))
+	return e.differing(list, consumerRequest(e.name.Stream, api.ActionUpdate, withLimitsOf(of, asked)), cmp.Or(unreadable, refused))
 }

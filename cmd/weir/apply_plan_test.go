@@ -1,0 +1,53 @@
+package main
+
+import (
+	"testing"
+	"time"
+
+	"weir/internal/host/virtual/virtualtest"
+)
+
+// applies checks that one run applies a file.
+func (s *site) applies(streams string, texts ...string) {
+	s.t.Helper()
+	s.apply(nil, s.declaring(streams)+"--force", 0, texts...)
+	s.apply(nil, s.declaring(streams), 0, "Nothing to change.")
+}
+
+// refuses checks that a file is refused before any request changes something.
+func (s *site) refuses(streams, why string) {
+	s.t.Helper()
+	s.apply(nil, s.declaring(streams)+"--force", 1, why, "so nothing was changed")
+}
+
+func TestApplyAddsSubjectsAndSourcesAfterTheirConsumers(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startConfigured(t, t.TempDir(), "", `O {}, S { retention: interest, consumers { a { filter_subject: S } } }`)
+		s.publish("O", 3, "copied")
+		const rest = "subjects: [S, T], sources { name: O }, consumers { b { filter_subjects: [O, T] } } }"
+		s.apply(nil, s.declaring("S { max_consumers: 1, "+rest)+"--force", 1, "maximum consumers")
+		if m, err := s.app.Request("T", nil, time.Second); err == nil {
+			t.Errorf("a message that no consumer wants yet is answered with %s", m.Data)
+		}
+		s.applies("S { max_consumers: 2, " + rest)
+		s.publish("T", 2, "order")
+		s.comesTo("S", "copied", words{"copied": 3, "order": 2})
+	})
+}
+
+func TestApplyMovesSubjects(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startConfigured(t, t.TempDir(), "", `A { subjects: [A, x] }, B { subjects: "b.*" }, C {}, D {}`)
+		s.applies("A { subjects: [A, b.1] }, B { subjects: [b.2, x] }")
+		s.refuses("C { subjects: D }, D { subjects: C }", "in one run")
+		s.applies("C { subjects: D }, D { subjects: E }")
+	})
+}
+
+func TestApplyLowersLimitsAfterTheConsumers(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startConfigured(t, t.TempDir(), "", `S { consumers { a {}, b {} } }`)
+		s.applies("S { consumer_limits { max_ack_pending: 10 }, consumers { a { max_ack_pending: 10 }, b { max_ack_pending: 5 }, c {} } }")
+		s.applies("S { consumer_limits { max_ack_pending: 20 }, consumers { a { max_ack_pending: 20 } } }")
+	})
+}
