@@ -51,3 +51,10 @@ func TestApplyLowersLimitsAfterTheConsumers(t *testing.T) {
 		s.applies("S { consumer_limits { max_ack_pending: 20 }, consumers { a { max_ack_pending: 20 } } }")
 	})
 }
+
+func TestApplyRefusesFixedOptionsOfAConsumerWithAStatus(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startConfigured(t, t.TempDir(), "", `S { consumers { c { metadata { weir.fair_by: "subject:1", weir.retry_after: "1s" } } } }`)
+		s.refuses(`S { consumers { c { metadata { weir.fair_by: "header:T" } } } }`, "weir.fair_by cannot be updated")
+	})
+}

@@ -184,7 +184,8 @@ func (e *consumerEntry) compare(have *api.ConsumerConfig, of *api.StreamConfig) 
 	if refused == nil {
 		options, _ := consumer.ParseOptions(&next) // checkConsumer has parsed them
 		_, refused = consumer.CheckUpdate(have, &asked, next)
-		if old, unknown := consumer.ParseOptions(have); unknown == nil {
+		stored, _ := overlay(*have, file, func(string) bool { return false }) // without the status keys of an info
+		if old, unknown := consumer.ParseOptions(&stored); unknown == nil {
 			refused = cmp.Or(refused, consumer.FollowOptions(old, options))
 		}
 	}
