@@ -45,6 +45,17 @@ func (a *liveAccount) Consumer(stream, name string) (*api.ConsumerConfig, error)
 	return q.Config, err
 }
 
+func (a *liveAccount) Consumers(stream string) (list []*api.ConsumerInfo) {
+	for offset := 0; ; {
+		var page api.ConsumerListResponse
+		a.askIfAllowed(a.login.apiSubject("CONSUMER.LIST."+stream), api.PagedRequest{Offset: offset}, &page)
+		list, offset = append(list, page.Consumers...), offset+page.Limit
+		if offset >= page.Total || page.Limit == 0 {
+			return list
+		}
+	}
+}
+
 func (a *liveAccount) Taking(subject string) ([]string, bool) {
 	var page api.StreamNamesResponse
 	answered := a.askIfAllowed(a.login.apiSubject("STREAM.NAMES"), map[string]string{"subject": subject}, &page)

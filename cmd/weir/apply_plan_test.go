@@ -58,3 +58,13 @@ func TestApplyRefusesFixedOptionsOfAConsumerWithAStatus(t *testing.T) {
 		s.refuses(`S { consumers { c { metadata { weir.fair_by: "header:T" } } } }`, "weir.fair_by cannot be updated")
 	})
 }
+
+func TestApplyChecksConsumersAgainstThoseThatExist(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startConfigured(t, t.TempDir(), "", `Q { subjects: [Q, R], retention: workqueue, consumers { c {} } }, IDLE { retention: workqueue }`)
+		s.refuses("Q { retention: workqueue, max_msgs: 2, consumers { renamed {} } }", "overlap with consumer c")
+		s.refuses("IDLE { max_msgs: 2, consumers { c { ack_policy: none } } }", "explicit ack")
+		s.refuses("Q { consumer_limits { max_ack_pending: 5 } }", "consumer c exceeds")
+		s.applies("Q { consumers { d { filter_subject: R }, c { filter_subject: Q } } }")
+	})
+}

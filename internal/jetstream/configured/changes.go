@@ -19,6 +19,8 @@ type Account interface {
 	// Stream and Consumer return nil if there is none of that name.
 	Stream(name string) (*api.StreamConfig, error)
 	Consumer(stream, name string) (*api.ConsumerConfig, error)
+	// Consumers lists those of a stream, as far as the client may ask that.
+	Consumers(stream string) []*api.ConsumerInfo
 	// Taking names the streams whose subjects overlap with one, if the client may ask that.
 	Taking(subject string) (streams []string, known bool)
 	// Held returns why a missing stream must not be created empty, or nil.
@@ -82,9 +84,10 @@ func Changes(streams []config.Stream, acc Account) ([]Change, []Step, error) {
 		}
 	}
 	for _, e := range p.entries {
-		p.planStream(e)
+		all := p.consumersAfter(e)
+		p.planStream(e, all)
 		for _, c := range e.consumers {
-			p.planConsumer(c)
+			p.planConsumer(c, all)
 		}
 	}
 	slices.SortStableFunc(p.steps, func(a, b Step) int { return cmp.Compare(a.phase, b.phase) })
@@ -137,12 +140,32 @@ func describe(e *entry, file any) Change {
 	return c
 }
 
-func (p *planner) planStream(e *streamEntry) {
+// consumersAfter returns the consumers of a stream after all steps. It asks for those that the file
+// lacks only if they can be in the way.
+func (p *planner) consumersAfter(e *streamEntry) []*consumerEntry {
+	all, have := slices.Clone(e.consumers), p.have[e.name.Stream]
+	if have == nil || have.Retention != api.WorkQueueRetention && have.ConsumerLimits == p.next[e.name.Stream].ConsumerLimits {
+		return all
+	}
+	for _, info := range p.Consumers(e.name.Stream) {
+		if info.Config != nil && !slices.ContainsFunc(e.consumers, func(c *consumerEntry) bool { return c.name.Consumer == info.Name }) {
+			all = append(all, &consumerEntry{entry: entry{name: Name{Consumer: info.Name}}, next: *info.Config})
+		}
+	}
+	return all
+}
+
+func (p *planner) planStream(e *streamEntry, consumers []*consumerEntry) {
 	if e.seen && e.finding == nil {
 		return
 	}
 	c := describe(&e.entry, e.file)
 	c.Refused = cmp.Or(c.Refused, p.checkStream(e))
+	for _, x := range consumers {
+		if c.Refused == nil && e.changes() && !consumer.Within(&x.next, &p.next[e.name.Stream].ConsumerLimits) {
+			c.Refused = fmt.Errorf("consumer %s exceeds its consumer_limits", x.name.Consumer)
+		}
+	}
 	switch cfg := e.file; {
 	case !e.seen:
 		if cfg.Retention == api.InterestRetention {
@@ -208,11 +231,29 @@ func (p *planner) taking(s string) (streams []string, known bool) {
 	return streams, known
 }
 
-func (p *planner) planConsumer(e *consumerEntry) {
+// checkFit returns why a new or changed consumer does not fit to its stream or the other consumers.
+func (e *consumerEntry) checkFit(of *api.StreamConfig, all []*consumerEntry) error {
+	if _, refused := checkConsumer(e.file, of); refused != nil && !e.seen {
+		return refused
+	}
+	if of.Retention != api.WorkQueueRetention || !e.changes() {
+		return nil
+	}
+	isWorker := func(c *consumerEntry) bool { return !c.next.Direct && !c.next.Sourcing }
+	for _, other := range all {
+		if other != e && isWorker(e) && isWorker(other) && filtersOverlap(&e.next, &other.next) {
+			return fmt.Errorf("on a work queue it needs a filter that does not overlap with consumer %s", other.name.Consumer)
+		}
+	}
+	return nil
+}
+
+func (p *planner) planConsumer(e *consumerEntry, all []*consumerEntry) {
 	if e.seen && e.finding == nil {
 		return
 	}
 	c := describe(&e.entry, e.file)
+	c.Refused = cmp.Or(c.Refused, e.checkFit(p.next[e.name.Stream], all))
 	if to := e.file.Metadata[consumer.DeadLetterOption]; to != "" && (!e.seen || e.have.Metadata[consumer.DeadLetterOption] != to) {
 		if taking, known := p.taking(to); known || len(taking) > 0 {
 			c.Refused = cmp.Or(c.Refused, e.checkLetters(to, taking))

@@ -71,8 +71,11 @@ func (e *streamEntry) overlaps(other *streamEntry) bool {
 }
 
 func (e *consumerEntry) overlaps(other *consumerEntry) bool {
-	own, theirs := e.file.Filters(), other.file.Filters()
-	return other.invalid == nil && (len(own) == 0 || len(theirs) == 0 || overlap(own, theirs))
+	return other.invalid == nil && filtersOverlap(&e.file, &other.file)
+}
+
+func filtersOverlap(a, b *api.ConsumerConfig) bool {
+	return len(a.Filters()) == 0 || len(b.Filters()) == 0 || overlap(a.Filters(), b.Filters())
 }
 
 func overlap(a, b []string) bool {

@@ -41,6 +41,7 @@ type consumerEntry struct {
 	entry
 	file api.ConsumerConfig
 	have *api.ConsumerConfig // as it was last seen
+	next api.ConsumerConfig  // the result of its creation or update
 }
 
 // entriesOf lists mirrors last, because a new mirror takes a setting from its origin.
@@ -71,7 +72,7 @@ func newStreamEntry(s *config.Stream) *streamEntry {
 	e.invalid = cmp.Or(s.Unknown, asError(refused))
 	for _, c := range s.Consumers {
 		_, refused := checkConsumer(c.Config, &e.want)
-		e.consumers = append(e.consumers, &consumerEntry{file: c.Config, entry: entry{
+		e.consumers = append(e.consumers, &consumerEntry{file: c.Config, next: c.Config, entry: entry{
 			name: Name{s.Account, name, c.Config.Name}, creation: consumerRequest(name, api.ActionCreate, c.Config),
 			invalid: cmp.Or(c.Unknown, asError(refused)), unknown: c.Unknown, wording: c.Wording(),
 		}})
@@ -193,6 +194,7 @@ func (e *consumerEntry) compare(have *api.ConsumerConfig, of *api.StreamConfig) 
 	for _, cfg := range []*api.ConsumerConfig{&next, &alone} {
 		cfg.PauseUntil, cfg.MaxAckPending, cfg.MaxRequestBatch = file.PauseUntil, file.MaxAckPending, file.MaxRequestBatch
 	}
+	e.next = next
 	list := differences(e.wording, *have, next, alone, releasingSettings(have, &next, of))
 	return e.differing(list, consumerRequest(e.name.Stream, api.ActionUpdate, withLimitsOf(of, asked)), cmp.Or(unreadable, refused))
 }
