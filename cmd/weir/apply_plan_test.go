@@ -68,3 +68,11 @@ func TestApplyChecksConsumersAgainstThoseThatExist(t *testing.T) {
 		s.applies("Q { consumers { d { filter_subject: R }, c { filter_subject: Q } } }")
 	})
 }
+
+func TestApplyResetsWithNull(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startConfigured(t, t.TempDir(), "", `S { duplicate_window: "10m", consumers { c { max_ack_pending: 5, max_batch: 3 } } }`)
+		s.applies("S { duplicate_window: null, consumers { c { max_ack_pending: null, max_batch: null } } }",
+			"duplicate_window: 10m -> 2m", "max_ack_pending: 5 -> 1000", "max_batch: 3 -> not set")
+	})
+}

@@ -156,7 +156,7 @@ func (e *streamEntry) compare(have *api.StreamConfig) (f *Finding, next api.Stre
 	for _, from := range e.file.Sources {
 		file.Sources = append(file.Sources, withTimesOf(have, from))
 	}
-	if file.Duplicates == 0 && (file.MaxAge == 0 || have.Duplicates <= file.MaxAge) {
+	if file.Duplicates == 0 && !e.wording.Names("duplicate_window") && (file.MaxAge == 0 || have.Duplicates <= file.MaxAge) {
 		file.Duplicates = have.Duplicates
 	}
 	asked, unreadable := overlay(*have, file, func(setting string) bool {
@@ -174,9 +174,16 @@ func (e *streamEntry) compare(have *api.StreamConfig) (f *Finding, next api.Stre
 // Its update changes only the settings that the file names.
 func (e *consumerEntry) compare(have *api.ConsumerConfig, of *api.StreamConfig) *Finding {
 	file := e.file
-	file.PauseUntil = have.PauseUntil
-	file.MaxAckPending = cmp.Or(file.MaxAckPending, have.MaxAckPending)
-	file.MaxRequestBatch = cmp.Or(file.MaxRequestBatch, have.MaxRequestBatch)
+	keepUnnamed := func(cfg *api.ConsumerConfig) {
+		cfg.PauseUntil = have.PauseUntil
+		if !e.wording.Names("max_ack_pending") {
+			cfg.MaxAckPending = have.MaxAckPending
+		}
+		if !e.wording.Names("max_batch") {
+			cfg.MaxRequestBatch = have.MaxRequestBatch
+		}
+	}
+	keepUnnamed(&file)
 	namesFilter := e.wording.Names("filter_subject") || e.wording.Names("filter_subjects")
 	asked, unreadable := overlay(*have, file, func(setting string) bool {
 		return e.wording.Names(setting) || setting == "name" || setting == "durable_name" || (namesFilter && strings.HasPrefix(setting, "filter_"))
@@ -191,9 +198,8 @@ func (e *consumerEntry) compare(have *api.ConsumerConfig, of *api.StreamConfig) 
 		}
 	}
 	alone, _ := checkConsumer(file, of) // no request asks for that
-	for _, cfg := range []*api.ConsumerConfig{&next, &alone} {
-		cfg.PauseUntil, cfg.MaxAckPending, cfg.MaxRequestBatch = file.PauseUntil, file.MaxAckPending, file.MaxRequestBatch
-	}
+	keepUnnamed(&next)
+	keepUnnamed(&alone)
 	e.next = next
 	list := differences(e.wording, *have, next, alone, releasingSettings(have, &next, of))
 	return e.differing(list, consumerRequest(e.name.Stream, api.ActionUpdate, withLimitsOf(of, asked)), cmp.Or(unreadable, refused))
