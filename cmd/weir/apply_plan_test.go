@@ -76,3 +76,14 @@ func TestApplyResetsWithNull(t *testing.T) {
 			"duplicate_window: 10m -> 2m", "max_ack_pending: 5 -> 1000", "max_batch: 3 -> not set")
 	})
 }
+
+func TestApplyKeepsAStreamForDeadLetters(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startConfigured(t, t.TempDir(), "", `S { consumers { c { metadata { weir.dead_letter: DEAD } } } }, DEAD { retention: interest }`)
+		s.refuses("S { consumers { c { metadata { weir.dead_letter: DEAD } } } }, DEAD { subjects: dlq }", "no stream takes its dead letters")
+		s.refuses("S { consumers { c {} } }, DEAD { subjects: dlq }", "no stream takes its dead letters")
+		const moved = "S { consumers { c { metadata { weir.dead_letter: dlq } } } }, "
+		s.refuses(moved+"DEAD { subjects: dlq, consumers { audit {} } }", "only at the end of this run")
+		s.applies(moved + "DEAD { subjects: dlq }")
+	})
+}

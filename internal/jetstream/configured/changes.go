@@ -248,17 +248,41 @@ func (e *consumerEntry) checkFit(of *api.StreamConfig, all []*consumerEntry) err
 	return nil
 }
 
+// checkLettersOf checks the subject of a consumer's dead letters, if the steps change that subject,
+// the consumer's filters, or the streams that take it.
+func (p *planner) checkLettersOf(e *consumerEntry) error {
+	to := e.next.Metadata[consumer.DeadLetterOption]
+	if to == "" {
+		return nil
+	}
+	takes := func(cfg *api.StreamConfig) bool { return cfg != nil && overlap(cfg.Subjects, []string{to}) }
+	affected := !e.seen || e.have.Metadata[consumer.DeadLetterOption] != to || !slices.Equal(e.have.Filters(), e.next.Filters())
+	for _, s := range p.entries {
+		before, after := takes(p.have[s.name.Stream]), takes(p.next[s.name.Stream])
+		if after && !before && e.changes() && p.awaitsReaders(s) {
+			return fmt.Errorf("%s takes its dead letters only at the end of this run. Apply the file without this change first", s.title())
+		}
+		affected = affected || before != after
+	}
+	if !affected {
+		return nil
+	}
+	if taking, known := p.taking(to); known || len(taking) > 0 {
+		return e.checkLetters(to, taking)
+	}
+	return nil
+}
+
 func (p *planner) planConsumer(e *consumerEntry, all []*consumerEntry) {
+	refused := cmp.Or(e.checkFit(p.next[e.name.Stream], all), p.checkLettersOf(e))
 	if e.seen && e.finding == nil {
+		if refused != nil {
+			p.changes = append(p.changes, Change{Title: e.title(), Refused: refused})
+		}
 		return
 	}
 	c := describe(&e.entry, e.file)
-	c.Refused = cmp.Or(c.Refused, e.checkFit(p.next[e.name.Stream], all))
-	if to := e.file.Metadata[consumer.DeadLetterOption]; to != "" && (!e.seen || e.have.Metadata[consumer.DeadLetterOption] != to) {
-		if taking, known := p.taking(to); known || len(taking) > 0 {
-			c.Refused = cmp.Or(c.Refused, e.checkLetters(to, taking))
-		}
-	}
+	c.Refused = cmp.Or(c.Refused, refused)
 	p.changes = append(p.changes, c)
 	switch {
 	case !e.seen:
@@ -276,14 +300,10 @@ func (p *planner) planConsumer(e *consumerEntry, all []*consumerEntry) {
 // checkLetters returns why the API would refuse the subject of a consumer's dead letters, given the
 // streams that take it.
 func (e *consumerEntry) checkLetters(to string, taking []string) error {
-	filters := e.file.Filters()
-	if len(filters) == 0 && e.seen {
-		filters = e.have.Filters()
-	}
 	switch {
 	case len(taking) == 0:
 		return fmt.Errorf("no stream takes its dead letters on %s", to)
-	case slices.Contains(taking, e.name.Stream) && subject.NewFilter(filters...).Match(to):
+	case slices.Contains(taking, e.name.Stream) && subject.NewFilter(e.next.Filters()...).Match(to):
 		return fmt.Errorf("it would get its own dead letters from %s", to)
 	}
 	return nil
