@@ -67,16 +67,16 @@ func (a *liveAccount) Held(stream string) error {
 	if a.status == nil && a.isDirect() {
 		a.askIfAllowed("$SYS.REQ.ACCOUNT.PING.STATUSZ", struct{}{}, &struct{ Data **problems.Status }{&a.status})
 	}
-	complete := a.status != nil
+	searched := false // the servers look only for the streams of the file that they have loaded
 	for _, g := range cmp.Or(a.status, new(problems.Status)).Groups {
-		complete = complete && (g.Kind != problems.ConfiguredMissing || g.Count == len(g.Problems))
 		for _, p := range g.Problems {
+			searched = searched || p.Kind == problems.ConfiguredMissing && p.Stream == stream && p.Consumer == ""
 			if p.Stream == stream && p.AwaitsMessages() {
 				return errors.New("its messages may be in backups or in the store of nats-server. See weir status")
 			}
 		}
 	}
-	if !complete && a.hasBackups {
+	if !searched && a.hasBackups {
 		return errors.New("it is not known whether the backups have its messages. Reload the servers, which look there before they create it")
 	}
 	return nil

@@ -87,3 +87,15 @@ func TestApplyKeepsAStreamForDeadLetters(t *testing.T) {
 		s.applies(moved + "DEAD { subjects: dlq }")
 	})
 }
+
+func TestApplyBeforeAReloadLeavesAStreamToItsRestore(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startConfigured(t, t.TempDir(), "", `S {}`)
+		s.publish("S", 3, "order")
+		s.saved()
+		s.Shutdown()
+		s = startConfigured(t, s.bucket, "", "")
+		s.apply(nil, "--force -c "+writeConf(t, s.withStreams("", "S {}")), 1, "Reload the servers")
+		s.restore("S", 0, "S restored: 3 messages")
+	})
+}

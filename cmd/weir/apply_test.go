@@ -24,9 +24,10 @@ func (s *site) apply(input io.Reader, args string, status int, texts ...string) 
 	return expectOutput(s.t, got, out.String(), status, texts...)
 }
 
-// declaring returns the flag for a file with some streams, which the server has not loaded.
+// declaring returns the flag for a file with some streams and no backups. The server has not loaded it.
 func (s *site) declaring(streams string) string {
-	return "-c " + writeConf(s.t, s.withStreams("", streams)) + " "
+	text, _, _ := strings.Cut(s.withStreams("", streams), "backups {")
+	return "-c " + writeConf(s.t, text) + " "
 }
 
 type readerFunc func([]byte) (int, error)
