@@ -150,7 +150,8 @@ func (c *applyCommand) printChanges(changes []configured.Change) (sum changeSum)
 				text = d.Want
 			case d.Unnamed:
 				text = d.Is + " (stays, because the file does not name it)"
-			case d.Deletes:
+			}
+			if d.Deletes {
 				text, sum.warning = text+" (can delete messages)", "This can delete messages."
 			}
 			fmt.Fprintf(c.stdout, "    %s: %s\n", visibleWord(d.Key), visibleWord(text))

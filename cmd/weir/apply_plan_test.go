@@ -1,6 +1,7 @@
 package main
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -97,5 +98,32 @@ func TestApplyBeforeAReloadLeavesAStreamToItsRestore(t *testing.T) {
 		s = startConfigured(t, s.bucket, "", "")
 		s.apply(nil, "--force -c "+writeConf(t, s.withStreams("", "S {}")), 1, "Reload the servers")
 		s.restore("S", 0, "S restored: 3 messages")
+	})
+}
+
+func TestApplyWarnsOfEachChangeThatCanDelete(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startConfigured(t, t.TempDir(), "", `S {}, Q { retention: workqueue }, I { subjects: [I, J], retention: interest, consumers { c {} } }`)
+		for streams, warns := range map[string]bool{
+			"COPY { sources { name: Q } }":                true,
+			"COPY { mirror { name: I } }":                 true,
+			"S { sources { name: Q } }":                   true,
+			"COPY { sources { name: S } }":                false,
+			`S { max_age: "1h" }`:                         true,
+			"S { retention: interest }":                   true,
+			"I { retention: limits }":                     false,
+			"I { consumers { c { filter_subject: J } } }": true,
+		} {
+			if out := s.apply(strings.NewReader("n\n"), s.declaring(streams), 1, "[y/N]"); strings.Contains(out, "This can delete messages") != warns {
+				t.Errorf("%s:\n%s", streams, out)
+			}
+		}
+	})
+}
+
+func TestApplyWidensFiltersBeforeItNarrowsOthers(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startConfigured(t, t.TempDir(), "", `S { subjects: [x, y, z], retention: interest, consumers { a { filter_subjects: [x, y] }, b { filter_subject: z } } }`)
+		s.applies("S { consumers { a { filter_subject: x }, b { filter_subjects: [y, z] } } }", "Applied consumer S > b.\nApplied consumer S > a.")
 	})
 }

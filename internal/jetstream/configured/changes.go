@@ -160,7 +160,13 @@ func (p *planner) planStream(e *streamEntry, consumers []*consumerEntry) {
 		return
 	}
 	c := describe(&e.entry, e.file)
-	c.Refused = cmp.Or(c.Refused, p.checkStream(e))
+	drains, err := p.drainsOrigin(e)
+	c.Refused = cmp.Or(c.Refused, err, p.checkStream(e))
+	for i, d := range c.Differences {
+		if drains && (d.Key == "sources" || d.Key == "mirror") {
+			c.Differences[i].Deletes = true
+		}
+	}
 	for _, x := range consumers {
 		if c.Refused == nil && e.changes() && !consumer.Within(&x.next, &p.next[e.name.Stream].ConsumerLimits) {
 			c.Refused = fmt.Errorf("consumer %s exceeds its consumer_limits", x.name.Consumer)
@@ -209,6 +215,19 @@ func (p *planner) checkStream(e *streamEntry) error {
 		return errSealed
 	}
 	return p.Held(e.name.Stream)
+}
+
+// drainsOrigin reports whether a stream begins to copy one that deletes the messages that were read.
+func (p *planner) drainsOrigin(e *streamEntry) (bool, error) {
+	for _, o := range e.origins {
+		if !p.isNewCopy(e, o) {
+			continue
+		}
+		if origin, err := p.Stream(o.name.Stream); err != nil || origin != nil && origin.Retention != api.LimitsRetention {
+			return err == nil, err
+		}
+	}
+	return false, nil
 }
 
 // isNewCopy reports whether a stream is to copy an origin in a way in which it does not yet.
