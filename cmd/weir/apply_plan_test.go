@@ -127,3 +127,11 @@ func TestApplyWidensFiltersBeforeItNarrowsOthers(t *testing.T) {
 		s.applies("S { consumers { a { filter_subject: x }, b { filter_subjects: [y, z] } } }", "Applied consumer S > b.\nApplied consumer S > a.")
 	})
 }
+
+func TestApplyDoesNotIgnoreAckWait(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startConfigured(t, t.TempDir(), "", `S { consumers { c { backoff: ["1s", "5s"], max_deliver: 4 } } }`)
+		s.refuses(`S { consumers { c { ack_wait: "1m" } } }`, "backoff: null")
+		s.applies(`S { consumers { c { ack_wait: "1m", backoff: null } } }`, "ack_wait: 1s -> 1m")
+	})
+}

@@ -200,6 +200,10 @@ func (e *consumerEntry) compare(have *api.ConsumerConfig, of *api.StreamConfig) 
 	alone, _ := checkConsumer(file, of) // no request asks for that
 	keepUnnamed(&next)
 	keepUnnamed(&alone)
+	if len(next.BackOff) > 0 && !e.wording.Names("backoff") && file.AckWait != 0 && file.AckWait != next.AckWait {
+		next.AckWait = file.AckWait
+		refused = cmp.Or(refused, apierr.JSConsumerCreateErrF(`its backoff replaces ack_wait: add "backoff: null", or remove ack_wait`))
+	}
 	e.next = next
 	list := differences(e.wording, *have, next, alone, releasingSettings(have, &next, of))
 	return e.differing(list, consumerRequest(e.name.Stream, api.ActionUpdate, withLimitsOf(of, asked)), cmp.Or(unreadable, refused))
