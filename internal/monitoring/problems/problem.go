@@ -308,7 +308,8 @@ func (r *Report) include(other *Report, keep func(account string) bool) {
 }
 
 // Of returns the report with the problems of some accounts. With servers, it keeps the problems
-// that belong to no account, too. Without, it is fit for an account's users.
+// that belong to no account, too. Without, it is fit for an account's users. It never has the path
+// or the text of the configuration, because the console shows it to the users of those accounts.
 func (r Report) Of(accounts []string, servers bool) Report {
 	all := r
 	r.Problems, r.Omitted = []Problem{}, nil
@@ -317,12 +318,14 @@ func (r Report) Of(accounts []string, servers bool) Report {
 	})
 	if !servers {
 		r.Activity = Activity{}
-		for i := range r.Problems {
-			p := &r.Problems[i]
+	}
+	for i := range r.Problems {
+		p := &r.Problems[i]
+		if !servers || p.Kind == ReloadFailed {
 			p.Detail = ""
-			if strings.HasPrefix(p.Command, applyFile) { // only operators see paths
-				p.Command = applyFile + "FILE"
-			}
+		}
+		if strings.HasPrefix(p.Command, applyFile) {
+			p.Command = applyFile + "FILE"
 		}
 	}
 	return r
