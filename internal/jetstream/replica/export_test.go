@@ -88,3 +88,10 @@ func (s *Stream) BreakOffCatchUp(lost error) error {
 	})
 	return err
 }
+
+// AskRunner sends step 1 or step 3 of a cancellation to a runner on this node, and reports whether
+// the answer names it.
+func (s *Stream) AskRunner(ctx context.Context, id, epoch uint64, token string, release bool) (bool, error) {
+	found, err := s.withholdHere(ctx, &withholdRequest{Token: token, Seq: 1, Runners: []appointed{{ID: id, Epoch: epoch}}, Release: release})
+	return found[id] != runner.Unsure, err
+}
