@@ -24,7 +24,7 @@ func (s *site) apply(input io.Reader, args string, status int, texts ...string) 
 	return expectOutput(s.t, got, out.String(), status, texts...)
 }
 
-// declaring returns the flag for a file with some streams and no backups. The server has not loaded it.
+// declaring returns the flag for a file with streams and no backups, which no server has loaded.
 func (s *site) declaring(streams string) string {
 	text, _, _ := strings.Cut(s.withStreams("", streams), "backups {")
 	return "-c " + writeConf(s.t, text) + " "

@@ -217,7 +217,7 @@ func (p *planner) checkStream(e *streamEntry) error {
 	return p.Held(e.name.Stream)
 }
 
-// drainsOrigin reports whether a stream begins to copy one that deletes the messages that were read.
+// drainsOrigin reports whether a stream begins to copy one that deletes what was read.
 func (p *planner) drainsOrigin(e *streamEntry) (bool, error) {
 	for _, o := range e.origins {
 		if !p.isNewCopy(e, o) {
