@@ -135,3 +135,13 @@ func TestApplyDoesNotIgnoreAckWait(t *testing.T) {
 		s.applies(`S { consumers { c { ack_wait: "1m", backoff: null } } }`, "ack_wait: 1s -> 1m")
 	})
 }
+
+func TestNullUnderALimitIsNoProblem(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startConfigured(t, t.TempDir(), "", ``)
+		const limits = `jetstream { limits { max_ack_pending: 7, max_request_batch: 7, duplicate_window: "7s" } }`
+		file := s.withStreams("", "S { duplicate_window: null, consumers { c { max_ack_pending: null, max_batch: null } } }")
+		s.MustChange(strings.Replace(file, "jetstream: enabled", limits, 1))
+		s.statusHas("nothing needs attention")
+	})
+}

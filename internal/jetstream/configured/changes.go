@@ -113,14 +113,14 @@ func (p *planner) read(e *streamEntry) error {
 		return err
 	}
 	e.seen, p.have[name] = true, have
-	e.finding, *p.next[name] = e.compare(have)
+	e.finding, *p.next[name] = e.compare(have, e.wording.Names)
 	for _, c := range e.consumers {
 		c.have, err = p.Consumer(name, c.name.Consumer)
 		if err != nil {
 			return err
 		}
 		if c.have != nil {
-			c.seen, c.finding = true, c.compare(c.have, p.next[name])
+			c.seen, c.finding = true, c.compare(c.have, p.next[name], c.wording.Names)
 		}
 	}
 	return nil

@@ -146,9 +146,15 @@ func (e *entry) differing(differences []Difference, update Request, refused *api
 	return f
 }
 
+// resetting says whether a setting without a value goes back to a default that limits may change.
+type resetting func(setting string) bool
+
+// resetsNone is for the status, which would otherwise warn for ever under such a limit.
+func resetsNone(string) bool { return false }
+
 // compare leaves out the defaults that depend on the limits of a server or on another stream. Its
 // update changes only the settings that the file names, and next is the result.
-func (e *streamEntry) compare(have *api.StreamConfig) (f *Finding, next api.StreamConfig) {
+func (e *streamEntry) compare(have *api.StreamConfig, resets resetting) (f *Finding, next api.StreamConfig) {
 	file, awaiting := e.file, have.Awaiting()
 	have = new(have.Finished())
 	file.MirrorDirect = have.MirrorDirect
@@ -156,7 +162,7 @@ func (e *streamEntry) compare(have *api.StreamConfig) (f *Finding, next api.Stre
 	for _, from := range e.file.Sources {
 		file.Sources = append(file.Sources, withTimesOf(have, from))
 	}
-	if file.Duplicates == 0 && !e.wording.Names("duplicate_window") && (file.MaxAge == 0 || have.Duplicates <= file.MaxAge) {
+	if file.Duplicates == 0 && !resets("duplicate_window") && (file.MaxAge == 0 || have.Duplicates <= file.MaxAge) {
 		file.Duplicates = have.Duplicates
 	}
 	asked, unreadable := overlay(*have, file, func(setting string) bool {
@@ -172,14 +178,14 @@ func (e *streamEntry) compare(have *api.StreamConfig) (f *Finding, next api.Stre
 
 // compare leaves out a pause, and the defaults that depend on the limits of a server or an account.
 // Its update changes only the settings that the file names.
-func (e *consumerEntry) compare(have *api.ConsumerConfig, of *api.StreamConfig) *Finding {
+func (e *consumerEntry) compare(have *api.ConsumerConfig, of *api.StreamConfig, resets resetting) *Finding {
 	file := e.file
 	keepUnnamed := func(cfg *api.ConsumerConfig) {
 		cfg.PauseUntil = have.PauseUntil
-		if !e.wording.Names("max_ack_pending") {
+		if e.file.MaxAckPending == 0 && !resets("max_ack_pending") {
 			cfg.MaxAckPending = have.MaxAckPending
 		}
-		if !e.wording.Names("max_batch") {
+		if e.file.MaxRequestBatch == 0 && !resets("max_batch") {
 			cfg.MaxRequestBatch = have.MaxRequestBatch
 		}
 	}

@@ -80,7 +80,7 @@ func (r *round) stream(e *streamEntry) {
 		e.finding = nil
 	case a != nil:
 		e.seen = true
-		f, _ := e.compare(a.Config)
+		f, _ := e.compare(a.Config, resetsNone)
 		r.note(&e.entry, f)
 	case e.file.Sealed:
 		r.note(&e.entry, e.missing(Refused, errSealed))
@@ -116,7 +116,7 @@ func (r *round) consumers(of *streamEntry) {
 			return // a stream that does not answer has a report of its own
 		case have != nil:
 			e.seen, e.have = true, have
-			r.note(&e.entry, e.compare(have, a.Config))
+			r.note(&e.entry, e.compare(have, a.Config, resetsNone))
 		case e.seen:
 			r.note(&e.entry, e.missing(Deleted, nil))
 		default:
