@@ -29,8 +29,13 @@ func (systemNetwork) Dial(ctx context.Context, address string) (net.Conn, error)
 	return new(net.Dialer).DialContext(ctx, "tcp", address)
 }
 
-func (systemNetwork) LookupHost(ctx context.Context, name string) ([]string, error) {
-	return net.DefaultResolver.LookupHost(ctx, name)
+// LookupHost returns when ctx is cancelled. The resolver's LookupHost waits for the name server.
+func (systemNetwork) LookupHost(ctx context.Context, name string) (ips []string, err error) {
+	addrs, err := net.DefaultResolver.LookupIPAddr(ctx, name)
+	for _, a := range addrs {
+		ips = append(ips, a.String())
+	}
+	return ips, err
 }
 
 func (systemNetwork) OwnIPs() (ips []net.IP, err error) {
