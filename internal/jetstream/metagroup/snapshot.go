@@ -72,7 +72,7 @@ func (r *Replica) Save() error {
 	image := r.state.Image()
 	r.mu.RUnlock()
 	r.store.Set(stateKey, image.Encode())
-	if err := r.store.Commit(applied); err != nil {
+	if err := r.store.CommitForCheckpoint(applied); err != nil {
 		return fmt.Errorf("write meta state: %w", err)
 	}
 	r.written = applied

@@ -31,7 +31,13 @@ func (s *Store) Passed() int { return s.passed }
 // Commit ends a step of the apply side. All changes since the last Commit become visible to
 // readers, together with the applied index, in one Pebble batch. Nothing is synced; see
 // DB.Checkpoint. After an error the store is unusable until it is opened again.
-func (s *Store) Commit(applied uint64) error {
+func (s *Store) Commit(applied uint64) error { return s.endStep(applied, false) }
+
+// CommitForCheckpoint is a Commit that a checkpoint cannot do without. It may take the last room of
+// the disk, because nothing is freed before a checkpoint.
+func (s *Store) CommitForCheckpoint(applied uint64) error { return s.endStep(applied, true) }
+
+func (s *Store) endStep(applied uint64, mayTakeLastRoom bool) error {
 	if err := errors.Join(s.db.failure(), s.db.shortage.err()); err != nil {
 		return err
 	}
@@ -52,6 +58,11 @@ func (s *Store) Commit(applied uint64) error {
 	}
 	if err := s.db.awaitFlush(); err != nil {
 		return err
+	}
+	if !mayTakeLastRoom {
+		if err := s.db.checkFlushRoom(); err != nil {
+			return err
+		}
 	}
 	if err := s.awaitRoomForDeletes(); err != nil {
 		return err

@@ -28,7 +28,7 @@ func (db *DB) set(key, value []byte) error {
 	defer b.Close()
 	b.set(key, value)
 	db.unflushed.Add(int64(b.Len()))
-	return errors.Join(b.commit(), db.awaitFlush())
+	return errors.Join(b.commit(), db.awaitFlush(), db.checkFlushRoom())
 }
 
 // deleteKind deletes a store's keys of one kind.

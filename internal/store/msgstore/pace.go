@@ -64,5 +64,5 @@ func (db *DB) awaitFlush() error {
 			return ErrClosed
 		}
 	}
-	return db.checkFlushRoom()
+	return nil
 }

@@ -96,6 +96,47 @@ func TestRemovedKeysLeaveTheLastRoom(t *testing.T) {
 	})
 }
 
+func TestOnlyLargeDeletesWaitForRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := new(tightDisk)
+		c := newCrashingIndex(t, disk.wrap)
+		disk.leave(1 << 20)
+		for i := range 3000 {
+			c.s.Unset(fmt.Appendf(nil, "%0600d", i))
+		}
+		time.AfterFunc(deletesPatience/2, func() { disk.most.Store(0) })
+		c.save(0, 0)
+		synctest.Wait()
+		disk.leave(1 << 20)
+		c.save(1, 8)
+		c.must(c.s.db.Close())
+	})
+}
+
+// The delete of a stream changes the meta group's store, which is saved before the checkpoint.
+func TestCheckpointGetsTheLastRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := new(tightDisk)
+		c := newCrashingIndex(t, disk.wrap)
+		db := c.s.db
+		meta, err := db.Store(9, 9)
+		c.must(err)
+		c.putLongKeys(chunkSize)
+		disk.leave(uint64(db.lastRoom() * 3 / 2))
+		_ = db.compactions.cancel()
+		c.must(db.Remove(1, 2))
+		meta.Set([]byte("state"), []byte("no streams"))
+		if err := meta.Commit(1); !errors.Is(err, syscall.ENOSPC) {
+			t.Errorf("an ordinary commit has the result %v", err)
+		}
+		c.must(meta.CommitForCheckpoint(1))
+		_, err = db.Checkpoint()
+		c.must(err)
+		synctest.Wait()
+		c.must(errors.Join(meta.Commit(2), db.Close()))
+	})
+}
+
 func TestPurgeKeepsNoReplacedTables(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCrashingIndex(t, plainFS)
