@@ -297,14 +297,15 @@ var chosen = []*regexp.Regexp{
 	// Weir shows an advertised address as it uses it, without brackets or spaces.
 	regexp.MustCompile(`\.advertise: (::1 \| \[::1\]|localhost:\d+ \|  localhost:\d+ )$`),
 	// The next server of a client cannot know whether the pull or its messages were lost, so
-	// it ends the pull. Go and JavaScript have given it up, and need no status.
+	// it reports the pull as ended, although the consumer may still serve it. Go and JavaScript
+	// have given it up, and need no status.
 	regexp.MustCompile(`/((java|python3)/(waits|ephemeral)|(rust|unknown)/(waits|ephemeral|pulls)): after\.idle: \[408 4\] \| \[\]$`),
 	// A new pull replaces that of the old connection, because the client has no room for both.
 	regexp.MustCompile(`/pulls: after\.num_waiting: 1 \| 2$`),
 	// An ordered reader gets its next heartbeat at once, to notice a gap. Some libraries notice one
 	// only at a message, and get their last delivery again; see pulls.NeedsLastAgain.
 	regexp.MustCompile(`/ordered: after\.idle: \[100\] \| \[\]$`),
-	regexp.MustCompile(`/(nats\.js|java)/ordered: after\.idle: \[before as 1 100\] \| \[\]$`),
+	regexp.MustCompile(`/(nats\.js|java|go)/ordered: after\.idle: \[before as 1 100\] \| \[\]$`),
 }
 
 func isChosen(test string, d difference) bool {

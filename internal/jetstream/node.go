@@ -50,6 +50,7 @@ type Config struct {
 	MaxMemory, MaxStore int64
 	UniqueTag           string
 	MaxHAAssets         int
+	DefaultMaxConsumers int
 	Batches             ingest.BatchLimits
 	Backlog             ingest.BacklogLimits
 	// Healing says when the cluster moves replicas by itself. The zero value means never.
@@ -245,6 +246,7 @@ func (n *Node) initReplicas() {
 	}
 	n.Set = replica.NewSet(n.env, cfg.BalanceAfter)
 	n.SetLimits(n.Room(), cfg.Batches, cfg.Backlog)
+	n.SetDefaultMaxConsumers(cfg.DefaultMaxConsumers)
 }
 
 // initRecovery makes the parts that handle damaged logs and disks that were set back.

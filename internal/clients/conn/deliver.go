@@ -22,7 +22,7 @@ func (s *Session) Flush() <-chan struct{} { return s.out.Flush() }
 
 // Receive queues a message for the client.
 func (s *Session) Receive(sub *router.Sub, b *router.Batch, m *router.Msg) bool {
-	if api.IsRepetition(base.View(m.Reply)) && !pulls.NeedsLastAgain(s.Describe().Lang) {
+	if r := api.RepetitionOf(base.View(m.Reply)); r != api.NoRepetition && !pulls.NeedsLastAgain(s.Describe().Lang, r) {
 		return false
 	}
 	return s.pulls.Intercept(sub, m) || s.receive(sub, b, m)

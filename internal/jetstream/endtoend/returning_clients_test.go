@@ -3,12 +3,16 @@ package endtoend
 import (
 	"bufio"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
 	"weir/internal/host/virtual/virtualtest"
+	node "weir/internal/jetstream"
+	"weir/internal/protocol/api"
+	"weir/internal/server/servertest"
 )
 
 // connectLibrary connects under the name of a client library, and subscribes to _INBOX.<inbox>.
@@ -23,23 +27,47 @@ func (q *jobQueue) connectLibrary(lang string, inbox, server int) *cWorker {
 // TestWhoGetsTheLastDeliveryAgain lets an ordered reader that has missed nothing return to each
 // server, and so also to the one that runs its consumer. Status 100 is a heartbeat.
 func TestWhoGetsTheLastDeliveryAgain(t *testing.T) {
-	virtualtest.Run(t, func(t *testing.T) {
-		q := startJobs(t)
-		q.add("a")
-		for i, c := range []struct{ lang, again string }{
-			{"python3", "100"}, {"go", "100"}, {"rust", "100"}, {"C", "100"}, {"unknown", "100"},
-			{"java", "JOBS.a 100"}, {"nats.js", "JOBS.a 100"}, {".NET", "JOBS.a 100"},
-		} {
-			t.Log(c.lang)
-			q.Consumer("JOBS", fmt.Sprint("c", i), fmt.Sprintf(`"deliver_subject":"_INBOX.%d","ack_policy":"none","max_deliver":1,
-				"flow_control":true,"mem_storage":true,"num_replicas":1,"idle_heartbeat":100000000000`, i))
-			for turn, want := range []string{"JOBS.a", c.again, c.again, c.again} {
-				reader := q.connectLibrary(c.lang, i, turn%3)
-				reader.expectWithin(time.Second, want)
-				q.must(reader.Close())
+	all := []string{"java", "nats.js", ".NET", "go", "python3"}
+	for name, c := range map[string]struct {
+		isNamed         bool
+		limit, ofServer int
+		again           []string
+	}{
+		"defaults":           {again: all},
+		"a name":             {isNamed: true, again: all[:4]},
+		"below the limit":    {limit: 3, again: all},
+		"the stream's limit": {limit: 2, again: all[:3]},
+		"the server's limit": {ofServer: 2, again: all[:3]},
+	} {
+		virtualtest.Case(t, name, func(t *testing.T) {
+			q := startJobs(t)
+			for _, s := range q.Servers {
+				s.Node().Update(func(cfg *node.Config) { cfg.DefaultMaxConsumers = c.ofServer })
 			}
-		}
-	})
+			q.Stream("S", 3, func(s *api.StreamConfig) { s.MaxConsumers = c.limit })
+			q.Consumer("S", "other", `"durable_name":"other","ack_policy":"explicit"`)
+			servertest.Publish(t.Context(), t, q.JS, "S.a")
+			for i, lang := range []string{"java", "nats.js", ".NET", "go", "python3", "rust", "C", "unknown"} {
+				t.Log(lang)
+				create, again := "CONSUMER.CREATE.S", "100"
+				if c.isNamed {
+					create += ".reader"
+				}
+				if slices.Contains(c.again, lang) {
+					again = "S.a 100"
+				}
+				var info api.ConsumerInfo
+				q.Must(q.App, create, fmt.Sprintf(`{"stream_name":"S","config":{"deliver_subject":"_INBOX.%d","ack_policy":"none",
+					"max_deliver":1,"flow_control":true,"mem_storage":true,"num_replicas":1,"idle_heartbeat":100000000000}}`, i)).Into(t, &info)
+				for turn, want := range []string{"S.a", again, again, again} {
+					reader := q.connectLibrary(lang, i, turn%3)
+					reader.expectWithin(time.Second, want)
+					q.must(reader.Close())
+				}
+				q.Must(q.App, "CONSUMER.DELETE.S."+info.Name, nil)
+			}
+		})
+	}
 }
 
 // TestPullsOfReturningLibraries sends what real clients have sent before and after a reconnect. A

@@ -46,17 +46,14 @@ func (s *Service) restoreLimits(acc *account.Account, st *replica.Stream) consum
 	return l
 }
 
-// limitsOfTier returns the limits for consumers in the tier with the given number of replicas. The
-// server's default_max_consumers applies only to streams without any other limit.
+// limitsOfTier returns the limits for consumers in the tier with the given number of replicas.
 func (s *Service) limitsOfTier(acc *account.Account, of *api.StreamConfig, tier int) consumer.Limits {
 	allowed := s.allowed.Load()
 	l := consumer.Limits{MaxAckPending: allowed.MaxAckPending, MaxRequestBatch: allowed.MaxRequestBatch}
 	if js, _ := acc.JetStreamFor(tier); js != nil {
 		l.MaxConsumers, l.MaxAckPending = max(js.MaxConsumers, 0), stricter(l.MaxAckPending, js.MaxAckPending)
 	}
-	if l.MaxConsumers == 0 && of.MaxConsumers <= 0 {
-		l.MaxConsumers = allowed.MaxConsumers
-	}
+	l.SetDefault(of, allowed.MaxConsumers)
 	return l
 }
 

@@ -93,12 +93,16 @@ func habitsOf(lang, inbox string, r Request) habits {
 
 // NeedsLastAgain reports whether a client gets the last delivery of an ordered push consumer again
 // after a reconnect. Java, JavaScript and .NET would never notice that their last messages were
-// lost. Go and nats-py notice it at a heartbeat. At a repetition they would ask for a new consumer,
-// while the old one still has its name and its place among max_consumers.
-func NeedsLastAgain(lang string) bool {
+// lost. Go and nats-py notice it at a heartbeat, but nats-py and Go 1.53 only if they have had a
+// message. So they get it unless their new consumer could be refused. Go gives that a new name.
+func NeedsLastAgain(lang string, r api.Repetition) bool {
 	switch lang {
 	case "java", ".NET", "nats.js", "nats.ws", "nats.deno":
 		return true
+	case "go":
+		return r != api.RepeatedAtLimit
+	case "python3":
+		return r == api.RepeatedFreely
 	}
 	return false
 }

@@ -81,3 +81,20 @@ func (g runnerGroup) Patience() time.Duration   { return g.outbox.Patience() }
 func (g runnerGroup) Live() bool                { return g.MayDeliver() }
 func (g runnerGroup) LastLoss() time.Time       { return g.env.Peers.LastLoss() }
 func (g runnerGroup) Expire(id runner.Identity) { g.dropConsumer(id) }
+
+func (g runnerGroup) Repetition(cfg *api.ConsumerConfig) api.Repetition {
+	var limits consumer.Limits
+	if js, _ := g.acc.JetStreamFor(g.ConsumerTier(cfg)); js != nil {
+		limits.MaxConsumers = js.MaxConsumers
+	}
+	limits.SetDefault(g.Assignment().Config, int(g.env.defaultMaxConsumers.Load()))
+	isFull := false
+	g.Stream.View(func(m *groupstate.Machine) { isFull = m.HasMaxConsumers(limits) })
+	switch {
+	case isFull:
+		return api.RepeatedAtLimit
+	case cfg.Metadata[UnnamedKey] == "":
+		return api.RepeatedWithName
+	}
+	return api.RepeatedFreely
+}

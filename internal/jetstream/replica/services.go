@@ -65,9 +65,10 @@ type Services struct {
 	Usage    quota.Server
 	Counters Counters
 
-	room   atomic.Pointer[meta.Room] // how many bytes the streams on this node may use
-	sched  *runner.Scheduler
-	pauses peers.Pauses
+	room                atomic.Pointer[meta.Room] // how many bytes the streams on this node may use
+	defaultMaxConsumers atomic.Int64
+	sched               *runner.Scheduler
+	pauses              peers.Pauses
 	// flushes queues the streams that have messages or deltas for flushLoop. Pushing never blocks,
 	// because a flush worker's own answers may be messages for another stream.
 	flushes    *base.Queue[*Stream]

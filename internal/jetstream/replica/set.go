@@ -53,6 +53,9 @@ func (set *Set) SetLimits(room meta.Room, batches ingest.BatchLimits, backlog in
 	set.env.Ingests.SetLimits(batches, backlog)
 }
 
+// SetDefaultMaxConsumers tells runners of the limit for streams that have no other.
+func (set *Set) SetDefaultMaxConsumers(n int) { set.env.defaultMaxConsumers.Store(int64(n)) }
+
 // Start starts the goroutines that the replicas share.
 func (set *Set) Start() {
 	env := set.env

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/protocol/api"
 	"weir/internal/router"
 	"weir/internal/state/consumer"
 )
@@ -68,6 +69,8 @@ type Group interface {
 	Live() bool
 	// LastLoss is when this node last lost another server without warning; zero: never.
 	LastLoss() time.Time
+	// Repetition returns the mark for a consumer's last delivery when it is sent again.
+	Repetition(*api.ConsumerConfig) api.Repetition
 	// Expire asks the group to delete the consumer, because no client used it for its inactive
 	// threshold.
 	Expire(id Identity)

@@ -347,8 +347,12 @@ func (w *world) Live() (is bool) {
 
 func (w *world) View(_ uint64, read func(*consumer.Consumer)) { w.set(func() { read(w.state) }) }
 func (w *world) Patience() time.Duration                      { return w.patience }
-func (w *world) LastLoss() time.Time                          { return time.Time{} }
-func (w *world) Expire(Identity)                              { w.set(func() { w.expired++ }) }
+func (w *world) Repetition(*api.ConsumerConfig) api.Repetition {
+	return api.RepeatedFreely
+}
+
+func (w *world) LastLoss() time.Time { return time.Time{} }
+func (w *world) Expire(Identity)     { w.set(func() { w.expired++ }) }
 
 func (w *world) Flush() <-chan struct{} { w.set(func() { w.flushes++ }); return nil }
 

@@ -3,8 +3,6 @@ package runner
 import (
 	"strings"
 	"time"
-
-	"weir/internal/protocol/api"
 )
 
 // # Ordered consumers whose last deliveries are lost
@@ -13,7 +11,7 @@ import (
 // consumer here outlives its server and keeps sending heartbeats, so the reader of an object would
 // wait for its last chunks for ever.
 //
-// A repetition harms other clients, and the runner does not know who listens. So it marks the
+// A repetition can harm other clients, and the runner does not know who listens. So it marks the
 // repetition, and the client's own server decides; see pulls.NeedsLastAgain. A heartbeat follows
 // at once, from which most other clients learn of a gap.
 
@@ -54,7 +52,7 @@ func (s *pushState) repeatLast() {
 	r.mustAwait(err)
 	if ok && r.filter.Match(m.Subject) {
 		r.dropPayload(m)
-		r.send(s.to, []byte(m.Subject), api.MarkRepetition(r.ackReply(m, 1, last.Consumer, true)), m.Header, m.Data)
+		r.send(s.to, []byte(m.Subject), r.env.Repetition(r.cfg).Mark(r.ackReply(m, 1, last.Consumer, true)), m.Header, m.Data)
 		s.beatAt = r.now
 	}
 }

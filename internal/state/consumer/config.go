@@ -50,6 +50,13 @@ type Limits struct {
 	Relaxed bool `json:"relaxed,omitempty"`
 }
 
+// SetDefault applies the server's default_max_consumers, if a stream has no other limit.
+func (l *Limits) SetDefault(of *api.StreamConfig, maxConsumers int) {
+	if l.MaxConsumers <= 0 && of.MaxConsumers <= 0 {
+		l.MaxConsumers = maxConsumers
+	}
+}
+
 // NeedsRelaxed reports whether Limits.Relaxed matters for a configuration.
 func NeedsRelaxed(c *api.ConsumerConfig) bool {
 	if c.AckPolicy == api.AckFlowControl {

@@ -37,7 +37,7 @@ func (a *applier) consumerCreate(cmd *ConsumerCreate) error {
 	case old != nil:
 		return a.consumerUpdate(cmd, old, cfg, options)
 	}
-	if limit := a.maxConsumers(cmd.Limits); limit > 0 && counts(&cfg) && a.counted >= limit {
+	if counts(&cfg) && a.HasMaxConsumers(cmd.Limits) {
 		return a.reply(Reply{Err: apierr.JSMaximumConsumersLimitErr})
 	}
 	if refused := a.checkWorkQueue(&cfg, nil); refused != nil {
@@ -180,8 +180,14 @@ func (a *applier) reconsider(c *consumer.Consumer, f subject.Filter, from uint64
 	a.releaseUnwanted(f, from)
 }
 
-func (a *applier) maxConsumers(l consumer.Limits) int {
-	limit := a.stream.Config().MaxConsumers
+// HasMaxConsumers reports whether the stream has no room for another consumer.
+func (m *Machine) HasMaxConsumers(l consumer.Limits) bool {
+	limit := m.maxConsumers(l)
+	return limit > 0 && m.counted >= limit
+}
+
+func (m *Machine) maxConsumers(l consumer.Limits) int {
+	limit := m.stream.Config().MaxConsumers
 	if l.MaxConsumers > 0 && (limit <= 0 || l.MaxConsumers < limit) {
 		limit = l.MaxConsumers
 	}
