@@ -17,6 +17,9 @@ func RunWithBallast(m *testing.M) {
 	if mayTune() {
 		defer runtime.KeepAlive(make([]byte, 512<<20))
 		debug.SetGCPercent(20)
+		if flag.Lookup("test.memprofile").Value.String() == "" {
+			runtime.MemProfileRate = 0 // each collection would go through all samples
+		}
 	}
 	m.Run()
 }
