@@ -110,6 +110,7 @@ func (o *options) one(ctx context.Context, spec procs.Spec, r row) (f figure, er
 		}
 	}
 	spec.Hosts, spec.Nodes = o.hosts, r.nodes
+	spec.Extra += r.config
 	c, err := procs.New(spec)
 	if err != nil {
 		return figure{}, err

@@ -13,7 +13,7 @@ const (
 	coreWindow = 50 // the most chunks in flight, so that the subscriber is no slow consumer
 )
 
-// core publishes without a stream on one node to a subscriber on another node. It counts the
+// core publishes without a stream from the first client to the second one. It counts the
 // messages that arrive.
 func (w *work) core() (figure, error) {
 	from, to := w.conns[0], w.conns[1]
@@ -63,6 +63,9 @@ func (w *work) core() (figure, error) {
 // awaitRoute waits until messages from one client reach the other. Earlier subscriptions of the
 // same connection are then known too.
 func (w *work) awaitRoute(from, to *nats.Conn) error {
+	if len(w.cluster.Nodes) == 1 {
+		return nil
+	}
 	// An error fails the request.
 	sub, err := to.Subscribe("probe", func(m *nats.Msg) { _ = m.Respond(nil) })
 	if err != nil {

@@ -12,6 +12,7 @@
 //	latency     acks and deliveries at a fixed rate on cloud disks, also beside cold readers
 //	lines       bytes between servers, and work behind far, thin and stalling lines
 //	small       updates of keys, and objects, whose clients wait for each
+//	single      one server: memory streams, imports, and consumers that live for a moment
 //	memory      the memory of clients, devices, streams and consumers
 //	failover    the wait for an ack after a leader is killed or goes silent
 //	scale       many replicated consumers on one stream
@@ -92,6 +93,8 @@ func main() {
 			work = runLines
 		case "small":
 			work = runSmall
+		case "single":
+			work = runSingle
 		case "processing":
 			work = runProcessing
 		case "syncs":

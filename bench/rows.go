@@ -14,6 +14,7 @@ type row struct {
 	nodes   int    // servers, and replicas of the stream; 0: three
 	size    int    // bytes of a payload
 	payload []byte // nil: newPayload
+	config  string // further lines of the servers' configuration
 	stream  bool   // the work is on a stream
 	run     func(*work) (figure, error)
 	makes   streamMaker // nil: makePlainStream

@@ -28,6 +28,8 @@ type figure struct {
 	longest float64
 	// reported is the seconds until the server reported a fault; 0 if it did not.
 	reported float64
+	// peak is the most resident memory that a single server has had, in bytes; 0 if not measured.
+	peak float64
 }
 
 // middle has the medians of figures.
@@ -47,6 +49,7 @@ func middle(figures []figure) figure {
 		neighbour: of(func(f figure) float64 { return f.neighbour }),
 		longest:   of(func(f figure) float64 { return f.longest }),
 		reported:  of(func(f figure) float64 { return f.reported }),
+		peak:      of(func(f figure) float64 { return f.peak }),
 	}
 }
 

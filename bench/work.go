@@ -127,8 +127,8 @@ func (w *work) connectFrom(leader string, clients int) ([]*nats.Conn, error) {
 	return w.conns[len(w.conns)-clients:], nil
 }
 
-func (w *work) connect(n *procs.Node) error {
-	nc, err := nats.Connect(n.URL(), nats.NoReconnect())
+func (w *work) connect(n *procs.Node, options ...nats.Option) error {
+	nc, err := nats.Connect(n.URL(), append(options, nats.NoReconnect())...)
 	if err != nil {
 		return fmt.Errorf("connect to %s: %w", n.Name, err)
 	}
