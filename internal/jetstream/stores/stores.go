@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"weir/internal/base"
+	"weir/internal/host/memfs"
 	"weir/internal/raft/rafthost"
 	"weir/internal/raft/raftlog"
 	"weir/internal/state/groupstate"
@@ -151,7 +152,7 @@ func (s *Stores) openFile() (err error) {
 }
 
 func (s *Stores) openMemory() (err error) {
-	mem := vfs.NewMem()
+	mem := memfs.New()
 	s.MemLog, err = raftlog.Open(raftlog.Options{FS: mem, Dir: "raft", Logger: s.cfg.Logger, SegmentSize: memorySegment})
 	if err != nil {
 		return fmt.Errorf("open raft log in memory: %w", err)

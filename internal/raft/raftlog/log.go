@@ -33,8 +33,8 @@ var (
 
 // Options configures a log. For all fields except FS and Dir, the zero value selects the default.
 type Options struct {
-	// FS holds the files. With vfs.NewMem the log lives in memory. Set a small SegmentSize then,
-	// because files are filled before use.
+	// FS holds the files. With memfs the log lives in memory. Set a small SegmentSize then, because
+	// several files stay in use.
 	FS  vfs.FS
 	Dir string
 	// SegmentSize is the length of a file in bytes. The default is 16 MiB. With shorter files, a

@@ -23,7 +23,7 @@ const IndexDir = "index"
 
 // Options says where and how a DB keeps its files. Zero values have defaults.
 type Options struct {
-	FS     vfs.FS // vfs.NewMem() for memory storage
+	FS     vfs.FS // memfs for memory storage
 	Dir    string
 	Logger base.Logger
 	// Memory makes State.Bytes count the size of a message as memory storage does.
