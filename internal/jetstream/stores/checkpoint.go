@@ -27,21 +27,37 @@ func (s *Stores) CheckpointFiles() {
 }
 
 // CheckpointMemory is like CheckpointFiles, but for memory streams. It is separate so that memory
-// streams keep working while the disk hangs.
+// streams keep working while the disk hangs. It looks at each new file of the log, because entries
+// and deleted messages take memory until the next checkpoint.
 func (s *Stores) CheckpointMemory() {
-	trimmed, calm := s.cfg.Clock.Now(), s.cfg.Clock.Now()
-	s.cfg.Every(checkMemoryEvery, func(now time.Time) {
+	tick := s.cfg.Clock.NewTicker(checkPressureEvery)
+	defer tick.Stop()
+	trimmed := s.cfg.Clock.Now()
+	var pressed time.Time // since when; zero without pressure
+	for {
+		select {
+		case <-tick.C():
+		case <-s.MemLog.Rotated():
+		case <-s.cfg.Context.Done():
+			return
+		}
+		now := s.cfg.Clock.Now()
 		if now.Sub(trimmed) >= s.cfg.TrimInterval {
 			trimmed = now
 			s.MemLog.Trim(0)
 			s.tidy(s.MemDB)
 		}
 		if len(s.MemLog.Pressure()) == 0 {
-			calm = now
-		} else if err := s.saveMemory(now.Sub(calm) < checkPressureEvery); err != nil {
+			pressed = time.Time{}
+			continue
+		}
+		if pressed.IsZero() {
+			pressed = now
+		}
+		if err := s.saveMemory(now.Sub(pressed) < checkPressureEvery); err != nil {
 			s.cfg.Logger.Errorf("JetStream checkpoint of memory streams: %v", err)
 		}
-	})
+	}
 }
 
 // tidy makes a database free the space of deleted messages in idle streams.
@@ -82,10 +98,6 @@ const MaxHeldPayloads = 64
 
 // checkPressureEvery is how often the log is asked whether it needs to release files.
 const checkPressureEvery = time.Second
-
-// checkMemoryEvery is like checkPressureEvery, but for the log of memory streams, which uses
-// memory.
-const checkMemoryEvery = 100 * time.Millisecond
 
 // Checkpoint makes the applied entries durable in the stores and releases them from the log. After
 // a failed checkpoint, the node is unhealthy until a checkpoint succeeds.

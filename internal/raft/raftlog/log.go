@@ -224,6 +224,7 @@ type Log struct {
 	// writer goroutine changes it under segmentsMu.
 	segmentsMu sync.Mutex
 	segments   []*segment
+	rotated    chan struct{} // see Rotated
 
 	// opened and synced are places in the log (see offsetBits). syncs is signalled after each sync.
 	opened uint64
@@ -455,6 +456,9 @@ func (l *Log) Pressure() []base.GroupID {
 	slices.Sort(ids)
 	return slices.Compact(ids)
 }
+
+// Rotated is signalled when the log has begun another file, which is when Pressure can arise.
+func (l *Log) Rotated() <-chan struct{} { return l.rotated }
 
 // Stats returns the counters.
 func (l *Log) Stats() Stats {

@@ -56,7 +56,8 @@ func newLog(opts Options, lock io.Closer) *Log {
 	l := &Log{
 		opts: opts, fs: opts.FS, lock: lock,
 		wake: make(chan struct{}, 1), syncs: make(chan struct{}, 1), failed: make(chan struct{}), stopped: make(chan struct{}),
-		groups: map[groupKey]*Group{}, removed: map[groupKey]struct{}{}, early: map[*Group]uint64{},
+		rotated: make(chan struct{}, 1),
+		groups:  map[groupKey]*Group{}, removed: map[groupKey]struct{}{}, early: map[*Group]uint64{},
 	}
 	l.progress.L = &l.mu
 	return l

@@ -461,6 +461,7 @@ func (w *writer) rotate() error {
 	w.l.segmentsMu.Unlock()
 	w.spare.used(len(w.l.segments))
 	w.l.reclaim.Store(true)
+	base.Wake(w.l.rotated)
 	return nil
 }
 
