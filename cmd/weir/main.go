@@ -70,6 +70,7 @@ func main() {
 	if runsServer(os.Args[1:]) {
 		scheduler.Restart(syscall.SIGHUP, reopenSignal)
 		limitMemory()
+		paceCollector()
 		signal.Ignore(syscall.SIGPIPE) // the program that reads the output may end first
 	}
 	trustPublicRoots()
