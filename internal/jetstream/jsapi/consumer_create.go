@@ -198,7 +198,7 @@ func (c *consumerCreation) begin() *apierr.Error {
 		Time: c.svc.cfg.Clock.Now().UnixNano(), Action: groupstate.Action(req.Action), Pedantic: req.Pedantic,
 		Config: req.Config, Limits: c.svc.consumerLimits(c.acc, st, &req.Config), Runner: st.ChooseRunner(c.clientNode()),
 		Options: hasOptions, Jobs: consumer.HasJobOptions(req.Config.Metadata), Losses: true, Declared: asDeclared,
-		KeepsLetters: slices.Contains(removed.options, consumer.DeadLetterOption),
+		KeepsLetters: slices.Contains(removed.options, consumer.DeadLetterOption), Volatile: consumer.IsVolatile(&req.Config),
 	}
 	st.RetireForUpdate(cmd)
 	answer := func(r groupstate.Reply) *apierr.Error {

@@ -2,6 +2,7 @@ package jsapi
 
 import (
 	"weir/internal/protocol/apierr"
+	"weir/internal/state/consumer"
 	"weir/internal/state/groupstate"
 )
 
@@ -14,5 +15,10 @@ func (c *call) consumerDelete() *apierr.Error {
 	if st.AcksDelete() { // otherwise a message that the client has just acknowledged could stay
 		st.SyncAll(c.svc.ctx, []string{c.consumer()})
 	}
-	return c.proposeChange(st, c.consumer(), &groupstate.ConsumerDelete{Name: c.consumer()}, c.applied, func() {})
+	cmd := &groupstate.ConsumerDelete{Name: c.consumer()}
+	st.View(func(m *groupstate.Machine) {
+		x := m.Consumer(cmd.Name)
+		cmd.Volatile = x != nil && consumer.IsVolatile(x.Config)
+	})
+	return c.proposeChange(st, cmd.Name, cmd, c.applied, func() {})
 }

@@ -103,7 +103,9 @@ func (s *Stream) open(a *meta.Assignment, initial []base.Replica, campaign bool)
 		Routine: groupstate.IsRoutine, Awaited: func(r base.ReplicaID) bool { return s.runners.load.Of(r) > 0 },
 	}
 	if a.Config.PersistMode == "async" { // a stream's persist mode never changes
-		g.Relaxed = groupstate.IsPublish
+		g.Relaxed = func(cmd []byte) bool { return groupstate.IsPublish(cmd) || groupstate.IsVolatile(cmd) }
+	} else if !s.memory {
+		g.Relaxed = groupstate.IsVolatile
 	}
 	s.group, err = s.env.Host.Open(g)
 	close(s.opened)

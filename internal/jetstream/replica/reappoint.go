@@ -11,6 +11,7 @@ import (
 	"weir/internal/base"
 	"weir/internal/links/rpc"
 	"weir/internal/raft/rafthost"
+	"weir/internal/state/consumer"
 	"weir/internal/state/groupstate"
 )
 
@@ -180,7 +181,7 @@ func (s *Stream) endVolatile() error {
 	var list []groupstate.ConsumerDelete
 	s.View(func(m *groupstate.Machine) {
 		for c := range m.Consumers() {
-			if cfg := c.Config; c.ID <= s.runners.reappointment.foundIndex && cfg.MemoryStorage && cfg.Durable == "" && !cfg.Direct {
+			if c.ID <= s.runners.reappointment.foundIndex && consumer.IsVolatile(c.Config) {
 				list = append(list, groupstate.ConsumerDelete{Name: c.Name, ID: c.ID})
 			}
 		}

@@ -429,10 +429,10 @@ func (n *raftNode) append(m *pb.Message, w *worker) error {
 // holds for a new leader until its first entry is applied, because earlier entries may change the
 // members.
 func (n *raftNode) mayRelax(entries []*pb.Entry) bool {
-	if n.g.relaxed == nil || !n.h.takes(relaxedEntries) || len(n.members.nodes) != 1 || n.ownTerm == 0 || n.g.applied.Load() < n.ownTerm {
+	if n.g.relaxed == nil || !n.h.takes(relaxedEntries) || len(n.members.nodes) != 1 {
 		return false
 	}
-	all := true
+	all := n.ownTerm != 0 && n.g.applied.Load() >= n.ownTerm
 	for _, e := range entries {
 		if e.GetType() != pb.EntryNormal {
 			n.changeAt = e.GetIndex()

@@ -57,6 +57,9 @@ func (l *Limits) SetDefault(of *api.StreamConfig, maxConsumers int) {
 	}
 }
 
+// IsVolatile reports whether a consumer ends when the only replica of its stream restarts.
+func IsVolatile(c *api.ConsumerConfig) bool { return c.MemoryStorage && c.Durable == "" && !c.Direct }
+
 // NeedsRelaxed reports whether Limits.Relaxed matters for a configuration.
 func NeedsRelaxed(c *api.ConsumerConfig) bool {
 	if c.AckPolicy == api.AckFlowControl {

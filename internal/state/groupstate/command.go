@@ -1,6 +1,7 @@
 package groupstate
 
 import (
+	"bytes"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -73,6 +74,14 @@ func IsPublish(cmd []byte) bool {
 // IsUpdate reports whether a command is an Update.
 func IsUpdate(cmd []byte) bool { return len(cmd) > 1 && Kind(cmd[1]) == KindUpdate }
 
+// IsVolatile reports whether a command creates or deletes a consumer that its proposer has found
+// consumer.IsVolatile. The field comes first in both commands, and has no effect on the state.
+func IsVolatile(cmd []byte) bool {
+	k, _, body, err := decodeHeader(cmd)
+	ofConsumer := k == KindConsumerCreate || k == KindConsumerDelete
+	return err == nil && ofConsumer && bytes.HasPrefix(body, []byte(`{"volatile":true`))
+}
+
 // IsRoutine reports whether a command is a publish or a list of deltas. These occur for every
 // message, and concern only the leader's clients and the runners of consumers.
 func IsRoutine(cmd []byte) bool {
@@ -129,7 +138,8 @@ const (
 // ConsumerCreate creates or updates a consumer. The proposer has already named an ephemeral
 // consumer.
 type ConsumerCreate struct {
-	Time     int64              `json:"time"` // Unix nanoseconds
+	Volatile bool               `json:"volatile,omitempty"` // see IsVolatile
+	Time     int64              `json:"time"`               // Unix nanoseconds
 	Action   Action             `json:"action,omitempty"`
 	Pedantic bool               `json:"pedantic,omitempty"`
 	Config   api.ConsumerConfig `json:"config"`
@@ -160,9 +170,10 @@ type ConsumerAlarms struct {
 // idle ephemeral consumer cannot hit a newer consumer of the same name. Epoch, unless 0, must match
 // too, because clients may have come back to the consumer.
 type ConsumerDelete struct {
-	Name  string `json:"name"`
-	ID    uint64 `json:"id,omitempty"`
-	Epoch uint64 `json:"epoch,omitempty"`
+	Volatile bool   `json:"volatile,omitempty"` // see IsVolatile
+	Name     string `json:"name"`
+	ID       uint64 `json:"id,omitempty"`
+	Epoch    uint64 `json:"epoch,omitempty"`
 	// Time is set for an idle consumer, in Unix nanoseconds. It has no effect below LossesLevel.
 	Time int64 `json:"time,omitempty"`
 }
