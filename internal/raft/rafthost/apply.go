@@ -33,6 +33,7 @@ type applyState struct {
 	committed time.Time
 	done      []*pb.Message // responses that go to Raft once batch is applied
 	leader    LeaderInfo    // the last argument of Machine.LeaderChange
+	runsHere  bool          // this turn takes the shortcut oneWorker
 }
 
 // enqueueApply queues a task for the apply worker. It returns false if the group has ended; then t
@@ -49,7 +50,8 @@ func (g *Group) enqueueApply(t applyTask) bool {
 }
 
 func (g *Group) scheduleApplyLocked() {
-	if !g.applyQueued && !g.applying && g.holds == 0 && len(g.tasks) > 0 && !g.closed {
+	hasWork := len(g.tasks) > 0 || g.leftToApply
+	if hasWork && !g.applyQueued && !g.applying && g.holds == 0 && !g.closed {
 		g.applyQueued = true
 		g.applyQueue().Push(g.account, g)
 	}
@@ -72,14 +74,24 @@ const spareApplyWorkers = 2
 // newApplyQueue returns a queue without a limit, because each group is in it at most once.
 func newApplyQueue(share int) *fair.Queue[*Group] { return fair.NewQueue[*Group](math.MaxInt, share) }
 
-func (g *Group) runApply() {
+func (h *Host) runApplyWorker(q *fair.Queue[*Group]) {
+	w := &worker{h: h, applies: true}
+	q.Work(func(g *Group) { g.runApply(w) })
+}
+
+func (g *Group) runApply(w *worker) {
 	g.mu.Lock()
 	g.applyQueued = false
 	if g.closed || g.holds > 0 {
 		g.mu.Unlock()
 		return
 	}
-	g.applying = true
+	g.applying, g.apply.runsHere, g.leftToApply = true, g.leftToApply, false
+	if g.apply.runsHere {
+		g.mu.Unlock()
+		g.commitHere(w)
+		g.mu.Lock()
+	}
 	tasks := g.tasks
 	g.tasks = nil
 	g.mu.Unlock()
@@ -87,6 +99,8 @@ func (g *Group) runApply() {
 	rest, err := g.runTasks(tasks)
 	if err != nil {
 		g.Fail(err)
+	} else if g.apply.runsHere {
+		g.runHere(w)
 	}
 
 	g.mu.Lock()
@@ -213,7 +227,9 @@ func (g *Group) applyBatch() error {
 		}
 	}
 	if len(a.done) > 0 {
-		g.respond(a.done...)
+		g.mu.Lock()
+		g.respondLocked(a.done, a.runsHere)
+		g.mu.Unlock()
 		a.done = nil
 	}
 	if a.leader.Self && !a.leader.Ready && a.term == a.leader.Term {

@@ -40,6 +40,10 @@ type Group struct {
 	applyQueued, applying bool
 	holds                 int
 	tasks                 []applyTask
+	// leftToApply means that the inbox has proposals for which no Raft worker was woken, and
+	// commitsHere that the apply worker is appending them; see one_worker.go.
+	leftToApply bool
+	commitsHere atomic.Bool
 	// streaming counts the goroutines that are sending or restoring a snapshot of the state
 	// machine.
 	streaming int
@@ -172,7 +176,12 @@ func (g *Group) ProposeWith(data, companion []byte) (term uint64, err error) {
 	if companion != nil {
 		g.in.proposals = append(g.in.proposals, proposal{g.leader.Term, companion})
 	}
-	g.scheduleLocked()
+	if g.suitsOneWorkerLocked(data) {
+		g.leftToApply = true
+		g.scheduleApplyLocked()
+	} else {
+		g.scheduleLocked()
+	}
 	return g.leader.Term, nil
 }
 
@@ -254,8 +263,16 @@ func (n *raftNode) address(id base.ReplicaID) base.NodeID {
 func (g *Group) respond(ms ...*pb.Message) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.err == nil {
-		g.in.messages = append(g.in.messages, ms...)
+	g.respondLocked(ms, false)
+}
+
+// respondLocked wakes no Raft worker if a call of runHere follows.
+func (g *Group) respondLocked(ms []*pb.Message, runsHere bool) {
+	if g.err != nil {
+		return
+	}
+	g.in.messages = append(g.in.messages, ms...)
+	if !runsHere {
 		g.scheduleLocked()
 	}
 }

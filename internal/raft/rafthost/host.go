@@ -176,8 +176,8 @@ func (h *Host) Start() {
 		h.wg.Go(h.runWorker)
 	}
 	for range h.o.ApplyWorkers + spareApplyWorkers {
-		h.wg.Go(func() { h.applies.Work((*Group).runApply) })
-		h.wg.Go(func() { h.unstored.Work((*Group).runApply) })
+		h.wg.Go(func() { h.runApplyWorker(h.applies) })
+		h.wg.Go(func() { h.runApplyWorker(h.unstored) })
 	}
 	h.wg.Go(h.tickLoop)
 }

@@ -68,11 +68,13 @@ type singleMember struct {
 	changeAt    uint64 // index of the last change of members that was appended
 }
 
-// worker is one Raft worker's scratch space.
+// worker is one worker's scratch space.
 type worker struct {
 	h     *Host
 	in    inbox
 	boxes []*outbox // outboxes to flush at the end of the round
+	// applies means that this is an apply worker, and owesWrite that it must call Log.WriteHere.
+	applies, owesWrite bool
 }
 
 func (h *Host) runWorker() {
@@ -109,6 +111,10 @@ func (w *worker) touch(b *outbox) {
 func (g *Group) run(w *worker) {
 	g.mu.Lock()
 	g.queued = false
+	g.runAndUnlock(w)
+}
+
+func (g *Group) runAndUnlock(w *worker) {
 	if g.err != nil {
 		g.mu.Unlock()
 		return
@@ -407,6 +413,9 @@ func (n *raftNode) append(m *pb.Message, w *worker) error {
 	n.beginsAlone = n.beginsAlone && b.Snapshot == nil && !slices.ContainsFunc(b.Entries, func(e *pb.Entry) bool { return len(e.GetData()) > 0 })
 	b.Relaxed = n.beginsAlone || n.mayRelax(b.Entries) && b.Snapshot == nil && !elected
 	b.MustSync = !b.Relaxed
+	if w.applies && (b.Relaxed || !n.isStored()) {
+		b.CallerWrites, w.owesWrite = true, true
+	}
 	if n.soft.RaftState == raft.StateLeader {
 		n.noteUrgent(b.Entries)
 	}
@@ -462,9 +471,8 @@ func (g *Group) appended(err error) {
 	if g.closed {
 		g.cond.Broadcast()
 	}
-	if err == nil && g.err == nil {
-		g.in.messages = append(g.in.messages, responses...)
-		g.scheduleLocked()
+	if err == nil {
+		g.respondLocked(responses, g.commitsHere.Load())
 	}
 	g.mu.Unlock()
 	if err != nil {

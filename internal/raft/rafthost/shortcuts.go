@@ -20,6 +20,9 @@ const (
 	relaxedEntries
 	// earlyEntries applies committed entries that only other disks have yet; see earlyApply.
 	earlyEntries
+	// oneWorker has the apply worker take all steps of a small entry that waits for no other
+	// replica and for no sync; see one_worker.go.
+	oneWorker
 )
 
 // takes reports whether the host uses a shortcut.

@@ -129,6 +129,8 @@ type Batch struct {
 	// Relaxed completes the batch as soon as it is written. It is synced with the next batch that
 	// is not relaxed, or after RelaxedDelay. No other server may rely on it before that.
 	Relaxed bool
+	// CallerWrites means that Append does not wake the writer, and the caller calls WriteHere.
+	CallerWrites bool
 	// Applied is the index that the replica has applied. Later entries will be read soon.
 	Applied uint64
 }
@@ -181,6 +183,10 @@ type Log struct {
 	opts Options
 	fs   vfs.FS
 	lock io.Closer
+
+	// writing guards writer. The writer goroutine holds it except while it waits for work.
+	writing base.LongMutex
+	writer  *writer
 
 	// mu is locked after Group.mu.
 	mu        sync.Mutex
@@ -268,8 +274,8 @@ type pending struct {
 
 // Append makes b durable and then calls done, which may be nil, with the result. The entries are
 // visible to readers at once. The batches of a replica complete in the order of the calls, on the
-// writer goroutine, so done must be quick and must not call Append, Remove or Close. Only after
-// Close does done run on the caller's goroutine. Appends for the same group must not be concurrent.
+// writer goroutine or in WriteHere, so done must be quick and must not call Append, Remove or
+// Close. Only after Close does Append call done. Appends for the same group must not be concurrent.
 //
 // Append never waits for the disk. Callers bound their appends, with the help of Backlog.
 //
@@ -326,7 +332,7 @@ func (l *Log) enqueue(p pending) bool {
 	if p.g != nil {
 		p.g.queued++
 	}
-	if len(l.queue) == 1 {
+	if len(l.queue) == 1 && !p.batch.CallerWrites {
 		l.wakeWriter()
 	}
 	return true

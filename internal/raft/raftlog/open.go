@@ -48,6 +48,7 @@ func Open(opts Options) (*Log, error) {
 		return nil, errors.Join(fmt.Errorf("open raft log %s: %w", opts.Dir, err), lock.Close())
 	}
 	w.detour = newDetour(l)
+	l.writer, l.writing = w, base.NewLongMutex()
 	go w.run()
 	return l, nil
 }

@@ -20,6 +20,7 @@ const maxSpareItems = 4096
 type writer struct {
 	l     *Log
 	maker maker
+	items []pending // the batches that were last taken from the queue
 
 	// seg is the file that is being written, and off is the offset of the next write.
 	seg *segment
@@ -79,10 +80,10 @@ type placed struct {
 // run is the writer goroutine.
 func (w *writer) run() {
 	defer close(w.l.stopped)
-	var items []pending
+	w.l.writing.Lock()
 	for {
-		var closed bool
-		items, closed = w.take(items)
+		items, closed := w.take(w.items)
+		w.items = items
 		if len(items) > 0 {
 			w.process(items)
 		}
@@ -110,11 +111,19 @@ func (w *writer) run() {
 		if w.l.markDue.Swap(false) {
 			w.marking = false
 			w.mark()
-		} else if w.needsMark() && !w.marking {
-			w.marking = true
-			w.l.opts.Clock.AfterFunc(markDelay, w.l.wakeMark)
 		}
+		w.markLater()
+		w.l.writing.Unlock()
 		<-w.l.wake
+		w.l.writing.Lock()
+	}
+}
+
+// markLater sets the timer for the mark of the last epoch, if that lacks one.
+func (w *writer) markLater() {
+	if w.needsMark() && !w.marking {
+		w.marking = true
+		w.l.opts.Clock.AfterFunc(markDelay, w.l.wakeMark)
 	}
 }
 
@@ -229,11 +238,7 @@ func (w *writer) addTombstone(g *Group) error {
 // the mark of its epoch (see prove), and opens an epoch for it. To do so it may write the buffered
 // records and continue with the next file.
 func (w *writer) reserve(bodyLen int) error {
-	need := recordSize(bodyLen) + recordSize(checkpointBound(len(w.current)+1))
-	if !w.epochOpen {
-		need += recordSize(checkpointBound(max(len(w.closed), len(w.file))))
-	}
-	if at := w.off + int64(len(w.buf)); at > dataStart && at+need > w.seg.size {
+	if !w.hasRoomFor(bodyLen) {
 		w.sync = w.sync || w.unsynced || len(w.buf) > 0
 		w.flush()
 		if w.l.err != nil {
@@ -245,6 +250,16 @@ func (w *writer) reserve(bodyLen int) error {
 	}
 	w.openEpoch()
 	return nil
+}
+
+// hasRoomFor reports whether reserve stays in the current file. An empty file takes any record.
+func (w *writer) hasRoomFor(bodyLen int) bool {
+	need := recordSize(bodyLen) + recordSize(checkpointBound(len(w.current)+1))
+	if !w.epochOpen {
+		need += recordSize(checkpointBound(max(len(w.closed), len(w.file))))
+	}
+	at := w.off + int64(len(w.buf))
+	return at <= dataStart || at+need <= w.seg.size
 }
 
 // openEpoch starts a new epoch with the mark of the previous epoch, unless an epoch is already
