@@ -289,14 +289,20 @@ func (s *Stream) checkRoom(d *directives, m *msg.Message) *apierr.Error {
 	if s.cfg.Discard != api.DiscardNew || s.unwanted(m) {
 		return nil
 	}
-	replaced := s.replacedBy(m)
 	state := s.store.State()
+	isFull := s.cfg.MaxMsgs > 0 && state.Msgs >= uint64(s.cfg.MaxMsgs)
+	bytes := state.Bytes + uint64(s.sizeOf(m))
+	isTooLarge := s.cfg.MaxBytes > 0 && bytes > uint64(s.cfg.MaxBytes)
+	if !isFull && !isTooLarge && !s.cfg.DiscardNewPer {
+		return nil // the replaced message need not be read
+	}
+	replaced := s.replacedBy(m)
 	switch {
 	case replaced > 0 && s.cfg.DiscardNewPer && d.rollup == "":
 		return apierr.JSStreamStoreFailedF("maximum messages per subject exceeded")
-	case s.cfg.MaxMsgs > 0 && state.Msgs >= uint64(s.cfg.MaxMsgs) && replaced == 0:
+	case isFull && replaced == 0:
 		return apierr.JSStreamStoreFailedF("maximum messages exceeded")
-	case s.cfg.MaxBytes > 0 && state.Bytes+uint64(s.sizeOf(m)) > uint64(s.cfg.MaxBytes)+uint64(replaced):
+	case isTooLarge && bytes > uint64(s.cfg.MaxBytes)+uint64(replaced):
 		return apierr.JSStreamStoreFailedF("maximum bytes exceeded")
 	}
 	return nil
