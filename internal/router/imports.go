@@ -135,10 +135,13 @@ func (r *Router) removeShadowLocked(shadow *Sub) {
 func cross(mapping *subject.Mapping, m *Msg) (Msg, bool) {
 	out := *m
 	out.Header = withoutRights(m.Header)
-	to, ok := mapping.Apply(string(m.Route()))
-	if len(m.To) > 0 {
+	from := base.View(m.Route())
+	to, ok := mapping.Apply(from)
+	switch {
+	case to == from:
+	case len(m.To) > 0:
 		out.To = []byte(to)
-	} else {
+	default:
 		out.Subject = []byte(to)
 	}
 	return out, ok
@@ -159,12 +162,21 @@ func Map(acc *account.Account, m *Msg) bool {
 	return ok
 }
 
+// crossing has spare copies for deliverShadow. No receiver keeps a message after its delivery.
+var crossing = sync.Pool{New: func() any { return new(Msg) }}
+
 // deliverShadow hands m to the subscription that the shadow s belongs to.
 func (r *Router) deliverShadow(s *Sub, from *Source, m *Msg) bool {
 	if m.Crossed {
 		return false
 	}
-	out, ok := cross(s.stream.Mapping, m)
+	out := crossing.Get().(*Msg)
+	defer func() {
+		*out = Msg{}
+		crossing.Put(out)
+	}()
+	var ok bool
+	*out, ok = cross(s.stream.Mapping, m)
 	if !ok {
 		return false
 	}
@@ -181,7 +193,10 @@ func (r *Router) deliverShadow(s *Sub, from *Source, m *Msg) bool {
 	if s.of.client == nil && r.writes(s.of.acc, base.View(Unmarked(out.Reply))) {
 		out.Reply = nil // the exporter has chosen where a stream of the importer would answer
 	}
-	return r.deliver(s.of, from, withSafeReply(s.of.acc, r.stampDelivery(s.of.subs, stampOf(s.acc), &out)))
+	if len(out.Reply) == 0 {
+		return r.deliver(s.of, from, out)
+	}
+	return r.deliver(s.of, from, withSafeReply(s.of.acc, r.stampDelivery(s.of.subs, stampOf(s.acc), out)))
 }
 
 // requestService publishes m in the account that exports the service. It returns false if the

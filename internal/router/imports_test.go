@@ -346,3 +346,20 @@ func stateBehind(z uint64) uint64 {
 	z = unshift(z, 27) * 0x96de1b173f119089
 	return unshift(z, 30)
 }
+
+func TestStreamImportDoesNotAllocate(t *testing.T) {
+	x := newAcross(t, `accounts {
+		A { exports: [{stream: "foo.>"}] }
+		B { imports: [{stream: {account: A, subject: "foo.>"}}] }
+	}`)
+	mustSubscribe(t, x.router, x.accounts.Account("B"), &nopClient{}, "foo.*", "", "1")
+	var b Batch
+	a, from, m, received := x.accounts.Account("A"), FromClient(&nopClient{}, false, &b), msg("foo.bar"), 0
+	n := testing.AllocsPerRun(1000, func() {
+		received += x.router.Publish(a, from, m)
+		b.Flush()
+	})
+	if n != 0 || received < 1000 {
+		t.Fatalf("%v allocations for each of %d messages", n, received)
+	}
+}
