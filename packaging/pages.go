@@ -11,7 +11,7 @@ import (
 // manualPages are the files of the manual for users. The other pages of docs/developers describe
 // the source, which is not installed.
 var manualPages = []string{
-	"README.md", "SECURITY.md", "docs/*.*", "docs/console/*", "docs/examples/*.*",
+	"README.md", "SECURITY.md", "docs/*.*", "docs/reference/*", "docs/console/*", "docs/examples/*.*",
 	"docs/developers/acks.md", "docs/developers/differences.md", "docs/developers/measurements.md",
 }
 

@@ -84,6 +84,11 @@ func TestEveryPageIsWalked(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	reference, err := filepath.Glob(trial.Root + "/docs/reference/*.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	pages = append(pages, reference...)
 	for _, page := range append(pages, trial.Root+"/README.md") {
 		w := walk{page: strings.TrimPrefix(page, trial.Root+"/")}
 		s := &typist{walk: &w, t: t, dir: t.TempDir()}

@@ -97,6 +97,11 @@ func TestConfigurationsOfTheManual(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	reference, err := filepath.Glob("../../docs/reference/*.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	pages = append(pages, reference...)
 	found := 0
 	for _, page := range pages {
 		text, err := os.ReadFile(page)

@@ -52,7 +52,16 @@ func textsOf(t *testing.T) string {
 // isPage reports whether a file is a page for users.
 func isPage(name string) bool {
 	dir, err := filepath.Rel(root, filepath.Dir(name))
-	return err == nil && filepath.Ext(name) == ".md" && (dir == "docs" && filepath.Base(name) != "ARCHITECTURE.md" || filepath.Base(name) == "README.md" && dir == ".")
+	if err != nil || filepath.Ext(name) != ".md" {
+		return false
+	}
+	switch filepath.ToSlash(dir) {
+	case ".":
+		return filepath.Base(name) == "README.md"
+	case "docs", "docs/reference":
+		return filepath.Base(name) != "ARCHITECTURE.md"
+	}
+	return false
 }
 
 // People search for the lines that they see, so each line that the manual quotes must exist in the
