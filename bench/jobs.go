@@ -48,7 +48,7 @@ func (c jobCase) Figures() string {
 }
 
 // runJobs is `bench jobs`: it measures consumers with options for jobs on three servers of Weir,
-// and writes their section of docs/performance.md.
+// and writes their section of docs/reference/performance.md.
 func runJobs(ctx context.Context) error {
 	o := consuming{options: new(options), size: 128}
 	flags := flag.NewFlagSet("bench jobs", flag.ExitOnError)

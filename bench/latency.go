@@ -147,5 +147,5 @@ func (all *latencyFigures) write(root string) error {
 	if err := replaceSection(root, latencySection, section.Bytes()); err != nil || root == "" {
 		return err
 	}
-	return os.WriteFile(filepath.Join(root, "docs", "latency.svg"), plotDeliveries(all.Cases), 0o644)
+	return os.WriteFile(filepath.Join(root, "docs", "reference", "latency.svg"), plotDeliveries(all.Cases), 0o644)
 }

@@ -35,7 +35,7 @@ type page struct {
 	Space              string // the same of `bench space`
 }
 
-// runPage is `bench page`: it takes the figures of docs/performance.md in one run, and writes that
+// runPage is `bench page`: it takes the figures of docs/reference/performance.md in one run, and writes that
 // page and the table in README.md.
 func runPage(ctx context.Context) error {
 	o := consuming{options: new(options), cells: cells(), size: 128}
@@ -86,7 +86,7 @@ func runPage(ctx context.Context) error {
 		os.WriteFile(readmeFile, readmeTable.ReplaceAllLiteral(readme, table), 0o644))
 }
 
-func pageFile(root string) string { return filepath.Join(root, "docs", "performance.md") }
+func pageFile(root string) string { return filepath.Join(root, "docs", "reference", "performance.md") }
 
 // replaceSection replaces a section of the page, or prints it if root is empty. old also matches
 // the "## " of the next heading.

@@ -7,11 +7,11 @@ import (
 	"testing"
 )
 
-var updateManual = flag.Bool("update", false, "write the flags into docs/flags.md")
+var updateManual = flag.Bool("update", false, "write the flags into docs/reference/flags.md")
 
 // The manual lists the same flags as the program's help. Run this test with -update after a change.
 func TestManualHasFlags(t *testing.T) {
-	const page = "../../docs/flags.md"
+	const page = "../../docs/reference/flags.md"
 	text, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)

@@ -36,7 +36,7 @@ const (
 )
 
 // chooseServers decides whether the context that "nats context select" has chosen applies, and sets
-// it in the login if so. docs/flags.md states the rule.
+// it in the login if so. docs/reference/flags.md states the rule.
 func (s *session) chooseServers() error {
 	l := &s.login
 	selected := selectedContext()

@@ -14,7 +14,7 @@ import (
 )
 
 // optionsPage is the page of the manual that describes all keys.
-const optionsPage = "../../docs/options.md"
+const optionsPage = "../../docs/reference/options.md"
 
 // TestDocumented compares the page of options with the keys of the blocks that Weir reads. A
 // handled key must appear in its block's section or under "Accepted without effect", and any other
@@ -47,7 +47,7 @@ func TestDocumented(t *testing.T) {
 	doc.checkRows(t)
 }
 
-var updateManual = flag.Bool("update", false, "write the other names of keys into docs/options.md")
+var updateManual = flag.Bool("update", false, "write the other names of keys into docs/reference/options.md")
 
 // The last table of the page lists the aliases of the keys. Run this test with -update to rewrite
 // the table after a change.

@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// limitConstants names, for each row of docs/limits.md that has a number, the constants that the
+// limitConstants names, for each row of docs/reference/limits.md that has a number, the constants that the
 // row shows. Constants that must be equal are joined by "=". A field of config.Default counts as a
 // constant.
 var limitConstants = map[string]string{
@@ -84,7 +84,7 @@ var limitConstants = map[string]string{
 // The page of limits shows the numbers of the code.
 func TestPageOfLimits(t *testing.T) {
 	constants, seen := constantsOf(t), map[string]bool{}
-	_, tables, _ := strings.Cut(readText(t, filepath.Join(root, "docs", "limits.md")), "## Shared by all accounts")
+	_, tables, _ := strings.Cut(readText(t, filepath.Join(root, "docs", "reference", "limits.md")), "## Shared by all accounts")
 	for line := range strings.Lines(tables) {
 		cells := strings.Split(line, "|")
 		if len(cells) < 4 {

@@ -152,13 +152,13 @@ func TestMetricsOfRedeliveries(t *testing.T) {
 // a bucket.
 var occasional = []string{"weir_stream_consumer_lost_messages", "weir_stream_dropped_messages_total", "weir_publish_errors_total", "weir_stream_refused_messages_total", "weir_problem", "weir_certificate_expiry_timestamp_seconds", "weir_stream_unsaved_since_timestamp_seconds"}
 
-var updateManual = flag.Bool("update", false, "write the table of docs/metrics.md anew")
+var updateManual = flag.Bool("update", false, "write the table of docs/reference/metrics.md anew")
 
 // The table of Weir's own metrics in the manual must match /metrics. Run this test with -update
 // after a change.
 func TestManualHasOwnMetrics(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
-		const page = "../../docs/metrics.md"
+		const page = "../../docs/reference/metrics.md"
 		r := servertest.StartAPICluster(t, 3)
 		r.Stream("MDOC", 3)
 		r.Consumer("MDOC", "c", `"durable_name":"c","ack_policy":"explicit"`)

@@ -148,13 +148,13 @@ func TestAdviceForOfflineServer(t *testing.T) {
 }
 
 func TestManualListsAllKinds(t *testing.T) {
-	text, err := os.ReadFile("../../../docs/problems.md")
+	text, err := os.ReadFile("../../../docs/reference/problems.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, k := range kinds {
 		if !strings.Contains(string(text), "| `"+string(k.kind)+"` |") {
-			t.Errorf("docs/problems.md lacks %s", k.kind)
+			t.Errorf("docs/reference/problems.md lacks %s", k.kind)
 		}
 	}
 }
