@@ -26,7 +26,7 @@ type declaration struct {
 	isConsumer bool
 	fields     document
 	metadata   map[string]string
-	// hasStatus means that the consumer has options for which options.md lists status keys.
+	// hasStatus means that the consumer has options for which consumers.md lists status keys.
 	hasStatus bool
 	operators map[string]string // what an operator has set
 }
