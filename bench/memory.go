@@ -34,7 +34,7 @@ var memoryRows = []memoryRow{
 	{"1,000 messages without an ack, where their consumer runs", 1, 1_000, (*memoryTrial).addPending},
 }
 
-// runMemory is `bench memory`: it prints the table of docs/planning.md.
+// runMemory is `bench memory`: it prints the table of docs/reference/sizing.md.
 func runMemory(ctx context.Context) error {
 	var o options
 	flags := flag.NewFlagSet("bench memory", flag.ExitOnError)

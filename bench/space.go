@@ -67,7 +67,7 @@ One server, two minutes after the load. This section has its own command:
 | MiB | nats-server | Weir |
 |---|---:|---:|
 %s
-Weir's [log and reserve](../planning.md#size-the-disk) are left out. The writes are those that Linux
+Weir's [log and reserve](sizing.md#room-for-streams) are left out. The writes are those that Linux
 counts for the process, scaled up from four minutes. These begin after 90 seconds of puts, in which
 the index merges the end of the load once. Rare deeper merges and the file system's journal add to
 the writes. nats-server's figure varies by a factor of two between runs.

@@ -27,7 +27,7 @@ type pod struct {
 // startPod gives the collector the limit that it has in a pod of a size.
 func startPod(t *testing.T, sizeMiB int) *pod {
 	t.Setenv("GOMAXPROCS", "128")
-	t.Setenv("MALLOC_ARENA_MAX", "1") // as planning.md says; packaged programs have no cgo
+	t.Setenv("MALLOC_ARENA_MAX", "1") // as sizing.md says; packaged programs have no cgo
 	t.Setenv("GOMEMLIMIT", fmt.Sprint(sizeMiB<<20/10*8))
 	ctx := trial.Context(t)
 	c := trial.StartSpec(ctx, t, procs.Spec{Bin: trial.Weir, Dir: t.TempDir(), Nodes: 1})

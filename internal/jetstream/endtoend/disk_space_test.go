@@ -19,7 +19,7 @@ import (
 	"weir/internal/store/storedir"
 )
 
-// restTime is the time in which docs/planning.md says that disk space comes back.
+// restTime is the time in which sizing.md says that disk space comes back.
 const restTime = 2 * time.Minute
 
 // startOnDiskOf starts one server whose disk reports a size. Below 4 GiB, its files are shorter in
@@ -51,7 +51,7 @@ var fates = []func(m *nats.Msg){
 	},
 }
 
-// TestDiskSpaceIsBounded states the bound of docs/planning.md: after any history and a rest, a
+// TestDiskSpaceIsBounded states the bound of sizing.md: after any history and a rest, a
 // stream's files take at most 1.75 times its bytes, plus 10 MiB.
 func TestDiskSpaceIsBounded(t *testing.T) {
 	const shrink = 32
