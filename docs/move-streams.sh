@@ -1,6 +1,6 @@
 #!/bin/sh
 # Moves the streams of an account to a cluster that joins the old one as a leaf node, while both are in use.
-# See migration.md. It needs nats and jq, the contexts "old" and "new" (or OLD and NEW), and the JetStream
+# See live-migration.md. It needs nats and jq, the contexts "old" and "new" (or OLD and NEW), and the JetStream
 # domains "old" and "new" (or DOMAIN and NEW_DOMAIN). Its state is in the directory "moving", so you can repeat
 # a command that was interrupted.
 #
@@ -39,7 +39,7 @@ whole='.mirror != null or .sources != null or .sealed or .allow_msg_counter or .
 
 # sessions reports whether a stream is of the old servers' MQTT clients. They need it there until they are disconnected.
 sessions() {
-    case $1 in "\$MQTT_"*) echo "$1: stays, see migration.md for MQTT" ;; *) return 1 ;; esac
+    case $1 in "\$MQTT_"*) echo "$1: stays, see live-migration.md for MQTT" ;; *) return 1 ;; esac
 }
 
 # describe keeps what the new cluster tells of a stream, and the configuration that it has in the old one, or had before close_old.

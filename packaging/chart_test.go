@@ -18,7 +18,7 @@ import (
 // yamlBlock matches a block of YAML in the manual, which may be indented within a list.
 var yamlBlock = regexp.MustCompile("(?ms)^( *)```yaml\n(.*?)^ *```$")
 
-// valuesInManual returns the first block of Helm values on the manual's page about Kubernetes, and
+// valuesInManual returns the first block of Helm values on the manual's pages about Kubernetes, and
 // the later blocks that add to it. It skips the other blocks, which are resources or parts of them.
 func valuesInManual(t *testing.T, isValue map[string]any) (values string, additions []string) {
 	t.Helper()
@@ -26,7 +26,11 @@ func valuesInManual(t *testing.T, isValue map[string]any) (values string, additi
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, m := range yamlBlock.FindAllStringSubmatch(string(page), -1) {
+	takeover, err := os.ReadFile("../docs/kubernetes-takeover.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, m := range yamlBlock.FindAllStringSubmatch(string(page)+string(takeover), -1) {
 		text := strings.ReplaceAll("\n"+m[2], "\n"+m[1], "\n")
 		var block map[string]any
 		if err := yaml.Unmarshal([]byte(text), &block); err != nil {

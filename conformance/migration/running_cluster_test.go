@@ -21,7 +21,7 @@ import (
 	"weir/conformance/procs"
 )
 
-// The steps of docs/migration.md move a cluster of nats-server that is in use to one of Weir. Its
+// The steps of live-migration.md move a cluster of nats-server that is in use to one of Weir. Its
 // clients stay where they are and are not changed.
 func TestRunningClusterMoves(t *testing.T) {
 	other := trial.Need(t, procs.NatsServer)
