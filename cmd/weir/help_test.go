@@ -9,7 +9,8 @@ import (
 
 var updateManual = flag.Bool("update", false, "write the flags into docs/reference/flags.md")
 
-// The manual lists the same flags as the program's help. Run this test with -update after a change.
+// The manual lists the same flags as the program's help, but those of a login only once. Run this
+// test with -update after a change.
 func TestManualHasFlags(t *testing.T) {
 	const page = "../../docs/reference/flags.md"
 	text, err := os.ReadFile(page)
@@ -23,7 +24,7 @@ func TestManualHasFlags(t *testing.T) {
 			c.name = "help " + c.name
 		}
 		if c.usage != "" {
-			want += "## weir " + c.name + "\n\n```\n" + c.usage + "```\n\n"
+			want += "## weir " + c.name + "\n\n```\n" + strings.Replace(c.usage, loginUsage, "", 1) + "```\n\n"
 		}
 	}
 	want = strings.TrimSuffix(want, "\n")

@@ -60,16 +60,26 @@ func TestOtherNamesAreDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const head = "| block | key | other names |\n|---|---|---|\n"
+	const head = "| block | keys, with their other names |\n|---|---|\n"
 	before, _, found := strings.Cut(string(text), head)
 	if !found {
 		t.Fatal("the page has no table of other names")
 	}
-	want := before + head
+	var blocks []string
+	keys := map[string][]string{}
 	for _, row := range rows[1:] {
-		if row[2] != "" {
-			want += fmt.Sprintf("| `%s` | `%s` | `%s` |\n", strings.ReplaceAll(row[0], "|", `\|`), row[1], strings.Join(strings.Fields(row[2]), "`, `"))
+		block, key, others := row[0], row[1], strings.Fields(row[2])
+		if len(others) == 0 {
+			continue
 		}
+		if keys[block] == nil {
+			blocks = append(blocks, block)
+		}
+		keys[block] = append(keys[block], fmt.Sprintf("`%s` (`%s`)", key, strings.Join(others, "`, `")))
+	}
+	want := before + head
+	for _, block := range blocks {
+		want += fmt.Sprintf("| `%s` | %s |\n", strings.ReplaceAll(block, "|", `\|`), strings.Join(keys[block], ", "))
 	}
 	if *updateManual {
 		err = os.WriteFile(optionsPage, []byte(want), 0o644)

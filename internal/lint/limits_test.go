@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// limitConstants names, for each row of docs/reference/limits.md that has a number, the constants that the
+// limitConstants names, for each row of limits.md that has a number, the constants that the
 // row shows. Constants that must be equal are joined by "=". A field of config.Default counts as a
 // constant.
 var limitConstants = map[string]string{
