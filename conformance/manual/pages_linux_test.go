@@ -47,17 +47,50 @@ weir jobs show JOBS workers 5 | grep 'ended: '
 `
 }
 
-// configuredQueue runs a complete worker of jobs.md on the queue of configuration.md.
-const configuredQueue = `cp $MANUAL/examples/jobs.go worker.go
-(cd $MANUAL/../conformance && go build -o $OLDPWD/worker $OLDPWD/worker.go)
-./worker &
+// configuredQueue uses all that queue.conf declares, with a complete worker.
+const configuredQueue = goWorker + `nats kv put settings colour blue
+weir status
+nats pub jobs.acme '{"seconds": 1}' --jetstream
 nats pub jobs.acme 'no JSON' --jetstream
 until grep -q 'jobs.acme: done' said && nats stream get DEAD 1 > /dev/null 2>&1; do sleep 0.1; done
 nats stream info KV_settings
 `
 
-// ownConsumer leaves it to a complete worker to create its consumer.
-const ownConsumer = "^nats consumer add"
+// queueFile writes the queue.conf of jobs.md.
+const queueFile = "sed -n '/^REPLICAS: 3/,/^}$/p' $MANUAL/jobs.md > queue.conf\n"
+
+// jobQueue creates the queue with the commands of queues.md. jobStreams leaves it to a complete
+// worker to create its consumer.
+const (
+	jobStreams = "grep '^    nats stream add' $MANUAL/queues.md | sh -e\n"
+	jobQueue   = jobStreams + "grep '^    nats consumer add' $MANUAL/queues.md | sh -e\n"
+)
+
+// goWorker starts the complete worker in Go.
+const goWorker = `(cd $MANUAL/.. && go build -o $OLDPWD/worker docs/examples/jobs.go)
+./worker &
+until grep -q ' is ready' said; do sleep 0.1; done
+`
+
+// pathServers starts the cluster of clustering.md. Each server also reads more.conf, and writes
+// its process id to HOST.pid.
+const pathServers = queueFile + `touch more.conf
+for i in 1 2 3; do
+	sed -n "/^server_name: n1/,/^system_account/{s/: n1/: n$i/;p}" $MANUAL/clustering.md > host$i.conf
+	echo "pidfile: host$i.pid, include more.conf" >> host$i.conf
+	serve host$i host$i.conf
+done
+well host1 host2 host3
+`
+
+// readersCluster is what a reader has after clustering.md: the servers, two contexts and a job.
+const readersCluster = pathServers + "grep '^    nats ' $MANUAL/clustering.md | sh -e\n"
+
+// fourthServer adds a spare server to pathServers.
+const fourthServer = `sed 's/: n1/: n4/; s/host1.pid/host4.pid/; s#routes: .*#routes: [ nats://route:secret@host2:6222 ]#' host1.conf > host4.conf
+serve host4 host4.conf
+well host4
+`
 
 // Client libraries that examples use.
 var (
@@ -96,22 +129,24 @@ var walks = append(recoveries(), []walk{
 	serve weir$i.example.com $i.conf
 done
 `,
-		after: "weir version\n", answers: []string{"Replicas: 3"},
+		after: `weir version
+nats --server weir1.example.com --user app --password change-me-too stream add ORDERS --subjects 'orders.>' --replicas 3 --defaults
+`, answers: []string{"Replicas: 3"},
 	},
 	{
-		page: "docs/get-started.md", before: production, files: map[string]string{"package main": "first.go"},
+		page: "docs/get-started.md", before: production,
 		names: []string{
 			"nats sub 'greetings.*'", "nats sub 'greetings.*' --count 1 &",
 			"nats pub greetings.world hello", "until grep -q '^hello' said; do nats pub greetings.world hello; done",
 			"--command date", "--command date &",
 			"nats request time ''", "until nats request time ''; do sleep 0.1; done",
 		},
-		after: "(cd $MANUAL/../conformance && go run $OLDPWD/first.go)\n",
+		after: "(cd $MANUAL/../conformance && go run $MANUAL/examples/first.go)\n",
 		skip:  "^go install", answers: []string{"one pallet", "blue", "stored as message 2"},
 	},
 	{
-		page: "docs/processing.md", section: "In order by key", files: map[string]string{"package main": "worker.go"},
-		before: dev + "(cd $MANUAL/../conformance && go run $OLDPWD/worker.go) &\n" + firstOrder, answers: []string{"weir.status.keys_in_flight"},
+		page: "docs/processing.md", section: "In order by key",
+		before: dev + "(cd $MANUAL/../conformance && go run $MANUAL/examples/worker.go) &\n" + firstOrder, answers: []string{"weir.status.keys_in_flight"},
 	},
 	{
 		page: "docs/processing.md", section: "In order by key", library: python,
@@ -123,8 +158,7 @@ done
 	},
 	{
 		page: "docs/clients.md", section: "Workers that fetch ahead", before: dev, answers: []string{"all orders are in order"},
-		after: `awk '/^package main/ { n++ } n == 1 && /^` + "```" + `/ { exit } n == 1' $MANUAL/processing.md |
-	sed 's/"log"/"log"; "time"/; s/fmt.Printf/time.Sleep(60 * time.Millisecond); &/' > slow.go
+		after: `sed 's/"log"/"log"; "time"/; s/fmt.Printf/time.Sleep(60 * time.Millisecond); &/' $MANUAL/examples/worker.go > slow.go
 (cd $MANUAL/../conformance && go build -o $OLDPWD/slow $OLDPWD/slow.go)
 ` + slowWorkers("./slow"),
 	},
@@ -138,8 +172,8 @@ done
 		after: "sed 's/console.log/await new Promise((done) => setTimeout(done, 60)); &/' worker.mjs > slow.mjs\n" + slowWorkers("node slow.mjs"),
 	},
 	{
-		page: "docs/processing.md", section: "Dead letters", files: map[string]string{"package main": "letters.go"},
-		before: dev + "(cd $MANUAL/../conformance && go run $OLDPWD/letters.go)\n", answers: []string{"terminated: no such customer: one pallet", "Sent back 1 dead letter."},
+		page: "docs/processing.md", section: "Dead letters",
+		before: dev + "(cd $MANUAL/../conformance && go run $MANUAL/examples/letters.go)\n", answers: []string{"terminated: no such customer: one pallet", "Sent back 1 dead letter."},
 	},
 	{
 		page: "docs/processing.md", section: "Dead letters", library: python,
@@ -150,8 +184,8 @@ done
 		before: dev + javaScripts + "node letters.mjs\n", answers: []string{"terminated: no such customer: one pallet", "Sent back 1 dead letter."},
 	},
 	{
-		page: "docs/processing.md", section: "Acknowledge and publish in one step", before: dev, files: map[string]string{"package main": "once.go"},
-		after: "(cd $MANUAL/../conformance && go run $OLDPWD/once.go)\n", answers: []string{"result stored as message 1"},
+		page: "docs/processing.md", section: "Acknowledge and publish in one step", before: dev,
+		after: "(cd $MANUAL/../conformance && go run $MANUAL/examples/once.go)\n", answers: []string{"result stored as message 1"},
 	},
 	{
 		page: "docs/processing.md", section: "Acknowledge and publish in one step", before: dev, library: python,
@@ -162,13 +196,13 @@ done
 		after: "node once.mjs\n", answers: []string{"result stored as message 1"},
 	},
 	{
-		page: "docs/jobs.md", section: "A worker", library: javaScript, before: dev + javaScripts, files: map[string]string{"import {": "short.mjs"},
+		page: "docs/jobs.md", section: "A worker", library: javaScript, before: dev + jobQueue + javaScripts, files: map[string]string{"import {": "short.mjs"},
 		after: "node short.mjs &\nuntil grep -q '^jobs.globex' said; do sleep 0.1; done\nkill $!\n" + jobWorker("node jobs.mjs"),
 	},
-	{page: "docs/jobs.md", section: "A worker", library: java, before: dev, after: jobWorker(`java -cp "$NATS_JAVA_JAR" $MANUAL/examples/Jobs.java`)},
+	{page: "docs/jobs.md", section: "A worker", library: java, before: dev + jobQueue, after: jobWorker(`java -cp "$NATS_JAVA_JAR" $MANUAL/examples/Jobs.java`)},
 	{
 		// Each of the four threads meets a stack overflow in the parser.
-		page: "docs/jobs.md", section: "A worker", variant: " with errors", library: java, skip: ownConsumer, before: dev,
+		page: "docs/jobs.md", section: "A worker", variant: " with errors", library: java, before: dev + jobStreams,
 		after: `nats pub jobs.deep "$(printf '[%.0s' $(seq 100000))" --count 4 --quiet
 nats pub jobs.deep '{}' --jetstream
 java -cp "$NATS_JAVA_JAR" $MANUAL/examples/Jobs.java &
@@ -176,29 +210,30 @@ java -cp "$NATS_JAVA_JAR" $MANUAL/examples/Jobs.java &
 		answers: []string{"jobs.deep: failed: java.lang.StackOverflowError", "jobs.deep: done"},
 	},
 	{
-		page: "docs/jobs.md", section: "A worker", variant: " with a login", library: javaScript, skip: ownConsumer, names: []string{"--replicas 3", ""},
+		page: "docs/jobs.md", section: "A worker", variant: " with a login", library: javaScript,
 		before: javaScripts + `weir --addr 127.0.0.1 --jetstream --store_dir store --user app --pass 50%off@ > weir.log 2>&1 &
 until grep -q 'Server is ready' weir.log; do sleep 0.1; done
 export NATS_URL=nats://app:50%25off%40@127.0.0.1
+grep '^    nats stream add' $MANUAL/queues.md | sed 's/--replicas 3//' | sh -e
 `,
 		files: map[string]string{"import {": "short.mjs"}, after: "NATS_URL=nats://app:50%off%40@127.0.0.1 node jobs.mjs &\n", answers: []string{"jobs.acme: done"},
 	},
-	{page: "docs/jobs.md", section: "A worker", library: python, skip: ownConsumer, before: dev, after: jobWorker("python3 $MANUAL/examples/jobs.py")},
+	{page: "docs/jobs.md", section: "A worker", library: python, before: dev + jobStreams, after: jobWorker("python3 $MANUAL/examples/jobs.py")},
 	{
 		// TestWorkerOfTheManual puts the same worker under load.
-		page: "docs/jobs.md", before: dev + "cp $MANUAL/examples/jobs.go worker.go\n",
+		page: "docs/jobs.md",
 		then: map[string]string{
-			"nats consumer add JOBS": `(cd $MANUAL/../conformance && go build -o $OLDPWD/worker $OLDPWD/worker.go)
-./worker &
-until grep -q ' is ready' said; do sleep 0.1; done
-`,
+			"weir dev":             goWorker,
 			"nats pub jobs.globex": "until grep -q 'jobs.acme: done' said && nats stream get DEAD 1 > /dev/null 2>&1; do sleep 0.1; done\n",
 		},
-		names: []string{"--schedule-after 10m", "--schedule-after 2s"},
 		answers: []string{
 			"subj: mails.high.acme", "weir.tenant_rate: 600/m", "weir.status.retries_waiting", "nak: the service is down",
-			"terminated: permanent", "Sent back 1 dead letter.", "jobs.initech: done",
+			"terminated: permanent", "Sent back 1 dead letter.",
 		},
+	},
+	{
+		page: "docs/queues.md", before: dev, then: map[string]string{"nats consumer add JOBS": goWorker},
+		names: []string{"--schedule-after 10m", "--schedule-after 2s"}, answers: []string{"jobs.initech: done"},
 	},
 	{
 		page: "docs/archive.md", files: map[string]string{"server_tags": "tags.part"},
@@ -234,19 +269,30 @@ until weir health http://127.0.0.1:8221; do sleep 0.1; done
 	{page: "docs/operator-mode.md", section: "Set it up", tools: []string{"nsc"}, answers: []string{"Account Information"}},
 	{
 		page: "docs/configuration.md", files: map[string]string{"server_name: n1\nhttp: 127.0.0.1:8222\njetstream": "weir.conf"},
-		before: "export APP_PASSWORD=one ADMIN_PASSWORD=two\nsed 's/^server_name.*/&; debug: true/' weir.conf > new.conf\n", inline: true,
-		names: []string{"reload=PID", "reload=$!", "NEWFILE", "new.conf", "FILE", "weir.conf", "<server id>", "'$(curl -s http://127.0.0.1:8222/varz | jq -r .server_id)'", "nats request", "nats --user admin --password two request"},
+		before: "export APP_PASSWORD=one ADMIN_PASSWORD=two\n", inline: true, names: []string{"reload=PID", "reload=$!"},
 		then: map[string]string{
 			"weir -c":       "nats --user app --password one stream ls\n",
 			"weir --signal": "until grep Reloaded server*.log; do sleep 0.1; done\n",
 		},
-		// The first is the heading of a table. The others belong to the next walks.
-		skip: "^weir --signal$|^weir (status|apply|-t)$|queue.conf|jobs.acme|settings", answers: []string{`"name":"n1"`},
+		skip: "^weir (status|apply|-t)$|queue.conf", // these belong to the walk that changes a stream
+	},
+	{
+		page: "docs/reference/config-files.md", inline: true, tools: []string{"curl", "jq"},
+		before:  packaged + "cp $MANUAL/../packaging/files/weir.conf .\nsed 's/^server_name.*/&; debug: true/' weir.conf > new.conf\n",
+		names:   []string{"NEWFILE", "new.conf", "FILE", "weir.conf", "<server id>", "'$(curl -s http://127.0.0.1:8222/varz | jq -r .server_id)'", "nats request", "nats --user admin --password change-me-too request"},
+		skip:    "^weir --signal$", // the heading of a table
+		answers: []string{`"name":"weir1"`},
+	},
+	{
+		page: "docs/configuration.md", section: "Change a stream", variant: " on three servers", hosts: []string{"host1", "host2", "host3"},
+		before: readersCluster + "sed -i 's/100MB/200MB/; s/history: 5/history: 10/' queue.conf\nfor i in 1 2 3; do weir --signal reload=host$i.pid; done\n",
+		names:  []string{"weir apply", "echo y | weir apply"},
+		after:  "weir apply -c queue.conf\n", answers: []string{"0 to create, 2 to change.", "Nothing to change."},
 	},
 	{
 		page: "docs/configuration.md", section: "Change a stream", names: []string{"weir apply", "echo y | weir apply"},
-		before: `sed -n '/^REPLICAS: 1/,/^}$/p' $MANUAL/configuration.md > queue.conf
-weir -c queue.conf > weir.log 2>&1 &
+		before: queueFile + `sed -i 's/^REPLICAS: 3/REPLICAS: 1/' queue.conf
+weir -c queue.conf -sd store > weir.log 2>&1 &
 until nats kv put settings colour blue; do sleep 0.1; done
 sed -i 's/100MB/200MB/; s/history: 5/history: 10/' queue.conf
 weir --signal reload=$!
@@ -256,8 +302,7 @@ until weir status --server 127.0.0.1 | grep 'weir apply -c'; do sleep 0.1; done
 		answers: []string{"max_bytes: 100MB -> 200MB", "history: 5 -> 10", "0 to create, 2 to change.", "Nothing to change."},
 	},
 	{
-		page: "docs/configuration.md", section: "Streams and buckets", variant: "weir dev", before: "sed -i 's/^REPLICAS: 1/REPLICAS: 3/' queue.conf\n",
-		names: []string{"weir -c", "weir dev -c"},
+		page: "docs/jobs.md", section: "A queue",
 		after: `sed -i 's/max_deliver: 5/max_deliver: 7/' queue.conf
 eval "$(grep 'weir --signal' server1.log)"
 until grep Reloaded server1.log; do sleep 0.1; done
@@ -265,25 +310,28 @@ eval "$(grep 'weir apply' server1.log) --force"
 ` + configuredQueue + "weir apply -c queue.conf\n",
 		answers: []string{"Replicas: 3", "max_deliver: 5 -> 7", "Nothing to change."},
 	},
-	{page: "docs/configuration.md", section: "Streams and buckets", after: configuredQueue, answers: []string{"Replicas: 1"}},
 	{
-		page: "docs/configuration.md", section: "Streams and buckets", library: javaScript, before: javaScripts,
+		page: "docs/jobs.md", section: "A queue", variant: " on one server", before: "sed -i 's/^REPLICAS: 3/REPLICAS: 1/' queue.conf\n",
+		names: []string{"weir dev -c queue.conf", "weir -c queue.conf -sd store -m 8222"}, after: configuredQueue, answers: []string{"Replicas: 1"},
+	},
+	{
+		page: "docs/jobs.md", section: "A queue", library: javaScript, before: javaScripts,
 		after: `sed -n '/^import { jetstream /,/^}$/{p;/^}$/q}' $MANUAL/jobs.md > short.mjs
 node short.mjs &
+nats pub jobs.acme '{"seconds": 1}' --jetstream
 until grep -q '^jobs.acme' said; do sleep 0.1; done
 `,
 	},
 	{
-		page: "docs/configuration.md", section: "Streams and buckets", variant: "three servers", skip: "^weir|^nats", answers: []string{"Replicas: 3"},
+		page: "docs/jobs.md", section: "A queue", variant: " on three servers", skip: "^weir|^nats", answers: []string{"Replicas: 3"},
 		after: `for i in 1 2 3; do
-	sed "s/^REPLICAS: 1/REPLICAS: 3/; s/weir-data/store$i/; s/8222/822$i/" queue.conf > $i.conf
+	echo "include queue.conf, store_dir: store$i, http: 822$i" > $i.conf
 	echo "server_name: n$i, port: $((4221 + i))
 	cluster { name: c, port: 622$i, routes: [ nats://127.0.0.1:6221, nats://127.0.0.1:6222, nats://127.0.0.1:6223 ] }" >> $i.conf
 	weir -c $i.conf > server$i.log 2>&1 &
 done
 until grep 'workers of the configuration exists' server?.log; do sleep 0.1; done
-nats pub jobs.acme '{"seconds": 1}' --jetstream
-nats kv put settings colour blue
+for i in 1 2 3; do until weir health http://127.0.0.1:822$i; do sleep 0.1; done; done
 ` + configuredQueue,
 	},
 	{
@@ -331,41 +379,57 @@ renew second
 	},
 	{
 		page: "docs/clustering.md", hosts: []string{"host1", "host2", "host3", "host4"}, inline: true,
-		files: map[string]string{"server_name: n1\n": "n1.conf", "#!/bin/sh": "replace.sh"}, // package healing runs the script
-		before: `for i in 1 2 3; do
-	sed "s/server_name: n1/server_name: n$i/" n1.conf > host$i.conf
-	serve host$i host$i.conf
-done
-well host1 host2 host3
-sed 's/server_name: n1/server_name: n4/; s/routes: .*/routes: [ nats:\/\/host2:6222 ]/' n1.conf > host4.conf
-serve host4 host4.conf
-well host4
-nats context save app --server nats://host1:4222 --user app --password secret --select
-nats context save admin --server nats://host1:4222 --user admin --password secret
-nats stream add S --subjects 's.>' --replicas 3 --defaults
+		files:  map[string]string{"#!/bin/sh": "replace.sh"}, // package healing runs the script
+		before: pathServers + fourthServer,
+		names:  []string{"nats server", "nats --context admin server", "SERVER", "n2 --context admin"},
+		then:   map[string]string{"weir jobs": "export NATS_URL=nats://app:secret@host1:4222\n" + goWorker + "unset NATS_URL\n"},
+		skip:   "peer-remove", // the fourth server is removed at the end
+		after:  "nats --context admin server cluster peer-remove n4 --force\n", answers: []string{"jobs.acme: done"},
+	},
+	{
+		page: "docs/rearranging.md", hosts: []string{"host1", "host2", "host3", "host4"}, inline: true,
+		before: readersCluster + `nats stream add S --subjects 's.>' --replicas 3 --defaults
 nats consumer add S C --pull --ack explicit --defaults
-`,
+` + fourthServer,
 		names: []string{
-			"nats server", "nats --context admin server", "SERVER", "n2",
-			"weir status", "weir status --context admin", "weir hold", "weir hold --context admin", "NAME", "n2 --force", "--replicas 3", "--replicas 3 --force", "STREAM --cluster NEW", "S --cluster c1 --force",
+			"nats server", "nats --context admin server", "NAME", "n2 --force", "--replicas 3", "--replicas 3 --force", "STREAM --cluster NEW", "S --cluster c1 --force",
 		},
-		// The page shows some commands without the name of a stream. The fourth server is removed
-		// at the end.
-		skip:  "rescue|peer-remove|^nats (stream|consumer) (info|add)$|cancel-move",
-		after: "nats --context admin server cluster peer-remove n4 --force\n",
+		// The page shows some commands without the name of a stream, and no move is left to cancel.
+		skip: "peer-remove|^nats stream info$|cancel-move",
 	},
 	{
 		page: "docs/planning.md", inline: true, before: dev, after: "nats stream info ORDERS\n",
 	},
 	{
-		page: "docs/upgrading.md", inline: true, hosts: []string{"host1"},
-		before: "mkdir -p /run/weir\necho 'pidfile: /run/weir/weir.pid' > weir.conf\nserve host1 weir.conf\n",
-		names:  []string{"ldm=PID", "ldm=/run/weir/weir.pid"},
-		skip:   "^weir (upgrade|status|hold|alarms)", // TestRollingUpgrade and other walks run them
-		after:  "wait\ngrep 'lame duck' host1.log\n",
+		// TestRollingUpgrade does the same with an earlier release.
+		page: "docs/upgrading.md", inline: true, hosts: []string{"host1", "host2", "host3"}, before: readersCluster,
+		names: []string{"ldm=PID", "ldm=host1.pid"},
+		skip:  "^weir (status$|alarms)", // these are only names
+		then: map[string]string{"weir --signal": `wait $(cat host1.pid)
+grep 'lame duck' host1.log
+rm host1.log
+serve host1 host1.conf
+well host1 host2 host3
+`},
+		after: "nats stream get JOBS 1\n", answers: []string{"seconds"},
 	},
 	{
-		page: "docs/backups.md", hosts: []string{"host1"}, files: map[string]string{"#!/bin/sh": "backup.sh"},
+		page: "docs/backups.md", hosts: []string{"host1", "host2", "host3", "new1"},
+		before: readersCluster + `mkdir bucket
+echo "backups { to: '$PWD/bucket' }" > more.conf
+for i in 1 2 3; do weir --signal reload=host$i.pid; done
+for i in 1 2 3; do until grep 'Backups go to' host$i.log; do sleep 0.1; done; done
+cp host1.conf weir.conf
+`,
+		then: map[string]string{"weir backups now": `sed 's/REPLICAS: 3/REPLICAS: 1/' queue.conf > single.conf
+sed '/^cluster/,/^}/d; /^pidfile/d; s/queue.conf/single.conf/' host1.conf > new1.conf
+echo "backups { to: '$PWD/bucket', read_only: true }" >> new1.conf
+serve new1 new1.conf
+`},
+		after: "nats --server nats://new1:4222 stream get JOBS 1\n", answers: []string{"JOBS restored: 1 message"},
+	},
+	{
+		page: "docs/managing-backups.md", hosts: []string{"host1"}, files: map[string]string{"#!/bin/sh": "backup.sh"},
 		before: `mount -t tmpfs none /var/backups
 mkdir /var/backups/weir
 echo 'jetstream { store_dir: /var/lib/weir }, accounts { APP { jetstream: enabled, users: [ { user: app, password: secret } ] } }' > weir.conf
@@ -393,10 +457,13 @@ weir scrub --data weir-data/n1
 	},
 	{
 		page: "docs/monitoring.md", inline: true, tools: []string{"curl"}, before: dev,
-		names: []string{"nats server", "nats --user sys --password sys server", "nats audit", "nats --user sys --password sys audit", "NAME", "n1", "KIND", "variables", "SUBJECT", "orders.eu", "gather", "gather --output archive.zip --no-server-profiles", "ARCHIVE", "archive.zip", "nats req '$SYS", "nats --user sys --password sys req '$SYS"},
+		names: []string{"nats server", "nats --user sys --password sys server", "nats audit", "nats --user sys --password sys audit", "NAME", "n1", "KIND", "variables", "SUBJECT", "orders.eu", "gather", "gather --output archive.zip --no-server-profiles", "ARCHIVE", "archive.zip", "host1", "127.0.0.1"},
+		skip:  " watch | events | top ", // these need a terminal
+	},
+	{
+		page: "docs/reference/endpoints.md", inline: true, tools: []string{"curl"}, before: dev,
+		names: []string{"nats req", "nats --user sys --password sys req"},
 		after: "curl -sf 'http://127.0.0.1:8222/consumerz?state=stuck'\n",
-		// The first lacks a subcommand, and the others need a terminal.
-		skip: "^nats server$| watch | events | top ",
 	},
 	// Each of these walks sets up a problem, and types the page's commands while it lasts.
 	{
@@ -464,7 +531,7 @@ until grep 'Slow Consumer Detected' weir.log; do nats bench pub news --size 100K
 	{
 		page: "docs/console.md", inline: true, tools: []string{"curl"}, before: dev,
 		after: "curl -sf http://127.0.0.1:8222/console/\n",
-		skip:  "^weir (console|dev|letters$)", // two are only names; the cluster already runs
+		skip:  "^weir (console|dev)", // the first is only a name; the cluster already runs
 	},
 	{
 		page: "docs/leaf-nodes.md", hosts: []string{"hub.example.com", "edge"},
@@ -513,7 +580,7 @@ nats --server nats://old:4222 pub orders.eu 'one pallet' --jetstream
 		answers: []string{"one pallet"},
 	},
 	{
-		page: "docs/migration.md", section: "A running cluster", tools: []string{"nats-server", "jq", "curl"},
+		page: "docs/live-migration.md", tools: []string{"nats-server", "jq", "curl"},
 		hosts: []string{"old1", "old2", "old3", "new1", "new2", "new3"},
 		files: map[string]string{"jetstream { store_dir: \"/var/lib/nats\"": "old.part", "jetstream { store_dir: \"/var/lib/weir\"": "new.part", "mappings {": "mappings.part", "for server in": "ssh.sh"},
 		before: `cp $MANUAL/move-streams.sh .
@@ -564,10 +631,10 @@ export JS_KEY="$(cat /run/secrets/weir)"
 	{
 		// The test creates the issuer's key itself, so the nsc commands are skipped.
 		page: "docs/auth-callout.md", tools: []string{"go"}, skip: "^nsc ",
-		files: map[string]string{"accounts {\n  AUTH": "weir.conf", "package main": "service.go"},
+		files: map[string]string{"accounts {\n  AUTH": "weir.conf"},
 		before: `export AUTH_PASSWORD=one ADMIN_PASSWORD=two
 sed -i "s/issuer: .*/issuer: $ISSUER/" weir.conf
-(cd $MANUAL/../conformance && go build -o $OLDPWD/service $OLDPWD/service.go)
+(cd $MANUAL/../conformance && go build -o $OLDPWD/service $MANUAL/examples/callout.go)
 weir -c weir.conf > weir.log 2>&1 &
 until grep -q 'Server is ready' weir.log; do sleep 0.1; done
 ./service &
