@@ -35,7 +35,7 @@ type page struct {
 	Space              string // the same of `bench space`
 }
 
-// runPage is `bench page`: it takes the figures of docs/reference/performance.md in one run, and writes that
+// runPage is `bench page`: it takes the figures of performance.md in one run, and writes that
 // page and the table in README.md.
 func runPage(ctx context.Context) error {
 	o := consuming{options: new(options), cells: cells(), size: 128}
@@ -107,6 +107,18 @@ func replaceSection(root string, old *regexp.Regexp, section []byte) error {
 
 var readmeTable = regexp.MustCompile(`(?m)^\| three servers on one machine.*\n(\|.*\n)+`)
 
+var cloudAck = regexp.MustCompile(`\| 1 stream \| nats-server \| ([\d.]+) .*\n\| \| Weir \| ([\d.]+) `)
+
+// CloudAck returns the README's cells for an ack on a cloud disk, from the section on latency. They
+// are empty if that section is missing, so that a long run does not lose its other figures.
+func (p *page) CloudAck() string {
+	m := cloudAck.FindStringSubmatch(p.Latency)
+	if m == nil {
+		return " |  | "
+	}
+	return m[1] + " ms |  | " + m[2] + " ms"
+}
+
 // render returns the page, and the table for the README.
 func (p *page) render() (text, table []byte, err error) {
 	t, err := template.New("page").Parse(pageTemplate)
@@ -124,6 +136,14 @@ const (
 	pageSteady = 10 * time.Second
 )
 
+// pageRows are the rows of the page's table on publishing.
+func pageRows() []row {
+	return append(rows(), row{
+		name: "single-1k", title: "one server: async publish, 3 clients, 1 KiB",
+		nodes: 1, clients: 3, size: 1024, stream: true, run: (*work).publishAsync, atLeast: steady,
+	})
+}
+
 func (o *consuming) measurePage(ctx context.Context) (p *page, err error) {
 	scaled := func(d time.Duration) time.Duration { return time.Duration(float64(d) * o.scale) }
 	consumers := max(int(peerMost*min(o.scale, 1)), 1)
@@ -140,7 +160,7 @@ func (o *consuming) measurePage(ctx context.Context) (p *page, err error) {
 	if err != nil {
 		return nil, err
 	}
-	p.Publishing, err = o.compareRows(ctx, rows(), p.Steady, true)
+	p.Publishing, err = o.compareRows(ctx, pageRows(), p.Steady, true)
 	if err != nil {
 		return nil, err
 	}

@@ -13,7 +13,7 @@ func TestPageRenders(t *testing.T) {
 		return line{name, title, common, figure{rate: 1000, cpu: 20, longest: 5e6}, figure{rate: 2500, cpu: 8, longest: 3e5}, figure{rate: 300}}
 	}
 	var p page
-	for _, r := range rows() {
+	for _, r := range pageRows() {
 		p.Publishing = append(p.Publishing, measured(r.name, r.title, true))
 	}
 	for _, name := range []string{"killed", "silent", "create"} {
@@ -24,6 +24,11 @@ func TestPageRenders(t *testing.T) {
 	}
 	p.One = p.Three
 	p.Jobs = &jobFigures{Rates: []jobRate{{"tenants", figure{rate: 1000, cpu: 4}, figure{rate: 900, cpu: 5}}}, Cases: []jobCase{{Title: "retries"}}}
+	before, err := os.ReadFile(pageFile(".."))
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.Latency = strings.TrimSuffix(latencySection.FindString(string(before)), "## ")
 	text, table, err := p.render()
 	if err != nil {
 		t.Fatal(err)
@@ -37,10 +42,15 @@ func TestPageRenders(t *testing.T) {
 	if section := jobsSection.Find(text); !strings.HasSuffix(string(section), "0 MiB |\n\n## ") {
 		t.Errorf("the section on jobs cannot be replaced: %s", section)
 	}
-	if want := "46 workloads, per second | 1,000 |  | 2,500 |\n"; !strings.Contains(string(table), want) {
-		t.Errorf("the README's table lacks %q:\n%s", want, table)
+	for _, want := range []string{"46 workloads, per second | 1,000 |  | 2,500 |\n", "of 1 KiB, per second | 1,000 | 300 | 2,500 |\n"} {
+		if !strings.Contains(string(table), want) {
+			t.Errorf("the README's table lacks %q:\n%s", want, table)
+		}
 	}
 	readme, err := os.ReadFile("../README.md")
+	if want := "cloud disk | " + p.CloudAck() + " |\n"; !strings.Contains(string(readme), want) || !strings.Contains(want, " ms") {
+		t.Errorf("the README does not quote the section on latency: %q", want)
+	}
 	if err != nil || !readmeTable.Match(readme) || string(readmeTable.Find(table)) != string(table) {
 		t.Errorf("the README's table cannot be replaced by this one, and then again: %v\n%s", err, table)
 	}
