@@ -274,7 +274,7 @@ until weir health http://127.0.0.1:8221; do sleep 0.1; done
 			"weir -c":       "nats --user app --password one stream ls\n",
 			"weir --signal": "until grep Reloaded server*.log; do sleep 0.1; done\n",
 		},
-		skip: "^weir (status|apply|-t)$|queue.conf", // these belong to the walk that changes a stream
+		skip: "^weir (status$|apply|-t$)", // these belong to the walk that changes a stream
 	},
 	{
 		page: "docs/reference/config-files.md", inline: true, tools: []string{"curl", "jq"},
@@ -285,20 +285,21 @@ until weir health http://127.0.0.1:8221; do sleep 0.1; done
 	},
 	{
 		page: "docs/configuration.md", section: "Change a stream", variant: " on three servers", hosts: []string{"host1", "host2", "host3"},
-		before: readersCluster + "sed -i 's/100MB/200MB/; s/history: 5/history: 10/' queue.conf\nfor i in 1 2 3; do weir --signal reload=host$i.pid; done\n",
+		before: readersCluster + "sed -i 's/100MB/200MB/; s/history: 5/history: 10/' queue.conf\nfor i in 1 2 3; do weir --signal reload=host$i.pid; done\ncp host1.conf weir.conf\n",
 		names:  []string{"weir apply", "echo y | weir apply"},
-		after:  "weir apply -c queue.conf\n", answers: []string{"0 to create, 2 to change.", "Nothing to change."},
+		after:  "weir apply -c weir.conf\n", answers: []string{"0 to create, 2 to change.", "Nothing to change."},
 	},
 	{
 		page: "docs/configuration.md", section: "Change a stream", names: []string{"weir apply", "echo y | weir apply"},
 		before: queueFile + `sed -i 's/^REPLICAS: 3/REPLICAS: 1/' queue.conf
-weir -c queue.conf -sd store > weir.log 2>&1 &
+echo 'include queue.conf' > weir.conf
+weir -c weir.conf -sd store > weir.log 2>&1 &
 until nats kv put settings colour blue; do sleep 0.1; done
 sed -i 's/100MB/200MB/; s/history: 5/history: 10/' queue.conf
 weir --signal reload=$!
 until weir status --server 127.0.0.1 | grep 'weir apply -c'; do sleep 0.1; done
 `,
-		after:   "weir apply -c queue.conf\nuntil weir status --server 127.0.0.1 | grep ^OK; do sleep 0.1; done\n",
+		after:   "weir apply -c weir.conf\nuntil weir status --server 127.0.0.1 | grep ^OK; do sleep 0.1; done\n",
 		answers: []string{"max_bytes: 100MB -> 200MB", "history: 5 -> 10", "0 to create, 2 to change.", "Nothing to change."},
 	},
 	{
