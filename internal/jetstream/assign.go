@@ -51,6 +51,7 @@ func (n *Node) metaApplied(g *metagroup.Replica, e meta.Effects) {
 			}
 		}
 		n.CheckOrigins(c)
+		n.env.Durables.Follow(c)
 	}
 	if e.FormatRaised {
 		n.env.Spawn(n.UseNewFormat)

@@ -280,6 +280,7 @@ func (t raftTransport) SendLarge(to base.NodeID, size int, fill func([]byte) []b
 // and opens the replicas that are assigned to it.
 func (n *Node) Start() {
 	n.started = n.cfg.Clock.Now()
+	n.env.Started, n.env.IsNewStore = n.started, n.isNewStore
 	n.Set.Start()
 	n.host.Start()
 	if n.cfg.Pulls != nil {

@@ -37,6 +37,7 @@ func (n *Node) PeerUp(p peers.Peer) {
 	n.host.PeerUp(p.Node)
 	n.env.Ingests.PeerUp(p.Node)
 	n.Greet(p.Node)
+	n.SendDurables(p.Node)
 	n.clocks.Compare()
 	if n.meta.Confirmed() {
 		n.tasks.Spawn(func() { n.setBack.witnesses.Tell(n.ctx) })

@@ -30,7 +30,7 @@ func (n storedReplicas) Damaged(id msgstore.StoreID, err error) {
 	}
 }
 
-func (n storedReplicas) Consumers(id base.GroupID) ([]stores.SavedConsumer, bool) {
+func (n storedReplicas) Consumers(id base.GroupID) (stores.ConsumerList, bool) {
 	return n.ConsumersToSave(id)
 }
 
@@ -54,7 +54,8 @@ func (n storedReplicas) SaveMeta() error {
 	if g == nil {
 		return nil
 	}
-	if g.Applied() >= g.Replayed() {
+	if g.Applied() >= g.Replayed() && g.Initialised() {
+		g.View(n.env.Durables.Sweep)
 		n.stores.ForgetSavedConsumers(func(id base.GroupID) bool { return !g.Assigns(id, n.cfg.Identity.Node) })
 	}
 	if g.IsSaveDue() {

@@ -30,6 +30,9 @@ func (n *node) configuration() string {
 		text += fmt.Sprintf("ping_interval: %q\n", pingInterval)
 	}
 	store := fmt.Sprintf("store_dir: %q, max_memory_store: 1GB, max_file_store: 1GB", storeDir)
+	if n.memoryOnly {
+		store = strings.TrimSuffix(store, "1GB") + "0"
+	}
 	if w.options.JetStream != "" {
 		store += ", " + w.options.JetStream
 	}
@@ -72,7 +75,7 @@ func (w *world) urls(cluster string, port int) string {
 	var list []string
 	for _, n := range w.nodes {
 		if n.cluster() == cluster && !n.spare {
-			list = append(list, fmt.Sprintf(`"nats://%s:%d"`, n.name, port))
+			list = append(list, fmt.Sprintf(`"nats://%s:%d"`, n.hostName(), port))
 		}
 	}
 	return "[" + strings.Join(list, ", ") + "]"

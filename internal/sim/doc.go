@@ -49,7 +49,7 @@
 // and begin again. In last_copy_test.go, a server returns with a replica that has moved away.
 // In healing_test.go, the cluster replaces dead servers and balances itself. In redeclared_test.go,
 // a client creates, updates, deletes and resets while servers stop. In catch_up_test.go and
-// long_repairs_test.go, copies take a minute.
+// long_repairs_test.go, copies take a minute. In pods_test.go, servers have no volumes.
 // Others play one story each, such as full_disks_test.go.
 //
 // # Running and repeating

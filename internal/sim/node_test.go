@@ -33,6 +33,8 @@ type node struct {
 	absences absences
 	// wholeCopies counts the lines of its log that say that it copies the stream S0 in full.
 	wholeCopies atomic.Int32
+	memoryOnly  bool // its configuration rules out file streams
+	host        int  // not 0 for a server that runs beside an earlier one of its name
 }
 
 // life is a server's process, from its start until it stops or crashes.
@@ -54,6 +56,13 @@ type life struct {
 // logSegment is small, so that the Raft log uses its files again.
 const logSegment = 256 << 10
 
+func (n *node) hostName() string {
+	if n.host == 0 {
+		return n.name
+	}
+	return fmt.Sprint(n.name, "-", n.host)
+}
+
 func (n *node) up() bool { return n.life != nil }
 
 // runs reports whether the server is up and not suspended.
@@ -65,7 +74,7 @@ func (n *node) start(skew time.Duration) error {
 	n.lives++
 	l := &life{
 		node: n, name: fmt.Sprintf("%s/%d", n.name, n.lives), frames: frameLoss{rand: w.newRand()},
-		host: w.network.NewHost(n.name, netip.AddrFrom4([4]byte{10, 0, 0, byte(1 + n.index)})),
+		host: w.network.NewHost(n.hostName(), netip.AddrFrom4([4]byte{10, 0, byte(n.host), byte(1 + n.index)})),
 	}
 	l.host.Clock().SetAhead(skew)
 	cfg, err := config.Parse(n.configuration(), n.name)

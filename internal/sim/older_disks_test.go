@@ -245,7 +245,7 @@ func (r *rollback) awaitHealth() {
 func (r *rollback) clientOf(l *life, account string) *connection {
 	key := l.name + " " + account
 	if r.clients[key] == nil {
-		conn, err := l.host.Dial(r.t.Context(), fmt.Sprint(l.node.name, ":", clientPort))
+		conn, err := l.host.Dial(r.t.Context(), fmt.Sprint(l.node.hostName(), ":", clientPort))
 		if err != nil {
 			r.t.Fatal(err)
 		}

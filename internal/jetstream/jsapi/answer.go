@@ -154,7 +154,9 @@ func (c *call) proposeTurn(st *replica.Stream, cmd groupstate.Command, settle fu
 // change.
 func (c *call) proposeChange(st *replica.Stream, consumer string, cmd groupstate.Command, done func(groupstate.Reply) *apierr.Error, over func()) *apierr.Error {
 	var settle func()
-	if runner := st.RunnerOf(consumer); runner != 0 {
+	if st.NeedsCopies(consumer, cmd) { // the only replica is the runner
+		settle = st.AwaitCopies
+	} else if runner := st.RunnerOf(consumer); runner != 0 {
 		settle = func() { st.AwaitRunner(runner) }
 	}
 	return c.proposeTurn(st, cmd, settle, done, over)

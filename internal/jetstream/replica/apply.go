@@ -81,6 +81,9 @@ func (s *Stream) Apply(entries []rafthost.Entry) error {
 	if err := s.applyEntries(entries); err != nil {
 		return err
 	}
+	if s.copiesDurables() {
+		s.noteDurables(entries[len(entries)-1].Index)
+	}
 	s.reportEffects()
 	return nil
 }

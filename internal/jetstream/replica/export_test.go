@@ -57,7 +57,7 @@ func (s *Stream) PassOnAcks(id uint64, list []groupstate.Delta) { s.passOnAcks(i
 func (s *Stream) ReconcileSoon()                                { s.reconcileSoon() }
 func (s *Stream) ReconcileStep() (done bool, err error)         { return s.reconcileStep() }
 func (s *Stream) RequestAgain() error                           { return s.requestAgain() }
-func (s *Stream) SavedConsumers() []stores.SavedConsumer        { return s.savedConsumers() }
+func (s *Stream) SavedConsumers() []stores.SavedConsumer        { return s.savedConsumers().Consumers }
 func (s *Stream) StartLeading(a *meta.Assignment) error         { return s.startLeading(a) }
 
 func (s *Stream) ProposeOK(ctx context.Context, c groupstate.Command) error {

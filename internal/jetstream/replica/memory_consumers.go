@@ -15,23 +15,32 @@ import (
 
 // ConsumersToSave returns the consumers of a memory stream, to be kept on disk. ok is false while
 // the stream is not open or still being loaded, because its list of consumers is incomplete then.
-func (set *Set) ConsumersToSave(id base.GroupID) (list []stores.SavedConsumer, ok bool) {
+func (set *Set) ConsumersToSave(id base.GroupID) (list stores.ConsumerList, ok bool) {
 	s := set.ByGroup(id)
 	if s == nil || !s.complete.Load() {
-		return nil, false
+		return list, false
 	}
-	owner := OwnerOf(s.Assignment())
+	owner, edition := OwnerOf(s.Assignment()), s.edition()
 	s.View(func(m *groupstate.Machine) {
 		for c := range m.Consumers() {
 			if !c.Config.Direct { // mirrors and sources recreate their consumers themselves
-				list = append(list, stores.SavedConsumer{Config: *c.Config, Created: c.Created.UnixNano(), Options: c.Options != nil, Stream: owner})
+				list.Consumers = append(list.Consumers, asSaved(c, owner))
 			}
 		}
 	})
-	slices.SortFunc(list, func(a, b stores.SavedConsumer) int {
-		return cmp.Or(cmp.Compare(a.Created, b.Created), cmp.Compare(a.Config.Name, b.Config.Name))
-	})
+	slices.SortFunc(list.Consumers, byCreation)
+	if len(list.Consumers) > 0 || s.durables.used.Load() { // an empty list must outdate the copies, too
+		list.Edition = edition
+	}
 	return list, true
+}
+
+func asSaved(c *consumer.Consumer, owner string) stores.SavedConsumer {
+	return stores.SavedConsumer{Config: *c.Config, Created: c.Created.UnixNano(), Options: c.Options != nil, Stream: owner}
+}
+
+func byCreation(a, b stores.SavedConsumer) int {
+	return cmp.Or(cmp.Compare(a.Created, b.Created), cmp.Compare(a.Config.Name, b.Config.Name))
 }
 
 // saveConsumers schedules a write of the file that keeps the consumers of a memory stream.
@@ -43,22 +52,27 @@ func (s *Stream) saveConsumers() {
 
 // savedConsumers returns the consumers that this node has kept on disk for the stream. If the file
 // cannot be read, it logs that they are lost.
-func (s *Stream) savedConsumers() []stores.SavedConsumer {
+func (s *Stream) savedConsumers() stores.ConsumerList {
 	list, err := s.env.Stores.Saved.Read(s.id)
 	if err != nil {
 		s.env.Logger.Errorf("JetStream: the consumers of memory stream %s > %s are lost: %v", s.account, s.name, err)
 	}
 	owner := OwnerOf(s.Assignment())
-	return slices.DeleteFunc(list, func(c stores.SavedConsumer) bool { return c.Stream != "" && c.Stream != owner })
+	if slices.ContainsFunc(list.Consumers, func(c stores.SavedConsumer) bool { return c.Stream != "" && c.Stream != owner }) {
+		return stores.ConsumerList{}
+	}
+	return list
 }
 
 // beginAgain recreates a stream that has lost all its replicas, in a new life. A memory stream gets
-// the consumers that this node has kept on disk. They go through the log like the consumers of a
+// the consumers that the servers have kept for it. They go through the log like the consumers of a
 // backup. So no client sees the stream without them, and a new leader can finish the work.
-func (s *Stream) beginAgain(ctx context.Context, a *meta.Assignment, exists bool) error {
+func (s *Stream) beginAgain(ctx context.Context, a *meta.Assignment, exists bool) (err error) {
 	var list []stores.SavedConsumer
 	if s.memory {
-		list = s.savedConsumers()
+		if list, err = s.formerConsumers(ctx, a); err != nil {
+			return err
+		}
 	}
 	if !exists {
 		if len(list) > 0 {

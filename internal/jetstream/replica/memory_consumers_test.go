@@ -12,6 +12,7 @@ import (
 	"weir/internal/jetstream/nodetest"
 	"weir/internal/jetstream/replica"
 	"weir/internal/jetstream/runner"
+	"weir/internal/jetstream/stores"
 	"weir/internal/protocol/api"
 	"weir/internal/state/groupstate"
 	"weir/internal/state/meta"
@@ -145,7 +146,7 @@ func TestReviveGoesOn(t *testing.T) {
 		for i := range saved {
 			saved[i].Stream = replica.OwnerOf(other)
 		}
-		if err := h.Node.Services().Stores.Saved.Write(other.Group, saved); err != nil {
+		if err := h.Node.Services().Stores.Saved.Write(other.Group, stores.ConsumerList{Consumers: saved}); err != nil {
 			t.Fatal(err)
 		}
 		u, err := h.Node.Open(other, r, other.Replicas, true)

@@ -68,6 +68,7 @@ func (s *Stream) reconcileStep() (done bool, err error) {
 	if err := s.beginCountingLosses(); err != nil {
 		return false, err
 	}
+	s.sendDurables(a)
 	if err := s.startLeading(a); err != nil {
 		return false, err
 	}

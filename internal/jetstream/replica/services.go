@@ -2,6 +2,7 @@ package replica
 
 import (
 	"sync/atomic"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -9,6 +10,7 @@ import (
 	"weir/internal/base"
 	"weir/internal/jetstream/ackpublish"
 	"weir/internal/jetstream/balance"
+	"weir/internal/jetstream/durables"
 	"weir/internal/jetstream/ingest"
 	"weir/internal/jetstream/metagroup"
 	"weir/internal/jetstream/peers"
@@ -49,6 +51,9 @@ type Services struct {
 	Disk   *stores.Disk
 	Stores *stores.Stores
 	Host   *rafthost.Host
+	// IsNewStore means that the store was empty when the node Started.
+	IsNewStore bool
+	Started    time.Time
 
 	AckPublishes *ackpublish.Node
 	Events       Events
@@ -60,6 +65,7 @@ type Services struct {
 	merges   base.Coalescers[base.GroupID] // see finishMerge
 	Ingests  *ingest.Node
 	Balancer *balance.Balancer
+	Durables *durables.Copies
 	Recheck  ChangedGroups
 	Gaps     Gaps
 	Usage    quota.Server

@@ -12,6 +12,7 @@ import (
 
 	"weir/internal/base"
 	"weir/internal/host/limits"
+	"weir/internal/jetstream/durables"
 	"weir/internal/jetstream/ingest"
 	"weir/internal/jetstream/runner"
 	"weir/internal/raft/rafthost"
@@ -39,6 +40,7 @@ func NewSet(env *Services, balanceAfter time.Duration) *Set {
 	env.flushes, env.Recheck.wake = base.NewQueue[*Stream](), make(chan struct{}, 1)
 	context.AfterFunc(env.Context, env.flushes.Close)
 	env.Ingests, env.Balancer = set.newIngests(), set.newBalancer(balanceAfter)
+	env.Durables = durables.New(durables.Config{Tasks: env.Tasks, Calls: env.Calls, Peers: env.Peers, IsSilent: env.IsSilent, Read: set.readDurables})
 	set.handleCalls()
 	return set
 }

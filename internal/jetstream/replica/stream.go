@@ -88,6 +88,7 @@ type Stream struct {
 	deltas     *deltaQueue  // deltas of all runners, while this replica leads
 	worker     applyWorker
 	facts      facts
+	durables   durableCopies
 
 	runners    runnerSet
 	barriers   [Sent + 1]barrierQueue // by Level

@@ -48,8 +48,28 @@ type SavedConsumer struct {
 const savedVersion = 1
 
 type savedFile struct {
-	Version   int             `json:"version"`
-	Consumers []SavedConsumer `json:"consumers"` // in order of creation
+	Version int `json:"version"`
+	ConsumerList
+}
+
+// ConsumerList is the consumers of a memory stream at one time.
+type ConsumerList struct {
+	// Edition is zero without a cluster. Releases up to 0.7.0 ignore it, and write none.
+	Edition   Edition         `json:"edition,omitzero"`
+	Consumers []SavedConsumer `json:"consumers"`
+}
+
+// Edition orders the lists of one stream that different servers have.
+type Edition struct {
+	// First is the first replica since the stream last began again. Later replicas have higher IDs.
+	First base.ReplicaID `json:"first"`
+	// Index is an entry of the stream's log. The list has all changes of durable consumers up to it.
+	Index uint64 `json:"index"`
+}
+
+// IsAfter reports whether e is the later edition.
+func (e Edition) IsAfter(other Edition) bool {
+	return e.First > other.First || e.First == other.First && e.Index > other.Index
 }
 
 const savedSuffix = ".json"
@@ -68,27 +88,27 @@ func (k *SavedConsumers) path(id base.GroupID) string {
 }
 
 // Read returns the consumers that are saved for a group.
-func (k *SavedConsumers) Read(id base.GroupID) ([]SavedConsumer, error) {
+func (k *SavedConsumers) Read(id base.GroupID) (none ConsumerList, _ error) {
 	raw, err := hostfs.ReadFile(k.fs, k.path(id))
 	if errors.Is(err, os.ErrNotExist) {
-		return nil, nil
+		return none, nil
 	}
 	if err != nil {
-		return nil, err
+		return none, err
 	}
 	var f savedFile
 	if err := json.Unmarshal(raw, &f); err != nil {
-		return nil, base.Corruptf("%s: %w", k.path(id), err)
+		return none, base.Corruptf("%s: %w", k.path(id), err)
 	}
 	if f.Version > savedVersion {
-		return nil, fmt.Errorf("%s has version %d, this program knows up to %d", k.path(id), f.Version, savedVersion)
+		return none, fmt.Errorf("%s has version %d, this program knows up to %d", k.path(id), f.Version, savedVersion)
 	}
-	return f.Consumers, nil
+	return f.ConsumerList, nil
 }
 
 // Write replaces the saved consumers of a group.
-func (k *SavedConsumers) Write(id base.GroupID, list []SavedConsumer) error {
-	if len(list) == 0 {
+func (k *SavedConsumers) Write(id base.GroupID, list ConsumerList) error {
+	if len(list.Consumers) == 0 && list.Edition == (Edition{}) {
 		return hostfs.RemoveFile(k.fs, k.path(id))
 	}
 	return hostfs.WriteFile(k.fs, k.path(id), base.JSON(savedFile{savedVersion, list}))
@@ -152,7 +172,7 @@ func (s *Stores) SaveConsumers() {
 // next change.
 func (s *Stores) WriteSavedConsumers() {
 	for id, gone := range s.Saved.takeChanges() {
-		var list []SavedConsumer
+		var list ConsumerList
 		if !gone {
 			var known bool
 			if list, known = s.cfg.Replicas.Consumers(id); !known {

@@ -21,8 +21,8 @@ func TestDamagedSavedConsumers(t *testing.T) {
 	if err := hostfs.WriteFile(fs, k.path(7), []byte(`{"version":1,"cons`)); err != nil {
 		t.Fatal(err)
 	}
-	if list, err := k.Read(7); !base.IsCorrupt(err) || len(list) > 0 {
-		t.Fatalf("%v, %d consumers", err, len(list))
+	if list, err := k.Read(7); !base.IsCorrupt(err) || len(list.Consumers) > 0 {
+		t.Fatalf("%v, %d consumers", err, len(list.Consumers))
 	}
 }
 

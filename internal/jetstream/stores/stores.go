@@ -58,7 +58,7 @@ type Replicas interface {
 	SaveMeta() error
 	// Consumers returns the current consumers of a memory stream in order of creation, or false if
 	// they are unknown.
-	Consumers(base.GroupID) ([]SavedConsumer, bool)
+	Consumers(base.GroupID) (ConsumerList, bool)
 	// Damaged is called when the store of a stream finds damage.
 	Damaged(msgstore.StoreID, error)
 	// Broken is called when memory streams or file streams can no longer be written. log means that
