@@ -64,9 +64,10 @@ func (n metaServer) KeepsUp(id base.GroupID) bool {
 func (n *Node) Meta() *metagroup.Member { return n.meta }
 
 // HasStreams reports whether the store has data of any stream. That includes streams that the
-// cluster has continued without this node, and saved copies of diverged replicas.
+// cluster has continued without this node, and saved copies of diverged replicas. After a crash, a
+// new stream may be in the log only.
 func (n *Node) HasStreams() bool {
-	return n.keeper.HasBackups() || slices.ContainsFunc(n.stores.FileDB.Stores(), func(id msgstore.StoreID) bool { return id.Group != base.MetaGroup })
+	return n.keeper.HasBackups() || slices.ContainsFunc(n.stores.Replicas(false), func(id msgstore.StoreID) bool { return id.Group != base.MetaGroup })
 }
 
 // Load returns the totals of the streams that are assigned to this node.
