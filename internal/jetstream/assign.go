@@ -83,6 +83,12 @@ func (n *Node) assign() {
 	if g == nil {
 		return
 	}
+	if n.meta.IsOutdated() {
+		for _, s := range n.AllStreams() {
+			n.closeReplica(s)
+		}
+		return
+	}
 	if !n.meta.IsMember() {
 		return // this node has not joined yet, or was replaced: see askMembership in metagroup
 	}
@@ -439,6 +445,7 @@ func (n *Node) removeStray(g *metagroup.Replica) (done bool) {
 			case id.Group == base.MetaGroup && id.Replica == g.ID(), n.ByStore(id) != nil:
 			case n.assigns(a, id.Replica):
 				done = false
+			case id.Group == base.MetaGroup && meta.EraOf(id.Replica) > meta.EraOf(g.ID()): // it may be about to replace g
 			case id.Group == base.MetaGroup:
 				if err := n.stores.Remove(memory, id); err != nil {
 					n.cfg.Logger.Errorf("JetStream cannot delete a replica that moved away: %v", err)

@@ -65,7 +65,7 @@ func (n *Node) MetaHealth() error {
 	}
 	g := n.MetaReplica()
 	if g == nil {
-		return errors.Join(errors.New("JetStream has not established contact with a meta leader"), n.Failure())
+		return errors.Join(n.meta.NoLeader(0), n.Failure())
 	}
 	if err := n.meta.Removed(); err != nil {
 		return err
@@ -135,6 +135,7 @@ func (n *Node) Failure() error {
 //   - Its clock is wrong or a route is missing. Other servers lead its streams.
 //   - Not all servers save their backups in the same place.
 //   - Messages were lost, or replicas diverged, because servers were set back to older disks.
+//   - The cluster has continued from it, because most servers came back with empty stores.
 //   - It keeps former replicas, because not all replicas of their streams work.
 func (n *Node) Warnings() (list []Warning) {
 	add := func(about Topic, errs ...error) {
@@ -158,6 +159,7 @@ func (n *Node) Warnings() (list []Warning) {
 		add(AboutBackups, fmt.Errorf("backups: %w", err))
 	}
 	add(AboutOlderDisks, slices.Concat(n.setBackWarnings(), n.keeper.Problems())...)
+	add(AboutEmptyStores, n.meta.Continued())
 	add(AboutKeptCopies, n.surplus.problems()...)
 	return list
 }
@@ -180,6 +182,7 @@ const (
 	AboutBackups
 	AboutOlderDisks
 	AboutKeptCopies
+	AboutEmptyStores
 )
 
 // Problems lists the problems of the streams that are assigned to this node. The arguments narrow

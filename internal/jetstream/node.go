@@ -301,6 +301,7 @@ func (n *Node) Start() {
 		n.tasks.Spawn(n.reportLogEnds)
 		n.tasks.Spawn(n.meta.WatchRoom)
 		n.tasks.Spawn(n.meta.Heal)
+		n.tasks.Spawn(n.meta.Survey)
 	}
 	if n.cfg.Cluster != "" && n.cfg.Distance != nil {
 		n.tasks.Spawn(n.watchDistances)

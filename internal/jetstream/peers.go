@@ -44,6 +44,7 @@ func (n *Node) PeerUp(p peers.Peer) {
 	}
 	if p.JetStream {
 		n.meta.CheckClusterID(&p)
+		n.meta.PeerUp()
 	}
 	n.LinksChanged()
 	n.meta.Reconcile() // the node may have lost its vote while it was offline

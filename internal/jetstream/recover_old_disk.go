@@ -124,7 +124,8 @@ func (n *Node) setBackWarnings() []error {
 func (n *Node) raiseIDs() {
 	used, due := max(n.stores.FileLog.HighestReplica(), n.stores.MemLog.HighestReplica()), false
 	if n.meta.Confirmed() {
-		n.View(func(s *meta.State) { due = !s.KnowsReplica(used) })
+		// A crash may have left the first replica of an era that never began.
+		n.View(func(s *meta.State) { due = !s.KnowsReplica(used) && meta.EraOf(used) == s.Era() })
 	}
 	if due {
 		n.reportSetBack(&meta.ReplicasUsed{UpTo: used})

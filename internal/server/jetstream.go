@@ -156,7 +156,7 @@ func (s *Server) newJetStream(cfg *config.Config, store storeFS, identity stored
 		diskwatch.Await(store.fs, store.dir, s.clock, s.log)
 	}
 	js.isTemporary = storedir.IsTemporary(store.fs, store.dir, &cfg.JetStream)
-	if js.isTemporary {
+	if js.isTemporary && (s.mesh == nil || cfg.JetStream.MaxStore != 0) {
 		s.log.Warnf("JetStream store %s is deleted with the container. To keep it, copy it to a named volume, and mount that on %s", store.dir, store.fs.PathDir(store.dir))
 	}
 	js.capacity = newCapacity(store)

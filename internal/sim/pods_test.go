@@ -20,8 +20,8 @@ import (
 )
 
 // pods is a cluster whose servers rule out file streams, and lose their stores when they are
-// replaced. The stream ALL has a replica on each server. Each server also has the only replica of an
-// interest stream that is named after it.
+// replaced. The stream ALL has a replica on each server. Each server also has the only replica of
+// an interest stream that is named after it.
 type pods struct {
 	*rollback
 	stored    []string                     // the messages that ALL must have
@@ -84,7 +84,8 @@ func (p *pods) must(n *node, subject string, body any) {
 
 func (p *pods) create(via *node, name string, replicas int, storage api.Storage) {
 	cfg := plainStream(name, name, replicas)
-	if cfg.Storage = storage; replicas == 1 {
+	cfg.Storage = storage
+	if replicas == 1 {
 		cfg.Retention, cfg.Placement = api.InterestRetention, &api.Placement{Tags: []string{via.name}}
 	}
 	p.must(via, apiPrefix+"STREAM.CREATE."+name, cfg)
@@ -126,7 +127,8 @@ func (p *pods) publish(via *node) {
 func (p *pods) wipe(nodes ...*node) {
 	for _, n := range nodes {
 		p.logf("wipe %s", n.name)
-		if clear(p.checks.leaders); n.up() { // two histories may lead the same term
+		clear(p.checks.leaders) // two histories may lead the same term
+		if n.up() {
 			n.crash(p.chance(30), 0)
 		}
 		n.disk = newDisk(p.newRand())
@@ -268,7 +270,8 @@ func TestPodsForgetDeletedDurables(t *testing.T) {
 			sleep(10 * time.Second)
 			p.deleteConsumer(n, n.name, "kept")
 			sleep(time.Second)
-			if n.crash(true, 100); len(away) == 1 {
+			n.crash(true, 100)
+			if len(away) == 1 {
 				p.wipe(n)
 			}
 			p.network.Heal()

@@ -41,8 +41,8 @@ type Config struct {
 	Peers *peers.Table
 	// IsSilent may be nil. No client waits for a silent node.
 	IsSilent func(base.NodeID) bool
-	// Read describes the named consumers of a stream, or all. It returns false unless this node leads
-	// the stream.
+	// Read describes the named consumers of a stream, or all. It returns false unless this node
+	// leads the stream.
 	Read func(id base.GroupID, names []string, whole bool) (Update, bool)
 }
 

@@ -1,6 +1,6 @@
 // Package durables keeps copies of the durable consumers of memory streams on the other servers of
-// a cluster. A stream that has lost all its replicas begins again with the consumers that its server
-// has on disk (stores.SavedConsumers), but a pod without a volume has lost these, too.
+// a cluster. A stream that has lost all its replicas begins again with the consumers that its
+// server has on disk (stores.SavedConsumers), but a pod without a volume has lost these, too.
 //
 // The stream's leader sends each change to all linked servers, and the whole list to a server that
 // connects. These keep the configurations in memory. A stream that begins again asks all of them,

@@ -40,6 +40,14 @@ func (c *call) minority() *apierr.Error {
 		where = " of all clusters"
 	}
 	err := *apierr.JSClusterNotAvailErr
+	if s := c.node.Meta().Stalemate(); s != nil {
+		err.Description += ": " + s.Cause() + `. "weir status" says what helps`
+		return &err
+	}
+	if servers == 0 {
+		err.Description += ": this server has not joined the cluster yet"
+		return &err
+	}
 	err.Description += fmt.Sprintf(": only %d of the %d servers%s are connected. Creating, changing and deleting streams needs a majority", linked, servers, where)
 	return &err
 }

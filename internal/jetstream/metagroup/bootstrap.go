@@ -54,6 +54,8 @@ type Hello struct {
 	Member      bool        `json:"member"`
 	ClusterID   string      `json:"cluster_id,omitempty"`
 	Coordinator base.NodeID `json:"coordinator,omitempty"` // of the plan that the sender has promised to join
+	// Replica is a member's replica of the group. Releases up to 0.7.0 leave it out.
+	Replica base.ReplicaID `json:"replica,omitempty"`
 	// Empty means that the sender is the only member of its group, and that the group has no
 	// streams.
 	Empty bool `json:"empty,omitempty"`
@@ -219,7 +221,7 @@ func (b *bootstrap) Attempt(ctx context.Context) error {
 }
 
 // byGroup orders nodes by whose group the others should join. A group with streams comes before an
-// empty group, and then the node with the lowest id comes first. Nodes without a group come last.
+// empty group, then a later era, and then the lowest id. Nodes without a group come last.
 func byGroup(a, b Hello) int {
 	rank := func(h Hello) int {
 		switch {
@@ -230,7 +232,15 @@ func byGroup(a, b Hello) int {
 		}
 		return 0
 	}
-	return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.Node, b.Node))
+	return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(b.era(), a.era()), cmp.Compare(a.Node, b.Node))
+}
+
+// era returns the era of the sender's group. That of an empty group does not matter.
+func (h Hello) era() meta.Era {
+	if h.Empty {
+		return 0
+	}
+	return meta.EraOf(h.Replica)
 }
 
 // givesWay reports whether a node whose group is empty should leave it to join the other node's
@@ -368,7 +378,9 @@ func (b *bootstrap) handleHello(context.Context, base.NodeID, rpc.None) (Hello, 
 	if s := b.Membership(); s != nil {
 		h.Member, h.ClusterID = s.Decided, s.ClusterID
 		h.Empty = h.Member && b.cfg.IsEmpty()
-		if !s.Decided {
+		if s.Decided {
+			h.Replica = s.Replica
+		} else {
 			h.Coordinator = s.Coordinator
 		}
 	}

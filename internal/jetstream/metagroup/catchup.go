@@ -9,6 +9,7 @@ import (
 
 	"weir/internal/base"
 	"weir/internal/jetstream/members"
+	"weir/internal/state/meta"
 )
 
 // catchup tracks whether this node's meta state is up to date. After a start, the state is from the
@@ -45,11 +46,11 @@ const (
 )
 
 // catchUp waits until this node's meta state is as new as that of the group.
-func (m *Member) catchUp(g *Replica) {
-	f := &m.catchup
+func (m *Member) catchUp() {
+	f, g := &m.catchup, m.MetaReplica()
 	pause := firstCatchUpPause
 	began := m.cfg.Clock.Elapsed()
-	for led := began; !m.isCaughtUp(g) || !m.IsMember(); {
+	for led := began; !m.isCaughtUp(g) || !m.IsMember(); g = m.MetaReplica() {
 		now := m.cfg.Clock.Elapsed()
 		if g.Leader().Leader != 0 || f.removed.Load() {
 			led = now
@@ -65,11 +66,8 @@ func (m *Member) catchUp(g *Replica) {
 			}
 			m.cfg.Server.Changed()
 		}
-		other, err := m.askMembership(g)
-		if err != nil {
+		if err := m.askMembership(g); err != nil {
 			m.cfg.Logger.Debugf("Ask whether this node is a member: %v", err)
-		} else if other != nil {
-			g = other
 		}
 		if f.removed.Load() {
 			pause = removedPause
@@ -112,8 +110,8 @@ func (m *Member) seesMajority(g *Replica) bool {
 
 // askMembership asks the meta leader whether this node, which receives no entries from the group,
 // is still a member. If another store has taken this store's place in the meantime, the node
-// rejoins under a new replica ID, and askMembership returns the new replica.
-func (m *Member) askMembership(g *Replica) (other *Replica, err error) {
+// rejoins under a new replica ID.
+func (m *Member) askMembership(g *Replica) error {
 	ctx, cancel := context.WithTimeout(m.cfg.Context, m.cfg.Peers.Patience(m.AskTime))
 	defer cancel()
 	// A suspended server does not answer. The group may elect another leader long before the
@@ -131,9 +129,9 @@ func (m *Member) askMembership(g *Replica) (other *Replica, err error) {
 	switch {
 	case errors.Is(err, ErrRemoved):
 		m.comeBack(a.Dispensable)
-		return nil, nil
+		return nil
 	case err != nil || a.Replica == 0:
-		return nil, err
+		return err
 	}
 	return m.rejoin(g, a)
 }
@@ -174,23 +172,28 @@ func (m *Member) newIdentity(ctx context.Context, open base.ReplicaID) (a JoinAn
 }
 
 // greetMembers greets the other members of this node's meta group and returns their answers. It
-// leaves out servers of other meta groups, whose replicas have the same IDs.
+// leaves out servers of other eras, and of other meta groups, whose replicas have the same IDs.
 func (m *Member) greetMembers(ctx context.Context) []Hello {
-	id := m.boot.Membership().ClusterID
-	return slices.DeleteFunc(m.boot.GreetAll(ctx), func(h Hello) bool { return !h.Member || h.ClusterID != id })
+	as := m.boot.Membership()
+	return slices.DeleteFunc(m.boot.GreetAll(ctx), func(h Hello) bool {
+		return !h.Member || h.ClusterID != as.ClusterID || h.Replica != 0 && meta.EraOf(h.Replica) != meta.EraOf(as.Replica)
+	})
 }
 
 // rejoin replaces this node's replica of the meta group with the replica that a names.
-func (m *Member) rejoin(old *Replica, a JoinAnswer) (*Replica, error) {
+func (m *Member) rejoin(old *Replica, a JoinAnswer) error {
 	m.cfg.Logger.Noticef("JetStream: rejoining the meta group with a store that was used before")
 	m.cfg.Stores.Checkpoints.Lock()
 	defer m.cfg.Stores.Checkpoints.Unlock()
+	if old != m.MetaReplica() { // a survey has replaced it meanwhile
+		return nil
+	}
 	g, err := m.become(a, old.ID(), func() error { return m.cfg.Host.Remove(base.MetaGroup) })
 	if err != nil {
-		return nil, err
+		return err
 	}
 	m.SetReplica(g)
-	return g, nil
+	return nil
 }
 
 // SetCurrent records that the local replicas match the meta state. The state is either confirmed

@@ -51,6 +51,8 @@ type Server interface {
 	Self() JoinRequest
 	// Planner returns the planner for Plan, which fills in State and Status.
 	Planner() meta.Planner
+	// HasStreams reports whether the store has data of a file stream.
+	HasStreams() bool
 	// Report returns what this node stores.
 	Report() meta.Report
 	// OpenAlone opens the replica of a standalone server.
@@ -101,6 +103,7 @@ type Member struct {
 	restoring    base.Coalescer // see restoreAllReplicas
 	changing     base.LongMutex // held from the choice of a change of members to its end
 	healing      healing
+	survey       surveyor
 	// admitting keeps an older server from joining while an upgrade is being finished.
 	admitting base.LongMutex
 	runTime   atomic.Int64 // in nanoseconds; see WatchUpgrade
@@ -116,6 +119,8 @@ func NewMember(view *Viewer, cfg Config) (m *Member, err error) {
 	MethodPropose.Handle(cfg.Calls, m.handlePropose)
 	methodIsGone.Handle(cfg.Calls, m.handleIsGone)
 	methodAnswered.Handle(cfg.Calls, m.Requests.handleAnswered)
+	methodStanding.Handle(cfg.Calls, m.handleStanding)
+	m.survey.linked = make(chan struct{}, 1)
 	m.changing, m.admitting = base.NewLongMutex(), base.NewLongMutex()
 	m.handleHealingCalls()
 	m.handleUpgradeCalls()
@@ -172,7 +177,7 @@ func (m *Member) Join() {
 	}
 	m.cfg.Server.Changed()
 	m.Reconcile()
-	m.catchUp(g)
+	m.catchUp()
 	m.watchRemoval()
 }
 
@@ -364,6 +369,9 @@ func (m *Member) NoLeader(voters int) error {
 	if m.cfg.Cluster == "" && voters > 1 {
 		return fmt.Errorf("JetStream store belongs to one of %d servers of a cluster, and this server is in none: configure the cluster, or another store_dir. "+
 			"If the other servers are lost, weir scrub --export gets the streams out", voters)
+	}
+	if s := m.Stalemate(); s != nil {
+		return fmt.Errorf("JetStream has not established contact with a meta leader: %s", s.Cause())
 	}
 	return errors.New("JetStream has not established contact with a meta leader")
 }

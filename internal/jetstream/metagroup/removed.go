@@ -46,7 +46,7 @@ func (m *Member) watchRemoval() {
 // awaitDispensable lets a removed node join again as soon as no stream needs its store.
 func (m *Member) awaitDispensable(g *Replica) {
 	for m.Removed() != nil && !m.catchup.dispensable.Load() && m.cfg.Pause(removedPause) {
-		if _, err := m.askMembership(g); err != nil {
+		if err := m.askMembership(g); err != nil {
 			m.cfg.Logger.Debugf("Ask whether the store of this removed node is needed: %v", err)
 		}
 	}

@@ -35,7 +35,7 @@ func (m *Member) replaceReplica(as *storedir.Membership, why error) (*Replica, e
 // this node belong to an earlier run of the process.
 func (m *Member) become(a JoinAnswer, old base.ReplicaID, removeLog func() error) (*Replica, error) {
 	_, diverged := m.cfg.Host.Origin(base.MetaGroup, old)
-	next := &storedir.Membership{ClusterID: a.ClusterID, Replica: a.Replica, Replaced: !m.catchup.current.Load(), Diverged: diverged || m.Diverged()}
+	next := &storedir.Membership{ClusterID: a.ClusterID, Replica: a.Replica, Replaced: true, Diverged: diverged || m.Diverged()}
 	if err := m.boot.Decide(next); err != nil {
 		return nil, err
 	}
@@ -47,7 +47,8 @@ func (m *Member) become(a JoinAnswer, old base.ReplicaID, removeLog func() error
 		return nil, fmt.Errorf("remove the old meta state: %w", err)
 	}
 	m.setFailure(nil)
-	return m.open(m.boot.Membership())
+	next.Replaced = !m.catchup.current.Load() // the stored value is for a restart before the first snapshot
+	return m.open(next)
 }
 
 // Diverged reports whether this node once had a meta state with changes that the group lacks. Its
@@ -79,6 +80,6 @@ func (m *Member) stopped(err error) {
 	m.cfg.Logger.Errorf("JetStream meta replica stopped: %v", err)
 	m.setFailure(fmt.Errorf("meta replica stopped: %w", err))
 	if base.IsCorrupt(err) && m.cfg.Cluster != "" && m.catchup.confirmed.Swap(false) {
-		m.cfg.Spawn(func() { m.catchUp(m.MetaReplica()) })
+		m.cfg.Spawn(m.catchUp)
 	}
 }

@@ -120,6 +120,15 @@ func (r *Replica) Restore(index uint64, in io.Reader) error {
 	}
 	r.state = state
 	r.mu.Unlock()
+	if err := r.saveDurably(); err != nil {
+		return err
+	}
+	r.cfg.Watcher.restored()
+	return nil
+}
+
+// saveDurably writes the snapshot to the disk. The caller holds Checkpoints.
+func (r *Replica) saveDurably() error {
 	if err := r.Save(); err != nil {
 		return err
 	}
@@ -127,6 +136,5 @@ func (r *Replica) Restore(index uint64, in io.Reader) error {
 	if durable, err := r.cfg.DB.Checkpoint(); durable == nil {
 		return fmt.Errorf("make the meta snapshot durable: %w", err)
 	}
-	r.cfg.Watcher.restored()
 	return nil
 }

@@ -63,7 +63,8 @@ type ConsumerList struct {
 type Edition struct {
 	// First is the first replica since the stream last began again. Later replicas have higher IDs.
 	First base.ReplicaID `json:"first"`
-	// Index is an entry of the stream's log. The list has all changes of durable consumers up to it.
+	// Index is an entry of the stream's log. The list has all changes of durable consumers up to
+	// it.
 	Index uint64 `json:"index"`
 }
 

@@ -23,6 +23,10 @@ type Facts struct {
 	Links     []string // why gateways and remotes of leaf nodes have no connection
 	// TooOld has the releases of the servers that the cluster refuses, by their names.
 	TooOld map[string]string
+	// EmptyStores is set while the cluster waits because of them, and Continued after it has
+	// continued.
+	EmptyStores *EmptyStores
+	Continued   string
 
 	Rejected     []Rejected
 	Certificates []ExpiringCertificate
@@ -56,6 +60,12 @@ type Facts struct {
 	Configured []Configured
 	// Consumers is the result of the last survey of this server's consumers.
 	Consumers Report
+}
+
+// EmptyStores describes the servers that run without the stores which a majority needs.
+type EmptyStores struct {
+	Servers       []string
+	Cause, Advice string
 }
 
 // Peer is another server that is offline.

@@ -92,7 +92,7 @@ func (s *search) cluster() {
 	s.report.MetaIndex = s.MetaIndex
 	s.report.NoMajority = s.Voters > 0 && online <= s.Voters/2
 	for _, peer := range offline {
-		if s.TooOld[peer.Name] != "" {
+		if s.TooOld[peer.Name] != "" || s.EmptyStores != nil && slices.Contains(s.EmptyStores.Servers, peer.Name) {
 			continue
 		}
 		if peer.Replaced {
@@ -148,6 +148,9 @@ func (s *search) tooOld() {
 
 // describeMinority explains a meta group of which too few voters are online.
 func (s *search) describeMinority(online int) (cause, action string) {
+	if e := s.EmptyStores; e != nil {
+		return "Streams cannot be created or edited, because " + e.Cause + ".", e.Advice
+	}
 	verb, majority := oneOr(online, "is", "are"), s.Voters/2+1
 	if len(s.Healing.Learners) == 0 {
 		return fmt.Sprintf("Only %d of %d servers %s online, which is no majority. Streams with replicas store no messages, and streams cannot be created or edited.", online, s.Voters, verb),
@@ -164,12 +167,15 @@ func (s *search) describeMinority(online int) (cause, action string) {
 
 // membership finds what keeps this server from taking its full part in the cluster.
 func (s *search) membership() {
-	if s.NoLeader != "" && !s.report.NoMajority {
+	if s.NoLeader != "" && (!s.report.NoMajority || s.EmptyStores != nil) {
 		p := Problem{
 			Kind: NoMetaLeader, Severity: Critical, Title: "The cluster has no leader", Cause: "Streams cannot be created or edited.", Detail: s.NoLeader,
 			Action: "Servers that have their stores elect a leader within seconds. If they do not, check the network between them, and their logs. " + exportAdvice,
 		}
-		if s.Unjoined {
+		if s.EmptyStores != nil {
+			p.Cause, p.Action = s.describeMinority(0)
+			p.Detail = ""
+		} else if s.Unjoined {
 			p.Cause = "JetStream has not formed or joined a cluster yet. The first start needs all servers."
 			p.Action = "Start all servers that the routes and gateways name. The log says which are missing."
 		}
@@ -253,6 +259,10 @@ func (s *search) store() {
 	if len(s.OlderDisks) > 0 {
 		s.here(DataMissing, Critical, "Acknowledged messages may be missing on %s", "Servers were set back to older disks or lost replicas were removed, and streams have continued without some messages.",
 			"The error names the streams, and any copies that the server has saved. Restore what you need, then delete the copies.", strings.Join(s.OlderDisks, "\n"))
+	}
+	if s.Continued != "" {
+		s.here(DataMissing, Warning, "The last messages may be missing: the cluster has continued from %s", "Most servers were replaced at once, and lost their memory streams.",
+			"Publish again what is missing. Replace one server at a time, and wait until it is healthy.", s.Continued)
 	}
 	if s.Reserved > s.RoomForReserved {
 		s.here(LimitsTooHigh, Warning, "The streams of %s cannot reach their max_bytes", "They may refuse messages before they drop old ones.",

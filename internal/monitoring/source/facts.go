@@ -109,6 +109,9 @@ func (s *server) metaFacts(f *problems.Facts) {
 			}
 		}
 	}
+	if x := s.Node.Meta().Stalemate(); x != nil {
+		f.EmptyStores = &problems.EmptyStores{Servers: x.Empty, Cause: x.Cause(), Advice: x.Advice()}
+	}
 	f.TooOld = s.Node.Meta().TooOld()
 	for _, peer := range f.Offline {
 		if s.Mesh.IsTooOld(peer.Name) || s.Far.IsTooOld(peer.Name) {
@@ -134,7 +137,7 @@ func (s *server) storeFacts(f *problems.Facts) {
 		f.DiskFree, f.DiskSize = free, size
 	}
 	f.Reserved, f.RoomForReserved = s.Reservations()
-	if s.StoreIsTemporary {
+	if s.StoreIsTemporary && (s.Mesh == nil || s.Node.Room().MaxStore != 0) { // a cluster of memory streams needs no volume
 		f.TemporaryStore = s.StoreDir
 	}
 	f.MaxStored, f.KeptRoom = s.Node.Room().MaxStore, s.Node.KeptRoom()
@@ -152,6 +155,8 @@ func (s *server) storeFacts(f *problems.Facts) {
 			f.BackupsDiffer = w.Error()
 		case jetstream.AboutOlderDisks:
 			f.OlderDisks = append(f.OlderDisks, w.Error())
+		case jetstream.AboutEmptyStores:
+			f.Continued = w.Error()
 		case jetstream.AboutKeptCopies:
 			f.KeptCopies = append(f.KeptCopies, w.Error())
 		}

@@ -105,3 +105,14 @@ func (h *Host) ForceSingleMember(group base.GroupID, r base.Replica, last, term 
 	}
 	return nil
 }
+
+// BeginAlone writes the log of the new replica r, which continues a file group as its only member.
+// Its state machine must durably have a snapshot of the index applied.
+func (h *Host) BeginAlone(group base.GroupID, r base.Replica, applied, term uint64) error {
+	m := initialMembers([]base.Replica{r})
+	m.index = applied
+	return appendDurably(h.o.FileLog, raftlog.Batch{
+		Group: group, Replica: r.ID, MustSync: true, Snapshot: snapshotMeta{applied, term, m}.mark(),
+		HardState: &pb.HardState{Term: new(term), Vote: new(uint64(0)), Commit: new(applied)},
+	})
+}
