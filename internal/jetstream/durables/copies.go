@@ -65,8 +65,8 @@ type heldList struct {
 // The method numbers are part of the wire format.
 var (
 	// methodKeep answers with the streams for which the node needs a whole list.
-	methodKeep  = rpc.Method[[]Update, []base.GroupID]{Number: 81, Limit: 10 * time.Second}
-	methodFetch = rpc.Method[Key, stores.ConsumerList]{Number: 82, Limit: 10 * time.Second}
+	methodKeep  = rpc.Method[[]Update, []base.GroupID]{Number: 91, Limit: 10 * time.Second}
+	methodFetch = rpc.Method[Key, stores.ConsumerList]{Number: 92, Limit: 10 * time.Second}
 )
 
 // protocol is the base.Protocol that has these methods.

@@ -60,7 +60,7 @@ func byProgress(a, b standing) int {
 }
 
 // methodStanding takes the name of the asking node. Its number is part of the wire format.
-var methodStanding = rpc.Method[string, standing]{Number: 80, Limit: callTimeout}
+var methodStanding = rpc.Method[string, standing]{Number: 90, Limit: callTimeout}
 
 const (
 	surveyProtocol = 9 // the base.Protocol that has methodStanding
