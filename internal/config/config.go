@@ -355,6 +355,8 @@ type JetStream struct {
 	// RebalanceAfter how long a cluster may be uneven before it moves replicas; 0 means for ever.
 	ReplaceOfflineAfter time.Duration `reload:"live" read:"delay"`
 	RebalanceAfter      time.Duration `reload:"live" read:"delay"`
+	// FollowWorkers moves busy durable consumers to the servers of their workers.
+	FollowWorkers bool `reload:"live"`
 	// FinishUpgradeAfter is how long all servers run a new release before they give up the way back
 	// to the previous one; 0 means for ever.
 	FinishUpgradeAfter time.Duration `reload:"live" read:"delay"`
@@ -437,7 +439,7 @@ func Default() *Config {
 		Cluster:       Cluster{Host: "0.0.0.0", Authorization: Authorization{Timeout: 2 * time.Second}},
 		OCSP:          defaultOCSP(),
 		OCSPCache:     defaultOCSPCache(),
-		JetStream:     JetStream{MaxMemory: -1, MaxStore: -1, SyncInterval: 2 * time.Minute, ReplaceOfflineAfter: 15 * time.Minute, FinishUpgradeAfter: 7 * 24 * time.Hour, Strict: true},
+		JetStream:     JetStream{MaxMemory: -1, MaxStore: -1, SyncInterval: 2 * time.Minute, ReplaceOfflineAfter: 15 * time.Minute, FinishUpgradeAfter: 7 * 24 * time.Hour, Strict: true, FollowWorkers: true},
 		Backups:       defaultBackups(),
 		WebSocket:     WebSocket{Host: "0.0.0.0"},
 		MQTT:          MQTT{Host: "0.0.0.0"},

@@ -55,6 +55,8 @@ type Config struct {
 	Backlog             ingest.BacklogLimits
 	// Healing says when the cluster moves replicas by itself. The zero value means never.
 	Healing meta.Settings
+	// FollowWorkers moves busy durable consumers to the servers of their workers.
+	FollowWorkers bool
 	// FinishUpgradeAfter is how long a new release runs before the upgrade is finished; 0 is for
 	// ever.
 	FinishUpgradeAfter time.Duration
@@ -247,6 +249,7 @@ func (n *Node) initReplicas() {
 	n.Set = replica.NewSet(n.env, cfg.BalanceAfter)
 	n.SetLimits(n.Room(), cfg.Batches, cfg.Backlog)
 	n.SetDefaultMaxConsumers(cfg.DefaultMaxConsumers)
+	n.SetFollowWorkers(cfg.FollowWorkers)
 }
 
 // initRecovery makes the parts that handle damaged logs and disks that were set back.

@@ -6,15 +6,16 @@ import (
 )
 
 // Update changes the configuration while the node runs. Only Tags, MaxMemory, MaxStore,
-// MaxHAAssets, DefaultMaxConsumers, Healing, FinishUpgradeAfter, Batches and Backlog can be
-// changed. Streams that exceed a lowered limit keep their messages, and accept no new ones until
-// they are below it.
+// MaxHAAssets, DefaultMaxConsumers, Healing, FollowWorkers, FinishUpgradeAfter, Batches and Backlog
+// can be changed. Streams that exceed a lowered limit keep their messages, and accept no new ones
+// until they are below it.
 func (n *Node) Update(change func(*Config)) {
 	cfg := *n.present.Load()
 	change(&cfg)
 	n.present.Store(&cfg)
 	n.SetLimits(n.Room(), cfg.Batches, cfg.Backlog)
 	n.SetDefaultMaxConsumers(cfg.DefaultMaxConsumers)
+	n.SetFollowWorkers(cfg.FollowWorkers)
 	// The meta leader places streams by this node's tags and limits in the meta state.
 	n.meta.UpdateSelf()
 	n.meta.Reconcile()

@@ -279,6 +279,7 @@ func configureJetStream(c *jetstream.Config, cfg *config.Config) {
 	c.Tags, c.MaxMemory, c.MaxStore, c.MaxHAAssets = cfg.Tags, js.MaxMemory, js.MaxStore, js.Limits.MaxHAAssets
 	c.Healing.ReplaceAfter, c.Healing.RebalanceAfter = js.ReplaceOfflineAfter, js.RebalanceAfter
 	c.FinishUpgradeAfter, c.DefaultMaxConsumers = js.FinishUpgradeAfter, js.Limits.MaxConsumers
+	c.FollowWorkers = js.FollowWorkers
 	b := &js.Limits.BatchLimits
 	c.Batches = ingest.BatchLimits{PerStream: b.MaxInflightPerStream, Total: b.MaxInflightTotal, Messages: b.MaxMsgs, Timeout: b.Timeout}
 	c.Backlog = ingest.BacklogLimits{Messages: js.MaxBufferedMsgs, Bytes: js.MaxBufferedSize, OfAll: int(limits.Size() / 4)}

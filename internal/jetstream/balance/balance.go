@@ -1,5 +1,5 @@
 // Package balance spreads stream leaderships and consumers over the servers again after a server
-// has come back, or has received replicas.
+// has come back, or has received replicas. It also moves busy consumers to their workers.
 package balance
 
 import (
@@ -28,6 +28,8 @@ type Config struct {
 	// Leaderships asks the other nodes for the result of their CountLed. It returns nil unless all
 	// linked nodes answer.
 	Leaderships func() map[base.NodeID]int
+	// FindBound calls Load.Bind for the replicas of all streams.
+	FindBound func()
 }
 
 // Stream is the node's replica of a stream, with its knowledge of the other replicas.
@@ -50,6 +52,8 @@ type Stream interface {
 	// number for every replica to the sum of the replica's node.
 	Runs(base.ReplicaID) int
 	AddRuns(sum map[base.NodeID]int)
+	// Bound returns how many of these consumers Choose leaves on the replica; see Load.Bind.
+	Bound(base.ReplicaID) int
 	// Choose returns appointments that move up to n movable consumers from one replica to another.
 	Choose(from, to base.ReplicaID, n int) groupstate.Runners
 	// Move moves consumers to other replicas, and then transfers leadership to heir, unless that is
@@ -69,6 +73,8 @@ type Balancer struct {
 	// Elapsed times in ns: when ask was last called, when a node last came back, and when the last
 	// finished balancing began.
 	asked, linked, balanced atomic.Int64
+
+	following following
 }
 
 const (
@@ -146,6 +152,7 @@ func (b *Balancer) run() {
 		}
 	}
 	for more, looks := true, 0; more; {
+		b.cfg.FindBound()
 		v := b.survey()
 		moved := b.spread(v)
 		more = moved > 0 || v.waits && b.cfg.Clock.Elapsed()-begun < maxWait

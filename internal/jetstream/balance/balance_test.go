@@ -40,6 +40,8 @@ func (r replica) Voters() (list []base.Replica) {
 func (r replica) Candidates() ([]base.Replica, bool) { return r.Voters(), false }
 func (r replica) Runs(id base.ReplicaID) int         { return r.runs[base.NodeID(id)] }
 
+func (r replica) Bound(base.ReplicaID) int { return 0 }
+
 func (r replica) AddRuns(sum map[base.NodeID]int) {
 	for node, n := range r.runs {
 		sum[node] += n

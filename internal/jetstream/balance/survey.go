@@ -182,13 +182,14 @@ func (v *survey) byRuns(s Stream) func(a, b base.Replica) int {
 }
 
 // unevenRunners returns the replicas that run most and fewest consumers of a stream, and how many
-// are worth moving from one to the other.
+// are worth moving from one to the other. A replica whose consumers are all bound gives none.
 func (v *survey) unevenRunners(s Stream, among []base.Replica) (most, least base.Replica, n int) {
-	if len(among) < 2 {
+	givers := slices.DeleteFunc(slices.Clone(among), func(r base.Replica) bool { return s.Runs(r.ID) <= s.Bound(r.ID) })
+	if len(among) < 2 || len(givers) == 0 {
 		return most, least, 0
 	}
 	load := func(r base.Replica) int { return s.Runs(r.ID) }
-	most, least = slices.MaxFunc(among, v.byRuns(s)), slices.MinFunc(among, v.byRuns(s))
+	most, least = slices.MaxFunc(givers, v.byRuns(s)), slices.MinFunc(among, v.byRuns(s))
 	switch difference := load(most) - load(least); {
 	case isWorth(load(most), load(least)):
 		n = min(difference/2, max(runnersTogether, load(most)/runnersPart))

@@ -15,7 +15,7 @@ func (set *Set) newBalancer(after time.Duration) *balance.Balancer {
 	return balance.New(balance.Config{
 		Node: set.env.Self, Clock: set.env.Clock, After: after, Spawn: set.env.Spawn, Done: set.env.Context.Done(),
 		IsDraining:  func() bool { return set.env.Peers.IsDraining(set.env.Self) },
-		Leaderships: set.askLeaderships,
+		Leaderships: set.askLeaderships, FindBound: set.findBound,
 		Streams: func() []balance.Stream {
 			all := set.AllStreams()
 			list := make([]balance.Stream, len(all))
@@ -64,6 +64,8 @@ func (s balanced) Candidates() (fit []base.Replica, waits bool) {
 
 func (s balanced) Runs(r base.ReplicaID) int { return s.runners.load.Movable(r) }
 
+func (s balanced) Bound(r base.ReplicaID) int { return s.runners.load.Bound(r) }
+
 func (s balanced) AddRuns(sum map[base.NodeID]int) { s.runners.load.AddMovable(sum, s.NodeOf) }
 
 func (s balanced) Choose(from, to base.ReplicaID, n int) (list groupstate.Runners) {
@@ -72,7 +74,7 @@ func (s balanced) Choose(from, to base.ReplicaID, n int) (list groupstate.Runner
 			if len(list) >= min(n, maxAppointments) {
 				return
 			}
-			if c.Runner == from && balance.IsMovable(c) {
+			if c.Runner == from && balance.IsMovable(c) && !s.runners.load.IsBound(c) {
 				list = append(list, groupstate.Appointment{Consumer: c.ID, Epoch: c.Epoch, Runner: to})
 			}
 		}
@@ -83,18 +85,26 @@ func (s balanced) Choose(from, to base.ReplicaID, n int) (list groupstate.Runner
 // Move appoints the runners and then transfers leadership to heir, unless that is 0. It waits until
 // the appointments are applied, because the next leader would not know that they are under way.
 func (s balanced) Move(runners groupstate.Runners, heir base.ReplicaID) {
-	ctx, cancel := context.WithTimeout(s.env.Context, ProposalTimeout)
-	defer cancel()
 	if len(runners) > 0 {
-		s.retireRunners(runners)
-		if _, err := s.Propose(ctx, runners); err != nil {
+		if err := s.moveRunners(runners, MoveBalance); err != nil {
 			s.debug("spread its consumers", err)
 			return
 		}
-		s.env.Counters.Moves[MoveBalance].Add(int64(len(runners)))
 	}
 	if heir == 0 {
 		return
 	}
 	s.debug("transfer it to spread leaders", s.group.TransferLeader(heir))
+}
+
+// moveRunners makes a planned move on the group's leader, and waits until it is applied.
+func (s *Stream) moveRunners(list groupstate.Runners, why MoveReason) error {
+	ctx, cancel := context.WithTimeout(s.env.Context, ProposalTimeout)
+	defer cancel()
+	s.retireRunners(list)
+	if _, err := s.Propose(ctx, list); err != nil {
+		return err
+	}
+	s.env.Counters.Moves[why].Add(int64(len(list)))
+	return nil
 }

@@ -166,5 +166,8 @@ func (set *Set) handleCalls() {
 	methodPropose.Handle(calls, set.handlePropose)
 	methodReappoint.Handle(calls, set.handleReappoint)
 	methodRetire.Handle(calls, set.handleRetire)
+	methodFollow.Handle(calls, set.handleFollow)
+	methodByHand.Handle(calls, set.handleByHand)
+	methodBound.Handle(calls, func(context.Context, base.NodeID, rpc.None) ([]boundConsumers, error) { return set.boundHere(), nil })
 	methodClientCounts.Handle(calls, set.handleClientCounts)
 }

@@ -25,10 +25,11 @@ const (
 	MoveBalance                    // other nodes run fewer consumers
 	MoveRequest                    // a step-down, a drain or a change of members requires it
 	MoveLag                        // its replica stays behind the leader
+	MoveWorkers                    // its workers are at the other node
 )
 
 // MoveReasons names the reasons for operators.
-var MoveReasons = [...]string{MoveNodeLost: "node_lost", MoveBalance: "balance", MoveRequest: "request", MoveLag: "lag"}
+var MoveReasons = [...]string{MoveNodeLost: "node_lost", MoveBalance: "balance", MoveRequest: "request", MoveLag: "lag", MoveWorkers: "workers"}
 
 // DeliveryCounts returns the counters of the stream's consumers that have run on this node since
 // the replica was opened.

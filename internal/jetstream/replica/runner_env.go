@@ -5,6 +5,7 @@ import (
 
 	"github.com/nats-io/nuid"
 
+	"weir/internal/base"
 	"weir/internal/jetstream/runner"
 	"weir/internal/protocol/api"
 	"weir/internal/router"
@@ -52,6 +53,10 @@ func (c runnerClients) HasInterest(subj string) bool { return c.env.HasInterest(
 
 func (c runnerClients) HasListener(subj, queue string) bool {
 	return !router.LeadsToCommand(c.acc, subj) && c.env.Router.HasListener(c.acc, subj, queue)
+}
+
+func (c runnerClients) ListenerNode(subj, queue string) base.NodeID {
+	return c.env.Router.ListenerNode(c.acc, subj, queue, c.env.Self)
 }
 
 func (c runnerClients) Congested(to []byte, sent int, wake func()) bool {

@@ -23,8 +23,12 @@ const retireTime = 300 * time.Millisecond
 // HandOffRunners prepares the appointment of other runners, on the group's leader. The current
 // runners stop delivering and commit their deliveries and acks, so that no message is delivered
 // twice and no ack is lost. list names the consumers with their current epochs. HandOffRunners
-// returns at once, and calls then when the runners are done or retireTime has passed.
+// returns at once, and calls then when the runners are done or retireTime has passed. It is for the
+// moves that an operator requests.
 func (s *Stream) HandOffRunners(list groupstate.Runners, then func()) {
+	for _, a := range list {
+		s.env.Spawn(func() { s.announceByHand(a) })
+	}
 	s.env.Spawn(func() {
 		s.retireRunners(list)
 		s.env.Counters.Moves[MoveRequest].Add(int64(len(list)))

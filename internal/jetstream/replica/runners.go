@@ -23,6 +23,9 @@ type runnerSet struct {
 	byName map[string]*runner.Runner // so that acks find their runner without the lock of the state machine
 	// unanswered has the names for which HoldNewConsumer is in force.
 	unanswered map[string]bool
+	// byHand has the consumers that an operator has moved here, each with its previous epoch.
+	// They do not follow their workers for as long as they stay.
+	byHand map[uint64]uint64
 
 	reappointment reappointment
 	staleness     staleness
@@ -78,6 +81,9 @@ func (s *Stream) syncRunner(change consumerChange) {
 	defer s.runners.mu.Unlock()
 	c := change.Consumer
 	old := s.runners.byID[c.ID]
+	if !s.runsHere(c) && c.Epoch > s.runners.byHand[c.ID] {
+		delete(s.runners.byHand, c.ID)
+	}
 	if !s.runsHere(c) || s.hasEnded() {
 		if old != nil {
 			old.Close(runner.CloseLeadership)
@@ -136,6 +142,7 @@ func (s *Stream) dropRunner(c *consumer.Consumer) {
 		r.Close(runner.CloseDeleted)
 		s.runners.forgetLocked(c, r)
 	}
+	delete(s.runners.byHand, c.ID)
 	s.outbox.Forget(c.ID)
 }
 

@@ -73,6 +73,7 @@ type Services struct {
 
 	room                atomic.Pointer[meta.Room] // how many bytes the streams on this node may use
 	defaultMaxConsumers atomic.Int64
+	followWorkers       atomic.Bool
 	sched               *runner.Scheduler
 	pauses              peers.Pauses
 	// flushes queues the streams that have messages or deltas for flushLoop. Pushing never blocks,

@@ -178,6 +178,7 @@ func (r *Runner) confirm(a *Ack) {
 	if a.Reply == "" || !r.takesAcks || a.Stream > r.state.Delivered.Stream || len(r.deltas.onCommit) >= maxAwaited {
 		return
 	}
+	r.tally.NoteWait()
 	kept := *a
 	r.deltas.whenCommitted(commitAction{ack: &kept})
 }

@@ -167,6 +167,9 @@ func (r *Runner) deliverOne(w *request, now time.Time) outcome {
 	r.pace.sent(r, m, size, now, again)
 	r.uncheckedBytes += size
 	r.sentInTurn += size
+	if r.follows {
+		r.tallyDelivery(w)
+	}
 	if w != nil {
 		r.pulls.served(w, size, now)
 	} else {

@@ -18,6 +18,7 @@ const DrainTime = time.Second
 func (r *Runner) Drain(wait time.Duration, done func()) {
 	r.post(func(r *Runner) {
 		r.drainedUntil = r.now.Add(wait)
+		r.tally.Defer()
 		r.endReservation()
 		r.endDoubts(forever)
 		r.extendForSuccessor()

@@ -44,6 +44,8 @@ type Clients interface {
 	// HasListener reports whether a client has subscribed to a deliver subject itself, in the
 	// queue group if there is one.
 	HasListener(subject, queue string) bool
+	// ListenerNode returns the node of the cluster that has all those clients, or 0.
+	ListenerNode(subject, queue string) base.NodeID
 	// Congested reports whether the connection that leads to the subject does not keep up. That is
 	// a client's connection on any node, or the link to that node. See router.Router.Congested.
 	Congested(to []byte, sent int, wake func()) bool
@@ -74,6 +76,8 @@ type Group interface {
 	// Expire asks the group to delete the consumer, because no client used it for its inactive
 	// threshold.
 	Expire(id Identity)
+	// Drawn is called every few seconds while the runner delivers and Status.Workers are steady.
+	Drawn(*Runner)
 }
 
 // Counts are totals over all consumers that share an Env, for metrics.

@@ -37,6 +37,7 @@ func (r *Runner) Hold(a Ack, by consumer.Holder, done func(error)) bool {
 			done(err)
 			return
 		}
+		r.tally.NoteWait()
 		r.deltas.afterCommit(func(r *Runner) { done(r.checkHold(a.Stream, by)) })
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/base"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/wire"
 )
@@ -63,6 +64,9 @@ type pushState struct {
 	// listens is the result of hasListener in the turn listensIn.
 	listens   bool
 	listensIn uint64
+	// node is the result of listenerNode until the elapsed time nodeUntil.
+	node      base.NodeID
+	nodeUntil time.Duration
 }
 
 func (s *pushState) isBound() bool { return s != nil && s.bound }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/jetstream/balance"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/subject"
 	"weir/internal/state/consumer"
@@ -137,6 +138,11 @@ type Runner struct {
 	rate    bucket
 	pin     pin
 
+	// tally finds the node of the workers if follows is set; see mayFollow. isDrawn means that it
+	// has found them steady in this turn.
+	tally            balance.Tally
+	follows, isDrawn bool
+
 	deltas     deltaWriter
 	numGated   int // gated deliveries not on the wire yet
 	gatedBytes int // their size
@@ -194,6 +200,9 @@ type Status struct {
 	// Keyless counts the latest messages that had no key for weir.order_by. Each message with a key
 	// takes ten off.
 	Keyless int
+	// Workers is empty for a consumer that does not follow its workers.
+	Workers balance.Workers
+	HasRate bool // weir.rate or weir.tenant_rate
 }
 
 // Totals count what has become of a consumer's messages since its runner began.
@@ -283,6 +292,10 @@ func (r *Runner) configure(cfg *api.ConsumerConfig) {
 		group = r.group()
 	}
 	r.cfg = cfg
+	r.follows = r.mayFollow()
+	if !r.follows {
+		r.tally = balance.Tally{}
+	}
 	r.filter = subject.NewFilter(cfg.Filters()...)
 	r.gated, r.isJobQueue = r.needsGate(), r.state.Options.HasJobs() && cfg.AckPolicy == api.AckExplicit
 	r.ahead, r.lasts = run{}, lastPerSubject{}
@@ -383,6 +396,10 @@ func (r *Runner) step(s *scratch) (more bool, wake time.Duration) {
 	r.checkInactive(now)
 	r.expireDeleted()
 	r.publishStatus()
+	if r.isDrawn {
+		r.isDrawn = false
+		r.env.Drawn(r)
+	}
 	r.scratch, r.ahead = nil, run{}
 	s.callSynced()
 	if more {
@@ -486,6 +503,7 @@ func (r *Runner) publishStatus() {
 		Waiting: r.pulls.queue.present(), PushBound: r.pushing.isBound(), AckPending: r.numAckPending(), Redelivered: r.pending.redelivered, Due: r.numDue(),
 		LastUsed: r.active, Totals: r.totals, HeldBack: r.throttledBy(), Refused: r.refusal.current(r.now),
 		LastProgress: r.progressed, Uncommitted: r.deltas.uncommitted + r.deltas.rec.count, Deleted: r.deleted.len(), Keyless: r.keyless,
+		Workers: r.tally.Workers, HasRate: r.jobs.Rate.Interval > 0 || r.jobs.TenantRate.Interval > 0,
 	}
 	if r.gaveUp != nil {
 		s.Reason = r.gaveUp.reason
