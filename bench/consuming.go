@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -166,6 +168,9 @@ func (o *consuming) compareCells(ctx context.Context, servers int) (all lines, e
 			return nil, err
 		}
 		defer os.RemoveAll(spec.Dir)
+		if err := keepConsumersAway(ctx, &spec); err != nil {
+			return nil, err
+		}
 		c, err := procs.New(spec)
 		if err != nil {
 			return nil, err
@@ -190,6 +195,20 @@ func (o *consuming) compareCells(ctx context.Context, servers int) (all lines, e
 		}
 	}
 	return all, nil
+}
+
+// keepConsumersAway stops consumers from following their workers, if the program knows the key for
+// that. So all releases are measured with a consumer on another server, however long a cell runs.
+func keepConsumersAway(ctx context.Context, spec *procs.Spec) error {
+	const key = "follow_workers: false"
+	file := filepath.Join(spec.Dir, "probe.conf")
+	if err := os.WriteFile(file, fmt.Appendf(nil, "jetstream { store_dir: %q, %s }", spec.Dir, key), 0o644); err != nil {
+		return err
+	}
+	if !strings.Contains(spec.JetStream, "follow_workers") && exec.CommandContext(ctx, spec.Bin, "-t", "-c", file).Run() == nil {
+		spec.JetStream += "\n" + key
+	}
+	return nil
 }
 
 // contender returns the contender that runs a cell on the trial's servers.

@@ -29,6 +29,7 @@ func lineRows() []*lineRow {
 	return []*lineRow{
 		{name: "bytes-1k", Title: "bytes between servers for 1 KiB of JSON", run: bytesOf(1 << 10)},
 		{name: "bytes-1k-s2", Title: "the same with `compression: s2_fast`", cluster: "compression: s2_fast", run: bytesOf(1 << 10)},
+		{name: "bytes-workers", Title: "bytes for 1 KiB with five consumers, whose workers are at one server", run: (*lineWork).bytesWithWorkers},
 		{name: "bytes-16k", Title: "bytes between servers for 16 KiB of JSON", run: bytesOf(16 << 10)},
 		{name: "mirrors", Title: "thin line: 4 mirrors, 1 KiB", isEdge: true, run: copies(4, 1<<10, true)},
 		{name: "sources", Title: "thin line: 10 sources, 1 KiB", isEdge: true, run: copies(10, 1<<10, false)},

@@ -86,18 +86,60 @@ func bytesOf(size int) func(*lineWork) (string, error) {
 		if _, err := w.create(0, jetstream.StreamConfig{Name: streamName, Replicas: 3}); err != nil {
 			return "", err
 		}
-		w.net.change(func() { w.net.shape = shape{rtt: 2 * time.Millisecond} })
-		const share = 8 << 20 // of each publisher
-		text, before, errs := invoices(3*share), w.net.bytes.Load(), make(chan error, 3)
-		for i := range 3 {
-			go func() { errs <- w.fill(i, streamName, text[i*share:], size, share/size) }()
-		}
-		if err := errors.Join(<-errs, <-errs, <-errs); err != nil {
+		return w.countBytes(size, func(n int) error { return w.awaitStored(3 * n) })
+	}
+}
+
+// countBytes publishes messages, and returns the bytes for each until await returns.
+func (w *lineWork) countBytes(size int, await func(messages int) error) (string, error) {
+	w.net.change(func() { w.net.shape = shape{rtt: 2 * time.Millisecond} })
+	const share = 8 << 20 // of each publisher
+	text, before, errs := invoices(3*share), w.net.bytes.Load(), make(chan error, 3)
+	for i := range 3 {
+		go func() { errs <- w.fill(i, streamName, text[i*share:], size, share/size) }()
+	}
+	if err := errors.Join(<-errs, <-errs, <-errs); err != nil {
+		return "", err
+	}
+	err := await(3 * share / size)
+	return commas((w.net.bytes.Load() - before) / int64(3*share/size)), err
+}
+
+// bytesWithWorkers is bytesOf with five durable consumers. Their workers are at the second server,
+// and have been busy for 30 s.
+func (w *lineWork) bytesWithWorkers() (string, error) {
+	const consumers, early = 5, 300
+	s, err := w.create(1, jetstream.StreamConfig{Name: streamName, Replicas: 3})
+	if err != nil {
+		return "", err
+	}
+	var acked atomic.Int64
+	for i := range consumers {
+		c, err := s.CreateConsumer(w.ctx, jetstream.ConsumerConfig{Durable: fmt.Sprint("c", i), AckWait: 5 * time.Minute})
+		if err != nil {
 			return "", err
 		}
-		err := w.awaitStored(3 * 3 * share / size)
-		return commas((w.net.bytes.Load() - before) / int64(3*share/size)), err
+		worker, err := c.Consume(func(m jetstream.Msg) {
+			if m.Ack() == nil {
+				acked.Add(1)
+			}
+		})
+		if err != nil {
+			return "", err
+		}
+		defer worker.Stop()
 	}
+	if _, err := paced(early, 100*time.Millisecond, func(int) error { _, err := w.conns[0].Request(streamName, nil, echoTime); return err }); err != nil {
+		return "", err
+	}
+	return w.countBytes(1<<10, func(n int) error {
+		return cmp.Or(w.awaitStored(3*(early+n)), procs.Until(w.ctx, "the workers have all messages", func() error {
+			if got, want := acked.Load(), int64(consumers*(early+n)); got < want {
+				return fmt.Errorf("%d of %d", got, want)
+			}
+			return nil
+		}))
+	})
 }
 
 var thinLine = shape{rtt: 600 * time.Millisecond, rate: mbit}
