@@ -5,11 +5,14 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -182,6 +185,26 @@ func (c *cluster) healthy(n *node) bool {
 	}
 	res.Body.Close()
 	return res.StatusCode == 200
+}
+
+var workerMoves = regexp.MustCompile(`weir_consumer_moves_total\{.*reason="workers".*\} (\d+)`)
+
+// movesToWorkers sums the moves that the servers which answer have counted since their last start.
+func (c *cluster) movesToWorkers() (sum int) {
+	client := http.Client{Timeout: 5 * time.Second}
+	for i := range *nodes {
+		res, err := client.Get("http://" + addr(i+1) + ":8222/metrics")
+		if err != nil {
+			continue
+		}
+		text, _ := io.ReadAll(res.Body)
+		res.Body.Close()
+		if found := workerMoves.FindSubmatch(text); found != nil {
+			n, _ := strconv.Atoi(string(found[1]))
+			sum += n
+		}
+	}
+	return sum
 }
 
 // waitHealthy waits until all the nodes are healthy, and returns those that are not.

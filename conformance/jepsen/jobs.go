@@ -228,7 +228,7 @@ func (j *jobs) answer(r *run, m jetstream.Msg, a *jobAttempt, answer int) {
 		say("ack", 0)
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 		defer cancel()
-		if m.DoubleAck(ctx) == nil {
+		if ackIsConfirmed(ctx, m) {
 			j.locked(func() { a.Confirmed = r.now() })
 		}
 	}

@@ -123,7 +123,7 @@ func (l *letters) work(r *run, js jetstream.JetStream, worker int, stop func() b
 		l.note(l.sent, d.Job, meta.Sequence.Stream)
 		ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
 		defer cancel()
-		if m.DoubleAck(ctx) == nil {
+		if ackIsConfirmed(ctx, m) {
 			l.note(l.confirmed, d.Job, meta.Sequence.Stream)
 		}
 	})

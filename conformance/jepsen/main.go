@@ -39,6 +39,7 @@ var (
 	work   = flag.String("work", "", "workloads: append, register, queue, limit, copies, order, letters, handover, buffered, full, jobs; else all")
 	extra  = flag.String("extra", "", "more of the configuration's jetstream block")
 	links  = flag.String("cluster", "", "more of the configuration's cluster block")
+	home   = flag.Int("home", 0, "the server to which all clients connect, so that consumers move there; else they are spread")
 	tag    = flag.String("tag", "jep", "prefix of the network namespaces")
 	heal   = flag.Duration("heal", 90*time.Second, "within which everything must work again after the faults")
 	keep   = flag.Bool("keep", false, "keep the stores")
@@ -90,6 +91,9 @@ func checkFlags() error {
 	}
 	if *nodes != 3 && *nodes != 5 {
 		return errors.New("-nodes must be 3 or 5")
+	}
+	if *home < 0 || *home > *nodes {
+		return errors.New("-home must be the number of a server")
 	}
 	if *only == "" || *only == "none" {
 		return nil

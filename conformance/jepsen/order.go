@@ -120,7 +120,7 @@ func (o *ordered) answer(r *run, m jetstream.Msg, t *turn, answer int) {
 	case 3, 4, 5, 6:
 		ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
 		defer cancel()
-		if m.DoubleAck(ctx) == nil {
+		if ackIsConfirmed(ctx, m) {
 			o.mu.Lock()
 			defer o.mu.Unlock()
 			if _, again := o.confirmed[t.Seq]; !again {

@@ -78,6 +78,9 @@ func (r *run) dial(i int, opts ...nats.Option) *nats.Conn {
 }
 
 func (r *run) js(i int) (*nats.Conn, jetstream.JetStream) {
+	if *home > 0 {
+		i = *home - 1
+	}
 	nc := r.dial(i)
 	js, err := jetstream.New(nc)
 	must(err)
@@ -120,7 +123,7 @@ func oneRun(chosen []namedWorkload) bool {
 	for _, w := range chosen {
 		results = append(results, fmt.Sprintf("  %-9s %s", w.name, w.check(r, js)))
 	}
-	r.report(results)
+	r.report(append(results, fmt.Sprintf("  at least %d consumers have moved to their workers", r.c.movesToWorkers())))
 	r.end(chosen)
 	return len(r.wrong) == 0
 }

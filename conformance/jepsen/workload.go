@@ -119,6 +119,16 @@ func pull(r *run, js jetstream.JetStream, stream, consumer string, stop func() b
 	}
 }
 
+// ackIsConfirmed acknowledges a message. With -home it asks for no confirmation, because that would
+// keep the consumer from moving to its workers.
+func ackIsConfirmed(ctx context.Context, m jetstream.Msg) bool {
+	if *home > 0 {
+		_ = m.Ack() // a lost ack equals one that is not confirmed
+		return false
+	}
+	return m.DoubleAck(ctx) == nil
+}
+
 // finish runs workers until a consumer has no messages left after the faults, and reports whether
 // that happened in time. left counts further messages that are on their way to another stream.
 func finish(r *run, stream, consumer string, left func(js jetstream.JetStream) uint64, work func(js jetstream.JetStream, worker int, stop func() bool)) bool {
