@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"text/tabwriter"
 	"time"
 
@@ -66,7 +67,7 @@ func (s *session) showUpgrade(finish, asks bool) error {
 	for _, server := range u.Servers {
 		fmt.Fprintf(table, "%s\t%s\n", visibleWord(server.Name), cmp.Or(visibleWord(server.Release), "no answer"))
 	}
-	fmt.Fprintf(table, "\n%s\n", describeUpgrade(u, base.SystemClock.Now()))
+	fmt.Fprintf(table, "\n%s\n", describeUpgrade(u, s.nc.ConnectedServerName(), base.SystemClock.Now()))
 	return table.Flush()
 }
 
@@ -85,12 +86,39 @@ func (s *session) askUpgrade(request string) (*api.Upgrade, error) {
 	return &doc.Upgrade, nil
 }
 
-func describeUpgrade(u *api.Upgrade, now time.Time) string {
-	if u.Finished && u.BackTo != "" {
-		return "The upgrade is finished. The servers can still go back to " + visibleWord(u.BackTo) + ",\nwhich stores data in the same format."
+// describeNewestFormat describes a cluster that has the newest format that the asked server knows.
+// That server calls the upgrade finished, also while releases of one format run side by side.
+func describeNewestFormat(u *api.Upgrade, asked string) string {
+	var releases []string
+	text, backTo, isSilent := "The upgrade is finished.", u.BackTo, false
+	for _, server := range u.Servers {
+		if server.Name == asked { // it reads the format, though no release before its own may
+			backTo = cmp.Or(backTo, server.Release)
+		}
+		if server.Release == "" {
+			isSilent = true
+		} else if !slices.Contains(releases, server.Release) {
+			releases = append(releases, server.Release)
+		}
 	}
+	switch {
+	case len(releases) > 1:
+		text = "The cluster runs different releases."
+	case isSilent || len(releases) == 0:
+		text = "Some servers do not answer."
+	case u.BackTo == "":
+		return "All servers run " + visibleWord(releases[0]) + ". They cannot go back to a release before it."
+	}
+	if backTo == "" {
+		return text + "\nTo see how far the servers can go back, name one of them with --server."
+	}
+	return text + " The servers can still go back to " + visibleWord(backTo) + ",\nwhich stores data in the same format."
+}
+
+// describeUpgrade explains the answer of the server with the name asked.
+func describeUpgrade(u *api.Upgrade, asked string, now time.Time) string {
 	if u.Finished {
-		return "The upgrade is finished. The servers cannot go back to an earlier release."
+		return describeNewestFormat(u, asked)
 	}
 	text := "The upgrade is not finished. The servers can go back to " + visibleWord(u.BackTo)
 	if u.BackTo == "" {
