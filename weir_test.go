@@ -117,7 +117,7 @@ func TestStoreInUse(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		opts := weir.Options{Config: fmt.Sprintf(`listen: "127.0.0.1:-1", jetstream { store_dir: %q }`, t.TempDir())}
 		start(t, opts).ready()
-		if _, err := build(t, opts); err == nil || !strings.Contains(err.Error(), "another server uses the store in") {
+		if _, err := build(t, opts); err == nil || !strings.Contains(err.Error(), "another server uses the store in") || !strings.Contains(err.Error(), "wait until it has exited") {
 			t.Errorf("a second server with the same store: %v", err)
 		}
 	})

@@ -185,7 +185,7 @@ func (s *Server) newJetStream(cfg *config.Config, store storeFS, identity stored
 	var err error
 	js.node, err = openNode(nodeConfig)
 	if errors.Is(err, raftlog.ErrInUse) {
-		return nil, fmt.Errorf("another server uses the store in %s: give this one a store_dir of its own", store.dir)
+		return nil, fmt.Errorf("another server uses the store in %s: if it is stopping, wait until it has exited; otherwise give this one a store_dir of its own", store.dir)
 	} else if err != nil {
 		return nil, fmt.Errorf("open JetStream in %s: %w", store.dir, nameOwner(err))
 	}
