@@ -19,6 +19,7 @@ import (
 	"weir/internal/jetstream/takeover"
 	"weir/internal/protocol/api"
 	"weir/internal/router"
+	"weir/internal/state/meta"
 	"weir/internal/store/offsite"
 )
 
@@ -140,8 +141,17 @@ func (e *streamEntry) isPending() bool {
 	return slices.ContainsFunc(e.consumers, func(c *consumerEntry) bool { return !c.seen && c.invalid == nil })
 }
 
-// Findings lists the streams and consumers that are not as the configuration says.
-func (s *Service) Findings() []Finding { return *s.findings.Load() }
+// Findings lists the streams and consumers that are not as the configuration says. It leaves out a
+// missing stream that was restored or created after the last round.
+func (s *Service) Findings() []Finding {
+	list := slices.Clone(*s.findings.Load())
+	s.cfg.Node.View(func(m *meta.State) {
+		list = slices.DeleteFunc(list, func(f Finding) bool {
+			return f.Missing != "" && f.Consumer == "" && m.Stream(f.Account, f.Stream) != nil
+		})
+	})
+	return list
+}
 
 // The pause between two rounds grows from firstPause to lastPause. While no round can begin, it
 // stays below readyPause.
