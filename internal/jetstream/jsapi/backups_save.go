@@ -86,7 +86,7 @@ func countSaved(count *api.BackupsSaveResponse, a *meta.Assignment, outcomes bac
 		count.InMemory++
 	case !isLed:
 		count.Unled++
-		return "it has no leader, or its leader has no backups block"
+		return "it has no leader, or its leader has no backups block or a read_only one"
 	case outcome.Saved:
 		count.Saved++
 	case outcome.Error == "":

@@ -8,7 +8,7 @@ import (
 	"weir/internal/base"
 )
 
-// nowhere is the value of Status.Backups for a node without a backups block.
+// nowhere is the value of Status.Backups for a node that makes no backups.
 const nowhere = "-"
 
 // SaveIn records where this node backs up the streams that it leads, so that other nodes can
@@ -61,9 +61,9 @@ func (t *Table) PlacesDiffer() error {
 	case name == "":
 		return nil
 	case place == nowhere:
-		return fmt.Errorf("server %s has no backups block, so streams that it leads are not saved. %s", name, advice)
+		return fmt.Errorf("server %s has no backups block or a read_only one, so streams that it leads are not saved. %s", name, advice)
 	case own == nowhere:
-		return fmt.Errorf("this server has no backups block, unlike server %s, so streams that it leads are not saved. %s", name, advice)
+		return fmt.Errorf("this server has no backups block or a read_only one, unlike server %s, so streams that it leads are not saved. %s", name, advice)
 	}
 	return fmt.Errorf("server %s saves streams in %s, and this one in %s. %s", name, place, own, advice)
 }

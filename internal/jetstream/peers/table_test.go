@@ -127,7 +127,7 @@ func TestBackupsDiffer(t *testing.T) {
 		a, b, _ := pair(t)
 		for _, c := range []struct{ inA, inB, wantA, wantB string }{
 			{"s3://x", "s3://x", "", ""},
-			{"s3://x", "", "server other has no backups block", "this server has no backups block, unlike server other"},
+			{"s3://x", "", "server other has no backups block or a read_only one", "this server has no backups block or a read_only one, unlike server other"},
 			{"s3://x", "s3://y", "server other saves streams in s3://y, and this one in s3://x", "in s3://x, and this one in s3://y"},
 			{"", "", "", ""},
 		} {
