@@ -74,10 +74,13 @@ func (s *session) connect() (err error) {
 
 // withContextHint tells a script that has not reached this machine about the selected context.
 func (s *session) withContextHint(err error) error {
-	if err != nil && s.guessed && s.login.context == "" {
-		return fmt.Errorf("%w. For the selected context, add --context %s", err, problems.ShellWord(selectedContext()))
+	switch {
+	case err == nil || !s.guessed || s.login.context != "":
+		return err
+	case s.audience == ofThisMachine:
+		return fmt.Errorf("%w. To ask other servers, add --context with a context of the system account", err)
 	}
-	return err
+	return fmt.Errorf("%w. For the selected context, add --context %s", err, problems.ShellWord(selectedContext()))
 }
 
 // connected checks the names of streams and consumers, chooses the servers, logs in, and calls
