@@ -23,6 +23,7 @@ async function work(text) {
 
 // run does a job, and tells the server how it has ended.
 async function run(job) {
+  running++;
   const progress = setInterval(() => job.working(), 2000); // a long job stays with this worker
   const limit = setTimeout(() => clearInterval(progress), 3600_000); // for an hour
   try {
@@ -37,6 +38,8 @@ async function run(job) {
   } finally {
     clearInterval(progress);
     clearTimeout(limit);
+    running--;
+    deadline.refresh();
   }
 }
 
@@ -70,7 +73,19 @@ await manager.consumers.info("JOBS", "workers").catch((error) => { // one that e
 const consumer = await jetstream(nc).consumers.get("JOBS", "workers");
 
 let stopping = false;
-for (const signal of ["SIGTERM", "SIGINT"]) process.once(signal, () => stopping = true);
+let running = 0;
+// Without a server, the client waits for ever. So a stop ends at most 5 s after the last job.
+const deadline = setTimeout(() => {
+  if (!stopping || running > 0) return;
+  console.error("no server answers, so the last jobs may run again");
+  process.exit(1);
+}, 5000).unref();
+for (const signal of ["SIGTERM", "SIGINT"]) {
+  process.once(signal, () => {
+    stopping = true;
+    deadline.refresh();
+  });
+}
 
 // takeJobs runs one job after the other. It asks only when it is free, so a stop leaves none behind.
 async function takeJobs() {
