@@ -199,6 +199,16 @@ nats --server weir1.example.com --user app --password change-me-too stream add O
 		page: "docs/jobs.md", section: "A worker", library: javaScript, before: dev + jobQueue + javaScripts, files: map[string]string{"import {": "short.mjs"},
 		after: "node short.mjs &\nuntil grep -q '^jobs.globex' said; do sleep 0.1; done\nkill $!\n" + jobWorker("node jobs.mjs"),
 	},
+	{
+		page: "docs/jobs.md", section: "A worker", variant: " without servers", library: javaScript, before: dev + "servers=$!\n" + jobQueue + javaScripts,
+		after: `node jobs.mjs &
+until grep -q 'jobs.acme: done' said; do sleep 0.1; done
+kill -KILL $servers
+kill $!
+fails wait $!
+`,
+		answers: []string{"no server answers"},
+	},
 	{page: "docs/jobs.md", section: "A worker", library: java, before: dev + jobQueue, after: jobWorker(`java -cp "$NATS_JAVA_JAR" $MANUAL/examples/Jobs.java`)},
 	{
 		// Each of the four threads meets a stack overflow in the parser.
@@ -286,7 +296,7 @@ until weir health http://127.0.0.1:8221; do sleep 0.1; done
 	{
 		page: "docs/configuration.md", section: "Change a stream", variant: " on three servers", hosts: []string{"host1", "host2", "host3"},
 		before: readersCluster + "sed -i 's/100MB/200MB/; s/history: 5/history: 10/' queue.conf\nfor i in 1 2 3; do weir --signal reload=host$i.pid; done\ncp host1.conf weir.conf\n",
-		names:  []string{"weir apply", "echo y | weir apply"},
+		names:  []string{"weir apply", "echo y | nsenter --net=/run/netns/host1 weir apply"},
 		after:  "weir apply -c weir.conf\n", answers: []string{"0 to create, 2 to change.", "Nothing to change."},
 	},
 	{
@@ -382,9 +392,9 @@ renew second
 		page: "docs/clustering.md", hosts: []string{"host1", "host2", "host3", "host4"}, inline: true,
 		files:  map[string]string{"#!/bin/sh": "replace.sh"}, // package healing runs the script
 		before: pathServers + fourthServer,
-		names:  []string{"nats server", "nats --context admin server", "SERVER", "n2 --context admin"},
+		names:  []string{"nats server", "nats --context admin server", "SERVER", "n2"},
 		then:   map[string]string{"weir jobs": "export NATS_URL=nats://app:secret@host1:4222\n" + goWorker + "unset NATS_URL\n"},
-		skip:   "peer-remove", // the fourth server is removed at the end
+		skip:   "peer-remove|^weir -c", // the servers run already, and the fourth is removed at the end
 		after:  "nats --context admin server cluster peer-remove n4 --force\n", answers: []string{"jobs.acme: done"},
 	},
 	{
@@ -427,7 +437,7 @@ sed '/^cluster/,/^}/d; /^pidfile/d; s/queue.conf/single.conf/' host1.conf > new1
 echo "backups { to: '$PWD/bucket', read_only: true }" >> new1.conf
 serve new1 new1.conf
 `},
-		after: "nats --server nats://new1:4222 stream get JOBS 1\n", answers: []string{"JOBS restored: 1 message"},
+		after: "nats --server nats://new1:4222 stream get JOBS 1\n", answers: []string{"JOBS restored: 1 message", "Stream Report"},
 	},
 	{
 		page: "docs/managing-backups.md", hosts: []string{"host1"}, files: map[string]string{"#!/bin/sh": "backup.sh"},
