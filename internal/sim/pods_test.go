@@ -29,8 +29,8 @@ type pods struct {
 	hosts     int
 }
 
-// playPods runs a story on a cluster of that size.
-func playPods(t *testing.T, size int, story func(*pods)) {
+// playPods runs a story on a cluster of that size. prepare runs before the servers start.
+func playPods(t *testing.T, size int, story func(*pods), prepare ...func(*pods)) {
 	eachSeed(t, *seeds/4, func(t *testing.T, seed uint64) {
 		cryptotest.SetGlobalRandom(t, seed)
 		synctest.Test(t, func(t *testing.T) {
@@ -38,6 +38,9 @@ func playPods(t *testing.T, size int, story func(*pods)) {
 			defer p.stopAll()
 			for _, n := range p.nodes {
 				n.memoryOnly, n.tag = true, n.name
+			}
+			for _, f := range prepare {
+				f(p)
 			}
 			p.start(p.nodes...)
 			p.awaitHealth()
@@ -93,7 +96,7 @@ func (p *pods) create(via *node, name string, replicas int, storage api.Storage)
 
 func (p *pods) createStreams() {
 	p.stored, p.consumers = nil, map[string]map[string]string{}
-	p.create(p.nodes[0], "ALL", len(p.nodes), api.MemoryStorage)
+	p.create(p.nodes[0], "ALL", len(p.nodes)/max(p.options.Clusters, 1), api.MemoryStorage)
 	p.putConsumer(p.nodes[0], "ALL", "kept")
 	for _, n := range p.nodes {
 		p.create(n, n.name, 1, api.MemoryStorage)

@@ -178,6 +178,8 @@ func (m *Member) giveWay(old *Replica, to standing) error {
 		m.setFailure(err)
 		m.survey.outdated.Store(true)
 		m.cfg.Server.Changed()
+	case to.ClusterID != m.GroupID():
+		m.startEmpty("this server began a new cluster before it met server " + to.Self.Name + ", which has the former one")
 	case x != nil && x.ID == m.cfg.Identity.Node && !x.Removed:
 		return m.followEra(old, x.Replica)
 	default:

@@ -11,6 +11,7 @@ import (
 	"weir/internal/base"
 	"weir/internal/jetstream/peers"
 	"weir/internal/links/rpc"
+	"weir/internal/raft/rafthost"
 	"weir/internal/state/meta"
 )
 
@@ -71,6 +72,9 @@ const (
 	// stuckRounds is how many rounds leave time for an election by members that this node does not
 	// know of yet.
 	stuckRounds = 3
+	// overlookTime is the age up to which the streams of a second group are given up for the first.
+	// It covers the longest pause between two attempts to dial.
+	overlookTime = time.Minute
 )
 
 // PeerUp has the next round of Survey begin now. The other node may be of another era.
@@ -115,7 +119,7 @@ func (m *Member) surveyOnce() error {
 		return m.giveWay(g, others[i])
 	}
 	all := append(others, self)
-	if !complete || !m.isStuck(g, all) {
+	if !isStuck(g.Group(), self.ClusterID, all, complete) {
 		m.survey.stuck = 0
 		return nil
 	}
@@ -216,14 +220,24 @@ func (m *Member) knowsFiles() (knows bool) {
 	return knows || m.cfg.Server.HasStreams()
 }
 
+// electorate is what isStuck needs of a rafthost.Group.
+type electorate interface {
+	Status() rafthost.Status
+	CanDecide(alive func(base.ReplicaID) bool) bool
+}
+
 // isStuck reports whether the nodes have only memory streams, and too few votes to elect a leader.
-func (m *Member) isStuck(g *Replica, all []standing) bool {
+// Unless the survey is complete, a node that has not answered may know better.
+func isStuck(g electorate, clusterID string, all []standing, complete bool) bool {
+	if !complete {
+		return false
+	}
 	for _, s := range all {
-		if !s.Waits || !s.MemoryOnly || s.ClusterID != "" && s.ClusterID != m.GroupID() {
+		if !s.Waits || !s.MemoryOnly || s.ClusterID != "" && s.ClusterID != clusterID {
 			return false
 		}
 	}
-	return len(g.Group().Status().Voters) == 0 || !g.Group().CanDecide(func(id base.ReplicaID) bool {
+	return len(g.Status().Voters) == 0 || !g.CanDecide(func(id base.ReplicaID) bool {
 		return slices.ContainsFunc(all, func(s standing) bool { return s.Replica == id })
 	})
 }
@@ -234,12 +248,34 @@ func (m *Member) isStuck(g *Replica, all []standing) bool {
 // leaves the node that was replaced while it kept running.
 func (m *Member) outdates(other standing) bool {
 	as, x := m.boot.Membership(), other.Asker
-	if as == nil || !as.Decided || other.ClusterID != as.ClusterID {
+	if as == nil || !as.Decided {
 		return false
+	}
+	if other.ClusterID != as.ClusterID {
+		return meta.EraOf(as.Replica) == 0 && m.hasOverlooked(other)
 	}
 	if x != nil && x.ID == m.cfg.Identity.Node && x.Removed && !x.Gone && m.Confirmed() {
 		return false // a removed node stays out until it restarts
 	}
 	isReplaced := x != nil && x.ID != m.cfg.Identity.Node && x.Replica > as.Replica
 	return other.Era > meta.EraOf(as.Replica) || isReplaced && m.Confirmed() && m.rulesOutFiles() && !m.knowsFiles()
+}
+
+// hasOverlooked reports whether this node has replaced a member of the other node's group, and has
+// just formed a second group without that node. That happens if the routes name only new servers.
+// It is never true on both sides, because only one of them knows the other's name.
+func (m *Member) hasOverlooked(other standing) (yes bool) {
+	x := other.Asker
+	if x == nil || x.Removed || x.Cluster != m.cfg.Cluster || !other.MemoryOnly || !m.rulesOutFiles() || m.knowsFiles() {
+		return false
+	}
+	since := m.cfg.Server.Now().Add(-overlookTime).UnixNano()
+	m.View(func(s *meta.State) {
+		yes = s.Node(other.Self.Name) == nil
+		s.All(func(a *meta.Assignment) bool {
+			yes = yes && a.Created > since
+			return yes
+		})
+	})
+	return yes
 }

@@ -1,0 +1,25 @@
+package sim
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"weir/internal/protocol/api"
+)
+
+// The routes name only the pods that are replaced. These form a group, in which the application
+// creates its stream again, before the survivor reaches them.
+func TestPodsAreTheOnlySeeds(t *testing.T) {
+	playPods(t, 3, func(p *pods) {
+		most, rest := slices.Clone(p.nodes[:2]), p.nodes[2:]
+		p.wipe(most...)
+		p.cut(most, rest, true)
+		p.start(most...)
+		sleep(3 * time.Second)
+		p.create(most[0], "ALL", 2, api.MemoryStorage)
+		p.network.Heal()
+		p.settle(10 * time.Second)
+		p.check()
+	}, func(p *pods) { p.nodes[1].spare, p.nodes[2].spare = p.options.Seed%2 == 0, true })
+}
