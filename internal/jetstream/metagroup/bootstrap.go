@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -124,7 +125,8 @@ type bootConfig struct {
 // names. Its work is done once the node's membership is decided. Two meta groups can never form in
 // one cluster: see storedir.Membership.
 type bootstrap struct {
-	cfg bootConfig
+	cfg   bootConfig
+	found atomic.Bool // the last attempt has met a member in this cluster
 
 	mu     sync.Mutex
 	stands *storedir.Membership // the stored promise or decision, or nil
@@ -180,7 +182,9 @@ func (b *bootstrap) Alone(context.Context) error {
 func (b *bootstrap) Attempt(ctx context.Context) error {
 	before := b.Membership()
 	hellos := b.greet(ctx, b.cfg.Peers())
-	if of := slices.MinFunc(append(hellos, Hello{}), byGroup); of.Member {
+	of := slices.MinFunc(append(hellos, Hello{}), byGroup)
+	b.found.Store(of.Member)
+	if of.Member {
 		return b.join(ctx, of.Node)
 	}
 	far := b.greet(ctx, b.cfg.FarPeers())

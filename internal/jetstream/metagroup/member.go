@@ -364,6 +364,10 @@ func (m *Member) GroupID() string {
 	return ""
 }
 
+// HasFoundGroup reports whether this node, in its last attempt to join, has met a member of a meta
+// group in its cluster.
+func (m *Member) HasFoundGroup() bool { return m.boot.found.Load() }
+
 // NoLeader returns the error to report when the meta group has no known leader.
 func (m *Member) NoLeader(voters int) error {
 	if m.cfg.Cluster == "" && voters > 1 {

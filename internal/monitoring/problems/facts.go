@@ -18,7 +18,7 @@ type Facts struct {
 	MetaIndex uint64 // see Report
 	Offline   []Peer
 	NoLeader  string
-	Unjoined  bool     // with NoLeader: this server has not joined a meta group yet
+	Unjoined  bool     // with NoLeader: this server has found no meta group to join yet
 	Routes    []Route  // the routes that fail
 	Links     []string // why gateways and remotes of leaf nodes have no connection
 	// TooOld has the releases of the servers that the cluster refuses, by their names.

@@ -126,7 +126,7 @@ func (s *server) metaFacts(f *problems.Facts) {
 	case joined && status.Err != nil:
 		f.Failure = err.Error()
 	case !joined || status.Leader.Leader == 0:
-		f.NoLeader, f.Unjoined = err.Error(), !joined
+		f.NoLeader, f.Unjoined = err.Error(), !joined && !s.Node.Meta().HasFoundGroup()
 	default:
 		f.CatchingUp = err.Error()
 	}
