@@ -10,6 +10,8 @@ import (
 	"weir/internal/protocol/apierr"
 )
 
+const leaderFirst = `Follow the advice under "The cluster has no leader".`
+
 // stream finds the problems of a stream.
 func (s *search) stream(st *Stream) {
 	add := func(kind Kind, severity Severity, what, cause, action string, change ...func(*Problem)) {
@@ -23,6 +25,10 @@ func (s *search) stream(st *Stream) {
 	case st.Loss != "":
 		cause, action, _ := strings.Cut(st.Loss, "; ")
 		add(StreamLost, Critical, "has lost its data", sentence(cause), sentence(action))
+	case st.Offline && s.EmptyStores != nil:
+		add(StreamOffline, Critical, "is offline", "Servers came back with empty stores, and no connected server has its data.", leaderFirst)
+	case st.Leaderless && s.EmptyStores != nil:
+		add(StreamLeaderless, Critical, "has no leader", "Servers came back with empty stores. It stores and delivers no messages.", leaderFirst)
 	case st.Offline:
 		add(StreamOffline, Critical, "is offline", "Only servers that are offline have its data.", "Start these servers. Removing them from the cluster deletes the stream.")
 	case st.Leaderless:
