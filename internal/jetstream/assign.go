@@ -53,6 +53,11 @@ func (n *Node) metaApplied(g *metagroup.Replica, e meta.Effects) {
 		n.CheckOrigins(c)
 		n.env.Durables.Follow(c)
 	}
+	for _, x := range e.Nodes {
+		if n.Peer(x.ID).Cluster != "" { // it got no copies while it was no member
+			n.env.Spawn(func() { n.SendDurables(x.ID) })
+		}
+	}
 	if e.FormatRaised {
 		n.env.Spawn(n.UseNewFormat)
 	}

@@ -41,6 +41,8 @@ type Config struct {
 	Peers *peers.Table
 	// IsSilent may be nil. No client waits for a silent node.
 	IsSilent func(base.NodeID) bool
+	// IsMember reports whether the meta state lists a node.
+	IsMember func(base.NodeID) bool
 	// Read describes the named consumers of a stream, or all. It returns false unless this node
 	// leads the stream.
 	Read func(id base.GroupID, names []string, whole bool) (Update, bool)
@@ -82,7 +84,16 @@ func New(cfg Config) *Copies {
 	return c
 }
 
-func isHolder(p *peers.Peer) bool { return p.JetStream && p.Cluster == "" && p.Protocol >= protocol }
+// isHolder reports whether a node is linked and keeps copies. Another cluster may have a meta group
+// of its own.
+func (c *Copies) isHolder(node base.NodeID) bool {
+	p := c.cfg.Peers.Peer(node)
+	return p.JetStream && p.Protocol >= protocol && (p.Cluster == "" || c.cfg.IsMember(node))
+}
+
+func (c *Copies) holders(among ...[]base.NodeID) []base.NodeID {
+	return slices.DeleteFunc(slices.Concat(among...), func(node base.NodeID) bool { return !c.isHolder(node) })
+}
 
 func (c *Copies) keep(updates []Update) (lacks []base.GroupID) {
 	c.mu.Lock()
@@ -120,9 +131,16 @@ func (c *Copies) list(k Key) (list stores.ConsumerList) {
 }
 
 // Latest returns the latest list of a stream that this node or a linked one holds. It fails unless
-// all of them answer.
+// all that it asks answer. It asks other clusters only if this one has no list.
 func (c *Copies) Latest(ctx context.Context, k Key) (stores.ConsumerList, error) {
-	nodes := c.cfg.Peers.Which(isHolder)
+	latest, err := c.latestAmong(ctx, k, c.holders(c.cfg.Peers.Near()))
+	if err != nil || latest.Edition.First != 0 {
+		return latest, err
+	}
+	return c.latestAmong(ctx, k, c.holders(c.cfg.Peers.Far()))
+}
+
+func (c *Copies) latestAmong(ctx context.Context, k Key, nodes []base.NodeID) (stores.ConsumerList, error) {
 	lists, errs := make([]stores.ConsumerList, len(nodes)), make([]error, len(nodes))
 	var asking sync.WaitGroup
 	for i, node := range nodes {

@@ -7,6 +7,9 @@
 // and takes the latest stores.Edition of the list. Lists are never merged, so a consumer that the
 // latest one lacks stays deleted.
 //
+// Members in other clusters get copies, too, because all pods of a cluster may be replaced at once.
+// No client waits for them.
+//
 // The copies are no replicated state: only the entries that recreate the consumers are. So a stream
 // of one replica still changes its consumers while no other server is linked. Such a change is lost
 // if the store is lost before a link returns.

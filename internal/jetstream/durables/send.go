@@ -32,21 +32,21 @@ const (
 // Send sends the consumers that the entries up to index have changed to all nodes, and the stream's
 // whole list to those that lack it.
 func (c *Copies) Send(id base.GroupID, index uint64, names []string) {
-	for _, node := range c.cfg.Peers.Which(isHolder) {
+	for _, node := range c.holders(c.cfg.Peers.Near(), c.cfg.Peers.Far()) {
 		c.queue(node, id, change{names: names, index: index})
 	}
 }
 
 // SendToAll sends a stream's whole list to all nodes.
 func (c *Copies) SendToAll(id base.GroupID) {
-	for _, node := range c.cfg.Peers.Which(isHolder) {
+	for _, node := range c.holders(c.cfg.Peers.Near(), c.cfg.Peers.Far()) {
 		c.SendWhole(node, id)
 	}
 }
 
 // SendWhole sends a stream's list to a node that may have missed changes.
 func (c *Copies) SendWhole(node base.NodeID, id base.GroupID) {
-	if p := c.cfg.Peers.Peer(node); isHolder(&p) {
+	if c.isHolder(node) {
 		c.queue(node, id, change{whole: true})
 	}
 }
@@ -127,12 +127,14 @@ func (c *Copies) deliver(node base.NodeID, changes map[base.GroupID]*change) (la
 	return lacks, nil
 }
 
-// Await waits until the other nodes have the changes of a stream so far, or for confirmTime.
+// Await waits until the other nodes of this cluster have the changes of a stream so far, or for
+// confirmTime.
 func (c *Copies) Await(id base.GroupID) {
 	ctx, cancel := context.WithTimeout(c.cfg.Context, c.cfg.Peers.Patience(confirmTime))
 	defer cancel()
 	for node, w := range c.unconfirmed(id) {
-		if c.cfg.IsSilent != nil && c.cfg.IsSilent(node) {
+		isSilent := c.cfg.IsSilent != nil && c.cfg.IsSilent(node)
+		if isSilent || c.cfg.Peers.Peer(node).Cluster != "" {
 			continue
 		}
 		select {

@@ -40,7 +40,10 @@ func NewSet(env *Services, balanceAfter time.Duration) *Set {
 	env.flushes, env.Recheck.wake = base.NewQueue[*Stream](), make(chan struct{}, 1)
 	context.AfterFunc(env.Context, env.flushes.Close)
 	env.Ingests, env.Balancer = set.newIngests(), set.newBalancer(balanceAfter)
-	env.Durables = durables.New(durables.Config{Tasks: env.Tasks, Calls: env.Calls, Peers: env.Peers, IsSilent: env.IsSilent, Read: set.readDurables})
+	env.Durables = durables.New(durables.Config{
+		Tasks: env.Tasks, Calls: env.Calls, Peers: env.Peers, IsSilent: env.IsSilent, Read: set.readDurables,
+		IsMember: func(id base.NodeID) bool { return env.Meta.NodeByID(id) != nil },
+	})
 	set.handleCalls()
 	return set
 }
