@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"weir/internal/base"
 	"weir/internal/jetstream/durables"
 	"weir/internal/jetstream/stores"
+	"weir/internal/protocol/api"
 	"weir/internal/state/consumer"
 	"weir/internal/state/groupstate"
 	"weir/internal/state/meta"
@@ -25,9 +27,17 @@ type durableCopies struct {
 
 func (s *Stream) copiesDurables() bool { return s.memory && s.env.Cluster != "" }
 
-func isDurable(c *consumer.Consumer) bool {
-	return c != nil && c.Config.Durable != "" && !c.Config.Direct
+// lastingFrom is the least inactive_threshold of a consumer that is meant to outlast its client.
+const lastingFrom = time.Minute
+
+// countsAsDurable reports whether a consumer is copied. Ordered consumers and watchers have long
+// thresholds, too, but take no acks, and their clients recreate them.
+func countsAsDurable(cfg *api.ConsumerConfig) bool {
+	lasts := cmp.Or(cfg.AckPolicy, api.AckNone) != api.AckNone && cfg.InactiveThreshold >= lastingFrom
+	return !cfg.Direct && (cfg.Durable != "" || lasts)
 }
+
+func isDurable(c *consumer.Consumer) bool { return c != nil && countsAsDurable(c.Config) }
 
 // edition must be read before the consumers, so that these are at least as new.
 func (s *Stream) edition() stores.Edition {
@@ -41,7 +51,7 @@ func (s *Stream) edition() stores.Edition {
 func (s *Stream) noteDurables(index uint64) {
 	var names []string
 	for _, c := range s.worker.result.changes {
-		mayHaveBeen := c.Change == groupstate.ConsumerUpdated && s.durables.used.Load() // an update can remove the durable name
+		mayHaveBeen := c.Change == groupstate.ConsumerUpdated && s.durables.used.Load() // an update can make it ephemeral
 		if mayHaveBeen || c.Change != groupstate.RunnerChanged && isDurable(c.Consumer) {
 			names = append(names, c.Consumer.Config.Name)
 		}
@@ -109,7 +119,7 @@ func (s *Stream) NeedsCopies(name string, cmd groupstate.Command) (needs bool) {
 	if !s.copiesDurables() || len(s.Voters()) > 1 {
 		return false
 	}
-	if create, ok := cmd.(*groupstate.ConsumerCreate); ok && create.Config.Durable != "" {
+	if create, ok := cmd.(*groupstate.ConsumerCreate); ok && countsAsDurable(&create.Config) {
 		return true
 	}
 	s.View(func(m *groupstate.Machine) { needs = isDurable(m.Consumer(name)) })
@@ -139,7 +149,7 @@ func (s *Stream) formerConsumers(ctx context.Context, a *meta.Assignment) ([]sto
 	}
 	// beginAgain takes the first of two consumers with one name.
 	slices.SortFunc(latest.Consumers, byCreation)
-	return append(latest.Consumers, slices.DeleteFunc(own.Consumers, func(c stores.SavedConsumer) bool { return c.Config.Durable != "" })...), nil
+	return append(latest.Consumers, slices.DeleteFunc(own.Consumers, func(c stores.SavedConsumer) bool { return countsAsDurable(&c.Config) })...), nil
 }
 
 func (s *Stream) hasMetAll() bool {
