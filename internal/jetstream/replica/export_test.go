@@ -68,6 +68,10 @@ func (s *Stream) RetireAt(ctx context.Context, node base.NodeID, ids []uint64) {
 	s.retireAt(ctx, node, ids)
 }
 
+func (s *Stream) FormerConsumers(ctx context.Context) ([]stores.SavedConsumer, error) {
+	return s.formerConsumers(ctx, s.Assignment())
+}
+
 func (s *Stream) WrapMachineStore(wrap func(stream.Store) stream.Store) {
 	s.applying.Lock()
 	defer s.applying.Unlock()
