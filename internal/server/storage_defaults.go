@@ -112,6 +112,8 @@ func (c *capacity) roomFor(wanted int64) int64 {
 //
 // A fuller disk has a little less usable space, because the file system's own records grow. So the
 // limit covers what streams have reserved before, but takes at most a fifth of the log's room.
+//
+// It is never 0, which is the operator's word that the server has no volume.
 func (c *capacity) defaultLimit(reserved int64) int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -125,7 +127,7 @@ func (c *capacity) defaultLimit(reserved int64) int64 {
 	p := c.promised
 	most := p.Usable / 4 * 3
 	room := max(p.Streams+p.Index-b.Index, (p.Usable-min(diskwatch.MaxLog, most))/4*3)
-	return max(min(room, most), min(reserved, room+p.Log/5))
+	return max(min(room, most), min(reserved, room+p.Log/5), 1)
 }
 
 // measure returns the budget of the store, and the free bytes of its disk. What is stored counts as
