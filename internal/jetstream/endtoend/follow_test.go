@@ -108,7 +108,7 @@ func (f *followed) wantMoves(why replica.MoveReason, want int64) {
 func TestConsumersFollowTheirWorkers(t *testing.T) {
 	withFollowed(t, func(t *testing.T, f *followed) {
 		time.Sleep(12 * time.Second) // until the balancer has run
-		f.add("pull", "n1", `,"max_deliver":3`)
+		f.add("pull", "n1", "")
 		f.add("home", "n2", "")
 		f.add("keys", "n3", `,"metadata":{"weir.order_by":"subject:2"}`)
 		f.add("push", "n1", `,"deliver_subject":"push"`)
@@ -140,13 +140,15 @@ func TestConsumersThatDoNotFollow(t *testing.T) {
 		f.add("group", "n1", `,"deliver_subject":"group","deliver_group":"group"`)
 		f.add("confirmed", "n1", "")
 		f.add("slow", "n3", `,"metadata":{"weir.rate":"2/s"}`)
-		for _, name := range []string{"hand", "spread", "group", "confirmed", "slow"} {
+		f.add("limited", "n1", `,"max_deliver":3`)
+		f.add("keys", "n1", `,"metadata":{"weir.order_by":"subject:2"}`)
+		for _, name := range []string{"hand", "spread", "group", "confirmed", "slow", "limited", "keys"} {
 			f.work(f.At(t, 1), name)
 		}
 		f.work(f.At(t, 2), "spread")
 		f.work(f.At(t, 2), "group")
 		f.publishFor(30 * time.Second)
-		f.want("n1", "spread", "group", "confirmed")
+		f.want("n1", "spread", "group", "confirmed", "limited", "keys")
 		f.want("n3", "hand", "slow")
 	})
 }

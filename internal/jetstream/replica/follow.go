@@ -50,11 +50,14 @@ func (s *Stream) followsWorkers() bool {
 
 // replicaAtWorkers returns the other replica to which a runner's workers draw it, or 0.
 func (s *Stream) replicaAtWorkers(r *runner.Runner) base.ReplicaID {
-	w, voters := r.Status().Workers, s.Voters()
+	status := r.Status()
+	w, voters := status.Workers, s.Voters()
 	i := slices.IndexFunc(voters, func(v base.Replica) bool { return v.Node == w.Node })
 	switch {
 	case !w.Steady || i < 0 || w.Node == s.env.Self:
 		return 0
+	case status.Gated && s.lead.Load().Self:
+		return 0 // a follower learns of each commit a round trip later
 	case !s.followsWorkers() || s.runners.isByHand(r.ConsumerID()):
 		return 0
 	}

@@ -203,6 +203,7 @@ type Status struct {
 	// Workers is empty for a consumer that does not follow its workers.
 	Workers balance.Workers
 	HasRate bool // weir.rate or weir.tenant_rate
+	Gated   bool // its deliveries wait for commits; see needsGate
 }
 
 // Totals count what has become of a consumer's messages since its runner began.
@@ -503,7 +504,7 @@ func (r *Runner) publishStatus() {
 		Waiting: r.pulls.queue.present(), PushBound: r.pushing.isBound(), AckPending: r.numAckPending(), Redelivered: r.pending.redelivered, Due: r.numDue(),
 		LastUsed: r.active, Totals: r.totals, HeldBack: r.throttledBy(), Refused: r.refusal.current(r.now),
 		LastProgress: r.progressed, Uncommitted: r.deltas.uncommitted + r.deltas.rec.count, Deleted: r.deleted.len(), Keyless: r.keyless,
-		Workers: r.tally.Workers, HasRate: r.jobs.Rate.Interval > 0 || r.jobs.TenantRate.Interval > 0,
+		Workers: r.tally.Workers, HasRate: r.jobs.Rate.Interval > 0 || r.jobs.TenantRate.Interval > 0, Gated: r.gated,
 	}
 	if r.gaveUp != nil {
 		s.Reason = r.gaveUp.reason
