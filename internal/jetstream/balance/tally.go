@@ -70,7 +70,7 @@ func (t *Tally) Count(to base.NodeID, now time.Duration) (steady bool) {
 func (t *Tally) NoteWait() { t.awaited = true }
 
 // Defer demands the longest stay, from now on. It is for a consumer that has paused for a move, so
-// that a move that keeps failing costs few pauses.
+// that a move that keeps failing costs few pauses, and for one that has moved back and forth.
 func (t *Tally) Defer() { t.stay, t.brokenOff, t.Workers.Steady = 0, maxDoublings+1, false }
 
 func (t *Tally) endPeriod(length time.Duration) {

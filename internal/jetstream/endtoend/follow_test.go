@@ -239,3 +239,18 @@ func TestFollowingWaitsForDeliveriesUnderWay(t *testing.T) {
 		f.want("n3", "pull")
 	})
 }
+
+func TestMovesBackAndForthEnd(t *testing.T) {
+	withFollowed(t, func(t *testing.T, f *followed) {
+		f.add("pull", "n1", "")
+		for _, server := range []int{1, 0, 1} {
+			nc := f.At(t, server)
+			f.work(nc, "pull")
+			f.publishFor(30 * time.Second)
+			nc.Close()
+			time.Sleep(100 * time.Millisecond) // until all servers know of that
+		}
+		f.want("n1", "pull")
+		f.wantMoves(replica.MoveWorkers, 2)
+	})
+}

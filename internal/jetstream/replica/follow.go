@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"weir/internal/base"
 	"weir/internal/jetstream/balance"
@@ -88,9 +89,24 @@ func (s balanced) Follow(consumers []uint64) {
 		list, err = s.drainToFollow(list)
 	}
 	if err == nil {
+		s.runners.noteLeft(list, s.env.Clock.Elapsed())
 		_, err = s.askToFollow(list, true)
 	}
 	s.debug("move consumers to their workers", err)
+}
+
+// returnTime is how long a node remembers that a consumer has left it for its workers. One that
+// comes back in that time is slow to follow them again; see balance.Tally.Defer.
+const returnTime = 10 * time.Minute
+
+func (rs *runnerSet) noteLeft(list groupstate.Runners, now time.Duration) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	for _, a := range list {
+		if rs.byID[a.Consumer] != nil { // else it may be deleted
+			base.Put(&rs.left, a.Consumer, now+returnTime)
+		}
+	}
 }
 
 func (s *Stream) askToFollow(list groupstate.Runners, drained bool) (groupstate.Runners, error) {

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"sync"
+	"time"
 
 	"weir/internal/auth/account"
 	"weir/internal/jetstream/balance"
@@ -26,6 +27,9 @@ type runnerSet struct {
 	// byHand has the consumers that an operator has moved here, each with its previous epoch.
 	// They do not follow their workers for as long as they stay.
 	byHand map[uint64]uint64
+	// left has the consumers that have followed their workers from here, each with the elapsed time
+	// until which a return counts as a move back and forth.
+	left map[uint64]time.Duration
 
 	reappointment reappointment
 	staleness     staleness
@@ -113,6 +117,7 @@ func (s *Stream) syncRunner(change consumerChange) {
 	if change.Change == groupstate.RunnerChanged {
 		st.Inherits = s.store.Reader().State().LastSeq
 		st.Continues = change.epoch == c.Epoch // else a later entry of this batch may be a reset
+		st.CameBack = s.env.Clock.Elapsed() < s.runners.left[c.ID]
 	}
 	r := runner.New(s.runners.env, s.env.sched, id, c.Config, st)
 	r.HoldPushes(s.runners.unanswered[c.Name] && change.Change == groupstate.ConsumerMade)
@@ -143,6 +148,7 @@ func (s *Stream) dropRunner(c *consumer.Consumer) {
 		s.runners.forgetLocked(c, r)
 	}
 	delete(s.runners.byHand, c.ID)
+	delete(s.runners.left, c.ID)
 	s.outbox.Forget(c.ID)
 }
 

@@ -20,6 +20,8 @@ type State struct {
 	Inherits uint64
 	// Continues means that the consumer was not created or reset since the previous epoch began.
 	Continues bool
+	// CameBack means that the consumer has lately left this node to follow its workers.
+	CameBack bool
 	// Reserved is the end of the previous runner's reservation, or 0.
 	Reserved uint64
 	// GivenBefore is the highest sequence that clients may have received before the consumer was

@@ -241,6 +241,9 @@ func New(env *Env, sched *Scheduler, id Identity, cfg *api.ConsumerConfig, st St
 	r.active, r.unusedSince = st.LastUsed, r.now
 	r.status.LastUsed, r.status.Began = r.active, r.now
 	r.configure(cfg)
+	if st.CameBack {
+		r.tally.Defer()
+	}
 	r.adopt(&st)
 	if r.jobs.WorkerInFlight > 0 {
 		r.receiptsUntil = r.elapsed + maxPassOnTime
