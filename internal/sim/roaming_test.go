@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -55,13 +56,39 @@ func (r *roaming) answer(n *node, c *client) {
 	}
 }
 
-func (r *roaming) changeNode() { r.at = (r.at + 1 + r.rand.IntN(len(r.nodes)-1)) % len(r.nodes) }
+func (r *roaming) otherThan(i int) int { return (i + 1 + r.rand.IntN(len(r.nodes)-1)) % len(r.nodes) }
+
+func (r *roaming) changeNode() { r.at = r.otherThan(r.at) }
 
 func (r *roaming) moved() (sum int) {
 	for _, n := range r.moves {
 		sum += int(n)
 	}
 	return sum
+}
+
+// orderedAt returns the node that runs the consumer with order by key, or nil.
+func (r *roaming) orderedAt() (at *node) {
+	r.eachReplica(streamName, func(n *node, s *replica.Stream) {
+		for _, c := range r.history.clients {
+			if c.config.Metadata != nil && s.Runner(c.name) != nil {
+				at = n
+			}
+		}
+	})
+	return at
+}
+
+// drawOrdered takes the clients and the leadership away from the consumer with order by key,
+// because it does not leave the leader.
+func (r *roaming) drawOrdered() {
+	from := r.orderedAt()
+	for r.changeNode(); r.nodes[r.at] == from; {
+		r.changeNode()
+	}
+	if from != nil && from == r.leader() {
+		r.giveLead(r.nodes[r.otherThan(slices.Index(r.nodes, from))])
+	}
 }
 
 // hop has the clients change their node every few seconds.
@@ -88,9 +115,10 @@ func (r *roaming) hop() {
 // play has the clients stay at some nodes, and then hop. Faults come at about the time of the
 // moves.
 func (r *roaming) play() {
+	ordered := 0 // moves of the consumer with order by key
 	for range size(2, 4) {
 		before := r.moved()
-		r.changeNode()
+		r.drawOrdered()
 		r.workFor(r.between(19*time.Second, 26*time.Second))
 		if r.options.Faults {
 			r.fault()
@@ -99,14 +127,17 @@ func (r *roaming) play() {
 		if n := r.moved() - before; n > len(r.history.clients) {
 			r.fail("%d moves of %d consumers during one stay of their workers", n, len(r.history.clients))
 		}
+		if r.orderedAt() == r.nodes[r.at] {
+			ordered++
+		}
 		if !r.heal() {
 			return
 		}
 	}
 	r.hop()
-	r.logf("%d moves to workers", r.moved())
-	if r.moved() == 0 && !r.options.Faults {
-		r.fail("no consumer has followed its workers")
+	r.logf("%d moves to workers, %d with order by key", r.moved(), ordered)
+	if (r.moved() == 0 || ordered == 0) && !r.options.Faults {
+		r.fail("no consumer with order by key has followed its workers")
 	}
 	r.becomeLive()
 }
