@@ -27,6 +27,8 @@ func TestTally(t *testing.T) {
 		{"one server", 1, s / 10, 20 * s, one},
 		{"a message a second", 1, s, 20 * s, one},
 		{"a large buffer", 250, 12 * s, 24 * s, one},
+		{"a large buffer and slow work", 250, 25 * s, 100 * s, one},
+		{"three slow workers on each of two servers", 250, 25 * s, never, func(i int) base.NodeID { return base.NodeID(1 + i/3%2) }},
 		{"bursts", 1000, 60 * s, 240 * s, one},
 		{"nearly all", 1, s / 10, 20 * s, eachNth(21)},
 		{"four in five", 1, s / 10, never, eachNth(5)},

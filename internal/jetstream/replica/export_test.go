@@ -99,3 +99,17 @@ func (s *Stream) AskRunner(ctx context.Context, id, epoch uint64, token string, 
 	found, err := s.withholdHere(ctx, &withholdRequest{Token: token, Seq: 1, Runners: []appointed{{ID: id, Epoch: epoch}}, Release: release})
 	return found[id] != runner.Unsure, err
 }
+
+func (s *Stream) AskToFollow(list groupstate.Runners) (groupstate.Runners, error) {
+	return s.askToFollow(list, true)
+}
+
+func (s *Stream) DrainToFollow(list groupstate.Runners) (groupstate.Runners, error) {
+	return s.drainToFollow(list)
+}
+
+// Spreadable returns what the balancer may take from a replica whose node reports no workers.
+func (s *Stream) Spreadable(from base.ReplicaID) groupstate.Runners {
+	bindAt(s.NodeOf(from), []*Stream{s}, nil)
+	return balanced{s}.Choose(from, s.replica, 1)
+}

@@ -136,12 +136,14 @@ func (s *Stream) drainToFollow(list groupstate.Runners) (drained groupstate.Runn
 	ctx, cancel := context.WithTimeout(s.env.Context, wait/2)
 	defer cancel()
 	drainRunners(ctx, runners, wait)
+	if err := ctx.Err(); err != nil {
+		return nil, fmt.Errorf("drain the runners: %w", err)
+	}
 	// The log has a link of its own, but a call arrives after the last deliveries.
 	for id := range heirs {
 		_, failed := MethodApplied.Call(ctx, s.env.Calls, s.NodeOf(id), AppliedRequest{Group: s.id, Replica: id})
 		err = errors.Join(err, failed)
 	}
-	err = errors.Join(err, ctx.Err())
 	if hasRate {
 		s.env.Pause(runner.RateRest)
 	}
