@@ -33,12 +33,37 @@ func (r *Runner) tallyDelivery(w *request) {
 	switch {
 	case w == nil:
 		to = r.pushing.listenerNode()
+	case r.fetches.areRapid(w, r.now, r.elapsed):
 	case w.conn != nil && w.from != nil: // else it came over a link, or cannot be passed on
 		to = w.client.Node
 	}
 	if r.tally.Count(to, r.elapsed) {
 		r.isDrawn = true
 	}
+}
+
+// rapidFetch is the longest time between two fetches of a rapid loop.
+const rapidFetch = 100 * time.Millisecond
+
+// fetchWatch looks at one client at a time for a rapid loop of fetches that are served at once.
+// Such a loop draws no consumer. When its server is killed, the others can end only a fetch that
+// has waited for some milliseconds (package pulls), as it does for a consumer in another zone.
+type fetchWatch struct {
+	client            Client
+	inbox             string
+	until, rapidUntil time.Duration // elapsed times
+}
+
+// areRapid notes a delivery to w, and reports whether such a loop is at work.
+func (f *fetchWatch) areRapid(w *request, now time.Time, elapsed time.Duration) bool {
+	switch {
+	case w.served || now.Sub(w.came) > time.Millisecond:
+	case elapsed >= f.until:
+		f.client, f.inbox, f.until = w.client, w.inbox, elapsed+rapidFetch
+	case w.client == f.client && w.inbox != f.inbox: // each fetch has a new inbox
+		f.inbox, f.until, f.rapidUntil = w.inbox, elapsed+rapidFetch, elapsed+rapidFetch
+	}
+	return elapsed < f.rapidUntil
 }
 
 func (s *pushState) listenerNode() base.NodeID {

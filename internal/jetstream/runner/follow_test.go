@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -64,6 +65,37 @@ func TestWorkersThatDrawTheirConsumer(t *testing.T) {
 					w.t.Errorf("the workers are %+v after %v", got, w.delivered())
 				}
 			})
+		})
+	}
+}
+
+func TestRapidFetchesDrawNoConsumer(t *testing.T) {
+	const ms = time.Millisecond
+	for _, c := range []struct {
+		name             string
+		pause            time.Duration
+		clients, inboxes int
+		waits, draws     bool
+	}{
+		{name: "rapid", pause: 80 * ms, clients: 1, inboxes: 1000},
+		{name: "two rapid workers", pause: 40 * ms, clients: 2, inboxes: 1000},
+		{name: "slow", pause: 200 * ms, clients: 1, inboxes: 1000, draws: true},
+		{name: "waiting", pause: 80 * ms, clients: 1, inboxes: 1000, waits: true, draws: true},
+		{name: "two that consume", pause: 40 * ms, clients: 2, inboxes: 2, draws: true},
+	} {
+		bubble(t, api.ConsumerConfig{Durable: "C", AckPolicy: api.AckNone}, func(w *world) {
+			conns := []*fakeConnection{{id: 1}, {id: 2}}
+			for i := range int(22 * time.Second / c.pause) {
+				if i > 0 || !c.waits {
+					w.publish("s", "x")
+				}
+				conn := conns[i%c.clients]
+				w.run.Pull(PullRequest{Reply: fmt.Sprint("in", i%c.inboxes), Client: conn.Client(), Connection: conn, From: &source{}})
+				w.after(c.pause)
+			}
+			if got := w.run.Status().Workers; got.Steady != c.draws {
+				w.t.Errorf("%s: the workers are %+v", c.name, got)
+			}
 		})
 	}
 }

@@ -141,6 +141,7 @@ type Runner struct {
 	// tally finds the node of the workers if follows is set; see mayFollow. isDrawn means that it
 	// has found them steady in this turn.
 	tally            balance.Tally
+	fetches          fetchWatch
 	follows, isDrawn bool
 
 	deltas     deltaWriter
