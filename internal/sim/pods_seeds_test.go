@@ -8,8 +8,8 @@ import (
 	"weir/internal/protocol/api"
 )
 
-// The routes name only the pods that are replaced. These form a group, in which the application
-// creates its stream again, before the survivor reaches them.
+// The routes name only the pods that are replaced. These form a group before the survivor reaches
+// them. They keep it if the application has created a stream there, and leave it otherwise.
 func TestPodsAreTheOnlySeeds(t *testing.T) {
 	playPods(t, 3, func(p *pods) {
 		most, rest := slices.Clone(p.nodes[:2]), p.nodes[2:]
@@ -17,7 +17,14 @@ func TestPodsAreTheOnlySeeds(t *testing.T) {
 		p.cut(most, rest, true)
 		p.start(most...)
 		sleep(3 * time.Second)
-		p.create(most[0], "ALL", 2, api.MemoryStorage)
+		p.create(most[0], "NEW", 2, api.MemoryStorage)
+		p.network.Heal()
+		sleep(15 * time.Second)
+		p.must(most[1], "NEW", 0)
+		p.wipe(most...)
+		p.cut(most, rest, true)
+		p.start(most...)
+		sleep(3 * time.Second)
 		p.network.Heal()
 		p.settle(10 * time.Second)
 		p.check()

@@ -72,9 +72,6 @@ const (
 	// stuckRounds is how many rounds leave time for an election by members that this node does not
 	// know of yet.
 	stuckRounds = 3
-	// overlookTime is the age up to which the streams of a second group are given up for the first.
-	// It covers the longest pause between two attempts to dial.
-	overlookTime = time.Minute
 )
 
 // PeerUp has the next round of Survey begin now. The other node may be of another era.
@@ -262,20 +259,17 @@ func (m *Member) outdates(other standing) bool {
 }
 
 // hasOverlooked reports whether this node has replaced a member of the other node's group, and has
-// just formed a second group without that node. That happens if the routes name only new servers.
+// formed a second group that has no streams yet. That happens if the routes name only new servers.
 // It is never true on both sides, because only one of them knows the other's name.
-func (m *Member) hasOverlooked(other standing) (yes bool) {
+func (m *Member) hasOverlooked(other standing) bool {
 	x := other.Asker
 	if x == nil || x.Removed || x.Cluster != m.cfg.Cluster || !other.MemoryOnly || !m.rulesOutFiles() || m.knowsFiles() {
 		return false
 	}
-	since := m.cfg.Server.Now().Add(-overlookTime).UnixNano()
-	m.View(func(s *meta.State) {
-		yes = s.Node(other.Self.Name) == nil
-		s.All(func(a *meta.Assignment) bool {
-			yes = yes && a.Created > since
-			return yes
-		})
-	})
-	return yes
+	g := m.MetaReplica()
+	if g == nil {
+		return false
+	}
+	state, err := m.lastState(g) // after an error, the node stays where it is
+	return err == nil && state.Len() == 0 && state.Node(other.Self.Name) == nil
 }

@@ -2,7 +2,6 @@ package metagroup
 
 import (
 	"testing"
-	"time"
 
 	pb "go.etcd.io/raft/v3/raftpb"
 
@@ -42,19 +41,17 @@ func TestIsStuck(t *testing.T) {
 	}
 }
 
-// pod is the only member of group C, with the name n and a memory stream.
+// pod is the only member of group C, with the name n.
 type pod struct {
 	Server
 	member   *Member
 	log      *member
 	room     meta.Room
 	hasFiles bool
-	age      time.Duration // of the stream
 }
 
 func (p *pod) Self() JoinRequest { return JoinRequest{Node: node, Name: "n", Room: p.room} }
 func (p *pod) HasStreams() bool  { return p.hasFiles }
-func (p *pod) Now() time.Time    { return time.Unix(0, int64(p.age)) }
 
 func creation(storage string) *meta.StreamCreate {
 	return &meta.StreamCreate{Account: "A", Config: base.JSON(map[string]any{"name": storage, "storage": storage, "num_replicas": 1}), Nodes: []base.NodeID{node}}
@@ -63,7 +60,6 @@ func creation(storage string) *meta.StreamCreate {
 func newPod(t *testing.T) *pod {
 	p := &pod{log: newMember(t)}
 	p.log.create(0)
-	p.log.apply(creation("memory"))
 	p.member = &Member{
 		Viewer: new(Viewer), cfg: Config{Identity: storedir.Identity{Node: node}, Server: p, Stores: &stores.Stores{Checkpoints: base.NewLongMutex()}},
 		boot: &bootstrap{stands: &storedir.Membership{ClusterID: "C", Replica: replica, Decided: true}},
@@ -81,7 +77,7 @@ func TestWhenAnotherGroupOutdates(t *testing.T) {
 		"its node allows files":                   func(_ *pod, o *standing) { o.MemoryOnly = false },
 		"this node allows files":                  func(p *pod, _ *standing) { p.room.MaxStore = 1 },
 		"this node has files":                     func(p *pod, _ *standing) { p.hasFiles = true },
-		"this group has an old stream":            func(p *pod, _ *standing) { p.age = 2 * overlookTime },
+		"this group has a stream":                 func(p *pod, _ *standing) { p.log.apply(creation("memory")) },
 		"this group has begun an era":             func(p *pod, _ *standing) { p.member.boot.stands.Replica = 1 << 40 },
 	} {
 		p, other := newPod(t), standing{Self: JoinRequest{Name: "survivor"}, ClusterID: "D", MemoryOnly: true, Asker: &meta.Node{ID: node + 1}}
