@@ -2,6 +2,7 @@ package sim
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -21,6 +22,9 @@ func TestPodsAreTheOnlySeeds(t *testing.T) {
 		p.network.Heal()
 		sleep(15 * time.Second)
 		p.must(most[1], "NEW", 0)
+		if s := rest[0].life.js().Meta().Stalemate(); s == nil || !strings.Contains(s.Advice(), "A second cluster has formed") {
+			p.t.Errorf("the survivor says %+v", s)
+		}
 		p.wipe(most...)
 		p.cut(most, rest, true)
 		p.start(most...)

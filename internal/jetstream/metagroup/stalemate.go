@@ -24,6 +24,8 @@ type Stalemate struct {
 	HasFiles   bool     `json:"has_files,omitempty"`
 	AllowFiles []string `json:"allow_files,omitempty"`
 	Older      []string `json:"older,omitempty"`
+	// Apart are those of Empty that have formed a meta group of their own.
+	Apart []string `json:"apart,omitempty"`
 }
 
 // Stalemate returns nil unless empty stores are a reason why the meta group has no leader.
@@ -38,10 +40,12 @@ func (m *Member) Stalemate() *Stalemate {
 // members repeats what the most advanced one says.
 func (m *Member) noteStalemate(g *Replica, self standing, others []standing) {
 	var now *Stalemate
+	all := append(slices.Clone(others), self)
+	others = slices.DeleteFunc(slices.Clone(others), func(o standing) bool { return o.isApartFrom(self.ClusterID) })
 	switch {
 	case !self.Waits || len(others) > 0 && !slices.MaxFunc(others, byProgress).Waits:
 	case g != nil && self.End.Replica == g.ID():
-		now = m.findStalemate(g, append(others, self))
+		now = m.findStalemate(g, all)
 	case len(others) > 0:
 		now = slices.MaxFunc(others, byProgress).Stalemate
 	}
@@ -57,6 +61,11 @@ func (m *Member) noteStalemate(g *Replica, self standing, others []standing) {
 		log = m.cfg.Logger.Errorf
 	}
 	log("JetStream has no meta leader: %s. %s", now.Cause(), now.Advice())
+}
+
+// isApartFrom reports whether a node is in another meta group than the one with that ID.
+func (s standing) isApartFrom(clusterID string) bool {
+	return clusterID != "" && s.ClusterID != "" && s.ClusterID != clusterID
 }
 
 func (m *Member) findStalemate(g *Replica, all []standing) *Stalemate {
@@ -79,6 +88,9 @@ func (m *Member) findStalemate(g *Replica, all []standing) *Stalemate {
 		if j := slices.IndexFunc(all, func(o standing) bool { return o.Self.Name == x.Name }); j >= 0 {
 			room, isUnfilled = all[j].Self.Room, all[j].End.Index == 0
 			s.HasFiles = s.HasFiles || room.MaxStore == 0 && !all[j].MemoryOnly
+			if all[j].isApartFrom(m.GroupID()) {
+				s.Apart = append(s.Apart, x.Name)
+			}
 		}
 		if !kept[x.ID] || isUnfilled {
 			s.Empty = append(s.Empty, x.Name)
@@ -113,6 +125,9 @@ func (s *Stalemate) Advice() string {
 	}
 	remount := start + "If a volume is only not mounted, start its server with it, which loses no message on disk. "
 	switch {
+	case len(s.Apart) > 0:
+		return start + "A second cluster has formed on " + listed(s.Apart) + ". Save its streams, if it has any, and list all servers in the routes. " +
+			"Then start its servers with their former volumes, or else with empty stores."
 	case !s.needsOperator():
 		return start + "The cluster continues by itself when all its servers run." + price
 	case s.OfflineSuffice:
