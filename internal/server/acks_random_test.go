@@ -24,7 +24,7 @@ import (
 func TestAcksInAFleet(t *testing.T) {
 	for seed := range uint64(basetest.Rounds(2)) {
 		virtualtest.Case(t, fmt.Sprint(seed), func(t *testing.T) {
-			w := &fleetRun{fleet: startFleet(t, seed), listens: seed%4 == 0 || seed%4 == 3}
+			w := &fleetRun{fleet: startFleet(t, seed), listens: seed%4 == 1 || seed%4 == 2}
 			w.listen(-1)
 			w.fill()
 			for range basetest.Size(90, 150) {
