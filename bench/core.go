@@ -63,8 +63,8 @@ func (w *work) core() (figure, error) {
 // awaitRoute waits until messages from one client reach the other. Earlier subscriptions of the
 // same connection are then known too.
 func (w *work) awaitRoute(from, to *nats.Conn) error {
-	if len(w.cluster.Nodes) == 1 {
-		return nil
+	if from.ConnectedServerId() == to.ConnectedServerId() {
+		return to.Flush()
 	}
 	// An error fails the request.
 	sub, err := to.Subscribe("probe", func(m *nats.Msg) { _ = m.Respond(nil) })
