@@ -23,6 +23,7 @@ func TestCommandsTakeTheFlagsThatAreCompleted(t *testing.T) {
 }
 
 func TestShellsComplete(t *testing.T) {
+	t.Setenv("XDG_CONFIG_HOME", t.TempDir()) // fish creates a folder there
 	for shell, ask := range map[string]string{
 		"bash": "SCRIPT\nCOMP_WORDS=(LINE); COMP_CWORD=$((${#COMP_WORDS[@]}-1)); _weir; echo ${COMPREPLY[@]}",
 		"zsh":  "compadd() { print -- $@ }; words=(LINE); CURRENT=$#words; PREFIX=$words[-1]\nSCRIPT",
