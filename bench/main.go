@@ -3,7 +3,7 @@
 // disk with three replicas; nats-server has its default settings, so it acknowledges before its
 // data is synced. Its first argument may name another measurement:
 //
-//	page        these rows and the cells of consuming, written to docs/reference/performance.md and README.md
+//	page        these rows and the cells of consuming, written to performance.md and README.md
 //	consuming   what consumers do, in 46 cells, on three servers and on one
 //	jobs        consumers with tenants, priorities and retries, beside plain ones
 //	neighbours  small publishers beside others that move much data

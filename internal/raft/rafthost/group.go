@@ -18,7 +18,7 @@ import (
 // Group is one replica of one Raft group.
 //
 // Three kinds of goroutines use it. Callers and the network add to the inbox and the apply queue,
-// under mu, which is held briefly. One Raft worker at a time uses the raftNode, under raftMu. One
+// under mu, which is held briefly. One worker at a time uses the raftNode, under raftMu. One
 // apply worker at a time calls the Machine, without a lock. Lock order: raftMu, then mu.
 type Group struct {
 	identity
@@ -277,7 +277,7 @@ func (g *Group) respondLocked(ms []*pb.Message, runsHere bool) {
 	}
 }
 
-// control runs f on a Raft worker, under raftMu. It returns false if the group is stopped.
+// control runs f on a worker, under raftMu. It returns false if the group is stopped.
 func (g *Group) control(f func()) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()

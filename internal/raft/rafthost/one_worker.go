@@ -7,7 +7,7 @@ import "weir/internal/raft/raftlog"
 // waking these goroutines takes longer than their work. With the shortcut oneWorker, the apply
 // worker takes the same steps itself, in the same order.
 //
-// The invariant: whoever adds to the inbox without scheduling the group knows that a call of
+// The invariant: code that adds to the inbox without scheduling the group knows that a call of
 // runHere follows. A step for which another goroutine is at work already is left to that one.
 
 // suitsOneWorkerLocked reports whether a proposal takes the shortcut. Large ones gain more from

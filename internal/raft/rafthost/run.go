@@ -459,7 +459,7 @@ func (g *Group) write(b raftlog.Batch, responses []*pb.Message) {
 	g.appendLog(b, g.appended)
 }
 
-// appended runs on the log's goroutine, once per append, in their order.
+// appended runs on the goroutine that writes the log, once per append, in their order.
 func (g *Group) appended(err error) {
 	g.mu.Lock()
 	responses := g.appends[0]
