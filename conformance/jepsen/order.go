@@ -22,6 +22,7 @@ type ordered struct {
 
 	mu        sync.Mutex
 	published map[string]outcome
+	backlog   map[string]int // by key: acknowledged publishes, less the answered messages
 	came      []turn
 	answered  map[uint64]time.Duration // by message: when its first ack or term was sent
 	confirmed map[uint64]time.Duration // by message: when its ack was first confirmed
@@ -37,11 +38,16 @@ type turn struct {
 	Server        string
 }
 
-const orderedWait = 2 * time.Second // the consumer's ack wait
+const (
+	orderedWait = 2 * time.Second // the consumer's ack wait
+	// orderedBacklog bounds the backlog of a key. Workers finish about nine messages of a key each
+	// second, so they could not otherwise catch up after a long run.
+	orderedBacklog = 200
+)
 
 func (o *ordered) setup(js jetstream.JetStream, replicas func() int) error {
 	o.published, o.answered, o.confirmed = map[string]outcome{}, map[uint64]time.Duration{}, map[uint64]time.Duration{}
-	o.inFlight = 1 + 2*int(*seed%2)
+	o.backlog, o.inFlight = map[string]int{}, 1+2*int(*seed%2)
 	ctx := context.Background()
 	s, err := js.CreateStream(ctx, jetstream.StreamConfig{Name: "ORDERED", Subjects: []string{"ordered.*"}, Replicas: replicas(), Duplicates: time.Hour})
 	if err == nil {
@@ -59,11 +65,8 @@ func (o *ordered) clients(r *run) {
 		rng := random(p)
 		r.wg.Go(func() {
 			for i := 0; !r.over(); i++ {
-				data := fmt.Sprintf("%d-%d", p, i)
-				result := put(r, js, fmt.Sprint("ordered.", min(rng.IntN(6), rng.IntN(6))), data) // some keys are busier
-				o.mu.Lock()
-				o.published[data] = result
-				o.mu.Unlock()
+				key := fmt.Sprint("ordered.", min(rng.IntN(6), rng.IntN(6))) // some keys are busier
+				o.publish(r, js, key, fmt.Sprintf("%d-%d", p, i))
 				time.Sleep(20 * time.Millisecond)
 			}
 		})
@@ -71,6 +74,23 @@ func (o *ordered) clients(r *run) {
 	for w := range *nodes + 2 {
 		_, js := r.js(w)
 		r.wg.Go(func() { o.work(r, js, w, r.over) })
+	}
+}
+
+// publish sends a message unless the backlog of its key is full.
+func (o *ordered) publish(r *run, js jetstream.JetStream, key, data string) {
+	o.mu.Lock()
+	full := o.backlog[key] >= orderedBacklog
+	o.mu.Unlock()
+	if full {
+		return
+	}
+	result := put(r, js, key, data)
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.published[data] = result
+	if result == acked {
+		o.backlog[key]++
 	}
 }
 
@@ -112,6 +132,7 @@ func (o *ordered) answer(r *run, m jetstream.Msg, t *turn, answer int) {
 	o.mu.Lock()
 	if _, again := o.answered[t.Seq]; !again {
 		o.answered[t.Seq] = t.Done
+		o.backlog[t.Key]--
 	}
 	o.mu.Unlock()
 	switch answer {
