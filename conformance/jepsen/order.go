@@ -194,22 +194,25 @@ func (o *ordered) check(r *run, js jetstream.JetStream) string {
 		if at, ok := o.confirmed[t.Seq]; ok && t.Pulled > at {
 			r.bad("ordered message delivered after its ack was confirmed", "confirmed at %v: %+v", at, t)
 		}
-		o.checkAlone(r, t, o.came[i+1:])
+		for _, later := range o.came[i+1:] {
+			if o.overlaps(t, later) {
+				r.bad("two workers had messages of a key", "%+v, then %+v", t, later)
+			}
+		}
 	}
 	return fmt.Sprintf("%d stored of %d keys, up to %d in flight, %d deliveries, %d confirmed; %s", len(stored), len(keys), o.inFlight, len(o.came), len(o.confirmed), o.longest(r, "ORDERED"))
 }
 
-// checkAlone checks that no other worker received a message of the key while a worker held t. The
-// server sent t after the worker's pull, so its ack wait lasted at least until orderedWait after
-// that pull.
-func (o *ordered) checkAlone(r *run, t turn, later []turn) {
+// overlaps reports whether another worker received a later delivery of the key while a worker held
+// t. The server sent t after the worker's pull, so its ack wait lasted at least until orderedWait
+// after that pull. An ack for an earlier delivery of t may arrive late, and frees the key, too.
+func (o *ordered) overlaps(t, later turn) bool {
 	end := t.Pulled + orderedWait
 	if t.Done != 0 {
 		end = min(end, t.Done)
 	}
-	for _, l := range later {
-		if l.Key == t.Key && l.Worker != t.Worker && l.At < end {
-			r.bad("two workers had messages of a key", "%+v, then %+v", t, l)
-		}
+	if at, ok := o.answered[t.Seq]; ok && later.Seq != t.Seq {
+		end = min(end, at)
 	}
+	return later.Key == t.Key && later.Worker != t.Worker && later.At < end
 }
