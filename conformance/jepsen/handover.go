@@ -23,6 +23,7 @@ type handOver struct {
 	mu        sync.Mutex
 	published map[string]outcome
 	attempts  map[string]attempt // by name
+	backlog   int                // acknowledged publishes, less the tasks of acknowledged results
 }
 
 type attempt struct {
@@ -34,7 +35,11 @@ type attempt struct {
 	Begun, Ended time.Duration
 }
 
-const handOverWait = 2 * time.Second // the consumer's ack wait
+const (
+	handOverWait = 2 * time.Second // the consumer's ack wait
+	// handOverBacklog is what the workers can finish in well under a minute after the faults.
+	handOverBacklog = 600
+)
 
 func (h *handOver) setup(js jetstream.JetStream, replicas func() int) error {
 	h.published, h.attempts = map[string]outcome{}, map[string]attempt{}
@@ -61,11 +66,7 @@ func (h *handOver) clients(r *run) {
 		rng := random(p)
 		r.wg.Go(func() {
 			for i := 0; !r.over(); i++ {
-				task := fmt.Sprintf("%d-%d", p, i)
-				result := put(r, js, fmt.Sprint("tasks.", rng.IntN(20)), task)
-				h.mu.Lock()
-				h.published[task] = result
-				h.mu.Unlock()
+				h.addTask(r, js, fmt.Sprint("tasks.", rng.IntN(20)), fmt.Sprintf("%d-%d", p, i))
 				time.Sleep(20 * time.Millisecond)
 			}
 		})
@@ -73,6 +74,23 @@ func (h *handOver) clients(r *run) {
 	for w := range *nodes + 2 {
 		_, js := r.js(w)
 		r.wg.Go(func() { h.work(r, js, w, r.over) })
+	}
+}
+
+// addTask publishes a task unless the backlog is full.
+func (h *handOver) addTask(r *run, js jetstream.JetStream, subject, task string) {
+	h.mu.Lock()
+	full := h.backlog >= handOverBacklog
+	h.mu.Unlock()
+	if full {
+		return
+	}
+	result := put(r, js, subject, task)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.published[task] = result
+	if result == acked {
+		h.backlog++
 	}
 }
 
@@ -145,6 +163,9 @@ func (h *handOver) publish(r *run, nc *nats.Conn, name string, tasks []jetstream
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.attempts[name] = a
+	if a.Outcome == acked {
+		h.backlog -= len(tasks)
+	}
 }
 
 func sendResult(nc *nats.Conn, text string, replies []string, size int, id bool) (*nats.Msg, error) {
