@@ -52,7 +52,7 @@ func TestSendADeadLetterBack(t *testing.T) {
 	p.do("discard", click(".confirm button.danger"))
 	p.wait("main", "Nothing matches the filters")
 	p.do("show the others", click(".reasons button"))
-	p.wait(".reasons button", "All reasons 2")
+	p.wait(".reasons button", "All reasons\n2")
 	p.do("select one of them", click("tbody input"))
 	p.wait(".selection", "1 of 2 selected")
 	p.press("Send back")
