@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"testing"
 	"time"
@@ -68,6 +69,10 @@ var volumeLoads = []volumeLoad{
 	{"keys", lastOfEach, withLongKey, byPurge()},
 	{"ids", jetstream.StreamConfig{Duplicates: 24 * time.Hour}, withLongID, byPurge()},
 	{"large", jetstream.StreamConfig{}, func() *nats.Msg { return &nats.Msg{Subject: "s.a", Data: make([]byte, 100<<10)} }, byPurge()},
+}
+
+// otherWaysOut take turns, because each costs minutes.
+var otherWaysOut = []volumeLoad{
 	{"keep", lastOfEach, withLongKey, byPurge(jetstream.WithPurgeKeep(1000))},
 	{"subject", lastOfEach, withLongKey, byPurge(jetstream.WithPurgeSubject("s.*"), jetstream.WithPurgeKeep(1000))},
 	{"limit", lastOfEach, withLongKey, byUpdate(func(c *jetstream.StreamConfig) { c.MaxMsgs = 1000 })},
@@ -83,7 +88,7 @@ var volumeLoads = []volumeLoad{
 func TestFullVolume(t *testing.T) {
 	for _, size := range []string{"128M", "256M"} {
 		for _, nodes := range []int{1, 3} {
-			for _, load := range volumeLoads {
+			for _, load := range slices.Concat(volumeLoads, trial.InTurn(otherWaysOut)) {
 				t.Run(fmt.Sprintf("%s-%d-%s", size, nodes, load.name), func(t *testing.T) { fillVolumes(t, size, nodes, load) })
 			}
 		}

@@ -27,8 +27,8 @@ var OldestPeer = Releases[len(TooOld)]
 // OldestFormat is the release whose format a cluster keeps until it first finishes an upgrade.
 const OldestFormat = "5049a7d"
 
-// InTurn returns the cases with old releases that a test runs: all of them, or one if WEIR_DAY has
-// the number of a day, as in .ci/nightly.
+// InTurn returns the costly cases that a test runs, such as those with old releases: all of them,
+// or one if WEIR_DAY has the number of a day, as in .ci/nightly.
 func InTurn[T any](cases []T) []T {
 	day, err := strconv.ParseUint(os.Getenv("WEIR_DAY"), 10, 31)
 	if err != nil {
