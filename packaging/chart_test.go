@@ -49,8 +49,15 @@ func valuesInManual(t *testing.T, isValue map[string]any) (values string, additi
 	return additions[0], additions[1:]
 }
 
+// withoutVolumes has the lines that the values for pods without volumes replace, and the new ones.
+var withoutVolumes = map[string]string{
+	`"store_dir": "/data"`:   `"max_file_store": 0`,
+	`"max_file_store": 15Gi`: `"max_file_store": 0`,
+	`"max_memory_store": 0`:  `"max_memory_store": 512Mi`,
+}
+
 // TestManualFitsChart renders the official Helm chart with the values of the manual, and with each
-// addition to them. No addition may remove a line of the servers' configuration.
+// addition to them. No addition may remove another line of the servers' configuration.
 func TestManualFitsChart(t *testing.T) {
 	chart := os.Getenv("WEIR_NATS_CHART")
 	helm, err := exec.LookPath("helm")
@@ -93,6 +100,9 @@ func TestManualFitsChart(t *testing.T) {
 	for _, addition := range additions {
 		conf := render(values, addition)
 		for _, line := range base {
+			if changed, ok := withoutVolumes[line]; ok && strings.Contains(addition, "fileStore: {enabled: false}") {
+				line = changed
+			}
 			if !slices.Contains(conf, line) && !slices.Contains(conf, strings.Replace(line, "nats://", "tls://", 1)) {
 				t.Errorf("the servers' configuration loses %s with\n%s", line, addition)
 			}
