@@ -122,7 +122,11 @@ func (s *scene) startGo(urls string) {
 		defer cancel()
 		batch, err := fetched.Fetch(50, jetstream.FetchContext(ctx))
 		if err == nil {
-			s.finishAll(actor{"go", "fetcher"}, batch)
+			s.fetched.Store(0)
+			for m := range batch.Messages() {
+				s.fetched.Add(1)
+				s.finish(actor{"go", "fetcher"}, m)
+			}
 			err = batch.Error()
 		}
 		if err != nil {

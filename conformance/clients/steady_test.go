@@ -6,6 +6,7 @@ import (
 	"os"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -49,7 +50,10 @@ const (
 
 var outages = []outage{
 	{"kill", "n2", func(s *scene) { s.Nodes[0].Kill() }},
-	{"kill of the own server", "n1", func(s *scene) { s.Nodes[0].Kill() }},
+	{"kill of the own server", "n1", func(s *scene) {
+		s.awaitMiddleOfBatch()
+		s.Nodes[0].Kill()
+	}},
 	{"rolling restart", "n1", func(s *scene) {
 		for _, n := range s.Nodes {
 			s.must(n.Stop(s.ctx))
@@ -124,6 +128,7 @@ type scene struct {
 	js        jetstream.JetStream
 	consumers []string
 	progress  *progress
+	fetched   atomic.Int32 // the messages of its current batch that Go's fetcher has received
 }
 
 // route leads from a server to a port.
@@ -222,6 +227,17 @@ func (s *scene) gather() {
 	}
 }
 
+// awaitMiddleOfBatch waits until the fetchers with batches of 50 are not about to pull, as they do
+// at the same messages. A pull is lost if its own server is killed before it has told anyone.
+func (s *scene) awaitMiddleOfBatch() {
+	trial.Eventually(s.ctx, s.t, "the fetchers are in the middle of a batch", func(context.Context) error {
+		if n := s.fetched.Load(); n < 15 || n > 35 {
+			return fmt.Errorf("%d messages have come", n)
+		}
+		return nil
+	})
+}
+
 func (s *scene) restart(n *procs.Node) {
 	s.must(n.Start())
 	s.must(s.Ready(s.ctx))
@@ -244,6 +260,7 @@ func (s *scene) breakRoute(how func(*nemesis.Line)) {
 
 // restartAll ends all servers before it starts any: first with a kill, and then in good order.
 func (s *scene) restartAll() {
+	s.awaitMiddleOfBatch()
 	for _, end := range []func(*procs.Node){(*procs.Node).Kill, func(n *procs.Node) { s.must(n.Stop(s.ctx)) }} {
 		for _, n := range s.Nodes {
 			end(n)
