@@ -67,7 +67,9 @@ func Run(t *testing.T, test func(*testing.T)) {
 		emptyPools()
 	}
 	defer emptyPools()
+	skipped := false
 	synctest.Test(t, func(t *testing.T) {
+		defer func() { skipped = t.Skipped() }()
 		time.Sleep(time.Until(began))
 		network := virtual.NewNetwork()
 		worlds.Store(t, &world{network, network.NewHost(TestHost, virtual.Loopback)})
@@ -78,6 +80,9 @@ func Run(t *testing.T, test func(*testing.T)) {
 		})
 		test(t)
 	})
+	if skipped { // synctest.Test would let the caller continue, and report a pass
+		t.SkipNow()
+	}
 }
 
 // Case is Run in a subtest.
