@@ -246,6 +246,7 @@ func TestEmptiedStreamIsAHistory(t *testing.T) {
 // TestApplicationFirstAndLostAgain wipes a new cluster in which applications created streams before
 // the restore. The backups of its empty streams must not be taken for those of production.
 func TestApplicationFirstAndLostAgain(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		prod := production(t)
 		id := clusterOf(prod.Server)

@@ -34,6 +34,7 @@ func haveAll(copies *site, last string, want words) {
 // TestOriginRestoredBehindItsCopies: mirrors and sources that kept running get each new message of
 // a restored origin, and no old one again. That also holds for a second restore.
 func TestOriginRestoredBehindItsCopies(t *testing.T) {
+	basetest.Long(t)
 	for _, retention := range []string{"limits", "interest"} {
 		virtualtest.Case(t, retention, func(t *testing.T) {
 			s := startSite(t, t.TempDir(), "every: 24h")
@@ -57,6 +58,7 @@ func TestOriginRestoredBehindItsCopies(t *testing.T) {
 
 // TestCopiesRestoredInAnotherRun: the backups of the copies are newer than that of their origin.
 func TestCopiesRestoredInAnotherRun(t *testing.T) {
+	basetest.Long(t)
 	for _, runs := range [][]string{{"MIRROR SOURCE", "ORIGIN"}, {"ORIGIN", "MIRROR SOURCE"}} {
 		virtualtest.Case(t, runs[0], func(t *testing.T) {
 			lost := startSite(t, t.TempDir(), "every: 24h")
@@ -76,6 +78,7 @@ func TestCopiesRestoredInAnotherRun(t *testing.T) {
 
 // TestHubRestoredBehindItsLeaf: the restore cannot ask the copies on a leaf node how far they are.
 func TestHubRestoredBehindItsLeaf(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		address := virtualtest.FreeAddresses(t, 1)[0]
 		hubConfig := fmt.Sprintf("jetstream { domain: hub }\nleafnodes { listen: %q }", address)
@@ -114,6 +117,7 @@ func TestMirrorAheadOfFetchedOrigin(t *testing.T) {
 // TestOriginCreatedBeforeItsRestore: a source has seen the stream that an application created
 // first.
 func TestOriginCreatedBeforeItsRestore(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		s := startSite(t, t.TempDir(), "every: 24h")
 		s.create("ORIGIN")

@@ -41,6 +41,7 @@ func savedInTwoParts(t *testing.T) (s *site, oldPart string) {
 
 // TestDamageIsRepaired: a server finds a damaged object, says so, and uploads its messages again.
 func TestDamageIsRepaired(t *testing.T) {
+	basetest.Long(t)
 	for name, damage := range damages {
 		virtualtest.Case(t, name, func(t *testing.T) {
 			s, part := savedInTwoParts(t)
@@ -60,6 +61,7 @@ func TestDamageIsRepaired(t *testing.T) {
 // TestRestoreWithoutDamagedPart: the other messages come back on request, and the exit status says
 // that some are missing.
 func TestRestoreWithoutDamagedPart(t *testing.T) {
+	basetest.Long(t)
 	for name, damage := range damages {
 		virtualtest.Case(t, name, func(t *testing.T) {
 			s, part := savedInTwoParts(t)

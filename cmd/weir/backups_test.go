@@ -25,6 +25,7 @@ import (
 // TestListAndFetchBackups checks that list shows the saved backups, and that fetch writes files
 // from which a server can restore.
 func TestListAndFetchBackups(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		dir := t.TempDir()
 		saved, file, fetched := filepath.Join(dir, "bucket"), filepath.Join(dir, "weir.conf"), filepath.Join(dir, "fetched")

@@ -78,6 +78,7 @@ func TestCopiedBucketWithStaging(t *testing.T) {
 
 // A restore to an earlier time brings the streams that existed then, whether they were idle or not.
 func TestBeforeDeletion(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		s := production(t)
 		s.create("EARLIER")
@@ -101,6 +102,7 @@ func TestBeforeDeletion(t *testing.T) {
 
 // A stream that exists with other messages than those of the wanted backup fails the restore.
 func TestOtherStreamInTheWay(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		s := production(t)
 		before := moment()
@@ -119,6 +121,7 @@ func TestOtherStreamInTheWay(t *testing.T) {
 
 // A stream fails the restore if the bucket shows that it existed, but has no backup that fits.
 func TestStreamWithoutFittingBackup(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		prod := production(t)
 		removeOfOrders := func(backups []string) {

@@ -92,6 +92,7 @@ func forge(t *testing.T, dir, account, folder, stream, consumer string) {
 // TestNamesFromTheBucket: wrong names in a bucket fail their own streams only. They reach no
 // subject, no path and no line of the log.
 func TestNamesFromTheBucket(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		dir, out := t.TempDir(), t.TempDir()
 		forge(t, dir, "APP", "GOOD", "GOOD", "C")
@@ -128,6 +129,7 @@ func TestNamesFromTheBucket(t *testing.T) {
 // TestUnencryptedBackups checks that, with a key configured, an unencrypted backup is restored only
 // if the operator asks for it.
 func TestUnencryptedBackups(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		for _, name := range []string{"v0.3.0-plain", "v0.3.0-key-added"} {
 			s := startSite(t, unpackBucket(t, name), "key: upgrade")
@@ -147,6 +149,7 @@ func TestUnencryptedBackups(t *testing.T) {
 // TestKeyAddedLater checks that new backups do not rely on unencrypted objects, and that a deletion
 // mark written without the key does not hide a stream.
 func TestKeyAddedLater(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		s := startSite(t, t.TempDir(), "")
 		s.create("S")

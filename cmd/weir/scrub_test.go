@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"weir/internal/base"
+	"weir/internal/base/basetest"
 	"weir/internal/config"
 	"weir/internal/host/hostfs"
 	"weir/internal/raft/raftlog"
@@ -106,6 +107,7 @@ func TestScrub(t *testing.T) {
 
 // TestCopyDivergedDecrypts copies a saved replica out of an encrypted store.
 func TestCopyDivergedDecrypts(t *testing.T) {
+	basetest.Long(t)
 	data, to, file := t.TempDir(), t.TempDir(), filepath.Join(t.TempDir(), "server.conf")
 	if err := os.WriteFile(file, fmt.Appendf(nil, "jetstream { store_dir: %q, key: %q }\n", data, strings.Repeat("k", 32)), 0o644); err != nil {
 		t.Fatal(err)

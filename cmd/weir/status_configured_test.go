@@ -17,6 +17,7 @@ import (
 
 	"github.com/klauspost/compress/s2"
 
+	"weir/internal/base/basetest"
 	"weir/internal/config"
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/protocol/api"
@@ -67,6 +68,7 @@ func (s *site) follow(out string, want int) {
 const configuredOrders = "ORDERS { consumers { billing {} } }"
 
 func TestConfiguredStreamsWaitForARestore(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		bucket := t.TempDir()
 		const streams = configuredOrders + ", EVENTS {}"
@@ -201,6 +203,7 @@ func TestCheckReportsFaultsOfStreams(t *testing.T) {
 }
 
 func TestStatusLeadsToALateTakeover(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		dir := t.TempDir()
 		text := fmt.Sprintf("jetstream { store_dir: %q, streams { PURGED { subjects: purged } } }\n", dir)

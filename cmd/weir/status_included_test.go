@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/base/basetest"
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/protocol/api"
 )
@@ -93,6 +94,7 @@ var kindsOfConsumers = []string{
 }
 
 func TestInfoOfEveryKindCanBeIncluded(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		s := startConfigured(t, t.TempDir(), "", "")
 		block := func(name, request string) string {

@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"weir/internal/base/basetest"
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/monitoring/problems"
 	"weir/internal/server/servertest"
@@ -178,6 +179,7 @@ func TestEachLossIsReported(t *testing.T) {
 }
 
 func TestTroublesOfConnections(t *testing.T) {
+	basetest.Long(t)
 	knock := func(password string) func(*shop) {
 		return func(s *shop) {
 			s.every(10, func(int) {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"weir/internal/base/basetest"
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/monitoring/monitor"
 	"weir/internal/monitoring/problems"
@@ -210,6 +211,7 @@ func (s *shop) makeTroubles() {
 }
 
 func TestSixQuietTroubles(t *testing.T) {
+	basetest.Long(t)
 	var s *shop
 	virtualtest.Run(t, func(t *testing.T) {
 		s = startShop(t)

@@ -15,6 +15,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"weir/internal/base"
+	"weir/internal/base/basetest"
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/server"
 	"weir/internal/server/servertest"
@@ -98,6 +99,7 @@ func requests(t *testing.T, s *server.Server) int {
 }
 
 func TestWhichServerIsReached(t *testing.T) {
+	basetest.Long(t)
 	withContexts(t)
 	const ofServers, reads, changes, operates, gates = 0, 1, 2, 3, 4
 	folder := t.TempDir()

@@ -68,6 +68,7 @@ func (x ackImports) config() string {
 // Their streams are mirrors, so that only the way of an ack tells their consumers apart. An ack
 // must count if the worker's account imports it from the consumer's.
 func TestAckReachesItsConsumerOrNone(t *testing.T) {
+	basetest.Long(t)
 	for _, c := range []struct {
 		owners     []int
 		isVersion2 bool

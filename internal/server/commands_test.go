@@ -174,6 +174,7 @@ var ways = []way{
 // the subject of every kind of command. Each way ends with an ordinary subject, which proves that
 // the way works and that the server has processed the earlier attempts.
 func TestNoWayGivesACommand(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		x := startMisuse(t)
 		for i, w := range ways {

@@ -159,6 +159,7 @@ func checkPurgedIsTakenOver(s *successor) {
 }
 
 func TestTakeoverComesBeforeConfiguredStreams(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Case(t, "at the first start", func(t *testing.T) {
 		s := succeed(t, "killed")
 		s.start(", " + configuredPurged)

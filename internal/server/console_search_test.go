@@ -53,6 +53,7 @@ func (b *browser) wantFound(question string, parts ...string) {
 // TestSearchFindsTheNeedle looks for one text among many messages, in both directions, with and
 // without direct gets.
 func TestSearchFindsTheNeedle(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		s := startConsole(t, consoleAccounts)
 		nc, err := virtualtest.Connect(t, s.ClientURL(), nats.UserInfo("app", "pw"))

@@ -20,6 +20,7 @@ import (
 
 // TestSuperCluster runs its cases on three clusters. The configurations of CA and CC name only CB.
 func TestSuperCluster(t *testing.T) {
+	basetest.Long(t)
 	for name, run := range map[string]func(*testing.T, *superCluster){
 		"queue groups stay near":             testQueueGroupsStayNear,
 		"no gap after the first message":     testNoGapAfterFirst,

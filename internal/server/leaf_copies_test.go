@@ -39,6 +39,7 @@ func untilMessages(t *testing.T, nc *nats.Conn, stream string, n int) {
 // TestCopiesWithLeastPermissions copies a work queue over a leaf node in both directions. The link
 // allows only the subjects that nats-server uses, or only those that Weir 0.4.0 used.
 func TestCopiesWithLeastPermissions(t *testing.T) {
+	basetest.Long(t)
 	const (
 		mirror, source = `"mirror":%s`, `"sources":[%s]`
 		atOnce, later  = 2 * time.Second, 20 * time.Second

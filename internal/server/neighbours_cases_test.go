@@ -19,6 +19,7 @@ import (
 // TestNeighboursChangeNothing has one case for each way in which a neighbour could reach the jobs
 // and keys of the shop.
 func TestNeighboursChangeNothing(t *testing.T) {
+	basetest.Long(t)
 	const price = "$KV.cfg.price"
 	for name, try := range map[string]func(x *neighbours){
 		"origin names an ack as stalled": func(x *neighbours) {

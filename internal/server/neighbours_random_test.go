@@ -25,6 +25,7 @@ var (
 // TestHostileNeighbours plays the origin of a mirror, a leaf node, an importer and a user. Each
 // publishes where it may, and names ack subjects, keys and requests wherever a message can.
 func TestHostileNeighbours(t *testing.T) {
+	basetest.Long(t)
 	for _, role := range []string{"vendor", "leaf", "partner", "clerk"} {
 		for seed := range uint64(basetest.Rounds(2)) {
 			virtualtest.Case(t, fmt.Sprint(role, " ", seed), func(t *testing.T) {

@@ -126,6 +126,7 @@ func oddTexts(random *rand.Rand, valid, root string) (texts []string) {
 // every text field of every request. Subscribers behind a gateway and a leaf node make everything
 // that the server publishes cross those links.
 func TestOddTextStaysText(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		root := t.TempDir()
 		dir := filepath.Join(root, "a", "b", "c") // so that no path of the test leads out of root

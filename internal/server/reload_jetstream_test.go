@@ -42,6 +42,7 @@ func saysJetStream(r *servertest.Reloaded) bool {
 // Turning JetStream off and on by reloads keeps the streams and the client connections. Publishers
 // are told when a message is not stored.
 func TestReloadTurnsJetStreamOffAndOn(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		const accounts = `accounts { A { jetstream: enabled, users [ {user: a, password: pw} ] }, B { users [ {user: b, password: pw} ] } }`
 		on := fmt.Sprintf("jetstream { store_dir: %q }\n%s", t.TempDir(), accounts)
@@ -121,6 +122,7 @@ func TestReloadTurnsJetStreamOffAndOn(t *testing.T) {
 // A reload is refused completely if the store cannot be opened. The domain cannot change while the
 // server runs.
 func TestReloadRefusesAStoreThatDoesNotOpen(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		dir := t.TempDir()
 		config := func(dir, more string) string {
@@ -165,6 +167,7 @@ func TestReloadRefusesAStoreThatDoesNotOpen(t *testing.T) {
 // In a cluster, a node that enables JetStream joins the meta group, and a node that disables it
 // counts as stopped. Its clients stay connected and use the JetStream of the other nodes.
 func TestReloadTurnsJetStreamOffAndOnInACluster(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		routes, dirs := virtualtest.FreeAddresses(t, 3), t.TempDir()
 		config := func(i int, jetStream bool) string {

@@ -61,6 +61,7 @@ func goOnWithoutN3(t *testing.T, all []*successor) {
 // TestTakeoverOfCluster first starts the server that stopped first. That server lacks messages, and
 // has a stream and a consumer that were deleted later.
 func TestTakeoverOfCluster(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		all := succeedCluster(t, "cluster", "trial", "n1", "n2", "n3")
 		for _, s := range all {
@@ -91,6 +92,7 @@ func TestTakeoverOfCluster(t *testing.T) {
 // TestTakeoverWithoutServer checks that two of three servers wait until an operator tells them to
 // continue without the third server.
 func TestTakeoverWithoutServer(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		all := succeedCluster(t, "cluster", "trial", "n1", "n2")
 		goOnWithoutN3(t, all)
@@ -107,6 +109,7 @@ func TestTakeoverWithoutServer(t *testing.T) {
 // TestTakeoverOfRenamedServer renames one server and the cluster. The renamed server's data is used
 // once the operator tells the cluster to continue without the old server name.
 func TestTakeoverOfRenamedServer(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		all := succeedCluster(t, "cluster", "other", "n1", "n2", "renamed")
 		goOnWithoutN3(t, all)

@@ -48,6 +48,7 @@ func (s *successor) state(name string) jetstream.StreamState {
 // TestTakeoverOfAccountLater starts with JetStream disabled for one account. Its streams are taken
 // over, exactly once, when JetStream is enabled.
 func TestTakeoverOfAccountLater(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		s := succeed(t, "killed")
 		if err := os.Rename(filepath.Join(s.dir, "jetstream/$G"), filepath.Join(s.dir, "jetstream/SHOP")); err != nil {
@@ -93,6 +94,7 @@ func TestTakeoverOfAccountLater(t *testing.T) {
 // if a stream is damaged, even after a restart. Other servers may have intact replicas of that
 // stream.
 func TestTakeoverOfDamageKeepsAllStores(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		all := prepareCluster(t, "cluster", "trial", "n1", "n2", "n3")
 		blocks := 0
@@ -147,6 +149,7 @@ func TestTakeoverWithinLimit(t *testing.T) {
 // TestTakeoverAfterWrongKey: the first start has a wrong key, and the second the right one. Once
 // Weir has the streams, a wrong key is refused again.
 func TestTakeoverAfterWrongKey(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		s := succeed(t, "aes")
 		s.start(`, key: "typo"`)
@@ -200,6 +203,7 @@ func (s *successor) choose(again bool) {
 // nothing until the operator has chosen a store. The takeover mark that 0.3.0 writes has no
 // fingerprint.
 func TestSecondTakeover(t *testing.T) {
+	basetest.Long(t)
 	for name, tc := range map[string]struct {
 		again, older bool
 		last         uint64
@@ -254,6 +258,7 @@ func TestSecondTakeover(t *testing.T) {
 // has the data of the first takeover. The server must not claim to have taken over the newer data
 // in its old store.
 func TestTakeoverAgainOnOneServer(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		all := succeedCluster(t, "cluster", "trial", "n1", "n2", "n3")
 		for _, s := range all {

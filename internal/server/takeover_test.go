@@ -336,6 +336,7 @@ func TestTakeoverIntoOtherAccounts(t *testing.T) {
 
 // TestTakeoverWaitsForMissingDisk: a part of the old store is a link to a disk that is not mounted.
 func TestTakeoverWaitsForMissingDisk(t *testing.T) {
+	basetest.Long(t)
 	for _, entry := range []string{"jetstream", "jetstream/$G", "jetstream/$G/streams/RING", "jetstream/$G/streams/RING/msgs"} {
 		virtualtest.Case(t, filepath.Base(entry), func(t *testing.T) {
 			s := succeed(t, "plain")

@@ -100,6 +100,7 @@ func TestTakeoverKeepsMessageIDs(t *testing.T) {
 // TestTakeoverKeepsConsumers checks that paused consumers, push consumers without a subscriber and
 // unused consumers are taken over.
 func TestTakeoverKeepsConsumers(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		s := succeedUnfinished(t)
 		s.consumer("EVENTS", "stays") // its inactive threshold restarts with the server

@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"weir/internal/auth/operator/operatortest"
+	"weir/internal/base/basetest"
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/monitoring/monitor"
 	"weir/internal/monitoring/problems"
@@ -37,6 +38,7 @@ func createOrders(t *testing.T, nc *nats.Conn) {
 }
 
 func TestStreamsOfAnUnusableAccountAreNamed(t *testing.T) {
+	basetest.Long(t)
 	with := func(account, jetStream string) string {
 		return fmt.Sprintf(`system_account: SYS, accounts { SYS { users: [{user: sys, password: pw}] }
 			%s { jetstream: %s, users: [{user: app, password: pw}] } }`, account, jetStream)

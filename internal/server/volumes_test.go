@@ -24,6 +24,7 @@ func mountLine(source, point, options string) string {
 
 // The tests of packaging run the image with real mounts. These are hosts and other images.
 func TestVolumesAndTheStore(t *testing.T) {
+	basetest.Long(t)
 	t.Setenv("TMPDIR", "/tmp")
 	const (
 		withDir = `jetstream { store_dir: /data }`

@@ -10,12 +10,14 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"weir/internal/base/basetest"
 	"weir/internal/host/virtual/virtualtest"
 )
 
 // A slow backup reads messages from payload files with many duplicates. The stream copies its
 // messages out of these files meanwhile, and may delete them only when the backup has ended.
 func TestBackupDuringRewrite(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		r := startOnDiskOf(t, 4<<30)
 		r.Stream("S", 1)

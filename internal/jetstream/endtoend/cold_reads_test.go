@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"weir/internal/base"
+	"weir/internal/base/basetest"
 	"weir/internal/config"
 	"weir/internal/host/faultfs"
 	"weir/internal/host/limits"
@@ -79,6 +80,7 @@ func (c *coldServer) checkLive(s jetstream.Stream, subject string) {
 }
 
 func TestReadersOfOldMessagesDelayNoOthers(t *testing.T) {
+	basetest.Long(t)
 	for name, keys := range map[string]string{"plain": "", "encrypted": "key: secret"} {
 		t.Run(name, func(t *testing.T) {
 			virtualtest.Run(t, func(t *testing.T) {

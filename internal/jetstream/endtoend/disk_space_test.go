@@ -54,6 +54,7 @@ var fates = []func(m *nats.Msg){
 // TestDiskSpaceIsBounded states the bound of sizing.md: after any history and a rest, a
 // stream's files take at most 1.75 times its bytes, plus 10 MiB.
 func TestDiskSpaceIsBounded(t *testing.T) {
+	basetest.Long(t)
 	const shrink = 32
 	for seed := range basetest.Rounds(6) {
 		virtualtest.Case(t, fmt.Sprint(seed), func(t *testing.T) {

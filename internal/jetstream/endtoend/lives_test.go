@@ -8,6 +8,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"weir/internal/base/basetest"
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/jetstream/replica"
 	"weir/internal/protocol/api"
@@ -58,6 +59,7 @@ func wantSourced(r *servertest.APICluster, want uint64) {
 // TestCopiesOfMemoryStream restarts the only server. The source gets every new message. The mirror
 // reports that it cannot, and the origin keeps the messages.
 func TestCopiesOfMemoryStream(t *testing.T) {
+	basetest.Long(t)
 	for _, retention := range []api.Retention{api.LimitsRetention, api.WorkQueueRetention, api.InterestRetention} {
 		virtualtest.Case(t, string(retention), func(t *testing.T) {
 			r := servertest.StartAPICluster(t, 1)

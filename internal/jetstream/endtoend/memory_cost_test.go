@@ -8,12 +8,14 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"weir/internal/base/basetest"
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/server/servertest"
 )
 
 // A full memory stream reuses the memory of its old messages.
 func TestFullMemoryStreamReusesMemory(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		s := servertest.Start(t, fmt.Sprintf("listen: 127.0.0.1:-1\njetstream { store_dir: %q }", t.TempDir()))
 		js, err := jetstream.New(servertest.Connect(t, s, ""))

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"testing"
 
+	"weir/internal/base/basetest"
 	"weir/internal/config"
 	"weir/internal/store/bucket"
 	"weir/internal/store/bucket/buckettest"
@@ -14,6 +15,7 @@ import (
 
 // TestSeaweedFS uses a real S3 service.
 func TestSeaweedFS(t *testing.T) {
+	basetest.Long(t)
 	service := buckettest.SeaweedFS(t)
 	ctx := context.Background()
 	t.Run("contract", func(t *testing.T) { testContract(t, open(t, service)) })

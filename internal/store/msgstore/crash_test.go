@@ -67,6 +67,7 @@ func (c *crasher) checkpointed(applied uint64) {
 // the state of some applied index at or after the last checkpoint, and must keep working from
 // there.
 func TestCrash(t *testing.T) {
+	basetest.Long(t)
 	t.Parallel()
 	for seed := range basetest.Rounds(1) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { testCrash(t, uint64(seed), func(fs vfs.FS) vfs.FS { return fs }) })

@@ -96,6 +96,7 @@ func TestManifestStaysShort(t *testing.T) {
 }
 
 func TestTrickleDoesNotRewriteTheIndex(t *testing.T) {
+	basetest.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := newCrashingIndex(t, plainFS)
 		written := func(checkpoints, keys int) (sum uint64) {

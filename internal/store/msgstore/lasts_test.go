@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"weir/internal/base/basetest"
 	"weir/internal/protocol/subject"
 	"weir/internal/state/msg"
 	"weir/internal/store/selection"
@@ -41,6 +42,7 @@ func TestQuickReader(t *testing.T) {
 // The last messages are searched once while limits remove the oldest messages of subjects, and stay
 // exact whichever messages are removed.
 func TestLastsAreRemembered(t *testing.T) {
+	basetest.Long(t)
 	const keys, bound = 1500, 3000
 	for _, f := range []subject.Filter{{}, subject.NewFilter("key.*.*")} {
 		k, rng := newKeyStore(t, keys, 2, 0), rand.New(rand.NewPCG(1, 2))

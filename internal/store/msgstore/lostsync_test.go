@@ -18,6 +18,7 @@ import (
 // reopened, as by a new process, and reports its durable index. Then the machine restarts, and all
 // entries up to that index must have survived.
 func TestFailedSyncThenRestarts(t *testing.T) {
+	basetest.Long(t)
 	for k := 1; ; k += min(basetest.OneIn(12), 12) {
 		failed := false
 		for _, checkpoint := range []bool{false, true} {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"weir/internal/base/basetest"
 	"weir/internal/protocol/subject"
 	"weir/internal/state/msg"
 )
@@ -94,6 +95,7 @@ func (k keyStore) replay(from uint64, f subject.Filter) (n uint64) {
 // whichever messages are stored or removed meanwhile. Idle consumers, empty pulls and consumer info
 // depend on this.
 func TestWildcardIsSearchedOnce(t *testing.T) {
+	basetest.Long(t)
 	for _, keys := range []uint64{1000, 30_000} {
 		k := newKeyStore(t, keys, 500, 0)
 		none, rare := subject.NewFilter("key.*.none"), subject.NewFilter("key.*.7")
@@ -124,6 +126,7 @@ func TestWildcardIsSearchedOnce(t *testing.T) {
 // A replay costs at most two passes over the subjects, whether its filter matches few or many
 // messages, and whether it uses ReadRun or Next.
 func TestCostOfReplay(t *testing.T) {
+	basetest.Long(t)
 	const keys = 30_000
 	for _, endings := range []uint64{2, 20, 3000} {
 		k, f := newKeyStore(t, keys, endings, 0), subject.NewFilter("key.*.1")

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/internal/base/basetest"
 	"weir/internal/state/msg"
 	"weir/internal/store/storedir"
 )
@@ -37,6 +38,7 @@ func (c *crashingIndex) purgeStep(most int) bool {
 
 // One compaction lacks room as a purge begins. The purge must not run away from the next ones.
 func TestPurgeWithKeepFreesAFullDisk(t *testing.T) {
+	basetest.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		disk := new(tightDisk)
 		c := newCrashingIndex(t, disk.wrap)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"weir/internal/base/basetest"
 	"weir/internal/state/msg"
 )
 
@@ -80,6 +81,7 @@ func purgeStops(t *testing.T, visits, n int, name func(i int) string, gone int, 
 // TestPurgedRuns counts the messages of subjects that were purged by range deletions in the index,
 // while some totals are not flushed yet and some subjects get new messages.
 func TestPurgedRuns(t *testing.T) {
+	basetest.Long(t)
 	db, s := openStore(t, vfs.NewMem())
 	var err error
 	defer db.Close()

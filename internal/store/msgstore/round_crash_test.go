@@ -44,6 +44,7 @@ func (p *pair) flushedRounds() (err error) {
 // TestCrashWhileCatchingUp cuts the power at the writes of a first copy and of a merge. The
 // follower has its old state or its new one, and catches up from there.
 func TestCrashWhileCatchingUp(t *testing.T) {
+	basetest.Long(t)
 	t.Parallel()
 	for seed, wrap := range []func(vfs.FS) vfs.FS{plainFS, encrypting(t)} {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -189,6 +189,7 @@ func (p *pair) remove(seq uint64, erase bool) {
 // while the leader appends, deletes, erases, purges and compresses. The follower always has a state
 // that the leader has had.
 func TestCatchUpEqualsLeader(t *testing.T) {
+	basetest.Long(t)
 	t.Parallel()
 	for seed := range basetest.Rounds(4) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -242,6 +243,7 @@ func (p *pair) disturbedRound() {
 }
 
 func TestCatchUpCostsWhatWasMissed(t *testing.T) {
+	basetest.Long(t)
 	t.Parallel()
 	p := newPair(t, 1, vfs.NewMem())
 	p.fill(5000)

@@ -27,6 +27,7 @@ func firstPromises() map[StoreID]promise {
 
 // TestSharedPayloadsSurviveCrashes cuts the power at writes of log and store.
 func TestSharedPayloadsSurviveCrashes(t *testing.T) {
+	basetest.Long(t)
 	t.Parallel()
 	ring, _, err := encryptedfs.Unlock(nil, encryptedfs.Secret{Key: "key"}, true)
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"weir/internal/base/basetest"
 	"weir/internal/protocol/subject"
 	"weir/internal/state/msg"
 )
@@ -64,6 +65,7 @@ func TestNextMatch(t *testing.T) {
 
 // TestWalkLeaps walks the subjects in memory and in the index with patterns that match few of them.
 func TestWalkLeaps(t *testing.T) {
+	basetest.Long(t)
 	db, s := openStore(t, vfs.NewMem())
 	defer db.Close()
 	seq := uint64(0)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/base/basetest"
 	"weir/internal/store/bucket"
 	"weir/internal/store/bucket/buckettest"
 )
@@ -30,6 +31,7 @@ func (w *world) objects() map[string][]bucket.Object {
 // TestClean saves a stream for ten days and cleans each day. All backups of the retention period
 // are kept, including the last backup before a purge, and earlier backups are removed.
 func TestClean(t *testing.T) {
+	basetest.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1)
 		series := w.store(w.bucket).Series(testID, base.SystemClock, testLogger{})

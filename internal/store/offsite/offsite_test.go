@@ -131,6 +131,7 @@ func (w *world) save(series *Series) {
 // TestKeys checks that an encrypted object can be read only with the same key and under its own
 // name, and that a server with another key starts with a full backup.
 func TestKeys(t *testing.T) {
+	basetest.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1)
 		open := func(key string) *Store {

@@ -95,6 +95,7 @@ func TestMQTTMessagesUnderWay(t *testing.T) {
 // A client can have more subscriptions than nats-server allows an account, and receives its
 // messages in order. Its consumers and messages are deleted when it disconnects.
 func TestMQTTManySubscriptions(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		s := startListening(t, "")
 		var filters []string

@@ -35,6 +35,7 @@ func named(c mqtttest.Connect, id string) mqtttest.Connect {
 // PUBREL has the message delivered, and when it begins another one, that is over. A new message
 // with the same identifier is never taken for an old one.
 func TestUnreleasedMessages(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		s := startMQTT(t)
 		const id = 7

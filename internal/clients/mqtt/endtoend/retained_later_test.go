@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/base/basetest"
 	"weir/internal/clients/mqtt/mqtttest"
 	"weir/internal/clients/mqtt/packet"
 	"weir/internal/host/virtual/virtualtest"
@@ -42,6 +43,7 @@ func nextTopic(t *testing.T, c *mqtttest.Client) string {
 // A client that subscribes to many filters and acknowledges nothing does not fill the memory of the
 // server. It receives all retained messages once it acknowledges.
 func TestRetainedMessagesForManyFilters(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		s := startMQTT(t)
 		const count, levels, size = 30, 4, 100 << 10
@@ -94,6 +96,7 @@ func heap() int64 {
 
 // All retained messages arrive in order, even if JetStream returns them in several answers.
 func TestLargeRetainedMessages(t *testing.T) {
+	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		s := startMQTT(t)
 		var topics []string
