@@ -37,21 +37,12 @@ var starts = []start{
 	{"skipping", []string{trial.OldestPeer}, "0.6.0"},
 }
 
-// refusing returns the releases that must refuse the store after the finish. With -short it returns
-// only the newest, because each has to be built.
-func refusing() []string {
-	if testing.Short() {
-		return []string{trial.OldestPeer}
-	}
-	return []string{trial.OldestFormat, trial.OldestPeer}
-}
-
 // TestRollingUpgrade takes servers from an earlier release to this program, back, and forward
 // again, and finishes the upgrade, while applications of every kind work. With -short, servers
 // begin with the last release and are killed only on the way back, and all stores are encrypted.
 func TestRollingUpgrade(t *testing.T) {
 	programs := map[string]string{}
-	for _, release := range append(refusing(), trial.LastRelease) {
+	for _, release := range []string{trial.OldestFormat, trial.OldestPeer, trial.LastRelease} {
 		programs[release] = trial.BuildRelease(t, release)
 	}
 	chosen := trial.InTurn(starts)
@@ -118,7 +109,7 @@ func (r *rollout) run() {
 	r.rollForward()
 	r.command(trial.Weir, "upgrade", "go back to "+r.from.backTo)
 	r.command(trial.Weir, "upgrade finish", "The upgrade is finished")
-	r.checkRefusal(r.Nodes[len(r.Nodes)-1], refusing()...)
+	r.checkRefusal(r.Nodes[len(r.Nodes)-1], trial.OldestFormat, trial.OldestPeer)
 	r.command(trial.Weir, "upgrade", "can still go back to 0.7.0")
 	if r.from.founder() != trial.LastRelease { // this program has written the finish
 		r.killInTurn(r.programs[trial.LastRelease])
