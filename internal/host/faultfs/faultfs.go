@@ -15,6 +15,7 @@
 package faultfs
 
 import (
+	"bytes"
 	"errors"
 	"io"
 	"maps"
@@ -265,7 +266,8 @@ func (f *file) WriteAt(b []byte, off int64) (int, error) {
 	if off != f.next {
 		return f.File.WriteAt(b, off)
 	}
-	n, err := f.File.Write(b) // WriteAt extends a file byte by byte
+	// WriteAt extends a file byte by byte. Write is faster, but may change the buffer that it gets.
+	n, err := f.File.Write(bytes.Clone(b))
 	f.next += int64(n)
 	return n, err
 }
