@@ -31,6 +31,21 @@ type volumeLoad struct {
 
 type wayOut func(context.Context, jetstream.JetStream, jetstream.Stream) error
 
+// take sends the request, and repeats it once if it gets no answer. A full server hands over its
+// leadership and may stop its replica, and then cannot know the request's outcome.
+func (w wayOut) take(ctx context.Context, t *testing.T, js jetstream.JetStream, s jetstream.Stream) {
+	first, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	err := w(first, js, s)
+	if errors.Is(err, context.DeadlineExceeded) && s.CachedInfo().Config.Replicas > 1 {
+		t.Log("the request got no answer, and is repeated")
+		err = w(ctx, js, s)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
 // longText makes the index grow faster than usual keys and ids do.
 func longText() (text string) {
 	for range 32 {
@@ -134,9 +149,7 @@ func fillVolumes(t *testing.T, size string, nodes int, load volumeLoad) {
 		return err
 	})
 	checkAcked(ctx, t, s, acked)
-	if err := load.free(ctx, js, s); err != nil {
-		t.Fatal(err)
-	}
+	load.free.take(ctx, t, js, s)
 	trial.Eventually(ctx, t, "all servers have room", func(ctx context.Context) error {
 		for _, n := range c.Nodes {
 			var jsz struct{ Disk struct{ Size, Free uint64 } }
