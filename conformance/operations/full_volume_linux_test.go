@@ -31,19 +31,19 @@ type volumeLoad struct {
 
 type wayOut func(context.Context, jetstream.JetStream, jetstream.Stream) error
 
-// take sends the request, and repeats it once if it gets no answer. A full server hands over its
-// leadership and may stop its replica, and then cannot know the request's outcome.
-func (w wayOut) take(ctx context.Context, t *testing.T, js jetstream.JetStream, s jetstream.Stream) {
+// take sends the request. In a cluster, it repeats it once if no answer comes. A full server hands
+// over its leadership and may stop its replica, and then cannot know the request's outcome.
+func (w wayOut) take(ctx context.Context, t *testing.T, js jetstream.JetStream, s jetstream.Stream) error {
+	if s.CachedInfo().Config.Replicas == 1 {
+		return w(ctx, js, s)
+	}
 	first, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	err := w(first, js, s)
-	if errors.Is(err, context.DeadlineExceeded) && s.CachedInfo().Config.Replicas > 1 {
-		t.Log("the request got no answer, and is repeated")
-		err = w(ctx, js, s)
+	if err := w(first, js, s); !errors.Is(err, context.DeadlineExceeded) {
+		return err
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	t.Log("the request got no answer, and is repeated")
+	return w(ctx, js, s)
 }
 
 // longText makes the index grow faster than usual keys and ids do.
@@ -75,6 +75,14 @@ func byUpdate(change func(*jetstream.StreamConfig)) wayOut {
 	}
 }
 
+// byDelete may be repeated. The free room shows afterwards whether the stream is gone.
+func byDelete(ctx context.Context, js jetstream.JetStream, _ jetstream.Stream) error {
+	if err := js.DeleteStream(ctx, "S"); !errors.Is(err, jetstream.ErrStreamNotFound) {
+		return err
+	}
+	return nil
+}
+
 // A purge forgets no message ids, so it does not help a stream that has little else.
 var onlyIDs = jetstream.StreamConfig{Duplicates: 24 * time.Hour, MaxMsgs: 1000}
 
@@ -92,9 +100,7 @@ var otherWaysOut = []volumeLoad{
 	{"subject", lastOfEach, withLongKey, byPurge(jetstream.WithPurgeSubject("s.*"), jetstream.WithPurgeKeep(1000))},
 	{"limit", lastOfEach, withLongKey, byUpdate(func(c *jetstream.StreamConfig) { c.MaxMsgs = 1000 })},
 	{"age", lastOfEach, withLongKey, byUpdate(func(c *jetstream.StreamConfig) { c.MaxAge, c.Duplicates = time.Second, time.Second })},
-	{"delete", onlyIDs, withLongID, func(ctx context.Context, js jetstream.JetStream, _ jetstream.Stream) error {
-		return js.DeleteStream(ctx, "S")
-	}},
+	{"delete", onlyIDs, withLongID, byDelete},
 	{"window", onlyIDs, withLongID, byUpdate(func(c *jetstream.StreamConfig) { c.Duplicates = time.Second })},
 }
 
@@ -149,7 +155,9 @@ func fillVolumes(t *testing.T, size string, nodes int, load volumeLoad) {
 		return err
 	})
 	checkAcked(ctx, t, s, acked)
-	load.free.take(ctx, t, js, s)
+	if err := load.free.take(ctx, t, js, s); err != nil {
+		t.Fatal(err)
+	}
 	trial.Eventually(ctx, t, "all servers have room", func(ctx context.Context) error {
 		for _, n := range c.Nodes {
 			var jsz struct{ Disk struct{ Size, Free uint64 } }
