@@ -204,8 +204,8 @@ func (l *looked) run(ctx context.Context, t *testing.T, command string) string {
 
 var (
 	// numbers matches the parts of a report that differ from run to run: numbers, ids, addresses,
-	// and the names of servers.
-	numbers    = regexp.MustCompile(`(writes to disk|Maximum \w+ Storage): .*|\bn[123]\b|127\.0\.0\.1(:\d+)?|sha256:\w+|\b[A-Z0-9]{56}\b|/\S+/store/\w+|\b\d{4}-\d\d-\d\d[ T][\d:.]+\d|\b(\d[\d,.]*( ?[KMG]i?B| B|[mµn]?s|h|m|%)*)+`)
+	// the names of servers, and the commit, which only a program built in a clone knows.
+	numbers    = regexp.MustCompile(`(writes to disk|Maximum \w+ Storage): .*|Git Commit:.*|\bn[123]\b|127\.0\.0\.1(:\d+)?|sha256:\w+|\b[A-Z0-9]{56}\b|/\S+/store/\w+|\b\d{4}-\d\d-\d\d[ T][\d:.]+\d|\b(\d[\d,.]*( ?[KMG]i?B| B|[mµn]?s|h|m|%)*)+`)
 	leaderMark = regexp.MustCompile(`\byes( +│ true)`) // in the row of whichever server leads
 	decoration = regexp.MustCompile(`[─│├┤┬┴┼╭╮╰╯█▏▎▍▌▋▊▉*]+`)
 	spaces     = regexp.MustCompile(`\s+`)
