@@ -31,19 +31,23 @@ type volumeLoad struct {
 
 type wayOut func(context.Context, jetstream.JetStream, jetstream.Stream) error
 
-// take sends the request. In a cluster, it repeats it once if no answer comes. A full server hands
-// over its leadership and may stop its replica, and then cannot know the request's outcome.
-func (w wayOut) take(ctx context.Context, t *testing.T, js jetstream.JetStream, s jetstream.Stream) error {
+// makeRoom sends the request, and in a cluster repeats it once if no answer comes. A full server
+// hands over its leadership and may stop its replica, and then cannot know the request's outcome.
+func (l volumeLoad) makeRoom(ctx context.Context, t *testing.T, js jetstream.JetStream, s jetstream.Stream) error {
 	if s.CachedInfo().Config.Replicas == 1 {
-		return w(ctx, js, s)
+		return l.free(ctx, js, s)
 	}
 	first, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	if err := w(first, js, s); !errors.Is(err, context.DeadlineExceeded) {
+	if err := l.free(first, js, s); !errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
 	t.Log("the request got no answer, and is repeated")
-	return w(ctx, js, s)
+	err := l.free(ctx, js, s)
+	if l.name == "delete" && errors.Is(err, jetstream.ErrStreamNotFound) {
+		return nil // the first request was done
+	}
+	return err
 }
 
 // longText makes the index grow faster than usual keys and ids do.
@@ -75,12 +79,8 @@ func byUpdate(change func(*jetstream.StreamConfig)) wayOut {
 	}
 }
 
-// byDelete may be repeated. The free room shows afterwards whether the stream is gone.
 func byDelete(ctx context.Context, js jetstream.JetStream, _ jetstream.Stream) error {
-	if err := js.DeleteStream(ctx, "S"); !errors.Is(err, jetstream.ErrStreamNotFound) {
-		return err
-	}
-	return nil
+	return js.DeleteStream(ctx, "S")
 }
 
 // A purge forgets no message ids, so it does not help a stream that has little else.
@@ -155,7 +155,7 @@ func fillVolumes(t *testing.T, size string, nodes int, load volumeLoad) {
 		return err
 	})
 	checkAcked(ctx, t, s, acked)
-	if err := load.free.take(ctx, t, js, s); err != nil {
+	if err := load.makeRoom(ctx, t, js, s); err != nil {
 		t.Fatal(err)
 	}
 	trial.Eventually(ctx, t, "all servers have room", func(ctx context.Context) error {
