@@ -63,18 +63,21 @@ var outages = []outage{
 	{"silent server", "n2", func(s *scene) { s.Nodes[0].Pause() }},
 	{"broken route", "n2", func(s *scene) { s.breakRoute((*nemesis.Line).Block) }},
 	{"silent route", "n2", func(s *scene) { s.breakRoute((*nemesis.Line).Stall) }},
+	{"kill of all", "n1", func(s *scene) {
+		s.allowBackoffWithoutMajority("java-watcher")
+		s.killAllAndStart()
+	}},
 	{"restart of all", "n1", func(s *scene) {
-		// JavaScript backs off if it reconnects to the last server, which has no consumer info.
-		s.progress.allow("JetStreamError: heartbeats missed")
-		s.progress.allowBackoff(45*time.Second, "javascript-worker", "javascript-bytes", "javascript-fetcher") // as the manual says
-		// A watcher of Java that cannot recreate its consumer waits for three heartbeats.
-		s.progress.allowBackoff(15*time.Second, "java-watcher")
-		s.restartAll()
+		// Clients reconnect to the last server before it stops.
+		s.allowBackoffWithoutMajority("go-watcher", "javascript-watcher", "java-watcher", "python-watcher", "c-watcher")
+		s.stopAllAndStart()
 	}},
 	{"restart of a single server", single, func(s *scene) {
 		// Both are as on nats-server, which keeps the consumers of watchers only in memory.
 		s.progress.allow("JetStreamStatusError: server shutdown", "watcher")
-		s.restartAll()
+		s.killAllAndStart()
+		s.progress.await(s.ctx, s.t)
+		s.stopAllAndStart()
 	}},
 	{"kill behind a leaf node of nats-server", foreignLeaf, func(s *scene) {
 		s.progress.allow("asks for too much") // the hub cuts the pull: TestBufferBehindForeignLeaf
@@ -258,14 +261,24 @@ func (s *scene) breakRoute(how func(*nemesis.Line)) {
 	trial.Eventually(s.ctx, s.t, "the route is back", func(context.Context) error { return trial.Logged(s.Nodes[1], "Route to n1 opened", 2) })
 }
 
-// restartAll ends all servers before it starts any: first with a kill, and then in good order.
-func (s *scene) restartAll() {
+// allowBackoffWithoutMajority allows the pauses that the manual names for clients that reconnect
+// while most servers are down. JavaScript then gets no consumer info, and a watcher cannot recreate
+// its consumer until it misses heartbeats.
+func (s *scene) allowBackoffWithoutMajority(watchers ...string) {
+	s.progress.allow("JetStreamError: heartbeats missed")
+	s.progress.allowBackoff(45*time.Second, "javascript-worker", "javascript-bytes", "javascript-fetcher")
+	s.progress.allowBackoff(15*time.Second, watchers...)
+}
+
+func (s *scene) killAllAndStart() {
 	s.awaitMiddleOfBatch()
-	for _, end := range []func(*procs.Node){(*procs.Node).Kill, func(n *procs.Node) { s.must(n.Stop(s.ctx)) }} {
-		for _, n := range s.Nodes {
-			end(n)
-		}
-		s.must(s.Start(s.ctx))
-		s.progress.await(s.ctx, s.t)
+	s.Kill()
+	s.must(s.Start(s.ctx))
+}
+
+func (s *scene) stopAllAndStart() {
+	for _, n := range s.Nodes {
+		s.must(n.Stop(s.ctx))
 	}
+	s.must(s.Start(s.ctx))
 }
