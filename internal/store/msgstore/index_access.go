@@ -22,12 +22,16 @@ func (db *DB) get(key []byte) ([]byte, error) {
 	return append([]byte{}, value...), nil
 }
 
-// set writes one key.
+// set writes one key of a catch-up.
 func (db *DB) set(key, value []byte) error {
 	b := newBatch(db)
 	defer b.Close()
 	b.set(key, value)
-	db.unflushed.Add(int64(b.Len()))
+	size := int64(b.Len())
+	if endsRoomStep(db.unflushed.Load()+size, size) && !db.hasRoomForKeys(size) {
+		return errNoIndexRoom
+	}
+	db.unflushed.Add(size)
 	return errors.Join(b.commit(), db.awaitFlush(), db.checkFlushRoom())
 }
 
