@@ -22,16 +22,12 @@ func (db *DB) get(key []byte) ([]byte, error) {
 	return append([]byte{}, value...), nil
 }
 
-// set writes one key of a catch-up.
+// set writes one key.
 func (db *DB) set(key, value []byte) error {
 	b := newBatch(db)
 	defer b.Close()
 	b.set(key, value)
-	size := int64(b.Len())
-	if endsRoomStep(db.unflushed.Load()+size, size) && !db.hasRoomForKeys(size) {
-		return errNoIndexRoom
-	}
-	db.unflushed.Add(size)
+	db.unflushed.Add(int64(b.Len()))
 	return errors.Join(b.commit(), db.awaitFlush(), db.checkFlushRoom())
 }
 

@@ -148,10 +148,6 @@ func (s *Store) reach(want meta) error {
 }
 
 func (s *Store) fillKeys(b []byte) (n uint64, err error) {
-	s.filledBytes += int64(len(b))
-	if endsRoomStep(s.filledBytes, int64(len(b))) && !s.db.hasRoomForKeys(s.filledBytes) {
-		return 0, errNoIndexRoom
-	}
 	for d := (base.Decoder{Rest: b}); len(d.Rest) > 0; n++ {
 		key, value := d.Block(), d.Block()
 		if d.Bad {

@@ -3,7 +3,6 @@ package msgstore
 import (
 	"errors"
 	"fmt"
-	"math"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -33,8 +32,6 @@ func (db *DB) toFlush() int64 { return db.unflushed.Load() + db.flushing.Load() 
 // lastRoom is the room that commits leave, so that the server can start and remove a store.
 func (db *DB) lastRoom() int64 { return min(db.opts.MemTableSize/4, roomToOpen) }
 
-var errNoIndexRoom = fmt.Errorf("write index: %w", syscall.ENOSPC)
-
 // deletesPatience is the longest delay of awaitRoomForDeletes.
 const deletesPatience = 5 * time.Second
 
@@ -58,7 +55,7 @@ func (s *Store) awaitRoomForDeletes() error {
 		}
 		if waited >= deletesPatience {
 			if disk, err := db.opts.FS.GetDiskUsage(db.opts.Dir); err == nil && disk.AvailBytes < uint64(need) {
-				return errNoIndexRoom
+				return fmt.Errorf("write index: %w", syscall.ENOSPC)
 			}
 			break
 		}
@@ -81,14 +78,10 @@ func (db *DB) checkFlushRoom() error {
 			return nil
 		}
 		if base.SystemClock.Now().Sub(*at) >= giveBackTime || !base.Sleep(base.SystemClock, roomPause, db.closing) {
-			return errNoIndexRoom
+			return fmt.Errorf("write index: %w", syscall.ENOSPC)
 		}
 	}
 }
-
-// hasRoomForKeys reports whether more bytes of a snapshot's keys leave as much room as a large
-// rewrite must. They come in order and may need no compaction, so checkFlushRoom is not enough.
-func (db *DB) hasRoomForKeys(more int64) bool { return db.hasRoom(math.MaxInt32, db.toFlush()+more) }
 
 // holdsCommits reports whether commits must wait for the end of a pause, because much was flushed
 // during it. Pebble compacts the overlapping tables of level 0 all at once. If a purge ran on, its
@@ -152,11 +145,8 @@ func (c *compactions) cancel() error {
 // compactionCategory is Pebble's category for the files that a compaction writes.
 const compactionCategory = "pebble-compaction"
 
-// roomStep is how many bytes are written between two looks at the free space.
+// roomStep is how many bytes compactions write between two looks at the free space.
 const roomStep = 128 << 10
-
-// endsRoomStep reports whether such a look is due, after the last bytes of a total.
-func endsRoomStep(total, last int64) bool { return (total-last)/roomStep != total/roomStep }
 
 // compactedFile is a table that a compaction writes.
 type compactedFile struct {
@@ -177,7 +167,7 @@ func (fs indexFS) createCompacted(name string) (vfs.File, error) {
 
 func (f compactedFile) Write(b []byte) (int, error) {
 	c, more := &f.db.compactions, int64(len(b))
-	if total := c.written.Add(more); endsRoomStep(total, more) && !f.db.hasRoom(total-more, more) {
+	if taken := c.written.Add(more) - more; taken/roomStep != (taken+more)/roomStep && !f.db.hasRoom(taken, more) {
 		return 0, c.cancel()
 	}
 	n, err := f.File.Write(b)

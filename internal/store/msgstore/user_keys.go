@@ -11,7 +11,6 @@ type userKeys struct {
 	prefix      []byte              // of the store's keys in the index
 	changedKeys map[string]keyValue // since the last Commit
 	unsetBytes  int64               // the length of the keys that were removed since then
-	filledBytes int64               // the size of the keys that came from a snapshot since then
 	scratch     []byte
 	// loaded has the store's committed keys until ForgetKeys or the first Commit. If it is nil,
 	// they are read from the index.
@@ -126,5 +125,5 @@ func (u *userKeys) writeKeys(b batch) {
 		}
 	}
 	clear(u.changedKeys)
-	u.loaded, u.unsetBytes, u.filledBytes = nil, 0, 0
+	u.loaded, u.unsetBytes = nil, 0
 }
