@@ -39,9 +39,9 @@ func TestApplyShowsAsksAndChanges(t *testing.T) {
 		s := startConfigured(t, t.TempDir(), "", `GONE {}, S { max_bytes: 100MB, max_age: "7d", metadata { a: 1, b: 2 }, consumer_limits { max_ack_pending: 9 }
 			consumers { c { filter_subject: S, max_deliver: 3, metadata { weir.retry_after: "1s" } } } } }, key_value { kv { history: 5 }`)
 		s.publish("S", 3, "order")
-		file := s.declaring(`DEAD { max_age: "48h" }, S { max_bytes: 1024MB, metadata { b: null }, consumer_limits { max_ack_pending: 10 }
+		file := s.declaring(`DEAD { max_age: "48h" }, S { max_bytes: 204800KB, metadata { b: null }, consumer_limits { max_ack_pending: 10 }
 			consumers { c { filter_subjects: [S, T], metadata { weir.dead_letter: DEAD } }, d {} } } }, key_value { kv { history: 10, compress: true, marker_ttl: "1h" }`)
-		plan := s.apply(nil, file+"--dry-run", 0, "+ create stream DEAD\n    max_age: 48h", "max_bytes: 100MB -> 1024MB", `metadata b: "2" -> not set`,
+		plan := s.apply(nil, file+"--dry-run", 0, "+ create stream DEAD\n    max_age: 48h", "max_bytes: 100MB -> 204800KB", `metadata b: "2" -> not set`,
 			"~ change bucket kv", "history: 5 -> 10", "compress: false -> true", "2 to create, 3 to change.")
 		if out := s.apply(strings.NewReader("n\n"), file, 1, plan, "nothing was changed"); strings.Contains(out, "delete messages") {
 			t.Errorf("no limit is lowered:\n%s", out)
