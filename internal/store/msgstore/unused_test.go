@@ -93,7 +93,7 @@ func TestUnusedPayloadsSurviveCrashes(t *testing.T) {
 	}
 	for seed := range basetest.Rounds(1) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			if testSharedCrashes(t, uint64(seed), plainFS, step, 8, basetest.OneIn(12)) == 0 {
+			if testSharedCrashes(t, uint64(seed), plainFS, step, basetest.Size(8, 20), basetest.OneIn(12)) == 0 {
 				t.Error("no payload file was given up")
 			}
 		})
