@@ -90,7 +90,8 @@ func (c *Copies) flush(node base.NodeID) {
 		}
 		for id, w := range changes {
 			close(w.done)
-			if err != nil {
+			// SendWhole makes flush run again, even after it has returned.
+			if err != nil && c.cfg.Context.Err() == nil {
 				c.SendWhole(node, id)
 			}
 		}
