@@ -33,32 +33,34 @@ func (c *Coalescer) IsAsked() bool { return c.asked.Load() > 1 }
 
 // Coalescers is a Coalescer for each key.
 type Coalescers[K comparable] struct {
-	mu    sync.Mutex
-	again map[K]bool // has each running key; true if another run was requested
+	mu   sync.Mutex
+	next map[K]func() // has each running key; nil unless another run was requested
 }
 
-// Run is Coalescer.Run for a key.
+// Run is Coalescer.Run for a key, except that the next run calls the latest request's do. An
+// earlier one may refer to something that has been replaced, such as a closed store.
 func (c *Coalescers[K]) Run(spawn func(func()), key K, do func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	_, runs := c.again[key]
-	Put(&c.again, key, runs)
-	if !runs {
-		spawn(func() {
-			for again := true; again; again = c.continues(key) {
-				do()
-			}
-		})
+	if _, runs := c.next[key]; runs {
+		c.next[key] = do
+		return
 	}
+	Put(&c.next, key, nil)
+	spawn(func() {
+		for do := do; do != nil; do = c.takeNext(key) {
+			do()
+		}
+	})
 }
 
-func (c *Coalescers[K]) continues(key K) bool {
+func (c *Coalescers[K]) takeNext(key K) func() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	again := c.again[key]
-	c.again[key] = false
-	if !again {
-		delete(c.again, key)
+	do := c.next[key]
+	c.next[key] = nil
+	if do == nil {
+		delete(c.next, key)
 	}
-	return again
+	return do
 }

@@ -1,6 +1,7 @@
 package base
 
 import (
+	"slices"
 	"sync"
 	"testing"
 )
@@ -33,5 +34,25 @@ func TestCoalescerRunsOnceMoreForAllWhoAskedMeanwhile(t *testing.T) {
 	running.Wait()
 	if runs != 3 {
 		t.Fatalf("after it was idle: %d runs", runs)
+	}
+}
+
+func TestCoalescersRunTheLatestRequestOfEachKey(t *testing.T) {
+	var (
+		c       Coalescers[byte]
+		spawned []func()
+		ran     []string
+	)
+	for _, requests := range [][]string{{"a1", "a2", "b1", "a3"}, {"a4"}} {
+		for _, name := range requests {
+			c.Run(func(f func()) { spawned = append(spawned, f) }, name[0], func() { ran = append(ran, name) })
+		}
+		for _, f := range spawned {
+			f()
+		}
+		spawned = nil
+	}
+	if want := []string{"a1", "a3", "b1", "a4"}; !slices.Equal(ran, want) {
+		t.Errorf("%v ran, want %v", ran, want)
 	}
 }
