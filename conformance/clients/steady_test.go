@@ -69,7 +69,7 @@ var outages = []outage{
 	}},
 	{"restart of all", "n1", func(s *scene) {
 		// Clients reconnect to the last server before it stops.
-		s.allowBackoffWithoutMajority("go-watcher", "javascript-watcher", "java-watcher", "python-watcher", "c-watcher")
+		s.allowBackoffWithoutMajority("go-watcher", "java-watcher", "python-watcher")
 		s.stopAllAndStart()
 	}},
 	{"restart of a single server", single, func(s *scene) {
