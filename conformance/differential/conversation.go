@@ -113,6 +113,9 @@ func acceptedTalk(steps []*step, d difference) bool {
 		// nats-server does not answer for a missing consumer, and its ack floor, from which a reset
 		// begins, may differ.
 		return d.nats == none && strings.Contains(d.weir, "not found") || field == "reset_seq"
+	case strings.HasPrefix(s.subject, "$JS.API.CONSUMER.UNPIN."):
+		// A cluster of nats-server may answer twice that the consumer is missing.
+		return d.place() == "[1]" && d.weir == none && strings.Contains(d.nats, "consumer not found")
 	case strings.HasPrefix(s.subject, "@"):
 		// An ack from before a reset, or for a consumer of the same name, may have no answer.
 		return (d.weir == none || d.nats == none) && (follows("RESET.") || follows("DELETE."))
