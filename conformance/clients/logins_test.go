@@ -34,6 +34,10 @@ type keys struct {
 // in.
 const expiry = 15 * time.Second
 
+// timeToSign is for the servers that ask for a signature. On a busy machine, the JavaScript client
+// may need more than the default of two seconds for its login.
+const timeToSign = "authorization { timeout: 10 }\n"
+
 // startLogins starts a server for each way to log in.
 func startLogins(ctx context.Context, t *testing.T, bin string) site {
 	t.Helper()
@@ -51,13 +55,13 @@ func startLogins(ctx context.Context, t *testing.T, bin string) site {
 `, k.nkey)
 	s := site{env: []string{"LOGINS=" + k.dir, "NKEY=" + k.nkey, "NODE_EXTRA_CA_CERTS=" + filepath.Join(k.dir, "ca.pem")}}
 	for name, config := range map[string]string{
-		"users":    users + "websocket { listen: \"127.0.0.1:{mqtt}\", no_tls: true }\n",
+		"users":    users + timeToSign + "websocket { listen: \"127.0.0.1:{mqtt}\", no_tls: true }\n",
 		"token":    `authorization { token: "a token" }`,
 		"tls":      fmt.Sprintf("tls { %s, verify: true }", k.certs.Files),
 		"map":      fmt.Sprintf("tls { %s, verify_and_map: true }\nauthorization { users: [ { user: app } ] }", k.certs.Files),
 		"wss":      fmt.Sprintf("websocket { listen: \"127.0.0.1:{mqtt}\", tls { %s } }", k.certs.Files),
 		"first":    fmt.Sprintf("tls { %s, handshake_first: true }", k.certs.Files),
-		"operator": k.operator,
+		"operator": k.operator + timeToSign,
 		"limits":   "max_connections: 2\nmax_payload: 1000\nmax_subscriptions: 3\n",
 	} {
 		c := procs.Run(ctx, t, procs.Spec{Bin: bin, Nodes: 1, Extra: config})
