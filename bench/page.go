@@ -130,7 +130,7 @@ func (p *page) render() (text, table []byte, err error) {
 	return whole.Bytes(), readme.Bytes(), err
 }
 
-// The lengths of the page's rows. With them a run takes about twenty minutes on two cores.
+// The lengths of the page's rows. With them a run takes about half an hour on two cores.
 const (
 	pageLength = 2 * time.Second
 	pageSteady = 10 * time.Second
