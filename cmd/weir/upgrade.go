@@ -107,7 +107,7 @@ func describeNewestFormat(u *api.Upgrade, asked string) string {
 	case isSilent || len(releases) == 0:
 		text = "Some servers do not answer."
 	case u.BackTo == "":
-		return "All servers run " + visibleWord(releases[0]) + ". They cannot go back to a release before it."
+		return text + " All servers run " + visibleWord(releases[0]) + ".\nThey cannot go back to a release before it."
 	}
 	if backTo == "" {
 		return text + "\nTo see how far the servers can go back, name one of them with --server."

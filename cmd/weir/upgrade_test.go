@@ -77,7 +77,7 @@ func TestUpgradeIsFinishedByCommand(t *testing.T) {
 			t.Errorf("a new format before the finish: %v", err)
 		}
 
-		o.want("upgrade finish", 0, "The upgrade is finished", "can still go back to "+base.PreviousRelease)
+		o.want("upgrade finish", 0, "The upgrade is finished", "cannot go back")
 		o.wantLayout(base.Format)
 		o.Until("the stream uses the new format", func() bool { return level() == groupstate.FineLossesLevel })
 		time.Sleep(10 * time.Second)

@@ -4,12 +4,12 @@ import "runtime/debug"
 
 // Version is the release of Weir. Clients see the level of the protocol instead, which is a version
 // of nats-server.
-const Version = "0.8.0"
+const Version = "0.9.0"
 
 // Protocol is the version of everything that the servers of a cluster send each other: frames,
 // calls, and the commands in the logs of streams. Each release that adds to them has the next
 // number. A server uses an addition only towards servers whose Protocol has it.
-const Protocol = 9
+const Protocol = 10
 
 // OldestProtocol is the Protocol of the release OldestPeer. Servers with a lower Protocol cannot
 // join the cluster.
@@ -19,16 +19,27 @@ const (
 )
 
 // Format is the version of everything that a server stores: its files, its logs and its backups.
-// It is the Protocol of the last release that stored something in a new way. Format 7 has
+// Each release that stores something in a new way has the next number. Format 7 has
 // meta.FormatRaise, and message stores that are merged in several commits. Format 8 keeps metadata
-// as it is declared, and an operator's alarms beside it.
-const Format = 8
+// as it is declared, and an operator's alarms beside it. In format 9, retention keeps a schedule
+// that is still planned.
+const Format = 9
+
+// FormatOf returns the highest Format of this program that a server with a Protocol knows. The two
+// numbers were equal up to 8. The meta state depends on the result, so it must never change for a
+// Protocol that was released.
+func FormatOf(protocol int) int {
+	if protocol >= 10 {
+		return 9
+	}
+	return min(protocol, 8)
+}
 
 // PreviousFormat is the Format of PreviousRelease. A cluster keeps its format until its upgrade is
 // finished, so that its servers can go back.
 const (
 	PreviousFormat  = 8
-	PreviousRelease = "0.7.0"
+	PreviousRelease = "0.8.0"
 )
 
 // OldestLayout is the Format of OldestPeer. Servers go back no further than to that release, so a

@@ -67,7 +67,7 @@ func (m *Member) ownRelease() memberRelease {
 		version = base.OldestPeer
 	}
 	return memberRelease{
-		Version: version, Format: min(base.Format, m.cfg.Protocol), Layout: m.cfg.Stores.Layout(),
+		Version: version, Format: base.FormatOf(m.cfg.Protocol), Layout: m.cfg.Stores.Layout(),
 		Ran: time.Duration(m.runTime.Load()), FinishAfter: m.cfg.Server.FinishUpgradeAfter(),
 	}
 }

@@ -59,7 +59,7 @@ func (env *Services) mayStore(level int) error {
 
 func (env *Services) understands(node base.NodeID, level int) error {
 	switch known := env.Peers.Protocol(node); {
-	case known >= level || known < 0 && level <= base.OldestProtocol || node == env.Self:
+	case base.FormatOf(max(known, base.OldestProtocol)) >= level || node == env.Self:
 		return nil
 	case known < 0:
 		return fmt.Errorf("server %s %w", env.Meta.NodeName(node), errUnknownLevel)

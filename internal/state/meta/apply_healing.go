@@ -100,12 +100,12 @@ func (t *transition) noteUpgraded(upgraded []base.NodeID) {
 }
 
 // IsTooOld reports whether admitVersion refuses a linked node with that base.Protocol.
-func (s *State) IsTooOld(protocol int) bool { return protocol < s.format }
+func (s *State) IsTooOld(protocol int) bool { return base.FormatOf(protocol) < s.format }
 
 // admitVersion checks the version of a node that becomes a member.
 func (t *transition) admitVersion(c *NodeJoin) *apierr.Error {
 	switch {
-	case c.Protocol < t.format:
+	case t.IsTooOld(c.Protocol):
 		return apierr.WeirUpgradeFinished(c.Name)
 	case c.Protocol >= healingProtocol:
 	case t.healing.Used:
