@@ -65,6 +65,9 @@ func (s *Stream) reconcileStep() (done bool, err error) {
 	if err := s.leaveGap(ctx); err != nil {
 		return false, err
 	}
+	if err := s.keepJobs(a); err != nil {
+		return false, err
+	}
 	if err := s.beginCountingLosses(); err != nil {
 		return false, err
 	}
@@ -100,6 +103,9 @@ func (s *Stream) putConfig(ctx context.Context, a *meta.Assignment) error {
 	case !exists:
 		return s.proposeOK(ctx, &groupstate.Init{Config: *a.Config, Created: a.Created, Account: a.Account})
 	case !equal:
+		if err := s.keepJobs(a); err != nil { // a change of retention deletes at once
+			return err
+		}
 		return s.proposeOK(ctx, &groupstate.Update{Time: s.env.Clocks.Stamping().Now().UnixNano(), Config: *a.Config, Keep: s.sourcesToKeep(a.Config)})
 	}
 	return nil

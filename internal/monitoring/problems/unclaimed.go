@@ -15,6 +15,9 @@ type Unclaimed struct {
 	// Schedules counts those that limits have deleted before they were due.
 	Schedules    uint64
 	LastSchedule time.Time
+	// UnsafeForSchedules is a subject on which retention deletes schedules until the upgrade is
+	// finished, or is empty.
+	UnsafeForSchedules string
 	// Waiting counts the messages without a consumer. Oldest is when the first of them was stored.
 	// Subject is its subject, if other messages may have a consumer.
 	Waiting   uint64
@@ -61,13 +64,7 @@ func (s *search) unclaimed(st *Stream) {
 		}
 		s.add(p.unlessMaySkip())
 	}
-	if u.Schedules > 0 && !u.MaySkip && s.now.Sub(u.LastSchedule) < LostTime {
-		s.add(Problem{
-			Kind: SchedulesLost, Severity: Critical, Subject: name, Since: u.LastSchedule, Title: "Stream " + st.Name + " has lost " + counted(u.Schedules, "schedule", "schedules"),
-			Cause:  "max_age or another limit deleted them before they were due, so their jobs do not run.",
-			Action: "Raise the limit, and publish the schedules again.",
-		}.unlessMaySkip())
-	}
+	s.schedules(u, name)
 	waited := s.now.Sub(u.Oldest)
 	if u.Waiting == 0 || !u.IsOverdue(waited) {
 		return
@@ -89,4 +86,27 @@ func (s *search) unclaimed(st *Stream) {
 		p.Severity = Critical
 	}
 	s.add(p)
+}
+
+// schedules finds the schedules that a stream deletes before they are due.
+func (s *search) schedules(u *Unclaimed, name Subject) {
+	if u.Schedules > 0 && !u.MaySkip && s.now.Sub(u.LastSchedule) < LostTime {
+		s.add(Problem{
+			Kind: SchedulesLost, Severity: Critical, Subject: name, Since: u.LastSchedule, Title: "Stream " + name.Stream + " has lost " + counted(u.Schedules, "schedule", "schedules"),
+			Cause:  "max_age or another limit deleted them before they were due, so their jobs do not run.",
+			Action: "Raise the limit, and publish the schedules again.",
+		}.unlessMaySkip())
+	}
+	if u.UnsafeForSchedules == "" {
+		return
+	}
+	cause := "A mirror or source reads " + u.UnsafeForSchedules + ", and the queue deletes each schedule that it has copied."
+	if u.Config.Retention == api.InterestRetention {
+		cause = "With interest retention, it deletes a schedule on " + u.UnsafeForSchedules + " if no consumer holds it."
+	}
+	s.add(Problem{
+		Kind: SchedulesAtRisk, Severity: Warning, Subject: name, Title: "Stream " + name.Stream + " deletes schedules until the upgrade is finished",
+		Cause:  cause + " Such delayed and repeated jobs do not run.",
+		Action: `Upgrade all servers and run "weir upgrade finish". Then publish the missing schedules again.`,
+	})
 }

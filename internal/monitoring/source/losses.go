@@ -73,11 +73,13 @@ func timeOf(ns int64) time.Time {
 func unclaimed(st *replica.Stream, now time.Time) *problems.Unclaimed {
 	cfg, store := st.Assignment().Config, st.Store().Reader()
 	var u groupstate.Unclaimed
-	consumers := 0
-	st.View(func(m *groupstate.Machine) { u, consumers = m.Unclaimed(), m.NumConsumers() })
+	consumers, unsafe := 0, ""
+	st.View(func(m *groupstate.Machine) {
+		u, consumers, unsafe = m.Unclaimed(), m.NumConsumers(), m.UnsafeForSchedules()
+	})
 	a, _ := streamAlarms(cfg)
 	out := problems.Unclaimed{
-		Config: cfg, MaySkip: a.MaySkip, MaxWait: a.MaxWait, Missing: u.Missing, Inactive: u.Inactive,
+		Config: cfg, MaySkip: a.MaySkip, MaxWait: a.MaxWait, Missing: u.Missing, Inactive: u.Inactive, UnsafeForSchedules: unsafe,
 		Dropped: u.Dropped.N, LastDropped: timeOf(u.Dropped.Time), Schedules: u.Schedules.N, LastSchedule: timeOf(u.Schedules.Time),
 	}
 	switch state := store.State(); {
@@ -94,7 +96,7 @@ func unclaimed(st *replica.Stream, now time.Time) *problems.Unclaimed {
 		found := st.Unmatched()
 		out.Waiting, out.MayBeMore, out.Subject, out.Oldest = found.Count, found.More, found.Subject, timeOf(found.Time)
 	}
-	if out.Dropped+out.Waiting+out.Schedules == 0 {
+	if out.Dropped+out.Waiting+out.Schedules == 0 && unsafe == "" {
 		return nil
 	}
 	return new(out)

@@ -25,6 +25,9 @@ func (m *Machine) through(c *consumer.Consumer, seq uint64) {
 			return
 		}
 	}
+	if !acknowledges(c) && m.keepsSchedule(seq) {
+		return
+	}
 	m.removeUnwanted(seq)
 }
 
@@ -100,7 +103,7 @@ func (m *Machine) finished(literal string, seq uint64) bool {
 		}
 		worked = worked || counts(c.Config) && seq > c.Refiltered
 	}
-	return worked
+	return worked && !m.keepsSchedule(seq)
 }
 
 // Matching returns the consumers whose filters match a subject. It does not keep literal, which may

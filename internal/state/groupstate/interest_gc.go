@@ -45,7 +45,7 @@ func (r *interestGC) join(other *interestGC) *interestGC {
 // with interest retention loses a consumer or filters, and when a work queue loses the consumer of
 // a mirror or source.
 func (m *Machine) releaseUnwanted(f subject.Filter, from uint64) {
-	if len(m.byID) == 0 {
+	if len(m.byID) == 0 && !m.mayKeepSchedules() {
 		m.endRelease()
 		m.stream.ReleaseAll()
 		return

@@ -217,6 +217,9 @@ func (s *Stream) IsPlanned(seq uint64) bool {
 	return is
 }
 
+// HasPlanned reports whether any message may be a schedule that is yet to fire.
+func (s *Stream) HasPlanned() bool { return s.schedules.active }
+
 // IsSchedule reports whether a message with these headers is a schedule, if its stream allows them.
 func IsSchedule(header []byte) bool { return len(headerValue(header, headerSchedule)) > 0 }
 

@@ -1,0 +1,154 @@
+package main
+
+import (
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"weir/internal/host/virtual/virtualtest"
+)
+
+// plan adds a job that is due in a minute, and one that is repeated every 40 seconds.
+func (s scene) plan() {
+	s.t.Helper()
+	for name, when := range map[string]jetstream.PublishOpt{
+		"once": jetstream.WithScheduleAt(time.Now().Add(time.Minute)), "often": jetstream.WithScheduleEvery(40 * time.Second),
+	} {
+		_, err := s.js.Publish(s.t.Context(), s.name+"."+name, nil, when, jetstream.WithScheduleTarget(s.name+".0"))
+		s.check(err)
+	}
+}
+
+// archive creates a mirror of the scene's stream.
+func (s scene) archive(filter string) {
+	s.t.Helper()
+	_, err := s.js.CreateStream(s.t.Context(), streamConfig{Name: s.name + "_COPY", Mirror: &jetstream.StreamSource{Name: s.name, FilterSubject: filter}})
+	s.check(err)
+}
+
+// stored returns how many messages a stream has.
+func (s *shop) stored(name string) uint64 {
+	s.t.Helper()
+	st, err := s.js.Stream(s.t.Context(), name)
+	s.check(err)
+	return st.CachedInfo().State.Msgs
+}
+
+// filter creates or updates the scene's consumer, which reads some subjects of the stream.
+func (s scene) filter(tokens ...string) jetstream.Consumer {
+	s.t.Helper()
+	cfg := consumerConfig{Durable: "c"}
+	for _, token := range tokens {
+		cfg.FilterSubjects = append(cfg.FilterSubjects, s.name+"."+token)
+	}
+	c, err := s.js.CreateOrUpdateConsumer(s.t.Context(), s.name, cfg)
+	s.check(err)
+	return c
+}
+
+func TestRetentionKeepsSchedules(t *testing.T) {
+	const queue, interest, limits = jetstream.WorkQueuePolicy, jetstream.InterestPolicy, jetstream.LimitsPolicy
+	rows := []struct {
+		name      string
+		retention jetstream.RetentionPolicy
+		play      func(scene)
+		jobs      uint64 // that the schedules add within 100 seconds
+	}{
+		{"MIRROR", queue, func(s scene) { s.archive("") }, 3},
+		{"SOURCE", queue, func(s scene) {
+			_, err := s.js.CreateStream(s.t.Context(), streamConfig{Name: "SOURCE_COPY", Sources: []*jetstream.StreamSource{{Name: s.name}}})
+			s.check(err)
+		}, 3},
+		{"INTEREST", interest, func(scene) {}, 3},
+		{"INTEREST_MIRROR", interest, func(s scene) { s.archive("") }, 3},
+		{"WATCHER", interest, func(s scene) {
+			c, err := s.js.CreateConsumer(s.t.Context(), s.name, consumerConfig{AckPolicy: jetstream.AckNonePolicy})
+			s.check(err)
+			s.take(c, 2, nil)
+		}, 3},
+		{"LAST_CONSUMER", interest, func(s scene) { s.check(s.js.DeleteConsumer(s.t.Context(), s.name, "c")) }, 3},
+		{"NARROWED", interest, func(s scene) { s.filter("*") }, 3},
+		{"FROM_LIMITS", limits, func(s scene) {
+			_, err := s.js.UpdateStream(s.t.Context(), streamConfig{Name: s.name, Subjects: []string{s.name + ".*"}, Replicas: 3, AllowMsgSchedules: true, Retention: interest})
+			s.check(err)
+		}, 3},
+		{"ACKED", queue, func(s scene) { s.take(s.filter("*"), 2, jetstream.Msg.Ack) }, 0},
+		{"ACKED_INTEREST", interest, func(s scene) { s.take(s.filter("*"), 2, jetstream.Msg.Ack) }, 0},
+	}
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startClusterShop(t)
+		var scenes []scene
+		for _, row := range rows {
+			x := s.scene(row.name, streamConfig{Retention: row.retention, AllowMsgSchedules: true})
+			x.filter("0")
+			x.plan()
+			row.play(x)
+			scenes = append(scenes, x)
+		}
+		time.Sleep(10 * time.Second)
+		for _, x := range scenes {
+			x.filter("0")
+		}
+		time.Sleep(90 * time.Second)
+		for i, row := range rows {
+			if n := scenes[i].filter("0").CachedInfo().NumPending; n != row.jobs {
+				t.Errorf("%s: %d jobs wait for the worker, want %d", row.name, n, row.jobs)
+			}
+		}
+	})
+}
+
+// A worker's ack ends a schedule, whether it comes before that of a mirror or after it.
+func TestAcknowledgedScheduleEndsBesideMirror(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startClusterShop(t)
+		jobs := s.scene("JOBS", streamConfig{Retention: jetstream.WorkQueuePolicy, AllowMsgSchedules: true})
+		c := jobs.filter("*")
+		jobs.archive("")
+		time.Sleep(5 * time.Second)
+		jobs.plan()
+		jobs.take(c, 1, jetstream.Msg.Ack)
+		time.Sleep(5 * time.Second)
+		jobs.take(c, 1, jetstream.Msg.Ack)
+		time.Sleep(5 * time.Second)
+		if n := s.stored("JOBS"); n != 0 {
+			t.Errorf("the queue has %d messages", n)
+		}
+	})
+}
+
+func TestSchedulesAreAtRiskUntilTheUpgradeIsFinished(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		o := startUpgrading(t, "false")
+		o.restartAs(2, 0)
+		s := &shop{t: t, cluster: o.Cluster, js: o.JS}
+		filters := map[string]string{"ALL": "", "JOBS": "JOBS.0"}
+		for _, name := range []string{"ALL", "JOBS", "PLAIN"} {
+			_, err := s.js.CreateStream(t.Context(), streamConfig{
+				Name: name, Subjects: []string{name + ".0", name + ".once", name + ".often"}, Replicas: 3, Retention: jetstream.WorkQueuePolicy, AllowMsgSchedules: true,
+			})
+			s.check(err)
+			scene{s, name}.filter("0")
+			if filter, ok := filters[name]; ok {
+				scene{s, name}.archive(filter)
+			}
+		}
+		s.scene("INTEREST", streamConfig{Retention: jetstream.InterestPolicy, AllowMsgSchedules: true}).filter("0")
+		time.Sleep(5 * time.Second)
+		s.wantProblem("ALL", "warning Stream ALL deletes schedules until the upgrade is finished. A mirror or source reads ALL.once")
+		s.wantProblem("INTEREST", "warning .* With interest retention")
+		s.wantNoProblem("JOBS")
+		s.wantNoProblem("PLAIN")
+
+		o.want("upgrade finish", 0, "The upgrade is finished")
+		time.Sleep(time.Second)
+		s.wantNoProblem("ALL")
+		s.wantNoProblem("INTEREST")
+		scene{s, "ALL"}.plan()
+		time.Sleep(10 * time.Second)
+		if queue, mirror := s.stored("ALL"), s.stored("ALL_COPY"); queue != 2 || mirror != 2 {
+			t.Errorf("the queue has %d schedules, and its mirror %d", queue, mirror)
+		}
+	})
+}
