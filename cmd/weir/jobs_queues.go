@@ -14,7 +14,8 @@ import (
 	"weir/internal/protocol/api"
 )
 
-// queueCounts says how a queue is doing.
+// queueCounts says how a queue is doing. If it has no Consumer, it counts the jobs of a work queue
+// that no consumer's filter matches.
 type queueCounts struct {
 	Stream   string `json:"stream"`
 	Consumer string `json:"consumer"`
@@ -64,7 +65,14 @@ func (c *jobsCommand) printQueues(list []queueCounts) error {
 		return nil
 	}
 	t := newTable(c.stdout)
-	t.row("STREAM", "CONSUMER", "WAITING", "DELAYED", "RUNNING", "RETRYING", "DEAD", "OLDEST", "LETTERS")
+	hasAbandoned := slices.ContainsFunc(list, func(q queueCounts) bool { return q.Abandoned > 0 })
+	row := func(cells ...any) {
+		if !hasAbandoned {
+			cells = cells[:len(cells)-1]
+		}
+		t.row(cells...)
+	}
+	row("STREAM", "CONSUMER", "WAITING", "DELAYED", "RUNNING", "RETRYING", "DEAD", "OLDEST", "LETTERS", "ABANDONED")
 	for _, q := range list {
 		name, delayed, dead, age, letters := q.Consumer, strconv.Itoa(q.Delayed), "", "", ""
 		if q.Paused {
@@ -79,9 +87,17 @@ func (c *jobsCommand) printQueues(list []queueCounts) error {
 		if q.Oldest != nil {
 			age = problems.Duration(clock.Now().Sub(*q.Oldest))
 		}
-		t.row(q.Stream, name, q.Waiting, delayed, q.Running, q.Retrying, dead, age, letters)
+		abandoned := fmt.Sprint(q.Abandoned)
+		if q.MoreAbandoned {
+			abandoned += "+"
+		}
+		row(q.Stream, name, q.Waiting, delayed, q.Running, q.Retrying, dead, age, letters, abandoned)
 	}
-	return t.Flush()
+	err := t.Flush()
+	if hasAbandoned {
+		fmt.Fprintln(c.stderr, "No consumer will deliver abandoned jobs. weir status says why, and what to do.")
+	}
+	return err
 }
 
 func (s *session) countQueues(stream string) ([]queueCounts, error) {
@@ -89,28 +105,46 @@ func (s *session) countQueues(stream string) ([]queueCounts, error) {
 	if len(missing) > 0 {
 		err = fmt.Errorf("no answer from %s", visibleWord(strings.Join(missing, ", ")))
 	}
-	if len(queues) == 0 {
+	if len(queues) == 0 && err != nil {
 		return nil, err
+	} else if len(queues) == 0 {
+		return s.countUnmatched(stream), nil
 	}
 	var info api.StreamInfo
 	if err := s.ask("STREAM.INFO."+stream, struct{}{}, &info); err != nil {
 		return nil, err
 	}
 	older := s.olderCounter(&info, queues)
+	isWorkQueue := info.Config.Retention == api.WorkQueueRetention
 	list, errs := make([]queueCounts, len(queues)), make([]error, len(queues))
 	base.Parallel(requestsAtOnce, len(queues), func(i int) {
 		q := queues[i]
 		list[i] = queueCounts{Stream: q.Stream, Consumer: q.Name, Paused: q.Paused, LetterSubject: q.letterSubject()}
-		errs[i] = cmp.Or(q.countUnfinished(&list[i], info.Config.AllowMsgSchedules, older), q.countDead(&list[i]))
+		hasOthers := info.Config.AllowMsgSchedules || isWorkQueue && info.State.Msgs > q.NumPending
+		errs[i] = cmp.Or(q.countUnfinished(&list[i], hasOthers, older), q.countDead(&list[i]))
 	})
 	if failure := cmp.Or(errs...); failure != nil {
 		return nil, failure
 	}
+	if isWorkQueue && info.State.Msgs > 0 {
+		list = append(list, s.countUnmatched(stream)...)
+	}
 	return list, err
 }
 
-// countUnfinished asks the server for the counts, and finds the oldest job.
-func (q *queue) countUnfinished(n *queueCounts, hasSchedules bool, older func(*queue) (*api.ConsumerPendingResponse, error)) error {
+// countUnmatched returns a row for the jobs of a work queue that no consumer's filter matches. It
+// returns none if there are no such jobs, or if the user may not ask.
+func (s *session) countUnmatched(stream string) []queueCounts {
+	var info api.StreamInfoResponse
+	if !s.askIfAllowed(s.login.apiSubject("STREAM.INFO."+stream), api.StreamInfoRequest{Count: true}, &info) || info.Abandoned == 0 {
+		return nil
+	}
+	return []queueCounts{{Stream: stream, JobCounts: api.JobCounts{AbandonedCount: info.AbandonedCount}}}
+}
+
+// countUnfinished asks the server for the counts, and finds the oldest job. hasOthers means that
+// there may be jobs that the consumer's info does not show.
+func (q *queue) countUnfinished(n *queueCounts, hasOthers bool, older func(*queue) (*api.ConsumerPendingResponse, error)) error {
 	// Jobs before the ack floor are finished, and the first one behind it is not.
 	from := q.Delivered.Stream + 1
 	if q.overtakes() {
@@ -118,7 +152,7 @@ func (q *queue) countUnfinished(n *queueCounts, hasSchedules bool, older func(*q
 	}
 	n.Waiting = q.NumPending
 	delivered := q.NumAckPending + q.Jobs.NumRetries()
-	if delivered > 0 || hasSchedules {
+	if delivered > 0 || hasOthers {
 		page, err := q.pending(api.ConsumerPendingRequest{Limit: 1, Count: true})
 		if errors.Is(err, errOlderServers) || (err == nil && page.Counts == nil) {
 			page, err = older(q)

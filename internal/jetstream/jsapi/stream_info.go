@@ -27,7 +27,7 @@ func (c *call) streamInfo() *apierr.Error {
 	if st == nil {
 		return wrong
 	}
-	if (req.DeletedDetails || subject.HasWildcard(req.SubjectsFilter)) && c.movesToScanners() {
+	if (req.DeletedDetails || req.Count || subject.HasWildcard(req.SubjectsFilter)) && c.movesToScanners() {
 		return nil
 	}
 	info := c.svc.describe(st)
@@ -42,6 +42,9 @@ func (c *call) streamInfo() *apierr.Error {
 	}
 	if err == nil && req.SubjectsFilter != "" {
 		doc.Paged, err = listSubjects(st, &info.State, req.SubjectsFilter, req.Offset)
+	}
+	if err == nil && req.Count {
+		doc.AbandonedCount, err = st.CountAbandoned("")
 	}
 	if err != nil {
 		return c.readFailed(st, err)

@@ -30,8 +30,10 @@ func (s *Stream) CountJobs(name string) (*api.JobCounts, error) {
 		return nil, nil
 	}
 	counts.Waiting = newPendingCounter(s.store.Reader()).Pending(place)
-	if !s.AppliedConfig().AllowMsgSchedules {
-		return &counts, nil
+	var err error
+	counts.AbandonedCount, err = s.CountAbandoned(name)
+	if err != nil || !s.AppliedConfig().AllowMsgSchedules {
+		return &counts, err
 	}
 	return &counts, s.countDelayed(place.filter, &counts)
 }

@@ -129,6 +129,7 @@ const (
 	CatchingUp       Kind = "catching_up"
 	Draining         Kind = "draining"
 
+	MessagesAbandoned Kind = "messages_abandoned"
 	ReloadFailed      Kind = "reload_failed"
 	ReplicasOffline   Kind = "replicas_offline"
 	ConfiguredMissing Kind = "configured_missing"
@@ -181,6 +182,7 @@ var kinds = []kindRules{
 	{MessagesGivenUp, 0, "%d consumers give up their messages"},
 	{MessagesLate, 0, "%d consumers are late"},
 	{NoConsumer, 0, "%d streams have messages without a consumer"},
+	{MessagesAbandoned, 0, "%d consumers will not deliver some of their messages"},
 	{SchedulesAtRisk, 0, "%d streams delete schedules until the upgrade is finished"},
 	{KeysBlocked, 0, "%d consumers have blocked keys"},
 	{ConsumerStalled, 0, "%d consumers are stalled"},
@@ -231,7 +233,7 @@ func (k Kind) rules() (kindRules, int) {
 func (k Kind) IsFlow() bool {
 	switch k {
 	case AccountFull, PublishesRefused, OriginLost, LettersNotStored, MessagesGivenUp, KeysBlocked, ConsumerStalled,
-		MessagesLost, MessagesDropped, MessagesLate, NoConsumer, SchedulesLost, OriginGap:
+		MessagesLost, MessagesDropped, MessagesLate, NoConsumer, MessagesAbandoned, SchedulesLost, OriginGap:
 		return true
 	}
 	return false

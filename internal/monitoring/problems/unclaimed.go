@@ -24,6 +24,10 @@ type Unclaimed struct {
 	MayBeMore bool
 	Oldest    time.Time
 	Subject   string
+	// Abandoned lists the consumers of a work queue that will not deliver some of their messages.
+	// MayBeMore holds for these, too.
+	Abandoned []Abandoned
+	IsCopied  bool // a mirror or source reads the stream
 	// Missing names the consumer that the stream has lost, if any. Inactive means that its inactive
 	// threshold has ended it.
 	Missing  string
@@ -36,9 +40,15 @@ type Unclaimed struct {
 // unclaimedTime is how long messages may wait for the first consumer of a work queue.
 const unclaimedTime = 30 * time.Second
 
-// IsOverdue reports whether a message has waited too long for a consumer.
-func (u *Unclaimed) IsOverdue(waited time.Duration) bool {
+// isOverdue reports whether a message has waited too long for a consumer.
+func (u *Unclaimed) isOverdue(waited time.Duration) bool {
 	return waited > cmp.Or(u.MaxWait, unclaimedTime)
+}
+
+// MayBeOverdue reports whether a message of a work queue is old enough to be a problem if no
+// consumer will deliver it.
+func (u *Unclaimed) MayBeOverdue(waited time.Duration) bool {
+	return waited > unclaimedTime || u.isOverdue(waited)
 }
 
 // unclaimed finds messages that are dropped, or pile up, for lack of a consumer.
@@ -65,8 +75,11 @@ func (s *search) unclaimed(st *Stream) {
 		s.add(p.unlessMaySkip())
 	}
 	s.schedules(u, name)
+	for _, a := range u.Abandoned {
+		s.add(a.problem(u, name, s.now))
+	}
 	waited := s.now.Sub(u.Oldest)
-	if u.Waiting == 0 || !u.IsOverdue(waited) {
+	if u.Waiting == 0 || !u.isOverdue(waited) {
 		return
 	}
 	p := Problem{

@@ -1,6 +1,8 @@
 package source
 
 import (
+	"maps"
+	"slices"
 	"time"
 
 	"weir/internal/jetstream/replica"
@@ -73,13 +75,13 @@ func timeOf(ns int64) time.Time {
 func unclaimed(st *replica.Stream, now time.Time) *problems.Unclaimed {
 	cfg, store := st.Assignment().Config, st.Store().Reader()
 	var u groupstate.Unclaimed
-	consumers, unsafe := 0, ""
+	consumers, unsafe, isCopied := 0, "", false
 	st.View(func(m *groupstate.Machine) {
-		u, consumers, unsafe = m.Unclaimed(), m.NumConsumers(), m.UnsafeForSchedules()
+		u, consumers, unsafe, isCopied = m.Unclaimed(), m.NumConsumers(), m.UnsafeForSchedules(), m.IsCopied()
 	})
 	a, _ := streamAlarms(cfg)
 	out := problems.Unclaimed{
-		Config: cfg, MaySkip: a.MaySkip, MaxWait: a.MaxWait, Missing: u.Missing, Inactive: u.Inactive, UnsafeForSchedules: unsafe,
+		Config: cfg, MaySkip: a.MaySkip, MaxWait: a.MaxWait, Missing: u.Missing, Inactive: u.Inactive, UnsafeForSchedules: unsafe, IsCopied: isCopied,
 		Dropped: u.Dropped.N, LastDropped: timeOf(u.Dropped.Time), Schedules: u.Schedules.N, LastSchedule: timeOf(u.Schedules.Time),
 	}
 	switch state := store.State(); {
@@ -92,14 +94,34 @@ func unclaimed(st *replica.Stream, now time.Time) *problems.Unclaimed {
 	case cfg.Retention != api.WorkQueueRetention || !groupstate.NeedsConsumers(cfg):
 	case consumers == 0 && !cfg.AllowMsgSchedules:
 		out.Waiting, out.Oldest = state.Msgs, timeOf(state.FirstTime)
-	case state.Msgs > 0 && out.IsOverdue(now.Sub(timeOf(state.FirstTime))):
-		found := st.Unmatched()
-		out.Waiting, out.MayBeMore, out.Subject, out.Oldest = found.Count, found.More, found.Subject, timeOf(found.Time)
+	case state.Msgs > 0 && out.MayBeOverdue(now.Sub(timeOf(state.FirstTime))):
+		addAbandoned(&out, st, a)
 	}
-	if out.Dropped+out.Waiting+out.Schedules == 0 && unsafe == "" {
+	if out.Dropped+out.Waiting+out.Schedules == 0 && unsafe == "" && out.Abandoned == nil {
 		return nil
 	}
 	return new(out)
+}
+
+// addAbandoned adds the messages of a work queue that no consumer will deliver, given the alarms of
+// the stream.
+func addAbandoned(out *problems.Unclaimed, st *replica.Stream, a consumer.Alarms) {
+	alarmsOf := func(cfg *api.ConsumerConfig) consumer.Alarms {
+		own, _ := a.With(consumer.DeclaredOf(cfg))
+		return own
+	}
+	found := st.Abandoned(func(cfg *api.ConsumerConfig) bool { return alarmsOf(cfg).MaySkip })
+	out.MayBeMore = found.More
+	for _, name := range slices.Sorted(maps.Keys(found.Of)) {
+		pile := found.Of[name]
+		if name == "" {
+			out.Waiting, out.Subject, out.Oldest = pile.Count, pile.Subject, timeOf(pile.Time)
+			continue
+		}
+		out.Abandoned = append(out.Abandoned, problems.Abandoned{
+			Consumer: name, Count: pile.Count, GivenUp: pile.GivenUp, Subject: pile.Subject, Oldest: timeOf(pile.Time), MaxWait: alarmsOf(pile.Config).MaxWait,
+		})
+	}
 }
 
 // originGaps lists the gaps of a stream that must not skip messages.

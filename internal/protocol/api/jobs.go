@@ -99,6 +99,14 @@ type JobCounts struct {
 	MoreDelayed bool `json:"more_delayed,omitempty"`
 	Running     int  `json:"running"`
 	Retrying    int  `json:"retrying"`
+	AbandonedCount
+}
+
+// AbandonedCount counts messages of a work queue that no consumer will deliver.
+type AbandonedCount struct {
+	Abandoned uint64 `json:"abandoned,omitempty"`
+	// MoreAbandoned means that the stream has more messages than were looked at.
+	MoreAbandoned bool `json:"more_abandoned,omitempty"`
 }
 
 // PendingMessage is a message that was delivered and is not finished.

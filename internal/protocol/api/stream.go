@@ -74,6 +74,8 @@ type StreamInfoRequest struct {
 	PagedRequest
 	DeletedDetails bool   `json:"deleted_details,omitempty"`
 	SubjectsFilter string `json:"subjects_filter,omitempty"`
+	// Count asks for the messages of a work queue that no consumer's filter matches.
+	Count bool `json:"count,omitempty"`
 }
 
 // StreamInfoResponse describes a stream. Paged refers to the subjects in its state, and is zero if
@@ -82,6 +84,7 @@ type StreamInfoResponse struct {
 	Response
 	Paged
 	*StreamInfo
+	AbandonedCount
 }
 
 // StreamNamesRequest filters by overlap with a subject.

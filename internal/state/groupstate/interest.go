@@ -20,7 +20,7 @@ func (m *Machine) through(c *consumer.Consumer, seq uint64) {
 	switch {
 	case retention == api.LimitsRetention:
 		return
-	case retention == api.InterestRetention || m.copied():
+	case retention == api.InterestRetention || m.IsCopied():
 		if m.wantedByOthers(c, seq) {
 			return
 		}
@@ -41,13 +41,13 @@ func (m *Machine) removeUnwanted(seq uint64) {
 	}
 }
 
-// copied reports whether mirrors or sources read the stream. In a work queue, only their consumers
+// IsCopied reports whether mirrors or sources read the stream. In a work queue, only their consumers
 // can share messages with other consumers.
-func (m *Machine) copied() bool { return len(m.byID) > m.counted }
+func (m *Machine) IsCopied() bool { return len(m.byID) > m.counted }
 
 // RemovesAcked reports whether the entry that acknowledges a message also removes it.
 func (m *Machine) RemovesAcked() bool {
-	return m.stream.Config().Retention == api.WorkQueueRetention && !m.copied()
+	return m.stream.Config().Retention == api.WorkQueueRetention && !m.IsCopied()
 }
 
 func (m *Machine) wantedByOthers(c *consumer.Consumer, seq uint64) bool {

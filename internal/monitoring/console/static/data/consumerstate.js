@@ -1,6 +1,6 @@
 // What the states of a consumer mean, for people.
 import { clockTime, count, due, duration, nanoseconds, plural, rate, time, visible } from "../lib/text.js";
-import { differencesOf, labelOf, levelOf } from "./problems.js";
+import { otherProblemsOf, labelOf, levelOf } from "./problems.js";
 
 // stateNames has the word for each state, and the colour that it usually has.
 export const stateNames = {
@@ -24,7 +24,7 @@ export const stalled = ["acks_full", "redelivering", "no_client"];
 // stateOf is the name of a consumer's state, with how long or until when.
 export function stateOf(c) {
   if (c.problem && stateNames[c.state]?.level === "ok") return c.problem.kind === "messages_given_up" ? stateNames.giving_up.name : labelOf(c.problem);
-  if (differs(c)) return labelOf(differencesOf(c)[0]);
+  if (hasOtherProblem(c)) return labelOf(otherProblemsOf(c)[0]);
   if (c.state === "no_client") return `no clients for ${duration(Date.now() - Date.parse(c.last_used))}`;
   if (c.state === "paused") return `paused until ${clockTime(c.pause_until)}`;
   if (c.state === "active" && keepsToRate(c)) return "keeps to its rate";
@@ -36,12 +36,12 @@ export function stateOf(c) {
 // is the stream's problem, and servers of other domains describe none.
 export function levelOfState(c) {
   if (c.problem) return levelOf(c.problem);
-  if (differs(c)) return "warn";
+  if (hasOtherProblem(c)) return levelOf(otherProblemsOf(c)[0]);
   const usual = stateNames[c.state]?.level;
   return usual === "ok" || c.state === "no_leader" || c.elsewhere ? usual : "idle";
 }
 
-const differs = (c) => stateNames[c.state]?.level === "ok" && differencesOf(c).length > 0;
+const hasOtherProblem = (c) => stateNames[c.state]?.level === "ok" && otherProblemsOf(c).length > 0;
 
 // allBusy explains messages that wait while clients have others, and no client asks for more.
 function allBusy(c, running) {

@@ -43,8 +43,9 @@ export const problemsOfServer = (name) => latest.filter((p) => p.server === name
 export const problemsOfStream = (account, name) => latest.filter((p) => p.account === account && p.stream === name && !p.consumer);
 export const problemsOfConsumers = (account, name) => latest.filter((p) => p.account === account && p.stream === name && p.consumer);
 
-// differencesOf lists how a consumer differs from the file. Its own status does not know that.
-export const differencesOf = (c) => problemsOfConsumers(c.account, c.stream).filter((p) => p.consumer === c.name && p.kind === "configured_differs");
+// otherProblemsOf lists the problems of a consumer that its own status does not know.
+export const otherProblemsOf = (c) => problemsOfConsumers(c.account, c.stream)
+  .filter((p) => p.consumer === c.name && ["configured_differs", "messages_abandoned"].includes(p.kind));
 
 export const levelOf = (problem) => problem.severity === "critical" ? "bad" : "warn";
 

@@ -10,7 +10,7 @@ import { loginOf } from "../data/ask.js";
 import { consumer } from "../data/consumers.js";
 import { numRetries, outlook, why } from "../data/consumerstate.js";
 import { options } from "../data/options.js";
-import { differencesOf } from "../data/problems.js";
+import { otherProblemsOf } from "../data/problems.js";
 import { trends } from "../data/trends.js";
 import { ConsumerState } from "./consumers.js";
 import { Backlogs, Counts, Due, Pending, jobCounts } from "./jobs.js";
@@ -45,7 +45,7 @@ export function Consumer({ session, account, stream, name }) {
       <span class="right row"><${Repair} session=${session} login=${login} of=${c} info=${info} done=${live.again} /></span></div>
     <${Problem} error=${live.error} />
     ${c.problem ? html`<${Problems} of=${[c.problem]}>${culprit && html`<a href=${to("messages", account, stream, { seq: culprit })}>Show the message</a>`}<//>` : html`<p class="why">${why(c, metadata, counts?.running)}</p>`}
-    <${Problems} of=${differencesOf(c)} />
+    <${Problems} of=${otherProblemsOf(c)} />
     <${Pace} of=${c} />
     ${counts && html`<${Counts} of=${counts} />`}
     <${Losses} of=${c} />

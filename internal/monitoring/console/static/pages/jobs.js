@@ -27,6 +27,7 @@ export async function jobCounts(session, login, c) {
 export const Counts = ({ of: n }) => html`<div class="cards counts">${[
   ["Waiting", count(n.waiting)], ["Delayed", `${count(n.delayed)}${n.more_delayed ? "+" : ""}`], ["Running", count(n.running)], ["Retrying", count(n.retrying)],
   ["Dead letters", n.dead === undefined ? undefined : count(n.dead)],
+  ...n.abandoned ? [["Abandoned", `${count(n.abandoned)}${n.more_abandoned ? "+" : ""}`]] : [],
 ].map(([title, value]) => html`<${Card} title=${title} value=${value} />`)}</div>`;
 
 // Backlogs shows the undelivered messages of each priority, and of the largest tenants.

@@ -1,0 +1,51 @@
+package problems
+
+import (
+	"time"
+
+	"weir/internal/protocol/api"
+)
+
+// Abandoned describes the messages of a work queue that match the filter of a consumer, but that it
+// will not deliver.
+type Abandoned struct {
+	Consumer string
+	Count    uint64
+	GivenUp  uint64 // how many of them have reached max_deliver; the consumer has skipped the others
+	// Subject and Oldest are the subject of the first message, and when it was stored.
+	Subject string
+	Oldest  time.Time
+	MaxWait time.Duration
+}
+
+func (a Abandoned) problem(u *Unclaimed, name Subject, now time.Time) Problem {
+	name.Consumer = a.Consumer
+	waited, atLeast := now.Sub(a.Oldest), ""
+	if u.MayBeMore {
+		atLeast = "at least "
+	}
+	p := Problem{
+		Kind: MessagesAbandoned, Severity: Warning, Subject: name,
+		Title: "Consumer " + a.Consumer + " on " + name.Stream + " will not deliver " + atLeast + counted(a.Count, "message", "messages"),
+		Cause: "The oldest is on " + a.Subject + ", and has been in the work queue for " + Duration(waited) + ".",
+	}
+	if n := a.Count - a.GivenUp; n > 0 {
+		p.Cause += " The consumer passed " + number(n) + " before its filter matched them, or by a reset."
+	}
+	if a.GivenUp > 0 {
+		p.Cause += " " + number(a.GivenUp) + " reached max_deliver without a dead letter."
+	}
+	if a.MaxWait > 0 && waited > a.MaxWait {
+		p.Severity = Critical
+	}
+	p.Action = "If they are not needed, delete them or set weir.may_skip. A reset delivers them, and all other stored messages of the consumer: " +
+		"those that workers have now may run twice, and failed ones lose their wait and their count of attempts."
+	if u.IsCopied {
+		p.Action += " Finished messages that a mirror or source has not copied yet run again."
+	}
+	p.Action += " Reset the consumer to the start of the queue."
+	if isPrintable(name.Stream + a.Consumer) {
+		p.Command = requestCommand(api.Prefix+"CONSUMER.RESET."+name.Stream+"."+a.Consumer, `{"seq":1}`)
+	}
+	return p
+}
