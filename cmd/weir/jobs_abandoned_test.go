@@ -1,6 +1,8 @@
 package main
 
 import (
+	"cmp"
+	"fmt"
 	"regexp"
 	"strings"
 	"testing"
@@ -84,4 +86,88 @@ func TestJobsThatWereGivenUpStayAProblem(t *testing.T) {
 		s.sendAdvice(p)
 		jobs.take(c, 2, jetstream.Msg.Ack)
 	})
+}
+
+// A mirror or source takes the messages that no worker reads. That is a problem for an archive of
+// jobs, and the purpose of other copies.
+func TestJobsThatOnlyACopyGets(t *testing.T) {
+	const toNoWorker = "warning Work queue .* has given 2 messages to no worker"
+	rows := []struct {
+		name   string
+		play   func(scene)
+		stored uint64
+		says   string
+	}{
+		{"FORWARDED", func(s scene) { s.archive(""); s.send(4) }, 0, ""},
+		{"HALF_FORWARDED", func(s scene) { s.filter("0"); s.archive(s.name + ".1"); s.send(4) }, 2, ""},
+		{"NEW_KIND", func(s scene) { s.filter("0"); s.archive(""); s.send(4) }, 2, toNoWorker},
+		{"RECREATED", func(s scene) {
+			s.filter("*")
+			s.archive("")
+			time.Sleep(5 * time.Second)
+			s.check(s.js.DeleteConsumer(s.t.Context(), s.name, "c"))
+			s.send(2)
+			time.Sleep(5 * time.Second)
+			s.filter("*")
+		}, 0, toNoWorker},
+		{"REPLACED", func(s scene) {
+			s.filter("*")
+			s.check(s.js.DeleteConsumer(s.t.Context(), s.name, "c"))
+			s.archive(s.name + ".*")
+			s.send(2)
+		}, 0, toNoWorker},
+		{"SKIPPED", func(s scene) {
+			s.send(5)
+			s.take(s.filter("0"), 3, jetstream.Msg.Ack)
+			s.filter("*")
+			s.archive("")
+		}, 2, "will not deliver 2 messages"},
+		{"DONE_BEFORE_COPIED", func(s scene) {
+			s.send(1)
+			c := s.filter("0")
+			s.archive("")
+			time.Sleep(5 * time.Second)
+			s.pauseCopy(20 * time.Second)
+			s.send(1)
+			s.take(c, 2, jetstream.Msg.Ack)
+			s.filter("*")
+		}, 0, ""},
+	}
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startClusterShop(t)
+		for _, row := range rows {
+			row.play(s.scene(row.name, streamConfig{Retention: jetstream.WorkQueuePolicy}))
+		}
+		time.Sleep(35 * time.Second)
+		s.cluster.Shutdown()
+		s.cluster.StartAll()
+		_, s.js = s.cluster.Connect(0)
+		time.Sleep(10 * time.Second)
+		found := s.problems(0)
+		for _, row := range rows {
+			says := ""
+			for _, p := range found[row.name] {
+				if p.Kind != problems.ConsumerUnused {
+					says += fmt.Sprint(p.Severity, " ", p.Title)
+				}
+			}
+			if n := s.stored(row.name); n != row.stored || !regexp.MustCompile(cmp.Or(row.says, "^$")).MatchString(says) {
+				t.Errorf("%s has %d messages and the problems %q, want %d and %q", row.name, n, says, row.stored, row.says)
+			}
+		}
+	})
+}
+
+// pauseCopy keeps the mirror of the scene's stream from reading it for some time.
+func (s scene) pauseCopy(d time.Duration) {
+	st, err := s.js.Stream(s.t.Context(), s.name)
+	s.check(err)
+	for name := range st.ConsumerNames(s.t.Context()).Name() {
+		if name != "c" {
+			_, err := st.PauseConsumer(s.t.Context(), name, time.Now().Add(d))
+			s.check(err)
+			return
+		}
+	}
+	s.t.Fatal("the mirror has no consumer")
 }

@@ -15,7 +15,7 @@ func (c *call) consumerDelete() *apierr.Error {
 	if st.AcksDelete() { // otherwise a message that the client has just acknowledged could stay
 		st.SyncAll(c.svc.ctx, []string{c.consumer()})
 	}
-	cmd := &groupstate.ConsumerDelete{Name: c.consumer()}
+	cmd := &groupstate.ConsumerDelete{Name: c.consumer(), Time: c.svc.cfg.Clock.Now().UnixNano()}
 	st.View(func(m *groupstate.Machine) {
 		x := m.Consumer(cmd.Name)
 		cmd.Volatile = x != nil && consumer.IsVolatile(x.Config)

@@ -12,6 +12,9 @@ type Unclaimed struct {
 	Config      *api.StreamConfig // read-only
 	Dropped     uint64
 	LastDropped time.Time
+	// OnlyCopied counts the jobs that have left a work queue for a mirror or source, without a worker.
+	OnlyCopied uint64
+	LastCopied time.Time
 	// Schedules counts those that limits have deleted before they were due.
 	Schedules    uint64
 	LastSchedule time.Time
@@ -73,6 +76,14 @@ func (s *search) unclaimed(st *Stream) {
 			p.Severity = Warning
 		}
 		s.add(p.unlessMaySkip())
+	}
+	if u.OnlyCopied > 0 && !u.MaySkip && s.now.Sub(u.LastCopied) < LostTime {
+		s.add(Problem{
+			Kind: MessagesDropped, Severity: Warning, Subject: name, Since: u.LastCopied,
+			Title:  "Work queue " + st.Name + " has given " + counted(u.OnlyCopied, "message", "messages") + " to no worker",
+			Cause:  "Only a mirror or source read their subjects, so the queue deleted them once they were copied." + missing,
+			Action: create + " Then publish them again from the copy.",
+		}.unlessMaySkip())
 	}
 	s.schedules(u, name)
 	for _, a := range u.Abandoned {

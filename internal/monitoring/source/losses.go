@@ -83,6 +83,7 @@ func unclaimed(st *replica.Stream, now time.Time) *problems.Unclaimed {
 	out := problems.Unclaimed{
 		Config: cfg, MaySkip: a.MaySkip, MaxWait: a.MaxWait, Missing: u.Missing, Inactive: u.Inactive, UnsafeForSchedules: unsafe, IsCopied: isCopied,
 		Dropped: u.Dropped.N, LastDropped: timeOf(u.Dropped.Time), Schedules: u.Schedules.N, LastSchedule: timeOf(u.Schedules.Time),
+		OnlyCopied: u.OnlyCopied.N, LastCopied: timeOf(u.OnlyCopied.Time),
 	}
 	switch state := store.State(); {
 	case u.Ended.IsAwaited(now.UnixNano()), now.Sub(timeOf(u.Ended.Time)) < problems.LostTime:
@@ -97,7 +98,7 @@ func unclaimed(st *replica.Stream, now time.Time) *problems.Unclaimed {
 	case state.Msgs > 0 && out.MayBeOverdue(now.Sub(timeOf(state.FirstTime))):
 		addAbandoned(&out, st, a)
 	}
-	if out.Dropped+out.Waiting+out.Schedules == 0 && unsafe == "" && out.Abandoned == nil {
+	if out.Dropped+out.OnlyCopied+out.Waiting+out.Schedules == 0 && unsafe == "" && out.Abandoned == nil {
 		return nil
 	}
 	return new(out)

@@ -174,7 +174,8 @@ type ConsumerDelete struct {
 	Name     string `json:"name"`
 	ID       uint64 `json:"id,omitempty"`
 	Epoch    uint64 `json:"epoch,omitempty"`
-	// Time is set for an idle consumer, in Unix nanoseconds. It has no effect below LossesLevel.
+	// Time is set if a client or idleness ends the consumer, in Unix nanoseconds. It has no effect
+	// below LossesLevel.
 	Time int64 `json:"time,omitempty"`
 }
 

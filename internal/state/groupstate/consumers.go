@@ -145,6 +145,9 @@ func (a *applier) reconfigure(c *consumer.Consumer, cfg api.ConsumerConfig, newE
 	c.Update(cfg, newEpoch)
 	if !slices.Equal(before.Subjects(), c.Filter.Subjects()) {
 		c.Refiltered = a.store.State().LastSeq
+		if a.guardsJobs() && counts(c.Config) {
+			c.NoteFormerFilter(before, a.store.State().FirstSeq)
+		}
 	}
 	a.linkFilters(c)
 	a.keepAbandoned(c)
@@ -334,6 +337,7 @@ func (a *applier) consumerReset(cmd *ConsumerReset) error {
 		c.LastPerSubject = a.store.State().LastSeq
 		a.raiseLevel(ConsumerLevel)
 	}
+	c.Former = slices.DeleteFunc(c.Former, func(f consumer.FormerFilter) bool { return cmd.Seq != 0 && start <= f.UpTo })
 	a.restart(c, start)
 	return nil
 }
@@ -389,6 +393,7 @@ func (a *applier) runners() error {
 
 func (a *applier) deltas() error {
 	now := a.body.Varint()
+	a.time = now
 	for rest := a.body.Rest; len(rest) > 0; {
 		d, next, err := DecodeDelta(rest)
 		if err != nil {

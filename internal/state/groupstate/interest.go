@@ -25,7 +25,7 @@ func (m *Machine) through(c *consumer.Consumer, seq uint64) {
 			return
 		}
 	}
-	if !acknowledges(c) && m.keepsSchedule(seq) {
+	if !acknowledges(c) && m.keepsSchedule(seq) || !counts(c.Config) && !m.leavesToCopy(c, seq) {
 		return
 	}
 	m.removeUnwanted(seq)

@@ -63,7 +63,7 @@ type Machine struct {
 	// Term is the term of the entry being applied. The caller of Apply sets it.
 	Term uint64
 
-	time    int64       // of the entry being applied if it is an Update or an Expire, else 0
+	time    int64       // of the entry being applied if it is an Update, an Expire or deltas, else 0
 	message msg.Message // the message being published
 	out     *Effects    // the effects of the entry being applied
 }
@@ -143,7 +143,7 @@ func (m *Machine) Hash() uint64 {
 	}
 	m.hashOwed(h)
 	m.hashTaken(h)
-	if u := &m.unclaimed; u.Dropped.N > 0 || u.Missing != "" {
+	if u := &m.unclaimed; u.Dropped.N+u.OnlyCopied.N > 0 || u.Missing != "" {
 		h.Write(u.encode())
 	}
 	if m.level > 0 {
