@@ -108,7 +108,7 @@ func (s *session) countQueues(stream string) ([]queueCounts, error) {
 	if len(queues) == 0 && err != nil {
 		return nil, err
 	} else if len(queues) == 0 {
-		return s.countUnmatched(stream), nil
+		return s.countUnmatched(stream)
 	}
 	var info api.StreamInfo
 	if err := s.ask("STREAM.INFO."+stream, struct{}{}, &info); err != nil {
@@ -126,20 +126,25 @@ func (s *session) countQueues(stream string) ([]queueCounts, error) {
 	if failure := cmp.Or(errs...); failure != nil {
 		return nil, failure
 	}
-	if isWorkQueue && info.State.Msgs > 0 {
-		list = append(list, s.countUnmatched(stream)...)
+	if !isWorkQueue || info.State.Msgs == 0 {
+		return list, err
 	}
-	return list, err
+	unmatched, failure := s.countUnmatched(stream)
+	return append(list, unmatched...), cmp.Or(err, failure)
 }
 
-// countUnmatched returns a row for the jobs of a work queue that no consumer's filter matches. It
-// returns none if there are no such jobs, or if the user may not ask.
-func (s *session) countUnmatched(stream string) []queueCounts {
+// countUnmatched returns a row for the jobs of a work queue that no consumer's filter matches, if
+// there are any.
+func (s *session) countUnmatched(stream string) ([]queueCounts, error) {
 	var info api.StreamInfoResponse
-	if !s.askIfAllowed(s.login.apiSubject("STREAM.INFO."+stream), api.StreamInfoRequest{Count: true}, &info) || info.Abandoned == 0 {
-		return nil
+	err := s.ask("STREAM.INFO."+stream, api.StreamInfoRequest{Count: true}, &info)
+	if errors.Is(err, errOlderServers) { // compat(0.8.0)
+		return nil, nil
 	}
-	return []queueCounts{{Stream: stream, JobCounts: api.JobCounts{AbandonedCount: info.AbandonedCount}}}
+	if err != nil || info.Abandoned == 0 {
+		return nil, err
+	}
+	return []queueCounts{{Stream: stream, JobCounts: api.JobCounts{AbandonedCount: info.AbandonedCount}}}, nil
 }
 
 // countUnfinished asks the server for the counts, and finds the oldest job. hasOthers means that
