@@ -43,6 +43,7 @@ type queueApplication struct {
 	mu       sync.Mutex
 	added    map[string]time.Time // the acknowledged jobs, with the due times of delayed ones
 	finished map[string]time.Time // when a worker has last done or terminated a job
+	failed   map[string]bool
 	isMended bool
 }
 
@@ -53,7 +54,7 @@ type queueWorker struct {
 }
 
 func startQueueApplication(t *testing.T, c *servertest.Cluster, seed uint64) *queueApplication {
-	a := &queueApplication{test: t, added: map[string]time.Time{}, finished: map[string]time.Time{}}
+	a := &queueApplication{test: t, added: map[string]time.Time{}, finished: map[string]time.Time{}, failed: map[string]bool{}}
 	for i := range a.workers {
 		_, a.workers[i].js = c.Connect(i + 1)
 	}
@@ -140,7 +141,9 @@ func (a *queueApplication) work(m jetstream.Msg) {
 	}
 	a.mu.Lock()
 	fails := !a.isMended && (kind == failingJob || kind == flakyJob && about.NumDelivered == 1)
-	if !fails {
+	if fails {
+		a.failed[id] = true
+	} else {
 		a.finished[id] = time.Now()
 	}
 	a.mu.Unlock()
@@ -170,6 +173,12 @@ func (a *queueApplication) lastRun(id string) time.Time {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.finished[id]
+}
+
+func (a *queueApplication) hasFailed(id string) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.failed[id]
 }
 
 // isFinished reports whether a job has run, and need not run again.

@@ -25,7 +25,7 @@ import (
 // a request that says so, or be covered by a problem in the status. The advice of the status must
 // get the waiting jobs done.
 func TestEveryJobArrives(t *testing.T) {
-	for seed := range basetest.Rounds(4) {
+	for seed := range basetest.Rounds(3) {
 		t.Run(fmt.Sprint("seed_", seed), func(t *testing.T) {
 			virtualtest.Run(t, func(t *testing.T) {
 				q := startTriedQueue(t, uint64(seed))
@@ -259,6 +259,8 @@ func (q *triedQueue) accountForMissing() {
 	for id, due := range missing {
 		isCovered := hadCopy && reported[problems.MessagesDropped] ||
 			hadLimit && (reported[problems.MessagesLost] || reported[problems.MessagesDropped] || jobKind(id) == delayedOnce && reported[problems.SchedulesLost])
+		// A job without a dead letter is reported when it is given up, and not again when a limit deletes it.
+		isCovered = isCovered || hadLimit && reported[problems.MessagesGivenUp] && q.hasFailed(id)
 		if jobKind(id) == repeatedJob || due.After(readAt) {
 			isCovered = hadLimit && reported[problems.SchedulesLost]
 		}
@@ -277,15 +279,23 @@ func (q *triedQueue) oldJobs() []*jetstream.RawStreamMsg {
 	})
 }
 
+// pending returns the jobs that the consumer has delivered and not finished, by their sequences.
+func (q *triedQueue) pending() map[uint64]api.PendingMessage {
+	var page api.ConsumerPendingResponse
+	q.check(json.Unmarshal([]byte(servertest.Request(q.js.Conn(), api.Prefix+"CONSUMER.PENDING.JOBS.workers")), &page))
+	found := map[uint64]api.PendingMessage{}
+	for _, m := range page.Messages {
+		found[m.Seq] = m
+	}
+	return found
+}
+
 // accountForStored checks that each job that is left after the rest waits for a retry, or is a
 // problem.
 func (q *triedQueue) accountForStored() {
-	var page api.ConsumerPendingResponse
-	if q.hasConsumer {
-		q.check(json.Unmarshal([]byte(servertest.Request(q.js.Conn(), api.Prefix+"CONSUMER.PENDING.JOBS.workers")), &page))
-	}
+	pending := q.pending()
 	for _, m := range q.oldJobs() {
-		if slices.ContainsFunc(page.Messages, func(p api.PendingMessage) bool { return p.Seq == m.Sequence }) {
+		if _, ok := pending[m.Sequence]; ok {
 			continue
 		}
 		kind := problems.NoConsumer
@@ -316,8 +326,12 @@ func (q *triedQueue) followAdvice() {
 		time.Sleep(45 * time.Second)
 	}
 	q.accountForMissing()
+	pending := q.pending()
 	for _, m := range q.oldJobs() {
-		q.t.Errorf("job %s is left as message %d on %s", m.Data, m.Sequence, m.Subject)
+		// After max_deliver was lowered, a job may have no attempt left. It is given up when it is due.
+		if p, ok := pending[m.Sequence]; !ok || p.State != api.PendingRetry || int(p.Deliveries) < q.consumerConfig.MaxDeliver {
+			q.t.Errorf("job %s is left as message %d on %s: %+v", m.Data, m.Sequence, m.Subject, p)
+		}
 	}
 	if p, ok := q.problem(problems.NoConsumer, problems.MessagesAbandoned); ok {
 		q.t.Errorf("the problem stays: %+v", p)

@@ -114,6 +114,11 @@ var losses = []struct {
 		consumerEnds(s)
 	}, dropped, `has dropped 5 messages`},
 	{"UNREAD_QUEUE", streamConfig{Retention: jetstream.WorkQueuePolicy, MaxAge: time.Second}, func(s scene) { s.send(4) }, dropped, `has dropped 4 messages.*Create a consumer`},
+	{"SKIPPED", streamConfig{Retention: jetstream.WorkQueuePolicy, MaxAge: 20 * time.Second}, func(s scene) {
+		s.send(5)
+		s.take(s.filter("0"), 3, jetstream.Msg.Ack)
+		s.filter("*")
+	}, dropped, `has dropped 2 messages.*no consumer was going to deliver them`},
 	{"PILE", streamConfig{Retention: jetstream.WorkQueuePolicy}, consumerEnds, late, `has no consumer. 10 messages wait.*Create the consumer again`},
 	{"HALF_READ", streamConfig{Retention: jetstream.WorkQueuePolicy, Metadata: metadata("weir.max_wait=10s")}, func(s scene) {
 		s.worker(s.name, consumerConfig{Durable: "other", FilterSubject: "HALF_READ.0"}, 1, jetstream.Msg.Ack)

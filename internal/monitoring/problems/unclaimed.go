@@ -71,7 +71,7 @@ func (s *search) unclaimed(st *Stream) {
 			Action: create,
 		}
 		if u.Config.Retention != api.InterestRetention {
-			p.Cause = "The limits of the stream deleted them, and no consumer reads their subjects." + missing
+			p.Cause = "The limits of the stream deleted them, and no consumer was going to deliver them." + missing
 		} else if u.Missing == "" { // its consumer is back, or it has never had one
 			p.Severity = Warning
 		}

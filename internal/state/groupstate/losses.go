@@ -12,6 +12,9 @@ type eviction struct {
 	why        consumer.Cause
 	message    consumer.Tally
 	isSchedule bool
+	// isAbandoned means that no consumer of a work queue was going to deliver the message, and none
+	// has counted it as given up.
+	isAbandoned bool
 }
 
 // noteLeaving is called before the stream itself removes a message. Most of the counting follows in
@@ -26,8 +29,13 @@ func (m *Machine) noteLeaving(seq uint64, now int64, why string) {
 		e.why = consumer.ByAge
 	}
 	e.isSchedule = m.level >= FineLossesLevel && m.stream.IsPlanned(seq)
+	e.isAbandoned = false
 	if len(m.byID) == 0 {
 		return
+	}
+	if m.guardsJobs() && m.countsUnclaimed() {
+		info, ok := m.store.Info(seq)
+		e.isAbandoned = ok && !m.needed(info.Subject, seq, nil)
 	}
 	m.openLedger()
 	if !m.ledger.HasKeys() {
@@ -50,7 +58,7 @@ func (m *Machine) countEviction(info msg.Info) {
 	case e.isSchedule:
 		u.Schedules.Add(e.message)
 		u.dirty = true
-	case u.Ended.IsAwaited(e.message.Time) && info.Seq >= u.Ended.Unprocessed && u.Filter.Match(info.Subject):
+	case e.isAbandoned, u.Ended.IsAwaited(e.message.Time) && info.Seq >= u.Ended.Unprocessed && u.Filter.Match(info.Subject):
 		m.countDropped(e.message)
 	default:
 		m.countUnclaimed(info.Subject, e.message)
