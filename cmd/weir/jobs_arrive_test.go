@@ -20,10 +20,10 @@ import (
 	"weir/internal/server/servertest"
 )
 
-// TestEveryJobArrives runs the queue of the manual while an operator makes random, ordinary changes.
-// Each acknowledged job must be done, have a dead letter, be planned for later, have been deleted by
-// a request that says so, or be covered by a problem in the status. The advice of the status must
-// get the waiting jobs done.
+// TestEveryJobArrives runs the queue of the manual while an operator makes random, ordinary
+// changes. Each acknowledged job must be done, have a dead letter, be planned for later, have been
+// deleted by a request that says so, or be covered by a problem in the status. The advice of the
+// status must get the waiting jobs done.
 func TestEveryJobArrives(t *testing.T) {
 	for seed := range basetest.Rounds(3) {
 		t.Run(fmt.Sprint("seed_", seed), func(t *testing.T) {
@@ -241,9 +241,9 @@ func (q *triedQueue) accountForMissing() {
 	maps.DeleteFunc(missing, func(id string, _ time.Time) bool { return q.settled[id] || q.isFinished(id) })
 	if len(missing) > 0 {
 		for _, m := range q.read("DEAD", ">") {
-			if id := string(m.Data); jobKind(m.Data) != repeatedJob {
-				q.settled[id] = true
-				delete(missing, id)
+			if jobKind(m.Data) != repeatedJob {
+				q.settled[string(m.Data)] = true
+				delete(missing, string(m.Data))
 			}
 		}
 	}
@@ -259,7 +259,8 @@ func (q *triedQueue) accountForMissing() {
 	for id, due := range missing {
 		isCovered := hadCopy && reported[problems.MessagesDropped] ||
 			hadLimit && (reported[problems.MessagesLost] || reported[problems.MessagesDropped] || jobKind(id) == delayedOnce && reported[problems.SchedulesLost])
-		// A job without a dead letter is reported when it is given up, and not again when a limit deletes it.
+		// A job without a dead letter is reported when it is given up, and not again when a limit
+		// deletes it.
 		isCovered = isCovered || hadLimit && reported[problems.MessagesGivenUp] && q.hasFailed(id)
 		if jobKind(id) == repeatedJob || due.After(readAt) {
 			isCovered = hadLimit && reported[problems.SchedulesLost]
@@ -328,7 +329,8 @@ func (q *triedQueue) followAdvice() {
 	q.accountForMissing()
 	pending := q.pending()
 	for _, m := range q.oldJobs() {
-		// After max_deliver was lowered, a job may have no attempt left. It is given up when it is due.
+		// After max_deliver was lowered, a job may have no attempt left. It is given up when it is
+		// due.
 		if p, ok := pending[m.Sequence]; !ok || p.State != api.PendingRetry || int(p.Deliveries) < q.consumerConfig.MaxDeliver {
 			q.t.Errorf("job %s is left as message %d on %s: %+v", m.Data, m.Sequence, m.Subject, p)
 		}

@@ -166,7 +166,8 @@ func (s *Stream) findCandidates(from uint64, most int, isWanted func(*consumer.C
 				if fate == groupstate.Awaited || !isWanted(worker) {
 					continue
 				}
-				if c.fate = fate; worker != nil {
+				c.fate = fate
+				if worker != nil {
 					c.config = worker.Config
 				}
 				list = append(list, c)

@@ -12,7 +12,8 @@ type Unclaimed struct {
 	Config      *api.StreamConfig // read-only
 	Dropped     uint64
 	LastDropped time.Time
-	// OnlyCopied counts the jobs that have left a work queue for a mirror or source, without a worker.
+	// OnlyCopied counts the jobs that have left a work queue for a mirror or source, without a
+	// worker.
 	OnlyCopied uint64
 	LastCopied time.Time
 	// Schedules counts those that limits have deleted before they were due.

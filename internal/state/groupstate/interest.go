@@ -41,8 +41,8 @@ func (m *Machine) removeUnwanted(seq uint64) {
 	}
 }
 
-// IsCopied reports whether mirrors or sources read the stream. In a work queue, only their consumers
-// can share messages with other consumers.
+// IsCopied reports whether mirrors or sources read the stream. In a work queue, only their
+// consumers can share messages with other consumers.
 func (m *Machine) IsCopied() bool { return len(m.byID) > m.counted }
 
 // RemovesAcked reports whether the entry that acknowledges a message also removes it.

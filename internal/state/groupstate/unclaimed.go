@@ -34,7 +34,8 @@ type Unclaimed struct {
 	// Schedules counts the schedules that the limits of any stream have deleted before they were
 	// due.
 	Schedules consumer.Tally
-	// OnlyCopied counts the jobs that have left a work queue for a mirror or source, without a worker.
+	// OnlyCopied counts the jobs that have left a work queue for a mirror or source, without a
+	// worker.
 	OnlyCopied consumer.Tally
 	// MissingSince is when a work queue lost a durable consumer, in Unix nanoseconds, or 0.
 	MissingSince int64
@@ -55,8 +56,8 @@ func (e Ended) IsAwaited(now int64) bool {
 	return e.MaxWait > 0 && now < base.After(base.After(e.Time, e.MaxWait), 24*time.Hour)
 }
 
-// missesWorker reports whether a work queue's consumer is expected back. After a day, it is taken to
-// be gone on purpose.
+// missesWorker reports whether a work queue's consumer is expected back. After a day, it is taken
+// to be gone on purpose.
 func (u *Unclaimed) missesWorker(now int64) bool {
 	return u.MissingSince != 0 && now < base.After(u.MissingSince, 24*time.Hour)
 }
