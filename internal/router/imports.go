@@ -122,13 +122,13 @@ func (r *Router) addShadowLocked(s *Sub, im *account.StreamImport, origin string
 	shadow := &Sub{Subject: origin, Queue: s.Queue, of: s, stream: im, acc: im.From, subs: r.subsOf(im.From)}
 	s.shadows = append(s.shadows, shadow)
 	shadow.subs.local.Insert(shadow.Subject, shadow.Queue, shadow)
-	r.changeInterestLocked(shadow, +1)
+	r.changeInterestLocked(shadow, shadow.weight())
 }
 
 func (r *Router) removeShadowLocked(shadow *Sub) {
 	shadow.closed.Store(true)
 	shadow.subs.local.Remove(shadow.Subject, shadow.Queue, shadow)
-	r.changeInterestLocked(shadow, -1)
+	r.changeInterestLocked(shadow, -shadow.weight())
 }
 
 // cross returns a copy of m for another account, with the subject that the import maps it to.

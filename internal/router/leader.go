@@ -42,6 +42,9 @@ func (s *Sub) weight() int {
 	if rank := s.rank.Load(); rank > 0 {
 		return leaderWeight + int(rank)
 	}
+	if !s.stays() {
+		return 0
+	}
 	return 1
 }
 

@@ -69,6 +69,9 @@ type Router struct {
 	late *lateAnswers
 	// peerLost is nil unless WatchPeers was called.
 	peerLost func(Peer)
+	// See leaving.go. halted is replaced as a whole under mu.
+	halted    atomic.Pointer[[]base.NodeID]
+	anyLeaves atomic.Bool // a subscription has left
 
 	interestMu sync.Mutex
 	listeners  []interestListener
@@ -223,7 +226,7 @@ func (r *Router) HasInterest(acc *account.Account, literal string) bool {
 		}
 	}
 	s := r.subsOf(acc)
-	return s.local.HasInterest(literal) || s.remote.HasInterest(literal) || r.markOf(s, []byte(literal)) != ""
+	return r.hasLocalInterest(s, literal) || s.remote.HasInterest(literal) || r.markOf(s, []byte(literal)) != ""
 }
 
 // IsWatched reports whether a message from Shown on the literal subject would reach a subscription,
@@ -255,7 +258,7 @@ func (r *Router) IsSubscribed(acc *account.Account, subj string) bool {
 // another cluster, which may announce only a pattern. Its clients count once they can acknowledge.
 func (r *Router) HasListener(acc *account.Account, literal, queue string) bool {
 	s := r.subsOf(acc)
-	return listens(s.local.Match(literal), queue, func(sub *Sub) bool { return sub.Subject == literal }) ||
+	return listens(s.local.Match(literal), queue, func(sub *Sub) bool { return sub.Subject == literal && sub.stays() }) ||
 		listens(s.remote.Match(literal), queue, func(in *peerInterest) bool {
 			if g, ok := in.peer.Peer.(Gateway); ok && in.peer.kind == KindGateway {
 				return g.CanAnswer()

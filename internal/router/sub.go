@@ -58,6 +58,7 @@ type Sub struct {
 	delivered atomic.Int64
 	limit     atomic.Int64
 	closed    atomic.Bool
+	leaving   atomic.Bool // see Router.Leave
 }
 
 // Account is the account that the subscription listens in.

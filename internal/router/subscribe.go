@@ -36,6 +36,7 @@ type ClientSub struct {
 	Subject, Queue, SID string
 	Filtered            bool // see Sub
 	Tag                 any  // see Sub
+	Leaving             bool // the subscription begins as after Router.Leave
 }
 
 // SubscribeClient adds a client's subscription. The caller has checked the
@@ -50,6 +51,10 @@ func (r *Router) SubscribeClient(acc *account.Account, c Client, cs ClientSub) (
 	s := &Sub{
 		Subject: cs.Subject, Queue: cs.Queue, SID: cs.SID, Filtered: cs.Filtered, Tag: cs.Tag,
 		sid: []byte(cs.SID), client: c,
+	}
+	if cs.Leaving {
+		r.anyLeaves.Store(true)
+		s.leaving.Store(true)
 	}
 	return s, r.insert(acc, s)
 }

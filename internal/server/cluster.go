@@ -61,6 +61,7 @@ func (s *Server) buildCluster(node base.NodeID) error {
 	}
 	s.mesh, s.addresses.mesh = mesh, mesh
 	mesh.HandleRequests("pulls", cluster.RequestKinds{First: pulls.FrameKind, Last: pulls.FrameKind}, s.pulls.HandleFrame)
+	mesh.HandleRequests("halts", cluster.RequestKinds{First: haltKind, Last: haltKind}, s.handleHalt)
 	s.counts = cluster.NewCounter(cluster.CounterConfig{
 		Kind: cluster.ClientCounts, Mesh: mesh, Accounts: s.accounts, Clock: s.clock,
 		IsLimited: func(acc *account.Account) bool { return acc.Limits().MaxConnections >= 0 },
@@ -166,6 +167,7 @@ func (h peerHandler) RouteBroken(name string) {
 }
 
 func (h peerHandler) RequestsLost(node base.NodeID) {
+	h.s.router.SetHalted(node, false)
 	h.s.js.Load().taker.RequestsLost(node)
 	if h.s.mqtt != nil {
 		h.s.mqtt.RequestsLost()

@@ -102,6 +102,7 @@ type Server struct {
 	renewing sync.WaitGroup
 
 	takeovers takeovers
+	halts     halts
 	// starting is held during Start, so that Shutdown waits for it and stops everything that it
 	// started.
 	starting       base.LongMutex
@@ -129,7 +130,7 @@ func New(cfg *config.Config, log base.Logger, on Machine) (*Server, error) {
 		events: monitor.NewEvents(on.Clock), keys: keys, id: keys.ID, name: cfg.ServerName, start: on.Clock.Now(),
 		started: make(chan struct{}), opened: make(chan struct{}), closing: make(chan struct{}), stopped: make(chan struct{}),
 	}
-	s.starting, s.live.reloading = base.NewLongMutex(), base.NewLongMutex()
+	s.starting, s.live.reloading, s.halts.one = base.NewLongMutex(), base.NewLongMutex(), base.NewLongMutex()
 	if s.name == "" {
 		s.name = s.id
 	}
@@ -417,22 +418,9 @@ func (s *Server) stopAll() {
 		s.resolver.Stop()
 	}
 	s.system.Stop()
-	disconnect := sync.OnceFunc(func() {
-		s.router.ForwardAnswers()
-		s.gateways.Shutdown()
-		s.leaves.Shutdown()
-		s.clients.Shutdown()
-		s.passOnAnswers()
-	})
-	drained := func() {
-		if s.mesh != nil { // else clients learn first that their consumers end
-			disconnect()
-		}
-	}
-	if err := s.js.Load().stop((*jetstream.Node).Stop, drained); err != nil {
+	if err := s.js.Load().stop((*jetstream.Node).Stop, s.disconnectAll); err != nil {
 		s.log.Errorf("%v", err)
 	}
-	disconnect()
 	if s.far != nil {
 		s.far.mesh.Shutdown()
 	}
@@ -470,7 +458,7 @@ func (s *Server) passOnAnswers() {
 func (s *Server) Done() <-chan struct{} { return s.stopped }
 
 // LameDuck stops accepting clients, drains JetStream on this server, and disconnects its clients
-// one by one. It returns when no client is left or ctx ends.
+// a few at a time. It returns when no client is left or ctx ends.
 func (s *Server) LameDuck(ctx context.Context) {
 	s.system.LameDuck()
 	if node := s.Node(); node != nil {
@@ -483,7 +471,7 @@ func (s *Server) LameDuck(ctx context.Context) {
 	s.mesh.Announce()
 	s.addresses.announce()
 	s.router.ForwardAnswers()
-	if err := s.clients.LameDuck(ctx, s.conf().LameDuck.Grace, s.conf().LameDuck.Duration); err != nil && ctx.Err() == nil {
+	if err := s.clients.LameDuck(ctx, s.conf().LameDuck.Grace, s.conf().LameDuck.Duration, s.disconnectSome); err != nil && ctx.Err() == nil {
 		s.log.Warnf("Lame duck mode ended early: %v", err)
 	}
 }

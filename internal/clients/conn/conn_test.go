@@ -335,7 +335,7 @@ func TestInfo(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), basetest.Patience)
 		defer cancel()
-		if err := h.LameDuck(ctx, time.Millisecond, 2*time.Millisecond); err != nil {
+		if err := h.LameDuck(ctx, time.Millisecond, 2*time.Millisecond, Leaving.End); err != nil {
 			t.Fatal(err)
 		}
 		if doc := next(); !doc.LameDuck {

@@ -2,6 +2,7 @@ package conn
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"weir/internal/base"
@@ -11,22 +12,21 @@ import (
 // enough for a client to connect elsewhere.
 const maxLameDuckPause = 500 * time.Millisecond
 
+// minLameDuckPause is the shortest such pause, because each disconnection interrupts the deliveries
+// to all clients for a round trip. If that is too slow, several clients are disconnected together.
+const minLameDuckPause = 100 * time.Millisecond
+
 // LameDuck empties the server before it shuts down. It stops accepting clients and sends INFO with
-// "ldm", which makes clients connect elsewhere. After the grace period it disconnects the remaining
-// clients one by one, within two thirds of the rest of duration, so that the server can shut down
-// in time.
+// "ldm", which makes clients connect elsewhere. After the grace period it gives the remaining
+// clients to disconnect, a few at a time and within two thirds of the rest of duration, so that the
+// server can shut down in time.
 //
 // It returns when no client is left, when all have been disconnected, or when ctx ends. Shutdown
 // is still to be called.
-func (s *Server) LameDuck(ctx context.Context, grace, duration time.Duration) error {
-	emptied := make(chan struct{})
+func (s *Server) LameDuck(ctx context.Context, grace, duration time.Duration, disconnect func(Leaving)) error {
 	s.mu.Lock()
 	s.lameDuck = true
-	if len(s.connections) == 0 {
-		close(emptied)
-	} else {
-		s.emptied = emptied
-	}
+	emptied := s.emptiedLocked()
 	s.mu.Unlock()
 	s.closeListeners()
 	s.logger.Noticef("Entering lame duck mode, stop accepting new clients")
@@ -39,17 +39,27 @@ func (s *Server) LameDuck(ctx context.Context, grace, duration time.Duration) er
 	s.logger.Noticef("Closing existing clients")
 	clients := s.snapshot()
 	pause := min((duration-grace)*2/3/time.Duration(max(len(clients), 1)), maxLameDuckPause)
-	for _, c := range clients {
-		if c.ending() {
-			continue
+	for {
+		var due Leaving
+		for now := s.clock.Now(); len(clients) > 0 && !next.After(now); clients = clients[1:] {
+			if !clients[0].ending() {
+				due, next = append(due, clients[0]), next.Add(pause)
+			}
 		}
-		if left, err := s.waitUntil(ctx, next, emptied); !left || err != nil {
+		if len(due) > 0 {
+			disconnect(due)
+		}
+		if !slices.ContainsFunc(clients, func(t *transport) bool { return !t.ending() }) {
+			return nil
+		}
+		soonest := s.clock.Now().Add(minLameDuckPause)
+		if next.After(soonest) {
+			soonest = next
+		}
+		if left, err := s.waitUntil(ctx, soonest, emptied); !left || err != nil {
 			return err
 		}
-		c.end(ReasonServerShutdown, nil)
-		next = next.Add(pause)
 	}
-	return nil
 }
 
 // waitUntil waits until t. If emptied is closed first, it returns at once with left false, which

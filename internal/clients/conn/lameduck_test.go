@@ -39,7 +39,7 @@ func TestLameDuckTakesNoLongerThanItsClientsNeed(t *testing.T) {
 					}
 				}
 				begun := time.Now()
-				if err := s.LameDuck(t.Context(), grace, duration); err != nil {
+				if err := s.LameDuck(t.Context(), grace, duration, Leaving.End); err != nil {
 					t.Fatal(err)
 				}
 				if d := time.Since(begun); d < c.from || d > c.til {

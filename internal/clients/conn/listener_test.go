@@ -196,7 +196,7 @@ func TestHandshakeIsInterrupted(t *testing.T) {
 		"shutdown": {func(_ *testing.T, s *Server) { s.Shutdown() }, ReasonServerShutdown},
 		"kick":     {func(_ *testing.T, s *Server) { s.Kick(1) }, ReasonKicked},
 		"lame duck": {func(t *testing.T, s *Server) {
-			if err := s.LameDuck(t.Context(), time.Second, 2*time.Second); err != nil {
+			if err := s.LameDuck(t.Context(), time.Second, 2*time.Second, Leaving.End); err != nil {
 				t.Error(err)
 			}
 		}, ReasonServerShutdown},

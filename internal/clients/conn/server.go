@@ -60,7 +60,7 @@ type Server struct {
 	// webSocketURLs are the connect URLs for WebSocket clients.
 	webSocketURLs []string
 	lameDuck      bool
-	emptied       chan struct{} // in lame duck mode: closed when the last client has disconnected
+	emptied       chan struct{} // see emptiedLocked
 	shutdown      bool
 	accounts      map[*account.Account]*accountStats
 	userInfo      map[*account.Account]*router.Sub
@@ -221,14 +221,8 @@ func (s *Server) Kick(id uint64) bool {
 // Shutdown stops listening, sends every client what is queued for it, closes
 // all connections and waits for their goroutines.
 func (s *Server) Shutdown() {
-	s.mu.Lock()
-	s.shutdown = true
-	s.mu.Unlock()
-	s.closeListeners()
-	s.handshakes.stop()
-	for _, t := range s.snapshot() {
-		t.end(ReasonServerShutdown, nil)
-	}
+	all, _ := s.StopAccepting()
+	all.End()
 	s.running.Wait()
 	s.mu.Lock()
 	subs := s.userInfo

@@ -16,7 +16,7 @@ func (s *Session) Subscribe(subj, queue, sid string) error {
 
 // SubscribeTagged is like Subscribe, and stores tag in the router's Sub for the protocol's use.
 func (s *Session) SubscribeTagged(subj, queue, sid string, tag any) error {
-	cs := router.ClientSub{Subject: subj, Queue: queue, SID: sid, Tag: tag}
+	cs := router.ClientSub{Subject: subj, Queue: queue, SID: sid, Tag: tag, Leaving: s.leaving.Load()}
 	if !subject.Valid(subj) {
 		return Refusal(errSubject)
 	}
@@ -38,6 +38,9 @@ func (s *Session) SubscribeTagged(subj, queue, sid string, tag any) error {
 	s.subsMu.Lock()
 	s.subs[sid] = sub
 	s.subsMu.Unlock()
+	if s.leaving.Load() {
+		s.router.Leave(sub) // a concurrent Withdraw may have missed this subscription
+	}
 	s.countSubs(+1)
 	s.pulls.Subscribed(sub)
 	if now := s.present.Load(); now != s.user {

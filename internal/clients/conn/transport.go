@@ -55,6 +55,7 @@ type transport struct {
 	// proxy's.
 	mayBeProxy bool
 
+	leaving  atomic.Bool   // see Leaving.Withdraw
 	sentAway atomic.Bool   // INFO says that the client is to connect elsewhere
 	began    time.Duration // when the connection began, in Clock.Elapsed time
 	lastRead atomic.Int64  // when data was last read, in Clock.Elapsed time
@@ -191,11 +192,21 @@ func (t *transport) end(reason Reason, last []byte) {
 	if len(last) == 0 {
 		last = session.partingWords(reason)
 	}
-	parting := reason.parting()
-	if t.console && reason != ReasonServerShutdown {
-		parting.Write = consoleTime
+	t.out.Finish(last, t.parting(reason))
+}
+
+// parting is Reason.parting for this client. At a shutdown, a client that may still be reading
+// messages gets more time to close its side, even if it is silent. Its next ack would otherwise
+// reset the connection, and the reset would destroy the messages that it has not read.
+func (t *transport) parting(reason Reason) sockets.Parting {
+	p, c := reason.parting(), t.out.Counts()
+	switch {
+	case reason == ReasonServerShutdown && (c.Pending > 0 || t.server.clock.Now().Sub(c.LastMessage) < readingTime):
+		p.Close, p.Quiet = shutdownTime, 0
+	case reason != ReasonServerShutdown && t.console:
+		p.Write = consoleTime
 	}
-	t.out.Finish(last, parting)
+	return p
 }
 
 // finish waits for the writer and returns why the connection ended. After the client has closed its

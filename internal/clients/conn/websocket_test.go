@@ -301,7 +301,7 @@ func TestWebSocketClientsLeaveInLameDuckMode(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), basetest.Patience)
 		defer cancel()
-		if err := s.LameDuck(ctx, time.Hour, 2*time.Hour); err != nil {
+		if err := s.LameDuck(ctx, time.Hour, 2*time.Hour, Leaving.End); err != nil {
 			t.Errorf("the client stays: %v", err)
 		}
 	})

@@ -63,6 +63,8 @@ func (c runnerClients) Congested(to []byte, sent int, wake func()) bool {
 	return c.env.Router.Congested(c.acc, to, sent, wake)
 }
 
+func (c runnerClients) IsHalted(to []byte) bool { return c.env.Router.IsHalted(c.acc, to) }
+
 func (c runnerClients) Advise(id runner.Identity, e runner.Event) {
 	c.env.Events.RunnerEvent(c.Stream, id, e)
 }

@@ -196,6 +196,29 @@ func (set *Set) RetireRunners(ctx context.Context, all bool) {
 	drainRunners(ctx, list, set.env.Peers.Patience(runner.DrainTime))
 }
 
+// AfterTurns calls done when the runners have ended the turns that are under way. It does not
+// block. A node that has stopped does not call done.
+func (set *Set) AfterTurns(done func()) {
+	set.env.Spawn(func() {
+		if sched := set.env.sched; sched != nil {
+			sched.AwaitTurns()
+		}
+		done()
+	})
+}
+
+// EndPulls tells the clients of all waiting pulls that the server shuts down. It waits for
+// retireTime at most.
+func (set *Set) EndPulls() {
+	ctx, cancel := context.WithTimeout(set.env.Context, retireTime)
+	defer cancel()
+	var list []*runner.Runner
+	for _, s := range set.AllStreams() {
+		list = append(list, s.runners.selectRunners(func(*runner.Runner) bool { return true })...)
+	}
+	base.AwaitEach(ctx, list, (*runner.Runner).EndPulls)
+}
+
 // passOnAcks saves the acks in deltas that the group refused because another runner was appointed.
 // It publishes these acks again as a client would, so that they reach the new runner.
 func (s *Stream) passOnAcks(id uint64, list []groupstate.Delta) {

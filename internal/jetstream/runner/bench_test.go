@@ -37,6 +37,7 @@ func (*benchNode) Confirm([]string)                       {}
 func (*benchNode) HasInterest(string) bool                { return true }
 func (*benchNode) HasListener(string, string) bool        { return true }
 func (*benchNode) Congested([]byte, int, func()) bool     { return false }
+func (*benchNode) IsHalted([]byte) bool                   { return false }
 func (*benchNode) Live() bool                             { return true }
 func (*benchNode) Patience() time.Duration                { return 20 * time.Millisecond }
 

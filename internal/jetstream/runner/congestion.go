@@ -12,8 +12,12 @@ const (
 
 // congested reports whether the pull w, or the deliver subject if w is nil, must get no message
 // now. That is so if its client, or the link to the client's node, does not keep up: more messages
-// would end that connection. Other pulls are served meanwhile.
+// would end that connection. It is also so during a halt. Other pulls are served meanwhile.
 func (r *Runner) congested(w *request, now time.Time) bool {
+	if w != nil && w.halted || w == nil && r.pushing.halted {
+		r.retryAt, r.congestedIn = now.Add(congestionPause), r.turn
+		return true
+	}
 	if r.uncheckedBytes < congestionCheckBytes && (w == nil || w.uncheckedBytes < congestionCheckBytes) {
 		return false
 	}

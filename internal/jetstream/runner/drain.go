@@ -34,6 +34,23 @@ func (r *Runner) Drain(wait time.Duration, done func()) {
 	})
 }
 
+// EndPulls tells the waiting clients that the server shuts down, and then calls done. The runner
+// continues, so that it takes their last acks.
+func (r *Runner) EndPulls(done func()) {
+	end := func(r *Runner) {
+		r.pulls.endAll(CloseShutdown)
+		r.pulls.queue = requestQueue{}
+		done()
+	}
+	r.post(func(r *Runner) {
+		if r.numGated > 0 { // their pulls may get them back
+			r.deltas.afterCommit(end)
+		} else {
+			end(r)
+		}
+	})
+}
+
 // postpone keeps an ack that arrived after Drain for the next runner. This runner's delta would
 // come too late to count, and its advisories could be repeated or wrong.
 func (r *Runner) postpone(a Ack) {

@@ -49,6 +49,9 @@ type Clients interface {
 	// Congested reports whether the connection that leads to the subject does not keep up. That is
 	// a client's connection on any node, or the link to that node. See router.Router.Congested.
 	Congested(to []byte, sent int, wake func()) bool
+	// IsHalted reports whether a server is about to disconnect clients, so that deliveries to the
+	// subject must wait. A turn asks once, before it asks for interest; see router.Router.IsHalted.
+	IsHalted(to []byte) bool
 	// Advise publishes an advisory or metric on the consumer's event subject.
 	Advise(id Identity, e Event)
 	// NewPin makes a unique id for a client that becomes pinned.

@@ -318,6 +318,8 @@ func (w *world) Congested(to []byte, _ int, _ func()) (is bool) {
 	return is
 }
 
+func (w *world) IsHalted([]byte) bool { return false }
+
 func (w *world) HasInterest(subj string) bool { return w.HasListener(subj, "") }
 
 func (w *world) HasListener(subj, queue string) (has bool) {

@@ -61,9 +61,9 @@ type pushState struct {
 	// mayLackLast means that the last deliveries may be lost; see repeatLast.
 	mayLackLast bool
 	sentAt      time.Time // of the last delivery
-	// listens is the result of hasListener in the turn listensIn.
-	listens   bool
-	listensIn uint64
+	// listens and halted are the results of hasListener and Clients.IsHalted in the turn listensIn.
+	listens, halted bool
+	listensIn       uint64
 	// node is the result of listenerNode until the elapsed time nodeUntil.
 	node      base.NodeID
 	nodeUntil time.Duration
@@ -74,6 +74,7 @@ func (s *pushState) isBound() bool { return s != nil && s.bound }
 // hasListener reports whether a client subscribes to the deliver subject. It asks once per turn.
 func (s *pushState) hasListener() bool {
 	if r := s.r; s.listensIn != r.turn {
+		s.halted = r.env.IsHalted([]byte(r.cfg.DeliverSubject))
 		s.listens, s.listensIn = r.env.HasListener(r.cfg.DeliverSubject, r.cfg.DeliverGroup), r.turn
 	}
 	return s.listens

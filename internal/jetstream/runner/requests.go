@@ -43,6 +43,7 @@ type request struct {
 	unreported     int       // bytes sent since the last call of Clients.Congested
 	skippedIn      uint64    // the pull gets no message while this equals waitingPulls.round
 	seenTurn       uint64    // the last turn in which its client's subscription was checked
+	halted         bool      // the result of Clients.IsHalted in that turn
 	goneAt         time.Time // when its client was first found missing; zero while it is subscribed
 	resumeAt       time.Time // see returnGrace; zero until its client has come back
 	inbox          string
@@ -206,7 +207,7 @@ const returnGrace = pulls.ReturnTime + 200*time.Millisecond
 // turn.
 func (wp *waitingPulls) clientConnected(w *request) bool {
 	if w.seenTurn != wp.r.turn {
-		w.seenTurn = wp.r.turn
+		w.seenTurn, w.halted = wp.r.turn, wp.r.env.IsHalted(w.to)
 		switch {
 		case w.from != nil && w.from.Ended():
 			w.goneAt = wp.r.now.Add(-absence) // gone for good, because the client has pulled again

@@ -3,6 +3,7 @@ package runner
 import (
 	"container/heap"
 	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -27,6 +28,8 @@ type Scheduler struct {
 	timer                          base.Timer
 	armed                          time.Duration // the elapsed time at which timer fires; forever if it is not set
 	closed                         bool
+	lastTurn                       uint64   // counts the turns that have begun
+	turns                          []uint64 // the numbers of those that have not ended, in ascending order
 	done                           sync.WaitGroup
 	// spare has the memory of finished turns. The next turn takes the last one, so there are only
 	// as many as there ever were turns at once, however many goroutines take turns.
@@ -200,6 +203,9 @@ func (s *Scheduler) turnLocked(r *Runner, step func(*Runner, *scratch) (bool, ti
 	if r.scheduling.fetched {
 		r.scheduling.fetched, r.scheduling.awaits, r.awaitsStore = false, false, false
 	}
+	s.lastTurn++
+	turn := s.lastTurn
+	s.turns = append(s.turns, turn)
 	var memory *scratch
 	if n := len(s.spare); n > 0 {
 		memory, s.spare = s.spare[n-1], s.spare[:n-1]
@@ -211,6 +217,7 @@ func (s *Scheduler) turnLocked(r *Runner, step func(*Runner, *scratch) (bool, ti
 	more, at := step(r, memory)
 	s.mu.Lock()
 	s.spare = append(s.spare, memory)
+	s.turns = slices.DeleteFunc(s.turns, func(t uint64) bool { return t == turn })
 	switch {
 	case more:
 	case r.done:
@@ -308,6 +315,15 @@ func (h *timerHeap) Pop() any {
 	*h = old[:len(old)-1]
 	r.scheduling.timer = 0
 	return r
+}
+
+// AwaitTurns returns once the turns have ended that were under way when it was called.
+func (s *Scheduler) AwaitTurns() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for last := s.lastTurn; len(s.turns) > 0 && s.turns[0] <= last; {
+		s.turnEnded.Wait()
+	}
 }
 
 // Drain returns once no runner is queued or running.

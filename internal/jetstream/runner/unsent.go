@@ -65,16 +65,16 @@ func (r *Runner) usedDeliveries(p pendingMsg) uint32 {
 	return p.deliveries
 }
 
-// mustWithdraw reports whether a committed delivery has lost its client, or would overtake a
-// withdrawn one that has to come first.
+// mustWithdraw reports whether a committed delivery has lost its client or may be about to,
+// or would overtake a withdrawn one that has to come first.
 func (r *Runner) mustWithdraw(g *gatedMsg) bool {
 	switch {
 	case r.withdrawsAll || r.followsUnsentOfKey(g.seq):
 		return true
 	case g.pull != nil:
-		return !r.pulls.clientConnected(g.pull)
+		return !r.pulls.clientConnected(g.pull) || g.pull.halted
 	}
-	return string(g.to) != r.cfg.DeliverSubject || !r.pushing.hasListener()
+	return string(g.to) != r.cfg.DeliverSubject || !r.pushing.hasListener() || r.pushing.halted
 }
 
 func (r *Runner) followsUnsentOfKey(seq uint64) bool {

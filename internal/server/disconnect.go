@@ -1,0 +1,183 @@
+package server
+
+import (
+	"encoding/binary"
+	"slices"
+	"sync"
+	"time"
+
+	"weir/internal/base"
+	"weir/internal/clients/conn"
+	"weir/internal/links/cluster"
+	"weir/internal/router"
+)
+
+// # Disconnecting clients without losing a delivery
+//
+// A consumer counts a message as delivered when it has handed it to the router. So a server that
+// stops, or is in lame duck mode, takes these steps for each group of clients:
+//
+//  1. It halts the consumers of the cluster that deliver to this node. Each node answers when its
+//     runners have ended their turns, so the answer follows the last delivery on the link.
+//  2. It withdraws the clients' interest. Their consumers then wait for them, halted or not.
+//  3. It waits for a round trip on the links to servers that know no halt: leaf nodes, gateways and
+//     older releases. These have then seen the withdrawal, and their deliveries have arrived. They
+//     may still drop those of that moment.
+//  4. It writes what is queued, and reads the clients' last acks until they close their side.
+
+const (
+	// haltTime bounds step 1 on near lines.
+	haltTime = time.Second
+	// withdrawTime bounds step 3. It is short, because the clients miss the core messages of other
+	// servers meanwhile.
+	withdrawTime = 250 * time.Millisecond
+)
+
+const (
+	// haltKind is the request kind of halts on the links of a cluster. A frame has one of the bytes
+	// below, and the number of the halt.
+	haltKind = 67
+	// haltProtocol is the first base.Protocol with halts.
+	haltProtocol = 10
+)
+
+const (
+	beginHalt byte = iota + 1
+	confirmHalt
+	endHalt
+)
+
+// halts has the state of this server's own halts.
+type halts struct {
+	one base.LongMutex // held from the beginning of a halt to its end
+
+	mu      sync.Mutex
+	number  uint64
+	awaited []base.NodeID // the nodes that have not confirmed that halt; router.ThisNode is one
+}
+
+// confirmed notes that a node makes no further delivery during a halt.
+func (h *halts) confirmed(node base.NodeID, number uint64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if number == h.number {
+		h.awaited = slices.DeleteFunc(h.awaited, func(n base.NodeID) bool { return n == node })
+	}
+}
+
+// awaits reports whether a confirmation is missing that can still come.
+func (h *halts) awaits(isLinked func(base.NodeID) bool) bool {
+	h.mu.Lock()
+	awaited := slices.Clone(h.awaited)
+	h.mu.Unlock()
+	return slices.ContainsFunc(awaited, func(n base.NodeID) bool { return n == router.ThisNode || isLinked(n) })
+}
+
+// haltDeliveries is step 1. The caller must call resume.
+func (s *Server) haltDeliveries() (resume func()) {
+	h, nodes, limit := &s.halts, []base.NodeID{router.ThisNode}, haltTime
+	h.one.Lock()
+	for _, p := range s.mesh.Peers() {
+		if p.Protocol >= haltProtocol { // compat(0.8.0)
+			distance, _ := s.mesh.Distance(p.Node)
+			nodes, limit = append(nodes, p.Node), max(limit, base.Patience(haltTime, distance))
+		}
+	}
+	h.mu.Lock()
+	h.number++
+	number := h.number
+	h.awaited = slices.Clone(nodes)
+	h.mu.Unlock()
+	for _, node := range nodes {
+		s.sendHalt(node, beginHalt, number)
+	}
+	s.await(limit, func() bool { return !h.awaits(s.mesh.Has) })
+	return func() {
+		defer h.one.Unlock()
+		for _, node := range nodes {
+			s.sendHalt(node, endHalt, number)
+		}
+	}
+}
+
+// sendHalt needs no answer to a failure: the wait for a confirmation is bounded, and a halt ends
+// with the next one or with its link.
+func (s *Server) sendHalt(to base.NodeID, step byte, number uint64) {
+	frame := binary.AppendUvarint([]byte{step}, number)
+	if to == router.ThisNode {
+		s.handleHalt(to, haltKind, frame)
+	} else if err := s.mesh.SendRequest(to, haltKind, frame); err != nil {
+		s.log.Debugf("Halt of deliveries: %v", err)
+	}
+}
+
+// handleHalt is the cluster.RequestHandler of haltKind.
+func (s *Server) handleHalt(from base.NodeID, _ byte, frame []byte) {
+	d := base.Decoder{Rest: frame}
+	switch step, number := d.Byte(), d.Uvarint(); {
+	case d.Bad:
+	case step == beginHalt:
+		s.router.SetHalted(from, true)
+		confirm := func() { s.sendHalt(from, confirmHalt, number) }
+		if node := s.Node(); node != nil {
+			node.AfterTurns(confirm)
+		} else {
+			confirm()
+		}
+	case step == confirmHalt:
+		s.halts.confirmed(from, number)
+	case step == endHalt:
+		s.router.SetHalted(from, false)
+	}
+}
+
+// awaitWithdrawal is step 3.
+func (s *Server) awaitWithdrawal() {
+	pongs := slices.Concat(s.leaves.Ping(), s.gateways.Ping())
+	if slices.ContainsFunc(s.mesh.Peers(), func(p cluster.PeerInfo) bool { return p.Protocol < haltProtocol }) { // compat(0.8.0)
+		begun := s.clock.Now()
+		s.mesh.Ping()
+		pongs = append(pongs, func() bool { return s.mesh.HasPongs(begun) })
+	}
+	s.await(withdrawTime, func() bool {
+		pongs = slices.DeleteFunc(pongs, func(hasCome func() bool) bool { return hasCome() })
+		return len(pongs) == 0
+	})
+}
+
+// await polls until done returns true, or limit has passed.
+func (s *Server) await(limit time.Duration, done func() bool) {
+	for until := s.clock.Elapsed() + limit; !done() && s.clock.Elapsed() < until; {
+		base.Sleep(s.clock, time.Millisecond, nil)
+	}
+}
+
+// disconnectSome disconnects clients in lame duck mode, while others stay.
+func (s *Server) disconnectSome(clients conn.Leaving) {
+	resume := s.haltDeliveries()
+	clients.Withdraw()
+	resume()
+	s.awaitWithdrawal()
+	clients.End()
+}
+
+// disconnectAll ends the connections of all clients, leaf nodes and gateways. The links end last,
+// because they carry the clients' last acks. The halt lasts until then, for the workers behind
+// the links.
+func (s *Server) disconnectAll() {
+	s.router.ForwardAnswers()
+	clients, emptied := s.clients.StopAccepting()
+	resume := s.haltDeliveries()
+	clients.Withdraw()
+	s.awaitWithdrawal()
+	if node := s.Node(); node != nil && s.mesh == nil {
+		node.EndPulls() // no other server will serve them
+	}
+	clients.End()
+	<-emptied
+	s.gateways.Shutdown()
+	s.leaves.Shutdown()
+	s.clients.Shutdown()
+	resume()
+	s.passOnAnswers()
+}
