@@ -51,7 +51,8 @@
 // a client creates, updates, deletes and resets while servers stop. In catch_up_test.go and
 // long_repairs_test.go, copies take a minute. In pods_test.go, servers have no volumes.
 // Others play one story each, such as full_disks_test.go.
-// In roaming_test.go, consumers follow workers that change servers.
+// In roaming_test.go, consumers follow workers that change servers. In planned_stops_test.go, a
+// rolling restart must lose no delivery.
 //
 // # Running and repeating
 //

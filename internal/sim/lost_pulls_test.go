@@ -228,19 +228,23 @@ func TestLostPulls(t *testing.T) {
 	for _, l := range losses {
 		t.Run(l.name, func(t *testing.T) {
 			eachSeed(t, *seeds/5, func(t *testing.T, seed uint64) {
-				synctest.Test(t, func(t *testing.T) { runLoss(t, seed, l) })
+				synctest.Test(t, func(t *testing.T) { runStock(t, seed, l.options, nil, func(s *stock) { s.play(l) }) })
 			})
 		})
 	}
 }
 
-func runLoss(t *testing.T, seed uint64, l loss) {
-	o := l.options
+// runStock plays a story with the stream and the consumers of stock. change may be nil.
+func runStock(t *testing.T, seed uint64, o Options, change func(*world, []api.ConsumerCreateRequest), play func(*stock)) {
 	o.Seed, o.Wait, o.Logf, o.Debug = seed, synctest.Wait, t.Logf, *debug
 	w := newWorld(o)
 	s := &stock{world: w}
 	w.history.asks = []*ask{{subject: "STREAM.CREATE." + stockStream, body: s.streams()[0]}}
-	for _, c := range s.consumers() {
+	consumers := s.consumers()
+	if change != nil {
+		change(w, consumers)
+	}
+	for _, c := range consumers {
 		w.history.asks = append(w.history.asks, &ask{subject: "CONSUMER.CREATE." + stockStream + "." + c.Config.Name, body: c})
 	}
 	made := func() bool {
@@ -248,7 +252,7 @@ func runLoss(t *testing.T, seed uint64, l loss) {
 		return w.history.made(len(w.history.asks))
 	}
 	if w.startAll() && w.form() && w.eventually(formTime, made) {
-		s.play(l)
+		play(s)
 	} else {
 		w.fail("the consumers were not made")
 	}

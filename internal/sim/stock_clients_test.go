@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/jetstream/runner"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/wire"
 )
@@ -65,8 +66,9 @@ type stockWorker struct {
 	open    int  // messages that it has asked for and not received, by its own count
 	resting bool // it does not pull
 	ended   bool
-	newest  int // the highest payload
-	extra   int // messages that came while none was open
+	newest  int             // the highest payload
+	extra   int             // messages that came while none was open
+	firsts  map[uint64]bool // the sequences of the messages whose first delivery has come
 }
 
 func stockConsumers() (list []api.ConsumerCreateRequest) {
@@ -125,6 +127,10 @@ func (s *stockWorker) receive(m *message) {
 	case !isStatus:
 		number, _ := strconv.Atoi(string(m.Payload))
 		s.newest = max(s.newest, number)
+		subject, _ := runner.ReadSubject(string(m.Reply))
+		if a, ok := runner.ParseAckTokens(subject.Rest); ok && a.Deliveries == 1 {
+			base.Put(&s.firsts, a.Stream, true)
+		}
 		s.conn.publish(string(m.Reply), "", nil, nil)
 		if s.open <= 0 {
 			s.extra++
