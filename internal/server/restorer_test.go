@@ -32,7 +32,8 @@ import (
 // bucketOf is a bucket with backups that clients made.
 type bucketOf struct {
 	*offsite.Store
-	r *servertest.APICluster
+	r     *servertest.APICluster
+	saves uint64
 	// read is called before an object is read.
 	read func(name string)
 	bucket.Bucket
@@ -63,7 +64,8 @@ func (b *bucketOf) save(name string) {
 		b.r.T.Fatal(err)
 	}
 	defer sub.Unsubscribe()
-	src := offsite.Source{Index: 1}
+	b.saves++
+	src := offsite.Source{Index: b.saves}
 	b.r.Must(b.r.App, "STREAM.SNAPSHOT."+name, api.StreamSnapshotRequest{DeliverSubject: inbox}).Into(b.r.T, &src)
 	var archive bytes.Buffer
 	for {
@@ -178,6 +180,29 @@ func (b *bucketOf) restore(server int, req *api.BackupsRestoreRequest) map[strin
 		b.r.T.Fatal("the restore does not end")
 	}
 	return results
+}
+
+// The bucket lists its objects in a random order.
+func TestRestoreTakesTheNewestBackup(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		r := servertest.StartAPICluster(t, 1)
+		b := newBucket(r)
+		names := []string{"A", "B", "C"}
+		for _, name := range names {
+			r.Stream(name, 1)
+			for range 6 {
+				r.Publish(name+".x", 10)
+				b.save(name)
+			}
+			r.Must(r.App, "STREAM.DELETE."+name, nil)
+		}
+		got := b.restore(0, new(api.BackupsRestoreRequest))
+		for _, name := range names {
+			if n := r.Info(name).State.Msgs; got[name] != "restored" || n != 60 {
+				t.Errorf("%s has %d of 60 messages: %s", name, n, got[name])
+			}
+		}
+	})
 }
 
 // TestRestoreBeginsAgain stops the leader of a stream while it receives its backup.

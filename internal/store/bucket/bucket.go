@@ -18,10 +18,9 @@ type Bucket interface {
 	Put(ctx context.Context, name string, data []byte) error
 	// Get returns an object's data. The error is ErrNotFound (errors.Is) if there is none.
 	Get(ctx context.Context, name string) ([]byte, error)
-	// List calls visit for the objects whose names begin with prefix. The objects of a folder are
-	// sorted by name, and all objects in and below a folder are visited consecutively. Services
-	// disagree about the order of folders such as "a" and "a-". An error from visit ends the
-	// listing and is returned.
+	// List calls visit for the objects whose names begin with prefix, in any order: services list
+	// by name, by time or by encrypted names. An object may be visited twice if the bucket changes
+	// meanwhile. An error from visit ends the listing and is returned.
 	List(ctx context.Context, prefix string, visit func(Object) error) error
 	// Delete removes an object. There is no error if there is none.
 	Delete(ctx context.Context, name string) error

@@ -23,7 +23,6 @@ func TestContract(t *testing.T) {
 
 func testContract(t *testing.T, b bucket.Bucket) {
 	ctx := context.Background()
-	// "a-" sorts before "a/", and "a0" after it.
 	names := []string{"a-/x", "a/b/part-1", "a/b/part-2", "a/b0", "a/c/part-1", "a0/x", "älter und größer/x", "z"}
 	for _, name := range slices.Backward(names) {
 		if err := b.Put(ctx, name, []byte("data of "+name)); err != nil {
@@ -42,9 +41,6 @@ func testContract(t *testing.T, b bucket.Bucket) {
 			got = append(got, o.Name)
 			return nil
 		})
-		if !isOrdered(got) {
-			t.Errorf("under %q is the order %q", prefix, got)
-		}
 		slices.Sort(got)
 		if err != nil || !slices.Equal(got, want) {
 			t.Errorf("under %q are %q, %v, not %q", prefix, got, err, want)
@@ -82,32 +78,6 @@ func testContract(t *testing.T, b bucket.Bucket) {
 	if err := b.Put(ended, "late", nil); !errors.Is(err, context.Canceled) {
 		t.Errorf("a request that was given up ends with %v", err)
 	}
-}
-
-// isOrdered reports whether the names in each folder are sorted, and whether all names in and below
-// a folder are adjacent.
-func isOrdered(names []string) bool {
-	last := map[string]string{} // the last name by folder
-	left := map[string]bool{}   // the folders that were left
-	before := ""
-	for _, name := range names {
-		for i := range name {
-			if name[i] == '/' && left[name[:i+1]] {
-				return false
-			}
-		}
-		for i := range before {
-			if before[i] == '/' && !strings.HasPrefix(name, before[:i+1]) {
-				left[before[:i+1]] = true
-			}
-		}
-		folder := name[:strings.LastIndexByte(name, '/')+1]
-		if name <= last[folder] {
-			return false
-		}
-		last[folder], before = name, name
-	}
-	return true
 }
 
 // TestNames: no name leads out of a directory.

@@ -1,12 +1,10 @@
 package bucket
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -127,7 +125,7 @@ func (d *directory) list(ctx context.Context, folder, prefix string, visit func(
 }
 
 // read returns the files and subfolders of a folder whose names begin with a prefix. The names of
-// subfolders end in a slash, which also makes them sort like the objects in them.
+// subfolders end in a slash.
 func (d *directory) read(folder, prefix string) (found []Object, err error) {
 	if info, err := d.fs.Stat(d.path(folder)); errors.Is(err, os.ErrNotExist) || err == nil && !info.IsDir() {
 		return nil, nil
@@ -154,7 +152,6 @@ func (d *directory) read(folder, prefix string) (found []Object, err error) {
 			_ = d.fs.Remove(d.path(name)) // on failure, the next List tries again
 		}
 	}
-	slices.SortFunc(found, func(a, b Object) int { return cmp.Compare(a.Name, b.Name) })
 	return found, nil
 }
 

@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"strings"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -22,10 +23,12 @@ import (
 
 // s3 is a folder of a bucket of S3, or of a service that is like it.
 type s3 struct {
-	client minio.Core
-	clock  base.Clock
-	bucket string
-	folder string // empty, or with a slash at its end
+	client *minio.Core
+	// options made the client. Each page of a listing needs a client of its own.
+	options minio.Options
+	clock   base.Clock
+	bucket  string
+	folder  string // empty, or with a slash at its end
 }
 
 const (
@@ -57,14 +60,14 @@ func newS3(c *config.Backups, clock base.Clock, login *credentials.Credentials, 
 	if c.BucketInHost {
 		lookup = minio.BucketLookupDNS
 	}
-	client, err := minio.NewCore(u.Host, &minio.Options{
+	s := &s3{clock: clock, options: minio.Options{
 		BucketLookup: lookup, Creds: login, Secure: u.Scheme == "https", Region: region, Transport: via,
 		MaxRetries: 1, // see do
-	})
+	}}
+	s.client, err = minio.NewCore(u.Host, new(s.options))
 	if err != nil {
 		return nil, err
 	}
-	s := &s3{client: *client, clock: clock}
 	s.bucket, s.folder = c.S3()
 	if s.folder != "" {
 		s.folder += "/"
@@ -150,42 +153,53 @@ func (s *s3) Delete(ctx context.Context, name string) error {
 	return err
 }
 
+// List continues each page with the service's token. Asking for the names after the last one would
+// skip objects of a service that does not list by name.
 func (s *s3) List(ctx context.Context, prefix string, visit func(Object) error) error {
-	for after, more := "", true; more; {
-		var page []Object
+	for token := ""; ; {
+		var page minio.ListBucketV2Result
 		err := s.do(ctx, 0, func(r *request) (err error) {
-			page, more, err = s.page(r.ctx, prefix, after)
+			page, err = s.page(r.ctx, prefix, token)
 			return err
 		})
 		if err != nil {
 			return err
 		}
-		for _, o := range page {
-			if err := visit(o); err != nil {
+		for _, o := range page.Contents {
+			if err := visit(Object{Name: strings.TrimPrefix(o.Key, s.folder), Size: o.Size, Modified: o.LastModified}); err != nil {
 				return err
 			}
-			after = o.Name
 		}
+		if !page.IsTruncated {
+			return nil
+		}
+		if page.NextContinuationToken == token {
+			return errors.New("the service sends the same page of a list again")
+		}
+		token = page.NextContinuationToken // the client refuses a truncated page without one
 	}
-	return nil
 }
 
-// page returns the objects under a prefix whose names follow after, and whether there may be more.
-func (s *s3) page(ctx context.Context, prefix, after string) (list []Object, more bool, err error) {
-	options := minio.ListObjectsOptions{Prefix: s.folder + prefix, Recursive: true, MaxKeys: pageSize, FetchOwner: new(bool)}
-	if after != "" {
-		options.StartAfter = s.folder + after
+// page returns one page of a listing. The client's only method that accepts a token takes no
+// context, so the transport supplies it.
+func (s *s3) page(ctx context.Context, prefix, token string) (minio.ListBucketV2Result, error) {
+	options := s.options
+	options.Transport = withContext{ctx, options.Transport}
+	client, err := minio.NewCore(s.client.EndpointURL().Host, &options)
+	if err != nil {
+		return minio.ListBucketV2Result{}, err
 	}
-	for o := range s.client.ListObjectsIter(ctx, s.bucket, options) {
-		if o.Err != nil {
-			return nil, false, o.Err
-		}
-		list = append(list, Object{Name: o.Key[len(s.folder):], Size: o.Size, Modified: o.LastModified})
-		if len(list) == pageSize {
-			return list, true, nil
-		}
-	}
-	return list, false, ctx.Err() // the client ends the list without an error when ctx is done
+	return client.ListObjectsV2(s.bucket, s.folder+prefix, "", token, "", pageSize)
+}
+
+// withContext is a transport whose requests end with a context.
+type withContext struct {
+	ctx context.Context
+	via http.RoundTripper
+}
+
+func (t withContext) RoundTrip(r *http.Request) (*http.Response, error) {
+	return t.via.RoundTrip(r.WithContext(t.ctx))
 }
 
 // request is one try of a request. Its ctx ends when it takes too long.

@@ -10,6 +10,7 @@ import (
 	"io"
 	"log"
 	"net/http"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -244,6 +245,45 @@ func TestListAfterCancel(t *testing.T) {
 		cancel()
 		if err := b.List(ctx, "", func(bucket.Object) error { return nil }); !errors.Is(err, context.Canceled) {
 			t.Errorf("the error is %v", err)
+		}
+	})
+}
+
+// A service that does not list by name has only its tokens to continue a listing. A page that fails
+// or hangs is requested again.
+func TestListInAnotherOrder(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		const objects = 2500
+		var requests atomic.Int32
+		b := open(t, service(t, func(w http.ResponseWriter, r *http.Request) {
+			switch requests.Add(1) {
+			case 2:
+				refuse(w, http.StatusServiceUnavailable, "SlowDown", "")
+				return
+			case 4:
+				<-r.Context().Done()
+				return
+			}
+			next, _ := strconv.Atoi(r.FormValue("continuation-token"))
+			fmt.Fprint(w, "<ListBucketResult>")
+			for listed := 0; next < objects && listed < 1000; next++ {
+				if name := fmt.Sprintf("folder/%04d", objects-next); name > r.FormValue("start-after") {
+					fmt.Fprintf(w, "<Contents><Key>%s</Key></Contents>", name)
+					listed++
+				}
+			}
+			fmt.Fprintf(w, "<IsTruncated>%t</IsTruncated><NextContinuationToken>%d</NextContinuationToken></ListBucketResult>", next < objects, next)
+		}))
+		left := objects
+		err := b.List(t.Context(), "", func(o bucket.Object) error {
+			if want := fmt.Sprintf("%04d", left); o.Name != want {
+				return fmt.Errorf("%s comes instead of %s", o.Name, want)
+			}
+			left--
+			return nil
+		})
+		if err != nil || left != 0 || requests.Load() != 5 {
+			t.Errorf("%d objects are missing after %d requests: %v", left, requests.Load(), err)
 		}
 	})
 }

@@ -45,7 +45,7 @@ func TestSeaweedFS(t *testing.T) {
 	})
 	t.Run("pages", func(t *testing.T) {
 		b := open(t, service)
-		// Services disagree about the order of these, see Bucket.List.
+		// Services disagree about the order of these.
 		folders := []string{"a", "a-", "a.b", "a0", "a=2e"}
 		const files = 450
 		var puts sync.WaitGroup

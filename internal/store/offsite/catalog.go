@@ -1,6 +1,7 @@
 package offsite
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -143,26 +144,19 @@ func (s *Store) namesOf(ctx context.Context, dir string, backups []Entry) (accou
 	return account, stream, checkNames(account, stream)
 }
 
-// keySample is how many objects CheckKey looks at. A service lists them in one answer.
-const keySample = 1000
-
-// CheckKey reads one of the newest backups, and returns an error if it was written with a different
-// key than this store has. It returns nil if the key fits or there is no backup.
+// CheckKey reads the newest backup, and returns an error if it was written with a different key
+// than this store has. It returns nil if the key fits or there is no backup.
 func (s *Store) CheckKey(ctx context.Context) error {
 	var newest Entry
-	seen := 0
 	err := s.bucket.List(ctx, "", func(o bucket.Object) error {
 		_, name, ok := split(o.Name)
-		if kind, p, _ := parseObject(name); ok && kind == kindBackup && !p.Time.Before(newest.Time) {
+		kind, p, _ := parseObject(name)
+		if ok && kind == kindBackup && cmp.Or(p.Time.Compare(newest.Time), strings.Compare(o.Name, newest.name)) > 0 {
 			newest = Entry{Time: p.Time, name: o.Name}
-		}
-		seen++
-		if seen == keySample {
-			return errEnough
 		}
 		return nil
 	})
-	if err != nil && !errors.Is(err, errEnough) || newest.name == "" {
+	if err != nil || newest.name == "" {
 		return err
 	}
 	if _, err := s.AllowingUnencrypted().get(ctx, newest.name); errors.Is(err, errUnreadable) {

@@ -20,7 +20,11 @@ func (r *Series) Clean(ctx context.Context, keep time.Duration) error {
 	l := &life{dir: r.dir}
 	// List the parts before reading the backups, so that a part that a later backup adds cannot
 	// count as old.
-	err := r.store.bucket.List(ctx, r.dir, func(o bucket.Object) error {
+	objects, err := r.store.list(ctx, r.dir)
+	if err != nil {
+		return err
+	}
+	for _, o := range objects {
 		l.add(o)
 		_, name, _ := split(o.Name)
 		switch kind, _, ok := parseObject(name); {
@@ -29,10 +33,6 @@ func (r *Series) Clean(ctx context.Context, keep time.Duration) error {
 		case ok && kind != kindSettled:
 			saved = append(saved, o)
 		}
-		return nil
-	})
-	if err != nil {
-		return err
 	}
 	l.finish()
 	now := l.touched // a lower bound for the current time on the bucket's clock

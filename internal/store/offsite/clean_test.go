@@ -18,12 +18,12 @@ func (w *world) objects() map[string][]bucket.Object {
 	w.t.Helper()
 	w.bucket.SetFaults(buckettest.Faults{})
 	found := map[string][]bucket.Object{}
-	err := w.bucket.List(w.ctx, "", func(o bucket.Object) error {
-		found[kindOf(&o)] = append(found[kindOf(&o)], o)
-		return nil
-	})
+	objects, err := w.store(w.bucket).list(w.ctx, "")
 	if err != nil {
 		w.t.Fatal(err)
+	}
+	for _, o := range objects {
+		found[kindOf(&o)] = append(found[kindOf(&o)], o)
 	}
 	return found
 }

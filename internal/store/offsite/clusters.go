@@ -30,13 +30,14 @@ type clusters map[string]*cluster
 // listClusters lists the clusters by their signs of life. It does not read the signs.
 func (s *Store) listClusters(ctx context.Context) (clusters, error) {
 	all := clusters{}
-	return all, s.bucket.List(ctx, signsDir, func(o bucket.Object) error {
+	signs, err := s.list(ctx, signsDir)
+	for _, o := range signs {
 		if id, _, ok := parseSign(o.Name); ok {
 			c := all.of(id)
 			c.signs, c.touched = append(c.signs, o), later(c.touched, o.Modified)
 		}
-		return nil
-	})
+	}
+	return all, err
 }
 
 // readClusters lists the clusters and reads their signs of life. The caller then has to call add

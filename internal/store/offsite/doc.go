@@ -22,7 +22,7 @@
 // An incarnation of a stream is identified by its cluster and its group in that cluster. A stream
 // that is deleted and created again is a new incarnation. Within an incarnation, the backup with
 // the highest history and index is the newest, whatever the clocks say. The index is an index of
-// the stream's log.
+// the stream's log. A bucket lists in any order, so Store.list and Store.walk sort the names.
 //
 // # Lost messages
 //

@@ -1,7 +1,6 @@
 package offsite
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"strconv"
@@ -12,7 +11,7 @@ import (
 )
 
 // life is the information about one incarnation of a stream that the bucket's listing provides.
-// Call add for each object, and then finish.
+// Call add for each object in the order of their names, and then finish.
 type life struct {
 	dir     string
 	cluster string
@@ -82,13 +81,16 @@ func (l *life) finish() {
 // listLife lists an incarnation without its parts, and without the marks that only a restore needs.
 func (s *Store) listLife(ctx context.Context, dir string) (*life, error) {
 	l := &life{dir: dir}
-	add := func(o bucket.Object) error {
-		l.add(o)
-		return nil
+	add := func(prefix string) error {
+		objects, err := s.list(ctx, prefix)
+		for _, o := range objects {
+			l.add(o)
+		}
+		return err
 	}
-	err := s.bucket.List(ctx, dir+"b", add) // kindBackup and kindBegun
+	err := add(dir + "b") // kindBackup and kindBegun
 	if err == nil && l.newest.history > 0 {
-		err = s.bucket.List(ctx, dir+kindSettled, add)
+		err = add(dir + kindSettled)
 	}
 	l.finish()
 	return l, err
@@ -102,48 +104,6 @@ func (l *life) fromCluster() string {
 	}
 	cluster, _, _ := incarnationOf(l.from)
 	return cluster
-}
-
-// walk visits the incarnations of each stream whose folder begins with a prefix. Those with newer
-// backups come first, and those without a backup last.
-func (s *Store) walk(ctx context.Context, prefix string, visit func(lives []*life) error) error {
-	var lives []*life
-	finish := func() error {
-		if len(lives) == 0 {
-			return nil
-		}
-		for _, l := range lives {
-			l.finish()
-		}
-		slices.SortStableFunc(lives, func(a, b *life) int { return cmp.Or(b.shows().Compare(a.shows()), cmp.Compare(b.group, a.group)) })
-		return visit(lives)
-	}
-	err := s.bucket.List(ctx, prefix, func(o bucket.Object) error {
-		dir, _, ok := split(o.Name)
-		if !ok {
-			return nil
-		}
-		if len(lives) > 0 && streamOf(dir) != streamOf(lives[0].dir) {
-			if err := finish(); err != nil {
-				return err
-			}
-			lives = nil
-		}
-		if len(lives) == 0 || lives[len(lives)-1].dir != dir {
-			l := &life{dir: dir}
-			l.cluster, l.group, ok = incarnationOf(dir)
-			if !ok {
-				return nil
-			}
-			lives = append(lives, l)
-		}
-		lives[len(lives)-1].add(o)
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-	return finish()
 }
 
 // shows returns the time of the newest backup, or zero if there is none.

@@ -53,14 +53,15 @@ type Store struct {
 	// allowsPlain means that objects that were written without a key may be read too.
 	allowsPlain bool
 
-	// partSize and imageBytes are fields so that tests can lower them.
+	// These are fields so that tests can lower them.
 	partSize, imageBytes int64
+	walkObjects          int
 }
 
 // Open returns the backups in a bucket. If key is not empty, written objects are encrypted, and the
 // same key reads them on any machine.
 func Open(b bucket.Bucket, key string) (*Store, error) {
-	s := &Store{bucket: b, random: randomName, partSize: partSize, imageBytes: imageBytes}
+	s := &Store{bucket: b, random: randomName, partSize: partSize, imageBytes: imageBytes, walkObjects: walkObjects}
 	if key == "" {
 		return s, nil
 	}

@@ -389,6 +389,9 @@ func (w *world) store(b bucket.Bucket) *Store {
 		w.t.Fatal(err)
 	}
 	s.partSize, s.imageBytes = 1000, 5000
+	if w.seed%2 == 0 {
+		s.walkObjects = 10 // so that streams are listed again
+	}
 	return s
 }
 

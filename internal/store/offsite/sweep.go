@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"weir/internal/store/bucket"
 )
 
 // abandoned is how long a cluster must have been silent before another cluster removes the backups
@@ -125,16 +123,16 @@ func (c *Contents) Remove(ctx context.Context, now time.Time) error {
 // remove removes a folder: backups first, and the marks last.
 func (s *Store) remove(ctx context.Context, dir string) error {
 	var names, marks []string
-	err := s.bucket.List(ctx, dir, func(o bucket.Object) error {
+	objects, err := s.list(ctx, dir)
+	if err != nil {
+		return err
+	}
+	for _, o := range objects { // by name, backups come before parts
 		if kind := kindOf(&o); kind != kindBackup && kind != kindBegun && kind != kindPart {
 			marks = append(marks, o.Name)
 		} else {
 			names = append(names, o.Name)
 		}
-		return nil
-	})
-	if err != nil {
-		return err
 	}
 	for _, name := range append(names, marks...) {
 		if err := s.bucket.Delete(ctx, name); err != nil {

@@ -1,5 +1,5 @@
 // Package buckettest has a bucket in memory for tests. It can fail, hang, lose objects and be slow
-// at random.
+// at random, and it lists its objects in a random order.
 package buckettest
 
 import (
@@ -44,6 +44,7 @@ type Bucket struct {
 
 	mu      sync.Mutex
 	random  *rand.Rand
+	order   *rand.Rand // for listings
 	faults  Faults
 	objects map[string]object
 	usage   Usage
@@ -55,9 +56,9 @@ type object struct {
 }
 
 // New returns an empty bucket without faults. The same seed and the same order of requests give the
-// same faults.
+// same faults and the same listings.
 func New(clock base.Clock, seed uint64) *Bucket {
-	return &Bucket{clock: clock, random: rand.New(rand.NewPCG(seed, 0)), objects: map[string]object{}}
+	return &Bucket{clock: clock, random: rand.New(rand.NewPCG(seed, 0)), order: rand.New(rand.NewPCG(seed, 1)), objects: map[string]object{}}
 }
 
 // SetFaults changes what goes wrong from now on.
@@ -119,11 +120,12 @@ func (b *Bucket) List(ctx context.Context, prefix string, visit func(bucket.Obje
 				list = append(list, bucket.Object{Name: name, Size: int64(len(o.data)), Modified: o.modified})
 			}
 		}
+		slices.SortFunc(list, func(a, b bucket.Object) int { return strings.Compare(a.Name, b.Name) }) // the seed alone decides
+		b.order.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
 	})
 	if err != nil {
 		return err
 	}
-	slices.SortFunc(list, func(a, b bucket.Object) int { return strings.Compare(a.Name, b.Name) })
 	for _, o := range list {
 		if err := visit(o); err != nil {
 			return err
