@@ -125,6 +125,8 @@ type Limits struct {
 	WriteTimeout     WriteTimeout  `reload:"live"`
 	// NoFastProducerStall means that publishers do not wait for receivers that lag behind.
 	NoFastProducerStall bool `reload:"live"`
+	// TCPKeepAlive turns TCP's keep-alive on for new connections of clients and MQTT devices.
+	TCPKeepAlive bool `key:"tcp_keep_alive" reload:"live"`
 }
 
 // WriteTimeout selects what happens to a connection when a write takes longer than WriteDeadline.

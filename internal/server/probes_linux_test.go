@@ -11,6 +11,7 @@ import (
 	"weir/internal/base"
 	"weir/internal/base/basetest"
 	"weir/internal/host/virtual/virtualtest"
+	"weir/internal/server"
 	"weir/internal/server/servertest"
 )
 
@@ -55,28 +56,64 @@ func probedAfter(t *testing.T, conn net.Conn) (seconds int) {
 	return seconds
 }
 
-func TestTCPProbesOnlyPeersWithoutKeepAlive(t *testing.T) {
-	hub, mqtt := servertest.Start(t, "leafnodes { listen: '127.0.0.1:-1' }"), virtualtest.FreeAddresses(t, 1)[0]
-	network := shownSockets{Network: base.SystemNetwork, conns: make(chan net.Conn, 100)}
-	s, _ := startOnNetwork(t, fmt.Sprintf("server_name: edge, jetstream: enabled, mqtt { listen: %q }, leafnodes { remotes: [{url: 'nats-leaf://%s'}] }",
-		mqtt, hub.Leaves().Addr()), func(base.Network) base.Network { return network })
-	linked(t, 1, hub, s)
-	servertest.Connect(t, s, "")
-	for _, who := range []string{"hub", "client"} {
-		if got := probedAfter(t, <-network.conns); got != 0 {
-			t.Fatalf("the %s is probed after %d s", who, got)
-		}
+// startShown starts a server on real sockets, and returns its connections as they appear.
+func startShown(t *testing.T, text string) (*server.Server, chan net.Conn) {
+	network := shownSockets{Network: base.SystemNetwork, conns: make(chan net.Conn, 1000)}
+	s, _ := startOnNetwork(t, text, func(base.Network) base.Network { return network })
+	return s, network.conns
+}
+
+// Firewalls forget a connection on which nothing is sent.
+func TestTCPProbesOtherServers(t *testing.T) {
+	const leaf = "leafnodes { remotes: [{url: '%s'}] }"
+	for name, texts := range map[string][2]string{
+		"route":     {"cluster { name: c, listen: '%s' }", "cluster { name: c, listen: '127.0.0.1:-1', routes: ['nats://%s'] }"},
+		"gateway":   {"gateway { name: a, listen: '%s' }", "gateway { name: b, listen: '127.0.0.1:-1', gateways: [{name: a, url: 'nats://%s'}] }"},
+		"leaf node": {"leafnodes { listen: '%s' }", fmt.Sprintf(leaf, "nats-leaf://%s")},
+		"WebSocket": {"leafnodes { listen: '127.0.0.1:-1' }, websocket { listen: '%s', no_tls: true }", fmt.Sprintf(leaf, "ws://%s")},
+	} {
+		t.Run(name, func(t *testing.T) {
+			address := virtualtest.FreeAddresses(t, 1)[0]
+			a, accepted := startShown(t, fmt.Sprintf(texts[0], address))
+			b, dialled := startShown(t, fmt.Sprintf(texts[1], address))
+			ends := map[string]net.Conn{"accepted": <-accepted, "dialled": <-dialled}
+			sub, err := servertest.Connect(t, a, "").SubscribeSync("x")
+			if err != nil {
+				t.Fatal(err)
+			}
+			publisher := servertest.Connect(t, b, "")
+			basetest.Until(t, "a message crosses", func() bool {
+				n, _, _ := sub.Pending()
+				return publisher.Publish("x", nil) == nil && n > 0
+			})
+			for end, conn := range ends {
+				if got := probedAfter(t, conn); got != 15 {
+					t.Errorf("the %s connection is probed after %d s", end, got)
+				}
+			}
+		})
 	}
-	for keepAlive, want := range map[byte]int{120: 0, 0: 600} {
-		device, socket := virtualtest.Dial(t, mqtt), <-network.conns
-		defer device.Close()
-		basetest.Until(t, "slow probes before CONNECT", func() bool { return probedAfter(t, socket) == 600 })
-		fmt.Fprintf(device, "\x10\x0c\x00\x04MQTT\x04\x02\x00%c\x00\x00", keepAlive)
-		if _, err := io.ReadFull(device, make([]byte, 4)); err != nil {
-			t.Fatal(err)
+}
+
+func TestTCPProbesClientsOnlyIfAsked(t *testing.T) {
+	for asked, want := range map[bool]struct{ usual, withoutKeepAlive int }{false: {0, 600}, true: {15, 15}} {
+		mqtt := virtualtest.FreeAddresses(t, 1)[0]
+		s, sockets := startShown(t, fmt.Sprintf("server_name: s, jetstream: enabled, mqtt { listen: %q }, tcp_keep_alive: %t", mqtt, asked))
+		servertest.Connect(t, s, "")
+		if got := probedAfter(t, <-sockets); got != want.usual {
+			t.Errorf("a client is probed after %d s, want %d", got, want.usual)
 		}
-		if got := probedAfter(t, socket); got != want {
-			t.Errorf("a device with a keep-alive of %d s is probed after %d s, want %d", keepAlive, got, want)
+		for keepAlive, after := range map[byte]int{120: want.usual, 0: want.withoutKeepAlive} {
+			device, socket := virtualtest.Dial(t, mqtt), <-sockets
+			defer device.Close()
+			basetest.Until(t, "probes before CONNECT", func() bool { return probedAfter(t, socket) == want.withoutKeepAlive })
+			fmt.Fprintf(device, "\x10\x0c\x00\x04MQTT\x04\x02\x00%c\x00\x00", keepAlive)
+			if _, err := io.ReadFull(device, make([]byte, 4)); err != nil {
+				t.Fatal(err)
+			}
+			if got := probedAfter(t, socket); got != after {
+				t.Errorf("a device with a keep-alive of %d s is probed after %d s, want %d", keepAlive, got, after)
+			}
 		}
 	}
 }

@@ -30,6 +30,7 @@ func TestReloadAccepts(t *testing.T) {
 			{`max_control_line: 1000`, "max_control_line = 1000"},
 			{`ping_interval: "1m"`, "ping_interval = 1m0s"},
 			{`ping_max: 3`, "ping_max = 3"},
+			{`tcp_keep_alive: true`, "tcp_keep_alive = true"},
 			{`write_deadline: "1s"`, "write_deadline = 1s"},
 			{`write_timeout: retry`, "write_timeout = retry"},
 			{`no_fast_producer_stall: true`, "no_fast_producer_stall = true"},

@@ -61,10 +61,12 @@ func (s *Session) Deliver(b *router.Batch, length, size int, encode func(dst []b
 // EndWhenSilent ends the connection once the client has sent nothing for the time limit. It
 // replaces the pings that NATS clients get. With a limit of 0, TCP looks for a dead client.
 func (s *Session) EndWhenSilent(limit time.Duration) {
-	sockets.Probe(s.socket, limit == 0)
-	if limit > 0 {
-		s.after(limit, func() { s.checkSilence(limit, 0) })
+	if limit == 0 {
+		s.probe(sockets.RareProbes)
+		return
 	}
+	s.probe(sockets.NoProbes)
+	s.after(limit, func() { s.checkSilence(limit, 0) })
 }
 
 const (

@@ -165,6 +165,7 @@ func (s *Server) admit(l *Listener, nc net.Conn) bool {
 
 // serve is the connection's goroutine: first the handshake, then the client's reader.
 func (t *transport) serve() {
+	t.probe(sockets.NoProbes)
 	if err := panics.Contain(t.Logger(), t.handshake); errors.Is(err, errHandedOver) {
 		t.socket.Close()
 		return
@@ -184,6 +185,15 @@ func (t *transport) serve() {
 		t.read(session.handle, session.handleLate)
 	})
 	session.cleanUp()
+}
+
+// probe sets TCP's keep-alive for a client, unless tcp_keep_alive asks for frequent probes. Those
+// would wake an idle device, and cut off a sleeping one.
+func (t *transport) probe(p sockets.Probes) {
+	if t.server.cfg().Limits.TCPKeepAlive {
+		p = sockets.FrequentProbes
+	}
+	sockets.Probe(t.socket, p)
 }
 
 // handshake runs the listener's Handshake function. A client that is refused during the handshake

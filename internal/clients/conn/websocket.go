@@ -85,6 +85,7 @@ func (w *webSocketListener) handshake(h *Handshake) error {
 		w.server.forgetLocked(h.transport)
 		w.server.mu.Unlock()
 		h.transport.socket.SetDeadline(time.Time{})
+		sockets.Probe(h.transport.socket, sockets.FrequentProbes)
 		w.server.cfg().LeafNodes(nc, h.transport.id, h.TLS)
 		return errHandedOver
 	}

@@ -50,7 +50,6 @@ func Accept(listener net.Listener, clock base.Clock, log base.Logger, who string
 	for {
 		conn, err := listener.Accept()
 		if err == nil {
-			Probe(conn, false)
 			take(conn)
 			continue
 		}

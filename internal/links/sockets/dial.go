@@ -70,7 +70,6 @@ func (d Dialer) connect(ctx context.Context, address string) (net.Conn, error) {
 	if errors.Is(err, context.Canceled) && ctx.Err() == nil {
 		return nil, fmt.Errorf("no answer for %v", d.Timeout)
 	}
-	Probe(conn, false)
 	return conn, err
 }
 
