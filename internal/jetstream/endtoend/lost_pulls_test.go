@@ -2,6 +2,7 @@ package endtoend
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -70,6 +71,52 @@ func TestOlderFetchOutlivesItsConsumersServer(t *testing.T) {
 		q.add("a")
 		q.must(<-fetched)
 	})
+}
+
+// max_ack_pending keeps the fetch open until the consumer's server is lost.
+func TestLostFetchNoWaitFails(t *testing.T) {
+	for _, far := range farWorkers {
+		virtualtest.Case(t, far.name, func(t *testing.T) {
+			q, connect := far.start(t)
+			q.create(jetstream.ConsumerConfig{MaxAckPending: 1}, "")
+			q.moveTo(2)
+			q.add("a b c")
+			batch, err := connect().pulls.FetchNoWait(3)
+			q.must(err)
+			<-batch.Messages()
+			q.Kill(2)
+			<-batch.Messages()
+			if !errors.Is(batch.Error(), jetstream.ErrConsumerLeadershipChanged) {
+				t.Errorf("after one of three jobs, the fetch ends with the error %v", batch.Error())
+			}
+		})
+	}
+}
+
+// The Elixir client names no language, does not ask for "no responders", and takes any status for
+// the end of a bucket. It gets none for the lost pull, nor for one that finds no server.
+func TestLostPageOfAnUnknownClientGetsNoStatus(t *testing.T) {
+	for name, end := range serverEnds {
+		virtualtest.Case(t, name, func(t *testing.T) {
+			q := startJobs(t, func(c *api.StreamConfig) { c.Replicas = 1 })
+			q.create(jetstream.ConsumerConfig{MaxAckPending: 1}, "")
+			q.add("a b")
+			host := q.runner()
+			w := q.connectLibrary("", 0, (host+1)%3)
+			defer w.Close()
+			page := func() {
+				const pull = `{"batch":10,"no_wait":true}`
+				_, err := fmt.Fprintf(w, "PUB $JS.API.CONSUMER.MSG.NEXT.JOBS.pool _INBOX.0 %d\r\n%s\r\n", len(pull), pull)
+				q.must(err)
+			}
+			page()
+			w.expectWithin(time.Second, "JOBS.a")
+			end(q.Cluster, host)
+			w.expectWithin(time.Second, "")
+			page()
+			w.expectWithin(10*time.Second, "")
+		})
+	}
 }
 
 // TestEndlessPullsEnd kills the consumer's server, long after a worker without any timer has asked

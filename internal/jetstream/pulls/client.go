@@ -206,18 +206,18 @@ func (c *Client) intercept(sub *router.Sub, m *router.Msg) bool {
 		return false
 	}
 	code, text, isStatus := wire.Status(m.Header)
-	return isStatus && code != 100 && c.statusLocked(in, p, text, m.Header)
+	return isStatus && code != 100 && c.statusLocked(in, p, code, text, m.Header)
 }
 
 // statusLocked is Intercept for a status that ends a pull. p is nil if no such pull is open.
-func (c *Client) statusLocked(in *inbox, p *pull, text string, status []byte) (replaced bool) {
+func (c *Client) statusLocked(in *inbox, p *pull, code int, text string, status []byte) (replaced bool) {
 	rest, counted := restIn(status)
 	consumer, lost := wire.GetHeader(status, lostHeader)
-	moved := text == "Leadership Change" || text == "Server Shutdown"
+	moved := text == movedText || text == shutdownText
 	switch {
-	case moved && c.tracker.cfg.Standalone && p != nil && p.link == nil:
+	case text == shutdownText && c.tracker.cfg.Standalone && p != nil && p.link == nil:
 		// This server itself stops, and a new pull would be lost.
-		if in.pullsAtShutdown && in.noted && text == "Server Shutdown" {
+		if in.pullsAtShutdown && in.noted {
 			return true // the note ends the pull after the restart
 		}
 	case lost, moved && !counted:
@@ -234,7 +234,8 @@ func (c *Client) statusLocked(in *inbox, p *pull, text string, status []byte) (r
 		rest = p.last.Count
 	}
 	c.takeLocked(in, p, rest)
-	return false
+	// The consumer may have been lost with its server. nats-server sends 503 only on request.
+	return in.endsAtAnyStatus && (moved || code == 503 && !c.conn.WantsNoResponders())
 }
 
 // takeLocked subtracts from a pull, or from the pulls of the previous connection if p is nil.
@@ -259,20 +260,24 @@ func (c *Client) endLocked(in *inbox, p *pull, rest Count) {
 }
 
 // repeatOrEnd decides how a client gets over the loss of a pull, whatever the cause was: the server
-// pulls the rest in the client's place, or sends the status on which the client pulls again.
+// pulls the rest in the client's place, or sends the status on which the client pulls again. A
+// client that could take that status for the end of the messages gets none, as on nats-server.
 func (c *Client) repeatOrEnd(in *inbox, p *pull, rest Count) {
-	cfg, sub, reply := &c.tracker.cfg, in.sub, p.reply
+	if in.endsAtAnyStatus {
+		return
+	}
+	cfg, sub, reply, ended := &c.tracker.cfg, in.sub, p.reply, Ended(rest, in.seeksEnd(p.last))
 	// The rest of several pulls may be more than the consumer allows for one.
 	m := c.repetition(p, rest.atMost(in.largest))
 	if m == nil {
-		c.conn.SendStatus(sub, reply, Ended(rest))
+		c.conn.SendStatus(sub, reply, ended)
 		return
 	}
 	cfg.Clock.AfterFunc(repeatPause, func() {
 		switch {
 		case sub.Closed():
 		case !c.conn.MayPull(m):
-			c.conn.SendStatus(sub, reply, Ended(rest))
+			c.conn.SendStatus(sub, reply, ended)
 		case !c.Publish(cfg.Router, router.FromClient(c.conn, true, nil), m):
 			status := router.NoResponders(m)
 			cfg.Router.DeliverTo(c.conn.Account(), c.conn, nil, &status)

@@ -120,7 +120,7 @@ func (w *world) status(reply string, status []byte) {
 	w.cfg.Router.Publish(w.acc, router.Internal, &router.Msg{Subject: []byte("_INBOX." + reply), Header: status})
 }
 
-func (w *world) lose(reply string) { w.status(reply, Lost(next, Count{999, 999})) }
+func (w *world) lose(reply string) { w.status(reply, Lost(next, Count{999, 999}, false)) }
 
 // want checks the statuses up to a second from now.
 func (w *world) want(statuses ...string) {
@@ -151,7 +151,7 @@ func TestLostPullsEndOnceWithTheirRest(t *testing.T) {
 			w.pull(fmt.Sprint("a.", i), "5")
 			w.deliver(fmt.Sprint("a.", i), delivered)
 		}
-		w.status("a.other", Lost(next+"2", Count{1, 0}))
+		w.status("a.other", Lost(next+"2", Count{1, 0}, false))
 		w.want()
 		w.lose("a.3")
 		w.want("a.1 408 {4 0}", "a.2 408 {5 0}")
@@ -173,6 +173,47 @@ func TestConflictsBecomeTimeouts(t *testing.T) {
 		w.status("a", wire.StatusBlock(409, "Leadership Change"))
 		w.want("a 408 {2 0}", "a 408 {3 0}", "a 408 {4 0}")
 	})
+}
+
+// Each way to lose a pull with no_wait, for each kind of library.
+func TestNoLossLooksLikeTheEnd(t *testing.T) {
+	const plain, expiring = `{"batch":5,"no_wait":true}`, `{"batch":5,"no_wait":true,"expires":9000000000}`
+	losses := map[string]func(*world){
+		"runner":        func(w *world) { w.status("a", Ended(Count{3, 0}, true)) },
+		"server":        func(w *world) { w.status("a", Lost(next, Count{5, 0}, true)) },
+		"older server":  func(w *world) { w.lose("a") },
+		"nats-server":   func(w *world) { w.status("a", wire.StatusBlock(409, movedText)) },
+		"stopped hub":   func(w *world) { w.status("a", wire.StatusBlock(409, shutdownText, pendingMessages, "3")) },
+		"link to a hub": func(w *world) { w.cfg.Router.PeerGone(w.hub) },
+	}
+	failed, early := []string{"a 409 {3 0}"}, []string{"a 408 {3 0}"}
+	for _, c := range []struct {
+		lang, body string
+		want       []string
+	}{
+		{"go", plain, failed}, {"C", plain, failed}, {"rust", plain, failed}, {"rust", expiring, failed}, {"java", expiring, failed},
+		{"", plain, nil}, {"", expiring, nil},
+		{"go", expiring, early}, {"C", expiring, early}, {"python3", expiring, early}, // their ordinary fetch
+	} {
+		for name, lose := range losses {
+			t.Run(fmt.Sprint(c.lang, c.body, name), func(t *testing.T) {
+				run(t, c.lang, "a", func(w *world) {
+					w.pull("a", c.body)
+					w.deliver("a", 2)
+					lose(w)
+					w.want(c.want...)
+				})
+			})
+		}
+	}
+	for lang, want := range map[string][]string{"": nil, "rust": nil, "python3": {"a 408 {5 0}"}} {
+		run(t, lang, "a", func(w *world) {
+			w.pull("a", expiring)
+			time.Sleep(2 * firstNoteDelay)
+			w.connect(lang, "a")
+			w.want(want...)
+		})
+	}
 }
 
 func TestStatusReturnsNoMoreThanWasPulled(t *testing.T) {
@@ -204,7 +245,7 @@ func TestPullIsRepeatedUntilItExpires(t *testing.T) {
 		w.deliver("a.x", 2)
 		w.lose("a.x")
 		w.want()
-		w.status("a.x", Ended(Count{3, 0}))
+		w.status("a.x", Ended(Count{3, 0}, false))
 		w.want("a.x 408 {3 0}")
 		w.wantRepeated(1, `{"expires":1000000000,"batch":3,"group":"g"}`)
 	})

@@ -120,12 +120,13 @@ func (c *Client) dropNoteLocked(in *inbox) {
 	c.noteLocked(in)
 }
 
-// current returns what an inbox waits for now.
+// current returns what an inbox waits for now. It leaves out a pull that would take the 408 after a
+// reconnect for the end of the messages.
 func (in *inbox) current() note {
 	n := in.inherited
 	n.largest, n.restored = in.largest, false
 	for _, p := range in.pulls {
-		if !p.open.isZero() && p.last.Waits() && !in.pullsAtReconnect {
+		if !p.open.isZero() && p.last.Waits() && !in.seeksEnd(p.last) && !in.pullsAtReconnect {
 			patience := lateness + missedHeartbeats*min(p.last.Heartbeat, p.last.Lifetime(), noteLease)
 			n.reply, n.open, n.until = p.reply, n.open.plus(p.open), p.until.Add(patience)
 			n.request = nil

@@ -19,22 +19,29 @@ const (
 	pendingMessages = "Nats-Pending-Messages"
 	pendingBytes    = "Nats-Pending-Bytes"
 	// lostHeader marks a status whose numbers are a guess. Its value names the consumer.
-	lostHeader  = "Weir-Lost"
-	timeoutText = "Request Timeout"
+	lostHeader   = "Weir-Lost"
+	timeoutText  = "Request Timeout"
+	movedText    = "Leadership Change"
+	shutdownText = "Server Shutdown"
 )
 
-// Ended returns the status for a pull that will not get the rest of its messages. It is the only
-// status on which every stock client pulls again, and no fetch fails.
-func Ended(rest Count) []byte {
-	return wire.StatusBlock(408, timeoutText,
+// Ended returns the status for a pull that will not get the rest of its messages. 408 is the only
+// status on which every stock client pulls again, and no fetch fails. But to a pull with no_wait it
+// would say that there are no more messages, so that pull gets 409.
+func Ended(rest Count, noWait bool) []byte {
+	code, text := 408, timeoutText
+	if noWait {
+		code, text = 409, movedText
+	}
+	return wire.StatusBlock(code, text,
 		pendingMessages, strconv.FormatInt(min(rest.Messages, math.MaxInt32), 10), // Java reads an int
 		pendingBytes, strconv.FormatInt(rest.Bytes, 10))
 }
 
 // Lost is Ended for all pulls that an inbox has sent to a subject, by a server that does not know
 // their rest. The client's own server puts in the exact numbers, if it runs Weir.
-func Lost(subj string, largest Count) []byte {
-	return wire.AppendHeader(Ended(largest), lostHeader, lostName(subj))
+func Lost(subj string, largest Count, noWait bool) []byte {
+	return wire.AppendHeader(Ended(largest, noWait), lostHeader, lostName(subj))
 }
 
 func lostName(subj string) string {
@@ -68,6 +75,11 @@ type habits struct {
 	// pullsAtShutdown means that the client, or a loop of fetches, answers "Server Shutdown" with a
 	// pull. Unless it pullsAtReconnect, it then waits for that pull, which no server has noted.
 	pullsAtShutdown bool
+	// addsNoWait means that the library sets no_wait by itself, for a fetch that waits. It takes
+	// 408 for an early end of that fetch, as if no_wait were not set.
+	addsNoWait bool
+	// endsAtAnyStatus means that the client may take any status for the end of the messages.
+	endsAtAnyStatus bool
 }
 
 // habitsOf returns the habits of a client, by the language in its CONNECT, the subject of its
@@ -76,7 +88,7 @@ func habitsOf(lang, inbox string, r Request) habits {
 	switch lang {
 	case "go":
 		olderAPI := strings.HasSuffix(inbox, ".*")
-		return habits{pullsAtReconnect: olderAPI || !isGoFetch(r), needsRepeat: olderAPI, pullsAtShutdown: true}
+		return habits{pullsAtReconnect: olderAPI || !isGoFetch(r), needsRepeat: olderAPI, pullsAtShutdown: true, addsNoWait: r.Expires > 0}
 	case "nats.js", "nats.ws", "nats.deno":
 		return habits{pullsAtReconnect: true, countsBelowZero: true}
 	case "rust":
@@ -84,12 +96,17 @@ func habitsOf(lang, inbox string, r Request) habits {
 	case "java", ".NET", "python":
 		return habits{pullsAtShutdown: true}
 	case "python3":
-		return habits{needsRepeat: true, pullsAtShutdown: true}
+		return habits{needsRepeat: true, pullsAtShutdown: true, addsNoWait: true}
 	case "C": // a fetch that waits always has an expiry
-		return habits{needsRepeat: true, neverPullsAgain: r.Expires == 0, pullsAtShutdown: true}
+		return habits{needsRepeat: true, neverPullsAgain: r.Expires == 0, pullsAtShutdown: true, addsNoWait: r.Expires > 0}
 	}
-	return habits{addsAtReconnect: true} // it may, because nats-server drops no pull without a status
+	// An unknown client may add, because nats-server drops no pull without a status. Elixir's is
+	// one of these, because it names no language.
+	return habits{addsAtReconnect: true, endsAtAnyStatus: r.NoWait}
 }
+
+// seeksEnd reports whether a pull asks whether there are more messages.
+func (h habits) seeksEnd(r Request) bool { return r.NoWait && !h.addsNoWait }
 
 // NeedsLastAgain reports whether a client gets the last delivery of an ordered push consumer again
 // after a reconnect. Java, JavaScript and .NET would never notice that their last messages were

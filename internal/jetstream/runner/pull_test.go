@@ -454,7 +454,7 @@ func TestPullsOfHeldMessages(t *testing.T) {
 		{"1", changed + "0|", []string{"0 a s 1.1.1.T.0 1"}},
 		{`{"batch":1,"max_bytes":100}`, changed + "100|",
 			[]string{"0 a s 1.1.1.T.0 1", "0 a  NATS/1.0 409 Batch Completed|Nats-Pending-Messages: 0|Nats-Pending-Bytes: 60|"}},
-		{`{"batch":1,"no_wait":true}`, changed + "0|", []string{"0 a s 1.1.1.T.0 1"}},
+		{`{"batch":1,"no_wait":true}`, strings.Replace(changed, "408 Request Timeout", "409 Leadership Change", 1) + "0|", []string{"0 a s 1.1.1.T.0 1"}},
 	} {
 		begin := func(w *world) {
 			w.publish("s", "1")

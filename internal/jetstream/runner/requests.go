@@ -435,6 +435,7 @@ func (wp *waitingPulls) endAll(reason CloseReason) {
 		if first := ended[w.reply]; first != nil {
 			first.batch += max(w.batch, 0)
 			first.maxBytes += max(w.maxBytes, 0)
+			first.noWait = w.noWait // the latest pull counts, as in package pulls
 		} else if reason == CloseDeleted || !w.wasCut() || wp.hasResumed(w) { // else the client's node has told it
 			ended[w.reply] = w
 		}
@@ -446,7 +447,7 @@ func (wp *waitingPulls) endAll(reason CloseReason) {
 		hdr := wire.StatusBlock(409, string(reason))
 		switch reason {
 		case CloseLeadership:
-			hdr = pulls.Ended(pulls.Count{Messages: int64(max(w.batch, 0)), Bytes: int64(max(w.maxBytes, 0))})
+			hdr = pulls.Ended(pulls.Count{Messages: int64(max(w.batch, 0)), Bytes: int64(max(w.maxBytes, 0))}, w.noWait)
 		case CloseShutdown:
 			hdr = endBlock(w, 409, string(reason))
 		}
