@@ -102,12 +102,75 @@ func TestCancelsRaceWithKills(t *testing.T) {
 	})
 }
 
-func TestCancelAfterAMove(t *testing.T) {
+// Jobs 1 to 3 were handed back, a worker has job 4, and job 5 waits.
+func TestPlannedMovesChangeNothingForACancel(t *testing.T) {
+	moves := map[string]func(*shop, scene, jetstream.Consumer){
+		"none":     func(*shop, scene, jetstream.Consumer) {},
+		"stepdown": func(_ *shop, jobs scene, _ jetstream.Consumer) { jobs.move() },
+		"twice": func(_ *shop, jobs scene, _ jetstream.Consumer) {
+			jobs.move()
+			time.Sleep(50 * time.Millisecond)
+			jobs.move()
+		},
+		"stop": func(s *shop, jobs scene, c jetstream.Consumer) {
+			s.cluster.Stop(jobs.runner(c))
+		},
+	}
+	for name, move := range moves {
+		virtualtest.Case(t, name, func(t *testing.T) {
+			s := startSlowShop(t)
+			for i, options := range [][]string{nil, {"weir.fair_by=subject:2"}} {
+				jobs := s.scene(fmt.Sprint("Q", i), streamConfig{})
+				c := jobs.consumer(consumerConfig{}, options...)
+				for jobs.runner(c) == 0 { // the server of the client must not stop
+					jobs.move()
+				}
+				jobs.send(5)
+				var taken []jetstream.Msg
+				for range 4 {
+					taken = append(taken, jobs.take(c, 1, nil))
+				}
+				for j, delay := range []time.Duration{time.Hour, 20 * time.Second, 0} {
+					jobs.check(taken[j].NakWithDelay(delay))
+				}
+				time.Sleep(50 * time.Millisecond)
+				move(s, jobs, c)
+				time.Sleep(50 * time.Millisecond)
+				for j, want := range []int{0, 0, 0, 60017, 0} {
+					if got := jobs.cancel(uint64(j + 1)); got != want {
+						t.Errorf("%v: the cancel of job %d gives %d, want %d", options, j+1, got, want)
+					}
+				}
+				if job, err := c.Next(jetstream.FetchMaxWait(25 * time.Second)); err == nil {
+					t.Errorf("%v: a worker gets %s", options, job.Reply())
+				}
+				if name == "stop" {
+					return
+				}
+			}
+		})
+	}
+}
+
+// runner returns the index of the server that runs a consumer.
+func (s scene) runner(c jetstream.Consumer) int {
+	info, err := c.Info(s.t.Context())
+	s.check(err)
+	return int(info.Cluster.Leader[1] - '1')
+}
+
+// A worker may have a job whose delivery was lost in a crash. A planned move does not change that.
+func TestCancelWaitsAfterACrash(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		s := startClusterShop(t)
 		jobs := s.scene("JOBS", streamConfig{})
-		jobs.consumer(consumerConfig{AckWait: 5 * time.Second})
+		c := jobs.consumer(consumerConfig{AckWait: 20 * time.Second})
 		jobs.send(2)
+		for jobs.runner(c) == 0 {
+			jobs.move()
+		}
+		s.cluster.Kill(jobs.runner(c))
+		time.Sleep(8 * time.Second)
 		jobs.move()
 		s.weir("", 0, "has just moved.* Cancelled 1 job", "jobs", "cancel", "JOBS", "c", "1", "-f")
 	})

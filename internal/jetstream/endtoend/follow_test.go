@@ -131,6 +131,23 @@ func TestConsumersFollowTheirWorkers(t *testing.T) {
 	})
 }
 
+func TestJobThatWasPutOffIsCancelledAfterFollowing(t *testing.T) {
+	withFollowed(t, func(t *testing.T, f *followed) {
+		time.Sleep(12 * time.Second)
+		f.add("pull", "n1", "")
+		f.Publish("S.x", 1)
+		job, err := f.App.Request("$JS.API.CONSUMER.MSG.NEXT.S.pull", nil, time.Second)
+		if err != nil || job.NakWithDelay(time.Hour) != nil {
+			t.Fatal(err)
+		}
+		f.came["pull"] = []time.Time{time.Now()}
+		f.work(f.At(t, 1), "pull")
+		f.publishFor(30 * time.Second)
+		f.want("n2", "pull")
+		f.Must(f.App, "STREAM.MSG.DELETE.S", `{"no_erase":true,"cancel":{"consumer":"pull","seq":1}}`)
+	})
+}
+
 func TestConsumersThatDoNotFollow(t *testing.T) {
 	withFollowed(t, func(t *testing.T, f *followed) {
 		time.Sleep(12 * time.Second)

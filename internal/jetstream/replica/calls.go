@@ -167,6 +167,7 @@ func (set *Set) handleCalls() {
 	methodReappoint.Handle(calls, set.handleReappoint)
 	methodRetire.Handle(calls, set.handleRetire)
 	methodFollow.Handle(calls, set.handleFollow)
+	methodHandover.Handle(calls, set.handleHandover)
 	methodByHand.Handle(calls, set.handleByHand)
 	methodBound.Handle(calls, func(context.Context, base.NodeID, rpc.None) ([]boundConsumers, error) { return set.boundHere(), nil })
 	methodClientCounts.Handle(calls, set.handleClientCounts)

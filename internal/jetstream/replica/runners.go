@@ -14,10 +14,11 @@ import (
 
 // runnerSet has the runners of the consumers that are appointed to this replica.
 type runnerSet struct {
-	env     *runner.Env
-	load    balance.Load // how many consumers each replica of the group runs
-	wait    runnerWait
-	cancels cancelTurn
+	env       *runner.Env
+	load      balance.Load // how many consumers each replica of the group runs
+	wait      runnerWait
+	cancels   cancelTurn
+	handovers handovers
 
 	mu     sync.RWMutex
 	byID   map[uint64]*runner.Runner // by consumer ID
@@ -90,7 +91,8 @@ func (s *Stream) syncRunner(change consumerChange) {
 	}
 	if !s.runsHere(c) || s.hasEnded() {
 		if old != nil {
-			old.Close(runner.CloseLeadership)
+			successor := c.Runner
+			old.CloseForSuccessor(func(h runner.Handover) { s.handOver(successor, h) })
 			s.runners.forgetLocked(c, old)
 			s.outbox.Lapse(c.ID)
 		}

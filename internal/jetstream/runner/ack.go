@@ -293,6 +293,7 @@ func (r *Runner) progress(a *Ack, now time.Time) {
 		return
 	}
 	next := p.in(inFlight, at)
+	next.ending = unanswered // so that a nak in a late Handover does not count
 	if a.Deliveries >= uint64(p.deliveries) {
 		r.claim(a, &next)
 	}

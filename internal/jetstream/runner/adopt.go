@@ -120,7 +120,7 @@ func (r *Runner) adopt(st *State) {
 		case st.Options == nil && stored.Time > r.now.Add(clockSlack).UnixNano() && r.deadline(1, 1) != 0:
 			// A plain consumer records a nak with a long delay as a delivery in the future.
 			p.state, p.deadline, p.sent = resting, r.deadline(p.sent, uint64(p.deliveries)), 0
-			p.ending = unanswered // a clock is no proof for a cancel
+			p.ending = unanswered // a clock is no proof for a cancel, but a Handover is
 		case r.jobs.WatchesClients:
 			p.state, p.deadline = inFlight, r.deadline(max(p.sent, r.now.UnixNano()), uint64(p.deliveries))
 		default:

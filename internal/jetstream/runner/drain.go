@@ -18,6 +18,7 @@ const DrainTime = time.Second
 func (r *Runner) Drain(wait time.Duration, done func()) {
 	r.post(func(r *Runner) {
 		r.drainedUntil = r.now.Add(wait)
+		delivered := r.state.Delivered.Consumer
 		r.tally.Defer()
 		r.endReservation()
 		r.endDoubts(forever)
@@ -29,7 +30,10 @@ func (r *Runner) Drain(wait time.Duration, done func()) {
 		r.deltas.afterCommit(func(r *Runner) {
 			// Sending or withdrawing the last gated messages leaves more to record.
 			r.endDoubts(forever)
-			r.deltas.afterCommit(func(*Runner) { done() })
+			r.deltas.afterCommit(func(r *Runner) {
+				r.succession.drained, r.succession.drainedAt = true, delivered
+				done()
+			})
 		})
 	})
 }

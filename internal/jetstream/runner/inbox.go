@@ -142,28 +142,31 @@ func (r *Runner) Unpin(group string) {
 }
 
 // Close ends the runner. Waiting clients get reason as a status, unless it is CloseSilent.
-func (r *Runner) Close(reason CloseReason) {
-	r.last(func(r *Runner) {
-		if reason != CloseLeadership {
-			r.takePostponed()
+func (r *Runner) Close(reason CloseReason) { r.last(func(r *Runner) { r.close(reason) }) }
+
+func (r *Runner) close(reason CloseReason) {
+	if reason != CloseLeadership {
+		r.takePostponed()
+	}
+	if reason != CloseSilent {
+		acks := r.pulls.recall()
+		if reason == CloseLeadership {
+			r.pulls.passOn(acks)
+			r.passOnPulls()
 		}
-		if reason != CloseSilent {
-			acks := r.pulls.recall()
-			if reason == CloseLeadership {
-				r.pulls.passOn(acks)
-				r.passOnPulls()
-			}
-		}
-		r.pulls.endAll(reason)
-		r.pushing.end(reason)
-		r.done = true
-	})
+	}
+	r.pulls.endAll(reason)
+	r.pushing.end(reason)
+	r.done = true
 }
 
 // ReplaceBy ends the runner in favour of its successor on the same node. The successor takes over
 // the waiting pulls and the unconfirmed acks.
 func (r *Runner) ReplaceBy(to *Runner) {
 	r.last(func(r *Runner) {
+		if h, ok := r.handover(); ok {
+			to.TakeHandover(h)
+		}
 		acks := slices.Concat(r.workers.receipts(), r.pulls.recall(), r.postponed)
 		for _, a := range acks {
 			a.SentTo = r.firstRunnerOf(a)

@@ -157,6 +157,7 @@ type Runner struct {
 	// drainedUntil is the end of the wait for a successor after Drain. No message is delivered
 	// before it.
 	drainedUntil time.Time
+	succession   succession
 	postponed    []*Ack // acks for the successor after Drain, and acks that waited for a hold or a search
 	// inCharge means that this is the consumer's only runner as far as this node can tell, and that
 	// no successor is about to be appointed. Only then does the runner deliver, or make decisions

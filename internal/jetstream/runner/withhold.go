@@ -118,10 +118,13 @@ func (r *Runner) standingOf(seq uint64) Standing {
 	case !r.env.Live() || r.isDrained(r.now) || r.reserved.inherited > 0:
 		return Unsure
 	case pending && !r.wasHandedBack(seq, p):
+		if r.awaitsHandover() {
+			return Unsure
+		}
 		return Taken
 	case !pending && !r.isUndelivered(seq):
 		return Finished
-	case p.state != resting && r.mayHaveInherited(seq):
+	case p.state != resting && seq <= r.state.Inherits && r.doubtLeft() > 0:
 		return Unsure
 	}
 	return Waits
@@ -144,13 +147,4 @@ func (r *Runner) wasHandedBack(seq uint64, p pendingMsg) bool {
 	}
 	// Not all attempts are recorded. Without weir.retry_after, only a nak makes a message rest.
 	return p.ending == handedBack || (p.ending == 0 && p.state == resting && !r.retries())
-}
-
-// InheritTime bounds how long a new runner expects answers to deliveries that it does not know of.
-const InheritTime = 30 * time.Second
-
-// mayHaveInherited reports whether a worker may have a message from an earlier runner, which was
-// lost before it had committed the delivery.
-func (r *Runner) mayHaveInherited(seq uint64) bool {
-	return !r.gated && seq <= r.state.Inherits && r.now.Sub(r.Status().Began).Abs() < min(r.ackWait(1), InheritTime)
 }
