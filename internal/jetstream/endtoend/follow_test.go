@@ -51,8 +51,10 @@ func (f *followed) add(name, server, config string) {
 // named "push…" delivers to its name, and one named "group…" also has it as its group. The workers
 // of "confirmed…" ask for confirmations of their acks.
 func (f *followed) work(nc *nats.Conn, name string) {
-	subj, group, confirm := nats.NewInbox(), "", ""
+	subj, group, confirm, pull := nats.NewInbox(), "", "", "100000"
 	switch {
+	case name == "prioritized":
+		pull = `{"batch":100000,"group":"g"}`
 	case strings.HasPrefix(name, "push"):
 		subj = name
 	case strings.HasPrefix(name, "group"):
@@ -70,7 +72,7 @@ func (f *followed) work(nc *nats.Conn, name string) {
 		nc.PublishMsg(&nats.Msg{Subject: m.Reply, Reply: confirm})
 	})
 	if err == nil && subj != name {
-		err = nc.PublishRequest("$JS.API.CONSUMER.MSG.NEXT.S."+name, subj, []byte("100000"))
+		err = nc.PublishRequest("$JS.API.CONSUMER.MSG.NEXT.S."+name, subj, []byte(pull))
 	}
 	if err != nil {
 		f.t.Fatal(err)
@@ -159,13 +161,14 @@ func TestConsumersThatDoNotFollow(t *testing.T) {
 		f.add("slow", "n3", `,"metadata":{"weir.rate":"2/s"}`)
 		f.add("limited", "n1", `,"max_deliver":3`)
 		f.add("keys", "n1", `,"metadata":{"weir.order_by":"subject:2"}`)
-		for _, name := range []string{"hand", "spread", "group", "confirmed", "slow", "limited", "keys"} {
+		f.add("prioritized", "n1", `,"priority_policy":"prioritized","priority_groups":["g"]`)
+		for _, name := range []string{"hand", "spread", "group", "confirmed", "slow", "limited", "keys", "prioritized"} {
 			f.work(f.At(t, 1), name)
 		}
 		f.work(f.At(t, 2), "spread")
 		f.work(f.At(t, 2), "group")
 		f.publishFor(30 * time.Second)
-		f.want("n1", "spread", "group", "confirmed", "limited", "keys")
+		f.want("n1", "spread", "group", "confirmed", "limited", "keys", "prioritized")
 		f.want("n3", "hand", "slow")
 	})
 }

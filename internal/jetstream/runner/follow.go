@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/protocol/api"
 )
 
 // RateRest is how long a drained runner with a rate needs until its buckets are full. A successor
@@ -16,10 +17,11 @@ const listenerPoll = 250 * time.Millisecond
 
 // mayFollow reports whether the consumer could move to its workers without their noticing. A new
 // runner knows nothing of slow rates and of a replay's pace, and repeats the pending messages of an
-// MQTT session. Mirrors and sources have no workers.
+// MQTT session. It would serve a standby whose pull is passed on before that of the preferred
+// worker. Mirrors and sources have no workers.
 func (r *Runner) mayFollow() bool {
 	switch {
-	case r.cfg.Durable == "" || r.cfg.Sourcing || r.cfg.Direct:
+	case r.cfg.Durable == "" || r.cfg.Sourcing || r.cfg.Direct || r.cfg.PriorityPolicy == api.PriorityPrioritized:
 		return false
 	case r.pace != nil || max(r.jobs.Rate.Interval, r.jobs.TenantRate.Interval) > RateRest:
 		return false
