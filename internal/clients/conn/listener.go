@@ -129,6 +129,17 @@ func (s *Server) Listen(l Listener) (net.Addr, error) {
 	return socket.Addr(), nil
 }
 
+// CloseListener stops accepting clients at an entrance. Its connections stay open.
+func (s *Server) CloseListener(entrance account.Entrance) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, l := range s.listeners {
+		if l.Entrance == entrance {
+			l.socket.Close()
+		}
+	}
+}
+
 // closeListeners makes the accept loops end.
 func (s *Server) closeListeners() {
 	s.mu.Lock()

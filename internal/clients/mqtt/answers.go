@@ -128,7 +128,7 @@ func (c *client) codeOf(a *pendingAnswer) (code packet.Code, ok bool) {
 		c.Logger().Errorf("Message is dropped: %v", a.err)
 		return packet.CodeQuotaExceeded, true
 	}
-	c.Logger().Errorf("Message cannot be stored: %v", a.err)
+	c.fleetLog().Errorf("Message cannot be stored: %v", a.err)
 	code = packet.CodeQuotaExceeded
 	if errors.Is(a.err, apierr.JSBadRequestErr) {
 		code = packet.CodeInvalidTopic // the subject is too long for a stream

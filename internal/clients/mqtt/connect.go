@@ -53,6 +53,11 @@ func (c *client) connect(first byte, body []byte) error {
 	if n, ok := p.Properties.Number(packet.TopicAliasMaximum); ok {
 		c.sentAliases.most = min(n, maxAliases)
 	}
+	endTurn, err := c.awaitAdmission()
+	defer endTurn()
+	if err != nil {
+		return c.notEntered(err)
+	}
 	present, err := c.enter(p.CleanStart, expiry)
 	if err == nil {
 		err = c.keepWill()
@@ -109,15 +114,20 @@ func (c *client) offer(p *packet.Connect) packet.Properties {
 	return props
 }
 
+// awaitAdmission waits for the account's streams, and then for a turn; see awaitTurn.
+func (c *client) awaitAdmission() (endTurn func(), err error) {
+	c.store, err = c.service.storeOf(c.Account())
+	if err == nil {
+		err = c.store.prepare()
+	}
+	if err != nil {
+		return func() {}, err
+	}
+	return c.awaitTurn(opening)
+}
+
 // enter ends the client's previous connection, and opens its session.
 func (c *client) enter(clean bool, expiry uint32) (present bool, err error) {
-	c.store, err = c.service.storeOf(c.Account())
-	if err != nil {
-		return false, err
-	}
-	if err := c.store.prepare(); err != nil {
-		return false, err
-	}
 	if err := c.service.takeOver(c); err != nil {
 		return false, err
 	}
@@ -126,9 +136,11 @@ func (c *client) enter(clean bool, expiry uint32) (present bool, err error) {
 
 // notEntered refuses a client whose session cannot be opened.
 func (c *client) notEntered(err error) error {
-	if !errors.Is(err, errRivals) { // Service.replaced already logs this case
-		c.Logger().Errorf("Unable to open the session of client %q: %v", c.id, err)
+	log := c.fleetLog().Errorf
+	if err == errRivals || err == errStopped || err == errLeft { // Service.replaced logs the first case
+		log = c.Logger().Debugf
 	}
+	log("Unable to open the session of client %q: %v", c.id, err)
 	if fault := new(packet.Error); errors.As(err, &fault) {
 		return c.refuse(fault.Code, conn.ReasonProtocolViolation)
 	}

@@ -120,9 +120,10 @@ func nameOf(cfg *api.ConsumerConfig) string {
 // askInTurn is like store.ask, but limits the concurrent requests of one client. It is for requests
 // that a session may send once for each subscription.
 func (c *client) askInTurn(subj string, request, response any, done func(error)) {
-	since := c.service.cfg.Clock.Now()
+	since, answered := c.service.cfg.Clock.Now(), c.extendTurn()
 	c.asking.take(func() {
 		c.store.askSince(since, subj, request, response, func(err error) {
+			defer answered(nil)
 			c.asking.done()
 			done(err)
 		})
@@ -146,7 +147,7 @@ func (c *client) ensureConsumer(stream string, cfg *api.ConsumerConfig) {
 		c.createConsumer(stream, cfg, nil, func(err error) {
 			defer c.ensuring.Done()
 			if err != nil {
-				c.Logger().Errorf("Consumer %s cannot be created again: %v", nameOf(cfg), err)
+				c.fleetLog().Errorf("Consumer %s cannot be created again: %v", nameOf(cfg), err)
 				c.refuse(packet.CodeServerUnavailable, conn.ReasonProtocolViolation)
 			}
 		})
@@ -204,7 +205,7 @@ func (c *client) deleteConsumer(stream string, cfg *api.ConsumerConfig) {
 	name := nameOf(cfg)
 	c.askInTurn("CONSUMER.DELETE."+stream+"."+name, struct{}{}, nil, func(err error) {
 		if err != nil && !errors.Is(err, apierr.JSConsumerNotFoundErr) {
-			c.Logger().Warnf("Consumer %s cannot be deleted: %v", name, err)
+			c.fleetLog().Warnf("Consumer %s cannot be deleted: %v", name, err)
 		}
 	})
 }

@@ -152,13 +152,13 @@ func (s *store) publishClaimed(w *delayedWill) {
 	w.Owner = s.inbox
 	if err := s.writeWill(w, true); err != nil {
 		if !isWrongSequence(err) {
-			s.service.cfg.Logger.Warnf("Will of client %q is not published: %v", w.ID, err)
+			s.fleetLog().Warnf("Will of client %q is not published: %v", w.ID, err)
 		}
 		return
 	}
 	done := s.retaining.until(func(err error) {
 		if err != nil {
-			s.service.cfg.Logger.Warnf("Will of client %q: %v", w.ID, err)
+			s.fleetLog().Warnf("Will of client %q: %v", w.ID, err)
 		}
 		s.dropWill(w)
 	})

@@ -142,7 +142,7 @@ func (o *outgoing) received(id uint16) error {
 	}
 	goOn := func(_ api.PubAck, err error) {
 		if err != nil {
-			c.Logger().Errorf("Store PUBREL: %v", err)
+			c.fleetLog().Errorf("Store PUBREL: %v", err)
 			c.refuse(packet.CodeServerUnavailable, conn.ReasonProtocolViolation)
 			return
 		}

@@ -111,7 +111,7 @@ func (c *client) listRetained() error {
 		if err := c.save(); isWrongSequence(err) {
 			return c.storeFailed(err)
 		} else if err != nil {
-			c.Logger().Warnf("Retained messages will be lost if this server dies, as the session cannot be stored: %v", err)
+			c.fleetLog().Warnf("Retained messages will be lost if this server dies, as the session cannot be stored: %v", err)
 			c.record.Retained = nil
 		}
 	}
@@ -209,7 +209,7 @@ func (c *client) resumeRetained() {
 // retainedFailed ends the connection because retained messages cannot be read now. The client's
 // next connection may be able to read them.
 func (c *client) retainedFailed(err error) error {
-	c.Logger().Errorf("Retained messages cannot be read: %v", err)
+	c.fleetLog().Errorf("Retained messages cannot be read: %v", err)
 	return c.refuse(packet.CodeServerUnavailable, conn.ReasonProtocolViolation)
 }
 

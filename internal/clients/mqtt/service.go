@@ -72,6 +72,9 @@ type Service struct {
 	warned  sockets.Rarely // limits the warnings about shared ids
 	lost    time.Time      // when a server last went down, or this server started
 	running sync.WaitGroup // counts the work that timers have started
+
+	busyAccounts atomic.Int64 // see admission.accounts
+	summary      summary
 }
 
 // clientKey identifies a client. Client ids are unique only within an account.
@@ -91,6 +94,7 @@ func New(cfg Config) *Service {
 		clients: make(map[clientKey]*client),
 		wills:   make(map[clientKey]*delayedWill),
 		shared:  base.Recent[clientKey, time.Time]{Keep: sharedFor, Max: maxSharedKnown},
+		summary: summary{clock: cfg.Clock, log: cfg.Logger},
 	}
 	s.Update(&cfg.Block)
 	return s
@@ -99,14 +103,18 @@ func New(cfg Config) *Service {
 // Update applies new settings. They affect subscriptions that are made from now on.
 func (s *Service) Update(block *config.MQTT) { s.block.Store(block) }
 
-// Stop ends all connections, and waits until their sessions are stored. It must be called before
-// JetStream stops on this server.
+// Stop closes the listener, ends all connections, and waits until their sessions are stored. It
+// must be called before JetStream stops on this server.
 func (s *Service) Stop() {
+	s.cfg.Clients.CloseListener(account.EntranceMQTT)
 	s.mu.Lock()
 	s.stopped = true
 	clients := slices.Collect(maps.Values(s.clients))
 	for key := range s.wills {
 		s.cancelWillLocked(key)
+	}
+	for _, st := range s.stores {
+		st.admission.dismiss(errStopped, func(w *waiter) bool { return w.task == opening })
 	}
 	s.mu.Unlock()
 	for _, c := range clients {
@@ -116,6 +124,7 @@ func (s *Service) Stop() {
 		<-c.gone
 	}
 	s.running.Wait()
+	s.summary.flush()
 }
 
 // Listen accepts clients at the configured address until the conn.Server is shut down.

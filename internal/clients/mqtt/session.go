@@ -215,6 +215,7 @@ func filterOf(key string) topic.Filter {
 // record has to be stored.
 func (c *client) closeSession(goingDown, changed bool) {
 	if !c.kept || c.expiry == 0 { // DISCONNECT may have set the expiry to 0
+		defer c.takeTurn(closing)()
 		c.endSession()
 		return
 	}
@@ -226,12 +227,13 @@ func (c *client) closeSession(goingDown, changed bool) {
 	if !changed && headers == nil && (goingDown || len(c.record.Cons) == 0 && !c.owns) {
 		return // all servers will know that this server is gone, or nothing depends on the owner
 	}
+	defer c.takeTurn(closing)()
 	c.record.Owner = ""
 	if !goingDown {
 		c.dropIdleFeeds()
 	}
 	if err := c.save(headers...); err != nil && !isWrongSequence(err) {
-		c.Logger().Warnf("Session cannot be stored: %v", err)
+		c.fleetLog().Warnf("Session cannot be stored: %v", err)
 	}
 }
 
@@ -240,14 +242,14 @@ func (c *client) endSession() {
 	c.deleteConsumers(&c.record)
 	if c.kept {
 		if err := c.deleteRecord(); err != nil {
-			c.Logger().Warnf("Session cannot be deleted: %v", err)
+			c.fleetLog().Warnf("Session cannot be deleted: %v", err)
 		}
 	} else if c.owns {
 		c.store.deleteMessage(streamSessions, c.recordSeq)
 	}
 	if c.resumed || c.hasStored {
 		if err := c.dropReceived(); err != nil {
-			c.Logger().Warnf("Messages that were not released are not deleted: %v", err)
+			c.fleetLog().Warnf("Messages that were not released are not deleted: %v", err)
 		}
 	}
 }

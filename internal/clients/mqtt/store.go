@@ -51,6 +51,7 @@ type store struct {
 	asking turns
 	silent atomic.Bool // the last request of ask got no answer
 
+	admission admission
 	retaining pendingRetained
 	settling  chan struct{} // see awaitRetained
 	settlings base.LongMutex
@@ -66,6 +67,9 @@ type call struct {
 	// have been about to reply. The other calls are publishes to streams, which are answered even
 	// then.
 	repeatable bool
+	// question means that the MQTT services of the servers answer, which may wait for clients. The
+	// time that such a call takes says nothing about JetStream.
+	question bool
 
 	mu    sync.Mutex // held while take runs
 	ended bool
@@ -81,6 +85,7 @@ var errNoAnswer = errors.New("JetStream does not answer")
 func newStore(s *Service, acc *account.Account) (*store, error) {
 	domain := cmp.Or(s.cfg.Block.Domain, s.cfg.Domain)
 	st := &store{service: s, account: acc, api: api.Prefix, calls: make(map[uint64]*call), asking: turns{most: maxAskedByAccount}, inbox: "$MQTT.JSA." + newClientID() + "."}
+	st.admission.accounts = &s.busyAccounts
 	st.setup, st.settlings = base.NewLongMutex(), base.NewLongMutex()
 	if s.cfg.Block.Domain != "" {
 		st.api = "$JS." + s.cfg.Block.Domain + ".API."
@@ -158,6 +163,10 @@ func (s *store) finish(id uint64, a answer) {
 	if c.ended {
 		return
 	}
+	if !c.question {
+		timeout := s.service.apiTimeout()
+		s.admission.noteAnswer(timeout-c.deadline.Sub(s.service.cfg.Clock.Now()), timeout)
+	}
 	log := s.service.cfg.Logger
 	err := panics.Contain(log, func() error {
 		c.ended = c.take(a) || a.err != nil
@@ -229,6 +238,7 @@ func (s *store) askSince(since time.Time, subj string, request, response any, do
 	s.asking.take(func() {
 		finish := func(err error) {
 			s.silent.Store(isTemporary(err))
+			s.noteOutcome(err)
 			s.asking.done()
 			done(err)
 		}
@@ -293,6 +303,7 @@ func (s *store) patiently(try func() error) error {
 	for deadline := clock.Now().Add(s.service.apiTimeout()); ; {
 		err := try()
 		if !isTemporary(err) || !clock.Now().Add(retryPause).Before(deadline) {
+			s.noteOutcome(err)
 			return err
 		}
 		base.Sleep(clock, retryPause, nil)

@@ -139,7 +139,7 @@ func (c *client) storeFailed(err error) error {
 	if isWrongSequence(err) {
 		return c.refuse(packet.CodeSessionTakenOver, conn.ReasonTakenOver)
 	}
-	c.Logger().Errorf("Session cannot be stored: %v", err)
+	c.fleetLog().Errorf("Session cannot be stored: %v", err)
 	return c.refuse(packet.CodeServerUnavailable, conn.ReasonProtocolViolation)
 }
 
@@ -188,7 +188,7 @@ func (c *client) createFeeds(wishes []*wish) {
 		c.createConsumer(streamReleased, cfg, nil, func(err error) {
 			errs <- func() {
 				if err != nil {
-					c.Logger().Errorf("Consumer %s cannot be created: %v", nameOf(cfg), err)
+					c.fleetLog().Errorf("Consumer %s cannot be created: %v", nameOf(cfg), err)
 				}
 				c.out.listenForReleases()
 			}
@@ -207,7 +207,7 @@ func (c *client) createFeeds(wishes []*wish) {
 					c.record.Base = next
 				}
 				if err != nil {
-					c.Logger().Errorf("Subscribe to %q: %v", w.Topic, err)
+					c.fleetLog().Errorf("Subscribe to %q: %v", w.Topic, err)
 					w.code = packet.CodeUnspecified
 					c.forget(w.sub)
 				}

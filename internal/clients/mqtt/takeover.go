@@ -126,7 +126,7 @@ func (s *Service) register(c *client) (old *client, wait time.Duration, err erro
 	if s.stopped {
 		return nil, 0, errStopped
 	}
-	if other := s.clients[key]; other != nil && c.HasLeft() && other.isOpen() && other.Describe().ID > c.Describe().ID {
+	if other := s.clients[key]; other != nil && (c.wasQueued || c.HasLeft()) && other.isOpen() && other.Describe().ID > c.Describe().ID {
 		return nil, 0, errRivals // the client gave up this attempt for the other one
 	}
 	now := s.cfg.Clock.Now()
@@ -139,6 +139,9 @@ func (s *Service) register(c *client) (old *client, wait time.Duration, err erro
 	s.latest = max(s.latest+1, base.UnixNano(s.stamp()))
 	c.since = s.latest
 	old = s.clients[key]
+	if old != nil {
+		old.supersedeLocked()
+	}
 	s.clients[key] = c
 	s.cancelWillLocked(key)
 	return old, 0, nil
@@ -196,6 +199,7 @@ func (s *Service) entered(st *store, a *arrival, gone func()) bool {
 	if c != nil && !isNewer {
 		c.whenGone = append(c.whenGone, gone)
 		c.moved = true
+		c.supersedeLocked()
 	}
 	s.mu.Unlock()
 	switch {

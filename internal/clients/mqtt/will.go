@@ -22,10 +22,12 @@ func (c *client) willMessage(w *packet.Will) *message {
 // publishWill publishes a will without a delay, if the client may publish there now. The channel is
 // closed when the will is stored as well.
 func (c *client) publishWill() (stored <-chan struct{}) {
-	done := make(chan struct{})
+	done, answered := make(chan struct{}), c.extendTurn()
 	c.distribute(c.willMessage(c.will), func(err error) {
+		defer answered(nil)
+		c.store.noteOutcome(err)
 		if err != nil {
-			c.Logger().Warnf("Will on %q: %v", c.will.Topic, err)
+			c.fleetLog().Warnf("Will on %q: %v", c.will.Topic, err)
 		}
 		close(done)
 	})
@@ -36,12 +38,20 @@ func (c *client) publishWill() (stored <-chan struct{}) {
 // and otherwise publishes it now or schedules it.
 func (c *client) endWill(goingDown bool) {
 	w := c.delayed
+	if c.will == nil {
+		if w != nil {
+			c.store.dropWill(w)
+		}
+		return
+	}
+	mayBeBack := w == nil && !goingDown
+	isBack := mayBeBack && c.isBack() // without a turn, because it may wait for other servers
+	if !isBack {
+		defer c.takeTurn(closing)()
+	}
 	switch {
-	case c.will == nil && w != nil:
-		c.store.dropWill(w)
-	case c.will == nil:
-	case w == nil && !goingDown && (c.isBack() || c.hasOtherOwner()):
-		c.Logger().Noticef("The client is back on another server, so its will is not published")
+	case isBack || mayBeBack && c.hasOtherOwner():
+		c.fleetLog().Noticef("The client is back on another server, so its will is not published")
 	case w == nil:
 		stored := c.publishWill()
 		if goingDown {
@@ -52,7 +62,7 @@ func (c *client) endWill(goingDown bool) {
 		w.Due = new(c.service.now().Add(time.Duration(min(w.Delay, c.expiry)) * time.Second))
 		if err := c.store.writeWill(w, true); err != nil {
 			if !isWrongSequence(err) {
-				c.Logger().Warnf("Will on %q is not saved: %v", w.Topic, err)
+				c.fleetLog().Warnf("Will on %q is not saved: %v", w.Topic, err)
 			}
 			return // the client is back, or another server adopts the stored will
 		}

@@ -198,7 +198,7 @@ func (c *Client) Close() { c.conn.Close() }
 // Next returns the next packet, "closed" at the end of the connection.
 func (c *Client) Next() string {
 	c.t.Helper()
-	return c.next(basetest.Patience)
+	return c.NextWithin(basetest.Patience)
 }
 
 // Quiet is how long Silent waits: nothing should come.
@@ -207,14 +207,16 @@ const Quiet = 100 * time.Millisecond
 // Silent fails the test if a packet comes.
 func (c *Client) Silent() {
 	c.t.Helper()
-	if got := c.next(Quiet); got != silence {
+	if got := c.NextWithin(Quiet); got != Nothing {
 		c.t.Fatalf("got %s, want nothing", got)
 	}
 }
 
-const silence = "nothing"
+// Nothing is the result of NextWithin if no packet comes.
+const Nothing = "nothing"
 
-func (c *Client) next(wait time.Duration) string {
+// NextWithin is like Next, with a time limit.
+func (c *Client) NextWithin(wait time.Duration) string {
 	c.t.Helper()
 	c.conn.SetReadDeadline(time.Now().Add(wait))
 	for len(c.packets) == 0 && !c.ended {
@@ -225,7 +227,7 @@ func (c *Client) next(wait time.Duration) string {
 		switch timeout := net.Error(nil); {
 		case err == nil:
 		case errors.As(err, &timeout) && timeout.Timeout():
-			return silence
+			return Nothing
 		default:
 			c.ended = true
 		}
