@@ -15,16 +15,16 @@ import (
 	"weir/internal/server/servertest"
 )
 
-var adviceRequest = regexp.MustCompile(`^nats request '(\S+)' '(\S+)' --server `)
+var adviceToReset = regexp.MustCompile(`^nats consumer reset (\S+) (\S+) --sequence (\d+) --force --server `)
 
-// sendAdvice sends the request of a problem's command.
-func (s *shop) sendAdvice(p problems.Problem) {
+// resetAsAdvised sends the request of a problem's command.
+func (s *shop) resetAsAdvised(p problems.Problem) {
 	s.t.Helper()
-	words := adviceRequest.FindStringSubmatch(p.Command)
+	words := adviceToReset.FindStringSubmatch(p.Command)
 	if words == nil {
-		s.t.Fatalf("the command %q is no request", p.Command)
+		s.t.Fatalf("the command %q is no reset", p.Command)
 	}
-	answer, err := s.js.Conn().Request(words[1], []byte(words[2]), servertest.RequestTime)
+	answer, err := s.js.Conn().Request("$JS.API.CONSUMER.RESET."+words[1]+"."+words[2], []byte(`{"seq":`+words[3]+`}`), servertest.RequestTime)
 	s.check(err)
 	if strings.Contains(string(answer.Data), `"error"`) {
 		s.t.Fatalf("%s: %s", p.Command, answer.Data)
@@ -55,7 +55,7 @@ func TestJobsBehindAWidenedFilter(t *testing.T) {
 				t.Errorf("the advice has no price: %s", p.Action)
 			}
 
-			s.sendAdvice(p)
+			s.resetAsAdvised(p)
 			jobs.take(c, 10, jetstream.Msg.Ack)
 			time.Sleep(10 * time.Second)
 			s.wantNoProblem(name)
@@ -83,7 +83,7 @@ func TestJobsThatWereGivenUpStayAProblem(t *testing.T) {
 				s.wantProblem("JOBS", step.want+" Consumer c on JOBS will not deliver")
 			}
 		}
-		s.sendAdvice(p)
+		s.resetAsAdvised(p)
 		jobs.take(c, 2, jetstream.Msg.Ack)
 	})
 }

@@ -319,7 +319,7 @@ func (q *triedQueue) followAdvice() {
 			q.putConsumer()
 			q.startWorkers()
 		} else if p, ok := q.problem(problems.MessagesAbandoned); ok {
-			q.sendAdvice(p)
+			q.resetAsAdvised(p)
 		}
 		if q.hasConsumer {
 			q.weir("", 0, "retried", "jobs", "retry", "JOBS", "workers")

@@ -1,10 +1,6 @@
 package problems
 
-import (
-	"time"
-
-	"weir/internal/protocol/api"
-)
+import "time"
 
 // Abandoned describes the messages of a work queue that match the filter of a consumer, but that it
 // will not deliver.
@@ -44,8 +40,5 @@ func (a Abandoned) problem(u *Unclaimed, name Subject, now time.Time) Problem {
 		p.Action += " Finished messages that a mirror or source has not copied yet run again."
 	}
 	p.Action += " Reset the consumer to the start of the queue."
-	if isPrintable(name.Stream + a.Consumer) {
-		p.Command = requestCommand(api.Prefix+"CONSUMER.RESET."+name.Stream+"."+a.Consumer, `{"seq":1}`)
-	}
-	return p
+	return p.withCommand("nats consumer reset", "--sequence 1 --force")
 }
