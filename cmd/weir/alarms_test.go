@@ -9,7 +9,6 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"weir/internal/base"
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/protocol/api"
 )
@@ -22,7 +21,7 @@ func (o operator) declareStream(onlyCreates bool, options ...string) (map[string
 	if onlyCreates {
 		declare = o.JS.CreateStream
 	}
-	s, err := declare(o.Ctx, streamConfig{Name: "S", Subjects: []string{"S.>"}, Replicas: 3, MaxMsgs: 1, Metadata: metadata(options...)})
+	s, err := declare(o.Ctx, streamConfig{Name: "S", Subjects: []string{"S.>"}, MaxMsgs: 1, Metadata: metadata(options...)})
 	if err != nil {
 		return nil, err
 	}
@@ -46,10 +45,10 @@ func (o operator) declareConsumer(onlyCreates bool, options ...string) (map[stri
 func TestAlarmsThroughTheUpgrade(t *testing.T) {
 	for _, names := range []string{"S", "S c"} {
 		virtualtest.Case(t, names, func(t *testing.T) {
-			o := startUpgrading(t, "false")
+			o := startWithFormat7(t)
 			app, declare := operator{o.APICluster, t, "app"}, declarer(o.declareStream)
 			if names != "S" {
-				o.Stream("S", 3)
+				o.Stream("S", 1)
 				declare = o.declareConsumer
 			}
 			const create, update, day = true, false, "weir.max_wait=1d"
@@ -100,7 +99,7 @@ func TestAlarmsThroughTheUpgrade(t *testing.T) {
 func TestResetAfterTheUpgrade(t *testing.T) {
 	for after, updates := range map[string]bool{"true": true, "not set": false} {
 		virtualtest.Case(t, after, func(t *testing.T) {
-			o := startUpgrading(t, "false")
+			o := startWithFormat7(t)
 			app := operator{o.APICluster, t, "app"}
 			declareBoth := func(onlyCreates bool) {
 				t.Helper()
@@ -120,17 +119,11 @@ func TestResetAfterTheUpgrade(t *testing.T) {
 	}
 }
 
-func (o operator) finishUpgrade() {
-	o.restartAs(2, 0)
-	o.want("upgrade finish", 0, "The upgrade is finished")
-	o.Until("all servers know of the finish", func() bool {
-		return o.Servers[0].Node().Format()+o.Servers[1].Node().Format()+o.Servers[2].Node().Format() == 3*base.Format
-	})
-}
+func (o operator) finishUpgrade() { o.want("upgrade finish", 0, "The upgrade is finished") }
 
 func TestInheritedAlarmSilencesLossesUntilReset(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
-		o := startUpgrading(t, "false")
+		o := startWithFormat7(t)
 		app := operator{o.APICluster, t, "app"}
 		must := func(_ map[string]string, err error) {
 			if err != nil {
@@ -139,8 +132,7 @@ func TestInheritedAlarmSilencesLossesUntilReset(t *testing.T) {
 		}
 		must(o.declareStream(true, "weir.may_skip=true"))
 		must(o.declareConsumer(true))
-		o.restartAs(2, 0)
-		o.want("upgrade finish", 0, "The upgrade is finished")
+		o.finishUpgrade()
 		must(o.declareStream(false))
 		o.Publish("S.a", 5)
 		time.Sleep(20 * time.Second)

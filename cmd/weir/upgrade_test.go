@@ -37,16 +37,30 @@ func (o operator) wantLayout(want int) {
 
 // startUpgrading starts a cluster whose third server plays a release with an older format.
 func startUpgrading(t *testing.T, finishAfter string) operator {
-	o := startOperated(t, 3, "finish_upgrade_after: "+finishAfter)
+	return startFounded(t, 3, base.OldestProtocol, finishAfter)
+}
+
+// startFounded starts n servers, of which the last announces a protocol, and so decides the format.
+func startFounded(t *testing.T, n, protocol int, finishAfter string) operator {
+	o := startOperated(t, n, "finish_upgrade_after: "+finishAfter)
 	o.want("upgrade", 0, "The upgrade is finished") // as in every new cluster
 	o.Shutdown()
 	for i := range o.Servers {
 		o.LoseStore(i)
 		o.Configs[i] = regexp.MustCompile(`store_dir: "[^"]*"`).ReplaceAllString(o.Configs[i], `store_dir: "/data"`)
 	}
-	o.Protocols = map[int]int{2: base.OldestProtocol}
+	o.Protocols = map[int]int{n - 1: protocol}
 	o.StartAll()
 	o.ConnectAll(t)
+	return o
+}
+
+// startWithFormat7 starts a server that 0.6.0 has set up, and that has never finished an upgrade.
+func startWithFormat7(t *testing.T) operator {
+	o := startFounded(t, 1, 7, "false")
+	o.restartAs(0, 0)
+	o.ConnectAll(t)
+	o.want("upgrade", 0, "is not finished", "can go back to "+base.OldestPeer)
 	return o
 }
 

@@ -14,8 +14,8 @@ const Protocol = 10
 // OldestProtocol is the Protocol of the release OldestPeer. Servers with a lower Protocol cannot
 // join the cluster.
 const (
-	OldestProtocol = 7
-	OldestPeer     = "0.6.0"
+	OldestProtocol = 9
+	OldestPeer     = "0.8.0"
 )
 
 // Format is the version of everything that a server stores: its files, its logs and its backups.
@@ -45,11 +45,10 @@ const (
 // OldestLayout is the Format of OldestPeer. Servers go back no further than to that release, so a
 // store gets at least this layout when it is opened. It must be below Format: a store with the
 // layout Format tells the meta leader that the finish of an upgrade has begun.
-const OldestLayout = 7
+const OldestLayout = 8
 
 // OldestFormat is the format of a cluster that has recorded none. It does not follow
-// OldestLayout, because a cluster may come from OldestPeer without having finished the upgrade to
-// that.
+// OldestLayout, because a cluster may come from OldestPeer without having finished any upgrade.
 const OldestFormat = 6
 
 // BackTo returns the oldest release to which the servers of a cluster with a format can go back, or

@@ -11,7 +11,6 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"weir/internal/base"
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/protocol/api"
 	"weir/internal/server/servertest"
@@ -198,7 +197,7 @@ func withAlarms(r *servertest.APICluster) []*declaration {
 	const name = "UPGRADEALARMS"
 	declared, set := map[string]string{"weir.max_wait": "1d", "weir.may_skip": "false"}, map[string]string{"weir.may_skip": "true"}
 	return []*declaration{
-		{r: r, stream: name, metadata: declared, operators: set, fields: document{"name": name, "num_replicas": 3}},
+		{r: r, stream: name, metadata: declared, operators: set, fields: document{"name": name, "num_replicas": len(r.Servers)}},
 		{r: r, stream: name, metadata: declared, operators: set, fields: document{"durable_name": "c", "ack_policy": "explicit"}, isConsumer: true},
 	}
 }
@@ -240,14 +239,14 @@ func TestAlarmsOutlastABackup(t *testing.T) {
 // Until its upgrade is finished, a cluster stores the alarms of a backup as 0.6.0 does.
 func TestAlarmsAreRestoredInTheOlderFormat(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
-		r := servertest.StartAPICluster(t, 3)
+		r := servertest.StartAPICluster(t, 1)
 		addAlarms(r)
 		b := backup(r, r.App, "UPGRADEALARMS")
 		r.Shutdown()
 		for i := range r.Servers {
 			r.LoseStore(i)
 		}
-		r.Protocols = map[int]int{2: base.OldestProtocol}
+		r.Protocols = map[int]int{0: 7}
 		r.StartAll()
 		r.ConnectAll(t)
 		if answer := restore(r, r.App, b); answer.Error != nil {

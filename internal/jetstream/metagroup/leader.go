@@ -34,7 +34,11 @@ func (m *Member) leaderChanged(before, now *rafthost.LeaderInfo) {
 func (m *Member) firstCommand(voters []base.Replica) *meta.MetaInit {
 	cmd := &meta.MetaInit{ClusterID: m.boot.Membership().ClusterID, Format: base.Format}
 	for _, r := range voters {
-		cmd.Format = min(cmd.Format, base.FormatOf(max(m.protocolOf(r.Node), base.OldestProtocol)))
+		protocol := m.protocolOf(r.Node)
+		if protocol < 0 {
+			protocol = base.OldestProtocol
+		}
+		cmd.Format = min(cmd.Format, base.FormatOf(protocol))
 		name := cmp.Or(m.boot.Membership().NameOf(r.Node), m.NodeName(r.Node), r.Node.String())
 		// The tags allow a first stream to be placed before the node has reported its storage
 		// limits.

@@ -38,7 +38,7 @@ func TestOlderReplica(t *testing.T) {
 		check("")
 		h.Node.PeerUp(peers.Peer{Node: id, Name: old.Name, JetStream: true, Protocol: base.OldestProtocol})
 		check("server " + old.Name + " has an older version")
-		if err := h.Stream("S").Understands(base.OldestProtocol); err != nil {
+		if err := h.Stream("S").Understands(base.OldestLayout); err != nil {
 			t.Error(err)
 		}
 		c.Kill(old)
