@@ -46,9 +46,6 @@ type appointed struct {
 	node  base.NodeID
 }
 
-// cancelProtocol is the base.Protocol from which servers know methodWithhold.
-const cancelProtocol = 9
-
 // CancelJob runs a cancellation on the stream's leader.
 func (s *Stream) CancelJob(job api.JobToCancel, noErase bool) *apierr.Error {
 	ctx, cancel := context.WithTimeout(s.env.Context, s.patience(CallTimeout))
@@ -83,11 +80,6 @@ func (c *cancellation) prepare() *apierr.Error {
 		return apierr.WeirNotCancelled("The stream does not have it")
 	}
 	c.asked = c.appointments()
-	for _, a := range c.asked {
-		if known := c.env.Peers.Protocol(a.node); a.node != c.env.Self && known >= 0 && known < cancelProtocol { // compat(0.7.0)
-			return apierr.WeirNeedsUpgrade("upgrade " + c.env.Meta.NodeName(a.node))
-		}
-	}
 	return nil
 }
 
