@@ -185,11 +185,6 @@ func TestServersThatDrawNoConsumer(t *testing.T) {
 			time.Sleep(measured)
 			return f.At(t, 1)
 		},
-		"older": func(t *testing.T, f *followed) *nats.Conn {
-			f.Protocols = map[int]int{1: 8}
-			restart(f)
-			return f.At(t, 1)
-		},
 		"hub": func(t *testing.T, f *followed) *nats.Conn {
 			at := virtualtest.FreeAddresses(t, 1)[0]
 			f.Configs[1] += fmt.Sprintf("\nleafnodes { listen: %q }\ndefault_js_domain { %s: '' }", at, f.Account)

@@ -18,9 +18,6 @@ import (
 // This file moves consumers to their workers; package balance has the rule. No such move is
 // necessary, so the runner's node gives it up unless the runner has handed over everything.
 
-// followProtocol is the first base.Protocol with these methods. compat(0.7.0)
-const followProtocol = 9
-
 var (
 	// methodFollow asks a group's leader for appointments, and returns those that it accepts.
 	methodFollow = rpc.Method[followRequest, groupstate.Runners]{Number: 80, Limit: CallTimeout}
@@ -40,15 +37,6 @@ type followRequest struct {
 // SetFollowWorkers says whether consumers move to their workers.
 func (set *Set) SetFollowWorkers(on bool) { set.env.followWorkers.Store(on) }
 
-// followsWorkers reports whether the stream's consumers move to their workers. They do not beside
-// an older server, whose balancer would move them away again.
-func (s *Stream) followsWorkers() bool {
-	return s.env.followWorkers.Load() && !slices.ContainsFunc(s.Voters(), func(r base.Replica) bool {
-		protocol := s.env.Peers.Protocol(r.Node)
-		return protocol >= 0 && protocol < followProtocol
-	})
-}
-
 // replicaAtWorkers returns the other replica to which a runner's workers draw it, or 0.
 func (s *Stream) replicaAtWorkers(r *runner.Runner) base.ReplicaID {
 	status := r.Status()
@@ -59,7 +47,7 @@ func (s *Stream) replicaAtWorkers(r *runner.Runner) base.ReplicaID {
 		return 0
 	case status.Gated && s.lead.Load().Self:
 		return 0 // a follower learns of each commit a round trip later
-	case !s.followsWorkers() || s.runners.isByHand(r.ConsumerID()):
+	case !s.env.followWorkers.Load() || s.runners.isByHand(r.ConsumerID()):
 		return 0
 	}
 	return voters[i].ID
@@ -179,13 +167,13 @@ func (s *Stream) follow(r followRequest) (groupstate.Runners, error) {
 
 // announceByHand tells the replica of an appointment that an operator has chosen it.
 func (s *Stream) announceByHand(a groupstate.Appointment) {
-	switch node := s.NodeOf(a.Runner); {
-	case node == s.env.Self:
+	node := s.NodeOf(a.Runner)
+	if node == s.env.Self {
 		s.runners.noteByHand(a)
-	case s.env.Peers.Protocol(node) >= followProtocol:
-		_, err := methodByHand.Call(s.env.Context, s.env.Calls, node, followRequest{Group: s.id, Runners: groupstate.Runners{a}})
-		s.debug("announce a move by hand", err)
+		return
 	}
+	_, err := methodByHand.Call(s.env.Context, s.env.Calls, node, followRequest{Group: s.id, Runners: groupstate.Runners{a}})
+	s.debug("announce a move by hand", err)
 }
 
 func (set *Set) handleByHand(_ context.Context, _ base.NodeID, r followRequest) (answer rpc.None, err error) {
@@ -220,7 +208,7 @@ type boundConsumers struct {
 func (set *Set) boundHere() (list []boundConsumers) {
 	for _, s := range set.AllStreams() {
 		voters, far := s.Voters(), s.Far()
-		if len(voters) < 2 || !s.followsWorkers() || slices.Contains(far, s.env.Self) {
+		if len(voters) < 2 || !s.env.followWorkers.Load() || slices.Contains(far, s.env.Self) {
 			continue
 		}
 		var ids []uint64
@@ -256,7 +244,7 @@ func (set *Set) findBound() {
 			var err error
 			if node == env.Self {
 				list = set.boundHere()
-			} else if env.Peers.Protocol(node) >= followProtocol {
+			} else {
 				list, err = methodBound.Call(env.Context, env.Calls, node, rpc.None{})
 			}
 			if err == nil {
