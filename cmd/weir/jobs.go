@@ -96,9 +96,12 @@ func (c *jobsCommand) retry() error {
 
 // cancel deletes a job's message. It looks at the job for its question, and the server decides.
 func (c *jobsCommand) cancel() error {
-	fate, err := c.cancellable()
+	fate, err := c.fate()
 	if err != nil {
 		return err
+	}
+	if !slices.Contains([]api.PendingState{jobWaiting, jobDelayed, api.PendingRetry, api.PendingDue}, fate.State) {
+		return fmt.Errorf("job %d cannot be cancelled. %s", c.seq, fate.Meaning)
 	}
 	stored, err := c.message(c.stream, api.StreamMsgGetRequest{Seq: c.seq})
 	if err != nil {
@@ -126,8 +129,6 @@ func (c *jobsCommand) askToCancel() error {
 	for attempt := 0; ; attempt++ {
 		err := c.ask("STREAM.MSG.DELETE."+c.stream, request, nil)
 		switch {
-		case cannotCancel(err):
-			return c.cancelOnOlder()
 		case !errors.Is(err, apierr.WeirCancelLater("")) || clock.Now().After(end):
 			return err
 		case attempt == 1 && (c.terminal || !c.json):
@@ -137,15 +138,4 @@ func (c *jobsCommand) askToCancel() error {
 			return err
 		}
 	}
-}
-
-func (c *jobsCommand) cancellable() (*jobFate, error) {
-	fate, err := c.fate()
-	if err != nil {
-		return nil, err
-	}
-	if !slices.Contains([]api.PendingState{jobWaiting, jobDelayed, api.PendingRetry, api.PendingDue}, fate.State) {
-		return nil, fmt.Errorf("job %d cannot be cancelled. %s", c.seq, fate.Meaning)
-	}
-	return fate, nil
 }

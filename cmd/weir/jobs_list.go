@@ -170,7 +170,7 @@ func (l *jobList) delayed(q *queue) error {
 		return err
 	}
 	l.header("JOB", "SUBJECT", "DUE", "SCHEDULE'S SUBJECT")
-	return l.eachSchedule(&stream, q.Config.Filters(), math.MaxInt, func(d *delayedJob) error {
+	return l.eachSchedule(&stream, q.Config.Filters(), func(d *delayedJob) error {
 		if !q.takes(d.Subject) || !subject.Match(d.Subject, cmp.Or(l.choice.subject, ">")) {
 			return nil
 		}

@@ -114,14 +114,13 @@ func (s *session) countQueues(stream string) ([]queueCounts, error) {
 	if err := s.ask("STREAM.INFO."+stream, struct{}{}, &info); err != nil {
 		return nil, err
 	}
-	older := s.olderCounter(&info, queues)
 	isWorkQueue := info.Config.Retention == api.WorkQueueRetention
 	list, errs := make([]queueCounts, len(queues)), make([]error, len(queues))
 	base.Parallel(requestsAtOnce, len(queues), func(i int) {
 		q := queues[i]
 		list[i] = queueCounts{Stream: q.Stream, Consumer: q.Name, Paused: q.Paused, LetterSubject: q.letterSubject()}
 		hasOthers := info.Config.AllowMsgSchedules || isWorkQueue && info.State.Msgs > q.NumPending
-		errs[i] = cmp.Or(q.countUnfinished(&list[i], hasOthers, older), q.countDead(&list[i]))
+		errs[i] = cmp.Or(q.countUnfinished(&list[i], hasOthers), q.countDead(&list[i]))
 	})
 	if failure := cmp.Or(errs...); failure != nil {
 		return nil, failure
@@ -149,7 +148,7 @@ func (s *session) countUnmatched(stream string) ([]queueCounts, error) {
 
 // countUnfinished asks the server for the counts, and finds the oldest job. hasOthers means that
 // there may be jobs that the consumer's info does not show.
-func (q *queue) countUnfinished(n *queueCounts, hasOthers bool, older func(*queue) (*api.ConsumerPendingResponse, error)) error {
+func (q *queue) countUnfinished(n *queueCounts, hasOthers bool) error {
 	// Jobs before the ack floor are finished, and the first one behind it is not.
 	from := q.Delivered.Stream + 1
 	if q.overtakes() {
@@ -159,11 +158,11 @@ func (q *queue) countUnfinished(n *queueCounts, hasOthers bool, older func(*queu
 	delivered := q.NumAckPending + q.Jobs.NumRetries()
 	if delivered > 0 || hasOthers {
 		page, err := q.pending(api.ConsumerPendingRequest{Limit: 1, Count: true})
-		if errors.Is(err, errOlderServers) || (err == nil && page.Counts == nil) {
-			page, err = older(q)
-		}
 		if err != nil {
 			return err
+		}
+		if page.Counts == nil { // a server that is not strict has ignored the field
+			return errOlderServers
 		}
 		n.JobCounts = *page.Counts
 		if len(page.Messages) > 0 {

@@ -30,18 +30,13 @@ func (s *session) queue(stream, name string) (*queue, error) {
 // queuesOf returns the durable consumers of a stream that take acks, and the names of the consumers
 // that have not answered.
 func (s *session) queuesOf(stream string) (list []*queue, missing []string, err error) {
-	list, missing, err = s.consumersWithAcks(stream)
-	return slices.DeleteFunc(list, func(q *queue) bool { return q.Config.Durable == "" && q.Config.InactiveThreshold != 0 }), missing, err
-}
-
-func (s *session) consumersWithAcks(stream string) (list []*queue, missing []string, err error) {
 	for offset := 0; ; {
 		var page api.ConsumerListResponse
 		if err := s.ask("CONSUMER.LIST."+stream, api.PagedRequest{Offset: offset}, &page); err != nil {
 			return nil, nil, err
 		}
 		for _, info := range page.Consumers {
-			if c := info.Config; c != nil && c.AckPolicy != api.AckNone {
+			if c := info.Config; c != nil && c.AckPolicy != api.AckNone && (c.Durable != "" || c.InactiveThreshold == 0) {
 				list = append(list, &queue{s, info})
 			}
 		}
@@ -195,8 +190,8 @@ func (d *delayedJob) when() string {
 }
 
 // eachSchedule visits the schedules of a stream, by their subjects. It leaves out the subjects that
-// match the filters of queues, and returns errEnough after it has looked at most others.
-func (s *session) eachSchedule(stream *api.StreamInfo, filters []string, most int, visit func(*delayedJob) error) error {
+// match the filters of queues.
+func (s *session) eachSchedule(stream *api.StreamInfo, filters []string, visit func(*delayedJob) error) error {
 	if !stream.Config.AllowMsgSchedules {
 		return nil
 	}
@@ -215,12 +210,8 @@ func (s *session) eachSchedule(stream *api.StreamInfo, filters []string, most in
 			}
 			offset, total = offset+len(page.State.Subjects), page.Total
 			others := slices.DeleteFunc(slices.Sorted(maps.Keys(page.State.Subjects)), ofJobs)
-			if err := s.readSchedules(stream.Config.Name, others[:min(len(others), most)], visit); err != nil {
+			if err := s.readSchedules(stream.Config.Name, others, visit); err != nil {
 				return err
-			}
-			most -= len(others)
-			if most < 0 {
-				return errEnough
 			}
 		}
 	}

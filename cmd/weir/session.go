@@ -132,7 +132,7 @@ func (s *session) confirm(action, consequence string) bool {
 const requestTimeout = 30 * time.Second
 
 // errOlderServers is the error of a request with a field that the servers do not know.
-var errOlderServers = errors.New("this needs servers of Weir 0.6.0 or later")
+var errOlderServers = errors.New("the servers are too old for this command: upgrade them, or use the program of their release")
 
 // ask sends a request to the JetStream API. answer may be nil.
 func (s *session) ask(request string, body, answer any) error {
