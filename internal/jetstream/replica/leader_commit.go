@@ -17,9 +17,6 @@ import (
 // index.
 var methodCommit = rpc.Method[commitRequest, leaderCommit]{Number: 63, Limit: syncTime}
 
-// commitProtocol is the first base.Protocol with methodCommit. compat(0.6.0)
-const commitProtocol = 8
-
 type commitRequest struct {
 	Group   base.GroupID   `json:"group"`
 	Replica base.ReplicaID `json:"replica"` // the follower that asks
@@ -51,10 +48,6 @@ func (set *Set) handleCommit(ctx context.Context, _ base.NodeID, r commitRequest
 // first.
 func (s *Stream) awaitLeader(ctx context.Context) bool {
 	leader := s.lead.Load().LeaderNode
-	if s.env.Peers.Protocol(leader) < commitProtocol {
-		_ = s.Await(Sent)
-		return s.awaitGroup(ctx)
-	}
 	c, err := methodCommit.Call(ctx, s.env.Calls, leader, commitRequest{s.id, s.replica})
 	if err != nil || c.Term == 0 || c.Term != s.group.Status().Term || !s.canProgress() {
 		return s.awaitGroup(ctx)
