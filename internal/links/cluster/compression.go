@@ -69,8 +69,7 @@ func (m *Mesh) chooseCompressionLocked(p *peer) {
 		}
 		level = textlink.LevelFor(rtt, cfg.Compression.Thresholds)
 	}
-	// compat(0.6.0): such a peer names no mode, and knows no frameCompressed.
-	c := &compression{level, theirs != "" && theirs != textlink.CompressionOff && own != textlink.CompressionOff}
+	c := &compression{level, theirs != textlink.CompressionOff && own != textlink.CompressionOff}
 	for _, l := range p.links() {
 		l.compressor.state.Store(c)
 	}

@@ -100,15 +100,9 @@ func TestModesOfCompression(t *testing.T) {
 		{"accept", "s2_best", "s2_best", true, true},
 		{"accept", "s2_auto", "s2_fast", true, true},
 		{"s2_auto", "", "s2_uncompressed", false, true},
-		{"s2_fast", "0.6.0", "not supported", false, false},
-		{"", "0.6.0", "not supported", false, false},
 	} {
 		virtualtest.Run(t, func(t *testing.T) {
-			receiver := withMode(c.receiver)
-			if c.receiver == "0.6.0" {
-				receiver = func(cfg *Config) { cfg.Describe = func(p *PeerInfo) { p.Compression = "" } }
-			}
-			p := newMeteredPair(t, receiver, withMode(c.sender))
+			p := newMeteredPair(t, withMode(c.receiver), withMode(c.sender))
 			if p.level() != c.level || p.shrinks(true, text(largeText)) != c.largeText {
 				t.Errorf("%+v: the level is %s, or large text differs", c, p.level())
 			}
