@@ -137,7 +137,7 @@ func (m *Mesh) newLink(conn net.Conn, mine, h *hello, kind linkKind, t *target) 
 	if t != nil {
 		l.user, l.password = mine.User, mine.Password
 	}
-	l.stalling.possible = kind == linkData && !m.cfg.Far && min(mine.Info.Protocol, h.Info.Protocol) >= stallsProtocol
+	l.stalling.possible = kind == linkData && !m.cfg.Far
 	l.permissions.Store(m.present.Load().Permissions)
 	return l
 }

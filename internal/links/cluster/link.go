@@ -121,10 +121,6 @@ func (l *link) Deliver(account string, b *router.Batch, m *router.Msg, queues []
 
 // DeliverOwn implements router.Stalling.
 func (l *link) DeliverOwn(account string, b *router.Batch, m *router.Msg, queues []string) {
-	if !l.stalling.possible { // compat(0.6.0)
-		l.Deliver(account, b, m, queues)
-		return
-	}
 	l.sendMessage(b, m, messageSize(account, m, queues), func(dst []byte) []byte {
 		return appendOwnMessage(dst, account, m, queues)
 	})

@@ -33,9 +33,6 @@ import (
 // A stalled link ends early when a new data link or a new run of the peer connects, when its queue
 // overflows, or when other connections to the peer work and it stays silent.
 
-// stallsProtocol is the first base.Protocol that has stalled links. compat(0.6.0)
-const stallsProtocol = 8
-
 var errStallEnded = errors.New("its connection stays silent although others work")
 
 // stallStep is the body of frameStall and frameResume. Only frameResume has the announcement.
@@ -46,7 +43,7 @@ type stallStep struct {
 
 // stalling is the state of a data link that may stall.
 type stalling struct {
-	possible bool        // it is a data link, and the peer knows stalls
+	possible bool        // it is a data link inside the cluster
 	round    uint64      // only the reader uses it
 	out      atomic.Bool // the link has left the mesh
 	behind   atomic.Bool // set from a stall until the peer's interest is known again

@@ -218,19 +218,6 @@ func TestStalledConnectionNeverWakes(t *testing.T) {
 	})
 }
 
-func TestPeerOfLastReleaseGetsNoStallFrames(t *testing.T) {
-	virtualtest.Run(t, func(t *testing.T) {
-		a, b := stallingPair(t, func(cfg *Config) {
-			cfg.Describe = func(p *PeerInfo) { p.Protocol = base.OldestProtocol + int(p.Node%2) }
-		})
-		stall(t, a, b)
-		if a.send("x", "", "") != 0 {
-			t.Error("the link has not ended")
-		}
-		wake(t, a, b)
-	})
-}
-
 // blackHoles makes the connections that exist at some moment swallow all writes.
 type blackHoles struct{ opened atomic.Int32 }
 
