@@ -212,11 +212,7 @@ func (s *snapshotStream) send(kind recordKind, size int, fill func([]byte) []byt
 }
 
 func (h *Host) handleSnapAck(from base.NodeID, d *base.Decoder) {
-	id, acked, status := d.Uvarint(), d.Uvarint(), snapStatus(d.Byte())
-	limit := uint64(leastWindow)
-	if len(d.Rest) > 0 { // compat(0.6.0): that release names no limit
-		limit = d.Uvarint()
-	}
+	id, acked, status, limit := d.Uvarint(), d.Uvarint(), snapStatus(d.Byte()), d.Uvarint()
 	s := h.streams.get(streamKey{from, id, true})
 	if d.Bad || s == nil {
 		return

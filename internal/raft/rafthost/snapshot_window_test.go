@@ -1,7 +1,6 @@
 package rafthost
 
 import (
-	"encoding/binary"
 	"io"
 	"sync/atomic"
 	"testing"
@@ -10,32 +9,19 @@ import (
 	"weir/internal/base"
 )
 
-// earlierReceiver removes the window limit from the acks of a host. compat(0.6.0)
-type earlierReceiver struct{ Transport }
-
-func (e earlierReceiver) Send(to base.NodeID, frame []byte) bool {
-	d := base.Decoder{Rest: frame[1:]}
-	if kind, body := recordKind(d.Byte()), d.Block(); kind == recordSnapAck {
-		frame = append(binary.AppendUvarint([]byte{frame[0], frame[1]}, uint64(len(body)-1)), body[:len(body)-1]...)
-	}
-	return e.Transport.Send(to, frame)
-}
-
 // A round fills a far line, as far as the memory of both servers allows. Thin lines keep a small
 // window, and no chunk is sent twice.
 func TestWindowOfARound(t *testing.T) {
 	const chunks, large, small = 256, 8 << 30, 256 << 20
 	for name, x := range map[string]struct {
 		sender, receiver int64
-		isEarlier        bool
 		byteTime         time.Duration
 		want             uint64
 	}{
-		"far line":        {sender: large, receiver: large, want: mostWindow},
-		"small receiver":  {sender: large, receiver: small, want: 32},
-		"small sender":    {sender: small, receiver: large, want: 32},
-		"earlier release": {sender: large, receiver: 1, isEarlier: true, want: leastWindow},
-		"thin line":       {sender: large, receiver: large, byteTime: time.Microsecond, want: leastWindow},
+		"far line":       {sender: large, receiver: large, want: mostWindow},
+		"small receiver": {sender: large, receiver: small, want: 32},
+		"small sender":   {sender: small, receiver: large, want: 32},
+		"thin line":      {sender: large, receiver: large, byteTime: time.Microsecond, want: leastWindow},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, 0, func(c *cluster) {
@@ -43,9 +29,6 @@ func TestWindowOfARound(t *testing.T) {
 					o.Memory = x.sender
 					if o.Node == 3 {
 						o.Memory = x.receiver
-					}
-					if o.Node == 3 && x.isEarlier {
-						o.Transport = earlierReceiver{o.Transport}
 					}
 				}
 				for id := range base.NodeID(3) {
