@@ -13,9 +13,8 @@ import (
 // roundHeader begins a round.
 type roundHeader struct {
 	want meta // of the snapshot
-	// messages and bytes estimate what the receiver lacks. compat(0.6.0): only that release reads
-	// messages.
-	messages, bytes uint64
+	// bytes estimates what the receiver lacks. A number that no receiver reads precedes it.
+	bytes uint64
 	// kept and staged are the last messages of the snapshot up to inventory.after and
 	// inventory.last.
 	kept, staged sample
@@ -26,13 +25,13 @@ type roundHeader struct {
 type sample struct{ seq, digest uint64 }
 
 func (h *roundHeader) encode(dst []byte) []byte {
-	return h.want.encode(appendUints(append(dst, snapshotVersion), h.messages, h.bytes, h.kept.seq, h.kept.digest, h.staged.seq, h.staged.digest))
+	return h.want.encode(appendUints(append(dst, snapshotVersion), 0, h.bytes, h.kept.seq, h.kept.digest, h.staged.seq, h.staged.digest))
 }
 
 func decodeRoundHeader(kind byte, b []byte) (h roundHeader, err error) {
 	d := base.Decoder{Rest: b}
 	version := d.Byte()
-	h.messages, h.bytes, h.kept, h.staged = d.Uvarint(), d.Uvarint(), sample{d.Uvarint(), d.Uvarint()}, sample{d.Uvarint(), d.Uvarint()}
+	_, h.bytes, h.kept, h.staged = d.Uvarint(), d.Uvarint(), sample{d.Uvarint(), d.Uvarint()}, sample{d.Uvarint(), d.Uvarint()}
 	if kind != frameRound || version != snapshotVersion || d.Bad {
 		return h, base.Corruptf("not a round of version %d", snapshotVersion)
 	}
@@ -121,29 +120,28 @@ func (r roundWriter) writeHeader() error {
 			return err
 		}
 	}
-	h.messages, h.bytes = r.estimateLack(segs)
+	h.bytes = r.estimateLack(segs)
 	r.out.begin(frameRound)
 	r.out.buf = h.encode(r.out.buf)
 	r.out.end()
 	return nil
 }
 
-// estimateLack estimates the messages after the receiver's last one, without reading a segment.
-func (r roundWriter) estimateLack(segs []*segment) (messages, bytes uint64) {
-	var lackedMessages, lackedBytes, allBytes float64
+// estimateLack estimates the bytes after the receiver's last one, without reading a segment.
+func (r roundWriter) estimateLack(segs []*segment) uint64 {
+	var lackedBytes, allBytes float64
 	for _, g := range segs {
 		// The receiver lacks all or none of each segment but one. That one counts by the share of
 		// its sequences that the receiver lacks, as if its messages were spread evenly.
 		first := min(max(g.base, r.meta.state.FirstSeq), g.last)
 		lackedSeqs := g.last - min(g.last, r.has.last)
 		share := min(1, float64(lackedSeqs)/float64(g.last-first+1))
-		lackedMessages += share * float64(g.live())
 		lackedBytes += share * float64(g.liveBytes())
 		allBytes += float64(g.liveBytes())
 	}
 	// Segments count the bytes of their records, but the receiver claims room in the bytes of
 	// msg.State. So the result is the lacked share of the stream's size.
-	return uint64(lackedMessages), uint64(lackedBytes / max(allBytes, 1) * float64(r.meta.state.Bytes))
+	return uint64(lackedBytes / max(allBytes, 1) * float64(r.meta.state.Bytes))
 }
 
 // sampleUpTo returns the last message up to a sequence.
