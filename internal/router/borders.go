@@ -46,7 +46,7 @@ func (r *Router) stampDelivery(subs *accountSubs, border api.Stamp, m *Msg) *Msg
 		return m
 	}
 	out := *m
-	out.Reply = withMarksOf(m.Reply, r.older.layout().Put(border, base.View(reply)))
+	out.Reply = withMarksOf(m.Reply, api.StampLayout.Put(border, base.View(reply)))
 	return &out
 }
 

@@ -73,7 +73,7 @@ func (c *cachedClaims) collect(r *Router, prefix string) {
 			c.beyond[in.peer.stamp()] = true
 		}
 	}
-	namesDomain := c.scope != "" && !strings.HasPrefix(c.scope, "_.") && r.streams != nil && !r.older.exist.Load()
+	namesDomain := c.scope != "" && !strings.HasPrefix(c.scope, "_.") && r.streams != nil
 	for _, s := range c.subs.local.Match(ack).Plain {
 		if s.service == nil {
 			continue

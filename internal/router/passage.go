@@ -46,7 +46,7 @@ func (r *Router) stampAnswer(e *replyRoute, p *passage, m *Msg) *passage {
 		return p
 	}
 	if p.stamp != api.NoStamp {
-		ack = r.older.layout().Put(p.stamp, ack)
+		ack = api.StampLayout.Put(p.stamp, ack)
 	}
 	m.Reply = withMarksOf(m.Reply, ack)
 	return p

@@ -64,7 +64,6 @@ type Router struct {
 	receipts atomic.Pointer[Receipts] // nil unless ServeReceipts was called
 	streams  Streams                  // nil unless ServeStreams was called
 	claims   claimsCache
-	older    olderNodes
 	// late is nil unless KeepAnswers was called.
 	late *lateAnswers
 	// peerLost is nil unless WatchPeers was called.

@@ -104,7 +104,6 @@ type peerHandler struct{ s *Server }
 func (h peerHandler) PeerUp(p cluster.PeerInfo) {
 	h.s.log.Noticef("Route to %s opened (%s)", p.Name, p.Addr)
 	h.remember(p.Name, "online")
-	h.s.router.NodeUp(p.Node, p.Protocol)
 	h.s.counts.NodeUp(p.Node)
 	h.s.leafCounts.NodeUp(p.Node)
 	h.s.pulls.NodeUp(p.Node)
@@ -140,7 +139,6 @@ func (h peerHandler) PeerDown(node base.NodeID) {
 	if n := h.s.Node(); n != nil {
 		h.remember(n.NodeName(node), "offline")
 	}
-	h.s.router.NodeDown(node)
 	h.s.counts.NodeDown(node)
 	h.s.leafCounts.NodeDown(node)
 	h.s.pulls.NodeDown(node)

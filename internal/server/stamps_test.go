@@ -11,6 +11,7 @@ import (
 
 	"weir/internal/base/basetest"
 	"weir/internal/host/virtual/virtualtest"
+	"weir/internal/protocol/api"
 	"weir/internal/server"
 	"weir/internal/server/servertest"
 )
@@ -168,26 +169,16 @@ func TestEqualNamesShowNoGap(t *testing.T) {
 	}
 }
 
-// While the hub has servers of 0.7.0, stamps are written as those read them. They still count
-// after the upgrade.
+// A job may still have a stamp in the layout of 0.7.0, which 0.8.0 wrote beside such servers.
 func TestStampsOutlastAnUpgrade(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
-		s := planSites(t, 3, "", "edge")
-		s.Protocols = map[int]int{1: 8, 2: 8}
-		s.start()
+		s := planSites(t, 3, "", "edge").start()
 		hub, edge := s.orders("hub", 2), s.orders("edge", 2)
-		before := nextOrder(t, hub, "$JS.edge.API").Reply
-		s.Protocols = nil
-		for _, i := range []int{1, 2} {
-			s.Stop(i)
-			s.Start(i)
-			s.Ready(i)
-		}
-		time.Sleep(10 * time.Second)
-		after := nextOrder(t, hub, "$JS.edge.API").Reply
+		plain, stamp := api.CutStamp(nextOrder(t, hub, "$JS.edge.API").Reply)
+		before, after := api.OldStampLayout.Put(stamp, plain), nextOrder(t, hub, "$JS.edge.API").Reply
 		const sequence, timestamp = 6, 7
 		if old, now := strings.Split(before, "."), strings.Split(after, "."); old[sequence][0] != '0' || old[timestamp][0] == '0' || now[sequence] != "2" {
-			t.Errorf("the ack subject is %s before the upgrade, and %s after it", before, after)
+			t.Errorf("the ack subject is %s in the old layout, and %s in the new one", before, after)
 		}
 		request(t, hub, before, "+ACK")
 		request(t, hub, after, "+ACK")

@@ -193,14 +193,12 @@ type farHandler struct{ peerHandler }
 
 func (h farHandler) PeerUp(p cluster.PeerInfo) {
 	h.s.log.Noticef("JetStream link to %s of cluster %s opened", p.Name, p.Cluster)
-	h.s.router.NodeUp(p.Node, p.Protocol)
 	h.s.js.Load().peerUp(&p, true, h.s.sharesJetStream(&p))
 }
 
 func (farHandler) PeerUpdated(cluster.PeerInfo) {}
 
 func (h farHandler) PeerDown(node base.NodeID) {
-	h.s.router.NodeDown(node)
 	h.s.js.Load().peerDown(node)
 }
 

@@ -39,7 +39,7 @@ var (
 	// StampLayout leaves out the consumer sequence, because the Go client compares it with that of
 	// a heartbeat as text.
 	StampLayout = Layout{1, timestampAt, 4, 0}
-	// OldStampLayout is the only one that 0.7.0 reads. compat(0.7.0)
+	// OldStampLayout is the only one that 0.7.0 reads and writes. compat(links to 0.7.0)
 	OldStampLayout = Layout{1, 2, 4, 0}
 )
 
@@ -75,7 +75,7 @@ func (l Layout) Put(s Stamp, ack string) string {
 		return ""
 	}
 	if s&^(maxZeros<<stampBits) == ShortStamp {
-		l = OldStampLayout // or else an edge of 0.7.0 would read its hub's stamp. compat(0.7.0)
+		l = OldStampLayout // or else an edge of 0.7.0 would read its hub's stamp. compat(links to 0.7.0)
 	}
 	out, at := append(append(make([]byte, 0, 128), names...), '0'), 0
 	for number := range strings.SplitAfterSeq(numbers, ".") {
