@@ -71,9 +71,6 @@ var (
 	methodFetch = rpc.Method[Key, stores.ConsumerList]{Number: 92, Limit: 10 * time.Second}
 )
 
-// protocol is the base.Protocol that has these methods.
-const protocol = 9
-
 // New registers the handlers for the calls of other nodes.
 func New(cfg Config) *Copies {
 	c := &Copies{cfg: cfg}
@@ -88,7 +85,7 @@ func New(cfg Config) *Copies {
 // of its own.
 func (c *Copies) isHolder(node base.NodeID) bool {
 	p := c.cfg.Peers.Peer(node)
-	return p.JetStream && p.Protocol >= protocol && (p.Cluster == "" || c.cfg.IsMember(node))
+	return p.JetStream && (p.Cluster == "" || c.cfg.IsMember(node))
 }
 
 func (c *Copies) holders(among ...[]base.NodeID) []base.NodeID {
@@ -156,21 +153,9 @@ func (c *Copies) latestAmong(ctx context.Context, k Key, nodes []base.NodeID) (s
 	return latest, errors.Join(errs...)
 }
 
-// Covers reports whether every possible leader of a stream sends its changes. A server of an
-// earlier release would leave the copies outdated.
-//
-// compat(0.7.0)
-func (c *Copies) Covers(a *meta.Assignment) bool {
-	isOlder := func(r base.Replica) bool {
-		known := c.cfg.Peers.Protocol(r.Node)
-		return known >= 0 && known < protocol
-	}
-	return !slices.ContainsFunc(a.Replicas, isOlder) && !slices.ContainsFunc(a.Members, isOlder)
-}
-
-// Follow drops the list of a stream if a change has deleted the stream, or has left it uncovered.
+// Follow drops the list of a stream if a change has deleted the stream.
 func (c *Copies) Follow(change meta.Change) {
-	if change.Before != nil && (change.After == nil || !c.Covers(change.After)) {
+	if change.Before != nil && change.After == nil {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		delete(c.held, KeyOf(change.Before))
@@ -183,6 +168,6 @@ func (c *Copies) Sweep(s *meta.State) {
 	defer c.mu.Unlock()
 	maps.DeleteFunc(c.held, func(k Key, _ *heldList) bool {
 		a := s.ByGroup(k.Group)
-		return s.Knows(k.Group) && (a == nil || KeyOf(a) != k || !c.Covers(a))
+		return s.Knows(k.Group) && (a == nil || KeyOf(a) != k)
 	})
 }

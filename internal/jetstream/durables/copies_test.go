@@ -6,9 +6,7 @@ import (
 	"testing"
 
 	"weir/internal/base"
-	"weir/internal/jetstream/peers"
 	"weir/internal/jetstream/stores"
-	"weir/internal/links/rpc"
 	"weir/internal/protocol/api"
 	"weir/internal/state/meta"
 )
@@ -50,21 +48,6 @@ func TestListsAreNeverMerged(t *testing.T) {
 		lacks := len(c.keep([]Update{step.update})) > 0
 		if lacks != step.lacks || heldNames(&c) != step.want {
 			t.Fatalf("%s: holds %q, asks for the list: %t", step.what, heldNames(&c), lacks)
-		}
-	}
-}
-
-// A server that has gone back to the last release deletes consumers without telling the others.
-func TestListIsDroppedForAnOlderServer(t *testing.T) {
-	tasks, calls := base.NewTasks(t.Context(), base.SystemClock), rpc.NewEndpoint(rpc.Config{})
-	table := peers.New(peers.Config{Tasks: tasks, Calls: calls})
-	c := New(Config{Tasks: tasks, Calls: calls, Peers: table})
-	c.keep([]Update{update(1, 2, 5, true, "a")})
-	for back, want := range []string{"a", ""} {
-		table.Add(peers.Peer{Node: 2, Protocol: protocol - back})
-		c.Follow(meta.Change{Before: stream, After: stream})
-		if heldNames(c) != want {
-			t.Errorf("protocol %d: holds %q, want %q", protocol-back, heldNames(c), want)
 		}
 	}
 }

@@ -13,7 +13,7 @@ func TestStopEndsSending(t *testing.T) {
 	tasks := base.NewTasks(t.Context(), base.SystemClock)
 	calls := rpc.NewEndpoint(rpc.Config{Send: func(base.NodeID, byte, []byte) error { return nil }})
 	table := peers.New(peers.Config{Tasks: tasks, Calls: calls})
-	table.Add(peers.Peer{Node: 2, JetStream: true, Protocol: protocol})
+	table.Add(peers.Peer{Node: 2, JetStream: true})
 	attempts := 0
 	c := New(Config{
 		Tasks: tasks, Calls: calls, Peers: table, IsMember: func(base.NodeID) bool { return true },

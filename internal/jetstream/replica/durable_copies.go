@@ -88,7 +88,7 @@ func (set *Set) SendDurables(to base.NodeID) {
 // readDurables is durables.Config.Read.
 func (set *Set) readDurables(id base.GroupID, names []string, whole bool) (durables.Update, bool) {
 	s := set.ByGroup(id)
-	if s == nil || !s.Ready() || !set.env.Durables.Covers(s.Assignment()) {
+	if s == nil || !s.Ready() {
 		return durables.Update{}, false
 	}
 	u := durables.Update{Key: durables.KeyOf(s.Assignment()), Term: s.lead.Load().Term, Whole: whole}
