@@ -171,29 +171,6 @@ func TestFirstClientFindsAStreamFinished(t *testing.T) {
 	})
 }
 
-// compat(0.7.0): a leader of that release takes messages at once.
-func TestStreamThatMustTakeNoMessagesWaitsForTheUpgrade(t *testing.T) {
-	virtualtest.Run(t, func(t *testing.T) {
-		c := configuredCluster(t, 3, "NEW { consumers { c { deliver_policy: new } } }, ALL { retention: interest, consumers { c {} } }", "", "")
-		c.Protocols = map[int]int{2: 8}
-		for i := range c.Servers {
-			c.Start(i)
-		}
-		time.Sleep(20 * time.Second)
-		_, js := c.Connect(0)
-		wantFinished(t, js, "ALL", jetstream.InterestPolicy)
-		if _, err := js.Stream(t.Context(), "NEW"); err == nil || c.Logged("server n3 has an older version") == 0 {
-			t.Errorf("the stream does not wait for the upgrade: %v", err)
-		}
-		c.Stop(2)
-		c.Protocols = nil
-		c.Start(2)
-		time.Sleep(20 * time.Second)
-		servertest.Publish(t.Context(), t, js, "NEW")
-		wantPending(t, js, "NEW", "c", 1)
-	})
-}
-
 func TestWaitingCopyHoldsTheMessagesOfItsOrigin(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		s := servertest.StartReloaded(t, "jetstream {}")

@@ -2,7 +2,6 @@ package configured
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 
 	"github.com/nats-io/nuid"
@@ -56,21 +55,6 @@ func (e *streamEntry) mustAwait() (w api.Awaiting) {
 
 // skipsBacklog lists the policies with which a consumer's start depends on when it is created.
 var skipsBacklog = []api.DeliverPolicy{api.DeliverNew, api.DeliverLast, api.DeliverLastPerSubject}
-
-// awaitingProtocol is the base.Protocol from which a stream's leader obeys api.Awaiting.Messages.
-const awaitingProtocol = 9
-
-// canAwait returns an error if a server might lead the new stream and take its messages too early.
-// compat(0.7.0)
-func (r *round) canAwait(w api.Awaiting) error {
-	if !w.Messages {
-		return nil
-	}
-	if older := r.cfg.Node.Meta().OlderThan(awaitingProtocol); older != "" {
-		return fmt.Errorf("server %s has an older version, with which the consumers could miss messages: upgrade it first", older)
-	}
-	return nil
-}
 
 // finish gives a stream the settings that no longer have to wait. It leaves a stream alone that was
 // created again, because the consumers that this plan has seen were those of its predecessor.

@@ -95,8 +95,6 @@ func (r *round) stream(e *streamEntry) {
 		e.creation = streamRequest("CREATE", e.file.WithAwaiting(must))
 		if why, err := r.hold(e); why != "" {
 			r.note(&e.entry, e.missing(why, err))
-		} else if err := r.canAwait(must); err != nil {
-			r.note(&e.entry, e.missing(Refused, err))
 		} else {
 			r.create(&e.entry)
 		}
