@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/base"
 	"weir/internal/protocol/api"
 )
 
@@ -174,15 +173,13 @@ func TestPodsAreKilledMeanwhile(t *testing.T) {
 	}
 }
 
-// A server of the last release, or one that allows file streams, makes the cluster wait.
+// A server that allows file streams makes the cluster wait.
 func TestPodsWaitForConsent(t *testing.T) {
 	playPods(t, 3, func(p *pods) {
 		most, rest := p.split()
-		most[0].protocol = base.Protocol - 1
+		most[0].memoryOnly = false
 		p.replace(most...)
 		p.wantWaiting(rest[0], "came back with empty stores")
-		most[0].protocol, most[0].memoryOnly = 0, false
-		p.replace(most[0])
 		p.wantWaiting(most[1], "came back with empty stores")
 		most[0].memoryOnly = true
 		p.replace(most[0])

@@ -2,7 +2,6 @@ package metagroup
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -19,11 +18,10 @@ type Stalemate struct {
 	Offline []string `json:"offline,omitempty"`
 	// OfflineSuffice means that the stores of the offline servers would complete a majority.
 	OfflineSuffice bool `json:"offline_suffice,omitempty"`
-	// These keep the cluster from continuing by itself: file streams, servers whose configuration
-	// allows some, and servers of an earlier release.
+	// These keep the cluster from continuing by itself: file streams, and servers whose
+	// configuration allows some.
 	HasFiles   bool     `json:"has_files,omitempty"`
 	AllowFiles []string `json:"allow_files,omitempty"`
-	Older      []string `json:"older,omitempty"`
 	// Apart are those of Empty that have formed a meta group of their own.
 	Apart []string `json:"apart,omitempty"`
 }
@@ -75,7 +73,7 @@ func (m *Member) findStalemate(g *Replica, all []standing) *Stalemate {
 	}
 	var nodes []*meta.Node
 	g.View(func(s *meta.State) { nodes = s.Nodes() })
-	linked := append(m.possibleMembers(), peers.Peer{Node: m.cfg.Identity.Node, Name: m.cfg.Name, Protocol: m.cfg.Protocol})
+	linked := append(m.possibleMembers(), peers.Peer{Node: m.cfg.Identity.Node, Name: m.cfg.Name})
 	s, kept := &Stalemate{HasFiles: m.knowsFiles()}, map[base.NodeID]bool{}
 	for _, x := range nodes {
 		i := slices.IndexFunc(linked, func(p peers.Peer) bool { return p.Name == x.Name })
@@ -98,9 +96,6 @@ func (m *Member) findStalemate(g *Replica, all []standing) *Stalemate {
 		if room.MaxStore != 0 {
 			s.AllowFiles = append(s.AllowFiles, x.Name)
 		}
-		if linked[i].Protocol < surveyProtocol {
-			s.Older = append(s.Older, x.Name)
-		}
 	}
 	if len(s.Empty) == 0 {
 		return nil
@@ -109,7 +104,7 @@ func (m *Member) findStalemate(g *Replica, all []standing) *Stalemate {
 	return s
 }
 
-func (s *Stalemate) needsOperator() bool { return s.HasFiles || len(s.AllowFiles)+len(s.Older) > 0 }
+func (s *Stalemate) needsOperator() bool { return s.HasFiles || len(s.AllowFiles) > 0 }
 
 // Cause is a clause that names the servers.
 func (s *Stalemate) Cause() string {
@@ -136,14 +131,8 @@ func (s *Stalemate) Advice() string {
 		return remount + `If the disks are lost, delete no store: stop a server that has its disk, run "weir scrub -c FILE --export DIR", ` +
 			"and restore these backups in a new cluster. They lack the memory streams, and may lack the last messages."
 	}
-	var steps []string
-	if len(s.Older) > 0 {
-		steps = append(steps, fmt.Sprintf("upgrade %s to Weir %s", listed(s.Older), base.Version))
-	}
-	if len(s.AllowFiles) > 0 {
-		steps = append(steps, fmt.Sprintf("reload %s with max_file_store: 0", listed(s.AllowFiles)))
-	}
-	return remount + "To continue from the remaining servers instead, " + listed(steps) + "." + price + " A server that restarts loses its messages in memory."
+	return remount + "To continue from the remaining servers instead, reload " + listed(s.AllowFiles) + " with max_file_store: 0." + price +
+		" A server that restarts loses its messages in memory."
 }
 
 func cameBack(names []string) string {

@@ -64,7 +64,6 @@ func byProgress(a, b standing) int {
 var methodStanding = rpc.Method[string, standing]{Number: 90, Limit: callTimeout}
 
 const (
-	surveyProtocol = 9 // the base.Protocol that has methodStanding
 	// surveyPause is the time between two rounds of a node without a leader. A node that has a
 	// leader and rules out file streams takes part in one of ledRounds.
 	surveyPause = 500 * time.Millisecond
@@ -140,9 +139,6 @@ func (m *Member) askStandings() (list []standing, complete bool) {
 	var asking sync.WaitGroup
 	asked := m.possibleMembers()
 	for _, p := range asked {
-		if p.Protocol < surveyProtocol || m.cfg.Protocol < surveyProtocol { // compat(0.7.0)
-			continue
-		}
 		asking.Go(func() {
 			s, err := methodStanding.Call(ctx, m.cfg.Calls, p.Node, m.cfg.Name)
 			if err != nil {
