@@ -28,16 +28,19 @@ type application struct {
 }
 
 type applications struct {
-	byName  map[string]*application
-	stop    context.CancelFunc
-	running sync.WaitGroup
+	byName    map[string]*application
+	schedules *schedules
+	stop      context.CancelFunc
+	running   sync.WaitGroup
 }
 
 func startApplications(ctx context.Context, t *testing.T, c *procs.Cluster, js jetstream.JetStream) *applications {
 	replicas := len(c.Nodes)
-	all := &applications{byName: map[string]*application{
+	planned := startSchedules(ctx, t, js, replicas)
+	all := &applications{schedules: planned, byName: map[string]*application{
 		"keys": keys(ctx, js, replicas), "objects": objects(ctx, js, replicas), "jobs": jobs(ctx, t, js, replicas),
 		"streams": declarations(js, replicas), "devices": devices(t, c), "alarms": alarms(ctx, js, replicas),
+		"delayed jobs": {write: planned.delay, check: planned.delayed.check},
 	}}
 	ctx, all.stop = context.WithCancel(ctx)
 	for _, a := range all.byName {
@@ -77,6 +80,7 @@ func (all *applications) finish(ctx context.Context, t *testing.T) {
 		}
 		t.Logf("%s: %d items", name, a.written.Load())
 	}
+	all.schedules.finish(ctx, t)
 }
 
 func expect(got, want string) error {

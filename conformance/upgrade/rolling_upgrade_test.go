@@ -24,27 +24,23 @@ type start struct {
 	// releases are the revisions that the servers have run. The first one forms the cluster, and no
 	// upgrade from it is finished.
 	releases []string
-	// backTo is the oldest release to which the servers can go back before the finish.
-	backTo string
 }
 
 func (s start) founder() string { return s.releases[0] }
-func (s start) last() string    { return s.releases[len(s.releases)-1] }
 
 var starts = []start{
-	{"finished", []string{trial.LastRelease}, "0.7.0"},
-	{"unfinished", []string{trial.OldestFormat, trial.OldestPeer, trial.LastRelease}, "0.6.0"},
-	{"skipping", []string{trial.OldestPeer}, "0.6.0"},
+	{"finished", []string{trial.LastRelease}},
+	{"format 6", []string{trial.Format6, trial.Format7, trial.LastRelease}},
+	{"format 7", []string{trial.Format7, trial.LastRelease}},
 }
+
+// wayBack is what weir upgrade says before the finish.
+const wayBack = "The servers can go back to 0.8.0"
 
 // TestRollingUpgrade takes servers from an earlier release to this program, back, and forward
 // again, and finishes the upgrade, while applications of every kind work. With -short, servers
 // begin with the last release and are killed only on the way back, and all stores are encrypted.
 func TestRollingUpgrade(t *testing.T) {
-	programs := map[string]string{}
-	for _, release := range []string{trial.OldestFormat, trial.OldestPeer, trial.LastRelease} {
-		programs[release] = trial.BuildRelease(t, release)
-	}
 	chosen := trial.InTurn(starts)
 	if testing.Short() {
 		chosen = starts[:1]
@@ -59,6 +55,10 @@ func TestRollingUpgrade(t *testing.T) {
 				continue
 			}
 			t.Run(from.name+"/"+c.name, func(t *testing.T) {
+				programs := map[string]string{}
+				for _, release := range from.releases {
+					programs[release] = trial.BuildRelease(t, release)
+				}
 				extra := fmt.Sprintf("mqtt { listen: '127.0.0.1:{mqtt}' }\nbackups { to: %q, every: 1s, %s }", t.TempDir(), c.key)
 				r := &rollout{t: t, ctx: trial.Context(t), from: from, programs: programs}
 				r.Cluster = trial.StartSpec(r.ctx, t, procs.Spec{Bin: programs[from.founder()], Nodes: c.servers, JetStream: c.key, Extra: extra})
@@ -81,7 +81,7 @@ type rollout struct {
 }
 
 func (r *rollout) run() {
-	ctx, t, release := r.ctx, r.t, r.programs[r.from.last()]
+	ctx, t, release := r.ctx, r.t, r.programs[trial.LastRelease]
 	_, r.js = trial.Connect(t, r.URLs())
 	w := workload.StartWorker(ctx, workload.MakeWorkWith(ctx, t, r.js, len(r.Nodes)))
 	alone := storeAlone(ctx, t, r.js)
@@ -97,23 +97,21 @@ func (r *rollout) run() {
 	}
 
 	r.rollForward()
-	r.command(trial.Weir, "upgrade", "go back to "+r.from.backTo)
+	r.command(trial.Weir, "upgrade", wayBack)
 	if !testing.Short() {
 		r.killInTurn(trial.Weir)
 	}
 	r.command(trial.Weir, "backups now", "streams saved")
-	r.checkRefusal(r.Nodes[0], trial.OldestFormat)
+	r.checkRefusal(r.Nodes[0], r.from.releases[:len(r.from.releases)-1]...)
 	r.killInTurn(release)
 	r.command(release, "backups now", "streams saved")
 	r.command(release, "backups restore", "exist already")
 	r.rollForward()
-	r.command(trial.Weir, "upgrade", "go back to "+r.from.backTo)
+	r.command(trial.Weir, "upgrade", wayBack)
 	r.command(trial.Weir, "upgrade finish", "The upgrade is finished")
-	r.checkRefusal(r.Nodes[len(r.Nodes)-1], trial.OldestFormat, trial.OldestPeer)
-	r.command(trial.Weir, "upgrade", "can still go back to 0.7.0")
-	if r.from.founder() != trial.LastRelease { // this program has written the finish
-		r.killInTurn(r.programs[trial.LastRelease])
-	}
+	r.apps.schedules.addMirror(ctx, t)
+	r.checkRefusal(r.Nodes[len(r.Nodes)-1], r.from.releases...)
+	r.command(trial.Weir, "upgrade", "cannot go back")
 
 	acked := r.publishers.Finish(t)
 	r.apps.finish(ctx, t)
@@ -140,9 +138,8 @@ func (r *rollout) rollForward() {
 		if i == len(r.Nodes)-1 {
 			return
 		}
-		if r.from.last() == trial.OldestPeer {
-			r.command(trial.Weir, "upgrade finish", "runs Weir 0.6.0; upgrade it first")
-		}
+		r.command(trial.Weir, "upgrade finish", "runs Weir 0.8.0; upgrade it first")
+		r.commandAt(r.Nodes[len(r.Nodes)-1], trial.Weir, "upgrade finish", "runs Weir 0.8.0; upgrade it first")
 		for _, next := range r.Nodes {
 			workload.Lead(r.ctx, r.t, r.js.Conn(), r.Cluster, r.js, next)
 			r.progress()
@@ -169,7 +166,12 @@ func (r *rollout) start(node *procs.Node, program string) {
 
 func (r *rollout) command(program, command, want string) {
 	r.t.Helper()
-	out, err := exec.CommandContext(r.ctx, program, append(strings.Fields(command), "--server", r.Nodes[0].URL())...).CombinedOutput()
+	r.commandAt(r.Nodes[0], program, command, want)
+}
+
+func (r *rollout) commandAt(node *procs.Node, program, command, want string) {
+	r.t.Helper()
+	out, err := exec.CommandContext(r.ctx, program, append(strings.Fields(command), "--server", node.URL())...).CombinedOutput()
 	if !strings.Contains(string(out), want) {
 		r.t.Fatalf("weir %s does not say %q: %v\n%s", command, want, err, out)
 	}
