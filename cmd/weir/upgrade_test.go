@@ -73,7 +73,7 @@ func TestUpgradeIsFinishedByCommand(t *testing.T) {
 			o.Servers[0].Node().Stream(o.Account, "S").View(func(m *groupstate.Machine) { level = m.Level() })
 			return level
 		}
-		understands := func() error { return o.Servers[0].Node().Stream(o.Account, "S").Understands(base.Format) }
+		raise := func() error { return o.Servers[0].Node().Stream(o.Account, "S").RaiseTo(base.Format) }
 		o.want("upgrade", 0, "n1 "+base.Version, "n3 "+base.OldestPeer, "can go back to "+base.OldestPeer)
 		o.want("upgrade finish", 1, `server "n3" runs Weir `+base.OldestPeer)
 		o.Refused(o.Sys, "SERVER.UPGRADE.FINISH", "", 60014)
@@ -87,7 +87,7 @@ func TestUpgradeIsFinishedByCommand(t *testing.T) {
 		o.want("upgrade now", 1, "finish")
 		operator{o.APICluster, t, "app"}.want("upgrade finish", 1, "system account")
 		o.wantLayout(base.OldestLayout)
-		if err := understands(); err == nil || !strings.Contains(err.Error(), "weir upgrade finish") || level() > base.OldestLayout {
+		if err := raise(); err == nil || !strings.Contains(err.Error(), "weir upgrade finish") || level() > base.OldestLayout {
 			t.Errorf("a new format before the finish: %v", err)
 		}
 
@@ -97,7 +97,7 @@ func TestUpgradeIsFinishedByCommand(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		o.want("upgrade finish --json", 0, `"finished":true`)
 		o.want("status", 0, "OK", "!upgrade")
-		if err := understands(); err != nil {
+		if err := raise(); err != nil {
 			t.Error(err)
 		}
 

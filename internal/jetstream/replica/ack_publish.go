@@ -39,7 +39,7 @@ func (s partyReplica) Confirm(ctx context.Context) error { return s.Barrier(ctx,
 
 func (s partyReplica) Propose(c groupstate.Command, done func(groupstate.Reply, error)) error {
 	if store, ok := c.(*groupstate.StoreAndAck); ok && store.Manner >= groupstate.Letter {
-		if err := s.raiseIfUnderstood(groupstate.LetterSizeLevel); err != nil {
+		if err := s.raiseIfAllowed(groupstate.LetterSizeLevel); err != nil {
 			return err
 		}
 	}

@@ -1,16 +1,11 @@
 package replica
 
 import (
-	"errors"
 	"fmt"
 
 	"weir/internal/base"
 	"weir/internal/state/groupstate"
 )
-
-// errUnknownLevel is the error for a server that this server has not been linked to since it
-// started.
-var errUnknownLevel = errors.New("is offline, and its version is not known")
 
 // ReadExactly raises the stream's log to groupstate.ExactLevel, so that later commands are applied
 // with exact headers. It proposes this only once per term, because many messages may call it before
@@ -25,10 +20,10 @@ func (s *Stream) ReadExactly() {
 	}
 }
 
-// raiseIfUnderstood raises the stream's log to a level ahead of the next command, if the servers of
-// all replicas know that level.
-func (s *Stream) raiseIfUnderstood(level int) error {
-	if int(s.level.Load()) >= level || s.Understands(level) != nil {
+// raiseIfAllowed raises the stream's log to a level ahead of the next command, if the cluster has
+// that format.
+func (s *Stream) raiseIfAllowed(level int) error {
+	if int(s.level.Load()) >= level || s.env.mayStore(level) != nil {
 		return nil
 	}
 	return s.propose(&groupstate.Raise{Level: level})
@@ -57,12 +52,14 @@ func (env *Services) mayStore(level int) error {
 	return env.Meta.MayStore(level)
 }
 
+// understands returns an error unless a node can apply a log of a level. The cluster's format does
+// not tell that of a server that has come back with an older release and an older disk.
 func (env *Services) understands(node base.NodeID, level int) error {
 	switch known := env.Peers.Protocol(node); {
 	case base.FormatOf(max(known, base.OldestProtocol)) >= level || node == env.Self:
 		return nil
 	case known < 0:
-		return fmt.Errorf("server %s %w", env.Meta.NodeName(node), errUnknownLevel)
+		return fmt.Errorf("server %s is offline, and its version is not known", env.Meta.NodeName(node))
 	}
 	return fmt.Errorf("server %s has an older version: upgrade it first", env.Meta.NodeName(node))
 }

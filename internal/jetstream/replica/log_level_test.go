@@ -16,43 +16,6 @@ import (
 	"weir/internal/state/groupstate"
 )
 
-// TestOlderReplica checks that a stream may use newer log entries only if none of its replicas is
-// on an older server or on a server whose version is unknown.
-func TestOlderReplica(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := nodetest.StartCluster(t, 3)
-		c.CreateStream(nodetest.StreamConfig("S", api.FileStorage, 3), c.All...)
-		h, old := c.Leader("S"), c.All[0]
-		if h == old {
-			old = c.All[1]
-		}
-		id := old.Node.ID()
-		check := func(want string) {
-			t.Helper()
-			err := h.Stream("S").Understands(base.Format)
-			if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
-				t.Errorf("got %v, want %q", err, want)
-			}
-		}
-		check("")
-		h.Node.PeerUp(peers.Peer{Node: id, Name: old.Name, JetStream: true, Protocol: base.OldestProtocol})
-		check("server " + old.Name + " has an older version")
-		if err := h.Stream("S").Understands(base.OldestLayout); err != nil {
-			t.Error(err)
-		}
-		c.Kill(old)
-		check("server " + old.Name + " has an older version")
-		c.Start(old)
-		c.Until("the upgraded server", func() bool { return h.Stream("S").Understands(base.Format) == nil })
-		c.Kill(old)
-		c.Kill(h)
-		c.Start(h) // h has not seen the other server since its start
-		c.Until("the replica", func() bool { return h.Stream("S") != nil })
-		check("server " + old.Name + " is offline")
-	})
-}
-
 // useNewEntry makes a stream apply log entries that older servers do not know.
 func useNewEntry(c *nodetest.Cluster, stream string) {
 	c.T.Helper()
@@ -138,11 +101,11 @@ func TestUnseenReplica(t *testing.T) {
 		c.Start(c.All[0])
 		c.Start(c.All[1])
 		s := c.Leader("S").Stream("S")
-		if err := s.Understands(base.Format); err != nil {
+		if err := s.RaiseTo(base.Format); err != nil {
 			t.Error(err)
 		}
-		if err := s.Understands(base.Format + 1); err == nil {
-			t.Error("replicas understand what no version does")
+		if err := s.RaiseTo(base.Format + 1); err == nil {
+			t.Error("the log may have a level that no release knows")
 		}
 		s.View(func(m *groupstate.Machine) {
 			if x := m.Consumer("ordered"); x == nil || x.Options == nil || !consumer.HasOptions(x.Config.Metadata) {

@@ -11,7 +11,7 @@ import (
 // CountFineLosses raises the log to groupstate.FineLossesLevel ahead of a command for a consumer,
 // if the cluster has that format.
 func (s *Stream) CountFineLosses() {
-	s.debug("raise the level of the log", s.raiseIfUnderstood(groupstate.FineLossesLevel))
+	s.debug("raise the level of the log", s.raiseIfAllowed(groupstate.FineLossesLevel))
 }
 
 // missesLosses reports whether the stream could lose messages, and does not count that yet.
@@ -28,13 +28,13 @@ func (s *Stream) missesLosses() (misses bool) {
 // had no consumer yet.
 func (s *Stream) beginCountingLosses() error {
 	mayLose := s.level.Load() >= groupstate.LossesLevel || s.missesLosses() || s.Assignment().Config.AllowMsgSchedules
-	if mayLose && s.Understands(groupstate.FineLossesLevel) == nil {
-		return s.raiseIfUnderstood(groupstate.FineLossesLevel)
+	if mayLose && s.env.mayStore(groupstate.FineLossesLevel) == nil {
+		return s.raiseIfAllowed(groupstate.FineLossesLevel)
 	}
 	if !s.missesLosses() {
 		return nil
 	}
-	return s.raiseIfUnderstood(groupstate.LossesLevel)
+	return s.raiseIfAllowed(groupstate.LossesLevel)
 }
 
 // ConsumerLosses are the messages that a consumer has lost.

@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"errors"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -135,29 +134,6 @@ func (m *membership) fitVoters() (staying, leaving []base.ReplicaID) {
 		}
 	}
 	return staying, leaving
-}
-
-// Understands returns nil if the server of every replica understands commands of a level (see
-// base.Protocol). Otherwise the error names a server that must be upgraded, or says that the
-// upgrade must be finished. An offline server is judged by the version that it had when it was last
-// linked. A server that was never linked passes if the stream has already applied an entry of the
-// level, because all members understood the level then, and so did all that joined later.
-func (m *membership) Understands(level int) error {
-	used := m.level.Load() >= int64(level)
-	now := m.members.Load()
-	replicas := slices.Concat(now.voters, now.learners)
-	if !used { // once the level is in use, replicas that are about to join wait instead
-		replicas = append(replicas, m.Assignment().Replicas...)
-	}
-	for _, r := range replicas {
-		if err := m.env.understands(r.Node, level); err != nil && !(used && errors.Is(err, errUnknownLevel)) {
-			return err
-		}
-	}
-	if !used {
-		return m.env.mayStore(level)
-	}
-	return nil
 }
 
 // WillAllowDirect reports whether the stream's assignment allows direct gets. A replica that is new

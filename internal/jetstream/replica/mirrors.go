@@ -44,7 +44,7 @@ func (s copyingReplica) Last() (seq uint64, at int64) {
 func (s copyingReplica) Propose(ctx context.Context, c groupstate.Command) (groupstate.Reply, error) {
 	ctx, cancel := context.WithTimeout(ctx, ProposalTimeout)
 	defer cancel()
-	if err := s.raiseIfUnderstood(max(groupstate.LivesLevel, groupstate.LetterSizeLevel)); err != nil {
+	if err := s.raiseIfAllowed(max(groupstate.LivesLevel, groupstate.LetterSizeLevel)); err != nil {
 		return groupstate.Reply{}, err
 	}
 	return s.Stream.Propose(ctx, c)

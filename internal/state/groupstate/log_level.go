@@ -8,10 +8,10 @@ import (
 )
 
 // The level of a command, or of a field of a command, is the base.Format that introduced it. It may
-// be proposed only when the cluster has that format, and the servers of all members of the group
-// know it (replica.Stream.Understands). Otherwise a replica that does not know a command would
-// fail, and a replica that does not know a field would diverge. A Raise must precede the first
-// entry of a new level, because that is where a replica of an earlier release stops.
+// be proposed only when the cluster has that format (replica.Stream.RaiseTo). Otherwise a replica
+// that does not know a command would fail, and a replica that does not know a field would diverge.
+// A Raise must precede the first entry of a new level, because that is where a replica of an
+// earlier release stops.
 const (
 	OptionsLevel    = 1 // options in a consumer's metadata
 	AckPublishLevel = 1 // publishes that acknowledge deliveries
