@@ -90,7 +90,7 @@ func (c *session) sendAlarms(names []string, changes map[string]string) (*alarms
 	if err := c.ask(put+name, request, info); !errors.Is(err, errOlderServers) && !errors.Is(err, apierr.WeirNeedsUpgrade("")) {
 		return info, err
 	}
-	// compat(0.6.0): until the upgrade is finished, the alarms are in the metadata. The
+	// compat(format 7): until the upgrade is finished, the alarms are in the metadata. The
 	// configuration is sent back as it came, so that fields of newer releases stay.
 	if err := c.ask(get+name, struct{}{}, info); err != nil {
 		return nil, err

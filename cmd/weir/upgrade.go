@@ -83,7 +83,21 @@ func (s *session) askUpgrade(request string) (*api.Upgrade, error) {
 	if doc.Error != nil {
 		return nil, operatorError(doc.Error)
 	}
+	correctOlderAnswer(&doc.Upgrade)
 	return &doc.Upgrade, nil
+}
+
+// correctOlderAnswer corrects the answer of a server of the previous release, which does not know
+// this release's format. It calls the upgrade finished once the cluster has its own format, and
+// offers a way back to a release that cannot link to the upgraded servers. compat(0.8.0)
+func correctOlderAnswer(u *api.Upgrade) {
+	find := func(release string) int {
+		return slices.IndexFunc(u.Servers, func(s api.UpgradeServer) bool { return s.Release == release })
+	}
+	if older := find(base.PreviousRelease); u.Finished && u.BackTo != "" && older >= 0 && find(base.Version) >= 0 {
+		u.Finished, u.BackTo = false, base.PreviousRelease
+		u.Obstacle = fmt.Sprintf("server %q runs Weir %s; upgrade it first", u.Servers[older].Name, base.PreviousRelease)
+	}
 }
 
 // describeNewestFormat describes a cluster that has the newest format that the asked server knows.

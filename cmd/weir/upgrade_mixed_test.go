@@ -24,6 +24,7 @@ func TestUpgradeWhileReleasesDiffer(t *testing.T) {
 		}
 		defer nc.Close()
 		for i, c := range []struct{ name, own, other, backTo, want string }{
+			{"n1", "0.8.0", base.Version, "0.7.0", "is not finished. The servers can go back to 0.8.0"},
 			{"n1", "0.8.0", "0.7.0", "0.7.0", "different releases. The servers can still go back to 0.7.0"},
 			{"n1", "0.7.0", "0.8.0", "", "different releases. The servers can still go back to 0.7.0"},
 			{"n1", "0.6.0", "0.8.0", "", "different releases. The servers can still go back to 0.6.0"},
@@ -44,7 +45,11 @@ func TestUpgradeWhileReleasesDiffer(t *testing.T) {
 			d.saveContext("played", settings{"url": localAddress, "jetstream_api_prefix": prefix})
 			status, out := d.run("upgrade --context played")
 			expectOutput(t, status, oneLine(out), 0, c.want)
-			d.want("upgrade finish --json --context played", 0, string(answer))
+			if c.other == base.Version {
+				d.want("upgrade finish --context played", 1, `"n1" runs Weir 0.8.0; upgrade it first`)
+			} else {
+				d.want("upgrade finish --json --context played", 0, string(answer))
+			}
 		}
 	})
 }
