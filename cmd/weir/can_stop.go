@@ -47,7 +47,7 @@ func (c *statusCommand) stopzOverHTTP(server string) (*monitor.Stopz, error) {
 	case err != nil:
 		return nil, c.withContextHint(err)
 	case code == http.StatusNotFound:
-		return nil, fmt.Errorf("%s has no /stopz: it needs Weir 0.5.0 or later", question.Host)
+		return nil, fmt.Errorf("%s has no /stopz: name the monitoring port of a Weir server", question.Host)
 	case code != http.StatusOK || json.Unmarshal(text, z) != nil:
 		return nil, errors.New(visibleWord(base.Shorten(strings.TrimSpace(string(text)), 200)))
 	}
@@ -55,7 +55,7 @@ func (c *statusCommand) stopzOverHTTP(server string) (*monitor.Stopz, error) {
 }
 
 func (c *statusCommand) stopzOverNATS(server string) (*monitor.Stopz, error) {
-	answer, err := c.askAsOperator("$SYS.REQ.SERVER."+c.nc.ConnectedServerId()+".STOPZ", "0.5.0", monitor.StopzOptions{Server: server})
+	answer, err := c.askAsOperator("$SYS.REQ.SERVER."+c.nc.ConnectedServerId()+".STOPZ", monitor.StopzOptions{Server: server})
 	if err != nil {
 		return nil, err
 	}
@@ -95,7 +95,7 @@ func printStopz(w io.Writer, z *monitor.Stopz, all bool) {
 		paragraph(w, "", 0, base.Counted(z.Streams.Count, "stream")+" would have no majority of current replicas: "+list(z.Streams))
 	}
 	if len(z.Silent) > 0 {
-		paragraph(w, "UNKNOWN", 0, "These servers do not answer, or are older than Weir 0.5.0: "+strings.Join(z.Silent, ", ")+".")
+		paragraph(w, "UNKNOWN", 0, "These servers do not answer: "+strings.Join(z.Silent, ", ")+".")
 	}
 	if z.Singles.Count > 0 {
 		paragraph(w, "WARNING", 0, base.Counted(z.Singles.Count, "stream")+" of one replica would be offline: "+list(z.Singles))

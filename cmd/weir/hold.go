@@ -48,7 +48,7 @@ func (env *environment) hold(args []string) error {
 }
 
 func (s *session) changeHold(req *jsapi.HoldRequest) error {
-	answer, err := s.askAsOperator(s.login.apiSubject("SERVER.HOLD"), "0.5.0", req)
+	answer, err := s.askAsOperator(s.login.apiSubject("SERVER.HOLD"), req)
 	if err != nil {
 		return err
 	}

@@ -159,15 +159,14 @@ func (s *session) ask(request string, body, answer any) error {
 	return response.Error
 }
 
-// askAsOperator sends a request that only the system account may send. Servers know the request
-// from the release since on.
-func (s *session) askAsOperator(subject, since string, request any) ([]byte, error) {
-	ctx, cancel := context.WithTimeoutCause(s.ctx, statusTimeout, fmt.Errorf("no answer: this needs a user of the system account, Weir %s or later, and a majority of the servers", since))
+// askAsOperator sends a request that only the system account may send.
+func (s *session) askAsOperator(subject string, request any) ([]byte, error) {
+	ctx, cancel := context.WithTimeoutCause(s.ctx, statusTimeout, errors.New("no answer: this needs a user of the system account, and a majority of the servers"))
 	defer cancel()
 	answer, err := s.nc.RequestWithContext(ctx, subject, base.JSON(request))
 	switch {
 	case errors.Is(err, nats.ErrNoResponders):
-		return nil, fmt.Errorf("log in to a cluster as a user of the system account; the servers need Weir %s or later", since)
+		return nil, errors.New("log in to a cluster as a user of the system account")
 	case err != nil:
 		return nil, cmp.Or(context.Cause(ctx), err)
 	}

@@ -119,7 +119,7 @@ func (c *statusCommand) statusOverHTTP() (*problems.Status, error) {
 	case err != nil:
 		return nil, err
 	case code == http.StatusNotFound:
-		return nil, fmt.Errorf("%s has no /statusz: it needs Weir 0.4.0 or later", question.Redacted())
+		return nil, fmt.Errorf("%s has no /statusz: name the monitoring port of a Weir server", question.Redacted())
 	}
 	var st problems.Status
 	if code != http.StatusOK || json.Unmarshal(text, &st) != nil || st.Status == "" {
@@ -139,7 +139,7 @@ func (c *statusCommand) statusOverNATS() (*problems.Status, error) {
 	}
 	switch {
 	case errors.Is(err, nats.ErrNoResponders):
-		return nil, fmt.Errorf("server %s has no status: it needs Weir 0.4.0 or later", nc.ConnectedServerName())
+		return nil, fmt.Errorf("server %s has no status: connect to a Weir server", nc.ConnectedServerName())
 	case ctx.Err() != nil:
 		return nil, context.Cause(ctx)
 	case err != nil:
@@ -205,7 +205,7 @@ func printStatus(w io.Writer, st *problems.Status, all bool) {
 	case account != "":
 		fmt.Fprintf(w, "%s Checked account %s on %s.\n", st.Summary(), account, servers)
 	default:
-		fmt.Fprintf(w, "%s Checked %s.\n", st.Summary(), servers) // servers of 0.4.0 send no headline
+		fmt.Fprintf(w, "%s Checked %s.\n", st.Summary(), servers)
 	}
 	for _, text := range st.Unknown {
 		paragraph(w, "UNKNOWN", 0, text)

@@ -72,7 +72,7 @@ func (s *session) showUpgrade(finish, asks bool) error {
 }
 
 func (s *session) askUpgrade(request string) (*api.Upgrade, error) {
-	answer, err := s.askAsOperator(s.login.apiSubject("SERVER.UPGRADE."+request), "0.6.0", struct{}{})
+	answer, err := s.askAsOperator(s.login.apiSubject("SERVER.UPGRADE."+request), struct{}{})
 	if err != nil {
 		return nil, err
 	}
