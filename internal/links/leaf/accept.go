@@ -61,6 +61,8 @@ func (r *refusal) Error() string {
 	return r.text
 }
 
+func (r *refusal) Unwrap() error { return r.cause }
+
 func refuse(format string, args ...any) error { return &refusal{text: fmt.Sprintf(format, args...)} }
 
 // lingerTime is how long a refused peer may take to read why.
