@@ -174,7 +174,7 @@ func TestRequestsUnderWayAreBounded(t *testing.T) {
 		w := newWorld(t)
 		var requests atomic.Int32
 		w.serve(t, func(*jwt.AuthorizationRequestClaims) []byte { requests.Add(1); return nil })
-		w.configured.requester.slots = make(chan struct{}, 1)
+		must(w.configured.requester.lineTo(w.configured.accounts.Account("AUTH"))).turns.Add(1 - maxRequests)
 		done := make(chan struct{})
 		for range 3 {
 			go func() {
