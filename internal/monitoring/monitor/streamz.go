@@ -13,7 +13,7 @@ type StreamHealth int
 
 const (
 	StreamHealthy    StreamHealth = iota
-	StreamDegraded                // a replica is offline
+	StreamDegraded                // a replica is offline or has stopped
 	StreamLeaderless              // the stream cannot store messages
 	StreamOffline                 // all of its replicas are offline
 )

@@ -104,6 +104,7 @@ type Stream struct {
 	Loss       string // why it will never have a leader again, then "; " and what to do
 	Offline    bool   // all its replicas are on servers that are offline
 	Leaderless bool
+	Broken     string // which replicas have stopped, if the rest is no majority
 	Failed     string // why its replica on this server has stopped
 
 	// Used is the share of max_msgs or max_bytes that is used, if the stream refuses messages at

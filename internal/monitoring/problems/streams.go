@@ -31,6 +31,9 @@ func (s *search) stream(st *Stream) {
 		add(StreamLeaderless, Critical, "has no leader", "Servers came back with empty stores. It stores and delivers no messages.", leaderFirst)
 	case st.Offline:
 		add(StreamOffline, Critical, "is offline", "Only servers that are offline have its data.", "Start these servers. Removing them from the cluster deletes the stream.")
+	case st.Leaderless && st.Broken != "":
+		add(StreamLeaderless, Critical, "has no leader", "Too many of its replicas have stopped. It stores and delivers no messages.", "Remove the causes that the errors name.",
+			func(p *Problem) { p.Detail = st.Broken })
 	case st.Leaderless:
 		add(StreamLeaderless, Critical, "has no leader", "It stores and delivers no messages.", "Start the servers that have its replicas: it needs a majority.")
 	}

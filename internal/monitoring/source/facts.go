@@ -189,7 +189,7 @@ func (s *server) streamFacts(f *problems.Facts) {
 				x.Backup, x.BackupLoss, x.Unsaved, x.BackupUnread = b.Error, b.Loss, b.Unsaved, b.Unread
 			}
 		case s.answersForLeaderless(st):
-			x.Leaderless, x.Loss = true, s.Node.Loss(a)
+			x.Leaderless, x.Loss, x.Broken = true, s.Node.Loss(a), s.Node.Broken(a)
 		}
 		if x.Leaderless || x.Used > 0 || x.Backup+x.BackupLoss+x.ConsumerOption+x.UnknownOption+x.BadOption != "" || x.Unclaimed != nil || len(x.Origins)+len(x.Gaps)+len(x.Refusals) > 0 {
 			f.Streams = append(f.Streams, x)
@@ -220,6 +220,7 @@ func (s *server) replicaFacts(f *problems.Facts, p *jetstream.Problem) {
 		// If no replica of a stream can be opened, none would report that it has no leader.
 		f.Streams = append(f.Streams, problems.Stream{
 			Account: p.Account, Name: p.Stream, Failed: p.Error(), Loss: s.Node.Loss(a), Leaderless: s.Node.Meta().WhyLeaderless(a) != nil,
+			Broken: s.Node.Broken(a),
 		})
 	case f.CatchingUp == "" && (st == nil || st.LeaderNode() != 0):
 		f.CatchingUp = p.Error()

@@ -170,15 +170,14 @@ func ledStreams(streams []*replica.Stream) *monitor.LedStreams {
 }
 
 // listedStreams returns the streams that this server leads. A stream without a leader is listed by
-// the first of its servers that is online, or by the meta leader if none is.
+// one of its servers, or by the meta leader if none is online.
 func (s *server) listedStreams() (list []*monitor.ListedStream) {
 	if s.Node == nil {
 		return nil
 	}
 	opts := monitor.JszOptions{Config: true}
-	isOffline := func(r base.Replica) bool { return !s.Node.Linked(r.Node) }
 	for _, st := range s.Node.AllStreams() {
-		replicas, leads := st.Assignment().Replicas, st.Leads()
+		a, leads := st.Assignment(), st.Leads()
 		if !leads && !s.answersForLeaderless(st) {
 			continue
 		}
@@ -189,8 +188,8 @@ func (s *server) listedStreams() (list []*monitor.ListedStream) {
 		}
 		st.View(func(m *groupstate.Machine) { x.Consumers = m.NumListed() })
 		if !leads {
-			x.Health, x.Loss = monitor.StreamLeaderless, s.Node.Loss(st.Assignment())
-		} else if slices.ContainsFunc(replicas, isOffline) {
+			x.Health, x.Loss = monitor.StreamLeaderless, s.Node.Loss(a)
+		} else if slices.ContainsFunc(a.Replicas, func(r base.Replica) bool { return !s.works(a, r) }) {
 			x.Health = monitor.StreamDegraded
 		}
 		if leads {
@@ -206,15 +205,23 @@ func (s *server) listedStreams() (list []*monitor.ListedStream) {
 	return list
 }
 
-// answersForLeaderless reports whether a stream has no leader, and this server is the first of its
-// servers that is online.
+// answersForLeaderless reports whether a stream has no leader, and this server has the first of its
+// replicas that work. A stopped replica never knows a leader, so it answers only if none works.
 func (s *server) answersForLeaderless(st *replica.Stream) bool {
 	if st.LeaderNode() != 0 {
 		return false
 	}
-	replicas := st.Assignment().Replicas
-	first := slices.IndexFunc(replicas, func(r base.Replica) bool { return s.Node.Linked(r.Node) })
-	return first >= 0 && replicas[first].Node == s.Node.ID()
+	a := st.Assignment()
+	first := slices.IndexFunc(a.Replicas, func(r base.Replica) bool { return s.works(a, r) })
+	if first < 0 {
+		first = slices.IndexFunc(a.Replicas, func(r base.Replica) bool { return s.Node.Linked(r.Node) })
+	}
+	return first >= 0 && a.Replicas[first].Node == s.Node.ID()
+}
+
+// works reports whether a replica's server is online, and has reported no failure of the replica.
+func (s *server) works(a *meta.Assignment, r base.Replica) bool {
+	return s.Node.Linked(r.Node) && s.Node.FailureOf(a.Group, r) == nil
 }
 
 // ConsumersOf counts the consumers of a stream that are shown on this server, and the consumers
