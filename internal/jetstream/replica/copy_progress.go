@@ -18,8 +18,11 @@ type CopyStatus struct {
 	Broken  error
 }
 
-// Copying returns the progress of the replica's catch-up, or false if it has none.
+// Copying returns the progress of the replica's catch-up, or false if none is under way.
 func (s *Stream) Copying() (CopyStatus, bool) {
+	if s.InstallFailure() != nil {
+		return CopyStatus{}, false
+	}
 	return s.copying.status(s.env.Clock.Elapsed(), s.group.Applied())
 }
 

@@ -18,8 +18,9 @@ import (
 // installFailure records why and when a replica could not store a snapshot, usually because its
 // disk is full.
 type installFailure struct {
-	err error
-	at  time.Time
+	err   error
+	at    time.Time
+	pause time.Duration // how long the replica refuses snapshots
 }
 
 // installPause is how long a replica refuses snapshots after such a failure. A partly stored
@@ -29,13 +30,6 @@ const installPause = 30 * time.Second
 // refusalPause is like installPause, but after a snapshot that was refused for its size.
 const refusalPause = 2 * time.Second
 
-func (f *installFailure) pause() time.Duration {
-	if errors.As(f.err, new(*stores.NoRoomError)) {
-		return refusalPause
-	}
-	return installPause
-}
-
 // installation is one round of a catch-up into the replica's store.
 type installation struct {
 	*Stream
@@ -43,13 +37,16 @@ type installation struct {
 	in           sourceReader
 	claim        *stores.Claim
 	releaseLimit func()
+	// indexMargin is what the index must leave free. mayNotFit means that it is expected not to.
+	indexMargin uint64
+	mayNotFit   bool
 }
 
 // CatchUp implements rafthost.RoundMachine.
 func (s *Stream) CatchUp(offer *rafthost.Offer) (done bool, err error) {
 	return s.install(offer.Index, func(i *installation) (bool, error) {
 		return s.store.CatchUp(&msgstore.Round{
-			History: offer.History, Includes: offer.Includes, Continues: offer.Continues, Begin: i.begin, Wrote: i.wrote,
+			History: offer.History, Includes: offer.Includes, Continues: offer.Continues, Begin: i.begin, Wrote: i.wrote, Fits: i.fits,
 			Ask: func(request []byte) io.Reader {
 				i.in.Reader = offer.Ask(request)
 				return &i.in
@@ -69,12 +66,13 @@ func (s *Stream) install(index uint64, receive func(*installation) (done bool, e
 	s.proposals.FailAll() // their entries may be part of the snapshot, and never be applied here
 	s.ingest.GiveUp()
 	defer s.RequireAppointments() // the stopped runners need it even if the snapshot fails
-	if before := s.installFailure.Load(); before != nil && s.env.Clock.Now().Sub(before.at) < before.pause() {
+	if before := s.installFailure.Load(); before != nil && s.env.Clock.Now().Sub(before.at) < before.pause {
 		return false, before.err
 	}
 	i := &installation{Stream: s, index: index, in: sourceReader{applying: &s.applying}, claim: s.env.Disk.NewClaim(), releaseLimit: func() {}}
 	s.applying.Lock()
 	done, err := receive(i)
+	err = withStaging(err)
 	i.end(done, err)
 	unusable := s.store.Err()
 	if done {
@@ -97,20 +95,13 @@ func (s *Stream) install(index uint64, receive func(*installation) (done bool, e
 
 // begin claims the room for what the replica lacks, unless that cannot fit on this server.
 func (i *installation) begin(lack msgstore.Lack) error {
-	i.offered.Store(lack.Stream)
 	release, err := i.claimLimit(int64(lack.Stream))
 	if err != nil {
 		return err
 	}
 	i.releaseLimit = release
 	if !i.memory {
-		// A nearly full disk must still take the snapshot that brings it a purge, or that restores
-		// the majority which a purge needs.
-		margin := i.env.Disk.Margin()
-		if lack.Stream < i.store.Reader().State().Bytes/2 || (i.NodeOf(i.replica) != 0 && !i.canSpare()) {
-			margin = 0
-		}
-		if err := i.claim.Set(lack.Room, margin); err != nil {
+		if err := i.claimRoom(lack); err != nil {
 			return err
 		}
 	}
@@ -133,18 +124,22 @@ func (i *installation) end(done bool, err error) {
 	i.claim.Release()
 	i.releaseLimit()
 	i.copying.end(i.env.Clock.Elapsed(), done, i.in.err)
+	if done {
+		i.copyRoom.needed = 0
+	}
 	switch before := i.installFailure.Load(); {
 	case err == nil && before != nil:
 		i.installFailure.Store(nil)
 		i.env.Recheck.Add(i.id) // assign then clears the replica's failure
 	case err != nil && i.in.err == nil && i.store.Err() == nil && !base.IsCorrupt(err) && !errors.Is(err, msgstore.ErrClosed):
-		if room, ok := errors.AsType[*stores.NoRoomError](err); ok && !room.Contended {
-			i.debug("delete the part of a copy that cannot be completed", i.store.DropStaging())
+		pause := installPause
+		if room, ok := errors.AsType[*stores.NoRoomError](err); ok {
+			pause = i.endWithoutRoom(room, err)
 		}
 		if before == nil {
 			i.env.Stores.CheckpointSoon() // frees the room of messages that were deleted or replaced
 		}
-		i.installFailure.Store(&installFailure{err, i.env.Clock.Now()})
+		i.installFailure.Store(&installFailure{err, i.env.Clock.Now(), pause})
 		i.env.Peers.ReplicaFailed(meta.LostReplica{Group: i.id, Replica: i.replica}, err)
 	}
 }
@@ -170,16 +165,6 @@ func (s *Stream) finishMerge(store *msgstore.Store) error {
 		env.Recheck.Add(s.id)
 	})
 	return err
-}
-
-// IsInOwnWay reports whether the replica refuses a snapshot that would fit without the replica's
-// outdated messages.
-func (s *Stream) IsInOwnWay() bool {
-	var room *stores.NoRoomError
-	if !errors.As(s.InstallFailure(), &room) || room.Contended || room.Limit != "" || room.Available == 0 {
-		return false
-	}
-	return s.offered.Load() <= room.Available+s.store.Reader().State().Bytes
 }
 
 // sourceReader separates errors of reading a snapshot from errors of storing it.

@@ -70,7 +70,7 @@ type Stream struct {
 	status         atomic.Pointer[status]    // see condition.go
 	isCurrent      atomic.Bool               // see SetCurrent
 	installFailure atomic.Pointer[installFailure]
-	offered        atomic.Uint64 // the stream's size in the last snapshot from a leader
+	copyRoom       copyRoom
 	arrival        arrival
 	copying        copyProgress
 

@@ -43,6 +43,10 @@ func (d *Disk) Margin() uint64 {
 	return 2 * reserve
 }
 
+// IndexMargin is Margin for the index of a copy that has begun. With that much free, the server
+// takes messages, also after its disk was full.
+func (d *Disk) IndexMargin() uint64 { return d.Margin() / 8 * 5 }
+
 // Available returns how many bytes copies of streams may take on the disk. known is false if the
 // disk does not report its size.
 func (d *Disk) Available() (bytes uint64, known bool) {
@@ -55,19 +59,28 @@ func (d *Disk) NewClaim() *Claim { return &Claim{disk: d} }
 
 // Set changes the size of the claim if margin bytes stay free. Otherwise it returns a *NoRoomError,
 // and the claim stays as it is. A disk that does not report its size has room for everything.
-func (c *Claim) Set(bytes, margin uint64) error {
+func (c *Claim) Set(bytes, margin uint64) error { return c.set(bytes, margin, false) }
+
+// Cover is like Set, for a copy that has begun. It does not shrink the claim, and without a margin
+// it counts the reserve as free.
+func (c *Claim) Cover(bytes, margin uint64) error { return c.set(bytes, margin, true) }
+
+func (c *Claim) set(bytes, margin uint64, hasBegun bool) error {
 	d := c.disk
 	d.claims.Lock()
 	spent := d.spent
 	d.claims.Unlock()
 	d.FS.Room.Look()
 	free, reserve := d.FS.Room.Free()
+	if hasBegun && margin == 0 && !d.IsFull() {
+		free += reserve
+	}
 	d.claims.Lock()
 	// Bytes that were written while the disk was measured may still count as free.
 	others := d.claimed - c.left + d.spent - spent
 	available := free - min(free, others+margin)
 	fits := bytes <= available || reserve == 0
-	if fits {
+	if fits && (!hasBegun || bytes > c.left) {
 		c.left, d.claimed = bytes, d.claimed-c.left+bytes
 	}
 	d.claims.Unlock()

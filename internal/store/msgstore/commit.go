@@ -114,6 +114,7 @@ func (s *Store) commit(b batch) error {
 	s.scratch = s.cur.encode(s.scratch[:0])
 	b.set(appendPrefix(nil, s.number, kindMeta), s.scratch)
 	s.db.unflushed.Add(int64(b.Len())) // before the commit, because a flush may begin at once
+	s.indexBytes += uint64(b.Len())
 	if err := b.commit(); err != nil {
 		return err
 	}

@@ -92,11 +92,7 @@ func (s *Store) clearKeys(payload []byte, step func() error) error {
 		if d.Bad {
 			return base.Corruptf("ranges of keys of a round do not decode")
 		}
-		upper := slices.Concat(s.prefix, end)
-		if len(end) == 0 {
-			upper = upperBound(s.prefix)
-		}
-		err := scanRange(s.db.p, slices.Concat(s.prefix, first), upper, func(key, _ []byte) (bool, error) {
+		err := scanRange(s.db.p, slices.Concat(s.prefix, first), endOfKeys(s.prefix, end), func(key, _ []byte) (bool, error) {
 			s.Unset(key[len(s.prefix):])
 			return true, step()
 		})
@@ -105,4 +101,12 @@ func (s *Store) clearKeys(payload []byte, step func() error) error {
 		}
 	}
 	return nil
+}
+
+// endOfKeys returns the bound in the index for the end of a range of keys. No end means all keys.
+func endOfKeys(prefix, end []byte) []byte {
+	if len(end) == 0 {
+		return upperBound(prefix)
+	}
+	return slices.Concat(prefix, end)
 }

@@ -23,17 +23,21 @@ func (p *pair) lagBehind() {
 		p.remove(1+p.rng.Uint64N(p.m.last+1), p.rng.IntN(4) == 0)
 	}
 	p.fill(60)
+	p.changeKeys(8)
 	p.advance(3)
 }
 
-// flushedRounds catches up in short rounds. The index is flushed after each round and each step of
-// a merge, as Pebble may do at any time.
+// flushedRounds catches up in short rounds. The index is flushed after each round, each look at the
+// disk and each step of a merge, as Pebble may do at any time.
 func (p *pair) flushedRounds() (err error) {
 	p.frames = 4
 	p.isStopped = func() bool {
 		_, err := p.follower.db.Checkpoint()
 		return err != nil
 	}
+	fits := p.fits
+	defer func() { p.fits = fits }()
+	p.fits = func(_, _ uint64) error { return p.follower.db.Flush() }
 	for done := false; !done && err == nil; {
 		done, err = p.round()
 		err = errors.Join(err, p.follower.db.Flush())
@@ -41,8 +45,9 @@ func (p *pair) flushedRounds() (err error) {
 	return err
 }
 
-// TestCrashWhileCatchingUp cuts the power at the writes of a first copy and of a merge. The
-// follower has its old state or its new one, and catches up from there.
+// TestCrashWhileCatchingUp cuts the power at the writes of a first copy, of a merge, and of a
+// copy that keeps only keys. The follower has its old state or its new one, and catches up from
+// there.
 func TestCrashWhileCatchingUp(t *testing.T) {
 	basetest.Long(t)
 	t.Parallel()
@@ -52,19 +57,28 @@ func TestCrashWhileCatchingUp(t *testing.T) {
 			c := &crasher{mem: mem, every: math.MaxInt, rng: rand.New(rand.NewPCG(uint64(seed), 7))}
 			p := newPair(t, uint64(seed+1), wrap(errorfs.Wrap(mem, c)))
 			c.setEvery(basetest.OneIn(3))
-			for range 2 {
+			for n := range 3 {
+				if n == 2 {
+					p.purge()
+				}
 				p.lagBehind()
+				p.setIDs(n / 2 * roomStep)
 				p.must(p.flushedRounds())
 				c.checkpointed(p.m.applied)
 			}
 			p.must(p.follower.db.Close())
 			p.lagBehind()
-			merges := 0
+			merges, withKeys := 0, 0
 			for _, crash := range c.crashes {
 				p.fs = wrap(crash.fs)
 				p.reopen()
 				if p.follower.IsMerging() {
 					merges++
+				} else if g := p.follower.staging; g != nil && g.ownerApplied > 0 {
+					p.must(scanUser(p.follower.db.p, g.number, nil, func(_, _ []byte) bool {
+						withKeys++
+						return false
+					}))
 				}
 				p.must(p.follower.FinishMerge(never))
 				if applied := p.follower.Applied(); applied < crash.durable || p.states[applied] == nil {
@@ -73,8 +87,8 @@ func TestCrashWhileCatchingUp(t *testing.T) {
 				p.checkFollower()
 				p.catchUp()
 			}
-			if merges == 0 {
-				t.Errorf("none of %d crashes has left a merge", len(c.crashes))
+			if merges == 0 || withKeys == 0 {
+				t.Errorf("of %d crashes, %d have left a merge, and %d a staging with keys", len(c.crashes), merges, withKeys)
 			}
 		})
 	}
@@ -99,7 +113,10 @@ func catchUpOnFullDisk(t *testing.T, writes int) (wasFull bool) {
 	})))
 	left.Store(int64(writes))
 	var err error
-	for n := 0; n < 2 && err == nil; n++ {
+	for n := 0; n < 3 && err == nil; n++ {
+		if n == 2 {
+			p.purge()
+		}
 		p.lagBehind()
 		err = p.flushedRounds()
 	}

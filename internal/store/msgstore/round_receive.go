@@ -23,6 +23,9 @@ type Round struct {
 	// each batch of messages that was stored.
 	Begin func(Lack) error
 	Wrote func(bytes int) error
+	// Fits may end the round while the index grows, if the disk has no room for so many more bytes.
+	// The next compaction may take some bytes beyond those for a moment.
+	Fits func(bytes, compaction uint64) error
 	// Whole is called with the reason when the first round of a whole copy has begun.
 	Whole func(why error)
 	// IsStopped is asked between the commits of a merge.
@@ -33,12 +36,12 @@ type Round struct {
 type Lack struct {
 	// Stream is the size of the sender's store, and Left estimates how much of it has yet to come.
 	Stream, Left uint64
-	// Room is the space that the rest of the catch-up takes on the disk.
+	// Room is the space that the rest of the messages takes on the disk.
 	Room uint64
+	// Index is the size of the sender's index for the store, or 0 if that is not known. IndexRoom
+	// estimates from it what the index needs beside Room. Both may be much too high.
+	Index, IndexRoom uint64
 }
-
-// mergeRoom is about the most that a merge has on the disk twice.
-const mergeRoom = 4 * collectAt
 
 // These are the reasons for a whole copy. With the first two, a round ends and the catch-up begins
 // again.
@@ -63,6 +66,9 @@ func (s *Store) CatchUp(round *Round) (done bool, err error) {
 	}
 	if done && err == nil {
 		err = r.install()
+	}
+	if r.isInterrupted && r.keys != nil {
+		err = errors.Join(err, s.db.dropKeys(r.g))
 	}
 	switch {
 	case err == nil:
@@ -92,6 +98,11 @@ type roundReader struct {
 	g *staging
 	// isInterrupted means that the round was refused or broke off. The staging is intact then.
 	isInterrupted bool
+
+	header roundHeader
+	keys   *keyReceiver // nil until all messages have arrived
+	// recordBytes and patchBytes count what the round has stored. See checkRoom for checkedAt.
+	recordBytes, patchBytes, checkedAt uint64
 }
 
 // prepare keeps the staging of earlier rounds if the sender has its history, or begins another.
@@ -143,16 +154,22 @@ func (r *roundReader) receive() (done bool, err error) {
 			err = r.takeErased(payload)
 		case kind == frameRecords:
 			err = r.takeRecords(payload)
-		case kind == frameGaps, kind == frameClear, kind == frameKeys:
-			err = r.takePatch(kind, payload)
+		case kind == frameGaps:
+			err = r.takeGaps(payload)
+		case kind == frameClear, kind == frameKeys, kind == frameDone:
+			err = r.takeKeys(kind, payload)
 		case kind == frameUnrelated:
 			err = errUnrelated
-		case kind == frameMore, kind == frameDone:
-			return kind == frameDone, nil
+		case kind == frameMore:
+			return false, nil
 		default:
 			err = base.Corruptf("round has a frame of kind %q", kind)
 		}
+		if err == nil && kind == frameDone {
+			return true, nil
+		}
 	}
+	r.estimateRest(err, in)
 	return false, err
 }
 
@@ -165,11 +182,8 @@ func (r *roundReader) begin(kind byte, payload []byte) error {
 	if h.want.state.LastSeq < staged.LastSeq || !r.has(h.kept) || !r.has(h.staged) {
 		return errUnrelated
 	}
-	lack := Lack{Stream: h.want.state.Bytes, Left: h.bytes, Room: h.bytes}
-	if h.kept.seq > 0 {
-		lack.Room += min(staged.Bytes+h.bytes, mergeRoom)
-	}
-	if err := r.Begin(lack); err != nil {
+	r.header = h
+	if err := r.Begin(r.lack()); err != nil {
 		r.isInterrupted = true
 		return err
 	}
@@ -248,60 +262,50 @@ func (r *roundReader) takeRecords(payload []byte) error {
 	if err := staged.commitStaged(tail); err != nil {
 		return err
 	}
-	return r.Wrote(len(payload))
-}
-
-// takePatch keeps a frame for the end of the catch-up. Staged messages are deleted at once.
-func (r *roundReader) takePatch(kind byte, payload []byte) error {
-	g, staged := r.g, r.g.store
-	if kind == frameGaps {
-		if err := staged.deleteGaps(payload, staged.stepStaged); err != nil {
-			return err
-		}
-		if err := staged.commitStaged(0); err != nil {
-			return err
-		}
+	r.recordBytes += uint64(len(payload))
+	if err := r.Wrote(len(payload)); err != nil {
+		return err
 	}
-	g.patches++
-	return r.s.db.set(appendUintKey(nil, g.number, kindPatch, g.patches), append([]byte{kind}, payload...))
+	return r.checkRoom()
 }
 
-// install ends the catch-up. The staged store takes the place of the store, unless that has
-// messages to keep or to erase.
+// takeGaps deletes staged messages at once, and the owner's at the end of the catch-up.
+func (r *roundReader) takeGaps(payload []byte) error {
+	staged := r.g.store
+	if err := staged.deleteGaps(payload, staged.stepStaged); err != nil {
+		return err
+	}
+	if err := staged.commitStaged(0); err != nil || !r.g.continues {
+		return err
+	}
+	return r.addPatch(frameGaps, payload)
+}
+
+// addPatch keeps a frame for the merge.
+func (r *roundReader) addPatch(kind byte, payload []byte) error {
+	if len(payload) == 0 {
+		return nil
+	}
+	r.g.patches++
+	r.patchBytes += uint64(len(payload))
+	return r.s.db.set(appendUintKey(nil, r.g.number, kindPatch, r.g.patches), append([]byte{kind}, payload...))
+}
+
+// install ends the catch-up.
 func (r *roundReader) install() error {
-	s, g := r.s, r.g
-	inPlace := g.store.cur.state.Msgs < g.want.state.Msgs
-	err := scanErased(s.db.p, g.number, func(seq, _ uint64) (err error) {
-		if !inPlace && g.continues {
-			inPlace, err = s.Has(seq)
-		}
-		return err
-	})
-	switch {
-	case err != nil:
-		return err
-	case !inPlace || !g.continues:
-		return s.switchToStaging()
+	if !r.keys.inPlace {
+		return r.s.switchToStaging()
 	}
-	return s.merge(r.IsStopped)
+	if err := r.checkMergeRoom(); err != nil {
+		return err
+	}
+	return r.s.merge(r.IsStopped)
 }
 
-// switchToStaging gives the staged store its keys, and puts it in the place of the store.
+// switchToStaging puts the staged store in the place of the store.
 func (s *Store) switchToStaging() error {
 	g, staged := s.staging, s.staging.store
-	// Without its record the staging is a leftover, so that no later round finds half of the keys.
-	if err := s.db.deleteKind(g.number, kindStaging); err != nil {
-		return err
-	}
-	if g.continues {
-		if err := errors.Join(s.db.copyKind(s.number, g.number, kindUser), s.db.copyKind(s.number, g.number, kindErased)); err != nil {
-			return err
-		}
-	}
-	if err := staged.applyPatch(g, staged.stepStaged); err != nil {
-		return err
-	}
-	if err := errors.Join(staged.reach(g.want), s.db.deleteKind(g.number, kindPatch)); err != nil {
+	if err := errors.Join(s.db.deleteKind(g.number, kindStaging), s.db.deleteKind(g.number, kindPatch), staged.reach(g.want)); err != nil {
 		return err
 	}
 	s.staging = nil

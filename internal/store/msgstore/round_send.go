@@ -3,6 +3,7 @@ package msgstore
 import (
 	"bufio"
 	"cmp"
+	"encoding/binary"
 	"errors"
 	"io"
 	"slices"
@@ -18,6 +19,7 @@ type roundHeader struct {
 	// kept and staged are the last messages of the snapshot up to inventory.after and
 	// inventory.last.
 	kept, staged sample
+	index        uint64 // see Lack.Index; left out if it is 0
 }
 
 // sample is a message that the receiver must have if it has the sender's history. Its sequence is
@@ -25,7 +27,11 @@ type roundHeader struct {
 type sample struct{ seq, digest uint64 }
 
 func (h *roundHeader) encode(dst []byte) []byte {
-	return h.want.encode(appendUints(append(dst, snapshotVersion), 0, h.bytes, h.kept.seq, h.kept.digest, h.staged.seq, h.staged.digest))
+	dst = h.want.encode(appendUints(append(dst, snapshotVersion), 0, h.bytes, h.kept.seq, h.kept.digest, h.staged.seq, h.staged.digest))
+	if h.index == 0 {
+		return dst
+	}
+	return appendUints(dst, h.index)
 }
 
 func decodeRoundHeader(kind byte, b []byte) (h roundHeader, err error) {
@@ -36,6 +42,9 @@ func decodeRoundHeader(kind byte, b []byte) (h roundHeader, err error) {
 		return h, base.Corruptf("not a round of version %d", snapshotVersion)
 	}
 	h.want, err = decodeMeta(d.Rest)
+	if size := len(h.want.encode(nil)); err == nil && size < len(d.Rest) {
+		h.index, _ = binary.Uvarint(d.Rest[size:])
+	}
 	return h, err
 }
 
@@ -109,6 +118,9 @@ func (r roundWriter) writeHeader() error {
 		return err
 	}
 	h := roundHeader{want: r.meta}
+	if r.TellsIndexSize {
+		h.index = r.db.indexSize(r.number)
+	}
 	h.kept, err = r.sampleUpTo(segs, r.has.after)
 	if err != nil {
 		return err

@@ -39,6 +39,9 @@ type pair struct {
 	// staging.
 	continues, includes bool
 	isStopped           func() bool
+
+	fits  func(bytes, compaction uint64) error
+	isOld bool // the leader has release 0.8.0
 }
 
 func never() bool { return false }
@@ -67,6 +70,7 @@ func openSmall(t testing.TB, fs vfs.FS) *Store {
 func newPair(t testing.TB, seed uint64, fs vfs.FS) *pair {
 	d := &driver{t: t, rng: rand.New(rand.NewPCG(seed, 9)), s: openSmall(t, vfs.NewMem()), m: newModel(), subjects: []int{4, 40, 1000}[seed%3], big: seed%4 == 0}
 	p := &pair{driver: d, fs: fs, follower: openSmall(t, fs), states: map[uint64]*model{0: newModel()}}
+	p.fits = func(_, _ uint64) error { return nil }
 	p.calm()
 	t.Cleanup(func() { p.must(errors.Join(p.s.db.Close(), p.follower.db.Close())) })
 	return p
@@ -92,10 +96,11 @@ func (p *pair) round() (done bool, err error) {
 	image, err := p.s.Snapshot()
 	p.must(err)
 	defer image.Close()
+	image.TellsIndexSize = !p.isOld
 	p.states[p.m.applied] = p.m.clone()
 	return p.follower.CatchUp(&Round{
 		History: []byte("history"), Includes: func([]byte) bool { return p.includes }, Continues: p.continues, IsStopped: p.isStopped,
-		Begin: func(Lack) error { return nil }, Wrote: func(int) error { return nil }, Whole: func(why error) { p.whyWhole = append(p.whyWhole, why) },
+		Begin: func(Lack) error { return nil }, Fits: p.fits, Wrote: func(int) error { return nil }, Whole: func(why error) { p.whyWhole = append(p.whyWhole, why) },
 		Ask: func(request []byte) io.Reader {
 			var out bytes.Buffer
 			frames := 0

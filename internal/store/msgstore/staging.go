@@ -27,7 +27,7 @@ import (
 //  1. New: history is empty. The staging has no stored record, so a restart deletes it as a
 //     leftover. It has no messages either, so it suits every sender.
 //  2. Receiving: each round saves the record, appends messages and begins the patch again. A round
-//     that is refused or breaks off leaves all that it has stored to the next one.
+//     that is refused or breaks off leaves its messages to the next one, but no keys.
 //  3. Closed: store is nil. DB.adoptStaging has found the record, and the next round opens the
 //     staged store.
 //  4. Merging: merging is set and stored, before the first of several commits changes the owner.
@@ -50,7 +50,7 @@ type stagingRecord struct {
 	// ownerApplied is the owner's applied index. A staging ends when its owner applies an entry.
 	ownerApplied uint64
 	// continues means that the owner has the sender's history, so that its messages up to the
-	// sequence after are kept. Otherwise after is 0, and the whole stream is staged.
+	// sequence after are kept. Otherwise after is 0, and the whole stream is staged, with its keys.
 	continues bool
 	after     uint64
 	// history is the Round.History of the last round, and want is the state of its snapshot.
@@ -176,6 +176,9 @@ func (s *Store) resumeStaging() (err error) {
 	g := s.staging
 	if g.store != nil {
 		return nil
+	}
+	if err := s.db.dropKeys(g); err != nil {
+		return err
 	}
 	g.store, err = s.loadStaged(g.number)
 	if err != nil || len(g.store.segs) == 0 {

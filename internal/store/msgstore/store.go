@@ -104,8 +104,10 @@ type core struct {
 	// newlyDead counts the bytes of records that were deleted since the last request to the
 	// compactor.
 	newlyDead int64
-	staged    bool  // being filled by a restore or a catch-up
-	err       error // a Commit or a write has failed, so the store is unusable
+	// indexBytes counts the bytes that Commits have written to the index.
+	indexBytes uint64
+	staged     bool  // being filled by a restore or a catch-up
+	err        error // a Commit or a write has failed, so the store is unusable
 }
 
 // pendingAppend is a message that the next Commit makes visible.

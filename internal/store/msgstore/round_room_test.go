@@ -1,0 +1,191 @@
+package msgstore
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"weir/internal/base/basetest"
+	"weir/internal/state/msg"
+)
+
+// randomText does not compress.
+func (p *pair) randomText(size int) string {
+	b := make([]byte, size)
+	for i := range b {
+		b[i] = '0' + byte(p.rng.IntN(75))
+	}
+	return string(b)
+}
+
+// setIDs gives the leader so many bytes of random keys.
+func (p *pair) setIDs(bytes int) {
+	for range bytes / 500 {
+		key := "k" + p.randomText(500)
+		p.s.Set([]byte(key), nil)
+		p.m.keys[key] = ""
+	}
+	p.commit()
+}
+
+// changeKeys removes one in so many of the leader's keys, and gives as many another value.
+func (p *pair) changeKeys(oneIn int) {
+	for _, key := range slices.Sorted(maps.Keys(p.m.keys)) {
+		switch p.rng.IntN(oneIn) {
+		case 0:
+			p.s.Unset([]byte(key))
+			delete(p.m.keys, key)
+		case 1:
+			p.m.keys[key] += "x"
+			p.s.Set([]byte(key), []byte(p.m.keys[key]))
+		}
+	}
+	p.commit()
+}
+
+// purge leaves no message that a follower could keep.
+func (p *pair) purge() {
+	_, _, err := p.s.Purge(p.m.last+1, math.MaxInt)
+	p.must(err)
+	p.m.msgs = nil
+	p.fill(1)
+}
+
+// settle lets the indexes flush, and free what was deleted.
+func (p *pair) settle() {
+	for range 2 {
+		time.Sleep(longPause)
+		for _, s := range []*Store{p.s, p.follower} {
+			_, err := s.db.Checkpoint()
+			p.must(err)
+		}
+		synctest.Wait()
+	}
+}
+
+// TestRoomForTheIndex has catch-ups that are mostly keys or subjects. Those that fit once are
+// completed. The others leave room on the disk, give back what they took, and say what they need.
+func TestRoomForTheIndex(t *testing.T) {
+	basetest.Long(t)
+	const size, margin = 3 << 20, 5 << 20
+	subjects := func(p *pair) {
+		for range size / 1000 {
+			m := msg.Message{Seq: p.m.last + 1, Time: p.now, Subject: "a." + p.randomText(500)}
+			p.must(p.s.Append(&m))
+			p.m.msgs, p.m.last, p.m.lastT = append(p.m.msgs, m), m.Seq, m.Time
+		}
+		for range chunkMask { // so that the subjects are in the index
+			m := msg.Message{Seq: p.m.last + 1, Time: p.now, Subject: "a.1"}
+			p.must(p.s.Append(&m))
+			p.m.msgs, p.m.last = append(p.m.msgs, m), m.Seq
+		}
+		for range 16 {
+			p.commit()
+		}
+	}
+	ids := func(p *pair) { p.setIDs(size) }
+	for name, c := range map[string]struct {
+		before, meanwhile func(*pair)
+		needs             uint64
+		isFromOld         bool
+	}{
+		"new":                 {nil, ids, size, false},
+		"new, from 0.8.0":     {nil, ids, size, true},
+		"new, with subjects":  {nil, subjects, size + size/16, false},
+		"no message is left":  {ids, func(p *pair) { p.changeKeys(16); p.purge() }, size * 15 / 16, false},
+		"merged":              {func(*pair) {}, ids, 2 * size, false},
+		"merged, few changes": {ids, func(p *pair) { p.setIDs(size / 8) }, size / 4, false},
+		"merged, compressible": {func(*pair) {}, func(p *pair) {
+			for i := range size / 500 {
+				key := fmt.Sprint("k", strings.Repeat("x", 500), i)
+				p.s.Set([]byte(key), nil)
+				p.m.keys[key] = ""
+			}
+			p.commit()
+		}, size / 8, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				disk := new(tightDisk)
+				p := newPair(t, 1, disk.wrap(vfs.NewMem()))
+				p.s.db.opts.CatchUpStep, p.follower.db.opts.CatchUpStep, p.isOld = maxChanges, maxChanges, c.isFromOld
+				if c.before != nil {
+					p.fill(10)
+					c.before(p)
+					p.catchUp()
+				}
+				c.meanwhile(p)
+				p.settle()
+				p.fits = func(bytes, _ uint64) error {
+					if disk.free() < bytes+margin {
+						return syscall.ENOSPC
+					}
+					return nil
+				}
+				slack := uint64(p.follower.db.lastRoom()) + size/8
+				if c.needs > size/2 {
+					disk.leave(margin + c.needs*5/8)
+					_, err := p.round()
+					refusal, ok := errors.AsType[*RoomError](err)
+					if !ok || p.follower.Err() != nil {
+						t.Fatalf("a catch-up that does not fit ends with %v", err)
+					}
+					if needs := refusal.Taken + refusal.Rest; needs < c.needs*7/8 || needs > c.needs+2*slack {
+						t.Errorf("it needs %d bytes, and asks for %d", c.needs, needs)
+					}
+					p.checkFollower()
+					p.must(p.follower.DropStaging())
+					p.settle()
+					if free := disk.free(); free < margin+c.needs/2 {
+						t.Errorf("%d bytes are free again", free-margin)
+					}
+				}
+				disk.leave(margin + c.needs + slack)
+				p.catchUp()
+				if disk.wasFull.Load() {
+					t.Error("the disk was full")
+				}
+			})
+		})
+	}
+}
+
+// TestKeysOfBrokenRoundAreForgotten breaks a round among its keys. Some that it has stored are gone
+// on the leader before the next one.
+func TestKeysOfBrokenRoundAreForgotten(t *testing.T) {
+	t.Parallel()
+	for _, isMerged := range []bool{false, true} {
+		for _, crashes := range []bool{false, true} {
+			p := newPair(t, 1, vfs.NewMem())
+			p.fill(50)
+			p.catchUp()
+			if !isMerged {
+				p.purge()
+			}
+			p.setIDs(3 * frameTarget)
+			p.cutAt = 5 * frameTarget / 2
+			if _, err := p.round(); err == nil {
+				t.Fatal("the round was not cut")
+			}
+			g := p.follower.staging
+			if g.continues != isMerged {
+				t.Errorf("the staging continues its owner: %t", g.continues) // 0.8.0 would keep its keys
+			}
+			if crashes { // before the keys were dropped
+				p.must(p.follower.db.set(append(appendPrefix(nil, g.number, kindUser), "k!"...), nil))
+				p.reopen()
+			}
+			p.changeKeys(4)
+			p.catchUp()
+		}
+	}
+}
