@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -106,7 +107,10 @@ var otherWaysOut = []volumeLoad{
 
 // TestFullVolume fills small volumes whose size is also max_file_store, as in the Helm chart. All
 // servers must restart with all acknowledged messages, and take new ones when room was made.
+// A server that returns or is new must catch up on a volume like the leader's.
 func TestFullVolume(t *testing.T) {
+	t.Run("returning", func(t *testing.T) { catchUpOnVolume(t, false) })
+	t.Run("new", func(t *testing.T) { catchUpOnVolume(t, true) })
 	for _, size := range []string{"128M", "256M"} {
 		for _, nodes := range []int{1, 3} {
 			for _, load := range slices.Concat(volumeLoads, trial.InTurn(otherWaysOut)) {
@@ -171,6 +175,67 @@ func fillVolumes(t *testing.T, size string, nodes int, load volumeLoad) {
 		_, err := js.PublishMsg(ctx, load.next())
 		return err
 	})
+}
+
+// catchUpOnVolume fills nearly half of each volume with message ids. The third server misses the
+// last ones, and the log that has them.
+func catchUpOnVolume(t *testing.T, isNew bool) {
+	ctx := trial.Context(t)
+	c := startOnVolumes(ctx, t, "128M", 3)
+	third := c.Nodes[2]
+	nc, js := trial.Connect(t, c.Nodes[0].URL())
+	config := onlyIDs
+	config.Name, config.Subjects, config.Replicas = "S", []string{"s.>"}, 3
+	s, err := js.CreateStream(ctx, config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	acked := map[uint64]*nats.Msg{}
+	publishUpTo := func(messages int) {
+		for len(acked) < messages {
+			if !publishSome(ctx, t, nc, withLongID, acked) {
+				trial.Pause(ctx)
+			}
+		}
+	}
+	publishUpTo(40_000)
+	if err := errors.Join(c.Ready(ctx), third.Stop(ctx)); err != nil {
+		t.Fatal(err)
+	}
+	publishUpTo(56_000)
+	if isNew {
+		if err := os.RemoveAll(filepath.Join(third.StoreDir(), "weir")); err != nil {
+			t.Fatal(err)
+		}
+	}
+	logged := len(third.Log())
+	if err := errors.Join(third.Start(), c.Ready(ctx)); err != nil {
+		t.Fatal(err)
+	}
+	trial.Eventually(ctx, t, "the server has caught up", func(context.Context) error { return trial.Logged(third, "S caught up by snapshot", 1) })
+	if log := third.Log()[logged:]; strings.Contains(log, "nearly full") {
+		t.Errorf("the volume was full:\n%s", log)
+	}
+	// A rolling restart continues. The third server is then part of every majority.
+	if err := errors.Join(c.Ready(ctx), c.Nodes[1].Stop(ctx)); err != nil {
+		t.Fatal(err)
+	}
+	var id string
+	for _, m := range acked {
+		id = m.Header.Get("Nats-Msg-Id")
+	}
+	trial.Eventually(ctx, t, "the stream takes messages, and knows its ids", func(ctx context.Context) error {
+		ack, err := js.Publish(ctx, "s.a", nil, jetstream.WithMsgID(id))
+		if err != nil {
+			return err
+		}
+		if !ack.Duplicate {
+			t.Fatalf("a duplicate gets %+v", ack)
+		}
+		_, err = s.Info(ctx)
+		return err
+	})
+	checkAcked(ctx, t, s, acked)
 }
 
 // publishSome publishes half a MiB at once, and reports whether a message was not refused.
