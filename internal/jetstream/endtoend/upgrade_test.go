@@ -90,6 +90,7 @@ func openStores(t *testing.T, name string) {
 		continueSources(r, want)
 	}
 	checkLosses(r)
+	checkSchedules(r)
 	if bytes.Contains(r.Must(r.App, "STREAM.NAMES", nil).Raw, []byte("UPGRADEALARMS")) { // from format 8 on
 		checkAlarms(r)
 	}
@@ -163,6 +164,7 @@ func writeStores(t *testing.T, name string) {
 	dir := t.TempDir()
 	r := &servertest.APICluster{Cluster: servertest.NewClusterOnDisk(t, dir, 3, upgradeKey(name))}
 	r.ConnectAll(t)
+	addSchedules(r) // first, because it waits, and an idle log releases its payloads
 	for stream, replicas := range map[string]int{"UPGRADE1": 1, "UPGRADE3": 3} {
 		fill(r, stream, replicas)
 		r.Must(r.App, "STREAM.MSG.DELETE."+stream, `{"seq":51}`) // it would have expired
