@@ -334,17 +334,19 @@ func TestStopWaitsForATurnUnderWay(t *testing.T) {
 }
 
 // A client that is busy with a message when its server stops is silent for a while. The server must
-// not close the socket meanwhile.
+// neither close the socket meanwhile, nor let consumers deliver to it.
 func TestStopWaitsForABusyClient(t *testing.T) {
-	virtualtest.Run(t, func(t *testing.T) {
-		c := servertest.StartCluster(t, 3)
-		admin, _ := c.Connect(2)
-		s := newStopScene(t, admin, `"num_replicas":3`)
-		s.read(c.Servers[0], "", "$JS.API")
-		s.pulls.pause.Store(int64(800 * time.Millisecond))
-		s.stopUnderLoad(func() { c.Stop(0) })
-		s.check()
-	})
+	for mode, stop := range stopModes {
+		virtualtest.Case(t, mode, func(t *testing.T) {
+			c := servertest.StartClusterWith(t, 3, noGrace)
+			admin, _ := c.Connect(2)
+			s := newStopScene(t, admin, `"num_replicas":3`)
+			s.read(c.Servers[0], "", "$JS.API")
+			s.pulls.pause.Store(int64(800 * time.Millisecond))
+			s.stopUnderLoad(func() { stop(t, c.Servers[0]) })
+			s.check()
+		})
+	}
 }
 
 // The manual states these bounds.
@@ -399,5 +401,25 @@ func TestLameDuckKeepsDeliveringToOthers(t *testing.T) {
 			t.Errorf("%d of %d consumers have delivered", got, len(stopKinds))
 		}
 		<-s.pushes.ended
+	})
+}
+
+// No other server can serve the pulls of a single server, so their clients are told.
+func TestSingleServerEndsItsPulls(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := servertest.Start(t, `jetstream: enabled`)
+		nc := servertest.Connect(t, s, "")
+		newStopScene(t, nc, `"num_replicas":1`)
+		got := make(chan *nats.Msg, 1)
+		sub, err := nc.ChanSubscribe(nc.NewInbox(), got)
+		if err != nil {
+			t.Fatal(err)
+		}
+		nc.PublishRequest("$JS.API.CONSUMER.MSG.NEXT.S.pull-none", sub.Subject, []byte(endlessPull))
+		time.Sleep(time.Second)
+		s.Shutdown()
+		if len(got) == 0 || (<-got).Header.Get("Description") != "Server Shutdown" {
+			t.Error("the client was not told")
+		}
 	})
 }
