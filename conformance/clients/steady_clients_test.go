@@ -22,7 +22,8 @@ import (
 // startClients starts the part "steady" of all clients. It returns why some of them cannot run.
 func (s *scene) startClients(urls string) (missing map[string]error) {
 	missing = map[string]error{}
-	for client, list := range roles {
+	for client := range roles {
+		list := s.rolesOf(client)
 		if client == "go" {
 			s.prepare(client, list...)
 			s.startGo(urls)
@@ -50,8 +51,9 @@ func (s *scene) prepare(client string, roles ...string) {
 	for _, role := range roles {
 		a := actor{client, role}
 		s.progress.expect(a)
-		if role != "watcher" && role != "publisher" {
-			_, err := s.js.CreateConsumer(s.ctx, "JOBS", jetstream.ConsumerConfig{Durable: a.String()})
+		if role != "watcher" && role != "publisher" && role != "ordered" {
+			policy := map[string]jetstream.AckPolicy{"none": jetstream.AckNonePolicy, "all": jetstream.AckAllPolicy}[role] // or else explicit
+			_, err := s.js.CreateConsumer(s.ctx, "JOBS", jetstream.ConsumerConfig{Durable: a.String(), AckPolicy: policy})
 			s.must(err)
 			s.consumers = append(s.consumers, a.String())
 		}
@@ -62,11 +64,19 @@ func (s *scene) startProgram(client, urls string) {
 	cmd := exec.CommandContext(s.ctx, "./"+client+"/run", "steady", urls)
 	var complaints bytes.Buffer
 	cmd.SysProcAttr, cmd.Stderr = procs.ChildAttributes(), &complaints
+	if s.isPlanned {
+		cmd.Env = append(cmd.Environ(), "PLANNED=1")
+	}
 	lines := bufio.NewScanner(trial.Must(cmd.StdoutPipe()))
 	s.must(cmd.Start())
 	s.background(func() {
 		for lines.Scan() {
-			s.progress.note(actor{client, lines.Text()})
+			role, payload, _ := strings.Cut(lines.Text(), " ")
+			if slices.Contains(s.rolesOf(client), role) && strings.Trim(payload, "0123456789") == "" {
+				s.progress.noteMessage(actor{client, role}, payload)
+			} else {
+				s.progress.note(actor{client, lines.Text()})
+			}
 		}
 		err := cmd.Wait()
 		if s.ctx.Err() == nil {
@@ -99,7 +109,7 @@ func (s *scene) consumer(js jetstream.JetStream, a actor) jetstream.Consumer {
 
 func (s *scene) finish(a actor, m jetstream.Msg) {
 	_ = m.Ack() // the message comes again
-	s.progress.note(a)
+	s.progress.noteMessage(a, string(m.Data()))
 }
 
 func (s *scene) finishAll(a actor, batch jetstream.MessageBatch) {
@@ -111,7 +121,15 @@ func (s *scene) finishAll(a actor, batch jetstream.MessageBatch) {
 // startGo is the part "steady" of the Go client.
 func (s *scene) startGo(urls string) {
 	_, js := trial.Connect(s.t, urls, nats.DontRandomize())
-	for role, limit := range map[string]jetstream.PullConsumeOpt{"worker": jetstream.PullMaxMessages(500), "bytes": jetstream.PullMaxBytes(10_000)} {
+	limits := map[string]jetstream.PullConsumeOpt{"worker": jetstream.PullMaxMessages(500), "bytes": jetstream.PullMaxBytes(10_000)}
+	if s.isPlanned {
+		limits["none"], limits["all"] = limits["worker"], limits["worker"]
+		ordered, err := js.OrderedConsumer(s.ctx, "JOBS", jetstream.OrderedConsumerConfig{})
+		s.must(err)
+		_, err = ordered.Consume(func(m jetstream.Msg) { s.progress.noteMessage(actor{"go", "ordered"}, string(m.Data())) })
+		s.must(err)
+	}
+	for role, limit := range limits {
 		a := actor{"go", role}
 		_, err := s.consumer(js, a).Consume(func(m jetstream.Msg) { s.finish(a, m) }, limit)
 		s.must(err)
@@ -138,8 +156,10 @@ func (s *scene) startGo(urls string) {
 	watcher, err := kv.WatchAll(s.ctx)
 	s.must(err)
 	s.background(func() {
-		for range watcher.Updates() {
-			s.progress.note(actor{"go", "watcher"})
+		for entry := range watcher.Updates() {
+			if entry != nil {
+				s.progress.noteMessage(actor{"go", "watcher"}, string(entry.Value()))
+			}
 		}
 	})
 	s.repeat(func() {
@@ -170,6 +190,7 @@ type progress struct {
 	last     map[actor]time.Time
 	longest  map[actor]time.Duration
 	failures map[string]string // the latest of each client
+	delays
 	// See allow.
 	idle      []string
 	complaint string
@@ -219,6 +240,7 @@ func (p *progress) reset() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	clear(p.longest)
+	p.delays = delays{since: time.Now(), of: map[actor]map[int64]time.Duration{}}
 }
 
 // await waits until every actor has made progress that cannot come from its buffers.
@@ -239,12 +261,12 @@ func (p *progress) await(ctx context.Context, t *testing.T) {
 	})
 }
 
-func (p *progress) judge(t *testing.T, client string, margin time.Duration) {
+func (p *progress) judge(t *testing.T, client string, roles []string, margin time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	needed := max(p.longest[poller], p.unnoticed)
 	report := fmt.Sprintf("longest pauses: cluster %.2f s", needed.Seconds())
-	for _, role := range roles[client] {
+	for _, role := range roles {
 		if p.mayIdle(actor{client, role}) {
 			continue
 		}

@@ -2,9 +2,12 @@ package clients
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -19,7 +22,8 @@ import (
 )
 
 // roles has what the part "steady" of each client does. It prints the name of a role whenever that
-// has received a message or an ack. Any other line is a failure.
+// has received a message or an ack, and after it the payload of the message. Any other line is a
+// failure.
 //
 //	worker, bytes  consume without end, limited by messages or by bytes
 //	fetcher        fetches one batch after the other
@@ -33,6 +37,22 @@ var roles = map[string][]string{
 	"java":       {"worker", "bytes", "fetcher", "watcher", "publisher"},
 	"python":     {"fetcher", "watcher", "publisher"},
 	"c":          {"fetcher", "watcher", "publisher"},
+}
+
+// plannedRoles are further roles in planned restarts, where no message may be lost or late. A
+// client has them if PLANNED is set.
+//
+//	ordered    reads JOBS with an ordered consumer
+//	none, all  are like worker, with these ack policies
+var plannedRoles = map[string][]string{
+	"go": {"ordered", "none", "all"}, "javascript": {"ordered"}, "java": {"ordered"}, "python": {"ordered"}, "c": {"ordered"},
+}
+
+func (s *scene) rolesOf(client string) []string {
+	if s.isPlanned {
+		return slices.Concat(roles[client], plannedRoles[client])
+	}
+	return roles[client]
 }
 
 // outage is something that happens while all consumers of JOBS run on n1.
@@ -57,6 +77,18 @@ var outages = []outage{
 	{"rolling restart", "n1", func(s *scene) {
 		for _, n := range s.Nodes {
 			s.must(n.Stop(s.ctx))
+			s.restart(n)
+		}
+	}},
+	{"rolling restart in lame duck mode", "n1", func(s *scene) {
+		for _, n := range s.Nodes {
+			n.LameDuck()
+			trial.Eventually(s.ctx, s.t, n.Name+" has ended", func(context.Context) error {
+				if n.Running() {
+					return errors.New("it runs")
+				}
+				return nil
+			})
 			s.restart(n)
 		}
 	}},
@@ -94,6 +126,7 @@ var outages = []outage{
 
 // TestClientsCarryOn runs all clients through each outage, and logs their longest pauses. It
 // compares them with the pause of a client that polls, which is what the cluster itself needs.
+// In a rolling restart it also waits for every message, and logs the longest delay of any one.
 //
 // A role may take WEIR_PAUSE_MARGIN longer. Set that to 1s on an idle machine. The default suits a
 // busy one, and still fails a worker that carries on only after it has missed heartbeats.
@@ -105,6 +138,7 @@ func TestClientsCarryOn(t *testing.T) {
 	for _, o := range outages {
 		t.Run(o.name, func(t *testing.T) {
 			s := newScene(t, o.at)
+			s.isPlanned = strings.HasPrefix(o.name, "rolling restart")
 			missing := s.startClients(s.urlsFrom(o.at))
 			s.progress.await(s.ctx, t)
 			s.gather()
@@ -112,10 +146,16 @@ func TestClientsCarryOn(t *testing.T) {
 			s.progress.reset()
 			o.happen(s)
 			s.progress.await(s.ctx, t)
+			if s.isPlanned {
+				s.awaitAllMessages()
+			}
 			for client := range roles {
 				t.Run(client, func(t *testing.T) {
 					skipWithoutTools(t, missing[client])
-					s.progress.judge(t, client, margin)
+					s.progress.judge(t, client, s.rolesOf(client), margin)
+					if s.isPlanned {
+						s.progress.judgeDelays(t, client, s.rolesOf(client), margin)
+					}
 				})
 			}
 		})
@@ -131,6 +171,7 @@ type scene struct {
 	js        jetstream.JetStream
 	consumers []string
 	progress  *progress
+	isPlanned bool         // the outage is a rolling restart
 	fetched   atomic.Int32 // the messages of its current batch that Go's fetcher has received
 }
 
@@ -143,7 +184,7 @@ type route struct {
 func newScene(t *testing.T, at string) *scene {
 	s := &scene{t: t, ctx: trial.Context(t), lines: map[route]*nemesis.Line{}, progress: newProgress()}
 	spec := procs.Spec{
-		Bin: trial.Weir, JetStream: "domain: hub", Extra: "leafnodes { listen: \"127.0.0.1:{mqtt}\" }\n",
+		Bin: trial.Weir, JetStream: "domain: hub", Extra: "leafnodes { listen: \"127.0.0.1:{mqtt}\" }\nlame_duck_grace_period: 1s\n",
 		Cluster: fmt.Sprintf("advertise: %q", procs.FreeAddress(t)), // so that no server finds a way past the lines
 		Prepare: s.layLines,
 	}
@@ -159,8 +200,9 @@ func newScene(t *testing.T, at string) *scene {
 	_, err := s.js.CreateKeyValue(s.ctx, jetstream.KeyValueConfig{Bucket: "STATE", Replicas: len(s.Nodes)})
 	s.must(err)
 	s.repeat(func() {
-		_ = s.js.Conn().Publish("jobs", nil) // the next one follows
-		_ = s.js.Conn().Publish("$KV.STATE.key", []byte("value"))
+		now := strconv.AppendInt(nil, time.Now().UnixMicro(), 10)
+		_ = s.js.Conn().Publish("jobs", now) // the next one follows
+		_ = s.js.Conn().Publish("$KV.STATE.key", now)
 	})
 	return s
 }

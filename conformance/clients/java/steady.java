@@ -15,9 +15,13 @@ class Steady {
         ConsumerContext fetched = js.getConsumerContext("JOBS", "java-fetcher");
         new Thread(() -> fetch(fetched)).start();
         nc.keyValue("STATE").watchAll(new KeyValueWatcher() {
-            public void watch(KeyValueEntry entry) { System.out.println("watcher"); }
+            public void watch(KeyValueEntry entry) { System.out.println("watcher " + entry.getValueAsString()); }
             public void endOfData() {}
         });
+        if (System.getenv("PLANNED") != null) {
+            js.getStreamContext("JOBS").createOrderedConsumer(new OrderedConsumerConfiguration())
+                .consume(m -> System.out.println("ordered " + new String(m.getData())));
+        }
         while (true) {
             try {
                 js.publish("results", null, PublishOptions.builder().streamTimeout(Duration.ofMillis(500)).build());
@@ -41,6 +45,6 @@ class Steady {
 
     static void finish(String role, Message m) {
         m.ack();
-        System.out.println(role);
+        System.out.println(role + " " + new String(m.getData()));
     }
 }

@@ -10,7 +10,7 @@ const consumer = (role) => js.consumers.get("JOBS", `javascript-${role}`);
 async function finish(role, messages) {
   for await (const m of messages) {
     m.ack();
-    console.log(role);
+    console.log(role, m.string());
   }
 }
 
@@ -29,11 +29,16 @@ async function fetch() {
 }
 
 async function watch() {
-  for await (const _ of await (await new Kvm(js).open("STATE")).watch()) console.log("watcher");
+  for await (const entry of await (await new Kvm(js).open("STATE")).watch()) console.log("watcher", entry.string());
+}
+
+async function readInOrder() {
+  if (!process.env.PLANNED) return;
+  for await (const m of await (await js.consumers.get("JOBS")).consume()) console.log("ordered", m.string());
 }
 
 async function publish() {
   for (;; await pause(50)) await js.publish("results", "", { timeout: 500 }).then(() => console.log("publisher"), () => {});
 }
 
-await Promise.all([consume("worker", { max_messages: 100 }), consume("bytes", { max_bytes: 10000 }), fetch(), watch(), publish()]);
+await Promise.all([consume("worker", { max_messages: 100 }), consume("bytes", { max_bytes: 10000 }), fetch(), watch(), readInOrder(), publish()]);

@@ -1,6 +1,7 @@
 """Works, watches and publishes until it is killed; see steady_test.go."""
 import asyncio
 import contextlib
+import os
 import sys
 
 import nats
@@ -12,12 +13,19 @@ async def fetch(js):
         with contextlib.suppress(asyncio.TimeoutError):
             for m in await sub.fetch(10, timeout=30):
                 await m.ack()
-                print("fetcher")
+                print("fetcher", m.data.decode())
 
 
 async def watch(js):
-    async for _ in await (await js.key_value("STATE")).watchall():
-        print("watcher")
+    async for entry in await (await js.key_value("STATE")).watchall():
+        if entry:
+            print("watcher", entry.value.decode())
+
+
+async def read_in_order(js):
+    if os.environ.get("PLANNED"):
+        async for m in (await js.subscribe("jobs", ordered_consumer=True)).messages:
+            print("ordered", m.data.decode())
 
 
 async def publish(js):
@@ -31,7 +39,7 @@ async def publish(js):
 async def main():
     nc = await nats.connect(sys.argv[1].split(","), dont_randomize=True, max_reconnect_attempts=-1, reconnect_time_wait=0.05)
     js = nc.jetstream()
-    await asyncio.gather(fetch(js), watch(js), publish(js))
+    await asyncio.gather(fetch(js), watch(js), read_in_order(js), publish(js))
 
 
 asyncio.run(main())
