@@ -423,3 +423,29 @@ func TestSingleServerEndsItsPulls(t *testing.T) {
 		}
 	})
 }
+
+// A client that pulls again on its next server has no room for the rest of its former pull, which
+// the handoff has passed on just before.
+func TestPullAfterAStopReplacesTheFormerOne(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		c := servertest.StartClusterWith(t, 3, noGrace)
+		admin, _ := c.Connect(2)
+		s := newStopScene(t, admin, `"num_replicas":3`)
+		s.runOn("n1")
+		former := startEndReader(t, c.Servers[0], "")
+		former.pull("$JS.API", "pull-none")
+		time.Sleep(time.Second)
+		c.Servers[0].LameDuck(t.Context())
+		<-former.ended
+		next := startEndReader(t, c.Servers[1], "")
+		next.send("SUB _INBOX.pull-none pull-none\r\nPUB $JS.API.CONSUMER.MSG.NEXT.S.pull-none _INBOX.pull-none 1\r\n2")
+		time.Sleep(time.Second)
+		for range 5 {
+			request(t, admin, "S", "")
+		}
+		time.Sleep(time.Second)
+		if got := next.count.Load(); got != 2 {
+			t.Errorf("the client has asked for 2 messages, and got %d", got)
+		}
+	})
+}

@@ -58,6 +58,9 @@ func (p *clientPath) PassOn(rest []byte) {
 // Cut reports whether the link to the client's node was lost since the request arrived.
 func (p *clientPath) Cut() bool { return p.d.losses.of(p.origin) != p.losses }
 
+// Drains reports whether the client's node is about to stop.
+func (p *clientPath) Drains() bool { return p.d.at.IsDraining(p.origin) }
+
 // Ended reports whether the same process of that node is linked again, and so has ended its
 // clients' pulls. A server that has restarted has told no client.
 func (p *clientPath) Ended() bool {

@@ -102,6 +102,7 @@ type Locator interface {
 	ID() base.NodeID
 	Peers() []base.NodeID
 	Linked(node base.NodeID) bool
+	IsDraining(node base.NodeID) bool
 	HasStream(account, stream string) bool
 	Replicas(account, stream string) []base.NodeID
 	Stream(account, stream string) *replica.Stream

@@ -58,6 +58,7 @@ type source struct {
 	back bool
 }
 
+func (s *source) Drains() bool       { return false }
 func (s *source) PassOn(rest []byte) { *s.rest = string(rest) }
 func (s *source) Cut() bool          { return s.cut }
 func (s *source) Ended() bool        { return s.cut && s.back }

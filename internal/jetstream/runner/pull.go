@@ -55,6 +55,8 @@ type PullSource interface {
 	// Ended reports whether that node has been linked again since, without a restart. It has then
 	// ended its clients' pulls.
 	Ended() bool
+	// Drains reports whether that node is about to stop.
+	Drains() bool
 }
 
 func (wp *waitingPulls) take(req PullRequest, now time.Time) {

@@ -72,11 +72,13 @@ const maxPassOnTime = 250 * time.Millisecond
 // precedes reports whether req replaces this request because the same client has reconnected and
 // pulled again. The client has no room for the messages of both requests. A request that arrived
 // within maxPassOnTime is kept, because it may be the newer of the two if a runner has passed req
-// on.
+// on. That cannot be if it came through a node that stops, and req did not.
 func (w *request) precedes(req *PullRequest, now time.Time) bool {
 	return (w.client != req.Client || w.leafLink != req.LeafLink) && w.client != Client{} && req.Client != Client{} &&
-		pulls.IsPrivate(w.inbox) && now.Sub(w.came) > maxPassOnTime
+		pulls.IsPrivate(w.inbox) && (now.Sub(w.came) > maxPassOnTime || drains(w.from) && !drains(req.From))
 }
+
+func drains(from PullSource) bool { return from != nil && from.Drains() }
 
 // waitingPulls holds the pulls that wait for messages. A pull ends when it has its messages or when
 // it expires.

@@ -71,6 +71,7 @@ func (c *Cluster) SendRequest(to base.NodeID, kind byte, body []byte) error {
 // The following methods make a Cluster a Locator.
 
 func (c *Cluster) ID() base.NodeID                                  { return Self }
+func (c *Cluster) IsDraining(base.NodeID) bool                      { return false }
 func (c *Cluster) Linked(base.NodeID) bool                          { return true }
 func (c *Cluster) Peers() []base.NodeID                             { return []base.NodeID{2, 3} }
 func (c *Cluster) HasStream(_, _ string) bool                       { return true }
