@@ -99,9 +99,12 @@ func (p *progress) judgeDelays(t *testing.T, client string, roles []string, marg
 		if role == "publisher" {
 			continue
 		}
-		var latest time.Duration
+		latest, late := time.Duration(0), 0
 		for _, delay := range p.of[a] {
 			latest = max(latest, delay)
+			if delay > p.longest[poller]+margin {
+				late++
+			}
 		}
 		report += fmt.Sprintf(" %s %.2f s", role, latest.Seconds())
 		switch n := p.missing(a); {
@@ -109,8 +112,8 @@ func (p *progress) judgeDelays(t *testing.T, client string, roles []string, marg
 			t.Errorf("%s never gets %d messages", a, n)
 		case latest == 0:
 			t.Errorf("%s reports no message", a)
-		case latest > p.longest[poller]+margin:
-			t.Errorf("%s gets a message too late", a)
+		case late > 0:
+			t.Errorf("%s gets %d messages too late", a, late)
 		}
 	}
 	t.Log(report)
