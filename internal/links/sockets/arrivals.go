@@ -33,8 +33,9 @@ type arrival struct {
 }
 
 const (
-	// quickRound is the longest round after which the next one begins more handshakes.
-	quickRound = 50 * time.Millisecond
+	// quickRound is the longest round after which the next one begins more handshakes. It is
+	// longer than the pauses of a container that has used up its share of the processors.
+	quickRound = 400 * time.Millisecond
 	// inOrder is how long connections may wait before the newest go first.
 	inOrder = 250 * time.Millisecond
 	// givenUp is the wait after which a connection that its peer has closed is dropped. Before
