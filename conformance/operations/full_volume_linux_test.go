@@ -236,6 +236,9 @@ func catchUpOnVolume(t *testing.T, isNew bool) {
 		return err
 	})
 	checkAcked(ctx, t, s, acked)
+	if err := errors.Join(c.Nodes[1].Start(), c.Ready(ctx)); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // publishSome publishes half a MiB at once, and reports whether a message was not refused.
