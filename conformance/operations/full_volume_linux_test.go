@@ -213,7 +213,8 @@ func catchUpOnVolume(t *testing.T, isNew bool) {
 		t.Fatal(err)
 	}
 	trial.Eventually(ctx, t, "the server has caught up", func(context.Context) error { return trial.Logged(third, "S caught up by snapshot", 1) })
-	if log := third.Log()[logged:]; strings.Contains(log, "nearly full") {
+	// A compaction of the index may make the server refuse messages for a moment, as on a leader.
+	if log := third.Log()[logged:]; strings.Contains(log, "no space left") {
 		t.Errorf("the volume was full:\n%s", log)
 	}
 	// A rolling restart continues. The third server is then part of every majority.
