@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"weir/internal/host/virtual/virtualtest"
@@ -122,6 +123,41 @@ func TestJobsThatOnlyACopyGets(t *testing.T) {
 			s.filter("*")
 			s.archive("")
 		}, 2, "will not deliver 2 messages"},
+		{"RESET", func(s scene) {
+			s.send(2)
+			s.filter("*")
+			_, err := s.js.Conn().Request("$JS.API.CONSUMER.RESET.RESET.c", []byte(`{"seq":3}`), servertest.RequestTime)
+			s.check(err)
+			s.archive("")
+		}, 2, "will not deliver 2 messages"},
+		{"NARROWED", func(s scene) {
+			s.filter("*")
+			s.archive(s.name + ".1")
+			time.Sleep(5 * time.Second)
+			s.filter("0")
+			s.send(4)
+		}, 2, toNoWorker},
+		{"CANCELLED", func(s scene) {
+			s.filter("0")
+			s.archive("")
+			_, err := s.js.PublishMsg(s.t.Context(), &nats.Msg{Subject: s.name + ".cancel", Header: nats.Header{"Nats-Schedule-Next": {"purge"}, "Nats-Scheduler": {s.name + ".once"}}})
+			s.check(err)
+		}, 0, ""},
+		{"OLDER_DONE_FIRST", func(s scene) {
+			s.send(4)
+			c := s.filter("*")
+			s.archive("")
+			time.Sleep(100 * time.Millisecond) // the mirror has a consumer, and has not acknowledged yet
+			s.take(c, 4, jetstream.Msg.Ack)
+		}, 0, ""},
+		{"WIDENED_IN_TIME", func(s scene) {
+			s.filter("0")
+			s.archive("")
+			time.Sleep(5 * time.Second)
+			s.pauseCopy(20 * time.Second)
+			s.publish(s.name, 1)
+			s.take(s.filter("*"), 1, jetstream.Msg.Ack)
+		}, 0, ""},
 		{"DONE_BEFORE_COPIED", func(s scene) {
 			s.send(1)
 			c := s.filter("0")
@@ -136,7 +172,7 @@ func TestJobsThatOnlyACopyGets(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		s := startClusterShop(t)
 		for _, row := range rows {
-			row.play(s.scene(row.name, streamConfig{Retention: jetstream.WorkQueuePolicy}))
+			row.play(s.scene(row.name, streamConfig{Retention: jetstream.WorkQueuePolicy, AllowMsgSchedules: true}))
 		}
 		time.Sleep(35 * time.Second)
 		s.cluster.Shutdown()

@@ -75,15 +75,17 @@ func timeOf(ns int64) time.Time {
 func unclaimed(st *replica.Stream, now time.Time) *problems.Unclaimed {
 	cfg, store := st.Assignment().Config, st.Store().Reader()
 	var u groupstate.Unclaimed
+	var onlyCopied consumer.Tally
 	consumers, unsafe, isCopied := 0, "", false
 	st.View(func(m *groupstate.Machine) {
 		u, consumers, unsafe, isCopied = m.Unclaimed(), m.NumConsumers(), m.UnsafeForSchedules(), m.IsCopied()
+		onlyCopied = m.OnlyCopied()
 	})
 	a, _ := streamAlarms(cfg)
 	out := problems.Unclaimed{
 		Config: cfg, MaySkip: a.MaySkip, MaxWait: a.MaxWait, Missing: u.Missing, Inactive: u.Inactive, UnsafeForSchedules: unsafe, IsCopied: isCopied,
 		Dropped: u.Dropped.N, LastDropped: timeOf(u.Dropped.Time), Schedules: u.Schedules.N, LastSchedule: timeOf(u.Schedules.Time),
-		OnlyCopied: u.OnlyCopied.N, LastCopied: timeOf(u.OnlyCopied.Time),
+		OnlyCopied: onlyCopied.N, LastCopied: timeOf(onlyCopied.Time),
 	}
 	switch state := store.State(); {
 	case u.Ended.IsAwaited(now.UnixNano()), now.Sub(timeOf(u.Ended.Time)) < problems.LostTime:

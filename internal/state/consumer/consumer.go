@@ -45,8 +45,6 @@ type Consumer struct {
 	// Refiltered is the stream's last sequence when the filters were last changed, or 0 if they
 	// never were. Messages up to that sequence may wait for an ack although no filter matches them.
 	Refiltered uint64
-	// Former has the last filters that a consumer of a work queue had before; see MayHaveSkipped.
-	Former []FormerFilter
 
 	state
 	pending     pendingSet

@@ -47,7 +47,6 @@ type definition struct {
 	LastPerSubject uint64             `json:"last_per_subject,omitempty"`
 	GivenBefore    uint64             `json:"given_before,omitempty"`
 	Refiltered     uint64             `json:"refiltered,omitempty"`
-	Former         []FormerFilter     `json:"former,omitempty"`
 	// Options means that the metadata keys with OptionPrefix are in force. In consumers that 0.1.0
 	// has created, they are the user's keys.
 	Options bool     `json:"options,omitempty"`
@@ -55,7 +54,7 @@ type definition struct {
 }
 
 func (c *Consumer) definition() definition {
-	return definition{*c.Config, c.Created.UnixNano(), c.LastPerSubject, c.GivenBefore, c.Refiltered, c.Former, c.Options != nil, c.Classes()}
+	return definition{*c.Config, c.Created.UnixNano(), c.LastPerSubject, c.GivenBefore, c.Refiltered, c.Options != nil, c.Classes()}
 }
 
 // Classes returns Options.Classes, or nil if the consumer has no options.
@@ -251,7 +250,7 @@ func (l *loader) config(id uint64, value []byte) error {
 		}
 	}
 	c := &Consumer{ID: id, Created: time.Unix(0, d.Created).UTC(), LastPerSubject: d.LastPerSubject, GivenBefore: d.GivenBefore,
-		Refiltered: d.Refiltered, Former: d.Former, pending: pendingSet{shared: l.spans}}
+		Refiltered: d.Refiltered, pending: pendingSet{shared: l.spans}}
 	d.Config.Metadata = shareMetadata(d.Config.Metadata)
 	c.setConfig(d.Config)
 	if d.Options {

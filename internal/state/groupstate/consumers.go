@@ -98,6 +98,7 @@ func (a *applier) checkConsumer(asked api.ConsumerConfig, l consumer.Limits, ped
 func (a *applier) add(c *consumer.Consumer, runner base.ReplicaID) {
 	c.GivenBefore = a.store.State().LastSeq
 	c.SetRunner(runner)
+	a.noteReader(c)
 	a.link(c)
 	a.noteReturn(c)
 	a.touch(c)
@@ -123,6 +124,9 @@ func (a *applier) consumerUpdate(cmd *ConsumerCreate, old *consumer.Consumer, cf
 		return a.reply(Reply{Err: refused})
 	}
 	a.reply(Reply{Consumer: old})
+	if a.IsCopied() && !slices.Equal(old.Config.Filters(), cfg.Filters()) {
+		a.noteWorkerLeaves(old, cmd.Time)
+	}
 	sentLetters, before, newEpoch := old.SendsLetters(), old.Options, old.NeedsNewEpoch(&cfg, options)
 	old.SetOptions(options)
 	switch {
@@ -145,9 +149,6 @@ func (a *applier) reconfigure(c *consumer.Consumer, cfg api.ConsumerConfig, newE
 	c.Update(cfg, newEpoch)
 	if !slices.Equal(before.Subjects(), c.Filter.Subjects()) {
 		c.Refiltered = a.store.State().LastSeq
-		if a.guardsJobs() && counts(c.Config) {
-			c.NoteFormerFilter(before, a.store.State().FirstSeq)
-		}
 	}
 	a.linkFilters(c)
 	a.keepAbandoned(c)
@@ -284,6 +285,7 @@ func (a *applier) consumerDelete(cmd *ConsumerDelete) error {
 	// A removal that is under way may count messages itself, so the sum hides those.
 	kept := func() uint64 { return a.store.State().Msgs + a.unclaimed.Dropped.N }
 	from, before := c.Hold(), kept()
+	a.noteWorkerLeaves(c, cmd.Time)
 	a.remove(c)
 	a.reply(Reply{Consumer: c})
 	a.reconsider(c, c.Filter, from)
@@ -337,7 +339,6 @@ func (a *applier) consumerReset(cmd *ConsumerReset) error {
 		c.LastPerSubject = a.store.State().LastSeq
 		a.raiseLevel(ConsumerLevel)
 	}
-	c.Former = slices.DeleteFunc(c.Former, func(f consumer.FormerFilter) bool { return cmd.Seq != 0 && start <= f.UpTo })
 	a.restart(c, start)
 	return nil
 }

@@ -22,6 +22,7 @@ func (m *Machine) through(c *consumer.Consumer, seq uint64) {
 		return
 	case retention == api.InterestRetention || m.IsCopied():
 		if m.wantedByOthers(c, seq) {
+			m.noteDone(c, seq)
 			return
 		}
 	}
@@ -34,6 +35,7 @@ func (m *Machine) through(c *consumer.Consumer, seq uint64) {
 // removeUnwanted removes a message that no consumer needs.
 func (m *Machine) removeUnwanted(seq uint64) {
 	info, ok := m.stream.Release(seq)
+	m.forgetDone(seq)
 	// A consumer may still wait for the message's ack only if filters have changed: it received the
 	// message under earlier filters, or shares the message with a consumer that did.
 	if ok && len(m.refiltered) > 0 {
@@ -103,6 +105,9 @@ func (m *Machine) finished(literal string, seq uint64) bool {
 		}
 		worked = worked || counts(c.Config) && seq > c.Refiltered
 	}
+	if seq <= m.copies.olderUpTo {
+		worked = m.isDone(seq)
+	}
 	return worked && !m.keepsSchedule(seq)
 }
 
@@ -115,6 +120,7 @@ func (m *Machine) Matching(literal string) *subject.Result[*consumer.Consumer] {
 // removed is called when one message was removed other than by acks. Consumers stop waiting for its
 // ack.
 func (m *Machine) removed(info msg.Info) {
+	m.forgetDone(info.Seq)
 	if m.out.Expired && !m.out.Trimmed {
 		m.noteExpired(info.Subject)
 	}

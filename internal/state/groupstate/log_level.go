@@ -27,7 +27,7 @@ const (
 	LossesLevel     = 6 // consumer.Losses, consumer.Alarms and Unclaimed
 	FineLossesLevel = 7 // consumer.Ops.FinishedLate, Unclaimed.Schedules and Unclaimed.Ended
 	DeclaredLevel   = 8 // consumer.Declared, and ConsumerAlarms
-	JobsStayLevel   = 9 // the rules of kept_jobs.go
+	JobsStayLevel   = 9 // the rules of kept_schedules.go and queue_copies.go
 )
 
 // keyLevel is the key of Machine.level, which is stored as a uvarint. No key of a stream or of a

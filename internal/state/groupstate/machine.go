@@ -53,6 +53,7 @@ type Machine struct {
 	ledger    *consumer.Ledger
 	evicting  eviction // the last one in the entry being applied
 	unclaimed Unclaimed
+	copies    queueCopies
 
 	owed owed
 	// holding has the consumers with deliveries that publishes hold, by ID.
@@ -93,7 +94,7 @@ func New(store stream.Store, self base.ReplicaID) (*Machine, error) {
 	if slices.ContainsFunc(consumers, (*consumer.Consumer).NeedsLedger) {
 		m.openLedger()
 	}
-	for _, load := range []func() error{m.loadRelease, m.loadOwed, m.loadTaken, m.loadLevel, m.loadUnclaimed} {
+	for _, load := range []func() error{m.loadRelease, m.loadOwed, m.loadTaken, m.loadLevel, m.loadUnclaimed, m.loadCopies} {
 		if err := load(); err != nil {
 			return nil, fmt.Errorf("load stream: %w", err)
 		}
@@ -143,8 +144,11 @@ func (m *Machine) Hash() uint64 {
 	}
 	m.hashOwed(h)
 	m.hashTaken(h)
-	if u := &m.unclaimed; u.Dropped.N+u.OnlyCopied.N > 0 || u.Missing != "" {
+	if u := &m.unclaimed; u.Dropped.N > 0 || u.Missing != "" {
 		h.Write(u.encode())
+	}
+	if m.copies != (queueCopies{}) {
+		h.Write(m.copies.encode())
 	}
 	if m.level > 0 {
 		fmt.Fprintln(h, "level", m.level)
@@ -195,6 +199,7 @@ func (a *applier) rejectOutOfOrder(k Kind) error {
 func (m *Machine) flush() error {
 	m.stream.Flush()
 	m.flushUnclaimed()
+	m.flushCopies()
 	for _, c := range m.touched {
 		if m.byID[c.ID] != c {
 			continue // the consumer was removed since

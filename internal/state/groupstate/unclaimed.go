@@ -16,9 +16,8 @@ import (
 // keyUnclaimed is the key of Unclaimed. No key of a stream or of a consumer begins with this byte.
 var keyUnclaimed = []byte{'U'}
 
-// Unclaimed is stored in format 2 only if it has Ended or Schedules, and in format 3 only if it has
-// OnlyCopied or MissingSince.
-const unclaimedFormat, fineUnclaimedFormat, copiedUnclaimedFormat = 1, 2, 3
+// Unclaimed is stored in format 2 only if it has Ended or Schedules.
+const unclaimedFormat, fineUnclaimedFormat = 1, 2
 
 // Unclaimed describes the messages that a work queue or a stream with interest retention has
 // dropped for lack of a consumer.
@@ -34,11 +33,6 @@ type Unclaimed struct {
 	// Schedules counts the schedules that the limits of any stream have deleted before they were
 	// due.
 	Schedules consumer.Tally
-	// OnlyCopied counts the jobs that have left a work queue for a mirror or source, without a
-	// worker.
-	OnlyCopied consumer.Tally
-	// MissingSince is when a work queue lost a durable consumer, in Unix nanoseconds, or 0.
-	MissingSince int64
 
 	dirty bool
 }
@@ -54,12 +48,6 @@ type Ended struct {
 // a day beyond their deadline, it is taken to be gone on purpose.
 func (e Ended) IsAwaited(now int64) bool {
 	return e.MaxWait > 0 && now < base.After(base.After(e.Time, e.MaxWait), 24*time.Hour)
-}
-
-// missesWorker reports whether a work queue's consumer is expected back. After a day, it is taken
-// to be gone on purpose.
-func (u *Unclaimed) missesWorker(now int64) bool {
-	return u.MissingSince != 0 && now < base.After(u.MissingSince, 24*time.Hour)
 }
 
 // Unclaimed returns what the stream has dropped for lack of a consumer.
@@ -98,8 +86,7 @@ func (m *Machine) countDropped(messages consumer.Tally) {
 // client that deletes a consumer gives up these messages on purpose.
 func (m *Machine) noteMissing(c *consumer.Consumer, cmd *ConsumerDelete, released uint64) {
 	inactive := cmd.Epoch != 0
-	isWorker := m.guardsJobs() && acknowledges(c) && c.Config.Durable != ""
-	isMissed := len(m.byID) == 0 || inactive && c.Config.Durable != "" || isWorker && m.IsCopied()
+	isMissed := len(m.byID) == 0 || inactive && c.Config.Durable != ""
 	alarms, _ := consumer.Alarms{MaySkip: consumer.IsWatcher(c.Config)}.With(consumer.DeclaredOf(c.Config))
 	if !isMissed || !counts(c.Config) || alarms.MaySkip {
 		return
@@ -112,10 +99,6 @@ func (m *Machine) noteMissing(c *consumer.Consumer, cmd *ConsumerDelete, release
 	}
 	u := &m.unclaimed
 	u.Missing, u.Inactive, u.Filter, u.Ended, u.dirty = c.Name, inactive, c.Filter, Ended{}, true
-	u.MissingSince = 0
-	if isWorker {
-		u.MissingSince = cmd.Time
-	}
 	if inactive && released > 0 {
 		state := m.store.State()
 		m.countDropped(consumer.Tally{N: released, Seq: state.LastSeq, Time: max(cmd.Time, state.LastTime)})
@@ -141,11 +124,8 @@ func (m *Machine) noteEnded(c *consumer.Consumer, now int64) {
 // noteReturn is called for a new consumer, which may take the place of the missing one.
 func (m *Machine) noteReturn(c *consumer.Consumer) {
 	u := &m.unclaimed
-	if u.MissingSince != 0 && !counts(c.Config) {
-		return // a mirror or source is no worker
-	}
 	if u.Missing != "" && !consumer.IsWatcher(c.Config) && (c.Name == u.Missing || slices.Equal(c.Filter.Subjects(), u.Filter.Subjects())) {
-		*u = Unclaimed{Dropped: u.Dropped, Schedules: u.Schedules, OnlyCopied: u.OnlyCopied, dirty: true}
+		*u = Unclaimed{Dropped: u.Dropped, Schedules: u.Schedules, dirty: true}
 	}
 }
 
@@ -155,15 +135,10 @@ func (u *Unclaimed) encode() []byte {
 		inactive = 1
 	}
 	value := binary.AppendUvarint(base.AppendBlock(u.Dropped.Append([]byte{unclaimedFormat}), u.Missing), inactive)
-	hasCopied := u.OnlyCopied.N > 0 || u.MissingSince != 0
-	if u.Ended != (Ended{}) || u.Schedules.N > 0 || hasCopied {
+	if u.Ended != (Ended{}) || u.Schedules.N > 0 {
 		value[0] = fineUnclaimedFormat
 		value = binary.AppendVarint(u.Schedules.Append(value), u.Ended.Time)
 		value = binary.AppendVarint(binary.AppendUvarint(value, u.Ended.Unprocessed), int64(u.Ended.MaxWait))
-	}
-	if hasCopied {
-		value[0] = copiedUnclaimedFormat
-		value = binary.AppendVarint(u.OnlyCopied.Append(value), u.MissingSince)
 	}
 	for _, pattern := range u.Filter.Subjects() {
 		value = base.AppendBlock(value, pattern)
@@ -186,18 +161,15 @@ func (m *Machine) loadUnclaimed() error {
 	r := base.Decoder{Rest: value}
 	format := r.Byte()
 	m.unclaimed = Unclaimed{Dropped: consumer.DecodeTally(&r), Missing: string(r.Block()), Inactive: r.Uvarint() != 0}
-	if format >= fineUnclaimedFormat {
+	if format == fineUnclaimedFormat {
 		m.unclaimed.Schedules = consumer.DecodeTally(&r)
 		m.unclaimed.Ended = Ended{r.Varint(), r.Uvarint(), time.Duration(r.Varint())}
-	}
-	if format >= copiedUnclaimedFormat {
-		m.unclaimed.OnlyCopied, m.unclaimed.MissingSince = consumer.DecodeTally(&r), r.Varint()
 	}
 	var patterns []string
 	for len(r.Rest) > 0 && !r.Bad {
 		patterns = append(patterns, string(r.Block()))
 	}
-	if format < unclaimedFormat || format > copiedUnclaimedFormat || !r.Done() || slices.ContainsFunc(patterns, func(p string) bool { return !subject.Valid(p) }) {
+	if format < unclaimedFormat || format > fineUnclaimedFormat || !r.Done() || slices.ContainsFunc(patterns, func(p string) bool { return !subject.Valid(p) }) {
 		return base.Corruptf("count of dropped messages does not decode")
 	}
 	m.unclaimed.Filter = subject.NewFilter(patterns...)

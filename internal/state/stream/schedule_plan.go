@@ -223,6 +223,11 @@ func (s *Stream) HasPlanned() bool { return s.schedules.active }
 // IsSchedule reports whether a message with these headers is a schedule, if its stream allows them.
 func IsSchedule(header []byte) bool { return len(headerValue(header, headerSchedule)) > 0 }
 
+// EndsSchedule reports whether a message with these headers has ended a schedule.
+func EndsSchedule(header []byte) bool {
+	return string(headerValue(header, headerScheduleNext)) == nextPurge
+}
+
 // ScheduleTarget returns the subject of the messages that a schedule creates.
 func ScheduleTarget(header []byte) string { return string(headerValue(header, headerScheduleTarget)) }
 

@@ -8,8 +8,8 @@ import (
 	"weir/internal/state/consumer"
 )
 
-// Retention deletes a message when no consumer needs it any more. This file has the exceptions,
-// which hold from JobsStayLevel on.
+// Retention deletes a message when no consumer needs it any more. From JobsStayLevel on, planned
+// schedules are an exception.
 
 // acknowledges reports whether a consumer is an application's and takes acks. A mirror, a source or
 // a watcher only reads a message. A consumer that is acknowledged by flow control was created for a
@@ -31,45 +31,6 @@ func (m *Machine) keepsSchedule(seq uint64) bool {
 	return ok && !slices.ContainsFunc(m.Matching(info.Subject).Plain, func(c *consumer.Consumer) bool {
 		return acknowledges(c) && seq > max(c.Refiltered, c.GivenBefore) && seq >= c.Config.OptStartSeq
 	})
-}
-
-func (m *Machine) guardsJobs() bool {
-	return m.level >= JobsStayLevel && m.stream.Config().Retention == api.WorkQueueRetention
-}
-
-// leavesToCopy reports whether a message that the consumer c of a mirror or source has finished may
-// leave a work queue, in which no consumer needs it. A job that its worker has skipped stays.
-//
-// A message without a worker leaves, because a queue may exist only to be copied. If c shares other
-// messages with workers, the copy is probably an archive, and the message a job that never runs. It
-// is then counted.
-func (m *Machine) leavesToCopy(c *consumer.Consumer, seq uint64) bool {
-	if !m.guardsJobs() || m.counted == 0 && !m.unclaimed.missesWorker(m.time) {
-		return true
-	}
-	info, ok := m.store.Info(seq)
-	if !ok {
-		return true
-	}
-	if worker := m.workerOf(info.Subject); worker != nil {
-		return !worker.MayHaveSkipped(info.Subject, seq)
-	}
-	if slices.ContainsFunc(filterPatterns(c), m.isForWorkers) {
-		m.unclaimed.OnlyCopied.Add(consumer.Tally{N: 1, Seq: seq, Time: m.time})
-		m.unclaimed.dirty = true
-	}
-	return true
-}
-
-// isForWorkers reports whether a pattern overlaps the filter of an application's consumer, or of
-// one that was deleted lately.
-func (m *Machine) isForWorkers(pattern string) (is bool) {
-	m.index.Overlapping(pattern, func(_, _ string, c *consumer.Consumer) bool {
-		is = acknowledges(c)
-		return !is
-	})
-	u, overlaps := &m.unclaimed, func(filter string) bool { return subject.Overlap(filter, pattern) }
-	return is || u.missesWorker(m.time) && (u.Filter.All() || slices.ContainsFunc(u.Filter.Subjects(), overlaps))
 }
 
 // UnsafeForSchedules returns a subject of the stream on which retention deletes schedules because
