@@ -207,3 +207,16 @@ func (s scene) pauseCopy(d time.Duration) {
 	}
 	s.t.Fatal("the mirror has no consumer")
 }
+
+func TestConsumerMaySkipJobsThatExpire(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startClusterShop(t)
+		jobs := s.scene("JOBS", streamConfig{Retention: jetstream.WorkQueuePolicy, MaxAge: 10 * time.Second})
+		jobs.send(5)
+		jobs.take(jobs.filter("0"), 3, jetstream.Msg.Ack)
+		jobs.filter("*")
+		s.weir("", 0, "", "alarms", "JOBS", "c", "--may-skip")
+		time.Sleep(20 * time.Second)
+		s.wantNoProblem("JOBS")
+	})
+}

@@ -35,7 +35,7 @@ func (m *Machine) noteLeaving(seq uint64, now int64, why string) {
 	}
 	if m.guardsJobs() && m.countsUnclaimed() {
 		info, ok := m.store.Info(seq)
-		e.isAbandoned = ok && !m.needed(info.Subject, seq, nil)
+		e.isAbandoned = ok && !m.needed(info.Subject, seq, nil) && !maySkip(m.workerOf(info.Subject))
 	}
 	m.openLedger()
 	if !m.ledger.HasKeys() {
@@ -69,4 +69,13 @@ func (m *Machine) openLedger() {
 	if m.ledger == nil {
 		m.ledger = consumer.NewLedger(m.Consumers(), m.flushLater)
 	}
+}
+
+// maySkip reports whether a consumer, which may be nil, has the alarm weir.may_skip.
+func maySkip(c *consumer.Consumer) bool {
+	if c == nil {
+		return false
+	}
+	alarms, _ := consumer.Alarms{}.With(consumer.DeclaredOf(c.Config))
+	return alarms.MaySkip
 }
