@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -218,5 +219,24 @@ func TestConsumerMaySkipJobsThatExpire(t *testing.T) {
 		s.weir("", 0, "", "alarms", "JOBS", "c", "--may-skip")
 		time.Sleep(20 * time.Second)
 		s.wantNoProblem("JOBS")
+	})
+}
+
+func TestAbandonedJobHidesNoMissingConsumer(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startClusterShop(t)
+		jobs := s.scene("JOBS", streamConfig{Retention: jetstream.WorkQueuePolicy})
+		jobs.send(1)
+		jobs.take(jobs.consumer(consumerConfig{FilterSubject: "JOBS.0", MaxDeliver: 1, AckWait: time.Second}), 1, nil)
+		for range 1100 {
+			s.check(s.js.Conn().Publish("JOBS.0", nil))
+		}
+		jobs.send(2)
+		time.Sleep(35 * time.Second)
+		s.problems(0)
+		time.Sleep(10 * time.Second)
+		if list := s.problems(0)["JOBS"]; !slices.ContainsFunc(list, func(p problems.Problem) bool { return p.Kind == problems.NoConsumer }) {
+			t.Errorf("the status has only %+v", list)
+		}
 	})
 }

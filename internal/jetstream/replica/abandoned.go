@@ -49,10 +49,20 @@ const (
 	abandonedCount = 10_000
 )
 
-// Abandoned continues the search if its next step is due, and returns the latest result, which the
-// caller must not change. It leaves out the consumers for which isIgnored is true.
+// Unmatched returns the messages that no consumer's filter matches. It has a search of its own, so
+// that an older message of a consumer does not hide them.
+func (s *Stream) Unmatched() Abandoned {
+	return s.continueSearch(&s.unmatched, func(c *consumer.Consumer) bool { return c == nil })
+}
+
+// Abandoned returns the messages of the consumers, except those for which isIgnored is true.
 func (s *Stream) Abandoned(isIgnored func(*api.ConsumerConfig) bool) Abandoned {
-	u := &s.abandoned
+	return s.continueSearch(&s.abandoned, func(c *consumer.Consumer) bool { return c != nil && !isIgnored(c.Config) })
+}
+
+// continueSearch takes the next step if it is due, and returns the latest result, which the caller
+// must not change.
+func (s *Stream) continueSearch(u *abandonedSearch, isWanted func(*consumer.Consumer) bool) Abandoned {
 	u.mu.Lock()
 	now, from := s.env.Clock.Elapsed(), u.from
 	if now >= u.nextAt && s.env.Disk.Err() == nil { // the status must not wait for a disk that hangs
@@ -61,7 +71,7 @@ func (s *Stream) Abandoned(isIgnored func(*api.ConsumerConfig) bool) Abandoned {
 		if s.store.Reader().State().Msgs <= abandonedStep {
 			from = 0
 		}
-		found, next, err := s.findAbandoned(from, abandonedStep, func(c *consumer.Consumer) bool { return c == nil || !isIgnored(c.Config) })
+		found, next, err := s.findAbandoned(from, abandonedStep, isWanted)
 		s.ReportCorruption(err)
 		u.mu.Lock()
 		u.found, u.from = found, next

@@ -5,9 +5,10 @@ import "time"
 // Abandoned describes the messages of a work queue that match the filter of a consumer, but that it
 // will not deliver.
 type Abandoned struct {
-	Consumer string
-	Count    uint64
-	GivenUp  uint64 // how many of them have reached max_deliver; the consumer has skipped the others
+	Consumer  string
+	Count     uint64
+	MayBeMore bool
+	GivenUp   uint64 // how many of them have reached max_deliver; the consumer has skipped the others
 	// Subject and Oldest are the subject of the first message, and when it was stored.
 	Subject string
 	Oldest  time.Time
@@ -17,7 +18,7 @@ type Abandoned struct {
 func (a Abandoned) problem(u *Unclaimed, name Subject, now time.Time) Problem {
 	name.Consumer = a.Consumer
 	waited, atLeast := now.Sub(a.Oldest), ""
-	if u.MayBeMore {
+	if a.MayBeMore {
 		atLeast = "at least "
 	}
 	p := Problem{

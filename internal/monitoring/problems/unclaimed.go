@@ -29,7 +29,6 @@ type Unclaimed struct {
 	Oldest    time.Time
 	Subject   string
 	// Abandoned lists the consumers of a work queue that will not deliver some of their messages.
-	// MayBeMore holds for these, too.
 	Abandoned []Abandoned
 	IsCopied  bool // a mirror or source reads the stream
 	// Missing names the consumer that the stream has lost, if any. Inactive means that its inactive

@@ -109,20 +109,19 @@ func unclaimed(st *replica.Stream, now time.Time) *problems.Unclaimed {
 // addAbandoned adds the messages of a work queue that no consumer will deliver, given the alarms of
 // the stream.
 func addAbandoned(out *problems.Unclaimed, st *replica.Stream, a consumer.Alarms) {
+	unmatched := st.Unmatched()
+	first := unmatched.Of[""]
+	out.Waiting, out.MayBeMore, out.Subject, out.Oldest = first.Count, unmatched.More, first.Subject, timeOf(first.Time)
 	alarmsOf := func(cfg *api.ConsumerConfig) consumer.Alarms {
 		own, _ := a.With(consumer.DeclaredOf(cfg))
 		return own
 	}
 	found := st.Abandoned(func(cfg *api.ConsumerConfig) bool { return alarmsOf(cfg).MaySkip })
-	out.MayBeMore = found.More
 	for _, name := range slices.Sorted(maps.Keys(found.Of)) {
 		pile := found.Of[name]
-		if name == "" {
-			out.Waiting, out.Subject, out.Oldest = pile.Count, pile.Subject, timeOf(pile.Time)
-			continue
-		}
 		out.Abandoned = append(out.Abandoned, problems.Abandoned{
-			Consumer: name, Count: pile.Count, GivenUp: pile.GivenUp, Subject: pile.Subject, Oldest: timeOf(pile.Time), MaxWait: alarmsOf(pile.Config).MaxWait,
+			Consumer: name, Count: pile.Count, MayBeMore: found.More, GivenUp: pile.GivenUp,
+			Subject: pile.Subject, Oldest: timeOf(pile.Time), MaxWait: alarmsOf(pile.Config).MaxWait,
 		})
 	}
 }
