@@ -124,6 +124,20 @@ func reachable(advertised string, conn net.Conn) string {
 	return net.JoinHostPort(remote, port)
 }
 
+// oldestRelayProtocol is the first base.Protocol whose requests and answers of JetStream this
+// release can exchange. compat(links to 0.7.0)
+const oldestRelayProtocol = 7
+
+// refusesRelease reports whether a peer's release is too old for a link. Two servers of different
+// clusters may be further apart if one of them has no JetStream. They then replicate nothing, and
+// their link only carries the requests of clients.
+func (m *Mesh) refusesRelease(info *PeerInfo) bool {
+	if m.cfg.Far && !(info.JetStream && m.present.Load().JetStream) {
+		return info.Protocol < oldestRelayProtocol
+	}
+	return info.Protocol < base.OldestProtocol
+}
+
 // verify returns why there can be no link with a peer, or nil.
 func (m *Mesh) verify(h *hello) *refusal {
 	info := &h.Info
@@ -132,7 +146,7 @@ func (m *Mesh) verify(h *hello) *refusal {
 		return refuseSelf
 	case info.Node == 0 || info.Name == "":
 		return refusef("hello without node id or name")
-	case info.Protocol < base.OldestProtocol:
+	case m.refusesRelease(info):
 		return refusef("server %q is too old for a cluster with server %q, which runs Weir %s. Upgrade all servers to %s first, or stop all of them and upgrade them together",
 			info.Name, m.cfg.Name, base.Version, base.OldestPeer)
 	case m.cfg.Far && info.Cluster == m.cfg.Cluster:

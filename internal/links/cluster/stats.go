@@ -162,7 +162,7 @@ const maxRefusedNodes = 64
 
 // noteIfTooOld remembers a node that verify refuses for its release.
 func (m *Mesh) noteIfTooOld(info *PeerInfo) {
-	if info.Protocol >= base.OldestProtocol {
+	if !m.refusesRelease(info) {
 		return
 	}
 	m.mu.Lock()
