@@ -261,7 +261,7 @@ func (c *Client) endLocked(in *inbox, p *pull, rest Count) {
 
 // repeatOrEnd decides how a client gets over the loss of a pull, whatever the cause was: the server
 // pulls the rest in the client's place, or sends the status on which the client pulls again. A
-// client that could take that status for the end of the messages gets none, as on nats-server.
+// client that could take that status for the end of the messages gets none.
 func (c *Client) repeatOrEnd(in *inbox, p *pull, rest Count) {
 	if in.endsAtAnyStatus {
 		return

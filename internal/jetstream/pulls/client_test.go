@@ -192,7 +192,7 @@ func TestNoLossLooksLikeTheEnd(t *testing.T) {
 		want       []string
 	}{
 		{"go", plain, failed}, {"C", plain, failed}, {"rust", plain, failed}, {"rust", expiring, failed}, {"java", expiring, failed},
-		{"", plain, nil}, {"", expiring, nil},
+		{"", plain, nil}, {"", expiring, failed}, {"ruby", expiring, failed},
 		{"go", expiring, early}, {"C", expiring, early}, {"python3", expiring, early}, // their ordinary fetch
 	} {
 		for name, lose := range losses {

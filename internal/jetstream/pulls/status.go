@@ -101,8 +101,8 @@ func habitsOf(lang, inbox string, r Request) habits {
 		return habits{needsRepeat: true, neverPullsAgain: r.Expires == 0, pullsAtShutdown: true, addsNoWait: r.Expires > 0}
 	}
 	// An unknown client may add, because nats-server drops no pull without a status. Elixir's is
-	// one of these, because it names no language.
-	return habits{addsAtReconnect: true, endsAtAnyStatus: r.NoWait}
+	// one of these, because it names no language. Its pager sets no_wait, and never an expiry.
+	return habits{addsAtReconnect: true, endsAtAnyStatus: !r.Waits()}
 }
 
 // seeksEnd reports whether a pull asks whether there are more messages.
