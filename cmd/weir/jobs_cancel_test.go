@@ -119,13 +119,22 @@ func TestPlannedMovesChangeNothingForACancel(t *testing.T) {
 	for name, move := range moves {
 		virtualtest.Case(t, name, func(t *testing.T) {
 			s := startSlowShop(t)
-			for i, options := range [][]string{nil, {"weir.fair_by=subject:2"}} {
+			s.scene("DEAD", streamConfig{})
+			for i, options := range [][]string{
+				nil, {"weir.fair_by=subject:2"}, {"weir.dead_letter=DEAD.jobs"}, {"weir.order_by=subject"},
+			} {
 				jobs := s.scene(fmt.Sprint("Q", i), streamConfig{})
-				c := jobs.consumer(consumerConfig{}, options...)
+				var cfg consumerConfig
+				if metadata(options...)["weir.dead_letter"] != "" {
+					cfg.MaxDeliver = 5
+				}
+				c := jobs.consumer(cfg, options...)
 				for jobs.runner(c) == 0 { // the server of the client must not stop
 					jobs.move()
 				}
-				jobs.send(5)
+				for key := range 5 {
+					jobs.publish(jobs.name, key)
+				}
 				var taken []jetstream.Msg
 				for range 4 {
 					taken = append(taken, jobs.take(c, 1, nil))

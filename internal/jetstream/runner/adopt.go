@@ -117,8 +117,9 @@ func (r *Runner) adopt(st *State) {
 			p = p.unsent(sendingOf(stored.Time))
 		case stored.Resting:
 			p.state, p.deadline = resting, max(stored.Time, 1)
-		case st.Options == nil && stored.Time > r.now.Add(clockSlack).UnixNano() && r.deadline(1, 1) != 0:
-			// A plain consumer records a nak with a long delay as a delivery in the future.
+		case !st.Options.HasJobs() && r.order == nil && stored.Time > r.now.Add(clockSlack).UnixNano() && r.deadline(1, 1) != 0:
+			// recordRest has stored a nak with a long delay as a delivery in the future. An
+			// order does not rely on a clock, because the message may be in a client's buffer.
 			p.state, p.deadline, p.sent = resting, r.deadline(p.sent, uint64(p.deliveries)), 0
 			p.ending = unanswered // a clock is no proof for a cancel, but a Handover is
 		case r.jobs.WatchesClients:

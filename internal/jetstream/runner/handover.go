@@ -69,8 +69,8 @@ func (r *Runner) takeHandover(h Handover) {
 		switch {
 		case uint64(p.deliveries) != nak[1] || p.sending != wasSent: // it was delivered again
 			continue
-		case p.state == inFlight && p.ending == 0 && p.deadline != 0 && r.state.Options == nil:
-			next = p.in(resting, p.deadline) // a plain consumer records a nak as a delivery at another time
+		case p.state == inFlight && p.ending == 0 && p.deadline != 0 && !r.state.Options.HasJobs():
+			next = p.in(resting, p.deadline) // recordRest has stored the nak as a delivery at another time
 		case !p.state.awaitsRetry():
 			continue
 		}

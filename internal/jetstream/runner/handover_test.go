@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -42,6 +43,71 @@ func TestHandoverOnlyAfterACompleteDrain(t *testing.T) {
 					w.t.Errorf("the runner hands over: %t", told)
 				}
 			})
+		})
+	}
+}
+
+// move makes a planned move. It returns the Handover, which the successor has not got yet.
+func (w *world) move() (h Handover) {
+	w.run.Drain(DrainTime, func() {})
+	w.settle()
+	w.run.CloseForSuccessor(func(told Handover) { h = told })
+	w.settle()
+	w.takeOver()
+	return h
+}
+
+// wantStanding checks what a cancel of the first message finds.
+func (w *world) wantStanding(want Standing) {
+	w.t.Helper()
+	if got := w.run.Withhold(w.t.Context(), "cancel", 1, time.Second); got != want {
+		w.t.Errorf("the standing is %d, want %d", got, want)
+	}
+	w.run.Release(w.t.Context(), "cancel")
+}
+
+// The first message of a key is handed back while its worker still has the second.
+func TestOrderHoldsAfterAHandover(t *testing.T) {
+	for _, delay := range []time.Duration{0, 20 * time.Second, time.Hour} {
+		cfg := inOrder(api.ConsumerConfig{})
+		cfg.Metadata["weir.order_in_flight"] = "2"
+		bubble(t, cfg, func(w *world) {
+			w.publish("s.a", "a1", "a2", "a3")
+			w.pull("x", "2")
+			w.ack(1, 1, 1, "-NAK "+delay.String(), "")
+			w.run.TakeHandover(w.move())
+			w.wantStanding(Waits)
+			w.lines()
+			w.pull("y", "9")
+			due := max(delay, 30*time.Second) // the end of the second message's ack wait
+			w.after(due)
+			at := fmt.Sprint(due.Milliseconds())
+			w.want(at+" y s.a 2.1.3.T.1 a1", at+" y s.a 2.2.4.T.1 a2")
+		})
+	}
+}
+
+// Without a Handover, a delivery in the future may be a nak, or come from a clock that was ahead.
+func TestNakAfterACrash(t *testing.T) {
+	for option, c := range map[string]struct {
+		value string
+		want  api.PendingState
+	}{
+		"weir.dead_letter": {"dead", api.PendingRetry},
+		"weir.order_by":    {"subject", api.PendingInFlight},
+	} {
+		cfg := api.ConsumerConfig{AckPolicy: api.AckExplicit, MaxDeliver: 5, Metadata: map[string]string{option: c.value}}
+		bubble(t, cfg, func(w *world) {
+			w.publish("s", "1")
+			w.pull("a", "1")
+			w.ack(1, 1, 1, "-NAK 1h", "")
+			w.after(time.Second)
+			w.takeOver()
+			w.after(DrainTime)
+			if list, _ := w.run.Find(w.t.Context(), []uint64{1}); len(list) != 1 || list[0].State != c.want {
+				w.t.Errorf("%s: the message is %+v, want %v", option, list, c.want)
+			}
+			w.wantStanding(Taken)
 		})
 	}
 }
