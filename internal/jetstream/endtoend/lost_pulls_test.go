@@ -93,6 +93,27 @@ func TestLostFetchNoWaitFails(t *testing.T) {
 	}
 }
 
+// The client and its consumer are on the last server of three, and jobs wait.
+func TestPullWithNoWaitFailsWithoutAMajority(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		q := startJobs(t)
+		q.create(jetstream.ConsumerConfig{}, "")
+		q.moveTo(0)
+		q.add("a b")
+		q.Kill(1)
+		q.Kill(2)
+		time.Sleep(5 * time.Second)
+		for lang, want := range map[string]string{"rust": "409", "": "409", "python3": "408"} {
+			w := q.connectLibrary(lang, 0, 0)
+			const pull = `{"batch":1,"no_wait":true,"expires":2000000000}`
+			_, err := fmt.Fprintf(w, "PUB $JS.API.CONSUMER.MSG.NEXT.JOBS.pool _INBOX.0 %d\r\n%s\r\n", len(pull), pull)
+			q.must(err)
+			w.expectWithin(3*time.Second, want)
+			q.must(w.Close())
+		}
+	})
+}
+
 // The Elixir client names no language, does not ask for "no responders", and takes any status for
 // the end of a bucket. It gets none for the lost pull, nor for one that finds no server.
 func TestLostPageOfAnUnknownClientGetsNoStatus(t *testing.T) {

@@ -207,6 +207,7 @@ func (r *Runner) loadDue(seq uint64, p pendingMsg, m *msg.Message) outcome {
 // unreadable logs a failed read and schedules another attempt. The store may be about to be closed
 // or repaired. A refusal is no failure; see mustAwait.
 func (r *Runner) unreadable(seq uint64, err error, next ...uint64) outcome {
+	r.pulls.stalled = true
 	if r.mustAwait(err, next...) {
 		return waits
 	}

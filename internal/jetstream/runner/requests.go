@@ -39,6 +39,7 @@ type request struct {
 	end            *pullEnd  // the status that is about to end it, or nil
 	owed           int       // see requestQueue.owe
 	served         bool      // the pull has got at least one message
+	foundNone      bool      // it has no_wait and an expiry, and once no message was left for it
 	uncheckedBytes int       // bytes sent since its connection was last found to keep up
 	unreported     int       // bytes sent since the last call of Clients.Congested
 	skippedIn      uint64    // the pull gets no message while this equals waitingPulls.round
@@ -86,6 +87,8 @@ type waitingPulls struct {
 	r     *Runner
 	queue requestQueue
 	round uint64 // see request.skippedIn
+	// stalled means that the runner was not in charge in its last turn, or could not read.
+	stalled bool
 }
 
 // requestQueue holds waiting pulls, sorted by priority. Pulls of the same priority take turns: each
@@ -371,6 +374,10 @@ func (wp *waitingPulls) passOn(acks []*Ack) {
 	}
 }
 
+// isStalled reports whether pulls may wait for another reason than that no message is left.
+func (wp *waitingPulls) isStalled() bool { return wp.stalled || wp.r.awaitsStore }
+
+// expire ends the pulls whose time is up. To one with no_wait, 408 says that no message was left.
 func (wp *waitingPulls) expire(now time.Time) {
 	if !wp.queue.due(now) {
 		return
@@ -380,7 +387,11 @@ func (wp *waitingPulls) expire(now time.Time) {
 			return true
 		}
 		wp.r.active = now
-		wp.endStatus(w, 408, "Request Timeout")
+		if w.noWait && (w.served || !w.foundNone) && wp.isStalled() {
+			wp.endPull(w, w.reply, pulls.Ended(pulls.Count{Messages: int64(max(w.batch, 1)), Bytes: int64(max(w.maxBytes, 0))}, true))
+		} else {
+			wp.endStatus(w, 408, "Request Timeout")
+		}
 		return false
 	})
 }
@@ -396,7 +407,7 @@ func (wp *waitingPulls) beat(now time.Time) {
 			if wp.goneFor(w, absence) {
 				return false
 			}
-			if w.noWait && w.served && !wp.r.awaitsStore { // max_ack_pending blocks the rest, and the client may not ack before the pull ends
+			if w.noWait && w.served && !wp.isStalled() { // max_ack_pending blocks the rest, and the client may not ack before the pull ends
 				wp.endPull(w, w.reply, wire.StatusBlock(404, "No Messages"))
 				return false
 			}
@@ -419,6 +430,7 @@ func (wp *waitingPulls) endNoWait() {
 	}
 	wp.queue.keep(func(w *request) bool {
 		if !w.noWait || !w.expires.IsZero() && !w.served {
+			w.foundNone = w.noWait
 			return true
 		}
 		wp.endPull(w, w.reply, wire.StatusBlock(404, "No Messages"))

@@ -389,7 +389,7 @@ func (r *Runner) step(s *scratch) (more bool, wake time.Duration) {
 	r.pulls.expire(now)
 	r.pin.expire(now)
 	r.pushing.checkInterest(now)
-	r.firstInTurn = 0
+	r.firstInTurn, r.pulls.stalled = 0, !r.inCharge
 	more = r.inCharge && r.work()
 	r.reserve(r.firstInTurn)
 	r.endDoubts(r.elapsed)
