@@ -216,6 +216,18 @@ func TestNoLossLooksLikeTheEnd(t *testing.T) {
 	}
 }
 
+// A single server stops while it has a pull with no_wait. Elixir's pager would end at its status.
+func TestShutdownDoesNotEndAPage(t *testing.T) {
+	for lang, want := range map[string][]string{"": nil, "rust": {"a 409 {5 0}"}} {
+		run(t, lang, "a", func(w *world) {
+			w.cfg.Router.PeerGone(w.hub)
+			w.pull("a", `{"batch":5,"no_wait":true}`)
+			w.status("a", wire.StatusBlock(409, shutdownText, pendingMessages, "5"))
+			w.want(want...)
+		})
+	}
+}
+
 func TestStatusReturnsNoMoreThanWasPulled(t *testing.T) {
 	run(t, "nats.js", "a", func(w *world) {
 		w.pull("a", "9")

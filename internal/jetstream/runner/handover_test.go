@@ -111,3 +111,53 @@ func TestNakAfterACrash(t *testing.T) {
 		})
 	}
 }
+
+// A Handover lets a job be cancelled only if no worker can be running it.
+func TestHandoverFreesOnlyWhatWasHandedBack(t *testing.T) {
+	putOff := func(w *world) { w.ack(1, 1, 1, "-NAK 20s", "") }
+	for name, c := range map[string]struct {
+		until func(*world) Handover // what happens until the Handover arrives
+		want  Standing
+	}{
+		"handed back": {func(w *world) Handover { putOff(w); return w.move() }, Waits},
+		"never answered": {func(w *world) Handover {
+			w.after(time.Minute)
+			return w.move()
+		}, Taken},
+		"in progress again": {func(w *world) Handover {
+			putOff(w)
+			h := w.move()
+			w.ack(1, 1, 1, "+WPI", "")
+			return h
+		}, Taken},
+		"delivered again": {func(w *world) Handover {
+			w.ack(1, 1, 1, "-NAK", "")
+			h := w.move()
+			w.pull("b", "1")
+			return h
+		}, Taken},
+		"delivered by a runner that was lost since": {func(w *world) Handover {
+			w.ack(1, 1, 1, "-NAK", "")
+			h := w.move()
+			w.set(func() { w.stalled = true })
+			w.pull("b", "1")
+			w.takeOver()
+			return h
+		}, Taken},
+		"reset meanwhile": {func(w *world) Handover {
+			putOff(w)
+			w.tune = func(r *Runner) { r.state.Continues = false }
+			return w.move()
+		}, Taken},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, explicit(), func(w *world) {
+				w.publish("s", "1")
+				w.pull("a", "1")
+				w.run.TakeHandover(c.until(w))
+				w.after(DrainTime)
+				w.wantStanding(c.want)
+			})
+		})
+	}
+}
