@@ -4,7 +4,6 @@ import (
 	"errors"
 	"net"
 	"strconv"
-	"sync"
 	"time"
 
 	"weir/internal/base"
@@ -44,20 +43,14 @@ func Address(a net.Addr) (host string, port int) {
 // acceptPause is the time between attempts while accepting fails.
 const acceptPause = 50 * time.Millisecond
 
-// Accept calls take for each connection until the listener is closed; see arrivals. The calls come
-// one after the other. After other errors, such as too many open files, it tries again. who names
-// the peers in log lines.
+// Accept calls take for each connection until the listener is closed. After other errors, such as
+// too many open files, it tries again. who names the peers in log lines.
 func Accept(listener net.Listener, clock base.Clock, log base.Logger, who string, take func(net.Conn)) {
-	waiting := newArrivals(clock)
-	var serving sync.WaitGroup
-	serving.Go(func() { waiting.serve(take) })
-	defer serving.Wait()
-	defer waiting.close()
 	var logged Rarely
 	for {
 		conn, err := listener.Accept()
 		if err == nil {
-			waiting.add(conn)
+			take(conn)
 			continue
 		}
 		if errors.Is(err, net.ErrClosed) {

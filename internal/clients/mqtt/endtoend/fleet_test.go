@@ -239,9 +239,9 @@ func TestQueuedConnectEndsNoLaterConnection(t *testing.T) {
 		const n = 100
 		e := startEdge(t, slowLine)
 		defer startFleet(t, e.addr(), n/2, time.Hour)()
-		time.Sleep(100 * time.Millisecond)
+		time.Sleep(time.Millisecond)
 		abandoned := connectDevice(t, e.addr(), 2*n)
-		time.Sleep(100 * time.Millisecond)
+		time.Sleep(time.Millisecond)
 		current := connectDevice(t, e.addr(), 2*n).Want("CONNACK 0")
 		abandoned.Want("CONNACK 3")
 		current.Ping().Want("PINGRESP")
