@@ -6,13 +6,13 @@ import (
 	"time"
 )
 
-// Turns limits how many callers do costly work at a time, and serves the newest waiter first.
+// Turns limits how many callers do CPU-heavy work at a time, and serves the newest waiter first.
 // After a restart, clients arrive faster than they can be admitted, and each gives up after a few
 // seconds to retry later. If they were served in order of arrival, each would have left just before
 // its turn.
 type Turns struct {
 	mu      sync.Mutex
-	free    int             // negative while more turns are under way than Add has left
+	free    int
 	waiting []chan struct{} // the newest last
 }
 
@@ -22,13 +22,6 @@ func NewTurns(n int) *Turns { return &Turns{free: n} }
 // Take waits at most limit for a turn, and reports whether it got one. If so, the caller must call
 // Done.
 func (t *Turns) Take(limit time.Duration) bool {
-	late, timer := Due(SystemClock, limit)
-	defer timer.Stop()
-	return t.TakeUntil(late)
-}
-
-// TakeUntil is like Take, but waits until late is closed.
-func (t *Turns) TakeUntil(late <-chan struct{}) bool {
 	t.mu.Lock()
 	if t.free > 0 {
 		t.free--
@@ -38,10 +31,12 @@ func (t *Turns) TakeUntil(late <-chan struct{}) bool {
 	turn := make(chan struct{})
 	t.waiting = append(t.waiting, turn)
 	t.mu.Unlock()
+	late := SystemClock.NewTicker(limit)
+	defer late.Stop()
 	select {
 	case <-turn:
 		return true
-	case <-late:
+	case <-late.C():
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -54,15 +49,14 @@ func (t *Turns) TakeUntil(late <-chan struct{}) bool {
 }
 
 // Done ends a turn.
-func (t *Turns) Done() { t.Add(1) }
-
-// Add changes the number of turns by n, which may be negative.
-func (t *Turns) Add(n int) {
+func (t *Turns) Done() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for t.free += n; t.free > 0 && len(t.waiting) > 0; t.free-- {
-		last := len(t.waiting) - 1
-		close(t.waiting[last])
-		t.waiting = slices.Delete(t.waiting, last, last+1)
+	last := len(t.waiting) - 1
+	if last < 0 {
+		t.free++
+		return
 	}
+	close(t.waiting[last])
+	t.waiting = slices.Delete(t.waiting, last, last+1)
 }

@@ -21,8 +21,6 @@ type Requester struct {
 
 	mu      sync.Mutex
 	inboxes map[string]*Inbox // by the last token of the reply subject
-	// unexpected counts the answers to closed inboxes.
-	unexpected int
 }
 
 // NewRequester subscribes to the reply subjects that begin with prefix, which ends in a dot. An
@@ -38,14 +36,6 @@ func (r *Router) NewRequester(acc *account.Account, prefix string) (q *Requester
 
 // Close ends the subscription for answers.
 func (q *Requester) Close() { q.router.Unsubscribe(q.sub) }
-
-// TakeUnexpected returns how many answers have come too late since the last call.
-func (q *Requester) TakeUnexpected() (n int) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	n, q.unexpected = q.unexpected, 0
-	return n
-}
 
 // Request sends m and returns the first answer, or the cause of the end of ctx.
 func (q *Requester) Request(ctx context.Context, from Source, m *Msg) (*Msg, error) {
@@ -101,9 +91,6 @@ func (q *Requester) answered(_ *Sub, _ Source, m *Msg) {
 	token, _ := bytes.CutPrefix(m.Route(), []byte(q.prefix))
 	q.mu.Lock()
 	in := q.inboxes[string(token)]
-	if in == nil {
-		q.unexpected++
-	}
 	q.mu.Unlock()
 	if in != nil {
 		in.add(m)

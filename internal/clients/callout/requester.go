@@ -24,6 +24,10 @@ import (
 	"weir/internal/router"
 )
 
+// maxRequests is how many requests may be unanswered at a time. Further logins wait for their turn;
+// the server's connection limit bounds their number.
+const maxRequests = 4096
+
 // interestPoll is how often a login that finds no service looks for one again.
 const interestPoll = 100 * time.Millisecond
 
@@ -43,14 +47,18 @@ type Config struct {
 // Requester asks auth callout services who clients are. Each login waits on its own goroutine.
 // Answers arrive on the goroutines of other clients and links, which only hand them over.
 type Requester struct {
-	cfg Config
+	cfg   Config
+	slots chan struct{} // has an element for each request under way
 
-	mu    sync.Mutex
-	lines map[*account.Account]*line
+	mu      sync.Mutex
+	replies map[*account.Account]*router.Requester
 }
 
 func NewRequester(cfg Config) *Requester {
-	return &Requester{cfg: cfg, lines: make(map[*account.Account]*line)}
+	return &Requester{
+		cfg: cfg, slots: make(chan struct{}, maxRequests),
+		replies: make(map[*account.Account]*router.Requester),
+	}
 }
 
 // service identifies the auth callout service to ask.
@@ -68,22 +76,13 @@ func (r *Requester) ask(ctx context.Context, s service, c *account.Credentials) 
 	defer cancel(nil)
 	timer := r.cfg.Clock.AfterFunc(r.cfg.Timeout(), func() { cancel(errNoAnswer) })
 	defer timer.Stop()
-	// A later turn would leave the service too little time.
-	tooLate, turnTimer := base.Due(r.cfg.Clock, r.cfg.Timeout()/2)
-	defer turnTimer.Stop()
 
-	if err := r.awaitService(ctx, s.account); err != nil {
-		return nil, nil, err
+	select {
+	case r.slots <- struct{}{}:
+		defer func() { <-r.slots }()
+	case <-ctx.Done():
+		return nil, nil, context.Cause(ctx)
 	}
-	l, err := r.lineTo(s.account)
-	if err != nil {
-		return nil, nil, err
-	}
-	if !l.take(r.cfg.Clock.Elapsed(), tooLate) {
-		return nil, nil, busyError{}
-	}
-	began := r.cfg.Clock.Elapsed()
-	defer func() { l.done(ctx.Err() == nil, r.cfg.Clock.Elapsed()-began > r.cfg.Timeout()/4) }()
 	userKey, err := newUserKey()
 	if err != nil {
 		return nil, nil, err
@@ -93,24 +92,12 @@ func (r *Requester) ask(ctx context.Context, s service, c *account.Credentials) 
 	if err != nil {
 		return nil, nil, err
 	}
-	answer, err := l.replies.Request(ctx, router.Requesting, m)
-	if errors.Is(err, errNoAnswer) && l.isBehind() {
-		err = busyError{}
-	}
-	if err != nil {
+	if err := r.awaitService(ctx, s.account); err != nil {
 		return nil, nil, err
 	}
-	return q, answer.Payload, nil
+	answer, err := r.exchange(ctx, s.account, m)
+	return q, answer, err
 }
-
-// busyError ends a login that the service had no time for. The client may try again.
-type busyError struct{}
-
-func (busyError) Error() string {
-	return "more clients log in than the auth callout service can answer"
-}
-
-func (busyError) Unwrap() error { return account.ErrBusy }
 
 var (
 	errNoAnswer  = errors.New("the auth callout service did not answer in time")
@@ -174,18 +161,27 @@ func (r *Requester) awaitService(ctx context.Context, in *account.Account) error
 	return nil
 }
 
-// lineTo returns the line that all logins share in the account of a service.
-func (r *Requester) lineTo(in *account.Account) (*line, error) {
+// exchange publishes a request and waits for the first answer.
+func (r *Requester) exchange(ctx context.Context, in *account.Account, m *router.Msg) ([]byte, error) {
+	q, err := r.requesterIn(in)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := q.Request(ctx, router.Requesting, m)
+	if err != nil {
+		return nil, err
+	}
+	return answer.Payload, nil
+}
+
+// requesterIn returns the requester that all logins share in the account of a service.
+func (r *Requester) requesterIn(in *account.Account) (_ *router.Requester, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.lines[in] == nil {
-		replies, err := r.cfg.Router.NewRequester(in, repliesPrefix+base.ShortName(r.cfg.Keys.ID)+".")
-		if err != nil {
-			return nil, err
-		}
-		r.lines[in] = &line{replies: replies, turns: base.NewTurns(maxRequests), limit: maxRequests}
+	if r.replies[in] == nil {
+		r.replies[in], err = r.cfg.Router.NewRequester(in, repliesPrefix+base.ShortName(r.cfg.Keys.ID)+".")
 	}
-	return r.lines[in], nil
+	return r.replies[in], err
 }
 
 // decide asks a service who a client is. If the answer passes the general checks, judge turns it
@@ -238,8 +234,6 @@ func (r *Requester) refuse(ctx context.Context, service *account.Account, c *acc
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err() // the client is gone
-	case errors.Is(err, account.ErrBusy):
-		return err // the service has not refused the client
 	case errors.As(err, &reason):
 		r.cfg.Logger.Warnf("%s", printable(string(reason)))
 		err = account.ErrUnauthorized

@@ -174,7 +174,7 @@ func TestRequestsUnderWayAreBounded(t *testing.T) {
 		w := newWorld(t)
 		var requests atomic.Int32
 		w.serve(t, func(*jwt.AuthorizationRequestClaims) []byte { requests.Add(1); return nil })
-		must(w.configured.requester.lineTo(w.configured.accounts.Account("AUTH"))).turns.Add(1 - maxRequests)
+		w.configured.requester.slots = make(chan struct{}, 1)
 		done := make(chan struct{})
 		for range 3 {
 			go func() {

@@ -88,14 +88,10 @@ func (s *Session) decide(credentials *account.Credentials, p *Program) (*account
 
 // unauthorized logs a failed login and ends the connection.
 func (s *Session) unauthorized(user string, err error) error {
-	log := s.Logger().Errorf
-	if errors.Is(err, account.ErrBusy) && !s.server.failures.DueFor("", err, s.server.clock.Now()) {
-		log = s.Logger().Debugf // it hits a whole crowd, and says nothing about the credentials
-	}
 	if user != "" {
-		log("authentication error - User %q: %v", shortened(user), err)
+		s.Logger().Errorf("authentication error - User %q: %v", shortened(user), err)
 	} else {
-		log("authentication error: %v", err)
+		s.Logger().Errorf("authentication error: %v", err)
 	}
 	reason, text := ReasonAuthFailure, errAuthViolation
 	switch {
