@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
 )
 
 // While the cluster waits, its status does not ask to start servers that run.
