@@ -42,8 +42,7 @@ const (
 type task int
 
 const (
-	subscribing task = iota // SUBSCRIBE and UNSUBSCRIBE
-	closing
+	subscribing task = iota
 	opening
 )
 
@@ -111,7 +110,7 @@ func (a *admission) numWaiting() int {
 }
 
 func (a *admission) numWaitingLocked() int {
-	return len(a.waiting[subscribing]) + len(a.waiting[closing]) + len(a.waiting[opening])
+	return len(a.waiting[subscribing]) + len(a.waiting[opening])
 }
 
 // noteAnswer records how long a request to JetStream took.
@@ -160,8 +159,8 @@ var (
 // awaitTurn waits for a turn. The caller must call end, even after an error. The turn lasts until
 // then, and until the requests that the client has begun meanwhile are answered (see extendTurn).
 //
-// A connection that is being replaced needs no turn, because its successor has one and waits for
-// it.
+// The wait ends with errEnded if the server ends the connection, because a stop or the client's
+// next connection, which holds a turn, then waits for this one.
 func (c *client) awaitTurn(t task) (end func(), err error) {
 	a := &c.store.admission
 	w := &waiter{task: t, since: c.service.cfg.Clock.Elapsed(), result: make(chan error, 1)}
@@ -185,9 +184,9 @@ func (c *client) await(w *waiter) error {
 		case err := <-w.result:
 			timer.Stop()
 			return err
-		case <-c.superseded:
+		case <-c.refused:
 			timer.Stop()
-			reason = errRivals
+			reason = errEnded
 		case <-due:
 			reason = c.checkWait(w)
 		}
@@ -220,13 +219,6 @@ func (c *client) checkWait(w *waiter) error {
 	return nil
 }
 
-// takeTurn is awaitTurn for a client that was accepted. Such a client continues even without a
-// turn.
-func (c *client) takeTurn(t task) (end func()) {
-	end, _ = c.awaitTurn(t)
-	return end
-}
-
 // extendTurn makes the client's turn, if it has one, last until done is called. Any goroutine may
 // call it.
 func (c *client) extendTurn() (done func(error)) {
@@ -236,12 +228,4 @@ func (c *client) extendTurn() (done func(error)) {
 	}
 	turn.add()
 	return turn.done
-}
-
-// supersedeLocked tells a connection that the client's next connection waits for its end. The
-// caller holds Service.mu.
-func (c *client) supersedeLocked() {
-	if !base.IsClosed(c.superseded) {
-		close(c.superseded)
-	}
 }

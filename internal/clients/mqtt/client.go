@@ -41,9 +41,10 @@ type client struct {
 	whenGone []func()
 	// moved means that the client has since connected to another server. Service.mu guards it.
 	moved bool
-	// superseded is closed when the client's next connection waits for the end of this one.
-	superseded chan struct{}
-	turn       atomic.Pointer[steps] // the client's latest turn; see awaitTurn
+	// refused is closed by refuse, through noteRefused. It ends the wait for a turn.
+	refused     chan struct{}
+	noteRefused func()
+	turn        atomic.Pointer[steps] // the client's latest turn; see awaitTurn
 	// wasQueued means that the client had to wait for a turn, so later CONNECTs may have passed it.
 	wasQueued bool
 
@@ -97,7 +98,8 @@ var (
 
 func (s *Service) newClient(session *conn.Session) conn.Protocol {
 	c := &client{Session: session, service: s, subs: make(map[string]*subscription), gone: make(chan struct{}), asking: turns{most: maxAskedByClient}}
-	c.superseded = make(chan struct{})
+	c.refused = make(chan struct{})
+	c.noteRefused = sync.OnceFunc(func() { close(c.refused) })
 	c.answers.client, c.out.client, c.out.open = c, c, make(map[uint16]*delivery)
 	c.framer.MaxSize = session.PreAuthPayload()
 	return c
@@ -128,6 +130,7 @@ var errEnded = errors.New("connection ended")
 func (c *client) refuse(code packet.Code, reason conn.Reason) error {
 	c.ending.CompareAndSwap(0, uint32(code))
 	c.End(reason, "")
+	c.noteRefused()
 	return errEnded
 }
 
@@ -161,10 +164,8 @@ func (c *client) handlePacket(first byte, body []byte) error {
 	case packet.PUBACK, packet.PUBREC, packet.PUBCOMP:
 		return c.out.acknowledged(first, body)
 	case packet.SUBSCRIBE:
-		defer c.takeTurn(subscribing)()
 		return c.subscribe(first, body)
 	case packet.UNSUBSCRIBE:
-		defer c.takeTurn(subscribing)()
 		return c.unsubscribe(first, body)
 	case packet.PINGREQ:
 		if err := packet.ReadPing(first, body); err != nil {

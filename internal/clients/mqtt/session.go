@@ -215,7 +215,6 @@ func filterOf(key string) topic.Filter {
 // record has to be stored.
 func (c *client) closeSession(goingDown, changed bool) {
 	if !c.kept || c.expiry == 0 { // DISCONNECT may have set the expiry to 0
-		defer c.takeTurn(closing)()
 		c.endSession()
 		return
 	}
@@ -227,7 +226,6 @@ func (c *client) closeSession(goingDown, changed bool) {
 	if !changed && headers == nil && (goingDown || len(c.record.Cons) == 0 && !c.owns) {
 		return // all servers will know that this server is gone, or nothing depends on the owner
 	}
-	defer c.takeTurn(closing)()
 	c.record.Owner = ""
 	if !goingDown {
 		c.dropIdleFeeds()

@@ -1,6 +1,7 @@
 package mqtt
 
 import (
+	"slices"
 	"strings"
 	"sync/atomic"
 
@@ -90,6 +91,13 @@ func (c *client) subscribe(first byte, body []byte) error {
 	if err != nil {
 		return err
 	}
+	if c.kept || slices.ContainsFunc(p.Filters, c.needsConsumer) {
+		endTurn, err := c.awaitTurn(subscribing)
+		defer endTurn()
+		if err == errEnded { // after other errors, the client continues without a turn
+			return err
+		}
+	}
 	c.overtaken.begin()
 	defer c.overtaken.end()
 	id, _ := p.Properties.Number(packet.SubscriptionIdentifier)
@@ -131,6 +139,12 @@ func (c *client) subscribe(first byte, body []byte) error {
 		}
 	}
 	return c.sendRetained(wishes)
+}
+
+// needsConsumer reports whether a subscription to f would create a consumer.
+func (c *client) needsConsumer(f packet.Filter) bool {
+	filter, err := topic.ParseFilter(f.Topic)
+	return err == nil && f.QoS > 0 && c.record.Cons[keyOf(filter.Subject, filter.Group)] == nil
 }
 
 // storeFailed ends a connection whose session cannot be stored, or now belongs to another

@@ -139,9 +139,6 @@ func (s *Service) register(c *client) (old *client, wait time.Duration, err erro
 	s.latest = max(s.latest+1, base.UnixNano(s.stamp()))
 	c.since = s.latest
 	old = s.clients[key]
-	if old != nil {
-		old.supersedeLocked()
-	}
 	s.clients[key] = c
 	s.cancelWillLocked(key)
 	return old, 0, nil
@@ -199,7 +196,6 @@ func (s *Service) entered(st *store, a *arrival, gone func()) bool {
 	if c != nil && !isNewer {
 		c.whenGone = append(c.whenGone, gone)
 		c.moved = true
-		c.supersedeLocked()
 	}
 	s.mu.Unlock()
 	switch {

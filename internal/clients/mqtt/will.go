@@ -22,10 +22,8 @@ func (c *client) willMessage(w *packet.Will) *message {
 // publishWill publishes a will without a delay, if the client may publish there now. The channel is
 // closed when the will is stored as well.
 func (c *client) publishWill() (stored <-chan struct{}) {
-	done, answered := make(chan struct{}), c.extendTurn()
+	done := make(chan struct{})
 	c.distribute(c.willMessage(c.will), func(err error) {
-		defer answered(nil)
-		c.store.noteOutcome(err)
 		if err != nil {
 			c.fleetLog().Warnf("Will on %q: %v", c.will.Topic, err)
 		}
@@ -38,19 +36,11 @@ func (c *client) publishWill() (stored <-chan struct{}) {
 // and otherwise publishes it now or schedules it.
 func (c *client) endWill(goingDown bool) {
 	w := c.delayed
-	if c.will == nil {
-		if w != nil {
-			c.store.dropWill(w)
-		}
-		return
-	}
-	mayBeBack := w == nil && !goingDown
-	isBack := mayBeBack && c.isBack() // without a turn, because it may wait for other servers
-	if !isBack {
-		defer c.takeTurn(closing)()
-	}
 	switch {
-	case isBack || mayBeBack && c.hasOtherOwner():
+	case c.will == nil && w != nil:
+		c.store.dropWill(w)
+	case c.will == nil:
+	case w == nil && !goingDown && (c.isBack() || c.hasOtherOwner()):
 		c.fleetLog().Noticef("The client is back on another server, so its will is not published")
 	case w == nil:
 		stored := c.publishWill()

@@ -137,15 +137,42 @@ func TestFleetGetsIn(t *testing.T) {
 	}
 }
 
-// The wills of a fleet are stored when all its connections end at once. A server that stops accepts
-// no more connections meanwhile.
+// farLine makes each answer of JetStream so slow that the number of turns does not grow.
+var farLine = virtual.Line{Delay: 300 * time.Millisecond}
+
+// loginCrowd connects n devices with clean sessions and retained wills, one after the other.
+func loginCrowd(t *testing.T, addr net.Addr, n int) (crowd []*mqtttest.Client) {
+	for i := range n {
+		will := &packet.Will{Topic: fmt.Sprint("state/", i), Payload: []byte("offline"), QoS: 1, Retain: true}
+		crowd = append(crowd, mqtttest.Login(t, addr, mqtttest.Connect{ID: fmt.Sprint("device", i), Clean: true, Will: will}))
+	}
+	return crowd
+}
+
+// subscribeCrowd makes each device ask for a consumer. It returns when the server has read that.
+func subscribeCrowd(crowd []*mqtttest.Client) {
+	for i, c := range crowd {
+		c.Subscribe(1, fmt.Sprint("1cmd/", i))
+		time.Sleep(time.Microsecond)
+	}
+	time.Sleep(time.Millisecond)
+}
+
+// When all connections of a fleet end at once, neither the wills nor a stop wait for one device
+// after the other. A server that stops accepts no more connections meanwhile.
 func TestFleetLeaves(t *testing.T) {
 	for _, how := range []string{"cut off", "stop"} {
 		virtualtest.Case(t, how, func(t *testing.T) {
-			const n = 300
+			const n = 200
 			e := startEdge(t, virtual.Line{})
-			fleet := startFleet(t, e.addr(), n, time.Hour)()
-			virtualtest.Network(t).SetLine("n1", "n2", slowLine)
+			fleet := loginCrowd(t, e.addr(), n)
+			subscribeCrowd(fleet)
+			for _, c := range fleet {
+				c.Want("SUBACK 1 [1]")
+			}
+			watcher := mqtttest.Login(t, e.addr(), clean).Subscribe(1, "0state/+").Want("SUBACK 1 [0]")
+			virtualtest.Network(t).SetLine("n1", "n2", farLine)
+			began := time.Now()
 			if how == "stop" {
 				addr := e.addr()
 				var stopping sync.WaitGroup
@@ -155,11 +182,21 @@ func TestFleetLeaves(t *testing.T) {
 					t.Error("the server accepts connections while it stops")
 				}
 				stopping.Wait()
-				e.Start(1)
 			} else {
 				for _, c := range fleet {
 					c.Close()
 				}
+				for range n {
+					if got := watcher.Next(); !strings.Contains(got, "offline") {
+						t.Fatalf("got %s, want a will", got)
+					}
+				}
+			}
+			if took := time.Since(began); took > 6*farLine.Delay {
+				t.Errorf("it took %v, which is more than three round trips", took)
+			}
+			if how == "stop" {
+				e.Start(1)
 			}
 			time.Sleep(time.Minute)
 			virtualtest.Network(t).SetLine("n1", "n2", virtual.Line{})
@@ -169,6 +206,87 @@ func TestFleetLeaves(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A fleet that is too large for its JetStream is cut off. Its wills are stored, however late.
+func TestFleetLeavesSlowJetStream(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		const n = 300
+		e := startEdge(t, virtual.Line{})
+		fleet := startFleet(t, e.addr(), n, time.Hour)()
+		virtualtest.Network(t).SetLine("n1", "n2", slowLine)
+		for _, c := range fleet {
+			c.Close()
+		}
+		time.Sleep(time.Minute)
+		virtualtest.Network(t).SetLine("n1", "n2", virtual.Line{})
+		wantStates(t, e.addr(), n, "offline")
+	})
+}
+
+// A client whose packets store nothing does not wait for the turns of others.
+func TestFleetDelaysNoPlainSubscription(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		e := startEdge(t, virtual.Line{})
+		crowd := loginCrowd(t, e.addr(), 100)
+		resident := mqtttest.Login(t, e.addr(), clean)
+		virtualtest.Network(t).SetLine("n1", "n2", farLine)
+		measure := func() time.Duration {
+			began := time.Now()
+			resident.Subscribe(1, "0news").Want("SUBACK 1 [0]").Unsubscribe(2, "news").Ping().Next()
+			resident.Want("PINGRESP")
+			return time.Since(began)
+		}
+		alone := measure()
+		subscribeCrowd(crowd)
+		if took := measure(); took > alone+farLine.Delay {
+			t.Errorf("the client waited for %v, and for %v without the fleet", took, alone)
+		}
+	})
+}
+
+// A server that stops refuses the waiting clients at once, so that they try another server.
+func TestFleetWaitsForNoStoppingServer(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		e := startEdge(t, virtual.Line{})
+		virtualtest.Network(t).SetCut("n1", "n2", true)
+		for i := range 50 {
+			connectDevice(t, e.addr(), i)
+		}
+		time.Sleep(100 * time.Millisecond)
+		waiting := connectDevice(t, e.addr(), 50)
+		time.Sleep(100 * time.Millisecond)
+		var stopping sync.WaitGroup
+		stopping.Go(e.Servers[1].Shutdown)
+		defer stopping.Wait()
+		if got := waiting.NextWithin(time.Second); !strings.HasPrefix(got, "CONNACK 3") {
+			t.Errorf("got %s, want a refusal", got)
+		}
+	})
+}
+
+// A device moves to another server while its SUBSCRIBE waits for a turn. The old connection ends
+// without that turn, so that its will comes before the device is back.
+func TestQueuedSubscribeDelaysNoTakeover(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		const n = 130
+		c := startCluster(t)
+		crowd := loginCrowd(t, c.Servers[0].MQTTAddr(), n+1)
+		watcher := mqtttest.Login(t, c.Servers[0].MQTTAddr(), clean).Subscribe(1, "0state/+").Want("SUBACK 1 [0]")
+		mqtttest.Login(t, c.Servers[1].MQTTAddr(), named(clean, "first")).Disconnect()
+		for _, pair := range [][2]string{{"n1", "n2"}, {"n1", "n3"}, {"n2", "n3"}} {
+			virtualtest.Network(t).SetLine(pair[0], pair[1], virtual.Line{Delay: 50 * time.Millisecond})
+		}
+		subscribeCrowd(crowd)
+		moved := connectDevice(t, c.Servers[1].MQTTAddr(), n)
+		if got := watcher.Next(); !strings.Contains(got, "offline") {
+			t.Fatalf("got %s, want the will", got)
+		}
+		if got := crowd[n-1].NextWithin(time.Millisecond); got != mqtttest.Nothing {
+			t.Errorf("the will came after the device ahead in the queue got %s", got)
+		}
+		moved.Want("CONNACK 0")
+	})
 }
 
 // The distance of JetStream does not make a fleet queue: the number of turns grows.
@@ -203,9 +321,8 @@ func TestFleetWithoutJetStream(t *testing.T) {
 		}
 		refused := time.Now()
 		e.Stop(1)
-		// The first wills time out, and then all others together. Closing the silent link takes a
-		// second.
-		if refusal, stop := refused.Sub(began), time.Since(refused); refusal > apiTimeout+time.Second || stop > 2*apiTimeout+2*time.Second {
+		// All wills time out together. Closing the silent link takes a second.
+		if refusal, stop := refused.Sub(began), time.Since(refused); refusal > apiTimeout+time.Second || stop > apiTimeout+2*time.Second {
 			t.Errorf("the refusals took %v, and the stop %v", refusal, stop)
 		}
 		if e.Logged("[ERR]")+e.Logged("[WRN]") > 30 || e.Logged(fmt.Sprint(n-5, " more lines like this one were left out: Unable to open")) != 1 {
