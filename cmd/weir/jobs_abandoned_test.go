@@ -159,6 +159,25 @@ func TestJobsThatOnlyACopyGets(t *testing.T) {
 			s.publish(s.name, 1)
 			s.take(s.filter("*"), 1, jetstream.Msg.Ack)
 		}, 0, ""},
+		{"TWO_COPIES", func(s scene) {
+			s.source("FIRST", s.name+".audit")
+			s.send(5)
+			s.take(s.filter("0"), 3, jetstream.Msg.Ack)
+			s.filter("0", "1")
+			s.archive("")
+			s.source("THIRD", "")
+		}, 2, "will not deliver 2 messages"},
+		{"SKIPPED_WHILE_BEHIND", skipsWhileCopyIsBehind, 2, "will not deliver 2 messages"},
+		{"COPY_DELETED", func(s scene) {
+			skipsWhileCopyIsBehind(s)
+			s.check(s.js.DeleteStream(s.t.Context(), s.name+"_COPY"))
+		}, 2, "will not deliver 2 messages"},
+		{"FORWARDED_AFTER_CHANGES", func(s scene) {
+			s.filter("0")
+			s.check(s.js.DeleteConsumer(s.t.Context(), s.name, "c"))
+			s.archive(s.name + ".1")
+			s.publish(s.name, 1)
+		}, 0, ""},
 		{"DONE_BEFORE_COPIED", func(s scene) {
 			s.send(1)
 			c := s.filter("0")
@@ -193,6 +212,25 @@ func TestJobsThatOnlyACopyGets(t *testing.T) {
 			}
 		}
 	})
+}
+
+// skipsWhileCopyIsBehind plays a worker that finishes three jobs and skips two, before a mirror has
+// any of them.
+func skipsWhileCopyIsBehind(s scene) {
+	c := s.filter("0")
+	s.archive("")
+	time.Sleep(5 * time.Second)
+	s.pauseCopy(20 * time.Second)
+	s.send(5)
+	s.take(c, 3, func(m jetstream.Msg) error { return m.DoubleAck(s.t.Context()) })
+	s.filter("*")
+}
+
+// source creates a stream that copies the scene's stream, and waits until it reads it.
+func (s scene) source(name, filter string) {
+	_, err := s.js.CreateStream(s.t.Context(), streamConfig{Name: s.name + "_" + name, Sources: []*jetstream.StreamSource{{Name: s.name, FilterSubject: filter}}})
+	s.check(err)
+	time.Sleep(100 * time.Millisecond)
 }
 
 // pauseCopy keeps the mirror of the scene's stream from reading it for some time.
@@ -237,6 +275,27 @@ func TestAbandonedJobHidesNoMissingConsumer(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		if list := s.problems(0)["JOBS"]; !slices.ContainsFunc(list, func(p problems.Problem) bool { return p.Kind == problems.NoConsumer }) {
 			t.Errorf("the status has only %+v", list)
+		}
+	})
+}
+
+// The jobs that were finished before the upgrade have no mark, and still leave once they are copied.
+func TestJobsThatWaitForACopyDuringTheUpgrade(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		o := startUpgrading(t, "false")
+		o.restartAs(2, 0)
+		s := &shop{t: t, cluster: o.Cluster, js: o.JS}
+		jobs := s.scene("JOBS", streamConfig{Retention: jetstream.WorkQueuePolicy})
+		c := jobs.filter("*")
+		jobs.archive("")
+		time.Sleep(5 * time.Second)
+		jobs.pauseCopy(20 * time.Second)
+		jobs.send(2)
+		jobs.take(c, 2, jetstream.Msg.Ack)
+		o.want("upgrade finish", 0, "The upgrade is finished")
+		time.Sleep(40 * time.Second)
+		if n := s.stored("JOBS"); n != 0 {
+			t.Errorf("the queue has %d messages", n)
 		}
 	})
 }

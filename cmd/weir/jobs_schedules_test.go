@@ -56,9 +56,23 @@ func TestRetentionKeepsSchedules(t *testing.T) {
 		jobs      uint64 // that the schedules add within 100 seconds
 	}{
 		{"MIRROR", queue, func(s scene) { s.archive("") }, 3},
-		{"SOURCE", queue, func(s scene) {
-			_, err := s.js.CreateStream(s.t.Context(), streamConfig{Name: "SOURCE_COPY", Sources: []*jetstream.StreamSource{{Name: s.name}}})
+		{"SOURCE", queue, func(s scene) { s.source("COPY", "") }, 3},
+		{"LATER_CONSUMER", interest, func(s scene) {
+			_, err := s.js.CreateConsumer(s.t.Context(), s.name, consumerConfig{Durable: "later", DeliverPolicy: jetstream.DeliverNewPolicy})
 			s.check(err)
+			s.archive("")
+		}, 3},
+		{"STARTS_AHEAD", interest, func(s scene) {
+			_, err := s.js.CreateConsumer(s.t.Context(), s.name, consumerConfig{Durable: "ahead", DeliverPolicy: jetstream.DeliverByStartSequencePolicy, OptStartSeq: 100})
+			s.check(err)
+			s.plan()
+			s.archive("")
+		}, 3},
+		{"PASSED", interest, func(s scene) {
+			s.send(1)
+			s.take(s.filter("0"), 1, func(m jetstream.Msg) error { return m.DoubleAck(s.t.Context()) })
+			s.filter("*")
+			s.archive("")
 		}, 3},
 		{"INTEREST", interest, func(scene) {}, 3},
 		{"INTEREST_MIRROR", interest, func(s scene) { s.archive("") }, 3},
@@ -140,6 +154,11 @@ func TestSchedulesAreAtRiskUntilTheUpgradeIsFinished(t *testing.T) {
 		s.wantProblem("INTEREST", "warning .* With interest retention")
 		s.wantNoProblem("JOBS")
 		s.wantNoProblem("PLAIN")
+		scene{s, "ALL"}.plan()
+		time.Sleep(10 * time.Second)
+		if n := s.stored("ALL"); n != 0 {
+			t.Errorf("the queue keeps %d schedules, which a replica of the last release deletes", n)
+		}
 
 		o.want("upgrade finish", 0, "The upgrade is finished")
 		time.Sleep(time.Second)
@@ -147,7 +166,7 @@ func TestSchedulesAreAtRiskUntilTheUpgradeIsFinished(t *testing.T) {
 		s.wantNoProblem("INTEREST")
 		scene{s, "ALL"}.plan()
 		time.Sleep(10 * time.Second)
-		if queue, mirror := s.stored("ALL"), s.stored("ALL_COPY"); queue != 2 || mirror != 2 {
+		if queue, mirror := s.stored("ALL"), s.stored("ALL_COPY"); queue != 2 || mirror != 4 {
 			t.Errorf("the queue has %d schedules, and its mirror %d", queue, mirror)
 		}
 	})

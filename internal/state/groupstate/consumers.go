@@ -98,7 +98,6 @@ func (a *applier) checkConsumer(asked api.ConsumerConfig, l consumer.Limits, ped
 func (a *applier) add(c *consumer.Consumer, runner base.ReplicaID) {
 	c.GivenBefore = a.store.State().LastSeq
 	c.SetRunner(runner)
-	a.noteReader(c)
 	a.link(c)
 	a.noteReturn(c)
 	a.touch(c)
@@ -124,7 +123,7 @@ func (a *applier) consumerUpdate(cmd *ConsumerCreate, old *consumer.Consumer, cf
 		return a.reply(Reply{Err: refused})
 	}
 	a.reply(Reply{Consumer: old})
-	if a.IsCopied() && !slices.Equal(old.Config.Filters(), cfg.Filters()) {
+	if !slices.Equal(old.Config.Filters(), cfg.Filters()) {
 		a.noteWorkerLeaves(old, cmd.Time)
 	}
 	sentLetters, before, newEpoch := old.SendsLetters(), old.Options, old.NeedsNewEpoch(&cfg, options)

@@ -105,7 +105,7 @@ func (m *Machine) finished(literal string, seq uint64) bool {
 		}
 		worked = worked || counts(c.Config) && seq > c.Refiltered
 	}
-	if seq <= m.copies.olderUpTo {
+	if m.marksDone(seq) {
 		worked = m.isDone(seq)
 	}
 	return worked && !m.keepsSchedule(seq)
@@ -207,6 +207,7 @@ func (m *Machine) CopyFor(c *consumer.Consumer, seq uint64) (found msg.Message, 
 // purged is called when all messages below first were removed.
 func (m *Machine) purged(first uint64) {
 	m.out.Trimmed = true
+	m.forgetDoneBelow(first)
 	var moved []*consumer.Consumer
 	for _, c := range m.byID {
 		for _, seq := range c.LostByPurge(first) {

@@ -43,6 +43,9 @@ func (m *Machine) raiseLevel(to int) {
 	if to <= m.level {
 		return
 	}
+	if m.level < JobsStayLevel && to >= JobsStayLevel {
+		m.beginMarks()
+	}
 	m.setLevel(to)
 	m.store.Set(keyLevel, binary.AppendUvarint(nil, uint64(to)))
 }

@@ -147,7 +147,7 @@ func (m *Machine) Hash() uint64 {
 	if u := &m.unclaimed; u.Dropped.N > 0 || u.Missing != "" {
 		h.Write(u.encode())
 	}
-	if m.copies != (queueCopies{}) {
+	if m.level >= JobsStayLevel {
 		h.Write(m.copies.encode())
 	}
 	if m.level > 0 {

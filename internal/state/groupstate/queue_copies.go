@@ -1,12 +1,14 @@
 package groupstate
 
 import (
+	"bytes"
 	"encoding/binary"
 	"slices"
 	"time"
 
 	"weir/internal/base"
 	"weir/internal/protocol/api"
+	"weir/internal/protocol/subject"
 	"weir/internal/state/consumer"
 	"weir/internal/state/msg"
 	"weir/internal/state/stream"
@@ -16,14 +18,19 @@ import (
 // JobsStayLevel on. A message leaves the queue when a copy has it and no consumer needs it. That
 // has two flaws if the copy is an archive:
 //
-//   - A consumer does not need the jobs that it has skipped. A queue without copies holds no
-//     finished jobs. So each message that is older than the first copy stays, unless a worker
-//     finishes it. If that happens before the copy's ack, the message gets a mark under keyDone.
+//   - A consumer needs neither the jobs that it has finished nor those that it has skipped. So a
+//     job that is finished before it is copied gets a mark under keyDone. Only such a job leaves.
 //   - A job may have no worker. It leaves all the same, because a queue may exist only to be
-//     copied. It is counted if the copy shares subjects with workers, or has lately done so.
+//     copied. It is counted if the copy shares subjects with a worker, or has lately done so.
 type queueCopies struct {
-	olderUpTo  uint64 // the stream's last sequence when it got its first copy
-	sharedAt   int64  // when a worker last gave up subjects, in Unix nanoseconds; see noteWorkerLeaves
+	// unmarkedUpTo is the last message that may have been finished before there were marks.
+	unmarkedUpTo uint64
+	// lastMarked is the highest sequence that has had a mark. It spares a queue without copies the
+	// search for marks.
+	lastMarked uint64
+	// left is the last filter that a worker has given up, at leftAt (Unix nanoseconds).
+	left       []string
+	leftAt     int64
 	onlyCopied consumer.Tally
 	dirty      bool
 }
@@ -31,7 +38,7 @@ type queueCopies struct {
 // No key of a stream or of a consumer begins with these bytes.
 const (
 	keyCopies = 'C' // → queueCopies
-	keyDone   = 'D' // + sequence (8 bytes) → nothing; a purge of all messages leaves these behind
+	keyDone   = 'D' // + sequence (8 bytes) → nothing
 )
 
 // workerReturnTime is how long a worker is expected back. It is then taken to be gone on purpose.
@@ -44,52 +51,42 @@ func (m *Machine) guardsJobs() bool {
 	return m.level >= JobsStayLevel && m.stream.Config().Retention == api.WorkQueueRetention
 }
 
-// noteReader is called before a new consumer is linked.
-func (m *Machine) noteReader(c *consumer.Consumer) {
-	switch q := &m.copies; {
-	case !m.guardsJobs() || m.IsCopied():
-	case counts(c.Config) && q.sharedAt != 0:
-		q.sharedAt, q.dirty = 0, true
-	case !counts(c.Config) && m.release == nil: // a release has the finished jobs of an earlier copy
-		q.olderUpTo, q.dirty = m.store.State().LastSeq, true
-	}
-}
-
 // noteWorkerLeaves is called before a consumer is deleted or gets other filters, at now (Unix
-// nanoseconds). Its jobs may then go to a present or a future copy alone.
+// nanoseconds).
 func (m *Machine) noteWorkerLeaves(c *consumer.Consumer, now int64) {
-	if m.guardsJobs() && acknowledges(c) && (!m.IsCopied() || m.sharesSubjects(c)) {
-		m.copies.sharedAt, m.copies.dirty = now, true
+	if q := &m.copies; m.guardsJobs() && acknowledges(c) {
+		q.left, q.leftAt, q.dirty = filterPatterns(c), now, true
 	}
 }
 
-// sharesSubjects reports whether the filter of a worker overlaps that of a copy, or the reverse.
-func (m *Machine) sharesSubjects(c *consumer.Consumer) (shares bool) {
-	return slices.ContainsFunc(filterPatterns(c), func(pattern string) bool {
-		m.index.Overlapping(pattern, func(_, _ string, other *consumer.Consumer) bool {
-			shares = acknowledges(other) != acknowledges(c)
-			return !shares
-		})
-		return shares
+func (m *Machine) expectsWorker() bool {
+	return m.copies.left != nil && m.time < base.After(m.copies.leftAt, workerReturnTime)
+}
+
+// isForWorkers reports whether a pattern overlaps the filter of a worker, or the one that a worker
+// has lately given up.
+func (m *Machine) isForWorkers(pattern string) (is bool) {
+	m.index.Overlapping(pattern, func(_, _ string, c *consumer.Consumer) bool {
+		is = acknowledges(c)
+		return !is
 	})
+	return is || m.expectsWorker() && slices.ContainsFunc(m.copies.left, func(left string) bool { return subject.Overlap(left, pattern) })
 }
 
 // leavesToCopy reports whether a message may leave a work queue, after the consumer c of a mirror
 // or source has finished it as the last one.
 func (m *Machine) leavesToCopy(c *consumer.Consumer, seq uint64) bool {
-	q := &m.copies
-	hasShared := q.sharedAt != 0 && m.time < base.After(q.sharedAt, workerReturnTime)
-	if !m.guardsJobs() || m.counted == 0 && !hasShared || m.isDone(seq) {
+	if !m.guardsJobs() || m.counted == 0 && !m.expectsWorker() || m.isDone(seq) {
 		return true
 	}
 	info, ok := m.store.Info(seq)
 	switch {
 	case !ok:
 	case m.workerOf(info.Subject) != nil:
-		return seq > q.olderUpTo
-	case (hasShared || m.sharesSubjects(c)) && !m.onlyEndsSchedule(seq):
-		q.onlyCopied.Add(consumer.Tally{N: 1, Seq: seq, Time: m.time})
-		q.dirty = true
+		return !m.marksDone(seq)
+	case slices.ContainsFunc(filterPatterns(c), m.isForWorkers) && !m.onlyEndsSchedule(seq):
+		m.copies.onlyCopied.Add(consumer.Tally{N: 1, Seq: seq, Time: m.time})
+		m.copies.dirty = true
 	}
 	return true
 }
@@ -101,15 +98,27 @@ func (m *Machine) onlyEndsSchedule(seq uint64) bool {
 
 func doneKey(seq uint64) []byte { return binary.BigEndian.AppendUint64([]byte{keyDone}, seq) }
 
+// beginMarks is called when the log reaches JobsStayLevel, also after a restore. A queue holds
+// finished jobs only for its copies.
+func (m *Machine) beginMarks() {
+	if m.IsCopied() || m.release != nil {
+		m.copies.unmarkedUpTo, m.copies.dirty = m.store.State().LastSeq, true
+	}
+}
+
+// marksDone reports whether a stored message has a mark if a worker has finished it.
+func (m *Machine) marksDone(seq uint64) bool { return m.guardsJobs() && seq > m.copies.unmarkedUpTo }
+
 // noteDone is called when a consumer has finished a message that another one still needs.
 func (m *Machine) noteDone(c *consumer.Consumer, seq uint64) {
-	if seq <= m.copies.olderUpTo && counts(c.Config) && m.store.Has(seq) {
+	if m.marksDone(seq) && counts(c.Config) && m.store.Has(seq) {
 		m.store.Set(doneKey(seq), nil)
+		m.copies.lastMarked, m.copies.dirty = max(m.copies.lastMarked, seq), true
 	}
 }
 
 func (m *Machine) isDone(seq uint64) (is bool) {
-	if seq <= m.copies.olderUpTo {
+	if seq <= m.copies.lastMarked {
 		_, is = m.store.Get(doneKey(seq))
 	}
 	return is
@@ -121,8 +130,31 @@ func (m *Machine) forgetDone(seq uint64) {
 	}
 }
 
+func (m *Machine) forgetDoneBelow(first uint64) {
+	if m.copies.lastMarked == 0 {
+		return
+	}
+	var gone [][]byte
+	end := doneKey(first)
+	m.store.Fail(m.store.ScanKeys([]byte{keyDone}, func(key, _ []byte) bool {
+		isBelow := bytes.Compare(key, end) < 0
+		if isBelow {
+			gone = append(gone, bytes.Clone(key))
+		}
+		return isBelow
+	}))
+	for _, key := range gone {
+		m.store.Unset(key)
+	}
+}
+
 func (q *queueCopies) encode() []byte {
-	return q.onlyCopied.Append(binary.AppendVarint(binary.AppendUvarint(nil, q.olderUpTo), q.sharedAt))
+	value := binary.AppendUvarint(binary.AppendUvarint(nil, q.unmarkedUpTo), q.lastMarked)
+	value = q.onlyCopied.Append(binary.AppendVarint(value, q.leftAt))
+	for _, pattern := range q.left {
+		value = base.AppendBlock(value, pattern)
+	}
+	return value
 }
 
 func (m *Machine) flushCopies() {
@@ -138,7 +170,10 @@ func (m *Machine) loadCopies() error {
 		return nil
 	}
 	r := base.Decoder{Rest: value}
-	m.copies = queueCopies{olderUpTo: r.Uvarint(), sharedAt: r.Varint(), onlyCopied: consumer.DecodeTally(&r)}
+	m.copies = queueCopies{unmarkedUpTo: r.Uvarint(), lastMarked: r.Uvarint(), leftAt: r.Varint(), onlyCopied: consumer.DecodeTally(&r)}
+	for len(r.Rest) > 0 && !r.Bad {
+		m.copies.left = append(m.copies.left, string(r.Block()))
+	}
 	if !r.Done() {
 		return base.Corruptf("state of the queue's copies does not decode")
 	}
