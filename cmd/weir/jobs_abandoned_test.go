@@ -279,7 +279,7 @@ func TestAbandonedJobHidesNoMissingConsumer(t *testing.T) {
 	})
 }
 
-// The jobs that were finished before the upgrade have no mark, and still leave once they are copied.
+// Jobs that were finished before the upgrade have no mark, and still leave once they are copied.
 func TestJobsThatWaitForACopyDuringTheUpgrade(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		o := startUpgrading(t, "false")

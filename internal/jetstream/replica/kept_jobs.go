@@ -8,9 +8,8 @@ import (
 // keepJobs raises the log to groupstate.JobsStayLevel ahead of the next command, if that level
 // matters to the stream and the upgrade is finished.
 func (s *Stream) keepJobs(a *meta.Assignment) error {
-	matters := a.Config.AllowMsgSchedules || groupstate.NeedsConsumers(a.Config)
-	if !matters || s.level.Load() >= groupstate.JobsStayLevel || s.env.mayStore(groupstate.JobsStayLevel) != nil {
+	if !a.Config.AllowMsgSchedules && !groupstate.NeedsConsumers(a.Config) {
 		return nil
 	}
-	return s.propose(&groupstate.Raise{Level: groupstate.JobsStayLevel})
+	return s.raiseIfAllowed(groupstate.JobsStayLevel)
 }

@@ -54,7 +54,8 @@ func (m *Machine) guardsJobs() bool {
 // noteWorkerLeaves is called before a consumer is deleted or gets other filters, at now (Unix
 // nanoseconds).
 func (m *Machine) noteWorkerLeaves(c *consumer.Consumer, now int64) {
-	if q := &m.copies; m.guardsJobs() && acknowledges(c) {
+	q := &m.copies
+	if m.guardsJobs() && acknowledges(c) {
 		q.left, q.leftAt, q.dirty = filterPatterns(c), now, true
 	}
 }
