@@ -20,16 +20,19 @@ import (
 //  1. It halts the consumers of the cluster that deliver to this node. Each node answers when its
 //     runners have ended their turns, so the answer follows the last delivery on the link.
 //  2. It withdraws the clients' interest. Their consumers then wait for them, halted or not.
-//  3. It waits for a round trip on the links to servers that know no halt: leaf nodes, gateways and
-//     older releases. These have then seen the withdrawal, and their deliveries have arrived. They
+//  3. If the cluster has servers of an older release, which know no halt, it waits for a round trip
+//     in the cluster. These have then seen the withdrawal, and their deliveries have arrived. They
 //     may still drop those of that moment.
 //  4. It writes what is queued, and reads the clients' last acks until they close their side.
+//
+// Between steps 2 and 4 the clients miss the core messages of other servers, and do not reconnect
+// yet. So nothing waits for leaf nodes and gateways, which may be far away. A consumer behind such
+// a link loses the deliveries that are under way.
 
 const (
 	// haltTime bounds step 1 on near lines.
 	haltTime = time.Second
-	// withdrawTime bounds step 3. It is short, because the clients miss the core messages of other
-	// servers meanwhile.
+	// withdrawTime bounds step 3.
 	withdrawTime = 250 * time.Millisecond
 )
 
@@ -133,16 +136,11 @@ func (s *Server) handleHalt(from base.NodeID, _ byte, frame []byte) {
 
 // awaitWithdrawal is step 3.
 func (s *Server) awaitWithdrawal() {
-	pongs := slices.Concat(s.leaves.Ping(), s.gateways.Ping())
 	if slices.ContainsFunc(s.mesh.Peers(), func(p cluster.PeerInfo) bool { return p.Protocol < haltProtocol }) { // compat(0.8.0)
 		begun := s.clock.Now()
 		s.mesh.Ping()
-		pongs = append(pongs, func() bool { return s.mesh.HasPongs(begun) })
+		s.await(withdrawTime, func() bool { return s.mesh.HasPongs(begun) })
 	}
-	s.await(withdrawTime, func() bool {
-		pongs = slices.DeleteFunc(pongs, func(hasCome func() bool) bool { return hasCome() })
-		return len(pongs) == 0
-	})
 }
 
 // await polls until done returns true, or limit has passed.

@@ -275,8 +275,8 @@ func TestStopLosesNoDeliveryToAnotherAccount(t *testing.T) {
 	}
 }
 
-// The readers are on a leaf node, and the consumers run on its hub.
-func TestStopOfALeafNodeLosesNoDelivery(t *testing.T) {
+// The readers are on a leaf node, and the consumers run on its hub. Deliveries may be lost.
+func TestStopOfALeafNodeLosesNoAck(t *testing.T) {
 	for mode, stop := range stopModes {
 		virtualtest.Case(t, mode, func(t *testing.T) {
 			c := &servertest.Cluster{T: t, Servers: make([]*server.Server, 2), Configs: make([]string, 2)}
@@ -291,8 +291,74 @@ func TestStopOfALeafNodeLosesNoDelivery(t *testing.T) {
 			time.Sleep(time.Second)
 			s.read(c.Servers[0], "", "$JS.hub.API")
 			s.stopUnderLoad(func() { stop(t, c.Servers[0]) })
-			s.check()
+			time.Sleep(time.Second)
+			for name, config := range stopKinds {
+				got := len(s.pulls.acks[name]) + len(s.pushes.acks[name])
+				floor := s.info(name, "ack_floor", "stream_seq")
+				if got == 0 || !strings.Contains(config, `"none"`) && floor != fmt.Sprint(got) {
+					t.Errorf("%s: the reader has acknowledged %d messages, and the ack floor is %s", name, got, floor)
+				}
+			}
 		})
+	}
+}
+
+// A subscriber on n1 gets the core messages of n2 until it is disconnected, however far away the
+// leaf node or other cluster n3 is. Its last answer still gets there.
+func TestStopWithADistantLink(t *testing.T) {
+	for link, blocks := range map[string][2]string{
+		"leaf node": {`leafnodes { listen: "{1}" }`, `leafnodes { remotes: [ { url: "nats-leaf://{1}" } ] }`},
+		"gateway": {`gateway { name: test, listen: "{1}", gateways: [ { name: far, url: "nats://{3}" } ] }`,
+			`gateway { name: far, listen: "{3}", gateways: [ { name: test, url: "nats://{1}" } ] }`},
+	} {
+		for release, protocols := range map[string]map[int]int{"": nil, ", n2 is older": {1: 9}} {
+			for mode, stop := range stopModes {
+				virtualtest.Case(t, link+", "+mode+release, func(t *testing.T) {
+					c, a := &servertest.Cluster{T: t, Servers: make([]*server.Server, 3), Protocols: protocols}, virtualtest.FreeAddresses(t, 5)
+					routes := `cluster { name: test, listen: %q, routes: [ "nats://%s" ] }, `
+					for i, text := range []string{
+						fmt.Sprintf(routes, a[0], a[1]) + blocks[0],
+						fmt.Sprintf(routes, a[1], a[0]) + strings.ReplaceAll(blocks[0], "{1}", a[2]),
+						blocks[1],
+					} {
+						text = strings.NewReplacer("{1}", a[3], "{3}", a[4]).Replace(text)
+						c.Configs = append(c.Configs, fmt.Sprintf(noGrace+`server_name: n%d, listen: "127.0.0.1:-1", %s`, i+1, text))
+					}
+					c.StartAll()
+					near, _ := c.Connect(1)
+					far, _ := c.Connect(2)
+					answers := servertest.Subscribe(t, far, "answer", "")
+					r := startEndReader(t, c.Servers[0], "")
+					r.send("SUB near near\r\nSUB far far")
+					time.Sleep(5 * time.Second)
+					virtualtest.Network(t).SetLine("n1", "n3", virtual.Line{Delay: 100 * time.Millisecond})
+					far.PublishRequest("far", "answer", nil)
+					time.Sleep(time.Second)
+
+					var stopping sync.WaitGroup
+					sent := 0
+					for ended := false; !ended; {
+						select {
+						case <-r.ended:
+							ended = true
+						case <-time.After(5 * time.Millisecond):
+							near.PublishRequest("near", "nobody", nil)
+							sent++
+							if sent == 10 {
+								stopping.Go(func() { stop(t, c.Servers[0]) })
+							}
+						}
+					}
+					stopping.Wait()
+					if got := len(r.acks["near"]); got < sent-2 {
+						t.Errorf("the subscriber got %d of the %d messages before its disconnection", got, sent)
+					}
+					if _, err := answers.NextMsg(time.Second); err != nil {
+						t.Errorf("the last answer: %v", err)
+					}
+				})
+			}
+		}
 	}
 }
 

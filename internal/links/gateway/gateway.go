@@ -186,16 +186,6 @@ func (g *Gateways) Shutdown() {
 	g.running.Wait()
 }
 
-// Ping calls textlink.Link.Ping for the connections on which messages arrive.
-func (g *Gateways) Ping() (pongs []func() bool) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for _, in := range g.inbound {
-		pongs = append(pongs, in.Ping())
-	}
-	return pongs
-}
-
 func (g *Gateways) linksLocked() []*textlink.Link {
 	var links []*textlink.Link
 	for _, in := range g.inbound {

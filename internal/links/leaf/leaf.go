@@ -184,18 +184,6 @@ func (s *Server) Shutdown() {
 	s.running.Wait()
 }
 
-// Ping calls textlink.Link.Ping for all links that have begun.
-func (s *Server) Ping() (pongs []func() bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for l := range s.links {
-		if l.hasBegun() {
-			pongs = append(pongs, l.Ping())
-		}
-	}
-	return pongs
-}
-
 // StopListening stops accepting leaves. Connected leaves stay.
 func (s *Server) StopListening() {
 	s.mu.Lock()

@@ -40,38 +40,9 @@ func (l *Link) checkIdle() {
 	}
 	l.out.Unlock()
 	if ask {
-		l.sendPing()
+		l.Send([]byte(wire.Ping))
 	}
 	l.keepAlive(l.cfg.PingInterval)
-}
-
-// sendPing returns the number of the ping.
-func (l *Link) sendPing() uint64 {
-	l.out.Lock()
-	defer l.out.Unlock()
-	l.asked++
-	number := l.asked
-	l.queuedLocked(l.out.AppendLocked([]byte(wire.Ping)))
-	l.out.FlushLocked()
-	return number
-}
-
-// busyTime is how long after its last message a link counts as in use.
-const busyTime = 10 * time.Second
-
-// Ping returns a function that reports whether the peer has read all that was queued before, and
-// its messages until then have arrived. The peer of a link that is not in use is not asked, so that
-// one dead link among many delays nothing.
-func (l *Link) Ping() (hasPong func() bool) {
-	var number uint64
-	if l.cfg.Clock.Elapsed()-time.Duration(l.stats.lastActivity.Load()) < busyTime {
-		number = l.sendPing()
-	}
-	return func() bool {
-		l.out.Lock()
-		defer l.out.Unlock()
-		return l.pongs >= number || l.end != nil
-	}
 }
 
 // isAliveLocked reports whether the peer still sends data or reads the bytes that are queued for
@@ -92,7 +63,7 @@ func (l *Link) answered() {
 	l.out.Lock()
 	measured := l.pings > 0
 	rtt := l.cfg.Clock.Now().Sub(l.pinged)
-	l.pings, l.pongs = 0, min(l.pongs+1, l.asked)
+	l.pings = 0
 	l.out.Unlock()
 	if !measured {
 		return

@@ -74,9 +74,7 @@ type Link struct {
 	end    *End // nil while the link lives
 	pings  int  // the number of unanswered pings
 	pinged time.Time
-	// asked and pongs count all pings and their answers, also those of Ping.
-	asked, pongs uint64
-	timer        base.Timer
+	timer  base.Timer
 	// progress tracks whether the peer reads the queued bytes.
 	progress sockets.Progress
 }
