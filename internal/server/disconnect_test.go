@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/nats-io/nats.go"
 
+	"weir/internal/auth/account"
 	"weir/internal/base/basetest"
 	"weir/internal/host/virtual"
 	"weir/internal/host/virtual/virtualtest"
@@ -512,6 +513,79 @@ func TestPullAfterAStopReplacesTheFormerOne(t *testing.T) {
 		time.Sleep(time.Second)
 		if got := next.count.Load(); got != 2 {
 			t.Errorf("the client has asked for 2 messages, and got %d", got)
+		}
+	})
+}
+
+// wantDeliveries publishes a message, and checks how many deliveries the readers have got by then.
+func (s *stopScene) wantDeliveries(want int) {
+	s.t.Helper()
+	request(s.t, s.admin, "S", "")
+	time.Sleep(time.Second)
+	if got := s.pulls.count.Load() + s.pushes.count.Load(); got != int64(want) {
+		s.t.Errorf("the readers have got %d deliveries, want %d", got, want)
+	}
+}
+
+// A server that is killed during its halt gets deliveries again after its restart.
+func TestHaltEndsWithItsLink(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		c := servertest.StartCluster(t, 3)
+		admin, _ := c.Connect(2)
+		s := newStopScene(t, admin, `"num_replicas":3`)
+		s.runOn("n2")
+		resume := c.Servers[0].HaltDeliveries()
+		c.Kill(0)
+		resume() // reaches no other server
+		c.Start(0)
+		c.Ready(0)
+		s.read(c.Servers[0], "", "$JS.API")
+		s.wantDeliveries(len(stopKinds))
+	})
+}
+
+func TestHaltHoldsTheServersOwnConsumers(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		srv := servertest.Start(t, `jetstream: enabled`)
+		s := newStopScene(t, servertest.Connect(t, srv, ""), `"num_replicas":1`)
+		s.read(srv, "", "$JS.API")
+		resume := srv.HaltDeliveries()
+		s.wantDeliveries(0)
+		resume()
+		s.wantDeliveries(2 * len(stopKinds))
+	})
+}
+
+// n2 is so far away that its confirmation of one halt arrives during the next one.
+func TestLateConfirmationEndsNoLaterHalt(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		c := servertest.StartCluster(t, 2)
+		virtualtest.Network(t).SetLine("n1", "n2", virtual.Line{Delay: 600 * time.Millisecond})
+		c.Servers[0].HaltDeliveries()()
+		began := time.Now()
+		c.Servers[0].HaltDeliveries()()
+		if d := time.Since(began); d < time.Second {
+			t.Errorf("the second halt was confirmed after %v", d)
+		}
+	})
+}
+
+// The subscriptions of a leaving client get messages but are no interest, even later ones.
+func TestLeavingClientIsNoInterest(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := servertest.Start(t, "")
+		nc := servertest.Connect(t, s, "")
+		subs := []*nats.Subscription{servertest.Subscribe(t, nc, "before", ""), servertest.Subscribe(t, nc, "group", "g")}
+		clients, _ := s.Clients().StopAccepting()
+		clients.Withdraw()
+		for _, sub := range append(subs, servertest.Subscribe(t, nc, "after", "")) {
+			if s.Router().HasInterest(s.Accounts().Account(account.GlobalName), sub.Subject) {
+				t.Errorf("%s has interest", sub.Subject)
+			}
+			nc.Publish(sub.Subject, nil)
+			if _, err := sub.NextMsg(time.Second); err != nil {
+				t.Errorf("%s: %v", sub.Subject, err)
+			}
 		}
 	})
 }

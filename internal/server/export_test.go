@@ -48,6 +48,8 @@ func (s *Server) UpdateGatewayTLS(cfg *config.Gateway) { s.updateGatewayTLS(cfg)
 func (s *Server) RequestsLost(node base.NodeID)    { peerHandler{s}.RequestsLost(node) }
 func (s *Server) FarRequestsLost(node base.NodeID) { farHandler{peerHandler{s}}.RequestsLost(node) }
 
+func (s *Server) HaltDeliveries() (resume func()) { return s.haltDeliveries() }
+
 func (s *Server) StopJetStream(stop func(*jetstream.Node, context.Context) error, drained func()) error {
 	return s.js.Load().stop(stop, drained)
 }

@@ -223,6 +223,7 @@ type world struct {
 	flushes int // flushes of the receiver of all deliveries
 
 	congested string // the inbox or deliver subject whose connection does not keep up
+	halted    bool   // all deliveries must wait
 }
 
 // newWorld creates a world and its runner. It must be called within a synctest bubble.
@@ -318,7 +319,10 @@ func (w *world) Congested(to []byte, _ int, _ func()) (is bool) {
 	return is
 }
 
-func (w *world) IsHalted([]byte) bool { return false }
+func (w *world) IsHalted([]byte) (is bool) {
+	w.set(func() { is = w.halted })
+	return is
+}
 
 func (w *world) HasInterest(subj string) bool { return w.HasListener(subj, "") }
 

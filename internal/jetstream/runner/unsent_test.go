@@ -134,3 +134,39 @@ func TestExpiredPullLearnsOfWithdrawnDeliveries(t *testing.T) {
 		})
 	}
 }
+
+// A delivery that commits during a halt waits for its end, and is still the first one.
+func TestHaltWithdrawsGatedDelivery(t *testing.T) {
+	for _, deliverSubject := range []string{"", "a"} {
+		cfg := ackingAll(1)
+		cfg.DeliverSubject = deliverSubject
+		bubble(t, cfg, func(w *world) {
+			if deliverSubject == "" {
+				w.pull("a", "1")
+			}
+			w.settle()
+			w.set(func() { w.stalled = true })
+			w.publish("s", "x")
+			w.set(func() { w.halted = true })
+			w.resume()
+			w.want()
+			w.set(func() { w.halted = false })
+			w.after(congestionPause)
+			w.want(fmt.Sprintf("%d a s 1.1.2.T.0 x", congestionPause.Milliseconds()))
+		})
+	}
+}
+
+// The status that ends a pull counts the delivery that was at the gate when the halt began.
+func TestEndPullsWaitsForGatedDeliveries(t *testing.T) {
+	bubble(t, ackingAll(1), func(w *world) {
+		w.publish("s", "x")
+		w.set(func() { w.stalled = true })
+		w.pull("a", "1")
+		w.set(func() { w.halted = true })
+		w.run.EndPulls(func() {})
+		w.want()
+		w.resume()
+		w.want("0 a  NATS/1.0 409 Server Shutdown|Nats-Pending-Messages: 1|Nats-Pending-Bytes: 0|")
+	})
+}
