@@ -26,12 +26,15 @@ type copyRoom struct {
 // withSlack raises an estimate, so that an operator who provides that much room has to do so once.
 func withSlack(bytes uint64) uint64 { return bytes + bytes/8 }
 
+// isNeeded reports whether the group has no majority without the replica.
+func (i *installation) isNeeded() bool { return i.NodeOf(i.replica) != 0 && !i.canSpare() }
+
 // margins returns what the messages and the index of a copy must leave free. A nearly full disk
 // must still take the snapshot that brings it a purge, or that restores the majority which a purge
 // needs.
 func (i *installation) margins(lack msgstore.Lack) (messages, index uint64) {
 	switch disk := i.env.Disk; {
-	case i.NodeOf(i.replica) != 0 && !i.canSpare():
+	case i.isNeeded():
 		return 0, 0
 	case lack.Stream >= i.store.Reader().State().Bytes/2:
 		return disk.Margin(), disk.IndexMargin()

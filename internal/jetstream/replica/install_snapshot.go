@@ -47,6 +47,7 @@ func (s *Stream) CatchUp(offer *rafthost.Offer) (done bool, err error) {
 	return s.install(offer.Index, func(i *installation) (bool, error) {
 		return s.store.CatchUp(&msgstore.Round{
 			History: offer.History, Includes: offer.Includes, Continues: offer.Continues, Begin: i.begin, Wrote: i.wrote, Fits: i.fits,
+			IsNeeded: i.isNeeded(),
 			Ask: func(request []byte) io.Reader {
 				i.in.Reader = offer.Ask(request)
 				return &i.in

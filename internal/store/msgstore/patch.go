@@ -9,26 +9,31 @@ import (
 // The functions of this file make the changes that a catch-up brings beside new messages. They call
 // step after each change, or each few, so that the caller can commit.
 
-// applyPatch applies the frames that a staging has kept.
+// applyPatch applies the frames that a staging has kept. All removals come first: compactions then
+// give their room back without writing the new keys, for which a tight disk has no room yet.
 func (s *Store) applyPatch(g *staging, step func() error) error {
-	for n := uint64(1); n <= g.patches; n++ {
-		frame, err := s.db.get(appendUintKey(nil, g.number, kindPatch, n))
-		switch {
-		case err != nil:
-		case len(frame) == 0:
-			err = base.Corruptf("frame %d of a catch-up is missing", n)
-		case frame[0] == frameGaps:
-			err = s.deleteGaps(frame[1:], step)
-		case frame[0] == frameClear:
-			err = s.clearKeys(frame[1:], step)
-		default:
-			_, err = s.fillKeys(frame[1:])
-		}
-		if err == nil {
-			err = step()
-		}
-		if err != nil {
-			return err
+	for _, adds := range []bool{false, true} {
+		for n := uint64(1); n <= g.patches; n++ {
+			frame, err := s.db.get(appendUintKey(nil, g.number, kindPatch, n))
+			switch {
+			case err != nil:
+			case len(frame) == 0:
+				err = base.Corruptf("frame %d of a catch-up is missing", n)
+			case adds != (frame[0] == frameKeys):
+				continue
+			case frame[0] == frameGaps:
+				err = s.deleteGaps(frame[1:], step)
+			case frame[0] == frameClear:
+				err = s.clearKeys(frame[1:], step)
+			default:
+				_, err = s.fillKeys(frame[1:])
+			}
+			if err == nil {
+				err = step()
+			}
+			if err != nil {
+				return err
+			}
 		}
 	}
 	return nil

@@ -67,15 +67,19 @@ func (r *roundReader) checkRoom() error {
 	return r.awaitRoom(func() uint64 { return 0 })
 }
 
-// checkMergeRoom claims what a merge adds to the index, and its copy of the messages. Keys and
-// subjects that replace others take no more room than they did on the sender.
+// checkMergeRoom claims what a merge adds to the index, and its copy of the messages. Removed keys
+// give their room back only after a compaction, so it counts on that only if it cannot wait.
+// Subjects that replace others take no more room than they did on the sender.
 func (r *roundReader) checkMergeRoom() error {
 	s, g, k := r.s, r.g, r.keys
 	if g.store.indexBytes+r.patchBytes < roomStep {
 		return nil
 	}
 	staged := g.store.cur.state
-	keys := float64(k.setBytes-min(k.setBytes, k.goneBytes)) / float64(k.setBytes+1)
+	keys := 1.0
+	if r.IsNeeded {
+		keys = float64(k.setBytes-min(k.setBytes, k.goneBytes)) / float64(k.setBytes+1)
+	}
 	subjects := float64(max(g.want.state.NumSubjects-s.cur.state.NumSubjects, 0)) / float64(staged.NumSubjects+1)
 	return r.awaitRoom(func() uint64 {
 		all, patch := s.db.indexSize(g.number), s.db.kindsSize(g.number, kindPatch, kindPatch)

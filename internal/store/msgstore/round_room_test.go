@@ -98,12 +98,14 @@ func TestRoomForTheIndex(t *testing.T) {
 		needs             uint64
 		isFromOld         bool
 	}{
-		"new":                 {nil, ids, size, false},
-		"new, from 0.8.0":     {nil, ids, size, true},
-		"new, with subjects":  {nil, subjects, size + size/16, false},
-		"no message is left":  {ids, func(p *pair) { p.changeKeys(16); p.purge() }, size * 15 / 16, false},
-		"merged":              {func(*pair) {}, ids, 2 * size, false},
-		"merged, few changes": {ids, func(p *pair) { p.setIDs(size / 8) }, size / 4, false},
+		"new":                     {nil, ids, size, false},
+		"new, from 0.8.0":         {nil, ids, size, true},
+		"new, with subjects":      {nil, subjects, size + size/16, false},
+		"no message is left":      {ids, func(p *pair) { p.changeKeys(16); p.purge() }, size * 15 / 16, false},
+		"merged":                  {func(*pair) {}, ids, 2 * size, false},
+		"merged, few changes":     {ids, func(p *pair) { p.setIDs(size / 8) }, size / 4, false},
+		"merged, all ids are new": {ids, func(p *pair) { p.replaceIDs(size) }, 2 * size, false},
+		"merged, all ids are new, the group waits": {ids, func(p *pair) { p.replaceIDs(size); p.isNeeded = true }, size, false},
 		"merged, compressible": {func(*pair) {}, func(p *pair) {
 			for i := range size / 500 {
 				key := fmt.Sprint("k", strings.Repeat("x", 500), i)
@@ -132,7 +134,7 @@ func TestRoomForTheIndex(t *testing.T) {
 					return nil
 				}
 				slack := uint64(p.follower.db.lastRoom()) + size/8
-				if c.needs > size/2 {
+				if c.needs > size/2 && !p.isNeeded {
 					disk.leave(margin + c.needs*5/8)
 					_, err := p.round()
 					refusal, ok := errors.AsType[*RoomError](err)
@@ -187,5 +189,50 @@ func TestKeysOfBrokenRoundAreForgotten(t *testing.T) {
 			p.changeKeys(4)
 			p.catchUp()
 		}
+	}
+}
+
+// replaceIDs lets all keys of the leader expire, and gives it so many bytes of new ones.
+func (p *pair) replaceIDs(bytes int) {
+	for key := range p.m.keys {
+		p.s.Unset([]byte(key))
+	}
+	clear(p.m.keys)
+	p.setIDs(bytes)
+}
+
+// TestMergeRemovesKeysFirst replaces all message ids. A tight disk cannot hold the old ones, their
+// tombstones and the new ones together.
+func TestMergeRemovesKeysFirst(t *testing.T) {
+	t.Parallel()
+	p := newPair(t, 1, vfs.NewMem())
+	p.fill(10)
+	p.setIDs(3 * frameTarget)
+	p.catchUp()
+	old := maps.Clone(p.m.keys)
+	p.replaceIDs(3 * frameTarget)
+	p.follower.db.opts.CatchUpStep = 100
+	withOld, withBoth := 0, 0
+	p.isStopped = func() bool { // after each commit of the merge
+		var hasOld, hasNew bool
+		prefix := p.follower.prefix
+		p.must(scanRange(p.follower.db.p, prefix, upperBound(prefix), func(key, _ []byte) (bool, error) {
+			_, isOld := old[string(key[len(prefix):])]
+			hasOld, hasNew = hasOld || isOld, hasNew || !isOld
+			return true, nil
+		}))
+		if hasOld {
+			withOld++
+		}
+		if hasOld && hasNew {
+			withBoth++
+		}
+		return false
+	}
+	_, err := p.round()
+	p.must(err)
+	p.checkEqual()
+	if withOld == 0 || withBoth > 0 {
+		t.Errorf("%d commits have left old keys, and %d of them beside new ones", withOld, withBoth)
 	}
 }
