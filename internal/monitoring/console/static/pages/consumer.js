@@ -44,7 +44,7 @@ export function Consumer({ session, account, stream, name }) {
   return html`<div class="row">${title}<${ConsumerState} of=${c} />
       <span class="right row"><${Repair} session=${session} login=${login} of=${c} info=${info} done=${live.again} /></span></div>
     <${Problem} error=${live.error} />
-    ${c.problem ? html`<${Problems} of=${[c.problem]}>${culprit && html`<a href=${to("messages", account, stream, { seq: culprit })}>Show the message</a>`}<//>` : html`<p class="why">${why(c, metadata, counts?.running)}</p>`}
+    ${c.problem ? html`<${Problems} of=${[c.problem]}>${culprit && html`<a href=${to("messages", account, stream, { seq: culprit })}>Show the message</a>`}<//>` : !counts?.abandoned && html`<p class="why">${why(c, metadata, counts?.running)}</p>`}
     <${Problems} of=${otherProblemsOf(c)} />
     <${Pace} of=${c} />
     ${counts && html`<${Counts} of=${counts} />`}
