@@ -185,6 +185,9 @@ func TestKeysOfBrokenRoundAreForgotten(t *testing.T) {
 			if crashes { // before the keys were dropped
 				p.must(p.follower.db.set(append(appendPrefix(nil, g.number, kindUser), "k!"...), nil))
 				p.reopen()
+				if p.follower.staging.continues != isMerged {
+					t.Errorf("after a crash, the staging continues its owner: %t", !isMerged)
+				}
 			}
 			p.changeKeys(4)
 			p.catchUp()
@@ -235,4 +238,24 @@ func TestMergeRemovesKeysFirst(t *testing.T) {
 	if withOld == 0 || withBoth > 0 {
 		t.Errorf("%d commits have left old keys, and %d of them beside new ones", withOld, withBoth)
 	}
+}
+
+// TestRoundEndsAmongItsSubjects has subjects that outgrow the disk long before the keys arrive.
+func TestRoundEndsAmongItsSubjects(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPair(t, 1, vfs.NewMem())
+		for range 3 * chunkSize {
+			m := msg.Message{Seq: p.m.last + 1, Time: p.now, Subject: "a." + p.randomText(60)}
+			p.must(p.s.Append(&m))
+			p.m.last = m.Seq
+		}
+		p.commit()
+		p.fits = func(_, _ uint64) error { return syscall.ENOSPC }
+		if _, err := p.round(); !errors.Is(err, syscall.ENOSPC) {
+			t.Fatalf("the round ends with %v", err)
+		}
+		if p.follower.staging.store.cur.state.LastSeq == p.m.last {
+			t.Error("the round has stored all subjects before it looked at the disk")
+		}
+	})
 }
