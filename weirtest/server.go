@@ -3,6 +3,7 @@ package weirtest
 import (
 	"context"
 	"net"
+	"strconv"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -89,6 +90,9 @@ func (s *Server) launch() {
 	machine := server.Machine{Disk: s.disk}
 	if network := virtualtest.Network(s.t); network != nil {
 		machine.Network = network.NewHost(s.Name(), virtual.Loopback)
+		port := strconv.Itoa(s.opts.Port)
+		starting.Store(port, true)
+		defer starting.Delete(port)
 	}
 	opts := s.opts
 	opts.Logger = server.LoggerOn{Logger: opts.Logger, Machine: machine}

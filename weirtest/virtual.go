@@ -1,6 +1,9 @@
 package weirtest
 
 import (
+	"net"
+	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -30,11 +33,27 @@ func Network(t testing.TB) nats.Option {
 	if virtualtest.Network(t) == nil {
 		return func(*nats.Options) error { return nil }
 	}
-	dialer := virtualtest.StockDialer(t)
+	dialer := startedDialer{virtualtest.StockDialer(t)}
 	return func(o *nats.Options) error {
 		o.CustomDialer, o.SkipHostLookup = dialer, true
 		return nil
 	}
+}
+
+// starting has the client ports, as text, of the servers that are being started within Run.
+var starting sync.Map
+
+// startedDialer refuses to connect to a server that listens and does not accept yet. The stock
+// client would wait for it with its mutex held, and a publisher that waits for that mutex would
+// keep virtual time from passing.
+type startedDialer struct{ nats.CustomDialer }
+
+func (d startedDialer) Dial(network, address string) (net.Conn, error) {
+	_, port, _ := net.SplitHostPort(address) // the dial reports a bad address
+	if _, is := starting.Load(port); is {
+		return nil, &net.OpError{Op: "dial", Net: network, Err: syscall.ECONNREFUSED}
+	}
+	return d.CustomDialer.Dial(network, address)
 }
 
 // checkTime fails a test that would use real sockets in virtual time, where it would hang. Only in
