@@ -279,27 +279,23 @@ func TestWaitingInterestStreamRefusesMessagesOnlyAtItsLimit(t *testing.T) {
 	})
 }
 
-func TestWaitingStreamWithoutALimitGetsItsDiscardBack(t *testing.T) {
+func TestFullStreamThatWaitsPutsOffItsSchedules(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
-		s := servertest.StartReloaded(t, "jetstream { streams { S { retention: interest, max_msgs: 3, consumers { late { "+awaitsDead+" } } } } }")
+		s := servertest.StartReloaded(t, `jetstream { streams { S { subjects: [order, click, later], retention: interest,
+			max_msgs: 3, allow_msg_schedules: true, consumers { late { filter_subject: order, `+awaitsDead+` } } } } }`)
 		js, _ := jetstream.New(servertest.Connect(t, s.Server, ""))
-		config := func() jetstream.StreamConfig {
-			time.Sleep(10 * time.Second)
-			stream, err := js.Stream(t.Context(), "S")
-			if err != nil {
-				t.Fatal(err)
-			}
-			return stream.CachedInfo().Config
+		servertest.Publish(t.Context(), t, js, "order")
+		servertest.Publish(t.Context(), t, js, "click")
+		if _, err := js.Publish(t.Context(), "later", nil, jetstream.WithScheduleAt(time.Now().Add(time.Second)), jetstream.WithScheduleTarget("order")); err != nil {
+			t.Fatal(err)
 		}
-		lifted := config()
-		lifted.MaxMsgs = -1
-		if _, err := js.UpdateStream(t.Context(), lifted); err != nil || lifted.Discard != jetstream.DiscardNew {
-			t.Fatalf("the waiting stream has %v: %v", lifted.Discard, err)
+		if _, err := js.Publish(t.Context(), "click", nil); err == nil {
+			t.Error("a click has pushed out the order")
 		}
+		time.Sleep(30 * time.Second)
 		createAsUser(t, js, "DEAD", jetstream.LimitsPolicy)
-		if got := config(); got.Discard != jetstream.DiscardOld || got.Retention != jetstream.InterestPolicy {
-			t.Errorf("the stream has %v and %v", got.Discard, got.Retention)
-		}
+		time.Sleep(30 * time.Second)
+		wantPending(t, js, "S", "late", 2)
 	})
 }
 

@@ -71,9 +71,6 @@ func (p *planner) read(s *config.Stream) *streamEntry {
 	e.entry = p.newEntry(Name{Account: s.Account, Stream: file.Name}, title, s.Pos(), s.Wording(), s.Unknown, refused)
 	if have := p.Streams[e.Stream]; have != nil {
 		e.have = new(have.Config.Finished())
-		if have.Config.Awaiting().Interest { // round.finish sets discard meanwhile
-			e.file.Discard = e.have.Discard
-		}
 		e.compare()
 	} else {
 		if file.Sealed {

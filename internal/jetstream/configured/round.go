@@ -20,7 +20,6 @@ import (
 	"weir/internal/router"
 	"weir/internal/state/groupstate"
 	"weir/internal/state/meta"
-	"weir/internal/state/stream"
 )
 
 // round is one look at all streams and consumers of a file.
@@ -202,14 +201,8 @@ func (r *round) create(s *Step, answer any) bool {
 	return true
 }
 
-// discardFormat is the first base.Format whose servers all restore discard after a wait.
-const discardFormat = 9
-
 // finish gives a stream the settings that no longer have to wait. It leaves a stream alone that was
 // created again, because the consumers that this server has seen were those of its predecessor.
-//
-// While a stream waits for interest retention it discards new messages, because finished messages
-// would otherwise push out unfinished ones.
 func (r *round) finish(s *config.Stream, must api.Awaiting) {
 	name := Name{Account: s.Account, Stream: s.Config.Name}
 	a := r.cfg.Node.AssignmentOf(name.Account, name.Stream)
@@ -222,16 +215,7 @@ func (r *round) finish(s *config.Stream, must api.Awaiting) {
 	if s.Config.Finished().Retention != api.InterestRetention { // the file may have been corrected
 		next.Retention = a.Config.Retention
 	}
-	if is.Interest && r.cfg.Node.Meta().Format() >= discardFormat {
-		next.Discard = cmp.Or(s.Config.Discard, api.DiscardOld)
-		if left.Interest && hasLimit(&next) {
-			next.Discard = api.DiscardNew
-		}
-		if _, refused := stream.CheckUpdate(a.Config, next, stream.Limits{}, false); refused != nil { // as with schedules
-			next.Discard = a.Config.Discard
-		}
-	}
-	done := left == is && next.Discard == a.Config.Discard
+	done := left == is
 	if !done && !r.silent {
 		var err error
 		if done, err = r.update(a, &next); done {

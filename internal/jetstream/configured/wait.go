@@ -12,8 +12,8 @@ import (
 //
 // An interest stream keeps all messages meanwhile, so that a refused reader stops no publisher. It
 // gives up a copy that cannot be created when it is half full, because it would soon have to refuse
-// messages; see round.finish. A copy only has to exist, because the change to interest retention
-// creates its consumer.
+// messages. A copy only has to exist, because the change to interest retention creates its
+// consumer.
 func (p *planner) mustAwait(e *streamEntry) (w api.Awaiting) {
 	isHalfFull := e.Size != nil && (reaches(2*e.Size.Messages, e.have.MaxMsgs) || reaches(2*e.Size.Bytes, e.have.MaxBytes))
 	// A work queue deletes a copied message unless it has a worker for that message.

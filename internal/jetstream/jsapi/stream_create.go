@@ -124,7 +124,6 @@ func (c *call) sameStream(cfg *api.StreamConfig, raw json.RawMessage) (exists bo
 			exists = true
 			if a.Config != nil && a.Config.Awaiting() != cfg.Awaiting() {
 				same := cfg.WithAwaiting(a.Config.Awaiting())
-				same.Discard = a.Config.Discard // a server changes it for the wait
 				raw = encodeConfig(&same)
 			}
 			if a.Restoring || !meta.SameConfig(a.RawConfig, raw) {

@@ -21,6 +21,11 @@ func (c *StreamConfig) Awaiting() Awaiting {
 	return Awaiting{Interest: c.Metadata[awaitingInterest] != "", Messages: c.Metadata[awaitingMessages] != ""}
 }
 
+// AwaitsInterest reports whether a stream has limits retention only until its readers exist.
+func (c *StreamConfig) AwaitsInterest() bool {
+	return c.Retention == LimitsRetention && c.Metadata[awaitingInterest] != ""
+}
+
 // Finished returns the configuration that a stream has once no setting waits.
 func (c *StreamConfig) Finished() StreamConfig { return c.WithAwaiting(Awaiting{}) }
 

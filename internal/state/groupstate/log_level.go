@@ -27,7 +27,7 @@ const (
 	LossesLevel     = 6 // consumer.Losses, consumer.Alarms and Unclaimed
 	FineLossesLevel = 7 // consumer.Ops.FinishedLate, Unclaimed.Schedules and Unclaimed.Ended
 	DeclaredLevel   = 8 // consumer.Declared, and ConsumerAlarms
-	JobsStayLevel   = 9 // the rules of kept_schedules.go and queue_copies.go
+	JobsStayLevel   = 9 // stream.Stream.KeepsJobs, kept_schedules.go and queue_copies.go
 )
 
 // keyLevel is the key of Machine.level, which is stored as a uvarint. No key of a stream or of a
@@ -54,7 +54,7 @@ func (m *Machine) setLevel(to int) {
 	m.level = to
 	m.stream.ExactHeaders = to >= ExactLevel
 	m.stream.ExemptLetters = to >= LetterSizeLevel
-	m.stream.KeepsSchedules = to >= JobsStayLevel
+	m.stream.KeepsJobs = to >= JobsStayLevel
 	for _, c := range m.byID {
 		c.CountsLosses, c.CountsLateAcks = to >= LossesLevel, to >= FineLossesLevel
 	}

@@ -2,7 +2,6 @@ package stream
 
 import (
 	"weir/internal/base"
-	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
 	"weir/internal/state/msg"
 )
@@ -189,7 +188,7 @@ func (s *Stream) checkRollupInBatch(b *batchCheck, d *directives, literal string
 // checkRoomInBatch applies the limits of a stream that discards new messages. Messages that would
 // be replaced do not count as free room.
 func (s *Stream) checkRoomInBatch(b *batchCheck, d *directives, literal string, size uint64) *apierr.Error {
-	if s.cfg.Discard != api.DiscardNew {
+	if !s.discardsNew() {
 		return nil
 	}
 	state := s.store.State()

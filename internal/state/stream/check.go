@@ -286,7 +286,7 @@ func (s *Stream) checkExpectedOfSubject(d *directives, literal string) *apierr.E
 // checkRoom applies the limits of a stream that discards new messages. A rollup makes room on its
 // subject.
 func (s *Stream) checkRoom(d *directives, m *msg.Message) *apierr.Error {
-	if s.cfg.Discard != api.DiscardNew || s.unwanted(m) {
+	if !s.discardsNew() || s.unwanted(m) {
 		return nil
 	}
 	state := s.store.State()

@@ -58,6 +58,12 @@ func (s *Stream) enforceLimits() {
 	}
 }
 
+// discardsNew reports whether a full stream refuses messages. One that waits for interest retention
+// does, because its finished messages would otherwise push out unfinished ones.
+func (s *Stream) discardsNew() bool {
+	return s.cfg.Discard == api.DiscardNew || s.KeepsJobs && s.cfg.AwaitsInterest()
+}
+
 // overLimits reports whether messages must leave. A stream that discards new messages keeps the
 // stored ones, also when a limit was lowered.
 func (s *Stream) overLimits() bool {

@@ -133,7 +133,7 @@ func (s *Stream) keep(now int64, d *directives, m *msg.Message) (result Publishe
 	if d.rollup == rollupSubject && subject.HasWildcard(m.Subject) {
 		result.Replaces = []Replaced{{strings.Clone(m.Subject), m.Seq}}
 	}
-	if s.unwanted(m) && (d.schedule.pattern == "" || !s.KeepsSchedules) {
+	if s.unwanted(m) && (d.schedule.pattern == "" || !s.KeepsJobs) {
 		if d.rollup == rollupAll { // the rollup takes effect even if its message is not kept
 			s.rollUpAll(m)
 		}

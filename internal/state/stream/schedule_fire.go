@@ -46,6 +46,9 @@ func (s *Stream) Fire(now int64, zoned []ZonedNext, visit func(m *msg.Message, p
 	}
 }
 
+// roomPause is how long a schedule is put off while its stream has no room for the message.
+const roomPause = 10 * time.Second
+
 func (s *Stream) fire(f *firing, visit func(*msg.Message, uint64)) {
 	planned, ok := s.schedules.dueOf(f.seq)
 	if !ok || planned != f.due {
@@ -73,6 +76,10 @@ func (s *Stream) fire(f *firing, visit func(*msg.Message, uint64)) {
 	next, more := s.nextTime(f, &table)
 	made := s.makeScheduled(&d, &held, next, more)
 	made.Time = f.now
+	if s.cfg.AwaitsInterest() && s.checkRoom(&d, &made) != nil {
+		s.replan(f, f.now+int64(roomPause))
+		return
+	}
 	due := int64(0)
 	if more {
 		due = dueTime(next)

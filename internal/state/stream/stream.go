@@ -67,9 +67,10 @@ type Stream struct {
 	// ExemptLetters means that the headers which the server adds to dead letters count for no limit
 	// of a message's size. It is replicated state (groupstate.LetterSizeLevel).
 	ExemptLetters bool
-	// KeepsSchedules means that interest retention stores a schedule although no consumer wants it.
-	// It is replicated state (groupstate.JobsStayLevel).
-	KeepsSchedules bool
+	// KeepsJobs means that interest retention stores a schedule although no consumer wants it, and
+	// that discardsNew applies to a waiting stream. It is replicated state
+	// (groupstate.JobsStayLevel).
+	KeepsJobs bool
 
 	// StepMost limits how many messages one entry removes, so that no entry takes long to apply. It
 	// must be the same on all replicas, so only tests change it.
