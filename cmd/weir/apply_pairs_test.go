@@ -81,6 +81,7 @@ func TestChangedFilesLoseNothing(t *testing.T) {
 	queue := declaration{retention: "workqueue", maxMsgs: -1}
 	pairs := map[string]filePair{
 		"refused archive": {to: declaration{retention: "interest", maxMsgs: roomy, archive: "mirror", isRefused: true}, byReload: true, steps: all},
+		"ends early":      {to: declaration{retention: "interest", maxMsgs: roomy, archive: "mirror", isRefused: true}, steps: all},
 		"new subject":     {from: queue, to: declaration{retention: "workqueue", maxMsgs: -1, mail: true}, steps: all},
 		"lower limit":     {from: queue, to: declaration{retention: "workqueue", maxMsgs: tight, archive: "mirror"}, steps: all},
 		"new source":      {to: declaration{logCopies: true}, steps: all},
@@ -119,10 +120,14 @@ func (p filePair) check(t *testing.T) {
 	mayLose := saysLoss.MatchString(plan)
 	if p.byReload {
 		q.reloadFor(p.to, p.steps)
-	} else if status, _ := q.applyFile(p.to, p.steps, "--force"); status != 0 {
-		mayLose = mayLose || strings.Contains(plan, "if this run ends early")
+	} else {
+		q.applyFile(p.to, p.steps, "--force")
 	}
-	q.runFor(map[bool]time.Duration{true: 70 * time.Second, false: 10 * time.Second}[p.to.isRefused])
+	q.runFor(10 * time.Second)
+	// Finished jobs fill a stream that waits. Without workers, unfinished ones would fill it.
+	if _, err := q.js.Consumer(t.Context(), "JOBS", "workers"); err == nil && p.to.isRefused {
+		q.runFor(time.Minute)
+	}
 	p.to.isRefused = false
 	if p.byReload {
 		q.reload(p.to.String())

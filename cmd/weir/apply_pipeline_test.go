@@ -96,6 +96,28 @@ func TestApplyGoesOnAfterARefusal(t *testing.T) {
 	})
 }
 
+func TestInterestStreamOfAFailedRunLosesNothing(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startConfigured(t, t.TempDir(), "", "")
+		const streams = "streams { S { retention: interest, max_msgs: 3 }, OLD { mirror { name: S }, max_bytes: "
+		s.apply(nil, alone(t, streams+"1000TB } }")+"--safe", 1, "stream OLD: ")
+		s.publish("S", 3, "order")
+		if m, err := s.app.Request("S", nil, time.Second); err != nil || !strings.Contains(string(m.Data), "maximum messages") {
+			t.Errorf("a fourth message is not refused: %v", err)
+		}
+		s.statusHas("Stream S has limits retention", "run weir apply again")
+		s.apply(nil, alone(t, streams+"1000TB } }")+"--safe", 1, "stream OLD: ")
+		s.apply(nil, alone(t, streams+"1MB } }")+"--safe", 0, "Applied stream S.")
+		s.comesTo("OLD", "order", words{"order": 3})
+		s.publish("S", 1, "order")
+		time.Sleep(2 * time.Minute) // the status remembers the refused message for a while
+		s.statusHas("nothing needs attention")
+		if out := s.apply(nil, alone(t, streams+"1MB } }")+"--safe", 0, "Nothing to change."); strings.Contains(out, api.AwaitingApply) {
+			t.Error(out)
+		}
+	})
+}
+
 // A stream that keeps its messages gets its new subject. A work queue would drop them.
 func TestRefusedCopyHoldsBackOnlyAnOriginThatDrops(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {

@@ -183,7 +183,7 @@ func (e *streamEntry) compare() {
 	}
 	asked, unreadable := overlay(*have, file, func(setting string) bool {
 		// The window must fit into max_age, and a bucket's marker_ttl needs TTLs.
-		return e.wording.Names(setting) || setting == "duplicate_window" || (setting == "allow_msg_ttl" && file.AllowMsgTTL)
+		return e.wording.Names(setting) || setting == applyMark || setting == "duplicate_window" || (setting == "allow_msg_ttl" && file.AllowMsgTTL)
 	})
 	asked.Mirror = withTimesOf(have, asked.Mirror)
 	next, refused := stream.CheckUpdate(have, asked, stream.Limits{}, false)

@@ -2,8 +2,10 @@ package configured
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
+	"weir/internal/base"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/subject"
 	"weir/internal/state/stream"
@@ -17,6 +19,9 @@ const (
 	deletesForGood  = "ends all changes of messages for good"
 	strandsMessages = "can leave stored messages undelivered"
 )
+
+// applyMark is api.AwaitingApply as a setting.
+const applyMark = "metadata " + api.AwaitingApply
 
 func (p *planner) planStream(e *streamEntry) {
 	for i := range e.Differences {
@@ -42,7 +47,8 @@ func (p *planner) planCreation(e *streamEntry) {
 	if p.ofServer && e.Missing != Deleted { // a server finishes only the first stream that it sees
 		first = first.WithAwaiting(w)
 	} else if !p.ofServer && w.Interest {
-		first.Retention = api.LimitsRetention
+		first.Retention, first.Metadata = api.LimitsRetention, maps.Clone(first.Metadata)
+		base.Put(&first.Metadata, api.AwaitingApply, "gets interest retention from weir apply")
 		p.add(&e.Change, openSubjects, streamRequest("UPDATE", e.file), []Difference{{Key: "retention"}})
 	}
 	if p.isNewCopy(e) {
@@ -65,9 +71,6 @@ func (p *planner) judge(e *streamEntry, d *Difference) {
 		p.judgeOrigins(e, d)
 		return
 	}
-	if e.Creates && d.setting == "retention" && p.waits[e.Stream].Interest && hasLimit(next) && next.Discard == api.DiscardOld {
-		d.Note = "if this run ends early, its limit can push out unfinished messages"
-	}
 	if e.Creates || d.Unnamed {
 		return
 	}
@@ -81,6 +84,8 @@ func (p *planner) judge(e *streamEntry, d *Difference) {
 		"discard_new_per_subject": !next.DiscardNewPer && next.MaxMsgsPer > 0,
 	}
 	switch s := d.setting; {
+	case have.AwaitsInterest() && (s == "retention" || s == applyMark): // the rest of its creation
+		d.phase = openSubjects
 	case deletes[s]:
 		d.Deletes = deletesMessages
 	case s == "sealed":
@@ -158,7 +163,7 @@ func (p *planner) planUpdates(e *streamEntry) {
 			s := p.add(&e.Change, when, r, due)
 			s.After, last = p.awaitedCopies(e, when, s.Deletes), r
 			for _, c := range e.copies {
-				if when == openSubjects && !slices.Contains(s.After, c.Stream) {
+				if when == openSubjects && !e.have.AwaitsInterest() && !slices.Contains(s.After, c.Stream) {
 					s.ignores = append(s.ignores, c.Stream)
 				}
 			}

@@ -46,7 +46,8 @@ func (s *search) configured(c *Configured) {
 	case c.Unfinished:
 		p.Kind, p.Severity, p.Title = ConfiguredDiffers, Warning, what+c.meanwhile()
 		p.Cause = "It waits for readers in the configuration: its consumers and copies, or the other readers of a work queue that it copies. At a limit, it may refuse new messages until then."
-		p.Action = "Solve their problems, or remove them from the file and reload. If the file no longer has this stream, add it again or delete the stream."
+		p.Action = "Solve their problems, or remove them from the file. Then reload, or run weir apply again if that has created the stream. " +
+			"If the file no longer has this stream, add it again or delete the stream."
 	case c.Missing == "" && len(c.Differences) == 0:
 		p.Kind, p.Severity, p.Title = ConfiguredDiffers, Warning, what+" cannot be compared with "+file
 		p.Cause, p.Action = "Its settings are not known: "+c.Error+".", "Correct the file and reload."

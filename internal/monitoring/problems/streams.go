@@ -131,7 +131,7 @@ func (s *search) refusal(st *Stream, r *Refusal) (p Problem, ok bool) {
 	case errors.Is(r.Err, apierr.JSInsufficientResourcesErr):
 		p.Cause, p.Action = "The streams of a server use all of its max_file_store or max_memory_store.", "Purge or delete streams, or raise that limit."
 	case errors.Is(r.Err, apierr.JSStreamStoreFailedF("")) && (text == "maximum messages exceeded" || text == "maximum bytes exceeded"):
-		p.Cause, p.Action = "It is full, and keeps its old messages (discard: new).", "Purge messages that are not needed, or raise the limit. For a work queue, check its consumers."
+		p.Cause, p.Action = "It is full, and keeps its old messages: it has discard: new, or waits for its readers.", "Purge messages that are not needed, or raise the limit. For a work queue, check its consumers."
 	case errors.Is(r.Err, apierr.JSStreamStoreFailedF("")) && text != "maximum messages per subject exceeded":
 		// A disk that is full or hangs is a problem of its own, with which these refusals end.
 		if s.disk.failed || !r.Last.After(s.disk.failedUntil) || s.now.Sub(r.Last) > refusedTime {

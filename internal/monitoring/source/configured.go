@@ -55,8 +55,8 @@ func (s *server) waitingStreams() map[configured.Name]api.Awaiting {
 	found, before := map[configured.Name]api.Awaiting{}, s.Clock.Now().Add(-5*time.Second).UnixNano()
 	s.Node.View(func(m *meta.State) {
 		m.All(func(a *meta.Assignment) bool {
-			if a.Config != nil && a.Config.Awaiting() != (api.Awaiting{}) && a.Created < before {
-				found[configured.Name{Account: a.Account, Stream: a.Name}] = a.Config.Awaiting()
+			if c := a.Config; c != nil && (c.AwaitsInterest() || c.Awaiting().Messages) && a.Created < before {
+				found[configured.Name{Account: a.Account, Stream: a.Name}] = api.Awaiting{Interest: c.AwaitsInterest(), Messages: c.Awaiting().Messages}
 			}
 			return true
 		})

@@ -14,6 +14,9 @@ type Awaiting struct {
 const (
 	awaitingInterest = "_weir.awaiting.interest"
 	awaitingMessages = "_weir.awaiting.messages"
+	// AwaitingApply marks a stream to which weir apply has yet to give interest retention. Unlike
+	// the marks of Awaiting, an update removes it, also on servers that do not know it.
+	AwaitingApply = "_weir.awaiting.apply"
 )
 
 // Awaiting returns the settings of a stream that wait.
@@ -23,7 +26,7 @@ func (c *StreamConfig) Awaiting() Awaiting {
 
 // AwaitsInterest reports whether a stream has limits retention only until its readers exist.
 func (c *StreamConfig) AwaitsInterest() bool {
-	return c.Retention == LimitsRetention && c.Metadata[awaitingInterest] != ""
+	return c.Retention == LimitsRetention && (c.Metadata[awaitingInterest] != "" || c.Metadata[AwaitingApply] != "")
 }
 
 // Finished returns the configuration that a stream has once no setting waits.
