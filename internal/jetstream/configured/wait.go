@@ -15,10 +15,9 @@ import (
 // messages. A copy only has to exist, because the change to interest retention creates its
 // consumer.
 func (p *planner) mustAwait(e *streamEntry) (w api.Awaiting) {
-	isHalfFull := e.Size != nil && (reaches(2*e.Size.Messages, e.have.MaxMsgs) || reaches(2*e.Size.Bytes, e.have.MaxBytes))
 	// A work queue deletes a copied message unless it has a worker for that message.
 	isCopiedQueue := e.file.Retention == api.WorkQueueRetention && len(e.copies) > 0
-	lacks := slices.ContainsFunc(e.copies, func(c *streamEntry) bool { return c.isDue() && !(isHalfFull && c.Missing != "") })
+	lacks := slices.ContainsFunc(e.copies, func(c *streamEntry) bool { return c.isDue() && !(c.Missing != "" && e.Size.fillsHalf(e.have)) })
 	for _, c := range e.consumers {
 		if c.isDue() {
 			lacks = true
@@ -34,6 +33,11 @@ func (p *planner) mustAwait(e *streamEntry) (w api.Awaiting) {
 var skipsBacklog = []api.DeliverPolicy{api.DeliverNew, api.DeliverLast, api.DeliverLastPerSubject}
 
 func hasLimit(c *api.StreamConfig) bool { return c.MaxMsgs > 0 || c.MaxBytes > 0 }
+
+// fillsHalf reports whether a stream is known to hold half of what a configuration allows.
+func (s *Size) fillsHalf(c *api.StreamConfig) bool {
+	return s != nil && (reaches(2*s.Messages, c.MaxMsgs) || reaches(2*s.Bytes, c.MaxBytes))
+}
 
 func reaches(n uint64, limit int64) bool { return limit > 0 && n >= uint64(limit) }
 
