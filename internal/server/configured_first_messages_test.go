@@ -319,3 +319,18 @@ func TestInterestStreamWaitsForARefusedCopyUntilItIsHalfFull(t *testing.T) {
 		servertest.UntilCopied(t.Context(), t, js, "COPY", 3)
 	})
 }
+
+func TestRefusedCopyStopsNoPublisher(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := servertest.StartReloaded(t, `jetstream { streams { ARCHIVE { mirror { name: S }, max_bytes: 1000TB }
+			S { subjects: [order, click], retention: interest, max_msgs: 200, consumers { billing { filter_subject: order } } } } }`)
+		js, _ := jetstream.New(servertest.Connect(t, s.Server, ""))
+		time.Sleep(time.Minute)
+		servertest.Publish(t.Context(), t, js, "order")
+		for range 300 {
+			servertest.Publish(t.Context(), t, js, "click")
+			time.Sleep(time.Millisecond)
+		}
+		wantPending(t, js, "S", "billing", 1)
+	})
+}

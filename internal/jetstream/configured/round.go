@@ -37,6 +37,8 @@ type round struct {
 	silent bool
 	// pending is set if the next rounds may create or finish something.
 	pending bool
+	// filling lists the streams whose wait may end when they are half full.
+	filling []*meta.Assignment
 }
 
 func (r *round) run() {
@@ -103,16 +105,43 @@ func (r *round) readStream(name Name, have State) *Existing {
 		delete(r.obstacles, name)
 	default:
 		r.saw(name, true)
-		have.Streams[name.Stream] = &Existing{Config: a.Config, Consumers: map[string]*api.ConsumerConfig{}}
-		if st := r.cfg.Node.Stream(name.Account, name.Stream); st != nil {
-			state := st.Info().State
-			have.Streams[name.Stream].Size = &Size{state.Msgs, state.Bytes}
+		x := &Existing{Config: a.Config, Size: r.sizeOf(name), Consumers: map[string]*api.ConsumerConfig{}}
+		have.Streams[name.Stream] = x
+		if a.Config.Awaiting().Interest && hasLimit(a.Config) && !x.Size.fillsHalf(a.Config) {
+			r.filling = append(r.filling, a)
 		}
 		if r.first[name] == 0 {
 			r.first[name] = a.Created
 		}
 	}
 	return have.Streams[name.Stream]
+}
+
+// sizeOf returns nil if the stream has no replica here.
+func (r *round) sizeOf(name Name) *Size {
+	st := r.cfg.Node.Stream(name.Account, name.Stream)
+	if st == nil {
+		return nil
+	}
+	state := st.Info().State
+	return &Size{state.Msgs, state.Bytes}
+}
+
+// fillPause is the pause between two looks at the streams in round.filling.
+const fillPause = 20 * time.Millisecond
+
+// pause waits for the next round, which comes early if a waiting stream gets half full. It returns
+// false after a reload.
+func (r *round) pause(d time.Duration) bool {
+	isHalfFull := func(a *meta.Assignment) bool {
+		return r.sizeOf(Name{Account: a.Account, Stream: a.Name}).fillsHalf(a.Config)
+	}
+	for ; len(r.filling) > 0 && d > fillPause && base.Sleep(r.cfg.Clock, fillPause, r.replaced); d -= fillPause {
+		if slices.ContainsFunc(r.filling, isHalfFull) {
+			return true
+		}
+	}
+	return base.Sleep(r.cfg.Clock, d, r.replaced)
 }
 
 // saw notes whether a stream or consumer exists.

@@ -170,9 +170,9 @@ func (s *Service) run() {
 			continue
 		}
 		for pause := firstPause; ; {
+			r := &round{Service: s, work: p, unanswered: map[Name]bool{}}
 			if s.cfg.Node.MetaHealth() == nil && s.cfg.Takeover.Unfinished() == nil {
 				s.endStartWithin(firstRoundTime)
-				r := &round{Service: s, work: p, unanswered: map[Name]bool{}}
 				r.run()
 				if r.pending {
 					s.endStartWithin(retryTime)
@@ -184,7 +184,7 @@ func (s *Service) run() {
 			} else {
 				pause = min(2*pause, readyPause)
 			}
-			if !base.Sleep(s.cfg.Clock, pause, p.replaced) {
+			if !r.pause(pause) {
 				break
 			}
 		}
