@@ -6,6 +6,7 @@ import (
 	"runtime"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go"
 
@@ -179,6 +180,37 @@ func TestJszOfAnAccountIgnoresOtherStreams(t *testing.T) {
 		// A list of all streams would take 8 bytes for each.
 		if more := least() - alone; more > 4*streams {
 			t.Errorf("an account takes %d bytes more beside %d streams of another", more, streams)
+		}
+	})
+}
+
+// Each call to a silent server takes a second of virtual time, which so counts the calls in a row.
+func TestJszAsksEachServerOnceForAllAccounts(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		const accounts = 100
+		text := "accounts {"
+		for i := range accounts {
+			text += fmt.Sprintf("\nA%02d { jetstream: enabled, users: [{user: u%[1]d, password: pw}] }", i)
+		}
+		c := servertest.StartClusterWith(t, 3, text+"}")
+		nc := servertest.Connect(t, c.Servers[0], "u42")
+		servertest.Ask(t, nc, "$JS.API.STREAM.CREATE.S", `{"name":"S"}`)
+		request(t, nc, "S", "hello")
+		for _, s := range c.Servers {
+			z, err := s.Monitor().Jsz(monitor.JszOptions{Accounts: true})
+			if err != nil || len(z.AccountDetails) != accounts {
+				t.Fatalf("%v, %v", z, err)
+			}
+			for _, a := range z.AccountDetails {
+				if (a.Store > 0) != (a.Name == "A42") {
+					t.Errorf("%s says that %s stores %d bytes", s.Name(), a.Name, a.Store)
+				}
+			}
+		}
+		c.Host(2).LosePower()
+		began := time.Now()
+		if _, err := c.Servers[0].Monitor().Jsz(monitor.JszOptions{Accounts: true}); err != nil || time.Since(began).Round(time.Second) != time.Second {
+			t.Errorf("the answer took %v: %v", time.Since(began), err)
 		}
 	})
 }

@@ -53,40 +53,6 @@ func (set *Set) handlePropose(ctx context.Context, _ base.NodeID, c groupCommand
 	return answer, err
 }
 
-// AccountUsage sums the usage of an account's streams, counting every replica. Nodes that do not
-// answer in time are left out.
-func (set *Set) AccountUsage(ctx context.Context, account string) quota.Usage {
-	sum := set.localUsage(ctx, account)
-	sum.Add(set.env.usageElsewhere(ctx, account))
-	return sum
-}
-
-// localUsage returns the usage of an account's streams that this node leads, and the number of the
-// account's API requests that this node has answered.
-func (set *Set) localUsage(ctx context.Context, account string) (u quota.Usage) {
-	ctx, cancel := context.WithTimeout(ctx, syncTime)
-	defer cancel()
-	u.Requests, u.Failed = set.env.Events.Answered(account)
-	for _, s := range set.StreamsOf(account) {
-		if !s.lead.Load().Self {
-			continue
-		}
-		s.debug("wait for messages", s.awaitPublished(ctx))
-		copies := s.copies()
-		bytes := s.store.Reader().State().Bytes * uint64(copies)
-		var t quota.Tier
-		if s.memory {
-			t.Memory = bytes
-		} else {
-			t.Storage = bytes
-		}
-		u.Add(quota.Usage{Memory: t.Memory, Storage: t.Storage, Streams: 1})
-		u.AddTier(int(copies), t)
-		s.countConsumers(&u)
-	}
-	return u
-}
-
 // detailRequest asks for the infos of the streams that a node leads.
 type detailRequest struct {
 	Account string   `json:"account"`
@@ -138,6 +104,8 @@ func (set *Set) localDetails(ctx context.Context, req detailRequest) map[string]
 var (
 	// methodUsage returns the usage of an account's streams that the called node leads.
 	methodUsage = rpc.Method[string, quota.Usage]{Number: 5, Limit: CallTimeout}
+	// methodUsages is methodUsage for many accounts.
+	methodUsages = rpc.Method[[]string, []quota.Usage]{Number: 93}
 	// methodDetail returns the infos of the streams that the called node leads.
 	methodDetail = rpc.Method[detailRequest, map[string]*api.StreamInfo]{Number: 6, Limit: CallTimeout}
 	// methodPropose asks a group's leader to propose a command.
@@ -156,7 +124,10 @@ func (set *Set) handleCalls() {
 	calls := set.env.Calls
 	methodLed.Handle(calls, set.handleLed)
 	methodUsage.Handle(calls, func(ctx context.Context, _ base.NodeID, account string) (quota.Usage, error) {
-		return set.localUsage(ctx, account), nil
+		return set.localUsages(ctx, account)[0], nil
+	})
+	methodUsages.Handle(calls, func(ctx context.Context, _ base.NodeID, accounts []string) ([]quota.Usage, error) {
+		return set.localUsages(ctx, accounts...), nil
 	})
 	methodDetail.Handle(calls, func(ctx context.Context, _ base.NodeID, r detailRequest) (map[string]*api.StreamInfo, error) {
 		return set.localDetails(ctx, r), nil

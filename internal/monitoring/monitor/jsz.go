@@ -3,9 +3,9 @@ package monitor
 import (
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
+	"weir/internal/base"
 	"weir/internal/base/panics"
 	"weir/internal/config"
 	"weir/internal/protocol/api"
@@ -166,24 +166,20 @@ func (m *Monitor) Jsz(opts JszOptions) (*Jsz, error) {
 	return &z, nil
 }
 
-// detailsAtOnce bounds how many accounts are described at a time. Other servers are asked
-// about each.
+// detailsAtOnce bounds how many accounts are described at a time. Each may wait for its consumers.
 const detailsAtOnce = 32
 
 func (m *Monitor) accountDetails(names []string, opts JszOptions) []*AccountDetail {
 	details := make([]*AccountDetail, len(names))
-	var asked sync.WaitGroup
-	slots := make(chan struct{}, detailsAtOnce)
-	for i, name := range names {
-		slots <- struct{}{}
-		asked.Go(func() {
-			defer func() { <-slots }()
-			_ = panics.Contain(m.logger, func() error {
-				details[i] = m.source().JetStreamAccount(name, opts)
-				return nil
-			})
-		})
+	if len(names) == 0 {
+		return details
 	}
-	asked.Wait()
+	describe := m.source().AccountDetails(names, opts)
+	base.Parallel(detailsAtOnce, len(names), func(i int) {
+		_ = panics.Contain(m.logger, func() error {
+			details[i] = describe(i)
+			return nil
+		})
+	})
 	return slices.DeleteFunc(details, func(d *AccountDetail) bool { return d == nil })
 }

@@ -50,10 +50,11 @@ type Source struct {
 
 	// JetStream returns the summary of /jsz without Now, accounts and details.
 	JetStream func(JszOptions) *Jsz
-	// JetStreamAccounts lists the names of the accounts that use JetStream. JetStreamAccount
-	// describes one account, or returns nil if it does not use JetStream.
+	// JetStreamAccounts lists the names of the accounts that use JetStream.
 	JetStreamAccounts func() []string
-	JetStreamAccount  func(account string, opts JszOptions) *AccountDetail
+	// AccountDetails asks the other servers about some of these, and returns a function that
+	// describes one of them.
+	AccountDetails func(accounts []string, opts JszOptions) func(i int) *AccountDetail
 	// LedStreams sums up the streams of an account that this server leads.
 	LedStreams func(account string) *LedStreams
 	// VisitStreams visits the streams that this server leads.

@@ -88,12 +88,14 @@ func testSource() Source {
 			return &Jsz{Streams: 2, JetStreamStats: JetStreamStats{API: api.APIStats{Level: 5}}}
 		},
 		JetStreamAccounts: func() []string { return []string{"A", "B", "C"} },
-		JetStreamAccount: func(name string, opts JszOptions) *AccountDetail {
-			a := &AccountDetail{Name: name, ID: name}
-			if opts.Streams {
-				a.Streams = []*StreamDetail{{Name: "S", Created: noon}}
+		AccountDetails: func(names []string, opts JszOptions) func(int) *AccountDetail {
+			return func(i int) *AccountDetail {
+				a := &AccountDetail{Name: names[i], ID: names[i]}
+				if opts.Streams {
+					a.Streams = []*StreamDetail{{Name: "S", Created: noon}}
+				}
+				return a
 			}
-			return a
 		},
 		VisitStreams: func(func(account, stream string, lastSeq uint64)) {},
 		Consumers:    func(func([]problems.Consumer)) {},

@@ -1,7 +1,6 @@
 package source
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,6 +11,7 @@ import (
 	"weir/internal/auth/account"
 	"weir/internal/config"
 	"weir/internal/jetstream/jsapi"
+	"weir/internal/jetstream/quota"
 	"weir/internal/jetstream/replica"
 	"weir/internal/monitoring/monitor"
 	"weir/internal/protocol/api"
@@ -21,12 +21,15 @@ import (
 // usageTime is how long the other nodes have to say what an account uses.
 const usageTime = time.Second
 
-// jetStreamAccount describes what an account uses and may use in the whole cluster, the
-// same on every server, and its streams on this one.
-func (s *server) jetStreamAccount(name string, opts monitor.JszOptions) *monitor.AccountDetail {
-	ctx, cancel := context.WithTimeout(context.Background(), usageTime)
-	defer cancel()
-	used := s.Node.AccountUsage(ctx, name)
+// accountDetails gathers the usage of some accounts. It returns a function that describes one.
+func (s *server) accountDetails(names []string, opts monitor.JszOptions) func(i int) *monitor.AccountDetail {
+	used := s.Node.UsageOfAccounts(names, usageTime)
+	return func(i int) *monitor.AccountDetail { return s.accountDetail(names[i], &used[i], opts) }
+}
+
+// accountDetail describes what an account uses and may use in the whole cluster, the same on every
+// server, and its streams on this one.
+func (s *server) accountDetail(name string, used *quota.Usage, opts monitor.JszOptions) *monitor.AccountDetail {
 	acc := s.Accounts.Account(name)
 	d := &monitor.AccountDetail{Name: name, ID: name}
 	if acc != nil {

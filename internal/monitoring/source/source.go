@@ -88,7 +88,7 @@ func New(seen Server) monitor.Source {
 		ServerID: s.ID, ServerName: s.Name, Version: wire.ServerVersion,
 		Server: s.varz, Connections: s.connections, Routes: s.routes, Gateways: s.remoteGateways, JetStreamLinks: s.jetStreamLinks, Leafs: s.leafs, RoutePermissions: s.routePermissions,
 		SubscriptionStats: s.subscriptionStats, Subscriptions: s.subscriptions, Match: subject.Match,
-		JetStream: s.jetStream, JetStreamAccounts: s.jetStreamAccounts, JetStreamAccount: s.jetStreamAccount, LedStreams: s.ledStreamsOf, VisitStreams: s.visitStreams,
+		JetStream: s.jetStream, JetStreamAccounts: s.jetStreamAccounts, AccountDetails: s.accountDetails, LedStreams: s.ledStreamsOf, VisitStreams: s.visitStreams,
 		ListedStreams: s.listedStreams, Consumers: s.visitConsumers, ConsumerSince: s.consumerSince, Holders: s.holders,
 		MetaLeader: s.metaLeader, RaftGroups: s.raftGroups, Health: s.health, Facts: s.facts, AccountFacts: s.accountFacts, Stop: s.stopz,
 		Accounts: s.accountNames, Account: s.accountInfo, AccountStats: s.accountStats, AccountLimits: s.accountLimits,
