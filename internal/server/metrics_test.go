@@ -150,7 +150,7 @@ func TestMetricsOfRedeliveries(t *testing.T) {
 
 // occasional lists the metrics that appear only after the first error, or that need certificates or
 // a bucket.
-var occasional = []string{"weir_stream_consumer_lost_messages", "weir_stream_dropped_messages_total", "weir_publish_errors_total", "weir_stream_refused_messages_total", "weir_problem", "weir_certificate_expiry_timestamp_seconds", "weir_stream_unsaved_since_timestamp_seconds"}
+var occasional = []string{"weir_stream_consumer_lost_messages", "weir_stream_dropped_messages_total", "weir_publish_errors_total", "weir_stream_refused_messages_total", "weir_problem", "weir_certificate_expiry_timestamp_seconds", "weir_certificate_lifetime_seconds", "weir_stream_unsaved_since_timestamp_seconds"}
 
 var updateManual = flag.Bool("update", false, "write the table of docs/reference/metrics.md anew")
 

@@ -66,10 +66,11 @@ var alertCases = map[string]struct{ fires, quiet string }{
 	},
 	"WeirCertificateExpires": {
 		`weir_certificate_expiry_timestamp_seconds{job="weir",instance="n1",use="client",file="n1.pem",subject="CN=n1"} 608400x120
-		 weir_problem{job="weir",instance="n1",kind="certificate",level="warning"} 1x120`,
+		 weir_certificate_lifetime_seconds{job="weir",instance="n1",use="client",file="n1.pem",subject="CN=n1"} 7776000x120`,
 		`weir_certificate_expiry_timestamp_seconds{job="weir",instance="n1",use="client",file="n1.pem",subject="CN=n1"} 700000x120
 		 weir_problem{job="weir",instance="n1",kind="certificate",level="warning"} 1x120
-		 weir_certificate_expiry_timestamp_seconds{job="weir",instance="n2",use="client",file="n2.pem",subject="CN=six days"} 518400x120`,
+		 weir_certificate_expiry_timestamp_seconds{job="weir",instance="n1",use="mqtt",file="short.pem",subject="CN=six days"} 518400x120
+		 weir_certificate_lifetime_seconds{job="weir",instance="n1",use="mqtt",file="short.pem",subject="CN=six days"} 518400x120`,
 	},
 	"WeirDamageOnDisk": {
 		`weir_store_damaged_records_total{job="weir",instance="n1",part="messages"} 0x60 1x60`,

@@ -144,11 +144,12 @@ groups:
         annotations:
           summary: "A message of {{ $labels.account }} > {{ $labels.stream }} has waited {{ $value | humanizeDuration }} for a consumer, and the wait gets longer"
           description: "The console lists consumers by their oldest message. Look at that message: it may fail at every retry, or have a low priority that clients never reach."
-      # The problem begins only in the last quarter of a certificate's lifetime.
+      # Like the problem, this begins only in the last quarter of a certificate's lifetime.
       - alert: WeirCertificateExpires
         expr: >-
           min by (job, subject) (weir_certificate_expiry_timestamp_seconds
-          and on (job, instance) weir_problem{kind="certificate"}) - time() < 7 * 86400
+          unless weir_certificate_expiry_timestamp_seconds - time() > weir_certificate_lifetime_seconds / 4)
+          - time() < 7 * 86400
           unless on (job) weir_problem{kind="certificate", level="critical"}
         labels: {severity: warning}
         annotations:

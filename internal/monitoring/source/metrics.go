@@ -158,21 +158,22 @@ func (s *server) ownMetrics(p *metrics.Page) {
 // a renewed CA beside the old one, it reports the latest expiry.
 func (s *server) certificateMetrics(p *metrics.Page) {
 	type series struct{ use, kind, file, subject string }
-	ends := make(map[series]time.Time)
+	latest := make(map[series]*tlsconf.Certificate)
 	for _, c := range tlsconf.Certificates(s.Config()) {
 		for _, use := range c.Uses {
 			kind := "certificate"
 			if c.CA {
 				kind = "ca"
 			}
-			if key := (series{use, kind, c.File, c.Subject}); c.Until.After(ends[key]) {
-				ends[key] = c.Until
+			if key := (series{use, kind, c.File, c.Subject}); latest[key] == nil || c.Until.After(latest[key].Until) {
+				latest[key] = c
 			}
 		}
 	}
-	for key, end := range ends {
-		p.Gauge("weir_certificate_expiry_timestamp_seconds", "When a TLS certificate in use expires.",
-			metrics.Labels{}.With("use", key.use, "kind", key.kind, "file", key.file, "subject", key.subject), float64(end.Unix()))
+	for key, c := range latest {
+		labels := metrics.Labels{}.With("use", key.use, "kind", key.kind, "file", key.file, "subject", key.subject)
+		p.Gauge("weir_certificate_expiry_timestamp_seconds", "When a TLS certificate in use expires.", labels, float64(c.Until.Unix()))
+		p.Gauge("weir_certificate_lifetime_seconds", "How long a TLS certificate in use is valid in all.", labels, c.Until.Sub(c.From).Seconds())
 	}
 }
 
