@@ -14,6 +14,7 @@
 //	small       updates of keys, and objects, whose clients wait for each
 //	single      one server: memory streams, imports, and consumers that live for a moment
 //	memory      the memory of clients, devices, streams and consumers
+//	fleets      what an account, an MQTT device and an edge cost, among few and among many
 //	failover    the wait for an ack after a leader is killed or goes silent
 //	scale       many replicated consumers on one stream
 //	streams     thousands of replicated streams
@@ -75,6 +76,8 @@ func main() {
 			work = runJobs
 		case "memory":
 			work = runMemory
+		case "fleets":
+			work = runFleets
 		case "scale":
 			work = runScale
 		case "space":
