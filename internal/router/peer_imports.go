@@ -120,10 +120,13 @@ func (r *Router) updatePeerImportsLocked(acc *account.Account) {
 			}
 			return gone
 		})
-		for _, in := range p.interest {
-			if key := in.of; key.account == acc.Name() {
-				r.importForPeerLocked(p, Interest{Account: key.account, Subject: key.subject, Queue: key.queue, Count: int(in.count.Load())})
-			}
-		}
+	}
+	var own []*peerInterest // the index must not change during the walk
+	r.subsOf(acc).remote.All(func(_, _ string, in *peerInterest) bool {
+		own = append(own, in)
+		return true
+	})
+	for _, in := range own {
+		r.importForPeerLocked(in.peer, Interest{Account: acc.Name(), Subject: in.of.subject, Queue: in.of.queue, Count: int(in.count.Load())})
 	}
 }

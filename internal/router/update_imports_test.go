@@ -57,6 +57,10 @@ func TestImportsChangeForLiveSubscriptions(t *testing.T) {
 				t.Errorf("%s: got %v", what, got)
 			}
 		}
+		// A look at the interest of a peer in other accounts would panic at this entry.
+		route := new(nopRoute)
+		r.PeerInterest(route, Interest{Account: "OTHER", Subject: "a", Count: 1})
+		r.peers[route].interest[0] = nil
 		expect("before", 0)
 		imports := []config.Import{{Account: "E", Subject: "news.>", To: "in.news.>"}, {Service: true, Account: "E", Subject: "help", To: "ask"}}
 		define(config.Account{Name: "I", Imports: imports})
