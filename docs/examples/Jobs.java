@@ -36,7 +36,7 @@ public class Jobs {
         TimeUnit.SECONDS.sleep(JsonValueUtils.readLong(job, "seconds", 0));
     }
 
-    /** Does a job, reports its progress, and tells the server how it has ended. */
+    /** Does a job, keeps it alive, and tells the server how it has ended. */
     static void run(Connection nc, Message job) {
         var progress = timer.scheduleAtFixedRate(job::inProgress, 2, 2, TimeUnit.SECONDS);
         String answer = "+ACK";

@@ -17,7 +17,7 @@ class Permanent(Exception):
 
 
 async def work(data):
-    """Does one job. Run code that blocks with asyncio.to_thread, or no progress is reported."""
+    """Does one job. Run code that blocks with asyncio.to_thread, or the job is not kept alive."""
     try:
         job = json.loads(data)
     except ValueError as error:
@@ -27,7 +27,7 @@ async def work(data):
     await asyncio.sleep(job.get("seconds", 0))
 
 
-async def report_progress(job):
+async def keep_alive(job):
     """Keeps a long job with this worker."""
     while True:
         await asyncio.sleep(2)
@@ -36,7 +36,7 @@ async def report_progress(job):
 
 async def run(nc, job):
     """Does a job, and tells the server how it has ended."""
-    progress = asyncio.create_task(report_progress(job))
+    progress = asyncio.create_task(keep_alive(job))
     try:
         await asyncio.wait_for(work(job.data), 3600)
         print(f"{job.subject}: done", flush=True)
