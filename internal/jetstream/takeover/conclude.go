@@ -170,7 +170,7 @@ func (s *Service) concludeWithoutMark() error {
 	case !begun.IsZero() && changed.After(begun) && hasStreams(s.cfg.From):
 		return &Conflict{From: s.cfg.From.Path(), Changed: changed}
 	default:
-		s.cfg.Logger.Warnf("JetStream has taken over the streams of nats-server without this server. Keep %s until you know that nothing in it is missing", s.cfg.From.Path())
+		s.cfg.Logger.Warnf("JetStream has taken over the streams of nats-server without this server. Keep %s until you have checked that the cluster has all its streams", s.cfg.From.Path())
 	}
 	return nil
 }

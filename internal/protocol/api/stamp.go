@@ -18,7 +18,7 @@ type Stamp uint32
 const (
 	// NoStamp is the result of CutStamp for a plain subject.
 	NoStamp Stamp = 0
-	// VoidStamp is that of no border, so that its ack reaches no consumer.
+	// VoidStamp matches no link or import, so that its ack reaches no consumer.
 	VoidStamp = stamped
 	// ShortStamp is for an edge's only hub.
 	ShortStamp = stamped | 1

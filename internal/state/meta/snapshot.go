@@ -92,7 +92,7 @@ func Restore(data []byte) (*State, error) {
 	}
 	for _, a := range im.Streams {
 		if a == nil {
-			return nil, base.Corruptf("image of the meta state: no stream")
+			return nil, base.Corruptf("the meta snapshot has an empty stream entry")
 		}
 		if err := a.setConfig(a.RawConfig); err != nil {
 			return nil, base.Corruptf("image of the meta state: stream %s %s: %w", a.Account, a.Name, err)
