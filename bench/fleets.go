@@ -78,15 +78,11 @@ func (o *options) compareFleet(ctx context.Context, f fleet) error {
 	}
 	fmt.Printf("| **%s and %s %s** | | | | |\n", commas(int64(f.count/10)), commas(int64(f.count)), f.name)
 	for _, title := range columns[0].titles {
-		fmt.Printf("| %s |", title)
+		var figures [][]float64
 		for _, t := range columns {
-			if v := median(t.figures[title]); v < 10 {
-				fmt.Printf(" %.1f |", v)
-			} else {
-				fmt.Printf(" %s |", thousands(v+0.5))
-			}
+			figures = append(figures, t.figures[title])
 		}
-		fmt.Println()
+		printMedians(title, figures)
 	}
 	return nil
 }

@@ -6,6 +6,7 @@
 //	page        these rows and the cells of consuming, written to performance.md and README.md
 //	consuming   what consumers do, in 46 cells, on three servers and on one
 //	jobs        consumers with tenants, priorities and retries, beside plain ones
+//	queues      the manual's job queue beside BullMQ, RabbitMQ and a queue in PostgreSQL
 //	neighbours  small publishers beside others that move much data
 //	waiting     publishers that wait for each ack, beside the least that this costs
 //	syncs       the same on disks whose syncs take milliseconds, and beside one slow disk
@@ -62,59 +63,39 @@ func (o *options) addServers(flags *flag.FlagSet) {
 	flags.StringVar(&o.dir, "dir", "", "directory for the servers' data; a temporary one if empty")
 }
 
+var commands = map[string]func(context.Context) error{
+	"consuming":  runConsuming,
+	"failover":   runFailover,
+	"fleets":     runFleets,
+	"jobs":       runJobs,
+	"latency":    runLatency,
+	"lines":      runLines,
+	"memory":     runMemory,
+	"neighbours": runNeighbours,
+	"page":       runPage,
+	"processing": runProcessing,
+	"queues":     runQueues,
+	"repair":     runRepair,
+	"return":     runReturn,
+	"scale":      runScale,
+	"single":     runSingle,
+	"small":      runSmall,
+	"space":      runSpace,
+	"store":      runStore,
+	"streams":    runStreams,
+	"syncs":      runSyncs,
+	"turns":      runTurns,
+	"waiting":    runWaiting,
+	confinedRole: func(context.Context) error { return runConfined(os.Args[2], os.Args[3:]) },
+	limitRole:    func(context.Context) error { return runLimitNode(os.Args[2], os.Args[3:]) },
+}
+
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	work := run
-	if len(os.Args) > 1 {
-		switch os.Args[1] {
-		case "page":
-			work = runPage
-		case "consuming":
-			work = runConsuming
-		case "jobs":
-			work = runJobs
-		case "memory":
-			work = runMemory
-		case "fleets":
-			work = runFleets
-		case "scale":
-			work = runScale
-		case "space":
-			work = runSpace
-		case "store":
-			work = runStore
-		case "streams":
-			work = runStreams
-		case "repair":
-			work = runRepair
-		case "return":
-			work = runReturn
-		case "latency":
-			work = runLatency
-		case "lines":
-			work = runLines
-		case "small":
-			work = runSmall
-		case "single":
-			work = runSingle
-		case "processing":
-			work = runProcessing
-		case "syncs":
-			work = runSyncs
-		case "failover":
-			work = runFailover
-		case "turns":
-			work = runTurns
-		case "waiting":
-			work = runWaiting
-		case "neighbours":
-			work = runNeighbours
-		case confinedRole:
-			work = func(context.Context) error { return runConfined(os.Args[2], os.Args[3:]) }
-		case limitRole:
-			work = func(context.Context) error { return runLimitNode(os.Args[2], os.Args[3:]) }
-		}
+	if len(os.Args) > 1 && commands[os.Args[1]] != nil {
+		work = commands[os.Args[1]]
 	}
 	if err := work(ctx); err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)

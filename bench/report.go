@@ -49,6 +49,22 @@ func printCells(title string, all []*contender, cell func(*contender) string) {
 	fmt.Println()
 }
 
+// printMedians prints a line of a table, with the median of each column's figures, if it has any.
+func printMedians(title string, columns [][]float64) {
+	fmt.Printf("| %s |", title)
+	for _, figures := range columns {
+		switch {
+		case len(figures) == 0:
+			fmt.Print(" |")
+		case median(figures) < 10:
+			fmt.Printf(" %.1f |", median(figures))
+		default:
+			fmt.Printf(" %s |", thousands(median(figures)+0.5))
+		}
+	}
+	fmt.Println()
+}
+
 func median(values []float64) float64 {
 	sorted := slices.Sorted(slices.Values(values))
 	n := len(sorted)
