@@ -11,9 +11,9 @@ import (
 
 // Renewal reads the certificate's files again. It returns nil if they still have this certificate.
 // It is stricter than a reload, because no operator has said that the files are ready: the chain
-// must be complete and valid. If the authorities of its block have signed the old certificate, they
-// must have signed the new one, because the server checks its peers against them.
-func (c *Certificate) Renewal(now time.Time, authorities []*x509.Certificate) (*Certificate, error) {
+// must be complete and valid. If its block verifies peers, as that of routes does, the authorities
+// that have signed the old certificate must have signed the new one.
+func (c *Certificate) Renewal(now time.Time, block *TLS) (*Certificate, error) {
 	chain, err := readPEM(c.CertFile, certificateBlock)
 	if err != nil {
 		return nil, err
@@ -39,8 +39,8 @@ func (c *Certificate) Renewal(now time.Time, authorities []*x509.Certificate) (*
 				link.NotBefore.UTC().Format(time.DateTime), link.NotAfter.UTC().Format(time.DateTime))
 		}
 	}
-	if isSigned(old, authorities) && !isSigned(next.chain(), authorities) {
-		return nil, fmt.Errorf("%s is from another authority: reload the server, which also reads ca_file", c.CertFile)
+	if block.Asks() && isSigned(old, block.CAs) && !isSigned(next.chain(), block.CAs) {
+		return nil, fmt.Errorf("%s lacks an intermediate certificate, or is from another authority. Only a reload reads ca_file again", c.CertFile)
 	}
 	return next, nil
 }

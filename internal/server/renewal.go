@@ -80,7 +80,7 @@ func (s *Server) renewCertificates(now time.Time) (failed error) {
 	w.found = nil
 	var renewed []string
 	cfg := s.conf().WithCertificates(func(block *config.TLS, c *config.Certificate) *config.Certificate {
-		next, err := c.Renewal(now, block.CAs)
+		next, err := c.Renewal(now, block)
 		failed = cmp.Or(failed, err)
 		if next == nil {
 			return nil

@@ -107,7 +107,7 @@ func TestRenewedCertificateIsTakenFromItsFiles(t *testing.T) {
 func TestRenewalThatPeersWouldRefuse(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		w := startWatchingFiles(t, true)
-		w.MustChange(strings.Replace(w.text, "handshake_first", fmt.Sprintf("ca_file: %q, handshake_first", w.ca.File), 1))
+		w.MustChange(strings.Replace(w.text, "handshake_first", fmt.Sprintf("ca_file: %q, verify: true, handshake_first", w.ca.File), 1))
 		expired, err := os.ReadFile(w.ca.Issue(t, func(c *x509.Certificate) { c.NotAfter = time.Now() }).CertFile)
 		if err != nil {
 			t.Fatal(err)
@@ -122,6 +122,19 @@ func TestRenewalThatPeersWouldRefuse(t *testing.T) {
 		w.put(t, w.cert, chain)
 		w.put(t, w.key, key)
 		w.after(2*time.Minute, "first", true)
+	})
+}
+
+// ca_file may be certbot's chain.pem, whose authority changes from one renewal to the next.
+func TestRenewalByAnotherAuthorityWithoutVerify(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		w := startWatchingFiles(t, true)
+		w.MustChange(strings.Replace(w.text, "handshake_first", fmt.Sprintf("ca_file: %q, handshake_first", w.ca.File), 1))
+		w.ca = tlstest.NewCA(t, "another")
+		chain, key := w.issue(t, "second", 0)
+		w.put(t, w.cert, chain)
+		w.put(t, w.key, key)
+		w.after(time.Minute, "second", false)
 	})
 }
 
