@@ -9,6 +9,10 @@ import (
 	"weir/internal/config"
 )
 
+type countingLeaf struct{ nopRoute }
+
+func (*countingLeaf) Info() *PeerInfo { return &PeerInfo{Kind: KindLeaf} }
+
 func TestImportsChangeForLiveSubscriptions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		accounts, err := account.NewRegistry(&config.Config{})
@@ -48,13 +52,15 @@ func TestImportsChangeForLiveSubscriptions(t *testing.T) {
 		subscribe(importer, "in.>")
 		subscribe(exporter, "help")
 		r.Attract("I", "in.news.a", "group") // it has no part in imports
+		leaf := new(countingLeaf)
+		r.PeerInterest(leaf, Interest{Account: "I", Subject: "in.>", Count: 1})
 		expect := func(what string, want int) {
 			t.Helper()
-			got = nil
+			got, leaf.n = nil, 0
 			r.Publish(exporter, Internal, &Msg{Subject: []byte("news.a")})
 			r.Publish(importer, Internal, &Msg{Subject: []byte("ask")})
-			if len(got) != want {
-				t.Errorf("%s: got %v", what, got)
+			if len(got) != want || leaf.n != min(want, 1) {
+				t.Errorf("%s: got %v, and the leaf node %d", what, got, leaf.n)
 			}
 		}
 		// A look at the interest of a peer in other accounts would panic at this entry.
