@@ -101,10 +101,8 @@ func (p *planner) judge(e *streamEntry, d *Difference) {
 		s == "consumer_limits inactive_threshold" && lowers(have.ConsumerLimits.InactiveThreshold, next.ConsumerLimits.InactiveThreshold):
 		d.phase = narrowStreams
 	}
-	// New streams may need the room that a lower max_bytes frees. A stream with copies must have
-	// room left for the messages that come while those catch up.
-	makesRoom := d.setting == "max_bytes" && e.Size != nil && !reaches(e.Size.Bytes, next.MaxBytes) &&
-		(len(e.copies) == 0 || !reaches(2*e.Size.Bytes, next.MaxBytes))
+	// New streams may need the room that a lower max_bytes frees.
+	makesRoom := d.setting == "max_bytes" && e.Size != nil && !reaches(e.Size.Bytes, next.MaxBytes)
 	if d.Deletes != "" && !makesRoom || next.Sealed && !have.Sealed { // the seal changes other settings, too
 		d.phase = narrowStreams
 	}
