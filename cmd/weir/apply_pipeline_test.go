@@ -106,8 +106,10 @@ func TestInterestStreamOfAFailedRunLosesNothing(t *testing.T) {
 			t.Errorf("a fourth message is not refused: %v", err)
 		}
 		s.statusHas("Stream S has limits retention", "run weir apply again")
-		s.apply(nil, alone(t, streams+"1000TB } }")+"--safe", 1, "stream OLD: ")
-		s.apply(nil, alone(t, streams+"1MB } }")+"--safe", 0, "Applied stream S.")
+		s.apply(nil, alone(t, streams+"1000TB } }")+"--force", 1, "stream OLD: ")
+		s.statusHas("Stream S has limits retention")
+		s.apply(nil, alone(t, "streams { S { retention: interest } }")+"--safe", 1, "can delete messages; the stream has 3 messages")
+		s.apply(nil, alone(t, streams+"1MB } }")+"--force", 0, "Applied stream S.")
 		s.comesTo("OLD", "order", words{"order": 3})
 		s.publish("S", 1, "order")
 		time.Sleep(2 * time.Minute) // the status remembers the refused message for a while

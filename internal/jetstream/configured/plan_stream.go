@@ -84,8 +84,6 @@ func (p *planner) judge(e *streamEntry, d *Difference) {
 		"discard_new_per_subject": !next.DiscardNewPer && next.MaxMsgsPer > 0,
 	}
 	switch s := d.setting; {
-	case have.AwaitsInterest() && (s == "retention" || s == applyMark): // the rest of its creation
-		d.phase = openSubjects
 	case deletes[s]:
 		d.Deletes = deletesMessages
 	case s == "sealed":
@@ -97,6 +95,7 @@ func (p *planner) judge(e *streamEntry, d *Difference) {
 	case slices.Contains([]string{"subjects", "subject_transform", "republish", "mirror", "mirror_direct"}, s):
 		d.phase = openSubjects
 	case s == "discard_new_per_subject", // it needs max_msgs_per_subject
+		s == applyMark, // it goes with the change of retention
 		s == "consumer_limits max_ack_pending" && lowers(have.ConsumerLimits.MaxAckPending, next.ConsumerLimits.MaxAckPending),
 		s == "consumer_limits inactive_threshold" && lowers(have.ConsumerLimits.InactiveThreshold, next.ConsumerLimits.InactiveThreshold):
 		d.phase = narrowStreams
@@ -164,7 +163,7 @@ func (p *planner) planUpdates(e *streamEntry) {
 			s := p.add(&e.Change, when, r, due)
 			s.After, last = p.awaitedCopies(e, when, s.Deletes), r
 			for _, c := range e.copies {
-				if when == openSubjects && !e.have.AwaitsInterest() && !slices.Contains(s.After, c.Stream) {
+				if when == openSubjects && !slices.Contains(s.After, c.Stream) {
 					s.ignores = append(s.ignores, c.Stream)
 				}
 			}
