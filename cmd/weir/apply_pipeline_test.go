@@ -131,6 +131,17 @@ func TestRefusedCopyHoldsBackOnlyAnOriginThatDrops(t *testing.T) {
 	})
 }
 
+func TestRefusedConsumerOfACopyHoldsBackTheNewSubject(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		const copies = "C { retention: interest, sources: [{name: Q}], max_consumers: 1, consumers { old { filter_subject: Q }"
+		s := startConfigured(t, t.TempDir(), "", "Q {}, "+copies+" } }")
+		s.apply(nil, s.declaring("Q { subjects: [Q, sms] }, "+copies+", sms { filter_subject: sms } } }")+"--safe", 1, "the remaining 2 steps")
+		if _, err := s.app.Request("sms", nil, time.Second); err == nil {
+			t.Error("Q takes a message that its copy drops")
+		}
+	})
+}
+
 func TestApplyMakesRoomInAnAccount(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		s := startConfigured(t, t.TempDir(), "", "")

@@ -163,7 +163,7 @@ func (p *planner) planUpdates(e *streamEntry) {
 			s := p.add(&e.Change, when, r, due)
 			s.After, last = p.awaitedCopies(e, when, s.Deletes), r
 			for _, c := range e.copies {
-				if when == openSubjects && !slices.Contains(s.After, c.Stream) {
+				if when == openSubjects && c.Creates && !slices.Contains(s.After, c.Stream) {
 					s.ignores = append(s.ignores, c.Stream)
 				}
 			}
