@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"weir/internal/host/virtual/virtualtest"
@@ -282,7 +283,7 @@ func TestWaitingInterestStreamRefusesMessagesOnlyAtItsLimit(t *testing.T) {
 func TestFullStreamThatWaitsPutsOffItsSchedules(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		s := servertest.StartReloaded(t, `jetstream { streams { S { subjects: [order, click, later], retention: interest,
-			max_msgs: 3, allow_msg_schedules: true, consumers { late { filter_subject: order, `+awaitsDead+` } } } } }`)
+			max_msgs: 3, allow_msg_schedules: true, allow_atomic: true, consumers { late { filter_subject: order, `+awaitsDead+` } } } } }`)
 		js, _ := jetstream.New(servertest.Connect(t, s.Server, ""))
 		servertest.Publish(t.Context(), t, js, "order")
 		servertest.Publish(t.Context(), t, js, "click")
@@ -291,6 +292,10 @@ func TestFullStreamThatWaitsPutsOffItsSchedules(t *testing.T) {
 		}
 		if _, err := js.Publish(t.Context(), "click", nil); err == nil {
 			t.Error("a click has pushed out the order")
+		}
+		batch := nats.Header{"Nats-Batch-Id": {"b"}, "Nats-Batch-Sequence": {"1"}, "Nats-Batch-Commit": {"1"}}
+		if _, err := js.PublishMsg(t.Context(), &nats.Msg{Subject: "click", Header: batch}); !strings.Contains(fmt.Sprint(err), "maximum messages") {
+			t.Errorf("a batch gets %v", err)
 		}
 		time.Sleep(30 * time.Second)
 		createAsUser(t, js, "DEAD", jetstream.LimitsPolicy)
