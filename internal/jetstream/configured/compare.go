@@ -66,6 +66,9 @@ func (d Difference) String() string {
 // differences lists the settings in which an existing configuration differs from next, the result
 // of the update, and those in which it only differs from alone, the file with its defaults.
 func differences[T any](w config.Wording, have, next, alone T) (list []Difference) {
+	if reflect.DeepEqual(have, next) && reflect.DeepEqual(have, alone) { // as in most rounds of a server
+		return nil
+	}
 	is, will, byDefault := settingsOf(have), settingsOf(next), settingsOf(alone)
 	all := maps.Clone(is)
 	maps.Copy(all, will)
