@@ -59,8 +59,8 @@ var installedPage = strings.NewReplacer(
 	"You need Go 1.26 and a clone. Start", "Start",
 	" On two cores, the\nfirst build takes about two minutes:", "",
 	"go run ./cmd/weir dev\n", "weir dev\n",
-	"While you work on Weir, `go test -short ./...` is the quick check. All tests take about five minutes\n"+
-		"on two cores, once they are built:\n\n    go test ./...\n\n", "",
+	"While you work on Weir, `go test -short ./...` is the quick check. On two cores, all tests take\n"+
+		"about twelve minutes with their first build, and five after that:\n\n    go test ./...\n\n", "",
 	"    go run -C packaging .\n    sudo apt install ./dist/weir_*.deb\n", "",
 )
 
