@@ -124,7 +124,7 @@ func (s *Service) Stop() {
 		<-c.gone
 	}
 	s.running.Wait()
-	s.summary.flush()
+	s.summary.end()
 }
 
 // Listen accepts clients at the configured address until the conn.Server is shut down.

@@ -18,6 +18,7 @@ type summary struct {
 	mu    sync.Mutex
 	kinds map[lineKind]*lines
 	timer base.Timer // ends the period; nil while kinds is empty
+	ended bool
 }
 
 type lineKind struct{ account, format string }
@@ -36,6 +37,9 @@ const (
 func (s *summary) admits(account, format string, args []any) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.ended {
+		return false
+	}
 	kind := lineKind{account, format}
 	if s.kinds[kind] == nil {
 		base.Put(&s.kinds, kind, new(lines))
@@ -46,6 +50,15 @@ func (s *summary) admits(account, format string, args []any) bool {
 	l := s.kinds[kind]
 	l.count, l.last = l.count+1, fmt.Sprintf(format, args...)
 	return l.count <= linesPerPeriod
+}
+
+// end ends the last period. Requests that a stop does not wait for time out after it, which says
+// nothing about JetStream.
+func (s *summary) end() {
+	s.mu.Lock()
+	s.ended = true
+	s.mu.Unlock()
+	s.flush()
 }
 
 // flush ends the period.

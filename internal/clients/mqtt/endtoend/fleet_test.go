@@ -208,6 +208,20 @@ func TestFleetLeaves(t *testing.T) {
 	}
 }
 
+// A stop does not wait for the deletion of a clean session's consumer, which expires by itself.
+func TestStoppedServerReportsNoTimeout(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		e := startEdge(t, virtual.Line{})
+		mqtttest.Login(t, e.addr(), clean).Subscribe(1, "1news").Want("SUBACK 1 [1]")
+		virtualtest.Network(t).SetCut("n1", "n2", true)
+		e.Stop(1)
+		time.Sleep(time.Minute)
+		if e.Logged("does not answer") > 0 {
+			t.Error("the server has logged a warning after its end")
+		}
+	})
+}
+
 // A fleet that is too large for its JetStream is cut off. Its wills are stored, however late.
 func TestFleetLeavesSlowJetStream(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
