@@ -209,33 +209,18 @@ func (c *applyCommand) send(steps []configured.Step) error {
 	case 0:
 		return nil
 	case len(steps):
-		if fewer := withoutOldLimits(left); len(fewer) < len(left) {
-			return c.send(fewer)
+		if title := configured.LowerEarly(left); title != "" {
+			fmt.Fprintf(c.stderr, "Trying %s with its lower limits first, in case the account refuses the old ones.\n", visibleWord(title))
+			return c.send(left)
 		}
 		for _, s := range left {
-			if lowersMaxBytes(s) {
-				fmt.Fprintf(c.stderr, "The max_bytes of %s is not lowered yet. Only if the lower limit lets the refused steps fit, first apply a file with only that change. That can delete messages.\n", visibleWord(s.Title))
+			if canDelete(s) && slices.Contains(s.Settings, "max_bytes") {
+				fmt.Fprintf(c.stderr, "Only if the lower max_bytes of %s lets the refused steps fit, first apply a file with only that change. That can delete messages.\n", visibleWord(s.Title))
 			}
 		}
 		return errUndone(failures, len(left))
 	}
 	return c.send(left)
-}
-
-func lowersMaxBytes(s configured.Step) bool {
-	return canDelete(s) && slices.Contains(s.Settings, "max_bytes")
-}
-
-// withoutOldLimits leaves out each update whose next related step lowers the same stream's
-// max_bytes. The account may have refused it for the old limit, and that step has all its settings.
-func withoutOldLimits(steps []configured.Step) (kept []configured.Step) {
-	for _, s := range slices.Backward(steps) {
-		next := slices.IndexFunc(kept, func(later configured.Step) bool { return later.Needs(&s) })
-		if next < 0 || kept[next].Name != s.Name || !lowersMaxBytes(kept[next]) {
-			kept = slices.Insert(kept, 0, s)
-		}
-	}
-	return kept
 }
 
 func errUndone(failures []string, steps int) error {

@@ -196,26 +196,75 @@ func TestLowerMaxBytesGoesWithOtherUpdates(t *testing.T) {
 	}
 }
 
-// The archive's higher max_msgs is refused for its old max_bytes. More messages must not come yet.
+// Steps of other streams and of consumers lie between the refused update and the lower limit.
+func TestOldMaxBytesStopsNoRelatedStep(t *testing.T) {
+	const (
+		mirror = ", OLD { mirror { name: O }, "
+		reader = "O { retention: interest, consumers { c { filter_subjects: "
+	)
+	for name, files := range map[string][2]string{
+		"a mirror":          {"O {}" + mirror + "}", "O { max_bytes: 30KB, description: a }" + mirror + "max_bytes: 35KB, description: b }"},
+		"consumer limits":   {"O { consumer_limits { max_ack_pending: 1 } }", "O { max_bytes: 30KB, consumer_limits { max_ack_pending: 9 }, consumers { c { max_ack_pending: 9 } } }"},
+		"the origin":        {"O { max_bytes: 1MB }" + mirror + "max_msgs: 40 }", "O { subjects: [O, P] }" + mirror + "max_bytes: 35KB, max_msgs: 99 }"},
+		"a wider filter":    {reader + "[O] } } }", reader + "[O, P] } }, subjects: [O, P], max_bytes: 30KB, description: a }"},
+		"a narrower filter": {reader + "[O, P] } }, subjects: [O, P] }", reader + "[O] } }, subjects: [O], max_bytes: 30KB }"},
+	} {
+		virtualtest.Case(t, name, func(t *testing.T) {
+			s := startConfigured(t, t.TempDir(), "", files[0])
+			order := strings.Repeat("x", 1000)
+			s.publish("O", 40, order)
+			if strings.Contains(files[0], mirror) {
+				s.comesTo("OLD", order, words{order: 40})
+			}
+			s.limitAccount("max_bytes_required: true")
+			file := alone(t, "streams { "+files[1]+" }")
+			s.apply(nil, file+"--force", 0, "with its lower limits")
+			s.apply(nil, file+"--dry-run --exit-code", 0)
+		})
+	}
+}
+
+// The archive's higher max_msgs is refused with either max_bytes. More messages must not come yet.
 func TestRefusedUpdateStaysBeforeAStepThatNeedsIt(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
-		s := startConfigured(t, t.TempDir(), "", "O {}, OLD { mirror { name: O }, max_msgs: 5, max_bytes: 80KB }")
+		s := startConfigured(t, t.TempDir(), "", "O {}, OLD { mirror { name: O }, max_msgs: 60, max_bytes: 80KB }")
 		order := strings.Repeat("x", 1000)
-		s.publish("O", 5, order)
-		s.comesTo("OLD", order, words{order: 5})
+		s.publish("O", 60, order)
+		s.comesTo("OLD", order, words{order: 60})
 		s.limitAccount("max_file: 50KB")
-		s.apply(nil, alone(t, "streams { O { subjects: [O, P] }, OLD { mirror { name: O }, max_msgs: 99, max_bytes: 4KB } }")+"--force", 1, "the remaining 3 steps")
+		s.apply(nil, alone(t, "streams { O { subjects: [O, P] }, OLD { mirror { name: O }, max_msgs: 99, max_bytes: 55KB } }")+"--force", 1, "the remaining 3 steps")
 	})
 }
 
+func TestEarlyLowerLimitsWaitForCopies(t *testing.T) {
+	const full = "OLD { mirror { name: O }, discard: new, max_msgs: 1 }"
+	for name, c := range map[string]struct{ before, after, says string }{
+		"a new archive":  {"", "OLD { mirror { name: O } }", "first apply a file"},
+		"a new source":   {"OLD { max_bytes: 1MB }", "OLD { sources: [{name: O}] }", "first apply a file"},
+		"a full archive": {full, full, "after 5s of --wait"},
+	} {
+		virtualtest.Case(t, name, func(t *testing.T) {
+			s := startConfigured(t, t.TempDir(), "", "O {}, "+c.before)
+			order := strings.Repeat("x", 1000)
+			s.publish("O", 40, order)
+			s.limitAccount("max_bytes_required: true")
+			s.apply(nil, alone(t, "streams { O { max_bytes: 30KB, description: a }, "+c.after+" }")+"--force --wait 5s", 1, c.says)
+			s.has("O", words{order: 40})
+		})
+	}
+}
+
 func TestLowerLimitsKeepWhatFitsAllOfThem(t *testing.T) {
-	virtualtest.Run(t, func(t *testing.T) {
-		s := startConfigured(t, t.TempDir(), "", "O { subjects: [rare, hot] }")
-		s.publish("rare", 1, "rare")
-		s.publish("hot", 50, "hot")
-		s.applies("O { subjects: [rare, hot], max_bytes: 1KB, max_msgs_per_subject: 1 }")
-		s.has("O", words{"rare": 1, "hot": 1})
-	})
+	for _, limit := range []string{"max_bytes_required: false", "max_bytes_required: true"} {
+		virtualtest.Case(t, limit, func(t *testing.T) {
+			s := startConfigured(t, t.TempDir(), "", "O { subjects: [rare, hot] }")
+			s.publish("rare", 1, "rare")
+			s.publish("hot", 50, "hot")
+			s.limitAccount(limit)
+			s.apply(nil, alone(t, "streams { O { description: a, max_bytes: 1KB, max_msgs_per_subject: 1 } }")+"--force", 0)
+			s.has("O", words{"rare": 1, "hot": 1})
+		})
+	}
 }
 
 func TestApplyWaitsForACopyWithAFilter(t *testing.T) {

@@ -61,11 +61,27 @@ type Step struct {
 	subjects []string // of a new stream
 	touches  []string // the names and subjects through which its stream deals with others
 	ignores  []string // the new copies of its stream, which can still read its messages later
+	// lowered is the same update with the limits of the stream's last one; see LowerEarly.
+	lowered   *Step
+	newCopies []string // those in After that the file adds or changes
 }
 
 // Needs reports whether a step may rely on an earlier one.
 func (s *Step) Needs(earlier *Step) bool {
 	return overlap(s.touches, earlier.touches) && !slices.Contains(s.ignores, earlier.Stream)
+}
+
+// LowerEarly is for steps that are all refused or held back: an account may refuse every update
+// with a stream's old max_bytes or replicas. It gives the updates of one stream their final limits,
+// and returns its title, or "". No step changes its place, and none deletes before a copy exists.
+func LowerEarly(steps []Step) (title string) {
+	for i, s := range steps {
+		isNewCopy := func(c Step) bool { return c.phase < narrowStreams && slices.Contains(s.lowered.newCopies, c.Stream) }
+		if s.lowered != nil && cmp.Or(title, s.Title) == s.Title && !slices.ContainsFunc(steps, isNewCopy) {
+			steps[i], title = *s.lowered, s.Title
+		}
+	}
+	return title
 }
 
 // phase orders the steps: readers exist before messages can come, and deletions come last. A copy

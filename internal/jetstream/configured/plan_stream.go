@@ -162,6 +162,9 @@ func (p *planner) planUpdates(e *streamEntry) {
 		if r := streamRequest("UPDATE", cfg); r != last {
 			s := p.add(&e.Change, when, r, due)
 			s.After, last = p.awaitedCopies(e, when, s.Deletes), r
+			if when < narrowStreams && max(phases["max_bytes"], phases["num_replicas"]) == narrowStreams {
+				s.lowered = e.withLimits(*s, cfg)
+			}
 			for _, c := range e.copies {
 				if when == openSubjects && c.Creates && !slices.Contains(s.After, c.Stream) {
 					s.ignores = append(s.ignores, c.Stream)
@@ -170,6 +173,24 @@ func (p *planner) planUpdates(e *streamEntry) {
 		}
 		due = nil
 	}
+}
+
+// withLimits returns an update with all limits of the file. One alone could delete what the others
+// make room for.
+func (e *streamEntry) withLimits(s Step, cfg api.StreamConfig) *Step {
+	limits := []string{"max_age", "max_bytes", "max_msgs", "max_msgs_per_subject", "discard", "discard_new_per_subject", "num_replicas"}
+	cfg, _ = overlay(cfg, e.next, func(setting string) bool { return slices.Contains(limits, setting) })
+	s.Request = streamRequest("UPDATE", cfg)
+	if slices.ContainsFunc(e.Differences, func(d Difference) bool { return d.Deletes == deletesMessages }) {
+		s.After = nil
+		for _, c := range e.copies {
+			s.After = append(s.After, c.Stream)
+			if c.changesCopyOf(e.Stream) {
+				s.newCopies = append(s.newCopies, c.Stream)
+			}
+		}
+	}
+	return &s
 }
 
 // wouldDrop reports whether a stream would drop new messages that a changed consumer is to read.
