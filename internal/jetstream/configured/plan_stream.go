@@ -166,7 +166,7 @@ func (p *planner) planUpdates(e *streamEntry) {
 				s.lowered = e.withLimits(*s, cfg)
 			}
 			for _, c := range e.copies {
-				if when == openSubjects && c.Creates && !slices.Contains(s.After, c.Stream) {
+				if s.Deletes == deletesReplicas || when == openSubjects && c.Creates && !slices.Contains(s.After, c.Stream) {
 					s.ignores = append(s.ignores, c.Stream)
 				}
 			}

@@ -17,6 +17,7 @@ import (
 //
 //	exists                   sets the state, in which each stream has 20 messages
 //	plan [bodies]            prints the plan of weir apply, with the requests
+//	stuck                    prints the steps that can run if the first is refused, and LowerEarly
 //	server [refused=STREAM]  prints what a server creates, and what the streams wait for
 //	       [deleted=STREAM]
 func TestPlans(t *testing.T) {
@@ -30,6 +31,9 @@ func TestPlans(t *testing.T) {
 			if d.Cmd == "exists" {
 				have = stateOf(t, file.JetStream.Streams)
 				return ""
+			}
+			if d.Cmd == "stuck" {
+				return describeStuck(MakePlan(file.JetStream.Streams, have).Steps)
 			}
 			state, name := have, ""
 			state.ofServer = d.Cmd == "server"
@@ -87,4 +91,17 @@ func describePlan(p *Plan, streams []config.Stream, ofServer, bodies bool) strin
 		}
 	}
 	return out.String()
+}
+
+func describeStuck(steps []Step) string {
+	out := fmt.Sprintln("refused:", &steps[0])
+	for _, s := range steps[1:] {
+		if !s.Needs(&steps[0]) {
+			out += fmt.Sprintln("runs:", &s)
+		}
+	}
+	for title := LowerEarly(steps); title != ""; title = LowerEarly(steps) {
+		out += fmt.Sprintln("lowers early:", title)
+	}
+	return out
 }
