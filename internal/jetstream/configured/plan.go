@@ -162,6 +162,9 @@ func (p *planner) add(c *Change, when phase, r Request, makes []Difference) *Ste
 func (e *streamEntry) touches() []string {
 	have := cmp.Or(e.have, &e.next)
 	list := slices.Concat([]string{e.Stream}, origins(have, &e.next), have.Subjects, e.next.Subjects)
+	if to := e.next.RePublish; to != nil && (have.RePublish == nil || *have.RePublish != *to) {
+		list = append(list, to.Destination)
+	}
 	for _, c := range e.consumers {
 		if to := cmp.Or(c.have, &c.next).Metadata[consumer.DeadLetterOption]; to != "" {
 			list = append(list, to)
