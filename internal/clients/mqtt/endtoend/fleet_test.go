@@ -373,6 +373,10 @@ func TestQueuedConnectEndsNoLaterConnection(t *testing.T) {
 		time.Sleep(time.Millisecond)
 		abandoned := connectDevice(t, e.addr(), 2*n)
 		time.Sleep(time.Millisecond)
+		for i := range n { // the newest goes first, so these keep the two turns apart
+			connectDevice(t, e.addr(), n+i)
+		}
+		time.Sleep(time.Millisecond)
 		current := connectDevice(t, e.addr(), 2*n).Want("CONNACK 0")
 		abandoned.Want("CONNACK 3")
 		current.Ping().Want("PINGRESP")
