@@ -72,8 +72,8 @@ func (s *Step) Needs(earlier *Step) bool {
 }
 
 // LowerEarly is for steps that are all refused or held back: an account may refuse every update
-// with a stream's old max_bytes or replicas. It gives the updates of one stream their final limits,
-// and returns its title, or "". No step changes its place, and none deletes before a copy exists.
+// with a stream's old max_bytes. It gives the updates of one stream their final limits, and returns
+// its title, or "". No step changes its place, and none deletes before a copy exists.
 func LowerEarly(steps []Step) (title string) {
 	for i, s := range steps {
 		isNewCopy := func(c Step) bool { return c.phase < narrowStreams && slices.Contains(s.lowered.newCopies, c.Stream) }

@@ -100,8 +100,9 @@ func (p *planner) judge(e *streamEntry, d *Difference) {
 		s == "consumer_limits inactive_threshold" && lowers(have.ConsumerLimits.InactiveThreshold, next.ConsumerLimits.InactiveThreshold):
 		d.phase = narrowStreams
 	}
-	// Others may need the room that a lower max_bytes frees. But a copy may be refused.
-	makesRoom := d.setting == "max_bytes" && len(e.copies) == 0 && e.Size != nil && !reaches(e.Size.Bytes, next.MaxBytes)
+	// Others may need the room of replicas, or of a lower max_bytes. But a copy may be refused.
+	makesRoom := d.Deletes == deletesReplicas ||
+		d.setting == "max_bytes" && len(e.copies) == 0 && e.Size != nil && !reaches(e.Size.Bytes, next.MaxBytes)
 	if d.Deletes != "" && !makesRoom || next.Sealed && !have.Sealed { // the seal changes other settings, too
 		d.phase = narrowStreams
 	}
@@ -162,11 +163,11 @@ func (p *planner) planUpdates(e *streamEntry) {
 		if r := streamRequest("UPDATE", cfg); r != last {
 			s := p.add(&e.Change, when, r, due)
 			s.After, last = p.awaitedCopies(e, when, s.Deletes), r
-			if when < narrowStreams && max(phases["max_bytes"], phases["num_replicas"]) == narrowStreams {
+			if when < narrowStreams && phases["max_bytes"] == narrowStreams {
 				s.lowered = e.withLimits(*s, cfg)
 			}
 			for _, c := range e.copies {
-				if s.Deletes == deletesReplicas || when == openSubjects && c.Creates && !slices.Contains(s.After, c.Stream) {
+				if when == openSubjects && c.Creates && !slices.Contains(s.After, c.Stream) {
 					s.ignores = append(s.ignores, c.Stream)
 				}
 			}
@@ -178,16 +179,14 @@ func (p *planner) planUpdates(e *streamEntry) {
 // withLimits returns an update with all limits of the file. One alone could delete what the others
 // make room for.
 func (e *streamEntry) withLimits(s Step, cfg api.StreamConfig) *Step {
-	limits := []string{"max_age", "max_bytes", "max_msgs", "max_msgs_per_subject", "discard", "discard_new_per_subject", "num_replicas"}
+	limits := []string{"max_age", "max_bytes", "max_msgs", "max_msgs_per_subject", "discard", "discard_new_per_subject"}
 	cfg, _ = overlay(cfg, e.next, func(setting string) bool { return slices.Contains(limits, setting) })
 	s.Request = streamRequest("UPDATE", cfg)
-	if slices.ContainsFunc(e.Differences, func(d Difference) bool { return d.Deletes == deletesMessages }) {
-		s.After = nil
-		for _, c := range e.copies {
-			s.After = append(s.After, c.Stream)
-			if c.changesCopyOf(e.Stream) {
-				s.newCopies = append(s.newCopies, c.Stream)
-			}
+	s.After = nil
+	for _, c := range e.copies {
+		s.After = append(s.After, c.Stream)
+		if c.changesCopyOf(e.Stream) {
+			s.newCopies = append(s.newCopies, c.Stream)
 		}
 	}
 	return &s
