@@ -60,7 +60,7 @@ type Step struct {
 	phase    phase
 	subjects []string // of a new stream
 	touches  []string // the names and subjects through which its stream deals with others
-	ignores  []string // the copies of its stream that can still read its messages later
+	ignores  []string // related streams whose steps it does not need
 	// lowered is the same update with the limits of the stream's last one; see LowerEarly.
 	lowered   *Step
 	newCopies []string // those in After that the file adds or changes

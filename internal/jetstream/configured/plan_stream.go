@@ -166,9 +166,12 @@ func (p *planner) planUpdates(e *streamEntry) {
 			if when < narrowStreams && phases["max_bytes"] == narrowStreams {
 				s.lowered = e.withLimits(*s, cfg)
 			}
+			if when == widenStreams {
+				s.ignores = origins(e.have)
+			}
 			for _, c := range e.copies {
 				if when == openSubjects && c.Creates && !slices.Contains(s.After, c.Stream) {
-					s.ignores = append(s.ignores, c.Stream)
+					s.ignores = append(s.ignores, c.Stream) // it can still read the messages later
 				}
 			}
 		}
