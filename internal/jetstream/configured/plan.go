@@ -2,6 +2,7 @@ package configured
 
 import (
 	"cmp"
+	"regexp"
 	"slices"
 
 	"weir/internal/config"
@@ -159,11 +160,14 @@ func (p *planner) add(c *Change, when phase, r Request, makes []Difference) *Ste
 	return &p.Steps[len(p.Steps)-1]
 }
 
+// templated matches a destination from the first token that depends on the message.
+var templated = regexp.MustCompile(`[^.]*(\{\{|\$\d).*`)
+
 func (e *streamEntry) touches() []string {
 	have := cmp.Or(e.have, &e.next)
 	list := slices.Concat([]string{e.Stream}, origins(have, &e.next), have.Subjects, e.next.Subjects)
 	if to := e.next.RePublish; to != nil && (have.RePublish == nil || *have.RePublish != *to) {
-		list = append(list, to.Destination)
+		list = append(list, templated.ReplaceAllString(to.Destination, ">"))
 	}
 	for _, c := range e.consumers {
 		if to := cmp.Or(c.have, &c.next).Metadata[consumer.DeadLetterOption]; to != "" {
