@@ -61,7 +61,7 @@ type Step struct {
 	phase    phase
 	subjects []string // of a new stream
 	touches  []string // the names and subjects through which its stream deals with others
-	ignores  []string // related streams whose steps it does not need
+	ignores  []string // the new copies of its stream, which can still read its messages later
 	// lowered is the same update with the limits of the stream's last one; see LowerEarly.
 	lowered   *Step
 	newCopies []string // those in After that the file adds or changes
@@ -69,7 +69,8 @@ type Step struct {
 
 // Needs reports whether a step may rely on an earlier one.
 func (s *Step) Needs(earlier *Step) bool {
-	return overlap(s.touches, earlier.touches) && !slices.Contains(s.ignores, earlier.Stream)
+	isHarmless := s.phase == widenStreams && s.Deletes == ""
+	return !isHarmless && overlap(s.touches, earlier.touches) && !slices.Contains(s.ignores, earlier.Stream)
 }
 
 // LowerEarly is for steps that are all refused or held back: an account may refuse every update

@@ -166,12 +166,9 @@ func (p *planner) planUpdates(e *streamEntry) {
 			if when < narrowStreams && phases["max_bytes"] == narrowStreams {
 				s.lowered = e.withLimits(*s, cfg)
 			}
-			if when == widenStreams {
-				s.ignores = origins(e.have)
-			}
 			for _, c := range e.copies {
 				if when == openSubjects && c.Creates && !slices.Contains(s.After, c.Stream) {
-					s.ignores = append(s.ignores, c.Stream) // it can still read the messages later
+					s.ignores = append(s.ignores, c.Stream)
 				}
 			}
 		}
@@ -185,7 +182,7 @@ func (e *streamEntry) withLimits(s Step, cfg api.StreamConfig) *Step {
 	limits := []string{"max_age", "max_bytes", "max_msgs", "max_msgs_per_subject", "discard", "discard_new_per_subject"}
 	cfg, _ = overlay(cfg, e.next, func(setting string) bool { return slices.Contains(limits, setting) })
 	s.Request = streamRequest("UPDATE", cfg)
-	s.After = nil
+	s.Deletes, s.After = deletesMessages, nil
 	for _, c := range e.copies {
 		s.After = append(s.After, c.Stream)
 		if c.changesCopyOf(e.Stream) {
