@@ -59,6 +59,7 @@ type Step struct {
 	After []string `json:"after,omitempty"`
 	Request
 	phase    phase
+	rank     int      // orders the steps of a phase
 	subjects []string // of a new stream
 	touches  []string // the names and subjects through which its stream deals with others
 	ignores  []string // the new copies of its stream, which can still read its messages later
@@ -142,7 +143,7 @@ func MakePlan(streams []config.Stream, have State) *Plan {
 			p.planConsumer(c, e)
 		}
 	}
-	slices.SortStableFunc(p.Steps, func(a, b Step) int { return cmp.Compare(a.phase, b.phase) })
+	slices.SortStableFunc(p.Steps, func(a, b Step) int { return cmp.Or(cmp.Compare(a.phase, b.phase), cmp.Compare(a.rank, b.rank)) })
 	return &p.Plan
 }
 
