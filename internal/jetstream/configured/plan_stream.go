@@ -165,6 +165,8 @@ func (p *planner) planUpdates(e *streamEntry) {
 			s.After, last = p.awaitedCopies(e, when, s.Deletes), r
 			if when == widenStreams { // a copy may need its origin's room, or rely on its limits
 				s.rank = p.numOrigins(e)
+			} else if when == openSubjects && cfg.RePublish != nil { // after its target
+				s.rank = 1
 			}
 			if when < narrowStreams && phases["max_bytes"] == narrowStreams {
 				s.lowered = e.withLimits(*s, cfg)
