@@ -162,14 +162,17 @@ func (p *planner) add(c *Change, when phase, r Request, makes []Difference) *Ste
 	return &p.Steps[len(p.Steps)-1]
 }
 
-// templated matches a destination from the first token that depends on the message.
-var templated = regexp.MustCompile(`[^.]*(\{\{|\$\d).*`)
+// These match the functions in a destination. Some give one token, and others any number.
+var (
+	oneToken  = regexp.MustCompile(`(?i)\$\d+|\{\{\s*(wildcard|partition)[^}]*}}`)
+	anyTokens = regexp.MustCompile(`\{\{.*`)
+)
 
 func (e *streamEntry) touches() []string {
 	have := cmp.Or(e.have, &e.next)
 	list := slices.Concat([]string{e.Stream}, origins(have, &e.next), have.Subjects, e.next.Subjects)
 	if to := e.next.RePublish; to != nil && (have.RePublish == nil || *have.RePublish != *to) {
-		list = append(list, templated.ReplaceAllString(to.Destination, ">"))
+		list = append(list, anyTokens.ReplaceAllString(oneToken.ReplaceAllString(to.Destination, "*"), ">"))
 	}
 	for _, c := range e.consumers {
 		if to := cmp.Or(c.have, &c.next).Metadata[consumer.DeadLetterOption]; to != "" {
