@@ -90,6 +90,7 @@ func (p *planner) judge(e *streamEntry, d *Difference) {
 		d.Deletes = deletesForGood
 	case s == "num_replicas" && next.Replicas < have.Replicas:
 		d.Deletes = deletesReplicas
+		return // it deletes no message, and others may need the room
 	case s == "num_replicas":
 		d.Note = "the new replicas copy the stream afterwards; see weir status"
 	case slices.Contains([]string{"subjects", "subject_transform", "republish", "mirror", "mirror_direct"}, s):
@@ -100,9 +101,8 @@ func (p *planner) judge(e *streamEntry, d *Difference) {
 		s == "consumer_limits inactive_threshold" && lowers(have.ConsumerLimits.InactiveThreshold, next.ConsumerLimits.InactiveThreshold):
 		d.phase = narrowStreams
 	}
-	// Others may need the room of replicas, or of a lower max_bytes. But a copy may be refused.
-	makesRoom := d.Deletes == deletesReplicas ||
-		d.setting == "max_bytes" && len(e.copies) == 0 && e.Size != nil && !reaches(e.Size.Bytes, next.MaxBytes)
+	// Others may need the room that a lower max_bytes frees. But a copy may be refused.
+	makesRoom := d.setting == "max_bytes" && len(e.copies) == 0 && e.Size != nil && !reaches(e.Size.Bytes, next.MaxBytes)
 	if d.Deletes != "" && !makesRoom || next.Sealed && !have.Sealed { // the seal changes other settings, too
 		d.phase = narrowStreams
 	}
