@@ -59,7 +59,6 @@ type Step struct {
 	After []string `json:"after,omitempty"`
 	Request
 	phase    phase
-	rank     int      // orders the steps of a phase
 	subjects []string // of a new stream
 	touches  []string // the names and subjects through which its stream deals with others
 	ignores  []string // the new copies of its stream, which can still read its messages later
@@ -70,7 +69,7 @@ type Step struct {
 
 // Needs reports whether a step may rely on an earlier one.
 func (s *Step) Needs(earlier *Step) bool {
-	isHarmless := s.phase == widenStreams && s.Deletes == ""
+	isHarmless := s.phase <= widenMirrors && s.Deletes == ""
 	return !isHarmless && overlap(s.touches, earlier.touches) && !slices.Contains(s.ignores, earlier.Stream)
 }
 
@@ -94,6 +93,7 @@ type phase int
 
 const (
 	widenStreams  phase = iota // settings that neither bring nor delete messages now
+	widenMirrors               // they may need the room of their origins, or rely on their limits
 	createStreams              // and subjects for new dead letters, without which consumers are refused
 	freeFilters                // on a work queue, filters that go to another consumer
 	readStreams                // consumers are created, or get wider filters
@@ -143,7 +143,7 @@ func MakePlan(streams []config.Stream, have State) *Plan {
 			p.planConsumer(c, e)
 		}
 	}
-	slices.SortStableFunc(p.Steps, func(a, b Step) int { return cmp.Or(cmp.Compare(a.phase, b.phase), cmp.Compare(a.rank, b.rank)) })
+	slices.SortStableFunc(p.Steps, func(a, b Step) int { return cmp.Compare(a.phase, b.phase) })
 	return &p.Plan
 }
 

@@ -163,10 +163,8 @@ func (p *planner) planUpdates(e *streamEntry) {
 		if r := streamRequest("UPDATE", cfg); r != last {
 			s := p.add(&e.Change, when, r, due)
 			s.After, last = p.awaitedCopies(e, when, s.Deletes), r
-			if when == widenStreams { // a copy may need its origin's room, or rely on its limits
-				s.rank = p.numOrigins(e)
-			} else if when == openSubjects && cfg.RePublish != nil { // after its target
-				s.rank = 1
+			if when == widenStreams && cfg.Mirror != nil {
+				s.phase = widenMirrors
 			}
 			if when < narrowStreams && phases["max_bytes"] == narrowStreams {
 				s.lowered = e.withLimits(*s, cfg)
@@ -179,19 +177,6 @@ func (p *planner) planUpdates(e *streamEntry) {
 		}
 		due = nil
 	}
-}
-
-// numOrigins counts the streams of the file that a stream copies, also through others.
-func (p *planner) numOrigins(e *streamEntry) int {
-	seen := map[*streamEntry]bool{e: true}
-	for list := []*streamEntry{e}; len(list) > 0; list = list[1:] {
-		for _, name := range origins(&list[0].file) {
-			if o := p.byName[name]; o != nil && !seen[o] {
-				seen[o], list = true, append(list, o)
-			}
-		}
-	}
-	return len(seen) - 1
 }
 
 // withLimits returns an update with all limits of the file. One alone could delete what the others
