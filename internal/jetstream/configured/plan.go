@@ -2,7 +2,6 @@ package configured
 
 import (
 	"cmp"
-	"regexp"
 	"slices"
 
 	"weir/internal/config"
@@ -110,9 +109,10 @@ const (
 type planner struct {
 	State
 	Plan
-	entries []*streamEntry
-	byName  map[string]*streamEntry
-	letters []string // the subjects of dead letters that consumers get
+	entries     []*streamEntry
+	byName      map[string]*streamEntry
+	letters     []string // the subjects of dead letters that consumers get
+	republished []string // the destinations to which the file republishes more
 }
 
 // MakePlan compares the streams that a file has for one account with those that exist. It is pure.
@@ -124,6 +124,7 @@ func MakePlan(streams []config.Stream, have State) *Plan {
 		p.entries, p.byName[e.Stream] = append(p.entries, e), e
 	}
 	for _, e := range p.entries {
+		p.republished = append(p.republished, e.newDestination()...)
 		for _, name := range origins(&e.file) {
 			if e.changesCopyOf(name) {
 				p.Origins = append(p.Origins, name)
@@ -162,18 +163,9 @@ func (p *planner) add(c *Change, when phase, r Request, makes []Difference) *Ste
 	return &p.Steps[len(p.Steps)-1]
 }
 
-// These match the functions in a destination. Some give one token, and others any number.
-var (
-	oneToken  = regexp.MustCompile(`(?i)\$\d+|\{\{\s*(wildcard|partition)[^}]*}}`)
-	anyTokens = regexp.MustCompile(`\{\{.*`)
-)
-
 func (e *streamEntry) touches() []string {
 	have := cmp.Or(e.have, &e.next)
-	list := slices.Concat([]string{e.Stream}, origins(have, &e.next), have.Subjects, e.next.Subjects)
-	if to := e.next.RePublish; to != nil && (have.RePublish == nil || *have.RePublish != *to) {
-		list = append(list, anyTokens.ReplaceAllString(oneToken.ReplaceAllString(to.Destination, "*"), ">"))
-	}
+	list := slices.Concat([]string{e.Stream}, origins(have, &e.next), have.Subjects, e.next.Subjects, destination(have), destination(&e.next))
 	for _, c := range e.consumers {
 		if to := cmp.Or(c.have, &c.next).Metadata[consumer.DeadLetterOption]; to != "" {
 			list = append(list, to)
