@@ -3,6 +3,7 @@ package msgstore
 import (
 	"errors"
 	"fmt"
+	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -56,6 +57,7 @@ func TestReadersSeeWholeCommits(t *testing.T) {
 					t.Error(err)
 					return
 				}
+				runtime.Gosched() // with one processor, the writer would wait for whole time slices
 			}
 		})
 	}
