@@ -61,6 +61,7 @@ type Step struct {
 	subjects []string // of a new stream
 	touches  []string // the names and subjects through which its stream deals with others
 	ignores  []string // the new copies of its stream, which can still read its messages later
+	republishing
 	// lowered is the same update with the limits of the stream's last one; see LowerEarly.
 	lowered   *Step
 	newCopies []string // those in After that the file adds or changes
@@ -69,7 +70,9 @@ type Step struct {
 // Needs reports whether a step may rely on an earlier one.
 func (s *Step) Needs(earlier *Step) bool {
 	isHarmless := s.phase <= widenMirrors && s.Deletes == ""
-	return !isHarmless && overlap(s.touches, earlier.touches) && !slices.Contains(s.ignores, earlier.Stream)
+	isRelated := overlap(s.touches, earlier.touches) || overlap(s.sends, earlier.touches) ||
+		s.phase == openSubjects && overlap(s.touches, earlier.sent)
+	return !isHarmless && isRelated && !slices.Contains(s.ignores, earlier.Stream)
 }
 
 // LowerEarly is for steps that are all refused or held back: an account may refuse every update
@@ -109,10 +112,9 @@ const (
 type planner struct {
 	State
 	Plan
-	entries     []*streamEntry
-	byName      map[string]*streamEntry
-	letters     []string // the subjects of dead letters that consumers get
-	republished []string // the destinations to which the file republishes more
+	entries []*streamEntry
+	byName  map[string]*streamEntry
+	letters []string // the subjects of dead letters that consumers get
 }
 
 // MakePlan compares the streams that a file has for one account with those that exist. It is pure.
@@ -124,7 +126,6 @@ func MakePlan(streams []config.Stream, have State) *Plan {
 		p.entries, p.byName[e.Stream] = append(p.entries, e), e
 	}
 	for _, e := range p.entries {
-		p.republished = append(p.republished, e.newDestination()...)
 		for _, name := range origins(&e.file) {
 			if e.changesCopyOf(name) {
 				p.Origins = append(p.Origins, name)
@@ -145,12 +146,16 @@ func MakePlan(streams []config.Stream, have State) *Plan {
 		}
 	}
 	slices.SortStableFunc(p.Steps, func(a, b Step) int { return cmp.Compare(a.phase, b.phase) })
+	if !p.ofServer {
+		putTargetsFirst(p.Steps)
+	}
 	return &p.Plan
 }
 
 // add adds the step that makes some differences of a change.
 func (p *planner) add(c *Change, when phase, r Request, makes []Difference) *Step {
 	s := Step{Name: c.Name, Title: c.Title, Size: c.Size, Request: r, phase: when, touches: p.byName[c.Stream].touches()}
+	s.republishing = p.byName[c.Stream].republishingOf(c, when)
 	for _, d := range makes {
 		if !c.Creates || when >= openSources {
 			s.Settings = append(s.Settings, d.Key)
@@ -165,7 +170,7 @@ func (p *planner) add(c *Change, when phase, r Request, makes []Difference) *Ste
 
 func (e *streamEntry) touches() []string {
 	have := cmp.Or(e.have, &e.next)
-	list := slices.Concat([]string{e.Stream}, origins(have, &e.next), have.Subjects, e.next.Subjects, destination(have), destination(&e.next))
+	list := slices.Concat([]string{e.Stream}, origins(have, &e.next), have.Subjects, e.next.Subjects)
 	for _, c := range e.consumers {
 		if to := cmp.Or(c.have, &c.next).Metadata[consumer.DeadLetterOption]; to != "" {
 			list = append(list, to)

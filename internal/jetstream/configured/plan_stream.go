@@ -93,7 +93,6 @@ func (p *planner) judge(e *streamEntry, d *Difference) {
 		return // it deletes no message, and others may need the room
 	case s == "num_replicas":
 		d.Note = "the new replicas copy the stream afterwards; see weir status"
-	case s == "subject_transform" && slices.ContainsFunc(next.Subjects, func(s string) bool { return p.takesFirst(e, s) }):
 	case slices.Contains([]string{"subjects", "subject_transform", "republish", "mirror", "mirror_direct"}, s):
 		d.phase = openSubjects
 	case s == "discard_new_per_subject", // it needs max_msgs_per_subject
@@ -203,10 +202,10 @@ func (e *streamEntry) wouldDrop() bool {
 }
 
 // subjectsBefore returns the subjects of a stream before it gets its new ones. It gives up those
-// that another stream needs, and takes new dead letters and republished messages.
+// that another stream needs, and takes new dead letters.
 func (p *planner) subjectsBefore(e *streamEntry, when phase) (list []string) {
 	for _, s := range e.next.Subjects {
-		if when >= createStreams && overlap([]string{s}, p.letters) && !e.took(s) || p.takesFirst(e, s) {
+		if when >= createStreams && overlap([]string{s}, p.letters) && !e.took(s) {
 			list = append(list, s)
 		}
 	}

@@ -15,28 +15,51 @@ var (
 
 // destination returns a filter for the subjects to which a stream republishes, or nothing.
 func destination(cfg *api.StreamConfig) []string {
-	if cfg.RePublish == nil {
+	if cfg == nil || cfg.RePublish == nil {
 		return nil
 	}
 	return []string{anyTokens.ReplaceAllString(oneToken.ReplaceAllString(cfg.RePublish.Destination, "*"), ">")}
 }
 
-// newDestination is destination for a stream that is to republish other messages than it does.
-func (e *streamEntry) newDestination() []string {
-	brings := func(d Difference) bool {
-		return !d.Unnamed && slices.Contains([]string{"republish", "subjects", "subject_transform", "sources"}, d.setting)
-	}
-	if !slices.ContainsFunc(e.Differences, brings) {
-		return nil
-	}
-	return destination(&e.next)
+// republishing relates a step to those of other streams through republished messages.
+type republishing struct {
+	sent, sends []string // the destination before and after a step that can change what goes there
+	gains       []string // the new subjects of its stream, unless the step only narrows
 }
 
-// takesFirst reports whether a stream gets a subject in its first update, because it would miss
-// republished messages otherwise. It must keep them until its own readers exist.
-func (p *planner) takesFirst(e *streamEntry, subject string) bool {
-	one := []string{subject}
-	hasIt := func(o *streamEntry) bool { return o != e && o.have != nil && overlap(o.have.Subjects, one) }
-	return overlap(one, p.republished) && !e.took(subject) && !slices.ContainsFunc(p.entries, hasIt) &&
-		!e.wouldDrop() && len(p.awaitedCopies(e, openSubjects, "")) == 0
+func (e *streamEntry) republishingOf(c *Change, when phase) (r republishing) {
+	if c.Consumer == "" && (c.Creates || when >= openSources && when < narrowStreams) {
+		r.sent, r.sends = destination(e.have), destination(&e.next)
+	}
+	if when <= openSubjects {
+		r.gains = slices.DeleteFunc(slices.Clone(e.next.Subjects), e.took)
+	}
+	return r
+}
+
+// putTargetsFirst moves the steps of a stream that gains a destination before the step that
+// republishes there. Steps that touch each other keep their order.
+func putTargetsFirst(steps []Step) {
+	done := map[Request]bool{}
+	for i := 0; i < len(steps); {
+		from := steps[i]
+		if len(from.sends) == 0 || done[from.Request] {
+			i++
+			continue
+		}
+		done[from.Request] = true
+		var ahead, behind []Step // in reverse order
+		var touched []string
+		for _, s := range slices.Backward(steps[i:]) {
+			if overlap(s.gains, from.sends) || overlap(s.touches, touched) {
+				ahead, touched = append(ahead, s), append(touched, s.touches...)
+			} else {
+				behind = append(behind, s)
+			}
+		}
+		if !overlap(from.touches, touched) {
+			copy(steps[i:], append(behind, ahead...))
+			slices.Reverse(steps[i:])
+		}
+	}
 }
