@@ -61,7 +61,8 @@ type Step struct {
 	subjects []string // of a new stream
 	touches  []string // the names and subjects through which its stream deals with others
 	ignores  []string // the new copies of its stream, which can still read its messages later
-	republishing
+	sent     []string // where its stream republishes to so far
+	sends    []string // the same afterwards, if the step can change what goes there
 	// lowered is the same update with the limits of the stream's last one; see LowerEarly.
 	lowered   *Step
 	newCopies []string // those in After that the file adds or changes
@@ -94,12 +95,16 @@ func LowerEarly(steps []Step) (title string) {
 type phase int
 
 const (
-	widenStreams  phase = iota // settings that neither bring nor delete messages now
-	widenMirrors               // they may need the room of their origins, or rely on their limits
-	createStreams              // and subjects for new dead letters, without which consumers are refused
-	freeFilters                // on a work queue, filters that go to another consumer
-	readStreams                // consumers are created, or get wider filters
-	createCopies               // new streams with a mirror or sources
+	widenStreams   phase = iota // settings that neither bring nor delete messages now
+	widenMirrors                // they may need the room of their origins, or rely on their limits
+	createStreams               // and subjects for new dead letters, without which consumers are refused
+	freeFilters                 // on a work queue, filters that go to another consumer
+	readStreams                 // consumers are created, or get wider filters
+	freeForTargets              // freeSubjects for the targets of a republish
+	openTargets                 // openSubjects for them
+	createRepublishers
+	readRepublishers
+	createCopies // new streams with a mirror or sources
 	readCopies
 	openSources
 	freeSubjects // subjects that go to another stream
@@ -114,7 +119,8 @@ type planner struct {
 	Plan
 	entries []*streamEntry
 	byName  map[string]*streamEntry
-	letters []string // the subjects of dead letters that consumers get
+	letters []string              // the subjects of dead letters that consumers get
+	targets map[*streamEntry]bool // see findTargets
 }
 
 // MakePlan compares the streams that a file has for one account with those that exist. It is pure.
@@ -135,6 +141,7 @@ func MakePlan(streams []config.Stream, have State) *Plan {
 			}
 		}
 	}
+	p.findTargets()
 	for _, e := range p.entries {
 		p.waits[e.Stream] = api.Awaiting{Interest: true, Messages: true} // an invalid block ends no wait
 		if e.invalid == nil {
@@ -146,16 +153,17 @@ func MakePlan(streams []config.Stream, have State) *Plan {
 		}
 	}
 	slices.SortStableFunc(p.Steps, func(a, b Step) int { return cmp.Compare(a.phase, b.phase) })
-	if !p.ofServer {
-		putTargetsFirst(p.Steps)
-	}
 	return &p.Plan
 }
 
 // add adds the step that makes some differences of a change.
 func (p *planner) add(c *Change, when phase, r Request, makes []Difference) *Step {
 	s := Step{Name: c.Name, Title: c.Title, Size: c.Size, Request: r, phase: when, touches: p.byName[c.Stream].touches()}
-	s.republishing = p.byName[c.Stream].republishingOf(c, when)
+	e := p.byName[c.Stream]
+	s.sent = destination(e.have)
+	if c.Consumer == "" && (c.Creates || when >= openTargets && when < narrowStreams) {
+		s.sends = destination(&e.next)
+	}
 	for _, d := range makes {
 		if !c.Creates || when >= openSources {
 			s.Settings = append(s.Settings, d.Key)

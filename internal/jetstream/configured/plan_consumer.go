@@ -17,10 +17,7 @@ func (p *planner) planConsumer(e *consumerEntry, of *streamEntry) {
 	if e.isListed() {
 		p.Changes = append(p.Changes, &e.Change)
 	}
-	when := readStreams
-	if p.isNewCopy(of) {
-		when = readCopies
-	}
+	_, when := p.phasesOf(of)
 	if e.Creates && e.Remedy != (Request{}) {
 		p.add(&e.Change, when, e.Remedy, nil)
 	}

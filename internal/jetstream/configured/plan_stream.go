@@ -43,7 +43,7 @@ func (p *planner) planStream(e *streamEntry) {
 // planCreation creates a stream without the settings that have to wait. Only a server can end the
 // wait of api.Awaiting, so a client adds interest retention with an update.
 func (p *planner) planCreation(e *streamEntry) {
-	first, w, when := e.file, p.waits[e.Stream], createStreams
+	first, w := e.file, p.waits[e.Stream]
 	if p.ofServer && e.Missing != Deleted { // a server finishes only the first stream that it sees
 		first = first.WithAwaiting(w)
 	} else if !p.ofServer && w.Interest {
@@ -51,11 +51,20 @@ func (p *planner) planCreation(e *streamEntry) {
 		base.Put(&first.Metadata, api.AwaitingApply, "gets interest retention from weir apply")
 		p.add(&e.Change, openSubjects, streamRequest("UPDATE", e.file), []Difference{{Key: "retention"}})
 	}
-	if p.isNewCopy(e) {
-		when = createCopies
-	}
+	when, _ := p.phasesOf(e)
 	e.Remedy = streamRequest("CREATE", first)
 	p.add(&e.Change, when, e.Remedy, e.differencesOf(openSources)).subjects = e.next.Subjects
+}
+
+// phasesOf says when a missing stream is created, and when a stream gets its consumers.
+func (p *planner) phasesOf(e *streamEntry) (create, read phase) {
+	switch {
+	case p.isNewCopy(e):
+		return createCopies, readCopies
+	case e.Creates && e.next.RePublish != nil && !overlap(e.next.Subjects, p.letters):
+		return createRepublishers, readRepublishers
+	}
+	return createStreams, readStreams
 }
 
 // isNewCopy reports whether a stream is created after the consumers of others. No consumer can be
@@ -95,6 +104,9 @@ func (p *planner) judge(e *streamEntry, d *Difference) {
 		d.Note = "the new replicas copy the stream afterwards; see weir status"
 	case slices.Contains([]string{"subjects", "subject_transform", "republish", "mirror", "mirror_direct"}, s):
 		d.phase = openSubjects
+		if p.targets[e] {
+			d.phase = openTargets
+		}
 	case s == "discard_new_per_subject", // it needs max_msgs_per_subject
 		s == applyMark, // it goes with the change of retention
 		s == "consumer_limits max_ack_pending" && lowers(have.ConsumerLimits.MaxAckPending, next.ConsumerLimits.MaxAckPending),
@@ -212,7 +224,8 @@ func (p *planner) subjectsBefore(e *streamEntry, when phase) (list []string) {
 	early := len(list)
 	for _, old := range e.have.Subjects {
 		needs := func(other *streamEntry) bool {
-			return other != e && overlap(other.next.Subjects, []string{old}) && (when >= freeSubjects || other.Creates || overlap(other.next.Subjects, p.letters))
+			return other != e && overlap(other.next.Subjects, []string{old}) &&
+				(when >= freeSubjects || when >= freeForTargets && p.targets[other] || other.Creates || overlap(other.next.Subjects, p.letters))
 		}
 		if !slices.ContainsFunc(p.entries, needs) && !overlap(list[:early], []string{old}) {
 			list = append(list, old)

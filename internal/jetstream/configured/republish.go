@@ -2,8 +2,8 @@ package configured
 
 import (
 	"regexp"
-	"slices"
 
+	"weir/internal/base"
 	"weir/internal/protocol/api"
 )
 
@@ -21,45 +21,20 @@ func destination(cfg *api.StreamConfig) []string {
 	return []string{anyTokens.ReplaceAllString(oneToken.ReplaceAllString(cfg.RePublish.Destination, "*"), ">")}
 }
 
-// republishing relates a step to those of other streams through republished messages.
-type republishing struct {
-	sent, sends []string // the destination before and after a step that can change what goes there
-	gains       []string // the new subjects of its stream, unless the step only narrows
-}
-
-func (e *streamEntry) republishingOf(c *Change, when phase) (r republishing) {
-	if c.Consumer == "" && (c.Creates || when >= openSources && when < narrowStreams) {
-		r.sent, r.sends = destination(e.have), destination(&e.next)
-	}
-	if when <= openSubjects {
-		r.gains = slices.DeleteFunc(slices.Clone(e.next.Subjects), e.took)
-	}
-	return r
-}
-
-// putTargetsFirst moves the steps of a stream that gains a destination before the step that
-// republishes there. Steps that touch each other keep their order.
-func putTargetsFirst(steps []Step) {
-	done := map[Request]bool{}
-	for i := 0; i < len(steps); {
-		from := steps[i]
-		if len(from.sends) == 0 || done[from.Request] {
-			i++
-			continue
+// findTargets finds the streams that get their subjects before new streams are created, because a
+// new or changed stream republishes to one of them. A stream cannot go ahead if it must wait for a
+// copy, or if it gives up a present destination.
+func (p *planner) findTargets() {
+	var sent, sends []string
+	for _, e := range p.entries {
+		if e.changes() {
+			sent, sends = append(sent, destination(e.have)...), append(sends, destination(&e.next)...)
 		}
-		done[from.Request] = true
-		var ahead, behind []Step // in reverse order
-		var touched []string
-		for _, s := range slices.Backward(steps[i:]) {
-			if overlap(s.gains, from.sends) || overlap(s.touches, touched) {
-				ahead, touched = append(ahead, s), append(touched, s.touches...)
-			} else {
-				behind = append(behind, s)
-			}
-		}
-		if !overlap(from.touches, touched) {
-			copy(steps[i:], append(behind, ahead...))
-			slices.Reverse(steps[i:])
+	}
+	for _, e := range p.entries {
+		if e.have != nil && overlap(uncovered(e.next.Subjects, e.have.Subjects), sends) &&
+			!overlap(uncovered(e.have.Subjects, e.next.Subjects), sent) && len(p.awaitedCopies(e, openSubjects, "")) == 0 {
+			base.Put(&p.targets, e, true)
 		}
 	}
 }
