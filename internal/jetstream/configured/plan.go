@@ -100,8 +100,8 @@ const (
 	createStreams               // and subjects for new dead letters, without which consumers are refused
 	freeFilters                 // on a work queue, filters that go to another consumer
 	readStreams                 // consumers are created, or get wider filters
-	freeForTargets              // freeSubjects for the targets of a republish
-	openTargets                 // openSubjects for them
+	freeForTargets              // freeSubjects for the targets of a republish, and for the new streams below
+	openTargets                 // openSubjects for those targets
 	createRepublishers
 	readRepublishers
 	createCopies // new streams with a mirror or sources

@@ -224,8 +224,7 @@ func (p *planner) subjectsBefore(e *streamEntry, when phase) (list []string) {
 	early := len(list)
 	for _, old := range e.have.Subjects {
 		needs := func(other *streamEntry) bool {
-			return other != e && overlap(other.next.Subjects, []string{old}) &&
-				(when >= freeSubjects || when >= freeForTargets && p.targets[other] || other.Creates || overlap(other.next.Subjects, p.letters))
+			return other != e && overlap(other.next.Subjects, []string{old}) && when >= p.freedFor(other)
 		}
 		if !slices.ContainsFunc(p.entries, needs) && !overlap(list[:early], []string{old}) {
 			list = append(list, old)
@@ -238,6 +237,17 @@ func (p *planner) subjectsBefore(e *streamEntry, when phase) (list []string) {
 		}
 	}
 	return list
+}
+
+// freedFor says when other streams give up the subjects that a stream gets: as late as possible.
+func (p *planner) freedFor(e *streamEntry) phase {
+	switch create, _ := p.phasesOf(e); {
+	case e.Creates && create == createStreams, overlap(e.next.Subjects, p.letters):
+		return widenStreams
+	case e.Creates && create < freeSubjects, p.targets[e]:
+		return freeForTargets
+	}
+	return freeSubjects
 }
 
 // awaitedCopies returns the copies in the file that must have caught up before an update. All must
