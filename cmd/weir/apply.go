@@ -227,16 +227,19 @@ func errUndone(failures []string, steps int) error {
 	return fmt.Errorf("%s. Remove the cause, and run the command again for the remaining %s", strings.Join(failures, "; "), base.Counted(steps, "step"))
 }
 
-// copyPoll is the pause between two looks at a copy.
+// copyPoll is the longest pause between two looks at a copy.
 const copyPoll = 100 * time.Millisecond
 
-// awaitCopies waits until the copies of a step have the messages that its stream has now.
+// awaitCopies waits for the copies of a step; see Step.After.
 func (c *applyCommand) awaitCopies(s *configured.Step) error {
 	if len(s.After) == 0 {
 		return nil
 	}
 	var origin, after api.StreamInfo
 	err := c.ask("STREAM.INFO."+s.Stream, struct{}{}, &origin)
+	if !s.DeletesMessages() { // the stream keeps new messages for a copy that has reached it
+		origin.State.LastSeq = 0
+	}
 	began, shown := clock.Now(), clock.Now()
 	seen := positions{}
 	for copies := s.After; err == nil && len(copies) > 0; {
@@ -254,7 +257,8 @@ func (c *applyCommand) awaitCopies(s *configured.Step) error {
 			shown = now
 			fmt.Fprintf(c.stderr, "Waiting: %s.\n", behind)
 		}
-		base.Sleep(clock, copyPoll, c.ctx.Done()) // after a signal, the next request fails
+		pause := min(copyPoll, time.Millisecond+clock.Now().Sub(began)/4)
+		base.Sleep(clock, pause, c.ctx.Done()) // after a signal, the next request fails
 	}
 	if err == nil {
 		err = c.ask("STREAM.INFO."+s.Stream, struct{}{}, &after)

@@ -267,6 +267,18 @@ func TestLowerLimitsKeepWhatFitsAllOfThem(t *testing.T) {
 	}
 }
 
+func TestNewSubjectDoesNotWaitForTheBacklogOfACopy(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startConfigured(t, t.TempDir(), "", "Q { retention: interest, consumers { w { filter_subject: Q } } }, X { subjects: [X, a] }")
+		s.publish("Q", 3, "job")
+		const streams = "Q { retention: interest, subjects: [Q, a] }, X { subjects: [X] }, OLD { sources: [{name: Q}], discard: new, max_msgs: "
+		s.applies(streams + "1 }")
+		s.publish("a", 2, "job")
+		s.applies(streams + "9 }")
+		s.comesTo("OLD", "job", words{"job": 5})
+	})
+}
+
 func TestApplyWaitsForACopyWithAFilter(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		s := startConfigured(t, t.TempDir(), "", "S { subjects: [S, T] }")

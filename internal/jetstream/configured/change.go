@@ -131,7 +131,9 @@ func (s *Step) String() string {
 	if s.Deletes != "" {
 		text += " (" + s.Deletes + s.Size.Now() + ")"
 	}
-	if len(s.After) > 0 {
+	if len(s.After) > 0 && !s.DeletesMessages() {
+		text += ", after the start of " + strings.Join(s.After, " and ")
+	} else if len(s.After) > 0 {
 		text += ", after the catch-up of " + strings.Join(s.After, " and ")
 	}
 	return text

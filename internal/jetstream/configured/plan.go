@@ -54,7 +54,8 @@ type Step struct {
 	// Deletes says what the step can delete, as in "can delete messages", or is empty.
 	Deletes string `json:"deletes,omitempty"`
 	Size    *Size  `json:"-"`
-	// After lists the copies that must have caught up with the stream before the step.
+	// After lists the copies that must have reached the stream before the step. If it can delete
+	// messages, they must have caught up.
 	After []string `json:"after,omitempty"`
 	Request
 	phase    phase
@@ -67,6 +68,9 @@ type Step struct {
 	lowered   *Step
 	newCopies []string // those in After that the file adds or changes
 }
+
+// DeletesMessages reports whether a step can delete messages.
+func (s *Step) DeletesMessages() bool { return s.Deletes == deletesMessages }
 
 // Needs reports whether a step may rely on an earlier one.
 func (s *Step) Needs(earlier *Step) bool {

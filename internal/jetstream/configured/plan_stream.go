@@ -250,8 +250,8 @@ func (p *planner) freedFor(e *streamEntry) phase {
 	return freeSubjects
 }
 
-// awaitedCopies returns the copies in the file that must have caught up before an update. All must
-// before a deletion. New ones must before new messages come to a stream that drops what was read.
+// awaitedCopies returns the copies in the file that an update waits for: all before a deletion,
+// and new ones before new messages come to a stream that drops what was read.
 func (p *planner) awaitedCopies(e *streamEntry, when phase, deletes string) (names []string) {
 	drops := e.next.Retention == api.WorkQueueRetention || e.have.Retention == api.InterestRetention
 	for _, c := range e.copies {
