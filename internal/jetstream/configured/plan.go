@@ -76,7 +76,7 @@ func (s *Step) DeletesMessages() bool { return s.Deletes == deletesMessages }
 func (s *Step) Needs(earlier *Step) bool {
 	isHarmless := s.phase <= widenMirrors && s.Deletes == ""
 	isRelated := overlap(s.touches, earlier.touches) || overlap(s.sends, earlier.touches) ||
-		s.phase == openSubjects && overlap(s.touches, earlier.sent)
+		(s.phase == openTargets || s.phase == openSubjects) && overlap(s.touches, earlier.sent)
 	return !isHarmless && isRelated && !slices.Contains(s.ignores, earlier.Stream)
 }
 

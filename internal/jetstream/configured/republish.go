@@ -22,19 +22,29 @@ func destination(cfg *api.StreamConfig) []string {
 }
 
 // findTargets finds the streams that get their subjects before new streams are created, because a
-// new or changed stream republishes to one of them. A stream cannot go ahead if it must wait for a
-// copy, or if it gives up a present destination.
+// new or changed stream republishes to one of them. One that waits for a copy cannot go ahead. If
+// one gives up a present destination, the stream that republishes there goes with it.
 func (p *planner) findTargets() {
-	var sent, sends []string
+	var sends, dropped []string
 	for _, e := range p.entries {
 		if e.changes() {
-			sent, sends = append(sent, destination(e.have)...), append(sends, destination(&e.next)...)
+			sends = append(sends, destination(&e.next)...)
 		}
 	}
 	for _, e := range p.entries {
-		if e.have != nil && overlap(uncovered(e.next.Subjects, e.have.Subjects), sends) &&
-			!overlap(uncovered(e.have.Subjects, e.next.Subjects), sent) && len(p.awaitedCopies(e, openSubjects, "")) == 0 {
+		if e.gains(sends) && len(p.awaitedCopies(e, openSubjects, "")) == 0 {
+			base.Put(&p.targets, e, true)
+			dropped = append(dropped, uncovered(e.have.Subjects, e.next.Subjects)...)
+		}
+	}
+	for _, e := range p.entries {
+		if overlap(destination(e.have), dropped) && len(p.awaitedCopies(e, openSubjects, "")) == 0 {
 			base.Put(&p.targets, e, true)
 		}
 	}
+}
+
+// gains reports whether an existing stream begins to take any of some subjects.
+func (e *streamEntry) gains(subjects []string) bool {
+	return e.have != nil && overlap(subjects, e.next.Subjects) && overlap(subjects, uncovered(e.next.Subjects, e.have.Subjects))
 }
