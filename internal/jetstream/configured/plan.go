@@ -63,7 +63,7 @@ type Step struct {
 	touches  []string // the names and subjects through which its stream deals with others
 	ignores  []string // the new copies of its stream, which can still read its messages later
 	sent     []string // where its stream republishes to so far
-	sends    []string // the same afterwards, if the step can change what goes there
+	sends    []string // the same afterwards and awaitedByTargets, if the step can change it
 	// lowered is the same update with the limits of the stream's last one; see LowerEarly.
 	lowered   *Step
 	newCopies []string // those in After that the file adds or changes
@@ -166,7 +166,7 @@ func (p *planner) add(c *Change, when phase, r Request, makes []Difference) *Ste
 	e := p.byName[c.Stream]
 	s.sent = destination(e.have)
 	if c.Consumer == "" && (c.Creates || when >= openTargets && when < narrowStreams) {
-		s.sends = destination(&e.next)
+		s.sends = append(destination(&e.next), p.awaitedByTargets(e)...)
 	}
 	for _, d := range makes {
 		if !c.Creates || when >= openSources {

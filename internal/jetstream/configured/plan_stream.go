@@ -62,6 +62,9 @@ func (p *planner) phasesOf(e *streamEntry) (create, read phase) {
 	case p.isNewCopy(e):
 		return createCopies, readCopies
 	case e.Creates && e.next.RePublish != nil && !overlap(e.next.Subjects, p.letters):
+		if len(e.copies) == 0 && len(p.awaitedByTargets(e)) > 0 {
+			return createCopies, readCopies
+		}
 		return createRepublishers, readRepublishers
 	}
 	return createStreams, readStreams
@@ -244,7 +247,7 @@ func (p *planner) freedFor(e *streamEntry) phase {
 	switch create, _ := p.phasesOf(e); {
 	case e.Creates && create == createStreams, overlap(e.next.Subjects, p.letters):
 		return widenStreams
-	case e.Creates && create < freeSubjects, p.targets[e]:
+	case e.Creates, p.targets[e]:
 		return freeForTargets
 	}
 	return freeSubjects

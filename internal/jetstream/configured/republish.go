@@ -48,3 +48,14 @@ func (p *planner) findTargets() {
 func (e *streamEntry) gains(subjects []string) bool {
 	return e.have != nil && overlap(subjects, e.next.Subjects) && overlap(subjects, uncovered(e.next.Subjects, e.have.Subjects))
 }
+
+// awaitedByTargets returns the copies that must start before a stream's destination is taken.
+func (p *planner) awaitedByTargets(e *streamEntry) (names []string) {
+	to := destination(&e.next)
+	for _, target := range p.entries {
+		if target.gains(to) {
+			names = append(names, p.awaitedCopies(target, openSubjects, "")...)
+		}
+	}
+	return names
+}
