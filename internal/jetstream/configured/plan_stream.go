@@ -59,13 +59,15 @@ func (p *planner) planCreation(e *streamEntry) {
 // phasesOf says when a missing stream is created, and when a stream gets its consumers.
 func (p *planner) phasesOf(e *streamEntry) (create, read phase) {
 	switch {
+	case p.isNewCopy(e) && e.next.Mirror != nil:
+		return createMirrors, readCopies
 	case p.isNewCopy(e):
 		return createCopies, readCopies
 	case e.Creates && e.next.RePublish != nil && !overlap(e.next.Subjects, p.letters):
-		if len(e.copies) == 0 && len(p.awaitedByTargets(e)) > 0 {
+		if len(e.copies) == 0 || e.next.Retention != api.WorkQueueRetention {
 			return createCopies, readCopies
 		}
-		return createRepublishers, readRepublishers
+		return createQueues, readQueues
 	}
 	return createStreams, readStreams
 }
