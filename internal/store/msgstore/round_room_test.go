@@ -147,7 +147,9 @@ func TestRoomForTheIndex(t *testing.T) {
 					p.checkFollower()
 					p.must(p.follower.DropStaging())
 					p.settle()
-					if free := disk.free(); free < margin+c.needs/2 {
+					// An idle Pebble may leave parts of the tombstone in level 0, and the keys
+					// that they cover in the base level.
+					if free := disk.free(); free+maxBaseLevel < margin+c.needs/2 {
 						t.Errorf("%d bytes are free again", free-margin)
 					}
 				}
