@@ -63,7 +63,7 @@ func (i *installation) claimRoom(lack msgstore.Lack) error {
 		err = i.claim.Set(max(lack.Room, min(estimate, withSlack(room.tooLittle))), margin)
 	}
 	if refusal, ok := errors.AsType[*stores.NoRoomError](err); ok {
-		refusal.Needed = lack.Room + beyondMargin(withSlack(lack.IndexRoom))
+		refusal.Needed = lack.Room + beyondMargin(withSlack(lack.IndexRoom)+lack.FlushRoom)
 	} else {
 		room.tooLittle = 0
 	}

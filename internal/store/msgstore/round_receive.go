@@ -43,6 +43,8 @@ type Lack struct {
 	// Index is the size of the sender's index for the store, or 0 if that is not known. IndexRoom
 	// estimates from it what the index needs beside Room. Both may be much too high.
 	Index, IndexRoom uint64
+	// FlushRoom is what a growing index must leave free for its next flush.
+	FlushRoom uint64
 }
 
 // These are the reasons for a whole copy. With the first two, a round ends and the catch-up begins

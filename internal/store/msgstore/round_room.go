@@ -51,6 +51,7 @@ func (r *roundReader) lack() Lack {
 		lack.IndexRoom = 2 * (h.index - min(h.index, db.indexSize(r.s.number)))
 	}
 	lack.IndexRoom -= min(lack.IndexRoom, db.indexSize(r.g.number))
+	lack.FlushRoom = min(lack.IndexRoom, uint64(db.lastRoom())+roomStep)
 	return lack
 }
 
