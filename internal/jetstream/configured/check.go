@@ -58,7 +58,7 @@ func (p *planner) conflictOfStream(e *streamEntry) error {
 		}
 	}
 	for _, name := range origins(&e.file) { // a client cannot start two copies at once
-		isEarly := e.Creates && (!p.isNewCopy(e) || p.isNewCopy(p.byName[name])) // before the queue's consumers
+		isEarly := e.Creates && (!p.isCreatedLate(e) || p.isCreatedLate(p.byName[name])) // before the queue's consumers
 		if e.changesCopyOf(name) && p.robs(e, name, isEarly) {
 			return errSharedQueue
 		}

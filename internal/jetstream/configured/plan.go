@@ -106,10 +106,8 @@ const (
 	readStreams                 // consumers are created, or get wider filters
 	freeForTargets              // freeSubjects for the targets of a republish, and for the new streams below
 	openTargets                 // openSubjects for those targets
-	createQueues                // work queues that republish, whose workers must precede their copies
-	readQueues
-	createCopies  // new streams with sources or a republish
-	createMirrors // they take a setting from their origins
+	createCopies                // new streams with sources or a republish
+	createMirrors               // they take a setting from their origins
 	readCopies
 	openSources
 	freeSubjects // subjects that go to another stream

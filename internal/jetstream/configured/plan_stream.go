@@ -59,23 +59,18 @@ func (p *planner) planCreation(e *streamEntry) {
 // phasesOf says when a missing stream is created, and when a stream gets its consumers.
 func (p *planner) phasesOf(e *streamEntry) (create, read phase) {
 	switch {
-	case p.isNewCopy(e) && e.next.Mirror != nil:
+	case !p.isCreatedLate(e):
+		return createStreams, readStreams
+	case e.next.Mirror != nil && len(origins(&e.file)) > 0:
 		return createMirrors, readCopies
-	case p.isNewCopy(e):
-		return createCopies, readCopies
-	case e.Creates && e.next.RePublish != nil && !overlap(e.next.Subjects, p.letters):
-		if len(e.copies) == 0 || e.next.Retention != api.WorkQueueRetention {
-			return createCopies, readCopies
-		}
-		return createQueues, readQueues
 	}
-	return createStreams, readStreams
+	return createCopies, readCopies
 }
 
-// isNewCopy reports whether a stream is created after the consumers of others. No consumer can be
-// created before the stream for its dead letters.
-func (p *planner) isNewCopy(e *streamEntry) bool {
-	return e != nil && e.Creates && len(origins(&e.file)) > 0 && !overlap(e.next.Subjects, p.letters)
+// isCreatedLate reports whether a stream is created after the consumers of others, as it copies or
+// republishes. No consumer can be created before the stream for its dead letters.
+func (p *planner) isCreatedLate(e *streamEntry) bool {
+	return e != nil && e.Creates && (len(origins(&e.file)) > 0 || e.next.RePublish != nil) && !overlap(e.next.Subjects, p.letters)
 }
 
 // judge gives a difference its phase, and says what it can delete.
