@@ -179,7 +179,7 @@ func (p *planner) planUpdates(e *streamEntry) {
 				s.phase = widenMirrors
 			}
 			if when < narrowStreams && phases["max_bytes"] == narrowStreams {
-				s.lowered = e.withLimits(*s, cfg)
+				s.lowered = p.withLimits(e, *s, cfg)
 			}
 			for _, c := range e.copies {
 				if when == openSubjects && c.Creates && !slices.Contains(s.After, c.Stream) {
@@ -193,13 +193,12 @@ func (p *planner) planUpdates(e *streamEntry) {
 
 // withLimits returns an update with all limits of the file. One alone could delete what the others
 // make room for.
-func (e *streamEntry) withLimits(s Step, cfg api.StreamConfig) *Step {
+func (p *planner) withLimits(e *streamEntry, s Step, cfg api.StreamConfig) *Step {
 	limits := []string{"max_age", "max_bytes", "max_msgs", "max_msgs_per_subject", "discard", "discard_new_per_subject"}
 	cfg, _ = overlay(cfg, e.next, func(setting string) bool { return slices.Contains(limits, setting) })
 	s.Request = streamRequest("UPDATE", cfg)
-	s.Deletes, s.After = deletesMessages, nil
+	s.Deletes, s.After = deletesMessages, p.awaitedCopies(e, s.phase, deletesMessages)
 	for _, c := range e.copies {
-		s.After = append(s.After, c.Stream)
 		if c.changesCopyOf(e.Stream) {
 			s.newCopies = append(s.newCopies, c.Stream)
 		}
