@@ -1,16 +1,9 @@
 package configured
 
 import (
-	"regexp"
-
 	"weir/internal/base"
 	"weir/internal/protocol/api"
-)
-
-// These match the functions in a destination. Some give one token, and others any number.
-var (
-	oneToken  = regexp.MustCompile(`(?i)\$\d+|\{\{\s*(wildcard|partition)[^}]*}}`)
-	anyTokens = regexp.MustCompile(`\{\{.*`)
+	"weir/internal/protocol/subject"
 )
 
 // destination returns a filter for the subjects to which a stream republishes, or nothing.
@@ -18,7 +11,7 @@ func destination(cfg *api.StreamConfig) []string {
 	if cfg == nil || cfg.RePublish == nil {
 		return nil
 	}
-	return []string{anyTokens.ReplaceAllString(oneToken.ReplaceAllString(cfg.RePublish.Destination, "*"), ">")}
+	return []string{subject.DestinationFilter(cfg.RePublish.Destination)}
 }
 
 // findTargets finds the streams that get their subjects before new streams are created, because a

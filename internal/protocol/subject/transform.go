@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
+	"regexp"
 	"strconv"
 	"strings"
 )
@@ -116,6 +117,17 @@ func (t *Transform) Apply(subject string) (mapped string, ok bool) {
 		dst = s(t, dst, subject, tokens)
 	}
 	return string(dst), true
+}
+
+// These match the functions in a destination. Some give one token, and others any number.
+var (
+	oneToken  = regexp.MustCompile(`(?i)\$\d+|\{\{\s*(wildcard|partition)[^}]*}}`)
+	anyTokens = regexp.MustCompile(`\{\{.*`)
+)
+
+// DestinationFilter returns a filter for the subjects that a transform's destination can give.
+func DestinationFilter(dest string) string {
+	return anyTokens.ReplaceAllString(oneToken.ReplaceAllString(dest, "*"), ">")
 }
 
 func (t *Transform) compile(token string, last bool) (step, error) {

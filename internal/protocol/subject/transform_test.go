@@ -97,3 +97,16 @@ func TestTransformRandom(t *testing.T) {
 		t.Errorf("Apply = %q", got)
 	}
 }
+
+func TestDestinationFilter(t *testing.T) {
+	for dest, want := range map[string]string{
+		"live.>":                      "live.>",
+		"live.$1.{{ Wildcard(2) }}.x": "live.*.*.x",
+		"{{partition(3,1)}}.x":        "*.x",
+		"live.{{split(1,-)}}.x":       "live.>",
+	} {
+		if got := DestinationFilter(dest); got != want {
+			t.Errorf("%s gives %s, want %s", dest, got, want)
+		}
+	}
+}
