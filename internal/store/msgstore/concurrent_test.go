@@ -57,7 +57,9 @@ func TestReadersSeeWholeCommits(t *testing.T) {
 					t.Error(err)
 					return
 				}
-				runtime.Gosched() // with one processor, the writer would wait for whole time slices
+				if runtime.GOMAXPROCS(0) == 1 { // the writer would wait for whole time slices
+					runtime.Gosched()
+				}
 			}
 		})
 	}
