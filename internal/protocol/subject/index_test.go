@@ -157,6 +157,7 @@ func TestIndexSeesOwnChanges(t *testing.T) {
 				default:
 					x.Match("a.b")
 					x.Match("c.d")
+					basetest.Yield()
 				}
 			}
 		})

@@ -16,6 +16,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"weir/internal/base"
+	"weir/internal/base/basetest"
 )
 
 // faults returns a filesystem that, while on is true, fails the operations that pick selects.
@@ -417,6 +418,7 @@ func TestConcurrentGroups(t *testing.T) {
 				l.Pressure()
 				l.Groups()
 				l.Stats()
+				basetest.Yield()
 			}
 		}
 	}()

@@ -3,7 +3,6 @@ package msgstore
 import (
 	"errors"
 	"fmt"
-	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -57,9 +56,7 @@ func TestReadersSeeWholeCommits(t *testing.T) {
 					t.Error(err)
 					return
 				}
-				if runtime.GOMAXPROCS(0) == 1 { // the writer would wait for whole time slices
-					runtime.Gosched()
-				}
+				basetest.Yield()
 			}
 		})
 	}
