@@ -81,12 +81,20 @@ func runPage(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// The README is read again, because it may have been edited during the run.
-	if readme, err = os.ReadFile(readmeFile); err != nil {
+	return errors.Join(os.WriteFile(pageFile(*root), text, 0o644), replaceReadmeTable(*root, readmeTable, table))
+}
+
+// replaceReadmeTable reads the README anew, because it may have been edited during the run.
+func replaceReadmeTable(root string, old *regexp.Regexp, table []byte) error {
+	name := filepath.Join(root, "README.md")
+	readme, err := os.ReadFile(name)
+	if err != nil {
 		return err
 	}
-	return errors.Join(os.WriteFile(pageFile(*root), text, 0o644),
-		os.WriteFile(readmeFile, readmeTable.ReplaceAllLiteral(readme, table), 0o644))
+	if !old.Match(readme) {
+		return fmt.Errorf("%s has no place for this table:\n%s", name, table)
+	}
+	return os.WriteFile(name, old.ReplaceAllLiteral(readme, table), 0o644)
 }
 
 func pageFile(root string) string { return filepath.Join(root, "docs", "reference", "performance.md") }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"os"
 	"slices"
 	"strings"
@@ -83,6 +84,23 @@ func TestMedianCell(t *testing.T) {
 	} {
 		if got := medianCell(cells); got != want {
 			t.Errorf("the median of %q is %q", cells, got)
+		}
+	}
+}
+
+func TestReadmeQuotesTheQueues(t *testing.T) {
+	readme, readmeErr := os.ReadFile("../README.md")
+	page, pageErr := os.ReadFile(pageFile(".."))
+	if err := errors.Join(readmeErr, pageErr); err != nil {
+		t.Fatal(err)
+	}
+	rows := slices.Collect(strings.Lines(string(queuesTable.Find(readme))))
+	if len(rows) != 4 {
+		t.Errorf("want a head and two rows, got %q", rows)
+	}
+	for _, row := range rows {
+		if !strings.Contains(string(queuesSection.Find(page)), row) {
+			t.Errorf("the page lacks %q", row)
 		}
 	}
 }

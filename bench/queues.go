@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 )
@@ -20,14 +21,15 @@ type queueRow struct {
 	atOnce  int    // the jobs of a worker, which Weir's queue limits
 	memory  bool   // the figure is the server's memory after the work
 	delayed bool
+	readme  bool // the README has the row, too
 }
 
 var queueRows = []queueRow{
-	{title: "added a second, one at a time", work: "add 1"},
+	{title: "added a second, one at a time", work: "add 1", readme: true},
 	{title: "added a second, 16 at a time", work: "add 16"},
 	{title: "added a second, 500 at a time", work: "fill 30000"},
 	{title: "run a second, one at a time", work: "run 1 1 20000", atOnce: 1},
-	{title: "run a second, 4 workers with 4 each", work: "run 4 4 40000"},
+	{title: "run a second, 4 workers with 4 each", work: "run 4 4 40000", readme: true},
 	{title: "run a second, 2 workers with 100 each", work: "run 2 100 40000", atOnce: 100},
 	{title: "median ms from adding to starting", work: "start 300"},
 	{title: "MiB with 500,000 waiting jobs", work: "fill 500000", memory: true},
@@ -40,7 +42,12 @@ type queueFigures struct {
 	Table []string
 }
 
-var queuesSection = regexp.MustCompile(`(?ms)^## Other job queues\n.*?^## `)
+const queuesCorner = "| jobs on one server |"
+
+var (
+	queuesSection = regexp.MustCompile(`(?ms)^## Other job queues\n.*?^## `)
+	queuesTable   = regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(queuesCorner) + `.*\n(\|.*\n)+`)
+)
 
 // runQueues is `bench queues`. It needs Linux and Node.js.
 func runQueues(ctx context.Context) error {
@@ -74,7 +81,7 @@ func runQueues(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	head, syncs := "| |", "| syncs a job |"
+	head, syncs := queuesCorner, "| syncs a job |"
 	for _, s := range systems {
 		head, syncs = head+" "+s.name+" |", syncs+" "+s.syncs+" |"
 	}
@@ -89,7 +96,23 @@ func runQueues(ctx context.Context) error {
 		}
 		all.Table = append(all.Table, text)
 	}
-	return writeSection(*root, queuesSection, "queues", all)
+	return all.write(*root)
+}
+
+// write replaces the section of the page and the README's rows, or prints the section if root is
+// empty.
+func (all queueFigures) write(root string) error {
+	if err := writeSection(root, queuesSection, "queues", all); err != nil || root == "" {
+		return err
+	}
+	table := ""
+	for i, text := range all.Table {
+		isQuoted := func(r queueRow) bool { return r.readme && strings.HasPrefix(text, "| "+r.title+" |") }
+		if i < 2 || slices.ContainsFunc(queueRows, isQuoted) {
+			table += text + "\n"
+		}
+	}
+	return replaceReadmeTable(root, queuesTable, []byte(table))
 }
 
 // compareQueues returns a row of the table. The systems take turns.
