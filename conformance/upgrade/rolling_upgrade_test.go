@@ -8,6 +8,7 @@ import (
 	"maps"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -205,12 +206,25 @@ func listFiles(t *testing.T, dir string) map[string]string {
 	return files
 }
 
+// Releases up to 0.8.0 log an error if they get a new stream while they shut down.
+var (
+	upTo08   = regexp.MustCompile(`Weir v0\.[0-8]\.`)
+	lateOpen = regexp.MustCompile(`cannot open stream .*: group is stopped\n`)
+)
+
 // compareReplicas waits until the replicas of each stream have the same hash. No replica may have
 // been replaced on the way, which would hide that a release could not read it.
 func (r *rollout) compareReplicas() {
 	for _, node := range r.Nodes {
+		isOld, stops := false, false
 		for line := range strings.Lines(node.Log()) {
-			if strings.Contains(line, "[ERR] JetStream") {
+			switch {
+			case strings.Contains(line, "Starting Weir v"):
+				isOld, stops = upTo08.MatchString(line), false
+			case strings.Contains(line, "Initiating Shutdown"):
+				stops = true
+			case isOld && stops && lateOpen.MatchString(line):
+			case strings.Contains(line, "[ERR] JetStream"):
 				r.t.Errorf("%s: %s", node.Name, line)
 			}
 		}

@@ -349,7 +349,8 @@ func (n *Node) openFailed(a *meta.Assignment, r base.Replica, err error) {
 		}
 		err = base.Corruptf("this server had another replica with its id before servers were set back to older disks")
 	}
-	if known := n.FailureOf(a.Group, r); known == nil || known.Error() != err.Error() {
+	shutsDown := n.ctx.Err() != nil && errors.Is(err, rafthost.ErrStopped)
+	if known := n.FailureOf(a.Group, r); !shutsDown && (known == nil || known.Error() != err.Error()) {
 		n.cfg.Logger.Errorf("JetStream cannot open stream %s > %s: %v", a.Account, a.Name, err)
 	}
 	n.assignments.collected = false // if the replica is replaced, only removeStray deletes its files

@@ -28,3 +28,5 @@ func (n *Node) Host() *rafthost.Host { return n.host }
 func (n *Node) OpenAssigned(a *meta.Assignment, r base.Replica) bool { return n.bringUp(open, a, r) }
 
 func (n *Node) HasApplied(a *meta.Assignment, r base.Replica) bool { return n.hasApplied(a, r) }
+
+func (n *Node) CancelTasks() { n.tasks.Cancel() }
