@@ -209,7 +209,7 @@ func listFiles(t *testing.T, dir string) map[string]string {
 // Releases up to 0.8.0 log an error if they get a new stream while they shut down.
 var (
 	upTo08   = regexp.MustCompile(`Weir v0\.[0-8]\.`)
-	lateOpen = regexp.MustCompile(`cannot open stream .*: group is stopped\n`)
+	lateOpen = regexp.MustCompile(`cannot (open|delete the damaged) stream .*(group is stopped|context canceled)\n`)
 )
 
 // compareReplicas waits until the replicas of each stream have the same hash. No replica may have

@@ -342,6 +342,9 @@ func (n *Node) openReplica(a *meta.Assignment, r base.Replica) (*replica.Stream,
 // fresh one, which its peers fill; its files stay on disk until the peers confirm that they work.
 // Without enough peers, the files stay for an operator to examine.
 func (n *Node) openFailed(a *meta.Assignment, r base.Replica, err error) {
+	if n.ctx.Err() != nil && errors.Is(err, rafthost.ErrStopped) {
+		return // the node shuts down, and opens the replica at its next start
+	}
 	if errors.Is(err, raftlog.ErrRemoved) {
 		// The assignment is read again, because a may be from before the state was confirmed.
 		if !n.meta.Confirmed() || n.cfg.Cluster == "" || !n.assigns(n.AssignmentByGroup(a.Group), r.ID) {
@@ -349,8 +352,7 @@ func (n *Node) openFailed(a *meta.Assignment, r base.Replica, err error) {
 		}
 		err = base.Corruptf("this server had another replica with its id before servers were set back to older disks")
 	}
-	shutsDown := n.ctx.Err() != nil && errors.Is(err, rafthost.ErrStopped)
-	if known := n.FailureOf(a.Group, r); !shutsDown && (known == nil || known.Error() != err.Error()) {
+	if known := n.FailureOf(a.Group, r); known == nil || known.Error() != err.Error() {
 		n.cfg.Logger.Errorf("JetStream cannot open stream %s > %s: %v", a.Account, a.Name, err)
 	}
 	n.assignments.collected = false // if the replica is replaced, only removeStray deletes its files

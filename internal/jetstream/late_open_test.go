@@ -34,4 +34,7 @@ func TestOpenDuringShutdownLogsNoError(t *testing.T) {
 	if opened := h.Node.OpenAssigned(&a, r); opened || logged.Load() > 0 {
 		t.Errorf("opened: %t, errors in the log: %d", opened, logged.Load())
 	}
+	if err := h.Node.FailureOf(a.Group, r); err != nil {
+		t.Errorf("the replica counts as failed: %v", err)
+	}
 }
