@@ -40,10 +40,11 @@ func runMemory(ctx context.Context) error {
 	flags := flag.NewFlagSet("bench memory", flag.ExitOnError)
 	o.addServers(flags)
 	scale := flags.Float64("scale", 1, "factor for all numbers")
+	flags.IntVar(&o.rounds, "rounds", pageRounds, "rounds; the median counts")
 	if err := flags.Parse(os.Args[2:]); err != nil {
 		return err
 	}
-	if flags.NArg() > 0 || *scale <= 0 {
+	if flags.NArg() > 0 || *scale <= 0 || o.rounds < 1 {
 		return errors.New("wrong usage; see -h")
 	}
 	cleanUp, err := o.prepare(ctx)
@@ -54,11 +55,13 @@ func runMemory(ctx context.Context) error {
 	fmt.Println("| for each | memory of a server |\n|---|---:|")
 	for _, row := range memoryRows {
 		row.count = max(int(float64(row.count)**scale), 5)
-		each, err := o.measureMemory(ctx, row)
-		if err != nil {
-			return fmt.Errorf("%s: %w", row.title, err)
+		each := make([]float64, o.rounds)
+		for i := range each {
+			if each[i], err = o.measureMemory(ctx, row); err != nil {
+				return fmt.Errorf("%s: %w", row.title, err)
+			}
 		}
-		fmt.Printf("| %s | %.0f KiB |\n", row.title, each/1024)
+		fmt.Printf("| %s | %.0f KiB |\n", row.title, median(each)/1024)
 	}
 	return nil
 }
