@@ -63,12 +63,12 @@ type worker struct {
 
 	mu       sync.Mutex
 	roundEnd time.Time
-	asked    int                    // jobs that this round's pulls may still bring
-	pulled   int                    // jobs that this round has asked for
-	open     int                    // jobs that the pulls of this round and the last may still bring
-	held     map[*nats.Msg]struct{} // jobs that run, or are in backlog
-	backlog  []*nats.Msg            // jobs that have not begun
-	waking   bool                   // a goroutine is on its way to backlog
+	asked    int                // jobs that this round's pulls may still bring
+	pulled   int                // jobs that this round has asked for
+	open     int                // jobs that the pulls of this round and the last may still bring
+	held     map[*nats.Msg]bool // jobs that run, or are in backlog; false from their nak on
+	backlog  []*nats.Msg        // jobs that have not begun
+	waking   bool               // a goroutine is on its way to backlog
 	stopping bool
 	paused   bool   // jobs wait in backlog until the pulls have ended
 	status   string // the last unusual answer to a pull, which is reported once
@@ -153,7 +153,7 @@ func (w *worker) settleLocked(n int) {
 func (q *Queue) newWorker(ctx context.Context, o WorkOptions, handlers []Handler) (*worker, error) {
 	w := &worker{
 		Queue: q, WorkOptions: o, ctx: context.WithoutCancel(ctx), inbox: q.nc.NewInbox(),
-		handlers: map[string]Handler{}, held: map[*nats.Msg]struct{}{}, idle: make(chan bool),
+		handlers: map[string]Handler{}, held: map[*nats.Msg]bool{}, idle: make(chan bool),
 		settled: make(chan struct{}, 1),
 	}
 	for _, h := range handlers {
@@ -214,8 +214,10 @@ func (w *worker) runRounds(done <-chan struct{}) {
 			w.open, w.pulled = min(w.open, w.pulled), 0 // older pulls were lost
 		}
 		if w.nc.IsConnected() {
-			for m := range w.held {
-				_ = w.nc.Publish(m.Reply, []byte("+WPI")) // the next round repeats it
+			for m, inProgress := range w.held {
+				if inProgress {
+					_ = w.nc.Publish(m.Reply, []byte("+WPI")) // the next round repeats it
+				}
 			}
 		}
 		w.pullLocked()
@@ -254,7 +256,7 @@ func (w *worker) receive(m *nats.Msg) {
 	w.jobs.Add(1)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.held[m] = struct{}{}
+	w.held[m] = true
 	w.asked = max(w.asked-1, 0)
 	w.settleLocked(1)
 	w.backlog = append(w.backlog, m)
@@ -373,6 +375,9 @@ func (w *worker) answer(m *nats.Msg, began time.Time, result *nats.Msg, err erro
 	if err != nil {
 		w.report(m, "has failed", err)
 		body = failed(err)
+		w.mu.Lock()
+		w.held[m] = false // "in progress" would replace the delay of the retry with the ack wait
+		w.mu.Unlock()
 	} else if time.Since(began) < confirmFrom && w.nc.IsConnected() {
 		return w.nc.Publish(m.Reply, body)
 	}

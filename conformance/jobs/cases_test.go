@@ -41,6 +41,7 @@ var cases = []struct {
 	{"tenants remove their repeated and delayed jobs", setup{}, removals},
 	{"failures", twoAttempts, failures},
 	{"retry after a time", setup{changes: []string{`"1s,30s,10m"`, `"1h"`}}, retryAfter},
+	{"a nak that is confirmed late", setup{}, lateNak},
 	{"long jobs and their number", noWorkerLimit, longJobs},
 	{"the consumer limits the jobs", setup{}, limitOfConsumer},
 	{"the time limit", twoAttempts, timeLimit},
@@ -270,6 +271,31 @@ func retryAfter(s *scene) {
 	p.call("add", with{"data": with{"fail": "busy", "retryAfter": 1500, "attempts": 1}})
 	if e := p.await(1, "done")[0]; e.Attempt != 2 || e.at.Sub(began) < 1500*time.Millisecond {
 		s.Errorf("the retry is early: %+v", e)
+	}
+}
+
+// lateNak lets a round begin between a nak and its confirmation. An "in progress" would then
+// replace the nak's delay with the ack wait.
+func lateNak(s *scene) {
+	p := s.start().work(nil)
+	p.call("add", with{"data": with{"wait": true, "fail": "busy", "attempts": 1}})
+	p.await(1, "started")
+	answers := trial.Must(s.nc.SubscribeSync("$JS.ACK.>"))
+	s.nc.Flush()
+	s.cluster.Nodes[0].Pause()
+	p.call("release", nil)
+	s.hold(1500 * time.Millisecond)
+	s.cluster.Nodes[0].Resume()
+	for failed := ""; ; {
+		m := trial.Must(answers.NextMsgWithContext(s.ctx))
+		switch body := string(m.Data); {
+		case strings.HasPrefix(body, "-NAK"):
+			failed = m.Subject
+		case m.Subject == failed:
+			s.Fatalf("%s follows the nak", body)
+		case body == "+ACK":
+			return
+		}
 	}
 }
 

@@ -62,6 +62,7 @@ export class Attempt implements Job {
   result?: { subject: string; value: unknown };
   began?: number; // unset while the job waits for a place
   finished = false;
+  inProgress = true; // until its nak
   readonly #m: Msg;
   #controller?: AbortController; // created on demand, because it costs as much as a short job
 

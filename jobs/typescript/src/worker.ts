@@ -189,7 +189,7 @@ class Puller implements Worker {
     if (!this.stopping) this.open = Math.min(this.open, this.pulled); // older pulls were lost
     this.pulled = 0;
     for (const job of this.held) {
-      if (this.online) this.requests.nc.publish(job.reply, "+WPI");
+      if (this.online && job.inProgress) this.requests.nc.publish(job.reply, "+WPI");
     }
     this.checkLimits();
     this.pull();
@@ -341,6 +341,7 @@ class Puller implements Worker {
       const cause = outcome.error;
       this.report(new Error(`${job.subject} has failed: ${reasonOf(cause)}`, { cause }), job);
       data = failed(cause);
+      job.inProgress = false; // it would replace the delay of the retry with the ack wait
     }
     await this.requests.send({ subject: job.reply, data });
   }
