@@ -1,10 +1,12 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
 	"errors"
+	"strconv"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -12,8 +14,8 @@ import (
 
 // AddOptions are the options of Add. The zero value adds a job that runs now.
 type AddOptions struct {
-	// Key makes the job unique. While the queue has a job with the same tenant, kind and key, Add
-	// adds nothing and reports a duplicate.
+	// Key makes the job unique. While the queue has an unfinished job with the same tenant, kind and
+	// key, Add adds nothing and reports a duplicate.
 	Key    string
 	Tenant string        // such as a customer; "default" by default
 	Delay  time.Duration // the job runs after this time
@@ -66,22 +68,40 @@ func (k Kind[T]) Add(ctx context.Context, q *Queue, data T, o AddOptions) (Added
 	}
 	for _, subject := range holders {
 		held, err := q.last(ctx, subject)
-		if err != nil || held != nil {
-			return Added{Duplicate: held != nil}, err
+		if err != nil || held.takesKey() {
+			return Added{Duplicate: held.takesKey()}, err
 		}
 	}
-	a, err := q.request(ctx, m, true)
-	if code(err) == codeSubjectTaken {
-		return Added{Duplicate: true}, nil
+	return q.publish(ctx, m)
+}
+
+// publish stores a job, unless an unfinished one has its key. A finished job stays on its subject
+// until the queue's archive has it, so the second try expects that job, and the third that it has
+// left. If all are refused, another job has taken the key meanwhile.
+func (q *Queue) publish(ctx context.Context, m *nats.Msg) (Added, error) {
+	for range 3 {
+		a, err := q.request(ctx, m, true)
+		if code(err) != codeSubjectTaken {
+			return Added{Seq: a.Seq}, err
+		}
+		held, err := q.last(ctx, m.Subject)
+		if err != nil || held.takesKey() {
+			return Added{Duplicate: held.takesKey()}, err
+		}
+		last := cmp.Or(held, &storedMessage{}).Seq
+		m.Header.Set("Nats-Expected-Last-Subject-Sequence", strconv.FormatUint(last, 10))
 	}
-	return Added{Seq: a.Seq}, err
+	return Added{Duplicate: true}, nil
 }
 
 type storedMessage struct {
 	Seq    uint64
 	Header []byte `json:"hdrs"`
 	Data   []byte
+	Done   bool
 }
+
+func (m *storedMessage) takesKey() bool { return m != nil && !m.Done }
 
 // last returns the last message on a subject of the stream, or nil.
 func (q *Queue) last(ctx context.Context, subject string) (*storedMessage, error) {

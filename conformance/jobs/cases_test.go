@@ -18,6 +18,7 @@ import (
 var (
 	twoAttempts   = setup{changes: []string{"max_deliver: 5", "max_deliver: 2", `"1s,30s,10m"`, `"100ms"`}}
 	noWorkerLimit = setup{changes: []string{"weir.worker_in_flight: 4", "", "max_deliver: 5", `max_deliver: 5, ack_wait: "5s"`}}
+	fullArchive   = setup{changes: []string{"DEAD {", "ARCHIVE { sources: [{name: JOBS}], max_msgs: 1, discard: new }\nDEAD {"}}
 )
 
 // waits is a job that runs until its program is told "release".
@@ -34,6 +35,7 @@ var cases = []struct {
 	{"jobs of the other language and of a plain client", setup{}, otherLanguage},
 	{"add now and later", setup{}, addNowAndLater},
 	{"add once by a key", setup{}, addOnce},
+	{"a finished job waits for an archive", fullArchive, keyBesideArchive},
 	{"add without an answer", setup{}, addWithoutAnswer},
 	{"names stay text", setup{}, namesStayText},
 	{"repeat with an interval", setup{}, repeatWithInterval},
@@ -127,6 +129,28 @@ func addOnce(s *scene) {
 	s.awaitCount("JOBS", 1)
 	s.equal("a duplicate of a finished job", p.call("add", with{"key": "now"}).Duplicate, false)
 	p.await(3, "done")
+}
+
+// keyBesideArchive has finished jobs stay in the queue, because its archive is full.
+func keyBesideArchive(s *scene) {
+	p := s.start()
+	p.call("add", nil)
+	p.work(nil)
+	s.awaitCount("JOBS", 0)
+	for i, job := range []with{{}, {}, {"delay": 100}, {"data": with{"fail": "no", "permanent": true}}, {"data": waits["data"]}} {
+		job["key"] = "k"
+		s.eventually("the key is free", func(context.Context) error {
+			if p.call("add", job).Duplicate {
+				return fmt.Errorf("job %d is a duplicate", i)
+			}
+			return nil
+		})
+		p.await(i+2, "started")
+	}
+	for _, delay := range []int{0, 100} {
+		s.equal("a duplicate of a running job", p.call("add", with{"key": "k", "delay": delay}).Duplicate, true)
+	}
+	s.awaitCount("JOBS", 5)
 }
 
 func addWithoutAnswer(s *scene) {

@@ -49,6 +49,9 @@ func (c *call) answerWithMessage(st *replica.Stream, req *api.StreamMsgGetReques
 		found.Header = m.Header
 	}
 	found.NextRun, err = st.NextRun(&m)
+	if err == nil {
+		found.Done, err = st.IsDone(m.Seq)
+	}
 	if err != nil {
 		return c.readFailed(st, err)
 	}

@@ -9,6 +9,7 @@ import (
 	"weir/internal/state/groupstate"
 	"weir/internal/state/msg"
 	"weir/internal/state/stream"
+	"weir/internal/store/msgstore"
 )
 
 // CountJobs counts the jobs of a consumer that runs on this node. It returns nil if the consumer
@@ -45,9 +46,7 @@ func (s *Stream) NextRun(m *msg.Message) (*time.Time, error) {
 	if !stream.IsSchedule(m.Header) {
 		return nil, nil
 	}
-	s.applying.Lock()
-	image, err := s.store.Snapshot()
-	s.applying.Unlock()
+	image, err := s.appliedImage()
 	if err != nil {
 		return nil, err
 	}
@@ -59,6 +58,36 @@ func (s *Stream) NextRun(m *msg.Message) (*time.Time, error) {
 	return new(time.Unix(0, due).UTC()), err
 }
 
+// IsDone reports whether a message that was just read is a finished job of a work queue.
+func (s *Stream) IsDone(seq uint64) (done bool, err error) {
+	var mark []byte
+	s.View(func(m *groupstate.Machine) { mark = m.DoneMark(seq) })
+	if mark == nil {
+		return false, nil
+	}
+	image, err := s.appliedImage()
+	if err != nil {
+		return false, err
+	}
+	defer image.Close()
+	err = image.ScanKeys(mark, func(_, _ []byte) bool {
+		done = true
+		return false
+	})
+	if done || err != nil {
+		return done, err
+	}
+	stays, err := s.store.Reader().Has(seq) // it may have left meanwhile, with its mark
+	return !stays, err
+}
+
+// appliedImage takes a snapshot of the store between two entries. The caller must close it.
+func (s *Stream) appliedImage() (*msgstore.Snapshot, error) {
+	s.applying.Lock()
+	defer s.applying.Unlock()
+	return s.store.Snapshot()
+}
+
 // Only the message of a schedule has its target. These bound what one count reads.
 const (
 	mostSchedules     = 1000
@@ -66,9 +95,7 @@ const (
 )
 
 func (s *Stream) countDelayed(targets subject.Filter, counts *api.JobCounts) error {
-	s.applying.Lock()
-	image, err := s.store.Snapshot()
-	s.applying.Unlock()
+	image, err := s.appliedImage()
 	if err != nil {
 		return err
 	}

@@ -45,6 +45,8 @@ type StoredMsg struct {
 	Time     time.Time `json:"time"`
 	// NextRun is when the schedule that the message holds is due, if it holds one.
 	NextRun *time.Time `json:"next_run,omitempty"`
+	// Done is set for a finished job, which a work queue keeps only for its mirrors and sources.
+	Done bool `json:"done,omitempty"`
 }
 
 // StreamMsgGetResponse holds the message.

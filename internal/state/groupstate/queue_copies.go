@@ -118,9 +118,18 @@ func (m *Machine) noteDone(c *consumer.Consumer, seq uint64) {
 	}
 }
 
+// DoneMark returns the key that the store has if a job is finished and waits for a copy. It returns
+// nil for a job that cannot have a mark.
+func (m *Machine) DoneMark(seq uint64) []byte {
+	if seq > m.copies.lastMarked {
+		return nil
+	}
+	return doneKey(seq)
+}
+
 func (m *Machine) isDone(seq uint64) (is bool) {
-	if seq <= m.copies.lastMarked {
-		_, is = m.store.Get(doneKey(seq))
+	if mark := m.DoneMark(seq); mark != nil {
+		_, is = m.store.Get(mark)
 	}
 	return is
 }

@@ -90,12 +90,21 @@ export class Queue<Jobs extends object = Record<string, unknown>> {
       // The publish checks only its own subject for the key, because a wildcard would make the
       // server search all subjects. A job moves from later to now, so this order cannot miss it.
       header[expectedSeq] = "0";
-      const taken = (await this.last(later)) ?? (at && (await this.last(now)));
+      const taken = takesKey(await this.last(later)) || (at && takesKey(await this.last(now)));
       if (taken) return { seq: 0, duplicate: true };
     }
     const m = { subject, header, data: payload, stored: true, expected: codes.subjectTaken };
-    const answer = await this.requests.send(m);
-    return { seq: answer.seq ?? 0, duplicate: answer.error !== undefined };
+    // A finished job stays on its subject until the queue's archive has it, so the second try
+    // expects that job, and the third that it has left. If all are refused, another job has taken
+    // the key meanwhile.
+    for (let tries = 0; tries < 3; tries++) {
+      const answer = await this.requests.send(m);
+      if (!answer.error) return { seq: answer.seq ?? 0, duplicate: false };
+      const held = await this.last(subject);
+      if (takesKey(held)) break;
+      header[expectedSeq] = String(held?.seq ?? 0);
+    }
+    return { seq: 0, duplicate: true };
   }
 
   /**
@@ -163,6 +172,10 @@ export class Queue<Jobs extends object = Record<string, unknown>> {
     const query = { last_by_subj: subject };
     return (await this.requests.api("STREAM.MSG.GET", query, codes.noMessage)).message;
   }
+}
+
+function takesKey(m?: StoredMessage): boolean {
+  return m !== undefined && !m.done;
 }
 
 /**

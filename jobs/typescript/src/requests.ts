@@ -44,6 +44,7 @@ export interface StoredMessage {
   seq: number;
   hdrs?: string;
   data?: string;
+  done?: boolean;
 }
 
 export interface ConsumerConfig {
