@@ -502,3 +502,38 @@ func TestLeavingClientIsNoInterest(t *testing.T) {
 		}
 	})
 }
+
+// Each disconnection in lame duck mode halts deliveries until the farthest server has answered.
+func TestLameDuckSeldomWaitsForAFarServer(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		c := servertest.StartClusterWith(t, 3, noGrace+"lame_duck_duration: 30s\n")
+		for range 200 {
+			startEndReader(t, c.Servers[0], "")
+		}
+		time.Sleep(time.Second)
+		worker, _ := c.Connect(0)
+		mustAPI(t, worker, "STREAM.CREATE.S", `{"name":"S","num_replicas":3}`)
+		mustAPI(t, worker, "CONSUMER.CREATE.S.c", `{"stream_name":"S","config":{"durable_name":"c","ack_policy":"none"}}`)
+		for range 400 {
+			request(t, worker, "S", "")
+		}
+		const near = `{"placement":{"preferred":"n2"}}`
+		virtualtest.Network(t).SetLine("n1", "n3", virtual.Line{Delay: 35 * time.Millisecond})
+		go c.Servers[0].LameDuck(t.Context())
+		time.Sleep(3 * time.Second)
+		request(t, worker, "$JS.API.CONSUMER.LEADER.STEPDOWN.S.c", near) // refused if it runs there
+		time.Sleep(time.Second)
+
+		var waited time.Duration
+		began := time.Now()
+		for range 400 {
+			asked := time.Now()
+			request(t, worker, "$JS.API.CONSUMER.MSG.NEXT.S.c", "")
+			waited += time.Since(asked)
+			time.Sleep(10 * time.Millisecond)
+		}
+		if all := time.Since(began); waited > all/6 {
+			t.Errorf("the worker waited for %v of %v", waited, all)
+		}
+	})
+}

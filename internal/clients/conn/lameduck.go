@@ -8,13 +8,10 @@ import (
 	"weir/internal/base"
 )
 
-// maxLameDuckPause is the longest pause between the disconnections of two clients. It is long
-// enough for a client to connect elsewhere.
-const maxLameDuckPause = 500 * time.Millisecond
-
-// minLameDuckPause is the shortest such pause, because each disconnection interrupts the deliveries
-// to all clients for a round trip. If that is too slow, several clients are disconnected together.
-const minLameDuckPause = 100 * time.Millisecond
+// lameDuckPause is the pause between two disconnections. It is long enough for a client to connect
+// elsewhere. It is no shorter with many clients, which are disconnected in groups, because each
+// disconnection interrupts the deliveries to all for a round trip to the farthest server.
+const lameDuckPause = 500 * time.Millisecond
 
 // LameDuck empties the server before it shuts down. It stops accepting clients and sends INFO with
 // "ldm", which makes clients connect elsewhere. After the grace period it gives the remaining
@@ -38,7 +35,7 @@ func (s *Server) LameDuck(ctx context.Context, grace, duration time.Duration, di
 	}
 	s.logger.Noticef("Closing existing clients")
 	clients := s.snapshot()
-	pause := min((duration-grace)*2/3/time.Duration(max(len(clients), 1)), maxLameDuckPause)
+	pause := min((duration-grace)*2/3/time.Duration(max(len(clients), 1)), lameDuckPause)
 	for {
 		var due Leaving
 		for now := s.clock.Now(); len(clients) > 0 && !next.After(now); clients = clients[1:] {
@@ -52,11 +49,7 @@ func (s *Server) LameDuck(ctx context.Context, grace, duration time.Duration, di
 		if !slices.ContainsFunc(clients, func(t *transport) bool { return !t.ending() }) {
 			return nil
 		}
-		soonest := s.clock.Now().Add(minLameDuckPause)
-		if next.After(soonest) {
-			soonest = next
-		}
-		if left, err := s.waitUntil(ctx, soonest, emptied); !left || err != nil {
+		if left, err := s.waitUntil(ctx, s.clock.Now().Add(lameDuckPause), emptied); !left || err != nil {
 			return err
 		}
 	}
