@@ -345,6 +345,17 @@ func TestStopIsDelayedBriefly(t *testing.T) {
 			t.Errorf("the client was disconnected after %v", d)
 		}
 	})
+	virtualtest.Case(t, "a publisher that does not close", func(t *testing.T) {
+		s := servertest.Start(t, `jetstream: enabled`)
+		mustAPI(t, servertest.Connect(t, s, ""), "STREAM.CREATE.S", `{"name":"S"}`)
+		fmt.Fprint(virtualtest.Dial(t, s.Clients().Addr().String()), "CONNECT {}\r\nSUB ack 1\r\nPUB S ack 0\r\n\r\n")
+		time.Sleep(time.Second)
+		began := time.Now()
+		s.Shutdown()
+		if d := time.Since(began); d > time.Second/4 {
+			t.Errorf("the stop took %v", d)
+		}
+	})
 	for name, size := range map[string]int{"a client that does not close": 1, "a client that does not read": 1 << 20} {
 		virtualtest.Case(t, name, func(t *testing.T) {
 			s := servertest.Start(t, `jetstream: enabled`)
@@ -352,7 +363,7 @@ func TestStopIsDelayedBriefly(t *testing.T) {
 			nc := servertest.Connect(t, s, "")
 			time.Sleep(time.Second)
 			for range 8 {
-				nc.Publish("a", make([]byte, size))
+				nc.PublishRequest("a", "reply", make([]byte, size))
 			}
 			nc.Flush()
 			began := time.Now()

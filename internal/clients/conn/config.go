@@ -87,8 +87,8 @@ const (
 	// quietTime is how long a client has to be silent before a shutdown closes its connection.
 	quietTime = 20 * time.Millisecond
 	// shutdownTime is how long a client may take to read what is queued for it when the
-	// server shuts down. If it has had a message within readingTime, it then has the same time
-	// again to close its side.
+	// server shuts down. A worker that has had a message within readingTime then has the same
+	// time again to close its side.
 	shutdownTime = time.Second
 	readingTime  = 5 * time.Second
 	// maxStall is how long a publisher waits for a congested receiver after

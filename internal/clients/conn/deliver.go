@@ -41,6 +41,9 @@ func (s *Session) receive(sub *router.Sub, b *router.Batch, m *router.Msg) bool 
 	if (sub.Filtered || s.refilter.Load()) && s.present.Load().Permissions.DeniesDelivery(m.Route(), sub.Queue) {
 		return false
 	}
+	if len(m.Reply) > 0 && !s.answers.Load() {
+		s.answers.Store(true)
+	}
 	if len(m.Reply) > 0 && s.replies.Any() {
 		s.replies.Allow(m.Reply, s.server.clock.Now())
 	}

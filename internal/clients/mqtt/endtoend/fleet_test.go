@@ -382,3 +382,20 @@ func TestQueuedConnectEndsNoLaterConnection(t *testing.T) {
 		current.Ping().Want("PINGRESP")
 	})
 }
+
+// A device that is busy with a message when its server stops gets time to close its side.
+func TestStopWaitsForABusyDevice(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startMQTT(t)
+		device := mqtttest.Login(t, s.MQTTAddr(), named(clean, "device")).Subscribe(1, "1a").Want("SUBACK 1 [1]")
+		mqtttest.Login(t, s.MQTTAddr(), clean).Pub("a", "x", 1)
+		if got := device.Next(); !strings.HasPrefix(got, "PUBLISH") {
+			t.Fatalf("got %s, want the message", got)
+		}
+		began := time.Now()
+		s.Shutdown()
+		if took := time.Since(began); took < time.Second {
+			t.Errorf("the device had %v", took)
+		}
+	})
+}
