@@ -26,16 +26,17 @@ func (m *Machine) through(c *consumer.Consumer, seq uint64) {
 			return
 		}
 	}
-	if !acknowledges(c) && m.keepsSchedule(seq) || !counts(c.Config) && !m.leavesToCopy(c, seq) {
+	if !acknowledges(c) && m.keepsSchedule(seq) {
 		return
 	}
-	m.removeUnwanted(seq)
+	if m.forgetDone(seq) || counts(c.Config) || m.leavesToCopy(c, seq) {
+		m.removeUnwanted(seq)
+	}
 }
 
-// removeUnwanted removes a message that no consumer needs.
+// removeUnwanted removes a message that no consumer needs, after forgetDone.
 func (m *Machine) removeUnwanted(seq uint64) {
 	info, ok := m.stream.Release(seq)
-	m.forgetDone(seq)
 	// A consumer may still wait for the message's ack only if filters have changed: it received the
 	// message under earlier filters, or shares the message with a consumer that did.
 	if ok && len(m.refiltered) > 0 {

@@ -89,6 +89,7 @@ func (m *Machine) releaseSome(r *interestGC) {
 			if r.Unclaimed && m.unclaimed.Filter.Match(info.Subject) {
 				m.countDropped(consumer.Tally{N: 1, Seq: info.Seq, Time: m.time})
 			}
+			m.forgetDone(info.Seq)
 			m.removeUnwanted(info.Seq)
 		}
 		if info.Seq == math.MaxUint64 {

@@ -74,10 +74,10 @@ func (m *Machine) isForWorkers(pattern string) (is bool) {
 	return is || m.expectsWorker() && slices.ContainsFunc(m.copies.left, func(left string) bool { return subject.Overlap(left, pattern) })
 }
 
-// leavesToCopy reports whether a message may leave a work queue, after the consumer c of a mirror
-// or source has finished it as the last one.
+// leavesToCopy reports whether a message without a mark may leave a work queue, after the consumer
+// c of a mirror or source has finished it as the last one.
 func (m *Machine) leavesToCopy(c *consumer.Consumer, seq uint64) bool {
-	if !m.guardsJobs() || m.counted == 0 && !m.expectsWorker() || m.isDone(seq) {
+	if !m.guardsJobs() || m.counted == 0 && !m.expectsWorker() {
 		return true
 	}
 	info, ok := m.store.Info(seq)
@@ -134,10 +134,12 @@ func (m *Machine) isDone(seq uint64) (is bool) {
 	return is
 }
 
-func (m *Machine) forgetDone(seq uint64) {
-	if m.isDone(seq) {
+// forgetDone removes the mark of a message that leaves, and reports whether it had one.
+func (m *Machine) forgetDone(seq uint64) (had bool) {
+	if had = m.isDone(seq); had {
 		m.store.Unset(doneKey(seq))
 	}
+	return had
 }
 
 func (m *Machine) forgetDoneBelow(first uint64) {
