@@ -57,7 +57,8 @@ func runMemory(ctx context.Context) error {
 		row.count = max(int(float64(row.count)**scale), 5)
 		each := make([]float64, o.rounds)
 		for i := range each {
-			if each[i], err = o.measureMemory(ctx, row); err != nil {
+			each[i], err = o.measureMemory(ctx, row)
+			if err != nil {
 				return fmt.Errorf("%s: %w", row.title, err)
 			}
 		}

@@ -14,8 +14,8 @@ import (
 
 // AddOptions are the options of Add. The zero value adds a job that runs now.
 type AddOptions struct {
-	// Key makes the job unique. While the queue has an unfinished job with the same tenant, kind and
-	// key, Add adds nothing and reports a duplicate.
+	// Key makes the job unique. While the queue has an unfinished job with the same tenant, kind
+	// and key, Add adds nothing and reports a duplicate.
 	Key    string
 	Tenant string        // such as a customer; "default" by default
 	Delay  time.Duration // the job runs after this time
