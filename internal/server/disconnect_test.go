@@ -543,7 +543,8 @@ func TestLameDuckSeldomWaitsForAFarServer(t *testing.T) {
 			waited += time.Since(asked)
 			time.Sleep(10 * time.Millisecond)
 		}
-		if all := time.Since(began); waited > all/6 {
+		// Halts take 70 of each 570 ms. With a pause of 100 ms, they would take two fifths.
+		if all := time.Since(began); waited > all/4 {
 			t.Errorf("the worker waited for %v of %v", waited, all)
 		}
 	})
