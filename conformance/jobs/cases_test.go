@@ -137,20 +137,26 @@ func keyBesideArchive(s *scene) {
 	p.call("add", nil)
 	p.work(nil)
 	s.awaitCount("JOBS", 0)
-	for i, job := range []with{{}, {}, {"delay": 100}, {"data": with{"fail": "no", "permanent": true}}, {"data": waits["data"]}} {
-		job["key"] = "k"
+	addWhenFree := func(job with) {
 		s.eventually("the key is free", func(context.Context) error {
 			if p.call("add", job).Duplicate {
-				return fmt.Errorf("job %d is a duplicate", i)
+				return fmt.Errorf("%v is a duplicate", job)
 			}
 			return nil
 		})
+	}
+	for i, job := range []with{{}, {}, {"delay": 100}, {"data": with{"fail": "no", "permanent": true}}, {"data": waits["data"]}} {
+		job["key"] = "k"
+		addWhenFree(job)
 		p.await(i+2, "started")
+	}
+	for range 2 { // so the running job is older than a finished one
+		addWhenFree(with{"key": "other"})
 	}
 	for _, delay := range []int{0, 100} {
 		s.equal("a duplicate of a running job", p.call("add", with{"key": "k", "delay": delay}).Duplicate, true)
 	}
-	s.awaitCount("JOBS", 5)
+	s.awaitCount("JOBS", 7)
 }
 
 func addWithoutAnswer(s *scene) {
