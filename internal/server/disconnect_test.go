@@ -348,7 +348,7 @@ func TestStopIsDelayedBriefly(t *testing.T) {
 	virtualtest.Case(t, "a publisher that does not close", func(t *testing.T) {
 		s := servertest.Start(t, `jetstream: enabled`)
 		mustAPI(t, servertest.Connect(t, s, ""), "STREAM.CREATE.S", `{"name":"S"}`)
-		fmt.Fprint(virtualtest.Dial(t, s.Clients().Addr().String()), "CONNECT {}\r\nSUB ack 1\r\nPUB S ack 0\r\n\r\n")
+		fmt.Fprint(virtualtest.Dial(t, s.Clients().Addr().String()), "CONNECT {}\r\nSUB _INBOX.a 1\r\nPUB S _INBOX.a 0\r\n\r\n")
 		time.Sleep(time.Second)
 		began := time.Now()
 		s.Shutdown()
@@ -363,7 +363,7 @@ func TestStopIsDelayedBriefly(t *testing.T) {
 			nc := servertest.Connect(t, s, "")
 			time.Sleep(time.Second)
 			for range 8 {
-				nc.PublishRequest("a", "reply", make([]byte, size))
+				nc.Publish("a", make([]byte, size))
 			}
 			nc.Flush()
 			began := time.Now()

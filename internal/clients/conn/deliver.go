@@ -1,6 +1,8 @@
 package conn
 
 import (
+	"bytes"
+
 	"weir/internal/base"
 	"weir/internal/jetstream/pulls"
 	"weir/internal/protocol/api"
@@ -41,8 +43,8 @@ func (s *Session) receive(sub *router.Sub, b *router.Batch, m *router.Msg) bool 
 	if (sub.Filtered || s.refilter.Load()) && s.present.Load().Permissions.DeniesDelivery(m.Route(), sub.Queue) {
 		return false
 	}
-	if len(m.Reply) > 0 && !s.answers.Load() {
-		s.answers.Store(true)
+	if !s.hasWork.Load() && (len(m.Reply) > 0 || !bytes.HasPrefix(m.Subject, []byte("_INBOX."))) {
+		s.hasWork.Store(true)
 	}
 	if len(m.Reply) > 0 && s.replies.Any() {
 		s.replies.Allow(m.Reply, s.server.clock.Now())

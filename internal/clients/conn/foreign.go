@@ -51,7 +51,7 @@ func (s *Session) PreAuthPayload() int { return s.server.cfg().Limits.MaxPayload
 // size is the size of the payload, for the statistics. If b is not nil, the message is written when
 // the batch ends. Deliver reports false if the connection is ending. Any goroutine may call it.
 func (s *Session) Deliver(b *router.Batch, length, size int, encode func(dst []byte) []byte) bool {
-	s.answers.Store(true)
+	s.hasWork.Store(true)
 	queued := s.enqueue(b, length, func(dst []byte) ([]byte, int) { return encode(dst), size })
 	if b == nil {
 		s.out.Flush()

@@ -56,7 +56,7 @@ type transport struct {
 	mayBeProxy bool
 
 	leaving  atomic.Bool   // see Leaving.Withdraw
-	answers  atomic.Bool   // it has had a message that it may acknowledge or answer
+	hasWork  atomic.Bool   // it has had more than answers to its own requests
 	sentAway atomic.Bool   // INFO says that the client is to connect elsewhere
 	began    time.Duration // when the connection began, in Clock.Elapsed time
 	lastRead atomic.Int64  // when data was last read, in Clock.Elapsed time
@@ -199,10 +199,10 @@ func (t *transport) end(reason Reason, last []byte) {
 // parting is Reason.parting for this client. At a shutdown, a client that may still be reading
 // messages gets more time to close its side, even if it is silent. Its next ack would otherwise
 // reset the connection, and the reset would destroy the messages that it has not read. A
-// client that sends no acks gets no such time, as the links and their workers wait meanwhile.
+// client that only publishes gets no such time, as the links and their workers wait meanwhile.
 func (t *transport) parting(reason Reason) sockets.Parting {
 	p, c := reason.parting(), t.out.Counts()
-	works := t.answers.Load() && t.server.clock.Now().Sub(c.LastMessage) < readingTime
+	works := t.hasWork.Load() && t.server.clock.Now().Sub(c.LastMessage) < readingTime
 	switch {
 	case reason == ReasonServerShutdown && (c.Pending > 0 || works):
 		p.Close, p.Quiet = shutdownTime, 0
