@@ -146,3 +146,18 @@ func TestCancelSparesWorkers(t *testing.T) {
 		})
 	})
 }
+
+func TestCancelBesideAnArchive(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startClusterShop(t)
+		jobs := s.scene("JOBS", streamConfig{Retention: jetstream.WorkQueuePolicy})
+		jobs.consumer(consumerConfig{})
+		jobs.archive("")
+		time.Sleep(5 * time.Second)
+		for _, seq := range []string{"1", "2"} {
+			jobs.send(1)
+			time.Sleep(100 * time.Millisecond) // the archive has the job, and has not acknowledged it
+			s.weir("", 0, "Cancelled 1 job", "jobs", "cancel", "JOBS", "c", seq, "-f")
+		}
+	})
+}

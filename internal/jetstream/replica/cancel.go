@@ -84,12 +84,12 @@ func (c *cancellation) prepare() *apierr.Error {
 }
 
 // appointments returns the runners that may give the message to workers. The clients of other
-// consumers without acks only watch.
+// consumers without acks only watch, and mirrors and sources only copy.
 func (c *cancellation) appointments() map[string]appointed {
 	found := map[string]appointed{}
 	c.View(func(m *groupstate.Machine) {
 		for x := range m.Consumers() {
-			if x.Filter.Match(c.stored.Subject) && (x.Config.AckPolicy != api.AckNone || x.Name == c.Consumer) {
+			if x.Filter.Match(c.stored.Subject) && (groupstate.Acknowledges(x) || x.Name == c.Consumer) {
 				found[x.Name] = appointed{x.ID, x.Epoch, c.NodeOf(x.Runner)}
 			}
 		}

@@ -26,7 +26,7 @@ func (m *Machine) through(c *consumer.Consumer, seq uint64) {
 			return
 		}
 	}
-	if !acknowledges(c) && m.keepsSchedule(seq) {
+	if !Acknowledges(c) && m.keepsSchedule(seq) {
 		return
 	}
 	if m.forgetDone(seq) || counts(c.Config) || m.leavesToCopy(c, seq) {

@@ -11,10 +11,10 @@ import (
 // Retention deletes a message when no consumer needs it any more. From JobsStayLevel on, planned
 // schedules are an exception.
 
-// acknowledges reports whether a consumer is an application's and takes acks. A mirror, a source or
+// Acknowledges reports whether a consumer is an application's and takes acks. A mirror, a source or
 // a watcher only reads a message. A consumer that is acknowledged by flow control was created for a
 // mirror or source.
-func acknowledges(c *consumer.Consumer) bool {
+func Acknowledges(c *consumer.Consumer) bool {
 	return counts(c.Config) && c.Acks() && c.Config.AckPolicy != api.AckFlowControl
 }
 
@@ -29,7 +29,7 @@ func (m *Machine) keepsSchedule(seq uint64) bool {
 	}
 	info, ok := m.store.Info(seq)
 	return ok && !slices.ContainsFunc(m.Matching(info.Subject).Plain, func(c *consumer.Consumer) bool {
-		return acknowledges(c) && seq > max(c.Refiltered, c.GivenBefore) && seq >= c.Config.OptStartSeq
+		return Acknowledges(c) && seq > max(c.Refiltered, c.GivenBefore) && seq >= c.Config.OptStartSeq
 	})
 }
 
@@ -44,8 +44,8 @@ func (m *Machine) UnsafeForSchedules() string {
 	for _, pattern := range cfg.Subjects {
 		isCovered, isCopied := false, false
 		m.index.Overlapping(pattern, func(filter, _ string, c *consumer.Consumer) bool {
-			isCovered = acknowledges(c) && subject.Subset(pattern, filter)
-			isCopied = isCopied || !acknowledges(c)
+			isCovered = Acknowledges(c) && subject.Subset(pattern, filter)
+			isCopied = isCopied || !Acknowledges(c)
 			return !isCovered
 		})
 		if !isCovered && (isCopied || cfg.Retention == api.InterestRetention) {

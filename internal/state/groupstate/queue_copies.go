@@ -55,7 +55,7 @@ func (m *Machine) guardsJobs() bool {
 // nanoseconds).
 func (m *Machine) noteWorkerLeaves(c *consumer.Consumer, now int64) {
 	q := &m.copies
-	if m.guardsJobs() && acknowledges(c) {
+	if m.guardsJobs() && Acknowledges(c) {
 		q.left, q.leftAt, q.dirty = filterPatterns(c), now, true
 	}
 }
@@ -68,7 +68,7 @@ func (m *Machine) expectsWorker() bool {
 // has lately given up.
 func (m *Machine) isForWorkers(pattern string) (is bool) {
 	m.index.Overlapping(pattern, func(_, _ string, c *consumer.Consumer) bool {
-		is = acknowledges(c)
+		is = Acknowledges(c)
 		return !is
 	})
 	return is || m.expectsWorker() && slices.ContainsFunc(m.copies.left, func(left string) bool { return subject.Overlap(left, pattern) })
