@@ -348,7 +348,7 @@ func TestStopIsDelayedBriefly(t *testing.T) {
 	virtualtest.Case(t, "a publisher that does not close", func(t *testing.T) {
 		s := servertest.Start(t, `jetstream: enabled`)
 		mustAPI(t, servertest.Connect(t, s, ""), "STREAM.CREATE.S", `{"name":"S"}`)
-		fmt.Fprint(virtualtest.Dial(t, s.Clients().Addr().String()), "CONNECT {}\r\nSUB _INBOX.a 1\r\nPUB S _INBOX.a 0\r\n\r\n")
+		fmt.Fprint(virtualtest.Dial(t, s.Clients().Addr().String()), "CONNECT {}\r\nSUB _INBOX_app.a 1\r\nPUB S _INBOX_app.a 0\r\n\r\n")
 		time.Sleep(time.Second)
 		began := time.Now()
 		s.Shutdown()

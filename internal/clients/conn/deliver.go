@@ -43,7 +43,7 @@ func (s *Session) receive(sub *router.Sub, b *router.Batch, m *router.Msg) bool 
 	if (sub.Filtered || s.refilter.Load()) && s.present.Load().Permissions.DeniesDelivery(m.Route(), sub.Queue) {
 		return false
 	}
-	if !s.hasWork.Load() && (len(m.Reply) > 0 || !bytes.HasPrefix(m.Subject, []byte("_INBOX."))) {
+	if !s.hasWork.Load() && (len(m.Reply) > 0 || !bytes.HasPrefix(m.Subject, []byte("_INBOX"))) {
 		s.hasWork.Store(true)
 	}
 	if len(m.Reply) > 0 && s.replies.Any() {
