@@ -43,13 +43,11 @@ func (c jobCase) Figures() string {
 	return fmt.Sprintf("%.2f s | %.0f ms | %.2f s | %d MiB", c.first.Seconds(), c.next.Seconds()*1000, c.killed.Seconds(), c.memory>>20)
 }
 
-// runJobs is `bench jobs`: it measures consumers with options for jobs on three servers of Weir,
-// and writes their section of docs/reference/performance.md. It only prints the large cases.
+// runJobs is `bench jobs`: it measures consumers with options for jobs on three servers of Weir.
 func runJobs(ctx context.Context) error {
 	o := consuming{options: new(options), size: 128}
 	flags := flag.NewFlagSet("bench jobs", flag.ExitOnError)
 	o.addServers(flags)
-	root := flags.String("root", "", "the `directory` that has docs; if empty, the section is printed")
 	only := flags.String("only", "", "a `pattern` for the titles of the rows to run")
 	flags.Float64Var(&o.scale, "scale", 1, "factor for all numbers of messages and tenants")
 	flags.IntVar(&o.rounds, "rounds", jobRounds, "rounds of the rates; the median counts")
@@ -66,11 +64,11 @@ func runJobs(ctx context.Context) error {
 		return err
 	}
 	defer cleanUp()
-	figures, err := o.measureJobs(ctx, chosen, o.rounds)
+	figures, err := o.measureJobs(ctx, chosen)
 	if err != nil {
 		return err
 	}
-	if err := writeSection(*root, jobsSection, "jobs", figures); err != nil || *root != "" {
+	if err := pageTemplate.ExecuteTemplate(os.Stdout, "jobs", figures); err != nil {
 		return err
 	}
 	return o.printJobCases(ctx, chosen)
@@ -78,14 +76,11 @@ func runJobs(ctx context.Context) error {
 
 const jobRounds = 11
 
-var jobsSection = regexp.MustCompile(`(?ms)^## Jobs\n.*?^## `)
-
-func (o *consuming) measureJobs(ctx context.Context, chosen *regexp.Regexp, rounds int) (*jobFigures, error) {
+func (o *consuming) measureJobs(ctx context.Context, chosen *regexp.Regexp) (*jobFigures, error) {
 	ran, err := o.setting(ctx)
 	if err != nil {
 		return nil, err
 	}
-	ran.Rounds = rounds
 	all := &jobFigures{setting: ran, Backlog: commas(int64(float64(jobBacklog) * o.scale))}
 	for _, row := range jobRates {
 		if !chosen.MatchString(row.title) {
@@ -93,7 +88,7 @@ func (o *consuming) measureJobs(ctx context.Context, chosen *regexp.Regexp, roun
 		}
 		r := jobRate{Title: row.title}
 		if err := o.withJobs(ctx, func(t *jobTrial) (err error) {
-			r.plain, r.with, err = t.compare(&row, rounds)
+			r.plain, r.with, err = t.compare(&row, o.rounds)
 			return err
 		}); err != nil {
 			return nil, fmt.Errorf("%s: %w", row.title, err)

@@ -31,8 +31,7 @@ type page struct {
 	Consumers             string // how many the row "create" creates
 
 	Publishing, Others lines
-	Three, One         lines // the cells of `bench consuming`
-	Jobs               *jobFigures
+	Three, One         lines  // the cells of `bench consuming`
 	Latency            string // the section that `bench latency` has written
 	Lines              string // the same of `bench lines`
 	Queues             string // the same of `bench queues`
@@ -228,10 +227,6 @@ func (o *consuming) measurePage(ctx context.Context) (p *page, err error) {
 		return nil, err
 	}
 	p.One, err = o.compareCells(ctx, 1)
-	if err != nil {
-		return nil, err
-	}
-	p.Jobs, err = o.measureJobs(ctx, regexp.MustCompile(""), jobRounds)
 	return p, err
 }
 

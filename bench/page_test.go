@@ -26,7 +26,6 @@ func TestPageRenders(t *testing.T) {
 	}
 	p.One = slices.Clone(p.Three)
 	p.Three[0].weir.rate, p.One[0].weir.rate = 1e9, 200 // this cell is not a common one
-	p.Jobs = &jobFigures{Rates: []jobRate{{"tenants", figure{rate: 1000, cpu: 4}, figure{rate: 900, cpu: 5}}}}
 	before, err := os.ReadFile(pageFile(".."))
 	if err != nil {
 		t.Fatal(err)
@@ -37,13 +36,10 @@ func TestPageRenders(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"| `Fetch` of 10 | 1,000 | 2,500 | 2.50 | 1,000 | 2,500 | 2.50 |\n", "all 46 workloads** | 1,000 | 2,500 | 2.50 |", "silent | 5.00 s | 0.30 s |\n",
-		"| 1,000 | 200 | 0.20 |\n", "| tenants | 900 | 0.90 | 5.0 | 4.0 |\n", "window 500 | 1,000 | 300 | 2,500 | 2.50 | 20.0 | 8.0 |\n"} {
+		"| 1,000 | 200 | 0.20 |\n", "window 500 | 1,000 | 300 | 2,500 | 2.50 | 20.0 | 8.0 |\n"} {
 		if !strings.Contains(string(text), want) {
 			t.Errorf("the page lacks %q:\n%s", want, text)
 		}
-	}
-	if section := jobsSection.Find(text); !strings.HasSuffix(string(section), "in as many.\n\n## ") {
-		t.Errorf("the section on jobs cannot be replaced: %s", section)
 	}
 	for _, want := range []string{"worst rate: one server, " + p.One[0].Title + ", per second | 1,000 | 300 | 200 |\n",
 		"46 workloads, per second | 1,000 | 300 | 2,500 |\n", "of 1 KiB, per second | 1,000 | 300 | 2,500 |\n"} {
