@@ -1,9 +1,12 @@
 package mqtt
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"net/url"
+	"regexp"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -92,7 +95,10 @@ func TestMQTTDevicesLeaveSuspendedServer(t *testing.T) {
 				if len(offline()) > 1 {
 					return nil
 				}
-				return trial.Logged(suspended, "The client is back on another server", count)
+				if n := countMoved(suspended.Log()); n < count {
+					return fmt.Errorf("it knows of %d devices", n)
+				}
+				return nil
 			})
 			if err != nil {
 				t.Error(err)
@@ -114,6 +120,16 @@ func TestMQTTDevicesLeaveSuspendedServer(t *testing.T) {
 			}
 		})
 	}
+}
+
+var movedLine = regexp.MustCompile(`(?:(\d+) more lines like this one were left out: )?The client is back on another server`)
+
+// countMoved counts the devices that a log reports as back, also those that it sums up.
+func countMoved(log string) (n int) {
+	for _, m := range movedLine.FindAllStringSubmatch(log, -1) {
+		n += trial.Must(strconv.Atoi(cmp.Or(m[1], "1")))
+	}
+	return n
 }
 
 // sendConnect sends CONNECT of a clean session and closes the connection.
