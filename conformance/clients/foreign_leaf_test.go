@@ -47,3 +47,26 @@ func TestBufferBehindForeignLeaf(t *testing.T) {
 		t.Errorf("the consumer had a pull for %d messages, and the client room for %d", buffer-open, buffer)
 	}
 }
+
+// The ordinary fetch of C and of Go's older API sets no_wait, and fails at a 409. The hub does not
+// know the library of a client behind nats-server.
+func TestFetchBehindForeignLeaf(t *testing.T) {
+	s := newScene(t, foreignLeaf)
+	s.prepare("any", "fetcher")
+	config := trial.Must(s.js.Consumer(s.ctx, "JOBS", "any-fetcher")).CachedInfo().Config
+	config.MaxAckPending = 1 // keeps the pull open
+	trial.Must(s.js.UpdateConsumer(s.ctx, "JOBS", config))
+	for range 2 {
+		trial.Must(s.js.Publish(s.ctx, "jobs", nil))
+	}
+	s.gather()
+	nc, _ := trial.Connect(t, s.urlsFrom(foreignLeaf))
+	sub := trial.Must(nc.SubscribeSync(nc.NewInbox()))
+	const pull = `{"batch":10,"no_wait":true,"expires":60000000000}`
+	s.must(nc.PublishRequest("$JS.API.CONSUMER.MSG.NEXT.JOBS.any-fetcher", sub.Subject, []byte(pull)))
+	trial.Must(sub.NextMsgWithContext(s.ctx))
+	s.Nodes[0].Kill()
+	if m := trial.Must(sub.NextMsgWithContext(s.ctx)); m.Header.Get("Status") != "408" {
+		t.Errorf("the lost pull ends with %v", m.Header)
+	}
+}

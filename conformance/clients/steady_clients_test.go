@@ -192,8 +192,8 @@ type progress struct {
 	failures map[string]string // the latest of each client
 	delays
 	// See allow.
-	idle    []string
-	allowed []string
+	idle      []string
+	complaint string
 }
 
 func newProgress() *progress {
@@ -211,7 +211,7 @@ func (p *progress) note(a actor) {
 	defer p.mu.Unlock()
 	if last, expected := p.last[a]; expected {
 		p.last[a], p.longest[a] = time.Now(), max(p.longest[a], time.Since(last))
-	} else if !slices.ContainsFunc(p.allowed, func(part string) bool { return strings.Contains(a.role, part) }) {
+	} else if p.complaint == "" || !strings.Contains(a.role, p.complaint) {
 		p.failures[a.client] = a.role
 	}
 }
@@ -220,7 +220,7 @@ func (p *progress) note(a actor) {
 func (p *progress) allow(complaint string, idle ...string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.allowed, p.idle = append(p.allowed, complaint), idle
+	p.complaint, p.idle = complaint, idle
 }
 
 func (p *progress) allowBackoff(most time.Duration, actors ...string) {

@@ -113,8 +113,6 @@ var outages = []outage{
 	}},
 	{"kill behind a leaf node of nats-server", foreignLeaf, func(s *scene) {
 		s.progress.allow("asks for too much") // the hub cuts the pull: TestBufferBehindForeignLeaf
-		// C's fetch sets no_wait. The hub does not know the library, so the lost pull gets 409.
-		s.progress.allow("natsSubscription_Fetch fails: Error")
 		s.Nodes[0].Kill()
 	}},
 	{"lost hub", "leaf", func(s *scene) {

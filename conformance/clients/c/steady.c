@@ -20,7 +20,7 @@ static void *fetch(void *sub) {
     for (;;) {
         natsMsgList list = {0};
         natsStatus s = natsSubscription_Fetch(&list, sub, 10, 30000, NULL);
-        if (s != NATS_OK && s != NATS_TIMEOUT) printf("natsSubscription_Fetch fails: %s\n", natsStatus_GetText(s));
+        if (s != NATS_OK && s != NATS_TIMEOUT) printf("fetch fails: %s\n", natsStatus_GetText(s));
         for (int i = 0; i < list.Count; i++) {
             natsMsg_Ack(list.Msgs[i], NULL);
             print("fetcher", list.Msgs[i]);

@@ -54,7 +54,7 @@ type sentPull struct {
 	// These are of the latest pull.
 	subject, reply string
 	connection     uint64
-	noWait         bool
+	neverWaits     bool
 }
 
 const (
@@ -85,7 +85,7 @@ func (p *sentPulls) note(key pullKey, r *Request, to base.NodeID, now time.Time)
 	if known || len(p.sent) < maxPulls {
 		base.Put(&p.sent, key, sentPull{
 			to: to, checked: now, before: r.witnesses, expires: now.Add(asked.Lifetime() + silence), ended: before.ended, largest: before.largest.AtLeast(asked.Count),
-			subject: r.Subject, reply: r.Reply, connection: r.connection(), noWait: asked.NoWait, partial: before.partial || !known && r.isRest,
+			subject: r.Subject, reply: r.Reply, connection: r.connection(), neverWaits: !asked.Waits(), partial: before.partial || !known && r.isRest,
 		})
 	}
 	return true
@@ -202,7 +202,7 @@ func (p *sentPulls) end(cfg *Config, node base.NodeID, now time.Time) {
 	for key, s := range p.take(node, now) {
 		acc := cfg.Accounts.Account(key.consumer.account)
 		if acc != nil && (s.connection == 0 || cfg.Connections.Describe(s.connection) != nil) && cfg.Router.HasInterest(acc, s.reply) {
-			cfg.Router.Publish(acc, router.Internal, &router.Msg{Subject: []byte(s.reply), Header: pulls.Lost(s.subject, s.largest, s.noWait)})
+			cfg.Router.Publish(acc, router.Internal, &router.Msg{Subject: []byte(s.reply), Header: pulls.Lost(s.subject, s.largest, s.neverWaits)})
 		}
 	}
 }

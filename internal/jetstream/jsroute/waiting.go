@@ -143,7 +143,7 @@ func (d *Dispatcher) giveUpPull(r *Request) {
 	if asked := pulls.Read(r.Body); !asked.Waits() {
 		d.noConsumer(r)
 	} else if d.ShallDeny(r, consumerOf(r).stream) {
-		d.Status(r, pulls.Ended(asked.Count, asked.NoWait))
+		d.Status(r, pulls.Interrupted(asked.Count, asked.NoWait, asked.Expires > 0))
 	}
 }
 

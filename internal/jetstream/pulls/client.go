@@ -213,7 +213,8 @@ func (c *Client) intercept(sub *router.Sub, m *router.Msg) bool {
 func (c *Client) statusLocked(in *inbox, p *pull, code int, text string, status []byte) (replaced bool) {
 	rest, counted := restIn(status)
 	consumer, lost := wire.GetHeader(status, lostHeader)
-	moved := text == movedText || text == shutdownText
+	_, early := wire.GetHeader(status, earlyHeader)
+	moved := early || text == movedText || text == shutdownText
 	switch {
 	case text == shutdownText && c.tracker.cfg.Standalone && p != nil && p.link == nil:
 		// This server itself stops, and a new pull would be lost.

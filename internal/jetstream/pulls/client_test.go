@@ -179,12 +179,13 @@ func TestConflictsBecomeTimeouts(t *testing.T) {
 func TestNoLossLooksLikeTheEnd(t *testing.T) {
 	const plain, expiring = `{"batch":5,"no_wait":true}`, `{"batch":5,"no_wait":true,"expires":9000000000}`
 	losses := map[string]func(*world){
-		"runner":        func(w *world) { w.status("a", Ended(Count{3, 0}, true)) },
-		"server":        func(w *world) { w.status("a", Lost(next, Count{5, 0}, true)) },
-		"older server":  func(w *world) { w.lose("a") },
-		"nats-server":   func(w *world) { w.status("a", wire.StatusBlock(409, movedText)) },
-		"stopped hub":   func(w *world) { w.status("a", wire.StatusBlock(409, shutdownText, pendingMessages, "3")) },
-		"link to a hub": func(w *world) { w.cfg.Router.PeerGone(w.hub) },
+		"runner":         func(w *world) { w.status("a", Ended(Count{3, 0}, true)) },
+		"server":         func(w *world) { w.status("a", Lost(next, Count{5, 0}, true)) },
+		"marked timeout": func(w *world) { w.status("a", Interrupted(Count{3, 0}, true, true)) },
+		"older server":   func(w *world) { w.lose("a") },
+		"nats-server":    func(w *world) { w.status("a", wire.StatusBlock(409, movedText)) },
+		"stopped hub":    func(w *world) { w.status("a", wire.StatusBlock(409, shutdownText, pendingMessages, "3")) },
+		"link to a hub":  func(w *world) { w.cfg.Router.PeerGone(w.hub) },
 	}
 	failed, early := []string{"a 409 {3 0}"}, []string{"a 408 {3 0}"}
 	for _, c := range []struct {

@@ -19,7 +19,9 @@ const (
 	pendingMessages = "Nats-Pending-Messages"
 	pendingBytes    = "Nats-Pending-Bytes"
 	// lostHeader marks a status whose numbers are a guess. Its value names the consumer.
-	lostHeader   = "Weir-Lost"
+	lostHeader = "Weir-Lost"
+	// earlyHeader marks a 408 that does not say that there are no more messages.
+	earlyHeader  = "Weir-Early"
 	timeoutText  = "Request Timeout"
 	movedText    = "Leadership Change"
 	shutdownText = "Server Shutdown"
@@ -38,10 +40,20 @@ func Ended(rest Count, noWait bool) []byte {
 		pendingBytes, strconv.FormatInt(rest.Bytes, 10))
 }
 
+// Interrupted is Ended for a server that does not know the client's library. A pull with no_wait
+// and an expiry may be an ordinary fetch, which would fail at 409. It gets a marked 408, which the
+// client's own server takes for 409, if it runs Weir.
+func Interrupted(rest Count, noWait, expires bool) []byte {
+	if noWait && expires {
+		return wire.AppendHeader(Ended(rest, false), earlyHeader, "true")
+	}
+	return Ended(rest, noWait)
+}
+
 // Lost is Ended for all pulls that an inbox has sent to a subject, by a server that does not know
 // their rest. The client's own server puts in the exact numbers, if it runs Weir.
-func Lost(subj string, largest Count, noWait bool) []byte {
-	return wire.AppendHeader(Ended(largest, noWait), lostHeader, lostName(subj))
+func Lost(subj string, largest Count, neverWaits bool) []byte {
+	return wire.AppendHeader(Ended(largest, neverWaits), lostHeader, lostName(subj))
 }
 
 func lostName(subj string) string {

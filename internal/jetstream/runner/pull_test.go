@@ -275,8 +275,8 @@ func TestPullAgain(t *testing.T) {
 func TestStalledRunnerReportsNoEnd(t *testing.T) {
 	const (
 		expiring = `{"batch":3,"no_wait":true,"expires":500000000}`
-		failed   = "500 a  NATS/1.0 409 Leadership Change|Nats-Pending-Messages: 3|Nats-Pending-Bytes: 0|"
 		expired  = "500 a  NATS/1.0 408 Request Timeout|Nats-Pending-Messages: 3|Nats-Pending-Bytes: 0|"
+		failed   = expired + "Weir-Early: true|"
 	)
 	cutOff := func(w *world) { w.set(func() { w.dead = true }) }
 	for name, stall := range map[string]func(*world){

@@ -388,7 +388,7 @@ func (wp *waitingPulls) expire(now time.Time) {
 		}
 		wp.r.active = now
 		if w.noWait && (w.served || !w.foundNone) && wp.isStalled() {
-			wp.endPull(w, w.reply, pulls.Ended(pulls.Count{Messages: int64(max(w.batch, 1)), Bytes: int64(max(w.maxBytes, 0))}, true))
+			wp.endPull(w, w.reply, pulls.Interrupted(pulls.Count{Messages: int64(max(w.batch, 1)), Bytes: int64(max(w.maxBytes, 0))}, true, true))
 		} else {
 			wp.endStatus(w, 408, "Request Timeout")
 		}
@@ -449,7 +449,7 @@ func (wp *waitingPulls) endAll(reason CloseReason) {
 		if first := ended[w.reply]; first != nil {
 			first.batch += max(w.batch, 0)
 			first.maxBytes += max(w.maxBytes, 0)
-			first.noWait = w.noWait // the latest pull counts, as in package pulls
+			first.noWait, first.expires = w.noWait, w.expires // the latest pull counts, as in package pulls
 		} else if reason == CloseDeleted || !w.wasCut() || wp.hasResumed(w) { // else the client's node has told it
 			ended[w.reply] = w
 		}
@@ -461,7 +461,7 @@ func (wp *waitingPulls) endAll(reason CloseReason) {
 		hdr := wire.StatusBlock(409, string(reason))
 		switch reason {
 		case CloseLeadership:
-			hdr = pulls.Ended(pulls.Count{Messages: int64(max(w.batch, 0)), Bytes: int64(max(w.maxBytes, 0))}, w.noWait)
+			hdr = pulls.Interrupted(pulls.Count{Messages: int64(max(w.batch, 0)), Bytes: int64(max(w.maxBytes, 0))}, w.noWait, !w.expires.IsZero())
 		case CloseShutdown:
 			hdr = endBlock(w, 409, string(reason))
 		}
