@@ -1,10 +1,13 @@
 package clients
 
 import (
+	"context"
 	"fmt"
 	"strconv"
 	"testing"
 	"time"
+
+	"github.com/nats-io/nats.go"
 
 	"weir/conformance/internal/trial"
 )
@@ -48,17 +51,23 @@ func TestBufferBehindForeignLeaf(t *testing.T) {
 	}
 }
 
-// The ordinary fetch of C and of Go's older API sets no_wait, and fails at a 409. The hub does not
-// know the library of a client behind nats-server.
-func TestFetchBehindForeignLeaf(t *testing.T) {
+// stallingScene has a consumer that serves a pull in part, and keeps it open.
+func stallingScene(t *testing.T) *scene {
 	s := newScene(t, foreignLeaf)
 	s.prepare("any", "fetcher")
 	config := trial.Must(s.js.Consumer(s.ctx, "JOBS", "any-fetcher")).CachedInfo().Config
-	config.MaxAckPending = 1 // keeps the pull open
+	config.MaxAckPending, config.AckWait = 1, time.Hour
 	trial.Must(s.js.UpdateConsumer(s.ctx, "JOBS", config))
 	for range 2 {
 		trial.Must(s.js.Publish(s.ctx, "jobs", nil))
 	}
+	return s
+}
+
+// The ordinary fetch of C and of Go's older API sets no_wait, and fails at a 409. The hub does not
+// know the library of a client behind nats-server.
+func TestFetchBehindForeignLeaf(t *testing.T) {
+	s := stallingScene(t)
 	s.gather()
 	nc, _ := trial.Connect(t, s.urlsFrom(foreignLeaf))
 	sub := trial.Must(nc.SubscribeSync(nc.NewInbox()))
@@ -68,5 +77,33 @@ func TestFetchBehindForeignLeaf(t *testing.T) {
 	s.Nodes[0].Kill()
 	if m := trial.Must(sub.NextMsgWithContext(s.ctx)); m.Header.Get("Status") != "408" {
 		t.Errorf("the lost pull ends with %v", m.Header)
+	}
+}
+
+// The rest of a partly served pull moves without its expiry, so its loss ends it with 409. A fetch
+// that has messages must return them all the same.
+func TestMovedFetchBehindForeignLeaf(t *testing.T) {
+	s := stallingScene(t)
+	s.gatherOn("n3")
+	nc, _ := trial.Connect(t, s.urlsFrom(foreignLeaf))
+	sub := trial.Must(trial.Must(nc.JetStream()).PullSubscribe("", "any-fetcher", nats.Bind("JOBS", "any-fetcher")))
+	fetched := make(chan string, 1)
+	go func() {
+		messages, err := sub.Fetch(10, nats.Context(s.ctx))
+		fetched <- fmt.Sprint(len(messages), err, s.ctx.Err())
+	}()
+	isPartlyServed := func(ctx context.Context) error {
+		c, err := s.js.Consumer(ctx, "JOBS", "any-fetcher")
+		if err == nil && (c.CachedInfo().NumAckPending != 1 || c.CachedInfo().NumWaiting != 1) {
+			return fmt.Errorf("the consumer is %+v", c.CachedInfo())
+		}
+		return err
+	}
+	trial.Eventually(s.ctx, t, "the pull waits", isPartlyServed)
+	s.gather()
+	trial.Eventually(s.ctx, t, "the pull has moved", isPartlyServed)
+	s.Nodes[0].Kill()
+	if got, want := <-fetched, "1 <nil> <nil>"; got != want {
+		t.Errorf("the messages, the error and the timeout are %s, want %s", got, want)
 	}
 }

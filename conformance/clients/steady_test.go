@@ -259,14 +259,16 @@ func (s *scene) urlsFrom(first string) string {
 }
 
 // gather moves the consumers of JOBS to n1.
-func (s *scene) gather() {
+func (s *scene) gather() { s.gatherOn("n1") }
+
+func (s *scene) gatherOn(server string) {
 	for _, name := range s.consumers {
-		trial.Eventually(s.ctx, s.t, name+" runs on n1", func(ctx context.Context) error {
+		trial.Eventually(s.ctx, s.t, name+" runs on "+server, func(ctx context.Context) error {
 			c, err := s.js.Consumer(ctx, "JOBS", name)
-			if err != nil || len(s.Nodes) == 1 || c.CachedInfo().Cluster.Leader == "n1" {
+			if err != nil || len(s.Nodes) == 1 || c.CachedInfo().Cluster.Leader == server {
 				return err
 			}
-			_, err = s.js.Conn().RequestWithContext(ctx, "$JS.API.CONSUMER.LEADER.STEPDOWN.JOBS."+name, []byte(`{"placement":{"preferred":"n1"}}`))
+			_, err = s.js.Conn().RequestWithContext(ctx, "$JS.API.CONSUMER.LEADER.STEPDOWN.JOBS."+name, fmt.Appendf(nil, `{"placement":{"preferred":%q}}`, server))
 			return fmt.Errorf("it ran on %s (step down: %v)", c.CachedInfo().Cluster.Leader, err)
 		})
 	}
