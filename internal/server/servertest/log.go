@@ -32,12 +32,13 @@ func newClusterLog(t testing.TB) *clusterLog {
 	return l
 }
 
-// Logged counts the lines of all servers' logs that contain a text.
+// Logged counts the lines of all servers' logs that contain a text. Debug lines do not count,
+// so that a test has the same result with -v.
 func (c *Cluster) Logged(text string) (lines int) {
 	c.log.mu.Lock()
 	defer c.log.mu.Unlock()
 	for _, line := range c.log.lines {
-		if strings.Contains(line, text) {
+		if strings.Contains(line, text) && !strings.Contains(line, " [DBG] ") {
 			lines++
 		}
 	}
