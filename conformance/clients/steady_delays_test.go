@@ -55,8 +55,8 @@ func (d *delays) missing(a actor) (n int) {
 // redeliveryTime is enough for a message that comes after its ack wait, or after missed heartbeats.
 const redeliveryTime = 50 * time.Second
 
-// awaitAllMessages waits until all readers have the messages that JOBS has stored since the outage
-// began, for redeliveryTime at most.
+// awaitAllMessages waits until all readers have the messages that JOBS has stored since the last
+// reset, for redeliveryTime at most.
 func (s *scene) awaitAllMessages() {
 	p, jobs := s.progress, trial.Must(s.js.Stream(s.ctx, "JOBS"))
 	var stored []int64

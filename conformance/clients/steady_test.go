@@ -142,7 +142,11 @@ func TestClientsCarryOn(t *testing.T) {
 			missing := s.startClients(s.urlsFrom(o.at))
 			s.progress.await(s.ctx, t)
 			s.gather()
+			s.progress.reset()
 			s.progress.await(s.ctx, t)
+			if s.isPlanned {
+				s.awaitAllMessages() // a client that has started late still has a backlog
+			}
 			s.progress.reset()
 			o.happen(s)
 			s.progress.await(s.ctx, t)
