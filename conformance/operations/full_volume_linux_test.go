@@ -197,18 +197,11 @@ func catchUpOnVolume(t *testing.T, isNew bool) {
 		trial.Must(js.CreateStream(ctx, other))
 	}
 	acked := map[uint64]*nats.Msg{}
-	publishUpTo := func(messages int) {
-		for len(acked) < messages {
-			if !publishSome(ctx, t, nc, withLongID, acked) {
-				trial.Pause(ctx)
-			}
-		}
-	}
-	publishUpTo(40_000)
+	publishIDs(ctx, t, nc, acked, 40_000)
 	if err := errors.Join(c.Ready(ctx), third.Stop(ctx)); err != nil {
 		t.Fatal(err)
 	}
-	publishUpTo(56_000)
+	publishIDs(ctx, t, nc, acked, 56_000)
 	if isNew {
 		if err := os.RemoveAll(filepath.Join(third.StoreDir(), "weir")); err != nil {
 			t.Fatal(err)
@@ -265,6 +258,15 @@ func catchUpOnVolume(t *testing.T, isNew bool) {
 	checkAcked(ctx, t, s, acked)
 	if err := errors.Join(c.Nodes[1].Start(), c.Ready(ctx)); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// publishIDs publishes messages with long ids until so many are acknowledged in all.
+func publishIDs(ctx context.Context, t *testing.T, nc *nats.Conn, acked map[uint64]*nats.Msg, messages int) {
+	for len(acked) < messages {
+		if !publishSome(ctx, t, nc, withLongID, acked) {
+			trial.Pause(ctx)
+		}
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/host/diskwatch"
 )
 
 // Round.Begin claims the room for messages. What the index takes for keys and subjects is not known
@@ -65,7 +66,18 @@ func (r *roundReader) checkRoom() error {
 		return nil
 	}
 	r.checkedAt = written
-	return r.awaitRoom(func() uint64 { return 0 })
+	return r.awaitRoom(r.roomToDrop)
+}
+
+// roomToDrop is what a round that has got into the disk's reserve must leave, as a rewrite does.
+// Deleting a staging first writes many small tables, and perhaps a new MANIFEST.
+func (r *roundReader) roomToDrop() uint64 {
+	db := r.s.db
+	disk, err := db.opts.FS.GetDiskUsage(db.opts.Dir)
+	if err != nil || disk.AvailBytes >= uint64(db.toFlush()+db.lastRoom())+diskwatch.MustLeave(disk, math.MaxUint64) {
+		return 0
+	}
+	return diskwatch.MustLeave(disk, db.indexSize(r.g.number))
 }
 
 // checkMergeRoom claims what a merge adds to the index, and its copy of the messages. Removed keys

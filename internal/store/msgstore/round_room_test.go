@@ -163,6 +163,29 @@ func TestRoomForTheIndex(t *testing.T) {
 	}
 }
 
+// A replica that its group needs has no margin. Its catch-up must still leave half of the reserve.
+func TestRoundWithoutMarginLeavesRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const room, halfReserve = 5 << 20, 2 << 20
+		disk := new(tightDisk)
+		p := newPair(t, 1, disk.wrap(vfs.NewMem()))
+		p.setIDs(room)
+		p.settle()
+		p.fits = func(bytes, _ uint64) error {
+			if disk.free() < bytes {
+				return syscall.ENOSPC
+			}
+			return nil
+		}
+		disk.leave(room)
+		_, err := p.round()
+		synctest.Wait()
+		if _, ok := errors.AsType[*RoomError](err); !ok || disk.free() < halfReserve*3/4 {
+			t.Errorf("the round ends with %v, and leaves %d bytes", err, disk.free())
+		}
+	})
+}
+
 // TestKeysOfBrokenRoundAreForgotten breaks a round among its keys. Some that it has stored are gone
 // on the leader before the next one.
 func TestKeysOfBrokenRoundAreForgotten(t *testing.T) {
