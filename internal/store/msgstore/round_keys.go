@@ -29,6 +29,7 @@ type keyReceiver struct {
 	clears, sets []byte
 	// setBytes and goneBytes are the sizes of the keys that the patch adds and removes.
 	setBytes, goneBytes uint64
+	receivedBytes       uint64 // of all frameKeys
 }
 
 // keyPair is an item of a frameKeys or a frameClear.
@@ -86,6 +87,7 @@ func (r *roundReader) takeKeys(kind byte, payload []byte) error {
 	if kind == frameClear || len(pairs) == 0 {
 		return err
 	}
+	k.receivedBytes += uint64(len(payload))
 	return k.join(pairs, keyAfter(pairs[len(pairs)-1].key))
 }
 

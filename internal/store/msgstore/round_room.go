@@ -70,14 +70,15 @@ func (r *roundReader) checkRoom() error {
 }
 
 // roomToDrop is what a round that has got into the disk's reserve must leave, as a rewrite does.
-// Deleting a staging first writes many small tables, and perhaps a new MANIFEST.
+// Deleting a staging first writes many small tables, and perhaps a new MANIFEST. Only received
+// keys count: release 0.8.0 stored them twice, so a copy that fitted there is not refused.
 func (r *roundReader) roomToDrop() uint64 {
 	db := r.s.db
 	disk, err := db.opts.FS.GetDiskUsage(db.opts.Dir)
-	if err != nil || disk.AvailBytes >= uint64(db.toFlush()+db.lastRoom())+diskwatch.MustLeave(disk, math.MaxUint64) {
+	if err != nil || r.keys == nil || disk.AvailBytes >= uint64(db.toFlush()+db.lastRoom())+diskwatch.MustLeave(disk, math.MaxUint64) {
 		return 0
 	}
-	return diskwatch.MustLeave(disk, db.indexSize(r.g.number))
+	return diskwatch.MustLeave(disk, min(r.keys.receivedBytes, db.kindsSize(r.g.number, kindUser, kindUser)))
 }
 
 // checkMergeRoom claims what a merge adds to the index, and its copy of the messages. Removed keys

@@ -72,26 +72,29 @@ func (p *pair) settle() {
 	}
 }
 
+// addSubjects gives the leader messages that take about size bytes with their index.
+func (p *pair) addSubjects(size int) {
+	for range size / 1000 {
+		m := msg.Message{Seq: p.m.last + 1, Time: p.now, Subject: "a." + p.randomText(500)}
+		p.must(p.s.Append(&m))
+		p.m.msgs, p.m.last, p.m.lastT = append(p.m.msgs, m), m.Seq, m.Time
+	}
+	for range chunkMask { // so that the subjects are in the index
+		m := msg.Message{Seq: p.m.last + 1, Time: p.now, Subject: "a.1"}
+		p.must(p.s.Append(&m))
+		p.m.msgs, p.m.last = append(p.m.msgs, m), m.Seq
+	}
+	for range 16 {
+		p.commit()
+	}
+}
+
 // TestRoomForTheIndex has catch-ups that are mostly keys or subjects. Those that fit once are
 // completed. The others leave room on the disk, give back what they took, and say what they need.
 func TestRoomForTheIndex(t *testing.T) {
 	basetest.Long(t)
 	const size, margin = 3 << 20, 5 << 20
-	subjects := func(p *pair) {
-		for range size / 1000 {
-			m := msg.Message{Seq: p.m.last + 1, Time: p.now, Subject: "a." + p.randomText(500)}
-			p.must(p.s.Append(&m))
-			p.m.msgs, p.m.last, p.m.lastT = append(p.m.msgs, m), m.Seq, m.Time
-		}
-		for range chunkMask { // so that the subjects are in the index
-			m := msg.Message{Seq: p.m.last + 1, Time: p.now, Subject: "a.1"}
-			p.must(p.s.Append(&m))
-			p.m.msgs, p.m.last = append(p.m.msgs, m), m.Seq
-		}
-		for range 16 {
-			p.commit()
-		}
-	}
+	subjects := func(p *pair) { p.addSubjects(size) }
 	ids := func(p *pair) { p.setIDs(size) }
 	for name, c := range map[string]struct {
 		before, meanwhile func(*pair)
@@ -163,7 +166,28 @@ func TestRoomForTheIndex(t *testing.T) {
 	}
 }
 
-// A replica that its group needs has no margin. Its catch-up must still leave half of the reserve.
+func (d *tightDisk) fitsWithoutMargin(bytes, _ uint64) error {
+	if d.free() < bytes {
+		return syscall.ENOSPC
+	}
+	return nil
+}
+
+// A copy that just fits must be completed, because a purge needs the majority.
+func TestRoundWithoutMarginJustFits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = 4 << 20 // half for the messages, half for their subjects in the index
+		disk := new(tightDisk)
+		p := newPair(t, 1, disk.wrap(vfs.NewMem()))
+		p.addSubjects(size)
+		p.settle()
+		p.fits = disk.fitsWithoutMargin
+		disk.leave(size + size/3)
+		p.catchUp()
+	})
+}
+
+// A replica that its group needs has no margin. Its keys must still leave half of the reserve.
 func TestRoundWithoutMarginLeavesRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const room, halfReserve = 5 << 20, 2 << 20
@@ -171,12 +195,7 @@ func TestRoundWithoutMarginLeavesRoom(t *testing.T) {
 		p := newPair(t, 1, disk.wrap(vfs.NewMem()))
 		p.setIDs(room)
 		p.settle()
-		p.fits = func(bytes, _ uint64) error {
-			if disk.free() < bytes {
-				return syscall.ENOSPC
-			}
-			return nil
-		}
+		p.fits = disk.fitsWithoutMargin
 		disk.leave(room)
 		_, err := p.round()
 		synctest.Wait()
