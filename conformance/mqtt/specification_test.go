@@ -70,18 +70,18 @@ func withoutResends(t *testing.T, addr string) string {
 }
 
 func copyOnce(t *testing.T, to *packet.Encoder, from *packet.Decoder) {
-	seen := map[packet.ID]bool{}
+	seen := map[packet.ID]string{}
 	for {
 		next, err := from.Read()
 		if err != nil {
 			return
 		}
 		if p, ok := next.(*packet.Publish); ok && p.Message.QOS == 1 {
-			if seen[p.ID] {
+			if seen[p.ID] == p.Message.String() {
 				t.Logf("the client sent %v twice", p)
 				continue
 			}
-			seen[p.ID] = true
+			seen[p.ID] = p.Message.String()
 		}
 		if err := to.Write(next, false); err != nil {
 			return

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -196,7 +197,8 @@ func deleteIfStopped(ctx context.Context, t *testing.T, c *procs.Cluster, js jet
 	err := procs.Until(removal, "the ids are removed", func() error { return haveRoom(ctx) })
 	staysStopped := func(n *procs.Node) bool {
 		log := n.Log()
-		return strings.LastIndex(log, "S stopped") > max(strings.LastIndex(log, "has room again"), strings.LastIndex(log, "Server is ready"))
+		sinceRoom := log[max(strings.LastIndex(log, "has room again"), strings.LastIndex(log, "Server is ready")):]
+		return regexp.MustCompile("S stopped: .*no space left").MatchString(sinceRoom)
 	}
 	if err != nil && slices.ContainsFunc(c.Nodes, staysStopped) {
 		t.Logf("a replica has stopped, so the stream is deleted: %v", err)
