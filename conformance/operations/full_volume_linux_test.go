@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -165,21 +164,12 @@ func fillVolumes(t *testing.T, size string, nodes int, load volumeLoad) {
 	if err := load.makeRoom(ctx, t, js, s); err != nil {
 		t.Fatal(err)
 	}
-	haveRoom := func(ctx context.Context) error {
+	trial.Eventually(ctx, t, "all servers have room", func(ctx context.Context) error {
 		for _, n := range c.Nodes {
 			var jsz struct{ Disk struct{ Size, Free uint64 } }
 			if err := n.Get(ctx, "/jsz", &jsz); err != nil || jsz.Disk.Free < jsz.Disk.Size/4 {
 				return errors.Join(err, fmt.Errorf("%s has %+v", n.Name, jsz.Disk))
 			}
-		}
-		return nil
-	}
-	if load.name == "window" && nodes > 1 {
-		deleteIfStopped(ctx, t, c, js, haveRoom)
-	}
-	trial.Eventually(ctx, t, "all servers have room", func(ctx context.Context) error {
-		if err := haveRoom(ctx); err != nil {
-			return err
 		}
 		if _, err := js.CreateOrUpdateStream(ctx, config); err != nil {
 			return err
@@ -187,25 +177,6 @@ func fillVolumes(t *testing.T, size string, nodes int, load volumeLoad) {
 		_, err := js.PublishMsg(ctx, load.next())
 		return err
 	})
-}
-
-// deleteIfStopped follows docs/disks.md: a replica stops if it has no room to remove its ids, and
-// then only a delete helps.
-func deleteIfStopped(ctx context.Context, t *testing.T, c *procs.Cluster, js jetstream.JetStream, haveRoom func(context.Context) error) {
-	removal, cancel := context.WithTimeout(ctx, 4*time.Minute)
-	defer cancel()
-	err := procs.Until(removal, "the ids are removed", func() error { return haveRoom(ctx) })
-	staysStopped := func(n *procs.Node) bool {
-		log := n.Log()
-		sinceRoom := log[max(strings.LastIndex(log, "has room again"), strings.LastIndex(log, "Server is ready")):]
-		return regexp.MustCompile("S stopped: .*no space left").MatchString(sinceRoom)
-	}
-	if err != nil && slices.ContainsFunc(c.Nodes, staysStopped) {
-		t.Logf("a replica has stopped, so the stream is deleted: %v", err)
-		if err := js.DeleteStream(ctx, "S"); err != nil {
-			t.Fatal(err)
-		}
-	}
 }
 
 // catchUpOnVolume fills nearly half of each volume with message ids. The third server misses the
