@@ -217,7 +217,7 @@ func (wp *waitingPulls) clientConnected(w *request) bool {
 		case w.from != nil && w.from.Ended():
 			w.goneAt = wp.r.now.Add(-absence) // gone for good, because the client has pulled again
 		case wp.r.env.HasInterest(w.reply):
-			if !w.goneAt.IsZero() || w.resumeAt.IsZero() && w.wasCut() {
+			if !w.goneAt.IsZero() || w.resumeAt.IsZero() && (w.wasCut() || wp.hasMoved(w)) {
 				w.resumeAt = wp.r.now.Add(returnGrace)
 			}
 			w.goneAt = time.Time{}
@@ -226,6 +226,16 @@ func (wp *waitingPulls) clientConnected(w *request) bool {
 		}
 	}
 	return w.goneAt.IsZero()
+}
+
+// hasMoved reports whether the client of a request has left a node that stops for another one. It
+// may have done so between two turns, so that it was never found missing.
+func (wp *waitingPulls) hasMoved(w *request) bool {
+	if !drains(w.from) || w.client == (Client{}) || !pulls.IsPrivate(w.inbox) {
+		return false
+	}
+	node := wp.r.env.ListenerNode(w.inbox, "")
+	return node != 0 && node != w.client.Node
 }
 
 // hasResumed reports whether the client of a request has come back, and has not replaced it.
