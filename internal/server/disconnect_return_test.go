@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"fmt"
 	"io"
+	"net"
 	"strings"
 	"testing"
 	"time"
@@ -72,28 +73,54 @@ func TestQuickReturnLosesNoDelivery(t *testing.T) {
 		}
 	})
 
-	virtualtest.Case(t, "numbered reply subjects", func(t *testing.T) {
-		const hello = "CONNECT {\"verbose\":false,\"headers\":true,\"lang\":\"java\"}\r\nSUB _INBOX.a.* 1\r\n"
+	// move has a client with numbered reply subjects. It has the first message when it moves, and
+	// another worker waits.
+	move := func(t *testing.T, lang, metadata string) (*stopScene, net.Conn) {
 		c, s := start(t)
+		mustAPI(t, s.admin, "CONSUMER.DELETE.S.pull-explicit", "")
+		mustAPI(t, s.admin, "CONSUMER.CREATE.S.pull-explicit",
+			`{"stream_name":"S","config":{"durable_name":"pull-explicit","ack_policy":"explicit","metadata":{`+metadata+`}}}`)
+		s.runOn("n2")
+		hello := fmt.Sprintf(`CONNECT {"verbose":false,"headers":true,"lang":%q}`+"\r\nSUB _INBOX.a.* 1\r\n", lang)
 		former := virtualtest.Dial(t, c.Servers[0].Clients().Addr().String())
-		fmt.Fprintf(former, hello+"PUB $JS.API.CONSUMER.MSG.NEXT.S.pull-explicit _INBOX.a.1 %d\r\n%s\r\n", len(endlessPull), endlessPull)
+		fmt.Fprintf(former, "%sPUB $JS.API.CONSUMER.MSG.NEXT.S.pull-explicit _INBOX.a.1 %d\r\n%s\r\n", hello, len(endlessPull), endlessPull)
+		request(t, s.admin, "S", "")
 		time.Sleep(time.Second)
+		startEndReader(t, c.Servers[1], "").pull("$JS.API", "pull-explicit")
 		go c.Servers[0].LameDuck(t.Context())
 		io.Copy(io.Discard, former) // until the server disconnects it
 		former.Close()
 		next := virtualtest.Dial(t, c.Servers[2].Clients().Addr().String())
 		fmt.Fprint(next, hello)
-		publishAroundStatus(s)
-		fmt.Fprint(next, "UNSUB 1\r\nPING\r\n")
-		hasEnded := false
-		for in := bufio.NewScanner(next); in.Scan() && in.Text() != "PONG"; {
-			hasEnded = hasEnded || strings.HasPrefix(in.Text(), "NATS/1.0 408")
-			if hasEnded && strings.HasPrefix(in.Text(), "MSG") {
-				t.Fatal("a message follows the status")
-			}
+		return s, next
+	}
+	received := func(client net.Conn) (text string) {
+		fmt.Fprint(client, "PING\r\n")
+		for in := bufio.NewScanner(client); in.Scan() && in.Text() != "PONG"; {
+			text += in.Text() + "\n"
 		}
-		if !hasEnded {
-			t.Error("the pull has got no status")
+		return text
+	}
+	const reservesKeys = `"weir.order_by":"subject:1","weir.order_in_flight":"1000"`
+
+	for name, metadata := range map[string]string{"numbered reply subjects": "", "a reserved key": reservesKeys} {
+		virtualtest.Case(t, name, func(t *testing.T) {
+			s, client := move(t, "java", metadata)
+			publishAroundStatus(s)
+			if _, rest, hasEnded := strings.Cut(received(client), "NATS/1.0 408"); !hasEnded {
+				t.Error("the pull has got no status")
+			} else if n := strings.Count(rest, "$JS.ACK"); n > 0 {
+				t.Errorf("%d messages follow the status", n)
+			}
+		})
+	}
+
+	virtualtest.Case(t, "a reserved key continues if the pull is not replaced", func(t *testing.T) {
+		s, client := move(t, "go", reservesKeys)
+		publishAroundStatus(s)
+		time.Sleep(time.Second / 2)
+		if n := strings.Count(received(client), "$JS.ACK"); n != messages {
+			t.Errorf("the client has got %d of %d messages", n, messages)
 		}
 	})
 }

@@ -255,8 +255,11 @@ func (r *Runner) deliverReservedKey(now time.Time) outcome {
 	}
 	for _, w := range r.pulls.queue.list {
 		waits := o.again.only[w.reply].first() != nil || hasRoom && o.ready.only[w.reply].first() != nil
-		if waits && r.pulls.takesMore(w) && r.pulls.clientConnected(w) && r.eligible(w, now) && !r.congested(w, now) {
+		if waits && r.pulls.takesMore(w) && r.pulls.hasResumed(w) && r.eligible(w, now) && !r.congested(w, now) {
 			return r.deliverOne(w, now)
+		}
+		if waits && r.retryAt.IsZero() && now.Before(w.resumeAt) {
+			r.retryAt = w.resumeAt
 		}
 	}
 	return nothing

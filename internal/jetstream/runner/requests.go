@@ -228,7 +228,7 @@ func (wp *waitingPulls) clientConnected(w *request) bool {
 	return w.goneAt.IsZero()
 }
 
-// hasMoved reports whether the client of a request has left a node that stops for another one. It
+// hasMoved reports whether the client of a request has left a draining node for another one. It
 // may have done so between two turns, so that it was never found missing.
 func (wp *waitingPulls) hasMoved(w *request) bool {
 	if !drains(w.from) || w.client == (Client{}) || !pulls.IsPrivate(w.inbox) {
