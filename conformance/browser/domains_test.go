@@ -15,10 +15,7 @@ func TestConsumersOfAnotherDomain(t *testing.T) {
 	_, js := connect(t, c.Nodes[0], "app")
 	makeStream(t, js, jetstream.StreamConfig{Name: "ORDERS"}, 3)
 	makeConsumer(t, js, "ORDERS", jetstream.ConsumerConfig{Durable: "mail", AckPolicy: jetstream.AckExplicitPolicy})
-	stuck := makeConsumer(t, js, "ORDERS", jetstream.ConsumerConfig{Durable: "billing", AckPolicy: jetstream.AckExplicitPolicy, MaxAckPending: 2})
-	if _, err := stuck.FetchNoWait(2); err != nil {
-		t.Fatal(err)
-	}
+	stallBilling(t, js)
 
 	p := open(t, c.Nodes[0], 1200)
 	p.visit("#/login", "Log in")

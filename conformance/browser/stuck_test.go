@@ -9,6 +9,18 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
+// stallBilling creates the consumer billing on ORDERS, with a client that acknowledges nothing. The
+// client keeps pulling, or after a minute the problem would be that it is missing.
+func stallBilling(t *testing.T, js jetstream.JetStream) {
+	t.Helper()
+	billing := makeConsumer(t, js, "ORDERS", jetstream.ConsumerConfig{Durable: "billing", AckPolicy: jetstream.AckExplicitPolicy, MaxAckPending: 2})
+	client, err := billing.Consume(func(jetstream.Msg) {})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(client.Stop)
+}
+
 // TestStalledConsumerAmongTenThousand finds the one consumer whose client does not acknowledge, and
 // the message that it got.
 func TestStalledConsumerAmongTenThousand(t *testing.T) {
@@ -35,10 +47,7 @@ func TestStalledConsumerAmongTenThousand(t *testing.T) {
 		})
 	}
 	makers.Wait()
-	stuck := makeConsumer(t, js, "ORDERS", jetstream.ConsumerConfig{Durable: "billing", AckPolicy: jetstream.AckExplicitPolicy, MaxAckPending: 2})
-	if _, err := stuck.FetchNoWait(2); err != nil {
-		t.Fatal(err)
-	}
+	stallBilling(t, js)
 
 	p := open(t, c.Nodes[0], 1200)
 	p.login("app")
