@@ -333,12 +333,13 @@ func (c *Cluster) TryPublish(stream string, payload []byte) (answer string) {
 	var h *Server
 	c.Until("a leader that takes messages", func() bool {
 		h = c.Leader(stream)
+		// The routers of these nodes are not linked, so a former leader gets no barriers. When it
+		// leads again, it refuses messages until it has got its own node's barrier; see
+		// leaderchange.Order. The replica may stop during this wait, so the check follows it.
+		synctest.Wait()
 		s := h.Stream(stream)
 		return s != nil && s.TakesMessages()
 	})
-	// The routers of these nodes are not linked, so a former leader gets no barriers. When it leads
-	// again, it refuses messages until it has got its own node's barrier; see leaderchange.Order.
-	synctest.Wait()
 	acks := make(chan string, 10)
 	// If the leader changes, the next one answers on its own router.
 	for _, at := range c.Live() {
