@@ -31,6 +31,7 @@ type assignments struct {
 	// none of these replicas has any entries.
 	asked         sync.Map
 	collected     bool        // removeStray has nothing to do; only followAssignments uses it
+	wasConfirmed  bool        // the last call of assign had a confirmed meta state
 	reportingLost atomic.Bool // lost replicas are being reported
 	reportingLogs atomic.Bool // surveys are being answered
 }
@@ -98,6 +99,12 @@ func (n *Node) assign() {
 		return // this node has not joined yet, or was replaced: see askMembership in metagroup
 	}
 	confirmed, apart, diverged := n.meta.Confirmed() && g.Failure() == nil, n.meta.Partitioned(), n.meta.Diverged()
+	if confirmed && !n.assignments.wasConfirmed {
+		// The confirmation asks for all groups, too. But that request may come after this call, or
+		// an earlier call may have taken it, and then compared no members.
+		n.env.Recheck.AddLater()
+	}
+	n.assignments.wasConfirmed = confirmed
 	wanted, unwanted := n.takeChanged(g)
 	n.raiseIDs()
 	n.openMany(wanted)

@@ -6,11 +6,13 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"weir/internal/base"
 	"weir/internal/host/hostfs"
@@ -349,6 +351,50 @@ func TestSetBackToBeforeScaling(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A node may be checking its assignments at the moment when its meta state is confirmed. That check
+// takes the request to check all of them, but does not compare members yet. The next one must.
+func TestSetBackIsNoticedBesideAnEarlierCheck(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startCrashableCluster(t)
+		h := c.All[0]
+		c.CreateStream(nodetest.StreamConfig("S", api.FileStorage, 1), h)
+		c.Publish("S")
+		older := copyDisk(h)
+		scale(c, "S", c.All[:2]...)
+		c.Publish("S")
+		killAll(c, c.All...)
+
+		// The first check waits for the stream's files, until the state is confirmed.
+		var started atomic.Bool
+		release := make(chan struct{})
+		h.FS = errorfs.Wrap(older, errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if started.Load() && strings.HasSuffix(op.Path, "segments/2") { // 1 is the meta group
+				<-release
+			}
+			return nil
+		}))
+		c.Create(h)
+		started.Store(true)
+		c.Launch(h)
+		synctest.Wait()
+		c.Start(c.All[1])
+		c.Start(c.All[2])
+		c.Until("a confirmed state", h.Node.Services().Meta.Confirmed)
+		synctest.Wait()
+		if _, all := h.Node.Services().Recheck.Take(); !all {
+			t.Error("the first check has not waited")
+		}
+		close(release)
+
+		c.UntilHealthy()
+		c.Publish("S")
+		if msgs := c.Leader("S").Stream("S").Store().Reader().State().Msgs; msgs != 3 {
+			t.Errorf("%d messages, not 3", msgs)
+		}
+	})
 }
 
 // copyDisk waits until the cluster is idle and returns a snapshot of a server's disk.
