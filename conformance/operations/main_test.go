@@ -3,9 +3,16 @@
 package operations
 
 import (
+	"os"
 	"testing"
 
 	"weir/conformance/internal/trial"
 )
 
-func TestMain(m *testing.M) { trial.Main(m) }
+// The program is built without cgo, as the packages are, and as sizing.md asks for little memory.
+func TestMain(m *testing.M) {
+	if err := os.Setenv("CGO_ENABLED", "0"); err != nil {
+		panic(err)
+	}
+	trial.Main(m)
+}

@@ -27,7 +27,6 @@ type pod struct {
 // startPod gives the collector the limit that it has in a pod of a size.
 func startPod(t *testing.T, sizeMiB int) *pod {
 	t.Setenv("GOMAXPROCS", "128")
-	t.Setenv("MALLOC_ARENA_MAX", "1") // as sizing.md says; packaged programs have no cgo
 	t.Setenv("GOMEMLIMIT", fmt.Sprint(sizeMiB<<20/10*8))
 	ctx := trial.Context(t)
 	c := trial.StartSpec(ctx, t, procs.Spec{Bin: trial.Weir, Dir: t.TempDir(), Nodes: 1})
@@ -35,8 +34,8 @@ func startPod(t *testing.T, sizeMiB int) *pod {
 	return &pod{t, ctx, c.Nodes[0], js}
 }
 
-// wantBelow checks the heap, and the resident memory. Only the second has the index's cache if the
-// program was built with cgo, and only the first has buffers that were not touched yet.
+// wantBelow checks the heap, and the resident memory. Only the first has buffers that were not
+// touched yet. The second exceeds the collector's limit if WEIR_BIN was built with cgo.
 func (p *pod) wantBelow(limitMiB int) {
 	p.t.Helper()
 	var vars struct{ Memstats runtime.MemStats }
