@@ -99,13 +99,7 @@ func (n *Node) assign() {
 		return // this node has not joined yet, or was replaced: see askMembership in metagroup
 	}
 	confirmed, apart, diverged := n.meta.Confirmed() && g.Failure() == nil, n.meta.Partitioned(), n.meta.Diverged()
-	if confirmed && !n.assignments.wasConfirmed {
-		// The confirmation asks for all groups, too. But that request may come after this call, or
-		// an earlier call may have taken it, and then compared no members.
-		n.env.Recheck.AddLater()
-	}
-	n.assignments.wasConfirmed = confirmed
-	wanted, unwanted := n.takeChanged(g)
+	wanted, unwanted := n.takeChanged(g, confirmed)
 	n.raiseIDs()
 	n.openMany(wanted)
 	var lost []meta.LostReplica
@@ -202,8 +196,12 @@ func isReplaceable(a *meta.Assignment, r base.ReplicaID) bool {
 
 // takeChanged removes all pending groups from the set. It returns their assignments that name this
 // node, and their open replicas that are no longer assigned to this node.
-func (n *Node) takeChanged(g *metagroup.Replica) (wanted []*meta.Assignment, unwanted []*replica.Stream) {
+func (n *Node) takeChanged(g *metagroup.Replica, confirmed bool) (wanted []*meta.Assignment, unwanted []*replica.Stream) {
 	ids, all := n.env.Recheck.Take()
+	// The confirmation asks for all groups, too. But that request may come after this call, or an
+	// earlier call may have taken it, and then compared no members.
+	all = all || confirmed && !n.assignments.wasConfirmed
+	n.assignments.wasConfirmed = confirmed
 	assigned := make(map[base.GroupID]bool)
 	take := func(a *meta.Assignment) bool {
 		if a == nil {
