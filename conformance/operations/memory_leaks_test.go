@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -40,9 +41,16 @@ func TestWorkLeavesNothing(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), length+30*time.Minute)
 	defer cancel()
+	// Only with cgo is the index's cache outside the heap. It grows with the work up to its limit,
+	// and would hide a leak or look like one.
+	t.Setenv("CGO_ENABLED", "1")
+	bin := filepath.Join(t.TempDir(), "weir")
+	if err := procs.BuildWeir(ctx, trial.Root, bin); err != nil {
+		t.Fatal(err)
+	}
 	profiles := procs.FreeAddress(t)
 	_, port, _ := strings.Cut(profiles, ":")
-	c := trial.StartSpec(ctx, t, procs.Spec{Nodes: 1, Extra: "prof_port: " + port + "\nmax_closed_clients: 10\nmqtt { listen: \"127.0.0.1:{mqtt}\" }\n"})
+	c := trial.StartSpec(ctx, t, procs.Spec{Bin: bin, Nodes: 1, Extra: "prof_port: " + port + "\nmax_closed_clients: 10\nmqtt { listen: \"127.0.0.1:{mqtt}\" }\n"})
 	n := c.Nodes[0]
 	_, js := trial.Connect(t, c.URLs())
 	trial.Must(js.CreateStream(ctx, jetstream.StreamConfig{Name: "STAYS", Subjects: []string{"stays.>"}, MaxMsgs: 10}))
