@@ -15,18 +15,20 @@ import (
 // would try again for ever. With the limit they wait for a turn, where no timeout runs.
 //
 // The limit follows JetStream's speed. It grows with each turn during which all answers were quick,
-// so a fast or distant server soon has hundreds of turns under way, and it shrinks with each turn
-// during which an answer was slow. Each account has at least one turn, and never waits for the
-// turns of another account.
+// so a fast server soon has hundreds of turns under way, and it shrinks with each turn during which
+// an answer was slow. An answer is slow by its time in queues, not by its time on the line (see
+// latencies). Turns behind a long line end too rarely for that growth, so there the limit jumps to
+// what the line has room for. Each account has at least one turn, and never waits for the turns of
+// another account.
 type admission struct {
 	accounts *atomic.Int64 // counts the accounts of the server that have turns under way
-	// quick and slow count JetStream's answers; see noteAnswer.
-	quick, slow atomic.Uint64
 
 	mu      sync.Mutex
 	running int
 	earned  int                    // turns beyond the account's share of sharedTurns
 	waiting [opening + 1][]*waiter // for each task, the newest last
+	// answers covers the time since running was last 0, because a line may have changed since.
+	answers latencies
 }
 
 const (
@@ -35,6 +37,9 @@ const (
 	sharedTurns = 32
 	// maxEarnedTurns keeps the requests of an account within JetStream's queues.
 	maxEarnedTurns = 480
+	// A request on the line is in no queue, so an account may earn one more turn for each
+	// distancePerTurn of the round trip.
+	distancePerTurn = 250 * time.Microsecond
 )
 
 // task is what a client needs a turn for. The earlier tasks go first, so that the server finishes
@@ -58,6 +63,7 @@ func (a *admission) join(w *waiter) {
 	defer a.mu.Unlock()
 	if a.running == 0 {
 		a.accounts.Add(1)
+		a.answers = latencies{sampleBegan: w.since}
 	}
 	a.waiting[w.task] = append(a.waiting[w.task], w)
 	a.grantLocked()
@@ -84,15 +90,17 @@ func (a *admission) grantLocked() {
 
 // begin is called when a turn was granted. It returns the function that ends the turn.
 func (a *admission) begin() (end func()) {
-	quick, slow := a.quick.Load(), a.slow.Load()
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	quick, slow := a.answers.quick, a.answers.slow
 	return func() {
 		a.mu.Lock()
 		defer a.mu.Unlock()
 		switch {
-		case a.slow.Load() != slow:
+		case a.answers.slow != slow:
 			a.earned = max(a.earned-1, 0)
-		case a.quick.Load() != quick && a.numWaitingLocked() > 0:
-			a.earned = min(a.earned+1, maxEarnedTurns)
+		case a.answers.quick != quick && a.numWaitingLocked() > 0:
+			a.earnLocked(a.earned + 1)
 		}
 		a.running--
 		a.grantLocked()
@@ -103,22 +111,36 @@ func (a *admission) begin() (end func()) {
 	}
 }
 
-func (a *admission) numWaiting() int {
+// earnLocked sets the number of earned turns, within its limit.
+func (a *admission) earnLocked(turns int) {
+	a.earned = min(turns, maxEarnedTurns+int(a.answers.distance/distancePerTurn))
+}
+
+// backlog returns how many clients wait, and whether slow answers are a reason for that.
+func (a *admission) backlog() (numWaiting int, isOverloaded bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.numWaitingLocked()
+	return a.numWaitingLocked(), a.answers.slow > 0
 }
 
 func (a *admission) numWaitingLocked() int {
 	return len(a.waiting[subscribing]) + len(a.waiting[opening])
 }
 
-// noteAnswer records how long a request to JetStream took.
-func (a *admission) noteAnswer(took, timeout time.Duration) {
-	if took > timeout/10 {
-		a.slow.Add(1)
-	} else {
-		a.quick.Add(1)
+// noteAnswer records how long a call to JetStream took, and grants the turns that a long line has
+// room for.
+func (s *store) noteAnswer(c *call, isAnswered bool) {
+	a, clock, timeout := &s.admission, s.service.cfg.Clock, s.service.apiTimeout()
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.running == 0 {
+		return
+	}
+	a.answers.note(c.kind, timeout-c.deadline.Sub(clock.Now()), timeout, isAnswered)
+	room := a.answers.endSample(clock.Elapsed(), timeout, a.running)
+	if room > max(a.running, sharedTurns+a.earned) && a.numWaitingLocked() > 0 {
+		a.earnLocked(room - sharedTurns)
+		a.grantLocked()
 	}
 }
 
@@ -206,9 +228,10 @@ func (c *client) checkWait(w *waiter) error {
 	if w.task != opening || waited < s.apiTimeout() {
 		return nil
 	}
-	if s.warned.DueFor(c.Account().Name(), errBusy, s.cfg.Clock.Now()) {
+	numWaiting, isOverloaded := c.store.admission.backlog()
+	if isOverloaded && s.warned.DueFor(c.Account().Name(), errBusy, s.cfg.Clock.Now()) {
 		s.cfg.Logger.Warnf("MQTT clients of account %q connect faster than JetStream opens their sessions: %d wait for their turn",
-			c.Account().Name(), c.store.admission.numWaiting())
+			c.Account().Name(), numWaiting)
 	}
 	switch {
 	case c.HasLeft():

@@ -61,7 +61,7 @@ func (s *store) askThese(missing []string, subj string, question []byte) (yes bo
 	defer timer.Stop()
 	for len(missing) > 0 {
 		answers, left := make(chan string, len(missing)), slices.Clone(missing) // answers may end in isTrue
-		s.send(router.Requesting, subj, nil, question, &call{repeatable: true, question: true, take: func(a answer) bool {
+		s.send(router.Requesting, subj, nil, question, &call{repeatable: true, take: func(a answer) bool {
 			if a.err != nil {
 				close(answers) // a server that may have had the question is offline
 				return true

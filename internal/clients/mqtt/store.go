@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -67,9 +68,10 @@ type call struct {
 	// have been about to reply. The other calls are publishes to streams, which are answered even
 	// then.
 	repeatable bool
-	// question means that the MQTT services of the servers answer, which may wait for clients. The
-	// time that such a call takes says nothing about JetStream.
-	question bool
+	// kind is the same for calls that an idle JetStream answers equally fast. It is empty if the
+	// MQTT services of the servers answer, which may wait for clients. The time that such a call
+	// takes says nothing about JetStream.
+	kind string
 
 	mu    sync.Mutex // held while take runs
 	ended bool
@@ -99,12 +101,13 @@ func newStore(s *Service, acc *account.Account) (*store, error) {
 
 // request sends a request, and returns at once.
 func (s *store) request(subj string, payload []byte, take func(answer) (last bool)) {
-	s.send(router.Requesting, subj, nil, payload, &call{take: take, repeatable: true})
+	operation, _, _ := strings.Cut(subj, ".$MQTT_") // the names of the stream and the consumer follow
+	s.send(router.Requesting, subj, nil, payload, &call{take: take, repeatable: true, kind: operation})
 }
 
 // requestAck is like request, for the ack subject of a delivery.
 func (s *store) requestAck(subj string, word []byte, take func(answer) (last bool)) {
-	s.send(acknowledging(subj), subj, nil, word, &call{take: take, repeatable: true})
+	s.send(acknowledging(subj), subj, nil, word, &call{take: take, repeatable: true, kind: "ack"})
 }
 
 // acknowledging returns the source for an ack. Other publishers than the consumers can reach a
@@ -163,9 +166,8 @@ func (s *store) finish(id uint64, a answer) {
 	if c.ended {
 		return
 	}
-	if !c.question {
-		timeout := s.service.apiTimeout()
-		s.admission.noteAnswer(timeout-c.deadline.Sub(s.service.cfg.Clock.Now()), timeout)
+	if c.kind != "" {
+		s.noteAnswer(c, a.err == nil)
 	}
 	log := s.service.cfg.Logger
 	err := panics.Contain(log, func() error {
@@ -325,7 +327,7 @@ func (s *store) publish(subj string, header, payload []byte, done func(api.PubAc
 		done(api.PubAck{}, errHeader)
 		return
 	}
-	s.send(router.Requesting, subj, header, payload, &call{take: func(a answer) bool {
+	s.send(router.Requesting, subj, header, payload, &call{kind: "publish", take: func(a answer) bool {
 		var ack api.PubAck
 		err := a.err
 		if err == nil {

@@ -137,7 +137,7 @@ func TestFleetGetsIn(t *testing.T) {
 	}
 }
 
-// farLine makes each answer of JetStream so slow that the number of turns does not grow.
+// farLine has the round trip of a satellite link.
 var farLine = virtual.Line{Delay: 300 * time.Millisecond}
 
 // loginCrowd connects n devices with clean sessions and retained wills, one after the other.
@@ -283,13 +283,14 @@ func TestFleetWaitsForNoStoppingServer(t *testing.T) {
 // without that turn, so that its will comes before the device is back.
 func TestQueuedSubscribeDelaysNoTakeover(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
-		const n = 130
+		const n = 500
 		c := startCluster(t)
 		crowd := loginCrowd(t, c.Servers[0].MQTTAddr(), n+1)
 		watcher := mqtttest.Login(t, c.Servers[0].MQTTAddr(), clean).Subscribe(1, "0state/+").Want("SUBACK 1 [0]")
 		mqtttest.Login(t, c.Servers[1].MQTTAddr(), named(clean, "first")).Disconnect()
 		for _, pair := range [][2]string{{"n1", "n2"}, {"n1", "n3"}, {"n2", "n3"}} {
-			virtualtest.Network(t).SetLine(pair[0], pair[1], virtual.Line{Delay: 50 * time.Millisecond})
+			// Behind a longer line, all devices would soon have a turn.
+			virtualtest.Network(t).SetLine(pair[0], pair[1], virtual.Line{Delay: 2 * time.Millisecond})
 		}
 		subscribeCrowd(crowd)
 		moved := connectDevice(t, c.Servers[1].MQTTAddr(), n)
@@ -315,6 +316,45 @@ func TestFleetFarFromJetStream(t *testing.T) {
 			t.Errorf("one device takes %v, and the fleet %v", one, all)
 		}
 	})
+}
+
+// A fleet behind a long line gets in about as soon as one device does, with new sessions and when
+// it returns to them. The log does not speak of an overload.
+func TestFleetBehindLongLine(t *testing.T) {
+	for _, delay := range []time.Duration{farLine.Delay, time.Second} {
+		virtualtest.Case(t, fmt.Sprint(delay), func(t *testing.T) {
+			e := startEdge(t, virtual.Line{Delay: delay})
+			measure := func(n int) time.Duration {
+				began := time.Now()
+				fleet := startFleet(t, e.addr(), n, time.Hour)()
+				took := time.Since(began)
+				for _, c := range fleet {
+					c.Close()
+				}
+				time.Sleep(time.Minute)
+				return took
+			}
+			one := measure(1)
+			for _, sessions := range []string{"new", "stored"} {
+				if all := measure(basetest.Size(400, 1000)); all > one*3/2 {
+					t.Errorf("one device takes %v, and the fleet with %s sessions %v", one, sessions, all)
+				}
+			}
+			if e.Logged("wait for their turn") > 0 {
+				t.Error("the log says that JetStream is too slow")
+			}
+		})
+	}
+}
+
+// A line that is long and narrow is not flooded: the fleet gets in without a refusal.
+func TestFleetBehindLongNarrowLine(t *testing.T) {
+	for _, rate := range []int{slowLine.Rate, 120_000} {
+		virtualtest.Case(t, fmt.Sprint(rate), func(t *testing.T) {
+			e := startEdge(t, virtual.Line{Delay: farLine.Delay, Rate: rate})
+			startFleet(t, e.addr(), 300, time.Hour)()
+		})
+	}
 }
 
 // Without JetStream, a fleet is refused about as soon as one device is, so that it tries another
