@@ -39,8 +39,10 @@ type client struct {
 	gone    chan struct{} // closed when the connection has been cleaned up
 	// whenGone holds functions to call after the cleanup. Service.mu guards it.
 	whenGone []func()
-	// moved means that the client has since connected to another server. Service.mu guards it.
-	moved bool
+	// movedTo is the latest connection that the client has since begun on another server, or nil.
+	// Service.mu guards it.
+	movedTo *arrival
+	entry   entry
 	// refused is closed by refuse, through noteRefused. It ends the wait for a turn.
 	refused     chan struct{}
 	noteRefused func()

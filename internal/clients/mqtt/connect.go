@@ -58,6 +58,7 @@ func (c *client) connect(first byte, body []byte) error {
 	if err != nil {
 		return c.notEntered(err)
 	}
+	defer c.endEntry()
 	present, err := c.enter(p.CleanStart, expiry)
 	if err == nil {
 		err = c.keepWill()

@@ -46,18 +46,32 @@ func (s *store) answerServers(subj string, handle func(question []byte, answer f
 // askServers waits until all servers have answered a question, except servers that are down or
 // hang. It may send the question twice. It reports whether any server answered yes.
 func (s *store) askServers(subj string, question []byte) (yes bool) {
-	return s.askThese(s.responsive(s.service.cfg.Router.QueueGroups(s.account, subj)), subj, question)
+	return s.askThese(s.responsive(s.service.cfg.Router.QueueGroups(s.account, subj)), subj, question, nil)
 }
 
 // askAll is like askServers, but also waits for servers that recently failed to answer. It is for
 // questions that servers answer at once.
 func (s *store) askAll(subj string, question []byte) (yes bool) {
-	return s.askThese(s.service.cfg.Router.QueueGroups(s.account, subj), subj, question)
+	return s.askThese(s.service.cfg.Router.QueueGroups(s.account, subj), subj, question, nil)
 }
 
-func (s *store) askThese(missing []string, subj string, question []byte) (yes bool) {
-	late := make(chan struct{})
-	timer := s.service.cfg.Clock.AfterFunc(serversWait, func() { close(late) })
+// askThese is like askServers for the given servers. See gather for longer.
+func (s *store) askThese(servers []string, subj string, question []byte, longer func() time.Duration) (yes bool) {
+	yes, silent := s.gather(servers, subj, question, longer)
+	if len(silent) > 0 {
+		s.service.cfg.Logger.Debugf("%d servers with MQTT clients do not answer", len(silent))
+		s.giveUpOn(silent)
+	}
+	return yes
+}
+
+// gather sends a question, and waits for the answers of the given servers. It reports whether any
+// of them answered yes, and which are still in the cluster and have not answered in time. When
+// the time is over, longer may return some more, unless it is nil.
+func (s *store) gather(servers []string, subj string, question []byte, longer func() time.Duration) (yes bool, silent []string) {
+	missing := slices.Clone(servers)
+	late := make(chan struct{}, 1)
+	timer := s.service.cfg.Clock.AfterFunc(serversWait, func() { late <- struct{}{} })
 	defer timer.Stop()
 	for len(missing) > 0 {
 		answers, left := make(chan string, len(missing)), slices.Clone(missing) // answers may end in isTrue
@@ -80,15 +94,20 @@ func (s *store) askThese(missing []string, subj string, question []byte) (yes bo
 				yes = yes || confirms
 				missing = slices.DeleteFunc(missing, func(m string) bool { return m == name })
 			case <-late:
-				s.service.cfg.Logger.Debugf("%d servers with MQTT clients do not answer", len(missing))
-				s.giveUpOn(missing)
-				return yes
+				var more time.Duration
+				if longer != nil {
+					more = longer()
+				}
+				if more <= 0 {
+					return yes, missing
+				}
+				timer.Reset(more)
 			}
 		}
 		there := s.service.cfg.Router.QueueGroups(s.account, subj)
 		missing = slices.DeleteFunc(missing, func(m string) bool { return !slices.Contains(there, m) })
 	}
-	return yes
+	return yes, nil
 }
 
 // responsive filters out the servers that recently failed to answer.

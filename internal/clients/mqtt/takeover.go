@@ -29,6 +29,8 @@ type arrival struct {
 	Server string `json:"server"`
 	// Left means that the client has closed this connection already, so it replaces no other.
 	Left bool `json:"left,omitempty"`
+	// Final asks subjectLeft for an answer that a will can rely on; see answerFinally.
+	Final bool `json:"final,omitempty"`
 }
 
 // storeOf returns the store of an account, and creates it on first use.
@@ -60,7 +62,14 @@ func (s *Service) storeOf(acc *account.Account) (*store, error) {
 	if err == nil {
 		err = st.answerServers(subjectLeft, func(question []byte, answer func(bool)) {
 			var a arrival
-			answer(json.Unmarshal(question, &a) == nil && a.Domain == st.domain && s.isConnected(st, &a))
+			switch {
+			case json.Unmarshal(question, &a) != nil || a.Domain != st.domain:
+				answer(false)
+			case a.Final:
+				s.answerFinally(st, &a, answer)
+			default:
+				answer(s.isConnected(st, &a))
+			}
 		})
 	}
 	if err != nil {
@@ -110,7 +119,7 @@ func (s *Service) takeOver(c *client) error {
 		old.refuse(packet.CodeSessionTakenOver, conn.ReasonTakenOver)
 		<-old.gone
 	}
-	if c.store.askServers(subjectEntered, c.arrival(c.HasLeft())) {
+	if c.announce() {
 		return errRivals
 	}
 	return nil
@@ -176,7 +185,7 @@ func (s *Service) left(c *client) {
 }
 
 func (c *client) arrival(left bool) []byte {
-	return base.JSON(arrival{c.id, c.store.domain, c.since, c.service.id, left})
+	return base.JSON(arrival{ID: c.id, Domain: c.store.domain, Since: c.since, Server: c.service.id, Left: left})
 }
 
 // entered ends the local connection of a client that has since connected to another server. It
@@ -195,7 +204,9 @@ func (s *Service) entered(st *store, a *arrival, gone func()) bool {
 	isNewer := c != nil && (c.since > a.Since || c.since == a.Since && s.id > a.Server)
 	if c != nil && !isNewer {
 		c.whenGone = append(c.whenGone, gone)
-		c.moved = true
+		if c.movedTo == nil || a.Since >= c.movedTo.Since {
+			c.movedTo = a
+		}
 	}
 	s.mu.Unlock()
 	switch {
@@ -234,10 +245,11 @@ func (c *client) isBack() bool {
 		}
 		waited := s.cfg.Clock.Now().Sub(ended)
 		s.mu.Lock()
-		moved, isOver := c.moved, s.stopped || c.since != 0 && s.clients[clientKey{c.Account(), c.id}] != c || waited > longestContact
+		isReplaced := c.since != 0 && s.clients[clientKey{c.Account(), c.id}] != c
+		isOver := s.stopped || isReplaced || waited > longestContact
 		s.mu.Unlock()
-		if moved && waited > serversWait/2 {
-			return true // the next connection does not wait for the will much longer, or never did
+		if waited > willLead && c.isBackOnNextServer() {
+			return true // the servers without contact do not matter
 		}
 		if isOver {
 			return c.store.askAll(subjectLeft, c.arrival(true))

@@ -47,7 +47,10 @@ func TestSuspendedServerAsksLater(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				left := &client{Session: new(conn.Session), service: s, store: st, id: "device", since: 1, gone: make(chan struct{}), moved: c.next == "elsewhere"}
+				left := &client{Session: new(conn.Session), service: s, store: st, id: "device", since: 1, gone: make(chan struct{})}
+				if c.next == "elsewhere" {
+					left.movedTo = &arrival{Server: "other"}
+				}
 				s.clients[clientKey{nil, left.id}] = left
 				if c.next == "here" {
 					s.clients[clientKey{nil, left.id}] = new(client)

@@ -40,12 +40,17 @@ func (c *client) endWill(goingDown bool) {
 	case c.will == nil && w != nil:
 		c.store.dropWill(w)
 	case c.will == nil:
-	case w == nil && !goingDown && (c.isBack() || c.hasOtherOwner()):
+	case w == nil && c.hasReturned(goingDown):
 		c.fleetLog().Noticef("The client is back on another server, so its will is not published")
 	case w == nil:
 		stored := c.publishWill()
 		if goingDown {
 			<-stored // JetStream stops on this server when all clients are gone
+		}
+		// The client stays registered, so that a connection on another server waits for the will.
+		select {
+		case <-stored:
+		case <-c.refused: // the next connection has come; see Service.leave
 		}
 	case goingDown: // another server finds the will, or this one after its restart
 	default:
