@@ -27,6 +27,9 @@ type delayedWill struct {
 	Delay   uint32     `json:"delay"`         // seconds
 	Due     *time.Time `json:"due,omitempty"` // nil while the client is connected
 	User    string     `json:"user,omitempty"`
+	// Claim is unique for each claim, and stays the same while that is repeated. After a write
+	// without an answer, it tells the claim from the earlier will that a replica may still have.
+	Claim string `json:"claim,omitempty"`
 
 	Topic   string `json:"topic"`
 	Subject string `json:"subject"`
@@ -102,22 +105,39 @@ func (s *store) writeWill(w *delayedWill, claim bool) error {
 	return err
 }
 
-// dropWill deletes a will that was published or is no longer wanted.
+// willPause is the time between two attempts to claim or delete a will while JetStream does not
+// answer.
+const willPause = time.Second
+
+// dropWill deletes a will that was published or is no longer wanted. It tries until JetStream
+// answers, because other servers would publish a stored will when this server has gone.
 func (s *store) dropWill(w *delayedWill) {
-	s.deleteMessage(streamSessions, w.seq)
+	s.deleteThen(streamSessions, w.seq, func(err error) {
+		if !isTemporary(err) {
+			return
+		}
+		s.service.cfg.Clock.AfterFunc(willPause, func() {
+			if !s.service.isStopped() {
+				s.dropWill(w)
+			}
+		})
+	})
 }
 
-// awaitWill publishes a will when it is due, unless its client comes back before.
-func (s *Service) awaitWill(st *store, w *delayedWill) {
+// awaitWill publishes a will after the given time, unless its client comes back before.
+func (s *Service) awaitWill(st *store, w *delayedWill, wait time.Duration) {
 	key := clientKey{st.account, w.ID}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.stopped || s.clients[key] != nil && s.clients[key].delayed != w {
+	if other := s.wills[key]; s.stopped || (other != nil && other.seq > w.seq) {
 		return
 	}
 	s.cancelWillLocked(key)
 	s.wills[key] = w
-	w.timer = s.cfg.Clock.AfterFunc(max(w.Due.Sub(s.now()), 0), func() {
+	if c := s.clients[key]; c != nil && (!c.leaving.Load() || c.movedTo != nil) {
+		wait = max(wait, s.connectTime()) // the next connection has begun, here or elsewhere
+	}
+	w.timer = s.cfg.Clock.AfterFunc(max(wait, 0), func() {
 		s.mu.Lock()
 		due := s.wills[key] == w && !s.stopped
 		if due {
@@ -132,6 +152,19 @@ func (s *Service) awaitWill(st *store, w *delayedWill) {
 	})
 }
 
+// connectTime is how long a will waits for the outcome of a CONNECT, whose requests may each take
+// a timeout.
+func (s *Service) connectTime() time.Duration { return 3 * s.apiTimeout() }
+
+// postponeWillLocked is called for a CONNECT of a client whose will may wait here. The CONNECT may
+// yet be refused, so it does not cancel the will. If it is accepted, it deletes the stored will,
+// and the claim fails.
+func (s *Service) postponeWillLocked(key clientKey) {
+	if w := s.wills[key]; w != nil && w.timer.Stop() {
+		w.timer.Reset(max(w.Due.Sub(s.now()), s.connectTime()))
+	}
+}
+
 func (s *Service) cancelWillLocked(key clientKey) {
 	if w := s.wills[key]; w != nil {
 		w.timer.Stop()
@@ -139,23 +172,41 @@ func (s *Service) cancelWillLocked(key clientKey) {
 	}
 }
 
-// publishDelayed publishes a will that is due.
+// publishDelayed publishes a will that is due, if it can claim it.
 func (s *store) publishDelayed(w *delayedWill) {
-	if w.Owner == s.inbox || !s.isPresent(w.Owner) { // otherwise the owning server was only unreachable
+	if w.Owner != s.inbox && s.isPresent(w.Owner) {
+		return // the owning server was only unreachable
+	}
+	switch err := s.claimWill(w); {
+	case isWrongSequence(err): // the client is back, or another server was faster
+	case isTemporary(err):
+		s.fleetLog().Warnf("Will of client %q is late: %v", w.ID, err)
+		s.service.awaitWill(s, w, willPause)
+	case err != nil:
+		s.fleetLog().Warnf("Will of client %q is not published: %v", w.ID, err)
+	case s.service.now().Sub(*w.Due) > willLead && s.isConnectedAnywhere(w.ID):
+		s.dropWill(w) // the client has returned while the claim or its answer was under way
+	default:
 		s.publishClaimed(w)
 	}
 }
 
-// publishClaimed publishes a will if it can claim it. The client had the permission when it
-// connected.
-func (s *store) publishClaimed(w *delayedWill) {
-	w.Owner = s.inbox
-	if err := s.writeWill(w, true); err != nil {
-		if !isWrongSequence(err) {
-			s.fleetLog().Warnf("Will of client %q is not published: %v", w.ID, err)
-		}
-		return
+// claimWill writes a will with this server as its owner, unless it has changed since it was read.
+func (s *store) claimWill(w *delayedWill) error {
+	if w.Owner != s.inbox || w.Claim == "" {
+		w.Owner, w.Claim = s.inbox, newClientID()
 	}
+	return s.writeWill(w, true)
+}
+
+// isConnectedAnywhere reports whether a client is connected to any server, including this one.
+func (s *store) isConnectedAnywhere(id string) bool {
+	return s.askAll(subjectLeft, base.JSON(arrival{ID: id, Domain: s.domain, Left: true}))
+}
+
+// publishClaimed publishes a will that this server has claimed. The client had the permission when
+// it connected.
+func (s *store) publishClaimed(w *delayedWill) {
 	done := s.retaining.until(func(err error) {
 		if err != nil {
 			s.fleetLog().Warnf("Will of client %q: %v", w.ID, err)
@@ -174,7 +225,8 @@ func (s *store) publishClaimed(w *delayedWill) {
 }
 
 // settleWill handles the delayed will of a client that reconnects before the will is due. If the
-// will's session is over, the will is published now. Otherwise it is deleted.
+// will's session is over, the will is published now. Otherwise it is deleted. The client must be
+// refused after an error, because the stored will may still be published.
 func (s *store) settleWill(id string, over bool) error {
 	last, err := s.lastKnown(streamSessions, s.willSubject(id))
 	if err != nil || last == nil {
@@ -184,10 +236,21 @@ func (s *store) settleWill(id string, over bool) error {
 	if err := json.Unmarshal(last.payload, w); err != nil {
 		return fmt.Errorf("will of client %q: %w", id, err)
 	}
-	if over {
-		s.publishClaimed(w)
+	if !over {
+		deleted := make(chan error, 1)
+		s.deleteThen(streamSessions, w.seq, func(err error) { deleted <- err })
+		err = <-deleted
 	} else {
-		s.dropWill(w)
+		w.Claim = "" // the stored claim may be this server's
+		if err = s.claimWill(w); err == nil {
+			s.publishClaimed(w)
+		}
+	}
+	if isTemporary(err) {
+		return err
+	}
+	if err != nil && !isWrongSequence(err) {
+		s.fleetLog().Warnf("Will of client %q: %v", id, err)
 	}
 	return nil
 }
@@ -274,7 +337,7 @@ func (s *store) adoptWills() error {
 		if w.Due == nil {
 			w.Due = new(s.service.now().Add(time.Duration(w.Delay) * time.Second))
 		}
-		s.service.awaitWill(s, w)
+		s.service.awaitWill(s, w, w.Due.Sub(s.service.now()))
 	}
 	return nil
 }

@@ -47,6 +47,9 @@ func (c *client) endEntry() {
 	c.service.mu.Lock()
 	waiting := c.entry.whenOver
 	c.entry = entry{}
+	if c.accepted.Load() {
+		c.service.cancelWillLocked(clientKey{c.Account(), c.id})
+	}
 	c.service.mu.Unlock()
 	for _, answer := range waiting {
 		answer()

@@ -127,6 +127,12 @@ func (s *Service) Stop() {
 	s.summary.end()
 }
 
+func (s *Service) isStopped() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.stopped
+}
+
 // Listen accepts clients at the configured address until the conn.Server is shut down.
 func (s *Service) Listen() error {
 	block := s.block.Load()

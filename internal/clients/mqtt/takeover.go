@@ -149,7 +149,7 @@ func (s *Service) register(c *client) (old *client, wait time.Duration, err erro
 	c.since = s.latest
 	old = s.clients[key]
 	s.clients[key] = c
-	s.cancelWillLocked(key)
+	s.postponeWillLocked(key)
 	return old, 0, nil
 }
 
@@ -200,7 +200,7 @@ func (s *Service) entered(st *store, a *arrival, gone func()) bool {
 		s.shared.Set(key, now, now)
 	}
 	c := s.clients[key]
-	s.cancelWillLocked(key)
+	s.postponeWillLocked(key)
 	isNewer := c != nil && (c.since > a.Since || c.since == a.Since && s.id > a.Server)
 	if c != nil && !isNewer {
 		c.whenGone = append(c.whenGone, gone)

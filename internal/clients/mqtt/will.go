@@ -55,12 +55,14 @@ func (c *client) endWill(goingDown bool) {
 	case goingDown: // another server finds the will, or this one after its restart
 	default:
 		w.Due = new(c.service.now().Add(time.Duration(min(w.Delay, c.expiry)) * time.Second))
-		if err := c.store.writeWill(w, true); err != nil {
-			if !isWrongSequence(err) {
-				c.fleetLog().Warnf("Will on %q is not saved: %v", w.Topic, err)
-			}
-			return // the client is back, or another server adopts the stored will
+		switch err := c.store.claimWill(w); {
+		case isWrongSequence(err):
+			return // the client is back, or another server has claimed the will
+		case err != nil: // the write may have been stored, so the same one is repeated when due
+			c.fleetLog().Warnf("Will on %q is not saved: %v", w.Topic, err)
+		default:
+			w.Claim = "" // a new claim is needed when the will is due
 		}
-		c.service.awaitWill(c.store, w)
+		c.service.awaitWill(c.store, w, w.Due.Sub(c.service.now()))
 	}
 }

@@ -79,7 +79,7 @@ func TestReplicaHasFormerMessage(t *testing.T) {
 }
 
 // startBehind starts a server that simulates replicas that are behind. The function change rewrites
-// each request from MQTT to JetStream.
+// each request from MQTT to JetStream, or returns "" to lose it.
 func startBehind(t *testing.T, change func(request string, body []byte) (string, []byte)) (*mqttServer, jetstream.JetStream) {
 	t.Helper()
 	s := startMQTTConfig(t, fmt.Sprintf(`jetstream { store_dir: %q }, mqtt { listen: "127.0.0.1:-1", js_domain: behind }`, t.TempDir()))
@@ -89,7 +89,9 @@ func startBehind(t *testing.T, change func(request string, body []byte) (string,
 	nc := js.Conn()
 	_, err := nc.Subscribe("$JS.behind.API.>", func(m *nats.Msg) {
 		request, body := change(strings.TrimPrefix(m.Subject, "$JS.behind.API."), m.Data)
-		_ = nc.PublishRequest("$JS.API."+request, m.Reply, body)
+		if request != "" {
+			_ = nc.PublishRequest("$JS.API."+request, m.Reply, body)
+		}
 	})
 	if err == nil {
 		err = nc.Flush()
