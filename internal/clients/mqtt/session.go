@@ -46,8 +46,10 @@ type options struct {
 // neverExpires is the session expiry that stands for ever.
 const neverExpires = 1<<32 - 1
 
-func (r *record) expired(now time.Time) bool {
-	return r.Expiry != 0 && r.Left != nil && now.Sub(*r.Left) >= time.Duration(r.Expiry)*time.Second
+// isOver reports whether the session cannot be resumed, as it was clean or has expired.
+func (r *record) isOver(now time.Time) bool {
+	isExpired := r.Expiry != 0 && r.Left != nil && now.Sub(*r.Left) >= time.Duration(r.Expiry)*time.Second
+	return r.Clean || isExpired
 }
 
 func (c *client) recordSubject() string {
@@ -69,11 +71,25 @@ func (c *client) openSession(clean bool, expiry uint32) (present bool, err error
 	return false, err
 }
 
-func (c *client) tryOpen(clean bool, expiry uint32) (present bool, err error) {
+// readRecord reads the stored session. A replica that is behind may answer. For a kept session,
+// save detects that, but only after the remains of a session that seems to be over were deleted. So
+// the leader confirms such a record, and any record for a session that is not kept.
+func (c *client) readRecord(clean bool) (*stored, error) {
 	last, err := c.store.last(streamSessions, c.recordSubject())
-	if err == nil && !c.kept && (last != nil || !clean) { // for a kept session, save would detect a stale read
-		last, err = c.store.lastKnown(streamSessions, c.recordSubject())
+	if err != nil {
+		return nil, err
 	}
+	var old record
+	seemsOver := !clean && last != nil && json.Unmarshal(last.payload, &old) == nil && old.isOver(c.service.now())
+	isUnchecked := !c.kept && (last != nil || !clean)
+	if seemsOver || isUnchecked {
+		return c.store.lastKnown(streamSessions, c.recordSubject())
+	}
+	return last, nil
+}
+
+func (c *client) tryOpen(clean bool, expiry uint32) (present bool, err error) {
+	last, err := c.readRecord(clean)
 	if err != nil {
 		return false, err
 	}
@@ -87,7 +103,7 @@ func (c *client) tryOpen(clean bool, expiry uint32) (present bool, err error) {
 		if old.ID != c.id {
 			return false, errOtherID
 		}
-		over := clean || old.Clean || old.expired(c.service.now())
+		over := clean || old.isOver(c.service.now())
 		if old.Will {
 			if err := c.store.settleWill(c.id, over); err != nil {
 				return false, err

@@ -4,7 +4,9 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -75,6 +77,47 @@ func TestReplicaHasFormerMessage(t *testing.T) {
 		c.Publish(packet.Publish{Topic: []byte("a"), Payload: []byte("new"), QoS: 2, ID: 1}).Want("PUBREC 1").Close()
 		wantPresent(t, s, named(kept5, "device"), true).Ack(packet.PUBREL, 1).Want("PUBCOMP 1")
 		subscriber.want("old", "new")
+	})
+}
+
+// A replica that is behind may have a record by which the session has expired, although the client
+// has resumed it since. The session's messages must not be deleted for that.
+func TestReplicaHasExpiredSession(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		var isBehind atomic.Bool
+		s, js := startBehind(t, func(request string, body []byte) (string, []byte) {
+			if request == "DIRECT.GET.$MQTT_sess" && isBehind.Swap(false) {
+				request = "DIRECT.GET.behind"
+			}
+			return request, body
+		})
+		device := named(kept5, "device")
+		mqtttest.Login(t, s.MQTTAddr(), device).Subscribe(1, "1a").Want("SUBACK 1 [1]").Disconnect()
+		time.Sleep(time.Second)
+		sessions, err := js.Stream(t.Context(), "$MQTT_sess")
+		if err != nil {
+			t.Fatal(err)
+		}
+		record, err := sessions.GetLastMsgForSubject(t.Context(), "$MQTT.sess.>")
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = js.CreateStream(t.Context(), jetstream.StreamConfig{
+			Name: "behind", Subjects: []string{"behind.>"}, AllowDirect: true,
+			SubjectTransform: &jetstream.SubjectTransformConfig{Source: "behind.>", Destination: ">"},
+		})
+		if err == nil {
+			_, err = js.Publish(t.Context(), "behind."+record.Subject, record.Data)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		c := wantPresent(t, s, device, true)
+		time.Sleep(1001 * time.Second) // the session's expiry
+		c.Disconnect()
+		mqtttest.Login(t, s.MQTTAddr(), clean).Pub("a", "x", 1).Want("PUBACK 1")
+		isBehind.Store(true)
+		wantMessage(t, wantPresent(t, s, device, true), `a "x" q1`)
 	})
 }
 
