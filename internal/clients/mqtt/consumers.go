@@ -140,6 +140,9 @@ func (c *client) createConsumer(stream string, cfg *api.ConsumerConfig, response
 func (c *client) ensureConsumer(stream string, cfg *api.ConsumerConfig) {
 	c.ensuring.Add(1)
 	c.askInTurn("CONSUMER.INFO."+stream+"."+nameOf(cfg), struct{}{}, nil, func(err error) {
+		if isTemporary(err) {
+			c.checkConsumerLater(stream, nameOf(cfg))
+		}
 		if !errors.Is(err, apierr.JSConsumerNotFoundErr) {
 			c.ensuring.Done()
 			return
@@ -148,6 +151,26 @@ func (c *client) ensureConsumer(stream string, cfg *api.ConsumerConfig) {
 			defer c.ensuring.Done()
 			if err != nil {
 				c.fleetLog().Errorf("Consumer %s cannot be created again: %v", nameOf(cfg), err)
+				c.refuse(packet.CodeServerUnavailable, conn.ReasonProtocolViolation)
+			}
+		})
+	})
+}
+
+// checkConsumerLater asks whether a consumer exists until JetStream answers or the connection ends.
+// Without its consumer, a subscription would lose all messages unnoticed. The connection then ends,
+// so that the next one creates the consumer: only the reader knows whether it is still wanted.
+func (c *client) checkConsumerLater(stream, name string) {
+	c.service.cfg.Clock.AfterFunc(c.service.apiTimeout(), func() {
+		if c.leaving.Load() {
+			return
+		}
+		c.store.ask("CONSUMER.INFO."+stream+"."+name, struct{}{}, nil, func(err error) {
+			switch {
+			case isTemporary(err):
+				c.checkConsumerLater(stream, name)
+			case errors.Is(err, apierr.JSConsumerNotFoundErr) && !c.leaving.Load():
+				c.fleetLog().Warnf("Consumer %s is missing, so the client has to connect again", name)
 				c.refuse(packet.CodeServerUnavailable, conn.ReasonProtocolViolation)
 			}
 		})

@@ -204,6 +204,9 @@ func (c *client) createFeeds(wishes []*wish) {
 				if err != nil {
 					c.fleetLog().Errorf("Consumer %s cannot be created: %v", nameOf(cfg), err)
 				}
+				if isTemporary(err) {
+					c.checkConsumerLater(streamReleased, nameOf(cfg))
+				}
 				c.out.listenForReleases()
 			}
 		})
