@@ -152,7 +152,7 @@ func TestSchedulesAreAtRiskUntilTheUpgradeIsFinished(t *testing.T) {
 		}
 		s.scene("INTEREST", streamConfig{Retention: jetstream.InterestPolicy, AllowMsgSchedules: true}).filter("0")
 		time.Sleep(5 * time.Second)
-		s.wantProblem("ALL", "warning Stream ALL deletes schedules until the upgrade is finished. A mirror or source reads ALL.once")
+		s.wantProblem("ALL", "warning Stream ALL may delete schedules until the upgrade is finished. A mirror or source reads ALL.once")
 		s.wantProblem("INTEREST", "warning .* With interest retention")
 		s.wantNoProblem("JOBS")
 		s.wantNoProblem("PLAIN")
@@ -170,6 +170,33 @@ func TestSchedulesAreAtRiskUntilTheUpgradeIsFinished(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		if queue, mirror := s.stored("ALL"), s.stored("ALL_COPY"); queue != 2 || mirror != 4 {
 			t.Errorf("the queue has %d schedules, and its mirror %d", queue, mirror)
+		}
+	})
+}
+
+// Users of the releases before format 9 keep their schedules away from mirrors, or let a consumer
+// hold them.
+func TestSafeSchedulesAreNoProblemDuringTheUpgrade(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		o := startUpgrading(t, "false")
+		o.restartAs(2, 0)
+		s := &shop{t: t, cluster: o.Cluster, js: o.JS}
+		queue := s.scene("QUEUE", streamConfig{Retention: jetstream.WorkQueuePolicy, AllowMsgSchedules: true})
+		queue.filter("0")
+		queue.archive("QUEUE.0")
+		held := s.scene("HELD", streamConfig{Retention: jetstream.InterestPolicy, AllowMsgSchedules: true})
+		held.filter("0")
+		_, err := s.js.CreateConsumer(t.Context(), "HELD", consumerConfig{Durable: "holder", FilterSubjects: []string{"HELD.once", "HELD.often"}})
+		s.check(err)
+		queue.plan()
+		held.plan()
+		s.wantNoProblem("QUEUE")
+		s.wantNoProblem("HELD")
+		time.Sleep(45 * time.Second)
+		for _, x := range []scene{queue, held} {
+			if n := x.filter("0").CachedInfo().NumPending; n != 2 {
+				t.Errorf("the schedules of %s have added %d jobs, want 2", x.name, n)
+			}
 		}
 	})
 }

@@ -19,7 +19,7 @@ type Unclaimed struct {
 	// Schedules counts those that limits have deleted before they were due.
 	Schedules    uint64
 	LastSchedule time.Time
-	// UnsafeForSchedules is a subject on which retention deletes schedules until the upgrade is
+	// UnsafeForSchedules is a subject on which retention may delete schedules until the upgrade is
 	// finished, or is empty.
 	UnsafeForSchedules string
 	// Waiting counts the messages without a consumer. Oldest is when the first of them was stored.
@@ -125,12 +125,14 @@ func (s *search) schedules(u *Unclaimed, name Subject) {
 		return
 	}
 	cause := "A mirror or source reads " + u.UnsafeForSchedules + ", and the queue deletes each schedule that it has copied."
+	action := "If schedules are published there, let mirrors and sources read only the subjects of workers."
 	if u.Config.Retention == api.InterestRetention {
 		cause = "With interest retention, it deletes a schedule on " + u.UnsafeForSchedules + " if no consumer holds it."
+		action = "If schedules are published there, give their subjects a durable consumer that no client reads."
 	}
 	s.add(Problem{
-		Kind: SchedulesAtRisk, Severity: Warning, Subject: name, Title: "Stream " + name.Stream + " deletes schedules until the upgrade is finished",
-		Cause:  cause + " Such delayed and repeated jobs do not run.",
-		Action: `Upgrade all servers and run "weir upgrade finish". Then publish the missing schedules again.`,
+		Kind: SchedulesAtRisk, Severity: Warning, Subject: name, Title: "Stream " + name.Stream + " may delete schedules until the upgrade is finished",
+		Cause:  cause,
+		Action: action + " Then publish missing schedules again. The risk also ends with the upgrade's finish, after which you cannot go back.",
 	})
 }
