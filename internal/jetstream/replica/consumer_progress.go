@@ -47,8 +47,8 @@ type ConsumerWork struct {
 // long.
 const workChunk = 128
 
-// ConsumersAtWork describes the consumers that run on this node, except the direct consumers of
-// mirrors and sources.
+// ConsumersAtWork describes the consumers that run on this node. Of the direct consumers of mirrors
+// and sources it has only the losses, and it leaves out the losses of those that were replaced.
 func (s *Stream) ConsumersAtWork() []ConsumerWork {
 	s.runners.mu.RLock()
 	names := slices.AppendSeq(make([]string, 0, len(s.runners.byName)), maps.Keys(s.runners.byName))
@@ -61,24 +61,33 @@ func (s *Stream) ConsumersAtWork() []ConsumerWork {
 		first := len(work)
 		s.View(func(m *groupstate.Machine) {
 			for _, name := range chunk {
-				if c := m.Consumer(name); c != nil && !c.Config.Direct {
-					places[len(work)-first] = placeOf(c, now)
-					work = append(work, ConsumerWork{
-						Name: c.Name, Created: c.Created, Options: c.Options, Config: c.Config, AckPending: c.NumAckPending(), Redelivered: c.NumRedelivered(), Held: c.NumHeld(),
-						MostDelivered: mostDelivered(c), DeadLetters: s.describeLetters(c),
-						Unprocessed: c.FirstUnprocessed(), Filter: c.Filter, LastAcked: c.LastAcked, Lost: lossesOf(m, c, firstSeq, now),
-					})
+				c := m.Consumer(name)
+				if c == nil {
+					continue
 				}
+				lost := lossesOf(m, c, firstSeq, now)
+				if lost != nil && c.Config.Direct && hasSuccessor(m, c) {
+					lost = nil
+				}
+				places[len(work)-first] = placeOf(c, now)
+				work = append(work, ConsumerWork{
+					Name: c.Name, Created: c.Created, Options: c.Options, Config: c.Config, AckPending: c.NumAckPending(), Redelivered: c.NumRedelivered(), Held: c.NumHeld(),
+					MostDelivered: mostDelivered(c), DeadLetters: s.describeLetters(c),
+					Unprocessed: c.FirstUnprocessed(), Filter: c.Filter, LastAcked: c.LastAcked, Lost: lost,
+				})
 			}
 		})
 		for i := first; i < len(work); i++ {
 			w, place := &work[i], &places[i-first]
+			if r := s.Runner(w.Name); r != nil {
+				w.Runner = r.Status()
+			}
+			if w.Config.Direct {
+				continue
+			}
 			w.NumPending, w.Order = counter.Pending(place), counter.Order(place)
 			if place.order != nil {
 				w.Awaited = place.order.WaitsFor
-			}
-			if r := s.Runner(w.Name); r != nil {
-				w.Runner = r.Status()
 			}
 			w.Jobs = counter.Jobs(place, &w.Runner)
 			w.AckPending += w.Jobs.NumDueRetries()

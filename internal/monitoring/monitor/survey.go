@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -75,6 +76,7 @@ func (s *consumerSurvey) surveyLocked(m *Monitor, visit func(ofStream []problems
 		for i := range ofStream {
 			s.judges.Judge(&ofStream[i])
 		}
+		ofStream = slices.DeleteFunc(ofStream, func(c problems.Consumer) bool { return c.IsHidden() })
 		s.count += len(ofStream)
 		visit(ofStream)
 	})

@@ -113,6 +113,8 @@ type Consumer struct {
 	Ephemeral bool      `json:"-"`
 	// Session names the MQTT client that the consumer belongs to, or is empty.
 	Session string `json:"-"`
+	// Mirror is nil unless a mirror or source has created the consumer.
+	Mirror *Mirror `json:"-"`
 	// Reason and Keyless are those of runner.Status. OrderBy is the value of weir.order_by, and
 	// MissingToken an option that names a token which the subjects lack.
 	Reason, OrderBy, MissingToken string `json:"-"`

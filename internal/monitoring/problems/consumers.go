@@ -14,7 +14,8 @@ type Consumers struct {
 	// histories has an entry for each consumer that is used, has lost messages, or is stuck for
 	// another reason than a lack of clients.
 	histories map[Subject]*history
-	survey    uint64 // the number of the present survey
+	series    map[Subject]*seriesLosses // by Mirror.Series
+	survey    uint64                    // the number of the present survey
 	now       time.Time
 	found     Report
 	listed    listing
@@ -80,13 +81,18 @@ const (
 func (cs *Consumers) Begin(now time.Time) {
 	cs.survey, cs.now, cs.found, cs.listed = cs.survey+1, now, Report{}, listing{}
 	if cs.histories == nil {
-		cs.histories = map[Subject]*history{}
+		cs.histories, cs.series = map[Subject]*history{}, map[Subject]*seriesLosses{}
 	}
+	maps.DeleteFunc(cs.series, func(_ Subject, sum *seriesLosses) bool { return now.Sub(sum.LastDeleted) >= LostTime })
 }
 
 // Judge fills in a consumer's state, age and rates.
 func (cs *Consumers) Judge(c *Consumer) {
 	now, name := cs.now, Subject{Account: c.Account, Stream: c.Stream, Consumer: c.Name}
+	if c.IsHidden() {
+		cs.judgeHidden(c, name)
+		return
+	}
 	if c.OldestSeq != 0 {
 		c.OldestAge = max(now.Sub(c.OldestTime), 1)
 	}

@@ -42,6 +42,7 @@ type lossHistory struct {
 	// since is when the present run of deletions began, and before how many preceded it.
 	since  time.Time
 	before uint64
+	summed Losses // what seriesLosses has taken of a direct consumer
 }
 
 // noteLosses replaces a consumer's losses by the confirmed ones, which fall only by acks after
@@ -135,13 +136,16 @@ func (c *Consumer) lossProblem(now time.Time) Problem {
 	if ago := now.Sub(l.LastDeleted); ago >= time.Minute {
 		causes = append(causes, "The last loss was "+Duration(ago)+" ago.")
 	}
+	causes = append(causes, "The problem clears "+Duration(LostTime)+" after the last loss.")
+	if c.Mirror != nil {
+		return c.mirrorLossProblem(strings.Join(causes, " "))
+	}
 	action := "Raise the stream's limits, or give the consumer more or faster clients."
 	if c.Session != "" {
 		action = "Raise the limits of the stream " + c.Stream + "."
 	} else if !c.hasClient(now) {
 		action = "Start the program that reads the consumer, raise the stream's limits, or delete the consumer if it is unused."
 	}
-	causes = append(causes, "The problem clears "+Duration(LostTime)+" after the last loss.")
 	return c.problem(MessagesLost, Critical, c.losingSince, "has lost "+counted(l.deleted(), "message", "messages"), strings.Join(causes, " "), action).unlessMaySkip()
 }
 

@@ -123,8 +123,8 @@ const (
 	UnkeptSuffixLen = 8
 )
 
-// keptName returns the name that a mirror or source asked for, without the unique suffix.
-func keptName(name string) string {
+// KeptName returns the name that a mirror or source asked for, without the unique suffix.
+func KeptName(name string) string {
 	if i := len(name) - UnkeptSuffixLen - len(UnkeptMark); i > 0 && strings.HasPrefix(name[i:], UnkeptMark) {
 		return name[:i]
 	}
@@ -135,7 +135,7 @@ func keptName(name string) string {
 // control requests counting as acks. A stream without limits retention deletes acknowledged
 // messages, so they could not be read a second time (ADR-60).
 func makeDurableForSource(c *api.ConsumerConfig) {
-	c.Name = keptName(c.Name)
+	c.Name = KeptName(c.Name)
 	c.Durable, c.Direct, c.MemoryStorage, c.Replicas = c.Name, false, false, 0
 	c.AckPolicy, c.AckWait, c.BackOff, c.MaxDeliver = api.AckFlowControl, 0, nil, -1
 	c.MaxAckPending, c.InactiveThreshold = 0, 0

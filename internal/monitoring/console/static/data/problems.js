@@ -77,7 +77,8 @@ export function labelOf({ kind, severity }) {
 
 // pageOf is the parts of the address that says more about a problem.
 export function pageOf({ kind, server, account, stream, consumer }) {
-  if (consumer) return ["consumers", account, stream, consumer];
+  const isOfMirror = kind === "messages_lost" && /^JS_(MIRROR|SRC)_/.test(consumer); // no list has such a consumer
+  if (consumer && !isOfMirror) return ["consumers", account, stream, consumer];
   if (kind.startsWith("backups")) return ["backups"];
   if (stream) return ["streams", account, stream];
   if (account) return ["accounts", account];
@@ -88,7 +89,7 @@ export function pageOf({ kind, server, account, stream, consumer }) {
 export function listOf({ count, problems: [first] }) {
   if (count === 1) return pageOf(first);
   if (first.kind.startsWith("configured")) return pageOf(first); // no list chooses these
-  return first.consumer ? ["consumers", { state: "stuck" }] : pageOf(first).slice(0, 1);
+  return pageOf(first)[0] === "consumers" ? ["consumers", { state: "stuck" }] : pageOf(first).slice(0, 1);
 }
 
 // troublesByPage counts the things with problems for each page of the menu: { number, level }. A

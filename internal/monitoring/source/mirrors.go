@@ -1,0 +1,41 @@
+package source
+
+import (
+	"weir/internal/jetstream/replica"
+	"weir/internal/monitoring/problems"
+	"weir/internal/protocol/api"
+	"weir/internal/state/consumer"
+)
+
+// addMirror completes the consumer of a mirror or source, given the alarms of the origin.
+func addMirror(c *problems.Consumer, st *replica.Stream, cfg *api.ConsumerConfig, origin consumer.Alarms) {
+	m := st.MirrorBehind(cfg)
+	c.Mirror = &problems.Mirror{Stream: m.Stream, Domain: m.Domain, IsSource: m.IsSource, IsLocal: m.Local != nil}
+	if !cfg.Direct {
+		return
+	}
+	c.Mirror.Series = consumer.KeptName(c.Name)
+	c.MaySkip = origin.MaySkip || c.StreamConfig.MaxMsgsPer == 1
+	if m.Local != nil {
+		own, _ := streamAlarms(m.Local)
+		c.MaySkip = c.MaySkip || own.MaySkip
+	}
+	if c.Lost == nil {
+		return
+	}
+	if cfg.DeliverPolicy == api.DeliverByStartSequence { // the consumer is new, but not its mirror
+		c.Lost.AtStart = false
+	}
+	if onlyReplacesValues(st) {
+		c.Lost.Limit = 0
+	}
+}
+
+// onlyReplacesValues reports whether the limit per subject is the only limit of size that deletes
+// messages of a stream. Consumers have one count for all these limits. A stream that has reached
+// max_msgs or max_bytes stays near that limit, which large messages may fill only by half.
+func onlyReplacesValues(st *replica.Stream) bool {
+	cfg, state := st.Assignment().Config, st.Store().Reader().State()
+	isNear := func(used uint64, limit int64) bool { return limit > 0 && used >= uint64(limit)/2 }
+	return cfg.MaxMsgsPer > 0 && !isNear(state.Msgs, cfg.MaxMsgs) && !isNear(state.Bytes, cfg.MaxBytes)
+}
