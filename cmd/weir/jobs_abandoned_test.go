@@ -279,6 +279,145 @@ func TestAbandonedJobHidesNoMissingConsumer(t *testing.T) {
 	})
 }
 
+// flood adds many messages. Each gets its subject and options from of.
+func (s scene) flood(n int, of func(i int) *nats.Msg) {
+	s.t.Helper()
+	for i := range n {
+		m := of(i)
+		if i%500 < 499 && i < n-1 {
+			s.check(s.js.Conn().PublishMsg(m))
+			continue
+		}
+		_, err := s.js.PublishMsg(s.t.Context(), m)
+		s.check(err)
+	}
+}
+
+// wantTitles checks the problems of the scene's stream that concern abandoned jobs.
+func (s scene) wantTitles(want ...string) {
+	s.t.Helper()
+	var titles []string
+	for _, p := range s.problems(0)[s.name] {
+		if p.Kind == problems.MessagesAbandoned || p.Kind == problems.NoConsumer {
+			titles = append(titles, p.Title)
+		}
+	}
+	slices.Sort(titles)
+	if !slices.Equal(titles, want) {
+		s.t.Errorf("the status has %q, want %q", titles, want)
+	}
+}
+
+// queueOnOneServer creates a work queue with one replica, which is quicker to fill.
+func (s *shop) queueOnOneServer() scene {
+	_, err := s.js.CreateStream(s.t.Context(), streamConfig{Name: "JOBS", Subjects: []string{"JOBS.>"}, Retention: jetstream.WorkQueuePolicy, AllowMsgSchedules: true})
+	s.check(err)
+	return scene{s, "JOBS"}
+}
+
+func TestNothingHidesAbandonedJobs(t *testing.T) {
+	const many = 11_000
+	later := time.Date(2040, 1, 1, 0, 0, 0, 0, time.UTC).Format(time.RFC3339)
+	for name, front := range map[string]func(i int) *nats.Msg{
+		"delayed jobs": func(i int) *nats.Msg {
+			return &nats.Msg{Subject: fmt.Sprint("JOBS.later.", i), Header: nats.Header{"Nats-Schedule": {"@at " + later}, "Nats-Schedule-Target": {"JOBS.0"}}}
+		},
+		"a backlog": func(int) *nats.Msg { return nats.NewMsg("JOBS.slow") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			virtualtest.Run(t, func(t *testing.T) {
+				s := startClusterShop(t)
+				jobs := s.queueOnOneServer()
+				slow, err := s.js.CreateConsumer(t.Context(), "JOBS", consumerConfig{Durable: "slow", FilterSubject: "JOBS.slow", MaxDeliver: 1, AckWait: time.Second})
+				s.check(err)
+				servertest.Publish(t.Context(), t, s.js, "JOBS.slow")
+				jobs.take(slow, 1, nil)
+				jobs.flood(many, front)
+				jobs.send(20)
+				c := jobs.consumer(consumerConfig{FilterSubject: "JOBS.0", MaxDeliver: 1, AckWait: time.Second})
+				time.Sleep(35 * time.Second) // the search passes the jobs while they still wait
+				jobs.wantTitles("Consumer slow on JOBS will not deliver 1 message", "Work queue JOBS has no consumer for JOBS.1")
+				jobs.take(c, 10, nil)
+				time.Sleep(10 * time.Second)
+				jobs.wantTitles("Consumer c on JOBS will not deliver 10 messages", "Consumer slow on JOBS will not deliver 1 message", "Work queue JOBS has no consumer for JOBS.1")
+				s.weir("", 0, `"consumer":"c",\S*"abandoned":10,\S* \S*"consumer":"slow",\S*"abandoned":1,\S* \S*"consumer":"",\S*"abandoned":10,`, "jobs", "--json")
+
+				// New jobs and the status do not make the server read the old messages again.
+				searched := func() (cost uint64) {
+					for _, server := range s.cluster.Servers {
+						if st := server.Node().Stream("$G", "JOBS"); st != nil {
+							cost += st.Store().Reader().Searched()
+						}
+					}
+					return cost
+				}
+				before := searched()
+				for range 5 {
+					jobs.send(1)
+					time.Sleep(6 * time.Second)
+					s.problems(0)
+				}
+				if cost := searched() - before; cost >= many {
+					t.Errorf("the searches have cost %d", cost)
+				}
+			})
+		})
+	}
+}
+
+func TestManyAbandonedJobsHideNoOthers(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startClusterShop(t)
+		jobs := s.queueOnOneServer()
+		jobs.flood(11_000, func(int) *nats.Msg { return nats.NewMsg("JOBS.unread") })
+		jobs.send(41)
+		jobs.take(jobs.filter("0"), 21, jetstream.Msg.Ack)
+		jobs.filter("0", "1")
+		time.Sleep(35 * time.Second)
+		jobs.wantTitles("Consumer c on JOBS will not deliver at least 10 messages", "Work queue JOBS has no consumer for JOBS.unread")
+		st, err := s.js.Stream(t.Context(), "JOBS")
+		s.check(err)
+		s.check(st.Purge(t.Context(), jetstream.WithPurgeSubject("JOBS.unread")))
+		for range 2 { // the first step makes room, and the second one uses it
+			time.Sleep(6 * time.Second)
+			s.problems(0)
+		}
+		jobs.wantTitles("Consumer c on JOBS will not deliver 20 messages")
+	})
+}
+
+func TestBacklogOfATenantHidesNoSkippedJobs(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startClusterShop(t)
+		jobs := s.queueOnOneServer()
+		add := func(n int, subject, tenant string) {
+			jobs.flood(n, func(int) *nats.Msg { return &nats.Msg{Subject: subject, Header: nats.Header{"Tenant": {tenant}}} })
+		}
+		jobs.archive("JOBS.0") // without a mirror, the wider filter would return to the jobs
+		add(50, "JOBS.0", "large")
+		add(3, "JOBS.1", "small")
+		add(1, "JOBS.0", "small")
+		cfg := consumerConfig{Durable: "c", FilterSubject: "JOBS.0", Metadata: metadata("weir.fair_by=header:Tenant")}
+		c, taken := jobs.consumer(cfg, "weir.fair_by=header:Tenant"), 1
+		for jobs.take(c, 1, jetstream.Msg.Ack).Headers().Get("Tenant") != "small" {
+			taken++
+		}
+		if taken > 40 {
+			t.Fatal("the large tenant has no backlog left")
+		}
+		time.Sleep(time.Second)
+		cfg.FilterSubject = "JOBS.*"
+		_, err := s.js.UpdateConsumer(t.Context(), "JOBS", cfg)
+		s.check(err)
+		time.Sleep(35 * time.Second)
+		jobs.wantTitles("Consumer c on JOBS will not deliver 3 messages")
+		jobs.take(c, 51-taken, jetstream.Msg.Ack)
+		if m, err := c.Next(jetstream.FetchMaxWait(time.Second)); err == nil {
+			t.Errorf("the consumer delivers a job on %s after all", m.Subject())
+		}
+	})
+}
+
 // Jobs that were finished before the upgrade have no mark, and still leave once they are copied.
 func TestJobsThatWaitForACopyDuringTheUpgrade(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {

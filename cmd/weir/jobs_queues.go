@@ -66,8 +66,9 @@ func (c *jobsCommand) printQueues(list []queueCounts) error {
 	}
 	t := newTable(c.stdout)
 	hasAbandoned := slices.ContainsFunc(list, func(q queueCounts) bool { return q.Abandoned > 0 })
+	isSearching := slices.ContainsFunc(list, func(q queueCounts) bool { return q.Abandoned == 0 && q.MoreAbandoned })
 	row := func(cells ...any) {
-		if !hasAbandoned {
+		if !hasAbandoned && !isSearching {
 			cells = cells[:len(cells)-1]
 		}
 		t.row(cells...)
@@ -96,6 +97,9 @@ func (c *jobsCommand) printQueues(list []queueCounts) error {
 	err := t.Flush()
 	if hasAbandoned {
 		fmt.Fprintln(c.stderr, "No consumer will deliver abandoned jobs. weir status says why, and what to do.")
+	}
+	if isSearching {
+		fmt.Fprintln(c.stderr, "The search for abandoned jobs is not complete. Run the command again to continue it.")
 	}
 	return err
 }
@@ -140,7 +144,7 @@ func (s *session) countUnmatched(stream string) ([]queueCounts, error) {
 	if errors.Is(err, errOlderServers) { // compat(0.8.0)
 		return nil, nil
 	}
-	if err != nil || info.Abandoned == 0 {
+	if err != nil || info.AbandonedCount == (api.AbandonedCount{}) {
 		return nil, err
 	}
 	return []queueCounts{{Stream: stream, JobCounts: api.JobCounts{AbandonedCount: info.AbandonedCount}}}, nil

@@ -60,6 +60,7 @@ func newStream(env *Services, a *meta.Assignment, r base.Replica) (*Stream, erro
 	}
 	s.runners = runnerSet{byID: make(map[uint64]*runner.Runner), byName: make(map[string]*runner.Runner)}
 	s.worker.republisher = republisher{Router: env.Router, Account: acc, Stream: a.Name}
+	s.abandoned.turn = make(chan struct{}, 1)
 	s.status.Store(working)
 	s.assignment.Store(a)
 	s.lead.Store(&rafthost.LeaderInfo{})

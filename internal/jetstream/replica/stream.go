@@ -83,8 +83,7 @@ type Stream struct {
 	ackPublish *ackpublish.Party
 	letters    *deadletters.Letters
 	mirrors    *mirrors.Manager
-	unmatched  abandonedSearch
-	abandoned  abandonedSearch
+	abandoned  abandonedWatch
 	outbox     *deltaOutbox // deltas of the runners here, on their way to the leader
 	deltas     *deltaQueue  // deltas of all runners, while this replica leads
 	worker     applyWorker

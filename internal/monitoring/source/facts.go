@@ -172,6 +172,7 @@ func (s *server) streamFacts(f *problems.Facts) {
 		name := problems.Subject{Account: r.Account, Stream: r.Stream}
 		refusals[name] = append(refusals[name], problems.Refusal{Err: r.Err, Count: r.Count, Last: r.Last})
 	}
+	searchUntil := s.Clock.Elapsed() + searchTime
 	for _, st := range s.Node.AllStreams() {
 		a, state := st.Assignment(), st.Store().Reader().State()
 		if !st.InMemory() {
@@ -185,7 +186,7 @@ func (s *server) streamFacts(f *problems.Facts) {
 			x.Used, x.Origins = usedShare(a.Config, state.Msgs, state.Bytes), failedOrigins(st, a)
 			alarms, fault := streamAlarms(a.Config)
 			x.ConsumerOption, x.UnknownOption = ignoredOptions(a.Config)
-			x.BadOption, x.Unclaimed, x.Gaps = fault, unclaimed(st, s.Clock.Now()), originGaps(st, alarms)
+			x.BadOption, x.Unclaimed, x.Gaps = fault, unclaimed(st, s.Clock.Now(), searchUntil), originGaps(st, alarms)
 			if b := s.Backup(st); b != nil {
 				x.Backup, x.BackupLoss, x.Unsaved, x.BackupUnread = b.Error, b.Loss, b.Unsaved, b.Unread
 			}

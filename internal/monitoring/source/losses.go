@@ -71,8 +71,9 @@ func timeOf(ns int64) time.Time {
 	return time.Unix(0, ns)
 }
 
-// unclaimed describes the messages of a stream that no consumer reads, or returns nil.
-func unclaimed(st *replica.Stream, now time.Time) *problems.Unclaimed {
+// unclaimed describes the messages of a stream that no consumer reads, or returns nil. until is
+// the elapsed time at which a search of the stream pauses.
+func unclaimed(st *replica.Stream, now time.Time, until time.Duration) *problems.Unclaimed {
 	cfg, store := st.Assignment().Config, st.Store().Reader()
 	var u groupstate.Unclaimed
 	var onlyCopied consumer.Tally
@@ -98,7 +99,7 @@ func unclaimed(st *replica.Stream, now time.Time) *problems.Unclaimed {
 	case consumers == 0 && !cfg.AllowMsgSchedules:
 		out.Waiting, out.Oldest = state.Msgs, timeOf(state.FirstTime)
 	case state.Msgs > 0 && out.MayBeOverdue(now.Sub(timeOf(state.FirstTime))):
-		addAbandoned(&out, st, a)
+		addAbandoned(&out, st.Abandoned(until), a)
 	}
 	if out.Dropped+out.OnlyCopied+out.Waiting+out.Schedules == 0 && unsafe == "" && out.Abandoned == nil {
 		return nil
@@ -108,23 +109,23 @@ func unclaimed(st *replica.Stream, now time.Time) *problems.Unclaimed {
 
 // addAbandoned adds the messages of a work queue that no consumer will deliver, given the alarms of
 // the stream.
-func addAbandoned(out *problems.Unclaimed, st *replica.Stream, a consumer.Alarms) {
-	unmatched := st.Unmatched()
-	first := unmatched.Of[""]
-	out.Waiting, out.MayBeMore, out.Subject, out.Oldest = first.Count, unmatched.More, first.Subject, timeOf(first.Time)
-	alarmsOf := func(cfg *api.ConsumerConfig) consumer.Alarms {
-		own, _ := a.With(consumer.DeclaredOf(cfg))
-		return own
-	}
-	found := st.Abandoned(func(cfg *api.ConsumerConfig) bool { return alarmsOf(cfg).MaySkip })
+func addAbandoned(out *problems.Unclaimed, found replica.Abandoned, a consumer.Alarms) {
 	for _, name := range slices.Sorted(maps.Keys(found.Of)) {
 		pile := found.Of[name]
-		out.Abandoned = append(out.Abandoned, problems.Abandoned{
-			Consumer: name, Count: pile.Count, MayBeMore: found.More, GivenUp: pile.GivenUp,
-			Subject: pile.Subject, Oldest: timeOf(pile.Time), MaxWait: alarmsOf(pile.Config).MaxWait,
-		})
+		if name == "" {
+			out.Waiting, out.MayBeMore, out.Subject, out.Oldest = pile.Count, pile.More, pile.Subject, timeOf(pile.Time)
+		} else if own, _ := a.With(consumer.DeclaredOf(pile.Config)); !own.MaySkip {
+			out.Abandoned = append(out.Abandoned, problems.Abandoned{
+				Consumer: name, Count: pile.Count, MayBeMore: pile.More, GivenUp: pile.GivenUp,
+				Subject: pile.Subject, Oldest: timeOf(pile.Time), MaxWait: own.MaxWait,
+			})
+		}
 	}
 }
+
+// searchTime is how long one report may search all work queues for abandoned messages. The next
+// report continues the search. Other servers wait 3 s for a report.
+const searchTime = 500 * time.Millisecond
 
 // originGaps lists the gaps of a stream that must not skip messages.
 func originGaps(st *replica.Stream, a consumer.Alarms) (list []problems.Gap) {

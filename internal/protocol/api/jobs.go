@@ -105,7 +105,7 @@ type JobCounts struct {
 // AbandonedCount counts messages of a work queue that no consumer will deliver.
 type AbandonedCount struct {
 	Abandoned uint64 `json:"abandoned,omitempty"`
-	// MoreAbandoned means that the stream has more messages than were looked at.
+	// MoreAbandoned means that there may be more: too many to count, or not searched for yet.
 	MoreAbandoned bool `json:"more_abandoned,omitempty"`
 }
 

@@ -1,5 +1,7 @@
 package consumer
 
+import "math"
+
 // A message that has reached max_deliver is abandoned: the consumer no longer waits for its ack.
 // Under interest and work queue retention the message still stays in the stream for this consumer,
 // because it was never acknowledged and an operator may want to inspect it. A late ack releases the
@@ -11,11 +13,14 @@ func (c *Consumer) Abandoned(seq uint64) bool {
 }
 
 // AllAbandoned returns the sequences of the abandoned messages.
-func (c *Consumer) AllAbandoned() (seqs []uint64) {
+func (c *Consumer) AllAbandoned() []uint64 { return c.FirstAbandoned(math.MaxInt) }
+
+// FirstAbandoned returns the lowest sequences of abandoned messages. most must be at least 1.
+func (c *Consumer) FirstAbandoned(most int) (seqs []uint64) {
 	if c.abandoned != nil {
 		c.abandoned.ascend(0, func(p Pending) bool {
 			seqs = append(seqs, p.Seq)
-			return true
+			return len(seqs) < most
 		})
 	}
 	return seqs

@@ -17,18 +17,33 @@ const (
 	GivenUp               // it has reached max_deliver without a dead letter
 )
 
+// MayBeAbandoned reports whether a stored message of a work queue can have another fate than
+// Awaited before a consumer changes or gives it up. worker is as for FateOf.
+func (m *Machine) MayBeAbandoned(literal string, seq uint64) (may bool, worker *consumer.Consumer) {
+	if worker = m.workerOf(literal); worker != nil {
+		return !awaits(worker, literal, seq), worker
+	}
+	// A message without a worker leaves the queue once it is copied.
+	return !slices.ContainsFunc(m.Matching(literal).Plain, func(c *consumer.Consumer) bool { return c.Needs(seq) }), nil
+}
+
+// awaits is Machine.needs without the store. It is false for a message that waits for the turn of
+// a key in its header.
+func awaits(c *consumer.Consumer, literal string, seq uint64) bool {
+	waits := c.MayWait(seq) && !c.Options.HasKeyInHeader() && c.Waits(seq, c.Options.KeyOf(literal, nil))
+	return waits || c.Needs(seq)
+}
+
 // FateOf returns the fate of a stored message of a work queue, and the application's consumer whose
 // filter matches it, or nil. It does not read the store, so it may be called beside Apply's
-// commits.
+// commits. The caller must rule out that the message waits for the turn of a key in its header.
 func (m *Machine) FateOf(literal string, seq uint64) (Fate, *consumer.Consumer) {
 	worker := m.workerOf(literal)
 	isPending := func(c *consumer.Consumer) bool {
 		_, is := c.PendingOf(seq)
 		return is
 	}
-	mayNeed := func(c *consumer.Consumer) bool {
-		return c.Needs(seq) || c.MayWait(seq) && (c.Options.HasKeyInHeader() || c.Waits(seq, c.Options.KeyOf(literal, nil)))
-	}
+	mayNeed := func(c *consumer.Consumer) bool { return awaits(c, literal, seq) }
 	switch {
 	case worker != nil && worker.Abandoned(seq):
 		return GivenUp, worker
