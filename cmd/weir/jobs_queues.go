@@ -24,14 +24,17 @@ type queueCounts struct {
 	Dead          uint64 `json:"dead"`
 	LetterSubject string `json:"letter_subject,omitempty"`
 	LetterStream  string `json:"letter_stream,omitempty"`
+	// DeadUnknown means that the user may not count the letters.
+	DeadUnknown bool `json:"dead_unknown,omitempty"`
 	// Oldest is when the oldest job was added that waits, runs or is retried.
 	Oldest *time.Time `json:"oldest,omitempty"`
 	Paused bool       `json:"paused,omitempty"`
 }
 
 // listQueues lists the queues of the account, or of one stream. A stream that does not answer keeps
-// no other out of the list.
+// no other out of the list. Neither does one that the user may not ask about.
 func (c *jobsCommand) listQueues() (err error) {
+	c.surviveRefusals()
 	streams := []string{c.stream}
 	if c.stream == "" {
 		if streams, err = c.streamNames(""); err != nil {
@@ -50,7 +53,17 @@ func (c *jobsCommand) listQueues() (err error) {
 	if err = errors.Join(errs...); err != nil && len(list) == 0 {
 		return err
 	}
-	return cmp.Or(c.printQueues(list), err)
+	printed := c.printQueues(list)
+	var refused []string
+	for i := range errs {
+		if isRefusal(errs[i]) {
+			refused, errs[i] = append(refused, visibleWord(streams[i])), nil
+		}
+	}
+	if len(refused) > 0 && (c.terminal || !c.json) { // scripts may join both outputs
+		fmt.Fprintf(c.stderr, "This user may not ask about the queues of %s.\n", strings.Join(refused, ", "))
+	}
+	return cmp.Or(printed, errors.Join(errs...))
 }
 
 const streamsAtOnce = 4
@@ -82,7 +95,9 @@ func (c *jobsCommand) printQueues(list []queueCounts) error {
 		if q.MoreDelayed {
 			delayed += "+"
 		}
-		if q.LetterStream != "" {
+		if q.DeadUnknown {
+			dead, letters = "?", q.LetterSubject
+		} else if q.LetterStream != "" {
 			dead, letters = fmt.Sprint(q.Dead), q.LetterSubject+" in "+q.LetterStream
 		}
 		if q.Oldest != nil {
@@ -112,7 +127,9 @@ func (s *session) countQueues(stream string) ([]queueCounts, error) {
 	if len(queues) == 0 && err != nil {
 		return nil, err
 	} else if len(queues) == 0 {
-		return s.countUnmatched(stream)
+		// Most such streams are no queues, and need not concern the user.
+		list, err := s.countUnmatched(stream)
+		return list, unlessRefused(err)
 	}
 	var info api.StreamInfo
 	if err := s.ask("STREAM.INFO."+stream, struct{}{}, &info); err != nil {
@@ -176,19 +193,20 @@ func (q *queue) countUnfinished(n *queueCounts, hasOthers bool) error {
 	if n.Waiting == 0 && delivered == 0 {
 		return nil
 	}
-	return q.eachStored(">", from, func(m *api.StoredMsg) error {
+	// A user who may not read messages gets the counts without the age.
+	return unlessRefused(q.eachStored(">", from, func(m *api.StoredMsg) error {
 		n.Oldest = &m.Time
 		return nil
-	}, func() bool { return n.Oldest == nil })
+	}, func() bool { return n.Oldest == nil }))
 }
 
 func (q *queue) countDead(n *queueCounts) (err error) {
 	n.LetterStream, err = q.letterStream()
-	if err != nil || n.LetterStream == "" {
-		return err
+	if err == nil && n.LetterStream != "" {
+		var store api.StreamInfo
+		err = q.ask("STREAM.INFO."+n.LetterStream, api.StreamInfoRequest{SubjectsFilter: n.LetterSubject}, &store)
+		n.Dead = store.State.Subjects[n.LetterSubject]
 	}
-	var store api.StreamInfo
-	err = q.ask("STREAM.INFO."+n.LetterStream, api.StreamInfoRequest{SubjectsFilter: n.LetterSubject}, &store)
-	n.Dead = store.State.Subjects[n.LetterSubject]
-	return err
+	n.DeadUnknown = isRefusal(err)
+	return unlessRefused(err)
 }

@@ -33,10 +33,11 @@ type session struct {
 	overHTTP     bool // on this machine, the command asks the monitoring port
 	guessed      bool // nothing names the servers, and a context is selected
 
-	ctx     context.Context // ends with a signal, or when the server refuses a request
-	refused context.CancelCauseFunc
-	nc      *nats.Conn
-	input   *bufio.Reader
+	ctx      context.Context // ends with a signal, or when the server refuses a request
+	refused  context.CancelCauseFunc
+	refusals *refusals // nil unless the command survives them
+	nc       *nats.Conn
+	input    *bufio.Reader
 }
 
 func (env *environment) newSession(name string, of audience) *session {
@@ -136,9 +137,10 @@ var errOlderServers = errors.New("the servers are too old for this command: upgr
 
 // ask sends a request to the JetStream API. answer may be nil.
 func (s *session) ask(request string, body, answer any) error {
-	ctx, cancel := context.WithTimeoutCause(s.ctx, requestTimeout, errors.New("the servers do not answer"))
+	subject := s.login.apiSubject(request)
+	ctx, cancel := context.WithTimeoutCause(s.refusals.contextFor(s.ctx, subject), requestTimeout, errors.New("the servers do not answer"))
 	defer cancel()
-	m, err := s.nc.RequestWithContext(ctx, s.login.apiSubject(request), base.JSON(body))
+	m, err := s.nc.RequestWithContext(ctx, subject, base.JSON(body))
 	if errors.Is(err, nats.ErrNoResponders) {
 		return errors.New("JetStream does not answer: log in as a user of the stream's account")
 	} else if err != nil {
