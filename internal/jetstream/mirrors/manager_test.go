@@ -100,6 +100,23 @@ func TestOriginOutOfReachKeepsNoConsumer(t *testing.T) {
 	}
 }
 
+func TestOriginWithoutLeaderKeepsNoConsumer(t *testing.T) {
+	cfg := sourceOf()
+	cfg.Subjects, cfg.Sources[0].External = []string{"c"}, &api.ExternalStream{APIPrefix: otherAPI}
+	run(t, api.StreamConfig{Subjects: cfg.Subjects}, func(w *world) {
+		w.origin.durable = true
+		w.update(func(c *api.StreamConfig) { c.Sources = cfg.Sources })
+		w.origin.change(func() { w.origin.isLeaderless = true })
+		w.update(func(c *api.StreamConfig) { c.Sources = nil })
+		w.after(time.Minute)
+		w.origin.change(func() { w.origin.isLeaderless = false })
+		w.after(unusablePause)
+		if names := w.origin.names(); len(names) > 0 {
+			t.Errorf("the origin keeps its messages for %v", names)
+		}
+	})
+}
+
 // Two fetchers of one source would share a consumer, so a new fetcher waits until the previous
 // fetcher has released it.
 func TestFetchersOfOneSourceFollowEachOther(t *testing.T) {

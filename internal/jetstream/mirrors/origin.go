@@ -122,7 +122,9 @@ func (f *fetcher) dropConsumers() {
 func (f *fetcher) dropDurable() {
 	for pause := firstPause; ; pause = min(2*pause, unusablePause) {
 		_, err := f.askIn(f.cleanup, "CONSUMER.DELETE."+f.Config.Name+"."+f.durable, struct{}{})
-		if err == nil || apierr.From(err) != nil || !f.sleep(f.cleanup, pause) {
+		// An origin without a leader refuses the request, and still has the consumer.
+		isFinal := apierr.From(err) != nil && !errors.Is(err, apierr.JSClusterNotAvailErr)
+		if err == nil || isFinal || !f.sleep(f.cleanup, pause) {
 			return
 		}
 	}

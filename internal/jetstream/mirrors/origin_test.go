@@ -38,6 +38,8 @@ type origin struct {
 	requests  []string // verbs of the consumer requests received: "CREATE", "DELETE", ...
 	subs      []*router.Sub
 
+	isLeaderless bool // it refuses all requests for now
+
 	isClogged bool // all that it sends waits in clogged
 	clogged   []*router.Msg
 	late      time.Duration // how long the stream's messages take, and nothing else
@@ -158,6 +160,10 @@ func (o *origin) request(m *router.Msg) {
 		return
 	}
 	o.requests = append(o.requests, verb)
+	if o.isLeaderless {
+		o.answer(m, apierr.JSClusterNotAvailErr, nil)
+		return
+	}
 	if known, _ := wire.GetHeader(m.Header, api.StreamIdentityHeader); len(known) > 0 && string(known) != o.identity {
 		o.answer(m, apierr.JSConsumerStreamIdentityMismatchF(o.identity), nil)
 		return
