@@ -2,6 +2,7 @@ package mirrors
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -140,7 +141,10 @@ func (f *fetcher) fetch() error {
 	if err := f.checkConsumer(); err != nil {
 		return err
 	}
-	position := f.position()
+	position, err := f.position()
+	if err != nil {
+		return err
+	}
 	f.after = position
 	f.inbox.reset(f.Config.Consumer == nil)
 	f.lastStored = delivery{}
@@ -193,7 +197,7 @@ type copied struct {
 }
 
 // position returns the sequence up to which the stream has copied the origin, and sets f.identity.
-func (f *fetcher) position() uint64 {
+func (f *fetcher) position() (uint64, error) {
 	var now copied
 	isNew := false
 	f.env.View(func(s *stream.Stream) {
@@ -202,12 +206,16 @@ func (f *fetcher) position() uint64 {
 	})
 	if isNew && !f.isMirror && f.Config.Consumer == nil {
 		if f.former == nil {
-			f.former = f.findFormer()
+			former, err := f.findFormer()
+			if err != nil {
+				return 0, err
+			}
+			f.former = former
 		}
 		now = *f.former
 	}
 	f.identity = now.identity
-	return now.position
+	return now.position, nil
 }
 
 // findFormer looks for messages of the origin that reached the stream in another way: the stream
@@ -215,9 +223,9 @@ func (f *fetcher) position() uint64 {
 // that a mirror copied directly have no header that names the origin. So if some messages do name
 // the origin, they came from a source with another selection, and the new selection has to be
 // copied from the first message on.
-func (f *fetcher) findFormer() *copied {
+func (f *fetcher) findFormer() (*copied, error) {
 	former, wasSource := new(copied), false
-	f.env.Headers(func(header []byte) bool {
+	err := f.searchHeaders(func(header []byte) bool {
 		from, _ := wire.GetHeader(header, headerSource)
 		seq, identity, found := stream.CopyOf(string(from), f.Config)
 		if found {
@@ -225,12 +233,19 @@ func (f *fetcher) findFormer() *copied {
 		}
 		origin, _, _ := bytes.Cut(from, []byte(" "))
 		wasSource = wasSource || string(origin) == f.origin
-		return !found && f.ctx.Err() == nil
+		return !found
 	})
 	if !wasSource {
 		f.env.View(func(s *stream.Stream) { former.position, former.identity = s.CopiedWhole(f.Config) })
 	}
-	return former
+	return former, err
+}
+
+// searchHeaders is Replica.Headers, which also ends with the fetcher. A search that ends with an
+// error must not count as one without a result: the source would copy its messages again.
+func (f *fetcher) searchHeaders(visit func(header []byte) bool) error {
+	err := f.env.Headers(func(header []byte) bool { return visit(header) && f.ctx.Err() == nil })
+	return cmp.Or(err, f.ctx.Err())
 }
 
 // storeDelivered stores the delivered messages until the consumer fails or the fetcher is

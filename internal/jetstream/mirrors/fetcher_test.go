@@ -10,6 +10,8 @@ import (
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
 	"weir/internal/protocol/wire"
+	"weir/internal/state/groupstate"
+	"weir/internal/state/stream"
 )
 
 // silenceTimeout is how long a consumer may be silent before its fetcher probes.
@@ -38,6 +40,24 @@ func TestSourceFiltersAndTransforms(t *testing.T) {
 		if want := "O 3 o.* c.{{wildcard(1)}} o.b first"; string(header) != want {
 			t.Errorf("the message comes from %q, want %q", header, want)
 		}
+	})
+}
+
+// A mirror of a stream that has the source O is promoted, and takes over that source. A failed read
+// does not show that it has no messages of O yet.
+func TestFailedReadCopiesNothingTwice(t *testing.T) {
+	between := &api.StreamSource{Name: "BETWEEN"}
+	run(t, api.StreamConfig{Mirror: between}, func(w *world) {
+		w.origin.publish("o.a", "1")
+		now, header := time.Now().UnixNano(), wire.HeaderBlock(headerSource, "O 1 o.> > o.a first")
+		w.apply(&groupstate.Copy{Time: now, Origin: stream.OriginKey(between), Body: groupstate.AppendCopied(nil, 1, now, "o.a", header, []byte("1"))})
+		w.badReads.Store(1)
+		w.update(func(cfg *api.StreamConfig) {
+			cfg.Mirror, cfg.Sources = nil, []*api.StreamSource{{Name: "O", FilterSubject: "o.>"}}
+		})
+		w.origin.publish("o.b", "2")
+		w.after(lastPause)
+		w.want("1 o.a 1", "2 o.b 2")
 	})
 }
 

@@ -19,8 +19,12 @@ var errOriginReplaced = errors.New("the origin was created again, or has lost me
 // startOver handles an origin that is not the stream that was copied so far. It makes the next
 // consumer begin with the first message that the copying stream lacks.
 func (f *fetcher) startOver(c *consumerInfo, position uint64) error {
+	identity, err := f.afterAncestor(c, position)
+	if err != nil {
+		return err
+	}
 	f.former = new(copied)
-	if err := f.propose(&groupstate.SetOriginIdentity{Origin: f.key, Identity: f.afterAncestor(c, position)}); err != nil {
+	if err := f.propose(&groupstate.SetOriginIdentity{Origin: f.key, Identity: identity}); err != nil {
 		return err
 	}
 	return errOriginReplaced
@@ -29,25 +33,28 @@ func (f *fetcher) startOver(c *consumerInfo, position uint64) error {
 // afterAncestor returns the identity to record for an origin that was restored from a backup of a
 // stream that was copied before, or is a later life of it. That identity makes the source continue
 // after the messages that both share. For any other origin, afterAncestor returns "".
-func (f *fetcher) afterAncestor(c *consumerInfo, position uint64) string {
+func (f *fetcher) afterAncestor(c *consumerInfo, position uint64) (string, error) {
 	shared, found := stream.SharedWith(c.ancestors, f.identity)
 	if found && c.wentBack && f.bookmark().Time > 0 { // the ancestor may have gone back, too
 		shared = min(shared, c.shared)
 	}
 	if !found && c.ancestors != "" { // an application may have created the origin before the restore
-		f.env.Headers(func(header []byte) bool {
+		err := f.searchHeaders(func(header []byte) bool {
 			from, _ := wire.GetHeader(header, headerSource)
 			if seq, identity, isCopy := stream.CopyOf(string(from), f.Config); isCopy {
 				position = seq
 				shared, found = stream.SharedWith(c.ancestors, identity)
 			}
-			return !found && f.ctx.Err() == nil
+			return !found
 		})
+		if err != nil {
+			return "", err
+		}
 	}
 	if !found {
-		return ""
+		return "", nil
 	}
-	return stream.IdentityAfter(c.identity, min(position, shared))
+	return stream.IdentityAfter(c.identity, min(position, shared)), nil
 }
 
 // checkIdentity records the origin's identity. If the origin of a source has a new identity, its
@@ -66,7 +73,11 @@ func (f *fetcher) checkIdentity(c *consumerInfo, position uint64) error {
 	case rewinds:
 		return f.goBack(now.Identity, position, c.shared)
 	case startsOver:
-		now.Identity = cmp.Or(f.afterAncestor(c, position), now.Identity)
+		identity, err := f.afterAncestor(c, position)
+		if err != nil {
+			return err
+		}
+		now.Identity = cmp.Or(identity, now.Identity)
 		return cmp.Or(f.recordIdentity(now), errOriginReplaced)
 	case lacksMessages:
 		now.Identity = replacedMark + c.identity

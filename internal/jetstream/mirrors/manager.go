@@ -45,8 +45,8 @@ type Replica interface {
 	// message, in Unix nanoseconds.
 	Last() (seq uint64, at int64)
 	// Headers visits the header blocks of the stream's messages, the newest first, until visit
-	// returns false.
-	Headers(visit func(header []byte) bool)
+	// returns false. After an error, some messages were not visited.
+	Headers(visit func(header []byte) bool) error
 	// ReadExactly switches the stream to exact header parsing; see stream.Stream.ExactHeaders.
 	ReadExactly()
 	// CheckSpace returns an error if the storage limits do not allow size bytes more.

@@ -2,10 +2,12 @@ package mirrors
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -28,6 +30,8 @@ type world struct {
 	manager *Manager
 	origin  *origin
 	running sync.WaitGroup
+	// badReads is the number of upcoming searches of headers that fail.
+	badReads atomic.Int32
 
 	mu        sync.Mutex
 	store     *storetest.Store
@@ -96,12 +100,16 @@ func (w *world) Last() (uint64, int64) {
 	return w.store.State().LastSeq, w.store.State().LastTime
 }
 
-func (w *world) Headers(visit func([]byte) bool) {
+func (w *world) Headers(visit func([]byte) bool) error {
+	if w.badReads.Add(-1) >= 0 {
+		return errors.New("input/output error")
+	}
 	for _, m := range slices.Backward(w.store.Messages()) {
 		if !visit(m.Header) {
-			return
+			break
 		}
 	}
+	return nil
 }
 
 func checked(t *testing.T, cfg api.StreamConfig) api.StreamConfig {

@@ -58,17 +58,18 @@ func (s copyingReplica) HasStream(name string) bool {
 
 // Headers visits the header blocks of the messages that are stored, the newest first, until
 // visit returns false.
-func (s copyingReplica) Headers(visit func(header []byte) bool) {
+func (s copyingReplica) Headers(visit func(header []byte) bool) (err error) {
+	defer func() { s.ReportCorruption(err) }()
 	r, buf := s.store.Reader(), make([]byte, 64<<10)
 	var m msg.Message
 	for next := uint64(math.MaxUint64); ; next-- {
 		seq, ok, err := r.LastMatching(subject.Filter{}, next)
 		if err != nil || !ok {
-			return
+			return err
 		}
 		next = seq
-		if ok, err = r.Load(seq, &m, buf); err != nil || ok && !visit(m.Header) {
-			return
+		if ok, err = r.Load(seq, &m, buf); err != nil || (ok && !visit(m.Header)) {
+			return err
 		}
 	}
 }
