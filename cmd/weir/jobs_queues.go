@@ -79,9 +79,9 @@ func (c *jobsCommand) printQueues(list []queueCounts) error {
 	}
 	t := newTable(c.stdout)
 	hasAbandoned := slices.ContainsFunc(list, func(q queueCounts) bool { return q.Abandoned > 0 })
-	isSearching := slices.ContainsFunc(list, func(q queueCounts) bool { return q.Abandoned == 0 && q.MoreAbandoned })
+	isIncomplete := slices.ContainsFunc(list, func(q queueCounts) bool { return searchHasPaused(q.AbandonedCount) })
 	row := func(cells ...any) {
-		if !hasAbandoned && !isSearching {
+		if !hasAbandoned && !isIncomplete {
 			cells = cells[:len(cells)-1]
 		}
 		t.row(cells...)
@@ -113,7 +113,7 @@ func (c *jobsCommand) printQueues(list []queueCounts) error {
 	if hasAbandoned {
 		fmt.Fprintln(c.stderr, "No consumer will deliver abandoned jobs. weir status says why, and what to do.")
 	}
-	if isSearching {
+	if isIncomplete {
 		fmt.Fprintln(c.stderr, "The search for abandoned jobs is not complete. Run the command again to continue it.")
 	}
 	return err
@@ -153,11 +153,24 @@ func (s *session) countQueues(stream string) ([]queueCounts, error) {
 	return append(list, unmatched...), cmp.Or(err, failure)
 }
 
+// searchSteps bounds the requests for one count. With each, the server searches for a second.
+const searchSteps = 5
+
+// searchHasPaused reports whether the server has found no abandoned job, and has more to search.
+func searchHasPaused(n api.AbandonedCount) bool { return n.Abandoned == 0 && n.MoreAbandoned }
+
 // countUnmatched returns a row for the jobs of a work queue that no consumer's filter matches, if
 // there are any.
 func (s *session) countUnmatched(stream string) ([]queueCounts, error) {
 	var info api.StreamInfoResponse
-	err := s.ask("STREAM.INFO."+stream, api.StreamInfoRequest{Count: true}, &info)
+	var err error
+	for range searchSteps {
+		info = api.StreamInfoResponse{}
+		err = s.ask("STREAM.INFO."+stream, api.StreamInfoRequest{Count: true}, &info)
+		if err != nil || !searchHasPaused(info.AbandonedCount) {
+			break
+		}
+	}
 	if errors.Is(err, errOlderServers) { // compat(0.8.0)
 		return nil, nil
 	}
@@ -178,12 +191,9 @@ func (q *queue) countUnfinished(n *queueCounts, hasOthers bool) error {
 	n.Waiting = q.NumPending
 	delivered := q.NumAckPending + q.Jobs.NumRetries()
 	if delivered > 0 || hasOthers {
-		page, err := q.pending(api.ConsumerPendingRequest{Limit: 1, Count: true})
+		page, err := q.askForCounts()
 		if err != nil {
 			return err
-		}
-		if page.Counts == nil { // a server that is not strict has ignored the field
-			return errOlderServers
 		}
 		n.JobCounts = *page.Counts
 		if len(page.Messages) > 0 {
@@ -198,6 +208,23 @@ func (q *queue) countUnfinished(n *queueCounts, hasOthers bool) error {
 		n.Oldest = &m.Time
 		return nil
 	}, func() bool { return n.Oldest == nil }))
+}
+
+// askForCounts returns the first pending job, and counts that are not nil.
+func (q *queue) askForCounts() (page *api.ConsumerPendingResponse, err error) {
+	for range searchSteps {
+		page, err = q.pending(api.ConsumerPendingRequest{Limit: 1, Count: true})
+		if err != nil {
+			return nil, err
+		}
+		if page.Counts == nil { // a server that is not strict has ignored the field
+			return nil, errOlderServers
+		}
+		if !searchHasPaused(page.Counts.AbandonedCount) {
+			break
+		}
+	}
+	return page, nil
 }
 
 func (q *queue) countDead(n *queueCounts) (err error) {
