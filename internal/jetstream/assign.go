@@ -79,6 +79,7 @@ func (n *Node) followAssignments() {
 		case <-again.C():
 			n.reopenStopped()
 			n.repeatSetBackReports()
+			n.forgetRunAlone()
 		}
 	}
 }

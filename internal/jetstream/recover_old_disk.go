@@ -175,10 +175,10 @@ func (n *Node) compareMembers(a *meta.Assignment, r base.Replica) {
 	}
 	status := s.Group().Status()
 	switch alone := !status.Joint && slices.Equal(status.Voters, []base.Replica{r}); {
-	case alone && len(a.Members) > 1 && status.LastIndex < a.MembersIndex:
+	case s.HasForgottenMembers(a):
 		// As the only voter, the replica would lead beside the real group, and overwrite that
 		// group's replicas.
-		s.StopForForgottenMembers(n.meta.Partitioned())
+		s.StopForForgottenMembers(n.meta.RanAlone())
 	case !alone && isOnly(a, r):
 		n.shelve(s.GroupID())
 		if err := n.continueAlone(a, r); err != nil {
@@ -236,9 +236,24 @@ func (n *Node) mayBeLastCopy(id msgstore.StoreID) (may bool) {
 	if _, diverged := n.host.Origin(id.Group, id.Replica); diverged || n.meta.Diverged() {
 		return true
 	}
+	exists := false
 	n.View(func(s *meta.State) {
 		a := s.ByGroup(id.Group)
 		may = !s.Knows(id.Group) || a != nil && n.salvage.IsForeign(a, id.Replica)
+		exists = a != nil
 	})
-	return may
+	// A replica that has handed its stream over is not the only voter. This one may have taken
+	// messages after its disk was set back to before a move.
+	return may || (exists && n.meta.RanAlone() && n.host.WasOnlyVoter(id.Group, id.Replica))
+}
+
+// forgetRunAlone clears the mark of a run without a meta leader, once every replica has been
+// compared with the confirmed meta state, and saved if necessary.
+func (n *Node) forgetRunAlone() {
+	if !n.assignments.wasConfirmed || len(n.keeper.waiting.list()) > 0 {
+		return
+	}
+	if err := n.meta.ForgetRunAlone(); err != nil {
+		n.cfg.Logger.Debugf("Clear the mark of a run without a meta leader: %v", err) // the next call tries again
+	}
 }

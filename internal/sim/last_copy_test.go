@@ -45,7 +45,7 @@ func TestCopyIsAheadOfTheSurvivor(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			l := &lastCopy{rollback: newRollback(t, seed, 7), stream: tenantStream{"A", "S"}}
 			defer l.stopAll()
-			l.fill()
+			l.fill(3)
 			stale := slices.DeleteFunc(l.holders(), func(n *node) bool { return n == l.first })[0]
 			l.kill(stale)
 			sleep(8 * time.Second)
@@ -107,13 +107,13 @@ func (l *lastCopy) publish() {
 }
 
 // fill creates the stream with some messages, and chooses the first server.
-func (l *lastCopy) fill() {
+func (l *lastCopy) fill(replicas int) {
 	l.start(l.nodes...)
 	l.awaitHealth()
 	for _, n := range l.nodes {
 		base.Put(&l.ids, n, n.life.js().ID())
 	}
-	l.must(apiPrefix+"STREAM.CREATE.S", `{"name":"S","num_replicas":3}`)
+	l.must(apiPrefix+"STREAM.CREATE.S", fmt.Sprintf(`{"name":"S","num_replicas":%d}`, replicas))
 	l.publish()
 	sleep(l.between(100*time.Millisecond, 5*time.Second))
 	l.first = l.holders()[0]
@@ -122,7 +122,7 @@ func (l *lastCopy) fill() {
 }
 
 func (l *lastCopy) moveOff() {
-	l.fill()
+	l.fill(3)
 	l.first.crash(l.chance(50), 0)
 	sleep(8 * time.Second)
 	l.evacuate()

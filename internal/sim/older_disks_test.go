@@ -256,9 +256,14 @@ func (r *rollback) clientOf(l *life, account string) *connection {
 
 // ask sends a request as a client of an account, and reports whether it succeeded.
 func (r *rollback) ask(account, subject string, body []byte) (seq uint64, ok bool) {
+	return r.askAt(r.someNode(), account, subject, body)
+}
+
+// askAt is ask for a client of one server.
+func (r *rollback) askAt(n *node, account, subject string, body []byte) (seq uint64, ok bool) {
 	r.number++
 	inbox, answers := fmt.Sprint("_INBOX.", r.number), make(chan []byte, 8)
-	c := r.clientOf(r.someNode().life, account)
+	c := r.clientOf(n.life, account)
 	c.subscribe(inbox, func(m *message) { answers <- m.Payload })
 	defer c.unsubscribe(inbox)
 	c.publish(subject, inbox, nil, body)

@@ -12,7 +12,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -128,7 +127,7 @@ type bootstrap struct {
 	cfg   bootConfig
 	found atomic.Bool // the last attempt has met a member in this cluster
 
-	mu     sync.Mutex
+	mu     base.LongMutex
 	stands *storedir.Membership // the stored promise or decision, or nil
 	said   string               // the last text that logWaiting has logged
 	waited int                  // attempts that found a server missing
@@ -141,7 +140,7 @@ func newBootstrap(c bootConfig) (*bootstrap, error) {
 	if err != nil {
 		return nil, err
 	}
-	b := &bootstrap{cfg: c, stands: stands}
+	b := &bootstrap{mu: base.NewLongMutex(), cfg: c, stands: stands}
 	MethodHello.Handle(c.Calls, b.handleHello)
 	methodPlan.Handle(c.Calls, b.handlePlan)
 	return b, nil
@@ -492,6 +491,18 @@ func (b *bootstrap) EndDivergence() error {
 	defer b.mu.Unlock()
 	m := *b.stands
 	m.Diverged = false
+	return b.writeLocked(&m)
+}
+
+// SetRanAlone changes Membership.RanAlone.
+func (b *bootstrap) SetRanAlone(on bool) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.stands == nil || b.stands.RanAlone == on {
+		return nil
+	}
+	m := *b.stands
+	m.RanAlone = on
 	return b.writeLocked(&m)
 }
 

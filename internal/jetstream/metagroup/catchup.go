@@ -58,7 +58,9 @@ func (m *Member) catchUp() {
 		isCutOff := (!m.seesMajority(g) && now-began >= partitionedAfter) || now-led >= leaderlessAfter
 		m.setLate(!f.current.Load() && now-began >= lateAfter)
 		if !f.current.Load() && isCutOff {
-			if !f.partitioned.Swap(true) {
+			if !f.partitioned.Load() {
+				m.noteRunAlone()
+				f.partitioned.Store(true)
 				m.cfg.Logger.Warnf("JetStream has no meta quorum: streams keep running, but none can be created, changed or deleted until a majority of servers is online")
 				if m.cfg.Cluster == "" {
 					m.cfg.Logger.Errorf("%v", m.NoLeader(len(g.Group().Status().Voters)))
@@ -210,6 +212,27 @@ func (m *Member) Confirmed() bool { return m.catchup.confirmed.Load() }
 // Partitioned reports whether the node continues with the meta state that it had before it stopped,
 // because it finds no meta leader.
 func (m *Member) Partitioned() bool { return m.catchup.partitioned.Load() }
+
+// RanAlone reports whether the node has been partitioned in this run, or in an earlier one since
+// ForgetRunAlone. Its streams may then have taken messages on the word of an outdated meta state.
+func (m *Member) RanAlone() bool {
+	as := m.boot.Membership()
+	return m.Partitioned() || (as != nil && as.RanAlone)
+}
+
+// ForgetRunAlone ends RanAlone for later runs.
+func (m *Member) ForgetRunAlone() error { return m.boot.SetRanAlone(false) }
+
+// noteRunAlone makes RanAlone outlast a restart. A full disk must not keep the streams from
+// running, so a failure is only logged.
+func (m *Member) noteRunAlone() {
+	if m.cfg.Cluster == "" {
+		return
+	}
+	if err := m.boot.SetRanAlone(true); err != nil {
+		m.cfg.Logger.Warnf("JetStream cannot record that it runs without a meta leader: %v", err)
+	}
+}
 
 // IsCurrent reports whether the local replicas match the meta state.
 func (m *Member) IsCurrent() bool { return m.catchup.current.Load() }

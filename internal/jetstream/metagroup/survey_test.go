@@ -62,7 +62,7 @@ func newPod(t *testing.T) *pod {
 	p.log.create(0)
 	p.member = &Member{
 		Viewer: new(Viewer), cfg: Config{Identity: storedir.Identity{Node: node}, Server: p, Stores: &stores.Stores{Checkpoints: base.NewLongMutex()}},
-		boot: &bootstrap{stands: &storedir.Membership{ClusterID: "C", Replica: replica, Decided: true}},
+		boot: &bootstrap{mu: base.NewLongMutex(), stands: &storedir.Membership{ClusterID: "C", Replica: replica, Decided: true}},
 	}
 	p.member.SetReplica(p.log.Replica)
 	return p

@@ -19,6 +19,7 @@ type membership struct {
 	assignment atomic.Pointer[meta.Assignment]
 	members    atomic.Pointer[memberLists]
 	level      atomic.Int64 // the state machine's log level, which all members must understand
+	verified   atomic.Bool  // see verifyMembers
 }
 
 // memberLists are the voters and learners of a group.

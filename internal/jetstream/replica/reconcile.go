@@ -51,6 +51,9 @@ func (s *Stream) reconcileStep() (done bool, err error) {
 	ctx, cancel := context.WithTimeout(s.env.Context, ProposalTimeout)
 	defer cancel()
 	a := s.Assignment()
+	if !s.verifyMembers(a) {
+		return true, nil
+	}
 	if a.Restoring {
 		return s.reconcileRestore(ctx, a)
 	}
@@ -133,6 +136,9 @@ func (s *Stream) startLeading(a *meta.Assignment) error {
 // moveMembers takes the next step towards the assigned members. If the voters have changed, it
 // reports that to the meta group first.
 func (s *Stream) moveMembers(ctx context.Context, a *meta.Assignment) (done bool, err error) {
+	if s.awaitsVerification(a) {
+		return false, nil
+	}
 	index := s.group.Applied()
 	have := s.members.Load() // read after index, so it is at least as new
 	if report := a.Report(have.voters, index); report != nil {

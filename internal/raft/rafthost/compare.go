@@ -90,13 +90,13 @@ func (n *raftNode) adopt(current reign, chain ...reign) {
 }
 
 // sign adds the leadership's name to a message, and the history if the receiver needs it. It
-// returns false for a message of a leadership that ended before it had a name. Such a message must
-// not be sent.
+// returns false for a message of a leadership that ended before it had a name, or whose only voter
+// is not verified (GroupConfig.Verified). Such a message must not be sent.
 func (n *raftNode) sign(m *pb.Message) bool {
 	var h *history
 	switch m.GetType() {
 	case pb.MsgApp, pb.MsgHeartbeat:
-		if m.GetTerm() != n.current.term {
+		if m.GetTerm() != n.current.term || n.isUnverified() {
 			return false
 		}
 		if !n.agreed[m.GetTo()] {
@@ -115,6 +115,10 @@ func (n *raftNode) sign(m *pb.Message) bool {
 		m.Snapshot = &pb.Snapshot{Data: h.encode()}
 	}
 	return true
+}
+
+func (n *raftNode) isUnverified() bool {
+	return n.members.onlyVoter(n.replica) && n.g.verified != nil && !n.g.verified()
 }
 
 // isForeign reports whether a history belongs to a different group that has the same id as this

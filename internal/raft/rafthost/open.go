@@ -41,6 +41,10 @@ type GroupConfig struct {
 	// Returning means that this replica may have run before this process, even if the log does not
 	// know it.
 	Returning bool
+	// Verified, if set, reports whether the owner has checked that the group has no later members
+	// than this replica knows. Until then, an only voter sends its learners nothing. They may be
+	// the real group by now, and would give up their logs for any leader. It must not block.
+	Verified func() bool
 	// Memory puts the log into Options.MemLog.
 	Memory  bool
 	Machine Machine
@@ -115,7 +119,7 @@ func (h *Host) Open(c GroupConfig) (*Group, error) {
 	}
 	g := &Group{
 		identity: identity{h: h, id: c.ID, name: cmp.Or(c.Name, c.ID.String()), account: c.Account, replica: c.Replica, logs: logs, log: logs.Group(c.ID, c.Replica)},
-		machine:  c.Machine, relaxed: c.Relaxed, early: c.Early, routine: c.Routine, awaited: c.Awaited,
+		machine:  c.Machine, relaxed: c.Relaxed, early: c.Early, routine: c.Routine, awaited: c.Awaited, verified: c.Verified,
 	}
 	g.cond.L = &g.mu
 	g.node.identity, g.node.g = g.identity, g

@@ -46,12 +46,24 @@ func hashOwner(owner string) uint64 {
 // Origin returns the GroupConfig.Owner with which a replica of a file group was last opened, and
 // whether the replica has stopped with ErrDiverged. The owner is empty if the log does not have it.
 func (h *Host) Origin(group base.GroupID, replica base.ReplicaID) (owner string, diverged bool) {
+	known := h.storedOf(group, replica)
+	return known.origin.owner, known.origin.diverged
+}
+
+// WasOnlyVoter reports whether the log of a file group's replica names it as the only voter.
+func (h *Host) WasOnlyVoter(group base.GroupID, replica base.ReplicaID) bool {
+	known := h.storedOf(group, replica)
+	return known.members != nil && known.members.onlyVoter(replica)
+}
+
+// storedOf returns the zero value if the log has nothing readable. Open reports damage.
+func (h *Host) storedOf(group base.GroupID, replica base.ReplicaID) stored {
 	mark, err := h.o.FileLog.Group(group, replica).ConfState()
 	if err != nil || len(mark.Members) == 0 {
-		return "", false
+		return stored{}
 	}
-	known, _ := decodeStored(mark.Members) // Open reports damage
-	return known.origin.owner, known.origin.diverged
+	known, _ := decodeStored(mark.Members)
+	return known
 }
 
 // confMarks joins the two parts of the log's conf mark. The Raft worker changes the origin while

@@ -22,6 +22,8 @@ type Status struct {
 	Voters, Learners              []base.Replica
 	// Joint means that the group is in the joint configuration of a change of members.
 	Joint bool
+	// MembersIndex is the index of the last change of members that this replica has applied.
+	MembersIndex uint64
 	// Behind is how long ago this replica's applied state was the group's committed state. It is
 	// the longest possible duration if the replica has not caught up since it was opened.
 	Behind time.Duration
@@ -79,7 +81,7 @@ func (g *Group) Status() Status {
 	g.mu.Lock()
 	s := Status{
 		Group: g.id, Replica: g.replica, Leader: g.leader, Err: g.err,
-		Applied: g.applied.Load(), Joint: g.members.joint(),
+		Applied: g.applied.Load(), Joint: g.members.joint(), MembersIndex: g.members.index,
 		Voters: g.members.voters(), Learners: g.members.learners(),
 		Quiesced: g.node.quiesced,
 	}

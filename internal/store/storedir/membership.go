@@ -43,6 +43,9 @@ type Membership struct {
 	// stream replicas have been compared with the new state, none of them is deleted without a
 	// backup.
 	Diverged bool `json:"diverged,omitempty"`
+	// RanAlone means that the node has served its streams without a meta leader, and has not
+	// compared them with a confirmed meta state since.
+	RanAlone bool `json:"ran_alone,omitempty"`
 	// Initial are the group's first voters; empty for a node that joined later.
 	Initial []base.Replica `json:"initial,omitempty"`
 	// Names are the server names of Initial, in its order.

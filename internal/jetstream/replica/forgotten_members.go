@@ -1,0 +1,57 @@
+package replica
+
+import (
+	"slices"
+
+	"weir/internal/base"
+	"weir/internal/state/meta"
+)
+
+// A disk that is set back to before its stream got more replicas has a replica that takes itself
+// for the only voter. It elects itself, and so could overrule the real group: by its report to the
+// meta group, or as the leader of replicas that it takes for learners.
+
+// HasForgottenMembers reports whether this replica is the only voter by a change of members that
+// is older than the several members in a. The assignment must be from a confirmed meta state.
+//
+// A true only voter has had those members, and has removed them in a later change. The lengths of
+// the logs say nothing, because a false one writes entries of its own.
+func (s *Stream) HasForgottenMembers(a *meta.Assignment) bool {
+	if s.memory || len(a.Members) < 2 {
+		return false
+	}
+	status := s.group.Status()
+	isOnlyVoter := !status.Joint && slices.Equal(status.Voters, []base.Replica{s.self()})
+	// After a restart, the change that added the members may wait in the log to be applied.
+	mayBeInLog := status.LastIndex >= a.MembersIndex && !status.Leader.Ready
+	return isOnlyVoter && status.MembersIndex < a.MembersIndex && !mayBeInLog
+}
+
+// verifyMembers compares a leader's members with its assignment a, as soon as that is known to be
+// current. It returns false if the replica has forgotten its members, and has the node stop it.
+func (s *Stream) verifyMembers(a *meta.Assignment) bool {
+	if s.verified.Load() || !s.env.Meta.Confirmed() {
+		return true
+	}
+	current := s.env.Meta.AssignmentByGroup(s.id)
+	switch {
+	case current == nil || current.Revision != a.Revision: // Reassign brings the next step
+	case s.HasForgottenMembers(a):
+		s.env.Recheck.Add(s.id)
+		return false
+	default:
+		s.verified.Store(true)
+	}
+	return true
+}
+
+// awaitsVerification reports whether the leader is an only voter that would change or report its
+// members, although they are not verified yet.
+func (s *Stream) awaitsVerification(a *meta.Assignment) bool {
+	have := s.members.Load()
+	if s.verified.Load() || len(have.voters) != 1 {
+		return false
+	}
+	mustChange := len(have.learners) > 0 || !slices.Equal(have.voters, a.Replicas)
+	return mustChange || a.Report(have.voters, 0) != nil
+}
