@@ -51,15 +51,6 @@ func (l volumeLoad) makeRoom(ctx context.Context, t *testing.T, js jetstream.Jet
 	return err
 }
 
-// waitsFor reports whether the publisher must pause so that no replica falls behind. A shorter
-// window makes room only on replicas that are current; see docs/reference/sizing.md.
-func (l volumeLoad) waitsFor(c *procs.Cluster) bool {
-	return l.name == "window" && len(c.Nodes) > 1 && slices.ContainsFunc(c.Nodes, func(n *procs.Node) bool {
-		log := n.Log()
-		return strings.LastIndex(log, "is nearly full (") > strings.LastIndex(log, "has room again")
-	})
-}
-
 // longText makes the index grow faster than usual keys and ids do.
 func longText() (text string) {
 	for range 32 {
@@ -154,7 +145,7 @@ func fillVolumes(t *testing.T, size string, nodes int, load volumeLoad) {
 	// A checkpoint or the end of a compaction makes some room, so the first refusal is not final.
 	acked := map[uint64]*nats.Msg{}
 	for last := time.Now(); time.Since(last) < 3*time.Second; {
-		if !load.waitsFor(c) && publishSome(ctx, t, nc, load.next, acked) {
+		if publishSome(ctx, t, nc, load.next, acked) {
 			last = time.Now()
 		} else {
 			<-time.After(200 * time.Millisecond)

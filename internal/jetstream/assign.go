@@ -78,6 +78,7 @@ func (n *Node) followAssignments() {
 			n.assign()
 		case <-again.C():
 			n.reopenStopped()
+			n.watch.replacing.Run(n.tasks.Spawn, n.replaceOutdated)
 			n.repeatSetBackReports()
 			n.forgetRunAlone()
 		}
@@ -411,7 +412,7 @@ func (n *Node) remove(s *replica.Stream) {
 	switch {
 	case s.InMemory() && (isDeleted || s.Failure() != nil), isDeleted && !n.mayBeLastCopy(id):
 		n.discard(s)
-	case s.Condition() == replica.Outgrown && n.mustMakeRoom(heldReplica{id: id}):
+	case s.Condition() == replica.OutOfRoom && n.mustMakeRoom(heldReplica{id: id}):
 		n.discard(s)
 		n.stores.Checkpoint() // frees the disk space, or the new replica would find the disk full, too
 	case n.meta.Confirmed(), errors.Is(s.Failure(), rafthost.ErrDiverged):

@@ -9,7 +9,6 @@ import (
 	"weir/internal/base"
 	"weir/internal/jetstream/peers"
 	"weir/internal/jetstream/replica"
-	"weir/internal/state/meta"
 )
 
 // A full disk would stop everything, even the operations that free space: a purge is an entry in
@@ -40,7 +39,7 @@ func (n *Node) watchRoom() {
 		staysLow := low && was
 		switch {
 		case low && !was:
-			n.cfg.Logger.Errorf("JetStream: %v. Purge or delete streams, or give the server a larger disk", n.withKept(r.Err()))
+			n.cfg.Logger.Errorf("JetStream: %v. Purge or delete streams, or give the server a larger disk", n.withAdvice(r.Err()))
 		case was && !low:
 			n.cfg.Logger.Noticef("JetStream: the disk with %s has room again", n.cfg.Dir)
 		}
@@ -56,10 +55,13 @@ func (n *Node) watchRoom() {
 	})
 }
 
-// withKept adds to an error about a full disk which copies take room there.
-func (n *Node) withKept(err error) error {
-	if kept := n.KeptRoom(); kept != "" && err != nil {
-		return fmt.Errorf("%w. %s", err, kept)
+// withAdvice adds to an error about a full disk which copies take room there, and how much room
+// the outdated replicas wait for.
+func (n *Node) withAdvice(err error) error {
+	for _, advice := range []string{n.outdatedAdvice(), n.KeptRoom()} {
+		if advice != "" && err != nil {
+			err = fmt.Errorf("%w. %s", err, advice)
+		}
 	}
 	return err
 }
@@ -84,32 +86,6 @@ func (n *Node) stopSpareReplicas(fullVersion uint64) {
 	}
 }
 
-// askForReplacement asks for a fresh replica in place of s, which has stopped for lack of disk
-// space. It does so once the leader holds less than half as many bytes as s.
-func (n *Node) askForReplacement(s *replica.Stream) {
-	if !isReplaceable(s.Assignment(), s.Replica()) {
-		return
-	}
-	n.watch.comparing.Run(n.tasks.Spawn, s.GroupID(), func() {
-		info := n.StreamDetails(n.ctx, s.Account(), []string{s.Name()})[s.Name()]
-		if info != nil && info.State.Bytes < s.Store().Reader().State().Bytes/2 {
-			s.MarkOutgrown()
-			n.env.Recheck.Add(s.GroupID())
-		}
-	})
-}
-
-// makeWay asks for a fresh replica in place of s, which needs a snapshot that does not fit beside
-// it. It does so only while all other replicas work, because s loses its vote.
-func (n *Node) makeWay(s *replica.Stream) {
-	n.watch.comparing.Run(n.tasks.Spawn, s.GroupID(), func() {
-		if a := s.Assignment(); isReplaceable(a, s.Replica()) && confirmReplicas(n, a) == nil && s.IsInOwnWay() {
-			n.cfg.Logger.Noticef("JetStream stream %s > %s: the outdated replica on this server is replaced, because a current copy does not fit beside it", a.Account, a.Name)
-			n.reportToMeta(&meta.ReplicasLost{Lost: []meta.LostReplica{{Group: a.Group, Replica: s.Replica()}}}, func() {})
-		}
-	})
-}
-
 // reopenEvery is how often the node checks whether stopped replicas can be opened again.
 const reopenEvery = 2 * time.Second
 
@@ -117,15 +93,13 @@ const reopenEvery = 2 * time.Second
 // these are available again.
 func (n *Node) reopenStopped() {
 	var ids []base.GroupID
-	low := n.IsDiskFull()
 	for _, s := range n.AllStreams() {
-		switch c := s.Condition(); {
-		case c == replica.Working && s.IsInOwnWay():
-			n.makeWay(s)
-		case c != replica.OutOfRoom && c != replica.Outgrown:
-		case low && s.OthersHaveRoom(false):
-			n.askForReplacement(s)
-		case !n.disk.IsSpent(): // a replica that its group needs continues on the reserve
+		if s.Condition() != replica.OutOfRoom || n.disk.IsSpent() {
+			continue
+		}
+		// Only a replica that a purge needs continues on the reserve. It may use up all of it for
+		// the messages that it has missed, and then this node could not even record a replacement.
+		if !n.IsDiskFull() || !s.OthersCanPurge() {
 			ids = append(ids, s.GroupID())
 		}
 	}

@@ -3,10 +3,12 @@ package jetstream_test
 import (
 	"context"
 	"encoding/json"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
@@ -132,6 +134,32 @@ func TestDeletesLeaveReserve(t *testing.T) {
 				return c.Leader("S") == c.All[2] && !publishes() && deletes() == room.deletes
 			})
 		}
+	})
+}
+
+// TestStoppedReplicaSavesReserve fills the other disks, too, after a replica has stopped. It must
+// not use its reserve to catch up until a purge needs it.
+func TestStoppedReplicaSavesReserve(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := nodetest.StartCluster(t, 3)
+		c.CreateStream(nodetest.StreamConfig("S", api.FileStorage, 3), c.All...)
+		full := c.Other("S")
+		s := full.Stream("S")
+		setRoom(full, 60<<20)
+		c.Until("the replica stops", func() bool { return s.Failure() != nil })
+		for _, h := range c.All {
+			setRoom(h, 60<<20)
+		}
+		time.Sleep(10 * time.Second)
+		if full.Node.ByGroup(s.GroupID()) != s {
+			t.Error("the replica was opened again")
+		}
+		leader := c.Leader("S")
+		c.Kill(c.All[slices.IndexFunc(c.All, func(h *nodetest.Server) bool { return h != full && h != leader })])
+		c.Until("the replica continues", func() bool { return full.Stream("S") != nil })
+		time.Sleep(10 * time.Second) // for an election
+		purge(t, c.Leader("S").Stream("S"))
 	})
 }
 

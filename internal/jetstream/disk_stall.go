@@ -10,6 +10,7 @@ import (
 	"weir/internal/host/diskwatch"
 	"weir/internal/jetstream/replica"
 	"weir/internal/links/rpc"
+	"weir/internal/state/meta"
 )
 
 // A disk that hangs returns no errors, and completes no operation. Meanwhile this node gives other
@@ -22,10 +23,12 @@ import (
 // the disk hangs, is slow or is full.
 type diskWatch struct {
 	probing   atomic.Bool
-	avoided   atomic.Bool                   // other nodes should do the work; see diskwatch.Detector
-	slow      atomic.Pointer[error]         // see Node.slowDisk
-	stops     atomic.Bool                   // this node is draining in order to stop
-	comparing base.Coalescers[base.GroupID] // see askForReplacement
+	avoided   atomic.Bool           // other nodes should do the work; see diskwatch.Detector
+	slow      atomic.Pointer[error] // see Node.slowDisk
+	stops     atomic.Bool           // this node is draining in order to stop
+	replacing base.Coalescer        // runs replaceOutdated
+	replaced  []meta.LostReplica    // its last report; only replaceOutdated uses it
+	lacking   atomic.Uint64         // the bytes that are missing for the replacement of outdated replicas
 }
 
 // watchDisk notices when the disk hangs and when it works again.

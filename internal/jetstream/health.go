@@ -146,7 +146,7 @@ func (n *Node) Warnings() (list []Warning) {
 		}
 	}
 	if err := n.disk.FS.Room.Err(); err != nil {
-		add(AboutRoom, fmt.Errorf("JetStream: %w", n.withKept(err)))
+		add(AboutRoom, fmt.Errorf("JetStream: %w", n.withAdvice(err)))
 	} else if err := n.stores.Failure(); diskwatch.LacksRoom(err) {
 		add(AboutRoom, fmt.Errorf("JetStream checkpoint: %w", err))
 	} else if err := n.stores.FileLog.SpaceErr(); diskwatch.LacksRoom(err) {

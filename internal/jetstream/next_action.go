@@ -95,5 +95,5 @@ func nextAction(now situation) action {
 
 // needsReplacement reports whether a replica in a condition is better replaced than repaired.
 func needsReplacement(c replica.Condition) bool {
-	return c == replica.DamagedStore || c == replica.ForgotMembers || c == replica.Corrupt || c == replica.Outgrown
+	return c == replica.DamagedStore || c == replica.ForgotMembers || c == replica.Corrupt
 }

@@ -28,7 +28,6 @@ func TestNextAction(t *testing.T) {
 		{"damaged log of the only replica", situation{condition: replica.Corrupt, soleDamagedLog: true}, reopen},
 		{"forgot its members", situation{condition: replica.ForgotMembers, replaceable: true}, reportLost},
 		{"disk full", situation{condition: replica.OutOfRoom, replaceable: true}, keep},
-		{"disk full, and the leader was purged", situation{condition: replica.Outgrown, replaceable: true}, reportLost},
 		{"I/O error", situation{condition: replica.Broken, replaceable: true}, keep},
 
 		{"its replacement is assigned", situation{condition: replica.Corrupt, replaceable: true, replaced: true}, remove},

@@ -132,6 +132,7 @@ func (set *Set) handleCalls() {
 	methodDetail.Handle(calls, func(ctx context.Context, _ base.NodeID, r detailRequest) (map[string]*api.StreamInfo, error) {
 		return set.localDetails(ctx, r), nil
 	})
+	methodSizes.Handle(calls, set.handleSizes)
 	methodWithhold.Handle(calls, set.handleWithhold)
 	methodCommit.Handle(calls, set.handleCommit)
 	methodPropose.Handle(calls, set.handlePropose)

@@ -18,7 +18,7 @@ import (
 // condition is one of the facts by which the node decides (jetstream.nextAction).
 //
 //	Working ─┬─▶ Stopping ─▶ DamagedStore, ForgotMembers    the replica stops its Raft group
-//	         ├─▶ Corrupt, Broken, OutOfRoom ─▶ Outgrown     the Raft group fails
+//	         ├─▶ Corrupt, Broken, OutOfRoom                 the Raft group fails
 //	         └─▶ Surveyed, Closed                           the node stops the replica
 type Condition byte
 
@@ -41,9 +41,6 @@ const (
 	Corrupt
 	// OutOfRoom means that disk space or file descriptors ran out. They may become available again.
 	OutOfRoom
-	// Outgrown is OutOfRoom for a replica that holds far more than its leader. A stopped replica
-	// applies no purge, so only its removal frees the space.
-	Outgrown
 	// Broken stands for any other failure, such as an I/O error.
 	Broken
 )
@@ -107,13 +104,6 @@ func conditionAfter(before *status, err error) Condition {
 		return OutOfRoom
 	}
 	return Broken
-}
-
-// MarkOutgrown changes the condition OutOfRoom to Outgrown.
-func (s *Stream) MarkOutgrown() {
-	if before := s.status.Load(); before.condition == OutOfRoom {
-		s.status.CompareAndSwap(before, &status{condition: Outgrown, failure: before.failure})
-	}
 }
 
 // StopForForgottenMembers stops a replica that believes itself the only voter of a larger group.

@@ -16,15 +16,12 @@ import (
 
 // copyRoom is what a replica has learnt about the room for its catch-up.
 type copyRoom struct {
-	// offered is the stream's size in the last snapshot from a leader, with its index.
-	offered atomic.Uint64
+	// offered is the stream's size in the last snapshot from a leader.
+	offered atomic.Pointer[stores.CopySize]
 	// tooLittle is the room that the index has outgrown, until a round begins again. needed is what
 	// that attempt has estimated, until the catch-up is done. Both are guarded by Stream.applying.
 	tooLittle, needed uint64
 }
-
-// withSlack raises an estimate, so that an operator who provides that much room has to do so once.
-func withSlack(bytes uint64) uint64 { return bytes + bytes/8 }
 
 // isNeeded reports whether the group has no majority without the replica.
 func (i *installation) isNeeded() bool { return i.NodeOf(i.replica) != 0 && !i.canSpare() }
@@ -49,21 +46,21 @@ func (i *installation) claimRoom(lack msgstore.Lack) error {
 	room := &i.copyRoom
 	margin, indexMargin := i.margins(lack)
 	beyondMargin := func(index uint64) uint64 { return index - min(index, margin-min(margin, indexMargin)) }
-	room.offered.Store(lack.Stream + beyondMargin(lack.Index))
+	room.offered.Store(&stores.CopySize{Messages: lack.Stream, Index: lack.Index})
 	if lack.Index == 0 { // compat(0.8.0): without an estimate, only a new attempt shows that ids have expired
 		lack.IndexRoom, room.tooLittle = room.needed-min(room.needed, lack.Room), 0
 	}
-	if free, _ := i.env.Disk.Available(); room.offered.Load() <= free+i.store.Size() {
+	if free, _ := i.env.Disk.Available(); lack.Stream+beyondMargin(lack.Index) <= free+i.store.Size() {
 		i.spare = min(i.store.Size(), margin-min(margin, indexMargin))
 	}
 	estimate := lack.Room + beyondMargin(lack.IndexRoom)
 	err := i.claim.Set(estimate, margin)
 	i.indexMargin, i.mayNotFit = indexMargin, err != nil && margin > 0
 	if err != nil {
-		err = i.claim.Set(max(lack.Room, min(estimate, withSlack(room.tooLittle))), margin)
+		err = i.claim.Set(max(lack.Room, min(estimate, stores.WithSlack(room.tooLittle))), margin)
 	}
 	if refusal, ok := errors.AsType[*stores.NoRoomError](err); ok {
-		refusal.Needed = lack.Room + beyondMargin(withSlack(lack.IndexRoom)+lack.FlushRoom)
+		refusal.Needed = lack.Room + beyondMargin(stores.WithSlack(lack.IndexRoom)+lack.FlushRoom)
 	} else {
 		room.tooLittle = 0
 	}
@@ -89,7 +86,7 @@ func (i *installation) fits(bytes, compaction uint64) error {
 func withStaging(err error) error {
 	outgrown, ok := errors.AsType[*msgstore.RoomError](err)
 	if refusal, _ := errors.AsType[*stores.NoRoomError](err); ok && refusal != nil {
-		refusal.Needed = max(withSlack(outgrown.Taken+outgrown.Rest), outgrown.Taken+refusal.Needed)
+		refusal.Needed = max(stores.WithSlack(outgrown.Taken+outgrown.Rest), outgrown.Taken+refusal.Needed)
 		refusal.Available += outgrown.Taken
 		return outgrown
 	}
@@ -115,12 +112,16 @@ func (i *installation) endWithoutRoom(refusal *stores.NoRoomError, err error) ti
 	return pause
 }
 
-// IsInOwnWay reports whether the replica refuses a snapshot that would fit without the replica's
-// outdated messages and keys.
-func (s *Stream) IsInOwnWay() bool {
-	var room *stores.NoRoomError
-	if !errors.As(s.InstallFailure(), &room) || room.Contended || room.Limit != "" || room.Available == 0 {
-		return false
+// RefusedCopy returns the size of the stream, if the replica works and has data, but refuses a
+// snapshot because the disk has no room for it.
+func (s *Stream) RefusedCopy() (size stores.CopySize, ok bool) {
+	refusal, ok := errors.AsType[*stores.NoRoomError](s.InstallFailure())
+	if !ok || refusal.Contended || refusal.Limit != "" || s.Condition() != Working {
+		return size, false
 	}
-	return s.store.Reader().State().LastSeq > 0 && s.copyRoom.offered.Load() <= room.Available+s.store.Size()
+	offered := s.copyRoom.offered.Load()
+	if offered == nil || s.store.Reader().State().LastSeq == 0 {
+		return size, false
+	}
+	return *offered, true
 }

@@ -101,6 +101,14 @@ func (m *membership) OthersHaveRoom(counts bool) bool {
 	})
 }
 
+// OthersCanPurge reports whether the other voters are a majority that works, and that has at least
+// half of its reserves left.
+func (m *membership) OthersCanPurge() bool {
+	return members.IsMajority(m.Voters(), func(r base.Replica) bool {
+		return r.ID != m.replica && m.works(r) && !m.env.Peers.Status(r.Node).Spent
+	})
+}
+
 // hasOthers reports whether another replica than this one could run consumers.
 func (m *membership) hasOthers() bool {
 	isOther := func(id base.ReplicaID) bool { return id != m.replica }

@@ -54,6 +54,34 @@ func (d *Disk) Available() (bytes uint64, known bool) {
 	return min(free-min(free, d.Margin()), 1<<62), reserve > 0
 }
 
+// CopySize is the size in bytes of a stream's copy.
+type CopySize struct {
+	Messages uint64 `json:"messages"`
+	Index    uint64 `json:"index"`
+}
+
+// WithSlack raises an estimate, so that an operator who provides that much room has to do so once.
+func WithSlack(bytes uint64) uint64 { return bytes + bytes/8 }
+
+// RoomFor returns what a copy needs beyond Margin. Its index may take a part of that margin.
+func (d *Disk) RoomFor(size CopySize) uint64 {
+	return size.Messages + size.Index - min(size.Index, d.Margin()-d.IndexMargin())
+}
+
+// Lacks returns how many bytes would be missing for a copy and its Margin after the removal of
+// freed bytes. A disk that is nearly full first takes its reserve back.
+func (d *Disk) Lacks(size CopySize, freed uint64) uint64 {
+	free, reserve := d.FS.Room.Free()
+	needed := d.RoomFor(size) + d.Margin()
+	if d.IsFull() {
+		needed += reserve
+	}
+	d.claims.Lock()
+	defer d.claims.Unlock()
+	needed += d.claimed
+	return needed - min(needed, free+freed)
+}
+
 // NewClaim returns a claim of no bytes. The caller must release it.
 func (d *Disk) NewClaim() *Claim { return &Claim{disk: d} }
 

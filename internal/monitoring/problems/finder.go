@@ -251,7 +251,8 @@ func (s *search) store() {
 	}
 	switch {
 	case s.DiskFull != "":
-		s.here(DiskFull, Critical, "The disk of %s is full", "Its streams refuse messages.", freeDisk+" It continues by itself.", s.DiskFull)
+		s.here(DiskFull, Critical, "The disk of %s is full", "It stores no messages. Streams that have no majority without it refuse them.",
+			freeDisk+" It continues when enough room is free.", s.DiskFull)
 	case float64(s.DiskFree) < (1-nearlyFull)*float64(s.DiskSize):
 		s.here(StorageLow, Warning, "The disk of %s is nearly full", base.Size(s.DiskFree)+" of "+base.Size(s.DiskSize)+" are free.", freeDisk, "")
 	case s.MaxStored > 0 && float64(s.Stored) >= nearlyFull*float64(s.MaxStored):

@@ -33,14 +33,41 @@ func (db *DB) kindsSize(number uint32, first, last byte) uint64 {
 	return size
 }
 
-// Size returns about how many bytes the store's messages and its part of the index have.
-func (s *Store) Size() uint64 {
+// IndexSize returns about how many bytes the store's part of the index has, or 0 if the store
+// cannot be read.
+func (s *Store) IndexSize() uint64 {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if s.readable() != nil {
-		return s.committed.state.Bytes
+		return 0
 	}
-	return s.committed.state.Bytes + s.db.indexSize(s.number)
+	return s.db.indexSize(s.number)
+}
+
+// FlushForSizes makes IndexSize count nearly all keys, which it does only once they are in tables.
+func (db *DB) FlushForSizes() error {
+	const tolerated = 1 << 20 // so that callers cause no flushes on a quiet server
+	if db.toFlush() < tolerated {
+		return nil
+	}
+	return db.Flush()
+}
+
+// Size returns about how many bytes the store's messages and its part of the index take on the
+// disk. Deleted messages that are still in its files do not count.
+func (s *Store) Size() uint64 { return s.packedBytes() + s.IndexSize() }
+
+// packedBytes returns the bytes of the messages, less what their compression saves.
+func (s *Store) packedBytes() uint64 {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	bytes := s.committed.state.Bytes
+	for _, g := range s.segs {
+		if g.packed > 0 {
+			bytes -= min(bytes, uint64(max(g.liveBytes()-g.packed, 0)))
+		}
+	}
+	return bytes
 }
 
 // lack returns what the store lacks of a snapshot.

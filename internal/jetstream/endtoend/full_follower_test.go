@@ -1,0 +1,133 @@
+package endtoend
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"weir/internal/host/virtual/virtualtest"
+	"weir/internal/monitoring/monitor"
+	"weir/internal/store/storedir"
+)
+
+const replacedLine = "the outdated replica on this server is replaced"
+
+// fillThird has other files take the third server's volume, until its replicas stop.
+func (c *catchUpOfIDs) fillThird(streams ...string) {
+	c.T.Helper()
+	for range 4 { // a full server first frees what its log has kept
+		c.taken.Store(volumeSize - volumeReserve - int64(storedir.Size(c.Disk(2), "/")) - volumeReserve*3/4)
+		time.Sleep(5 * time.Second)
+	}
+	for _, name := range streams {
+		if c.Servers[2].Node().Stream("APP", name) != nil {
+			c.T.Fatalf("the replica of %s has not stopped: %v", name, c.Servers[2].Node().Warnings())
+		}
+	}
+}
+
+func (c *catchUpOfIDs) publishBytes(stream string, bytes int) {
+	const size = 16 << 10
+	for range bytes / size {
+		if _, err := c.JS.Publish(c.Ctx, stream+".x", make([]byte, size)); err != nil {
+			c.T.Fatal(err)
+		}
+		time.Sleep(20 * time.Millisecond) // for checkpoints
+	}
+}
+
+func (c *catchUpOfIDs) change(stream string, change func(*jetstream.StreamConfig)) {
+	c.T.Helper()
+	s, err := c.JS.Stream(c.Ctx, stream)
+	if err != nil {
+		c.T.Fatal(err)
+	}
+	config := s.CachedInfo().Config
+	change(&config)
+	if _, err := c.JS.UpdateStream(c.Ctx, config); err != nil {
+		c.T.Fatal(err)
+	}
+}
+
+// wantReplaced checks that the third server gets room and all streams, with so many replacements.
+func (c *catchUpOfIDs) wantReplaced(count int, streams ...string) {
+	c.T.Helper()
+	time.Sleep(time.Minute)
+	third := c.Servers[2].Node()
+	if warnings := third.Warnings(); len(warnings) > 0 || third.Healthy() != nil {
+		c.T.Fatalf("the third server warns of %v, and its health is %v", warnings, third.Healthy())
+	}
+	for _, name := range streams {
+		c.Publish(name+".x", 1)
+		last := c.Info(name).State.LastSeq
+		c.Until("the third server has "+name, func() bool {
+			s := third.Stream("APP", name)
+			return s != nil && s.Store().Reader().State().LastSeq == last
+		})
+	}
+	if got := c.Logged(replacedLine); got != count {
+		c.T.Errorf("%d replicas were replaced, not %d", got, count)
+	}
+}
+
+// wantKept checks that the third server keeps its replicas, and says what they wait for.
+func (c *catchUpOfIDs) wantKept() {
+	c.T.Helper()
+	time.Sleep(10 * time.Second)
+	status := fmt.Sprint(c.Servers[2].Monitor().Problemz(monitor.ProblemzOptions{}))
+	if c.Logged(replacedLine) > 0 || !strings.Contains(status, "are replaced when current ones fit in their place") {
+		c.T.Fatalf("%d replicas were replaced, and the status is %s", c.Logged(replacedLine), status)
+	}
+}
+
+func maxBytes(bytes int64) func(*jetstream.StreamConfig) {
+	return func(c *jetstream.StreamConfig) { c.MaxBytes = bytes }
+}
+
+// TestFullFollowerGetsRoom lowers a limit in two steps, neither of which halves the stream. The
+// first leaves too little room for a current replica.
+func TestFullFollowerGetsRoom(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		c := startCatchUpOfIDs(t, 3)
+		c.Stream("M", 3)
+		c.publishBytes("M", 16<<20)
+		c.fillThird("S", "M")
+		c.change("M", maxBytes(14<<20))
+		c.wantKept()
+		c.change("M", maxBytes(9<<20))
+		c.wantReplaced(1, "S", "M")
+	})
+}
+
+// TestFullFollowerOfSmallStreams shrinks streams that make enough room only together.
+func TestFullFollowerOfSmallStreams(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		c := startCatchUpOfIDs(t, 3)
+		names := []string{"A", "B", "C", "D"}
+		for _, name := range names {
+			c.Stream(name, 3)
+			c.publishBytes(name, 3<<20)
+		}
+		c.fillThird(names...)
+		for _, name := range names {
+			c.change(name, maxBytes(1<<20))
+		}
+		c.wantReplaced(3, names...)
+	})
+}
+
+// TestFullFollowerOfIDs makes room by a shorter duplicate window. Fewer messages make none.
+func TestFullFollowerOfIDs(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		c := startCatchUpOfIDs(t, 3)
+		c.publish(7)
+		c.fillThird("S")
+		c.change("S", func(c *jetstream.StreamConfig) { c.MaxMsgs = 10 })
+		c.wantKept()
+		c.change("S", func(c *jetstream.StreamConfig) { c.Duplicates = time.Second })
+		c.wantReplaced(1, "S")
+	})
+}

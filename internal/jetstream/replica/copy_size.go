@@ -1,0 +1,79 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"maps"
+
+	"weir/internal/base"
+	"weir/internal/jetstream/stores"
+	"weir/internal/links/rpc"
+)
+
+// methodSizes returns the sizes of those groups that the called node leads.
+var methodSizes = rpc.Method[[]base.GroupID, map[base.GroupID]stores.CopySize]{Number: 97, Limit: CallTimeout}
+
+// CopySize returns the size of a copy of this replica.
+func (s *Stream) CopySize() stores.CopySize {
+	return stores.CopySize{Messages: s.store.Reader().State().Bytes, Index: s.store.IndexSize()}
+}
+
+// LeaderSizes asks the other nodes for the sizes of the replicas that lead the groups of streams.
+// A group whose leader does not answer is left out.
+func (set *Set) LeaderSizes(ctx context.Context, streams []*Stream) map[base.GroupID]stores.CopySize {
+	if len(streams) == 0 {
+		return nil
+	}
+	var groups []base.GroupID
+	for _, s := range streams {
+		groups = append(groups, s.id)
+	}
+	sizes, hasOldPeer := map[base.GroupID]stores.CopySize{}, false
+	methodSizes.CallAll(ctx, set.env.Calls, groups, func(_ base.NodeID, part map[base.GroupID]stores.CopySize, err error) {
+		hasOldPeer = hasOldPeer || errors.Is(err, rpc.ErrFailed)
+		if err == nil {
+			maps.Copy(sizes, part)
+		}
+	})
+	if hasOldPeer {
+		set.addSizesOfOldLeaders(ctx, streams, sizes)
+	}
+	return sizes
+}
+
+// addSizesOfOldLeaders adds the sizes that are missing. compat(0.9.0): that release tells only the
+// bytes of the messages, so the index counts as unchanged.
+func (set *Set) addSizesOfOldLeaders(ctx context.Context, streams []*Stream, sizes map[base.GroupID]stores.CopySize) {
+	names := map[string][]string{} // by account
+	for _, s := range streams {
+		if _, ok := sizes[s.id]; !ok {
+			names[s.account] = append(names[s.account], s.name)
+		}
+	}
+	for account, list := range names {
+		infos := set.StreamDetails(ctx, account, list)
+		for _, s := range streams {
+			if info := infos[s.name]; info != nil && s.account == account {
+				sizes[s.id] = stores.CopySize{Messages: info.State.Bytes, Index: s.store.IndexSize()}
+			}
+		}
+	}
+}
+
+func (set *Set) handleSizes(_ context.Context, _ base.NodeID, groups []base.GroupID) (map[base.GroupID]stores.CopySize, error) {
+	sizes := map[base.GroupID]stores.CopySize{}
+	for _, id := range groups {
+		s := set.ByGroup(id)
+		if s == nil || !s.Ready() {
+			continue
+		}
+		if len(sizes) == 0 {
+			if err := set.env.Stores.FileDB.FlushForSizes(); err != nil {
+				s.debug("measure its index", err)
+				return nil, nil // an error would pass for the answer of an older release
+			}
+		}
+		sizes[id] = s.CopySize()
+	}
+	return sizes, nil
+}
