@@ -100,10 +100,14 @@ func conditionAfter(before *status, err error) Condition {
 		return before.next
 	case base.IsCorrupt(err):
 		return Corrupt
-	case diskwatch.LacksRoom(err), errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE):
+	case diskwatch.LacksRoom(err), lacksDescriptors(err):
 		return OutOfRoom
 	}
 	return Broken
+}
+
+func lacksDescriptors(err error) bool {
+	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
 }
 
 // StopForForgottenMembers stops a replica that believes itself the only voter of a larger group.

@@ -135,7 +135,10 @@ const meetingTime = 2 * time.Second
 
 // formerConsumers returns the consumers with which a memory stream begins again.
 func (s *Stream) formerConsumers(ctx context.Context, a *meta.Assignment) ([]stores.SavedConsumer, error) {
-	own := s.savedConsumers()
+	own, err := s.savedConsumers()
+	if err != nil {
+		return nil, err
+	}
 	// An earlier release and a standalone server write no edition, and have sent no copies.
 	if !s.copiesDurables() || own.Edition.First == 0 && len(own.Consumers) > 0 {
 		return own.Consumers, nil

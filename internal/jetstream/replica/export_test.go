@@ -57,8 +57,11 @@ func (s *Stream) PassOnAcks(id uint64, list []groupstate.Delta) { s.passOnAcks(i
 func (s *Stream) ReconcileSoon()                                { s.reconcileSoon() }
 func (s *Stream) ReconcileStep() (done bool, err error)         { return s.reconcileStep() }
 func (s *Stream) RequestAgain() error                           { return s.requestAgain() }
-func (s *Stream) SavedConsumers() []stores.SavedConsumer        { return s.savedConsumers().Consumers }
-func (s *Stream) StartLeading(a *meta.Assignment) error         { return s.startLeading(a) }
+func (s *Stream) SavedConsumers() []stores.SavedConsumer {
+	list, _ := s.savedConsumers() // tests wait until the list is there
+	return list.Consumers
+}
+func (s *Stream) StartLeading(a *meta.Assignment) error { return s.startLeading(a) }
 
 func (s *Stream) ProposeOK(ctx context.Context, c groupstate.Command) error {
 	return s.proposeOK(ctx, c)

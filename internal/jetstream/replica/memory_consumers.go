@@ -51,17 +51,21 @@ func (s *Stream) saveConsumers() {
 }
 
 // savedConsumers returns the consumers that this node has kept on disk for the stream. If the file
-// cannot be read, it logs that they are lost.
-func (s *Stream) savedConsumers() stores.ConsumerList {
+// cannot be read, it logs that they are lost. A lack of file descriptors says nothing about the
+// file, and is returned as an error.
+func (s *Stream) savedConsumers() (stores.ConsumerList, error) {
 	list, err := s.env.Stores.Saved.Read(s.id)
+	if lacksDescriptors(err) {
+		return list, err
+	}
 	if err != nil {
 		s.env.Logger.Errorf("JetStream: the consumers of memory stream %s > %s are lost: %v", s.account, s.name, err)
 	}
 	owner := OwnerOf(s.Assignment())
 	if slices.ContainsFunc(list.Consumers, func(c stores.SavedConsumer) bool { return c.Stream != "" && c.Stream != owner }) {
-		return stores.ConsumerList{}
+		return stores.ConsumerList{}, nil
 	}
-	return list
+	return list, nil
 }
 
 // beginAgain recreates a stream that has lost all its replicas, in a new life. A memory stream gets

@@ -3,9 +3,14 @@ package replica_test
 import (
 	"context"
 	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"weir/internal/base"
 	"weir/internal/base/basetest"
@@ -16,6 +21,7 @@ import (
 	"weir/internal/protocol/api"
 	"weir/internal/state/groupstate"
 	"weir/internal/state/meta"
+	"weir/internal/store/storedir"
 )
 
 // Memory streams that lost every replica come back empty and with their consumers.
@@ -65,6 +71,36 @@ func TestConsumersOfMemoryStreamsComeBack(t *testing.T) {
 				c.Publish(name)
 				pullNext(c, name, "kept")
 			}
+		}
+	})
+}
+
+// A server that is out of file descriptors at its start must not take its consumers for lost.
+func TestSavedConsumersWaitForDescriptors(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := nodetest.StartCluster(t, 3)
+		h := c.All[0]
+		c.CreateStream(nodetest.StreamConfig("S", api.MemoryStorage, 1), h)
+		c.CreateConsumer("S", "kept")
+		for _, h := range c.All {
+			c.Stop(h)
+		}
+		var refused atomic.Int32
+		h.FS = errorfs.Wrap(h.FS, errorfs.InjectorFunc(func(op errorfs.Op) error {
+			isList := strings.Contains(op.Path, storedir.MemoryDir+"/") && strings.HasSuffix(op.Path, ".json")
+			if op.Kind == errorfs.OpOpen && isList && refused.Add(1) <= 3 {
+				return syscall.EMFILE
+			}
+			return nil
+		}))
+		for _, h := range c.All {
+			c.Start(h)
+		}
+		c.UntilHealthy()
+		c.Publish("S")
+		if refused.Load() == 0 || !h.Stream("S").HasConsumer("kept") {
+			t.Errorf("the consumer is gone after %d attempts to read it", refused.Load())
 		}
 	})
 }
