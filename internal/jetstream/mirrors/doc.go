@@ -36,7 +36,8 @@
 //   - A fetcher deletes the consumer only if the source or the whole copying stream was removed. If
 //     the copying stream has no leader at that time, the origin learns of the removal from the meta
 //     state (IsOrphan). An origin in another domain does not share the meta state and may be
-//     unreachable, so the fetcher retries until it gets an answer.
+//     unreachable, so the fetcher retries until it gets an answer. Two clusters may both lack a
+//     domain, so such a consumer also names its meta group (IsOfOtherCluster).
 //   - When an origin's retention changes, the same log entry replaces the consumers of all mirrors
 //     and sources (groupstate.Keep). Mirrors and sources that are offline are found in the meta
 //     state (WithOwnConsumer). The new consumers start where the old ones started, because the

@@ -56,6 +56,8 @@ type Replica interface {
 	Propose(ctx context.Context, c groupstate.Command) (groupstate.Reply, error)
 	// HasStream reports whether the account has a stream of that name, as far as this node knows.
 	HasStream(name string) bool
+	// ClusterID identifies the meta group that the stream belongs to.
+	ClusterID() string
 }
 
 // Manager runs the fetchers of one replica of a stream: one for each origin while the replica

@@ -71,6 +71,9 @@ func (f *fetcher) existingConsumer() (consumerInfo, error) {
 // makes the consumer durable (ADR-60).
 func (f *fetcher) createConsumer(deliver string, position uint64) (consumerInfo, error) {
 	cfg := f.consumer(deliver, position)
+	if f.Config.External != nil {
+		cfg.Metadata[clusterIDKey] = f.env.ClusterID()
+	}
 	c, err := f.ask(f.startRequest(), api.ConsumerCreateRequest{Stream: f.Config.Name, Config: cfg})
 	if errors.Is(err, apierr.JSInvalidJSONErr("")) {
 		// nats-server 2.12 refuses fields that it does not know.

@@ -122,6 +122,17 @@ func (s *Source) consumerMetadata() map[string]string {
 // IsOfMirror reports whether a consumer is created for a mirror.
 func IsOfMirror(c *api.ConsumerConfig) bool { return c.Metadata[mirrorMetadata+"stream"] != "" }
 
+// clusterIDKey is the metadata in which a mirror or source with an external origin names its meta
+// group. A domain does not tell two groups apart, because a hub and its edge may both have none.
+const clusterIDKey = "_nats.copy.cluster_id"
+
+// IsOfOtherCluster reports whether a consumer is known to be created by a stream of another meta
+// group. The state of this group says nothing about that stream, so IsOrphan does not apply.
+func IsOfOtherCluster(c *api.ConsumerConfig, clusterID string) bool {
+	id := c.Metadata[clusterIDKey]
+	return id != "" && id != clusterID
+}
+
 // IsOrphan reports whether a consumer was created for a stream of this domain that no longer exists
 // or no longer has that source. find returns a stream's configuration, or nil if the configuration
 // is unknown.

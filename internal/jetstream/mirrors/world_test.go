@@ -82,6 +82,7 @@ func (w *world) View(read func(*stream.Stream)) {
 }
 func (w *world) ReadExactly()                 { w.mu.Lock(); defer w.mu.Unlock(); w.isExact = true }
 func (w *world) CheckSpace(int) *apierr.Error { return nil }
+func (w *world) ClusterID() string            { return "here" }
 func (w *world) HasStream(name string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

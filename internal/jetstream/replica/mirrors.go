@@ -56,6 +56,11 @@ func (s copyingReplica) HasStream(name string) bool {
 	return exists
 }
 
+func (s copyingReplica) ClusterID() (id string) {
+	s.env.Meta.View(func(m *meta.State) { id = m.ClusterID() })
+	return id
+}
+
 // Headers visits the header blocks of the messages that are stored, the newest first, until
 // visit returns false.
 func (s copyingReplica) Headers(visit func(header []byte) bool) (err error) {

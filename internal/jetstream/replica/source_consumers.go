@@ -102,6 +102,9 @@ func (s *Stream) orphanedConsumers() (list []groupstate.ConsumerDelete) {
 	})
 	s.env.Meta.View(func(m *meta.State) {
 		for i, cfg := range configs {
+			if mirrors.IsOfOtherCluster(cfg, m.ClusterID()) {
+				continue
+			}
 			if mirrors.IsOrphan(cfg, s.env.Domain, func(account, name string) (*api.StreamConfig, bool) {
 				if a := m.Stream(account, name); a != nil {
 					return a.Config, true
