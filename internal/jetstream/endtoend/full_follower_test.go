@@ -119,15 +119,20 @@ func TestFullFollowerOfSmallStreams(t *testing.T) {
 	})
 }
 
-// TestFullFollowerOfIDs makes room by a shorter duplicate window. Fewer messages make none.
+// TestFullFollowerOfIDs makes room by a shorter duplicate window. Fewer messages make none, and the
+// window is enough without them.
 func TestFullFollowerOfIDs(t *testing.T) {
-	virtualtest.Run(t, func(t *testing.T) {
-		c := startCatchUpOfIDs(t, 3)
-		c.publish(7)
-		c.fillThird("S")
-		c.change("S", func(c *jetstream.StreamConfig) { c.MaxMsgs = 10 })
-		c.wantKept()
-		c.change("S", func(c *jetstream.StreamConfig) { c.Duplicates = time.Second })
-		c.wantReplaced(1, "S")
-	})
+	for name, maxMsgs := range map[string]int64{"fewer messages": 10, "the same messages": 100} {
+		t.Run(name, func(t *testing.T) {
+			virtualtest.Run(t, func(t *testing.T) {
+				c := startCatchUpOfIDs(t, 3)
+				c.publish(7)
+				c.fillThird("S")
+				c.change("S", func(c *jetstream.StreamConfig) { c.MaxMsgs = maxMsgs })
+				c.wantKept()
+				c.change("S", func(c *jetstream.StreamConfig) { c.Duplicates = time.Second })
+				c.wantReplaced(1, "S")
+			})
+		})
+	}
 }
