@@ -83,6 +83,7 @@ type soleVoter struct{ *lastCopy }
 func startSoleVoter(t *testing.T, seed uint64) soleVoter {
 	v := soleVoter{&lastCopy{rollback: newRollback(t, seed, 3), stream: tenantStream{"A", "S"}}}
 	v.fill(1)
+	sleep(time.Second) // until the disk knows that the creation of the stream is committed
 	return v
 }
 
