@@ -140,6 +140,58 @@ func TestLostPageOfAnUnknownClientGetsNoStatus(t *testing.T) {
 	}
 }
 
+// Elixir's pager has no timeout. It gets the rest of its page when the consumer continues.
+func TestLostPageOfAnUnknownClientIsRepeated(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		q := startJobs(t)
+		q.create(jetstream.ConsumerConfig{MaxAckPending: 1, AckWait: 5 * time.Second}, "")
+		q.moveTo(2)
+		q.add("a b")
+		w := q.connectLibrary("", 0, 0)
+		defer w.Close()
+		const pull = `{"batch":2,"no_wait":true}`
+		_, err := fmt.Fprintf(w, "PUB $JS.API.CONSUMER.MSG.NEXT.JOBS.pool _INBOX.0 %d\r\n%s\r\n", len(pull), pull)
+		q.must(err)
+		w.expectWithin(time.Second, "JOBS.a")
+		q.Kill(2)
+		w.expectWithin(15*time.Second, "JOBS.a")
+	})
+}
+
+// A worker polls by ordinary requests while its stream has no majority. A job that was under way
+// is stored after the outage, and no poll from the outage may take it.
+func TestPollsDoNotOutlastAnOutage(t *testing.T) {
+	for _, lang := range []string{"go", ""} {
+		virtualtest.Case(t, "language "+lang, func(t *testing.T) {
+			q := startJobs(t)
+			q.create(jetstream.ConsumerConfig{}, "")
+			q.moveTo(0)
+			w := q.connectLibrary(lang, 0, 0)
+			defer w.Close()
+			_, err := fmt.Fprint(w, "SUB _INBOX.requests.* 2\r\n")
+			q.must(err)
+			q.Kill(1)
+			q.Kill(2)
+			q.must(q.App.Publish("JOBS.a", nil))
+			time.Sleep(10 * time.Second)
+			for i := range 3 {
+				const poll = `{"batch":1,"no_wait":true}`
+				_, err := fmt.Fprintf(w, "PUB $JS.API.CONSUMER.MSG.NEXT.JOBS.pool _INBOX.requests.%d %d\r\n%s\r\n", i, len(poll), poll)
+				q.must(err)
+				w.expectWithin(5*time.Second, map[string]string{"go": "409"}[lang])
+			}
+			q.Start(1)
+			q.Start(2)
+			q.recovered()
+			q.add("b")
+			w.expectWithin(5*time.Second, "")
+			if delivered := q.info().Delivered.Consumer; delivered != 0 {
+				t.Errorf("%d jobs went to polls that were given up", delivered)
+			}
+		})
+	}
+}
+
 // TestEndlessPullsEnd kills the consumer's server, long after a worker without any timer has asked
 // for a job.
 func TestEndlessPullsEnd(t *testing.T) {

@@ -2,6 +2,7 @@ package pulls
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"slices"
 	"strings"
@@ -45,7 +46,8 @@ type inbox struct {
 type pull struct {
 	subject, reply string
 	open           Count
-	last           Request // the latest of them
+	last           Request   // the latest of them
+	asked          time.Time // when the client sent that one
 	until          time.Time
 	// request is a copy of the pull, if it is the only one and its client needs it repeated.
 	request *router.Msg
@@ -66,6 +68,10 @@ const (
 	lateness = 10 * time.Second
 	// repeatPause is the time before a pull is repeated.
 	repeatPause = 20 * time.Millisecond
+	// requestPatience is for how long a client is taken to wait for a pull without an expiry, if its
+	// requests share a subscription. That subscription stays when the client gives up, so a later
+	// repetition could take a message that no one reads.
+	requestPatience = 500 * time.Millisecond
 )
 
 // Init prepares the Client of a connection. Without a Tracker it does nothing.
@@ -101,12 +107,18 @@ func (c *Client) Unsubscribed(sub *router.Sub) {
 // Publish counts a pull of the client, and routes it. It returns false if the pull has no
 // responders.
 func (c *Client) Publish(rt *router.Router, from router.Source, m *router.Msg) bool {
+	return c.publish(rt, from, m, time.Time{})
+}
+
+// publish is Publish, also for the repetition of a pull that the client has sent at the time asked.
+// That time is zero for the client's own pull.
+func (c *Client) publish(rt *router.Router, from router.Source, m *router.Msg, asked time.Time) bool {
 	acc, sub := c.conn.Account(), c.subscriptionFor(rt, m.Reply)
 	if sub == nil || c.tracker == nil || max(len(m.Subject), len(m.Reply)) > MaxSubject {
 		return rt.Publish(acc, from, m) > 0
 	}
 	r := Read(m.Payload)
-	p := c.add(sub, m, r, rt.LeafLinkFor(acc, m.Subject))
+	p := c.add(sub, m, r, rt.LeafLinkFor(acc, m.Subject), asked)
 	return rt.Publish(acc, from, m) > 0 || p != nil && c.awaitLink(sub, p, r)
 }
 
@@ -121,7 +133,7 @@ func (c *Client) subscriptionFor(rt *router.Router, reply []byte) (found *router
 }
 
 // add counts a pull. It returns nil if the subscription has ended.
-func (c *Client) add(sub *router.Sub, m *router.Msg, r Request, link router.Peer) *pull {
+func (c *Client) add(sub *router.Sub, m *router.Msg, r Request, link router.Peer, asked time.Time) *pull {
 	now := c.tracker.cfg.Clock.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -137,11 +149,13 @@ func (c *Client) add(sub *router.Sub, m *router.Msg, r Request, link router.Peer
 		in.pulls = append(in.pulls[max(len(in.pulls)+1-maxReplies, 0):], p)
 	}
 	p.request = nil
-	if in.needsRepeat && p.open.isZero() && len(m.Header)+len(m.Payload) <= maxRepeated {
+	isOnlyPull, isSmall := p.open.isZero(), len(m.Header)+len(m.Payload) <= maxRepeated
+	if in.needsRepeat && isOnlyPull && isSmall {
 		p.request = &router.Msg{Subject: []byte(p.subject), Reply: []byte(p.reply), Header: bytes.Clone(m.Header), Payload: bytes.Clone(m.Payload)}
 	}
 	in.largest = in.largest.AtLeast(r.Count)
 	p.open, p.last = p.open.plus(r.Count), r
+	p.asked = cmp.Or(asked, now)
 	if in.countsBelowZero {
 		p.open = p.open.atMost(in.largest) // the client has begun anew, after missed heartbeats
 	}
@@ -228,7 +242,7 @@ func (c *Client) statusLocked(in *inbox, p *pull, code int, text string, status 
 			}
 		}
 		return true
-	case p != nil && (moved || text == timeoutText && c.mayRepeat(p)):
+	case p != nil && (moved || (text == timeoutText && !in.endsAtAnyStatus && c.mayRepeat(in, p))):
 		c.endLocked(in, p, rest)
 		return true
 	case p != nil && !counted: // a refusal, or the end of a pull that does not wait
@@ -264,22 +278,25 @@ func (c *Client) endLocked(in *inbox, p *pull, rest Count) {
 // pulls the rest in the client's place, or sends the status on which the client pulls again. A
 // client that could take that status for the end of the messages gets none.
 func (c *Client) repeatOrEnd(in *inbox, p *pull, rest Count) {
-	if in.endsAtAnyStatus {
-		return
+	cfg, sub, reply, asked := &c.tracker.cfg, in.sub, p.reply, p.asked
+	status, takesStatus := Ended(rest, in.seeksEnd(p.last)), !in.endsAtAnyStatus
+	end := func() {
+		if takesStatus {
+			c.conn.SendStatus(sub, reply, status)
+		}
 	}
-	cfg, sub, reply, ended := &c.tracker.cfg, in.sub, p.reply, Ended(rest, in.seeksEnd(p.last))
 	// The rest of several pulls may be more than the consumer allows for one.
-	m := c.repetition(p, rest.atMost(in.largest))
+	m := c.repetition(in, p, rest.atMost(in.largest))
 	if m == nil {
-		c.conn.SendStatus(sub, reply, ended)
+		end()
 		return
 	}
 	cfg.Clock.AfterFunc(repeatPause, func() {
 		switch {
 		case sub.Closed():
 		case !c.conn.MayPull(m):
-			c.conn.SendStatus(sub, reply, ended)
-		case !c.Publish(cfg.Router, router.FromClient(c.conn, true, nil), m):
+			end()
+		case !c.publish(cfg.Router, router.FromClient(c.conn, true, nil), m, asked):
 			status := router.NoResponders(m)
 			cfg.Router.DeliverTo(c.conn.Account(), c.conn, nil, &status)
 		}
@@ -287,9 +304,13 @@ func (c *Client) repeatOrEnd(in *inbox, p *pull, rest Count) {
 }
 
 // mayRepeat reports whether the client needs a pull repeated, and would still be waiting for it.
-func (c *Client) mayRepeat(p *pull) bool {
+func (c *Client) mayRepeat(in *inbox, p *pull) bool {
 	switch {
-	case p.request == nil || p.last.NoWait && p.open != p.last.Count:
+	case p.request == nil:
+		return false
+	case in.endsAtAnyStatus: // it waits for the rest of its batch until it unsubscribes
+		return in.literal || c.tracker.cfg.Clock.Now().Sub(p.asked) < requestPatience
+	case p.last.NoWait && p.open != p.last.Count:
 		return false
 	case p.last.Expires == 0:
 		return !p.last.NoWait
@@ -299,9 +320,9 @@ func (c *Client) mayRepeat(p *pull) bool {
 
 // repetition returns the request for the rest of a pull. It returns nil unless mayRepeat holds and
 // the pull is a JSON document.
-func (c *Client) repetition(p *pull, rest Count) *router.Msg {
+func (c *Client) repetition(in *inbox, p *pull, rest Count) *router.Msg {
 	var next api.ConsumerNextRequest
-	if !c.mayRepeat(p) || json.Unmarshal(p.request.Payload, &next) != nil {
+	if !c.mayRepeat(in, p) || json.Unmarshal(p.request.Payload, &next) != nil {
 		return nil
 	}
 	next.Batch, next.MaxBytes = int(rest.Messages), int(rest.Bytes)

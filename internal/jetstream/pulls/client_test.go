@@ -202,7 +202,11 @@ func TestNoLossLooksLikeTheEnd(t *testing.T) {
 					w.pull("a", c.body)
 					w.deliver("a", 2)
 					lose(w)
-					w.want(c.want...)
+					if c.want == nil && name == "link to a hub" { // the repetition finds no way, and this client asks for 503
+						w.want("a 503 {0 0}")
+					} else {
+						w.want(c.want...)
+					}
 				})
 			})
 		}
@@ -213,6 +217,32 @@ func TestNoLossLooksLikeTheEnd(t *testing.T) {
 			time.Sleep(2 * firstNoteDelay)
 			w.connect(lang, "a")
 			w.want(want...)
+		})
+	}
+}
+
+func TestPollOfAnUnknownClientIsRepeatedWhileItWaits(t *testing.T) {
+	const poll, rest = `{"batch":5,"no_wait":true}`, `{"batch":3,"no_wait":true}`
+	for name, c := range map[string]struct {
+		inbox string
+		age   time.Duration
+		want  []string
+	}{
+		"its own subscription": {"a.1", time.Minute, []string{rest, rest}},
+		"a new request":        {"a.*", 0, []string{rest}},
+		"an old request":       {"a.*", time.Second, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, "", c.inbox, func(w *world) {
+				w.pull("a.1", poll)
+				w.deliver("a.1", 2)
+				time.Sleep(c.age)
+				for range 2 {
+					w.status("a.1", Ended(Count{3, 0}, true))
+					w.want()
+				}
+				w.wantRepeated(1, c.want...)
+			})
 		})
 	}
 }

@@ -114,7 +114,7 @@ func habitsOf(lang, inbox string, r Request) habits {
 	}
 	// An unknown client may add, because nats-server drops no pull without a status. Elixir's is
 	// one of these, because it names no language. Its pager sets no_wait, and never an expiry.
-	return habits{addsAtReconnect: true, endsAtAnyStatus: !r.Waits()}
+	return habits{addsAtReconnect: true, needsRepeat: !r.Waits(), endsAtAnyStatus: !r.Waits()}
 }
 
 // seeksEnd reports whether a pull asks whether there are more messages.

@@ -160,7 +160,7 @@ func (wp *waitingPulls) enqueue(req PullRequest, n *api.ConsumerNextRequest, now
 		switch exist := uint64(wp.r.numDue()) + wp.r.pendingCount(); {
 		case exist < uint64(max(n.Batch, 1)) && req.Again != nil && req.Again():
 			return
-		case wp.r.awaitsStore || !wp.r.env.Live(): // the count may be too low
+		case wp.r.awaitsStore || !wp.r.env.Live(): // the count may be too low; see endPolls
 		case exist == 0 && n.Expires <= 0:
 			wp.sendStatus(reply, 404, "No Messages")
 			return

@@ -309,6 +309,15 @@ func TestStalledRunnerReportsNoEnd(t *testing.T) {
 		w.publish("s", "1")
 		w.want("0 a s 1.1.1.T.0 1", "0 a  NATS/1.0 404 No Messages|")
 	})
+	bubble(t, explicit(), func(w *world) { // the client of a poll does not wait for long
+		cutOff(w)
+		w.pull("a", `{"batch":2,"no_wait":true}`)
+		w.after(pollPatience)
+		w.want("400 a  NATS/1.0 409 Leadership Change|Nats-Pending-Messages: 2|Nats-Pending-Bytes: 0|")
+		w.set(func() { w.dead = false })
+		w.publish("s", "1")
+		w.want()
+	})
 	bubble(t, api.ConsumerConfig{MaxAckPending: 1}, func(w *world) { // a heartbeat would end the pull
 		w.pull("a", `{"batch":4,"no_wait":true,"expires":500000000,"idle_heartbeat":250000000}`)
 		w.publish("s", "1", "2")

@@ -89,6 +89,9 @@ type waitingPulls struct {
 	round uint64 // see request.skippedIn
 	// stalled means that the runner was not in charge in its last turn, or could not read.
 	stalled bool
+	// pollsEndAt is when the waiting polls end; see endPolls. It is zero while the replica may
+	// deliver, or no poll waits.
+	pollsEndAt time.Time
 }
 
 // requestQueue holds waiting pulls, sorted by priority. Pulls of the same priority take turns: each
@@ -398,12 +401,45 @@ func (wp *waitingPulls) expire(now time.Time) {
 		}
 		wp.r.active = now
 		if w.noWait && (w.served || !w.foundNone) && wp.isStalled() {
-			wp.endPull(w, w.reply, pulls.Interrupted(pulls.Count{Messages: int64(max(w.batch, 1)), Bytes: int64(max(w.maxBytes, 0))}, true, true))
+			wp.interrupt(w)
 		} else {
 			wp.endStatus(w, 408, "Request Timeout")
 		}
 		return false
 	})
+}
+
+// isPoll reports whether a pull has no_wait and no expiry. Its client expects an answer at once,
+// and gives up after a time that the server does not know.
+func (w *request) isPoll() bool { return w.noWait && w.expires.IsZero() }
+
+// pollPatience is how long a poll waits for a replica that may not deliver. A planned change of
+// leader takes less, and clients wait for a second or more.
+const pollPatience = 400 * time.Millisecond
+
+// endPolls ends the polls with 409 while the replica has no contact with its group. If they stayed,
+// they would take messages after the outage, when their clients no longer wait for them.
+func (wp *waitingPulls) endPolls(isLive bool, now time.Time) {
+	switch {
+	case isLive || !slices.ContainsFunc(wp.queue.list, (*request).isPoll):
+		wp.pollsEndAt = time.Time{}
+	case wp.pollsEndAt.IsZero():
+		wp.pollsEndAt = now.Add(pollPatience)
+	case !now.Before(wp.pollsEndAt):
+		wp.pollsEndAt = time.Time{}
+		wp.queue.keep(func(w *request) bool {
+			if w.isPoll() {
+				wp.interrupt(w)
+			}
+			return !w.isPoll()
+		})
+	}
+}
+
+// interrupt ends a pull with a status that does not say that no message is left.
+func (wp *waitingPulls) interrupt(w *request) {
+	rest := pulls.Count{Messages: int64(max(w.batch, 1)), Bytes: int64(max(w.maxBytes, 0))}
+	wp.endPull(w, w.reply, pulls.Interrupted(rest, w.noWait, !w.expires.IsZero()))
 }
 
 // beat sends the heartbeats that are due, and recomputes the queue's wakeAt.

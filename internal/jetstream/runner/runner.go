@@ -376,8 +376,8 @@ func (r *Runner) step(s *scratch) (more bool, wake time.Duration) {
 		s.callSynced()
 		return false, forever
 	}
-	was := r.inCharge
-	r.inCharge = r.env.Live() && !r.isDrained(now)
+	was, isLive := r.inCharge, r.env.Live()
+	r.inCharge = isLive && !r.isDrained(now)
 	if r.inCharge {
 		if !was {
 			r.buffers.restart(r.elapsed)
@@ -387,6 +387,7 @@ func (r *Runner) step(s *scratch) (more bool, wake time.Duration) {
 		r.expireAckWaits(now)
 	}
 	r.pulls.expire(now)
+	r.pulls.endPolls(isLive, now)
 	r.pin.expire(now)
 	r.pushing.checkInterest(now)
 	r.firstInTurn, r.pulls.stalled = 0, !r.inCharge

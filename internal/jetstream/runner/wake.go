@@ -41,8 +41,9 @@ func (r *Runner) nextWake(now time.Time) time.Time {
 	sooner(r.pin.expiresAt())
 	sooner(r.inactiveAt())
 	if !r.inCharge && !at.IsZero() && !at.After(now) {
-		return now.Add(readRetry) // overdue work must wait until the runner is in charge again
+		at = now.Add(readRetry) // overdue work must wait until the runner is in charge again
 	}
+	sooner(r.pulls.pollsEndAt)
 	return at
 }
 
