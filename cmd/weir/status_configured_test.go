@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -152,7 +153,7 @@ func TestStatusSaysHowTheFileDiffers(t *testing.T) {
 		s.must("CONSUMER.INFO.ORDERS.audit", "")
 		s.follow(expectOutput(t, 0, out, 0, "weir apply refuses the file because of stream FIXED"), 0)
 		change(orders)
-		s.follow(s.statusHas("step 1 of 3, change stream ORDERS: description. Then step 3 of 3", "(can delete messages; the stream has 3 messages"), 1)
+		s.follow(s.statusHas("which can delete data", "--dry-run"), 1)
 		s.statusHas("nothing needs attention")
 
 		// A stream is created as soon as its obstacle is gone.
@@ -172,6 +173,33 @@ func TestStatusSaysHowTheFileDiffers(t *testing.T) {
 		var info api.ConsumerInfo
 		if !s.ask("CONSUMER.INFO.ORDERS.billing", "", &info) || info.Config.AckWait != time.Minute || info.Config.AckPolicy != api.AckExplicit {
 			t.Errorf("the consumer is %+v", info.Config)
+		}
+	})
+}
+
+// Between a reload and weir apply, the server compares its streams with the file again and again.
+// Allocations stand for the work of that, because virtual time does not show it.
+func TestStreamsThatDifferKeepNoServerBusy(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		var streams strings.Builder
+		for i := range 40 {
+			fmt.Fprintf(&streams, `S%d { storage: memory, max_age: "1h" }, `, i)
+		}
+		s := startConfigured(t, t.TempDir(), "", streams.String())
+		idleAllocations := func() uint64 {
+			var before, after runtime.MemStats
+			time.Sleep(15 * time.Second)
+			runtime.ReadMemStats(&before)
+			time.Sleep(20 * time.Second)
+			runtime.ReadMemStats(&after)
+			return after.Mallocs - before.Mallocs
+		}
+		equal := idleAllocations()
+		s.MustChange(s.withStreams("", strings.ReplaceAll(streams.String(), "1h", "2h")))
+		differing := idleAllocations()
+		s.statusHas("differ")
+		if differing > 3*equal {
+			t.Errorf("an idle server allocates %d times while the file differs, and %d times otherwise", differing, equal)
 		}
 	})
 }

@@ -77,8 +77,6 @@ type Change struct {
 	// Remedy creates or updates it in one request. It is empty if the API would refuse it, or if
 	// only unnamed settings differ.
 	Remedy Request `json:"-"`
-	// Applied is set in the findings of a server. It is the plan of weir apply for the account.
-	Applied *Plan `json:"-"`
 
 	pos        config.Pos
 	forLetters bool // Refused is about its dead letters

@@ -35,7 +35,7 @@ func (p *planner) planStream(e *streamEntry) {
 	}
 	if e.changes() && e.Creates {
 		p.planCreation(e)
-	} else if e.changes() {
+	} else if e.changes() && !p.ofServer {
 		p.planUpdates(e)
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -52,6 +51,7 @@ func (r *round) run() {
 		}
 	}
 	var all []Change
+	logged := map[Name]string{}
 	for _, streams := range byAccount(r.streams) {
 		have := r.read(streams)
 		plan := MakePlan(streams, have)
@@ -64,8 +64,9 @@ func (r *round) run() {
 		for _, s := range streams {
 			r.finish(&s, plan.waits[s.Config.Name])
 		}
-		all = append(all, r.report(streams, plan, have)...)
+		all = append(all, r.report(plan, have, logged)...)
 	}
+	r.logged = logged
 	r.findings.Store(&all)
 }
 
@@ -256,10 +257,9 @@ func (r *round) finish(s *config.Stream, must api.Awaiting) {
 	r.pending = r.pending || !done || left.Messages
 }
 
-// report returns the changes that the server does not make, and logs the new ones.
-func (r *round) report(streams []config.Stream, plan *Plan, have State) (list []Change) {
-	before := maps.Clone(r.logged)
-	maps.DeleteFunc(r.logged, func(name Name, _ string) bool { return name.Account == streams[0].Account })
+// report returns the changes that the server does not make, and adds their texts to logged. It logs
+// those that the last round did not have.
+func (r *round) report(plan *Plan, have State, logged map[Name]string) (list []Change) {
 	for _, c := range plan.Changes {
 		if c.Consumer != "" && have.Streams[c.Stream] == nil {
 			continue
@@ -268,19 +268,11 @@ func (r *round) report(streams []config.Stream, plan *Plan, have State) (list []
 		if c.Creates && c.Missing == "" {
 			continue
 		}
-		r.logged[c.Name] = c.String()
-		if r.logged[c.Name] != before[c.Name] {
+		logged[c.Name] = c.String()
+		if logged[c.Name] != r.logged[c.Name] {
 			r.cfg.Logger.Warnf("%s. See weir status", c)
 		}
 		list = append(list, *c)
-	}
-	if len(list) == 0 {
-		return nil
-	}
-	have.ofServer = false // the advice is about weir apply
-	applied := MakePlan(streams, have)
-	for i := range list {
-		list[i].Applied = applied
 	}
 	return list
 }

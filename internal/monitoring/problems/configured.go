@@ -24,8 +24,8 @@ type Configured struct {
 	Unfinished bool
 	// Error belongs to Missing, or says why the differences cannot be found or applied.
 	Error string
-	// Steps describes its steps in weir apply. Blocked says why that command would refuse the file.
-	Steps   []string
+	// Blocked says why weir apply would refuse the file. It is empty if no single change is refused;
+	// only that command looks for conflicts between changes.
 	Blocked string
 	// Request and Body are the API request that creates or updates it, or are empty.
 	Request, Body string
@@ -93,7 +93,7 @@ func (c *Configured) meanwhile() string {
 
 const applyFile = "weir apply -c "
 
-// adviseApply adds the plan, and the command that applies the file, if that command can work.
+// adviseApply adds the command that applies the file, unless that command is known to fail.
 func (c *Configured) adviseApply(p *Problem, advice string) {
 	switch {
 	case c.Request == "":
@@ -104,13 +104,15 @@ func (c *Configured) adviseApply(p *Problem, advice string) {
 		p.Action += " weir apply refuses the file because of " + strings.TrimSuffix(c.Blocked, ".") + "."
 		return
 	default:
-		p.Cause += " The plan: " + strings.Join(c.Steps, ". Then ") + "."
 		p.Command = applyFile + ShellWord(c.File)
 	}
 	if c.Deletes {
 		advice += ", which can delete data"
 	}
 	p.Action += advice + "."
+	if c.File != "" {
+		p.Action += " weir apply --dry-run shows the plan first."
+	}
 }
 
 // maxCommand bounds a command, which cannot be shortened as other texts are.

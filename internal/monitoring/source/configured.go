@@ -1,7 +1,6 @@
 package source
 
 import (
-	"fmt"
 	"path/filepath"
 	"time"
 
@@ -18,11 +17,18 @@ func (s *server) configuredFacts(f *problems.Facts) {
 		file = path
 	}
 	waiting := s.waitingStreams()
-	for _, x := range s.Configured.Findings() {
+	findings := s.Configured.Findings()
+	blocked := map[string]string{} // by account, the first change that weir apply is known to refuse
+	for _, x := range findings {
+		if x.Refused != "" && blocked[x.Account] == "" {
+			blocked[x.Account] = x.Title + ": " + x.Refused
+		}
+	}
+	for _, x := range findings {
 		c := problems.Configured{
 			Subject: problems.Subject{Account: x.Account, Stream: x.Stream, Consumer: x.Consumer},
 			Missing: string(x.Missing), Deleted: x.Missing == configured.Deleted, Refused: x.Missing == configured.Refused,
-			Error: x.Refused, File: file, Request: x.Remedy.Subject, Body: x.Remedy.Body,
+			Error: x.Refused, File: file, Request: x.Remedy.Subject, Body: x.Remedy.Body, Blocked: blocked[x.Account],
 			Awaiting: waiting[configured.Name{Account: x.Account, Stream: x.Stream}],
 		}
 		for _, d := range x.Differences {
@@ -30,14 +36,6 @@ func (s *server) configuredFacts(f *problems.Facts) {
 				c.Differences = append(c.Differences, d.String())
 			}
 			c.Unnamed, c.Deletes = c.Unnamed || d.Unnamed, c.Deletes || d.Deletes != ""
-		}
-		for i, step := range x.Applied.Steps {
-			if step.Name == x.Name {
-				c.Steps = append(c.Steps, fmt.Sprintf("step %d of %d, %s", i+1, len(x.Applied.Steps), &step))
-			}
-		}
-		if refused := x.Applied.Refused(); len(refused) > 0 {
-			c.Blocked = refused[0].Title + ": " + refused[0].Refused
 		}
 		if x.Err != nil {
 			c.Error = x.Err.Error()
