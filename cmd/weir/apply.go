@@ -31,7 +31,7 @@ Flags:
     -c, --config FILE        a server's file, or a file with only a jetstream block
         --dry-run            only show the plan
         --safe               change without asking, but nothing if a step can delete
-    -f, --force              change without asking, also if that can delete
+    -f, --force              change without asking, also if that can delete or lose messages
         --wait TIME          how long a step waits for mirrors and sources to catch up (10m)
         --json               print the plan as JSON
         --exit-code          exit with status 2 if the plan has steps
@@ -109,6 +109,10 @@ func (c *applyCommand) work() error {
 	}
 	if i := slices.IndexFunc(plan.Steps, canDelete); c.safe && i >= 0 {
 		return fmt.Errorf("--safe changes nothing because of step %d: %s. Check it, and run the command without --safe", i+1, visibleWord(plan.Steps[i].String()))
+	}
+	onlyShows := c.dryRun && !c.safe
+	if len(plan.TwoRuns) > 0 && !c.force && !onlyShows {
+		return errors.New("one run could lose messages, so nothing was changed. Make the two runs of the plan, or use --force")
 	}
 	if !c.dryRun && !c.force && !c.safe {
 		err = c.confirmPlan(plan, streams)
@@ -210,6 +214,10 @@ func (c *applyCommand) send(steps []configured.Step) error {
 		return nil
 	case len(steps):
 		if title := configured.LowerEarly(left); title != "" {
+			if loss := configured.LossOfEarlyLimits(left, title); loss != "" && !c.force {
+				fmt.Fprintf(c.stderr, "The account may refuse the old limits. %s Or use --force.\n", visibleWord(loss))
+				return errUndone(failures, len(left))
+			}
 			fmt.Fprintf(c.stderr, "Trying %s with its lower limits first, in case the account refuses the old ones.\n", visibleWord(title))
 			return c.send(left)
 		}

@@ -37,7 +37,11 @@ func (c *applyCommand) printPlan(plan *configured.Plan, others []string) (err er
 		plan.Steps, err = plan.Steps[:0], fmt.Errorf("%s cannot be made, so nothing was changed", base.Counted(n, "change"))
 	}
 	if c.json {
-		return cmp.Or(printJSON(c.stdout, map[string]any{"changes": plan.Changes, "steps": plan.Steps, "not_in_file": others}), err)
+		doc := map[string]any{"changes": plan.Changes, "steps": plan.Steps, "not_in_file": others}
+		if len(plan.TwoRuns) > 0 {
+			doc["two_runs"] = plan.TwoRuns
+		}
+		return cmp.Or(printJSON(c.stdout, doc), err)
 	}
 	verbs := map[string]int{}
 	for _, x := range plan.Changes {
@@ -57,6 +61,9 @@ func (c *applyCommand) printPlan(plan *configured.Plan, others []string) (err er
 		fmt.Fprintf(c.stdout, "%d to create, %d to change.\n", verbs["+ create"], verbs["~ change"])
 	} else if err == nil {
 		fmt.Fprintln(c.stdout, "Nothing to change.")
+	}
+	for _, advice := range plan.TwoRuns {
+		fmt.Fprintln(c.stdout, visibleWord(advice))
 	}
 	return err
 }

@@ -144,5 +144,5 @@ func (p *planner) conflictOfLetters(e *consumerEntry, to string) error {
 
 // took reports whether the stream exists, and takes all messages of a subject.
 func (e *streamEntry) took(s string) bool {
-	return e.have != nil && len(uncovered([]string{s}, e.have.Subjects)) == 0
+	return e.have != nil && covers(e.have.Subjects, []string{s})
 }

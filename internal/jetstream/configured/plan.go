@@ -34,6 +34,8 @@ type Existing struct {
 type Plan struct {
 	Changes []*Change `json:"changes"` // in the order of the file
 	Steps   []Step    `json:"steps"`
+	// TwoRuns describes each way in which the steps would lose messages that two runs keep.
+	TwoRuns []string `json:"-"`
 	// Origins lists the streams that the file begins to copy, or copies in another way.
 	Origins []string `json:"-"`
 	// waits has the settings that each stream has to wait for.
@@ -58,12 +60,12 @@ type Step struct {
 	// messages, they must have caught up.
 	After []string `json:"after,omitempty"`
 	Request
-	phase    phase
-	subjects []string // of a new stream
-	touches  []string // the names and subjects through which its stream deals with others
-	ignores  []string // the new copies of its stream, which can still read its messages later
-	sent     []string // where its stream republishes to so far
-	sends    []string // the same afterwards and awaitedByTargets, if the step can change it
+	phase   phase
+	result  *api.StreamConfig // of a stream after the step; nil for a consumer
+	touches []string          // the names and subjects through which its stream deals with others
+	ignores []string          // the new copies of its stream, which can still read its messages later
+	sent    []string          // where its stream republishes to so far
+	sends   []string          // the same afterwards and awaitedByTargets, if the step can change it
 	// lowered is the same update with the limits of the stream's last one; see LowerEarly.
 	lowered   *Step
 	newCopies []string // those in After that the file adds or changes
@@ -156,6 +158,9 @@ func MakePlan(streams []config.Stream, have State) *Plan {
 		}
 	}
 	slices.SortStableFunc(p.Steps, func(a, b Step) int { return cmp.Compare(a.phase, b.phase) })
+	if !p.ofServer && len(p.Refused()) == 0 {
+		p.TwoRuns = p.findTwoRuns()
+	}
 	return &p.Plan
 }
 

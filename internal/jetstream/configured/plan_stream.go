@@ -49,11 +49,11 @@ func (p *planner) planCreation(e *streamEntry) {
 	} else if !p.ofServer && w.Interest {
 		first.Retention, first.Metadata = api.LimitsRetention, maps.Clone(first.Metadata)
 		base.Put(&first.Metadata, api.AwaitingApply, "gets interest retention from weir apply")
-		p.add(&e.Change, openSubjects, streamRequest("UPDATE", e.file), []Difference{{Key: "retention"}})
+		p.add(&e.Change, openSubjects, streamRequest("UPDATE", e.file), []Difference{{Key: "retention"}}).result = &e.next
 	}
 	when, _ := p.phasesOf(e)
 	e.Remedy = streamRequest("CREATE", first)
-	p.add(&e.Change, when, e.Remedy, e.differencesOf(openSources)).subjects = e.next.Subjects
+	p.add(&e.Change, when, e.Remedy, e.differencesOf(openSources)).result = &e.next
 }
 
 // phasesOf says when a missing stream is created, and when a stream gets its consumers.
@@ -169,11 +169,13 @@ func (p *planner) planUpdates(e *streamEntry) {
 			}
 		}
 		// A setting that is valid only with a later one waits for it.
-		if _, refused := stream.CheckUpdate(e.have, cfg, stream.Limits{}, false); len(due) == 0 || refused != nil {
+		result, refused := stream.CheckUpdate(e.have, cfg, stream.Limits{}, false)
+		if len(due) == 0 || refused != nil {
 			continue
 		}
 		if r := streamRequest("UPDATE", cfg); r != last {
 			s := p.add(&e.Change, when, r, due)
+			s.result = &result
 			s.After, last = p.awaitedCopies(e, when, s.Deletes), r
 			if when == widenStreams && cfg.Mirror != nil {
 				s.phase = widenMirrors

@@ -85,6 +85,9 @@ func describePlan(p *Plan, streams []config.Stream, ofServer, bodies bool) strin
 			fmt.Fprintln(&out, "  ", s.Body)
 		}
 	}
+	for _, advice := range p.TwoRuns {
+		fmt.Fprintln(&out, advice)
+	}
 	for _, s := range streams {
 		if w := p.waits[s.Config.Name]; ofServer && w != (api.Awaiting{}) {
 			fmt.Fprintf(&out, "%s waits with %+v\n", s.Config.Name, w)

@@ -199,7 +199,7 @@ func (r *round) createAll(plan *Plan, have State) (tried bool) {
 		case len(s.Settings) > 0, r.seen[s.Name], r.unanswered[stream], base.IsClosed(r.replaced):
 		case s.Consumer == "" && !r.silent:
 			tried = true
-			if why, err := r.hold(s.Name, s.subjects); why != "" {
+			if why, err := r.hold(s.Name, s.result.Subjects); why != "" {
 				r.obstacles[s.Name] = Obstacle{why, err}
 			} else if r.create(&s, &struct{}{}) {
 				r.readStream(s.Name, have)
