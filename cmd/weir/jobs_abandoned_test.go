@@ -421,8 +421,7 @@ func TestBacklogOfATenantHidesNoSkippedJobs(t *testing.T) {
 // Jobs that were finished before the upgrade have no mark, and still leave once they are copied.
 func TestJobsThatWaitForACopyDuringTheUpgrade(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
-		o := startUpgrading(t, "false")
-		o.restartAs(2, 0)
+		o := startWithFormat8(t)
 		s := &shop{t: t, cluster: o.Cluster, js: o.JS}
 		jobs := s.scene("JOBS", streamConfig{Retention: jetstream.WorkQueuePolicy})
 		c := jobs.filter("*")

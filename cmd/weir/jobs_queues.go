@@ -171,7 +171,7 @@ func (s *session) countUnmatched(stream string) ([]queueCounts, error) {
 			break
 		}
 	}
-	if errors.Is(err, errOlderServers) { // compat(0.8.0)
+	if errors.Is(err, errOlderServers) { // compat(commands of 0.8.0)
 		return nil, nil
 	}
 	if err != nil || info.AbandonedCount == (api.AbandonedCount{}) {

@@ -136,8 +136,7 @@ func TestAcknowledgedScheduleEndsBesideMirror(t *testing.T) {
 
 func TestSchedulesAreAtRiskUntilTheUpgradeIsFinished(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
-		o := startUpgrading(t, "false")
-		o.restartAs(2, 0)
+		o := startWithFormat8(t)
 		s := &shop{t: t, cluster: o.Cluster, js: o.JS}
 		filters := map[string]string{"ALL": "", "JOBS": "JOBS.0"}
 		for _, name := range []string{"ALL", "JOBS", "PLAIN"} {
@@ -159,7 +158,7 @@ func TestSchedulesAreAtRiskUntilTheUpgradeIsFinished(t *testing.T) {
 		scene{s, "ALL"}.plan()
 		time.Sleep(10 * time.Second)
 		if n := s.stored("ALL"); n != 0 {
-			t.Errorf("the queue keeps %d schedules, which a replica of the last release deletes", n)
+			t.Errorf("the queue keeps %d schedules, which a replica of 0.8.0 deletes", n)
 		}
 
 		o.want("upgrade finish", 0, "The upgrade is finished")
@@ -178,8 +177,7 @@ func TestSchedulesAreAtRiskUntilTheUpgradeIsFinished(t *testing.T) {
 // hold them.
 func TestSafeSchedulesAreNoProblemDuringTheUpgrade(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
-		o := startUpgrading(t, "false")
-		o.restartAs(2, 0)
+		o := startWithFormat8(t)
 		s := &shop{t: t, cluster: o.Cluster, js: o.JS}
 		queue := s.scene("QUEUE", streamConfig{Retention: jetstream.WorkQueuePolicy, AllowMsgSchedules: true})
 		queue.filter("0")

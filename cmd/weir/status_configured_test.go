@@ -324,10 +324,10 @@ func TestStatusNamesAStreamThatWaitsInVain(t *testing.T) {
 	})
 }
 
-// A replica of the last release would store a message that the others refuse.
+// A replica of 0.8.0 would store a message that the others refuse.
 func TestWaitingStreamRefusesMessagesOnlyAfterTheUpgrade(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
-		o := startUpgrading(t, "false")
+		o := startWithFormat8(t)
 		o.Must(o.App, "STREAM.CREATE.S", `{"name": "S", "max_msgs": 1, "num_replicas": 3, "metadata": {"_weir.awaiting.interest": "yes"}}`)
 		isStored := func() bool {
 			_, err := o.JS.Publish(t.Context(), "S", nil)
@@ -336,8 +336,6 @@ func TestWaitingStreamRefusesMessagesOnlyAfterTheUpgrade(t *testing.T) {
 		if first, second := isStored(), isStored(); !first || !second {
 			t.Error("a message is refused before the finish")
 		}
-		o.restartAs(2, 0)
-		o.ConnectAll(t)
 		o.finishUpgrade()
 		time.Sleep(10 * time.Second)
 		if isStored() {

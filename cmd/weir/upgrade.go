@@ -83,18 +83,21 @@ func (s *session) askUpgrade(request string) (*api.Upgrade, error) {
 	if doc.Error != nil {
 		return nil, operatorError(doc.Error)
 	}
-	correctOlderAnswer(&doc.Upgrade)
+	correctOlderAnswer(&doc.Upgrade, s.nc.ConnectedServerName())
 	return &doc.Upgrade, nil
 }
 
 // correctOlderAnswer corrects the answer of a server of the previous release, which does not know
-// this release's format. It calls the upgrade finished once the cluster has its own format, and
-// offers a way back to a release that cannot link to the upgraded servers. compat(0.8.0)
-func correctOlderAnswer(u *api.Upgrade) {
+// this release's format. It calls the upgrade finished once the cluster has its own format. If the
+// asked server runs this release, an older one in its list is too old to take part. compat(0.9.0)
+func correctOlderAnswer(u *api.Upgrade, asked string) {
 	find := func(release string) int {
 		return slices.IndexFunc(u.Servers, func(s api.UpgradeServer) bool { return s.Release == release })
 	}
-	if older := find(base.PreviousRelease); u.Finished && u.BackTo != "" && older >= 0 && find(base.Version) >= 0 {
+	older := find(base.PreviousRelease)
+	isMixed := older >= 0 && find(base.Version) >= 0
+	knowsFormat := slices.Contains(u.Servers, api.UpgradeServer{Name: asked, Release: base.Version})
+	if u.Finished && isMixed && !knowsFormat {
 		u.Finished, u.BackTo = false, base.PreviousRelease
 		u.Obstacle = fmt.Sprintf("server %q runs Weir %s; upgrade it first", u.Servers[older].Name, base.PreviousRelease)
 	}

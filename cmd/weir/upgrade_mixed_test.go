@@ -24,7 +24,7 @@ func TestUpgradeWhileReleasesDiffer(t *testing.T) {
 		}
 		defer nc.Close()
 		for i, c := range []struct{ name, own, other, backTo, want string }{
-			{"n1", "0.8.0", base.Version, "0.7.0", "is not finished. The servers can go back to 0.8.0"},
+			{"n1", "0.9.0", base.Version, "", "is not finished. The servers can go back to 0.9.0"},
 			{"n1", "0.8.0", "0.7.0", "0.7.0", "different releases. The servers can still go back to 0.7.0"},
 			{"n1", "0.7.0", "0.8.0", "", "different releases. The servers can still go back to 0.7.0"},
 			{"n1", "0.6.0", "0.8.0", "", "different releases. The servers can still go back to 0.6.0"},
@@ -46,7 +46,7 @@ func TestUpgradeWhileReleasesDiffer(t *testing.T) {
 			status, out := d.run("upgrade --context played")
 			expectOutput(t, status, oneLine(out), 0, c.want)
 			if c.other == base.Version {
-				d.want("upgrade finish --context played", 1, `"n1" runs Weir 0.8.0; upgrade it first`)
+				d.want("upgrade finish --context played", 1, `"n1" runs Weir 0.9.0; upgrade it first`)
 			} else {
 				d.want("upgrade finish --json --context played", 0, string(answer))
 			}

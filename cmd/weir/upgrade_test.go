@@ -1,7 +1,9 @@
 package main
 
 import (
+	"maps"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -37,19 +39,19 @@ func (o operator) wantLayout(want int) {
 
 // startUpgrading starts a cluster whose third server plays a release with an older format.
 func startUpgrading(t *testing.T, finishAfter string) operator {
-	return startFounded(t, 3, base.OldestProtocol, finishAfter)
+	return startFounded(t, finishAfter, 0, 0, base.OldestProtocol)
 }
 
-// startFounded starts n servers, of which the last announces a protocol, and so decides the format.
-func startFounded(t *testing.T, n, protocol int, finishAfter string) operator {
-	o := startOperated(t, n, "finish_upgrade_after: "+finishAfter)
+// startFounded starts servers that announce protocols, of which the lowest decides the format.
+func startFounded(t *testing.T, finishAfter string, protocols ...int) operator {
+	o := startOperated(t, len(protocols), "finish_upgrade_after: "+finishAfter)
 	o.want("upgrade", 0, "The upgrade is finished") // as in every new cluster
 	o.Shutdown()
 	for i := range o.Servers {
 		o.LoseStore(i)
 		o.Configs[i] = regexp.MustCompile(`store_dir: "[^"]*"`).ReplaceAllString(o.Configs[i], `store_dir: "/data"`)
 	}
-	o.Protocols = map[int]int{n - 1: protocol}
+	o.Protocols = maps.Collect(slices.All(protocols))
 	o.StartAll()
 	o.ConnectAll(t)
 	return o
@@ -57,10 +59,20 @@ func startFounded(t *testing.T, n, protocol int, finishAfter string) operator {
 
 // startWithFormat7 starts a server that 0.6.0 has set up, and that has never finished an upgrade.
 func startWithFormat7(t *testing.T) operator {
-	o := startFounded(t, 1, 7, "false")
+	o := startFounded(t, "false", 7)
 	o.restartAs(0, 0)
 	o.ConnectAll(t)
 	o.want("upgrade", 0, "is not finished", "can go back to "+base.OldestPeer)
+	return o
+}
+
+// startWithFormat8 starts a cluster that 0.8.0 has set up, and that has never finished an upgrade.
+func startWithFormat8(t *testing.T) operator {
+	o := startFounded(t, "false", 9, 9, 9)
+	o.Shutdown()
+	o.Protocols = nil
+	o.StartAll()
+	o.ConnectAll(t)
 	return o
 }
 

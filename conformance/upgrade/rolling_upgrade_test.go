@@ -31,12 +31,13 @@ func (s start) founder() string { return s.releases[0] }
 
 var starts = []start{
 	{"finished", []string{trial.LastRelease}},
-	{"format 6", []string{trial.Format6, trial.Format7, trial.LastRelease}},
-	{"format 7", []string{trial.Format7, trial.LastRelease}},
+	{"format 6", []string{trial.Format6, trial.Format7, trial.Format8, trial.LastRelease}},
+	{"format 7", []string{trial.Format7, trial.Format8, trial.LastRelease}},
+	{"format 8", []string{trial.Format8, trial.LastRelease}},
 }
 
 // wayBack is what weir upgrade says before the finish.
-const wayBack = "The servers can go back to 0.8.0"
+const wayBack = "The servers can go back to 0.9.0"
 
 // TestRollingUpgrade takes servers from an earlier release to this program, back, and forward
 // again, and finishes the upgrade, while applications of every kind work. With -short, servers
@@ -139,8 +140,8 @@ func (r *rollout) rollForward() {
 		if i == len(r.Nodes)-1 {
 			return
 		}
-		r.command(trial.Weir, "upgrade finish", "runs Weir 0.8.0; upgrade it first")
-		r.commandAt(r.Nodes[len(r.Nodes)-1], trial.Weir, "upgrade finish", "runs Weir 0.8.0; upgrade it first")
+		r.command(trial.Weir, "upgrade finish", "runs Weir 0.9.0; upgrade it first")
+		r.commandAt(r.Nodes[len(r.Nodes)-1], trial.Weir, "upgrade finish", "runs Weir 0.9.0; upgrade it first")
 		for _, next := range r.Nodes {
 			workload.Lead(r.ctx, r.t, r.js.Conn(), r.Cluster, r.js, next)
 			r.progress()

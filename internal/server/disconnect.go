@@ -8,7 +8,6 @@ import (
 
 	"weir/internal/base"
 	"weir/internal/clients/conn"
-	"weir/internal/links/cluster"
 	"weir/internal/router"
 )
 
@@ -22,12 +21,10 @@ import (
 //  2. It halts the consumers of the cluster that deliver to this node. Each node answers when its
 //     runners have ended their turns, so the answer follows the last delivery on the link.
 //  3. It withdraws all the clients' interest. Their consumers then wait for them, halted or not.
-//  4. If the cluster has servers of an older release, which know no halt, it waits for a round trip
-//     in the cluster.
-//  5. It writes what is queued, and reads the clients' last acks until they close their side.
+//  4. It writes what is queued, and reads the clients' last acks until they close their side.
 //
 // After a round trip the other end has seen the withdrawal, and its deliveries have arrived. It may
-// still drop those of that moment. Between steps 3 and 5 the clients miss the core messages of
+// still drop those of that moment. Between steps 3 and 4 the clients miss the core messages of
 // other servers, and do not reconnect yet. That is why the links, which may be long, come first.
 
 const (
@@ -35,17 +32,11 @@ const (
 	linkTime = time.Second
 	// haltTime bounds step 2 on near lines.
 	haltTime = time.Second
-	// withdrawTime bounds step 4.
-	withdrawTime = 250 * time.Millisecond
 )
 
-const (
-	// haltKind is the request kind of halts on the links of a cluster. A frame has one of the bytes
-	// below, and the number of the halt.
-	haltKind = 67
-	// haltProtocol is the first base.Protocol with halts.
-	haltProtocol = 10
-)
+// haltKind is the request kind of halts on the links of a cluster. A frame has one of the bytes
+// below, and the number of the halt.
+const haltKind = 67
 
 const (
 	beginHalt byte = iota + 1
@@ -84,10 +75,8 @@ func (s *Server) haltDeliveries() (resume func()) {
 	h, nodes, limit := &s.halts, []base.NodeID{router.ThisNode}, haltTime
 	h.one.Lock()
 	for _, p := range s.mesh.Peers() {
-		if p.Protocol >= haltProtocol { // compat(0.8.0)
-			distance, _ := s.mesh.Distance(p.Node)
-			nodes, limit = append(nodes, p.Node), max(limit, base.Patience(haltTime, distance))
-		}
+		distance, _ := s.mesh.Distance(p.Node)
+		nodes, limit = append(nodes, p.Node), max(limit, base.Patience(haltTime, distance))
 	}
 	h.mu.Lock()
 	h.number++
@@ -149,15 +138,6 @@ func (s *Server) withdrawFromLinks(clients conn.Leaving) {
 	})
 }
 
-// awaitWithdrawal is step 4.
-func (s *Server) awaitWithdrawal() {
-	if slices.ContainsFunc(s.mesh.Peers(), func(p cluster.PeerInfo) bool { return p.Protocol < haltProtocol }) { // compat(0.8.0)
-		begun := s.clock.Now()
-		s.mesh.Ping()
-		s.await(withdrawTime, func() bool { return s.mesh.HasPongs(begun) })
-	}
-}
-
 // await polls until done returns true, or limit has passed.
 func (s *Server) await(limit time.Duration, done func() bool) {
 	for until := s.clock.Elapsed() + limit; !done() && s.clock.Elapsed() < until; {
@@ -171,7 +151,6 @@ func (s *Server) disconnectSome(clients conn.Leaving) {
 	resume := s.haltDeliveries()
 	clients.Withdraw()
 	resume()
-	s.awaitWithdrawal()
 	clients.End()
 }
 
@@ -184,7 +163,6 @@ func (s *Server) disconnectAll() {
 	s.withdrawFromLinks(clients)
 	resume := s.haltDeliveries()
 	clients.Withdraw()
-	s.awaitWithdrawal()
 	if node := s.Node(); node != nil && s.mesh == nil {
 		node.EndPulls() // no other server will serve them
 	}

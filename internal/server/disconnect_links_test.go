@@ -108,59 +108,57 @@ func TestStopWithADistantLink(t *testing.T) {
 		"gateway": {`gateway { name: test, listen: "{1}", gateways: [ { name: far, url: "nats://{3}" } ] }`,
 			`gateway { name: far, listen: "{3}", gateways: [ { name: test, url: "nats://{1}" } ] }`},
 	} {
-		for release, protocols := range map[string]map[int]int{"": nil, ", n2 is older": {1: 9}} {
-			for mode, stop := range stopModes {
-				virtualtest.Case(t, link+", "+mode+release, func(t *testing.T) {
-					c, a := &servertest.Cluster{T: t, Servers: make([]*server.Server, 3), Protocols: protocols}, virtualtest.FreeAddresses(t, 5)
-					routes := `cluster { name: test, listen: %q, routes: [ "nats://%s" ] }, `
-					for i, text := range []string{
-						fmt.Sprintf(routes, a[0], a[1]) + blocks[0],
-						fmt.Sprintf(routes, a[1], a[0]) + strings.ReplaceAll(blocks[0], "{1}", a[2]),
-						blocks[1] + fmt.Sprintf(", jetstream { store_dir: %q }", t.TempDir()),
-					} {
-						text = strings.NewReplacer("{1}", a[3], "{3}", a[4]).Replace(text)
-						c.Configs = append(c.Configs, fmt.Sprintf(noGrace+`server_name: n%d, listen: "127.0.0.1:-1", %s`, i+1, text))
-					}
-					c.StartAll()
-					near, _ := c.Connect(1)
-					far, _ := c.Connect(2)
-					answers := servertest.Subscribe(t, far, "answer", "")
-					r := startEndReader(t, c.Servers[0], "")
-					r.send("SUB near near\r\nSUB far far\r\nSUB deliver deliver")
-					time.Sleep(5 * time.Second)
-					mustAPI(t, far, "STREAM.CREATE.S", `{"name":"S"}`)
-					mustAPI(t, far, "CONSUMER.CREATE.S.c", `{"stream_name":"S","config":{"name":"c","deliver_subject":"deliver"}}`)
-					request(t, far, "S", "")
-					virtualtest.Network(t).SetLine("n1", "n3", virtual.Line{Delay: 100 * time.Millisecond})
-					far.PublishRequest("far", answers.Subject, nil)
-					time.Sleep(time.Second)
+		for mode, stop := range stopModes {
+			virtualtest.Case(t, link+", "+mode, func(t *testing.T) {
+				c, a := &servertest.Cluster{T: t, Servers: make([]*server.Server, 3)}, virtualtest.FreeAddresses(t, 5)
+				routes := `cluster { name: test, listen: %q, routes: [ "nats://%s" ] }, `
+				for i, text := range []string{
+					fmt.Sprintf(routes, a[0], a[1]) + blocks[0],
+					fmt.Sprintf(routes, a[1], a[0]) + strings.ReplaceAll(blocks[0], "{1}", a[2]),
+					blocks[1] + fmt.Sprintf(", jetstream { store_dir: %q }", t.TempDir()),
+				} {
+					text = strings.NewReplacer("{1}", a[3], "{3}", a[4]).Replace(text)
+					c.Configs = append(c.Configs, fmt.Sprintf(noGrace+`server_name: n%d, listen: "127.0.0.1:-1", %s`, i+1, text))
+				}
+				c.StartAll()
+				near, _ := c.Connect(1)
+				far, _ := c.Connect(2)
+				answers := servertest.Subscribe(t, far, "answer", "")
+				r := startEndReader(t, c.Servers[0], "")
+				r.send("SUB near near\r\nSUB far far\r\nSUB deliver deliver")
+				time.Sleep(5 * time.Second)
+				mustAPI(t, far, "STREAM.CREATE.S", `{"name":"S"}`)
+				mustAPI(t, far, "CONSUMER.CREATE.S.c", `{"stream_name":"S","config":{"name":"c","deliver_subject":"deliver"}}`)
+				request(t, far, "S", "")
+				virtualtest.Network(t).SetLine("n1", "n3", virtual.Line{Delay: 100 * time.Millisecond})
+				far.PublishRequest("far", answers.Subject, nil)
+				time.Sleep(time.Second)
 
-					var stopping sync.WaitGroup
-					sent := 0
-					for ended := false; !ended; {
-						select {
-						case <-r.ended:
-							ended = true
-						case <-time.After(5 * time.Millisecond):
-							near.PublishRequest("near", "nobody", nil)
-							sent++
-							if sent == 10 {
-								stopping.Go(func() { stop(t, c.Servers[0]) })
-							}
+				var stopping sync.WaitGroup
+				sent := 0
+				for ended := false; !ended; {
+					select {
+					case <-r.ended:
+						ended = true
+					case <-time.After(5 * time.Millisecond):
+						near.PublishRequest("near", "nobody", nil)
+						sent++
+						if sent == 10 {
+							stopping.Go(func() { stop(t, c.Servers[0]) })
 						}
 					}
-					stopping.Wait()
-					if len(r.acks["deliver"]) != 1 {
-						t.Errorf("the subscriber got %d deliveries", len(r.acks["deliver"]))
-					}
-					if got := len(r.acks["near"]); got < sent-2 {
-						t.Errorf("the subscriber got %d of the %d messages before its disconnection", got, sent)
-					}
-					if _, err := answers.NextMsg(time.Second); err != nil {
-						t.Errorf("the last answer: %v", err)
-					}
-				})
-			}
+				}
+				stopping.Wait()
+				if len(r.acks["deliver"]) != 1 {
+					t.Errorf("the subscriber got %d deliveries", len(r.acks["deliver"]))
+				}
+				if got := len(r.acks["near"]); got < sent-2 {
+					t.Errorf("the subscriber got %d of the %d messages before its disconnection", got, sent)
+				}
+				if _, err := answers.NextMsg(time.Second); err != nil {
+					t.Errorf("the last answer: %v", err)
+				}
+			})
 		}
 	}
 }

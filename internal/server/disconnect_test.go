@@ -217,13 +217,11 @@ func TestStopLosesNoDelivery(t *testing.T) {
 		servers  int
 		replicas int
 		runs     string
-		older    bool // the other servers know no halt
 	}{
 		"single server":         {servers: 1, replicas: 1},
 		"on the same server":    {servers: 3, replicas: 3, runs: "n1"},
 		"on another server":     {servers: 3, replicas: 3, runs: "n2"},
 		"with its only replica": {servers: 3, replicas: 1, runs: "n1"},
-		"on an older server":    {servers: 3, replicas: 3, runs: "n2", older: true},
 	} {
 		for mode, stop := range stopModes {
 			virtualtest.Case(t, name+", "+mode, func(t *testing.T) {
@@ -234,9 +232,6 @@ func TestStopLosesNoDelivery(t *testing.T) {
 					if c.servers > 1 {
 						cl.Configs[i] += fmt.Sprintf(`, cluster { name: test, listen: %q, routes: [ "nats://%s" ] }`, r, strings.Join(routes, `", "nats://`))
 					}
-				}
-				if c.older {
-					cl.Protocols = map[int]int{1: 9, 2: 9}
 				}
 				cl.StartAll()
 				admin, _ := cl.Connect(c.servers - 1)

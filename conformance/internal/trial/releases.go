@@ -13,10 +13,10 @@ import (
 )
 
 // Releases are the revisions that servers are upgraded from, oldest first.
-var Releases = []string{"f736735", "fc79b4b", "abde577", "7ce38d2", "31cb942", "5049a7d", "c796d6e", "56e7b5d", "c62f2ab"}
+var Releases = []string{"f736735", "fc79b4b", "abde577", "7ce38d2", "31cb942", "5049a7d", "c796d6e", "56e7b5d", "c62f2ab", "7ffc13d"}
 
 // TooOld are the releases whose servers cannot be in one cluster with this program.
-var TooOld = Releases[:8]
+var TooOld = Releases[:9]
 
 // LastRelease is the release before this program.
 var LastRelease = Releases[len(Releases)-1]
@@ -25,6 +25,7 @@ var LastRelease = Releases[len(Releases)-1]
 const (
 	Format6 = "5049a7d"
 	Format7 = "c796d6e"
+	Format8 = "c62f2ab"
 )
 
 // OldStamps is the release that knows only the first layout of stamps.

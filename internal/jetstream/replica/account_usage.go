@@ -2,12 +2,10 @@ package replica
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"weir/internal/base"
 	"weir/internal/jetstream/quota"
-	"weir/internal/links/rpc"
 )
 
 // AccountUsage sums the usage of an account's streams, counting every replica. Nodes that do not
@@ -23,14 +21,8 @@ func (set *Set) AccountUsage(ctx context.Context, account string) quota.Usage {
 func (set *Set) UsageOfAccounts(accounts []string, limit time.Duration) []quota.Usage {
 	ctx, calls := set.env.Context, set.env.Calls
 	sums := set.localUsages(ctx, accounts...)
-	methodUsages.Within(limit).CallAll(ctx, calls, accounts, func(node base.NodeID, used []quota.Usage, err error) {
-		if errors.Is(err, rpc.ErrFailed) { // compat(0.8.0): it answers for one account at a time
-			used = make([]quota.Usage, len(accounts))
-			base.Parallel(32, len(accounts), func(i int) {
-				used[i], _ = methodUsage.Within(limit).Call(ctx, calls, node, accounts[i]) // left out after an error
-			})
-		}
-		for i := range min(len(used), len(sums)) {
+	methodUsages.Within(limit).CallAll(ctx, calls, accounts, func(_ base.NodeID, used []quota.Usage, _ error) {
+		for i := range min(len(used), len(sums)) { // a node without an answer is left out
 			sums[i].Add(used[i])
 		}
 	})

@@ -11,9 +11,6 @@ import (
 	"weir/internal/links/rpc"
 )
 
-// handoverProtocol is the first base.Protocol with methodHandover. compat(0.8.0)
-const handoverProtocol = 10
-
 // handoversPerCall bounds the size of a handoverRequest.
 const handoversPerCall = 32
 
@@ -39,9 +36,6 @@ type handovers struct {
 // handOver queues a Handover for the replica that now runs its consumer. It does not block.
 func (s *Stream) handOver(to base.ReplicaID, h runner.Handover) {
 	node, q := s.NodeOf(to), &s.runners.handovers
-	if s.env.Peers.Protocol(node) < handoverProtocol {
-		return
-	}
 	q.mu.Lock()
 	base.Put(&q.byNode, node, append(q.byNode[node], h))
 	q.mu.Unlock()
