@@ -38,8 +38,7 @@ func (v volume) GetDiskUsage(string) (vfs.DiskUsage, error) {
 // catchUpOfIDs is a cluster whose third server has to catch up with a stream of many message ids.
 type catchUpOfIDs struct {
 	*servertest.APICluster
-	taken   atomic.Int64 // of the third server's volume
-	wasFull int          // how many lines of the log may say so
+	taken atomic.Int64 // of the third server's volume
 }
 
 // sizeOfIDs is in MiB.
@@ -100,7 +99,7 @@ func (c *catchUpOfIDs) awaitThird() {
 		return st != nil && st.Store().Reader().State().LastSeq == last && c.Servers[2].Node().Healthy() == nil
 	})
 	c.Until("it has caught up by a snapshot", func() bool { return c.Logged("S caught up by snapshot") > 0 })
-	if c.Logged("nearly full") > c.wasFull {
+	if c.Logged("nearly full") > 0 {
 		c.T.Error("the volume was full")
 	}
 }
@@ -138,43 +137,34 @@ func TestIDsFitOnce(t *testing.T) {
 
 // TestIDsThatDoNotFit gives a server too small a volume, and then the room that it asks for.
 func TestIDsThatDoNotFit(t *testing.T) {
-	for name, protocol := range map[string]int{"this release": base.Protocol, "the last release": base.Protocol - 1} {
-		t.Run(name, func(t *testing.T) {
-			virtualtest.Run(t, func(t *testing.T) {
-				c := startCatchUpOfIDs(t, 3)
-				c.Stop(2)
-				c.Until("a leader", func() bool { return c.TryPublish("S.x") == nil })
-				c.publish(sizeOfIDs)
-				c.Protocols = map[int]int{2: protocol}
-				c.startThird(5)
-				var refusal *stores.NoRoomError
-				isRefused := func() bool {
-					st := c.Servers[2].Node().Stream("APP", "S")
-					return st != nil && errors.As(st.InstallFailure(), &refusal)
-				}
-				c.Until("the copy is refused", isRefused)
-				if protocol < base.Protocol { // without an estimate, a compaction may fill the disk for a moment
-					time.Sleep(time.Second)
-					c.wasFull = c.Logged("nearly full")
-				}
-				c.Stream("ONE", 1, onlyOn("n3"))
-				for range 40 {
-					c.Publish("ONE.x", 1)
-					time.Sleep(time.Second)
-				}
-				c.Until("the copy is refused", isRefused)
-				got := fmt.Sprint(c.Servers[2].Monitor().Problemz(monitor.ProblemzOptions{}))
-				if _, isCopying := c.Servers[2].Node().Stream("APP", "S").Copying(); isCopying || !strings.Contains(got, "a copy of the stream needs "+base.Size(refusal.Needed)) {
-					t.Errorf("the status says %s; a copy is under way: %t", got, isCopying)
-				}
-				lack := int64(refusal.Needed - refusal.Available)
-				if lack <= 0 || refusal.Needed > (sizeOfIDs+1)<<20 {
-					t.Fatalf("%d MiB are refused with: %v", sizeOfIDs, refusal)
-				}
-				c.taken.Add(-lack)
-				time.Sleep(30 * time.Second)
-				c.awaitThird()
-			})
-		})
-	}
+	virtualtest.Run(t, func(t *testing.T) {
+		c := startCatchUpOfIDs(t, 3)
+		c.Stop(2)
+		c.Until("a leader", func() bool { return c.TryPublish("S.x") == nil })
+		c.publish(sizeOfIDs)
+		c.startThird(5)
+		var refusal *stores.NoRoomError
+		isRefused := func() bool {
+			st := c.Servers[2].Node().Stream("APP", "S")
+			return st != nil && errors.As(st.InstallFailure(), &refusal)
+		}
+		c.Until("the copy is refused", isRefused)
+		c.Stream("ONE", 1, onlyOn("n3"))
+		for range 40 {
+			c.Publish("ONE.x", 1)
+			time.Sleep(time.Second)
+		}
+		c.Until("the copy is refused", isRefused)
+		got := fmt.Sprint(c.Servers[2].Monitor().Problemz(monitor.ProblemzOptions{}))
+		if _, isCopying := c.Servers[2].Node().Stream("APP", "S").Copying(); isCopying || !strings.Contains(got, "a copy of the stream needs "+base.Size(refusal.Needed)) {
+			t.Errorf("the status says %s; a copy is under way: %t", got, isCopying)
+		}
+		lack := int64(refusal.Needed - refusal.Available)
+		if lack <= 0 || refusal.Needed > (sizeOfIDs+1)<<20 {
+			t.Fatalf("%d MiB are refused with: %v", sizeOfIDs, refusal)
+		}
+		c.taken.Add(-lack)
+		time.Sleep(30 * time.Second)
+		c.awaitThird()
+	})
 }

@@ -47,7 +47,7 @@ func (i *installation) claimRoom(lack msgstore.Lack) error {
 	margin, indexMargin := i.margins(lack)
 	beyondMargin := func(index uint64) uint64 { return index - min(index, margin-min(margin, indexMargin)) }
 	room.offered.Store(&stores.CopySize{Messages: lack.Stream, Index: lack.Index})
-	if lack.Index == 0 { // compat(0.8.0): without an estimate, only a new attempt shows that ids have expired
+	if lack.Index == 0 { // without an estimate, only a new attempt shows that ids have expired
 		lack.IndexRoom, room.tooLittle = room.needed-min(room.needed, lack.Room), 0
 	}
 	if free, _ := i.env.Disk.Available(); lack.Stream+beyondMargin(lack.Index) <= free+i.store.Size() {

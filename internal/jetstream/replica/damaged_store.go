@@ -2,7 +2,6 @@ package replica
 
 import (
 	"io"
-	"slices"
 
 	"weir/internal/base"
 	"weir/internal/jetstream/members"
@@ -62,11 +61,6 @@ func (r readSnapshot) WriteTo(w io.Writer) (int64, error) {
 }
 
 func (r readSnapshot) WriteRound(w io.Writer, request []byte, isOver func() bool) error {
-	const indexSizeProtocol = 10 // compat(0.8.0)
-	r.TellsIndexSize = !slices.ContainsFunc(r.s.Assignment().Replicas, func(x base.Replica) bool {
-		known := r.s.env.Peers.Protocol(x.Node)
-		return x.Node != r.s.env.Self && known >= 0 && known < indexSizeProtocol
-	})
 	return r.check(r.Snapshot.WriteRound(w, request, isOver))
 }
 

@@ -176,7 +176,7 @@ func (r *roundReader) estimateRest(err error, in io.Reader) {
 	}
 	h := &r.header
 	rest := h.bytes - min(h.bytes, r.recordBytes) + r.lack().IndexRoom
-	if h.index == 0 && r.keys != nil { // compat(0.8.0): that release does not tell the size of its index
+	if h.index == 0 && r.keys != nil { // the leader has no size for an index that is still in memory
 		unread, _ := io.Copy(io.Discard, in) // if the round breaks off, the estimate is too low
 		rest = uint64(unread)
 	}

@@ -99,16 +99,14 @@ func TestRoomForTheIndex(t *testing.T) {
 	for name, c := range map[string]struct {
 		before, meanwhile func(*pair)
 		needs             uint64
-		isFromOld         bool
 	}{
-		"new":                     {nil, ids, size, false},
-		"new, from 0.8.0":         {nil, ids, size, true},
-		"new, with subjects":      {nil, subjects, size + size/16, false},
-		"no message is left":      {ids, func(p *pair) { p.changeKeys(16); p.purge() }, size * 15 / 16, false},
-		"merged":                  {func(*pair) {}, ids, 2 * size, false},
-		"merged, few changes":     {ids, func(p *pair) { p.setIDs(size / 8) }, size / 4, false},
-		"merged, all ids are new": {ids, func(p *pair) { p.replaceIDs(size) }, 2 * size, false},
-		"merged, all ids are new, the group waits": {ids, func(p *pair) { p.replaceIDs(size); p.isNeeded = true }, size, false},
+		"new":                     {nil, ids, size},
+		"new, with subjects":      {nil, subjects, size + size/16},
+		"no message is left":      {ids, func(p *pair) { p.changeKeys(16); p.purge() }, size * 15 / 16},
+		"merged":                  {func(*pair) {}, ids, 2 * size},
+		"merged, few changes":     {ids, func(p *pair) { p.setIDs(size / 8) }, size / 4},
+		"merged, all ids are new": {ids, func(p *pair) { p.replaceIDs(size) }, 2 * size},
+		"merged, all ids are new, the group waits": {ids, func(p *pair) { p.replaceIDs(size); p.isNeeded = true }, size},
 		"merged, compressible": {func(*pair) {}, func(p *pair) {
 			for i := range size / 500 {
 				key := fmt.Sprint("k", strings.Repeat("x", 500), i)
@@ -116,13 +114,13 @@ func TestRoomForTheIndex(t *testing.T) {
 				p.m.keys[key] = ""
 			}
 			p.commit()
-		}, size / 8, false},
+		}, size / 8},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				disk := new(tightDisk)
 				p := newPair(t, 1, disk.wrap(vfs.NewMem()))
-				p.s.db.opts.CatchUpStep, p.follower.db.opts.CatchUpStep, p.isOld = maxChanges, maxChanges, c.isFromOld
+				p.s.db.opts.CatchUpStep, p.follower.db.opts.CatchUpStep = maxChanges, maxChanges
 				if c.before != nil {
 					p.fill(10)
 					c.before(p)

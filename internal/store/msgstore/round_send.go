@@ -117,10 +117,7 @@ func (r roundWriter) writeHeader() error {
 	if err != nil {
 		return err
 	}
-	h := roundHeader{want: r.meta}
-	if r.TellsIndexSize {
-		h.index = r.db.indexSize(r.number)
-	}
+	h := roundHeader{want: r.meta, index: r.db.indexSize(r.number)}
 	h.kept, err = r.sampleUpTo(segs, r.has.after)
 	if err != nil {
 		return err

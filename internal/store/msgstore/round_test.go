@@ -41,7 +41,6 @@ type pair struct {
 	isStopped           func() bool
 
 	fits     func(bytes, compaction uint64) error
-	isOld    bool // the leader has release 0.8.0
 	isNeeded bool
 }
 
@@ -97,7 +96,6 @@ func (p *pair) round() (done bool, err error) {
 	image, err := p.s.Snapshot()
 	p.must(err)
 	defer image.Close()
-	image.TellsIndexSize = !p.isOld
 	p.states[p.m.applied] = p.m.clone()
 	return p.follower.CatchUp(&Round{
 		History: []byte("history"), Includes: func([]byte) bool { return p.includes }, Continues: p.continues, IsStopped: p.isStopped, IsNeeded: p.isNeeded,

@@ -25,8 +25,6 @@ type Snapshot struct {
 	meta                      meta
 	snap                      reader
 	storeClosed               *atomic.Bool
-	// TellsIndexSize makes rounds provide Lack.Index. compat(0.8.0)
-	TellsIndexSize bool
 }
 
 // Snapshot takes a snapshot as of the last Commit. The caller must close it.
@@ -36,7 +34,7 @@ func (s *Store) Snapshot() (*Snapshot, error) {
 	if err := s.readable(); err != nil {
 		return nil, err
 	}
-	return &Snapshot{s.segmentFiles, s.db.garbage.pin(s.number), s.payloads.Pin(s.unusedPayloads()), s.committed, s.snapshotIndexLocked(), &s.closed, false}, nil
+	return &Snapshot{s.segmentFiles, s.db.garbage.pin(s.number), s.payloads.Pin(s.unusedPayloads()), s.committed, s.snapshotIndexLocked(), &s.closed}, nil
 }
 
 // Index is the applied index of the snapshot.
