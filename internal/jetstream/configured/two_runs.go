@@ -26,7 +26,7 @@ func (p *planner) findTwoRuns() (advice []string) {
 }
 
 // lossOfRepublish describes the loss if a stream begins to republish before its target takes the
-// destination, or if the old target gives up the old destination too early. It returns "" otherwise.
+// destination, or if the old target gives up the old destination too early. Else it returns "".
 func (p *planner) lossOfRepublish(e *streamEntry) string {
 	isFinal := func(cfg *api.StreamConfig) bool { return reflect.DeepEqual(cfg.RePublish, e.next.RePublish) }
 	if e.next.RePublish == nil || (!e.Creates && isFinal(e.have)) {

@@ -68,9 +68,9 @@ const (
 	lateness = 10 * time.Second
 	// repeatPause is the time before a pull is repeated.
 	repeatPause = 20 * time.Millisecond
-	// requestPatience is for how long a client is taken to wait for a pull without an expiry, if its
-	// requests share a subscription. That subscription stays when the client gives up, so a later
-	// repetition could take a message that no one reads.
+	// requestPatience is for how long a client is taken to wait for a pull without an expiry, if
+	// its requests share a subscription. That subscription stays when the client gives up, so a
+	// later repetition could take a message that no one reads.
 	requestPatience = 500 * time.Millisecond
 )
 

@@ -24,8 +24,8 @@ type Configured struct {
 	Unfinished bool
 	// Error belongs to Missing, or says why the differences cannot be found or applied.
 	Error string
-	// Blocked says why weir apply would refuse the file. It is empty if no single change is refused;
-	// only that command looks for conflicts between changes.
+	// Blocked says why weir apply would refuse the file. It is empty if no single change is
+	// refused; only that command looks for conflicts between changes.
 	Blocked string
 	// Request and Body are the API request that creates or updates it, or are empty.
 	Request, Body string
