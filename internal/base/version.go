@@ -22,7 +22,8 @@ const (
 // Each release that stores something in a new way has the next number. Format 7 has
 // meta.FormatRaise, and message stores that are merged in several commits. Format 8 keeps metadata
 // as it is declared, and an operator's alarms beside it. In format 9, retention keeps a schedule
-// that is still planned, and a full stream that waits for its readers refuses messages.
+// that is still planned, and a full stream that waits for its readers refuses messages. Format 10
+// has the rules of groupstate.SafeQueueLevel.
 const Format = 10
 
 // FormatOf returns the highest Format of this program that a server with a Protocol knows. The two

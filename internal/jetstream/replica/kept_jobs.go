@@ -5,11 +5,16 @@ import (
 	"weir/internal/state/meta"
 )
 
-// keepJobs raises the log to groupstate.JobsStayLevel ahead of the next command, if that level
-// matters to the stream and the upgrade is finished.
+// keepJobs raises the log ahead of the next command, if the rules for jobs matter to the stream. It
+// chooses the highest level of these rules that the cluster's format has.
 func (s *Stream) keepJobs(a *meta.Assignment) error {
-	if !a.Config.AllowMsgSchedules && !groupstate.NeedsConsumers(a.Config) && !a.Config.AwaitsInterest() {
+	c := a.Config
+	mayHoldJobs := c.AllowMsgSchedules || groupstate.NeedsConsumers(c) || c.AwaitsInterest()
+	switch {
+	case !mayHoldJobs:
 		return nil
+	case s.env.mayStore(groupstate.SafeQueueLevel) == nil:
+		return s.raiseIfAllowed(groupstate.SafeQueueLevel)
 	}
 	return s.raiseIfAllowed(groupstate.JobsStayLevel)
 }

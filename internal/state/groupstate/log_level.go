@@ -13,21 +13,22 @@ import (
 // A Raise must precede the first entry of a new level, because that is where a replica of an
 // earlier release stops.
 const (
-	OptionsLevel    = 1 // options in a consumer's metadata
-	AckPublishLevel = 1 // publishes that acknowledge deliveries
-	ExactLevel      = 2 // stream.Stream.ExactHeaders
-	FormerLevel     = 3 // LoadEnd.Former
-	ConsumerLevel   = 4 // consumer.Limits.Relaxed, and resets of last_per_subject consumers
-	LettersLevel    = 5 // ConsumerCreate.KeepsLetters, and consumer.Dead.To
-	RecentOpsLevel  = 5 // the operations of consumer.HasRecentOps
-	JobsLevel       = 5 // consumer.Jobs, LoadOps and ReturnedToOne
-	LetterSizeLevel = 6 // stream.Stream.ExemptLetters
-	EscapedLevel    = 6 // ReturnedToOne with an escaped name; see package ascii
-	LivesLevel      = 6 // BeginLife, and the times of stream.Bookmark
-	LossesLevel     = 6 // consumer.Losses, consumer.Alarms and Unclaimed
-	FineLossesLevel = 7 // consumer.Ops.FinishedLate, Unclaimed.Schedules and Unclaimed.Ended
-	DeclaredLevel   = 8 // consumer.Declared, and ConsumerAlarms
-	JobsStayLevel   = 9 // stream.Stream.KeepsJobs, kept_schedules.go and queue_copies.go
+	OptionsLevel    = 1  // options in a consumer's metadata
+	AckPublishLevel = 1  // publishes that acknowledge deliveries
+	ExactLevel      = 2  // stream.Stream.ExactHeaders
+	FormerLevel     = 3  // LoadEnd.Former
+	ConsumerLevel   = 4  // consumer.Limits.Relaxed, and resets of last_per_subject consumers
+	LettersLevel    = 5  // ConsumerCreate.KeepsLetters, and consumer.Dead.To
+	RecentOpsLevel  = 5  // the operations of consumer.HasRecentOps
+	JobsLevel       = 5  // consumer.Jobs, LoadOps and ReturnedToOne
+	LetterSizeLevel = 6  // stream.Stream.ExemptLetters
+	EscapedLevel    = 6  // ReturnedToOne with an escaped name; see package ascii
+	LivesLevel      = 6  // BeginLife, and the times of stream.Bookmark
+	LossesLevel     = 6  // consumer.Losses, consumer.Alarms and Unclaimed
+	FineLossesLevel = 7  // consumer.Ops.FinishedLate, Unclaimed.Schedules and Unclaimed.Ended
+	DeclaredLevel   = 8  // consumer.Declared, and ConsumerAlarms
+	JobsStayLevel   = 9  // stream.Stream.KeepsJobs, kept_schedules.go and queue_copies.go
+	SafeQueueLevel  = 10 // stream.Stream.SafeQueue
 )
 
 // keyLevel is the key of Machine.level, which is stored as a uvarint. No key of a stream or of a
@@ -55,6 +56,7 @@ func (m *Machine) setLevel(to int) {
 	m.stream.ExactHeaders = to >= ExactLevel
 	m.stream.ExemptLetters = to >= LetterSizeLevel
 	m.stream.KeepsJobs = to >= JobsStayLevel
+	m.stream.SafeQueue = to >= SafeQueueLevel
 	for _, c := range m.byID {
 		c.CountsLosses, c.CountsLateAcks = to >= LossesLevel, to >= FineLossesLevel
 	}

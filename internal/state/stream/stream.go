@@ -71,6 +71,9 @@ type Stream struct {
 	// that discardsNew applies to a waiting stream. It is replicated state
 	// (groupstate.JobsStayLevel).
 	KeepsJobs bool
+	// SafeQueue turns on the rules for job queues that format 10 has added. It is replicated state
+	// (groupstate.SafeQueueLevel).
+	SafeQueue bool
 
 	// StepMost limits how many messages one entry removes, so that no entry takes long to apply. It
 	// must be the same on all replicas, so only tests change it.
