@@ -377,7 +377,7 @@ func (in *Ingest) has(list []*router.Msg) []bool {
 	has := make([]bool, len(list))
 	for i, m := range list {
 		id, ok := wire.GetHeader(m.Header, headerMsgID)
-		has[i] = taken[string(m.Reply)] || ok && in.replica.HasMessageID(string(id))
+		has[i] = taken[string(m.Reply)] || ok && in.replica.HasMessageID(string(id), string(m.Subject))
 	}
 	return has
 }

@@ -10,6 +10,7 @@ import (
 	"weir/internal/state/consumer"
 	"weir/internal/state/groupstate"
 	"weir/internal/state/meta"
+	"weir/internal/state/stream"
 )
 
 // Applications declare their streams and consumers at each start, and operators set alarms beside
@@ -19,6 +20,19 @@ import (
 
 // mayKeepDeclared returns an error if the upgrade to format 8 is not finished.
 func (c *call) mayKeepDeclared() error { return c.node.Meta().MayStore(groupstate.DeclaredLevel) }
+
+// checkFormat refuses a configuration that needs a later format than the cluster has. old is nil
+// for a new stream.
+func (c *call) checkFormat(old, cfg *api.StreamConfig) *apierr.Error {
+	setting := stream.NeedsSafeQueue(old, cfg)
+	if setting == "" {
+		return nil
+	}
+	if err := c.node.Meta().MayStore(groupstate.SafeQueueLevel); err != nil {
+		return apierr.WeirNeedsUpgrade(setting + ": " + err.Error())
+	}
+	return nil
+}
 
 // declareStream gives a requested configuration the metadata and the alarms to store. have is nil
 // if there is no such stream.

@@ -59,6 +59,9 @@ func (c *call) streamCreate() *apierr.Error {
 		c.passToStream()
 		return nil
 	}
+	if err := c.checkFormat(nil, &cfg); err != nil {
+		return err
+	}
 	defer c.svc.placements.end(c)
 	cmd, err := c.placed(&cfg, raw, defaultMaxReplicated)
 	if err == nil {

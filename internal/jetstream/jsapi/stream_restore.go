@@ -1,6 +1,7 @@
 package jsapi
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -46,7 +47,7 @@ func (c *call) streamRestore() *apierr.Error {
 		err = apierr.JSStreamNameExistRestoreFailedErr
 	}
 	if err == nil {
-		err = c.checkOrigins(&cfg)
+		err = cmp.Or(c.checkOrigins(&cfg), c.checkFormat(nil, &cfg))
 	}
 	if err != nil {
 		return err

@@ -77,9 +77,9 @@ func (s ingestReplica) AppliedConfig() api.StreamConfig {
 	return cfg
 }
 
-func (s ingestReplica) HasMessageID(id string) (has bool) {
+func (s ingestReplica) HasMessageID(id, subject string) (has bool) {
 	s.View(func(m *groupstate.Machine) {
-		has = m.Stream().HasMessageID(id, s.env.Clocks.Stamping().Now().UnixNano())
+		has = m.Stream().HasMessageID(id, subject, s.env.Clocks.Stamping().Now().UnixNano())
 	})
 	return has
 }

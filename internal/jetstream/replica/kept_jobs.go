@@ -3,6 +3,7 @@ package replica
 import (
 	"weir/internal/state/groupstate"
 	"weir/internal/state/meta"
+	"weir/internal/state/stream"
 )
 
 // keepJobs raises the log ahead of the next command, if the rules for jobs matter to the stream. It
@@ -11,7 +12,7 @@ func (s *Stream) keepJobs(a *meta.Assignment) error {
 	c := a.Config
 	mayHoldJobs := c.AllowMsgSchedules || groupstate.NeedsConsumers(c) || c.AwaitsInterest()
 	switch {
-	case !mayHoldJobs:
+	case !mayHoldJobs && c.Metadata[stream.TenantOption] == "":
 		return nil
 	case s.env.mayStore(groupstate.SafeQueueLevel) == nil:
 		return s.raiseIfAllowed(groupstate.SafeQueueLevel)

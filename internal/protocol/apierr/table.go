@@ -235,4 +235,6 @@ var (
 	WeirCancelLater  = with(503, 60018, "the job cannot be cancelled yet: %v")
 	// WeirCancelUnsure means that a server or a consumer was lost during a cancel.
 	WeirCancelUnsure = with(503, 60019, "the job may be deleted, and a worker may have got it: %v")
+	// WeirOtherTenant refuses a message in a stream with weir.tenant_by.
+	WeirOtherTenant = with(403, 60020, "the header %v reaches beyond the tenant of the message's subject (weir.tenant_by)")
 )

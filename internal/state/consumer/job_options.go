@@ -80,7 +80,7 @@ var jobOptions = []option{
 		return fault
 	}},
 	{fairByOption, func(o *Options, value string) (fault string) {
-		o.FairBy, fault = parseKeyBy(value)
+		o.FairBy, fault = ParseKeyBy(value)
 		return fault
 	}},
 	{tenantInFlightOption, func(o *Options, value string) (fault string) {
@@ -92,7 +92,7 @@ var jobOptions = []option{
 		return fault
 	}},
 	{priorityByOption, func(o *Options, value string) (fault string) {
-		o.PriorityBy, fault = parseKeyBy(value)
+		o.PriorityBy, fault = ParseKeyBy(value)
 		return fault
 	}},
 	{prioritiesOption, func(o *Options, value string) (fault string) {

@@ -24,7 +24,8 @@ const (
 	keyByHeader  = "header"
 )
 
-func parseKeyBy(value string) (k KeyBy, fault string) {
+// ParseKeyBy reads the value of an option. fault says what is wrong with it, or is empty.
+func ParseKeyBy(value string) (k KeyBy, fault string) {
 	const forms = "want subject, subject:2, subject:2,4 or header:NAME"
 	kind, rest, detailed := strings.Cut(value, ":")
 	switch {

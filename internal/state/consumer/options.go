@@ -50,7 +50,7 @@ type option struct {
 
 var options = []option{
 	{OrderByOption, func(o *Options, value string) (fault string) {
-		o.OrderBy, fault = parseKeyBy(value)
+		o.OrderBy, fault = ParseKeyBy(value)
 		return fault
 	}},
 	{"weir.order_in_flight", func(o *Options, value string) (fault string) {

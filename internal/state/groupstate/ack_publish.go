@@ -168,6 +168,10 @@ func (a *applier) storeAndAck() error {
 func (a *applier) storeOf(c *StoreAndAck, pubs []stream.Pub) stream.Published {
 	publish := a.stream.Publish
 	switch c.Manner {
+	case Alone:
+		if slices.ContainsFunc(c.Acks, func(d Delivery) bool { return d.Group == c.By.Group }) {
+			publish = a.stream.PublishFollowUp
+		}
 	case Batch:
 		return a.stream.PublishBatch(c.Time, pubs, &a.message, a.stored)
 	case Letter:
@@ -361,7 +365,7 @@ func (m *Machine) hashOwed(h hash.Hash) {
 func (m *Machine) StoredBefore(now int64, body []byte) (seq uint64, ok bool) {
 	for r := (base.Decoder{Rest: body}); len(r.Rest) > 0; {
 		pub := decodePub(&r)
-		if seq, ok = m.stream.UsedID(pub.Header, now); !ok {
+		if seq, ok = m.stream.UsedID(&pub, now); !ok {
 			return 0, false
 		}
 	}

@@ -105,11 +105,12 @@ func (s *Stream) checkInBatch(b *batchCheck, m *msg.Message) *apierr.Error {
 		return e
 	}
 	if d.msgID != "" && s.cfg.Duplicates > 0 {
-		_, seen := s.ids.used(d.msgID, m.Time)
-		if _, again := b.ids[d.msgID]; seen || again {
+		_, seen := s.usedID(d.msgID, m.Subject, m.Time)
+		id := s.idOf(d.msgID, m.Subject)
+		if _, again := b.ids[id]; seen || again {
 			return apierr.JSAtomicPublishContainsDuplicateMessageErr
 		}
-		b.ids[d.msgID] = struct{}{}
+		b.ids[id] = struct{}{}
 	}
 	if e := s.checkExpectedInBatch(b, d, m.Subject); e != nil {
 		return e
@@ -202,7 +203,7 @@ func (s *Stream) checkRoomInBatch(b *batchCheck, d *directives, literal string, 
 	}
 	n := s.store.CountFor(literal)
 	if n+b.subjects[literal] >= uint64(s.cfg.MaxMsgsPer) {
-		return apierr.JSStreamStoreFailedF("maximum messages per subject exceeded")
+		return errSubjectFull()
 	}
 	return nil
 }

@@ -36,7 +36,7 @@ func (s *Stream) check(now int64, d *directives, m *msg.Message) (earlier uint64
 	if e := d.checkPermitted(); e != nil {
 		return 0, e
 	}
-	if earlier := s.duplicate(d, now); earlier > 0 {
+	if earlier := s.duplicate(d, m.Subject, now); earlier > 0 {
 		return earlier, nil
 	}
 	return 0, s.checkAfterDuplicate(d, m)
@@ -49,7 +49,7 @@ func (s *Stream) checkReplicated(now int64, d *directives, m *msg.Message) (earl
 	if e := d.checkTTL(&s.cfg); e != nil {
 		return 0, e
 	}
-	if earlier := s.duplicate(d, now); earlier > 0 {
+	if earlier := s.duplicate(d, m.Subject, now); earlier > 0 {
 		return earlier, nil
 	}
 	if e := d.checkPermitted(); e != nil {
@@ -112,7 +112,7 @@ func (s *Stream) checkMessage(d *directives, m *msg.Message) *apierr.Error {
 	case d.ttl != "" && !cfg.AllowMsgTTL && validTTL(d.ttl): // an invalid TTL is reported later
 		return apierr.JSMessageTTLDisabledErr
 	}
-	return nil
+	return s.checkTenant(d, m)
 }
 
 // sourceSize returns how many bytes the Nats-Stream-Source header adds to a copied message. They
@@ -238,7 +238,7 @@ func (d *directives) checkRollup(cfg *api.StreamConfig) *apierr.Error {
 
 // duplicate returns the sequence of the message with the same ID in the duplicate window, or 0 if
 // there is none.
-func (s *Stream) duplicate(d *directives, now int64) uint64 {
+func (s *Stream) duplicate(d *directives, literal string, now int64) uint64 {
 	if s.cfg.Duplicates <= 0 {
 		return 0
 	}
@@ -246,7 +246,7 @@ func (s *Stream) duplicate(d *directives, now int64) uint64 {
 	if d.msgID == "" {
 		return 0
 	}
-	if seq, used := s.ids.used(d.msgID, now); used {
+	if seq, used := s.usedID(d.msgID, literal, now); used {
 		return seq
 	}
 	return 0
@@ -299,13 +299,26 @@ func (s *Stream) checkRoom(d *directives, m *msg.Message) *apierr.Error {
 	replaced := s.replacedBy(m)
 	switch {
 	case replaced > 0 && s.cfg.DiscardNewPer && d.rollup == "":
-		return apierr.JSStreamStoreFailedF("maximum messages per subject exceeded")
+		return errSubjectFull()
 	case isFull && replaced == 0:
 		return apierr.JSStreamStoreFailedF("maximum messages exceeded")
 	case isTooLarge && bytes > uint64(s.cfg.MaxBytes)+uint64(replaced):
 		return apierr.JSStreamStoreFailedF("maximum bytes exceeded")
 	}
 	return nil
+}
+
+// checkRoomOfSubject is checkRoom for a message that may exceed the limits of the whole stream. At
+// the limit of its subject it would delete another message.
+func (s *Stream) checkRoomOfSubject(d *directives, m *msg.Message) *apierr.Error {
+	if s.cfg.DiscardNewPer && d.rollup == "" && s.replacedBy(m) > 0 {
+		return errSubjectFull()
+	}
+	return nil
+}
+
+func errSubjectFull() *apierr.Error {
+	return apierr.JSStreamStoreFailedF("maximum messages per subject exceeded")
 }
 
 // replacedBy returns the size of the message that m replaces under max_msgs_per_subject, or 0 if

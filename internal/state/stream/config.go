@@ -86,6 +86,7 @@ func CheckAlone(cfg api.StreamConfig, limits Limits, pedantic bool) (api.StreamC
 		checkTransform,
 		checkRePublish,
 		checkPlacement,
+		checkTenantOption,
 	}
 	for _, step := range steps {
 		if e := step(&cfg); e != nil {
@@ -302,7 +303,7 @@ func checkMarkers(c *api.StreamConfig, pedantic bool) *apierr.Error {
 func checkSchedules(c *api.StreamConfig, pedantic bool) *apierr.Error {
 	switch {
 	case !c.AllowMsgSchedules:
-	case c.Discard == api.DiscardNew:
+	case c.Discard == api.DiscardNew && c.Retention != api.WorkQueueRetention:
 		return invalid("message scheduling cannot use discard new")
 	case !pedantic:
 		c.AllowRollup, c.DenyPurge = true, false

@@ -62,13 +62,14 @@ func (m *messageIDs) setLast(id string) {
 	}
 }
 
-// note records the ID of a message that is being stored. id is "" if the message has none.
-func (m *messageIDs) note(now int64, id string, stored *msg.Message) {
+// note records the ID of a message that is being stored. id is "" if the message has none. name is
+// the ID's name in the duplicate window; see Stream.idOf.
+func (m *messageIDs) note(now int64, id, name string, stored *msg.Message) {
 	m.setLast(id)
 	if id == "" || m.windowOver(stored.Time, now) { // a mirror's message may be old
 		return
 	}
-	m.add(id, stored.Seq, stored.Time)
+	m.add(name, stored.Seq, stored.Time)
 }
 
 // windowOver reports whether, at now, the duplicate window has ended for an ID that was used at the
@@ -85,9 +86,10 @@ func (m *messageIDs) used(id string, now int64) (uint64, bool) {
 	return e.seq, e.seq != 0 && !m.windowOver(e.time, now)
 }
 
-// HasMessageID reports whether a message with an id would be a duplicate now.
-func (s *Stream) HasMessageID(id string, now int64) bool {
-	_, used := s.ids.used(id, now)
+// HasMessageID reports whether a message with an id would be a duplicate now, if it were published
+// to a subject.
+func (s *Stream) HasMessageID(id, published string, now int64) bool {
+	_, used := s.usedID(id, s.subjectOf(published), now)
 	return used
 }
 
@@ -126,12 +128,12 @@ func (m *messageIDs) over() int64 {
 	return base.After(late, m.window)
 }
 
-// UsedID returns the sequence of the message with the same ID as in header, and whether that ID is
-// still in the duplicate window.
-func (s *Stream) UsedID(header []byte, now int64) (uint64, bool) {
-	id := trim(rawValue(header, headerMsgID), s.ExactHeaders)
+// UsedID returns the sequence of the message with the same ID as p, and whether that ID is still in
+// the duplicate window.
+func (s *Stream) UsedID(p *Pub, now int64) (uint64, bool) {
+	id := trim(rawValue(p.Header, headerMsgID), s.ExactHeaders)
 	if len(id) == 0 {
 		return 0, false
 	}
-	return s.ids.used(string(id), now)
+	return s.usedID(string(id), s.subjectOf(p.Subject), now)
 }

@@ -48,7 +48,7 @@ func (s *Stream) Load(now int64, m *msg.Message) {
 // loadDirectives restores the state that derives from a message's headers: its ID, its source
 // position and its TTL.
 func (s *Stream) loadDirectives(now int64, d *directives, m *msg.Message) {
-	s.ids.note(now, d.msgID, m)
+	s.ids.note(now, d.msgID, d.msgID, m)
 	s.origins.loadPosition(d.streamSource)
 	if ttl, ok := parseTTL(d.ttl); ok && (s.cfg.AllowMsgTTL || s.cfg.SubjectDeleteMarkerTTL > 0) {
 		s.ttls.add(m.Seq, m.Time, ttl)

@@ -59,6 +59,12 @@ func (s *Stream) Publish(now int64, p *Pub, stored *msg.Message) Published {
 	return s.publish(now, p, stored, alone)
 }
 
+// PublishFollowUp is Publish for a message that acknowledges a delivery of this stream. A full work
+// queue takes it, because it replaces its parent, which would otherwise fail.
+func (s *Stream) PublishFollowUp(now int64, p *Pub, stored *msg.Message) Published {
+	return s.publish(now, p, stored, followUp)
+}
+
 // publishKind is how a message comes to a stream.
 type publishKind byte
 
@@ -68,6 +74,7 @@ const (
 	inFastBatch             // headers of atomic batches are ignored
 	letter                  // see PublishLetter
 	returned                // see PublishReturned
+	followUp                // see PublishFollowUp
 )
 
 // publish implements Publish for every publishKind.
@@ -100,7 +107,11 @@ func (s *Stream) publish(now int64, p *Pub, stored *msg.Message, how publishKind
 	if refused == nil && s.cfg.AllowMsgCounter {
 		counter, refused = s.count(d, stored)
 	}
-	if refused == nil {
+	switch {
+	case refused != nil:
+	case how == followUp && s.isRefusingQueue():
+		refused = s.checkRoomOfSubject(d, stored)
+	default:
 		refused = s.checkRoom(d, stored)
 	}
 	if refused != nil {
@@ -129,7 +140,7 @@ func (s *Stream) keep(now int64, d *directives, m *msg.Message) (result Publishe
 	if s.cfg.RePublish != nil {
 		result.Previous, _ = s.store.LastFor(m.Subject)
 	}
-	s.ids.note(now, d.msgID, m)
+	s.ids.note(now, d.msgID, s.idOf(d.msgID, m.Subject), m)
 	if d.rollup == rollupSubject && subject.HasWildcard(m.Subject) {
 		result.Replaces = []Replaced{{strings.Clone(m.Subject), m.Seq}}
 	}

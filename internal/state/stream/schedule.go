@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -80,7 +81,7 @@ func (s *Stream) checkScheduling(d *directives, m *msg.Message) *apierr.Error {
 		return apierr.JSMessageSchedulesTimeZoneInvalidErr
 	}
 	if sched.pattern != "" {
-		if e := d.checkSchedule(&s.cfg, m); e != nil {
+		if e := cmp.Or(d.checkSchedule(&s.cfg, m), s.checkSkip(m.Header)); e != nil {
 			return e
 		}
 		if d.rollup == "" {

@@ -50,7 +50,7 @@ func (s *Stream) Fire(now int64, zoned []ZonedNext, visit func(m *msg.Message, p
 const roomPause = 10 * time.Second
 
 func (s *Stream) fire(f *firing, visit func(*msg.Message, uint64)) {
-	planned, ok := s.schedules.dueOf(f.seq)
+	planned, lastJob, ok := s.schedules.planOf(f.seq)
 	if !ok || planned != f.due {
 		return // ended or replaced by the message of another schedule
 	}
@@ -76,30 +76,54 @@ func (s *Stream) fire(f *firing, visit func(*msg.Message, uint64)) {
 	next, more := s.nextTime(f, &table)
 	made := s.makeScheduled(&d, &held, next, more)
 	made.Time = f.now
-	if s.cfg.AwaitsInterest() && s.checkRoom(&d, &made) != nil {
-		s.replan(f, f.now+int64(roomPause))
-		return
-	}
 	due := int64(0)
 	if more {
 		due = dueTime(next)
 	}
-	// Replan before storing the message, which may push out the schedule itself.
-	s.replan(f, due)
-	if storable(made.Subject) { // the stream's transform may have made it too long
-		made.Seq = s.store.State().LastSeq + 1
-		out := directives{ttl: d.schedule.ttl, rollup: d.schedule.rollup}
-		result := s.keep(f.now, &out, &made)
-		if result.EndedSchedule && s.ScheduleEnded != nil {
-			s.ScheduleEnded(held.Subject, made.Subject)
-		}
-		if result.Stored {
-			visit(&made, result.Previous)
+	// A wait for room ends with the next run at the latest, because the two runs merge.
+	retry := earlier(due, f.now+int64(roomPause))
+	out := directives{ttl: d.schedule.ttl, rollup: d.schedule.rollup}
+	skips := s.SafeQueue && more && skipsUnfinished(held.Header)
+	tracksJob := skips || (more && s.isRefusingQueue())
+	if tracksJob && lastJob == 0 {
+		lastJob = s.findLastJob(held.Subject, made.Subject)
+	}
+	switch {
+	case skips && lastJob != 0 && s.Unfinished(lastJob):
+		s.replan(f, due)
+	case s.cfg.AwaitsInterest() && s.checkRoom(&d, &made) != nil:
+		s.replan(f, f.now+int64(roomPause))
+	case s.isRefusingQueue() && s.waitsForRoom(&out, &made, lastJob):
+		s.replan(f, retry)
+	default:
+		// Replan before storing the message, which may push out the schedule itself.
+		s.replan(f, due)
+		lastJob = s.storeScheduled(&out, &held, &made, visit)
+		if !more {
+			s.remove(f.seq, false)
 		}
 	}
-	if !more {
-		s.remove(f.seq, false)
+	if tracksJob && lastJob != 0 {
+		s.schedules.noteLastJob(f.seq, lastJob)
 	}
+}
+
+// storeScheduled stores the message made that the schedule held creates. It returns its sequence,
+// or 0 if it is not kept.
+func (s *Stream) storeScheduled(out *directives, held, made *msg.Message, visit func(*msg.Message, uint64)) uint64 {
+	if !storable(made.Subject) { // the stream's transform may have made it too long
+		return 0
+	}
+	made.Seq = s.store.State().LastSeq + 1
+	result := s.keep(made.Time, out, made)
+	if result.EndedSchedule && s.ScheduleEnded != nil {
+		s.ScheduleEnded(held.Subject, made.Subject)
+	}
+	if !result.Stored {
+		return 0
+	}
+	visit(made, result.Previous)
+	return made.Seq
 }
 
 // replan sets a schedule's next due time. 0 ends the schedule.

@@ -108,20 +108,35 @@ func (p *schedules) planZoned(seq uint64, z *Zoned) {
 	p.plan(seq, z.due)
 }
 
+// noteLastJob adds the sequence of a repeat's last job to the plan for its next run.
+func (p *schedules) noteLastJob(seq, job uint64) {
+	if due, ok := p.dueOf(seq); ok {
+		p.store.Set(dueKey(nil, seq), appendUint64(appendUint64(nil, uint64(due)), job))
+	}
+}
+
 func (p *schedules) dueOf(seq uint64) (int64, bool) {
+	due, _, ok := p.planOf(seq)
+	return due, ok
+}
+
+// planOf returns when a message's schedule is due, and its last job, or 0 if that was not noted.
+func (p *schedules) planOf(seq uint64) (due int64, lastJob uint64, ok bool) {
 	if !p.active {
-		return 0, false
+		return 0, 0, false
 	}
 	p.keyBuf = dueKey(p.keyBuf, seq)
 	value, ok := p.store.Get(p.keyBuf)
-	if !ok {
-		return 0, false
-	}
-	if len(value) != 8 {
+	switch {
+	case !ok:
+		return 0, 0, false
+	case len(value) == 16:
+		lastJob = binary.BigEndian.Uint64(value[8:])
+	case len(value) != 8:
 		p.store.Fail(base.Corruptf("schedule of message %d has a value of %d bytes", seq, len(value)))
-		return 0, false
+		return 0, 0, false
 	}
-	return int64(binary.BigEndian.Uint64(value)), true
+	return int64(binary.BigEndian.Uint64(value)), lastJob, true
 }
 
 // unplan ends the schedule of a message, if it holds one.
@@ -235,7 +250,7 @@ func ScheduleTarget(header []byte) string { return string(headerValue(header, he
 // message holds none, or the time is not known yet. scan is the ScanKeys of a stream's store.
 func PlannedFor(scan func(prefix []byte, visit func(key, value []byte) bool) error, seq uint64) (due int64, err error) {
 	err = scan(dueKey(nil, seq), func(_, value []byte) bool {
-		if len(value) == 8 { // Apply reports a damaged value
+		if len(value) >= 8 { // Apply reports a damaged value
 			due = int64(binary.BigEndian.Uint64(value))
 		}
 		return false

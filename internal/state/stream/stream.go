@@ -14,6 +14,7 @@ import (
 	"weir/internal/base"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/subject"
+	"weir/internal/state/consumer"
 	"weir/internal/state/msg"
 )
 
@@ -29,7 +30,9 @@ const (
 	keyOrigin    = 'o' // + origin → uvarint last sequence copied, identity of the origin
 	// + a schedule's due time (Unix nanoseconds, 8 bytes) + its sequence (8 bytes) → nothing
 	keyPlan = 'a'
-	keyDue  = 'b' // + sequence of a message with a schedule (8 bytes) → due time (8 bytes)
+	// + sequence of a message with a schedule (8 bytes) → due time (8 bytes), and for some repeats
+	// the sequence of their last job (8 bytes)
+	keyDue = 'b'
 	// + sequence of a message with a zoned schedule (8 bytes) → varint since, zone, 0, pattern
 	keyZoned     = 'z'
 	keySweep     = 'w' // + number (8 bytes) → JSON of sweep
@@ -46,6 +49,7 @@ type Stream struct {
 	created   int64 // Unix nanoseconds
 	life      life
 	transform *subject.Transform
+	tenantBy  *consumer.KeyBy // nil without TenantOption
 
 	schedules schedules
 	ids       messageIDs
@@ -82,6 +86,8 @@ type Stream struct {
 	// Interested reports whether a consumer wants a new message. It is called only under interest
 	// retention. If it is nil, no consumer does.
 	Interested func(literal string, seq uint64) bool
+	// Unfinished reports whether a worker has yet to finish a job. It is called only with SafeQueue.
+	Unfinished func(seq uint64) bool
 	// Dropped, unless nil, is called for a published message that no consumer wants.
 	Dropped func(m *msg.Message)
 
@@ -165,6 +171,7 @@ func (s *Stream) Init(cfg api.StreamConfig, created int64) {
 
 func (s *Stream) setConfig(cfg api.StreamConfig) error {
 	s.cfg, s.transform, s.ids.window = cfg, nil, cfg.Duplicates
+	s.tenantBy = tenantsOf(&cfg)
 	s.origins.configure(&s.cfg)
 	if t := cfg.SubjectTransform; t != nil {
 		transform, err := subject.NewTransform(t.Source, t.Destination)

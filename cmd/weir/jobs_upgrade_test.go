@@ -1,0 +1,49 @@
+package main
+
+import (
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"weir/internal/host/virtual/virtualtest"
+)
+
+// A replica of the last release would apply the log by other rules.
+func TestRulesForQueuesBeginWithTheFinishedUpgrade(t *testing.T) {
+	const (
+		queue    = `{"name": "Q", "subjects": ["Q.>"], "num_replicas": 3, "retention": "workqueue", "allow_msg_schedules": true`
+		refusing = queue + `, "discard": "new"}`
+		tenants  = queue + `, "metadata": {"weir.tenant_by": "subject:2"}}`
+	)
+	virtualtest.Run(t, func(t *testing.T) {
+		o := startUpgrading(t, "false")
+		o.restartAs(2, 0)
+		o.ConnectAll(t)
+		o.Refused(o.App, "STREAM.CREATE.Q", refusing, 60011)
+		o.Refused(o.App, "STREAM.CREATE.Q", tenants, 60011)
+		o.Must(o.App, "STREAM.CREATE.Q", queue+"}")
+		o.Refused(o.App, "STREAM.UPDATE.Q", refusing, 60011)
+		o.Refused(o.App, "STREAM.UPDATE.Q", tenants, 60011)
+		header := nats.Header{"Nats-Schedule": {"@every 2s"}, "Nats-Schedule-Target": {"Q.job"}, "Weir-Schedule-Skip": {"unfinished"}}
+		if _, err := o.JS.PublishMsg(t.Context(), &nats.Msg{Subject: "Q.later", Header: header}); err != nil {
+			t.Fatal(err)
+		}
+		addsJobs := func() bool {
+			before := o.Info("Q").State.Msgs
+			time.Sleep(10 * time.Second)
+			return o.Info("Q").State.Msgs > before
+		}
+		if !addsJobs() || !addsJobs() {
+			t.Error("the repeat skips runs before the finish")
+		}
+
+		o.finishUpgrade()
+		time.Sleep(time.Second)
+		if addsJobs() {
+			t.Error("the repeat skips no run after the finish")
+		}
+		o.Must(o.App, "STREAM.UPDATE.Q", refusing)
+		o.Must(o.App, "STREAM.UPDATE.Q", tenants)
+	})
+}

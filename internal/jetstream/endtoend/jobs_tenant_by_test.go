@@ -1,0 +1,108 @@
+package endtoend
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"weir/internal/host/virtual/virtualtest"
+	"weir/internal/protocol/api"
+)
+
+// withTenants makes the third token the tenant, as in JOBS.now.acme and JOBS.later.acme.nightly.
+func withTenants(c *api.StreamConfig) { c.Metadata = map[string]string{"weir.tenant_by": "subject:3"} }
+
+// message returns a message for a subject below JOBS, with headers such as "a=1;b=2".
+func message(subject, headers string) *nats.Msg {
+	m := nats.NewMsg("JOBS." + subject)
+	for h := range strings.SplitSeq(headers, ";") {
+		name, value, _ := strings.Cut(h, "=")
+		m.Header.Set(name, value)
+	}
+	return m
+}
+
+func TestNoHeaderReachesAnotherTenant(t *testing.T) {
+	const (
+		refused = 60020
+		hourly  = "Nats-Schedule=@hourly;Nats-Schedule-Target="
+		expects = "Nats-Expected-Last-Subject-Sequence=0;Nats-Expected-Last-Subject-Sequence-Subject="
+		ends    = "Nats-Schedule-Next=purge;Nats-Scheduler="
+	)
+	virtualtest.Run(t, func(t *testing.T) {
+		q := startScheduling(t, withTenants, func(c *api.StreamConfig) { c.AllowAtomic = true })
+		q.add("now.victim*2")
+		q.add("later.victim.nightly", "Nats-Schedule=@daily", "Nats-Schedule-Target=JOBS.now.victim")
+		for _, c := range []struct {
+			subject, headers string
+			want             int
+		}{
+			{"now.evil", "Nats-Rollup=all", refused},
+			{"now.evil", "Nats-Rollup=ALL", refused},
+			{"now.evil", "Nats-Rollup=all;Nats-Batch-Id=b;Nats-Batch-Sequence=1;Nats-Batch-Commit=1", refused},
+			{"now.*", "Nats-Rollup=sub", refused},
+			{">", "Nats-Rollup=sub", refused},
+			{"later.evil.x", hourly + "JOBS.now.victim", refused},
+			{"later.evil.x", hourly + "JOBS.now", refused},
+			{"later", hourly + "JOBS.now.victim", refused},
+			{"later.evil.x", hourly + "JOBS.now.evil;Nats-Schedule-Source=JOBS.now.victim", refused},
+			{"now.evil", ends + "JOBS.later.victim.nightly", refused},
+			{"now.evil", expects + "JOBS.now.victim", refused},
+			{"now.evil", expects + "JOBS.now.*", refused},
+			{"now.evil", "Nats-Expected-Last-Msg-Id=x", refused},
+
+			{"now.own", expects + "JOBS.*.own.>", 0},
+			{"now.own", "Nats-Rollup=sub", 0},
+			{"later.own.x", hourly + "JOBS.now.own;Nats-Schedule-Source=JOBS.last.own", 0},
+			{"now.own", ends + "JOBS.later.own.x", 0},
+		} {
+			if code := q.publishCode(message(c.subject, c.headers)); code != c.want {
+				t.Errorf("%s with %s gets the code %d, want %d", c.subject, c.headers, code, c.want)
+			}
+		}
+		q.holds(5)
+		if a := q.Update("JOBS", func(c *api.StreamConfig) { c.Metadata["weir.tenant_by"] = "header:Tenant" }); a.Code() != 10052 {
+			t.Errorf("a header is the tenant: %s", a.Raw)
+		}
+	})
+}
+
+func TestEachTenantHasItsOwnMessageIDs(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		q := startScheduling(t)
+		publish := func(subject, id string, isDuplicate bool) {
+			t.Helper()
+			ack, err := q.JS.Publish(q.Ctx, "JOBS."+subject, nil, jetstream.WithMsgID(id))
+			if err != nil || ack.Duplicate != isDuplicate {
+				t.Fatalf("%s with the id %s: %+v, %v", subject, id, ack, err)
+			}
+		}
+		publish("now.a", "before", false)
+		publish("now.b", "before", true)
+		q.Update("JOBS", withTenants)
+		publish("now.a", "before", true)
+		publish("now.a", "1", false)
+		publish("now.b", "1", false)
+		publish("later.a.x", "1", true)
+		restartOfAll.happen(q)
+		publish("now.b", "1", true)
+		publish("now.c", "1", false)
+		restoredBackup.happen(q)
+		publish("now.c", "1", true)
+	})
+}
+
+func TestSchedulesFromBeforeTenantsKeepRunning(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		q := startScheduling(t)
+		q.schedule("nightly", "@every 10s")
+		if a := q.Update("JOBS", withTenants); a.Error != nil {
+			t.Fatalf("%s", a.Raw)
+		}
+		time.Sleep(25 * time.Second)
+		q.worker("w", 0).takeAll("a2 a3")
+	})
+}

@@ -1,0 +1,71 @@
+package stream
+
+import (
+	"weir/internal/protocol/api"
+	"weir/internal/protocol/apierr"
+	"weir/internal/state/msg"
+)
+
+// A repeat is a schedule that runs more than once. With Stream.SafeQueue, two rules depend on its
+// last job: a repeat may skip its runs while that job is unfinished, and a full queue has room for
+// one job of each schedule. They ask for that job and not for the messages on its subject, because
+// a backlog of other jobs there would starve the repeat.
+
+// A repeat whose header skipHeader has the value skipUnfinished adds no job while its last one is
+// unfinished.
+const (
+	skipHeader     = "Weir-Schedule-Skip"
+	skipUnfinished = "unfinished"
+)
+
+func skipsUnfinished(header []byte) bool {
+	return string(headerValue(header, skipHeader)) == skipUnfinished
+}
+
+// checkSkip refuses a schedule with a wrong skipHeader, because its jobs would pile up unnoticed.
+func (s *Stream) checkSkip(header []byte) *apierr.Error {
+	if !s.SafeQueue || len(headerValue(header, skipHeader)) == 0 || skipsUnfinished(header) {
+		return nil
+	}
+	e := *apierr.JSMessageSchedulesPatternInvalidErr
+	e.Description += ": the only value of " + skipHeader + " is '" + skipUnfinished + "'"
+	return &e
+}
+
+// findLastJob returns the last message of a target if the schedule on a subject has added it, or 0.
+// It serves a repeat that has not noted a job yet, because it was declared again or restored.
+func (s *Stream) findLastJob(schedule, target string) uint64 {
+	var job msg.Message
+	seq, ok := s.store.LastFor(target)
+	if ok && s.store.Load(seq, &job) && string(headerValue(job.Header, headerScheduler)) == schedule {
+		return seq
+	}
+	return 0
+}
+
+// isRefusingQueue reports whether the stream is a work queue that refuses jobs at its limits.
+func (s *Stream) isRefusingQueue() bool {
+	return s.SafeQueue && s.cfg.Retention == api.WorkQueueRetention && s.cfg.Discard == api.DiscardNew
+}
+
+// waitsForRoom reports whether the job of a schedule has to wait in a queue that refuses jobs. It
+// may exceed the queue's limits unless lastJob is still stored: otherwise a queue that is full of
+// schedules would run none. A schedule that runs once has no last job.
+func (s *Stream) waitsForRoom(d *directives, job *msg.Message, lastJob uint64) bool {
+	if lastJob != 0 && s.store.Has(lastJob) {
+		return s.checkRoom(d, job) != nil
+	}
+	return s.checkRoomOfSubject(d, job) != nil
+}
+
+// NeedsSafeQueue returns the setting of a configuration that only works with Stream.SafeQueue, or
+// "". A setting that old has, too, does not count. old may be nil.
+func NeedsSafeQueue(old, cfg *api.StreamConfig) string {
+	if cfg.AllowMsgSchedules && cfg.Discard == api.DiscardNew && !cfg.Sealed {
+		return "discard new with schedules"
+	}
+	if by := cfg.Metadata[TenantOption]; by != "" && (old == nil || old.Metadata[TenantOption] != by) {
+		return TenantOption
+	}
+	return ""
+}
