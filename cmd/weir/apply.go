@@ -30,7 +30,7 @@ Log in as a user of the streams' account.
 Flags:
     -c, --config FILE        a server's file, or a file with only a jetstream block
         --dry-run            only show the plan
-        --safe               change without asking, but nothing if a step can delete
+        --safe               change without asking, but only if all steps are known to be harmless
     -f, --force              change without asking, also if that can delete or lose messages
         --wait TIME          how long a step waits for mirrors and sources to catch up (10m)
         --json               print the plan as JSON
@@ -107,8 +107,10 @@ func (c *applyCommand) work() error {
 	if err := c.printPlan(plan, undeclared(streams, have)); err != nil || len(plan.Steps) == 0 {
 		return err
 	}
-	if i := slices.IndexFunc(plan.Steps, canDelete); c.safe && i >= 0 {
-		return fmt.Errorf("--safe changes nothing because of step %d: %s. Check it, and run the command without --safe", i+1, visibleWord(plan.Steps[i].String()))
+	if c.safe {
+		if err := c.checkSafe(plan); err != nil {
+			return err
+		}
 	}
 	onlyShows := c.dryRun && !c.safe
 	if len(plan.TwoRuns) > 0 && !c.force && !onlyShows {

@@ -3,8 +3,6 @@ package main
 import (
 	"cmp"
 	"errors"
-	"maps"
-	"math"
 	"slices"
 	"strings"
 	"time"
@@ -212,20 +210,11 @@ func (s *session) eachSchedule(stream *api.StreamInfo, filters []string, visit f
 		return slices.ContainsFunc(filters, func(filter string) bool { return subject.Subset(pattern, filter) })
 	}
 	for _, pattern := range slices.DeleteFunc(slices.Clone(stream.Config.Subjects), ofJobs) {
-		for offset, total := 0, math.MaxInt; offset < total; {
-			var page api.StreamInfoResponse
-			req := api.StreamInfoRequest{PagedRequest: api.PagedRequest{Offset: offset}, SubjectsFilter: pattern}
-			if err := s.ask("STREAM.INFO."+stream.Config.Name, req, &page); err != nil {
-				return err
-			}
-			if len(page.State.Subjects) == 0 {
-				break
-			}
-			offset, total = offset+len(page.State.Subjects), page.Total
-			others := slices.DeleteFunc(slices.Sorted(maps.Keys(page.State.Subjects)), ofJobs)
-			if err := s.readSchedules(stream.Config.Name, others, visit); err != nil {
-				return err
-			}
+		err := s.eachPageOfSubjects(stream.Config.Name, pattern, func(_ *api.StreamConfig, subjects []string) error {
+			return s.readSchedules(stream.Config.Name, slices.DeleteFunc(subjects, ofJobs), visit)
+		})
+		if err != nil {
+			return err
 		}
 	}
 	return nil

@@ -39,7 +39,8 @@ type Plan struct {
 	// Origins lists the streams that the file begins to copy, or copies in another way.
 	Origins []string `json:"-"`
 	// waits has the settings that each stream has to wait for.
-	waits map[string]api.Awaiting
+	waits   map[string]api.Awaiting
+	planner *planner // the one that has made the plan
 }
 
 // Refused returns the changes that cannot be made.
@@ -131,7 +132,7 @@ type planner struct {
 // MakePlan compares the streams that a file has for one account with those that exist. It is pure.
 func MakePlan(streams []config.Stream, have State) *Plan {
 	p := &planner{State: have, byName: map[string]*streamEntry{}}
-	p.Plan = Plan{Changes: []*Change{}, Steps: []Step{}, waits: map[string]api.Awaiting{}}
+	p.Plan = Plan{Changes: []*Change{}, Steps: []Step{}, waits: map[string]api.Awaiting{}, planner: p}
 	for i := range streams {
 		e := p.read(&streams[i])
 		p.entries, p.byName[e.Stream] = append(p.entries, e), e

@@ -92,7 +92,10 @@ func (p *planner) judge(e *streamEntry, d *Difference) {
 		"discard":                 next.Discard == api.DiscardOld && hasLimit(next),
 		"discard_new_per_subject": !next.DiscardNewPer && next.MaxMsgsPer > 0,
 	}
+	isLowerLimit := deletes[d.setting] && (d.setting == "max_bytes" || d.setting == "max_msgs")
 	switch s := d.setting; {
+	case isLowerLimit && next.Discard == api.DiscardNew && len(stream.Origins(next)) == 0: // a full archive misses messages
+		d.Note = "the stream refuses new messages at this limit"
 	case deletes[s]:
 		d.Deletes = deletesMessages
 	case s == "sealed":
@@ -115,7 +118,8 @@ func (p *planner) judge(e *streamEntry, d *Difference) {
 	}
 	// Others may need the room that a lower max_bytes frees. But a copy may be refused.
 	makesRoom := d.setting == "max_bytes" && len(e.copies) == 0 && e.Size != nil && !reaches(e.Size.Bytes, next.MaxBytes)
-	if d.Deletes != "" && !makesRoom || next.Sealed && !have.Sealed { // the seal changes other settings, too
+	narrows := (d.Deletes != "" || isLowerLimit) && !makesRoom
+	if narrows || (next.Sealed && !have.Sealed) { // the seal changes other settings, too
 		d.phase = narrowStreams
 	}
 }

@@ -1,0 +1,72 @@
+package main
+
+import (
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+
+	"weir/internal/jetstream/configured"
+	"weir/internal/protocol/api"
+	"weir/internal/protocol/subject"
+)
+
+// checkSafe returns an error unless all changes of a plan are known to be harmless.
+func (c *applyCommand) checkSafe(plan *configured.Plan) error {
+	risk, err := plan.FirstRisk(c.listSubjects)
+	if err != nil {
+		return fmt.Errorf("--safe changes nothing, because it cannot see what a stream holds: %w", err)
+	}
+	if risk == nil {
+		return nil
+	}
+	what := plan.Steps[risk.Step].String()
+	if risk.Why != "" {
+		what += ": " + risk.Why
+	}
+	return fmt.Errorf("--safe changes nothing because of step %d: %s. Check it, and run the command without --safe", risk.Step+1, visibleWord(what))
+}
+
+// listSubjects is the configured.Lister of a session.
+func (s *session) listSubjects(stream, pattern string, except []string, visit func(subject, target string) error) error {
+	isExcepted := func(literal string) bool {
+		return slices.ContainsFunc(except, func(filter string) bool { return subject.Match(literal, filter) })
+	}
+	return s.eachPageOfSubjects(stream, pattern, func(cfg *api.StreamConfig, subjects []string) error {
+		for some := range slices.Chunk(slices.DeleteFunc(subjects, isExcepted), requestsAtOnce) {
+			targets := map[string]string{}
+			if cfg.AllowMsgSchedules {
+				err := s.readSchedules(stream, some, func(d *delayedJob) error {
+					targets[d.StoredOn] = d.Subject
+					return nil
+				})
+				if err != nil {
+					return err
+				}
+			}
+			for _, stored := range some {
+				if err := visit(stored, targets[stored]); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	})
+}
+
+// eachPageOfSubjects visits the subjects of a stream that have messages and match a pattern, in
+// alphabetical order.
+func (s *session) eachPageOfSubjects(stream, pattern string, visit func(*api.StreamConfig, []string) error) error {
+	for offset, total := 0, math.MaxInt; offset < total; {
+		var page api.StreamInfoResponse
+		req := api.StreamInfoRequest{PagedRequest: api.PagedRequest{Offset: offset}, SubjectsFilter: pattern}
+		if err := s.ask("STREAM.INFO."+stream, req, &page); err != nil || len(page.State.Subjects) == 0 {
+			return err
+		}
+		offset, total = offset+len(page.State.Subjects), page.Total
+		if err := visit(&page.Config, slices.Sorted(maps.Keys(page.State.Subjects))); err != nil {
+			return err
+		}
+	}
+	return nil
+}
