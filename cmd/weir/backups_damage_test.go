@@ -125,7 +125,7 @@ func TestCopyNamesItsDangers(t *testing.T) {
 		s.create("S", `"max_msgs_per_subject":1`)
 		s.publish("S", 1, "old")
 		s.saved()
-		s.restore("S --as OLD", 0, "drops these messages as duplicates", "old values would replace newer ones")
+		s.restore("S --as OLD", 0, "old values would replace newer ones")
 	})
 }
 

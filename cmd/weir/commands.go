@@ -34,6 +34,7 @@ func commands() []command {
 		{name: "jobs list"}, {name: "jobs show"}, {name: "jobs retry"}, {name: "jobs cancel"},
 		{"letters", "letters COMMAND", "list, send back and discard dead letters", lettersUsage, (*e).letters},
 		{name: "letters list"}, {name: "letters show"}, {name: "letters send-back"}, {name: "letters discard"},
+		{"replay", "replay STREAM", "publish a stream's messages again", replayUsage, (*e).replay},
 		{"hold", "hold [SERVER]", "suspend automatic repairs for maintenance", holdUsage, (*e).hold},
 		{"upgrade", "upgrade [finish]", "show or finish an upgrade", upgradeUsage, (*e).upgrade},
 		{name: "upgrade finish"},

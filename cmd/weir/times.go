@@ -17,10 +17,14 @@ var usersZone = time.Local
 // defineTime defines a flag for a point in time.
 func defineTime(set *flag.FlagSet, name string, take func(time.Time)) {
 	set.Func(name, "", func(text string) error {
-		t, err := base.ParseTime(strings.TrimSuffix(text, " ago"), clock.Now().In(usersZone))
+		t, err := parseTime(text)
 		take(t)
 		return err
 	})
+}
+
+func parseTime(text string) (time.Time, error) {
+	return base.ParseTime(strings.TrimSuffix(text, " ago"), clock.Now().In(usersZone))
 }
 
 // timeWord writes a time for a table, as one word, because scripts count the words of a row.

@@ -267,7 +267,8 @@ nats context save here --server nats://127.0.0.1:14221 --select
 until weir health http://127.0.0.1:8221; do sleep 0.1; done
 `,
 		then:    map[string]string{"nats stream add ORDERS_ARCHIVE": "nats pub orders.eu 'one pallet' --jetstream\n"},
-		answers: []string{"Mirror: ORDERS", "one pallet"},
+		names:   []string{"weir replay", "weir replay --force"},
+		answers: []string{"Mirror: ORDERS", "one pallet", "Published 1 message"},
 	},
 	{
 		page: "docs/embedding.md", files: map[string]string{"package main\n": "main.go", "package main_test": "orders_test.go"},

@@ -109,13 +109,25 @@ until [ "$(date '+%F %T')" != "$TIME" ]; do sleep 0.1; done # --before includes 
 nats stream purge ORDERS --force
 weir backups now
 `,
-		names: []string{"2026-12-23 18:00", "$TIME", "SUBJECT", "orders.eu", "--config new.json", "--config new.json --force", " 41", " 2"},
-		then: map[string]string{
-			"nats stream edit":  "has ORDERS 2\n",
-			"nats consumer add": "nats consumer next ORDERS_OLD billing | grep 'str seq: 2 '\n",
-		},
+		names: []string{"2026-12-23 18:00", "$TIME", "weir replay", "weir replay --force"},
 		skip:  "restore ORDERS$", // it needs a stream that was deleted
-		after: "weir backups now\nnats stream rm ORDERS --force\nweir backups restore ORDERS\n" + consumerContinues,
+		after: "has ORDERS 2\nweir backups now\nnats stream rm ORDERS --force\nweir backups restore ORDERS\n" + consumerContinues,
+	},
+	{
+		section: "Bring back deleted messages", variant: ", the manual's queue", inline: true,
+		before: replicated + `awk '/^REPLICAS: 3/ { on = 1 } on && /^\x60/ { exit } on' $MANUAL/jobs.md > queue.conf
+weir apply -c queue.conf --safe
+nats pub jobs.acme '{}' --jetstream -H Nats-Msg-Id:1
+nats pub later.acme.nightly '{}' --schedule-cron '0 0 3 1 7 *' --schedule-dest jobs.acme
+weir backups now
+TIME=$(date '+%F %T')
+until [ "$(date '+%F %T')" != "$TIME" ]; do sleep 0.1; done
+nats stream purge JOBS --force
+weir backups now
+`,
+		names: []string{"2026-12-23 18:00", "$TIME", "weir replay", "weir replay --force --schedules", "ORDERS", "JOBS"},
+		skip:  "restore (ORDERS|JOBS)$",
+		after: "has JOBS 2\nweir jobs list JOBS workers --state delayed | grep later.acme.nightly\n",
 	},
 	{
 		section: "A server was reverted to a snapshot", inline: true, before: diverged,

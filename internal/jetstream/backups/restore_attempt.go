@@ -14,6 +14,7 @@ import (
 	"weir/internal/auth/account"
 	"weir/internal/base"
 	"weir/internal/protocol/api"
+	"weir/internal/state/stream"
 	"weir/internal/store/backup"
 	"weir/internal/store/bucket"
 	"weir/internal/store/offsite"
@@ -98,15 +99,19 @@ func (j *restoreJob) prepare(ctx context.Context, c *client, w *wanted) (b *offs
 	return b, notes, b.Continue(last)
 }
 
-// copyNotes returns warnings about what can go wrong when messages from the copy are put back into
-// the original stream.
-func (j *restoreJob) copyNotes(b *offsite.Backup) (notes []string) {
-	if until := b.State.LastTime.Add(b.Config.Duplicates); until.After(j.cfg.Clock.Now()) {
-		notes = append(notes, fmt.Sprintf("Until %s, %s drops these messages as duplicates if they have a Nats-Msg-Id. Put them back later",
-			base.FormatTime(until.Add(time.Second).UTC()), offsite.Visible(b.Stream)))
+// copyNotes says how to put the messages of a copy back into the original stream, and what can go
+// wrong.
+func (j *restoreJob) copyNotes(b *offsite.Backup) []string {
+	if b.Config.MaxMsgsPer > 0 || stream.HoldsValues(b.Stream) {
+		return []string{"Do not replay the whole copy: its old values would replace newer ones. Put single values back"}
 	}
-	if b.Config.MaxMsgsPer > 0 || b.Config.AllowRollup {
-		return append(notes, "Do not add the copy as a source: its old values would replace newer ones. Put single values back")
+	command := fmt.Sprintf("weir replay %s --to %s", offsite.Visible(j.req.As), offsite.Visible(b.Stream))
+	if b.Config.AllowMsgSchedules {
+		command += " --schedules"
+	}
+	notes := []string{"To put its messages back, run `" + command + "` as a user of the account"}
+	if b.Config.Retention == api.WorkQueueRetention { // its backup has only unfinished jobs
+		return append(notes, "Jobs that were finished after this backup then run again")
 	}
 	return append(notes, repetitionNotes(b)...)
 }

@@ -82,7 +82,7 @@ func (s *search) unclaimed(st *Stream) {
 			Kind: MessagesDropped, Severity: Warning, Subject: name, Since: u.LastCopied,
 			Title:  "Work queue " + st.Name + " has given " + counted(u.OnlyCopied, "message", "messages") + " to no worker",
 			Cause:  "Only a mirror or source read their subjects, so the queue deleted them once they were copied." + missing,
-			Action: create + " Then publish them again from the copy.",
+			Action: create + " Then publish them again from the mirror or source, with weir replay.",
 		}.unlessMaySkip())
 	}
 	s.schedules(u, name)

@@ -37,7 +37,7 @@ func (s *Stream) checkSkip(header []byte) *apierr.Error {
 func (s *Stream) findLastJob(schedule, target string) uint64 {
 	var job msg.Message
 	seq, ok := s.store.LastFor(target)
-	if ok && s.store.Load(seq, &job) && string(headerValue(job.Header, headerScheduler)) == schedule {
+	if ok && s.store.Load(seq, &job) && Scheduler(job.Header) == schedule {
 		return seq
 	}
 	return 0

@@ -243,6 +243,9 @@ func EndsSchedule(header []byte) bool {
 	return string(headerValue(header, headerScheduleNext)) == nextPurge
 }
 
+// Scheduler returns the subject of the schedule that has added or was ended by a message, or "".
+func Scheduler(header []byte) string { return string(headerValue(header, headerScheduler)) }
+
 // ScheduleTarget returns the subject of the messages that a schedule creates.
 func ScheduleTarget(header []byte) string { return string(headerValue(header, headerScheduleTarget)) }
 
