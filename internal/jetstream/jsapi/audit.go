@@ -1,6 +1,7 @@
 package jsapi
 
 import (
+	"fmt"
 	"sync"
 	"time"
 
@@ -19,6 +20,29 @@ func (c *call) show() {
 	}
 	header := wire.SetHeader(c.Header, router.RequestInfoHeader, ascii.JSON(c.Client))
 	rt.Publish(system, router.Shown, &router.Msg{Subject: []byte(c.Subject), Header: header, Payload: c.Body})
+}
+
+// requester describes the client of a request for the log. Clients choose their names, so these are
+// quoted.
+func (c *call) requester() string {
+	client := c.ClientInfo()
+	if client == nil {
+		return "server " + c.node.NodeName(c.Origin)
+	}
+	text := "a client"
+	if client.User != "" {
+		text = fmt.Sprintf("user %.256q", client.User)
+	}
+	if client.Account != "" && client.Account != c.Account {
+		text += fmt.Sprintf(" of account %.256q", client.Account)
+	}
+	if client.Host != "" {
+		text += fmt.Sprintf(" at %.256s", client.Host)
+	}
+	if client.Name != "" {
+		text += fmt.Sprintf(", with the connection name %.256q", client.Name)
+	}
+	return text
 }
 
 // audit publishes the advisory for an answered request.

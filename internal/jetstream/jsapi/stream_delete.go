@@ -19,6 +19,7 @@ func (c *call) streamDelete() *apierr.Error {
 	if !ok {
 		return result.Err
 	}
+	c.svc.cfg.Logger.Noticef("Stream %s > %s was deleted by %s", c.Account, c.stream(), c.requester())
 	c.svc.whenSettled(ownWork, func() {
 		if result.Assignment != nil {
 			c.node.AwaitDeletionKnown(c.svc.ctx, result.Assignment)

@@ -1,6 +1,7 @@
 package jsapi
 
 import (
+	"weir/internal/base"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
 	"weir/internal/protocol/subject"
@@ -35,6 +36,11 @@ func (c *call) streamPurge() *apierr.Error {
 		}
 	}
 	return c.proposeRemoval(st, cmd, func(r groupstate.Reply) *apierr.Error {
+		// Buckets and job libraries purge single subjects all the time.
+		allSubjects := req.Subject == "" || req.Subject == ">"
+		if allSubjects && req.Sequence == 0 && req.Keep == 0 {
+			c.svc.cfg.Logger.Noticef("Stream %s > %s was purged of %s by %s", c.Account, c.stream(), base.Counted(int(r.Purged), "message"), c.requester())
+		}
 		return c.answer(api.StreamPurgeResponse{
 			SuccessResponse: api.SuccessResponse{Response: c.response(), Success: true}, Purged: r.Purged,
 		})
