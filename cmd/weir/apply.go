@@ -51,8 +51,8 @@ type applyCommand struct {
 
 func (env *environment) apply(args []string) error {
 	c := &applyCommand{session: env.newSession("weir apply", ofAccount).withJSON()}
-	c.flags.StringVar(&c.path, "c", "", "")
-	c.flags.StringVar(&c.path, "config", "", "")
+	c.flags.Func("c", "", c.setPath)
+	c.flags.Func("config", "", c.setPath)
 	c.flags.StringVar(&c.account, "account", "", "")
 	c.flags.BoolVar(&c.dryRun, "dry-run", false, "")
 	c.flags.BoolVar(&c.safe, "safe", false, "")
@@ -78,20 +78,52 @@ func (env *environment) apply(args []string) error {
 	return c.connected(nil, c.work)
 }
 
+func (c *applyCommand) setPath(path string) error {
+	if c.path != "" && c.path != path {
+		return errors.New("apply takes one file. Run it for each, or write a file that includes both")
+	}
+	c.path = path
+	return nil
+}
+
 // loadStreams loads a file for its streams. That may be a part of a server's file, so it needs no
 // store_dir, and its jetstream block may have the limits of an account.
 func loadStreams(path string) (*config.Config, error) {
-	withoutStore := func(c *config.Config) { c.JetStream.Enabled, c.JetStream.InMemory = true, true }
 	file, err := config.Load(path, withoutStore)
 	if err == nil {
 		return file, nil
 	}
-	part, notPart := config.Parse(fmt.Sprintf("accounts { APP { include %q } }", filepath.Base(path)), path+" in an account", withoutStore)
-	if notPart != nil || len(part.JetStream.Streams) == 0 {
+	part, ofPart := loadPart(path)
+	if part != nil {
+		return part, nil
+	}
+	return nil, likelier(err, ofPart)
+}
+
+func withoutStore(c *config.Config) { c.JetStream.Enabled, c.JetStream.InMemory = true, true }
+
+// loadPart loads a file as an account would include it. It returns nil unless the file is valid
+// there, and declares streams.
+func loadPart(path string) (*config.Config, error) {
+	part, err := config.Parse(fmt.Sprintf("accounts { APP { include %q } }", filepath.Base(path)), path+" in an account", withoutStore)
+	if err != nil || len(part.JetStream.Streams) == 0 {
 		return nil, err
 	}
 	part.Accounts = nil
 	return part, nil
+}
+
+// likelier returns the faults that a file has as a server's file. If it has only some of these as a
+// part of an account, it is such a part, and the others blame valid keys.
+func likelier(ofServer, ofPart error) error {
+	asServer, _ := errors.AsType[config.Errors](ofServer)
+	asPart, _ := errors.AsType[config.Errors](ofPart)
+	for _, fault := range asPart {
+		if !slices.Contains(asServer, fault) {
+			return ofServer
+		}
+	}
+	return cmp.Or(asPart.Err(), ofServer)
 }
 
 func (c *applyCommand) work() error {

@@ -166,7 +166,11 @@ func flagError(set *flag.FlagSet, err error, help string) error {
 	var names []string
 	set.VisitAll(func(f *flag.Flag) { names = append(names, f.Name) })
 	if typed, unknown := strings.CutPrefix(err.Error(), "flag provided but not defined: -"); unknown && len(typed) > 3 {
-		if meant := config.Closest(names, typed); meant != "" {
+		meant := config.Closest(names, typed)
+		if typed == "pass" && slices.Contains(names, "password") { // the server's flag
+			meant = "password"
+		}
+		if meant != "" {
 			return fmt.Errorf("%w (did you mean --%s?); see %s", err, meant, help)
 		}
 	}

@@ -44,6 +44,8 @@ func parseServeFlags(args []string) (*serveFlags, error) {
 		return f, nil
 	case f.invalid != nil:
 		return f, f.invalid
+	case err != nil && laterCommand(args) != "":
+		return f, fmt.Errorf("%w; write the command first: weir %s [flags]", err, laterCommand(args))
 	case err != nil:
 		return f, flagError(f.set, err, "weir help")
 	}
@@ -215,4 +217,14 @@ func (f *serveFlags) integer(low, high int, apply func(*config.Config, int), nam
 			return nil
 		})
 	}
+}
+
+// laterCommand returns the first argument that is a command, or "".
+func laterCommand(args []string) string {
+	for _, word := range args {
+		if commandOf(word).run != nil {
+			return word
+		}
+	}
+	return ""
 }

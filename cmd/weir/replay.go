@@ -241,7 +241,8 @@ func (c *replayCommand) hasRun(schedule *api.StoredMsg) (bool, error) {
 			} else if job == nil {
 				break
 			}
-			if from = job.Sequence; stream.EndsSchedule(job.Header) {
+			from = job.Sequence
+			if stream.EndsSchedule(job.Header) {
 				lastJobs[stream.Scheduler(job.Header)] = from
 			}
 		}

@@ -142,7 +142,8 @@ func (l *deafLine) Dial(network, address string) (_ net.Conn, err error) {
 
 func (l *deafLine) Write(p []byte) (int, error) {
 	n, err := l.Conn.Write(p)
-	if l.left -= bytes.Count(p, []byte("HPUB s.a")); l.left < 0 {
+	l.left -= bytes.Count(p, []byte("HPUB s.a"))
+	if l.left < 0 {
 		l.Conn.Close()
 	}
 	return n, err

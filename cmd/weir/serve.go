@@ -46,13 +46,13 @@ func (env *environment) serve(args []string) error {
 	readable := f.withoutFile() // the keys of a file with faults still say how to log them
 	cfg, err := f.loadWith(func(c *config.Config) { readable = c })
 	if err != nil && f.check {
-		return err
+		return env.checkAsPart(f, err)
 	} else if err != nil {
 		return env.failAs(logOptions(readable), err)
 	}
 	if f.check {
 		if err := checkStreams(cfg); err != nil && f.reload == "" {
-			return err
+			return env.checkAsPart(f, err)
 		}
 		if err := env.reportValid(cfg); err != nil || f.reload == "" {
 			return err
@@ -115,6 +115,24 @@ func (f *serveFlags) loadWith(more ...config.Override) (*config.Config, error) {
 // They do not keep a server from starting.
 func checkStreams(cfg *config.Config) error {
 	_, err := configured.Check(cfg.JetStream.Streams, !cfg.Cluster.Enabled())
+	return err
+}
+
+// checkAsPart is -t for a file that is not valid as that of a server, with the error ofServer. It
+// may only declare streams, for weir apply or for the servers of a cluster to include.
+func (env *environment) checkAsPart(f *serveFlags, ofServer error) error {
+	if f.reload != "" {
+		return ofServer
+	}
+	part, err := loadPart(f.config)
+	if part == nil {
+		return likelier(ofServer, err)
+	}
+	if _, err := configured.Check(part.JetStream.Streams, false); err != nil {
+		return err
+	}
+	env.printWarnings(part)
+	_, err = fmt.Fprintf(env.stderr, "%s: %s is valid for weir apply, or to include. It is not the whole configuration of a server\n", env.name(), f.config)
 	return err
 }
 

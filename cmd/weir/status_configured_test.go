@@ -219,7 +219,7 @@ func TestCheckReportsFaultsOfStreams(t *testing.T) {
 		"jetstream { streams { KV_a {} }\nkey_value { a {} } }":                          {`:2: stream "KV_a" is defined twice`},
 		"accounts { A { jetstream: enabled } }\njetstream { streams { S {} } }":          {`:2: stream "S" belongs in the jetstream block of an account`},
 		"jetstream: enabled\naccounts { A { jetstream { max_streams { S {} } } } }":      {`:2: key "max_streams" must be an integer`},
-		"jetstream { streams {\nA { subjects: 'a.>' }\nB { subjects: a.b }\nC { replicas: 3 }\n'D.E' {}\nF { consumers {\nc { metadata { weir.retry_after: soon } } } } } }": {
+		"jetstream { streams {\nA { subjects: 'a.>' }\nB { subjects: a.b }\nC { replicas: 3 }\n'D.E' {}\nF { consumers {\nc { metadata { weir.retry_after: soon } } } } } }, port: 4222": {
 			`:3: stream "B": its subjects overlap with those of stream A`, `:4: stream "C": replicas > 1`, `:5: stream "D.E": stream name`, `:7: consumer "c": weir.retry_after`,
 		},
 	} {

@@ -72,7 +72,9 @@ func readFields(d *decoder, f *field, into any, others map[string]func(*field)) 
 		case others[key] != nil:
 			others[key](k)
 		case fields[key] != nil:
+			faults := len(d.faults)
 			readValue(d, k, to.FieldByIndex(fields[key]))
+			d.explainVariables(k, faults)
 		case !k.Used:
 			hint := Closest(slices.Concat(slices.Sorted(maps.Keys(fields)), slices.Sorted(maps.Keys(others))), key)
 			if meant := keysOfFlags[strings.ReplaceAll(key, "-", "_")]; fields[meant] != nil {

@@ -14,9 +14,15 @@ import (
 
 // Check plans the streams of a file for empty accounts, so it knows neither limits nor the streams
 // that exist. faults is a config.Errors with what the API would refuse on any server. The warnings
-// name consumers whose dead letters need a stream outside the file.
+// name settings that are at odds with schedules, and consumers whose dead letters need a stream
+// outside the file.
 func Check(streams []config.Stream, standalone bool) (warnings []string, faults error) {
 	var list config.Errors
+	for _, s := range streams {
+		if advice := adviceOnSchedules(&s.Config); advice != "" {
+			warnings = append(warnings, fmt.Sprintf("%s: stream %q: %s", s.Pos(), s.Config.Name, advice))
+		}
+	}
 	for _, account := range byAccount(streams) {
 		for _, c := range MakePlan(account, State{Complete: true, Standalone: standalone}).Refused() {
 			switch {
@@ -31,6 +37,21 @@ func Check(streams []config.Stream, standalone bool) (warnings []string, faults 
 		}
 	}
 	return warnings, list.Err()
+}
+
+// adviceOnSchedules says which setting of a stream does not go with its schedules, or returns "".
+func adviceOnSchedules(c *api.StreamConfig) string {
+	isQueue := c.Retention == api.WorkQueueRetention
+	switch {
+	case !c.AllowMsgSchedules:
+	case c.DenyPurge:
+		return "deny_purge has no effect with allow_msg_schedules. Deny the subject $JS.API.STREAM.PURGE." + c.Name + " to users instead"
+	case isQueue && c.MaxAge > 0:
+		return "max_age also deletes schedules. Limit the queue with max_bytes and discard: new instead"
+	case isQueue && hasLimit(c) && c.Discard != api.DiscardNew:
+		return "at its limit, the queue deletes its oldest jobs and schedules. Add discard: new"
+	}
+	return ""
 }
 
 func byAccount(streams []config.Stream) (accounts [][]config.Stream) {

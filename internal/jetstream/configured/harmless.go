@@ -61,7 +61,8 @@ func (p *Plan) locate(c *Change, d Difference, verdict error) (*Risk, error) {
 		return nil, verdict
 	}
 	makesIt := func(s Step) bool { return s.Name == c.Name && slices.Contains(s.Settings, d.Key) }
-	if risk.Step = slices.IndexFunc(p.Steps, makesIt); risk.Step < 0 {
+	risk.Step = slices.IndexFunc(p.Steps, makesIt)
+	if risk.Step < 0 {
 		risk.Step = max(slices.IndexFunc(p.Steps, func(s Step) bool { return s.Name == c.Name }), 0)
 	}
 	return risk, nil

@@ -86,7 +86,7 @@ type Stream struct {
 	// Interested reports whether a consumer wants a new message. It is called only under interest
 	// retention. If it is nil, no consumer does.
 	Interested func(literal string, seq uint64) bool
-	// Unfinished reports whether a worker has yet to finish a job. It is called only with SafeQueue.
+	// Unfinished reports whether a worker has yet to finish a job. It needs SafeQueue.
 	Unfinished func(seq uint64) bool
 	// Dropped, unless nil, is called for a published message that no consumer wants.
 	Dropped func(m *msg.Message)
