@@ -12,6 +12,7 @@ import (
 	"weir/internal/base"
 	"weir/internal/monitoring/problems"
 	"weir/internal/protocol/api"
+	"weir/internal/state/consumer"
 )
 
 // queueCounts says how a queue is doing. If it has no Consumer, it counts the jobs of a work queue
@@ -121,6 +122,7 @@ func (c *jobsCommand) printQueues(list []queueCounts) error {
 
 func (s *session) countQueues(stream string) ([]queueCounts, error) {
 	queues, missing, err := s.queuesOf(stream)
+	queues = slices.DeleteFunc(queues, func(q *queue) bool { return consumer.RoleOf(q.Config) != consumer.Worker })
 	if len(missing) > 0 {
 		err = fmt.Errorf("no answer from %s", visibleWord(strings.Join(missing, ", ")))
 	}

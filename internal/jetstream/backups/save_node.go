@@ -13,6 +13,7 @@ import (
 	"weir/internal/jetstream/replica"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/subject"
+	"weir/internal/state/consumer"
 	"weir/internal/state/groupstate"
 	"weir/internal/state/meta"
 	"weir/internal/state/msg"
@@ -109,7 +110,7 @@ func (l led) isCopiedElsewhere() (yes bool) {
 	var copying []*api.ConsumerConfig
 	l.View(func(m *groupstate.Machine) {
 		for c := range m.Consumers() {
-			if c.Config.Direct || c.Config.Sourcing || c.Config.AckPolicy == api.AckFlowControl {
+			if c.Role() == consumer.MirrorOrSource {
 				copying = append(copying, c.Config)
 			}
 		}

@@ -6,6 +6,7 @@ import (
 
 	"weir/internal/base"
 	"weir/internal/protocol/api"
+	"weir/internal/state/consumer"
 )
 
 // RateRest is how long a drained runner with a rate needs until its buckets are full. A successor
@@ -21,7 +22,7 @@ const listenerPoll = 250 * time.Millisecond
 // worker. Mirrors and sources have no workers.
 func (r *Runner) mayFollow() bool {
 	switch {
-	case r.cfg.Durable == "" || r.cfg.Sourcing || r.cfg.Direct || r.cfg.PriorityPolicy == api.PriorityPrioritized:
+	case r.cfg.Durable == "" || !consumer.IsUsers(r.cfg) || r.cfg.PriorityPolicy == api.PriorityPrioritized:
 		return false
 	case r.pace != nil || max(r.jobs.Rate.Interval, r.jobs.TenantRate.Interval) > RateRest:
 		return false

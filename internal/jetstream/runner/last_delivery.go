@@ -3,6 +3,8 @@ package runner
 import (
 	"strings"
 	"time"
+
+	"weir/internal/state/consumer"
 )
 
 // # Ordered consumers whose last deliveries are lost
@@ -28,7 +30,7 @@ const (
 func (r *Runner) isOrdered() bool {
 	c := r.cfg
 	ofBucket := strings.HasPrefix(r.id.Stream, "KV_") || strings.HasPrefix(r.id.Stream, "OBJ_")
-	ofOneClient := c.Durable == "" && c.DeliverGroup == "" && !c.Sourcing && !c.Direct
+	ofOneClient := c.Durable == "" && c.DeliverGroup == "" && consumer.IsUsers(c)
 	return ofOneClient && !r.takesAcks && c.FlowControl && (c.MaxDeliver == 1 && c.MemoryStorage || ofBucket)
 }
 

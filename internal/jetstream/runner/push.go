@@ -8,6 +8,7 @@ import (
 	"weir/internal/base"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/wire"
+	"weir/internal/state/consumer"
 )
 
 // The flow control window is how many bytes a push consumer may have sent beyond its client's last
@@ -108,7 +109,7 @@ func (s *pushState) checkInterest(now time.Time) {
 	case !was:
 		s.checkAt = time.Time{}
 		s.window, s.mayBeMute = unansweredFlowWindow, true
-		s.isCopy = r.cfg.Sourcing || r.cfg.Direct || s.takesAcks()
+		s.isCopy = consumer.RoleOf(r.cfg) == consumer.MirrorOrSource
 		if s.isCopy { // a server, which reports no error if it may not answer
 			s.window, s.mayBeMute, s.wasLate = firstCopyWindow, false, false
 		}

@@ -63,10 +63,6 @@ func (a Alarms) read(metadata map[string]string) (_ Alarms, fault string) {
 	return a, fault
 }
 
-// IsWatcher reports whether a consumer only looks at a stream while its client runs, as ordered
-// consumers do.
-func IsWatcher(c *api.ConsumerConfig) bool { return c.Durable == "" && c.AckPolicy == api.AckNone }
-
 // withoutAlarms checks the keys of Alarms, and returns the configuration without them.
 func withoutAlarms(c *api.ConsumerConfig) (*api.ConsumerConfig, *apierr.Error) {
 	if !HasAlarms(c.Metadata) {

@@ -330,7 +330,7 @@ func (l Limits) check(c *api.ConsumerConfig, of *api.StreamConfig) *apierr.Error
 // Within reports whether a configuration keeps to a stream's consumer limits. The consumers of
 // mirrors and sources are exempt.
 func Within(cfg *api.ConsumerConfig, limits *api.StreamConsumerLimits) bool {
-	return cfg.Direct || cfg.Sourcing || (limits.MaxAckPending <= 0 || cfg.MaxAckPending <= limits.MaxAckPending) &&
+	return !IsUsers(cfg) || (limits.MaxAckPending <= 0 || cfg.MaxAckPending <= limits.MaxAckPending) &&
 		(limits.InactiveThreshold <= 0 || cfg.InactiveThreshold <= limits.InactiveThreshold)
 }
 

@@ -144,7 +144,7 @@ func (l Limits) checkFilters(c *api.ConsumerConfig) *apierr.Error {
 }
 
 func checkWorkQueue(c *api.ConsumerConfig, of *api.StreamConfig) *apierr.Error {
-	if of.Retention != api.WorkQueueRetention || c.Direct || c.Sourcing {
+	if of.Retention != api.WorkQueueRetention || !IsUsers(c) {
 		return nil
 	}
 	switch {

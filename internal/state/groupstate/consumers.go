@@ -37,7 +37,7 @@ func (a *applier) consumerCreate(cmd *ConsumerCreate) error {
 	case old != nil:
 		return a.consumerUpdate(cmd, old, cfg, options)
 	}
-	if counts(&cfg) && a.HasMaxConsumers(cmd.Limits) {
+	if consumer.IsUsers(&cfg) && a.HasMaxConsumers(cmd.Limits) {
 		return a.reply(Reply{Err: apierr.JSMaximumConsumersLimitErr})
 	}
 	if refused := a.checkWorkQueue(&cfg, nil); refused != nil {
@@ -176,7 +176,7 @@ func (a *applier) keepAbandoned(c *consumer.Consumer) {
 func (a *applier) reconsider(c *consumer.Consumer, f subject.Filter, from uint64) {
 	switch retention := a.stream.Config().Retention; {
 	case retention == api.InterestRetention:
-	case retention == api.WorkQueueRetention && !counts(c.Config) && a.counted > 0:
+	case retention == api.WorkQueueRetention && !consumer.IsUsers(c.Config) && a.counted > 0:
 	default:
 		return
 	}
@@ -197,19 +197,16 @@ func (m *Machine) maxConsumers(l consumer.Limits) int {
 	return limit
 }
 
-// counts reports whether a consumer counts towards limits.
-func counts(cfg *api.ConsumerConfig) bool { return !cfg.Direct && !cfg.Sourcing }
-
 // checkWorkQueue refuses a consumer of a work queue whose filters overlap with another consumer's.
 // The consumers of mirrors and sources are ignored.
 func (a *applier) checkWorkQueue(cfg *api.ConsumerConfig, old *consumer.Consumer) *apierr.Error {
-	if a.stream.Config().Retention != api.WorkQueueRetention || !counts(cfg) {
+	if a.stream.Config().Retention != api.WorkQueueRetention || !consumer.IsUsers(cfg) {
 		return nil
 	}
 	filters := cfg.Filters()
 	if len(filters) == 0 {
 		others := a.counted
-		if old != nil && counts(old.Config) {
+		if old != nil && consumer.IsUsers(old.Config) {
 			others--
 		}
 		if others > 0 {
@@ -220,7 +217,7 @@ func (a *applier) checkWorkQueue(cfg *api.ConsumerConfig, old *consumer.Consumer
 	var refused *apierr.Error
 	for _, f := range filters {
 		a.Machine.index.Overlapping(f, func(_, _ string, c *consumer.Consumer) bool {
-			if c != old && counts(c.Config) {
+			if c != old && consumer.IsUsers(c.Config) {
 				refused = apierr.JSConsumerWQConsumerNotUniqueErr
 			}
 			return refused == nil

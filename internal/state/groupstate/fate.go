@@ -20,7 +20,7 @@ const (
 // MayBeAbandoned reports whether a stored message of a work queue can have another fate than
 // Awaited before a consumer changes or gives it up. worker is as for FateOf.
 func (m *Machine) MayBeAbandoned(literal string, seq uint64) (may bool, worker *consumer.Consumer) {
-	if worker = m.workerOf(literal); worker != nil {
+	if worker = m.ownerOf(literal); worker != nil {
 		return !awaits(worker, literal, seq), worker
 	}
 	// A message without a worker leaves the queue once it is copied.
@@ -38,7 +38,7 @@ func awaits(c *consumer.Consumer, literal string, seq uint64) bool {
 // filter matches it, or nil. It does not read the store, so it may be called beside Apply's
 // commits. The caller must rule out that the message waits for the turn of a key in its header.
 func (m *Machine) FateOf(literal string, seq uint64) (Fate, *consumer.Consumer) {
-	worker := m.workerOf(literal)
+	worker := m.ownerOf(literal)
 	isPending := func(c *consumer.Consumer) bool {
 		_, is := c.PendingOf(seq)
 		return is
@@ -57,11 +57,11 @@ func (m *Machine) FateOf(literal string, seq uint64) (Fate, *consumer.Consumer) 
 	return Skipped, worker
 }
 
-// workerOf returns the application's consumer that reads a subject of a work queue, or nil. There
-// is at most one.
-func (m *Machine) workerOf(literal string) *consumer.Consumer {
+// ownerOf returns the user's consumer that reads a subject of a work queue, or nil. There is at
+// most one; see consumer.IsUsers.
+func (m *Machine) ownerOf(literal string) *consumer.Consumer {
 	for _, c := range m.Matching(literal).Plain {
-		if counts(c.Config) {
+		if consumer.IsUsers(c.Config) {
 			return c
 		}
 	}

@@ -29,7 +29,7 @@ func (m *Machine) through(c *consumer.Consumer, seq uint64) {
 	if !Acknowledges(c) && m.keepsSchedule(seq) {
 		return
 	}
-	if m.forgetDone(seq) || counts(c.Config) || m.leavesToCopy(c, seq) {
+	if m.forgetDone(seq) || consumer.IsUsers(c.Config) || m.leavesToCopy(c, seq) {
 		m.removeUnwanted(seq)
 	}
 }
@@ -104,7 +104,7 @@ func (m *Machine) finished(literal string, seq uint64) bool {
 		if m.needs(c, literal, seq) {
 			return false
 		}
-		worked = worked || counts(c.Config) && seq > c.Refiltered
+		worked = worked || consumer.IsUsers(c.Config) && seq > c.Refiltered
 	}
 	if m.marksDone(seq) {
 		worked = m.isDone(seq)
@@ -243,7 +243,7 @@ func (m *Machine) link(c *consumer.Consumer) {
 }
 
 func (m *Machine) linkFilters(c *consumer.Consumer) {
-	if counts(c.Config) {
+	if consumer.IsUsers(c.Config) {
 		m.counted++
 	}
 	if c.Config.Direct {
@@ -278,7 +278,7 @@ func (m *Machine) unlink(c *consumer.Consumer) {
 const tidyAfter = 64
 
 func (m *Machine) unlinkFilters(c *consumer.Consumer) {
-	if counts(c.Config) {
+	if consumer.IsUsers(c.Config) {
 		m.counted--
 	}
 	if c.Config.Direct {

@@ -11,12 +11,8 @@ import (
 // Retention deletes a message when no consumer needs it any more. From JobsStayLevel on, planned
 // schedules are an exception.
 
-// Acknowledges reports whether a consumer is an application's and takes acks. A mirror, a source or
-// a watcher only reads a message. A consumer that is acknowledged by flow control was created for a
-// mirror or source.
-func Acknowledges(c *consumer.Consumer) bool {
-	return counts(c.Config) && c.Acks() && c.Config.AckPolicy != api.AckFlowControl
-}
+// Acknowledges reports whether a consumer has the role consumer.Worker.
+func Acknowledges(c *consumer.Consumer) bool { return c.Role() == consumer.Worker }
 
 func (m *Machine) mayKeepSchedules() bool { return m.level >= JobsStayLevel && m.stream.HasPlanned() }
 

@@ -43,7 +43,7 @@ func (a *applier) loadConsumer(cmd *LoadConsumer) error {
 		refused = apierr.JSConsumerInvalidPolicyErrF("too many priorities")
 	case a.byName[cfg.Name] != nil:
 		refused = apierr.JSConsumerAlreadyExists
-	case limit > 0 && counts(&cfg) && a.counted >= limit:
+	case limit > 0 && consumer.IsUsers(&cfg) && a.counted >= limit:
 		refused = apierr.JSMaximumConsumersLimitErr
 	default:
 		refused = a.checkWorkQueue(&cfg, nil)

@@ -35,7 +35,7 @@ func (m *Machine) noteLeaving(seq uint64, now int64, why string) {
 	}
 	if m.guardsJobs() && m.countsUnclaimed() {
 		info, ok := m.store.Info(seq)
-		e.isAbandoned = ok && !m.needed(info.Subject, seq, nil) && !maySkip(m.workerOf(info.Subject))
+		e.isAbandoned = ok && !m.needed(info.Subject, seq, nil) && !maySkip(m.ownerOf(info.Subject))
 	}
 	m.openLedger()
 	if !m.ledger.HasKeys() {

@@ -37,7 +37,7 @@ type Machine struct {
 	// furthest is at least the position of every consumer. A consumer may start beyond the stream's
 	// end.
 	furthest uint64
-	counted  int // number of consumers that count towards max_consumers
+	counted  int // number of consumers for which consumer.IsUsers is true
 	direct   int // number of direct consumers of mirrors and sources
 	// refiltered has the consumers whose filters were changed.
 	refiltered []*consumer.Consumer

@@ -83,7 +83,7 @@ func (m *Machine) leavesToCopy(c *consumer.Consumer, seq uint64) bool {
 	info, ok := m.store.Info(seq)
 	switch {
 	case !ok:
-	case m.workerOf(info.Subject) != nil:
+	case m.ownerOf(info.Subject) != nil:
 		return !m.marksDone(seq)
 	case slices.ContainsFunc(filterPatterns(c), m.isForWorkers) && !m.onlyEndsSchedule(seq):
 		m.copies.onlyCopied.Add(consumer.Tally{N: 1, Seq: seq, Time: m.time})
@@ -112,7 +112,7 @@ func (m *Machine) marksDone(seq uint64) bool { return m.guardsJobs() && seq > m.
 
 // noteDone is called when a consumer has finished a message that another one still needs.
 func (m *Machine) noteDone(c *consumer.Consumer, seq uint64) {
-	if m.marksDone(seq) && counts(c.Config) && m.store.Has(seq) {
+	if m.marksDone(seq) && consumer.IsUsers(c.Config) && m.store.Has(seq) {
 		m.store.Set(doneKey(seq), nil)
 		m.copies.lastMarked, m.copies.dirty = max(m.copies.lastMarked, seq), true
 	}

@@ -88,7 +88,7 @@ func (m *Machine) noteMissing(c *consumer.Consumer, cmd *ConsumerDelete, release
 	inactive := cmd.Epoch != 0
 	isMissed := len(m.byID) == 0 || inactive && c.Config.Durable != ""
 	alarms, _ := consumer.Alarms{MaySkip: consumer.IsWatcher(c.Config)}.With(consumer.DeclaredOf(c.Config))
-	if !isMissed || !counts(c.Config) || alarms.MaySkip {
+	if !isMissed || !consumer.IsUsers(c.Config) || alarms.MaySkip {
 		return
 	}
 	if !m.countsUnclaimed() {
