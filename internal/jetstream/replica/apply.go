@@ -168,6 +168,7 @@ func (s *Stream) collectEffects(e *groupstate.Effects, known bool) {
 	if s.machine.NumConsumers() == 0 {
 		return
 	}
+	s.noteSchedules(e)
 	for _, l := range e.Lost {
 		if s.runsHere(l.Consumer) {
 			a.lost = append(a.lost, l)

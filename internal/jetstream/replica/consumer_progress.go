@@ -85,7 +85,7 @@ func (s *Stream) ConsumersAtWork() []ConsumerWork {
 			if w.Config.Direct {
 				continue
 			}
-			w.NumPending, w.Order = counter.Pending(place), counter.Order(place)
+			w.NumPending, w.Order = s.countWaiting(counter, place), counter.Order(place)
 			if place.order != nil {
 				w.Awaited = place.order.WaitsFor
 			}

@@ -13,7 +13,6 @@ import (
 	"weir/internal/state/groupstate"
 	"weir/internal/state/meta"
 	"weir/internal/state/msg"
-	"weir/internal/store/msgstore"
 )
 
 // Info describes the stream as of now.
@@ -117,16 +116,16 @@ func (s *Stream) peerInfo(name string, r base.Replica, st *rafthost.Status, vote
 // ConsumerInfo describes a consumer, or returns nil if it does not exist. NumWaiting and PushBound
 // are filled in only on the node that runs the consumer. It may search the stream for seconds.
 func (s *Stream) ConsumerInfo(name string) *api.ConsumerInfo {
-	info, _ := s.consumerInfo(name, s.store.Reader())
+	info, _ := s.consumerInfo(name, false)
 	return info
 }
 
 // QuickConsumerInfo is like ConsumerInfo, but returns false instead of making a long search.
 func (s *Stream) QuickConsumerInfo(name string) (*api.ConsumerInfo, bool) {
-	return s.consumerInfo(name, s.store.Reader().Quick())
+	return s.consumerInfo(name, true)
 }
 
-func (s *Stream) consumerInfo(name string, store msgstore.Reader) (*api.ConsumerInfo, bool) {
+func (s *Stream) consumerInfo(name string, isQuick bool) (*api.ConsumerInfo, bool) {
 	info := &api.ConsumerInfo{Stream: s.name, Name: name}
 	now := s.env.Clock.Now().UTC()
 	info.Timestamp = now
@@ -152,8 +151,15 @@ func (s *Stream) consumerInfo(name string, store msgstore.Reader) (*api.Consumer
 		run = r.Status()
 	}
 	info.NumWaiting, info.PushBound = run.Waiting, run.PushBound
+	store := s.store.Reader()
+	if isQuick {
+		store = store.Quick()
+	}
 	counter := newPendingCounter(store)
-	info.NumPending, info.Order, info.Jobs = counter.Pending(&place), counter.Order(&place), counter.Jobs(&place, &run)
+	if isQuick && s.hasSchedulesAhead(&place) {
+		return nil, false
+	}
+	info.NumPending, info.Order, info.Jobs = s.countWaiting(counter, &place), counter.Order(&place), counter.Jobs(&place, &run)
 	info.NumAckPending += info.Jobs.NumDueRetries()
 	if s.LacksLeader() {
 		runsOn = 0 // the consumer may run elsewhere by now

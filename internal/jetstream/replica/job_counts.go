@@ -31,7 +31,7 @@ func (s *Stream) CountJobs(name string) (*api.JobCounts, error) {
 	if !ok || place == nil {
 		return nil, nil
 	}
-	counts.Waiting = newPendingCounter(s.store.Reader()).Pending(place)
+	counts.Waiting = s.countWaiting(newPendingCounter(s.store.Reader()), place)
 	var err error
 	counts.AbandonedCount, err = s.CountAbandoned(name)
 	if err != nil || !s.AppliedConfig().AllowMsgSchedules {

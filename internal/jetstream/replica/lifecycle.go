@@ -127,6 +127,9 @@ func (s *Stream) loadMachine() error {
 	s.mu.Lock()
 	s.machine = m
 	s.noteMachineLocked()
+	for c := range m.Consumers() {
+		s.noteStoredSchedules(c)
+	}
 	s.mu.Unlock()
 	s.compress()
 	return nil

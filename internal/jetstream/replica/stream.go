@@ -158,13 +158,15 @@ func (s *Stream) LeaderNode() base.NodeID { return s.lead.Load().LeaderNode }
 // Ready reports whether this replica leads and the stream is complete, so that it takes requests.
 func (s *Stream) Ready() bool { return s.Leads() && s.complete.Load() }
 
-// noteMachineLocked brings made, complete, acksDelete and level in line with the machine.
+// noteMachineLocked updates the facts of the machine that other goroutines read without its lock.
 func (s *Stream) noteMachineLocked() {
 	s.level.Store(int64(s.machine.Level()))
 	made := s.machine.Exists()
 	s.made.Store(made)
 	s.complete.Store(made && !s.machine.Stream().Loading())
 	s.acksDelete.Store(made && s.machine.Stream().Config().Retention != api.LimitsRetention)
+	s.runners.env.SafeQueue.Store(s.machine.Level() >= groupstate.SafeQueueLevel)
+	s.runners.env.HasSchedules.Store(made && s.machine.Stream().Config().AllowMsgSchedules)
 }
 
 // AcksDelete reports whether the stream has the retention policy interest or workqueue.

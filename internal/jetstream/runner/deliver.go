@@ -40,7 +40,7 @@ func (r *Runner) deliver(now time.Time) (more bool) {
 		}
 		r.sharing.runTimers()
 	}
-	if r.returnedUpTo > 0 && r.passReturned() {
+	if r.passAhead() {
 		return true
 	}
 	if r.paused(now) {
@@ -129,8 +129,13 @@ func (r *Runner) deliverOne(w *request, now time.Time) outcome {
 		return found
 	}
 	again := was.state != notPending
-	if !again && r.isForAnother(m) {
+	if !again && r.mustPassBy(m) {
 		r.passBy(m)
+		return moved
+	}
+	if again && r.isSchedule(m) { // it was delivered before the consumer began to pass schedules by
+		r.forget(m.Seq, was)
+		r.deltas.recordAck(m.Seq)
 		return moved
 	}
 	if (r.withheld != nil && r.withholds(m.Seq)) || r.isRefused(w, m) {

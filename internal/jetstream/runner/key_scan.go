@@ -28,7 +28,8 @@ func (r *Runner) scanKeys(from, upTo uint64, visit func(seq uint64, key consumer
 		return from, nil
 	}
 	// Subjects are cheaper to read than messages, unless most of them are for other consumers.
-	if r.keys.options.HasKeyInHeader() || !r.filter.All() && r.countFrom(from)*subjectsForOne <= upTo-from {
+	needsHeaders := r.keys.options.HasKeyInHeader() || from <= r.schedulesUpTo()
+	if needsHeaders || (!r.filter.All() && r.countFrom(from)*subjectsForOne <= upTo-from) {
 		return r.scanMessages(from, upTo, visit)
 	}
 	k, n := r.keys, 0
@@ -49,7 +50,8 @@ func (r *Runner) scanKeys(from, upTo uint64, visit func(seq uint64, key consumer
 	return next, nil
 }
 
-// scanMessages is scanKeys by reading whole messages.
+// scanMessages is scanKeys by reading whole messages. It leaves out the schedules that the consumer
+// passes by.
 func (r *Runner) scanMessages(from, upTo uint64, visit func(seq uint64, key consumer.Key) bool) (next uint64, err error) {
 	r.ahead = run{} // their memory is used
 	if r.sharing != nil {
@@ -62,8 +64,15 @@ func (r *Runner) scanMessages(from, upTo uint64, visit func(seq uint64, key cons
 	r.keys.looked += len(msgs)
 	for i := range msgs {
 		m := &msgs[i]
-		if m.Seq > upTo || !visit(m.Seq, r.keys.options.KeyOf(m.Subject, m.Header)) {
-			return min(m.Seq, upTo+1), nil
+		switch {
+		case m.Seq > upTo:
+			return upTo + 1, nil
+		case r.isSchedule(m):
+			if m.Seq >= r.next {
+				r.passUnqueued(m)
+			}
+		case !visit(m.Seq, r.keys.options.KeyOf(m.Subject, m.Header)):
+			return m.Seq, nil
 		}
 		from = m.Seq + 1
 	}

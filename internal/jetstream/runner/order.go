@@ -163,6 +163,10 @@ func (r *Runner) readOn(m *msg.Message, now time.Time) outcome {
 		} else if found != ready {
 			return found
 		}
+		if r.isSchedule(m) { // it is passed by, and need not wait for its key
+			o.next, o.nextKey = nil, consumer.NoKey
+			return ready
+		}
 		key := o.options.KeyOf(m.Subject, m.Header)
 		q := o.keys[key]
 		free := q == nil || q.count == 0 && q.mayGetMore(o.options.OrderInFlight) && (q.client == o.client || !q.atClient())

@@ -41,7 +41,7 @@ func (r *Runner) takeAckOfPredecessor(a *Ack) {
 }
 
 func (r *Runner) takeDeliveryOfPredecessor(m *msg.Message) {
-	if r.isForAnother(m) {
+	if r.mustPassBy(m) {
 		r.passBy(m)
 		return
 	}

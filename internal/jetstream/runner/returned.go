@@ -23,22 +23,31 @@ func (r *Runner) isForAnother(m *msg.Message) bool {
 	return ok && name != r.id.Consumer
 }
 
+// mustPassBy reports whether a message is not for the consumer, although its filter matches.
+func (r *Runner) mustPassBy(m *msg.Message) bool { return r.isForAnother(m) || r.isSchedule(m) }
+
 // passBy finishes the next undelivered message without sending it. It is recorded as delivered and
 // acknowledged, so that a stream with interest retention releases it. It takes no consumer
 // sequence, because clients would take the gap for a lost message.
 func (r *Runner) passBy(m *msg.Message) {
 	r.advance(m)
-	now, cseq := r.now.UnixNano(), r.state.Delivered.Consumer
+	key := consumer.NoKey
 	if r.keys != nil {
+		key = r.keys.nextKey
 		r.keys.rule.change(m.Seq, notPending)
 	}
+	r.recordPassed(m.Seq, key)
+}
+
+func (r *Runner) recordPassed(seq uint64, key consumer.Key) {
+	now, cseq := r.now.UnixNano(), r.state.Delivered.Consumer
 	r.deltas.recordAs(shared, func(o *consumer.Ops) {
 		if r.keys != nil {
-			o.DeliverByKey(now, cseq, []consumer.Keyed{{Seq: m.Seq, Key: r.keys.nextKey}})
+			o.DeliverByKey(now, cseq, []consumer.Keyed{{Seq: seq, Key: key}})
 		} else {
-			o.Deliver(now, cseq, []uint64{m.Seq})
+			o.Deliver(now, cseq, []uint64{seq})
 		}
-		o.Ack(m.Seq)
+		o.Ack(seq)
 	})
 }
 
@@ -48,12 +57,15 @@ func (r *Runner) Returned(upTo uint64) {
 	r.post(func(r *Runner) { r.returnedUpTo = upTo })
 }
 
-// passReturned passes by the next messages while they are for other consumers. It reports whether
-// it stopped only because the turn's budget was used up.
-func (r *Runner) passReturned() (more bool) {
-	m := &r.scratch.m
+// passAhead passes by the next messages while they are not for this consumer. It reports whether it
+// stopped only because the turn's budget was used up.
+func (r *Runner) passAhead() (more bool) {
+	m, upTo := &r.scratch.m, max(r.returnedUpTo, r.schedulesUpTo())
+	if upTo == 0 {
+		return false
+	}
 	for range turnBudget {
-		if r.deltas.isFull() || !r.peek(m) || !r.isForAnother(m) {
+		if r.deltas.isFull() || !r.peek(m, upTo) || !r.mustPassBy(m) {
 			return false
 		}
 		r.passBy(m)
@@ -61,13 +73,13 @@ func (r *Runner) passReturned() (more bool) {
 	return true
 }
 
-// peek reads the next undelivered message, for passBy, if it is not after returnedUpTo.
-func (r *Runner) peek(m *msg.Message) bool {
+// peek reads the next undelivered message, for passBy, if it is not after a sequence.
+func (r *Runner) peek(m *msg.Message, upTo uint64) bool {
 	if s := r.sharing; s != nil {
-		return len(s.fresh) > 0 && len(s.fresh[0].q.seqs) > 0 && s.fresh[0].q.seqs[0] <= r.returnedUpTo && r.loadWaiting(s.fresh[0].q, m) == ready
+		return len(s.fresh) > 0 && len(s.fresh[0].q.seqs) > 0 && s.fresh[0].q.seqs[0] <= upTo && r.loadWaiting(s.fresh[0].q, m) == ready
 	}
 	if r.order != nil { // a message that is not sent needs no place in the order
 		r.order.next, r.order.nextKey = nil, consumer.NoKey
 	}
-	return r.next <= r.returnedUpTo && r.reserved.inherited == 0 && r.readNew(m) == ready
+	return r.next <= upTo && r.reserved.inherited == 0 && r.readNew(m) == ready
 }

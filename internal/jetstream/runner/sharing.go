@@ -279,6 +279,9 @@ func (r *Runner) readBacklog() outcome {
 		if s.endsTurn() {
 			return moved
 		}
+		if r.next <= r.schedulesUpTo() && r.deltas.isFull() { // each schedule takes an operation
+			return waits
+		}
 		var err error
 		r.next, err = r.scanKeys(r.next, last, func(seq uint64, key consumer.Key) bool {
 			q := s.keys[key]

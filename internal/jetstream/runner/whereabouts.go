@@ -140,7 +140,7 @@ func (r *Runner) whereabouts(seq uint64, p pendingMsg) Whereabouts {
 // AwaitsDelivery reports whether the consumer has yet to deliver a message for the first time. ok
 // is false if the runner ends first.
 func (r *Runner) AwaitsDelivery(ctx context.Context, m *msg.Message) (awaits, ok bool) {
-	return askTurn(ctx, r, func() bool { return r.filter.Match(m.Subject) && r.isUndelivered(m.Seq) })
+	return askTurn(ctx, r, func() bool { return r.filter.Match(m.Subject) && !r.isSchedule(m) && r.isUndelivered(m.Seq) })
 }
 
 // isUndelivered is AwaitsDelivery for a message that the filter matches.

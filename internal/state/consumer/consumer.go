@@ -40,7 +40,8 @@ type Consumer struct {
 	LastPerSubject uint64
 	// GivenBefore is the stream's last sequence when the consumer was created or last reset.
 	// Clients may have received messages up to that sequence earlier, perhaps from another consumer
-	// of the same name, and may still acknowledge those deliveries.
+	// of the same name, and may still acknowledge those deliveries. It also moves when the consumer
+	// stops passing schedules by, so that it vouches for no earlier schedule.
 	GivenBefore uint64
 	// Refiltered is the stream's last sequence when the filters were last changed, or 0 if they
 	// never were. Messages up to that sequence may wait for an ack although no filter matches them.

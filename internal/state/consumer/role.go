@@ -32,6 +32,12 @@ func RoleOf(cfg *api.ConsumerConfig) Role {
 // Role returns the consumer's role.
 func (c *Consumer) Role() Role { return RoleOf(c.Config) }
 
+// PassesSchedules reports whether a consumer neither delivers nor deletes schedules, from
+// groupstate.SafeQueueLevel on. o may be nil.
+func PassesSchedules(cfg *api.ConsumerConfig, o *Options) bool {
+	return o.HasJobs() && RoleOf(cfg) == Worker
+}
+
 // IsUsers reports whether a user has created a consumer, and not a mirror or source. Such a
 // consumer counts towards limits. In a work queue it owns its subjects: no other user's consumer
 // may share them, and its acks finish their messages. That also holds for a consumer that a user

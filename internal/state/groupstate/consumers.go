@@ -127,6 +127,11 @@ func (a *applier) consumerUpdate(cmd *ConsumerCreate, old *consumer.Consumer, cf
 		a.noteWorkerLeaves(old, cmd.Time)
 	}
 	sentLetters, before, newEpoch := old.SendsLetters(), old.Options, old.NeedsNewEpoch(&cfg, options)
+	if a.passesSchedules(old.Config, before) && !a.passesSchedules(&cfg, options) {
+		// The schedules that the consumer has passed by must not count as finished from now on,
+		// and neither must those in a delta that is under way.
+		old.GivenBefore, newEpoch = a.store.State().LastSeq, true
+	}
 	old.SetOptions(options)
 	switch {
 	case !sentLetters || old.SendsLetters() || old.NumDead() == 0:

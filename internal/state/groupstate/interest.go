@@ -26,7 +26,7 @@ func (m *Machine) through(c *consumer.Consumer, seq uint64) {
 			return
 		}
 	}
-	if !Acknowledges(c) && m.keepsSchedule(seq) {
+	if !m.finishesSchedules(c) && m.keepsSchedule(seq) {
 		return
 	}
 	if m.forgetDone(seq) || consumer.IsUsers(c.Config) || m.leavesToCopy(c, seq) {

@@ -14,6 +14,17 @@ import (
 // Acknowledges reports whether a consumer has the role consumer.Worker.
 func Acknowledges(c *consumer.Consumer) bool { return c.Role() == consumer.Worker }
 
+// passesSchedules reports whether a consumer with these settings passes schedules by. Its runner
+// records that as an ack.
+func (m *Machine) passesSchedules(cfg *api.ConsumerConfig, o *consumer.Options) bool {
+	return m.level >= SafeQueueLevel && m.stream.Config().AllowMsgSchedules && consumer.PassesSchedules(cfg, o)
+}
+
+// finishesSchedules reports whether a consumer's ack of a schedule may delete it.
+func (m *Machine) finishesSchedules(c *consumer.Consumer) bool {
+	return Acknowledges(c) && !m.passesSchedules(c.Config, c.Options)
+}
+
 func (m *Machine) mayKeepSchedules() bool { return m.level >= JobsStayLevel && m.stream.HasPlanned() }
 
 // keepsSchedule reports whether a message that no consumer needs has to stay, because it is a
@@ -25,7 +36,7 @@ func (m *Machine) keepsSchedule(seq uint64) bool {
 	}
 	info, ok := m.store.Info(seq)
 	return ok && !slices.ContainsFunc(m.Matching(info.Subject).Plain, func(c *consumer.Consumer) bool {
-		return Acknowledges(c) && seq > max(c.Refiltered, c.GivenBefore) && seq >= c.Config.OptStartSeq
+		return m.finishesSchedules(c) && seq > max(c.Refiltered, c.GivenBefore) && seq >= c.Config.OptStartSeq
 	})
 }
 

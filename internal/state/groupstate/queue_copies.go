@@ -112,6 +112,9 @@ func (m *Machine) marksDone(seq uint64) bool { return m.guardsJobs() && seq > m.
 
 // noteDone is called when a consumer has finished a message that another one still needs.
 func (m *Machine) noteDone(c *consumer.Consumer, seq uint64) {
+	if m.passesSchedules(c.Config, c.Options) && m.stream.IsPlanned(seq) {
+		return
+	}
 	if m.marksDone(seq) && consumer.IsUsers(c.Config) && m.store.Has(seq) {
 		m.store.Set(doneKey(seq), nil)
 		m.copies.lastMarked, m.copies.dirty = max(m.copies.lastMarked, seq), true
