@@ -200,6 +200,9 @@ func (c *consumerCreation) begin() *apierr.Error {
 		Options: hasOptions, Jobs: consumer.HasJobOptions(req.Config.Metadata), Losses: true, Declared: asDeclared,
 		KeepsLetters: slices.Contains(removed.options, consumer.DeadLetterOption), Volatile: consumer.IsVolatile(&req.Config),
 	}
+	if cmd.Jobs {
+		st.UseJobRules()
+	}
 	st.RetireForUpdate(cmd)
 	answer := func(r groupstate.Reply) *apierr.Error {
 		c.reportRemoval(&removed)

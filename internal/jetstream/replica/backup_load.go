@@ -30,6 +30,9 @@ type loadTarget struct {
 	Limits consumer.Limits
 	// Flattens means that the upgrade to format 8 is not finished; see consumer.Declared.Flatten.
 	Flattens bool
+	// PutsOff means that the cluster has the format of groupstate.SafeQueueLevel. Otherwise the
+	// deliveries that were put off count as attempts.
+	PutsOff bool
 	// SetAlarms stores the alarms of the stream, if the archive has any. It is nil in a takeover.
 	SetAlarms func(*api.Alarms) error
 	// Refused is set in a takeover. It is called for each consumer that is refused, and the load

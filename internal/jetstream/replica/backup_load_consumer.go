@@ -29,6 +29,9 @@ func (l *loader) consumer(c *backup.Consumer, last uint64) error {
 	if l.to.Flattens && needsDeclared(c) {
 		c.Config.Metadata, c.Config.Alarms = consumer.DeclaredOf(&c.Config).Flatten().Metadata, nil
 	}
+	if c.State.Own != nil && !l.to.PutsOff {
+		c.State.Own.PutOff = nil
+	}
 	for _, cmd := range append(loadCommands(c, now.UnixNano(), last, limits), loadOps(c)...) {
 		if err := l.propose(fmt.Sprintf("consumer %q", c.Config.Name), cmd, 0); err != nil {
 			return err
@@ -108,6 +111,10 @@ func loadOps(c *backup.Consumer) (list []groupstate.Command) {
 	}
 	for i := 0; i < len(own.Waiting) && hasJobs(c); i++ {
 		ops.KeyWaits(waitingKey(own.Waiting[i]))
+		cutAt(maxLoadBytes)
+	}
+	for _, seq := range slices.Sorted(maps.Keys(own.PutOff)) {
+		ops.PutOff(seq, own.PutOff[seq].Latest, own.PutOff[seq].Uncounted)
 		cutAt(maxLoadBytes)
 	}
 	for _, seq := range own.Resting {

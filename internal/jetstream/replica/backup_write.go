@@ -98,6 +98,9 @@ func archivedConsumer(c *consumer.Consumer) *backup.Consumer {
 		if p.Deliveries > 1 {
 			base.Put(&out.State.Redelivered, p.Seq, uint64(p.Deliveries)-1)
 		}
+		if p.Latest != 0 {
+			base.Put(&out.State.Own.PutOff, p.Seq, backup.PutOff{Latest: p.Latest, Uncounted: p.Uncounted})
+		}
 		if p.Resting {
 			out.State.Own.Resting = append(out.State.Own.Resting, p.Seq)
 		}

@@ -161,6 +161,9 @@ func (s *Stream) consumerInfo(name string, isQuick bool) (*api.ConsumerInfo, boo
 	}
 	info.NumPending, info.Order, info.Jobs = s.countWaiting(counter, &place), counter.Order(&place), counter.Jobs(&place, &run)
 	info.NumAckPending += info.Jobs.NumDueRetries()
+	if info.Jobs != nil {
+		info.Jobs.UncountedNaks = s.runners.env.SafeQueue.Load() && info.Config.AckPolicy == api.AckExplicit
+	}
 	if s.LacksLeader() {
 		runsOn = 0 // the consumer may run elsewhere by now
 	}

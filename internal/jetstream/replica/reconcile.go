@@ -71,6 +71,9 @@ func (s *Stream) reconcileStep() (done bool, err error) {
 	if err := s.keepJobs(a); err != nil {
 		return false, err
 	}
+	if err := s.beginJobRules(); err != nil {
+		return false, err
+	}
 	if err := s.beginCountingLosses(); err != nil {
 		return false, err
 	}

@@ -239,42 +239,49 @@ func (r *Runner) nak(a *Ack, now time.Time) {
 		return
 	}
 	r.env.Advise(r.id, Event{Kind: EventNak, Stream: a.Stream, Consumer: a.Consumer, Deliveries: uint64(p.deliveries)})
-	delay, reason := readNak(a.Payload[len(nakWord):])
+	delay, reason, counts := readNak(a.Payload[len(nakWord):])
 	if p.state == atGate || p.sending != wasSent || p.state.isDue() && delay <= 0 {
 		return // the message is about to be delivered again anyway
 	}
 	if r.retries() && p.state == resting && delay <= 0 || r.state.Options != nil && a.Deliveries < uint64(p.deliveries) {
 		return // this delivery has failed before
 	}
-	r.fail(a.Stream, p, withReason(endedByNak, reason), delay)
+	switch {
+	case p.isPutOffFor(a):
+	case !counts && r.mayPutOff(p):
+		r.putOff(a.Stream, p, reason, delay)
+	default:
+		r.fail(a.Stream, p, withReason(endedByNak, reason), delay)
+	}
 }
 
-// readNak reads what follows the word of a nak: {"delay": ns or text, "reason": text}, a Go
-// duration, or any other text as the reason. A delay that is negative or cannot be read counts as
-// 0.
-func readNak(arg []byte) (delay time.Duration, reason string) {
+// readNak reads what follows the word of a nak: {"delay": ns or text, "reason": text, "count":
+// false}, a Go duration, or any other text as the reason. A delay that is negative or cannot be
+// read counts as 0.
+func readNak(arg []byte) (delay time.Duration, reason string, counts bool) {
 	arg = bytes.TrimSpace(arg)
 	if len(arg) == 0 {
-		return 0, ""
+		return 0, "", true
 	}
 	if arg[0] != '{' {
 		if delay, err := time.ParseDuration(string(arg)); err == nil {
-			return max(delay, 0), ""
+			return max(delay, 0), "", true
 		}
-		return 0, string(arg)
+		return 0, string(arg), true
 	}
 	var body struct {
 		Delay  json.RawMessage `json:"delay"`
 		Reason any             `json:"reason"` // one that is no text must not cost the delay
+		Count  any             `json:"count"`
 	}
 	if json.Unmarshal(arg, &body) != nil {
-		return 0, ""
+		return 0, "", true
 	}
 	reason, _ = body.Reason.(string)
 	if json.Unmarshal(body.Delay, &delay) != nil {
 		delay, _ = time.ParseDuration(string(bytes.Trim(body.Delay, `"`)))
 	}
-	return max(delay, 0), reason
+	return max(delay, 0), reason, body.Count != false
 }
 
 func (r *Runner) progress(a *Ack, now time.Time) {
@@ -282,7 +289,7 @@ func (r *Runner) progress(a *Ack, now time.Time) {
 	if ok || r.answerDeleted(a.Stream) {
 		r.progressed = now.UnixNano()
 	}
-	if !ok || p.state == atGate || p.sending != wasSent {
+	if !ok || p.state == atGate || p.sending != wasSent || p.isPutOffFor(a) {
 		return
 	}
 	at := r.deadline(now.UnixNano(), uint64(p.deliveries))

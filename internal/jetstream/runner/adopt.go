@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"slices"
 	"time"
 
 	"weir/internal/base"
@@ -80,7 +81,8 @@ func StateOf(c *consumer.Consumer) State {
 		_, dead := c.DeadOf(p.Seq)
 		st.Pending = append(st.Pending, PendingMsg{Pending: p, Holder: by, Dead: dead})
 		if limit := c.Config.MaxDeliver; limit > 1 && int(p.Deliveries)+1 >= limit {
-			if list := c.AttemptsOf(p.Seq); len(list) > 0 && int(list[len(list)-1].Delivery)+1 == limit {
+			list := slices.DeleteFunc(c.AttemptsOf(p.Seq), consumer.Attempt.IsPutOff)
+			if len(list) > 0 && int(list[len(list)-1].Delivery)+1 == limit {
 				base.Put(&st.Endings, p.Seq, list[len(list)-1].Ended)
 			}
 		}
@@ -102,6 +104,9 @@ func (r *Runner) adopt(st *State) {
 		p := pendingMsg{consumer: stored.ConsumerSeq, delivery: stored.ConsumerSeq, deliveries: stored.Deliveries, sent: stored.Time, to: unknown}
 		if p.deliveries > 1 { // the state has only the consumer sequence of the first delivery
 			p.delivery = st.Delivered.Consumer
+		}
+		if stored.Latest != 0 {
+			p.delivery, p.wasPutOff, p.uncounted = stored.Latest, true, stored.Uncounted
 		}
 		if stored.Resting || sendingOf(stored.Time) != wasSent {
 			p.sent = 0

@@ -159,7 +159,7 @@ func (r *Runner) deliverOne(w *request, now time.Time) outcome {
 		return moved
 	}
 	r.noteChoice(m.Seq, &was)
-	if again && was.sending != notSent {
+	if again && was.sending != notSent && !was.uncounted {
 		r.env.Counts.Redeliveries.Add(1)
 		r.totals.Redelivered++
 	} else if !r.takesAcks {
@@ -263,6 +263,7 @@ func (r *Runner) noteDelivery(m *msg.Message, was pendingMsg, w *request, gated 
 	r.state.Delivered.Consumer++
 	cseq, first := r.state.Delivered.Consumer, was.state == notPending
 	p := pendingMsg{consumer: was.consumer, delivery: cseq, stored: m.Time, deliveries: r.usedDeliveries(was) + 1, state: atGate, alone: was.alone}
+	p.wasPutOff = was.wasPutOff
 	if first {
 		p.consumer = cseq
 		r.firstInTurn++

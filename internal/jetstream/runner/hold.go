@@ -91,7 +91,7 @@ func (r *Runner) takeHold(a *Ack, by consumer.Holder) error {
 	}
 	base.Put(&r.holds, a.Stream, &hold{by: by, consumer: a.Consumer})
 	next := p.in(onHold, 0)
-	next.sending = wasSent // the client has the message
+	next.sending, next.uncounted = wasSent, false // the client has the message
 	r.change(a.Stream, p, next)
 	r.deltas.record(func(o *consumer.Ops) { o.Hold(a.Stream, by) })
 	return nil

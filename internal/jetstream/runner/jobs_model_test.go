@@ -47,6 +47,8 @@ func (m *jobsModel) check() {
 	}
 }
 
+const modelPutOff = `-NAK {"delay":"50ms","count":false}`
+
 const modelAckWait = 2 * time.Second
 
 // jobsModel is the view of the workers. The world's lock guards it.
@@ -68,7 +70,10 @@ type modelJob struct {
 	retriedNow       bool // since its last delivery
 	poolJob
 	sends int
-	ack   Ack // of the last delivery
+	// putOffs counts the deliveries that were put off, and isPutOff says that the last one was.
+	putOffs  int
+	isPutOff bool
+	ack      Ack // of the last delivery
 	// with has the last delivery, unless it was answered. Its ack wait ends at failsAt.
 	with    *fakeConnection
 	failsAt time.Time
@@ -137,6 +142,7 @@ func newJobsModel(t *testing.T, seed uint64) *jobsModel {
 	w.onMsg, w.applied = m.delivered, m.checkState
 	w.tune = func(r *Runner) {
 		r.maxRetries = 20
+		r.env.SafeQueue.Store(true)
 		if r.keys != nil {
 			r.keys.maxSeqs = 8
 		}
@@ -178,7 +184,7 @@ func (m *jobsModel) event() {
 	case 2, 3, 4, 5, 6:
 		m.pull(m.worker(), 1+m.rng.IntN(20))
 	case 7, 8, 9, 10:
-		m.answer("+ACK", "+ACK", "+ACK", "-NAK", `-NAK {"reason":"x"}`, "+WPI", "+TERM", "", "")
+		m.answer("+ACK", "+ACK", "+ACK", "-NAK", `-NAK {"reason":"x"}`, modelPutOff, "+WPI", "+TERM", "", "")
 	case 11:
 		w.set(func() { w.stalled = m.rng.IntN(3) == 0 })
 		w.commitN(m.rng.IntN(4))
@@ -223,6 +229,9 @@ func (m *jobsModel) answer(words ...string) {
 			a := j.ack
 			a.Payload, a.From = []byte(word), j.with
 			acks = append(acks, a)
+			if word == modelPutOff {
+				j.putOffs, j.isPutOff = j.putOffs+1, true
+			}
 			if word != "+WPI" {
 				j.with, j.failsAt = nil, earlier(j.failsAt, time.Now())
 			}
@@ -325,13 +334,13 @@ func (m *jobsModel) delivered(to, ack string) {
 	defer w.mu.Unlock()
 	a, _ := ParseAckTokens(strings.TrimPrefix(ack, "$JS.ACK.S.C."))
 	j, o, now := m.jobs[a.Stream], w.state.Options, time.Now()
-	if j == nil || w.released[a.Stream] || w.cfg.MaxDeliver > 0 && j.sends == w.cfg.MaxDeliver {
+	if j == nil || w.released[a.Stream] || (w.cfg.MaxDeliver > 0 && j.sends-j.putOffs == w.cfg.MaxDeliver) {
 		w.t.Errorf("message %d is filtered out, acknowledged or at max_deliver, and was sent", a.Stream)
 		return
 	}
 	if j.sends > 0 && (o.Retries() || o.WatchesClients) {
 		wait := time.Duration(0)
-		if o.Retries() && !j.retriedNow {
+		if o.Retries() && !j.retriedNow && !j.isPutOff {
 			wait = o.RetryAfter[min(int(j.ack.Deliveries), len(o.RetryAfter))-1]
 		}
 		if j.crashes != m.crashes && !o.WatchesClients { // the ack wait then counts from the commit
@@ -348,9 +357,9 @@ func (m *jobsModel) delivered(to, ack string) {
 	if j.with.ended && o.WatchesClients { // it has ended while the delivery was committed
 		j.failsAt = now
 	}
-	j.retriedNow, j.isExcused = false, m.excuses(j.with)
+	j.retriedNow, j.isPutOff, j.isExcused = false, false, m.excuses(j.with)
 	m.checkLimits(j)
-	if a.Deliveries == 1 && o.TakesTurns() {
+	if a.Deliveries == 1 && j.putOffs == 0 && o.TakesTurns() {
 		m.checkTurn(a.Stream, j)
 	}
 }

@@ -51,6 +51,8 @@ type pendingMsg struct {
 	sending            sending
 	alone              bool   // its last attempt runs alone
 	ending             ending // of the last delivery, while the message awaits its retry
+	// uncounted means that the last delivery was put off, and wasPutOff that any was.
+	uncounted, wasPutOff bool
 }
 
 // recipient is the client of a delivery. The messages of a pull share one, so it is never changed.

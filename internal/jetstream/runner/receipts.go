@@ -39,7 +39,7 @@ func (r *Runner) takeReceipt(a *Ack) {
 		return
 	}
 	next, key := p, workerKey{unwatched: true}
-	if a.Consumer >= p.consumer {
+	if a.Consumer >= p.consumer && !p.wasPutOff {
 		next.delivery = min(a.Consumer, p.delivery) // adopt has only an upper bound
 	}
 	if a.From != nil {

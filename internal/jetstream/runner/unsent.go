@@ -59,7 +59,7 @@ func (r *Runner) acksAll() bool { return r.cfg.AckPolicy == api.AckAll }
 
 // usedDeliveries returns how many deliveries of a message count for max_deliver.
 func (r *Runner) usedDeliveries(p pendingMsg) uint32 {
-	if p.sending == notSent || p.sending == maybeSent && int(p.deliveries) == r.cfg.MaxDeliver {
+	if p.uncounted || p.sending == notSent || (p.sending == maybeSent && int(p.deliveries) == r.cfg.MaxDeliver) {
 		return p.deliveries - 1
 	}
 	return p.deliveries

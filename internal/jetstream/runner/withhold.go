@@ -135,8 +135,8 @@ func (r *Runner) wasHandedBack(seq uint64, p pendingMsg) bool {
 	if !p.state.awaitsRetry() || p.sending == maybeSent {
 		return false
 	}
-	if p.sending == notSent && p.deliveries == 1 {
-		return true // its only delivery was withdrawn
+	if p.uncounted || (p.sending == notSent && p.deliveries == 1) {
+		return true // it was put off, or its only delivery was withdrawn
 	}
 	if p.ending == 0 {
 		r.env.View(r.id.ID, func(c *consumer.Consumer) {

@@ -7,6 +7,8 @@ import "time"
 type ConsumerJobs struct {
 	// HeldBack is known only on the server that runs the consumer.
 	HeldBack HeldBack `json:"held_back,omitempty"`
+	// UncountedNaks says in consumer info that a nak with "count": false uses no attempt.
+	UncountedNaks bool `json:"uncounted_naks,omitempty"`
 	// Retries is set with weir.retry_after.
 	Retries *ConsumerRetries `json:"retries,omitempty"`
 	// Priorities has the backlog of each of weir.priorities. The last entry has no name, and counts

@@ -57,8 +57,7 @@ func (a *opApplier) abandon(p Pending) {
 	if a.abandoned == nil {
 		a.abandoned = &pendingSet{shared: a.pending.shared}
 	}
-	p.Key, p.Resting = NoKey, false
-	a.abandoned.put(p)
+	a.abandoned.put(Pending{Seq: p.Seq, ConsumerSeq: p.ConsumerSeq, Time: p.Time, Deliveries: p.Deliveries})
 }
 
 func (a *opApplier) forgetAbandoned(seq uint64) (was bool) {

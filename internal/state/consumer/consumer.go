@@ -344,6 +344,9 @@ func (a *opApplier) redeliver(time int64, consumerSeq, seq uint64, deliveries ui
 	}
 	a.endRest(p)
 	p.Deliveries, p.Time = max(p.Deliveries, deliveries), time
+	if p.Latest != 0 {
+		p.Latest, p.Uncounted = max(p.Latest, consumerSeq), false
+	}
 	if a.Config.AckPolicy == api.AckAll {
 		p.ConsumerSeq = consumerSeq
 	}

@@ -90,6 +90,8 @@ func (c *Consumer) Settle(now int64, seq uint64, by Holder, stored bool, stream 
 func (a *opApplier) hold(seq uint64, by Holder) {
 	if _, held := a.holds.of[seq]; !held && a.pending.get(seq) != nil {
 		a.holds.set(seq, by)
-		a.endRest(a.pending.touch(seq))
+		p := a.pending.touch(seq)
+		a.endRest(p)
+		p.Uncounted = false // a worker has made the attempt after all
 	}
 }

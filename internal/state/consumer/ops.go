@@ -34,6 +34,8 @@ const (
 	opFailed       = 22 // sequence, Attempt
 
 	opFinishedLate = 23 // sequences; only with Consumer.CountsLateAcks
+
+	opPutOff = 24 // sequence, consumer seq, uncounted; only from groupstate.SafeQueueLevel on
 )
 
 // maxRun limits the sequences in one operation, so that a damaged operation cannot keep a replica
@@ -196,6 +198,12 @@ func (o *Ops) GiveUp(seq uint64, d Dead) {
 func (o *Ops) Rest(seq uint64, until int64) {
 	o.begin(opRest)
 	o.buf = binary.AppendVarint(binary.AppendUvarint(o.buf, seq), until)
+}
+
+// PutOff sets Pending.Latest and Pending.Uncounted of a message that a worker has put off.
+func (o *Ops) PutOff(seq, latest uint64, uncounted bool) {
+	o.begin(opPutOff)
+	o.buf = base.AppendBool(binary.AppendUvarint(binary.AppendUvarint(o.buf, seq), latest), uncounted)
 }
 
 // Failed notes an attempt of a pending message, for its dead letter.

@@ -28,6 +28,7 @@ type opVisitor interface {
 	reserve(seq uint64)
 	rest(seq uint64, until int64)
 	failed(seq uint64, a Attempt)
+	putOff(seq, latest uint64, uncounted bool)
 }
 
 // decodeOps calls v for each operation in buf. It does not validate buf first, so call CheckOps
@@ -134,6 +135,11 @@ func decodeOptionOp(op byte, r *base.Decoder, v opVisitor) bool {
 		if !r.Bad {
 			v.failed(seq, a)
 		}
+	case opPutOff:
+		seq, latest, uncounted := r.Uvarint(), r.Uvarint(), r.Byte() == 1
+		if !r.Bad {
+			v.putOff(seq, latest, uncounted)
+		}
 	default:
 		return false
 	}
@@ -225,3 +231,4 @@ func (nopVisitor) giveUp(uint64, Dead)                     {}
 func (nopVisitor) reserve(uint64)                          {}
 func (nopVisitor) rest(uint64, int64)                      {}
 func (nopVisitor) failed(uint64, Attempt)                  {}
+func (nopVisitor) putOff(uint64, uint64, bool)             {}

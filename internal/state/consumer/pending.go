@@ -18,6 +18,12 @@ type Pending struct {
 	// Resting means that the last delivery has failed, and that no client has the message until it
 	// is delivered again. It is recorded only for consumers with options for jobs.
 	Resting bool
+	// Uncounted means that a worker has put the last delivery off, so that the next one has the
+	// same number.
+	Uncounted bool
+	// Latest is the consumer sequence of the last delivery, or 0 unless the message was ever put
+	// off. Only then does the number of a delivery not tell it from earlier ones.
+	Latest uint64
 }
 
 // Spans counts, for each span of stream sequences, the consumers that may have a pending message in
@@ -239,24 +245,34 @@ func (s *pendingSet) flush(save func(base uint64, entries []Pending)) {
 const pendingSize = 24
 
 // appendChunk encodes entries: count, then per entry offset in the chunk, consumer sequence, time
-// (first absolute, then differences) and deliveries. The offset of a resting message has chunkSpan
-// added.
+// (first absolute, then differences) and deliveries. The offset also has the flags below.
 func appendChunk(dst []byte, b uint64, entries []Pending) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(entries)))
 	last := int64(0)
 	for _, p := range entries {
 		offset := p.Seq - b
 		if p.Resting {
-			offset += chunkSpan
+			offset |= restingFlag
+		}
+		if p.Latest != 0 {
+			offset |= putOffFlag
 		}
 		dst = binary.AppendUvarint(dst, offset)
 		dst = binary.AppendUvarint(dst, p.ConsumerSeq)
 		dst = binary.AppendVarint(dst, p.Time-last)
 		dst = binary.AppendUvarint(dst, uint64(p.Deliveries))
+		if p.Latest != 0 {
+			dst = base.AppendBool(binary.AppendUvarint(dst, p.Latest), p.Uncounted)
+		}
 		last = p.Time
 	}
 	return dst
 }
+
+const (
+	restingFlag = chunkSpan
+	putOffFlag  = 2 * chunkSpan // the entry ends with Latest and Uncounted
+)
 
 // appendKeys adds the keys of entries to their chunk, for a consumer that has keys.
 func appendKeys(dst []byte, entries []Pending) []byte {
@@ -278,8 +294,11 @@ func decodeChunk(b uint64, value []byte, keys keySize) (*chunk, error) {
 	for i := range c.entries {
 		offset, consumerSeq := r.Uvarint(), r.Uvarint()
 		time += r.Varint()
-		c.entries[i] = Pending{Seq: b + offset%chunkSpan, ConsumerSeq: consumerSeq, Time: time, Deliveries: uint32(r.Uvarint()), Resting: offset >= chunkSpan}
-		if offset >= 2*chunkSpan || i > 0 && c.entries[i-1].Seq >= c.entries[i].Seq {
+		c.entries[i] = Pending{Seq: b + offset%chunkSpan, ConsumerSeq: consumerSeq, Time: time, Deliveries: uint32(r.Uvarint()), Resting: offset&restingFlag != 0}
+		if offset&putOffFlag != 0 {
+			c.entries[i].Latest, c.entries[i].Uncounted = r.Uvarint(), r.Byte() == 1
+		}
+		if offset >= 2*putOffFlag || (i > 0 && c.entries[i-1].Seq >= c.entries[i].Seq) {
 			return nil, base.Corruptf("pending chunk out of order")
 		}
 	}

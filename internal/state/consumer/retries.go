@@ -2,6 +2,8 @@ package consumer
 
 import (
 	"encoding/binary"
+	"slices"
+	"strings"
 
 	"weir/internal/base"
 )
@@ -14,6 +16,13 @@ type Attempt struct {
 	Client   string // the client's name, if that is known
 	Ended    string // how it ended; one line
 }
+
+// EndedByPutOff is Attempt.Ended for a delivery that was put off, which a reason may follow. Such
+// an attempt stays only until the next delivery with its number has ended.
+const EndedByPutOff = "put_off"
+
+// IsPutOff reports whether a worker has put the delivery off.
+func (a Attempt) IsPutOff() bool { return strings.HasPrefix(a.Ended, EndedByPutOff) }
 
 // maxAttempts is how many attempts of a message are kept.
 const maxAttempts = 5
@@ -50,8 +59,11 @@ func (c *Consumer) AttemptsOf(seq uint64) []Attempt {
 // failed adds an attempt. A runner that has taken over may report a delivery for the second time,
 // and knows less about it.
 func (a *opApplier) failed(seq uint64, at Attempt) {
-	list := (*Consumer)(a).AttemptsOf(seq)
-	if a.pending.get(seq) == nil || len(list) > 0 && list[len(list)-1].Delivery >= at.Delivery {
+	p, list := a.pending.get(seq), (*Consumer)(a).AttemptsOf(seq)
+	if p != nil && p.Latest != 0 {
+		list = slices.DeleteFunc(list, Attempt.IsPutOff)
+	}
+	if p == nil || (len(list) > 0 && list[len(list)-1].Delivery >= at.Delivery) {
 		return
 	}
 	list = append(list, at)
@@ -77,6 +89,12 @@ func (a *opApplier) rest(seq uint64, until int64) {
 		a.endRest(p)
 		p.Resting, p.Time = true, until
 		a.resting++
+	}
+}
+
+func (a *opApplier) putOff(seq, latest uint64, uncounted bool) {
+	if p := a.pending.touch(seq); p != nil {
+		p.Latest, p.Uncounted = max(latest, 1), uncounted
 	}
 }
 

@@ -28,7 +28,7 @@ const (
 	FineLossesLevel = 7  // consumer.Ops.FinishedLate, Unclaimed.Schedules and Unclaimed.Ended
 	DeclaredLevel   = 8  // consumer.Declared, and ConsumerAlarms
 	JobsStayLevel   = 9  // stream.Stream.KeepsJobs, kept_schedules.go and queue_copies.go
-	SafeQueueLevel  = 10 // stream.Stream.SafeQueue and consumer.PassesSchedules
+	SafeQueueLevel  = 10 // stream.Stream.SafeQueue, consumer.PassesSchedules and consumer.Ops.PutOff
 )
 
 // keyLevel is the key of Machine.level, which is stored as a uvarint. No key of a stream or of a

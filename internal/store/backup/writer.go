@@ -64,6 +64,14 @@ type Own struct {
 	Resting []uint64 `json:"resting,omitempty"`
 	// Attempts has the last failed deliveries of pending messages, by stream sequence.
 	Attempts map[uint64][]Attempt `json:"attempts,omitempty"`
+	// PutOff has the pending messages that a worker has ever put off, by stream sequence.
+	PutOff map[uint64]PutOff `json:"put_off,omitempty"`
+}
+
+// PutOff has two fields of consumer.Pending.
+type PutOff struct {
+	Latest    uint64 `json:"latest"`
+	Uncounted bool   `json:"uncounted,omitempty"`
 }
 
 // Attempt is consumer.Attempt.
