@@ -116,6 +116,7 @@ func (s *Stream) syncRunner(change consumerChange) {
 	id := runner.Identity{Stream: s.name, Consumer: c.Name, Group: s.id, ID: c.ID, Epoch: c.Epoch, Scope: s.env.scope(s.acc)}
 	st := runner.StateOf(c)
 	st.RemovesAcked = s.machine.RemovesAcked()
+	st.StreamCreated = s.machine.Stream().Created().UnixNano()
 	if change.Change == groupstate.RunnerChanged {
 		st.Inherits = s.store.Reader().State().LastSeq
 		st.Continues = change.epoch == c.Epoch // else a later entry of this batch may be a reset

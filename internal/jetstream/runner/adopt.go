@@ -29,7 +29,9 @@ type State struct {
 	// reset, or from an earlier consumer of the same name. An ack of such a message does not prove
 	// a delivery by this consumer.
 	GivenBefore uint64
-	Pin         Pin
+	// StreamCreated is when the stream was created or restored, in Unix nanoseconds.
+	StreamCreated int64
+	Pin           Pin
 	// Options are the consumer's weir.* options, or nil. Position is the sequence up to which
 	// messages were delivered, skipped or passed over, and Waiting lists the keys that have
 	// messages that were passed over.

@@ -17,6 +17,9 @@ import (
 // a proof that it is for this consumer. Without one the message is delivered again, which is the
 // lesser harm.
 //
+// A worker may also outlive its stream, and answer when another one has that name and sequence. The
+// timestamp in its ack is then older than the stream, and differs from that of the message.
+//
 // A remote ack may be for a consumer of another JetStream or account, whose stream may be a mirror
 // with the same timestamps. So it never proves a delivery; see docs/developers/acks.md.
 
@@ -80,13 +83,14 @@ func (r *Runner) isProven(a *Ack) bool {
 	return r.continues(*a.SentTo) || a.Stream > r.state.GivenBefore && r.hasMessageOf(r.env.SlowStore, a)
 }
 
-// isForNamesake reports whether a remote ack cannot stem from a delivery of this consumer, because
-// its message was not sent yet, or has another timestamp here.
+// isForNamesake reports whether an ack cannot stem from a delivery of this consumer. For a remote
+// ack, that is so if its message was not sent yet, or has another timestamp here.
 func (r *Runner) isForNamesake(a *Ack) bool {
+	if !a.Remote {
+		return a.Time < r.state.StreamCreated && r.isForDeletedStream(a)
+	}
 	p, _ := r.pending.get(a.Stream)
 	switch {
-	case !a.Remote:
-		return false
 	case p.deliveries == 1 && (p.state == atGate || p.sending == notSent):
 		return true
 	case a.Time == 0: // no server makes such a subject
@@ -97,6 +101,31 @@ func (r *Runner) isForNamesake(a *Ack) bool {
 	ok, err := r.env.SlowStore.Load(a.Stream, &r.scratch.m, r.scratch.buf)
 	r.mustAwait(err)
 	return err != nil || ok && r.scratch.m.Time != a.Time
+}
+
+// Programs also build ack subjects themselves, and these acks must count. Their timestamp may be a
+// placeholder or have a coarser unit, which puts it before earliestTimestamp (2001, in Unix
+// nanoseconds). Or it has lost its last digits, by less than timestampRounding.
+const (
+	earliestTimestamp = 1e18
+	timestampRounding = time.Millisecond
+)
+
+// isForDeletedStream reports whether an ack that is older than the stream names another message
+// than the stream has. A mirror and a restored stream have such old messages of their own.
+func (r *Runner) isForDeletedStream(a *Ack) bool {
+	if a.Time < earliestTimestamp {
+		return false
+	}
+	p, _ := r.pending.get(a.Stream)
+	if p.stored == 0 {
+		ok, err := r.env.SlowStore.Load(a.Stream, &r.scratch.m, r.scratch.buf)
+		if !ok || err != nil {
+			return false
+		}
+		p.stored = r.scratch.m.Time
+	}
+	return time.Duration(p.stored-a.Time).Abs() >= timestampRounding
 }
 
 // hasMessageOf reports whether the stream has a message with the sequence and timestamp of an ack.
