@@ -48,3 +48,20 @@ func TestSchedulesArePassedByAfterTheFinishedUpgrade(t *testing.T) {
 		}
 	})
 }
+
+func TestListsOfAQueueWhoseFilterMatchesSchedules(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startClusterShop(t)
+		jobs := s.scene("JOBS", streamConfig{Retention: jetstream.WorkQueuePolicy, AllowMsgSchedules: true})
+		jobs.consumer(consumerConfig{FilterSubject: "JOBS.>"}, "weir.retry_after=1s")
+		jobs.send(1)
+		_, err := s.js.PublishMsg(t.Context(), &nats.Msg{Subject: "JOBS.later", Header: nats.Header{"Nats-Schedule": {"@every 24h"}, "Nats-Schedule-Target": {"JOBS.1"}}})
+		s.check(err)
+		jobs.send(1)
+		s.play([]commandStep{
+			{"jobs", "", 0, "JOBS c 2 1 0 0 "},
+			{"jobs list JOBS c --state waiting", "", 0, `ADDED 1 JOBS.0 \S+ 3 JOBS.0 \S+$`},
+			{"jobs list JOBS c --state delayed", "", 0, "REPEATS 2 JOBS.1 "},
+		})
+	})
+}

@@ -103,6 +103,11 @@ func (q *queue) eachWaiting(pattern string, visit func(*api.StoredMsg) error) er
 		return nil
 	}
 	return q.eachStored(pattern, from, func(m *api.StoredMsg) error {
+		// Workers pass schedules by from the same format on that has uncounted naks.
+		passesSchedules := q.Jobs != nil && q.Jobs.UncountedNaks
+		if passesSchedules && asDelayed(m) != nil {
+			return nil
+		}
 		if m.Sequence <= q.Delivered.Stream {
 			progress.show("Looking through "+visibleWord(q.Stream), m.Sequence, q.Delivered.Stream)
 			if page, err := q.pending(api.ConsumerPendingRequest{From: m.Sequence, Limit: 1, Trace: true}); err != nil || !page.Undelivered {
@@ -201,13 +206,16 @@ func asDelayed(m *api.StoredMsg) *delayedJob {
 }
 
 // eachSchedule visits the schedules of a stream, by their subjects. It leaves out the subjects that
-// match the filters of queues.
+// match the filters of queues, unless these cover the whole stream.
 func (s *session) eachSchedule(stream *api.StreamInfo, filters []string, visit func(*delayedJob) error) error {
 	if !stream.Config.AllowMsgSchedules {
 		return nil
 	}
 	ofJobs := func(pattern string) bool {
 		return slices.ContainsFunc(filters, func(filter string) bool { return subject.Subset(pattern, filter) })
+	}
+	if !slices.ContainsFunc(stream.Config.Subjects, func(pattern string) bool { return !ofJobs(pattern) }) {
+		filters = nil
 	}
 	for _, pattern := range slices.DeleteFunc(slices.Clone(stream.Config.Subjects), ofJobs) {
 		err := s.eachPageOfSubjects(stream.Config.Name, pattern, func(_ *api.StreamConfig, subjects []string) error {
