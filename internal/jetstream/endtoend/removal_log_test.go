@@ -15,7 +15,10 @@ func TestLogSaysWhoPurgedOrDeletedAStream(t *testing.T) {
 		r.Stream("S", 3)
 		r.Publish("S.a", 2)
 		r.Publish("S.b", 3)
-		nc := r.ConnectAs(1, "app", nats.UserInfo("app", "pw"), nats.Name("cleaner"))
+		nc, err := virtualtest.Connect(t, r.Servers[1].ClientURL(), nats.UserInfo("app", "pw"), nats.Name("cleaner"))
+		if err != nil {
+			t.Fatal(err)
+		}
 		r.Must(nc, "STREAM.PURGE.S", `{"filter": "S.a"}`)
 		r.Must(nc, "STREAM.PURGE.S", nil)
 		r.Must(nc, "STREAM.DELETE.S", nil)
