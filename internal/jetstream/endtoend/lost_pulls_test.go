@@ -192,6 +192,29 @@ func TestPollsDoNotOutlastAnOutage(t *testing.T) {
 	}
 }
 
+// Elixir's pager has a subscription of its own, and no timeout. The client's server may be one that
+// repeats no pull, so the pull itself has to outlast the outage.
+func TestPageOutlastsAnOutage(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		q := startJobs(t)
+		q.create(jetstream.ConsumerConfig{}, "")
+		q.moveTo(0)
+		q.add("a")
+		w := q.connectLibrary("rust", 0, 0) // the server would pass a 409 on to this library
+		defer w.Close()
+		q.Kill(1)
+		q.Kill(2)
+		time.Sleep(5 * time.Second)
+		const pull = `{"batch":1,"no_wait":true}`
+		_, err := fmt.Fprintf(w, "PUB $JS.API.CONSUMER.MSG.NEXT.JOBS.pool _INBOX.0 %d\r\n%s\r\n", len(pull), pull)
+		q.must(err)
+		w.expectWithin(5*time.Second, "")
+		q.Start(1)
+		q.Start(2)
+		w.expectWithin(15*time.Second, "JOBS.a")
+	})
+}
+
 // TestEndlessPullsEnd kills the consumer's server, long after a worker without any timer has asked
 // for a job.
 func TestEndlessPullsEnd(t *testing.T) {

@@ -41,14 +41,17 @@ func TestStalledRunnerReportsNoEnd(t *testing.T) {
 	bubble(t, explicit(), func(w *world) { // other replicas may have messages
 		cutOff(w)
 		w.pull("a", `{"batch":2,"no_wait":true}`)
+		w.after(2 * pollPatience)
 		w.want()
 		w.set(func() { w.dead = false })
 		w.publish("s", "1")
-		w.want("0 a s 1.1.1.T.0 1", "0 a  NATS/1.0 404 No Messages|")
+		w.want("800 a s 1.1.1.T.0 1", "800 a  NATS/1.0 404 No Messages|")
 	})
 	bubble(t, explicit(), func(w *world) { // the client of a poll does not wait for long
 		cutOff(w)
-		w.pull("a", `{"batch":2,"no_wait":true}`)
+		const poll = `{"batch":2,"no_wait":true}`
+		w.run.Pull(PullRequest{Reply: "a", Inbox: "*", Body: []byte(poll)})
+		w.run.Pull(PullRequest{Reply: "b", Inbox: "*", Body: []byte(poll), LeafLink: 1})
 		w.after(pollPatience)
 		w.want("400 a  NATS/1.0 409 Leadership Change|Nats-Pending-Messages: 2|Nats-Pending-Bytes: 0|")
 		w.set(func() { w.dead = false })

@@ -409,9 +409,10 @@ func (wp *waitingPulls) expire(now time.Time) {
 	})
 }
 
-// isPoll reports whether a pull has no_wait and no expiry. Its client expects an answer at once,
-// and gives up after a time that the server does not know.
-func (w *request) isPoll() bool { return w.noWait && w.expires.IsZero() }
+// isPoll reports whether a pull has no_wait and no expiry, and shares its subscription with other
+// requests. Its client gives up after a time, and nothing tells the server when. A pull with a
+// subscription of its own may wait, because its client unsubscribes when it gives up.
+func (w *request) isPoll() bool { return w.noWait && w.expires.IsZero() && w.inbox != w.reply }
 
 // pollPatience is how long a poll waits for a replica that may not deliver. A planned change of
 // leader takes less, and clients wait for a second or more.
@@ -428,7 +429,9 @@ func (wp *waitingPulls) endPolls(isLive bool, now time.Time) {
 	case !now.Before(wp.pollsEndAt):
 		wp.pollsEndAt = time.Time{}
 		wp.queue.keep(func(w *request) bool {
-			if w.isPoll() {
+			// A leaf node that runs nats-server passes a status on to any client, and some take it
+			// for the end of the messages. Without one, the request times out.
+			if w.isPoll() && w.leafLink == 0 {
 				wp.interrupt(w)
 			}
 			return !w.isPoll()
