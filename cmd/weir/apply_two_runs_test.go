@@ -25,6 +25,12 @@ func TestApplyNamesTwoRuns(t *testing.T) {
 			file:   "T { subjects: [p] }, " + renamed,
 			advice: "with the old subjects of stream T",
 		},
+		"an old destination that moves": {
+			before: "R { republish { src: R, dest: t } }, T { subjects: [t] }",
+			first:  renamed + ", T { subjects: [t, p] }",
+			file:   renamed + ", T { subjects: [p] }, U { subjects: [t] }",
+			advice: "beside the new ones, and in no other stream",
+		},
 		"a target that waits for its archive": {
 			before: "Q { retention: workqueue }",
 			first:  "Q { subjects: [Q, p] }, OLD { mirror { name: Q } }",

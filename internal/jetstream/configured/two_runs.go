@@ -55,6 +55,9 @@ func (p *planner) lossOfRepublish(e *streamEntry) string {
 	switch {
 	case len(oldTargets) > 0:
 		first = "with the old subjects of " + strings.Join(oldTargets, " and ") + " beside the new ones"
+		if len(p.taking(from)) > 0 {
+			first += ", and in no other stream"
+		}
 	case e.Creates:
 		first = "without " + e.Title
 	}
