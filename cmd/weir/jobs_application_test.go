@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"weir/internal/server/servertest"
@@ -23,11 +24,15 @@ const (
 	flakyJob    = "flaky"   // fails at its first delivery
 	failingJob  = "failing" // fails until the workers are mended
 	brokenJob   = "broken"  // is terminated
+	putOffJob   = "putoff"  // is put off more often than it has attempts
 	delayedOnce = "delayed"
 	repeatedJob = "repeated"
 )
 
-const repeatTime = 20 * time.Second
+const (
+	repeatTime  = 20 * time.Second
+	putOffTimes = 6
+)
 
 func jobKind[T string | []byte](id T) string {
 	kind, _, _ := strings.Cut(string(id), "-")
@@ -39,11 +44,13 @@ type queueApplication struct {
 	test       *testing.T
 	stopAdding func()
 	workers    [2]queueWorker
+	turn       chan struct{} // is full while the publisher adds a job, or is kept from it
 
 	mu       sync.Mutex
 	added    map[string]time.Time // the acknowledged jobs, with the due times of delayed ones
 	finished map[string]time.Time // when a worker has last done or terminated a job
 	failed   map[string]bool
+	putOff   map[string]int
 	isMended bool
 }
 
@@ -55,6 +62,7 @@ type queueWorker struct {
 
 func startQueueApplication(t *testing.T, c *servertest.Cluster, seed uint64) *queueApplication {
 	a := &queueApplication{test: t, added: map[string]time.Time{}, finished: map[string]time.Time{}, failed: map[string]bool{}}
+	a.putOff, a.turn = map[string]int{}, make(chan struct{}, 1)
 	for i := range a.workers {
 		_, a.workers[i].js = c.Connect(i + 1)
 	}
@@ -81,26 +89,33 @@ func startQueueApplication(t *testing.T, c *servertest.Cluster, seed uint64) *qu
 
 func (a *queueApplication) addJobs(ctx context.Context, js jetstream.JetStream, random *rand.Rand) {
 	for n := 0; ctx.Err() == nil; n++ {
-		kind := oneOf(random, plainJob, plainJob, plainJob, slowJob, flakyJob, failingJob, brokenJob, delayedOnce, delayedOnce)
+		kind := oneOf(random, plainJob, plainJob, plainJob, slowJob, flakyJob, failingJob, brokenJob, putOffJob, delayedOnce, delayedOnce)
 		if n%50 == 0 {
 			kind = repeatedJob
 		}
 		id, to := fmt.Sprint(kind, "-", n), oneOf(random, "jobs.acme", "jobs.globex", "mail.acme")
 		options, due := []jetstream.PublishOpt{jetstream.WithMsgID(id)}, time.Time{}
+		_, tenant, _ := strings.Cut(to, ".")
+		header := nats.Header{}
 		switch kind {
 		case delayedOnce:
 			due = time.Now().Add(oneOf(random, 5*time.Second, 20*time.Second, 24*time.Hour)).Truncate(time.Second)
-			options, to = append(options, jetstream.WithScheduleAt(due), jetstream.WithScheduleTarget(to)), "later."+id
+			options, to = append(options, jetstream.WithScheduleAt(due), jetstream.WithScheduleTarget(to)), "later."+tenant+"."+id
 		case repeatedJob:
-			options, to = append(options, jetstream.WithScheduleEvery(repeatTime), jetstream.WithScheduleTarget("jobs.acme")), "later."+id
+			options, to = append(options, jetstream.WithScheduleEvery(repeatTime), jetstream.WithScheduleTarget("jobs.acme")), "later.acme."+id
+			if n%100 == 0 {
+				header.Set("Weir-Schedule-Skip", "unfinished")
+			}
 		}
+		a.turn <- struct{}{}
 		limited, cancel := context.WithTimeout(ctx, servertest.RequestTime)
-		if _, err := js.Publish(limited, to, []byte(id), options...); err == nil { // the stream may lack the subject
+		if _, err := js.PublishMsg(limited, &nats.Msg{Subject: to, Header: header, Data: []byte(id)}, options...); err == nil { // the stream may lack the subject
 			a.mu.Lock()
 			a.added[id] = due
 			a.mu.Unlock()
 		}
 		cancel()
+		<-a.turn
 		time.Sleep(time.Second)
 	}
 }
@@ -141,13 +156,19 @@ func (a *queueApplication) work(m jetstream.Msg) {
 	}
 	a.mu.Lock()
 	fails := !a.isMended && (kind == failingJob || kind == flakyJob && about.NumDelivered == 1)
-	if fails {
+	putsOff := kind == putOffJob && a.putOff[id] < putOffTimes
+	switch {
+	case putsOff:
+		a.putOff[id]++
+	case fails:
 		a.failed[id] = true
-	} else {
+	default:
 		a.finished[id] = time.Now()
 	}
 	a.mu.Unlock()
 	switch {
+	case putsOff:
+		_ = a.workers[0].js.Conn().Publish(m.Reply(), []byte(`-NAK {"delay": "1s", "count": false}`))
 	case fails:
 		_ = m.Nak()
 	case kind == brokenJob:

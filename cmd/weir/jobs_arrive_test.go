@@ -23,7 +23,8 @@ import (
 // TestEveryJobArrives runs the queue of the manual while an operator makes random, ordinary
 // changes. Each acknowledged job must be done, have a dead letter, be planned for later, have been
 // deleted by a request that says so, or be covered by a problem in the status. The advice of the
-// status must get the waiting jobs done.
+// status must get the waiting jobs done. checkSafeQueue has the stricter rule for a queue that is
+// changed only by weir apply --safe.
 func TestEveryJobArrives(t *testing.T) {
 	for seed := range basetest.Rounds(3) {
 		t.Run(fmt.Sprint("seed_", seed), func(t *testing.T) {
@@ -43,6 +44,9 @@ func TestEveryJobArrives(t *testing.T) {
 				q.followAdvice()
 			})
 		})
+	}
+	for seed := range basetest.Rounds(2) {
+		virtualtest.Case(t, fmt.Sprint("safe_", seed), func(t *testing.T) { checkSafeQueue(t, uint64(seed)) })
 	}
 }
 
