@@ -46,6 +46,7 @@
 // Some tests use a world without such a schedule. In metamorphic_test.go, a list of operations must
 // give equal results on different clusters. In older_disks_test.go, servers return with older
 // copies of their disks, and in forgotten_members_test.go from before a stream got more replicas.
+// In forgotten_servers_test.go, the disk is from before the cluster had more servers than one.
 // In lives_test.go, the origins of mirrors and sources lose their messages
 // and begin again. In last_copy_test.go, a server returns with a replica that has moved away.
 // In healing_test.go, the cluster replaces dead servers and balances itself. In redeclared_test.go,

@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"bytes"
 	"fmt"
 	"slices"
 	"testing"
@@ -34,10 +33,7 @@ func TestRevertedSoleVoter(t *testing.T) {
 			alone := v.runAlone()
 			v.reconnect(seed%8 >= 4)
 			v.wantAll()
-			kept := v.kept(v.first)
-			if i := slices.IndexFunc(alone, func(text string) bool { return !bytes.Contains(kept, []byte(text)) }); i >= 0 {
-				v.fail("message %s is in no copy that %s reports", alone[i], v.first.name)
-			}
+			v.wantKept(v.first, alone)
 			for _, f := range v.failures() {
 				t.Error(f)
 			}

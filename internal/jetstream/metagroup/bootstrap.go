@@ -84,6 +84,9 @@ type JoinRequest struct {
 	// Member means that the node is in the group already, and wants its entry in the meta state
 	// updated.
 	Member bool `json:"member,omitempty"`
+	// Voters are the names of the group's voters, as a Member knows them. Releases up to 0.9.0
+	// leave them out.
+	Voters []string `json:"voters,omitempty"`
 }
 
 // JoinAnswer admits a node, or names the leader that can.
@@ -99,6 +102,8 @@ type JoinAnswer struct {
 	// Dispensable means that the node is Removed, and that no stream needs its store. Servers of
 	// earlier releases never set it.
 	Dispensable bool `json:"dispensable,omitempty"`
+	// Forgotten means that the group had never heard of the node, which believes itself a member.
+	Forgotten bool `json:"forgotten,omitempty"`
 }
 
 // bootConfig gives a bootstrap access to its node.

@@ -158,7 +158,7 @@ func (m *Member) comeBack(isDispensable bool) {
 // answer names a replica only if the ID differs from open, the ID of the open replica.
 func (m *Member) newIdentity(ctx context.Context, open base.ReplicaID) (a JoinAnswer, err error) {
 	req := m.cfg.Server.Self()
-	req.Member = true
+	req.Member, req.Voters = true, m.voterNames()
 	for _, h := range m.greetMembers(ctx) {
 		a, err := m.boot.Ask(ctx, h.Node, req)
 		switch {

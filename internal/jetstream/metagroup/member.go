@@ -109,6 +109,7 @@ type Member struct {
 	runTime   atomic.Int64 // in nanoseconds; see WatchUpgrade
 	// foreignClusters holds the names of the clusters that were found to have their own meta group.
 	foreignClusters sync.Map
+	warnedForgotten atomic.Bool // see checkForgotten
 }
 
 // NewMember returns a Member and registers its handlers for calls from other nodes. The node
@@ -298,6 +299,10 @@ func (m *Member) handleJoin(ctx context.Context, from base.NodeID, req JoinReque
 	if !g.Leads() {
 		return JoinAnswer{Leader: g.Leader().LeaderNode}, nil
 	}
+	isForgotten, err := m.checkForgotten(req)
+	if err != nil {
+		return JoinAnswer{}, err
+	}
 	if x := m.NodeByID(req.Node); req.Member && x != nil && x.Name != req.Name { // the node was renamed
 		if _, err := g.Propose(ctx, &meta.NodeRename{Node: req.Node, Name: req.Name}); err != nil {
 			return JoinAnswer{}, err
@@ -320,7 +325,7 @@ func (m *Member) handleJoin(ctx context.Context, from base.NodeID, req JoinReque
 		return JoinAnswer{}, result.Err
 	}
 	m.Reconcile()
-	a := JoinAnswer{Replica: result.Node.Replica}
+	a := JoinAnswer{Replica: result.Node.Replica, Forgotten: isForgotten}
 	g.View(func(s *meta.State) { a.ClusterID = s.ClusterID() })
 	return a, nil
 }

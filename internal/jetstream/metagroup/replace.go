@@ -35,7 +35,12 @@ func (m *Member) replaceReplica(as *storedir.Membership, why error) (*Replica, e
 // this node belong to an earlier run of the process.
 func (m *Member) become(a JoinAnswer, old base.ReplicaID, removeLog func() error) (*Replica, error) {
 	_, diverged := m.cfg.Host.Origin(base.MetaGroup, old)
-	next := &storedir.Membership{ClusterID: a.ClusterID, Replica: a.Replica, Replaced: true, Diverged: diverged || m.Diverged(), RanAlone: m.RanAlone()}
+	next := &storedir.Membership{
+		ClusterID: a.ClusterID, Replica: a.Replica, Replaced: true,
+		Diverged: diverged || m.Diverged() || m.wasForgotten(a),
+		// An only voter that is replaced has confirmed its outdated state itself.
+		RanAlone: m.RanAlone() || m.cfg.Host.WasOnlyVoter(base.MetaGroup, old),
+	}
 	if err := m.boot.Decide(next); err != nil {
 		return nil, err
 	}

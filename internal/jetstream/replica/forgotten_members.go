@@ -30,7 +30,8 @@ func (s *Stream) HasForgottenMembers(a *meta.Assignment) bool {
 // verifyMembers compares a leader's members with its assignment a, as soon as that is known to be
 // current. It returns false if the replica has forgotten its members, and has the node stop it.
 func (s *Stream) verifyMembers(a *meta.Assignment) bool {
-	if s.verified.Load() || !s.env.Meta.Confirmed() {
+	by := s.env.Meta.MetaReplica() // read first, because it may be replaced at any moment
+	if s.isVerified() || !s.env.Meta.Confirmed() {
 		return true
 	}
 	current := s.env.Meta.AssignmentByGroup(s.id)
@@ -40,16 +41,23 @@ func (s *Stream) verifyMembers(a *meta.Assignment) bool {
 		s.env.Recheck.Add(s.id)
 		return false
 	default:
-		s.verified.Store(true)
+		s.verifiedBy.Store(uint64(by.ID()))
 	}
 	return true
+}
+
+// isVerified reports whether verifyMembers has passed with the node's present meta replica. A
+// former one may have been a false only voter itself.
+func (s *Stream) isVerified() bool {
+	g := s.env.Meta.MetaReplica()
+	return g != nil && s.verifiedBy.Load() == uint64(g.ID())
 }
 
 // awaitsVerification reports whether the leader is an only voter that would change or report its
 // members, although they are not verified yet.
 func (s *Stream) awaitsVerification(a *meta.Assignment) bool {
 	have := s.members.Load()
-	if s.verified.Load() || len(have.voters) != 1 {
+	if s.isVerified() || len(have.voters) != 1 {
 		return false
 	}
 	mustChange := len(have.learners) > 0 || !slices.Equal(have.voters, a.Replicas)

@@ -102,7 +102,7 @@ func (s *Stream) open(a *meta.Assignment, initial []base.Replica, campaign bool)
 		Account: s.account, Owner: OwnerOf(a), Returning: !s.env.Meta.IsCurrent(), Others: a.Members,
 		Members: initial, Memory: s.memory, Machine: s, Campaign: campaign, Early: s.mayApplyEarly,
 		Routine: groupstate.IsRoutine, Awaited: func(r base.ReplicaID) bool { return s.runners.load.Of(r) > 0 },
-		Verified: s.verified.Load,
+		Verified: s.isVerified,
 	}
 	if a.Config.PersistMode == "async" { // a stream's persist mode never changes
 		g.Relaxed = func(cmd []byte) bool { return groupstate.IsPublish(cmd) || groupstate.IsVolatile(cmd) }

@@ -18,8 +18,8 @@ type membership struct {
 	replica    base.ReplicaID // the id of this replica
 	assignment atomic.Pointer[meta.Assignment]
 	members    atomic.Pointer[memberLists]
-	level      atomic.Int64 // the state machine's log level, which all members must understand
-	verified   atomic.Bool  // see verifyMembers
+	level      atomic.Int64  // the state machine's log level, which all members must understand
+	verifiedBy atomic.Uint64 // the id of a meta replica; see isVerified
 }
 
 // memberLists are the voters and learners of a group.
