@@ -91,6 +91,7 @@ func openStores(t *testing.T, name string) {
 	}
 	checkLosses(r)
 	checkSchedules(r)
+	checkSafeQueue(r)
 	if bytes.Contains(r.Must(r.App, "STREAM.NAMES", nil).Raw, []byte("UPGRADEALARMS")) { // from format 8 on
 		checkAlarms(r)
 	}
@@ -165,6 +166,7 @@ func writeStores(t *testing.T, name string) {
 	r := &servertest.APICluster{Cluster: servertest.NewClusterOnDisk(t, dir, 3, upgradeKey(name))}
 	r.ConnectAll(t)
 	addSchedules(r) // first, because it waits, and an idle log releases its payloads
+	addSafeQueue(r)
 	for stream, replicas := range map[string]int{"UPGRADE1": 1, "UPGRADE3": 3} {
 		fill(r, stream, replicas)
 		r.Must(r.App, "STREAM.MSG.DELETE."+stream, `{"seq":51}`) // it would have expired
