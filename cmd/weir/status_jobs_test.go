@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -82,6 +83,40 @@ func TestJobQueuesWaitAsPlanned(t *testing.T) {
 				t.Errorf("/consumerz lacks %s:\n%s", want, doc)
 			}
 		}
+	})
+}
+
+// TestStatusWarnsBeforeTheDeadline has four queues with a deadline of an hour. Their workers finish
+// two jobs a minute.
+func TestStatusWarnsBeforeTheDeadline(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startClusterShop(t)
+		start := func(name string, jobs int, options ...string) (scene, jetstream.Consumer) {
+			at := s.scene(name, streamConfig{Retention: jetstream.WorkQueuePolicy})
+			at.send(jobs)
+			return at, at.consumer(consumerConfig{}, append(options, "weir.max_wait=1h")...)
+		}
+		flood, flooded := start("FLOOD", 400)
+		_, imported := start("IMPORT", 90)
+		_, skipping := start("SKIPS", 400, "weir.may_skip=true")
+		start("NIGHTLY", 400)
+		for range 16 {
+			for _, c := range []jetstream.Consumer{flooded, imported, skipping} {
+				flood.take(c, 1, jetstream.Msg.Ack)
+			}
+			time.Sleep(30 * time.Second)
+		}
+		const says = `^warning Consumer c on FLOOD will be late. 384 messages .* a minute they need \d+ (h|min) more, and weir.max_wait allows 60 min`
+		if p := s.wantProblem("FLOOD", says); p.Kind != "backlog_grows" || p.Command != "" || len(s.problems(0)) != 1 {
+			t.Errorf("want only this warning, without a command: %+v", s.problems(0))
+		}
+		time.Sleep(3 * time.Minute)
+		s.wantProblem("FLOOD", "will be late.* No client has asked for")
+
+		stream, err := s.js.Stream(t.Context(), "FLOOD")
+		s.check(err)
+		s.check(stream.Purge(t.Context(), jetstream.WithPurgeKeep(10)))
+		s.wantNoProblem("FLOOD")
 	})
 }
 

@@ -24,7 +24,7 @@ const (
 	AcksFull       State = "acks_full"       // max_ack_pending is reached, and no ack arrives
 	Blocked        State = "keys_blocked"    // messages have long waited for an earlier one of their key
 	Redelivering   State = "redelivering"    // an unacknowledged message was delivered many times
-	FallingBehind  State = "falling_behind"  // its backlog has grown for minutes
+	FallingBehind  State = "falling_behind"  // its backlog has grown for minutes, or will miss weir.max_wait
 	Active         State = "active"          // messages wait for delivery, for their ack or for a retry
 	CaughtUp       State = "caught_up"       // nothing is left to do
 )
@@ -132,6 +132,8 @@ type Consumer struct {
 	limit api.HeldBack
 	// flow is the state without regard to MaxWait and losses.
 	flow State
+	// finishRate is forecast.rate.
+	finishRate float64
 	// losingSince and lostBefore are as in lossHistory.
 	losingSince time.Time
 	lostBefore  uint64
@@ -200,11 +202,13 @@ func (c *Consumer) workTime() time.Duration { return min(max(c.AckWait, leastWor
 // history, which is empty for a consumer that is not used.
 func (c *Consumer) judge(now time.Time, h *history) (State, time.Time) {
 	state, since := c.judgeFlow(now, h)
-	c.flow = state
+	c.flow, c.finishRate = state, h.forecast.rate
 	switch {
 	case c.MaxWait == 0, state == NoLeader, state == LettersWaiting, state == GivingUp:
 	case min(c.OldestAge, now.Sub(c.Created)) > c.MaxWait:
 		return Late, time.Time{}
+	case h.forecast.isCertain:
+		return FallingBehind, h.forecast.missesSince
 	case state.IsStuck():
 		return Active, time.Time{}
 	}
@@ -363,6 +367,10 @@ func (c *Consumer) describe(now time.Time) (what, cause, action string) {
 			"Look at that message, and at what the client logs about it. Skip it, or let the application set max_deliver and weir.dead_letter."
 	case FallingBehind:
 		cause = fmt.Sprintf("%s unprocessed, the oldest for %s.", counted(c.backlog(), "message is", "messages are"), Duration(c.OldestAge))
+		if c.MaxWait > 0 {
+			cause, action = c.addObstacle(cause+c.describeForecast(), now)
+			return "will be late", cause, action
+		}
 		if r := c.Rates; r != nil && r.Backlog > 0 {
 			cause += fmt.Sprintf(" Each second %s arrive, and clients finish %s.", decimal(r.Acked+r.GivenUp+r.Backlog), decimal(r.Acked+r.GivenUp))
 		}
@@ -402,7 +410,13 @@ func (c *Consumer) mostDelivered() string {
 // describeLate returns the cause and the action for a late consumer.
 func (c *Consumer) describeLate(now time.Time) (cause, action string) {
 	cause = fmt.Sprintf("%s unprocessed. Message %s has waited %s, and weir.max_wait allows %s.",
-		counted(c.backlog(), "message is", "messages are"), number(c.OldestSeq), Duration(c.OldestAge), Duration(c.MaxWait)) + c.mostDelivered()
+		counted(c.backlog(), "message is", "messages are"), number(c.OldestSeq), Duration(c.OldestAge), Duration(c.MaxWait))
+	return c.addObstacle(cause, now)
+}
+
+// addObstacle adds to a cause what keeps a consumer from its deadline, and returns the action.
+func (c *Consumer) addObstacle(cause string, now time.Time) (fullCause, action string) {
+	cause += c.mostDelivered()
 	switch why, help := c.describeLimit(); {
 	case c.flow == Paused:
 		return cause + " The consumer is paused.", "Resume it, or raise weir.max_wait."

@@ -30,6 +30,7 @@ type history struct {
 	// growsSince is the time since which the backlog has been larger at each mark than two marks
 	// before. It is zero if the backlog does not grow.
 	growsSince time.Time
+	forecast   forecast
 	// awaited is the message that has blocked its key for the longest time, or 0.
 	awaited      uint64
 	awaitedSince time.Time
@@ -103,6 +104,7 @@ func (cs *Consumers) Judge(c *Consumer) {
 	}
 	h.noteLosses(c, now)
 	h.note(c, now)
+	h.forecast.note(c, now, h.oldest())
 	c.limit = h.noteLimit(c.presentLimit())
 	c.State, c.since = c.judge(now, &h)
 	if c.State != h.state {

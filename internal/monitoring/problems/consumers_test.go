@@ -134,6 +134,43 @@ func TestConsumersOverTime(t *testing.T) {
 	}
 }
 
+func TestForecastOfTheDeadline(t *testing.T) {
+	// queue has a deadline of 10 minutes, and its oldest message is as old as the test.
+	queue := func(c *Consumer, arrived, acked int) {
+		c.MaxWait, c.Totals.Acked = 10*time.Minute, uint64(min(acked, arrived))
+		if acked < arrived {
+			c.NumPending, c.OldestSeq, c.OldestTime = uint64(arrived-acked), 1, noon
+		}
+	}
+	const warns = "190: warning backlog_grows"
+	for _, c := range []struct {
+		name   string
+		change func(c *Consumer, s int)
+		want   string
+	}{
+		{"a flood", func(c *Consumer, s int) { queue(c, 9000+50*s, 4*s) }, warns},
+		{"an import that ends just too late", func(c *Consumer, s int) { queue(c, 2600+s/10, 4*s) }, warns},
+		{"an import that ends just in time", func(c *Consumer, s int) { queue(c, 2300, 4*s) }, ""},
+		{"an import whose workers start slowly", func(c *Consumer, s int) { queue(c, 4000, s+max(0, 9*(s-90))) }, ""},
+		{"a steady wait of 9 minutes", func(c *Consumer, s int) { queue(c, 2160+4*s, 4*s); c.OldestTime = at(s - 540) }, ""},
+		{"a batch without workers", func(c *Consumer, s int) { queue(c, 9000+s, 0); c.LastUsed = noon }, ""},
+		{"a batch of which one message is taken", func(c *Consumer, s int) { queue(c, 9000, min(s/50, 1)) }, ""},
+		{"may_skip", func(c *Consumer, s int) { queue(c, 9000, 4*s); c.MaySkip = true }, ""},
+		{"long jobs", func(c *Consumer, s int) { queue(c, 100, s/120) }, "360: warning backlog_grows"},
+		{"workers that stop", func(c *Consumer, s int) { queue(c, 9000, 4*min(s, 300)); c.LastUsed = at(min(s, 300)) }, warns},
+		{"more workers", func(c *Consumer, s int) { queue(c, 9000, 4*s+max(0, 90*(s-300))) }, warns + ", 320:"},
+		{"a purge", func(c *Consumer, s int) { queue(c, 9000-min(s/300, 1)*7700, 4*s) }, warns + ", 300:"},
+		{"a pause", func(c *Consumer, s int) {
+			queue(c, 9000, 4*min(s, 300))
+			c.PauseUntil = new(at(s / 300 * 9000))
+		}, warns + ", 300:"},
+	} {
+		if _, got := follow(600, c.change); got != c.want {
+			t.Errorf("%s: %q, want %q", c.name, got, c.want)
+		}
+	}
+}
+
 func TestRatesAndTimeToCatchUp(t *testing.T) {
 	for _, c := range []struct {
 		shrinks int
