@@ -53,6 +53,9 @@ func TestJobsBehindAWidenedFilter(t *testing.T) {
 			p := s.wantProblem(name, "warning Consumer c on .* will not deliver 10 messages. The oldest is on .*1, .* before its filter matched")
 			s.weir("", 0, `^{\S*"consumer":"c",\S*"abandoned":10,\S*$`, "jobs", "list", name, "--json")
 			s.weir("", 0, "State abandoned: .* will not deliver", "jobs", "show", name, "c", "2")
+			if _, out := weirStatus(t, monitorURL(s.cluster.Servers[0])); !strings.Contains(out, "Next: Reset the consumer") || strings.Contains(out, "To silence") {
+				t.Errorf("the cure is not the first advice, or is marked as silencing:\n%s", out)
+			}
 			if !strings.Contains(p.Action, "may run twice") {
 				t.Errorf("the advice has no price: %s", p.Action)
 			}

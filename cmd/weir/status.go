@@ -10,7 +10,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -186,9 +185,7 @@ func printStatus(w io.Writer, st *problems.Status, all bool) {
 		}
 		if g.Action != "" {
 			paragraph(w, "", 0, "Next: "+g.Action)
-			for _, p := range slices.CompactFunc(slices.Clone(shown), func(a, b problems.Problem) bool { return a.Command == b.Command }) {
-				printCommand(w, &p)
-			}
+			printCommands(w, 0, shown...)
 		}
 		fmt.Fprintln(w)
 	}
@@ -230,14 +227,23 @@ func printProblem(w io.Writer, g *problems.Group, p *problems.Problem) {
 	}
 	if g.Action == "" {
 		paragraph(w, "", indent, "Next: "+p.Action)
-		printCommand(w, p)
+		printCommands(w, indent, *p)
 	}
 }
 
-// printCommand prints the command of a problem on one line, so that it can be pasted.
-func printCommand(w io.Writer, p *problems.Problem) {
-	if p.Command != "" && visibleWord(p.Command) == p.Command {
+// printCommands prints the commands of problems that have the same advice. Each is on one line, so
+// that it can be pasted.
+func printCommands(w io.Writer, indent int, list ...problems.Problem) {
+	last := ""
+	for _, p := range list {
+		if p.Command == "" || p.Command == last || visibleWord(p.Command) != p.Command {
+			continue
+		}
+		if last == "" && p.OnlySilences() {
+			paragraph(w, "", indent, "To silence this without fixing it:")
+		}
 		fmt.Fprintf(w, "%*s%s\n", statusIndent+4, "", p.Command)
+		last = p.Command
 	}
 }
 

@@ -51,6 +51,10 @@ func (s *shop) follow(p problems.Problem) {
 	if _, out := weirStatus(s.t, monitorURL(s.cluster.Servers[0]), "--all"); !strings.Contains(out, "  "+p.Command+"\n") || !strings.Contains(p.Command, s.cluster.Servers[0].ClientURL()) {
 		s.t.Fatalf("%q is not in:\n%s", p.Command, out)
 	}
+	_, out := weirStatus(s.t, monitorURL(s.cluster.Servers[0]), "--all")
+	if !strings.Contains(oneLine(out), "To silence this without fixing it: weir alarms ") {
+		s.t.Errorf("the command is not marked:\n%s", out)
+	}
 	words, err := exec.Command("sh", "-c", `weir() { printf '%s\n' "$@"; }; `+p.Command).Output()
 	if errors.Is(err, exec.ErrNotFound) {
 		s.t.Skip("no sh")

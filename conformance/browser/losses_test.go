@@ -21,6 +21,8 @@ func TestMessagesLostToALimit(t *testing.T) {
 	p := open(t, c.Nodes[0], 1440)
 	p.login("app")
 	p.wait(".causes .bad", "Consumer billing on ORDERS")
+	p.wait(".causes .bad", "To silence this without fixing it:")
+	p.atBothWidths("lost-overview")
 	p.visit("#/consumers?sort=lost", "Consumers")
 	p.wait("td .tag.bad", "loses messages")
 	p.wait("td[data-title=Lost] .bad", "40")

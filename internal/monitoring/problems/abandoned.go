@@ -35,11 +35,11 @@ func (a Abandoned) problem(u *Unclaimed, name Subject, now time.Time) Problem {
 	if a.MaxWait > 0 && waited > a.MaxWait {
 		p.Severity = Critical
 	}
-	p.Action = "If they are not needed, delete them or set weir.may_skip. A reset delivers them, and all other stored messages of the consumer: " +
+	p.Action = "Reset the consumer to deliver them. It then delivers all its other stored messages again, too: " +
 		"those that workers have now may run twice, and failed ones lose their wait and their count of attempts."
 	if u.IsCopied {
 		p.Action += " Finished messages that a mirror or source has not copied yet run again."
 	}
-	p.Action += " Reset the consumer to the start of the queue."
+	p.Action += " If they are not needed, delete them instead; weir.may_skip only silences this problem. The command resets the consumer."
 	return p.withCommand("nats consumer reset", "--sequence 1 --force")
 }

@@ -7,8 +7,13 @@ import (
 	"unicode/utf8"
 )
 
+const setAlarms = "weir alarms"
+
 // withAlarms adds the command weir alarms with some flags.
-func (p Problem) withAlarms(flags string) Problem { return p.withCommand("weir alarms", flags) }
+func (p Problem) withAlarms(flags string) Problem { return p.withCommand(setAlarms, flags) }
+
+// OnlySilences reports whether the problem's command ends the report and leaves the cause.
+func (p *Problem) OnlySilences() bool { return strings.HasPrefix(p.Command, setAlarms+" ") }
 
 // withJobs adds the command that lists the consumer's jobs in a state, with their failures.
 func (p Problem) withJobs(state string) Problem {

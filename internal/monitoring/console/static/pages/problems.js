@@ -16,7 +16,11 @@ export const Groups = ({ of }) => html`<ol class="causes">${of.map((g, i) => htm
 
 const Since = ({ of }) => html`<span class="soft since" title="Since ${time(of.since)}">${duration(Math.max(1000, Date.now() - Date.parse(of.since)))}</span>`;
 
-const Detail = ({ of }) => html`${of.command && html`<pre class="command">${visible(of.command)}</pre>`}
+// onlySilences is Problem.OnlySilences of the package problems.
+const onlySilences = (problem) => problem.command?.startsWith("weir alarms ");
+
+const Detail = ({ of }) => html`${onlySilences(of) && html`<p class="soft">To silence this without fixing it:</p>`}
+  ${of.command && html`<pre class="command">${visible(of.command)}</pre>`}
   ${of.detail && html`<details><summary>Error</summary><pre class="command">${short(visibleLines(of.detail), 4000)}</pre></details>`}`;
 
 // Members lists the problems of a group on request, with what the group does not say of them.
