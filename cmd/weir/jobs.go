@@ -24,8 +24,8 @@ Usage:
     weir jobs cancel STREAM CONSUMER JOB [flags]   delete a job that no worker has
 
 Flags:
-        --state STATE        list the jobs that are waiting, delayed, running, retrying or dead,
-                             or have a state that --json prints
+        --state STATE        list the jobs that are waiting, delayed, running, retrying, dead or
+                             abandoned, or have a state that --json prints
         --subject SUBJECT    list only the jobs of this subject; it may have wildcards
         --limit N            list at most N jobs (100 with --state; 0 means all)
     -f, --force              cancel without asking

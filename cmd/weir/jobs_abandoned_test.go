@@ -50,7 +50,9 @@ func TestJobsBehindAWidenedFilter(t *testing.T) {
 			_, err := s.js.UpdateConsumer(t.Context(), name, cfg)
 			s.check(err)
 			time.Sleep(10 * time.Second)
-			p := s.wantProblem(name, "warning Consumer c on .* will not deliver 10 messages. The oldest is on .*1, .* before its filter matched")
+			p := s.wantProblem(name, "warning Consumer c on .* will not deliver 10 messages. The oldest is on .*1, .* before its filter matched.* sequences are 2, 4 and 8 more")
+			s.weir("", 0, `^JOB SUBJECT 2 \S+1 4 \S+1 6 .* 20 \S+1$`, "jobs", "list", name, "c", "--state", "abandoned")
+			s.weir("", 0, "^JOB SUBJECT$", "jobs", "list", name, "c", "--state", "abandoned", "--subject", "*.0")
 			s.weir("", 0, `^{\S*"consumer":"c",\S*"abandoned":10,\S*$`, "jobs", "list", name, "--json")
 			s.weir("", 0, "State abandoned: .* will not deliver", "jobs", "show", name, "c", "2")
 			if _, out := weirStatus(t, monitorURL(s.cluster.Servers[0])); !strings.Contains(out, "Next: Reset the consumer") || strings.Contains(out, "To silence") {
@@ -78,7 +80,8 @@ func TestJobsThatWereGivenUpStayAProblem(t *testing.T) {
 		c := jobs.consumer(consumerConfig{MaxDeliver: 1, AckWait: time.Second})
 		jobs.take(c, 2, nil)
 		time.Sleep(problems.LostTime + time.Minute)
-		p := s.wantProblem("JOBS", "warning Consumer c on JOBS will not deliver 2 messages. .* 2 reached max_deliver")
+		p := s.wantProblem("JOBS", "warning Consumer c on JOBS will not deliver 2 messages. .* 2 reached max_deliver.* sequences are 1 and 2")
+		s.weir("", 0, `^{"seq":1,"state":"abandoned","subject":"JOBS.0"} {"seq":2,\S*$`, "jobs", "list", "JOBS", "c", "--state", "abandoned", "--json")
 		for _, step := range []struct{ flag, want string }{{"--max-wait=1m", "critical"}, {"--may-skip", ""}, {"--reset", "warning"}} {
 			s.weir("", 0, "", "alarms", "JOBS", "c", step.flag)
 			time.Sleep(10 * time.Second)
@@ -90,6 +93,37 @@ func TestJobsThatWereGivenUpStayAProblem(t *testing.T) {
 		}
 		s.resetAsAdvised(p)
 		jobs.take(c, 2, jetstream.Msg.Ack)
+	})
+}
+
+func TestAbandonedJobsAreListedInPages(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startClusterShop(t)
+		jobs := s.scene("JOBS", streamConfig{Retention: jetstream.WorkQueuePolicy})
+		jobs.send(1003)
+		jobs.filter("*")
+		_, err := s.js.Conn().Request("$JS.API.CONSUMER.RESET.JOBS.c", []byte(`{"seq":1003}`), servertest.RequestTime)
+		s.check(err)
+		s.weir("", 0, "^JOB SUBJECT 1 JOBS.0 .* 1000 JOBS.1 1001 JOBS.0 1002 JOBS.1$", "jobs", "list", "JOBS", "c", "--state", "abandoned", "--limit", "0")
+	})
+}
+
+func TestStatusNamesTheJobThatWasGivenUp(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startClusterShop(t)
+		jobs := s.scene("JOBS", streamConfig{})
+		c := jobs.consumer(consumerConfig{MaxDeliver: 1, AckWait: time.Second})
+		jobs.send(12)
+		jobs.take(c, 2, jetstream.Msg.Ack)
+		jobs.take(c, 1, nil)
+		jobs.take(c, 2, jetstream.Msg.Ack)
+		time.Sleep(20 * time.Second)
+		s.wantProblem("JOBS", `has given up 1 message.* has sequence 3\.`)
+		s.weir("", 0, "State ended: .* given up", "jobs", "show", "JOBS", "c", "3")
+		s.weir("", 0, "^JOB SUBJECT$", "jobs", "list", "JOBS", "c", "--state", "abandoned")
+		jobs.take(c, 6, jetstream.Msg.Term)
+		time.Sleep(20 * time.Second)
+		s.wantProblem("JOBS", `gives up its messages.* has sequence 11\.`)
 	})
 }
 

@@ -21,7 +21,7 @@ type jobChoice struct {
 }
 
 // listedStates are the values of --state: the columns of weir jobs, and the states in JSON.
-var listedStates = []string{"waiting", "delayed", "running", "retrying", "dead", "in_flight", "retry", "due", "given_up", "dead_letter"}
+var listedStates = []string{"waiting", "delayed", "running", "retrying", "dead", "abandoned", "in_flight", "retry", "due", "given_up", "dead_letter"}
 
 func (j *jobChoice) takes(m *api.PendingMessage) bool {
 	return slices.Contains([]string{"", string(m.State), stateOf(m.State)}, j.state) && (j.subject == "" || subject.Match(m.Subject, j.subject))
@@ -31,7 +31,7 @@ func (j *jobChoice) define(set *flag.FlagSet) {
 	set.Func("state", "", func(value string) error {
 		j.state = value
 		if !slices.Contains(listedStates, value) {
-			return errors.New("want waiting, delayed, running, retrying or dead")
+			return errors.New("want waiting, delayed, running, retrying, dead or abandoned")
 		}
 		return nil
 	})
@@ -97,7 +97,10 @@ func (l *jobList) header(titles ...any) {
 func (c *jobsCommand) list() error {
 	l := &jobList{jobsCommand: c, table: newTable(c.stdout)}
 	var err error
-	if walk := map[string]func(*queue) error{"waiting": l.waiting, "delayed": l.delayed, "dead": l.dead, "dead_letter": l.dead}[c.choice.state]; walk == nil {
+	walks := map[string]func(*queue) error{
+		"waiting": l.waiting, "delayed": l.delayed, "dead": l.dead, "dead_letter": l.dead, "abandoned": l.abandoned,
+	}
+	if walk := walks[c.choice.state]; walk == nil {
 		err = l.delivered()
 	} else if q, missing := c.queue(c.stream, c.consumer); missing != nil {
 		err = missing
@@ -194,4 +197,34 @@ func (l *jobList) dead(q *queue) error {
 		}
 		return nil
 	})
+}
+
+func (l *jobList) abandoned(q *queue) error {
+	counted, err := q.askForCounts() // lets the server complete its search
+	if err != nil {
+		return err
+	}
+	l.header("JOB", "SUBJECT")
+	for from := uint64(1); from > 0; {
+		page, err := q.pending(api.ConsumerPendingRequest{From: from, Limit: 1000, Abandoned: true})
+		if err != nil {
+			return err
+		}
+		if !page.Abandoned { // a server that is not strict has ignored the field
+			return errOlderServers
+		}
+		for _, m := range page.Messages {
+			if !l.choice.takes(&m) {
+				continue
+			}
+			if err := l.add(map[string]any{"seq": m.Seq, "subject": m.Subject, "state": m.State}, m.Seq, m.Subject); err != nil {
+				return err
+			}
+		}
+		from = page.Next
+	}
+	if counted.Counts.MoreAbandoned {
+		fmt.Fprintln(l.stderr, "There may be more abandoned jobs than the server has found so far.")
+	}
+	return nil
 }

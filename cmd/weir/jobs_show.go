@@ -32,8 +32,8 @@ var jobStates = map[api.PendingState]string{
 	jobWaiting:          "It waits for its first delivery.",
 	"dead_letter":       "It was given up, and has a dead letter.",
 	"filtered":          "The consumer's filter does not match it.",
-	"abandoned":         "It stays in the work queue without an ack, and the consumer will not deliver it. weir status says what to do.",
-	"ended":             "The consumer is done with it, and there is no dead letter. Servers keep no record of whether it was acknowledged, skipped, deleted or sent back.",
+	"abandoned":         "It has reached max_deliver, or was skipped. It stays in the work queue, and the consumer will not deliver it. weir status says what to do.",
+	"ended":             "The consumer is done with it, and there is no dead letter. Servers keep no record of whether it was acknowledged, given up (at max_deliver or by a worker), skipped, deleted or sent back.",
 }
 
 func (c *jobsCommand) fate() (*jobFate, error) {

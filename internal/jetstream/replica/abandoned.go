@@ -2,10 +2,13 @@ package replica
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/jetstream/runner"
 	"weir/internal/protocol/api"
 	"weir/internal/state/groupstate"
 )
@@ -27,8 +30,7 @@ type Pile struct {
 	Subject string              // of the first message
 	Time    int64               // likewise, in Unix nanoseconds
 	Config  *api.ConsumerConfig // of the consumer, if there is one
-
-	first uint64
+	Seqs    []uint64            // of all counted messages, in ascending order
 }
 
 // abandonedWatch lets the status and clients share one search.
@@ -91,6 +93,30 @@ func (s *Stream) CountAbandoned(name string) (n api.AbandonedCount, err error) {
 	return api.AbandonedCount{Abandoned: found.Of[name].Count, MoreAbandoned: found.Unfinished || found.Of[name].More}, nil
 }
 
+// listAbandoned returns a page of the messages that CountAbandoned counts.
+func (s *Stream) listAbandoned(name string, from uint64, limit int) (*api.ConsumerPendingResponse, error) {
+	doc := &api.ConsumerPendingResponse{Messages: []api.PendingMessage{}, Abandoned: true}
+	if n, err := s.CountAbandoned(name); err != nil || n.Abandoned == 0 {
+		return doc, err
+	}
+	seqs := s.abandoned.lastFound().Of[name].Seqs
+	doc.Total = len(seqs)
+	first, _ := slices.BinarySearch(seqs, from)
+	size := 0
+	for _, seq := range seqs[first:] {
+		if len(doc.Messages) == limit || size > maxPageBytes {
+			doc.Next = seq
+			break
+		}
+		m, err := s.describePending(&runner.Whereabouts{Seq: seq, State: api.PendingAbandoned})
+		if err != nil {
+			return nil, err
+		}
+		doc.Messages, size = append(doc.Messages, m), size+len(base.JSON(m))
+	}
+	return doc, nil
+}
+
 // searchAbandoned takes a step of the search, and publishes the result. The caller has the turn.
 func (s *Stream) searchAbandoned(until time.Duration) error {
 	w, applied := &s.abandoned, s.group.Applied()
@@ -134,7 +160,8 @@ func (s *Stream) judgeSuspects(u *abandonedSearch) (*Abandoned, error) {
 		}
 	}
 	found, store := &Abandoned{Unfinished: !u.isComplete()}, s.store.Reader()
-	for seq, x := range u.suspects {
+	for _, seq := range slices.Sorted(maps.Keys(u.suspects)) {
+		x := u.suspects[seq]
 		isStored, err := store.Has(seq)
 		if err != nil {
 			return nil, err
@@ -148,12 +175,14 @@ func (s *Stream) judgeSuspects(u *abandonedSearch) (*Abandoned, error) {
 	return found, nil
 }
 
+// add adds a message. Calls must come in the order of the stream.
 func (a *Abandoned) add(seq uint64, x suspect, fate groupstate.Fate, more bool) {
 	p := a.Of[x.worker.name]
-	if p.Count == 0 || seq < p.first {
-		p.first, p.Subject, p.Time, p.Config = seq, x.subject, x.time, x.worker.config
+	if p.Count == 0 {
+		p.Subject, p.Time, p.Config = x.subject, x.time, x.worker.config
 	}
 	p.Count++
+	p.Seqs = append(p.Seqs, seq)
 	p.More = more || a.Unfinished
 	if fate == groupstate.GivenUp {
 		p.GivenUp++

@@ -119,6 +119,9 @@ func (s *Stream) ListPending(name string, req *api.ConsumerPendingRequest) (*api
 	if req.Limit > 0 {
 		limit = min(req.Limit, maxPendingPage)
 	}
+	if req.Abandoned {
+		return s.listAbandoned(name, req.From, limit)
+	}
 	doc := &api.ConsumerPendingResponse{Messages: []api.PendingMessage{}}
 	var seqs []uint64
 	attempts := map[uint64][]consumer.Attempt{}

@@ -1,6 +1,9 @@
 package problems
 
-import "time"
+import (
+	"strconv"
+	"time"
+)
 
 // Abandoned describes the messages of a work queue that match the filter of a consumer, but that it
 // will not deliver.
@@ -8,7 +11,8 @@ type Abandoned struct {
 	Consumer  string
 	Count     uint64
 	MayBeMore bool
-	GivenUp   uint64 // how many of them have reached max_deliver; the consumer has skipped the others
+	GivenUp   uint64   // how many of them have reached max_deliver; the consumer has skipped the others
+	Seqs      []uint64 // their sequences, in ascending order; read-only
 	// Subject and Oldest are the subject of the first message, and when it was stored.
 	Subject string
 	Oldest  time.Time
@@ -32,6 +36,7 @@ func (a Abandoned) problem(u *Unclaimed, name Subject, now time.Time) Problem {
 	if a.GivenUp > 0 {
 		p.Cause += " " + number(a.GivenUp) + " reached max_deliver without a dead letter."
 	}
+	p.Cause += a.sequences()
 	if a.MaxWait > 0 && waited > a.MaxWait {
 		p.Severity = Critical
 	}
@@ -42,4 +47,18 @@ func (a Abandoned) problem(u *Unclaimed, name Subject, now time.Time) Problem {
 	}
 	p.Action += " If they are not needed, delete them instead; weir.may_skip only silences this problem. The command resets the consumer."
 	return p.withCommand("nats consumer reset", "--sequence 1 --force")
+}
+
+// sequences returns a space and a sentence that names the first messages.
+func (a Abandoned) sequences() string {
+	const most = 3 // as many as names writes
+	var first []string
+	for _, seq := range a.Seqs[:min(len(a.Seqs), most)] {
+		first = append(first, strconv.FormatUint(seq, 10))
+	}
+	text := oneOr(len(a.Seqs), " Its sequence is ", " Their sequences are ") + names(first, len(a.Seqs)) + "."
+	if len(a.Seqs) > most {
+		text += ` "weir jobs list" with --state abandoned lists them.`
+	}
+	return text
 }

@@ -356,7 +356,7 @@ func (c *Consumer) describe(now time.Time) (what, cause, action string) {
 		if c.DeadLetter != "" {
 			fate = "Their dead letters go to " + c.DeadLetter + "." + c.frequentReason()
 		} else if l := c.Lost; l != nil {
-			fate = "It has given up " + number(l.MaxDeliver+l.Terminated) + " so far. " + fate
+			fate = "It has given up " + number(l.MaxDeliver+l.Terminated) + " so far." + newestGivenUp(max(l.ExceededSeq, l.TerminatedSeq)) + " " + fate
 		}
 		return "gives up its messages", "Many messages reach max_deliver, or clients terminate them. " + fate, c.adviceForGivingUp()
 	case Blocked:

@@ -22,6 +22,8 @@ type Losses struct {
 
 	// These are the times of the last loss by the first three causes, and by each of the others.
 	LastDeleted, LastExceeded, LastTerminated time.Time `json:"-"`
+	// These are the highest sequences that the last two causes have hit.
+	ExceededSeq, TerminatedSeq uint64 `json:"-"`
 	// Unsettled means that the first three counts may be too high for a moment, because a deletion
 	// has overtaken a delivery or an ack.
 	Unsettled bool `json:"-"`
@@ -151,7 +153,17 @@ func (c *Consumer) lossProblem(now time.Time) Problem {
 
 func (c *Consumer) exceededProblem() Problem {
 	return c.problem(MessagesGivenUp, Warning, c.Lost.LastExceeded, "has given up "+counted(c.Lost.MaxDeliver, "message", "messages"),
-		"No client acknowledged them within max_deliver deliveries, and no dead letters keep them.", "Read the clients' logs, and let the application set weir.dead_letter.").unlessMaySkip()
+		"No client acknowledged them within max_deliver deliveries, and no dead letters keep them."+newestGivenUp(c.Lost.ExceededSeq),
+		"Read the clients' logs, and let the application set weir.dead_letter.").unlessMaySkip()
+}
+
+// newestGivenUp returns a space and a sentence that names a message, or "" for 0. The sequence has
+// no commas, so that it can be pasted into a command.
+func newestGivenUp(seq uint64) string {
+	if seq == 0 {
+		return ""
+	}
+	return fmt.Sprintf(" The newest message that it gave up has sequence %d.", seq)
 }
 
 // sizeLimits names a stream's limits of messages and bytes, after a space and in brackets.

@@ -49,7 +49,8 @@ func consumerLosses(w *replica.ConsumerWork, now time.Time) *problems.Losses {
 		MaxDeliver: t[consumer.Exceeded].N, LastExceeded: timeOf(t[consumer.Exceeded].Time),
 		Terminated: t[consumer.Terminated].N, LastTerminated: timeOf(t[consumer.Terminated].Time),
 		LastDeleted: timeOf(max(t[consumer.ByLimit].Time, t[consumer.ByAge].Time, t[consumer.Unacked].Time)),
-		AtStart:     w.Lost.AtStart, Deliveries: w.Lost.Deliveries,
+		ExceededSeq: t[consumer.Exceeded].Seq, TerminatedSeq: t[consumer.Terminated].Seq,
+		AtStart: w.Lost.AtStart, Deliveries: w.Lost.Deliveries,
 	}
 	inDoubt := 0
 	if now.Sub(l.LastDeleted) < settleTime {
@@ -116,7 +117,7 @@ func addAbandoned(out *problems.Unclaimed, found replica.Abandoned, a consumer.A
 			out.Waiting, out.MayBeMore, out.Subject, out.Oldest = pile.Count, pile.More, pile.Subject, timeOf(pile.Time)
 		} else if own, _ := a.With(consumer.DeclaredOf(pile.Config)); !own.MaySkip {
 			out.Abandoned = append(out.Abandoned, problems.Abandoned{
-				Consumer: name, Count: pile.Count, MayBeMore: pile.More, GivenUp: pile.GivenUp,
+				Consumer: name, Count: pile.Count, MayBeMore: pile.More, GivenUp: pile.GivenUp, Seqs: pile.Seqs,
 				Subject: pile.Subject, Oldest: timeOf(pile.Time), MaxWait: own.MaxWait,
 			})
 		}

@@ -79,6 +79,9 @@ type ConsumerPendingRequest struct {
 	Trace bool `json:"trace,omitempty"`
 	// Count asks for the JobCounts.
 	Count bool `json:"count,omitempty"`
+	// Abandoned asks for the messages that the consumer will not deliver, in place of the pending
+	// ones.
+	Abandoned bool `json:"abandoned,omitempty"`
 }
 
 // ConsumerPendingResponse lists pending messages by stream sequence. If Next is set, there are
@@ -91,6 +94,8 @@ type ConsumerPendingResponse struct {
 	Undelivered bool       `json:"undelivered,omitempty"`
 	Next        uint64     `json:"next_seq,omitempty"`
 	Counts      *JobCounts `json:"counts,omitempty"`
+	// Abandoned repeats the request's field, which an older server may have ignored.
+	Abandoned bool `json:"abandoned,omitempty"`
 }
 
 // JobCounts counts the unfinished jobs of a consumer by their states.
@@ -158,4 +163,6 @@ const (
 	PendingRetry    PendingState = "retry"     // it waits for its retry
 	PendingDue      PendingState = "due"       // it waits for a client or for room
 	PendingGivenUp  PendingState = "given_up"  // it waits until its dead letter is stored
+	// PendingAbandoned is listed only on request, because such a message is no longer pending.
+	PendingAbandoned PendingState = "abandoned"
 )
