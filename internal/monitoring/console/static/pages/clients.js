@@ -1,13 +1,13 @@
-// Clients: who is connected, which of them are slow, and why others were disconnected.
+// Clients: who is connected, which of them are slow or publish most, and why others were disconnected.
 import { html } from "../lib/html.js";
 import { useChoice } from "../lib/address.js";
 import { Change } from "../lib/changes.js";
 import { Ago, Link, Name, Panel, Problem, Waiting } from "../lib/parts.js";
 import { useSurvey } from "../lib/survey.js";
 import { Filter, Table } from "../lib/table.js";
-import { bytes, count } from "../lib/text.js";
+import { bytes, count, rate } from "../lib/text.js";
 import { systemLogin } from "../data/ask.js";
-import { clients } from "../data/clients.js";
+import { clients, withRates } from "../data/clients.js";
 
 const common = [
   { title: "Client", show: (c) => c.name ? html`<${Name} of=${c.name} />` : html`<span class="soft">no name</span>` },
@@ -19,6 +19,7 @@ const common = [
 
 const connected = [...common,
   { title: "Waiting", key: "pending", number: true, value: (c) => c.pending_bytes, show: (c) => bytes(c.pending_bytes) },
+  { title: "Publish rate", minor: true, key: "rate", number: true, value: (c) => c.rate, show: (c) => rate(c.rate) || html`<span class="soft">measuring</span>` },
   { title: "Published", minor: true, key: "msgs_from", number: true, value: (c) => c.in_msgs },
   { title: "Received", minor: true, key: "msgs_to", number: true, value: (c) => c.out_msgs },
   { title: "Last active", minor: true, key: "idle", number: true, value: (c) => c.last_activity, show: (c) => html`<${Ago} at=${c.last_activity} />` },
@@ -43,8 +44,10 @@ export function Clients({ session }) {
     ${live.data?.total > live.data?.list.length && html`<span class="soft">the first ${count(live.data.list.length)} of ${count(live.data.total)}</span>`}
     <span class="right row"><${Filter} label="Filter by name, user or address" /></span></div>`;
   if (!live.data) return html`${title}<${Waiting} live=${live} />`;
+  const rows = withRates(live.data.list, live.before?.list);
+  if (sort === "rate" && !live.data.gone) rows.sort((a, b) => (b.rate ?? 0) - (a.rate ?? 0));
   const actions = session.actions && systemLogin(session) ? [disconnect(session, live.again)] : [];
   return html`${title}<${Problem} error=${live.error} />
-    <${Panel}><${Table} key=${live.data.gone} name="Clients" rows=${live.data.list} missing=${live.missing} ordered first="pending" columns=${live.data.gone ? closed : [...connected, ...actions]}
+    <${Panel}><${Table} key=${live.data.gone} name="Clients" rows=${rows} missing=${live.missing} ordered first="pending" columns=${live.data.gone ? closed : [...connected, ...actions]}
       id=${(c) => `${c.server} ${c.cid}`} text=${(c) => [c.name, c.authorized_user, c.account, c.ip, c.lang].join(" ")} /><//>`;
 }
