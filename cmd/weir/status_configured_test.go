@@ -138,6 +138,18 @@ func TestConfiguredStreamsWaitForBackupsThatMayHaveThem(t *testing.T) {
 	})
 }
 
+func TestStatusAfterAPipelinesChange(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		const changed = "ORDERS { max_msgs: 9 }"
+		s := startConfigured(t, t.TempDir(), "", "ORDERS { max_msgs: 5 }")
+		s.statusHas("nothing needs attention")
+		s.apply(nil, s.declaring(changed)+"--safe", 0)
+		s.statusHas("Next: If the present settings are right, as after a pipeline's change, give the servers a file", "The command would undo a pipeline's change")
+		s.MustChange(s.withStreams("", changed))
+		s.statusHas("nothing needs attention")
+	})
+}
+
 func TestStatusSaysHowTheFileDiffers(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		s := startConfigured(t, t.TempDir(), "", configuredOrders+", GONE {}, FIXED { consumers { c {} } }")

@@ -54,11 +54,11 @@ func (s *search) configured(c *Configured) {
 	case c.Missing == "":
 		p.Kind, p.Severity, p.Title = ConfiguredDiffers, Warning, what+" differs from "+file
 		p.Cause = "The server does not change it: " + strings.Join(c.Differences, "; ") + "."
-		p.Action = "Correct the file and reload."
+		p.Action = "If the present settings are right, as after a pipeline's change, give the servers a file that has them, and reload."
 		if c.Unnamed {
 			p.Action += " Add the settings that it does not name, with null for a default."
 		}
-		c.adviseApply(&p, " Or apply the file as a user of the account")
+		c.adviseApply(&p, " The command would undo a pipeline's change. Only if the server's file is right, apply it as a user of the account")
 		if c.Error != "" {
 			p.Cause += " No update can apply the file: " + c.Error + "."
 			p.Action = "Correct the file and reload. Or delete it with all that it holds, and reload."
