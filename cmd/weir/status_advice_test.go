@@ -222,6 +222,7 @@ func TestMistakesOfTheFirstDay(t *testing.T) {
 		s.scene("MISSPELT", streamConfig{Metadata: metadata("weir.max_wiat=1m")})
 		s.scene("MISPLACED", streamConfig{Metadata: metadata("weir.retry_after=1m")})
 		s.scene("DAYS", streamConfig{Metadata: metadata("weir.max_wait=1d12h")}).consumer(consumerConfig{}, "weir.retry_after=1h, 2d", "weir.order_by=subject:2")
+		s.scene("TENANTS", streamConfig{Metadata: metadata("weir.tenant_by=subject:2")})
 		s.scene("ACK_WAIT", streamConfig{}).consumer(consumerConfig{AckWait: 30000})
 		s.scene("TOKEN", streamConfig{}).consumer(consumerConfig{}, "weir.order_by=subject:3")
 		header := s.scene("HEADER", streamConfig{})
@@ -229,6 +230,7 @@ func TestMistakesOfTheFirstDay(t *testing.T) {
 		header.send(20)
 		header.take(header.consumer(consumerConfig{}, "weir.order_by=header:Customer"), 20, jetstream.Msg.Ack)
 		s.wantNoProblem("DAYS")
+		s.wantNoProblem("TENANTS")
 		for stream, says := range map[string]string{
 			"MISSPELT": "unknown option. weir.max_wiat", "MISPLACED": "only for consumers", "ACK_WAIT": "ack wait of 30µs",
 			"TOKEN": "subject:3 has no effect", "HEADER": "keeps no order. At least 20",

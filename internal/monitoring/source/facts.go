@@ -18,6 +18,7 @@ import (
 	"weir/internal/protocol/api"
 	"weir/internal/state/consumer"
 	"weir/internal/state/meta"
+	"weir/internal/state/stream"
 )
 
 var rejectionKinds = map[conn.Reason]problems.Kind{
@@ -248,7 +249,7 @@ func usedShare(cfg *api.StreamConfig, messages, bytes uint64) (used float64) {
 func ignoredOptions(cfg *api.StreamConfig) (ofConsumers, unknown string) {
 	for key := range cfg.Metadata {
 		switch {
-		case !strings.HasPrefix(strings.ToLower(key), consumer.OptionPrefix), consumer.IsAlarm(key):
+		case !strings.HasPrefix(strings.ToLower(key), consumer.OptionPrefix), consumer.IsAlarm(key), key == stream.TenantOption:
 		case slices.Contains(consumer.OptionKeys(), key):
 			ofConsumers = min(cmp.Or(ofConsumers, key), key)
 		default:
