@@ -82,14 +82,8 @@ func (c *client) hasReturned(goingDown bool) bool {
 	if !goingDown && c.isBack() {
 		return true
 	}
-	if !goingDown && c.nextConnection() == nil {
-		asked := c.service.cfg.Clock.Now()
-		if c.hasOtherOwner() {
-			return true
-		}
-		if c.service.cfg.Clock.Now().Sub(asked) > willLead && c.isBack() {
-			return true
-		}
+	if !goingDown && c.nextConnection() == nil && c.hasOtherOwner() {
+		return true
 	}
 	return c.isBackOnNextServer()
 }
@@ -110,6 +104,9 @@ func (c *client) nextConnection() *arrival {
 // isBackOnNextServer reports whether the client's next connection, if it has one on another server,
 // was accepted there. That server's silence is no "no": the client was last heard of there, so it
 // counts as back if the server is out of reach, or gives no timely answer within longestContact.
+//
+// Call it once for a will. A CONNECT that has promised to wait does not answer a later question
+// before it ends, so each would wait for the other.
 func (c *client) isBackOnNextServer() bool {
 	s := c.service
 	for began := s.cfg.Clock.Now(); ; {

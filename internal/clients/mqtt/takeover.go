@@ -228,7 +228,8 @@ const (
 )
 
 // isBack reports whether a client that has disconnected is connected to another server. It also
-// works for a client that was never registered.
+// works for a client that was never registered. For a registered one, it reports false as soon as
+// the next connection is announced, because that waits; see isBackOnNextServer.
 //
 // A server that was suspended notices late that clients have left, and their wills would wrongly
 // report that devices are offline. Such a server does not know yet that its links to the other
@@ -237,7 +238,7 @@ const (
 func (c *client) isBack() bool {
 	s := c.service
 	ended, pause := s.cfg.Clock.Now(), time.Millisecond
-	for {
+	for c.since == 0 || c.nextConnection() == nil {
 		if s.cfg.InContact(ended) {
 			if isBack := c.store.askAll(subjectLeft, c.arrival(true)); isBack || s.cfg.InContact(ended) {
 				return isBack
@@ -248,15 +249,13 @@ func (c *client) isBack() bool {
 		isReplaced := c.since != 0 && s.clients[clientKey{c.Account(), c.id}] != c
 		isOver := s.stopped || isReplaced || waited > longestContact
 		s.mu.Unlock()
-		if waited > willLead && c.isBackOnNextServer() {
-			return true // the servers without contact do not matter
-		}
 		if isOver {
 			return c.store.askAll(subjectLeft, c.arrival(true))
 		}
 		base.Sleep(s.cfg.Clock, pause, nil)
 		pause = min(2*pause, contactPause)
 	}
+	return false
 }
 
 // isConnected reports whether a client that has left another server is connected here. The local

@@ -32,7 +32,7 @@ func TestSuspendedServerAsksLater(t *testing.T) {
 		{name: "the links end while it asks", contact: 3 * time.Second, stale: true, has: true, want: true, after: 3 * time.Second},
 		{name: "the client is offline", contact: 3 * time.Second, want: false, after: 3 * time.Second},
 		{name: "there are no other servers any more", contact: never, want: false, after: longestContact},
-		{name: "the next connection waits elsewhere", contact: never, next: "elsewhere", want: true, after: serversWait / 2},
+		{name: "the next connection waits elsewhere", contact: never, next: "elsewhere", want: true},
 		{name: "the next connection waits here", contact: never, next: "here", want: false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -68,7 +68,7 @@ func TestSuspendedServerAsksLater(t *testing.T) {
 					}
 				})
 				synctest.Wait()
-				if got, after := left.isBack(), time.Since(begun); got != c.want || after < c.after || after > c.after+contactPause {
+				if got, after := left.hasReturned(false), time.Since(begun); got != c.want || after < c.after || after > c.after+contactPause {
 					t.Errorf("is back: %t after %v, want %t after %v", got, after, c.want, c.after)
 				}
 			})

@@ -23,16 +23,22 @@ type twoEdges struct {
 
 func startTwoEdges(t *testing.T) *twoEdges {
 	t.Helper()
-	at := virtualtest.FreeAddresses(t, 3)
+	return startEdges(t, 2)
+}
+
+// startEdges is startTwoEdges for a cluster of n servers.
+func startEdges(t *testing.T, n int) *twoEdges {
+	t.Helper()
+	at := virtualtest.FreeAddresses(t, n+1)
 	configs := []string{fmt.Sprintf(`listen: "127.0.0.1:-1", server_name: hub, jetstream { store_dir: %q, domain: hub }
 		leafnodes { listen: %q }`, t.TempDir(), at[0])}
-	for i := 1; i <= 2; i++ {
+	for i := 1; i <= n; i++ {
 		configs = append(configs, fmt.Sprintf(`listen: "127.0.0.1:-1", server_name: edge%d
 			mqtt { listen: "127.0.0.1:-1", js_domain: hub, stream_replicas: 1 }
 			cluster { name: edges, listen: %q, routes: ["nats://%s", "nats://%s"] }
 			leafnodes { remotes: [{url: "nats-leaf://%s"}] }`, i, at[i], at[1], at[2], at[0]))
 	}
-	c := &servertest.Cluster{T: t, Servers: make([]*server.Server, 3), Configs: configs}
+	c := &servertest.Cluster{T: t, Servers: make([]*server.Server, n+1), Configs: configs}
 	c.StartAll()
 	time.Sleep(time.Minute)
 	for _, s := range c.Servers[1:] {
@@ -121,6 +127,47 @@ func TestNextConnectionAwaitsWillUnderWay(t *testing.T) {
 		virtualtest.Network(t).SetLine("n1", "n2", farLine)
 		old.Close()
 		watcher.Want(`PUBLISH state/0 "online" q0`, `PUBLISH state/0 "offline" q0`)
+		e.connect(2)
+		e.wantState("online")
+	})
+}
+
+// Devices move between two servers while the third is suspended. Each will comes first, and the
+// devices wait for no server but the suspended one.
+func TestDevicesMoveWhileThirdServerHangs(t *testing.T) {
+	for _, how := range []string{"takeover", "close"} {
+		virtualtest.Case(t, how, func(t *testing.T) {
+			e := startEdges(t, 3)
+			watcher := mqtttest.Login(t, e.Servers[2].MQTTAddr(), clean).Subscribe(1, "0state/+").Want("SUBACK 1 [0]")
+			var devices []*mqtttest.Client
+			for i := range 4 {
+				devices = append(devices, connectDevice(t, e.Servers[1].MQTTAddr(), i).Want("CONNACK 0"))
+			}
+			suspended := e.Host(3).Clock()
+			suspended.Suspend()
+			defer suspended.Resume()
+			for i, old := range devices {
+				if how == "close" {
+					old.Close()
+				}
+				began := time.Now()
+				connectDevice(t, e.Servers[2].MQTTAddr(), i).Want("CONNACK 0 present")
+				if took := time.Since(began); took > 2500*time.Millisecond {
+					t.Errorf("device %d has waited for %v", i, took)
+				}
+				watcher.Ping().Want(fmt.Sprintf(`PUBLISH state/%d "offline" q0`, i), "PINGRESP")
+			}
+		})
+	}
+}
+
+// A device moves to a server that its former one can no longer reach. The silence of the new server
+// does not release the will.
+func TestSilentNextServerKeepsWillBack(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		e := startTwoEdges(t)
+		e.connect(1)
+		virtualtest.Network(t).SetCut("n2", "n3", true)
 		e.connect(2)
 		e.wantState("online")
 	})
