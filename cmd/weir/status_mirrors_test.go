@@ -14,6 +14,7 @@ import (
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/monitoring/monitor"
 	"weir/internal/monitoring/problems"
+	"weir/internal/server"
 	"weir/internal/server/servertest"
 )
 
@@ -156,5 +157,49 @@ func TestMirrorThatKeepsUpIsNoProblem(t *testing.T) {
 			}
 		}
 		servertest.UntilCopied(t.Context(), t, s.js, "ARCHIVE", 400)
+	})
+}
+
+// startMirroringEdges starts the hub n1 with the stream EVENTS, and the edges n2 and n3, which both
+// mirror it as ARCHIVE. It returns the hub, and the edge n2, whose mirror is the older one.
+func startMirroringEdges(t *testing.T) (hub thinLine, slow *shop) {
+	const common = `listen: "127.0.0.1:-1", http: "127.0.0.1:-1", server_name: %[1]s, jetstream { store_dir: %[2]q, domain: %[1]s }, `
+	at := virtualtest.FreeAddresses(t, 1)[0]
+	c := &servertest.Cluster{T: t, Servers: make([]*server.Server, 3)}
+	c.Configs = []string{fmt.Sprintf(common+`leafnodes { listen: %[3]q, compression: off }`, "hub", t.TempDir(), at)}
+	for _, name := range []string{"slow", "fast"} {
+		c.Configs = append(c.Configs, fmt.Sprintf(common+`leafnodes { remotes: [{url: "nats-leaf://%[3]s"}] }`, name, t.TempDir(), at))
+	}
+	c.StartAll()
+	var sites [3]*shop
+	for i := range sites {
+		s := &shop{t: t, cluster: c}
+		_, s.js = c.Connect(i)
+		cfg := streamConfig{Name: "ARCHIVE", Mirror: &jetstream.StreamSource{Name: "EVENTS", Domain: "hub"}}
+		if i == 0 {
+			cfg = streamConfig{Name: "EVENTS", Subjects: []string{"events"}, MaxBytes: 1 << 20}
+		}
+		_, err := s.js.CreateStream(t.Context(), cfg)
+		s.check(err)
+		time.Sleep(5 * time.Second)
+		sites[i] = s
+	}
+	return thinLine{sites[0]}, sites[1]
+}
+
+// wantSlowEdgeMissed fails the test unless the hub's only problem is the loss of the edge n2.
+func (s thinLine) wantSlowEdgeMissed(n uint64) {
+	s.t.Helper()
+	want := fmt.Sprintf("Mirror ARCHIVE in domain slow has missed %d messages of EVENTS", n)
+	if list := s.problems(0)["EVENTS"]; len(list) != 1 || list[0].Title != want {
+		s.t.Fatalf("the status has %+v, want %q", list, want)
+	}
+}
+
+func TestLaggingMirrorWithNamesakeIsAProblem(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		hub, slow := startMirroringEdges(t)
+		hub.burst("events", nil)
+		hub.wantSlowEdgeMissed(200 - slow.stored("ARCHIVE"))
 	})
 }

@@ -1,11 +1,13 @@
 package mirrors
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
 	"weir/internal/base"
 	"weir/internal/protocol/api"
+	"weir/internal/state/consumer"
 	"weir/internal/state/stream"
 )
 
@@ -125,6 +127,24 @@ func IsOfMirror(c *api.ConsumerConfig) bool { return c.Metadata[mirrorMetadata+"
 // clusterIDKey is the metadata in which a mirror or source with an external origin names its meta
 // group. A domain does not tell two groups apart, because a hub and its edge may both have none.
 const clusterIDKey = "_nats.copy.cluster_id"
+
+// Series identifies the direct consumers that one mirror or source creates one after the other.
+// Their name alone does not, because namesakes in other domains and clusters use it, too.
+type Series struct{ name, domain, clusterID string }
+
+// SeriesOf returns the series of the direct consumer with the given name.
+func SeriesOf(name string, c *api.ConsumerConfig) Series {
+	domain := cmp.Or(c.Metadata[mirrorMetadata+"domain"], c.Metadata[sourceMetadata+"domain"])
+	return Series{consumer.KeptName(name), domain, c.Metadata[clusterIDKey]}
+}
+
+// String returns a name for the series, in the form of a consumer's name.
+func (s Series) String() string {
+	if s.domain == "" && s.clusterID == "" {
+		return s.name
+	}
+	return s.name + "_" + base.ShortName(s.domain+" "+s.clusterID)
+}
 
 // IsOfOtherCluster reports whether a consumer is known to be created by a stream of another meta
 // group. The state of this group says nothing about that stream, so IsOrphan does not apply.

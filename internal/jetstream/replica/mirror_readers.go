@@ -44,9 +44,9 @@ func (s *Stream) MirrorBehind(cfg *api.ConsumerConfig) MirrorReader {
 // hasSuccessor reports whether the mirror or source of a direct consumer has created a newer one.
 // The older consumer stays until it is inactive, but the messages that it misses are not lost.
 func hasSuccessor(m *groupstate.Machine, c *consumer.Consumer) bool {
-	series := consumer.KeptName(c.Name)
+	series := mirrors.SeriesOf(c.Name, c.Config)
 	for other := range m.Consumers() {
-		if other.Config.Direct && other.ID > c.ID && consumer.KeptName(other.Name) == series {
+		if other.Config.Direct && other.ID > c.ID && mirrors.SeriesOf(other.Name, other.Config) == series {
 			return true
 		}
 	}

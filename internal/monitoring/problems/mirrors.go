@@ -18,7 +18,7 @@ type Mirror struct {
 	// IsLocal means that the stream is in the origin's account and domain.
 	IsLocal bool
 	// Series is set if the consumer is a direct one. No list shows such a consumer, and each
-	// reconnect replaces it. Series is the part of the name that all these consumers share.
+	// reconnect replaces it. Series is one name for all these consumers.
 	Series string
 }
 

@@ -1,6 +1,7 @@
 package source
 
 import (
+	"weir/internal/jetstream/mirrors"
 	"weir/internal/jetstream/replica"
 	"weir/internal/monitoring/problems"
 	"weir/internal/protocol/api"
@@ -14,7 +15,7 @@ func addMirror(c *problems.Consumer, st *replica.Stream, cfg *api.ConsumerConfig
 	if !cfg.Direct {
 		return
 	}
-	c.Mirror.Series = consumer.KeptName(c.Name)
+	c.Mirror.Series = mirrors.SeriesOf(c.Name, cfg).String()
 	c.MaySkip = origin.MaySkip || c.StreamConfig.MaxMsgsPer == 1
 	if m.Local != nil {
 		own, _ := streamAlarms(m.Local)
