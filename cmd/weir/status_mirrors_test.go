@@ -30,11 +30,13 @@ func (s thinLine) add(server string, cfg streamConfig) {
 }
 
 // burst publishes 200 messages of 32 KiB while the line to n2 is thin, and waits until it is free.
+// The number of each message replaces a wildcard in the subject.
 func (s thinLine) burst(subject string, header nats.Header) {
 	s.t.Helper()
 	network := virtualtest.Network(s.t)
 	network.SetRate("n1", "n2", 1<<20)
-	for range 200 {
+	for i := range 200 {
+		subject := strings.Replace(subject, "*", fmt.Sprint(i), 1)
 		_, err := s.js.PublishMsg(s.t.Context(), &nats.Msg{Subject: subject, Header: header, Data: make([]byte, 32<<10)})
 		s.check(err)
 	}
@@ -113,6 +115,7 @@ func TestLaggingMirrorOfValuesIsNoProblem(t *testing.T) {
 		}{
 			{streamConfig{Name: "KV_b", MaxMsgsPerSubject: 5, MaxAge: time.Second}, nil},
 			{streamConfig{Name: "LAST", MaxMsgsPerSubject: 1}, nil},
+			{streamConfig{Name: "LARGE", MaxMsgsPerSubject: 1, MaxBytes: 48 << 10}, nil},
 			{streamConfig{Name: "HISTORY", MaxMsgsPerSubject: 5, MaxBytes: 100 << 20}, nil},
 			{streamConfig{Name: "ROLLUP", AllowRollup: true}, nats.Header{"Nats-Rollup": {"sub"}}},
 		} {
@@ -201,5 +204,20 @@ func TestLaggingMirrorWithNamesakeIsAProblem(t *testing.T) {
 		hub, slow := startMirroringEdges(t)
 		hub.burst("events", nil)
 		hub.wantSlowEdgeMissed(200 - slow.stored("ARCHIVE"))
+	})
+}
+
+// A limit of one message for each subject does not excuse what the other limits delete.
+func TestLaggingMirrorOfUniqueSubjectsIsAProblem(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startThinLine(t)
+		s.add("n1", streamConfig{Name: "ORDERS", Subjects: []string{"orders.*"}, MaxMsgsPerSubject: 1, MaxBytes: 1 << 20})
+		s.add("n2", streamConfig{Name: "ARCHIVE", Mirror: &jetstream.StreamSource{Name: "ORDERS"}})
+		time.Sleep(time.Second)
+		s.burst("orders.*", nil)
+		want := fmt.Sprintf("Mirror ARCHIVE has missed %d messages of ORDERS", 200-s.stored("ARCHIVE"))
+		if list := s.problems(0)["ORDERS"]; len(list) != 1 || list[0].Title != want {
+			t.Errorf("the status has %+v, want %q", list, want)
+		}
 	})
 }

@@ -16,7 +16,7 @@ func addMirror(c *problems.Consumer, st *replica.Stream, cfg *api.ConsumerConfig
 		return
 	}
 	c.Mirror.Series = mirrors.SeriesOf(c.Name, cfg).String()
-	c.MaySkip = origin.MaySkip || c.StreamConfig.MaxMsgsPer == 1
+	c.MaySkip = origin.MaySkip
 	if m.Local != nil {
 		own, _ := streamAlarms(m.Local)
 		c.MaySkip = c.MaySkip || own.MaySkip
