@@ -172,6 +172,10 @@ func (s *Service) cancelWillLocked(key clientKey) {
 	}
 }
 
+// lateClaim is how long after its due time the claim of a will may succeed without a check that
+// the client is still absent.
+const lateClaim = time.Second
+
 // publishDelayed publishes a will that is due, if it can claim it.
 func (s *store) publishDelayed(w *delayedWill) {
 	if w.Owner != s.inbox && s.isPresent(w.Owner) {
@@ -184,7 +188,7 @@ func (s *store) publishDelayed(w *delayedWill) {
 		s.service.awaitWill(s, w, willPause)
 	case err != nil:
 		s.fleetLog().Warnf("Will of client %q is not published: %v", w.ID, err)
-	case s.service.now().Sub(*w.Due) > willLead && s.isConnectedAnywhere(w.ID):
+	case s.service.now().Sub(*w.Due) > lateClaim && s.isConnectedAnywhere(w.ID):
 		s.dropWill(w) // the client has returned while the claim or its answer was under way
 	default:
 		s.publishClaimed(w)

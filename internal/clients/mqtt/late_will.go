@@ -12,10 +12,6 @@ import (
 // serversWait, and not for a server that has just failed to answer. Only its server knows whether
 // it still waits, and whether it was accepted. So that server has the last word on the will.
 
-// willLead is the age up to which another server's answer may decide on a will. The rest of
-// serversWait is for storing the will.
-const willLead = serversWait / 2
-
 // entry is the progress of a CONNECT from its announcement on. Service.mu guards it.
 type entry struct {
 	isPending bool      // the connection is announced, and neither accepted nor refused
@@ -103,7 +99,7 @@ func (c *client) nextConnection() *arrival {
 
 // isBackOnNextServer reports whether the client's next connection, if it has one on another server,
 // was accepted there. That server's silence is no "no": the client was last heard of there, so it
-// counts as back if the server is out of reach, or gives no timely answer within longestContact.
+// counts as back if the server is out of reach, or gives no answer within longestContact.
 //
 // Call it once for a will. A CONNECT that has promised to wait does not answer a later question
 // before it ends, so each would wait for the other.
@@ -120,8 +116,10 @@ func (c *client) isBackOnNextServer() bool {
 		}
 		question := base.JSON(arrival{ID: c.id, Domain: c.store.domain, Since: c.since, Server: s.id, Left: true, Final: true})
 		isBack, _ := c.store.gather([]string{next.Server}, subjectLeft, question, nil)
-		isTimely := s.cfg.Clock.Now().Sub(asked) < willLead
-		if isBack || (isTimely && c.store.reaches(next.Server) && c.nextConnection() == next) {
+		// After serversWait there is no answer yet, or this server was suspended and the next
+		// connection has stopped waiting.
+		isAnswered := s.cfg.Clock.Now().Sub(asked) < serversWait
+		if isBack || (isAnswered && c.store.reaches(next.Server) && c.nextConnection() == next) {
 			return isBack
 		}
 	}

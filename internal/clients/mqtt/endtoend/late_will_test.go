@@ -172,3 +172,22 @@ func TestSilentNextServerKeepsWillBack(t *testing.T) {
 		e.wantState("online")
 	})
 }
+
+// The will of a device that moves between distant servers comes before its next message.
+func TestDeviceMovesBetweenDistantServers(t *testing.T) {
+	for _, how := range []string{"takeover", "close"} {
+		virtualtest.Case(t, how, func(t *testing.T) {
+			e := startTwoEdges(t)
+			watcher := mqtttest.Login(t, e.Servers[2].MQTTAddr(), clean).Subscribe(1, "0state/+").Want("SUBACK 1 [0]")
+			old := e.connect(1)
+			watcher.Want(`PUBLISH state/0 "online" q0`)
+			virtualtest.Network(t).SetLine("n2", "n3", virtual.Line{Delay: 600 * time.Millisecond})
+			if how == "close" {
+				old.Close()
+			}
+			e.connect(2)
+			watcher.Want(`PUBLISH state/0 "offline" q0`, `PUBLISH state/0 "online" q0`)
+			e.wantState("online")
+		})
+	}
+}
