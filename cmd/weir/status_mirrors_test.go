@@ -221,3 +221,24 @@ func TestLaggingMirrorOfUniqueSubjectsIsAProblem(t *testing.T) {
 		}
 	})
 }
+
+// The loss stays a problem when the mirror's consumer has ended with the link to its edge.
+func TestLossOfOfflineMirrorStaysAProblem(t *testing.T) {
+	for name, end := range map[string]func(hub thinLine){
+		"until its time is over": func(thinLine) { time.Sleep(2 * time.Minute) },
+		"until it is harmless":   func(hub thinLine) { hub.weir("", 0, "", "alarms", "EVENTS", "--may-skip") },
+		"until the origin goes":  func(hub thinLine) { hub.check(hub.js.DeleteStream(hub.t.Context(), "EVENTS")) },
+	} {
+		virtualtest.Case(t, name, func(t *testing.T) {
+			hub, slow := startMirroringEdges(t)
+			hub.burst("events", nil)
+			missed := 200 - slow.stored("ARCHIVE")
+			hub.cluster.Stop(1)
+			time.Sleep(problems.LostTime - 2*time.Minute)
+			hub.wantSlowEdgeMissed(missed)
+			end(hub)
+			time.Sleep(15 * time.Second)
+			hub.wantNoProblem("EVENTS")
+		})
+	}
+}

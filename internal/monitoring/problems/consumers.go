@@ -152,6 +152,7 @@ func (cs *Consumers) Judge(c *Consumer) {
 // End ends a survey, and returns the problems that it has found.
 func (cs *Consumers) End() Report {
 	maps.DeleteFunc(cs.histories, func(_ Subject, h *history) bool { return h.survey != cs.survey })
+	cs.reportSeries()
 	return cs.found
 }
 

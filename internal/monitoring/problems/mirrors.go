@@ -2,6 +2,8 @@ package problems
 
 import (
 	"cmp"
+	"maps"
+	"slices"
 	"time"
 )
 
@@ -20,6 +22,9 @@ type Mirror struct {
 	// Series is set if the consumer is a direct one. No list shows such a consumer, and each
 	// reconnect replaces it. Series is one name for all these consumers.
 	Series string
+	// IsExcused is asked while the series has no consumer. It reports whether this server no longer
+	// leads the origin, or the losses have been declared harmless.
+	IsExcused func() bool
 }
 
 // IsHidden reports whether a consumer is only surveyed for its losses, and must not be listed.
@@ -30,7 +35,8 @@ func (c *Consumer) IsHidden() bool { return c.Mirror != nil && c.Mirror.Series !
 type seriesLosses struct {
 	Losses
 	since  time.Time
-	survey uint64 // the last survey that has reported them
+	latest Consumer // the consumer of the series that a survey has seen last
+	survey uint64   // that survey
 }
 
 // judgeHidden is Judge for the direct consumer of a mirror or source.
@@ -55,13 +61,26 @@ func (cs *Consumers) judgeHidden(c *Consumer, name Subject) {
 		sum.Expired += c.Lost.Expired - summed.Expired
 		sum.LastDeleted, *summed = later(sum.LastDeleted, c.Lost.LastDeleted), *c.Lost
 	}
-	if sum == nil || sum.deleted() == 0 || sum.survey == cs.survey || c.MaySkip {
-		return
+	if sum != nil {
+		sum.latest, sum.survey = *c, cs.survey
 	}
-	sum.survey = cs.survey
-	all := *c
-	all.Name, all.Lost, all.losingSince, all.lostBefore = name.Consumer, &sum.Losses, sum.since, 0
-	cs.found.add(cs.listed, MessagesLost, c.Account, func() Problem { return all.lossProblem(cs.now) })
+}
+
+// reportSeries reports the losses of mirrors and sources, also of those that are offline now.
+func (cs *Consumers) reportSeries() {
+	for _, name := range slices.SortedFunc(maps.Keys(cs.series), compareNames) {
+		sum := cs.series[name]
+		all, isSeen := sum.latest, sum.survey == cs.survey
+		if sum.deleted() == 0 || (isSeen && all.MaySkip) || (!isSeen && all.Mirror.IsExcused()) {
+			continue
+		}
+		all.Name, all.Lost, all.losingSince, all.lostBefore = name.Consumer, &sum.Losses, sum.since, 0
+		cs.found.add(cs.listed, MessagesLost, all.Account, func() Problem { return all.lossProblem(cs.now) })
+	}
+}
+
+func compareNames(a, b Subject) int {
+	return cmp.Or(cmp.Compare(a.Account, b.Account), cmp.Compare(a.Stream, b.Stream), cmp.Compare(a.Consumer, b.Consumer))
 }
 
 // mirrorLossProblem is lossProblem for the consumer of a mirror or source.

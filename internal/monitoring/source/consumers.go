@@ -34,7 +34,7 @@ func (s *server) visitConsumers(visit func([]problems.Consumer)) {
 			c.Leaderless, c.StreamConfig, c.Lost = leaderless, cfg, consumerLosses(&work[i], now)
 			addAlarms(&c, work[i].Config, alarms)
 			if work[i].Config.Direct || work[i].Config.Sourcing {
-				addMirror(&c, st, work[i].Config, alarms)
+				addMirror(&c, st, work[i].Config)
 			}
 			c.OldestSeq, c.OldestTime = s.oldest.of(st, &work[i])
 			found = append(found, c)

@@ -5,22 +5,18 @@ import (
 	"weir/internal/jetstream/replica"
 	"weir/internal/monitoring/problems"
 	"weir/internal/protocol/api"
-	"weir/internal/state/consumer"
 )
 
-// addMirror completes the consumer of a mirror or source, given the alarms of the origin.
-func addMirror(c *problems.Consumer, st *replica.Stream, cfg *api.ConsumerConfig, origin consumer.Alarms) {
+// addMirror completes the consumer of a mirror or source.
+func addMirror(c *problems.Consumer, st *replica.Stream, cfg *api.ConsumerConfig) {
 	m := st.MirrorBehind(cfg)
 	c.Mirror = &problems.Mirror{Stream: m.Stream, Domain: m.Domain, IsSource: m.IsSource, IsLocal: m.Local != nil}
 	if !cfg.Direct {
 		return
 	}
 	c.Mirror.Series = mirrors.SeriesOf(c.Name, cfg).String()
-	c.MaySkip = origin.MaySkip
-	if m.Local != nil {
-		own, _ := streamAlarms(m.Local)
-		c.MaySkip = c.MaySkip || own.MaySkip
-	}
+	c.Mirror.IsExcused = func() bool { return !st.Leads() || mirrorMaySkip(st, st.MirrorBehind(cfg)) }
+	c.MaySkip = mirrorMaySkip(st, m)
 	if c.Lost == nil {
 		return
 	}
@@ -30,6 +26,15 @@ func addMirror(c *problems.Consumer, st *replica.Stream, cfg *api.ConsumerConfig
 	if onlyReplacesValues(st) {
 		c.Lost.Limit = 0
 	}
+}
+
+// mirrorMaySkip reports whether the origin, or the mirror or source, declares losses harmless.
+func mirrorMaySkip(origin *replica.Stream, m replica.MirrorReader) bool {
+	alarms, _ := streamAlarms(origin.Assignment().Config)
+	if !alarms.MaySkip && m.Local != nil {
+		alarms, _ = streamAlarms(m.Local)
+	}
+	return alarms.MaySkip
 }
 
 // onlyReplacesValues reports whether the limit per subject is the only limit of size that deletes
