@@ -128,3 +128,35 @@ func startLosing(t *testing.T, prefix string, isDown *atomic.Bool) *mqttServer {
 	})
 	return s
 }
+
+// A device returns when its will is claimed, and the answer to the claim is still under way.
+func TestDeviceReturnsWhileWillIsClaimed(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		e := startTwoEdges(t)
+		watcher := mqtttest.Login(t, e.Servers[2].MQTTAddr(), clean).Subscribe(1, "0state").Want("SUBACK 1 [0]")
+		mqtttest.Login(t, e.Servers[1].MQTTAddr(), deviceWithDelayedWill()).Close()
+		time.Sleep(willDelay - time.Second)
+		virtualtest.Network(t).SetDelay("n1", "n2", 3*time.Second)
+		time.Sleep(1500 * time.Millisecond)
+		mqtttest.Login(t, e.Servers[2].MQTTAddr(), deviceWithDelayedWill())
+		time.Sleep(time.Minute)
+		watcher.Ping().Want("PINGRESP")
+	})
+}
+
+// A device whose will cannot be deleted is refused, or the will would follow its connection.
+func TestConnectIsRefusedWhileWillIsStored(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		var isDown atomic.Bool
+		s := startLosing(t, "STREAM.MSG.DELETE.$MQTT_sess", &isDown)
+		watcher := watchState(t, s)
+		mqtttest.Login(t, s.MQTTAddr(), deviceWithDelayedWill()).Close()
+		time.Sleep(time.Second)
+		isDown.Store(true)
+		if got := mqtttest.Dial(t, s.MQTTAddr()).Connect(named(kept5, "device")).Next(); !strings.HasPrefix(got, "CONNACK 136") {
+			t.Fatalf("got %s, want a refusal", got)
+		}
+		time.Sleep(willDelay)
+		watcher.Ping().Want(`PUBLISH state "offline" q0`, "PINGRESP")
+	})
+}
