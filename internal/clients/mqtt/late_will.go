@@ -17,6 +17,7 @@ type entry struct {
 	isPending bool      // the connection is announced, and neither accepted nor refused
 	awaited   []string  // the servers whose wills the CONNECT waits for; nil once it has stopped
 	promised  time.Time // until when it waits at least, as it has told a server with a will
+	heard     []string  // the servers that it has told so
 	whenOver  []func()  // called when the client is accepted or refused
 }
 
@@ -34,8 +35,14 @@ func (c *client) announce() (hasRival bool) {
 		c.entry.awaited = nil
 		return c.entry.promised.Sub(s.cfg.Clock.Now())
 	}
-	defer stopWaiting()
-	return c.store.askThese(servers, subjectEntered, c.arrival(c.HasLeft()), stopWaiting)
+	hasRival, silent := c.store.gather(servers, subjectEntered, c.arrival(c.HasLeft()), stopWaiting)
+	s.mu.Lock()
+	c.entry.awaited = nil
+	// A server that has asked about its will does not hang. It may wait for one that does.
+	silent = slices.DeleteFunc(silent, func(server string) bool { return slices.Contains(c.entry.heard, server) })
+	s.mu.Unlock()
+	c.store.giveUpOn(silent)
+	return hasRival
 }
 
 // endEntry is called when a CONNECT was accepted or refused.
@@ -62,6 +69,7 @@ func (s *Service) answerFinally(st *store, a *arrival, answer func(bool)) {
 	case c == nil || !c.entry.isPending:
 	case slices.Contains(c.entry.awaited, a.Server):
 		c.entry.promised = s.cfg.Clock.Now().Add(serversWait)
+		c.entry.heard = append(c.entry.heard, a.Server)
 	default:
 		c.entry.whenOver = append(c.entry.whenOver, func() { answer(c.accepted.Load()) })
 		s.mu.Unlock()

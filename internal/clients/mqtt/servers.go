@@ -46,22 +46,19 @@ func (s *store) answerServers(subj string, handle func(question []byte, answer f
 // askServers waits until all servers have answered a question, except servers that are down or
 // hang. It may send the question twice. It reports whether any server answered yes.
 func (s *store) askServers(subj string, question []byte) (yes bool) {
-	return s.askThese(s.responsive(s.service.cfg.Router.QueueGroups(s.account, subj)), subj, question, nil)
+	return s.askThese(s.responsive(s.service.cfg.Router.QueueGroups(s.account, subj)), subj, question)
 }
 
 // askAll is like askServers, but also waits for servers that recently failed to answer. It is for
 // questions that servers answer at once.
 func (s *store) askAll(subj string, question []byte) (yes bool) {
-	return s.askThese(s.service.cfg.Router.QueueGroups(s.account, subj), subj, question, nil)
+	return s.askThese(s.service.cfg.Router.QueueGroups(s.account, subj), subj, question)
 }
 
-// askThese is like askServers for the given servers. See gather for longer.
-func (s *store) askThese(servers []string, subj string, question []byte, longer func() time.Duration) (yes bool) {
-	yes, silent := s.gather(servers, subj, question, longer)
-	if len(silent) > 0 {
-		s.service.cfg.Logger.Debugf("%d servers with MQTT clients do not answer", len(silent))
-		s.giveUpOn(silent)
-	}
+// askThese is like askServers for the given servers.
+func (s *store) askThese(servers []string, subj string, question []byte) (yes bool) {
+	yes, silent := s.gather(servers, subj, question, nil)
+	s.giveUpOn(silent)
 	return yes
 }
 
@@ -119,6 +116,10 @@ func (s *store) responsive(names []string) []string {
 }
 
 func (s *store) giveUpOn(names []string) {
+	if len(names) == 0 {
+		return
+	}
+	s.service.cfg.Logger.Debugf("%d servers with MQTT clients do not answer", len(names))
 	until := s.service.cfg.Clock.Now().Add(serversPatience)
 	s.mu.Lock()
 	defer s.mu.Unlock()
