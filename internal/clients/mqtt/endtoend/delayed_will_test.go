@@ -129,16 +129,20 @@ func startLosing(t *testing.T, prefix string, isDown *atomic.Bool) *mqttServer {
 	return s
 }
 
-// A device returns when its will is claimed, and the answer to the claim is still under way.
+// A device returns while its former server, which has just claimed the will, is suspended.
 func TestDeviceReturnsWhileWillIsClaimed(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		e := startTwoEdges(t)
 		watcher := mqtttest.Login(t, e.Servers[2].MQTTAddr(), clean).Subscribe(1, "0state").Want("SUBACK 1 [0]")
 		mqtttest.Login(t, e.Servers[1].MQTTAddr(), deviceWithDelayedWill()).Close()
 		time.Sleep(willDelay - time.Second)
-		virtualtest.Network(t).SetDelay("n1", "n2", 3*time.Second)
-		time.Sleep(1500 * time.Millisecond)
+		virtualtest.Network(t).SetLine("n1", "n2", virtual.Line{Delay: 200 * time.Millisecond})
+		time.Sleep(1100 * time.Millisecond)
+		suspended := e.Host(1).Clock()
+		suspended.Suspend()
+		defer suspended.Resume()
 		mqtttest.Login(t, e.Servers[2].MQTTAddr(), deviceWithDelayedWill())
+		suspended.Resume()
 		time.Sleep(time.Minute)
 		watcher.Ping().Want("PINGRESP")
 	})

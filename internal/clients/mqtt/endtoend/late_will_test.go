@@ -191,3 +191,21 @@ func TestDeviceMovesBetweenDistantServers(t *testing.T) {
 		})
 	}
 }
+
+// A server is suspended when the next connection has promised to wait for the will. The promise is
+// over when the server reads it.
+func TestServerIsSuspendedBeforeLastWord(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		e := startTwoEdges(t)
+		e.connect(1)
+		virtualtest.Network(t).SetLine("n2", "n3", virtual.Line{Delay: 100 * time.Millisecond})
+		next := connectDevice(t, e.Servers[2].MQTTAddr(), 0)
+		time.Sleep(250 * time.Millisecond)
+		suspended := e.Host(1).Clock()
+		suspended.Suspend()
+		defer suspended.Resume()
+		next.Want("CONNACK 0 present").Publish(online).Want("PUBACK 1")
+		suspended.Resume()
+		e.wantState("online")
+	})
+}
