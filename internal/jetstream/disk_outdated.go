@@ -112,6 +112,10 @@ func (n *Node) stoppedForRoom() (list []outdated) {
 		own := s.CopySize()
 		hasShrunk := current.Messages < own.Messages || current.Index+indexNoise < own.Index
 		current.Index = stores.WithSlack(current.Index)
+		if packed := s.Store().PackedBytes(); packed < own.Messages {
+			// The place is measured as stored, so the current messages count at the same ratio.
+			current.Messages = uint64(float64(current.Messages) * float64(packed) / float64(own.Messages))
+		}
 		list = append(list, outdated{stream: s, place: s.Store().Size(), current: current, mayGain: hasShrunk})
 	}
 	return list

@@ -1,6 +1,7 @@
 package endtoend
 
 import (
+	"crypto/rand"
 	"fmt"
 	"strings"
 	"testing"
@@ -10,6 +11,7 @@ import (
 
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/monitoring/monitor"
+	"weir/internal/protocol/api"
 	"weir/internal/store/storedir"
 )
 
@@ -60,6 +62,16 @@ func (c *catchUpOfIDs) wantReplaced(count int, streams ...string) {
 	if warnings := third.Warnings(); len(warnings) > 0 || third.Healthy() != nil {
 		c.T.Fatalf("the third server warns of %v, and its health is %v", warnings, third.Healthy())
 	}
+	c.wantCurrent(streams...)
+	if got := c.Logged(replacedLine); got != count {
+		c.T.Errorf("%d replicas were replaced, not %d", got, count)
+	}
+}
+
+// wantCurrent checks that the third server gets new messages of the streams.
+func (c *catchUpOfIDs) wantCurrent(streams ...string) {
+	c.T.Helper()
+	third := c.Servers[2].Node()
 	for _, name := range streams {
 		c.Publish(name+".x", 1)
 		last := c.Info(name).State.LastSeq
@@ -67,9 +79,6 @@ func (c *catchUpOfIDs) wantReplaced(count int, streams ...string) {
 			s := third.Stream("APP", name)
 			return s != nil && s.Store().Reader().State().LastSeq == last
 		})
-	}
-	if got := c.Logged(replacedLine); got != count {
-		c.T.Errorf("%d replicas were replaced, not %d", got, count)
 	}
 }
 
@@ -135,4 +144,36 @@ func TestFullFollowerOfIDs(t *testing.T) {
 			})
 		})
 	}
+}
+
+// publishCompressible stores 64 MiB that compress to a fifth.
+func (c *catchUpOfIDs) publishCompressible(stream string) {
+	payload := make([]byte, 64<<10)
+	for range 1024 {
+		rand.Read(payload[:len(payload)/5])
+		if _, err := c.JS.Publish(c.Ctx, stream+".x", payload); err != nil {
+			c.T.Fatal(err)
+		}
+		time.Sleep(40 * time.Millisecond) // for checkpoints and compression
+	}
+}
+
+// TestFullFollowerOfCompressedStream shrinks a stream that fits on the third server only while it
+// is compressed. A catch-up is not, so the fresh replica waits, but the other streams get the room.
+func TestFullFollowerOfCompressedStream(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		c := startCatchUpOfIDs(t, 3)
+		c.Stream("M", 3, func(c *api.StreamConfig) { c.Compression = api.S2Compression })
+		c.publishCompressible("M")
+		c.fillThird("S", "M")
+		c.change("M", maxBytes(24<<20))
+		third := c.Servers[2].Node()
+		time.Sleep(time.Minute)
+		if third.IsDiskFull() || c.Logged(replacedLine) != 1 {
+			t.Fatalf("%d replicas were replaced, and the third server warns of %v", c.Logged(replacedLine), third.Warnings())
+		}
+		c.wantCurrent("S")
+		c.change("M", maxBytes(4<<20))
+		c.wantReplaced(1, "S", "M")
+	})
 }

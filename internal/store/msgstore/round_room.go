@@ -55,10 +55,10 @@ func (db *DB) FlushForSizes() error {
 
 // Size returns about how many bytes the store's messages and its part of the index take on the
 // disk. Deleted messages that are still in its files do not count.
-func (s *Store) Size() uint64 { return s.packedBytes() + s.IndexSize() }
+func (s *Store) Size() uint64 { return s.PackedBytes() + s.IndexSize() }
 
-// packedBytes returns the bytes of the messages, less what their compression saves.
-func (s *Store) packedBytes() uint64 {
+// PackedBytes returns the bytes of the messages, less what their compression saves.
+func (s *Store) PackedBytes() uint64 {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	bytes := s.committed.state.Bytes
