@@ -8,6 +8,9 @@ import (
 	"testing/cryptotest"
 	"testing/synctest"
 	"time"
+
+	"weir/internal/base"
+	"weir/internal/state/meta"
 )
 
 // TestRevertedFounder grows a standalone server into a cluster of three, and gives its stream three
@@ -65,8 +68,14 @@ func TestRevertedFounderPrevails(t *testing.T) {
 				v.kill(n)
 			}
 			v.runAlone()
-			for i := range v.rand.IntN(2) * 8 { // these streams use up the ids of the lost replicas
-				v.must(fmt.Sprint(apiPrefix, "STREAM.CREATE.T", i), fmt.Sprintf(`{"name":"T%d"}`, i))
+			if seed%4 == 2 { // the first answer to the other server is lost
+				v.useIDs(1)
+				join := &meta.NodeJoin{Name: others[0].name, Node: v.ids[others[0]], Cluster: clusterName, Member: true, Protocol: base.Protocol}
+				if r, err := v.first.life.js().Meta().Propose(t.Context(), join); err != nil || r.Err != nil {
+					t.Fatal(err, r.Err)
+				}
+			} else {
+				v.useIDs(8) // more than the cluster has used
 			}
 			v.network.Heal()
 			v.start(others[0])
@@ -119,6 +128,13 @@ func (v soleVoter) growAndRevert() {
 	sleep(time.Second)
 	v.kill(v.first)
 	v.setBack([]*node{v.first})
+}
+
+// useIDs creates streams that take so many replica ids.
+func (v soleVoter) useIDs(count int) {
+	for i := range count {
+		v.must(fmt.Sprint(apiPrefix, "STREAM.CREATE.T", i), fmt.Sprintf(`{"name":"T%d"}`, i))
+	}
 }
 
 // wantKept checks that a server has saved and reports some messages.

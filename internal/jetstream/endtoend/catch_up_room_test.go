@@ -80,6 +80,12 @@ func (c *catchUpOfIDs) startThird(free float64) {
 		c.taken.Store(volumeSize - volumeReserve - int64(storedir.Size(fs, "/")) - int64(free*(1<<20)))
 		return volume{fs, &c.taken}
 	}
+	c.releaseLogs()
+	c.Start(2)
+}
+
+// releaseLogs makes a server that is behind need a snapshot.
+func (c *catchUpOfIDs) releaseLogs() {
 	for _, s := range c.Servers {
 		if s == nil {
 			continue
@@ -88,7 +94,6 @@ func (c *catchUpOfIDs) startThird(free float64) {
 		s.Node().Services().Stores.Checkpoint()
 		st.Group().CompactAll(st.Store().Applied())
 	}
-	c.Start(2)
 }
 
 func (c *catchUpOfIDs) awaitThird() {

@@ -4,14 +4,17 @@ import (
 	"crypto/rand"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/monitoring/monitor"
 	"weir/internal/protocol/api"
+	"weir/internal/server/servertest"
 	"weir/internal/store/storedir"
 )
 
@@ -158,6 +161,34 @@ func (c *catchUpOfIDs) publishCompressible(stream string) {
 	}
 }
 
+// TestSnapshotBringsPurgeToTightDisk starts a server on a nearly full disk, after its stream has
+// shrunk. A fresh replica would not fit, so the snapshot must need no margin.
+func TestSnapshotBringsPurgeToTightDisk(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		c := startCatchUpOfIDs(t, 3)
+		c.change("S", func(c *jetstream.StreamConfig) { c.MaxMsgs, c.Compression = -1, jetstream.S2Compression })
+		c.publishCompressible("S")
+		servertest.UntilCopied(c.Ctx, t, c.JS, "S", c.Info("S").State.LastSeq)
+		c.Stop(2)
+		c.Until("a leader", func() bool { return c.TryPublish("S.x") == nil })
+		c.change("S", maxBytes(24<<20))
+		c.Publish("S.x", 10)
+		c.releaseLogs()
+		var free atomic.Uint64
+		free.Store(volumeReserve * 3 / 2)
+		c.WrapDisk = func(fs vfs.FS) vfs.FS { return fixedVolume{fs, &free} }
+		c.Start(2)
+		last := c.Info("S").State.LastSeq
+		c.Until("the third server has the purge", func() bool {
+			s := c.Servers[2].Node().Stream("APP", "S")
+			return s != nil && s.Store().Reader().State().LastSeq == last
+		})
+		if c.Logged(replacedLine) > 0 {
+			t.Error("the replica was replaced")
+		}
+	})
+}
+
 // TestFullFollowerOfCompressedStream shrinks a stream that fits on the third server only while it
 // is compressed. A catch-up is not, so the fresh replica waits, but the other streams get the room.
 func TestFullFollowerOfCompressedStream(t *testing.T) {
@@ -175,5 +206,63 @@ func TestFullFollowerOfCompressedStream(t *testing.T) {
 		c.wantCurrent("S")
 		c.change("M", maxBytes(4<<20))
 		c.wantReplaced(1, "S", "M")
+	})
+}
+
+// fixedVolume is a volume whose free bytes do not depend on what the server stores.
+type fixedVolume struct {
+	vfs.FS
+	free *atomic.Uint64
+}
+
+func (v fixedVolume) GetDiskUsage(string) (vfs.DiskUsage, error) {
+	return vfs.DiskUsage{TotalBytes: volumeSize, AvailBytes: v.free.Load()}, nil
+}
+
+// TestFullFollowerWaitsForOthers keeps a stopped replica while the others are no majority that
+// takes messages.
+func TestFullFollowerWaitsForOthers(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		c := startCatchUpOfIDs(t, 3)
+		var free atomic.Uint64
+		free.Store(volumeSize)
+		c.Stop(1)
+		c.WrapDisk = func(fs vfs.FS) vfs.FS { return fixedVolume{fs, &free} }
+		c.Start(1)
+		c.Ready(1)
+		c.Stream("M", 3)
+		c.publishBytes("M", 8<<20)
+		c.fillThird("S", "M")
+		free.Store(volumeReserve * 3 / 4)
+		c.Until("the second server is full", c.Servers[1].Node().IsDiskFull)
+		c.change("M", maxBytes(1<<20))
+		time.Sleep(20 * time.Second)
+		if bytes := c.Info("M").State.Bytes; bytes > 1<<20 || c.Logged(replacedLine) > 0 {
+			t.Fatalf("the stream has %d bytes, and %d replicas were replaced", bytes, c.Logged(replacedLine))
+		}
+		free.Store(volumeSize)
+		c.wantReplaced(1, "S", "M")
+	})
+}
+
+// TestRefusingFollowerWaitsForOthers keeps a replica that has no room for a snapshot, and so its
+// vote, while another replica is offline.
+func TestRefusingFollowerWaitsForOthers(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		c := startCatchUpOfIDs(t, 5)
+		c.publish(sizeOfIDs)
+		servertest.UntilCopied(c.Ctx, t, c.JS, "S", c.Info("S").State.LastSeq)
+		c.Stop(2)
+		c.Stop(4)
+		c.Until("a leader", func() bool { return c.TryPublish("S.x") == nil })
+		c.publish(0.125)
+		c.startThird(4.75)
+		time.Sleep(20 * time.Second)
+		if _, refuses := c.Servers[2].Node().Stream("APP", "S").RefusedCopy(); !refuses || c.Logged(replacedLine) > 0 {
+			t.Fatalf("%d replicas were replaced; the snapshot is refused: %t", c.Logged(replacedLine), refuses)
+		}
+		c.WrapDisk = nil
+		c.Start(4)
+		c.wantReplaced(1, "S")
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"weir/internal/base"
+	"weir/internal/raft/rafthost"
 	"weir/internal/state/meta"
 )
 
@@ -20,11 +21,16 @@ func (s *Stream) HasForgottenMembers(a *meta.Assignment) bool {
 	if s.memory || len(a.Members) < 2 {
 		return false
 	}
-	status := s.group.Status()
-	isOnlyVoter := !status.Joint && slices.Equal(status.Voters, []base.Replica{s.self()})
+	return isFalseOnlyVoter(s.self(), s.group.Status(), a.MembersIndex)
+}
+
+// isFalseOnlyVoter decides HasForgottenMembers. The several members were reported at the log index
+// reported.
+func isFalseOnlyVoter(self base.Replica, status rafthost.Status, reported uint64) bool {
+	isOnlyVoter := !status.Joint && slices.Equal(status.Voters, []base.Replica{self})
 	// After a restart, the change that added the members may wait in the log to be applied.
-	mayBeInLog := status.LastIndex >= a.MembersIndex && !status.Leader.Ready
-	return isOnlyVoter && status.MembersIndex < a.MembersIndex && !mayBeInLog
+	mayBeInLog := status.LastIndex >= reported && !status.Leader.Ready
+	return isOnlyVoter && status.MembersIndex < reported && !mayBeInLog
 }
 
 // verifyMembers compares a leader's members with its assignment a, as soon as that is known to be
