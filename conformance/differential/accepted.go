@@ -124,6 +124,10 @@ var ofStreams = []func(*exchange) bool{
 		return x.cluster && x.w == 0 && x.n == badConfig && x.asks(`"sealed":true`) &&
 			(x.asks(`"allow_msg_counter":true`) || x.asks(`"allow_msg_schedules":true`))
 	},
+	// Weir lets a work queue with schedules discard new messages, and then finds any further fault.
+	func(x *exchange) bool {
+		return x.n == badConfig && x.asks(`"allow_msg_schedules":true`, `"discard":"new"`, `"retention":"workqueue"`)
+	},
 	// nats-server checks the account's limits before the rest of the configuration.
 	func(x *exchange) bool { return x.w == badConfig && x.n == noMemory },
 	func(x *exchange) bool {

@@ -296,7 +296,7 @@ until weir health http://127.0.0.1:8221; do sleep 0.1; done
 			"weir -c":       "nats --user app --password one stream ls\n",
 			"weir --signal": "until grep Reloaded server*.log; do sleep 0.1; done\n",
 		},
-		skip: "^weir (status$|apply|-t$)", // these belong to the walk that changes a stream
+		skip: "^weir (status$|apply|-t$|-t -c queue)", // these belong to the walk that changes a stream
 	},
 	{
 		page: "docs/reference/config-files.md", inline: true, tools: []string{"curl", "jq"},
