@@ -25,8 +25,8 @@ type safelyChanged struct {
 }
 
 // checkSafeQueue runs the manual's queue through random changes of its file, floods, hostile
-// headers, restores and moves. No one follows any advice, and no problem excuses a job: each must be
-// done, have failed into a dead letter, or be planned for later.
+// headers, restores and moves. No one follows any advice, and no problem excuses a job: each must
+// be done, have failed into a dead letter, or be planned for later.
 func checkSafeQueue(t *testing.T, seed uint64) {
 	q := &safelyChanged{triedQueue: &triedQueue{shop: startClusterShop(t), random: rand.New(rand.NewPCG(seed, 2)), hasConsumer: true}}
 	q.file = strings.Replace(manualQueue(t), "max_bytes: 1GB", "max_bytes: 100KB", 1)
