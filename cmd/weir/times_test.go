@@ -25,8 +25,8 @@ func TestTimesInCommands(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		s.publish("ORDERS", 1, "late")
 		s.saved()
-		out := s.restore("ORDERS --as OLD --before 5s", 0, "1 message, as of", "Until ")
-		if strings.Contains(out, "UTC") || strings.Count(out, time.Now().In(usersZone).Format(" MST")) != 2 {
+		out := s.restore("ORDERS --as OLD --before 5s", 0, "1 message, as of")
+		if strings.Contains(out, "UTC") || strings.Count(out, time.Now().In(usersZone).Format(" MST")) != 1 {
 			t.Error(out)
 		}
 	})

@@ -136,7 +136,16 @@ func (m *Mesh) refusesRelease(info *PeerInfo) bool {
 		return info.Protocol < oldestRelayProtocol
 	}
 	// The protocols are equal and too old only in tests, whose servers play an older cluster.
-	return info.Protocol < base.OldestProtocol && info.Protocol != m.Info().Protocol
+	return info.Protocol < base.OldestProtocol && info.Protocol != m.ownProtocol()
+}
+
+// ownProtocol is the Protocol of Info. It also works before Start.
+func (m *Mesh) ownProtocol() int {
+	own := PeerInfo{Protocol: base.Protocol}
+	if m.cfg.Describe != nil {
+		m.cfg.Describe(&own)
+	}
+	return own.Protocol
 }
 
 // verify returns why there can be no link with a peer, or nil.

@@ -236,7 +236,7 @@ func TestKeys(t *testing.T) {
 		{"header:Customer", "orders", "ann"},
 		{"header:customer", "orders", ""},
 	} {
-		by, fault := parseKeyBy(c.by)
+		by, fault := ParseKeyBy(c.by)
 		if fault != "" {
 			t.Fatal(fault)
 		}
@@ -245,7 +245,7 @@ func TestKeys(t *testing.T) {
 		}
 	}
 	// Keys are stored, so their hashes must never change.
-	by, _ := parseKeyBy("subject")
+	by, _ := ParseKeyBy("subject")
 	if got := (&Options{OrderBy: by}).KeyOf("orders.ann", nil); got != 0x371f9959 {
 		t.Errorf("key is %#x", got)
 	}
