@@ -135,6 +135,46 @@ func TestDelayedJobWaitsAtTheLimitOfItsSubject(t *testing.T) {
 	})
 }
 
+func TestFullQueueLetsARepeatBeChanged(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		q := startScheduling(t, refusingAt(2))
+		q.schedule("nightly", "@daily")
+		q.add("a")
+		q.schedule("nightly", "@hourly")
+		q.holds(2)
+	})
+}
+
+func TestFollowUpDeletesNoJobOfAFullSubject(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		q := startScheduling(t, refusingAt(9), func(c *api.StreamConfig) { c.MaxMsgsPer, c.DiscardNewPer = 1, true })
+		q.add("a b")
+		w := q.worker("w", 0)
+		if code := q.publishCode(&nats.Msg{Subject: "JOBS.b", Header: nats.Header{"Weir-Ack": {w.take("a1")[0].Reply()}}}); code != codeFull {
+			t.Errorf("the follow-up gets the code %d", code)
+		}
+		w.takeAll("b2")
+	})
+}
+
+// The job libraries take the key of a job that is done for free.
+func TestScheduleThatAWorkerHasPassedIsNotDone(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		q := startJobs(t, func(c *api.StreamConfig) { c.Retention, c.AllowMsgSchedules = api.WorkQueueRetention, true })
+		q.create(jetstream.ConsumerConfig{}, "worker_in_flight=4")
+		q.Consumer("JOBS", "archive", `"durable_name":"archive","ack_policy":"explicit","sourcing":true`)
+		q.schedule("nightly", "@daily")
+		q.add("a")
+		q.ack(q.worker("w", 0).takeAll("a2")...)
+		time.Sleep(5 * time.Second)
+		var stored api.StreamMsgGetResponse
+		q.Must(q.App, "STREAM.MSG.GET.JOBS", `{"seq": 1}`).Into(t, &stored)
+		if stored.Message.Done {
+			t.Error("the schedule is marked as done")
+		}
+	})
+}
+
 func TestFullQueueTakesAFollowUp(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		q := startScheduling(t, refusingAt(2))

@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"strings"
 
 	"weir/internal/base"
@@ -296,7 +297,7 @@ func (s *Stream) checkRoom(d *directives, m *msg.Message) *apierr.Error {
 	if !isFull && !isTooLarge && !s.cfg.DiscardNewPer {
 		return nil // the replaced message need not be read
 	}
-	replaced := s.replacedBy(m)
+	replaced := cmp.Or(s.replacedBy(m), s.replacedSchedule(d, m))
 	switch {
 	case replaced > 0 && s.cfg.DiscardNewPer && d.rollup == "":
 		return errSubjectFull()

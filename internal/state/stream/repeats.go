@@ -62,6 +62,20 @@ func (s *Stream) waitsForRoom(d *directives, job *msg.Message, lastJob uint64, h
 	return s.checkRoomOfSubject(d, job) != nil
 }
 
+// replacedSchedule returns the size of the schedule that the schedule m replaces in a queue that
+// refuses jobs, or 0. So a program can change a repeat while its queue is full.
+func (s *Stream) replacedSchedule(d *directives, m *msg.Message) int {
+	if d.schedule.pattern == "" || !s.isRefusingQueue() {
+		return 0
+	}
+	seq, planned := s.schedules.lastPlanned(m.Subject)
+	if !planned {
+		return 0
+	}
+	info, _ := s.store.Info(seq)
+	return info.Size
+}
+
 // NeedsSafeQueue returns the setting of a configuration that only works with Stream.SafeQueue, or
 // "". A setting that old has, too, does not count. old may be nil.
 func NeedsSafeQueue(old, cfg *api.StreamConfig) string {
