@@ -40,6 +40,8 @@ func TestSafeAcceptsOnlyHarmlessChanges(t *testing.T) {
 		"a wider filter":          {change: filters + `|filter_subjects: ["jobs.>", "mail.>", "idle.>"]`, stored: "jobs.a"},
 		"fewer attempts":          {change: "deliver: 5|deliver: 2"},
 		"a dead letter":           {before: noLetters},
+		"a wider source":          {before: `DEAD {|ALL { sources { name: LOG, filter_subject: log.a } }, DEAD {`, change: `DEAD {|ALL { sources { name: LOG, filter_subject: "log.>" } }, DEAD {`},
+		"a narrower source":       {before: `DEAD {|ALL { sources { name: LOG } }, DEAD {`, change: `DEAD {|ALL { sources { name: LOG, filter_subject: log.a } }, DEAD {`, refusal: unknown},
 		"a new archive of a log":  {change: "DEAD {|OLD { mirror { name: LOG } }, DEAD {"},
 		"a filter for everything": {change: filters + `|filter_subjects: [">"]`, refusal: "also those of schedules"},
 		"a filter for schedules":  {change: filters + `|filter_subjects: ["jobs.>", "mail.>", "later.>"]`, stored: "later.x jobs.a", refusal: "the schedule on later.x"},

@@ -137,10 +137,17 @@ func (j streamJudge) ofStream(d Difference) error {
 	}[setting], d)
 }
 
+// keepsSources reports whether each source stays, with the same filter or a wider one.
 func keepsSources(have, next *api.StreamConfig) bool {
 	for _, old := range have.Sources {
-		isSame := func(from *api.StreamSource) bool { return stream.OriginKey(from) == stream.OriginKey(old) }
-		if !slices.ContainsFunc(next.Sources, isSame) {
+		continues := func(from *api.StreamSource) bool {
+			narrowed := *from
+			if subject.Subset(cmp.Or(old.FilterSubject, ">"), cmp.Or(from.FilterSubject, ">")) {
+				narrowed.FilterSubject = old.FilterSubject
+			}
+			return stream.OriginKey(&narrowed) == stream.OriginKey(old)
+		}
+		if !slices.ContainsFunc(next.Sources, continues) {
 			return false
 		}
 	}
