@@ -53,6 +53,41 @@ func TestRevertedFounder(t *testing.T) {
 	})
 }
 
+// TestRevertedFounderBesideIdleServers brings the reverted server back to a meta group that sleeps.
+// Each seed does so at another moment between two of the server's regular checks.
+func TestRevertedFounderBesideIdleServers(t *testing.T) {
+	const moments, checkEvery = 6, 2 * time.Second
+	eachSeed(t, max(*seeds, moments), func(t *testing.T, seed uint64) {
+		cryptotest.SetGlobalRandom(t, seed)
+		synctest.Test(t, func(t *testing.T) {
+			v := startFounder(t, seed, 3)
+			defer v.stopAll()
+			v.grow()
+			// Without an election after the revert, the meta log has no entry that the server lacks.
+			leader := v.others()[0]
+			_ = v.metaLeader().life.js().Meta().TransferLeader(v.ids[leader]) // fails if it leads already
+			sleep(5 * time.Second)
+			v.revert()
+			alone := v.runAlone()
+			sleep(time.Duration(seed%moments) * checkEvery / moments)
+			v.network.Heal()
+			for _, n := range v.others() { // the exchange of the meta replica takes some time
+				v.network.SetDelay(v.first.name, n.name, 150*time.Millisecond)
+			}
+			sleep(20 * time.Second)
+			if v.first.life.js().LeadsMeta() && leader.life.js().LeadsMeta() {
+				t.Fatal("the reverted server stays a second meta leader")
+			}
+			v.awaitMembers(3)
+			v.wantAll()
+			v.wantKept(v.first, alone)
+			for _, f := range v.failures() {
+				t.Error(f)
+			}
+		})
+	})
+}
+
 // TestRevertedFounderPrevails is like TestRevertedFounder, but leaves one other server, which is no
 // majority: the cluster had two servers, or the third has lost its disk. If that server joins
 // the reverted one, it must first save and report its replica. Of three servers it may also wait.
@@ -115,6 +150,12 @@ func startFounder(t *testing.T, seed uint64, servers int) soleVoter {
 
 // growAndRevert leaves the first server stopped, with the disk that it had without a cluster.
 func (v soleVoter) growAndRevert() {
+	v.grow()
+	v.revert()
+}
+
+// grow copies the disk of the first server, and then gives its stream a replica on each server.
+func (v soleVoter) grow() {
 	v.kill(v.first)
 	v.copyFirst()
 	v.start(v.nodes...)
@@ -126,6 +167,10 @@ func (v soleVoter) growAndRevert() {
 	v.awaitMembers(len(v.nodes))
 	v.publish()
 	sleep(time.Second)
+}
+
+// revert stops the first server, and gives it the disk that grow has copied.
+func (v soleVoter) revert() {
 	v.kill(v.first)
 	v.setBack([]*node{v.first})
 }

@@ -135,8 +135,10 @@ func (n *raftNode) peerUp(node base.NodeID) {
 		stranger = stranger || n.members.isLearner(base.ReplicaID(id)) && pr.Match < n.hard.GetCommit()
 		lags = lags || pr.Match < n.hard.GetCommit()
 	})
-	if stranger {
-		n.wake() // a leader stays awake while an online learner lacks entries
+	// A leader stays awake while an online learner lacks entries. A server that was reverted to its
+	// time alone leads a meta group of its own, and asks no one: only a heartbeat shows it the truth.
+	if stranger || n.id == base.MetaGroup {
+		n.wake()
 	} else if lags && n.quiesced && n.takesPlace(anyTime) {
 		n.callLagging()
 	}
