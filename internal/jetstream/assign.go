@@ -31,9 +31,10 @@ type assignments struct {
 	// none of these replicas has any entries.
 	asked         sync.Map
 	collected     bool        // removeStray has nothing to do; only followAssignments uses it
-	wasConfirmed  bool        // the last call of assign had a confirmed meta state
 	reportingLost atomic.Bool // lost replicas are being reported
 	reportingLogs atomic.Bool // surveys are being answered
+	// comparedWith is the meta replica whose confirmed state the last call of assign had, or nil.
+	comparedWith *metagroup.Replica
 }
 
 // metaApplied handles the changes that a command of the meta group made to streams. It runs on the
@@ -202,8 +203,11 @@ func (n *Node) takeChanged(g *metagroup.Replica, confirmed bool) (wanted []*meta
 	ids, all := n.env.Recheck.Take()
 	// The confirmation asks for all groups, too. But that request may come after this call, or an
 	// earlier call may have taken it, and then compared no members.
-	all = all || confirmed && !n.assignments.wasConfirmed
-	n.assignments.wasConfirmed = confirmed
+	all = all || confirmed && n.assignments.comparedWith != g
+	n.assignments.comparedWith = nil
+	if confirmed {
+		n.assignments.comparedWith = g
+	}
 	assigned := make(map[base.GroupID]bool)
 	take := func(a *meta.Assignment) bool {
 		if a == nil {

@@ -250,7 +250,9 @@ func (n *Node) mayBeLastCopy(id msgstore.StoreID) (may bool) {
 // forgetRunAlone clears the mark of a run without a meta leader, once every replica has been
 // compared with the confirmed meta state, and saved if necessary.
 func (n *Node) forgetRunAlone() {
-	if !n.assignments.wasConfirmed || len(n.keeper.waiting.list()) > 0 {
+	g := n.assignments.comparedWith
+	isCompared := g != nil && g == n.MetaReplica() && n.meta.Confirmed()
+	if !isCompared || len(n.keeper.waiting.list()) > 0 {
 		return
 	}
 	if err := n.meta.ForgetRunAlone(); err != nil {

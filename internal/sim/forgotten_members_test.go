@@ -219,6 +219,7 @@ func (v soleVoter) reconnect(restart bool) {
 	}
 	v.network.Heal()
 	v.cutOff(slices.DeleteFunc(v.others(), func(n *node) bool { return n == leader })...)
+	v.network.SetDelay(v.first.name, leader.name, 200*time.Millisecond) // catching up takes a while
 	if restart {
 		v.start(v.first)
 	}

@@ -70,11 +70,7 @@ func TestRevertedFounderBesideIdleServers(t *testing.T) {
 			v.revert()
 			alone := v.runAlone()
 			sleep(time.Duration(seed%moments) * checkEvery / moments)
-			v.network.Heal()
-			for _, n := range v.others() { // the exchange of the meta replica takes some time
-				v.network.SetDelay(v.first.name, n.name, 150*time.Millisecond)
-			}
-			sleep(20 * time.Second)
+			v.reconnect(false)
 			if v.first.life.js().LeadsMeta() && leader.life.js().LeadsMeta() {
 				t.Fatal("the reverted server stays a second meta leader")
 			}
