@@ -52,7 +52,10 @@ var cases = []struct {
 	{"stop before a backlog", setup{}, stopBeforeABacklog},
 	{"stop without servers", setup{}, stopWithoutServers},
 	{"results", twoAttempts, results},
-	{"other names", setup{changes: []string{`"jobs.>", "later.>"`, `"a.now.>", "a.then.>"`, `"jobs.>"`, `"a.now.>"`}}, otherNames},
+	{"other names", setup{changes: []string{
+		`"jobs.>", "later.>"`, `"a.now.>", "a.then.>"`, `"jobs.>"`, `"a.now.>"`,
+		`tenant_by: "subject:2"`, `tenant_by: "subject:3"`, `fair_by: "subject:2"`, `fair_by: "subject:3"`,
+	}}, otherNames},
 	{"a missing queue", setup{changes: []string{"allow_msg_schedules: true", ""}}, missingQueue},
 	{"permissions", setup{extra: users}, permissions},
 	{"only Weir", setup{}, onlyWeir},
