@@ -124,10 +124,15 @@ func (p *Pair) twoFaults(t *testing.T, user, verb string, base document) {
 		}
 		s := &step{as: user, subject: "$JS.API.STREAM." + verb + ".S", body: encoded(cfg)}
 		weir, other := p.same(t, s)
-		if failure(weir) == 0 && verb == "CREATE" {
-			p.same(t, &step{as: user, subject: "$JS.API.STREAM.DELETE.S"})
-		} else if failure(other) == 0 && verb == "CREATE" {
-			p.alone(t, p.Nats, &step{as: user, subject: "$JS.API.STREAM.DELETE.S"})
+		remove := &step{as: user, subject: "$JS.API.STREAM.DELETE.S"}
+		switch {
+		case verb != "CREATE":
+		case failure(weir) == 0 && failure(other) == 0:
+			p.same(t, remove)
+		case failure(weir) == 0:
+			p.alone(t, p.Weir, remove)
+		case failure(other) == 0:
+			p.alone(t, p.Nats, remove)
 		}
 		return failure(weir) != 0
 	}
