@@ -63,7 +63,7 @@ func TestRevertedFounderBesideIdleServers(t *testing.T) {
 			v := startFounder(t, seed, 3)
 			defer v.stopAll()
 			v.grow()
-			// Without an election after the revert, the meta log has no entry that the server lacks.
+			// Without an election, the leader knows of no entry that the reverted server lacks.
 			leader := v.others()[0]
 			_ = v.metaLeader().life.js().Meta().TransferLeader(v.ids[leader]) // fails if it leads already
 			sleep(5 * time.Second)

@@ -136,7 +136,7 @@ func (n *raftNode) peerUp(node base.NodeID) {
 		lags = lags || pr.Match < n.hard.GetCommit()
 	})
 	// A leader stays awake while an online learner lacks entries. A server that was reverted to its
-	// time alone leads a meta group of its own, and asks no one: only a heartbeat shows it the truth.
+	// time alone leads a meta group of its own, and asks no one. Only a heartbeat stops that.
 	if stranger || n.id == base.MetaGroup {
 		n.wake()
 	} else if lags && n.quiesced && n.takesPlace(anyTime) {
