@@ -210,16 +210,17 @@ func TestLearnerOpenedWhileOthersSleep(t *testing.T) {
 // the node opens it.
 func TestRestartedNodeWakesWhoHasNews(t *testing.T) {
 	simulate(t, 3, func(c *cluster) {
-		for g := base.GroupID(1); g <= 2; g++ {
+		const same, changed = base.MetaGroup + 1, base.MetaGroup + 2 // a meta leader always wakes
+		for g := same; g <= changed; g++ {
 			c.openAll(g, 1, 2, 3)
 			c.put(g, "a")
 			c.converged(g, 1, 2, 3)
 		}
-		c.until("one node that leads neither", func() bool { return len(c.followers(1, 2)) > 0 })
-		gone := c.followers(1, 2)[0]
+		c.until("one node that leads neither", func() bool { return len(c.followers(same, changed)) > 0 })
+		gone := c.followers(same, changed)[0]
 		time.Sleep(5 * time.Second) // until the groups sleep
 		c.kill(gone)
-		c.put(2, "b")
+		c.put(changed, "b")
 		time.Sleep(5 * time.Second)
 		c.boot(c.nodes[gone])
 		c.tell(gone, false)
@@ -232,14 +233,14 @@ func TestRestartedNodeWakesWhoHasNews(t *testing.T) {
 			}
 		}
 		before := c.net.frames()
-		c.open(gone, 1, nil)
-		c.until("sleep", func() bool { return c.asleep(1, 1, 2, 3) })
+		c.open(gone, same, nil)
+		c.until("sleep", func() bool { return c.asleep(same, 1, 2, 3) })
 		if n := c.net.frames() - before; n > 5 {
 			t.Errorf("%d frames until a replica knew its leader that had everything", n)
 		}
-		c.open(gone, 2, nil)
-		c.converged(2, 1, 2, 3)
-		c.until("sleep", func() bool { return c.asleep(2, 1, 2, 3) })
+		c.open(gone, changed, nil)
+		c.converged(changed, 1, 2, 3)
+		c.until("sleep", func() bool { return c.asleep(changed, 1, 2, 3) })
 	})
 }
 
