@@ -103,9 +103,6 @@ func (c *replayCommand) work() error {
 	}
 	c.targetConfig = &target.Config
 	continues, err := c.loadState(&source, &target)
-	if continues && c.schedules && !c.state.Schedules {
-		c.state.addSchedules()
-	}
 	switch {
 	case err != nil:
 		return err
@@ -126,9 +123,6 @@ func (c *replayCommand) work() error {
 	}
 	err = c.publishAll()
 	c.printCounts()
-	if n := c.state.Counts.Refused; err == nil && n > 0 {
-		return fmt.Errorf("%s has refused %s. --from-seq and --to-seq send one again", visibleWord(c.target), base.Counted(n, "message"))
-	}
 	return err
 }
 
@@ -140,7 +134,6 @@ func (c *replayCommand) begin(source *api.StreamInfo) error {
 	}
 	end, err := c.firstSeqAt(c.until, math.MaxUint64)
 	c.state = newReplayState(max(first, c.fromSeq, 1), min(end-1, c.toSeq, source.State.LastSeq))
-	c.state.Schedules = c.schedules
 	return err
 }
 
@@ -215,11 +208,9 @@ func (c *replayCommand) readFrom(from uint64) (list []*api.StoredMsg, next uint6
 		if m == nil || m.Sequence > c.state.Last {
 			return list, c.state.Last + 1, nil
 		}
-		isDone := m.Sequence < c.state.MessagesFrom && !stream.IsSchedule(m.Header)
-		if m.Sequence >= next && !isDone {
-			list = append(list, m)
+		if m.Sequence >= next {
+			list, next = append(list, m), m.Sequence+1
 		}
-		next = max(next, m.Sequence+1)
 	}
 	return list, next, nil
 }
@@ -270,16 +261,13 @@ func (c *replayCommand) printCounts() {
 		count int
 		why   string
 	}{
-		{n.NotAsked, ". To publish only them, run the same command with --schedules"},
+		{n.NotAsked, ". --schedules publishes them"},
 		{n.Existing, ", because their subjects have a message"},
 		{n.Outdated, ", because they were replaced or have run"},
 	} {
 		if left.count > 0 {
 			fmt.Fprintf(c.stdout, "Left out %s%s.\n", base.Counted(left.count, "schedule"), left.why)
 		}
-	}
-	for _, refusal := range n.Refusals {
-		fmt.Fprintf(c.stdout, "Refused: %s.\n", refusal)
 	}
 	if len(n.InDoubt) > 0 {
 		fmt.Fprintf(c.stdout, "These sequences of %s were sent once and got no answer, so they may be missing: %v. --from-seq and --to-seq send them again.\n",

@@ -56,11 +56,6 @@ func (c *replayCommand) publishGroup(group []*api.StoredMsg) error {
 			state.Counts.add(m)
 		case errors.Is(err, apierr.JSStreamWrongLastSequenceErrF(0)), errors.Is(err, apierr.JSStreamWrongLastSequenceConstantErr):
 			state.Counts.Existing++
-		case isRefusedForGood(err):
-			state.Counts.Refused++
-			if len(state.Counts.Refusals) < mostRefusals {
-				state.Counts.Refusals = append(state.Counts.Refusals, fmt.Sprintf("message %d on %s: %v", m.Sequence, visibleWord(m.Subject), err))
-			}
 		default:
 			isInDoubt = isInDoubt || wasInDoubt || errors.Is(err, errNoAck) || errors.Is(err, apierr.JSClusterNotAvailErr)
 			failure = cmp.Or(failure, fmt.Errorf("message %d on %s: %w", m.Sequence, visibleWord(m.Subject), err))
@@ -72,18 +67,6 @@ func (c *replayCommand) publishGroup(group []*api.StoredMsg) error {
 		state.Sent = time.Time{}
 	}
 	return cmp.Or(c.saveState(), failure)
-}
-
-// mostRefusals is how many refused messages the report names.
-const mostRefusals = 100
-
-// isRefusedForGood reports whether an error is about one message, and would come again. A full
-// stream or a wrong --to concerns all messages, and stops the run.
-func isRefusedForGood(err error) bool {
-	ofStream := []error{apierr.JSStreamNotMatchErr, apierr.JSStreamSealedErr, apierr.JSAccountResourcesExceededErr}
-	refusal, ok := errors.AsType[*apierr.Error](err)
-	isAboutMessage := ok && refusal.Code < 500 && !slices.ContainsFunc(ofStream, func(e error) bool { return errors.Is(err, e) })
-	return isAboutMessage || errors.Is(err, nats.ErrMaxPayload)
 }
 
 // choose leaves out the schedules that must not be published, and counts them.
@@ -106,7 +89,7 @@ func (c *replayCommand) choose(group []*api.StoredMsg) (wanted []*api.StoredMsg,
 // reasonToLeaveOut returns the count for a schedule that is not published, or nil.
 func (c *replayCommand) reasonToLeaveOut(schedule *api.StoredMsg) (*int, error) {
 	n := &c.state.Counts
-	if !c.state.Schedules {
+	if !c.schedules {
 		return &n.NotAsked, nil
 	}
 	if is, err := c.isOutdated(schedule); is || err != nil {

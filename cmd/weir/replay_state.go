@@ -31,10 +31,6 @@ type replayState struct {
 	Next  uint64   `json:"next"`
 	Last  uint64   `json:"last"`
 	Open  []uint64 `json:"open,omitempty"`
-	// Schedules means that the run publishes schedules. If it has begun without, it starts over for
-	// them, and the other messages below MessagesFrom are done.
-	Schedules    bool   `json:"schedules,omitempty"`
-	MessagesFrom uint64 `json:"messages_from,omitempty"`
 	// Sent is when the messages in Open were first sent, if they may be stored.
 	Sent   time.Time    `json:"sent,omitzero"`
 	Counts replayCounts `json:"counts"`
@@ -45,9 +41,6 @@ type replayCounts struct {
 	Messages, Schedules          int
 	NotAsked, Existing, Outdated int
 	InDoubt                      []uint64 // see settleDoubts
-	// Refused counts the messages that the target will never take. Refusals has the first ones.
-	Refused  int
-	Refusals []string
 }
 
 func (n *replayCounts) add(published *api.StoredMsg) {
@@ -62,20 +55,14 @@ func newReplayState(first, last uint64) replayState {
 	return replayState{Run: "replay-" + rand.Text(), Began: clock.Now(), First: first, Next: first, Last: last}
 }
 
-// addSchedules lets a run that has left out the schedules start over for them.
-func (s *replayState) addSchedules() {
-	s.Schedules, s.MessagesFrom, s.Next = true, s.Next, s.First
-	s.Ended, s.Counts.NotAsked = time.Time{}, 0
-}
-
-// replayMemory is for how long a finished run with --since or --until keeps the same command from
-// publishing again. Later, a flag such as --since 1h means other messages.
+// replayMemory is for how long a finished run keeps the same command from publishing again. Later,
+// a flag such as --since 1h means other messages.
 const replayMemory = time.Hour
 
 // loadState reads the state of an earlier run of the same command, and reports whether it counts.
 func (c *replayCommand) loadState(source, target *api.StreamInfo) (continues bool, err error) {
 	typed := func(flag string) string { return c.flags.Lookup(flag).Value.String() }
-	command := []any{c.source, source.Created, c.target, target.Created, c.filter, typed("since"), typed("until"), c.fromSeq, c.toSeq}
+	command := []any{c.source, source.Created, c.target, target.Created, c.filter, typed("since"), typed("until"), c.fromSeq, c.toSeq, c.schedules}
 	c.command = fmt.Sprintf("%x", sha256.Sum256(base.JSON(command)))[:32]
 	if c.statePath == "" {
 		cache, err := os.UserCacheDir()
@@ -97,8 +84,7 @@ func (c *replayCommand) loadState(source, target *api.StreamInfo) (continues boo
 	if err != nil {
 		return false, fmt.Errorf("the progress in %s cannot be used: %w", c.statePath, err)
 	}
-	hasTimes := !c.since.IsZero() || !c.until.IsZero()
-	isForgotten := hasTimes && !c.state.Ended.IsZero() && clock.Now().Sub(c.state.Ended) > replayMemory
+	isForgotten := !c.state.Ended.IsZero() && clock.Now().Sub(c.state.Ended) > replayMemory
 	return !c.again && !isForgotten, nil
 }
 

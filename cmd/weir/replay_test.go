@@ -74,11 +74,9 @@ func TestReplayBringsBackAPurgedQueue(t *testing.T) {
 		r.add("jobs.acme.key", "newer")
 		r.restore("JOBS --as OLD --before "+before, 0, "weir replay OLD --to JOBS --schedules")
 
-		r.replay("OLD --to JOBS --dry-run", 0, "Would publish 41 messages and 0 schedules", "Left out 2 schedules")
+		r.replay("OLD --to JOBS --dry-run", 0, "Would publish 41 messages and 0 schedules", "Left out 2 schedules. --schedules")
 		r.replay("OLD --to JOBS --schedules --dry-run", 0, "Would publish 41 messages and 1 schedule", "1 schedule, because their subjects have")
 		r.has("JOBS", words{"present": 1, "newer": 1})
-		r.replay("OLD --to JOBS", 0, "Published 41 messages and 0 schedules", "the same command with --schedules")
-		time.Sleep(2 * time.Hour)
 		r.replay("OLD --to JOBS --schedules", 0, "Published 41 messages and 1 schedule", "1 schedule, because their subjects have")
 		r.replay("OLD --to JOBS --schedules", 0, "Nothing was published")
 		r.has("JOBS", words{"present": 1, "newer": 1, "old": 40, "keyed": 1, "nightly": 1})
@@ -88,7 +86,7 @@ func TestReplayBringsBackAPurgedQueue(t *testing.T) {
 		if schedule.Message.NextRun == nil || !bytes.Contains(job.Message.Header, []byte("Trace: t")) {
 			t.Errorf("the schedule is %+v, and the job has the headers %q", schedule.Message, job.Message.Header)
 		}
-		r.replay("OLD --to JOBS --subject jobs.acme", 1, "belongs to other streams or flags")
+		r.replay("OLD --to JOBS", 1, "belongs to other streams or flags")
 	})
 }
 
@@ -124,17 +122,6 @@ func TestReplayContinuesAfterARefusal(t *testing.T) {
 		time.Sleep(5 * time.Minute) // the stream forgets the ids
 		r.replay("S --to S", 0, "Continuing", "Published 50 messages")
 		r.has("S", words{"job": 100})
-	})
-}
-
-func TestReplayPassesAMessageThatIsRefusedForGood(t *testing.T) {
-	virtualtest.Run(t, func(t *testing.T) {
-		r := startReplayer(t, `S { subjects: "s.*" }`)
-		r.publish("s.a", 1, strings.Repeat("large", 100))
-		r.publish("s.a", 20, "job")
-		r.must("STREAM.UPDATE.S", `{"name": "S", "subjects": ["s.*"], "max_msg_size": 400}`)
-		r.replay("S --to S", 1, "Published 20 messages", "Refused: message 1 on s.a: message size exceeds", "has refused 1 message")
-		r.replay("S --to S", 0, "Nothing was published")
 	})
 }
 
