@@ -98,30 +98,6 @@ func TestFullQueueHasRoomForOneJobOfARepeat(t *testing.T) {
 	}
 }
 
-func TestSchedulesWithASourceDoNotVoidTheLimit(t *testing.T) {
-	virtualtest.Run(t, func(t *testing.T) {
-		const limit, large = 20 << 10, 10 << 10
-		q := startScheduling(t, func(c *api.StreamConfig) { c.Discard, c.MaxBytes = api.DiscardNew, limit })
-		q.publishCode(&nats.Msg{Subject: "JOBS.large", Data: make([]byte, large)})
-		for i := range 10 {
-			q.schedule(fmt.Sprint(i), inSeconds(5), "Nats-Schedule-Source=JOBS.large")
-		}
-		w := q.worker("w", 0)
-		for done := 0; done < 10; {
-			time.Sleep(11 * time.Second)
-			if held := q.Info("JOBS").State.Bytes; held > limit+large+1000 {
-				t.Fatalf("the queue holds %d bytes", held)
-			}
-			jobs := w.fetch(10, time.Second)
-			if len(jobs) == 0 {
-				t.Fatalf("no further job runs after %d", done)
-			}
-			q.ack(jobs...)
-			done += len(jobs)
-		}
-	})
-}
-
 func TestDelayedJobWaitsAtTheLimitOfItsSubject(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		q := startScheduling(t, refusingAt(9), func(c *api.StreamConfig) { c.MaxMsgsPer, c.DiscardNewPer = 1, true })

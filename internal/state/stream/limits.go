@@ -66,14 +66,10 @@ func (s *Stream) discardsNew() bool {
 
 // overLimits reports whether messages must leave. A stream that discards new messages keeps the
 // stored ones, also when a limit was lowered.
-func (s *Stream) overLimits() bool { return s.cfg.Discard == api.DiscardOld && s.exceedsLimits() }
-
-// exceedsLimits reports whether the stream holds more than max_msgs or max_bytes.
-func (s *Stream) exceedsLimits() bool {
+func (s *Stream) overLimits() bool {
 	state := s.store.State()
-	hasTooMany := s.cfg.MaxMsgs > 0 && state.Msgs > uint64(s.cfg.MaxMsgs)
-	isTooLarge := s.cfg.MaxBytes > 0 && state.Bytes > uint64(s.cfg.MaxBytes)
-	return state.Msgs > 0 && (hasTooMany || isTooLarge)
+	return s.cfg.Discard == api.DiscardOld && state.Msgs > 0 && (s.cfg.MaxMsgs > 0 && state.Msgs > uint64(s.cfg.MaxMsgs) ||
+		s.cfg.MaxBytes > 0 && state.Bytes > uint64(s.cfg.MaxBytes))
 }
 
 // enforcePerSubject removes the oldest messages of a subject until max_msgs_per_subject holds.

@@ -51,12 +51,8 @@ func (s *Stream) isRefusingQueue() bool {
 // waitsForRoom reports whether the job of a schedule has to wait in a queue that refuses jobs. It
 // may exceed the queue's limits unless lastJob is still stored: otherwise a queue that is full of
 // schedules would run none. A schedule that runs once has no last job.
-//
-// A job that is copied from a source can be much larger than its schedule, so it also waits while
-// the queue is above a limit already.
-func (s *Stream) waitsForRoom(d *directives, job *msg.Message, lastJob uint64, hasSource bool) bool {
-	hasLastJob := lastJob != 0 && s.store.Has(lastJob)
-	if hasLastJob || (hasSource && s.exceedsLimits()) {
+func (s *Stream) waitsForRoom(d *directives, job *msg.Message, lastJob uint64) bool {
+	if lastJob != 0 && s.store.Has(lastJob) {
 		return s.checkRoom(d, job) != nil
 	}
 	return s.checkRoomOfSubject(d, job) != nil

@@ -93,7 +93,7 @@ func (s *Stream) fire(f *firing, visit func(*msg.Message, uint64)) {
 		s.replan(f, due)
 	case s.cfg.AwaitsInterest() && s.checkRoom(&d, &made) != nil:
 		s.replan(f, f.now+int64(roomPause))
-	case s.isRefusingQueue() && s.waitsForRoom(&out, &made, lastJob, d.schedule.source != ""):
+	case s.isRefusingQueue() && s.waitsForRoom(&out, &made, lastJob):
 		s.replan(f, retry)
 	default:
 		// Replan before storing the message, which may push out the schedule itself.
