@@ -121,6 +121,21 @@ func TestFullQueueLetsARepeatBeChanged(t *testing.T) {
 	})
 }
 
+func TestQueueAboveItsBytesLetsARepeatBeChanged(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		const limit = 1000
+		q := startScheduling(t, func(c *api.StreamConfig) { c.Discard, c.MaxBytes = api.DiscardNew, limit })
+		q.schedule("often", "@every 5s")
+		for q.publishCode(&nats.Msg{Subject: "JOBS.a"}) != codeFull {
+		}
+		time.Sleep(6 * time.Second)
+		if held := q.Info("JOBS").State.Bytes; held <= limit {
+			t.Fatalf("the repeat's job leaves the queue at %d bytes", held)
+		}
+		q.schedule("often", "@every 9s")
+	})
+}
+
 func TestFollowUpDeletesNoJobOfAFullSubject(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		q := startScheduling(t, refusingAt(9), func(c *api.StreamConfig) { c.MaxMsgsPer, c.DiscardNewPer = 1, true })

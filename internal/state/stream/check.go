@@ -297,8 +297,10 @@ func (s *Stream) checkRoom(d *directives, m *msg.Message) *apierr.Error {
 	if !isFull && !isTooLarge && !s.cfg.DiscardNewPer {
 		return nil // the replaced message need not be read
 	}
-	replaced := cmp.Or(s.replacedBy(m), s.replacedSchedule(d, m))
+	schedule := s.replacedSchedule(d, m)
+	replaced := cmp.Or(s.replacedBy(m), schedule)
 	switch {
+	case schedule >= s.sizeOf(m): // it needs no room, also if jobs have taken the queue above a limit
 	case replaced > 0 && s.cfg.DiscardNewPer && d.rollup == "":
 		return errSubjectFull()
 	case isFull && replaced == 0:
