@@ -261,7 +261,7 @@ func (c *replayCommand) printCounts() {
 		count int
 		why   string
 	}{
-		{n.NotAsked, ". --schedules publishes them"},
+		{n.NotAsked, ". To publish only them, add --schedules, and name their subjects with --subject"},
 		{n.Existing, ", because their subjects have a message"},
 		{n.Outdated, ", because they were replaced or have run"},
 	} {

@@ -74,7 +74,7 @@ func TestReplayBringsBackAPurgedQueue(t *testing.T) {
 		r.add("jobs.acme.key", "newer")
 		r.restore("JOBS --as OLD --before "+before, 0, "weir replay OLD --to JOBS --schedules")
 
-		r.replay("OLD --to JOBS --dry-run", 0, "Would publish 41 messages and 0 schedules", "Left out 2 schedules. --schedules")
+		r.replay("OLD --to JOBS --dry-run", 0, "Would publish 41 messages and 0 schedules", "Left out 2 schedules. To publish only them")
 		r.replay("OLD --to JOBS --schedules --dry-run", 0, "Would publish 41 messages and 1 schedule", "1 schedule, because their subjects have")
 		r.has("JOBS", words{"present": 1, "newer": 1})
 		r.replay("OLD --to JOBS --schedules", 0, "Published 41 messages and 1 schedule", "1 schedule, because their subjects have")
@@ -108,6 +108,18 @@ func TestReplayRunsTheLastHourAgain(t *testing.T) {
 		r.replay("ARCHIVE --to JOBS --since 1m --until 10s --subject jobs.acme", 0, "Published 21 messages")
 		time.Sleep(time.Second)
 		r.has("JOBS", words{"late": 20, "ran": 1, "missed": 1})
+	})
+}
+
+func TestReplayAddsSchedulesAfterTheJobs(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		r := startReplayer(t, `S { subjects: [ "jobs.>", "later.>" ], allow_msg_schedules: true }`)
+		r.publish("jobs.a", 3, "job")
+		r.add("later.a", "nightly", "Nats-Schedule", "@daily", "Nats-Schedule-Target", "jobs.a")
+		r.replay("S --to S", 0, "Published 3 messages", "add --schedules, and name their subjects with --subject")
+		r.state += "2"
+		r.replay("S --to S --schedules --subject later.>", 0, "Published 0 messages", "1 schedule, because")
+		r.has("S", words{"job": 6, "nightly": 1})
 	})
 }
 
