@@ -172,6 +172,10 @@ func (c *replayCommand) publishAll() error {
 		group = nil
 		progress.show("Replaying "+visibleWord(c.source), state.Next-state.First, state.Last+1-state.First)
 	}
+	if err != nil && len(state.Open) > 0 && state.Next <= state.Last {
+		return fmt.Errorf("%w. To continue, run the same command again. To leave out the sequences %v, select --from-seq %d --to-seq %d in place of any times",
+			err, state.Open, state.Next, state.Last)
+	}
 	if err != nil {
 		return fmt.Errorf("%w. To continue, run the same command again", err)
 	}

@@ -137,6 +137,20 @@ func TestReplayContinuesAfterARefusal(t *testing.T) {
 	})
 }
 
+func TestReplayNamesTheWayPastARefusedMessage(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		r := startReplayer(t, `S { subjects: "s.*" }`)
+		large := strings.Repeat("large", 100)
+		r.publish("s.a", 1, large)
+		r.publish("s.a", 20, "job")
+		r.must("STREAM.UPDATE.S", `{"name": "S", "subjects": ["s.*"], "max_msg_size": 400}`)
+		r.replay("S --to S", 1, "message 1 on s.a: message size exceeds", "sequences [1], select --from-seq 17 --to-seq 21")
+		r.state += "2"
+		r.replay("S --to S --from-seq 17 --to-seq 21", 0, "Published 5 messages")
+		r.has("S", words{large: 1, "job": 40})
+	})
+}
+
 // deafLine loses all answers once some messages were published.
 type deafLine struct {
 	net.Conn
