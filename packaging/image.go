@@ -5,9 +5,11 @@ import (
 	"bytes"
 	"compress/gzip"
 	"crypto/sha256"
+	_ "embed"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 )
@@ -114,6 +116,11 @@ func (r *release) imageLayer(files []file) ([]byte, error) {
 	for _, c := range imageConfigs {
 		list = append(list, regular(c.path, 0o644, []byte(c.text)))
 	}
+	zones, err := zoneEntries()
+	if err != nil {
+		return nil, err
+	}
+	list = append(list, zones...)
 	for _, f := range files {
 		switch f.archive {
 		case "weir":
@@ -123,8 +130,43 @@ func (r *release) imageLayer(files []file) ([]byte, error) {
 		}
 	}
 	var b bytes.Buffer
-	err := writeEntries(&b, r.time, list)
+	err = writeEntries(&b, r.time, list)
 	return b.Bytes(), err
+}
+
+// zoneFiles are the time zones, as the script zones has packed them. Those that Go compiles into
+// the program can be a year old, and countries change their clocks at shorter notice.
+//
+//go:embed files/zoneinfo.tar.gz
+var zoneFiles []byte
+
+// zoneEntries returns the files of the time zones, each after its directories.
+func zoneEntries() (list []entry, err error) {
+	plain, err := gzip.NewReader(bytes.NewReader(zoneFiles))
+	if err != nil {
+		return nil, err
+	}
+	listed := map[string]bool{"usr/": true, "usr/share/": true}
+	for files := tar.NewReader(plain); ; {
+		header, err := files.Next()
+		if errors.Is(err, io.EOF) {
+			return list, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		content, err := io.ReadAll(files)
+		if err != nil {
+			return nil, err
+		}
+		name := "usr/share/zoneinfo/" + header.Name
+		for i, c := range name {
+			if dir := name[:i+1]; c == '/' && !listed[dir] {
+				listed[dir], list = true, append(list, entry{tar.Header{Typeflag: tar.TypeDir, Name: dir, Mode: 0o755}, nil})
+			}
+		}
+		list = append(list, regular(name, 0o644, content))
+	}
 }
 
 func digest(blob []byte) string {

@@ -1,12 +1,16 @@
 package main
 
 import (
+	"bufio"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path"
+	"regexp"
 	"strings"
 	"testing"
+	"time"
 )
 
 // TestImageKeepsMessages runs the image in the place of nats-server's, with the commands and mounts
@@ -174,5 +178,29 @@ func TestImageWarnsWithoutAVolume(t *testing.T) {
 			t.Errorf("%+v: %v\n%s", c, err, text)
 		}
 		box.remove()
+	}
+}
+
+// British Columbia has kept its summer time since 2026, which Go 1.26 does not know.
+func TestImageHasCurrentTimeZones(t *testing.T) {
+	c := builtImage(t).run(t, service{command: "-js"})
+	c.want("$JS.API.STREAM.CREATE.S", `{"name":"S","subjects":["later","job"],"allow_msg_schedules":true}`, `"created"`)
+	conn, err := net.Dial("tcp", c.until(`client connections on (\S+)`))
+	must(t, err)
+	defer conn.Close()
+	must(t, conn.SetDeadline(time.Now().Add(patience)))
+	const header = "NATS/1.0\r\nNats-Schedule: 0 0 9 15 1 *\r\nNats-Schedule-Target: job\r\nNats-Schedule-Time-Zone: America/Vancouver\r\n\r\n"
+	_, err = fmt.Fprintf(conn, "CONNECT {\"verbose\":false,\"headers\":true}\r\nSUB answer 1\r\nHPUB later %d %[1]d\r\n%s\r\n", len(header), header)
+	must(t, err)
+	lines, planned := bufio.NewScanner(conn), regexp.MustCompile(`"next_run":"\d+-([^"]*)"`)
+	for !planned.MatchString(lines.Text()) {
+		_, err = fmt.Fprint(conn, "PUB $JS.API.STREAM.MSG.GET.S answer 9\r\n{\"seq\":1}\r\n")
+		must(t, err)
+		for lines.Scan() && !strings.HasPrefix(lines.Text(), "{") {
+		}
+		must(t, lines.Err())
+	}
+	if got := planned.FindStringSubmatch(lines.Text())[1]; got != "01-15T16:00:00Z" {
+		t.Errorf("09:00 in Vancouver is planned for %s", got)
 	}
 }
