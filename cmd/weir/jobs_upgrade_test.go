@@ -1,6 +1,7 @@
 package main
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -29,6 +30,10 @@ func TestRulesForQueuesBeginWithTheFinishedUpgrade(t *testing.T) {
 		if _, err := o.JS.PublishMsg(t.Context(), &nats.Msg{Subject: "Q.later", Header: header}); err != nil {
 			t.Fatal(err)
 		}
+		weekends := &nats.Msg{Subject: "Q.weekends", Header: nats.Header{"Nats-Schedule": {"0 0 9 * * sat-sun"}, "Nats-Schedule-Target": {"Q.job"}}}
+		if _, err := o.JS.PublishMsg(t.Context(), weekends); err == nil || !strings.Contains(err.Error(), "10189") {
+			t.Errorf("sat-sun before the finish: %v", err)
+		}
 		addsJobs := func() bool {
 			before := o.Info("Q").State.Msgs
 			time.Sleep(10 * time.Second)
@@ -42,6 +47,9 @@ func TestRulesForQueuesBeginWithTheFinishedUpgrade(t *testing.T) {
 		time.Sleep(time.Second)
 		if addsJobs() {
 			t.Error("the repeat skips no run after the finish")
+		}
+		if _, err := o.JS.PublishMsg(t.Context(), weekends); err != nil {
+			t.Errorf("sat-sun after the finish: %v", err)
 		}
 		o.Must(o.App, "STREAM.UPDATE.Q", refusing)
 		o.Must(o.App, "STREAM.UPDATE.Q", tenants)

@@ -7,10 +7,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"weir/internal/base/basetest"
 	"weir/internal/host/virtual/virtualtest"
+	"weir/internal/protocol/api"
 	"weir/internal/server/servertest"
 )
 
@@ -120,5 +122,59 @@ func TestScheduleEndsAnother(t *testing.T) {
 		basetest.Until(t, "a warning", func() bool {
 			return s.Log.Has("WRN JetStream stream $G > S: the schedule on s.hourly has ended, because the schedule on s.once delivered a message there")
 		})
+	})
+}
+
+// In Cairo, summer time begins at midnight, so that day has no 00:30.
+func TestCronOnTheDayWithoutMidnight(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		cairo, err := time.LoadLocation("Africa/Cairo")
+		if err != nil {
+			t.Fatal(err)
+		}
+		change := time.Now().In(cairo)
+		for ok := false; !ok; ok = change.IsDST() {
+			_, change = change.ZoneBounds()
+		}
+		r := servertest.StartAPICluster(t, 1)
+		r.Stream("S", 1, func(c *api.StreamConfig) { c.AllowMsgSchedules = true })
+		for clock, want := range map[string]time.Time{"0 0 9": change.Add(8 * time.Hour), "0 30 0": change} {
+			pattern := jetstream.WithScheduleCron(clock + change.Format(" 2 1 *"))
+			ack, err := r.JS.Publish(r.Ctx, "S.later", nil, pattern, jetstream.WithScheduleTimeZone(cairo.String()), jetstream.WithScheduleTarget("S.job"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			var got struct {
+				Message struct {
+					NextRun time.Time `json:"next_run"`
+				}
+			}
+			r.Until("the next run is planned", func() bool {
+				r.Must(r.App, "STREAM.MSG.GET.S", fmt.Sprintf(`{"seq": %d}`, ack.Sequence)).Into(t, &got)
+				return !got.Message.NextRun.IsZero()
+			})
+			if !got.Message.NextRun.Equal(want) {
+				t.Errorf("%s runs at %v, want %v", clock, got.Message.NextRun.In(cairo), want)
+			}
+		}
+	})
+}
+
+// A restore plans each schedule anew, so it must know the weekdays of format 10.
+func TestWeekendScheduleSurvivesARestore(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		q := startScheduledJobs(t, api.WorkQueueRetention)
+		for tenant, zone := range map[string]string{"a": "", "b": "Europe/Berlin"} {
+			header := nats.Header{"Nats-Schedule": {"30 * * * * 1-5,sat-sun"}, "Nats-Schedule-Target": {"JOBS." + tenant}}
+			if zone != "" {
+				header.Set("Nats-Schedule-Time-Zone", zone)
+			}
+			_, err := q.JS.PublishMsg(q.Ctx, &nats.Msg{Subject: "JOBS." + tenant + ".weekends", Header: header})
+			q.must(err)
+		}
+		restoredBackup.happen(q)
+		q.stores(2)
+		time.Sleep(time.Minute)
+		q.stores(4)
 	})
 }

@@ -30,9 +30,9 @@ type loadTarget struct {
 	Limits consumer.Limits
 	// Flattens means that the upgrade to format 8 is not finished; see consumer.Declared.Flatten.
 	Flattens bool
-	// PutsOff means that the cluster has the format of groupstate.SafeQueueLevel. Otherwise the
-	// deliveries that were put off count as attempts.
-	PutsOff bool
+	// SafeQueue means that the cluster has the format of groupstate.SafeQueueLevel. Otherwise the
+	// deliveries that were put off count as attempts, and schedules with sat-sun are not planned.
+	SafeQueue bool
 	// SetAlarms stores the alarms of the stream, if the archive has any. It is nil in a takeover.
 	SetAlarms func(*api.Alarms) error
 	// Refused is set in a takeover. It is called for each consumer that is refused, and the load
@@ -204,7 +204,7 @@ func (l *loader) messages(in backup.Archive) error {
 				return e
 			}
 		}
-		cmd := &groupstate.Load{Time: l.to.Clock.Now().UnixNano(), Body: body}
+		cmd := &groupstate.Load{Time: l.to.Clock.Now().UnixNano(), Body: body, SundayLast: l.to.SafeQueue}
 		body = make([]byte, 0, cap(body)) // the next command will be about as large
 		if err := l.propose("messages", cmd, len(cmd.Body)); err != nil || !l.to.sharesDisk() {
 			return err

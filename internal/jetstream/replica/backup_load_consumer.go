@@ -29,7 +29,7 @@ func (l *loader) consumer(c *backup.Consumer, last uint64) error {
 	if l.to.Flattens && needsDeclared(c) {
 		c.Config.Metadata, c.Config.Alarms = consumer.DeclaredOf(&c.Config).Flatten().Metadata, nil
 	}
-	if c.State.Own != nil && !l.to.PutsOff {
+	if c.State.Own != nil && !l.to.SafeQueue {
 		c.State.Own.PutOff = nil
 	}
 	for _, cmd := range append(loadCommands(c, now.UnixNano(), last, limits), loadOps(c)...) {

@@ -55,6 +55,7 @@ const (
 	KindLoadOps           Kind = 37
 	KindBeginLife         Kind = 38
 	KindConsumerAlarms    Kind = 39
+	KindLoadSundayLast    Kind = 40
 )
 
 // Origin says who proposed a command, so that its result reaches the waiting client. Seq numbers
@@ -213,6 +214,16 @@ type Copy struct {
 type Load struct {
 	Time int64 // Unix nanoseconds
 	Body []byte
+	// SundayLast plans the schedules whose week ends with Sunday, too. It needs the format of
+	// SafeQueueLevel. The log itself gets that level only after the load.
+	SundayLast bool
+}
+
+func (c *Load) kind() Kind {
+	if c.SundayLast {
+		return KindLoadSundayLast
+	}
+	return KindLoad
 }
 
 // LoadConsumer restores a consumer from a backup. The consumer has no runner until one is
@@ -315,7 +326,6 @@ func (*Expire) kind() Kind            { return KindExpire }
 func (*Copy) kind() Kind              { return KindCopy }
 func (*SetOriginIdentity) kind() Kind { return KindSetOriginIdentity }
 func (*Skip) kind() Kind              { return KindSkip }
-func (*Load) kind() Kind              { return KindLoad }
 func (*LoadConsumer) kind() Kind      { return KindLoadConsumer }
 func (*LoadPending) kind() Kind       { return KindLoadPending }
 func (*LoadOps) kind() Kind           { return KindLoadOps }
@@ -444,7 +454,7 @@ func HasLarge(cmd []byte, least uint64) bool {
 		r.Block()
 		r.Uvarint()
 		r.Varint()
-	case KindLoad:
+	case KindLoad, KindLoadSundayLast:
 		r.Varint()
 		r.Uvarint()
 		r.Varint()

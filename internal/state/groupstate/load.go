@@ -11,10 +11,10 @@ import (
 
 // loads reports whether a kind of command is for a stream that is being filled from a backup.
 func loads(k Kind) bool {
-	return k == KindLoad || k == KindLoadConsumer || k == KindLoadPending || k == KindLoadOps || k == KindLoadEnd
+	return k == KindLoad || k == KindLoadSundayLast || k == KindLoadConsumer || k == KindLoadPending || k == KindLoadOps || k == KindLoadEnd
 }
 
-func (a *applier) load() error {
+func (a *applier) load(sundayLast bool) error {
 	r := &a.body
 	now := r.Varint()
 	for len(r.Rest) > 0 {
@@ -23,7 +23,7 @@ func (a *applier) load() error {
 			break
 		}
 		m := msg.Message{Seq: c.Seq, Time: c.Time, Subject: c.Subject, Header: c.Header, Data: c.Data}
-		a.stream.Load(now, &m)
+		a.stream.Load(now, &m, sundayLast)
 	}
 	return a.reply(Reply{})
 }

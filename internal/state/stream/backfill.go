@@ -43,11 +43,11 @@ func (s *Stream) backfillOne(w *sweep, seq uint64) {
 	if ttl, ok := parseTTL(d.ttl); ok && w.Lifetimes {
 		s.ttls.add(m.Seq, m.Time, ttl)
 	}
-	if !w.Schedules || d.schedule.pattern == "" || d.checkSchedule(&s.cfg, &m) != nil {
+	if !w.Schedules || d.schedule.pattern == "" || s.checkSchedule(&d, &m) != nil {
 		return
 	}
 	if last, _ := s.store.LastFor(m.Subject); last != seq {
 		return
 	}
-	s.begin(&d.schedule, m.Time, &m)
+	s.begin(&d.schedule, m.Time, &m, s.SafeQueue)
 }

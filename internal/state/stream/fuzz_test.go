@@ -10,11 +10,11 @@ import (
 // FuzzTimetable parses arbitrary text as a schedule. The due times of a valid schedule must move
 // forward.
 func FuzzTimetable(f *testing.F) {
-	for _, s := range []string{"@at 2026-01-01T00:00:00Z", "@every 90m", "0 30 14 * * *", "@daily", "*/99999999 0 0 30 2 *", "CRON_TZ=UTC 0 0 0 * * *", "@every 999999h"} {
+	for _, s := range []string{"@at 2026-01-01T00:00:00Z", "@every 90m", "0 30 14 * * *", "@daily", "0 0 0 * * 7,fri-sun/2", "*/99999999 0 0 30 2 *", "CRON_TZ=UTC 0 0 0 * * *", "@every 999999h"} {
 		f.Add(s, int64(1_700_000_000_000_000_000))
 	}
 	f.Fuzz(func(t *testing.T, pattern string, now int64) {
-		table, ok := parseCron(pattern)
+		table, ok := parseCron(pattern, true)
 		if !ok {
 			return
 		}

@@ -25,8 +25,8 @@ func (s *Stream) Loading() bool { return s.loading }
 // Load stores a message from a backup at now (Unix nanoseconds), with its original sequence and
 // time. Checks, interest and rollups took effect in the original stream and are not repeated.
 // Limits do apply, because they may be lower now. A message is skipped if its sequence is not above
-// the last one, or if no stream could store it.
-func (s *Stream) Load(now int64, m *msg.Message) {
+// the last one, or if no stream could store it. sundayLast is as in parseCron.
+func (s *Stream) Load(now int64, m *msg.Message, sundayLast bool) {
 	if !s.follows(m.Seq, m.Subject) {
 		return
 	}
@@ -36,7 +36,7 @@ func (s *Stream) Load(now int64, m *msg.Message) {
 	s.schedules.unplanLast(m.Subject)
 	s.store.Append(m)
 	if s.cfg.AllowMsgSchedules && d.schedule.pattern != "" {
-		s.begin(&d.schedule, now, m)
+		s.begin(&d.schedule, now, m, sundayLast)
 	}
 	s.age(m)
 	if s.cfg.Sealed {

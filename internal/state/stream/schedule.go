@@ -81,7 +81,7 @@ func (s *Stream) checkScheduling(d *directives, m *msg.Message) *apierr.Error {
 		return apierr.JSMessageSchedulesTimeZoneInvalidErr
 	}
 	if sched.pattern != "" {
-		if e := cmp.Or(d.checkSchedule(&s.cfg, m), s.checkSkip(m.Header)); e != nil {
+		if e := cmp.Or(s.checkSchedule(d, m), s.checkSkip(m.Header)); e != nil {
 			return e
 		}
 		if d.rollup == "" {
@@ -96,17 +96,17 @@ func (s *Stream) checkScheduling(d *directives, m *msg.Message) *apierr.Error {
 	return s.checkEnd(sched, m.Subject)
 }
 
-func (d *directives) checkSchedule(cfg *api.StreamConfig, m *msg.Message) *apierr.Error {
-	sched := &d.schedule
+func (s *Stream) checkSchedule(d *directives, m *msg.Message) *apierr.Error {
+	sched, cfg := &d.schedule, &s.cfg
 	if !cfg.AllowMsgSchedules {
 		return apierr.JSMessageSchedulesDisabledErr
 	}
-	table, ok := parseCron(sched.pattern)
+	table, ok := parseCron(sched.pattern, s.SafeQueue)
 	if ok {
 		_, ok = table.next(time.Unix(0, m.Time).UTC())
 	}
 	if !ok || sched.hasZone && table.cron == nil {
-		return patternError(sched.pattern)
+		return s.patternError(sched.pattern)
 	}
 	_, ok = parseTTL(sched.ttl)
 	switch {
@@ -131,9 +131,9 @@ func (d *directives) checkSchedule(cfg *api.StreamConfig, m *msg.Message) *apier
 }
 
 // patternError names the right spelling of a pattern that has the five fields of a crontab.
-func patternError(pattern string) *apierr.Error {
+func (s *Stream) patternError(pattern string) *apierr.Error {
 	e, withSeconds := *apierr.JSMessageSchedulesPatternInvalidErr, "0 "+pattern
-	if _, ok := parseCron(withSeconds); ok {
+	if _, ok := parseCron(withSeconds, s.SafeQueue); ok {
 		e.Description += ": cron has six fields, with the seconds first, so write '" + withSeconds + "'"
 	}
 	return &e
@@ -182,7 +182,7 @@ func (s *Stream) followSchedule(d *directives, m *msg.Message, stored bool) {
 		if _, ok := s.store.Info(m.Seq); !ok {
 			return
 		}
-		s.begin(sched, m.Time, m)
+		s.begin(sched, m.Time, m, s.SafeQueue)
 		return
 	case sched.pattern == "" && sched.next == nextPurge:
 		seq, planned := s.schedules.lastPlanned(sched.scheduler)
@@ -196,12 +196,12 @@ func (s *Stream) followSchedule(d *directives, m *msg.Message, stored bool) {
 
 // begin plans the next message of the schedule that m holds, after now (Unix nanoseconds). Times
 // that were missed since m was stored are skipped, unless the schedule fires only once.
-func (s *Stream) begin(d *scheduling, now int64, m *msg.Message) {
+func (s *Stream) begin(d *scheduling, now int64, m *msg.Message, sundayLast bool) {
 	if d.zoned() {
 		s.schedules.planZoned(m.Seq, &Zoned{Zone: strings.Clone(d.zone), Pattern: strings.Clone(d.pattern), since: now})
 		return
 	}
-	table, ok := parseCron(d.pattern)
+	table, ok := parseCron(d.pattern, sundayLast)
 	if !ok {
 		return // a backup may contain an invalid pattern
 	}

@@ -68,7 +68,7 @@ func (s *Stream) fire(f *firing, visit func(*msg.Message, uint64)) {
 	base.Assert(found || s.store.Err() != nil, "message %d, which holds a schedule, is not stored", f.seq)
 	var d directives
 	d.parse(held.Header, s.ExactHeaders)
-	table, ok := parseCron(d.schedule.pattern)
+	table, ok := parseCron(d.schedule.pattern, s.SafeQueue)
 	if !ok { // earlier versions corrupted header blocks that had no end
 		s.schedules.unplan(f.seq)
 		return

@@ -48,7 +48,7 @@ type ZonedNext struct {
 // Next computes the schedule's next due time, given that it fires at now.
 func (z *Zoned) Next(now time.Time, zone *time.Location) ZonedNext {
 	next := ZonedNext{Seq: z.Seq}
-	table, ok := parseCron(z.Pattern)
+	table, ok := parseCron(z.Pattern, true)
 	if !ok {
 		return next
 	}
