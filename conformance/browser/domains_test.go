@@ -31,4 +31,8 @@ func TestConsumersOfAnotherDomain(t *testing.T) {
 	p.visit("#/consumers/APP%20in%20hub/ORDERS/billing", "billing")
 	p.wait("main", "2 of 2")
 	p.wait("main", "which is the limit")
+	p.visit("#/queues", "Queues")
+	p.wait(queueCell("ORDERS", "Queue"), "ORDERS / mail")
+	p.wait(queueCell("ORDERS", "Running"), "2")
+	p.wait(queueCell("ORDERS", "State"), "stalled: ack limit")
 }

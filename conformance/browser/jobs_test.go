@@ -349,7 +349,7 @@ func TestPlannedWaitsAreHealthy(t *testing.T) {
 	p.wait(".tag.ok", "keeps to its rate")
 	p.wait(".why", "(weir.rate: 1/h)")
 	p.visit("#/consumers/APP/JOBS/retried", "retried")
-	p.wait(".tag.ok", "waits for retries")
+	p.wait(".tag.idle", "waits for retries")
 	p.wait(".why", "The next one is due in")
 	p.wait(".pace", "When its retries succeed")
 	p.settled()

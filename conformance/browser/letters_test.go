@@ -153,3 +153,17 @@ func TestPagesOfAFailingQueue(t *testing.T) {
 		p.wait("dialog [role=status]", "2 dead letters sent back")
 	}
 }
+
+// TestLettersOfFortyQueues checks that the menu counts the letters of all queues.
+func TestLettersOfFortyQueues(t *testing.T) {
+	c := startCluster(t, 1, withManualsQueue)
+	_, js := connect(t, c.Nodes[0], "app")
+	for i := range 40 {
+		workers := namedQueue(t, js, fmt.Sprint("q", i), 1)
+		addJobs(t, js, fmt.Sprintf("queue.q%d.jobs.acme.send", i), 1)
+		take(t, workers, 1, jetstream.Msg.Term)
+	}
+	p := open(t, c.Nodes[0], 1280)
+	p.login("app")
+	p.wait(".menu a[href='#/letters'] .tag", "40")
+}

@@ -27,6 +27,7 @@ var allPages = []visited{
 	{"#/messages/APP/ORDERS?seq=7", "ORDERS / Messages"},
 	{"#/consumers", "Consumers"},
 	{"#/consumers/APP/ORDERS/billing", "billing"},
+	{"#/queues", "Queues"},
 	{"#/letters", "Dead letters"},
 	{"#/letters/APP/ORDERS/invoices", "invoices"},
 	{"#/kv", "Key-value"},

@@ -28,13 +28,20 @@ console { actions: true }
 // maxPicture bounds the size of a picture in the documentation.
 const maxPicture = 100_000
 
-// TestPicturesOfTheManual takes the pictures of docs/console.md. PICTURES is their directory. It
-// takes some minutes until the graphs have something to show.
-func TestPicturesOfTheManual(t *testing.T) {
+// picturesDir returns the directory for the pictures of the manual, or skips the test.
+func picturesDir(t *testing.T) string {
+	t.Helper()
 	dir := os.Getenv("PICTURES")
 	if dir == "" {
 		t.Skip("PICTURES does not say where the pictures go, such as ../../docs/console")
 	}
+	return dir
+}
+
+// TestPicturesOfTheManual takes the pictures of docs/console.md. PICTURES is their directory. It
+// takes some minutes until the graphs have something to show.
+func TestPicturesOfTheManual(t *testing.T) {
+	dir := picturesDir(t)
 	c := startCluster(t, 3, shop)
 	_, js := connect(t, c.Nodes[0], "app")
 	for _, name := range []string{"ORDERS", "PAYMENTS", "CLICKS"} {
@@ -77,10 +84,7 @@ func TestPicturesOfTheManual(t *testing.T) {
 
 // TestPicturesOfJobs takes the pictures of a job queue in docs/console.md.
 func TestPicturesOfJobs(t *testing.T) {
-	dir := os.Getenv("PICTURES")
-	if dir == "" {
-		t.Skip("PICTURES does not say where the pictures go, such as ../../docs/console")
-	}
+	dir := picturesDir(t)
 	c := startCluster(t, 3, shop)
 	p := open(t, c.Nodes[0], 1280)
 	p.login("app")

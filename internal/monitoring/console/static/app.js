@@ -23,6 +23,7 @@ import { Login } from "./pages/login.js";
 import { Messages } from "./pages/messages.js";
 import { Objects } from "./pages/objects.js";
 import { Overview } from "./pages/overview.js";
+import { Queues } from "./pages/queues.js";
 import { Restart } from "./pages/restart.js";
 import { Server } from "./pages/server.js";
 import { Servers } from "./pages/servers.js";
@@ -37,6 +38,7 @@ const pages = {
   streams: { title: "Streams", login: true, list: Streams, one: Stream, names: ["account", "name"] },
   messages: { title: "Messages", login: true, part: "streams", one: Messages, names: ["account", "name"] },
   consumers: { title: "Consumers", login: true, list: Consumers, one: Consumer, names: ["account", "stream", "name"] },
+  queues: { title: "Queues", login: true, list: Queues },
   letters: { title: "Dead letters", login: true, list: DeadLetters, one: Letters, names: ["account", "stream", "name"] },
   kv: { title: "Key-value", login: true, list: Buckets, one: Bucket, names: ["account", "name"] },
   objects: { title: "Objects", login: true, list: Stores, one: Objects, names: ["account", "name"] },

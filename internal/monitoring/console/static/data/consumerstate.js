@@ -28,7 +28,7 @@ export function stateOf(c) {
   if (c.state === "no_client") return `no clients for ${duration(Date.now() - Date.parse(c.last_used))}`;
   if (c.state === "paused") return `paused until ${clockTime(c.pause_until)}`;
   if (c.state === "active" && keepsToRate(c)) return "keeps to its rate";
-  if (c.state === "active" && c.jobs?.held_back === "retries") return "waits for retries";
+  if (hasOnlyRetries(c)) return waitsForRetries.name;
   return stateNames[c.state]?.name ?? c.state.replaceAll("_", " ");
 }
 
@@ -37,9 +37,16 @@ export function stateOf(c) {
 export function levelOfState(c) {
   if (c.problem) return levelOf(c.problem);
   if (hasOtherProblem(c)) return levelOf(otherProblemsOf(c)[0]);
+  if (hasOnlyRetries(c)) return waitsForRetries.level;
   const usual = stateNames[c.state]?.level;
   return usual === "ok" || c.state === "no_leader" || c.elsewhere ? usual : "idle";
 }
+
+// waitsForRetries is no problem, because the wait is planned. It is not green either, because the
+// messages that are left have failed.
+export const waitsForRetries = { name: "waits for retries", level: "idle" };
+
+const hasOnlyRetries = (c) => c.state === "active" && c.jobs?.held_back === "retries";
 
 const hasOtherProblem = (c) => stateNames[c.state]?.level === "ok" && otherProblemsOf(c).length > 0;
 
@@ -141,7 +148,7 @@ export function outlook(c) {
   if (state === "giving_up") return poor("Only by giving up messages");
   if (Number(pending) + unacked + numRetries(c) === 0) return good("It is up to date");
   if (obstacles[state]) return poor(obstacles[state]);
-  if (state === "active" && c.jobs?.held_back === "retries") return open("When its retries succeed");
+  if (hasOnlyRetries(c)) return open("When its retries succeed");
   if (!rates) return open("Not measured yet");
   const work = rates.acked + rates.given_up;
   if (work > 0 && Number(age) < keepsUpAge) return good("It keeps up");

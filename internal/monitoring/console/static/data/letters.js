@@ -4,7 +4,7 @@ import { isTimeout, loginOf } from "./ask.js";
 import { consumers } from "./consumers.js";
 
 // mostAsked bounds how many subjects with letters are looked at.
-const mostAsked = 50;
+export const mostAsked = 50;
 
 // letters lists the first consumers that store what they give up, each with letters, those on its
 // subject: { store, number, oldest }. It is undefined for a user who may not see them.

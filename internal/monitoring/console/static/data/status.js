@@ -1,6 +1,6 @@
 // The state of the cluster in short, which the overview and the menu show.
 import { survey } from "../lib/survey.js";
-import { letters } from "./letters.js";
+import { letters, mostAsked } from "./letters.js";
 import { problems, remember, withOtherClusters } from "./problems.js";
 import { servers } from "./servers.js";
 
@@ -29,7 +29,7 @@ function recent(session) {
 
 // withLetters keeps one consumer for each subject, whose letters they share.
 async function withLetters(session) {
-  const { list } = await letters(session, { limit: 20 });
+  const { list } = await letters(session, { limit: mostAsked });
   const bySubject = new Map(list.filter((c) => c.letters?.number > 0).map((c) => [JSON.stringify([c.account, c.dead_letter]), c]));
   return [...bySubject.values()].sort((a, b) => b.letters.number - a.letters.number);
 }

@@ -17,6 +17,7 @@ export const ConsumerState = ({ of }) => html`<span title=${why(of)}><${Tag} is=
 // levelOfAll is the colour of the count of a state: the gravest that its rows have.
 function levelOfAll(list, state) {
   const usual = stateNames[state].level, levels = list.filter((c) => c.state === state).map(levelOfState);
+  if (levels.length > 0 && levels.every((level) => level === "idle")) return "idle";
   return (usual === "ok" ? ["bad", "warn"] : ["bad", "warn", "idle"]).find((level) => levels.includes(level)) ?? usual;
 }
 
@@ -48,6 +49,7 @@ export function ConsumerList({ session, account, stream, create }) {
         !stream && { title: "Stream", show: (c) => html`<${Link} to=${["streams", c.account, c.stream]} />` },
         { title: "Last hour", spark: true, show: (c) => html`<${Spark} of=${hour.data?.consumer(c.account, c.stream, c.name)} />` },
         { title: "Waiting", key: "lag", number: true, value: (c) => c.num_pending },
+        live.data.list.some((c) => c.jobs?.retries?.waiting > 0) && { title: "Retrying", number: true, show: (c) => c.jobs?.retries ? count(c.jobs.retries.waiting) : "–" },
         { title: "Oldest", minor: !stream, key: "age", number: true, value: (c) => c.oldest_age, show: (c) => c.oldest_age ? nanoseconds(c.oldest_age) : "–" },
         { title: "Lost", key: "lost", number: true, value: (c) => c.lost?.total, show: (c) => html`<${Lost} of=${c} />` },
         { title: "Acks", number: true, wide: true, show: (c) => c.rates ? rate(c.rates.acked) : "–" },
