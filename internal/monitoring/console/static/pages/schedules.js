@@ -1,24 +1,54 @@
-// The schedules that a stream stores.
-import { html } from "../lib/html.js";
-import { to } from "../lib/address.js";
-import { Ago, Name, Panel, Problem } from "../lib/parts.js";
-import { headersOf } from "../lib/payload.js";
-import { Table } from "../lib/table.js";
-import { due, time } from "../lib/text.js";
-import { emptyText, useSearch } from "../data/search.js";
+// The schedules that a stream stores, page by page. The address has the position among the subjects
+// at which the page begins.
+import { html, useState } from "../lib/html.js";
+import { to, useChoice } from "../lib/address.js";
+import { useLive } from "../lib/live.js";
+import { Ago, Name, Names, Panel, Problem, Waiting } from "../lib/parts.js";
+import { Filter, Table } from "../lib/table.js";
+import { count, due, time } from "../lib/text.js";
+import { scheduleSubjects, schedules } from "../data/schedules.js";
 
-export function Schedules({ session, login, account, name }) {
-  const found = useSearch({ session, login, account, name }, { text: "Nats-Schedule:" });
-  const rows = found.list.map((m) => ({ ...m, header: Object.fromEntries(m.hdrs ? headersOf(m.hdrs) : []) })).filter((m) => m.header["Nats-Schedule"]);
-  const header = (key) => (m) => html`<span class="mono"><${Name} of=${m.header[key] ?? "–"} most=${40} /></span>`;
-  return html`<${Problem} error=${found.error} />
-    <${Panel}><${Table} name="Schedules" rows=${rows} ordered id=${(m) => String(m.seq)} empty=${emptyText(found, "There are none.")} columns=${[
-      { title: "Subject", show: (m) => html`<a href=${to("messages", account, name, { seq: String(m.seq) })}><${Name} of=${m.subject} most=${40} /></a>` },
-      { title: "When", show: header("Nats-Schedule") },
-      { title: "Zone", show: (m) => /^@(at|every) /.test(m.header["Nats-Schedule"]) ? "–" : html`<${Name} of=${m.header["Nats-Schedule-Time-Zone"] ?? "UTC"} most=${40} />` },
-      { title: "Next run", show: (m) => m.next_run ? html`${time(m.next_run)} <span class="soft">${due(m.next_run)}</span>` : "–" },
-      { title: "Target", show: header("Nats-Schedule-Target") },
-      { title: "Stored", number: true, show: (m) => html`<${Ago} at=${m.time} />` },
-    ]} />
-    ${!found.done && !found.busy && html`<div class="row"><button type="button" onClick=${found.more}>Look for older schedules</button></div>`}<//>`;
+// refreshTime is long, because a stream may have very many subjects.
+const refreshTime = 30000;
+
+export function Schedules({ session, login, account, config }) {
+  const subjects = useLive(() => scheduleSubjects(login, config), [session, account, config.name], refreshTime);
+  if (!subjects.data) return html`<${Waiting} live=${subjects} />`;
+  const { skipped, isPart } = subjects.data;
+  return html`<${Problem} error=${subjects.error} /><${List} login=${login} account=${account} name=${config.name} subjects=${subjects.data} />
+    ${(isPart || skipped.length > 0) && html`<p class="soft">
+      ${isPart && "The stream has too many subjects to look at all of them. "}
+      ${skipped.length > 0 && html`This list leaves out the subjects of jobs: <${Names} of=${skipped} />. `}
+      <a href=${to("messages", account, config.name, { text: "Nats-Schedule:" })}>Search all messages for schedules</a></p>`}`;
 }
+
+function List({ login, account, name, subjects }) {
+  const [find] = useChoice("find"), [chosen, setFrom] = useChoice("from", "0"), [earlier, setEarlier] = useState([]);
+  const matching = subjects.list.filter((subject) => subject.toLowerCase().includes(find.toLowerCase()));
+  const from = /^\d+$/.test(chosen) && Number(chosen) < matching.length ? Number(chosen) : 0;
+  const live = useLive(async () => ({ ...await schedules(login, name, matching, from), from, total: matching.length }), [subjects, find, from], 2 * refreshTime);
+  const turn = (pages, position) => () => {
+    setEarlier(pages);
+    setFrom(String(position));
+  };
+  const page = live.data, hasPages = page && (page.from > 0 || page.next !== undefined);
+  const empty = hasPages || subjects.isPart ? "These subjects have no schedules." : find ? "Nothing matches the filter." : "There are none.";
+  return html`<div class="row" onInput=${turn([], 0)}><${Filter} label="Filter by subject" /></div>
+    ${!page ? html`<${Waiting} live=${live} />` : html`<${Problem} error=${live.error} />
+    <${Panel}><${Table} name="Schedules" rows=${page.list} ordered whole id=${(m) => m.subject} empty=${empty} columns=${columns(account, name)} />
+    ${hasPages && html`<nav class="row" aria-label="Pages of schedules">
+      <button type="button" disabled=${from === 0} onClick=${turn(earlier.slice(0, -1), earlier.at(-1) ?? 0)}>${from > 0 && earlier.length === 0 ? "First" : "Previous"}</button>
+      <span class="soft">Subjects ${count(page.from + 1)} to ${count(page.next ?? page.total)} of ${count(page.total)}</span>
+      <button type="button" disabled=${page.next === undefined || page.from !== from} onClick=${turn([...earlier, from], page.next)}>Next</button></nav>`}<//>`}`;
+}
+
+const header = (key) => (m) => html`<span class="mono"><${Name} of=${m.header[key] ?? "–"} most=${40} /></span>`;
+
+const columns = (account, name) => [
+  { title: "Subject", show: (m) => html`<a href=${to("messages", account, name, { seq: String(m.seq) })}><${Name} of=${m.subject} most=${40} /></a>` },
+  { title: "When", show: header("Nats-Schedule") },
+  { title: "Zone", show: (m) => /^@(at|every) /.test(m.header["Nats-Schedule"]) ? "–" : html`<${Name} of=${m.header["Nats-Schedule-Time-Zone"] ?? "UTC"} most=${40} />` },
+  { title: "Next run", show: (m) => m.next_run ? html`${time(m.next_run)} <span class="soft">${due(m.next_run)}</span>` : "–" },
+  { title: "Target", show: header("Nats-Schedule-Target") },
+  { title: "Stored", number: true, show: (m) => html`<${Ago} at=${m.time} />` },
+];

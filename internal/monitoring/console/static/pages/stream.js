@@ -48,7 +48,7 @@ export function Stream({ session, status, account, name }) {
     <${LastHour} session=${session} stream=${shown} />
     <${Tabs} of=${tabs} here=${tab} />
     ${{ subjects: () => html`<${Subjects} session=${session} account=${account} name=${name} />`, replicas: () => html`<${Replicas} of=${cluster} />`,
-      schedules: () => login && html`<${Schedules} ...${{ session, login, account, name }} />`,
+      schedules: () => login && html`<${Schedules} ...${{ session, login, account, config }} />`,
       configuration: () => html`<${Configuration} of=${shown} />` }[tab]?.()
       ?? html`<${ConsumerList} session=${session} account=${account} stream=${name} create=${html`<${CreateConsumer} session=${session} login=${login} stream=${name} />`} />`}`;
 }
