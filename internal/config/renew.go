@@ -2,6 +2,7 @@ package config
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
@@ -9,11 +10,56 @@ import (
 	"time"
 )
 
-// Renewal reads the certificate's files again. It returns nil if they still have this certificate.
-// It is stricter than a reload, because no operator has said that the files are ready: the chain
-// must be complete and valid. If its block verifies peers, as that of routes does, the authorities
-// that have signed the old certificate must have signed the new one.
-func (c *Certificate) Renewal(now time.Time, block *TLS) (*Certificate, error) {
+// Sides says on which sides of a connection a tls block shows its certificate.
+type Sides struct{ Accepts, Dials bool }
+
+// Renewal reads the block's files again, and returns the block with all that may be taken from
+// them. failed says why something was not taken. Renewal is stricter than a reload, because no
+// operator has said that the files are ready: it removes no authority, and a certificate must be
+// good for what the old one was good for.
+func (t *TLS) Renewal(now time.Time, sides Sides) (_ *TLS, failed error) {
+	next := *t
+	next.Certificates = slices.Clone(t.Certificates)
+	if t.CAFile != "" {
+		next.CAs, failed = t.withNewAuthorities(now)
+	}
+	for i := range t.Certificates {
+		old := &t.Certificates[i]
+		if old.CertFile == "" { // it is from a certificate store
+			continue
+		}
+		renewed, err := old.readAgain(now)
+		if err == nil && !renewed.Equal(old) {
+			next.Certificates[i] = *renewed
+			err = cmp.Or(next.checkIssuers(old, renewed, t.CAs, sides), next.checkUsages(old, sides))
+		}
+		if err != nil {
+			next.Certificates[i], failed = *old, cmp.Or(failed, err)
+		}
+	}
+	return &next, failed
+}
+
+// withNewAuthorities returns the block's authorities and those that its file has gained. An
+// authority that has left the file stays until it expires, so the list does not grow for ever.
+func (t *TLS) withNewAuthorities(now time.Time) ([]*x509.Certificate, error) {
+	inFile, err := LoadCAs(t.CAFile)
+	if err != nil {
+		return t.CAs, fmt.Errorf("ca_file %s: %w", t.CAFile, err)
+	}
+	all := slices.DeleteFunc(slices.Clone(t.CAs), func(ca *x509.Certificate) bool {
+		return now.After(ca.NotAfter) && !slices.ContainsFunc(inFile, ca.Equal)
+	})
+	for _, ca := range inFile {
+		if !slices.ContainsFunc(all, ca.Equal) {
+			all = append(all, ca)
+		}
+	}
+	return all, nil
+}
+
+// readAgain returns the certificate that the files have now. A new one must be whole and valid.
+func (c *Certificate) readAgain(now time.Time) (*Certificate, error) {
 	chain, err := readPEM(c.CertFile, certificateBlock)
 	if err != nil {
 		return nil, err
@@ -28,7 +74,7 @@ func (c *Certificate) Renewal(now time.Time, block *TLS) (*Certificate, error) {
 	case err != nil:
 		return nil, fmt.Errorf("%s and %s: %w", c.CertFile, c.KeyFile, err)
 	case c.Equal(next):
-		return nil, nil
+		return c, nil
 	case endsWithinBlock(chain):
 		return nil, fmt.Errorf("%s is incomplete or damaged", c.CertFile)
 	}
@@ -39,10 +85,64 @@ func (c *Certificate) Renewal(now time.Time, block *TLS) (*Certificate, error) {
 				link.NotBefore.UTC().Format(time.DateTime), link.NotAfter.UTC().Format(time.DateTime))
 		}
 	}
-	if block.Asks() && isSigned(old, block.CAs) && !isSigned(next.chain(), block.CAs) {
-		return nil, fmt.Errorf("%s lacks an intermediate certificate, or is from another authority. Only a reload reads ca_file again", c.CertFile)
-	}
 	return next, nil
+}
+
+// checkIssuers refuses a renewed certificate that peers could not trace to an authority. The server
+// does not know which authorities they trust. If the block verifies peers, they probably trust the
+// block's own, which were oldCAs before. Otherwise only a lost intermediate is certain to fail.
+func (t *TLS) checkIssuers(old, renewed *Certificate, oldCAs []*x509.Certificate, sides Sides) error {
+	was, is := old.issuers(), renewed.issuers()
+	leaf, hadIntermediate := is[0], len(was) > 1 && !isRoot(was[1])
+	trusted := t.CAs
+	if !t.Asks() && !sides.Dials { // ca_file may be a copy of the intermediate, which is not sent to peers
+		trusted = slices.DeleteFunc(slices.Clone(t.CAs), func(ca *x509.Certificate) bool { return !isRoot(ca) })
+	}
+	signedByRoot := isRoot(leaf) || bytes.Equal(leaf.RawIssuer, was[len(was)-1].RawIssuer)
+	switch {
+	case isSigned(is, trusted):
+	case hadIntermediate && len(is) == 1 && !signedByRoot:
+		return fmt.Errorf("%s lacks the intermediate certificate %q: add it below the server's", renewed.CertFile, leaf.Issuer)
+	case t.Asks() && isSigned(was, oldCAs):
+		return fmt.Errorf("%s is signed by %q: add that authority to %s, or below the server's certificate if it is an intermediate",
+			renewed.CertFile, is[len(is)-1].Issuer, t.CAFile)
+	}
+	return nil
+}
+
+// checkUsages refuses to replace old if the block then lacks a usage that it had and needs.
+func (t *TLS) checkUsages(old *Certificate, sides Sides) error {
+	lost := func(usage x509.ExtKeyUsage) bool { return old.allows(usage) && !t.allows(usage) }
+	const text = "%s lacks the extended key usage %s, which the server needs to %s: have it issued with that usage"
+	switch {
+	case sides.Accepts && lost(x509.ExtKeyUsageServerAuth):
+		return fmt.Errorf(text, old.CertFile, "serverAuth", "accept connections")
+	case sides.Dials && lost(x509.ExtKeyUsageClientAuth):
+		return fmt.Errorf(text, old.CertFile, "clientAuth", "connect to other servers")
+	}
+	return nil
+}
+
+// allows reports whether a certificate of the block has an extended key usage.
+func (t *TLS) allows(usage x509.ExtKeyUsage) bool {
+	return slices.ContainsFunc(t.Certificates, func(c Certificate) bool { return c.allows(usage) })
+}
+
+// allows reports whether the certificate and its issuers have a usage. One that lists none has all.
+func (c *Certificate) allows(usage x509.ExtKeyUsage) bool {
+	return !slices.ContainsFunc(c.issuers(), func(link *x509.Certificate) bool {
+		isLimited := len(link.ExtKeyUsage)+len(link.UnknownExtKeyUsage) > 0 && !slices.Contains(link.ExtKeyUsage, x509.ExtKeyUsageAny)
+		return isLimited && !slices.Contains(link.ExtKeyUsage, usage)
+	})
+}
+
+// DroppedNames returns the host names and addresses of the certificate that next is not valid for.
+func (c *Certificate) DroppedNames(next *Certificate) []string {
+	names := slices.Clone(c.Leaf.DNSNames)
+	for _, ip := range c.Leaf.IPAddresses {
+		names = append(names, ip.String())
+	}
+	return slices.DeleteFunc(names, func(name string) bool { return next.Leaf.VerifyHostname(name) == nil })
 }
 
 // chain returns the certificate and the intermediate ones that can be parsed.
@@ -54,6 +154,22 @@ func (c *Certificate) chain() (chain []*x509.Certificate) {
 	}
 	return chain
 }
+
+// issuers returns the certificate, then its issuer, and so on as far as the chain has them. The
+// chain may have any order, and certificates that signed none of the others.
+func (c *Certificate) issuers() []*x509.Certificate {
+	chain := c.chain()
+	for n := 1; n < len(chain); n++ {
+		i := slices.IndexFunc(chain[n:], func(issuer *x509.Certificate) bool { return chain[n-1].CheckSignatureFrom(issuer) == nil })
+		if i < 0 {
+			return chain[:n]
+		}
+		chain[n], chain[n+i] = chain[n+i], chain[n]
+	}
+	return chain
+}
+
+func isRoot(c *x509.Certificate) bool { return bytes.Equal(c.RawIssuer, c.RawSubject) }
 
 // isSigned reports whether one of the authorities has signed a certificate of the chain.
 func isSigned(chain, authorities []*x509.Certificate) bool {
@@ -80,38 +196,35 @@ func (c *Certificate) Equal(other *Certificate) bool {
 		slices.EqualFunc(c.Certificate.Certificate, other.Certificate.Certificate, slices.Equal)
 }
 
-// WithCertificates returns a copy of the configuration, in which each certificate from a file is
-// replaced with the result of renew, unless that is nil.
-func (c *Config) WithCertificates(renew func(*TLS, *Certificate) *Certificate) *Config {
+// WithTLS returns a copy of the configuration, in which each tls block is replaced with the result
+// of renew.
+func (c *Config) WithTLS(renew func(*TLS, Sides) *TLS) *Config {
 	next := *c
 	next.Gateway.Remotes, next.LeafNodes.Remotes = slices.Clone(c.Gateway.Remotes), slices.Clone(c.LeafNodes.Remotes)
-	blocks := []**TLS{&next.TLS, &next.Cluster.TLS, &next.Gateway.TLS, &next.LeafNodes.TLS, &next.WebSocket.TLS, &next.MQTT.TLS, &next.Resolver.TLS}
+	replace := func(sides Sides, blocks ...**TLS) {
+		for _, at := range blocks {
+			if *at != nil {
+				*at = renew(*at, sides)
+			}
+		}
+	}
+	replace(Sides{Accepts: true}, &next.TLS, &next.LeafNodes.TLS, &next.WebSocket.TLS, &next.MQTT.TLS)
+	replace(Sides{Accepts: true, Dials: true}, &next.Cluster.TLS)
+	replace(Sides{Accepts: true, Dials: c.Gateway.dialsWithOwnTLS()}, &next.Gateway.TLS)
+	replace(Sides{Dials: true}, &next.Resolver.TLS)
 	for i := range next.Gateway.Remotes {
-		blocks = append(blocks, &next.Gateway.Remotes[i].TLS)
+		replace(Sides{Dials: true}, &next.Gateway.Remotes[i].TLS)
 	}
 	for i := range next.LeafNodes.Remotes {
 		if r := &next.LeafNodes.Remotes[i]; !r.Disabled {
-			blocks = append(blocks, &r.TLS)
-		}
-	}
-	for _, at := range blocks {
-		if *at != nil {
-			*at = (*at).withCertificates(renew)
+			replace(Sides{Dials: true}, &r.TLS)
 		}
 	}
 	return &next
 }
 
-func (t *TLS) withCertificates(renew func(*TLS, *Certificate) *Certificate) *TLS {
-	next := *t
-	next.Certificates = slices.Clone(t.Certificates)
-	for i := range t.Certificates {
-		if t.Certificates[i].CertFile == "" { // it is from a certificate store
-			continue
-		}
-		if renewed := renew(t, &t.Certificates[i]); renewed != nil {
-			next.Certificates[i] = *renewed
-		}
-	}
-	return &next
+// dialsWithOwnTLS reports whether the gateway's tls block is also for outgoing connections. It is
+// not if each remote has its own.
+func (g *Gateway) dialsWithOwnTLS() bool {
+	return len(g.Remotes) == 0 || slices.ContainsFunc(g.Remotes, func(r GatewayRemote) bool { return r.TLS == nil })
 }

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"crypto/x509"
 	"net/url"
 	"slices"
 	"strings"
@@ -70,7 +71,12 @@ func (c *Config) advice() (warnings Errors) {
 		name  string
 		tls   *TLS
 		login *Authorization
-	}{{blockCluster, c.Cluster.TLS, &c.Cluster.Authorization}, {blockGateway, c.Gateway.TLS, &c.Gateway.Authorization}} {
+		dials bool
+	}{{blockCluster, c.Cluster.TLS, &c.Cluster.Authorization, true}, {blockGateway, c.Gateway.TLS, &c.Gateway.Authorization, c.Gateway.dialsWithOwnTLS()}} {
+		if b.tls != nil && b.dials && len(b.tls.Certificates) > 0 && !b.tls.allows(x509.ExtKeyUsageClientAuth) {
+			warnings.Addf(c.keyPos[b.name+" tls"],
+				"the certificate of %s.tls lacks the extended key usage clientAuth, so other servers refuse this server's connections", b.name)
+		}
 		if b.tls != nil && b.tls.VerifyAndMap && !b.tls.VerifyKnownURLs && b.login.Username == "" {
 			warnings.Addf(c.keyPos[b.name+" tls"],
 				"%s.tls has verify_and_map, but %s.authorization names no user: every server whose certificate the ca_file signed may connect", b.name, b.name)

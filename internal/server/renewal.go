@@ -2,6 +2,8 @@ package server
 
 import (
 	"cmp"
+	"crypto/x509"
+	"fmt"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -17,16 +19,16 @@ const (
 	renewalPatience = time.Minute
 )
 
-// renewal takes renewed certificates from their files, with watch_certificates. It compares their
-// contents, so it does not matter how a tool replaces them. It takes a certificate when two looks
-// in a row have found it, because a chain that is being written can look complete.
+// renewal takes renewed certificates and new authorities from their files, with watch_certificates.
+// It compares their contents, so it does not matter how a tool replaces them. It takes a block when
+// two looks in a row have found the same, because a chain that is being written can look complete.
 type renewal struct {
 	failure atomic.Pointer[string] // why files have been unusable for renewalPatience
 
 	mu           base.LongMutex // taken after live.reloading
 	timer        base.Timer
 	ended        bool
-	found        []config.Certificate // the new certificates of the last look
+	found        []*config.TLS // the changed blocks of the last look
 	failingSince time.Time
 }
 
@@ -72,27 +74,28 @@ func (s *Server) lookAtCertificates() {
 	}
 }
 
-// renewCertificates applies the certificates that are ready. An unusable pair of files does not
-// hold up the others.
+// renewCertificates applies the blocks that are ready. An unusable file does not hold up the
+// others.
 func (s *Server) renewCertificates(now time.Time) (failed error) {
 	w := &s.renewal
 	before := w.found
 	w.found = nil
-	var renewed []string
-	cfg := s.conf().WithCertificates(func(block *config.TLS, c *config.Certificate) *config.Certificate {
-		next, err := c.Renewal(now, block)
+	var notices, warnings []string
+	cfg := s.conf().WithTLS(func(old *config.TLS, sides config.Sides) *config.TLS {
+		next, err := old.Renewal(now, sides)
 		failed = cmp.Or(failed, err)
-		if next == nil {
-			return nil
+		if next.Equal(old) {
+			return old
 		}
-		w.found = append(w.found, *next)
-		if !slices.ContainsFunc(before, func(seen config.Certificate) bool { return seen.Equal(next) }) {
-			return nil
+		w.found = append(w.found, next)
+		if !slices.ContainsFunc(before, next.Equal) {
+			return old
 		}
-		renewed = append(renewed, next.CertFile)
+		loaded, dropped := describeRenewal(old, next)
+		notices, warnings = append(notices, loaded...), append(warnings, dropped...)
 		return next
 	})
-	if len(renewed) == 0 {
+	if len(notices) == 0 {
 		return failed
 	}
 	next, err := s.newRevocation(cfg)
@@ -100,17 +103,45 @@ func (s *Server) renewCertificates(now time.Time) (failed error) {
 		return err
 	}
 	s.live.config.Store(cfg)
+	s.accounts.UpdateTLS(cfg)
 	s.updateCluster()
 	if s.origin != nil {
 		s.origin.update(cfg.Resolver.TLS)
 	}
 	s.updatePorts(cfg, next)
-	slices.Sort(renewed)
-	for _, file := range slices.Compact(renewed) {
-		s.log.Noticef("Loaded the renewed TLS certificate in %s", file)
+	for _, text := range distinct(notices) {
+		s.log.Noticef("%s", text)
+	}
+	for _, text := range distinct(warnings) {
+		s.log.Warnf("%s", text)
 	}
 	s.warnOfCertificates(false)
 	return failed
+}
+
+// describeRenewal returns the log lines for the files that a block has loaded, and for the names
+// that its certificates have dropped.
+func describeRenewal(old, next *config.TLS) (loaded, dropped []string) {
+	if !slices.EqualFunc(old.CAs, next.CAs, (*x509.Certificate).Equal) {
+		loaded = append(loaded, "Loaded the certificate authorities in "+next.CAFile)
+	}
+	for i := range old.Certificates {
+		was, is := &old.Certificates[i], &next.Certificates[i]
+		if was.Equal(is) {
+			continue
+		}
+		loaded = append(loaded, "Loaded the renewed TLS certificate in "+is.CertFile)
+		if names := was.DroppedNames(is); len(names) > 0 {
+			dropped = append(dropped, fmt.Sprintf("TLS certificate in %s is no longer valid for %q. Connections to such a name fail", is.CertFile, names))
+		}
+	}
+	return loaded, dropped
+}
+
+// distinct leaves out the repeated lines about files that several blocks share.
+func distinct(lines []string) []string {
+	slices.Sort(lines)
+	return slices.Compact(lines)
 }
 
 // failed returns why renewed certificates cannot be used, or "".

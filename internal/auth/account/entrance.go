@@ -148,6 +148,15 @@ func configureEntrances(c *config.Config) []configured {
 	return list
 }
 
+// UpdateTLS applies a configuration that differs from the current one only in its tls blocks.
+func (r *Registry) UpdateTLS(c *config.Config) {
+	r.updateMu.Lock()
+	defer r.updateMu.Unlock()
+	state := *r.current.Load()
+	state.entrances = configureEntrances(c)
+	r.current.Store(&state)
+}
+
 // mapsCertificates reports whether certificates name the users.
 func (r *configured) mapsCertificates() bool { return r.tls != nil && r.tls.VerifyAndMap }
 

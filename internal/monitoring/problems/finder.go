@@ -187,7 +187,7 @@ func (s *search) membership() {
 	}
 	if s.FailedRenewal != "" {
 		s.here(ReloadFailed, Warning, "%s could not load a renewed certificate", "It uses the old one until that expires. The files may also prevent the next start.",
-			"Write the whole certificate and its key again, and let the server read both.", s.FailedRenewal)
+			"Correct the file, and the server takes it within a minute. If the change is intended, reload.", s.FailedRenewal)
 	}
 	if s.Removed {
 		s.here(ServerRemoved, Warning, "%s was removed from the cluster", "It takes no part in JetStream.", "Stop it, or restart it to let it join again with an empty store.", "")

@@ -32,14 +32,19 @@ type Cert struct {
 }
 
 // NewCA makes an authority that signs itself.
-func NewCA(t testing.TB, name string) *CA {
+func NewCA(t testing.TB, name string) *CA { return newCA(t, name, nil) }
+
+// Intermediate makes an authority that ca signs.
+func (ca *CA) Intermediate(t testing.TB, name string) *CA { return newCA(t, name, ca) }
+
+func newCA(t testing.TB, name string, parent *CA) *CA {
 	t.Helper()
 	template := newTemplate(t)
 	template.Subject = pkix.Name{CommonName: name}
 	template.IsCA, template.BasicConstraintsValid = true, true
 	template.KeyUsage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign | x509.KeyUsageDigitalSignature
 	template.ExtKeyUsage = nil
-	made := sign(t, template, nil)
+	made := sign(t, template, parent)
 	ca := &CA{File: made.CertFile, Cert: made.Leaf, Key: made.PrivateKey.(*ecdsa.PrivateKey), Pool: x509.NewCertPool()}
 	ca.Pool.AddCert(ca.Cert)
 	return ca
