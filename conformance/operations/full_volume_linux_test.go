@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -112,20 +113,70 @@ var otherWaysOut = []volumeLoad{
 func TestFullVolume(t *testing.T) {
 	t.Run("returning", func(t *testing.T) { catchUpOnVolume(t, false) })
 	t.Run("new", func(t *testing.T) { catchUpOnVolume(t, true) })
-	for _, size := range []string{"128M", "256M"} {
+	for _, v := range []volume{{"ext4", "128M"}, {"ext4", "256M"}, smallXFS} {
 		for _, nodes := range []int{1, 3} {
 			for _, load := range slices.Concat(volumeLoads, trial.InTurn(otherWaysOut)) {
-				t.Run(fmt.Sprintf("%s-%d-%s", size, nodes, load.name), func(t *testing.T) { fillVolumes(t, size, nodes, load) })
+				t.Run(fmt.Sprintf("%s-%d-%s", v, nodes, load.name), func(t *testing.T) { fillVolumes(t, v, nodes, load) })
 			}
 		}
 	}
 }
 
-func startOnVolumes(ctx context.Context, t *testing.T, size string, nodes int) *procs.Cluster {
-	spec := procs.Spec{Bin: trial.Weir, Dir: t.TempDir(), Nodes: nodes, JetStream: "max_file_store: " + size + "B"}
+// smallXFS is about the smallest volume that XFS accepts. Its journal takes 64 MiB.
+var smallXFS = volume{"xfs", "320M"}
+
+// TestMessagesTakeTheirRoomOnce replaces one of three servers whose equal volumes have a fifth
+// free. XFS allocates ahead of growing files. If that room stayed in use, the servers would hold
+// fewer messages, and the volume of the new one would count as full.
+func TestMessagesTakeTheirRoomOnce(t *testing.T) {
+	for _, length := range []int{2000, 10_000} {
+		t.Run(fmt.Sprint(length, "-bytes"), func(t *testing.T) {
+			ctx := trial.Context(t)
+			c := startOnVolumes(ctx, t, smallXFS, 3)
+			first, third := c.Nodes[0], c.Nodes[2]
+			nc, js := trial.Connect(t, first.URL())
+			trial.Must(js.CreateStream(ctx, jetstream.StreamConfig{Name: "S", Subjects: []string{"s.>"}, Replicas: 3}))
+			data, acked := make([]byte, length), map[uint64]*nats.Msg{}
+			for size, free := roomOf(t, first); free > size/5; size, free = roomOf(t, first) {
+				publishSome(ctx, t, nc, func() *nats.Msg { return &nats.Msg{Subject: "s.a", Data: data} }, acked)
+			}
+			stored := uint64(len(acked) * len(data))
+			size, _ := roomOf(t, first)
+			t.Logf("%d MiB of messages leave a fifth of %d MiB", stored>>20, size>>20)
+			if stored < size*55/100 {
+				t.Error("the messages take too much room")
+			}
+			if err := errors.Join(third.Stop(ctx), os.RemoveAll(filepath.Join(third.StoreDir(), "weir"))); err != nil {
+				t.Fatal(err)
+			}
+			logged := len(third.Log())
+			if err := third.Start(); err != nil {
+				t.Fatal(err)
+			}
+			awaitEqualReplicas(ctx, t, c, "S")
+			log := third.Log()[logged:]
+			_, free := roomOf(t, third)
+			if free < size/6 || strings.Contains(log, "nearly full") {
+				t.Errorf("the copy leaves %d MiB free:\n%s", free>>20, log)
+			}
+		})
+	}
+}
+
+// roomOf returns the size and the free bytes of a server's volume, as df shows them.
+func roomOf(t *testing.T, n *procs.Node) (size, free uint64) {
+	var st syscall.Statfs_t
+	if err := syscall.Statfs(n.StoreDir(), &st); err != nil {
+		t.Fatal(err)
+	}
+	return st.Blocks * uint64(st.Bsize), st.Bavail * uint64(st.Bsize)
+}
+
+func startOnVolumes(ctx context.Context, t *testing.T, v volume, nodes int) *procs.Cluster {
+	spec := procs.Spec{Bin: trial.Weir, Dir: t.TempDir(), Nodes: nodes, JetStream: "max_file_store: " + v.size + "B"}
 	spec.Tags = func(i int) []string { return []string{fmt.Sprint("n", i+1)} }
 	for i := range nodes {
-		dir, disk := filepath.Join(spec.Dir, fmt.Sprint("n", i+1)), newLossyDisk(t, size)
+		dir, disk := filepath.Join(spec.Dir, fmt.Sprint("n", i+1)), newLossyDisk(t, v)
 		if err := errors.Join(os.Mkdir(dir, 0o755), os.Symlink(disk.mounted, filepath.Join(dir, "store"))); err != nil {
 			t.Fatal(err)
 		}
@@ -133,9 +184,9 @@ func startOnVolumes(ctx context.Context, t *testing.T, size string, nodes int) *
 	return trial.StartSpec(ctx, t, spec)
 }
 
-func fillVolumes(t *testing.T, size string, nodes int, load volumeLoad) {
+func fillVolumes(t *testing.T, v volume, nodes int, load volumeLoad) {
 	ctx, config := trial.Context(t), load.config
-	c := startOnVolumes(ctx, t, size, nodes)
+	c := startOnVolumes(ctx, t, v, nodes)
 	nc, js := trial.Connect(t, c.URLs())
 	config.Name, config.Subjects, config.Replicas = "S", []string{"s.>"}, nodes
 	s, err := js.CreateStream(ctx, config)
@@ -183,7 +234,7 @@ func fillVolumes(t *testing.T, size string, nodes int, load volumeLoad) {
 // last ones, and the log that has them.
 func catchUpOnVolume(t *testing.T, isNew bool) {
 	ctx := trial.Context(t)
-	c := startOnVolumes(ctx, t, "128M", 3)
+	c := startOnVolumes(ctx, t, volume{"ext4", "128M"}, 3)
 	third := c.Nodes[2]
 	nc, js := trial.Connect(t, c.Nodes[0].URL())
 	config := onlyIDs

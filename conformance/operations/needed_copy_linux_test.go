@@ -26,7 +26,7 @@ func TestNeededCopyDoesNotFit(t *testing.T) {
 		}
 	}
 	ctx := trial.Context(t)
-	c := startOnVolumes(ctx, t, "256M", 3)
+	c := startOnVolumes(ctx, t, volume{"ext4", "256M"}, 3)
 	second, third := c.Nodes[1], c.Nodes[2]
 	nc, js := trial.Connect(t, c.Nodes[0].URL())
 	config := onlyIDs

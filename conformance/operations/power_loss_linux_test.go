@@ -20,14 +20,19 @@ import (
 	"weir/conformance/procs"
 )
 
-// lossyDisk is an ext4 file system in a file. It can lose all data that Linux has not yet written.
+// lossyDisk is a file system in a file. It can lose all data that Linux has not yet written.
 type lossyDisk struct {
 	t       *testing.T
 	image   string
 	mounted string
 }
 
-func newLossyDisk(t *testing.T, size string) *lossyDisk {
+// volume is the kind of a file system, "ext4" or "xfs", and the size of its device.
+type volume struct{ kind, size string }
+
+func (v volume) String() string { return v.kind + "-" + v.size }
+
+func newLossyDisk(t *testing.T, v volume) *lossyDisk {
 	t.Helper()
 	dir := os.Getenv("WEIR_IMAGE_DIR")
 	if dir == "" {
@@ -45,8 +50,12 @@ func newLossyDisk(t *testing.T, size string) *lossyDisk {
 		}
 	})
 	d.run("mkdir", d.mounted)
-	d.run("truncate", "-s", size, d.image)
-	d.run("mkfs.ext4", "-q", "-m0", "-Tdefault", d.image)
+	d.run("truncate", "-s", v.size, d.image)
+	if v.kind == "xfs" {
+		d.run("mkfs.xfs", "-q", d.image)
+	} else {
+		d.run("mkfs.ext4", "-q", "-m0", "-Tdefault", d.image)
+	}
 	d.mount()
 	return d
 }
@@ -80,7 +89,7 @@ func (d *lossyDisk) cut() {
 // TestPowerLoss cuts the power of a server again and again while publishers work. Each time, all
 // acknowledged messages must be stored, and `weir scrub` must find no damage.
 func TestPowerLoss(t *testing.T) {
-	d, ctx := newLossyDisk(t, "4G"), trial.Context(t)
+	d, ctx := newLossyDisk(t, volume{"ext4", "4G"}), trial.Context(t)
 	spec := procs.Spec{Bin: trial.Weir, Dir: t.TempDir(), Nodes: 1}
 	if err := os.MkdirAll(filepath.Join(spec.Dir, "n1"), 0o755); err != nil {
 		t.Fatal(err)

@@ -207,6 +207,28 @@ func (f *File) reserve(off, n int64) (size int64, err error) {
 	return off + n, f.f.Preallocate(off, n)
 }
 
+// Complete frees the room that the file system has set aside for a file that will not grow any
+// more. XFS allocates up to a file's size again beyond its end, and counts that as used for five
+// minutes, or until a descriptor for writing is closed. The file's own descriptor must stay open
+// for the next sync, so Complete closes another one. A failure costs only that room, and the sync
+// reports any write that has failed.
+func (f *File) Complete() {
+	if other, err := f.openAgain(); err == nil {
+		_ = other.Close()
+	}
+}
+
+// openAgain returns another descriptor of the file. It holds the lock, because OpenReadWrite would
+// create a file that has just been removed.
+func (f *File) openAgain() (vfs.File, error) {
+	f.dir.mu.Lock()
+	defer f.dir.mu.Unlock()
+	if f.stale {
+		return nil, oserror.ErrNotExist
+	}
+	return f.dir.fs.OpenReadWrite(f.dir.Path(f.key), vfs.WriteCategoryUnspecified)
+}
+
 func (d *Dir) createStoreDir(dir string) error {
 	_, err := d.fs.Stat(dir)
 	if !oserror.IsNotExist(err) {

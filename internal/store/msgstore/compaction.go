@@ -317,6 +317,7 @@ func (c *compaction) copyLive() (*segment, error) {
 		}
 		return nil, err
 	}
+	h.Complete()
 	return fresh, nil
 }
 

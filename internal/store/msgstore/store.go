@@ -385,6 +385,7 @@ func (s *Store) completeTail(g *segment, t *table) error {
 		return err
 	}
 	defer h.Release()
+	defer h.Complete() // without the lock, which readers need
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := s.writeTable(h, g, t); err != nil {
