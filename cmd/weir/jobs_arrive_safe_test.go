@@ -25,8 +25,8 @@ type safelyChanged struct {
 }
 
 // checkSafeQueue runs the manual's queue through random changes of its file, floods, hostile
-// headers, restores and moves. No one follows any advice, and no problem excuses a job: each must
-// be done, have failed into a dead letter, or be planned for later.
+// headers, restores, moves and wrong clocks. No one follows any advice, and no problem excuses a
+// job: each must be done, have failed into a dead letter, or be planned for later.
 func checkSafeQueue(t *testing.T, seed uint64) {
 	q := &safelyChanged{triedQueue: &triedQueue{shop: startClusterShop(t), random: rand.New(rand.NewPCG(seed, 2)), hasConsumer: true}}
 	q.file = strings.Replace(manualQueue(t), "max_bytes: 1GB", "max_bytes: 100KB", 1)
@@ -35,7 +35,7 @@ func checkSafeQueue(t *testing.T, seed uint64) {
 	}
 	q.queueApplication = startQueueApplication(t, q.cluster, seed)
 	time.Sleep(30 * time.Second) // each tenant gets a planned job
-	acts := []func() string{q.edit, q.edit, q.edit, q.edit, q.flood, q.attack, q.restore, q.changeCopy, q.restart, q.move}
+	acts := []func() string{q.edit, q.edit, q.edit, q.edit, q.flood, q.attack, q.restore, q.changeCopy, q.restart, q.move, q.stepClock}
 	for _, i := range q.random.Perm(2 * len(acts)) {
 		t.Log(time.Now().Format("04:05"), acts[i%len(acts)]())
 		q.startWorkers()

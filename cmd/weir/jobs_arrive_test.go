@@ -14,6 +14,7 @@ import (
 
 	"weir/internal/base/basetest"
 	"weir/internal/host/virtual/virtualtest"
+	"weir/internal/jetstream/peers"
 	"weir/internal/monitoring/problems"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/subject"
@@ -100,7 +101,7 @@ func oneOf[T any](random *rand.Rand, values ...T) T { return values[random.IntN(
 var queueChanges = []func(*triedQueue) string{
 	(*triedQueue).changeFilter, (*triedQueue).changeFilter, (*triedQueue).changeSubjects, (*triedQueue).lowerLimit,
 	(*triedQueue).changeAttempts, (*triedQueue).changeCopy, (*triedQueue).pause, (*triedQueue).deleteConsumer,
-	(*triedQueue).purge, (*triedQueue).restart, (*triedQueue).move,
+	(*triedQueue).purge, (*triedQueue).restart, (*triedQueue).move, (*triedQueue).stepClock,
 }
 
 func (q *triedQueue) changeFilter() string {
@@ -209,6 +210,24 @@ func (q *triedQueue) move() string {
 		request = "CONSUMER.LEADER.STEPDOWN.JOBS.workers"
 	}
 	return request + " " + servertest.Request(q.js.Conn(), api.Prefix+request)
+}
+
+// stepClock lets one server's clock be wrong for a while, or lets all servers boot in 1970.
+func (q *triedQueue) stepClock() string {
+	if q.random.IntN(2) == 0 {
+		q.turn <- struct{}{} // a job that is added meanwhile would be from 1970
+		defer func() { <-q.turn }()
+		q.bootWithClocks(to1970())
+		time.Sleep(3 * time.Second)
+		q.setClocks(0)
+		return "all servers boot in 1970"
+	}
+	i, by := q.random.IntN(3), oneOf(q.random, 2*time.Hour, -2*time.Hour)
+	q.cluster.SetClock(i, by)
+	time.Sleep(oneOf(q.random, 3*time.Second, 15*time.Second))
+	q.cluster.SetClock(i, 0)
+	time.Sleep(peers.CompareEvery) // until then, the others may count it as wrong
+	return fmt.Sprintf("the clock of n%d is %v ahead for a while", i+1, by)
 }
 
 // read returns the stored messages of a subject, in their order.

@@ -16,7 +16,7 @@
 //   - servers crash, lose power, stop, or are suspended (suspensions_test.go);
 //   - disks are slow, hang, refuse writes, have a bit flipped, or are replaced;
 //   - links are cut in one direction or both, are slow, fall behind, or lose Raft frames;
-//   - clocks jump.
+//   - clocks jump by seconds, or step by hours and back (clock_steps_test.go).
 //
 // Then all faults end. The servers have 30 seconds to finish what clients have asked for, and the
 // checkers judge the result. During the run they also compare the replicas (check_test.go).

@@ -32,6 +32,8 @@ func (w *world) fault() {
 		w.outrunDisk(n)
 	case w.options.Suspending && w.chance(25):
 		w.suspendForAWhile(n)
+	case w.options.ClockSteps && w.chance(25):
+		w.stepClock(n)
 	case p < 17 && w.storage == api.MemoryStorage && !w.spares():
 	case p < 2 && w.storage == api.FileStorage:
 		w.refuse(n)

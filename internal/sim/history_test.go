@@ -46,7 +46,7 @@ func (h *history) next() string {
 
 // attach connects the clients to a node's new life.
 func (h *history) attach(l *life) error {
-	conn, err := l.server.InProcessConn()
+	conn, err := l.dial()
 	if err != nil {
 		return err
 	}

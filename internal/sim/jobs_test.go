@@ -278,7 +278,7 @@ func (j *jobs) connect(x *jobWorker) {
 	if n == nil {
 		return
 	}
-	conn, err := n.life.server.InProcessConn()
+	conn, err := n.life.dial()
 	if err != nil {
 		j.world.fail("jobs: connect to %s: %v", n.name, err)
 		return

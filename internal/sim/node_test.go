@@ -77,6 +77,9 @@ func (n *node) start(skew time.Duration) error {
 		host: w.network.NewHost(n.hostName(), netip.AddrFrom4([4]byte{10, 0, byte(n.host), byte(1 + n.index)})),
 	}
 	l.host.Clock().SetAhead(skew)
+	if w.options.ClockSteps {
+		l.host.Clock().KeepMonotonic()
+	}
 	cfg, err := config.Parse(n.configuration(), n.name)
 	if err == nil {
 		on := server.Machine{Network: l.host, Clock: l.host.Clock(), Disk: n.disk.fs(), AdjustJetStream: l.adjust, Protocol: n.protocol}

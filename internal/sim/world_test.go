@@ -41,7 +41,8 @@ type Options struct {
 	Suspending   bool // many faults are servers that are suspended for a while
 	Lines        bool // all faults are far, thin and stalling lines
 	SoundNetwork bool // no fault cuts or delays the network
-	RightClocks  bool // no clock is wrong or jumps
+	RightClocks  bool // no clock is wrong or jumps, except by ClockSteps
+	ClockSteps   bool // many faults are clocks that are wrong by minutes or years for a while
 
 	// JetStream has further keys for the block of that name.
 	JetStream string

@@ -4,6 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+	"unsafe"
 
 	"weir/internal/base"
 )
@@ -12,7 +13,8 @@ import (
 // SIGSTOP suspends a process: time passes, but no timer fires and the host's connections stand
 // still.
 type Clock struct {
-	ahead atomic.Int64 // in nanoseconds
+	ahead     atomic.Int64 // in nanoseconds
+	monotonic atomic.Bool  // see KeepMonotonic
 
 	mu      sync.Mutex
 	resumed chan struct{} // closed by Resume; nil while the host is not suspended
@@ -22,7 +24,28 @@ type Clock struct {
 var _ base.Clock = (*Clock)(nil)
 
 // Now implements base.Clock.
-func (c *Clock) Now() time.Time { return now().Add(c.Ahead()) }
+func (c *Clock) Now() time.Time {
+	t := now().Add(c.Ahead())
+	if c.monotonic.Load() {
+		return withMonotonic(t, c.Elapsed())
+	}
+	return t
+}
+
+// KeepMonotonic gives all later times of the clock a monotonic reading, as a machine's clock does
+// and virtual time does not. SetAhead then changes the time of day, but no difference of two times.
+func (c *Clock) KeepMonotonic() { c.monotonic.Store(true) }
+
+// realTime has a monotonic reading, because it is read outside of virtual time.
+var realTime = now()
+
+// withMonotonic returns t with a monotonic reading. Package time has no function for that, and
+// keeps the reading in the second word of a time.
+func withMonotonic(t time.Time, reading time.Duration) time.Time {
+	t = realTime.Add(t.Round(0).Sub(realTime))
+	(*[2]time.Duration)(unsafe.Pointer(&t))[1] = reading
+	return t
+}
 
 // Elapsed implements base.Clock.
 func (c *Clock) Elapsed() time.Duration { return base.SystemClock.Elapsed() }

@@ -147,7 +147,7 @@ func (c *conn) rightTime(t time.Time) time.Time {
 	if t.IsZero() {
 		return t
 	}
-	return t.Add(-c.host.clock.Ahead())
+	return t.Round(0).Add(-c.host.clock.Ahead())
 }
 
 // locked changes an open connection under the network's lock.

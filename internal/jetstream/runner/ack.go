@@ -152,7 +152,7 @@ func (r *Runner) handleAck(a *Ack, now time.Time) {
 	case bytes.HasPrefix(word, nakWord):
 		r.nak(a, now)
 	case bytes.Equal(word, ProgressWord):
-		r.progress(a, now)
+		r.progress(a)
 	case bytes.HasPrefix(word, termWord):
 		r.term(a)
 		counts = true // a termination is confirmed even if the message was given up before
@@ -196,7 +196,7 @@ func (r *Runner) ackMsg(a *Ack, now time.Time) {
 		}
 		return
 	}
-	r.sample(a, p, now)
+	r.sample(a, p)
 	r.forget(a.Stream, p)
 	r.deltas.recordAck(a.Stream)
 	r.totals.Acked++
@@ -284,15 +284,15 @@ func readNak(arg []byte) (delay time.Duration, reason string, counts bool) {
 	return max(delay, 0), reason, body.Count != false
 }
 
-func (r *Runner) progress(a *Ack, now time.Time) {
+func (r *Runner) progress(a *Ack) {
 	p, ok := r.pending.get(a.Stream)
 	if ok || r.answerDeleted(a.Stream) {
-		r.progressed = now.UnixNano()
+		r.progressed = r.wall.UnixNano()
 	}
 	if !ok || p.state == atGate || p.sending != wasSent || p.isPutOffFor(a) {
 		return
 	}
-	at := r.deadline(now.UnixNano(), uint64(p.deliveries))
+	at := r.deadline(r.wall.UnixNano(), uint64(p.deliveries))
 	if p.state.awaitsRetry() && r.retries() { // its room may be taken, so the report only delays the retry
 		at = max(ownTime(at), p.deadline)
 		r.recordRest(a.Stream, p, at)
@@ -305,7 +305,7 @@ func (r *Runner) progress(a *Ack, now time.Time) {
 		r.claim(a, &next)
 	}
 	r.change(a.Stream, p, r.inFlightUntil(next, at))
-	r.deltas.recordTouch(a.Stream, now.UnixNano())
+	r.deltas.recordTouch(a.Stream, r.wall.UnixNano())
 }
 
 func (r *Runner) term(a *Ack) {
@@ -333,7 +333,7 @@ func (r *Runner) term(a *Ack) {
 }
 
 // sample publishes an ack metric for the share of acks that sample_freq names.
-func (r *Runner) sample(a *Ack, p pendingMsg, now time.Time) {
+func (r *Runner) sample(a *Ack, p pendingMsg) {
 	if r.cfg.SampleFrequency == "" {
 		return
 	}
@@ -341,5 +341,5 @@ func (r *Runner) sample(a *Ack, p pendingMsg, now time.Time) {
 	if err != nil || percent <= 0 || p.sent == 0 || a.Stream%100 >= uint64(percent) {
 		return
 	}
-	r.env.Advise(r.id, Event{Kind: EventAckSample, Stream: a.Stream, Consumer: a.Consumer, Deliveries: uint64(p.deliveries), Delay: now.UnixNano() - p.sent})
+	r.env.Advise(r.id, Event{Kind: EventAckSample, Stream: a.Stream, Consumer: a.Consumer, Deliveries: uint64(p.deliveries), Delay: r.wall.UnixNano() - p.sent})
 }

@@ -100,8 +100,12 @@ const clockSlack = time.Minute
 // from its last delivery, except with an order by key: see buffers. With
 // weir.ack_wait_after_disconnect it begins again, because progress reports may have been lost, and
 // the option promises that no message comes back early.
+//
+// A delivery in the future is a nak with a long delay that recordRest has stored, or it comes from
+// a clock that differs. A consumer with options for jobs stores its naks in another way, so its
+// running jobs never have more than one ack wait left.
 func (r *Runner) adopt(st *State) {
-	unknown := r.buffers.unknownRecipient()
+	unknown, now := r.buffers.unknownRecipient(), r.wall.UnixNano()
 	for _, stored := range st.Pending {
 		p := pendingMsg{consumer: stored.ConsumerSeq, delivery: stored.ConsumerSeq, deliveries: stored.Deliveries, sent: stored.Time, to: unknown}
 		if p.deliveries > 1 { // the state has only the consumer sequence of the first delivery
@@ -123,16 +127,20 @@ func (r *Runner) adopt(st *State) {
 		case sendingOf(stored.Time) != wasSent:
 			p = p.unsent(sendingOf(stored.Time))
 		case stored.Resting:
-			p.state, p.deadline = resting, max(stored.Time, 1)
-		case !st.Options.HasJobs() && r.order == nil && stored.Time > r.now.Add(clockSlack).UnixNano() && r.deadline(1, 1) != 0:
-			// recordRest has stored a nak with a long delay as a delivery in the future. An
-			// order does not rely on a clock, because the message may be in a client's buffer.
-			p.state, p.deadline, p.sent = resting, r.deadline(p.sent, uint64(p.deliveries)), 0
-			p.ending = unanswered // a clock is no proof for a cancel, but a Handover is
+			p.state, p.deadline, p.fixed = resting, max(stored.Time, 1), true
 		case r.jobs.WatchesClients:
-			p.state, p.deadline = inFlight, r.deadline(max(p.sent, r.now.UnixNano()), uint64(p.deliveries))
+			p.state, p.deadline, p.sent = inFlight, r.deadline(now, uint64(p.deliveries)), min(p.sent, now)
+		case st.Options.HasJobs():
+			p.sent = min(p.sent, now)
+			p.state, p.deadline = inFlight, r.deadline(p.sent, uint64(p.deliveries))
 		default:
 			p.state, p.deadline = inFlight, r.deadline(p.sent, uint64(p.deliveries))
+			p.fixed = p.deadline != 0 && p.sent > now+int64(clockSlack)
+			// An order does not rely on a clock, because the message may be in a client's buffer.
+			if p.fixed && r.order == nil {
+				p.state, p.sent = resting, 0
+				p.ending = unanswered // a clock is no proof for a cancel, but a Handover is
+			}
 		}
 		r.change(stored.Seq, pendingMsg{}, p)
 	}

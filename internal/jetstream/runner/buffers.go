@@ -212,7 +212,7 @@ func (r *Runner) timeInBuffer(p pendingMsg) time.Duration {
 // deadline.
 func (r *Runner) extendInBuffer(seq uint64, p pendingMsg) bool {
 	left := r.timeInBuffer(p)
-	next := p.in(p.state, base.After(r.now.UnixNano(), left))
+	next := p.in(p.state, base.After(r.wall.UnixNano(), left))
 	if p.state != inFlight || left <= 0 || next.deadline <= p.deadline {
 		return false
 	}

@@ -6,25 +6,43 @@ import (
 	"weir/internal/base"
 )
 
-// turnClock holds the time of the current turn, and detects jumps of the system clock. Ack
-// deadlines are wall-clock times. The runner shifts them by each jump, so that clients keep the
-// time that they had left.
+// turnClock holds the times of the current turn.
+//
+// Deadlines are times of day, because the next runner needs them on another server. They are in the
+// cluster's time, so one wrong clock among three neither moves them nor reaches the log. When the
+// cluster's time itself jumps, the runner shifts them, so that clients keep the time that they had
+// left.
 type turnClock struct {
-	now     time.Time
+	// now is the time of this server's clock. Its monotonic reading serves all waits that are not
+	// replicated.
+	now time.Time
+	// wall is the cluster's time, without a monotonic reading. It serves deadlines and all times
+	// that are replicated.
+	wall    time.Time
 	elapsed time.Duration
-	zero    time.Duration // the wall-clock time at elapsed time 0; 0 before the first turn
+	zero    time.Duration // the cluster's time at elapsed time 0; 0 before the first turn
 }
 
-// clockTolerance is the largest jump of the clock that does not shift ack deadlines.
+// clockTolerance is the largest jump of the time that does not shift ack deadlines.
 const clockTolerance = time.Second
 
-// begin reads the clock, and returns by how much it has jumped since the last turn.
-func (c *turnClock) begin(clock base.Clock) (by time.Duration) {
-	c.now, c.elapsed = clock.Now(), clock.Elapsed()
-	zero := time.Duration(c.now.UnixNano()) - c.elapsed
+// begin reads the clock, and returns by how much the cluster's time has jumped since the last turn.
+func (c *turnClock) begin(env *Env) (by time.Duration) {
+	c.now, c.elapsed = env.Clock.Now(), env.Clock.Elapsed()
+	c.wall = c.now.Round(0)
+	if env.Stamp != nil {
+		c.wall = env.Stamp(c.now).Round(0)
+	}
+	zero := time.Duration(c.wall.UnixNano()) - c.elapsed
 	if by = zero - c.zero; by.Abs() < clockTolerance {
 		return 0
 	}
 	c.zero = zero
 	return by
 }
+
+// toLocal converts a time of the cluster to one that can be compared with now.
+func (c *turnClock) toLocal(t time.Time) time.Time { return c.now.Add(t.Sub(c.wall)) }
+
+// toWall converts a time of this server's clock to the cluster's time, in Unix nanoseconds.
+func (c *turnClock) toWall(t time.Time) int64 { return base.After(t.UnixNano(), c.wall.Sub(c.now)) }

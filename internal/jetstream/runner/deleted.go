@@ -55,7 +55,7 @@ func (r *Runner) answerDeleted(seq uint64) bool {
 	if d == nil || d.deadlines[seq] == 0 {
 		return false
 	}
-	d.answered, d.buffered = seq, r.deadline(r.now.UnixNano(), 1)
+	d.answered, d.buffered = seq, r.deadline(r.wall.UnixNano(), 1)
 	d.deadlines[seq] = d.buffered
 	return true
 }
@@ -100,7 +100,7 @@ const deletedCheck = 5 * time.Second
 
 // expireDeleted forgets the deleted messages whose acks are overdue.
 func (r *Runner) expireDeleted() {
-	d, now := r.deleted, r.now.UnixNano()
+	d, now := r.deleted, r.wall.UnixNano()
 	if d == nil || r.now.Before(d.checkAt) {
 		return
 	}

@@ -43,7 +43,7 @@ func (r *Runner) deliver(now time.Time) (more bool) {
 	if r.passAhead() {
 		return true
 	}
-	if r.paused(now) {
+	if r.paused() {
 		r.pulls.endNoWait()
 		return false
 	}
@@ -97,13 +97,11 @@ func (r *Runner) deliver(now time.Time) (more bool) {
 	return true
 }
 
-func (r *Runner) paused(now time.Time) bool {
-	return !r.pausedUntil.IsZero() && now.Before(r.pausedUntil)
-}
+func (r *Runner) paused() bool { return !r.pausedUntil.IsZero() && r.wall.Before(r.pausedUntil) }
 
 // endPause publishes the advisory for a pause that is over.
-func (r *Runner) endPause(now time.Time) {
-	if !r.pausedUntil.IsZero() && !r.paused(now) {
+func (r *Runner) endPause() {
+	if !r.pausedUntil.IsZero() && !r.paused() {
 		r.env.Advise(r.id, Event{Kind: EventResumed})
 		r.pausedUntil = time.Time{}
 	}
@@ -274,7 +272,7 @@ func (r *Runner) noteDelivery(m *msg.Message, was pendingMsg, w *request, gated 
 		r.beginDoubt(m.Seq)
 	}
 	if r.takesAcks {
-		p.sent, p.to = r.now.UnixNano(), r.recipientOf(w)
+		p.sent, p.to = r.wall.UnixNano(), r.recipientOf(w)
 		if !gated {
 			p.state, p.deadline = inFlight, r.deadline(p.sent, uint64(p.deliveries))
 		} else if inDoubt {

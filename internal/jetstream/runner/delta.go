@@ -86,7 +86,7 @@ type deltaWriter struct {
 func (c *recorder) empty() bool { return c.count == 0 }
 
 func (dw *deltaWriter) closeRun() {
-	first, s, now := dw.rec.first, dw.r.scratch, dw.r.now.UnixNano()
+	first, s, now := dw.rec.first, dw.r.scratch, dw.r.wall.UnixNano()
 	switch {
 	case len(s.deliveries) > 0 && dw.r.acksAll():
 		// All are in doubt. Naming the first one again only sets the time of the last delivery.

@@ -117,7 +117,7 @@ func (r *Runner) passGate(g *gatedMsg) bool {
 	if p.sending == maybeSent {
 		r.beginDoubt(seq)
 	}
-	now := r.now.UnixNano()
+	now := r.wall.UnixNano()
 	next := r.inFlightUntil(p, r.deadline(now, uint64(p.deliveries)))
 	next.sent, next.sending = now, wasSent
 	r.change(seq, p, next)

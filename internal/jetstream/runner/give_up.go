@@ -30,7 +30,7 @@ func (r *Runner) sendsLetters() bool {
 // giveUp records that a message is given up, so that its dead letter gets stored.
 func (r *Runner) giveUp(seq uint64, p pendingMsg, reason string) {
 	r.change(seq, p, p.in(givenUp, 0))
-	d := consumer.Dead{Time: r.now.UnixNano(), Reason: reason}
+	d := consumer.Dead{Time: r.wall.UnixNano(), Reason: reason}
 	r.deltas.record(func(o *consumer.Ops) { o.GiveUp(seq, d) })
 }
 

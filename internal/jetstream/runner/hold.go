@@ -120,11 +120,11 @@ func (r *Runner) settled(seq uint64, by consumer.Holder, stored bool) {
 		r.ended.Delete(seq)
 	case h == nil || h.by != by:
 	case stored:
-		r.sample(&Ack{Stream: seq, Consumer: h.consumer}, p, r.now)
+		r.sample(&Ack{Stream: seq, Consumer: h.consumer}, p)
 		r.forget(seq, p)
 		r.totals.Acked++
 	default:
-		r.change(seq, p, r.inFlightUntil(p, r.deadline(r.now.UnixNano(), uint64(p.deliveries))))
+		r.change(seq, p, r.inFlightUntil(p, r.deadline(r.wall.UnixNano(), uint64(p.deliveries))))
 	}
 	if !r.isDrained(r.now) {
 		r.takePostponed()

@@ -53,6 +53,9 @@ type pendingMsg struct {
 	ending             ending // of the last delivery, while the message awaits its retry
 	// uncounted means that the last delivery was put off, and wasPutOff that any was.
 	uncounted, wasPutOff bool
+	// fixed means that the deadline is the end of a delay that an earlier runner has stored. A jump
+	// of the time does not move it, because the jump may correct a clock that has started wrong.
+	fixed bool
 }
 
 // recipient is the client of a delivery. The messages of a pull share one, so it is never changed.
@@ -77,12 +80,16 @@ func (p *pendingMsg) recipient() recipient {
 // worker returns the worker that has the message, or nil.
 func (p *pendingMsg) worker() *worker { return p.recipient().worker }
 
+// isDelayed reports whether the message waits for the end of a delay. With an order, a message
+// that was adopted with a delay is in flight; see adopt.
+func (p *pendingMsg) isDelayed() bool { return p.state == resting || p.fixed }
+
 // in returns the message in another state. deadline is 0 if that state has none.
 func (p pendingMsg) in(state msgState, deadline int64) pendingMsg {
 	if state.isWithClient() && !p.state.isWithClient() && p.to != nil {
 		p.to = new(p.recipient()) // a late answer has revived a delivery that its worker had lost
 	}
-	p.state, p.deadline = state, deadline
+	p.state, p.deadline, p.fixed = state, deadline, p.fixed && deadline == p.deadline
 	return p
 }
 

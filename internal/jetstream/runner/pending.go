@@ -139,22 +139,21 @@ func (s *pendingSet) compactOdd() {
 	s.odd = kept
 }
 
-// shift moves all deadlines by a duration, and calls visit for each message that has a deadline.
+// shift moves the deadlines that are not fixed by a duration, and calls visit for their messages.
 func (s *pendingSet) shift(by time.Duration, visit func(seq uint64, p pendingMsg)) {
-	for _, list := range [][]deadline{s.rising[s.risingHead:], s.odd} {
-		for i := range list {
-			list[i].At = uint64(base.After(int64(list[i].At), by))
-		}
-	}
+	s.rising, s.risingHead, s.odd = s.rising[:0], 0, s.odd[:0]
 	for seq, p := range s.all() {
-		if p.sent != 0 {
+		if p.sent != 0 && !p.fixed {
 			p.sent += int64(by)
 		}
-		if p.deadline > 0 {
-			p.deadline = base.After(p.deadline, by)
+		if p.deadline > 0 && !p.fixed {
+			p.deadline = max(base.After(p.deadline, by), 1)
 			visit(seq, p)
 		}
 		s.msgs[seq] = p
+		if p.deadline != 0 {
+			s.schedule(deadline{At: uint64(p.deadline), Value: seq})
+		}
 	}
 }
 

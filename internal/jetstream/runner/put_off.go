@@ -27,7 +27,7 @@ func (p *pendingMsg) isPutOffFor(a *Ack) bool {
 func (r *Runner) putOff(seq uint64, p pendingMsg, reason string, delay time.Duration) {
 	next := p
 	next.uncounted, next.wasPutOff, next.ending = true, true, handedBack
-	until := r.now.UnixNano()
+	until := r.wall.UnixNano()
 	if delay > 0 {
 		until = ownTime(base.After(until, delay))
 	}

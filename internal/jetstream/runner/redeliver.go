@@ -45,13 +45,17 @@ func (r *Runner) reconsiderPending(before *api.ConsumerConfig) {
 	}
 	for seq, p := range r.pending.all() {
 		at := p.deadline + int64(r.ackWait(uint64(p.deliveries))-ackWait(before, uint64(p.deliveries)))
+		next := p
 		switch {
 		case p.deadline == 0:
+			continue
 		case p.state == inFlight:
-			r.change(seq, p, r.inFlightUntil(p, max(at, 1)))
+			next = r.inFlightUntil(p, max(at, 1))
 		case !r.state.Options.HasJobs():
-			r.change(seq, p, p.in(resting, max(at, 1)))
+			next = p.in(resting, max(at, 1))
 		}
+		next.fixed = p.fixed
+		r.change(seq, p, next)
 	}
 }
 
@@ -71,9 +75,9 @@ func (r *Runner) repeatPending() {
 }
 
 // expireAckWaits fails the deliveries whose ack wait is over, and queues the retries that are due.
-func (r *Runner) expireAckWaits(now time.Time) {
+func (r *Runner) expireAckWaits() {
 	for {
-		seq, ok := r.pending.popDue(now.UnixNano())
+		seq, ok := r.pending.popDue(r.wall.UnixNano())
 		if !ok {
 			return
 		}

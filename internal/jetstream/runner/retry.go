@@ -27,7 +27,7 @@ func (r *Runner) isLastDelivery(p pendingMsg) bool {
 // the time that the client has asked for, or 0.
 func (r *Runner) fail(seq uint64, p pendingMsg, how string, delay time.Duration) {
 	r.recordAttempt(seq, p, how)
-	now := r.now.UnixNano()
+	now := r.wall.UnixNano()
 	until := base.After(now, delay)
 	switch {
 	case r.isLastDelivery(p) && r.state.Options != nil:
@@ -91,6 +91,16 @@ func (r *Runner) recordRest(seq uint64, p pendingMsg, until int64) {
 	}
 }
 
+// recordRestsAgain is for a consumer that has got its first option for jobs. Its next runner would
+// take the rests that are stored as deliveries in the future for running jobs.
+func (r *Runner) recordRestsAgain() {
+	for seq, p := range r.pending.all() {
+		if p.isDelayed() {
+			r.deltas.recordAs(shared, func(o *consumer.Ops) { o.Rest(seq, p.deadline) })
+		}
+	}
+}
+
 // maxPendingForAttempts is the number of pending messages beyond which a job queue without dead
 // letters keeps only naks with reasons. Each message with attempts costs a key in the store.
 const maxPendingForAttempts = 10_000
@@ -104,7 +114,7 @@ func (r *Runner) recordAttempt(seq uint64, p pendingMsg, how string) {
 	if !r.sendsLetters() && !isShown || p.state.awaitsRetry() {
 		return
 	}
-	a := consumer.Attempt{Delivery: p.deliveries, Time: r.now.UnixNano(), Ended: how}
+	a := consumer.Attempt{Delivery: p.deliveries, Time: r.wall.UnixNano(), Ended: how}
 	if x := p.worker(); x != nil {
 		a.Client = x.name
 	}

@@ -30,7 +30,7 @@ func (r *Runner) RetryNow(seq uint64, done func(retried int, err error)) bool {
 			len(r.deltas.onCommit) >= maxAwaited, s != nil && len(s.waiting) >= maxSweepWaiting:
 			done(0, ErrBusy)
 		case seq != 0:
-			r.reportRetried(r.endRestAt(seq, r.now.UnixNano()), done)
+			r.reportRetried(r.endRestAt(seq, r.wall.UnixNano()), done)
 		case s != nil && len(s.waiting) > 0:
 			s.waiting = append(s.waiting, done)
 		default:
@@ -69,7 +69,7 @@ func (r *Runner) shortenRests(before []time.Duration) {
 func (r *Runner) startSweep() {
 	r.sweep = &restSweep{seqs: make([]uint64, 0, r.pending.count[resting])}
 	for seq, p := range r.pending.all() {
-		if p.state == resting {
+		if p.isDelayed() {
 			r.sweep.seqs = append(r.sweep.seqs, seq)
 		}
 	}
@@ -85,7 +85,7 @@ func (r *Runner) sweepOn() (more bool) {
 	n := min(len(s.seqs), maxDeltaOps)
 	for _, seq := range s.seqs[:n] {
 		if len(s.waiting) > 0 {
-			s.retried += r.endRestAt(seq, r.now.UnixNano())
+			s.retried += r.endRestAt(seq, r.wall.UnixNano())
 		} else if p, _ := r.pending.get(seq); p.state == resting && r.retries() && p.deadline != ownTime(p.deadline) {
 			r.endRestAt(seq, r.retryTime(seq, p, r.failedAt(seq, p)))
 		}
@@ -103,7 +103,7 @@ func (r *Runner) sweepOn() (more bool) {
 
 // failedAt returns when the last delivery of a message has failed, or now if that is not recorded.
 func (r *Runner) failedAt(seq uint64, p pendingMsg) int64 {
-	at := r.now.UnixNano()
+	at := r.wall.UnixNano()
 	r.env.View(r.id.ID, func(c *consumer.Consumer) {
 		if list := c.AttemptsOf(seq); len(list) > 0 && list[len(list)-1].Delivery == p.deliveries {
 			at = min(at, list[len(list)-1].Time)
@@ -116,11 +116,11 @@ func (r *Runner) failedAt(seq uint64, p pendingMsg) int64 {
 // returns how many messages it has changed.
 func (r *Runner) endRestAt(seq uint64, at int64) int {
 	p, _ := r.pending.get(seq)
-	if p.state != resting || at >= p.deadline || r.isLastDelivery(p) {
+	if !p.isDelayed() || at >= p.deadline || r.isLastDelivery(p) {
 		return 0
 	}
 	r.recordRest(seq, p, at)
-	if at > r.now.UnixNano() {
+	if at > r.wall.UnixNano() {
 		r.change(seq, p, p.in(resting, at))
 	} else {
 		r.change(seq, p, p.asDue())

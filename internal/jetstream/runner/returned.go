@@ -40,7 +40,7 @@ func (r *Runner) passBy(m *msg.Message) {
 }
 
 func (r *Runner) recordPassed(seq uint64, key consumer.Key) {
-	now, cseq := r.now.UnixNano(), r.state.Delivered.Consumer
+	now, cseq := r.wall.UnixNano(), r.state.Delivered.Consumer
 	r.deltas.recordAs(shared, func(o *consumer.Ops) {
 		if r.keys != nil {
 			o.DeliverByKey(now, cseq, []consumer.Keyed{{Seq: seq, Key: key}})

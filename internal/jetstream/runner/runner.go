@@ -89,8 +89,8 @@ type Runner struct {
 	// gated means that a message is sent only after its delivery is committed or reserved; see
 	// needsGate.
 	gated       bool
-	pausedUntil time.Time
-	watched     string // deliver subject whose interest the scheduler watches
+	pausedUntil time.Time // in the cluster's time
+	watched     string    // deliver subject whose interest the scheduler watches
 	// resubscribed is set by the scheduler when a subscription to that subject begins or ends.
 	resubscribed atomic.Bool
 	pushesHeld   atomic.Bool      // see HoldPushes
@@ -230,7 +230,7 @@ func New(env *Env, sched *Scheduler, id Identity, cfg *api.ConsumerConfig, st St
 		reserved:  reservation{inherited: st.Reserved},
 		jobs:      &noJobs, maxRetries: consumer.MaxRetries,
 	}
-	r.begin(env.Clock)
+	r.begin(env)
 	r.mailbox.of, r.mailbox.sched = r, sched
 	r.deltas, r.pulls.r, r.pin.r = deltaWriter{r: r, sent: st.Ticket, committed: st.Ticket, sentAt: r.elapsed - shareTime}, r, r
 	if st.Options.HasKeys() {
@@ -240,6 +240,9 @@ func New(env *Env, sched *Scheduler, id Identity, cfg *api.ConsumerConfig, st St
 	}
 	r.setOptions(st.Options)
 	r.hasLetters = r.sendsLetters()
+	if st.LastUsed.After(r.now) { // a clock is wrong, and its correction must not use up the threshold
+		st.LastUsed = r.now
+	}
 	r.active, r.unusedSince = st.LastUsed, r.now
 	r.status.LastUsed, r.status.Began = r.active, r.now
 	r.configure(cfg)
@@ -306,7 +309,7 @@ func (r *Runner) configure(cfg *api.ConsumerConfig) {
 	r.gated, r.isJobQueue = r.needsGate(), r.state.Options.HasJobs() && cfg.AckPolicy == api.AckExplicit
 	r.ahead, r.lasts = run{}, lastPerSubject{}
 	r.pausedUntil = time.Time{}
-	if cfg.PauseUntil != nil && cfg.PauseUntil.After(r.now) {
+	if cfg.PauseUntil != nil && cfg.PauseUntil.After(r.wall) {
 		r.pausedUntil = *cfg.PauseUntil
 	}
 	if !cfg.Pins(group) {
@@ -354,7 +357,7 @@ func (r *Runner) step(s *scratch) (more bool, wake time.Duration) {
 		return false, forever
 	}
 	r.scratch = s
-	if by := r.begin(r.env.Clock); by != 0 {
+	if by := r.begin(r.env); by != 0 {
 		r.pending.shift(by.Round(time.Microsecond), r.recordShifted) // see ownTime
 	}
 	now := r.now
@@ -383,8 +386,8 @@ func (r *Runner) step(s *scratch) (more bool, wake time.Duration) {
 			r.buffers.restart(r.elapsed)
 		}
 		r.takePostponed()
-		r.endPause(now)
-		r.expireAckWaits(now)
+		r.endPause()
+		r.expireAckWaits()
 	}
 	r.pulls.expire(now)
 	r.pulls.endPolls(isLive, now)

@@ -31,7 +31,7 @@ func (r *Runner) noteSilence(p pendingMsg) {
 	hasOthers, hasLimit := r.hasAnsweringWorker(), r.isJobQueue && r.cfg.MaxDeliver > 0
 	r.pulls.queue.keep(func(w *request) bool {
 		// The only worker keeps a pull that it has made since: that may wait for this very message.
-		ends := w.workerKey() == x.key && (hasOthers || hasLimit && w.came.UnixNano() <= p.sent && w.served)
+		ends := w.workerKey() == x.key && (hasOthers || hasLimit && r.toWall(w.came) <= p.sent && w.served)
 		if ends {
 			r.pulls.endStatus(w, 408, "Request Timeout")
 		}

@@ -11,7 +11,7 @@ import (
 func (r *Runner) throttledBy() api.HeldBack {
 	s, pulls := r.sharing, r.pulls.queue.list
 	switch {
-	case !r.state.Options.HasJobs() || r.paused(r.now):
+	case !r.state.Options.HasJobs() || r.paused():
 		return ""
 	case r.awaitsStore || s != nil && !s.caughtUp:
 		return api.HeldByReading

@@ -162,10 +162,10 @@ func (r *Runner) endDoubts(at time.Duration) {
 
 func (r *Runner) endDoubt(seq uint64) {
 	p, ok := r.pending.get(seq)
-	if !ok || p.sending != wasSent || p.state == atGate {
+	if !ok || p.sending != wasSent || p.state == atGate || (p.state == resting && r.state.Options.HasJobs()) {
 		return // a later record has replaced the doubt
 	}
-	since := cmp.Or(p.deadline, r.now.UnixNano()) - int64(r.ackWait(uint64(p.deliveries)))
+	since := cmp.Or(p.deadline, r.wall.UnixNano()) - int64(r.ackWait(uint64(p.deliveries)))
 	r.deltas.recordAs(shared, func(o *consumer.Ops) { o.Touch(seq, since) })
 }
 

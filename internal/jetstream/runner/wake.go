@@ -11,7 +11,7 @@ func (r *Runner) nextWake(now time.Time) time.Time {
 		}
 	}
 	if d := r.pending.nextDeadline(); d != 0 {
-		sooner(time.Unix(0, d))
+		sooner(r.toLocal(time.Unix(0, d)))
 	}
 	sooner(r.pulls.queue.wakeAt)
 	if s := r.pushing; s != nil {
@@ -32,8 +32,8 @@ func (r *Runner) nextWake(now time.Time) time.Time {
 	sooner(r.doubtEndsAt())
 	sooner(r.shrinkAt)
 	sooner(r.deleted.wakeAt())
-	if r.paused(now) {
-		sooner(r.pausedUntil)
+	if r.paused() {
+		sooner(r.toLocal(r.pausedUntil))
 	}
 	if r.isDrained(now) {
 		sooner(r.drainedUntil)
@@ -72,8 +72,10 @@ func (r *Runner) inactiveAt() time.Time {
 	if lost := r.env.LastLoss(); !r.active.After(lost.Add(lostWithServer)) && at.Before(lost.Add(serverAbsence)) {
 		at = lost.Add(serverAbsence)
 	}
-	if d := r.pending.nextDeadline(); r.pushing == nil && d > at.UnixNano() {
-		return time.Unix(0, d)
+	if d := r.pending.nextDeadline(); r.pushing == nil && d != 0 {
+		if end := r.toLocal(time.Unix(0, d)); end.After(at) {
+			return end
+		}
 	}
 	return at
 }

@@ -239,7 +239,7 @@ func (r *Runner) hear(x *worker, n News) {
 		r.stopFollowing(x)
 		return
 	}
-	x.endedAt = r.now.UnixNano()
+	x.endedAt = r.wall.UnixNano()
 	if !r.jobs.WatchesClients {
 		return
 	}

@@ -42,6 +42,7 @@ type Cluster struct {
 	disks  map[int]*vfs.MemFS // the disks in memory, by the number of their server
 	hosts  map[int]*virtual.Host
 	log    *clusterLog
+	ahead  map[int]time.Duration // see SetClock
 }
 
 // StartCluster starts n servers that know each other's routes, and waits until
@@ -108,6 +109,10 @@ func (c *Cluster) Start(i int) {
 func (c *Cluster) Machine(i int) server.Machine {
 	machine, host := newMachine(c.T, fmt.Sprint("n", i+1))
 	base.Put(&c.hosts, i, host)
+	if host != nil {
+		host.Clock().KeepMonotonic()
+		host.Clock().SetAhead(c.ahead[i])
+	}
 	machine.Protocol = c.Protocols[i]
 	if !c.onDisk {
 		machine.Disk = c.Disk(i)
@@ -130,6 +135,13 @@ func (c *Cluster) Disk(i int) *vfs.MemFS {
 // Host is the host that a server runs on, within virtualtest.Run. Its name is n1 for the first
 // server, and so on. Its clock suspends the server.
 func (c *Cluster) Host(i int) *virtual.Host { return c.hosts[i] }
+
+// SetClock steps the clock of a server's machine to the right time plus ahead, as NTP or an
+// operator does. The clock keeps that error over restarts.
+func (c *Cluster) SetClock(i int, ahead time.Duration) {
+	base.Put(&c.ahead, i, ahead)
+	c.hosts[i].Clock().SetAhead(ahead)
+}
 
 // LoseStore makes a stopped server start with an empty disk.
 func (c *Cluster) LoseStore(i int) { delete(c.disks, i) }

@@ -1,0 +1,208 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"weir/internal/host/virtual/virtualtest"
+	"weir/internal/server"
+	"weir/internal/server/servertest"
+)
+
+// to1970 is the error of a clock that has begun at 0 a few seconds ago.
+func to1970() time.Duration { return time.Until(time.Unix(20, 0)) }
+
+// startAlone starts a server without routes on a machine that the test controls.
+func startAlone(t *testing.T, more string) *servertest.Cluster {
+	text := fmt.Sprintf("server_name: n1, listen: \"127.0.0.1:-1\", jetstream { store_dir: %q }\n%s", t.TempDir(), more)
+	c := &servertest.Cluster{T: t, Configs: []string{text}, Servers: make([]*server.Server, 1)}
+	c.StartAll()
+	return c
+}
+
+func startSingleShop(t *testing.T) *shop {
+	s := &shop{t: t, cluster: startAlone(t, `http: "127.0.0.1:-1"`)}
+	_, s.js = s.cluster.Connect(0)
+	return s
+}
+
+func (s *shop) setClocks(ahead time.Duration) {
+	for i := range s.cluster.Servers {
+		s.cluster.SetClock(i, ahead)
+	}
+}
+
+// bootWithClocks cuts the power of all servers, and starts them with wrong clocks.
+func (s *shop) bootWithClocks(ahead time.Duration) {
+	s.js.Conn().Close()
+	for i, running := range s.cluster.Servers { // they keep their ports, so that clients find them
+		s.cluster.Configs[i] = strings.Replace(s.cluster.Configs[i], `listen: "127.0.0.1:-1"`, fmt.Sprintf("listen: %q", strings.TrimPrefix(running.ClientURL(), "nats://")), 1)
+		s.cluster.Kill(i)
+	}
+	s.setClocks(ahead)
+	s.cluster.StartAll()
+	_, s.js = s.cluster.Connect(0)
+}
+
+// waitingJobs are two jobs in each of several queues. A worker has taken both, and has put the
+// second one off.
+type waitingJobs struct {
+	*shop
+	began time.Time
+}
+
+const (
+	jobAckWait = 2 * time.Minute
+	jobDelay   = 3 * time.Minute
+)
+
+// queueKinds has the options of consumers that store or adopt their waits in different ways.
+var queueKinds = map[string][]string{
+	"PLAIN":    nil,
+	"ORDERED":  {"weir.order_by=subject"},
+	"RETRYING": {"weir.retry_after=1ms"},
+	"WATCHING": {"weir.retry_after=1ms", "weir.ack_wait_after_disconnect=2m"},
+}
+
+func startWaitingJobs(s *shop) waitingJobs {
+	for name, options := range queueKinds {
+		_, err := s.js.CreateStream(s.t.Context(), streamConfig{Name: name, Subjects: []string{name + ".*"}, Replicas: len(s.cluster.Servers)})
+		s.check(err)
+		scene{s, name}.consumer(consumerConfig{AckWait: jobAckWait}, options...)
+		s.publish(name, 1)
+		s.publish(name, 2)
+	}
+	time.Sleep(15 * time.Second) // the servers have compared their clocks
+	w := waitingJobs{s, time.Now()}
+	for name := range queueKinds {
+		for _, answer := range []func(jetstream.Msg) error{jetstream.Msg.InProgress, func(m jetstream.Msg) error { return m.NakWithDelay(jobDelay) }} {
+			m, err := w.consumerOf(name).Next()
+			s.check(err)
+			s.check(answer(m))
+		}
+	}
+	time.Sleep(2 * time.Second)
+	return w
+}
+
+func (w waitingJobs) consumerOf(stream string) jetstream.Consumer {
+	c, err := w.js.Consumer(w.t.Context(), stream, "c")
+	w.check(err)
+	return c
+}
+
+// work acknowledges the jobs that come in a time, and returns after how long each has come.
+func (w waitingJobs) work(d time.Duration) map[string]time.Duration {
+	came := map[string]time.Duration{}
+	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(time.Second) {
+		for name := range queueKinds {
+			m, err := w.consumerOf(name).Next(jetstream.FetchMaxWait(250 * time.Millisecond))
+			if !errors.Is(err, nats.ErrTimeout) {
+				w.check(err)
+				w.check(m.Ack())
+				came[m.Subject()] = time.Since(w.began)
+			}
+		}
+	}
+	return came
+}
+
+// wantOnTime checks that each job comes again when its wait is over, or a little later. With an
+// order or a watch for disconnects, the ack wait begins again when the consumer moves.
+func (w waitingJobs) wantOnTime(late time.Duration) {
+	came := w.work(jobDelay + late - time.Since(w.began))
+	for name := range queueKinds {
+		for job, due := range map[string]time.Duration{name + ".1": jobAckWait, name + ".2": jobDelay} {
+			if after := came[job]; after < due || after > due+late {
+				w.t.Errorf("%s is due after %v, and has come after %v (0s is never)", job, due, after)
+			}
+		}
+	}
+}
+
+// After a power cut, machines without a battery boot with an old time, which NTP then corrects.
+func TestJobsAfterABootWithAnOldClock(t *testing.T) {
+	for servers, start := range map[string]func(*testing.T) *shop{"single": startSingleShop, "cluster": startClusterShop} {
+		for name, ahead := range map[string]func() time.Duration{"1970": to1970, "30m": func() time.Duration { return -30 * time.Minute }} {
+			virtualtest.Case(t, servers+"_"+name, func(t *testing.T) {
+				w := startWaitingJobs(start(t))
+				w.bootWithClocks(ahead())
+				if came := w.work(5 * time.Second); len(came) > 0 {
+					t.Errorf("these jobs have come early: %v", came)
+				}
+				for i := range w.cluster.Servers {
+					w.cluster.SetClock(i, 0)
+					time.Sleep(12 * time.Second)
+				}
+				w.wantOnTime(45 * time.Second)
+			})
+		}
+	}
+}
+
+// Each server in turn has a wrong clock, and so hands its consumers to the others.
+func TestOneClockOfThreeSteps(t *testing.T) {
+	for _, by := range []time.Duration{2 * time.Hour, -2 * time.Hour} {
+		virtualtest.Case(t, by.String(), func(t *testing.T) {
+			w := startWaitingJobs(startClusterShop(t))
+			for i := range 3 {
+				w.cluster.SetClock(i, by)
+				time.Sleep(8 * time.Second)
+				w.cluster.SetClock(i, 0)
+				time.Sleep(12 * time.Second)
+			}
+			w.wantOnTime(70 * time.Second)
+		})
+	}
+}
+
+// All clocks step, and the consumers move afterwards.
+func TestAllClocksStep(t *testing.T) {
+	for _, by := range []time.Duration{2 * time.Hour, -2 * time.Hour} {
+		virtualtest.Case(t, by.String(), func(t *testing.T) {
+			w := startWaitingJobs(startClusterShop(t))
+			w.setClocks(by)
+			time.Sleep(15 * time.Second)
+			for name := range queueKinds {
+				scene{w.shop, name}.move()
+			}
+			time.Sleep(time.Second)
+			w.wantOnTime(25 * time.Second)
+		})
+	}
+}
+
+// The store has jobs that are due in decades, as 0.9.0 left them after a boot in 1970.
+func TestJobsFromTheFutureAreFreed(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startSingleShop(t)
+		s.bootWithClocks(-to1970())
+		w := startWaitingJobs(s)
+		w.bootWithClocks(0)
+		time.Sleep(time.Second) // the consumers start
+		for name := range queueKinds {
+			w.weir("", 0, "retried", "jobs", "retry", name, "c")
+		}
+		if came := w.work(jobAckWait + 5*time.Second); len(came) != 2*len(queueKinds) {
+			t.Errorf("only these jobs have come: %v", came)
+		}
+	})
+}
+
+// A plain consumer stores a nak as a delivery in the future, which a job queue would cut short.
+func TestDelayOutlastsTheFirstOptionForJobs(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		w := startWaitingJobs(startClusterShop(t))
+		_, err := w.js.UpdateConsumer(t.Context(), "PLAIN", consumerConfig{Durable: "c", AckWait: jobAckWait, Metadata: metadata("weir.retry_after=1ms")})
+		w.check(err)
+		scene{w.shop, "PLAIN"}.move()
+		time.Sleep(time.Second)
+		w.wantOnTime(5 * time.Second)
+	})
+}
