@@ -94,31 +94,42 @@ const (
 	mostScheduleBytes = 32 << 20
 )
 
-func (s *Stream) countDelayed(targets subject.Filter, counts *api.JobCounts) error {
+func (s *Stream) countDelayed(targets subject.Filter, counts *api.JobCounts) (err error) {
+	counts.MoreDelayed, err = s.visitSchedules(func(m *msg.Message, _ *msgstore.Snapshot) error {
+		if targets.Match(stream.ScheduleTarget(m.Header)) {
+			counts.Delayed++
+		}
+		return nil
+	})
+	return err
+}
+
+// visitSchedules reads the first schedules that are yet to fire, and reports whether there are
+// more. image is the state in which they are planned.
+func (s *Stream) visitSchedules(visit func(m *msg.Message, image *msgstore.Snapshot) error) (more bool, err error) {
 	image, err := s.appliedImage()
 	if err != nil {
-		return err
+		return false, err
 	}
 	defer image.Close()
 	seqs, err := stream.Planned(image.ScanKeys, mostSchedules+1)
 	if err != nil {
-		return err
+		return false, err
 	}
 	var m msg.Message
 	buf, read := make([]byte, 4<<10), 0
 	for i, seq := range seqs {
 		if i == mostSchedules || read > mostScheduleBytes {
-			counts.MoreDelayed = true
-			break
+			return true, nil
 		}
 		ok, err := s.store.Reader().Load(seq, &m, buf)
-		if err != nil {
-			return err
+		if ok && err == nil {
+			read += len(m.Header) + len(m.Data)
+			err = visit(&m, image)
 		}
-		read += len(m.Header) + len(m.Data)
-		if ok && targets.Match(stream.ScheduleTarget(m.Header)) {
-			counts.Delayed++
+		if err != nil {
+			return false, err
 		}
 	}
-	return nil
+	return false, nil
 }

@@ -84,6 +84,7 @@ type Stream struct {
 	letters    *deadletters.Letters
 	mirrors    *mirrors.Manager
 	abandoned  abandonedWatch
+	future     futureWatch
 	outbox     *deltaOutbox // deltas of the runners here, on their way to the leader
 	deltas     *deltaQueue  // deltas of all runners, while this replica leads
 	worker     applyWorker

@@ -126,6 +126,16 @@ type Stream struct {
 	// BadOption says what is wrong with a value in its metadata.
 	BadOption string
 	Unclaimed *Unclaimed // nil if it has no such messages
+	Future    Future
+}
+
+// Future is what a clock that was ahead has left in a stream; see replica.Future.
+type Future struct {
+	FirstSeq  uint64
+	FirstTime time.Time
+	Repeats   int
+	Subject   string
+	Planned   time.Time
 }
 
 // Refusal counts the messages that a stream has refused with one error code.

@@ -200,7 +200,7 @@ var kinds = []kindRules{
 	{LoginsRefused, 0, "Logins are refused on %s"},
 	{Certificate, 0, "Certificates on %s need to be replaced"},
 	{DiskSlow, 0, "The disks of %s are slow"},
-	{ClockWrong, 0, "The clocks of %s are wrong"},
+	{ClockWrong, 0, "The clocks of %s are or were wrong"},
 	{ServerRemoved, 0, "Servers %s were removed from the cluster"},
 	{ServerReplaced, 0, "Servers %s are offline and were replaced"},
 	{ReloadFailed, 0, "%s could not reload their configurations"},

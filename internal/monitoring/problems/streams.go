@@ -84,6 +84,28 @@ func (s *search) stream(st *Stream) {
 	}
 }
 
+// future finds the repeats and the expiry that stand still after a clock was ahead.
+func (s *search) future(st *Stream) {
+	f := &st.Future
+	if f.FirstSeq == 0 && f.Repeats == 0 {
+		return
+	}
+	p := Problem{
+		Kind: ClockWrong, Severity: Warning, Subject: Subject{Server: s.Server, Account: st.Account, Stream: st.Name},
+		Title: "Stream " + st.Name + " waits for a time in the future", Cause: "A clock was ahead, or is behind now.", Action: "Check the clocks first.",
+	}
+	if f.Repeats > 0 {
+		p.Cause += fmt.Sprintf(" %s runs: the one on %s is planned for %s UTC.",
+			counted(f.Repeats, "schedule skips its", "schedules skip their"), f.Subject, f.Planned.UTC().Format(time.DateTime))
+		p.Action += " Publish each such schedule again. If a job library has declared it, remove it first."
+	}
+	if f.FirstSeq > 0 {
+		p.Cause += fmt.Sprintf(" max_age deletes nothing, because message %d is from %s UTC.", f.FirstSeq, f.FirstTime.UTC().Format(time.DateTime))
+		p.Action += " Delete or replace the messages from the future."
+	}
+	s.add(p)
+}
+
 // gaps finds messages that origins have deleted before a stream could copy them.
 func (s *search) gaps(st *Stream) {
 	p := Problem{

@@ -188,13 +188,15 @@ func (s *server) streamFacts(f *problems.Facts) {
 			alarms, fault := streamAlarms(a.Config)
 			x.ConsumerOption, x.UnknownOption = ignoredOptions(a.Config)
 			x.BadOption, x.Unclaimed, x.Gaps = fault, unclaimed(st, s.Clock.Now(), searchUntil), originGaps(st, alarms)
+			x.Future = problems.Future(st.Future(searchUntil))
 			if b := s.Backup(st); b != nil {
 				x.Backup, x.BackupLoss, x.Unsaved, x.BackupUnread = b.Error, b.Loss, b.Unsaved, b.Unread
 			}
 		case s.answersForLeaderless(st):
 			x.Leaderless, x.Loss, x.Broken = true, s.Node.Loss(a), s.Node.Broken(a)
 		}
-		if x.Leaderless || x.Used > 0 || x.Backup+x.BackupLoss+x.ConsumerOption+x.UnknownOption+x.BadOption != "" || x.Unclaimed != nil || len(x.Origins)+len(x.Gaps)+len(x.Refusals) > 0 {
+		hasText := x.Backup+x.BackupLoss+x.ConsumerOption+x.UnknownOption+x.BadOption != ""
+		if x.Leaderless || x.Used > 0 || hasText || x.Unclaimed != nil || x.Future != (problems.Future{}) || len(x.Origins)+len(x.Gaps)+len(x.Refusals) > 0 {
 			f.Streams = append(f.Streams, x)
 		}
 	}

@@ -25,7 +25,11 @@ func (s *Stream) NextExpiry() int64 {
 		}
 	}
 	if state := s.store.State(); s.cfg.MaxAge > 0 && state.Msgs > 0 && s.nextAge != 0 {
-		next = earlier(next, max(s.nextAge, base.After(state.FirstTime, s.cfg.MaxAge)))
+		due := base.After(state.FirstTime, s.cfg.MaxAge)
+		if s.ttls.spared >= state.FirstSeq { // the first message never expires
+			due = max(due, s.nextAge)
+		}
+		next = earlier(next, due)
 	}
 	if over := s.ids.over(); over != 0 {
 		next = earlier(next, over)

@@ -63,6 +63,16 @@ func (z *Zoned) Next(now time.Time, zone *time.Location) ZonedNext {
 	return next
 }
 
+// RepeatOf returns the repeat in a message's headers as if it had been stored at now, so that Next
+// computes its first run from then on. It returns nil for a schedule that runs only once.
+func RepeatOf(header []byte, now time.Time) *Zoned {
+	pattern := string(headerValue(header, headerSchedule))
+	if table, ok := parseCron(pattern, true); !ok || table.once() {
+		return nil
+	}
+	return &Zoned{Zone: string(headerValue(header, ScheduleZoneHeader)), Pattern: pattern, since: now.UnixNano()}
+}
+
 // ZonedDue returns the schedules with a time zone for which an Expire at now has to supply the next
 // time. It returns at most as many as one Expire fires. Only the leader calls it, and never while
 // entries are being applied.
