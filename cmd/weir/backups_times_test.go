@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -97,6 +98,33 @@ func TestBeforeDeletion(t *testing.T) {
 		s.restore(before, 0, "0 streams restored, 2 exist already")
 		s.has("ORDERS", words{"real": 20})
 		s.has("USERS", words{"real": 20})
+	})
+}
+
+// A stream that was saved while the clock was ahead does not hide its successor.
+func TestRestoreAfterAClockWasAhead(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		bucket := t.TempDir()
+		c := startAlone(t, siteAccounts+fmt.Sprintf("backups { to: %q, every: 24h }", bucket))
+		s := siteOf(t, c, bucket)
+		c.SetClock(0, 2*time.Hour)
+		s.create("ORDERS")
+		s.publish("ORDERS", 5, "old")
+		s.saveNow()
+		c.SetClock(0, 0)
+		s.deleteSaved("ORDERS")
+		s.create("ORDERS")
+		s.publish("ORDERS", 50, "new")
+		s.saveNow()
+		c.Shutdown()
+		for _, args := range []string{"", "ORDERS"} {
+			next := startSite(t, bucket, "read_only: true")
+			if out := next.read("list", "", 0, "ORDERS"); strings.Contains(out, "deleted") {
+				t.Errorf("the stream is listed as deleted:\n%s", out)
+			}
+			next.restore(args, 0, "50 messages")
+			next.has("ORDERS", words{"new": 50})
+		}
 	})
 }
 

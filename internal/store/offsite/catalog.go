@@ -15,7 +15,8 @@ import (
 // Saved is a stream that has backups, or whose first backup was begun.
 type Saved struct {
 	Account, Stream string
-	// Deleted reports that the stream was deleted after its newest backup.
+	// Deleted reports that the cluster with the newest backup has deleted every saved stream of
+	// this name.
 	Deleted bool
 	// Backups are listed with the newest first.
 	Backups []Entry
@@ -61,7 +62,9 @@ func (s *Saved) sum() {
 	for _, l := range s.lives {
 		s.Backups = append(s.Backups, l.backups...)
 	}
-	s.Deleted = len(s.Backups) > 0 && s.lives[0].isMarkedDeleted()
+	s.Deleted = len(s.Backups) > 0 && !slices.ContainsFunc(s.lives, func(l *life) bool {
+		return l.cluster == s.lives[0].cluster && len(l.backups) > 0 && !l.isMarkedDeleted()
+	})
 }
 
 // Catalog calls visit for every stream with backups of any cluster, by account and stream as they
