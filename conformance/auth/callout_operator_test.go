@@ -175,6 +175,7 @@ func TestCalloutInOperatorModeAsNatsServer(t *testing.T) {
 	ctx, d := trial.Context(t), newDelegation()
 	want := d.trial(ctx, t, trial.Need(t, procs.NatsServer))
 	got := d.trial(ctx, t, trial.Weir)
+	got["silent"][0] = unjudged.Replace(got["silent"][0])
 	for name := range want {
 		if name == "signing key of another" { // Weir names the key in its reason
 			got[name], want[name] = got[name][:1], want[name][:1]

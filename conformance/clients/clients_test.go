@@ -38,13 +38,14 @@ var sites = map[string]func(context.Context, *testing.T, string) site{
 	"websocket": startWeb,
 	"mqtt":      startMQTT,
 	"logins":    startLogins,
+	"callout":   startCallout,
 	"failover":  func(ctx context.Context, t *testing.T, bin string) site { return startSite(ctx, t, bin, 3) },
 }
 
 // sitesOf returns the names of the sites that a part runs against.
 func sitesOf(part string) []string {
 	switch part {
-	case "logins", "failover", "websocket", "mqtt":
+	case "logins", "callout", "failover", "websocket", "mqtt":
 		return []string{part}
 	case "objects", "large":
 		return []string{"one", "three", "websocket"}

@@ -4,8 +4,10 @@
 package main
 
 import (
+	"errors"
 	"log"
 	"os"
+	"time"
 
 	"github.com/nats-io/jwt/v2"
 	"github.com/nats-io/nats.go"
@@ -21,13 +23,19 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
+	// After a server's restart all clients log in at once, so decide on many at a time.
+	busy := make(chan struct{}, 64)
 	_, err = nc.QueueSubscribe("$SYS.REQ.USER.AUTH", "auth", func(m *nats.Msg) {
-		answer, err := decide(string(m.Data), issuer)
-		if err != nil {
-			log.Print(err)
-			return
-		}
-		_ = m.Respond([]byte(answer))
+		busy <- struct{}{}
+		go func() {
+			defer func() { <-busy }()
+			answer, err := decide(string(m.Data), issuer)
+			if err != nil {
+				log.Print(err)
+				return
+			}
+			_ = m.Respond([]byte(answer))
+		}()
 	})
 	if err != nil {
 		log.Fatal(err)
@@ -39,6 +47,9 @@ func decide(request string, issuer nkeys.KeyPair) (string, error) {
 	client, err := jwt.DecodeAuthorizationRequestClaims(request)
 	if err != nil {
 		return "", err
+	}
+	if time.Now().Unix() > client.Expires { // work on it would only delay the next request
+		return "", errors.New("skipped a request that the server no longer waits for")
 	}
 	response := jwt.NewAuthorizationResponseClaims(client.UserNkey)
 	response.Audience = client.Server.ID

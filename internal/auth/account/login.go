@@ -18,6 +18,10 @@ import (
 // ErrUnauthorized is the answer to credentials that are missing or wrong.
 var ErrUnauthorized = errors.New("authorization violation")
 
+// ErrNoService refuses a login that its auth callout service has not judged. The credentials may be
+// right, as with ErrBusy.
+var ErrNoService = errors.New("login unavailable")
+
 // User is an authenticated user: one of the configuration, or one that an Authenticator made for a
 // single login. It is immutable.
 type User struct {
@@ -117,7 +121,7 @@ func (c *Credentials) Empty() bool {
 func (r *Registry) SetAuthenticator(a Authenticator) { r.authenticator.Store(&a) }
 
 // Authenticate returns the user that the credentials identify. If there is none, the error is or
-// wraps ErrUnauthorized. The error is ErrBusy if the server cannot check the credentials now.
+// wraps ErrUnauthorized. It is ErrBusy or wraps ErrNoService if they cannot be checked now.
 func (r *Registry) Authenticate(ctx context.Context, c *Credentials) (*User, error) {
 	s := r.current.Load()
 	if err := s.findProxy(c); err != nil {

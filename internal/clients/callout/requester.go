@@ -188,13 +188,14 @@ func (r *Requester) requesterIn(in *account.Account) (_ *router.Requester, err e
 // into a user.
 func (r *Requester) decide(ctx context.Context, s service, c *account.Credentials, judge func(*reply) (*account.User, error)) (*account.User, error) {
 	q, answer, err := r.ask(ctx, s, c)
-	if err == nil {
-		var u *account.User
-		if u, err = r.read(q, answer, c, judge); err == nil {
-			return u, nil
-		}
+	if err != nil {
+		return nil, r.refuse(ctx, s.account, c, account.ErrNoService, err)
 	}
-	return nil, r.refuse(ctx, s.account, c, err)
+	u, err := r.read(q, answer, c, judge)
+	if err != nil {
+		return nil, r.refuse(ctx, s.account, c, account.ErrUnauthorized, err)
+	}
+	return u, nil
 }
 
 // reply is an answer that has passed the checks which need no knowledge of signers and accounts.
@@ -228,20 +229,20 @@ func (r *Requester) read(q *asked, answer []byte, c *account.Credentials, judge 
 }
 
 // refuse logs why a login failed, and publishes an event in the service's account. The client does
-// not get the reason.
-func (r *Requester) refuse(ctx context.Context, service *account.Account, c *account.Credentials, err error) error {
+// not get the reason, only whether the outcome is ErrUnauthorized or ErrNoService.
+func (r *Requester) refuse(ctx context.Context, service *account.Account, c *account.Credentials, outcome, err error) error {
 	var reason Refusal
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err() // the client is gone
 	case errors.As(err, &reason):
 		r.cfg.Logger.Warnf("%s", printable(string(reason)))
-		err = account.ErrUnauthorized
+		err = outcome
 	case errors.Is(err, errNoAnswer), errors.Is(err, errNoService):
 		r.cfg.Logger.Debugf("Authorization callout response not received in time on account %q", service.Name())
-		err = fmt.Errorf("%w: %w on account %q", account.ErrUnauthorized, err, service.Name())
+		err = fmt.Errorf("%w: %w on account %q", outcome, err, service.Name())
 	default:
-		err = fmt.Errorf("%w: auth callout on account %q: %w", account.ErrUnauthorized, service.Name(), err)
+		err = fmt.Errorf("%w: auth callout on account %q: %w", outcome, service.Name(), err)
 	}
 	r.cfg.Refused(service, c, string(reason))
 	return err

@@ -82,8 +82,12 @@ func TestLogins(t *testing.T) {
 				if took := time.Since(start); took != c.took {
 					t.Errorf("took %v, want %v", took, c.took)
 				}
+				refusal := account.ErrUnauthorized
+				if c.took > 0 {
+					refusal = account.ErrNoService
+				}
 				switch {
-				case c.name == "" && !errors.Is(err, account.ErrUnauthorized):
+				case c.name == "" && !errors.Is(err, refusal):
 					t.Errorf("got %v, %v", u, err)
 				case c.name != "" && (err != nil || u.Name != c.name):
 					t.Errorf("got %v, %v, want %s", u, err, c.name)

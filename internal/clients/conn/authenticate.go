@@ -6,6 +6,7 @@ import (
 	"errors"
 
 	"weir/internal/auth/account"
+	"weir/internal/protocol/wire"
 	"weir/internal/router"
 )
 
@@ -96,8 +97,10 @@ func (s *Session) unauthorized(user string, err error) error {
 	}
 	reason, text := ReasonAuthFailure, errAuthViolation
 	switch {
-	case errors.Is(err, account.ErrBusy): // report a timeout, after which clients try again
-		reason, text = ReasonAuthTimeout, errAuthTimeout
+	case errors.Is(err, account.ErrBusy):
+		reason, text = ReasonAuthTimeout, wire.LoginUnavailable
+	case errors.Is(err, account.ErrNoService):
+		reason, text = ReasonNoCallout, wire.LoginUnavailable
 	case errors.Is(err, account.ErrProxyRequired):
 		reason = ReasonProxyRequired
 	case errors.Is(err, account.ErrProxyNotTrusted):

@@ -154,13 +154,13 @@ func (busy) Authenticate(context.Context, *account.Credentials) (*account.User, 
 	return nil, account.ErrBusy
 }
 
-// TestBusyLogin checks that a server that is too busy to check credentials reports a timeout
-// instead of a violation. Stock clients stop reconnecting when their credentials are refused twice.
+// TestBusyLogin checks that a server that is too busy to check credentials reports no
+// violation. Stock clients stop reconnecting when their credentials are refused twice.
 func TestBusyLogin(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		h := startServer(t, usersConfig(), nil)
 		h.registry.SetAuthenticator(busy{})
-		h.raw(t).expect(login("a"), "-ERR 'Authentication Timeout'", "EOF")
+		h.raw(t).expect(login("a"), "-ERR 'Login Unavailable'", "EOF")
 		if r := h.closedReason(t); r != ReasonAuthTimeout {
 			t.Error(r)
 		}

@@ -30,12 +30,16 @@ const (
 	ReasonKicked             Reason = "Kicked"
 	ReasonInternalError      Reason = "Internal Error"
 	ReasonCredentialsRevoked Reason = "Credentials Revoked"
+	ReasonNoCallout          Reason = "Auth Callout Unavailable"
 	// ReasonTakenOver: the same MQTT client has connected again.
 	ReasonTakenOver Reason = "Duplicate Client ID"
 )
 
-// Unauthenticated reports whether the client presented no credentials in time, or invalid ones.
-func (r Reason) Unauthenticated() bool { return r == ReasonAuthTimeout || r == ReasonAuthFailure }
+// Unauthenticated reports whether the client presented no credentials in time, or was refused.
+func (r Reason) Unauthenticated() bool { return r == ReasonAuthTimeout || r.LoginRefused() }
+
+// LoginRefused reports whether the credentials were wrong, or their service has not judged them.
+func (r Reason) LoginRefused() bool { return r == ReasonAuthFailure || r == ReasonNoCallout }
 
 // slow reports whether the client was disconnected for not reading fast enough.
 func (r Reason) slow() bool { return r == ReasonSlowPending || r == ReasonSlowWrite }

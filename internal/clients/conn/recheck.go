@@ -30,7 +30,7 @@ var endings = map[account.End]struct {
 	account.EndRemoved:         {ReasonClientClosed, ""},
 	account.EndProxyNotTrusted: {ReasonProxyNotTrusted, errAuthViolation},
 	account.EndCredentials:     {ReasonAuthFailure, errAuthViolation},
-	account.EndUndecided:       {ReasonAuthTimeout, errAuthTimeout},
+	account.EndUndecided:       {ReasonAuthTimeout, ""}, // nats.go gives up after a text that it does not know
 	account.EndSigningKey:      {ReasonAuthFailure, ""},
 	account.EndUserExpired:     {ReasonAuthExpired, errUserExpired},
 	account.EndAccountExpired:  {ReasonAuthExpired, errAccountExpired},

@@ -234,7 +234,7 @@ func TestDecidedUsers(t *testing.T) {
 			{account.EndUserExpired, []string{"-ERR 'User Authentication Expired'", "EOF"}, "Authentication Expired"},
 			{account.EndAccountExpired, []string{"-ERR 'Account Authentication Expired'", "EOF"}, "Authentication Expired"},
 			{account.EndRevoked, []string{"-ERR 'User Authentication Revoked'", "EOF"}, "Credentials Revoked"},
-			{account.EndUndecided, []string{"-ERR 'Authentication Timeout'", "EOF"}, ReasonAuthTimeout},
+			{account.EndUndecided, []string{"EOF"}, ReasonAuthTimeout},
 			{account.EndSigningKey, []string{noText}, ReasonAuthFailure},
 		} {
 			h := startServer(t, &config.Config{}, nil)

@@ -11,7 +11,7 @@ import (
 
 // Rejections counts the clients that the server has lately refused or cut off for one reason.
 type Rejections struct {
-	// Reason is ReasonMaxConnections, ReasonMaxAccountConns, ReasonAuthFailure, or
+	// Reason is ReasonMaxConnections, ReasonMaxAccountConns, ReasonAuthFailure, ReasonNoCallout, or
 	// ReasonSlowPending for all slow clients.
 	Reason      Reason
 	Account     string // empty before the login
@@ -35,7 +35,7 @@ func (s *Server) noteRejectionLocked(c *ConnInfo, now time.Time) {
 	switch {
 	case c.Reason.slow():
 		key.reason = ReasonSlowPending
-	case c.Reason == ReasonMaxConnections, c.Reason == ReasonAuthFailure:
+	case c.Reason == ReasonMaxConnections, c.Reason.LoginRefused():
 		key.account = ""
 	case c.Reason != ReasonMaxAccountConns:
 		return

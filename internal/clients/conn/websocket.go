@@ -168,7 +168,7 @@ func (r Reason) closeCode() int {
 		return websocket.CloseGoingAway
 	case ReasonParseError, ReasonProtocolViolation, ReasonBadProtocol:
 		return websocket.CloseProtocolError
-	case ReasonAuthTimeout, ReasonAuthFailure, ReasonAuthExpired, ReasonCredentialsRevoked, ReasonSlowPending, ReasonSlowWrite,
+	case ReasonAuthTimeout, ReasonAuthFailure, ReasonNoCallout, ReasonAuthExpired, ReasonCredentialsRevoked, ReasonSlowPending, ReasonSlowWrite,
 		ReasonMaxConnections, ReasonMaxAccountConns, ReasonMaxSubscriptions, ReasonMaxControlLine:
 		return websocket.ClosePolicy
 	case ReasonMaxPayload:

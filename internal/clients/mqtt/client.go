@@ -243,6 +243,7 @@ func (c *client) Closed(reason conn.Reason) {
 var endCodes = map[conn.Reason]packet.Code{
 	conn.ReasonAuthFailure:        packet.CodeNotAuthorized,
 	conn.ReasonAuthTimeout:        packet.CodeServerBusy, // only clients that have sent CONNECT get a code
+	conn.ReasonNoCallout:          packet.CodeServerUnavailable,
 	conn.ReasonAuthExpired:        packet.CodeNotAuthorized,
 	conn.ReasonCredentialsRevoked: packet.CodeNotAuthorized,
 	conn.ReasonProxyRequired:      packet.CodeNotAuthorized,

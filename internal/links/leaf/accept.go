@@ -18,6 +18,7 @@ import (
 	"weir/internal/config/tlsconf"
 	"weir/internal/links/sockets"
 	"weir/internal/links/textlink"
+	"weir/internal/protocol/wire"
 	"weir/internal/router"
 )
 
@@ -247,8 +248,8 @@ func (a *admission) authenticate() (*account.User, error) {
 	user, err := a.server.cfg.Accounts.Authenticate(a.server.ctx, credentials)
 	if err != nil {
 		text := "Authorization Violation"
-		if errors.Is(err, account.ErrBusy) {
-			text = textlink.ReasonAuthTimeout
+		if errors.Is(err, account.ErrBusy) || errors.Is(err, account.ErrNoService) {
+			text = wire.LoginUnavailable
 		}
 		return nil, &refusal{text: text, cause: fmt.Errorf("authentication error - %.160q: %w", credentials.DisplayName(), err)}
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"weir/internal/base"
+	"weir/internal/protocol/wire"
 )
 
 // login is a client connection through which the page makes requests.
@@ -99,7 +100,9 @@ func (c *Console) connectTyped(r *http.Request, cred credentials) (*login, error
 		return nil, failure{http.StatusTooManyRequests, "Too many wrong passwords. Try again in a minute."}
 	}
 	l, err := c.connect(c.dialFor(r), cred, nil)
-	if !errors.Is(err, nats.ErrAuthorization) {
+	// Some auth callout services refuse a wrong password by not answering.
+	unjudged := err != nil && strings.Contains(err.Error(), wire.LoginUnavailable)
+	if !errors.Is(err, nats.ErrAuthorization) && !unjudged {
 		c.attempts.forgive(tried)
 	}
 	return l, err

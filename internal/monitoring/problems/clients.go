@@ -11,6 +11,8 @@ type Rejected struct {
 	Account string // empty if the clients have not logged in
 	Count   int
 	First   time.Time
+	// NoCallout means that the auth callout service has not judged these logins.
+	NoCallout bool
 	// IP and Name are those of the last client.
 	IP, Name string
 }
@@ -34,6 +36,10 @@ func (s *search) clients() {
 			p.Action = `"nats server report connections --state closed" names the clients. Make them faster, or let them pull from a stream.`
 		case r.Kind == LoginsRefused && r.Count < manyLogins:
 			continue
+		case r.NoCallout:
+			p.Title += " gets no answers from the auth callout service"
+			p.Cause = connections + " refused because the service was offline, too slow or silent. Clients try again."
+			p.Action = "Start the service, or more instances of it. Let it answer wrong credentials with an error. The server's log names its account."
 		case r.Kind == LoginsRefused:
 			p.Title += " refuses logins"
 			p.Cause = connections + " refused for wrong credentials."

@@ -25,6 +25,7 @@ var rejectionKinds = map[conn.Reason]problems.Kind{
 	conn.ReasonMaxConnections:  problems.ClientsRefused,
 	conn.ReasonMaxAccountConns: problems.ClientsRefused,
 	conn.ReasonAuthFailure:     problems.LoginsRefused,
+	conn.ReasonNoCallout:       problems.LoginsRefused,
 	conn.ReasonSlowPending:     problems.SlowClients,
 }
 
@@ -39,7 +40,10 @@ func (s *server) facts() *problems.Facts {
 		}
 	}
 	for _, r := range s.Clients.Rejections() {
-		f.Rejected = append(f.Rejected, problems.Rejected{Kind: rejectionKinds[r.Reason], Account: r.Account, Count: r.Count, First: r.First, IP: r.IP, Name: r.Name})
+		f.Rejected = append(f.Rejected, problems.Rejected{
+			Kind: rejectionKinds[r.Reason], NoCallout: r.Reason == conn.ReasonNoCallout,
+			Account: r.Account, Count: r.Count, First: r.First, IP: r.IP, Name: r.Name,
+		})
 	}
 	if t := s.Takeover(); t != nil {
 		f.Takeover = &problems.Takeover{From: t.From, Waits: t.Waits, Choice: s.Node == nil, Streams: t.Streams, Completed: t.Completed, Lost: t.Lost}

@@ -69,7 +69,7 @@ func (s *Service) Disconnected(c *conn.ConnInfo) {
 		reader = s.acc.Name()
 		unknown := *c
 		unknown.Account, unknown.NameTag = account.GlobalName, account.GlobalName
-		if c = &unknown; c.Reason == conn.ReasonAuthFailure {
+		if c = &unknown; c.Reason.LoginRefused() {
 			subjects = append(subjects, "$SYS.SERVER."+s.cfg.Identity.ID+".CLIENT.AUTH.ERR")
 		}
 	}

@@ -9,6 +9,10 @@ import (
 // on. INFO, monitoring and the metadata of configurations report it.
 const ServerVersion = "2.15.4"
 
+// LoginUnavailable is the -ERR for a login that was not judged. Stock clients keep trying after it.
+// They give up at the second "Authorization Violation", and nats.js at "Authentication Timeout".
+const LoginUnavailable = "Login Unavailable"
+
 // Info is the document of INFO, which a server sends first and again whenever
 // something in it changed.
 type Info struct {
