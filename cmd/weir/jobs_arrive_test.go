@@ -214,6 +214,7 @@ func (q *triedQueue) move() string {
 
 // stepClock lets one server's clock be wrong for a while, or lets all servers boot in 1970.
 func (q *triedQueue) stepClock() string {
+	defer q.checkDueTimes()
 	if q.random.IntN(2) == 0 {
 		q.turn <- struct{}{} // a job that is added meanwhile would be from 1970
 		defer func() { <-q.turn }()
@@ -226,8 +227,17 @@ func (q *triedQueue) stepClock() string {
 	q.cluster.SetClock(i, by)
 	time.Sleep(oneOf(q.random, 3*time.Second, 15*time.Second))
 	q.cluster.SetClock(i, 0)
-	time.Sleep(peers.CompareEvery) // until then, the others may count it as wrong
 	return fmt.Sprintf("the clock of n%d is %v ahead for a while", i+1, by)
+}
+
+// checkDueTimes checks that no job waits for longer than the longest retry.
+func (q *triedQueue) checkDueTimes() {
+	time.Sleep(peers.CompareEvery) // until then, servers may count a corrected clock as wrong
+	for _, m := range q.pending() {
+		if m.Due != nil && time.Until(*m.Due) > 11*time.Minute {
+			q.t.Errorf("message %d is due at %v", m.Seq, m.Due)
+		}
+	}
 }
 
 // read returns the stored messages of a subject, in their order.

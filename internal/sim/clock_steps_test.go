@@ -7,11 +7,12 @@ import (
 	"time"
 
 	"weir/internal/jetstream/peers"
+	"weir/internal/jetstream/replica"
 )
 
 // stepClock sets a server's clock forth or back, and corrects it after a while, as a faulty time
 // source does. It takes two right clocks to tell the wrong one, so all servers must run and have
-// read each other's clocks before and afterwards.
+// read each other's clocks before and afterwards. The server is n, or the one that delivers the jobs.
 func (w *world) stepClock(n *node) {
 	for _, other := range w.nodes {
 		if !other.up() {
@@ -20,11 +21,16 @@ func (w *world) stepClock(n *node) {
 		w.mend(other)
 	}
 	w.actFor(peers.CompareEvery)
+	for range 4 { // jobs are running and waiting when the clock steps
+		w.actFor(jobPullTime)
+	}
+	w.eachReplica("JOBS", func(at *node, s *replica.Stream) {
+		if info := s.ConsumerInfo(jobConsumer); info != nil && info.Cluster != nil && info.Cluster.Leader == at.name {
+			n = at
+		}
+	})
 	by := []time.Duration{2 * time.Hour, -2 * time.Hour, 30 * time.Second, -30 * time.Second, time.Unix(60, 0).Sub(now())}[w.rand.IntN(5)]
 	d := w.between(time.Second, 2*peers.CompareEvery)
-	if !w.well() {
-		return
-	}
 	w.logf("clock of %s is %v ahead for %v", n.name, by, d)
 	clock := n.life.host.Clock()
 	clock.SetAhead(by)

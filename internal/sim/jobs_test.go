@@ -80,6 +80,9 @@ func drawJobRules(w *world) jobRules {
 		ackWait: 2 * time.Second, maxDeliver: 3, retryAfter: []time.Duration{300 * time.Millisecond, 900 * time.Millisecond},
 		afterDisconnect: time.Duration(w.rand.IntN(3)) * 200 * time.Millisecond,
 	}
+	if w.options.ClockSteps { // retries outlast the move that follows a step
+		r.retryAfter = []time.Duration{2 * time.Second, 3 * time.Second}
+	}
 	has := func() bool { return w.chance(70) || !w.options.Faults }
 	if has() {
 		r.workerInFlight = 3
