@@ -12,7 +12,7 @@ import (
 
 // stepClock sets a server's clock forth or back, and corrects it after a while, as a faulty time
 // source does. It takes two right clocks to tell the wrong one, so all servers must run and have
-// read each other's clocks before and afterwards. The server is n, or the one that delivers the jobs.
+// read each other's clocks before and afterwards. It prefers the server of the jobs to n.
 func (w *world) stepClock(n *node) {
 	for _, other := range w.nodes {
 		if !other.up() {
