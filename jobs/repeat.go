@@ -4,7 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"maps"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -14,11 +16,22 @@ import (
 
 // RepeatOptions are the options of Repeat. Set either Every or Cron.
 type RepeatOptions struct {
-	Every  time.Duration // at least a second
+	Every  time.Duration // at least a second; runs begin on whole seconds
 	Cron   string        // five fields, or six that begin with the second
 	Zone   string        // the time zone of Cron, such as "Europe/Berlin"; UTC by default
 	Tenant string        // "default" by default
+	// SkipUnfinished skips a run while the last job is waiting, running or retrying. So the jobs
+	// neither pile up nor overlap.
+	SkipUnfinished bool
+	Priority       string       // as in AddOptions
+	Attempts       int          // as in AddOptions
+	Headers        HeaderSource // as in AddOptions
 }
+
+const (
+	headerZone = "Nats-Schedule-Time-Zone"
+	headerSkip = "Weir-Schedule-Skip"
+)
 
 // pattern returns the server's spelling of the times.
 func (o RepeatOptions) pattern() (string, error) {
@@ -45,26 +58,29 @@ func (k Kind[T]) Repeat(ctx context.Context, q *Queue, name string, data T, o Re
 	subject, target := q.config.Later+tokens(o.Tenant, name), q.config.Subject+tokens(o.Tenant, string(k))
 	pattern, patternErr := o.pattern()
 	payload, err := json.Marshal(data)
-	if err := errors.Join(err, patternErr, checkSubject(subject), checkSubject(target)); err != nil {
+	header, headerErr := q.header(AddOptions{Priority: o.Priority, Attempts: o.Attempts, Headers: o.Headers})
+	if err := errors.Join(err, patternErr, headerErr, checkSubject(subject), checkSubject(target)); err != nil {
 		return err
 	}
-	m := &nats.Msg{Subject: subject, Data: payload, Header: nats.Header{
-		"Nats-Schedule": {pattern}, "Nats-Schedule-Target": {target}, "Nats-Expected-Stream": {q.config.Stream},
-	}}
+	header.Set(headerSchedule, pattern)
+	header.Set(headerTarget, target)
 	if o.Zone != "" {
-		m.Header.Set("Nats-Schedule-Time-Zone", o.Zone)
+		header.Set(headerZone, o.Zone)
 	}
+	if o.SkipUnfinished {
+		header.Set(headerSkip, "unfinished")
+		if err := q.checkSkipping(ctx); err != nil {
+			return err
+		}
+	}
+	m := &nats.Msg{Subject: subject, Data: payload, Header: header}
 	for range 10 { // each refusal means that another instance has declared the job meanwhile
 		held, err := q.last(ctx, subject)
 		if err != nil || held != nil && sameSchedule(held, m) {
 			return err
 		}
-		seq := uint64(0)
-		if held != nil {
-			seq = held.Seq
-		}
-		m.Header.Set("Nats-Expected-Last-Subject-Sequence", strconv.FormatUint(seq, 10))
-		_, err = q.request(ctx, m, true)
+		header.Set(headerExpectedSeq, strconv.FormatUint(held.sequence(), 10))
+		_, err = q.send(ctx, request{Msg: m, stored: true})
 		if code(err) != codeSubjectTaken {
 			return err
 		}
@@ -72,18 +88,25 @@ func (k Kind[T]) Repeat(ctx context.Context, q *Queue, name string, data T, o Re
 	return errors.New("other programs keep changing the repeated job " + name)
 }
 
+// checkSkipping refuses a server that would ignore the header. It learns to skip runs with the
+// same upgrade as to put jobs off.
+func (q *Queue) checkSkipping(ctx context.Context) error {
+	consumer, err := q.readConsumer(ctx)
+	if err == nil && consumer.isForJobs && !consumer.putsOff {
+		return errors.New("these servers cannot skip unfinished runs: finish their upgrade to Weir 0.10")
+	}
+	return err
+}
+
 // sameSchedule compares the data as values, because languages write the same JSON differently.
 func sameSchedule(held *storedMessage, m *nats.Msg) bool {
-	header, err := nats.DecodeHeadersMsg(held.Header)
-	if err != nil {
-		return false
-	}
-	for _, name := range []string{"Nats-Schedule", "Nats-Schedule-Target", "Nats-Schedule-Time-Zone"} {
-		if header.Get(name) != m.Header.Get(name) {
+	for _, name := range []string{headerSchedule, headerTarget, headerZone, headerSkip, headerPriority, headerAttempts, headerTrack} {
+		if held.header.Get(name) != m.Header.Get(name) {
 			return false
 		}
 	}
-	return json.Valid(held.Data) && reflect.DeepEqual(decoded(held.Data), decoded(m.Data))
+	sameData := json.Valid(held.Data) && reflect.DeepEqual(decoded(held.Data), decoded(m.Data))
+	return sameData && maps.Equal(usersHeaders(held.header), usersHeaders(m.Header))
 }
 
 // decoded returns the value of valid JSON. Numbers stay text, so that large ones are not rounded.
@@ -92,6 +115,64 @@ func decoded(data []byte) (value any) {
 	decoder.UseNumber()
 	_ = decoder.Decode(&value)
 	return value
+}
+
+// Repeat describes a repeated job.
+type Repeat struct {
+	Name, Tenant, Kind string
+	Data               json.RawMessage // nil if it is not JSON
+	Every              time.Duration   // 0 with Cron
+	Cron, Zone         string          // Cron has six fields
+	SkipUnfinished     bool
+	Next               time.Time // of the next run
+}
+
+// Repeats lists the repeated jobs of all tenants, sorted by tenant and name.
+func (q *Queue) Repeats(ctx context.Context) ([]Repeat, error) {
+	var subjects []string
+	for {
+		query := fields{"subjects_filter": q.config.Later + ".*.*", "offset": len(subjects)}
+		a, err := q.api(ctx, "STREAM.INFO", q.config.Stream, query)
+		if err != nil {
+			return nil, err
+		}
+		subjects = slices.AppendSeq(subjects, maps.Keys(a.State.Subjects))
+		if len(a.State.Subjects) == 0 || len(subjects) >= a.Total {
+			break
+		}
+	}
+	slices.Sort(subjects)
+	repeats := []Repeat{}
+	for _, subject := range slices.Compact(subjects) {
+		m, err := q.last(ctx, subject)
+		if err != nil {
+			return nil, err
+		}
+		if m != nil && m.repeats() {
+			repeats = append(repeats, q.repeatOf(m))
+		}
+	}
+	return repeats, nil
+}
+
+func (m *storedMessage) repeats() bool {
+	pattern := m.header.Get(headerSchedule)
+	return pattern != "" && !strings.HasPrefix(pattern, "@at ")
+}
+
+func (q *Queue) repeatOf(m *storedMessage) Repeat {
+	tenant, name, _ := split(m.Subject, q.config.Later)
+	_, kind, _ := split(m.header.Get(headerTarget), q.config.Subject)
+	r := Repeat{
+		Name: textOf(name), Tenant: textOf(tenant), Kind: textOf(kind), Data: jsonOrNil(m.Data), Next: m.NextRun,
+		Cron: m.header.Get(headerSchedule), Zone: m.header.Get(headerZone), SkipUnfinished: m.header.Get(headerSkip) != "",
+	}
+	interval, ok := strings.CutPrefix(r.Cron, "@every ")
+	if ok {
+		r.Cron = ""
+		r.Every, _ = time.ParseDuration(interval) // the server has accepted it
+	}
+	return r
 }
 
 // RemoveOptions are the options of RemoveRepeat and RemoveDelayed.
@@ -106,6 +187,7 @@ func (q *Queue) RemoveRepeat(ctx context.Context, name string, o RemoveOptions) 
 }
 
 // RemoveDelayed removes the job with a key if it is not due yet, and reports whether there was one.
+// It needs the right to purge the queue, which [Queue.Remove] does not.
 func (k Kind[T]) RemoveDelayed(ctx context.Context, q *Queue, key string, o RemoveOptions) (bool, error) {
 	return q.removeSchedule(ctx, tokens(o.Tenant, string(k))+"."+Token(key))
 }
@@ -115,6 +197,6 @@ func (q *Queue) removeSchedule(ctx context.Context, tokens string) (bool, error)
 	if err := checkSubject(subject); err != nil {
 		return false, err
 	}
-	a, err := q.api(ctx, "STREAM.PURGE", map[string]string{"filter": subject})
+	a, err := q.api(ctx, "STREAM.PURGE", q.config.Stream, fields{"filter": subject})
 	return a.Purged > 0, err
 }

@@ -20,76 +20,77 @@ const (
 	pause     = 100 * time.Millisecond
 )
 
-// These are the codes of the server's errors that the package acts on.
-const (
-	codeUnavailable  = 10008
-	codeNoConsumer   = 10014
-	codeNoMessage    = 10037
-	codeNoStream     = 10059
-	codeOtherStream  = 10060
-	codeSubjectTaken = 10071
-	codeBusy         = 10167
-	codeNoSchedules  = 10188
-	codeBadPattern   = 10189
-	codeBadTarget    = 10190
-	codeBadZone      = 10223
-	codeNotPending   = 60001
-	codeAckTimeout   = 60002
-)
-
 // ErrUnknownOutcome is in the error of a call that got no answer, so it may have taken effect.
 // Test for it with errors.Is.
 var ErrUnknownOutcome = errors.New("the outcome is unknown")
 
-// answer has the fields that the package reads from any of the server's answers.
-type answer struct {
-	Error   *refusal
-	Seq     uint64
-	Purged  uint64
-	Streams []string
-	Message *storedMessage
-	Config  *consumerConfig
-	Jobs    *struct{} // only from Weir, about a consumer with options for jobs
+// errOffline is the outcome of a try that has sent nothing.
+var errOffline = errors.New("the client is not connected")
+
+// fields is a JSON object.
+type fields = map[string]any
+
+// request is a message that is safe to repeat.
+type request struct {
+	*nats.Msg
+	stored bool // a stream should have the subject
+	// first sends the first try, if that is not an ordinary request of the client.
+	first func(context.Context, *nats.Msg) (*nats.Msg, error)
 }
 
-// refusal is an error in the server's answer.
-type refusal struct {
-	Code        int `json:"err_code"`
-	Description string
+// api sends a request of JetStream's API about a stream.
+func (q *Queue) api(ctx context.Context, verb, stream string, body fields) (answer, error) {
+	return q.ask(ctx, q.config.API+"."+verb+"."+stream, body)
 }
 
-func (r *refusal) Error() string { return fmt.Sprintf("%s (error %d)", r.Description, r.Code) }
-
-// code returns the server's code of an error, or 0.
-func code(err error) int {
-	if r, ok := errors.AsType[*refusal](err); ok {
-		return r.Code
+func (q *Queue) ask(ctx context.Context, subject string, body fields) (answer, error) {
+	m := &nats.Msg{Subject: subject}
+	if body != nil {
+		m.Data, _ = json.Marshal(body) // the package's own values cannot fail
 	}
-	return 0
+	return q.send(ctx, request{Msg: m})
 }
 
-// api sends a request of JetStream's API about the queue's stream.
-func (q *Queue) api(ctx context.Context, verb string, body map[string]string) (answer, error) {
-	data, _ := json.Marshal(body) // strings cannot fail
-	return q.request(ctx, &nats.Msg{Subject: q.config.API + "." + verb + "." + q.config.Stream, Data: data}, false)
+// send waits until the connection has room for another request, and sends it. The wait counts for
+// its patience only while no request is answered.
+func (q *Queue) send(ctx context.Context, r request) (answer, error) {
+	began := time.Now()
+	places, err := q.link.take(ctx, len(r.Data))
+	defer q.link.free(places)
+	if err != nil {
+		return answer{}, unanswered(r.Msg, err)
+	}
+	end := q.link.silentSince(began).Add(patience)
+	if time.Now().After(end) {
+		return answer{}, unanswered(r.Msg, errors.New("no server answers the requests before it"))
+	}
+	return q.sendUntil(ctx, r, end)
 }
 
-// request sends a message until it gets an answer, so the message has to be safe to repeat. stored
-// says that a stream should have the message's subject.
-func (q *Queue) request(ctx context.Context, m *nats.Msg, stored bool) (answer, error) {
+// sendNow does not wait for room, so that a worker's answers never wait behind adds.
+func (q *Queue) sendNow(ctx context.Context, r request) (answer, error) {
+	return q.sendUntil(ctx, r, time.Now().Add(patience))
+}
+
+// sendUntil sends a request until it gets an answer.
+func (q *Queue) sendUntil(ctx context.Context, r request, end time.Time) (answer, error) {
+	m, resent := r.Msg, false
 	if err := checkSubject(m.Subject); err != nil {
 		return answer{}, err
 	}
-	end := time.Now().Add(patience)
 	for wait := firstWait; ; wait = laterWait {
 		earlier := q.nc.LastError()
-		a, err := q.try(ctx, m, wait)
+		a, err := q.try(ctx, r, wait)
 		if errors.Is(err, context.Canceled) || errors.Is(err, nats.ErrConnectionClosed) {
 			return a, unanswered(m, err)
 		}
 		if !mayPass(err) {
+			q.link.answered.Store(int64(time.Since(epoch)))
+			a.resent = resent
 			return a, q.advise(err)
 		}
+		resent = resent || err != errOffline && !errors.Is(err, nats.ErrNoResponders)
+		r.first = nil
 		// The client tells of a missing permission only through the connection's last error.
 		last := q.nc.LastError()
 		if last != earlier && isDenial(last, m.Subject, m.Header.Get("Weir-Ack")) {
@@ -98,8 +99,8 @@ func (q *Queue) request(ctx context.Context, m *nats.Msg, stored bool) (answer, 
 		if last != earlier && isDenial(last, q.inboxes()) {
 			return a, unanswered(m, denied(last))
 		}
-		if stored && errors.Is(err, nats.ErrNoResponders) {
-			stored = false // one look is enough
+		if r.stored && errors.Is(err, nats.ErrNoResponders) {
+			r.stored = false // one look is enough
 			if q.lacksStream(ctx, m.Subject) {
 				return a, fmt.Errorf("no stream has the subject %s: create the stream, or add that to its subjects", m.Subject)
 			}
@@ -121,15 +122,23 @@ func unanswered(m *nats.Msg, err error) error {
 	return fmt.Errorf("no answer on %s, so %w: %w", m.Subject, ErrUnknownOutcome, err)
 }
 
-func (q *Queue) try(ctx context.Context, m *nats.Msg, wait time.Duration) (a answer, _ error) {
+// try sends nothing without a connection. The client would keep the message, and send it when the
+// stream may have forgotten the id of an earlier try.
+func (q *Queue) try(ctx context.Context, r request, wait time.Duration) (a answer, _ error) {
+	if q.nc.IsReconnecting() {
+		return a, errOffline
+	}
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	reply, err := q.nc.RequestMsgWithContext(ctx, m)
+	if r.first == nil {
+		r.first = q.nc.RequestMsgWithContext
+	}
+	reply, err := r.first(ctx, r.Msg)
 	if err != nil || len(reply.Data) == 0 { // the answer to an ack is empty
 		return a, err
 	}
 	if err := json.Unmarshal(reply.Data, &a); err != nil {
-		return a, fmt.Errorf("the answer on %s is not from JetStream: %w", m.Subject, err)
+		return a, fmt.Errorf("the answer on %s is not from JetStream: %w", r.Subject, err)
 	}
 	if a.Error != nil {
 		return a, a.Error
@@ -139,15 +148,21 @@ func (q *Queue) try(ctx context.Context, m *nats.Msg, wait time.Duration) (a ans
 
 // mayPass reports whether a restart of a server can cause the error.
 func mayPass(err error) bool {
-	c := code(err)
-	return c == codeUnavailable || c == codeBusy || c == codeAckTimeout || errors.Is(err, context.DeadlineExceeded) ||
-		errors.Is(err, nats.ErrNoResponders) || errors.Is(err, nats.ErrReconnectBufExceeded)
+	if err == nil {
+		return false
+	}
+	switch code(err) {
+	case codeUnavailable, codeBusy, codeAckTimeout, codeCancelLater:
+		return true
+	}
+	isOffline := err == errOffline || errors.Is(err, nats.ErrDisconnected) || errors.Is(err, nats.ErrReconnectBufExceeded)
+	return isOffline || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, nats.ErrNoResponders)
 }
 
 // lacksStream tells a missing stream from one that has no leader at the moment.
 func (q *Queue) lacksStream(ctx context.Context, subject string) bool {
-	data, _ := json.Marshal(map[string]string{"subject": subject}) // strings cannot fail
-	a, err := q.try(ctx, &nats.Msg{Subject: q.config.API + ".STREAM.NAMES", Data: data}, firstWait)
+	data, _ := json.Marshal(fields{"subject": subject}) // strings cannot fail
+	a, err := q.try(ctx, request{Msg: &nats.Msg{Subject: q.config.API + ".STREAM.NAMES", Data: data}}, firstWait)
 	return err == nil && len(a.Streams) == 0
 }
 
@@ -172,24 +187,4 @@ func isDenial(err error, prefixes ...string) bool {
 
 func denied(err error) error {
 	return fmt.Errorf("%w: allow that subject in the user's permissions", err)
-}
-
-// advise adds to an error what the user has to change.
-func (q *Queue) advise(err error) error {
-	c := &q.config
-	switch code(err) {
-	case codeNoStream:
-		return fmt.Errorf("%w: create the stream %s, as queue.conf does", err, c.Stream)
-	case codeNoConsumer:
-		return fmt.Errorf("%w: create the consumer %s of the stream %s, as queue.conf does", err, c.Consumer, c.Stream)
-	case codeOtherStream, codeBadTarget:
-		return fmt.Errorf("%w: the stream %s needs the subjects %s.> and %s.>", err, c.Stream, c.Subject, c.Later)
-	case codeNoSchedules:
-		return fmt.Errorf("%w: set allow_msg_schedules: true in the stream %s", err, c.Stream)
-	case codeBadPattern:
-		return fmt.Errorf(`%w: write five or six fields such as "0 3 * * *", with weekdays from 0 to 6`, err)
-	case codeBadZone:
-		return fmt.Errorf("%w: name a zone such as Europe/Berlin", err)
-	}
-	return err
 }

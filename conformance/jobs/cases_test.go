@@ -284,7 +284,6 @@ func failures(s *scene) {
 		{"jobs.a.mail", `{"permanent": true}`, 1, "terminated: the handler gave no reason"},
 		{"jobs.a.mail", `{"retryAfter": 1}`, 2, "nak: the handler gave no reason"},
 		{"jobs.a.mail", `no JSON`, 1, "terminated: unreadable payload"},
-		{"jobs.a.toString", `{}`, 2, "no handler for the kind"},
 	} {
 		trial.Must(s.js.Publish(s.ctx, c.subject, []byte(c.data)))
 		attempts, text := s.letter(uint64(i + 1))

@@ -1,10 +1,22 @@
-// Adds, repeats and runs the jobs of a Weir queue, on a connection of the stock NATS client.
+// Adds, runs and administers the jobs of Weir's queues, on a connection of the stock NATS client.
 // The Go library in the folder above has the same design, and conformance/jobs tests both.
-export { PermanentError, RetryError } from "./job.js";
-export type { Handlers, Job } from "./job.js";
+export type { Added, AddHook, Adding, AddOptions, Item } from "./add.js";
+export type { ClearDeadOptions, ClearOptions } from "./admin.js";
+export type { Counts } from "./count.js";
+export { JobCancelledError, PermanentError, PutOffError, RetryError } from "./failure.js";
+export type { End } from "./failure.js";
+export type { JobInfo, State } from "./info.js";
+export type { Handlers, Job, KindOptions, RunningJob } from "./job.js";
+export type { ListedState, ListOptions, Page } from "./list.js";
+export type { OpenOptions, Settings } from "./named.js";
 export { Queue } from "./queue.js";
-export type { Added, AddOptions, RemoveOptions, RepeatOptions } from "./queue.js";
+export { JobRunningError } from "./remove.js";
+export type { RemoveOptions, Repeat, RepeatOptions } from "./repeat.js";
 export { UnknownOutcomeError } from "./requests.js";
 export type { QueueConfig } from "./requests.js";
 export { token } from "./subjects.js";
-export type { Worker, WorkOptions } from "./worker.js";
+export { tryJob } from "./try.js";
+export type { Outcome, TryOptions } from "./try.js";
+export { JobFailedError, NoJobError } from "./wait.js";
+export type { WaitOptions } from "./wait.js";
+export type { StopOptions, Worker, WorkOptions } from "./work.js";

@@ -1,20 +1,20 @@
-import type { Msg } from "@nats-io/nats-core";
-import { textOf } from "./subjects.js";
-
-/** One attempt to run a job. */
+/** One attempt to run a job. Handlers get a RunningJob, which has more. */
 export interface Job<T = unknown> {
-  /** The parsed JSON. Nothing checks that it has the type T. */
+  /** The parsed JSON. Only the option check of its kind tests that it has the type T. */
   readonly data: T;
+  /** The subject of the job's message. */
   readonly subject: string;
-  /** The tokens of the subject, as text; empty if it lacks them. */
+  /** The token of the subject, as text; empty if it lacks it. */
   readonly tenant: string;
+  /** The token of the subject, as text; empty if it lacks it. */
   readonly kind: string;
+  /** The token of the subject, as text; empty if it lacks it. */
   readonly key: string;
   /** The number by which weir jobs knows the job. */
   readonly seq: number;
   /** Counted from 1. */
   readonly attempt: number;
-  /** Is aborted at the job's time limit. */
+  /** Is aborted at the job's time limit, when it is cancelled, and at the deadline of a stop. */
   readonly signal: AbortSignal;
   /**
    * Names a value to store as JSON on a subject of any stream. If the handler returns, the server
@@ -24,123 +24,53 @@ export interface Job<T = unknown> {
   setResult(subject: string, value: unknown): void;
 }
 
+/** A job as its handler gets it. */
+export interface RunningJob<T = unknown> extends Job<T> {
+  /** The jobId, or a random one; empty for the job of a repeat. */
+  readonly id: string;
+  /** As add has returned it. */
+  readonly ref: string;
+  /** The headers that the job was added with. */
+  readonly headers: Readonly<Record<string, string>>;
+  /** If this attempt fails, the job is given up. */
+  readonly lastAttempt: boolean;
+  /**
+   * Is aborted when the worker begins to stop. A long handler can then save its work, and call
+   * `job.stopping.throwIfAborted()`, which returns the job without using an attempt.
+   */
+  readonly stopping: AbortSignal;
+  /**
+   * Sets the value that get returns as the job's progress. It does not wait, and the worker stores
+   * at most one value a second. It has no effect on a job that is not tracked.
+   */
+  setProgress(value: unknown): void;
+}
+
 /**
- * A function for each kind of job. If it throws, the job is tried again as the consumer says, and
- * the error's message is the reason. The handler of the empty kind gets the jobs without another.
- * Only with that handler can a kind be left out.
+ * A function for each kind of job, in an object or as the methods of one. If it throws, the job is
+ * tried again as the queue says, and the error's message is the reason. What it returns is the
+ * output of a tracked job. The handler of the empty kind gets the jobs without another. Only with
+ * that handler can a kind be left out.
  */
 export type Handlers<Jobs> =
-  (EachKind<Jobs> & Partial<OtherKinds<Jobs>>) | (Partial<EachKind<Jobs>> & OtherKinds<Jobs>);
+  (Partial<EachKind<Jobs>> & OtherKinds<Jobs>) | (EachKind<Jobs> & Partial<OtherKinds<Jobs>>);
 
-type EachKind<Jobs> = { [K in keyof Jobs]-?: (job: Job<Jobs[K]>) => unknown };
-type OtherKinds<Jobs> = { "": (job: Job<"" extends keyof Jobs ? Jobs[""] : unknown>) => unknown };
+type EachKind<Jobs> = { [K in keyof Jobs]-?: (job: RunningJob<Jobs[K]>) => unknown };
+type OtherKinds<Jobs> = {
+  "": (job: RunningJob<"" extends keyof Jobs ? Jobs[""] : unknown>) => unknown;
+};
 
-/** A failure that no retry can cure, so the job is given up at once. */
-export class PermanentError extends Error {
-  override name = "PermanentError";
-}
-
-/** A failure after which the job waits for delay milliseconds. The attempt counts. */
-export class RetryError extends Error {
-  override name = "RetryError";
-
-  constructor(
-    readonly delay: number,
-    message?: string,
-    options?: ErrorOptions,
-  ) {
-    super(message, options);
-  }
-}
-
-export class Attempt implements Job {
-  data: unknown;
-  readonly subject: string;
-  readonly tenant: string = "";
-  readonly kind: string = "";
-  readonly key: string = "";
-  result?: { subject: string; value: unknown };
-  began?: number; // unset while the job waits for a place
-  finished = false;
-  inProgress = true; // until its nak
-  readonly #m: Msg;
-  #controller?: AbortController; // created on demand, because it costs as much as a short job
-
-  /** The prefix ends with a dot. */
-  constructor(m: Msg, prefix: string) {
-    this.#m = m;
-    this.subject = m.subject;
-    const { subject } = this;
-    if (!subject.startsWith(prefix)) return;
-    const tenantEnd = tokenEnd(subject, prefix.length);
-    const kindEnd = tokenEnd(subject, tenantEnd + 1);
-    this.tenant = textOf(subject.slice(prefix.length, tenantEnd));
-    this.kind = textOf(subject.slice(tenantEnd + 1, kindEnd));
-    this.key = textOf(subject.slice(kindEnd + 1));
-  }
-
-  get reply(): string {
-    return this.#m.reply ?? "";
-  }
-
-  get attempt(): number {
-    return this.#number(0);
-  }
-
-  get seq(): number {
-    return this.#number(1);
-  }
-
-  get signal(): AbortSignal {
-    return (this.#controller ??= new AbortController()).signal;
-  }
-
-  setResult = (subject: string, value: unknown): void => {
-    this.result = { subject, value };
-  };
-
-  parse(): void {
-    try {
-      this.data = this.#m.json();
-    } catch (cause) {
-      throw new PermanentError(`unreadable payload: ${reasonOf(cause)}`, { cause });
-    }
-  }
-
-  abort(reason: Error): void {
-    (this.#controller ??= new AbortController()).abort(reason);
-  }
-
-  /** Reads a number of the ack subject, whose longer form has a domain and an account before it. */
-  #number(index: number): number {
-    const tokens = this.reply.split(".");
-    return Number(tokens[(tokens.length === 9 ? 4 : 6) + index] ?? 0);
-  }
-}
-
-function tokenEnd(subject: string, start: number): number {
-  const dot = subject.indexOf(".", start);
-  return dot < 0 ? subject.length : dot;
-}
-
-/** Returns as much of an error's text as the server keeps. A handler can throw any value. */
-export function reasonOf(error: unknown): string {
-  try {
-    const own = error instanceof PermanentError || error instanceof RetryError;
-    if (own && !error.message) return "the handler gave no reason";
-    return String((error instanceof Error && error.message) || error).slice(0, 512);
-  } catch {
-    return "an error without a text";
-  }
-}
-
-/** Returns the answer that tells the server of an error. */
-export function failed(error: unknown): string {
-  const reason = reasonOf(error);
-  if (error instanceof PermanentError) return `+TERM ${reason}`;
-  if (!(error instanceof RetryError) || !Number.isFinite(error.delay)) {
-    return `-NAK ${JSON.stringify({ reason })}`;
-  }
-  // The server takes 0 for no delay of its own.
-  return `-NAK ${JSON.stringify({ reason, delay: `${Math.max(Math.ceil(error.delay), 1)}ms` })}`;
+/** Limits for one kind, in place of those of its queue and its worker. */
+export interface KindOptions {
+  /** The most attempts, up to those of the queue. */
+  attempts?: number;
+  /** The waits after each failure in milliseconds. The last is repeated. */
+  retryAfter?: number[];
+  /** The time limit of an attempt in milliseconds. */
+  timeout?: number;
+  /**
+   * Throws or returns false if the data has another type than the handler expects. Such a job is
+   * left to newer workers: it is put off until it is a day old.
+   */
+  check?: (data: unknown) => unknown;
 }

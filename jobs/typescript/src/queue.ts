@@ -1,110 +1,105 @@
-import { type NatsConnection, nuid } from "@nats-io/nats-core";
+import type { NatsConnection } from "@nats-io/nats-core";
+import type { Added, AddHook, Adding, AddOptions, Item } from "./add.js";
+import { add, refOfOptions } from "./add.js";
+import type { ClearDeadOptions, ClearOptions } from "./admin.js";
+import { clear, clearDead, retry, retryAll } from "./admin.js";
+import { count, type Counts } from "./count.js";
+import { declare, open } from "./declare.js";
+import { get } from "./get.js";
+import type { JobInfo } from "./info.js";
 import type { Handlers } from "./job.js";
+import { list, type ListedState, type ListOptions, type Page } from "./list.js";
+import { Named, type OpenOptions, type Settings } from "./named.js";
 import { asOptions, checkOption } from "./options.js";
-import { codes, type QueueConfig, Requests, type StoredMessage } from "./requests.js";
-import { checkSubject, token } from "./subjects.js";
-import { type AnyHandlers, startWorker, type Worker, type WorkOptions } from "./worker.js";
+import { remove } from "./remove.js";
+import type { RemoveOptions, Repeat, RepeatOptions } from "./repeat.js";
+import { listRepeats, removeSchedule, repeat } from "./repeat.js";
+import { type QueueConfig, Requests } from "./requests.js";
+import { token, tokensOf } from "./subjects.js";
+import { wait, type WaitOptions } from "./wait.js";
+import { startWorker, type Worker, type WorkOptions } from "./work.js";
 
-export interface AddOptions {
-  /**
-   * Makes the job unique. While the queue has a job with the same tenant, kind and key, add adds
-   * nothing and reports a duplicate.
-   */
-  key?: string;
-  /** Such as a customer; "default" by default. */
-  tenant?: string;
-  /** The job runs after this many milliseconds. */
-  delay?: number;
-  /** The job runs at this time. */
-  at?: Date;
-}
-
-export interface Added {
-  /** The number by which weir jobs knows the job; 0 for a duplicate. */
-  seq: number;
-  /** The key was taken, so nothing was added. */
-  duplicate: boolean;
-}
-
-/** Set either every or cron. */
-export interface RepeatOptions {
-  /** The interval in milliseconds, at least 1000. */
-  every?: number;
-  /** Five fields, or six that begin with the second. */
-  cron?: string;
-  /** The time zone of cron, such as "Europe/Berlin"; UTC by default. */
-  zone?: string;
-  /** "default" by default. */
-  tenant?: string;
-}
-
-export interface RemoveOptions {
-  /** "default" by default. */
-  tenant?: string;
-}
-
-const expectedSeq = "Nats-Expected-Last-Subject-Sequence";
+/** Keeps the compiler from inferring K from the handlers, so that it notices a missing one. */
+type Stated<K> = [K][K extends unknown ? 0 : never];
 
 /**
  * A stream of jobs with its consumer. Jobs maps each kind of job to the type of its data:
- * `new Queue<{ email: Email }>(nc)`.
+ * `await Queue.declare<{ email: Email }>(nc, "mail")`. A queue never closes its connection.
  */
 export class Queue<Jobs extends object = Record<string, unknown>> {
-  private readonly requests: Requests;
+  private requests: Requests;
+  private hook?: AddHook;
 
-  /** Sends nothing. The queue never closes the connection. */
+  /** Returns a queue that an operator has created, as with queue.conf. It sends nothing. */
   constructor(nc: NatsConnection, config: QueueConfig = {}) {
     this.requests = new Requests(nc, config);
   }
 
+  /**
+   * Returns the queue with a name. It creates the queue if that is missing, and gives it the
+   * settings. Each instance of a program can call it at its start, because an unchanged declaration
+   * writes nothing. The last declaration counts, and a setting that it leaves out returns to its
+   * default. No declaration deletes a job, or ends an operator's pause or alarms.
+   */
+  static async declare<Jobs extends object = Record<string, unknown>>(
+    nc: NatsConnection,
+    name: string,
+    settings: Settings = {},
+  ): Promise<Queue<Jobs>> {
+    const named = new Named(name);
+    const queue = new Queue<Jobs>(nc, { ...named.config, api: asOptions(settings).api });
+    queue.requests.named = named;
+    await declare(queue.requests, named, settings);
+    return queue;
+  }
+
+  /**
+   * Returns a named queue that another program has declared, and changes nothing. It reads the
+   * queue's settings once, and fails if the queue does not exist.
+   */
+  static async open<Jobs extends object = Record<string, unknown>>(
+    nc: NatsConnection,
+    name: string,
+    options: OpenOptions = {},
+  ): Promise<Queue<Jobs>> {
+    const named = new Named(name);
+    const queue = new Queue<Jobs>(nc, { ...named.config, api: asOptions(options).api });
+    queue.requests.named = named;
+    await open(queue.requests, named);
+    return queue;
+  }
+
+  /** Returns the same queue with a hook, which runs inside any earlier one. repeat calls none. */
+  withAddHook(hook: AddHook): Queue<Jobs> {
+    if (typeof hook !== "function") throw new TypeError("a hook has to be a function");
+    const [queue, outer] = [new Queue<Jobs>(this.requests.nc), this.hook];
+    queue.requests = this.requests;
+    queue.hook = outer ? (job, next) => outer(job, () => hook(job, next)) : hook;
+    return queue;
+  }
+
   /** Stores a job. If no server answers, it tries again for 30 seconds, and stores the job once. */
-  async add<K extends keyof Jobs & string>(
+  add<K extends keyof Jobs & string>(
     kind: K,
     data: Jobs[K],
     options: AddOptions = {},
   ): Promise<Added> {
-    const { key, tenant, delay } = asOptions(options);
-    let { at } = options;
-    const payload = JSON.stringify(data ?? null);
-    checkOption("key", key, "text");
-    checkOption("delay", delay, "a finite number");
-    checkOption("at", at, "a valid Date");
-    if (delay && at) throw new Error("a job has either a delay or a time");
-    if (delay && delay > 0) at = new Date(Date.now() + delay);
-    const { config } = this.requests;
-    const id = nuid.next();
-    const tokens = tokensOf(tenant, kind) + (key ? `.${token(key)}` : "");
-    const [now, later] = [config.subject + tokens, config.later + tokens];
-    checkSubject(now);
-    let subject = now;
-    const header: Record<string, string> = {
-      "Nats-Msg-Id": id,
-      "Nats-Expected-Stream": config.stream,
-    };
-    if (at) {
-      subject = key ? later : `${later}.${id}`; // a subject holds one schedule
-      header["Nats-Schedule"] = `@at ${at.toISOString()}`;
-      header["Nats-Schedule-Target"] = now;
-    }
-    if (key) {
-      // The publish checks only its own subject for the key, because a wildcard would make the
-      // server search all subjects. A job moves from later to now, so this order cannot miss it.
-      header[expectedSeq] = "0";
-      const taken = takesKey(await this.last(later)) || (at && takesKey(await this.last(now)));
-      if (taken) return { seq: 0, duplicate: true };
-    }
-    const m = { subject, header, data: payload, stored: true, expected: codes.subjectTaken };
-    // A finished job stays on its subject until the queue's archive has it, so the second try
-    // expects that job, and the third that it has left. If all are refused, another job has taken
-    // the key meanwhile.
-    for (let tries = 0; tries < 3; tries++) {
-      const answer = await this.requests.send(m);
-      if (!answer.error) return { seq: answer.seq ?? 0, duplicate: false };
-      const held = await this.last(subject);
-      if (takesKey(held)) break;
-      header[expectedSeq] = String(held?.seq ?? 0);
-    }
-    return { seq: 0, duplicate: true };
+    if (this.hook) return addWithHook(this.requests, this.hook, kind, data, options);
+    return add(this.requests, kind, data, options);
+  }
+
+  /**
+   * Adds jobs, and returns an outcome for each. It is not atomic, and does not fail for a job that
+   * fails, so look at each outcome. Jobs without keys keep their order unless a request has to be
+   * repeated.
+   */
+  async addMany<K extends keyof Jobs & string>(
+    kind: K,
+    items: readonly Item<Jobs[K]>[],
+  ): Promise<PromiseSettledResult<Added>[]> {
+    const isItem = (item: unknown) => typeof item === "object" && item !== null && "data" in item;
+    if (!items.every(isItem)) throw new TypeError("each item has to be an object with data");
+    return Promise.allSettled(items.map(({ data, options }) => this.add(kind, data, options)));
   }
 
   /**
@@ -112,123 +107,164 @@ export class Queue<Jobs extends object = Record<string, unknown>> {
    * the job again unchanged keeps its next run, so each instance of a program can call repeat when
    * it starts. A changed declaration replaces the earlier one.
    */
-  async repeat<K extends keyof Jobs & string>(
+  repeat<K extends keyof Jobs & string>(
     name: string,
     kind: K,
     data: Jobs[K],
     options: RepeatOptions,
   ): Promise<void> {
-    const { config } = this.requests;
-    const subject = config.later + tokensOf(options.tenant, name);
-    const target = config.subject + tokensOf(options.tenant, kind);
-    [subject, target].forEach(checkSubject);
-    const payload = JSON.stringify(data ?? null);
-    const header: Record<string, string> = {
-      "Nats-Schedule": patternOf(options),
-      "Nats-Schedule-Target": target,
-      "Nats-Expected-Stream": config.stream,
-    };
-    if (options.zone) header["Nats-Schedule-Time-Zone"] = options.zone;
-    const m = { subject, header, data: payload, stored: true, expected: codes.subjectTaken };
-    // Each refusal means that another instance has declared the job meanwhile.
-    for (let tries = 0; tries < 10; tries++) {
-      const held = await this.last(subject);
-      if (held && sameSchedule(held, header, payload)) return;
-      header[expectedSeq] = String(held?.seq ?? 0);
-      if (!(await this.requests.send(m)).error) return;
-    }
-    throw new Error(`other programs keep changing the repeated job ${name}`);
+    return repeat(this.requests, name, kind, data, options);
+  }
+
+  /** Lists the repeated jobs of all tenants, sorted by tenant and name. */
+  repeats(): Promise<Repeat[]> {
+    return listRepeats(this.requests);
   }
 
   /** Ends a repeated job, and says whether there was one. Jobs that it has added still run. */
   async removeRepeat(name: string, options: RemoveOptions = {}): Promise<boolean> {
-    return this.removeSchedule(tokensOf(asOptions(options).tenant, name));
+    return removeSchedule(this.requests, tokensOf(asOptions(options).tenant, name));
   }
 
-  /** Removes the job with a key if it is not due yet, and says whether there was one. */
+  /**
+   * Removes the job with a key if it is not due yet, and says whether there was one. It needs the
+   * right to purge the queue, which remove does not.
+   */
   async removeDelayed(
     kind: keyof Jobs & string,
     key: string,
     options: RemoveOptions = {},
   ): Promise<boolean> {
-    return this.removeSchedule(`${tokensOf(asOptions(options).tenant, kind)}.${token(key)}`);
+    const tokens = `${tokensOf(asOptions(options).tenant, kind)}.${token(key)}`;
+    return removeSchedule(this.requests, tokens);
   }
 
   /**
    * Starts a worker. It fails if it cannot read the consumer. All later trouble goes to onError,
-   * and the work continues until stop is called or the connection is closed.
+   * and the work continues until stop is called or the connection is closed. It needs a handler for
+   * each kind, unless you name those that it runs: `queue.work<"email">(...)`.
    */
-  async work(handlers: Handlers<Jobs>, options: WorkOptions = {}): Promise<Worker> {
-    return startWorker(this.requests, handlers as AnyHandlers, asOptions(options));
+  async work<K extends keyof Jobs = keyof Jobs>(
+    handlers: Handlers<Pick<Jobs, Stated<K>>>,
+    options: WorkOptions<Jobs> = {},
+  ): Promise<Worker> {
+    return startWorker(this.requests, handlers, asOptions(options) as WorkOptions);
   }
 
-  private async removeSchedule(tokens: string): Promise<boolean> {
-    const filter = this.requests.config.later + tokens;
-    checkSubject(filter);
-    return Boolean((await this.requests.api("STREAM.PURGE", { filter })).purged);
+  /**
+   * Returns the ref of the job with a key or an id. A job that was added with both is found by its
+   * key.
+   */
+  ref(kind: keyof Jobs & string, options: Pick<AddOptions, "tenant" | "key" | "jobId">): string {
+    return refOfOptions(kind, asOptions(options)).toString();
   }
 
-  private async last(subject: string): Promise<StoredMessage | undefined> {
-    const query = { last_by_subj: subject };
-    return (await this.requests.api("STREAM.MSG.GET", query, codes.noMessage)).message;
+  /** Returns the subject of a kind's jobs. With it, setResult adds a follow-up exactly once. */
+  subject(kind: keyof Jobs & string, tenant?: string): string {
+    return this.requests.config.subject + tokensOf(tenant, kind);
+  }
+
+  /**
+   * Returns the job with a ref, if the queue knows it. A job that is not tracked is forgotten when
+   * it is done or cancelled.
+   */
+  get(ref: string): Promise<JobInfo | undefined> {
+    return get(this.requests, ref);
+  }
+
+  /**
+   * Waits for the end of a tracked job, and returns its output, which is what its handler has
+   * returned. Otherwise it fails with a JobFailedError, a JobCancelledError or a NoJobError. Any
+   * number of programs can wait, also after the job's end. Nothing checks the type of the output.
+   */
+  wait<Output = unknown>(ref: string, options: WaitOptions = {}): Promise<Output> {
+    return wait(this.requests, ref, options) as Promise<Output>;
+  }
+
+  /** Counts the jobs by their states. It is no snapshot: jobs move while it counts. */
+  count(): Promise<Counts> {
+    return count(this.requests);
+  }
+
+  /**
+   * Returns a page of the jobs in a state, in the order in which they were stored. It is no
+   * snapshot: jobs move while it reads.
+   */
+  list(state: ListedState, options: ListOptions = {}): Promise<Page> {
+    return list(this.requests, state, options);
+  }
+
+  /**
+   * Deletes a job, and says whether there was one. If an unfinished job is removed, no worker has
+   * it or will get it. A running job stays, and the call fails with a JobRunningError. It also
+   * deletes a dead job, and the record of a tracked job that has ended.
+   */
+  remove(ref: string): Promise<boolean> {
+    return remove(this.requests, ref, false);
+  }
+
+  /**
+   * Deletes an unfinished job even if it runs, and says whether there was one. The job's signal is
+   * aborted with a JobCancelledError, and its result and output are not stored.
+   */
+  cancel(ref: string): Promise<boolean> {
+    return remove(this.requests, ref, true);
+  }
+
+  /**
+   * Ends the wait of a job that is retrying, or gives a dead job all its attempts again. It says
+   * whether the job was in one of these states.
+   */
+  retry(ref: string): Promise<boolean> {
+    return retry(this.requests, ref);
+  }
+
+  /**
+   * Does as retry with all jobs in a state, and counts them. Dead jobs that cannot return stay
+   * where they are, and the call fails with the reason.
+   */
+  retryAll(state: "retrying" | "dead"): Promise<number> {
+    return retryAll(this.requests, state);
+  }
+
+  /**
+   * Deletes all unfinished jobs, and counts them. That cancels those that run. Dead jobs stay, and
+   * so do the repeats unless the options say otherwise. Tracked jobs are forgotten.
+   */
+  clear(options: ClearOptions = {}): Promise<number> {
+    return clear(this.requests, options);
+  }
+
+  /** Deletes the dead jobs, and counts them. */
+  clearDead(options: ClearDeadOptions = {}): Promise<number> {
+    return clearDead(this.requests, options);
+  }
+
+  /**
+   * Keeps all workers from getting jobs until resume is called. Those that they have still run, and
+   * jobs can still be added.
+   */
+  async pause(): Promise<void> {
+    const forEver = { pause_until: "2200-01-01T00:00:00Z" };
+    await this.requests.ask(this.requests.consumerAPI("PAUSE"), forEver);
+  }
+
+  /** Ends a pause. */
+  async resume(): Promise<void> {
+    await this.requests.ask(this.requests.consumerAPI("PAUSE"));
   }
 }
 
-function takesKey(m?: StoredMessage): boolean {
-  return m !== undefined && !m.done;
-}
-
-/**
- * Returns what follows the queue's prefix in the subject of a kind, or of a repeated job. A delayed
- * job has one more token, so it never has the subject of a repeated one.
- */
-function tokensOf(tenant: string | undefined, name: string): string {
-  checkOption("tenant", tenant, "text");
-  return `.${token(tenant || "default")}.${token(name)}`;
-}
-
-/** Returns the server's spelling of the times. */
-function patternOf({ every, cron, zone }: RepeatOptions): string {
-  checkOption("every", every, "a finite number");
-  checkOption("cron", cron, "text");
-  checkOption("zone", zone, "text");
-  const fields = cron?.match(/\S+/g) ?? [];
-  if (!every === (fields.length === 0)) {
-    throw new Error("a repeated job has either an interval or a cron expression");
-  }
-  if (every && (every < 1000 || zone)) {
-    throw new Error("an interval is at least a second, and has no time zone");
-  }
-  if (/[^!-~]/.test(zone ?? "")) {
-    throw new Error("the time zone is invalid: name a zone such as Europe/Berlin");
-  }
-  if (every) return `@every ${Math.floor(every) / 1000}s`;
-  return (fields.length === 5 ? "0 " : "") + fields.join(" ");
-}
-
-/** Compares the data as values, because languages write the same JSON differently. */
-function sameSchedule(held: StoredMessage, header: Record<string, string>, data: string): boolean {
-  const lines = fromBase64(held.hdrs).split("\r\n");
-  for (const name of ["Nats-Schedule", "Nats-Schedule-Target", "Nats-Schedule-Time-Zone"]) {
-    const line = lines.find((line) => line.startsWith(`${name}:`));
-    if (line?.slice(name.length + 1).trim() !== header[name]) return false;
-  }
-  try {
-    return sorted(fromBase64(held.data)) === sorted(data);
-  } catch {
-    return false; // another program has stored something other than JSON
-  }
-}
-
-function fromBase64(text = ""): string {
-  return new TextDecoder().decode(Uint8Array.from(atob(text), (c) => c.charCodeAt(0)));
-}
-
-/** Rewrites JSON with the keys of each object in order. */
-function sorted(json: string): string {
-  return JSON.stringify(JSON.parse(json), (_, value: unknown) =>
-    value && typeof value === "object" && !Array.isArray(value)
-      ? Object.fromEntries(Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1)))
-      : value,
-  );
+async function addWithHook(
+  q: Requests,
+  hook: AddHook,
+  kind: string,
+  data: unknown,
+  options: AddOptions,
+): Promise<Added> {
+  const { tenant, key, headers } = asOptions(options);
+  checkOption("headers", headers, "an object");
+  const names = { tenant: tenant || "default", kind, key: key ?? "" };
+  const job: Adding = { ...names, data, headers: { ...headers } };
+  return hook(job, () => add(q, kind, data, { ...options, headers: job.headers }));
 }

@@ -1,8 +1,11 @@
 import { headers, type NatsConnection } from "@nats-io/nats-core";
+import { type Answer, codes, type Refusal, RefusedError } from "./answer.js";
+import { Link } from "./link.js";
+import type { Named } from "./named.js";
 import { checkOption } from "./options.js";
 import { checkSubject } from "./subjects.js";
 
-/** Names the parts of a queue. The defaults fit the manual's queue.conf. */
+/** Names the parts of a queue that an operator has created. The defaults fit queue.conf. */
 export interface QueueConfig {
   /** "JOBS" by default. */
   stream?: string;
@@ -14,6 +17,8 @@ export interface QueueConfig {
   later?: string;
   /** The prefix of JetStream's API, for a domain or an import; "$JS.API" by default. */
   api?: string;
+  /** How the subjects of the records of tracked jobs begin; "tracked" by default. */
+  tracked?: string;
 }
 
 // This bounds the repeats of a request. It is well within the two minutes for which a stream
@@ -23,56 +28,18 @@ export const firstWait = 2000; // for the first answer
 const laterWait = 5000; // for the answer to a repeat
 const pause = 100;
 
-/** The codes of the server's errors that the library acts on. */
-export const codes = {
-  unavailable: 10008,
-  noConsumer: 10014,
-  noMessage: 10037,
-  noStream: 10059,
-  otherStream: 10060,
-  subjectTaken: 10071,
-  busy: 10167,
-  noSchedules: 10188,
-  badPattern: 10189,
-  badTarget: 10190,
-  badZone: 10223,
-  notPending: 60001,
-  ackTimeout: 60002,
-};
+// A restart of a server can cause these errors.
+const passing = [codes.unavailable, codes.busy, codes.ackTimeout, codes.cancelLater];
 
-export interface StoredMessage {
-  seq: number;
-  hdrs?: string;
-  data?: string;
-  done?: boolean;
-}
-
-export interface ConsumerConfig {
-  ack_wait?: number;
-  max_batch?: number;
-  metadata?: Record<string, string>;
-}
-
-/** The fields that the library reads from any of the server's answers. */
-interface Answer {
-  error?: { err_code: number; description: string };
-  seq?: number;
-  purged?: number;
-  streams?: string[] | null;
-  message?: StoredMessage;
-  config?: ConsumerConfig;
-  /** Only from Weir, about a consumer with options for jobs. */
-  jobs?: object;
-}
-
+/** A request that is safe to repeat. */
 export interface Message {
   subject: string;
   data?: string;
   header?: Record<string, string>;
   /** A stream should have the subject. */
   stored?: boolean;
-  /** The code of an error that is an answer like any other. */
-  expected?: number;
+  /** The codes of errors that are answers like any other. */
+  expected?: number[];
 }
 
 // Errors are told apart by their names, because a program can have two copies of the client.
@@ -94,15 +61,18 @@ function unanswered({ subject }: Message, cause?: Error): Error {
   return new UnknownOutcomeError(text, { cause });
 }
 
-/** Sends requests until they are answered, so each has to be safe to repeat. */
+/** Sends the requests of one queue until they are answered. */
 export class Requests {
   readonly config: Required<QueueConfig>;
+  /** Is missing for an operator's queue. */
+  named?: Named;
+  private shared?: Link;
 
   constructor(
     readonly nc: NatsConnection,
     config: QueueConfig,
   ) {
-    for (const name of ["stream", "consumer", "subject", "later", "api"] as const) {
+    for (const name of ["stream", "consumer", "subject", "later", "api", "tracked"] as const) {
       checkOption(name, config[name], "text");
     }
     this.config = {
@@ -111,40 +81,78 @@ export class Requests {
       subject: config.subject || "jobs",
       later: config.later || "later",
       api: config.api || "$JS.API",
+      tracked: config.tracked || "tracked",
     };
   }
 
-  /** Sends a request of JetStream's API about the queue's stream. */
-  api(verb: string, body: object, expected?: number): Promise<Answer> {
-    const subject = `${this.config.api}.${verb}.${this.config.stream}`;
+  get link(): Link {
+    return (this.shared ??= Link.of(this.nc));
+  }
+
+  consumerAPI(verb: string): string {
+    return `${this.config.api}.CONSUMER.${verb}.${this.config.stream}.${this.config.consumer}`;
+  }
+
+  /** Returns the subject on which the server reports an event of the queue's consumer. */
+  advisory(event: string): string {
+    return `$JS.EVENT.ADVISORY.CONSUMER.${event}.${this.config.stream}.${this.config.consumer}`;
+  }
+
+  refused(refusal: Refusal): Error {
+    return new RefusedError(refusal, this.config, this.named);
+  }
+
+  /** Sends a request of JetStream's API about a stream. */
+  api(verb: string, stream: string, body?: object, ...expected: number[]): Promise<Answer> {
+    return this.ask(`${this.config.api}.${verb}.${stream}`, body, ...expected);
+  }
+
+  ask(subject: string, body?: object, ...expected: number[]): Promise<Answer> {
     return this.send({ subject, data: JSON.stringify(body), expected });
   }
 
-  async send(m: Message, repeatFor = patience): Promise<Answer> {
+  /**
+   * Waits until the connection has room for another request, and sends it. The wait counts for its
+   * patience only while no request is answered.
+   */
+  async send(m: Message): Promise<Answer> {
+    const { link } = this;
+    const places = Link.placesFor(m.data);
+    const waiting = link.take(places);
+    try {
+      if (!waiting) return await this.sendNow(m);
+      const began = Date.now();
+      await waiting;
+      const left = Math.max(began, link.answered) + patience - Date.now();
+      if (left < 0) throw unanswered(m, new Error("no server answers the requests before it"));
+      return await this.sendNow(m, left);
+    } finally {
+      link.release(places);
+    }
+  }
+
+  /** Does not wait for room, so that a worker's answers never wait behind adds. */
+  async sendNow(m: Message, repeatFor = patience): Promise<Answer> {
     checkSubject(m.subject);
     const end = Date.now() + repeatFor;
     let mayLackStream = m.stored;
+    let resent = false;
     for (let wait = firstWait; ; wait = laterWait) {
       let answer: Answer | undefined;
       let failure: Error | undefined;
       try {
         answer = await this.try(m, wait);
       } catch (error) {
-        if (named(error, "ClosedConnectionError")) throw unanswered(m, error);
-        if (!named(error, "TimeoutError") && !named(error, "RequestError")) throw error;
-        if (isDenial(error.cause)) {
-          const wasSent = error.cause.message.includes("Subscription to");
-          throw wasSent ? unanswered(m, denied(error.cause)) : denied(error.cause);
-        }
-        failure = error;
+        failure = passingFailure(m, error);
       }
       if (answer) {
-        if (!answer.error || answer.error.err_code === m.expected) return answer;
-        const { err_code: code, description } = answer.error;
-        failure = new Error(`${description} (error ${code})${this.advice(code)}`);
-        if (![codes.unavailable, codes.busy, codes.ackTimeout].includes(code)) throw failure;
+        const { error } = answer;
+        if (!error || !passing.includes(error.err_code)) return this.accept(m, answer, resent);
+        failure = this.refused(error);
       }
-      if (mayLackStream && named(failure?.cause, "NoResponders")) {
+      const isUnheard = named(failure?.cause, "NoResponders");
+      resent ||= !isUnheard;
+      if (mayLackStream && isUnheard) {
         mayLackStream = false; // one look is enough
         if (await this.lacksStream(m.subject)) {
           const advice = "create the stream, or add that to its subjects";
@@ -154,6 +162,15 @@ export class Requests {
       if (Date.now() > end) throw unanswered(m, failure);
       await new Promise((resume) => setTimeout(resume, pause));
     }
+  }
+
+  private accept(m: Message, answer: Answer, resent: boolean): Answer {
+    const { error } = answer;
+    this.link.answered = Date.now();
+    if (error?.err_code === codes.cancelUncertain) throw unanswered(m, this.refused(error));
+    if (error && !m.expected?.includes(error.err_code)) throw this.refused(error);
+    if (resent) answer.resent = true;
+    return answer;
   }
 
   private async try(m: Message, timeout: number): Promise<Answer> {
@@ -171,25 +188,15 @@ export class Requests {
       () => false,
     );
   }
+}
 
-  /** Says what the user has to change after an error. */
-  private advice(code: number): string {
-    const { stream, consumer, subject, later } = this.config;
-    switch (code) {
-      case codes.noStream:
-        return `: create the stream ${stream}, as queue.conf does`;
-      case codes.noConsumer:
-        return `: create the consumer ${consumer} of the stream ${stream}, as queue.conf does`;
-      case codes.otherStream:
-      case codes.badTarget:
-        return `: the stream ${stream} needs the subjects ${subject}.> and ${later}.>`;
-      case codes.noSchedules:
-        return `: set allow_msg_schedules: true in the stream ${stream}`;
-      case codes.badPattern:
-        return `: write five or six fields such as "0 3 * * *", with weekdays from 0 to 6`;
-      case codes.badZone:
-        return ": name a zone such as Europe/Berlin";
-    }
-    return "";
+/** Returns an error of the client if a repeat may cure it, and throws all others. */
+function passingFailure(m: Message, error: unknown): Error {
+  if (named(error, "ClosedConnectionError")) throw unanswered(m, error);
+  if (!named(error, "TimeoutError") && !named(error, "RequestError")) throw error;
+  if (isDenial(error.cause)) {
+    const wasSent = error.cause.message.includes("Subscription to");
+    throw wasSent ? unanswered(m, denied(error.cause)) : denied(error.cause);
   }
+  return error;
 }

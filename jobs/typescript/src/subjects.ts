@@ -1,3 +1,5 @@
+import { checkOption } from "./options.js";
+
 /** Escapes a text as in URLs, so that it is one token of a subject and no wildcard. */
 export function token(text: string): string {
   const escape = (c: string) => "%" + c.charCodeAt(0).toString(16).toUpperCase();
@@ -11,6 +13,46 @@ export function textOf(token: string): string {
   } catch {
     return token;
   }
+}
+
+/** Says whether a token has only characters that token writes. */
+export const isEscaped = (token: string) => /^[\w%-]*$/.test(token);
+
+/** Returns a token that matches a text, or all texts without one. */
+export const tokenOrAny = (text?: string) => (text ? token(text) : "*");
+
+/**
+ * Returns what follows the queue's prefix in the subject of a kind, or of a repeated job. A delayed
+ * job has one more token, so it never has the subject of a repeated one.
+ */
+export function tokensOf(tenant: string | undefined, name: string): string {
+  checkOption("tenant", tenant, "text");
+  return `.${token(tenant || "default")}.${token(name)}`;
+}
+
+/** Returns the tokens of a subject after a prefix. The last has all that remains. */
+export function split(subject: string, prefix: string): [string, string, string] {
+  if (!subject.startsWith(prefix) || subject[prefix.length] !== ".") return ["", "", ""];
+  const tenantEnd = tokenEnd(subject, prefix.length + 1);
+  const kindEnd = tokenEnd(subject, tenantEnd + 1);
+  const tenant = subject.slice(prefix.length + 1, tenantEnd);
+  return [tenant, subject.slice(tenantEnd + 1, kindEnd), subject.slice(kindEnd + 1)];
+}
+
+function tokenEnd(subject: string, start: number): number {
+  const dot = subject.indexOf(".", start);
+  return dot < 0 ? subject.length : dot;
+}
+
+/** Says whether a filter matches all subjects that another one matches. */
+export function covers(filter: string, other: string): boolean {
+  const [own, others] = [filter.split("."), other.split(".")];
+  for (const [i, token] of own.entries()) {
+    if (i === others.length) return false;
+    if (token === ">") return true;
+    if (others[i] === ">" || (token !== "*" && token !== others[i])) return false;
+  }
+  return own.length === others.length;
 }
 
 // This is well below the length of a line at which a server closes the connection.

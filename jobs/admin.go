@@ -1,0 +1,135 @@
+package jobs
+
+import (
+	"context"
+	"fmt"
+)
+
+// Retry ends the wait of a job that is retrying, or gives a dead job all its attempts again. It
+// reports whether the job was in one of these states.
+func (q *Queue) Retry(ctx context.Context, ref string) (bool, error) {
+	r, err := parseRef(ref)
+	if err != nil {
+		return false, nil // no job has such a ref
+	}
+	f, err := q.find(ctx, r)
+	switch {
+	case f == nil:
+		return false, err
+	case f.State == Retrying:
+		a, err := q.ask(ctx, q.consumerAPI("RETRY"), fields{"seq": f.at})
+		return err == nil && (a.Retried > 0 || a.resent), err
+	case f.State != Dead:
+		return false, nil
+	}
+	a, err := q.api(ctx, "STREAM.MSG.RETURN", f.stream, fields{"seq": f.at, "to_consumer": true})
+	if code(err) == codeNoMessage {
+		return a.resent, nil
+	}
+	if len(a.Failed) > 0 {
+		return false, q.advise(a.Failed[0].Error)
+	}
+	return err == nil, err
+}
+
+// RetryAll does as Retry with all jobs that are Retrying, or all that are Dead, and counts them.
+// Dead jobs that cannot return stay where they are, and the error says why.
+func (q *Queue) RetryAll(ctx context.Context, state State) (int, error) {
+	if state == Retrying {
+		a, err := q.ask(ctx, q.consumerAPI("RETRY"), nil)
+		return a.Retried, err
+	}
+	if state != Dead {
+		return 0, fmt.Errorf("cannot retry the state %q: choose retrying or dead", state)
+	}
+	stream, _, err := q.deadLetters(ctx)
+	if stream == "" {
+		return 0, err
+	}
+	query, returned := fields{"letters": q.ownLetters(fields{}), "to_consumer": true, "one_step": true}, 0
+	for {
+		a, err := q.api(ctx, "STREAM.MSG.RETURN", stream, query)
+		returned += a.Returned
+		if err == nil && len(a.Failed) > 0 {
+			err = fmt.Errorf("only %d dead jobs have returned: %w", returned, q.advise(a.Failed[0].Error))
+		}
+		if err != nil || a.Next == 0 {
+			return returned, err
+		}
+		query["from_seq"], query["up_to_seq"] = a.Next, a.UpTo
+	}
+}
+
+// ClearOptions are the options of Clear.
+type ClearOptions struct {
+	Tenant  string // all tenants by default
+	Repeats bool   // end the repeats, too
+}
+
+// Clear deletes all unfinished jobs, and counts them. That cancels those that run. Dead jobs stay,
+// and so do the repeats unless the options say otherwise. Tracked jobs are forgotten.
+func (q *Queue) Clear(ctx context.Context, o ClearOptions) (cleared int, _ error) {
+	// Jobs move from later to now, so this order leaves none behind.
+	later, now := q.config.Later+"."+tokenOrAny(o.Tenant), q.config.Subject+"."+tokenOrAny(o.Tenant)
+	filters := []string{later + ".*.>", now + ".>", now}
+	if o.Repeats {
+		filters[0] = later + ".>"
+	}
+	for _, filter := range filters {
+		a, err := q.api(ctx, "STREAM.PURGE", q.config.Stream, fields{"filter": filter})
+		cleared += a.Purged
+		if err != nil {
+			return cleared, err
+		}
+	}
+	if q.named != nil && cleared > 0 {
+		_ = q.nc.Publish(q.clearedSubject(), nil) // without it, callers of Wait only learn of it later
+	}
+	return cleared, nil
+}
+
+// ClearDeadOptions are the options of ClearDead.
+type ClearDeadOptions struct {
+	Tenant string // all tenants by default
+}
+
+// ClearDead deletes the dead jobs, and counts them.
+func (q *Queue) ClearDead(ctx context.Context, o ClearDeadOptions) (cleared int, _ error) {
+	stream, _, err := q.deadLetters(ctx)
+	if stream == "" {
+		return 0, err
+	}
+	if q.named != nil && o.Tenant == "" {
+		a, err := q.api(ctx, "STREAM.PURGE", stream, nil)
+		return a.Purged, err
+	}
+	for l, err := range q.letters(ctx, stream, 0, fields{}) {
+		if err != nil {
+			return cleared, err
+		}
+		tenant, _, _ := split(l.Subject, q.config.Subject)
+		if o.Tenant != "" && tenant != Token(o.Tenant) {
+			continue
+		}
+		_, err := q.api(ctx, "STREAM.MSG.DELETE", stream, fields{"seq": l.Seq, "no_erase": true})
+		if err == nil {
+			cleared++
+		} else if !isGone(err) {
+			return cleared, err
+		}
+	}
+	return cleared, nil
+}
+
+// Pause keeps all workers from getting jobs until Resume is called. Those that they have still run,
+// and jobs can still be added.
+func (q *Queue) Pause(ctx context.Context) error {
+	_, err := q.ask(ctx, q.consumerAPI("PAUSE"), fields{"pause_until": "2200-01-01T00:00:00Z"})
+	return err
+}
+
+// Resume ends a pause.
+func (q *Queue) Resume(ctx context.Context) error {
+	_, err := q.ask(ctx, q.consumerAPI("PAUSE"), nil)
+	return err
+}

@@ -1,0 +1,86 @@
+package jobs
+
+import (
+	"context"
+	"encoding/json"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats.go"
+)
+
+// attempt is a delivery of a job, with all that its worker and its handler note about it.
+type attempt struct {
+	*nats.Msg
+	tenant, kind, key string // as text
+	ref               ref
+	seq               uint64
+	number            int       // 0 if an import from another account hides it
+	stored            time.Time // zero in that case
+	tracked           bool
+
+	options      KindOptions // with the job's own attempts in place of the kind's
+	ceiling      int         // the consumer's attempts; below 1 without a limit
+	stopping     <-chan struct{}
+	sendProgress func(*attempt)
+
+	// The handler's goroutine has these.
+	began  time.Time
+	result *result
+	output any
+
+	// The worker's lock guards these.
+	abort     context.CancelCauseFunc // nil unless the handler runs, and can be aborted
+	answering bool
+	nakked    bool // "in progress" would replace the delay of the retry with the ack wait
+
+	mu            sync.Mutex
+	progress      json.RawMessage
+	progressIsNew bool
+	progressSent  time.Time
+}
+
+type result struct {
+	subject string
+	value   any
+}
+
+func (q *Queue) newAttempt(m *nats.Msg) *attempt {
+	a := &attempt{Msg: m}
+	meta, err := m.Metadata()
+	if err == nil {
+		a.seq, a.number, a.stored = meta.Sequence.Stream, int(meta.NumDelivered), meta.Timestamp
+	}
+	a.ref = q.refOf(m.Subject, m.Header, a.seq)
+	a.tenant, a.kind, a.key = q.namesOf(m.Subject, a.ref)
+	a.tracked = isTracked(m.Header, a.ref)
+	return a
+}
+
+// namesOf returns the tokens of a job's subject, as text.
+func (q *Queue) namesOf(subject string, r ref) (tenant, kind, key string) {
+	tenant, kind, key = split(subject, q.config.Subject)
+	if !r.shared {
+		key = r.key
+	}
+	return textOf(tenant), textOf(kind), textOf(key)
+}
+
+// setLimits takes the limits of the job's kind, unless the job has its own.
+func (a *attempt) setLimits(options KindOptions, ceiling int) {
+	a.options, a.ceiling = options, ceiling
+	text := a.Header.Get(headerAttempts)
+	if text == "" {
+		return
+	}
+	own, _ := strconv.Atoi(text) // 0 if another program has written nonsense
+	if own > 0 {
+		a.options.Attempts = own
+	}
+}
+
+// reaches reports whether this attempt is the last that a limit allows, or beyond it.
+func (a *attempt) reaches(limit int) bool { return limit > 0 && a.number >= limit }
+
+func (a *attempt) isLast() bool { return a.reaches(a.options.Attempts) || a.reaches(a.ceiling) }

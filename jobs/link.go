@@ -1,0 +1,127 @@
+package jobs
+
+import (
+	"context"
+	"encoding/json"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"time"
+	"weak"
+
+	"github.com/nats-io/nats.go"
+)
+
+const (
+	// maxOpen bounds the open requests of a connection. More would only wait in buffers, until
+	// they time out and are sent again.
+	maxOpen = 256
+	// A request counts once more for each time that it has bytesPerPlace.
+	bytesPerPlace = 32 << 10
+)
+
+// link is what all queues on one connection share.
+type link struct {
+	taking   chan struct{} // held while a request takes its places
+	places   chan struct{}
+	answered atomic.Int64 // when the last answer came, as the time since epoch
+
+	mu        sync.Mutex
+	listeners map[string]*listeners // by subject
+}
+
+var (
+	links sync.Map // by weak pointers to their connections
+	epoch = time.Now()
+)
+
+func linkOf(nc *nats.Conn) *link {
+	key := weak.Make(nc)
+	l, known := links.Load(key)
+	if !known {
+		l, known = links.LoadOrStore(key, &link{
+			taking: make(chan struct{}, 1), places: make(chan struct{}, maxOpen), listeners: map[string]*listeners{},
+		})
+	}
+	if !known && nc != nil {
+		runtime.AddCleanup(nc, func(key weak.Pointer[nats.Conn]) { links.Delete(key) }, key)
+	}
+	return l.(*link)
+}
+
+// take waits until a request of a size may be sent, and returns the number of places to free.
+func (l *link) take(ctx context.Context, size int) (taken int, _ error) {
+	select {
+	case l.taking <- struct{}{}:
+		defer func() { <-l.taking }()
+	case <-ctx.Done():
+		return 0, ctx.Err()
+	}
+	for ; taken < min(1+size/bytesPerPlace, maxOpen); taken++ {
+		select {
+		case l.places <- struct{}{}:
+		case <-ctx.Done():
+			return taken, ctx.Err()
+		}
+	}
+	return taken, nil
+}
+
+func (l *link) free(places int) {
+	for range places {
+		<-l.places
+	}
+}
+
+// silentSince returns when the last answer came, or began if that is later.
+func (l *link) silentSince(began time.Time) time.Time {
+	last := epoch.Add(time.Duration(l.answered.Load()))
+	if last.After(began) {
+		return last
+	}
+	return began
+}
+
+// listeners share one subscription, so that the server sends each advisory once.
+type listeners struct {
+	sub  *nats.Subscription
+	tell map[*func(seq uint64)]bool
+}
+
+// listen calls tell with the job's sequence in each advisory on a subject, until stop is called.
+// tell must not block.
+func (l *link) listen(nc *nats.Conn, subject string, tell func(seq uint64)) (stop func(), _ error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	all := l.listeners[subject]
+	if all == nil {
+		all = &listeners{tell: map[*func(uint64)]bool{}}
+		sub, err := nc.Subscribe(subject, func(m *nats.Msg) { l.advise(all, m.Data) })
+		if err != nil {
+			return nil, err
+		}
+		all.sub, l.listeners[subject] = sub, all
+	}
+	all.tell[&tell] = true
+	return func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		delete(all.tell, &tell)
+		if len(all.tell) == 0 {
+			delete(l.listeners, subject)
+			_ = all.sub.Unsubscribe() // fails only if the connection has ended it
+		}
+	}, nil
+}
+
+func (l *link) advise(all *listeners, data []byte) {
+	var advisory struct {
+		Seq uint64 `json:"stream_seq"`
+	}
+	_ = json.Unmarshal(data, &advisory) // other messages name no job
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for tell := range all.tell {
+		(*tell)(advisory.Seq)
+	}
+}

@@ -1,0 +1,153 @@
+package jobs
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"runtime/debug"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go"
+)
+
+type timeLimitError time.Duration
+
+func (e timeLimitError) Error() string {
+	return fmt.Sprintf("the time limit of %v has passed", time.Duration(e))
+}
+
+func (e timeLimitError) Unwrap() error { return context.DeadlineExceeded }
+
+func (w *worker) mayBeginLocked() bool {
+	hasRoom := len(w.held)-len(w.backlog) < w.Concurrency
+	return !w.paused && len(w.backlog) > 0 && hasRoom && !w.returnsJobsLocked()
+}
+
+// wakeLocked makes sure that a goroutine is on its way while a job may begin. One at a time is
+// enough, because each calls this again before it begins a job. So short jobs run in a row, and
+// their acks share a write to the connection.
+func (w *worker) wakeLocked() {
+	if w.waking || !w.mayBeginLocked() {
+		return
+	}
+	w.waking = true
+	select {
+	case w.idle <- true:
+	default:
+		go w.serve()
+	}
+}
+
+// serve runs jobs until idle is closed.
+func (w *worker) serve() {
+	for woken := true; woken; woken = <-w.idle {
+		w.mu.Lock()
+		w.waking = false
+		for w.mayBeginLocked() {
+			a, ctx, ceiling := w.backlog[0], w.ctx, w.consumer.MaxDeliver
+			w.backlog = w.backlog[1:]
+			if w.Cancellable || w.StopTimeout > 0 {
+				ctx, a.abort = context.WithCancelCause(ctx)
+			}
+			w.wakeLocked()
+			w.mu.Unlock()
+			w.run(ctx, a, ceiling)
+			w.mu.Lock()
+		}
+		w.mu.Unlock()
+	}
+}
+
+// run does a job. Either the handler or the end of its context finishes it, whichever comes first.
+func (w *worker) run(ctx context.Context, a *attempt, ceiling int) {
+	handler, ok := w.handlers[a.kind]
+	if !ok {
+		handler, ok = w.handlers[""]
+	}
+	a.began = time.Now()
+	a.setLimits(handler.options, ceiling)
+	limit := cmp.Or(a.options.Timeout, w.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	inTime := context.AfterFunc(ctx, func() { w.interrupt(a, context.Cause(ctx), limit) })
+	var result *nats.Msg
+	var output json.RawMessage
+	err := errors.New("the handler has ended its goroutine")
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
+		}
+		if ctx.Err() == nil && inTime() {
+			w.finish(a, result, output, err)
+		}
+	}()
+	if !ok {
+		err = w.noHandler(a)
+		return
+	}
+	err = w.call(ctx, handler, a)
+	if err == nil {
+		result, output, err = w.encode(a)
+	}
+}
+
+func (w *worker) call(ctx context.Context, handler Handler, a *attempt) error {
+	own := a.options.Attempts
+	if own > 0 && a.number > own {
+		return Permanent(fmt.Errorf("attempt %d was the last, and its worker has not answered", own))
+	}
+	if a.ceiling > 0 && own > a.ceiling && own != handler.options.Attempts {
+		w.reportRarely("attempts", fmt.Errorf("%s gets only the %d attempts of its queue: raise those", a.Subject, a.ceiling), a)
+	}
+	if w.Hook == nil {
+		return handler.run(ctx, a)
+	}
+	return w.Hook(ctx, rawJob(a), func(ctx context.Context) error { return handler.run(ctx, a) })
+}
+
+func (w *worker) noHandler(a *attempt) error {
+	err := fmt.Errorf("this worker has no handler for the kind %q", a.kind)
+	if !strings.HasPrefix(a.Subject, w.config.Subject+".") {
+		err = fmt.Errorf("%w: the subject does not begin with %q, so set the queue's option Subject", err, w.config.Subject+".")
+	}
+	return &failure{error: err, misfit: true}
+}
+
+// interrupt finishes a job whose context has ended.
+func (w *worker) interrupt(a *attempt, cause error, limit time.Duration) {
+	switch cause {
+	case ErrCancelled:
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.releaseLocked(a)
+	case ErrStopped:
+		w.finish(a, nil, nil, PutOff(0, cause))
+	default:
+		w.finish(a, nil, nil, timeLimitError(limit))
+	}
+}
+
+// encode returns the result and the output of a job that is done. Either may be nil.
+func (q *Queue) encode(a *attempt) (result *nats.Msg, output json.RawMessage, err error) {
+	if a.tracked && a.output != nil {
+		output, err = json.Marshal(a.output)
+		if err != nil {
+			return nil, nil, Permanent(fmt.Errorf("invalid output: %w", err))
+		}
+	}
+	if a.result == nil {
+		return nil, output, nil
+	}
+	data, err := json.Marshal(a.result.value)
+	if err := errors.Join(err, checkSubject(a.result.subject)); err != nil {
+		return nil, nil, Permanent(fmt.Errorf("invalid result: %w", err))
+	}
+	result = &nats.Msg{Subject: a.result.subject, Data: data, Header: nats.Header{"Weir-Ack": {a.Reply}, headerMsgID: {newID()}}}
+	if q.named != nil && covers("queue.*.jobs.>", result.Subject) { // or the follow-up would come last
+		result.Header.Set(headerPriority, normalPriority)
+	}
+	return result, output, nil
+}

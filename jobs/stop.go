@@ -1,0 +1,115 @@
+package jobs
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/nats-io/nats.go"
+)
+
+// lostAfter is how long after its round a stop waits for the end of a pull.
+const lostAfter = time.Second
+
+// ErrStopped is the cause with which a job's context ends at the deadline of a stop.
+var ErrStopped = errors.New("the worker has stopped")
+
+var errSurplus = errors.New("the worker has no room")
+
+// drain ends the pulls and then the jobs.
+func (w *worker) drain(sub *nats.Subscription, drained <-chan struct{}) {
+	w.endPulls(drained)
+	if sub.Drain() == nil {
+		w.awaitDrained(drained)
+	}
+	w.mu.Lock()
+	w.paused, w.ended = false, true
+	if w.returnsJobsLocked() {
+		w.handBackLocked(len(w.backlog), ErrStopped)
+	}
+	w.wakeLocked()
+	w.mu.Unlock()
+	w.jobs.Wait()
+	close(w.idle)
+}
+
+// awaitDrained waits until the subscription has ended. The client does that only after a round
+// trip, which the deadline of a stop does not wait for.
+func (w *worker) awaitDrained(drained <-chan struct{}) {
+	select {
+	case <-drained:
+	case <-w.answers.Done():
+	}
+}
+
+// endPulls stops pulling, and waits until the server has ended the open pulls. In a cluster, a job
+// can be on its way when a subscription ends, and would lose an attempt. Such jobs run or return
+// afterwards, because each answer would make the server send another.
+func (w *worker) endPulls(drained <-chan struct{}) {
+	w.mu.Lock()
+	w.stopping, w.paused = true, true
+	w.settleLocked(0)
+	end := w.roundEnd.Add(lostAfter)
+	w.mu.Unlock()
+	select {
+	case <-w.settled:
+	case <-drained:
+	case <-time.After(time.Until(end)):
+	}
+}
+
+// returnsJobsLocked reports whether the worker was told to stop, and begins no more jobs.
+func (w *worker) returnsJobsLocked() bool {
+	wantsTo := w.StopTimeout > 0 || w.Prefetch > 0
+	return w.overdue || wantsTo && w.consumer.putsOff && w.stop.Err() != nil
+}
+
+// handBackLocked returns the last n jobs of the backlog to the queue.
+func (w *worker) handBackLocked(n int, reason error) {
+	keep := len(w.backlog) - min(max(n, 0), len(w.backlog))
+	for _, a := range w.backlog[keep:] {
+		w.beginAnswerLocked(a, true)
+		go w.conclude(a, nil, nil, PutOff(0, reason)) // w.jobs counts it
+	}
+	w.backlog = w.backlog[:keep]
+}
+
+// keepDeadline aborts the jobs at the deadline of a stop. It then bounds the wait for the open
+// pulls and for the server's confirmations.
+func (w *worker) keepDeadline(ctx context.Context, giveUp func()) {
+	if !sleep(ctx, w.StopTimeout) {
+		return
+	}
+	w.mu.Lock()
+	w.overdue = true
+	for a := range w.held {
+		if a.abort != nil {
+			a.abort(ErrStopped)
+		}
+	}
+	if !w.paused {
+		w.handBackLocked(len(w.backlog), ErrStopped)
+	}
+	w.mu.Unlock()
+	if sleep(ctx, lostAfter+firstWait) {
+		giveUp()
+	}
+}
+
+// cancel ends the job with a sequence, which the server no longer has.
+func (w *worker) cancel(seq uint64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for a := range w.held {
+		if a.seq != seq || a.answering || seq == 0 {
+			continue
+		}
+		if a.abort != nil {
+			a.abort(ErrCancelled)
+			continue
+		}
+		w.backlog = slices.DeleteFunc(w.backlog, func(other *attempt) bool { return other == a })
+		w.releaseLocked(a)
+	}
+}

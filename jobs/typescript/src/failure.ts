@@ -1,0 +1,117 @@
+/** A failure that no retry can cure, so the job is given up at once. */
+export class PermanentError extends Error {
+  override name = "PermanentError";
+}
+
+/** A failure after which the job waits for delay milliseconds. The attempt counts. */
+export class RetryError extends Error {
+  override name = "RetryError";
+
+  /** The message is the reason of the failure. */
+  constructor(
+    /** In milliseconds. */
+    readonly delay: number,
+    message?: string,
+    options?: ErrorOptions,
+  ) {
+    super(message, options);
+  }
+}
+
+/**
+ * Makes the job wait for delay milliseconds, and keep its attempt. That is no failure, so onError
+ * is not told.
+ */
+export class PutOffError extends Error {
+  override name = "PutOffError";
+
+  /** The message says why the job waits. */
+  constructor(
+    /** In milliseconds. */
+    readonly delay: number,
+    message?: string,
+    options?: ErrorOptions,
+  ) {
+    super(message, options);
+  }
+}
+
+/** wait fails with this if the job was cancelled or removed. It also aborts the job's signal. */
+export class JobCancelledError extends Error {
+  override name = "JobCancelledError";
+}
+
+/** This worker cannot run a job, but a newer one may. */
+export class MisfitError extends Error {
+  constructor(
+    message: string,
+    /** What becomes of a job that is too old to wait. */
+    readonly permanent: boolean,
+    options?: ErrorOptions,
+  ) {
+    super(message, options);
+  }
+}
+
+/**
+ * Returns how long to put off a job that this worker cannot run, or 0 if it is a day old. A young
+ * job returns soon, because a deploy has newer workers beside this one.
+ */
+export function misfitDelay(age: number): number {
+  return age < 24 * 3600_000 ? Math.min(Math.max(age / 20, 1000), 60_000) : 0;
+}
+
+/** Returns as much of an error's text as the server keeps. A handler can throw any value. */
+export function reasonOf(error: unknown): string {
+  try {
+    const own = [PermanentError, RetryError, PutOffError].some((kind) => error instanceof kind);
+    if (own && !(error as Error).message) return "the handler gave no reason";
+    return String((error instanceof Error && error.message) || error).slice(0, 512);
+  } catch {
+    return "an error without a text";
+  }
+}
+
+/** Finds a PutOffError also in the AbortError into which Node's functions wrap a reason. */
+export function putOffIn(error: unknown): PutOffError | undefined {
+  const { name, cause } = Object(error) as Error;
+  const inner = name === "AbortError" ? cause : error;
+  return inner instanceof PutOffError ? inner : undefined;
+}
+
+/** What becomes of a job after an attempt. */
+export type End = "done" | "retry" | "put_off" | "given_up";
+
+export interface Verdict {
+  end: End;
+  /** In milliseconds. 0 leaves the wait of a retry to the queue. */
+  delay: number;
+}
+
+/** Returns what an error in an attempt means for a job with its own limits. */
+export function judge(
+  error: unknown,
+  attempt: number,
+  attempts = 0,
+  waits: number[] = [],
+): Verdict {
+  const putOff = putOffIn(error);
+  if (putOff) {
+    const delay = Number.isFinite(putOff.delay) ? Math.max(putOff.delay, 0) : 1000;
+    return { end: "put_off", delay };
+  }
+  const isLast = attempts > 0 && attempt >= attempts;
+  if (error instanceof PermanentError || isLast) return { end: "given_up", delay: 0 };
+  const isOwn = error instanceof RetryError && Number.isFinite(error.delay);
+  const delay = isOwn ? error.delay : waits[Math.min(Math.max(attempt, 1), waits.length) - 1];
+  return { end: "retry", delay: delay === undefined ? 0 : Math.max(delay, 1) };
+}
+
+/** Returns the answer that tells the server of an error. */
+export function answerOf({ end, delay }: Verdict, error: unknown): string {
+  const reason = reasonOf(putOffIn(error) ?? error);
+  if (end === "given_up") return `+TERM ${reason}`;
+  const wait = delay > 0 ? `${Math.ceil(delay)}ms` : undefined;
+  const count = end === "put_off" ? false : undefined;
+  return `-NAK ${JSON.stringify({ reason, delay: wait, count })}`;
+}

@@ -1,0 +1,181 @@
+import { nuid } from "@nats-io/nats-core";
+import { codes, RefusedError } from "./answer.js";
+import type { Attempt } from "./attempt.js";
+import { answerOf, misfitDelay, MisfitError, PermanentError } from "./failure.js";
+import { PutOffError, putOffIn, reasonOf } from "./failure.js";
+import { names } from "./headers.js";
+import type { RunningJob } from "./job.js";
+import { normalPriority } from "./named.js";
+import type { Pulls } from "./pulls.js";
+import { endMessage, publishProgress } from "./record.js";
+import type { Message, Requests } from "./requests.js";
+import { parseOrNothing } from "./stored.js";
+import { checkSubject, covers } from "./subjects.js";
+
+/** Wraps what a handler has thrown, which can be any value. */
+export interface Failure {
+  error: unknown;
+}
+
+export const countedNaks =
+  "to put jobs off, the consumer needs an option for jobs, " +
+  "and the servers the finished upgrade to Weir 0.10";
+
+/** Returns the result and the output of a job that is done, as JSON. Either may be missing. */
+export function encode(a: Attempt) {
+  const write = <T>(what: string, writer: () => T): T => {
+    try {
+      return writer();
+    } catch (cause) {
+      throw new PermanentError(`invalid ${what}: ${reasonOf(cause)}`, { cause });
+    }
+  };
+  const output = write("output", () => (a.tracked ? JSON.stringify(a.output) : undefined));
+  const result = write("result", () => {
+    if (!a.result) return undefined;
+    checkSubject(a.result.subject);
+    return { subject: a.result.subject, data: JSON.stringify(a.result.value ?? null) };
+  });
+  return { result, output };
+}
+
+/** Tells the server how jobs have ended, and waits for its confirmation. */
+export class Answers {
+  /** The troubles that were reported in this minute. */
+  private readonly reported = new Set<string>();
+  private forgotten = 0;
+
+  constructor(
+    private readonly q: Requests,
+    private readonly pulls: Pulls,
+    private readonly report: (error: Error, job: RunningJob) => void,
+  ) {}
+
+  /** Never fails. */
+  async answer(a: Attempt, failure?: Failure): Promise<void> {
+    if (!failure && (a.result || a.tracked)) {
+      try {
+        return await this.storeWithAck(a);
+      } catch (error) {
+        failure = { error };
+      }
+    }
+    try {
+      let data = "+ACK";
+      if (failure) {
+        a.nakked = true;
+        const error = this.reportFailure(a, failure.error);
+        data = answerOf(a.judge(error), error);
+        if (this.pulls.online) publishProgress(this.q, a);
+      }
+      await this.q.sendNow({ subject: a.reply, data });
+    } catch (cause) {
+      this.reportAbout(a, "may run again", cause);
+    }
+  }
+
+  /** Tells onError of an error, and returns the one that decides about the job. */
+  private reportFailure(a: Attempt, error: unknown): unknown {
+    const { putsOff, attempts } = this.pulls.consumer;
+    const { subject, kind } = a.job;
+    if (error instanceof MisfitError) {
+      const delay = misfitDelay(a.age);
+      if (delay && putsOff) {
+        const text = `${subject} is put off until it is a day old: ${error.message}`;
+        this.reportRarely(`kind ${kind}`, text, a);
+        return new PutOffError(delay, error.message);
+      }
+      // Without that, the retries of a young job are its only chance to reach a newer worker.
+      if (!delay && error.permanent) error = new PermanentError(error.message, { cause: error });
+    }
+    if (putOffIn(error)) {
+      const text = `${subject} is put off, and uses an attempt: ${countedNaks}`;
+      if (!putsOff) this.reportRarely("put off", text, a);
+      return error;
+    }
+    this.reportAbout(a, "has failed", error);
+    if (a.attempts > attempts && a.attempts !== a.options.attempts) {
+      const text = `${subject} gets only the ${attempts} attempts of its queue: raise those`;
+      this.reportRarely("attempts", text, a);
+    }
+    return error;
+  }
+
+  private reportAbout({ job }: Attempt, what: string, cause: unknown): void {
+    this.report(new Error(`${job.subject} ${what}: ${reasonOf(cause)}`, { cause }), job);
+  }
+
+  /** Reports a trouble once a minute, however many jobs have it. */
+  private reportRarely(trouble: string, text: string, a: Attempt): void {
+    const mostTroubles = 100;
+    if (Date.now() - this.forgotten > 60_000) {
+      this.reported.clear();
+      this.forgotten = Date.now();
+    }
+    if (this.reported.has(trouble) || this.reported.size >= mostTroubles) return;
+    this.reported.add(trouble);
+    this.report(new Error(text), a.job);
+  }
+
+  /**
+   * Stores the result of a job or the record of its end, which also acknowledges it. If the job has
+   * both, the record follows the result.
+   */
+  private async storeWithAck(a: Attempt): Promise<void> {
+    const { result, output } = encode(a);
+    const record = a.tracked ? this.recordOf(a, output) : undefined;
+    if (record && !result) {
+      record.header[names.ack] = a.reply;
+      return this.storeRecord(record);
+    }
+    if (!result) return;
+    const header: Record<string, string> = { [names.ack]: a.reply, [names.msgId]: nuid.next() };
+    if (this.q.named && covers("queue.*.jobs.>", result.subject)) {
+      header[names.priority] = normalPriority; // or the follow-up would come last
+    }
+    const { error } = await this.store("result", { ...result, header });
+    if (error || !record) return;
+    await this.storeRecord(record).catch((cause: unknown) =>
+      this.reportAbout(a, "is done, but its output is lost", cause),
+    );
+  }
+
+  private recordOf(a: Attempt, output = "") {
+    const record = endMessage(this.q, a.ref, {
+      seq: a.job.seq,
+      state: "done",
+      attempts: a.job.attempt,
+      data: parseOrNothing(a.m.string()), // the handler may have changed its copy
+      progress: parseOrNothing(a.progress ?? ""),
+      output: parseOrNothing(output),
+    });
+    const roomForHeaders = 1 << 10;
+    const limit = (this.q.nc.info?.max_payload ?? Infinity) - roomForHeaders;
+    const mayBeLarge = record.data.length * 3 > limit;
+    if (mayBeLarge && new TextEncoder().encode(record.data).length > limit) {
+      throw new PermanentError("cannot store the output: max_payload size exceeded");
+    }
+    return record;
+  }
+
+  /**
+   * First expects no record. A cancel writes its own after it has deleted the job, so the ack of
+   * the second try is refused then. Any other record is that of an earlier job.
+   */
+  private async storeRecord(record: Message): Promise<void> {
+    const header = { ...record.header, [names.expectedSeq]: "0" };
+    const { error } = await this.store("output", { ...record, header }, codes.subjectTaken);
+    if (error?.err_code === codes.subjectTaken) await this.store("output", record);
+  }
+
+  /** The answer has an error if a cancel or another attempt has ended the job. */
+  private async store(what: string, m: Message, ...more: number[]) {
+    try {
+      return await this.q.sendNow({ ...m, stored: true, expected: [codes.notPending, ...more] });
+    } catch (cause) {
+      const isRefused = cause instanceof RefusedError && cause.code === codes.tooLarge;
+      const Kind = isRefused || reasonOf(cause).includes("max_payload") ? PermanentError : Error;
+      throw new Kind(`cannot store the ${what}: ${reasonOf(cause)}`, { cause });
+    }
+  }
+}

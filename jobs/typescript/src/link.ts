@@ -1,0 +1,106 @@
+import type { Msg, NatsConnection, Status, Subscription } from "@nats-io/nats-core";
+
+// This bounds the open requests of a connection. More would only wait in buffers, until they time
+// out and are sent again.
+const maxOpen = 256;
+// A request counts once more for each time that it has this many characters.
+const sizePerPlace = 32 << 10;
+
+interface Waiting {
+  places: number;
+  resume: () => void;
+  next?: Waiting;
+}
+
+/** Gets the job's sequence in a message, or 0. A refused subscription gives an error instead. */
+export type Listener = (seq: number, error?: Error) => void;
+
+/** What all queues on one connection share. */
+export class Link {
+  private static readonly all = new WeakMap<NatsConnection, Link>();
+  /** When the last answer came. */
+  answered = 0;
+  private free = maxOpen;
+  private first?: Waiting;
+  private last?: Waiting;
+  private watchers?: Set<(status?: Status) => void>;
+  private readonly listeners = new Map<string, { sub: Subscription; tell: Set<Listener> }>();
+
+  private constructor(private readonly nc: NatsConnection) {}
+
+  static of(nc: NatsConnection): Link {
+    const link = Link.all.get(nc) ?? new Link(nc);
+    Link.all.set(nc, link);
+    return link;
+  }
+
+  static placesFor(data = ""): number {
+    return Math.min(1 + Math.floor(data.length / sizePerPlace), maxOpen);
+  }
+
+  /** Takes places for a request. It returns a promise if the request has to wait for them. */
+  take(places: number): Promise<void> | undefined {
+    if (!this.first && this.free >= places) {
+      this.free -= places;
+      return undefined;
+    }
+    return new Promise((resume) => {
+      const waiting = { places, resume };
+      if (this.first && this.last) this.last.next = waiting;
+      else this.first = waiting;
+      this.last = waiting;
+    });
+  }
+
+  release(places: number): void {
+    this.free += places;
+    for (; this.first && this.free >= this.first.places; this.first = this.first.next) {
+      this.free -= this.first.places;
+      this.first.resume();
+    }
+  }
+
+  /** Tells of each status of the connection, and of its end without one. It returns its stop. */
+  watch(tell: (status?: Status) => void): () => void {
+    if (!this.watchers) void this.follow((this.watchers = new Set()));
+    this.watchers.add(tell);
+    return () => this.watchers?.delete(tell);
+  }
+
+  private async follow(watchers: Set<(status?: Status) => void>): Promise<void> {
+    for await (const status of this.nc.status()) watchers.forEach((tell) => tell(status));
+    watchers.forEach((tell) => tell());
+  }
+
+  /**
+   * Tells of each message on a subject, and returns its stop. Listeners share one subscription, so
+   * that the server sends each advisory once.
+   */
+  listen(subject: string, listener: Listener): () => void {
+    let shared = this.listeners.get(subject);
+    if (!shared || shared.sub.isClosed()) {
+      const tell = new Set<Listener>();
+      const callback = (error: Error | null, m: Msg) => {
+        const seq = error ? 0 : seqOf(m);
+        tell.forEach((listener) => listener(seq, error ?? undefined));
+      };
+      shared = { sub: this.nc.subscribe(subject, { callback }), tell };
+      this.listeners.set(subject, shared);
+    }
+    const { sub, tell } = shared;
+    tell.add(listener);
+    return () => {
+      if (!tell.delete(listener) || tell.size > 0) return;
+      if (this.listeners.get(subject)?.sub === sub) this.listeners.delete(subject);
+      if (!this.nc.isClosed()) sub.unsubscribe();
+    };
+  }
+}
+
+function seqOf(m: Msg): number {
+  try {
+    return m.subject.startsWith("$JS.") ? m.json<{ stream_seq: number }>().stream_seq : 0;
+  } catch {
+    return 0;
+  }
+}

@@ -1,0 +1,303 @@
+import type { Msg } from "@nats-io/nats-core";
+import { Attempt, type Host, stopped } from "./attempt.js";
+import type { Consumer } from "./consumer.js";
+import { JobCancelledError, MisfitError, PermanentError, PutOffError } from "./failure.js";
+import { Answers, countedNaks, type Failure } from "./finish.js";
+import type { RunningJob } from "./job.js";
+import { checkOption } from "./options.js";
+import { lostAfter, type Puller, Pulls, succeeds } from "./pulls.js";
+import { publishProgress } from "./record.js";
+import { firstWait, type Requests } from "./requests.js";
+import type { Handler, StopOptions, Worker, WorkOptions } from "./work.js";
+
+export const defaultTimeout = 3600_000;
+// From this many milliseconds, a job is worth waiting until its ack has arrived.
+const confirmFrom = 100;
+const ack = new TextEncoder().encode("+ACK");
+const longestTimer = 2 ** 31 - 1;
+
+export const timeLimit = (limit: number) =>
+  new Error(`the time limit of ${limit / 1000}s has passed`);
+
+/** Gives the jobs of one worker their places, runs them, and ends them. */
+export class Runner implements Worker, Puller, Host {
+  readonly concurrency: number;
+  readonly prefetch: number;
+  readonly prefix: string;
+  readonly isNamed: boolean;
+  /** The jobs that run, or are in backlog. */
+  readonly held = new Set<Attempt>();
+  /** The jobs that have not begun. */
+  private readonly backlog: Attempt[] = [];
+  /** How many of the held jobs have ended. */
+  private answering = 0;
+  private readonly timeout: number;
+  private readonly pulls: Pulls;
+  private readonly answers: Answers;
+  private readonly stopListening?: () => void;
+  private limitTimer?: ReturnType<typeof setTimeout>;
+  private limitTimerEnd = Infinity;
+  private stopTimer?: ReturnType<typeof setTimeout>;
+  /** A late round has just sent "in progress", which has to leave before a handler blocks. */
+  private flushing = false;
+  private stopState?: "ending pulls" | "ending jobs" | "ended";
+  private stopping?: Promise<void>;
+  private overdue = false;
+  private giveUp?: (inTime: false) => void;
+  private idle?: () => void;
+
+  constructor(
+    private readonly q: Requests,
+    private readonly handlers: Map<string, Handler>,
+    private readonly options: WorkOptions,
+    consumer: Consumer,
+  ) {
+    this.concurrency = options.concurrency || consumer.perWorker || 1;
+    this.prefetch = options.prefetch ?? 0;
+    this.timeout = options.timeout || defaultTimeout;
+    this.prefix = q.config.subject;
+    this.isNamed = Boolean(q.named);
+    this.pulls = new Pulls(q, this, consumer);
+    this.answers = new Answers(q, this.pulls, (error, job) => this.report(error, job));
+    if (options.cancellable || q.named) {
+      this.stopListening = q.link.listen(q.advisory("MSG_TERMINATED"), (seq, error) =>
+        error ? this.pulls.reportDenial(error) : this.cancel(seq),
+      );
+    }
+    this.pulls.beginRound();
+  }
+
+  get ceiling(): number {
+    return this.pulls.consumer.attempts;
+  }
+
+  get isStopping(): boolean {
+    return this.stopState !== undefined;
+  }
+
+  /** How many jobs the worker has beyond those that it wants. */
+  private get surplus(): number {
+    return this.held.size - this.answering - this.pulls.capacity;
+  }
+
+  /** Calls onError later, so that an exception in it cannot leave a job unanswered. */
+  report(error: Error, job?: RunningJob): void {
+    const { onError } = this.options;
+    queueMicrotask(() => (onError ? onError(error, job) : console.error(error)));
+  }
+
+  sendProgress(a: Attempt): void {
+    if (this.pulls.online) publishProgress(this.q, a);
+  }
+
+  beginRound(late: number): void {
+    const { online, consumer } = this.pulls;
+    if (late > consumer.ackWait && this.held.size > 0) {
+      const text = `the program was blocked for ${Math.round(late / 1000)}s`;
+      this.report(new Error(`${text}, which is longer than the ack wait, so jobs may run twice`));
+    }
+    if (online && !this.isStopping && consumer.putsOff && this.surplus > 0) {
+      // The pull that has brought them has ended.
+      this.handBack(this.surplus, new PutOffError(0, "the worker has no room"));
+    }
+    for (const a of this.held) {
+      if (online && !a.nakked) this.q.nc.publish(a.reply, "+WPI");
+      if (!a.finished) this.sendProgress(a);
+    }
+    this.checkLimits();
+    if (this.backlog.length === 0) return;
+    this.flushing = true;
+    setTimeout(() => {
+      this.flushing = false;
+      this.startBacklog();
+    });
+  }
+
+  receive(m: Msg): void {
+    const a = new Attempt(m, this);
+    this.held.add(a);
+    this.backlog.push(a);
+    if (this.surplus > 0) this.pulls.distrustLimit();
+    this.startBacklog();
+  }
+
+  /** Begins no job while a round is overdue, so that handlers that block do not add up. */
+  private startBacklog(): void {
+    if (this.flushing || (this.isStopping && !this.beginsJobsInStop)) return;
+    while (this.backlog.length > 0 && this.held.size - this.backlog.length < this.concurrency) {
+      const now = performance.now();
+      const next = now > this.pulls.roundEnd ? undefined : this.backlog.shift();
+      if (!next) return;
+      void this.run(next, now);
+      if (this.isStopping && !this.beginsJobsInStop) return; // the handler has called stop
+    }
+  }
+
+  private async run(a: Attempt, now: number): Promise<void> {
+    const { job } = a;
+    const handler = this.handlers.get(job.kind) ?? this.handlers.get("");
+    if (handler) a.options = handler.options;
+    a.began = now;
+    a.deadline = now + (a.options.timeout || this.timeout);
+    this.checkLimitsAt(a.deadline, now);
+    let failure: Failure | undefined;
+    try {
+      if (!handler) throw this.noHandler(job);
+      if (job.attempt > 1) this.checkAttempts(a);
+      a.parse();
+      const { hook } = this.options;
+      if (hook) await hook(job, async () => void (a.output = await handler.run(job)));
+      else a.output = await handler.run(job);
+    } catch (error) {
+      failure = { error };
+      await Promise.resolve(); // so that a backlog of such jobs cannot fill the stack
+    }
+    this.finish(a, failure);
+  }
+
+  private noHandler({ kind, subject }: RunningJob): Error {
+    const prefix = `${this.prefix}.`;
+    const text = `this worker has no handler for the kind "${kind}"`;
+    const advice = `the subject does not begin with "${prefix}", so set the queue's option subject`;
+    return new MisfitError(subject.startsWith(prefix) ? text : `${text}: ${advice}`, false);
+  }
+
+  private checkAttempts({ attempts, job }: Attempt): void {
+    if (attempts > 0 && job.attempt > attempts) {
+      throw new PermanentError(`attempt ${attempts} was the last, and its worker has not answered`);
+    }
+  }
+
+  /** Fails the jobs whose time is up. One timer serves the limit that comes next. */
+  private checkLimits(): void {
+    const now = performance.now();
+    for (const a of this.held) {
+      if (a.finished) continue;
+      if (a.deadline > now) this.checkLimitsAt(a.deadline, now);
+      else this.interrupt(a, timeLimit(a.options.timeout || this.timeout));
+    }
+  }
+
+  private checkLimitsAt(deadline: number, now: number): void {
+    const isForALaterRound = deadline - now > 2 * this.pulls.round;
+    if (isForALaterRound || deadline >= this.limitTimerEnd) return;
+    clearTimeout(this.limitTimer);
+    this.limitTimerEnd = deadline;
+    const check = () => {
+      this.limitTimerEnd = Infinity;
+      this.checkLimits();
+    };
+    this.limitTimer = setTimeout(check, Math.ceil(deadline - now));
+  }
+
+  private interrupt(a: Attempt, error: Error): void {
+    this.finish(a, { error });
+    a.abort(error);
+  }
+
+  /** Ends the job with a sequence, which the server no longer has. */
+  private cancel(seq: number): void {
+    for (const a of this.held) {
+      if (a.job.seq !== seq || a.finished || !seq) continue;
+      a.finished = true;
+      if (a.began === undefined) this.backlog.splice(this.backlog.indexOf(a), 1);
+      a.abort(new JobCancelledError("the job was cancelled"));
+      this.release(a);
+    }
+  }
+
+  /** Answers a job, unless that was done, and gives its place to the next one. */
+  private finish(a: Attempt, failure?: Failure): void {
+    if (a.finished) return;
+    a.finished = true;
+    const isPlain = !failure && !a.result && !a.tracked;
+    if (isPlain && performance.now() - (a.began ?? 0) < confirmFrom && this.pulls.online) {
+      this.q.nc.publish(a.reply, ack); // without promises, which cost as much as the job
+      return this.release(a);
+    }
+    this.answering++;
+    void this.answers.answer(a, failure).then(() => {
+      this.answering--;
+      this.release(a);
+    });
+  }
+
+  private release(a: Attempt): void {
+    this.held.delete(a);
+    this.startBacklog();
+    if (this.held.size === 0) this.idle?.();
+    this.pulls.pullSoon();
+  }
+
+  /** Returns the last n jobs of the backlog to the queue. */
+  private handBack(n: number, error: Error): void {
+    const jobs = this.backlog.splice(Math.max(this.backlog.length - n, 0));
+    for (const a of jobs) this.finish(a, { error });
+  }
+
+  async stop(options?: StopOptions): Promise<void> {
+    const timeout = options?.timeout ?? undefined;
+    checkOption("timeout", timeout, "a time from 0");
+    if (timeout !== undefined && this.stopState !== "ended") {
+      this.stopTimer ??= setTimeout(() => this.passDeadline(), Math.min(timeout, longestTimer));
+      if (!this.pulls.consumer.putsOff) {
+        const text = "the stop runs the jobs that have not begun, and those that its deadline ends";
+        this.report(new Error(`${text} use an attempt: ${countedNaks}`));
+      }
+    }
+    this.returnBacklog();
+    return (this.stopping ??= this.drain());
+  }
+
+  /**
+   * While pulls are open, jobs neither run nor return, because each answer would make the server
+   * send another.
+   */
+  private get beginsJobsInStop(): boolean {
+    return this.stopState === "ending jobs" && !this.returnsJobs;
+  }
+
+  private get returnsJobs(): boolean {
+    const wantsTo = this.stopTimer !== undefined || this.prefetch > 0;
+    return this.overdue || (wantsTo && this.pulls.consumer.putsOff);
+  }
+
+  private returnBacklog(): void {
+    if (this.stopState === "ending jobs" && this.returnsJobs) this.handBack(Infinity, stopped());
+  }
+
+  /** Aborts the jobs, and then bounds the wait for open pulls and for confirmations. */
+  private passDeadline(): void {
+    this.overdue = true;
+    for (const a of this.held) {
+      if (a.began !== undefined && !a.finished) this.interrupt(a, stopped());
+    }
+    this.returnBacklog();
+    this.stopTimer = setTimeout(() => this.giveUp?.(false), lostAfter + firstWait);
+  }
+
+  private async drain(): Promise<void> {
+    this.stopState = "ending pulls";
+    const gaveUp = new Promise<false>((giveUp) => (this.giveUp = giveUp));
+    const inTime = await Promise.race([this.endJobs().then(() => true), gaveUp]);
+    this.stopState = "ended";
+    clearTimeout(this.limitTimer);
+    clearTimeout(this.stopTimer);
+    this.pulls.end();
+    this.stopListening?.();
+    if (!inTime || !(await succeeds(() => this.q.nc.flush()))) {
+      throw new Error("no server answers, so the last jobs may run again");
+    }
+  }
+
+  private async endJobs(): Promise<void> {
+    const drained = this.pulls.drain();
+    for (const a of this.held) a.noteStop();
+    await drained;
+    if (this.stopState === "ended") return;
+    this.stopState = "ending jobs";
+    this.returnBacklog();
+    this.startBacklog();
+    if (this.held.size > 0) await new Promise<void>((idle) => (this.idle = idle));
+  }
+}

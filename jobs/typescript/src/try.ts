@@ -1,0 +1,93 @@
+import { type AddOptions, messageOf } from "./add.js";
+import { Attempt } from "./attempt.js";
+import { type End, misfitDelay, MisfitError } from "./failure.js";
+import { encode } from "./finish.js";
+import { readerOf } from "./headers.js";
+import type { KindOptions, RunningJob } from "./job.js";
+import { defaultTimeout, timeLimit } from "./runner.js";
+import { parseOrNothing } from "./stored.js";
+import { checkKindOptions } from "./work.js";
+
+/** Describes the job of tryJob, and the limits of its kind. It has 5 attempts by default. */
+export interface TryOptions
+  extends KindOptions, Pick<AddOptions, "tenant" | "key" | "jobId" | "headers"> {
+  /** "job" by default. */
+  kind?: string;
+  /** Counted from 1. */
+  attempt?: number;
+  /** The worker has begun to stop. */
+  stopping?: boolean;
+}
+
+/** What a worker would make of an attempt. */
+export interface Outcome {
+  /** What becomes of the job. */
+  end: End;
+  /** What the handler has thrown. */
+  error?: unknown;
+  /** The milliseconds until the next attempt; 0 if the queue decides. */
+  delay: number;
+  /** The last value of setProgress. */
+  progress?: unknown;
+  /** What the handler has returned, if the job is done. */
+  output?: unknown;
+  /** The arguments of setResult, if the job is done. */
+  result?: { subject: string; value: unknown };
+}
+
+/**
+ * Runs a handler without a server, for tests. The data and all values go through JSON, as those of
+ * a real job do, and the job is tracked.
+ */
+export async function tryJob<T>(
+  handler: (job: RunningJob<T>) => unknown,
+  data: T,
+  options: TryOptions = {},
+): Promise<Outcome> {
+  const a = attemptOf(data, checkKindOptions(options));
+  const limit = options.timeout || defaultTimeout;
+  const timer = setTimeout(() => a.abort(timeLimit(limit)), Math.min(limit, 2 ** 31 - 1));
+  const late = new Promise((_, fail) =>
+    a.signal.addEventListener("abort", () => fail(a.signal.reason)),
+  );
+  const progress = () => parseOrNothing(a.progress ?? "");
+  try {
+    a.parse();
+    a.output = await Promise.race([late, handler(a.job as RunningJob<T>)]);
+    const { result, output = "" } = encode(a);
+    return {
+      end: "done",
+      delay: 0,
+      progress: progress(),
+      output: parseOrNothing(output),
+      result: result && { subject: result.subject, value: parseOrNothing(result.data) },
+    };
+  } catch (error) {
+    if (error instanceof MisfitError) return { end: "put_off", delay: misfitDelay(0), error };
+    return { ...a.judge(error), error, progress: progress() };
+  } finally {
+    clearTimeout(timer);
+  }
+}
+
+function attemptOf(data: unknown, options: TryOptions): Attempt {
+  const config = { stream: "JOBS", subject: "jobs", later: "later" };
+  const job = { ...options, attempts: options.attempts || 5, track: true };
+  const { m } = messageOf({ config }, options.kind || "job", data, job);
+  const delivery = {
+    subject: m.subject,
+    reply: `$JS.ACK.JOBS.workers.${options.attempt || 1}.1.1.0.0`,
+    headers: readerOf(Object.entries(m.header)),
+    json: <T>() => JSON.parse(m.data) as T,
+    string: () => m.data,
+  };
+  const a = new Attempt(delivery, {
+    prefix: config.subject,
+    isNamed: false,
+    ceiling: Infinity,
+    isStopping: Boolean(options.stopping),
+    sendProgress: () => undefined,
+  });
+  a.options = options;
+  return a;
+}

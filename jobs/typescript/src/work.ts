@@ -1,0 +1,168 @@
+import { type Consumer, filtersWithoutKeys, readConsumer } from "./consumer.js";
+import { countedNaks } from "./finish.js";
+import type { KindOptions, RunningJob } from "./job.js";
+import { checkOptions } from "./options.js";
+import { firstWait, type Requests, UnknownOutcomeError } from "./requests.js";
+import { Runner } from "./runner.js";
+
+/** The options of work. */
+export interface WorkOptions<Jobs = Record<string, unknown>> {
+  /**
+   * How many jobs run at once. The default is the consumer's weir.worker_in_flight, or else 1, as
+   * in every named queue.
+   */
+  concurrency?: number;
+  /**
+   * The time limit of an attempt in milliseconds, by default an hour. The attempt then fails, and
+   * no longer counts as running, even if its handler ignores the job's signal.
+   */
+  timeout?: number;
+  /**
+   * Is told of failed jobs and of trouble with the queue, with the job if the error concerns one.
+   * By default, console.error prints the errors.
+   */
+  onError?: (error: Error, job?: RunningJob) => void;
+  /**
+   * How many jobs the worker takes ahead of those that run, which makes short jobs much faster. A
+   * stop returns them without using an attempt, but a crash costs each of them one. Other workers
+   * and urgent jobs cannot overtake them.
+   */
+  prefetch?: number;
+  /** Runs around each handler, which next calls. It has to wait for next, or return it. */
+  hook?: (job: RunningJob, next: () => Promise<void>) => unknown;
+  /** Limits for some kinds. Those of the empty kind count for the jobs that its handler gets. */
+  byKind?: { [K in keyof Jobs | ""]?: KindOptions };
+  /**
+   * Aborts the signal of a job that is cancelled, which needs the right to subscribe to advisories.
+   * In a named queue, that is always so.
+   */
+  cancellable?: boolean;
+}
+
+/** The options of stop. */
+export interface StopOptions {
+  /**
+   * Gives the stop a deadline, in milliseconds. No job begins after the stop, and those that still
+   * run at the deadline are aborted. They all return to the queue without using an attempt.
+   */
+  timeout?: number;
+}
+
+/** Runs jobs until it is stopped, or its connection is closed. */
+export interface Worker {
+  /**
+   * Asks for no more jobs, and finishes those that the worker has or gets within about a second. A
+   * timeout and the option prefetch change that. It fails if no server answers.
+   */
+  stop(options?: StopOptions): Promise<void>;
+}
+
+/** The handler of a kind, with its limits. */
+export interface Handler {
+  run: (job: RunningJob) => unknown;
+  options: KindOptions;
+}
+
+export function checkKindOptions(options: KindOptions): KindOptions {
+  checkOptions(options, {
+    attempts: "a whole number from 0",
+    retryAfter: "a list of times",
+    timeout: "a time from 0",
+    check: "a function",
+  });
+  return options;
+}
+
+/** Returns the functions of an object, with the methods of its classes. */
+export function functionsOf(object: object): Map<string, Handler["run"]> {
+  const all = new Map<string, unknown>(Object.entries(object));
+  const parentOf = (child: object) => Object.getPrototypeOf(child) as object | null;
+  for (let from = parentOf(object); from && parentOf(from); from = parentOf(from)) {
+    for (const [name, { value }] of Object.entries(Object.getOwnPropertyDescriptors(from))) {
+      if (name !== "constructor" && !all.has(name)) all.set(name, value);
+    }
+  }
+  const functions = new Map<string, Handler["run"]>();
+  for (const [name, value] of all) {
+    if (typeof value === "function") functions.set(name, (job) => value.call(object, job));
+  }
+  return functions;
+}
+
+export async function startWorker(q: Requests, object: object, o: WorkOptions): Promise<Worker> {
+  const { concurrency = 0, timeout = 0 } = o;
+  checkOptions(o, {
+    concurrency: "a finite number",
+    timeout: "a finite number",
+    onError: "a function",
+    prefetch: "a whole number from 0",
+    hook: "a function",
+    byKind: "an object",
+    cancellable: "true or false",
+  });
+  const byKind = new Map(Object.entries(o.byKind ?? {}));
+  const handlers = new Map<string, Handler>();
+  for (const [kind, run] of functionsOf(object)) {
+    handlers.set(kind, { run, options: checkKindOptions(byKind.get(kind) ?? {}) });
+  }
+  const inRange = Number.isInteger(concurrency) && concurrency >= 0 && timeout >= 0;
+  if (handlers.size === 0 || !inRange) {
+    throw new Error("a worker needs handlers, a whole concurrency and no negative options");
+  }
+  const other = handlers.get("");
+  for (const [kind, options = {}] of byKind) {
+    if (other && !handlers.has(kind)) {
+      handlers.set(kind, { run: other.run, options: checkKindOptions(options) });
+    }
+  }
+  const consumer = await readConsumer(q);
+  if (!consumer.isForJobs) await checkServer(q);
+  if (o.prefetch && !concurrency && consumer.perWorker) {
+    const why = "weir.worker_in_flight counts the jobs of both";
+    throw new Error(`set concurrency beside prefetch, because ${why}`);
+  }
+  const runner = new Runner(q, handlers, o, consumer);
+  for (const text of troublesOf(q, consumer, runner, handlers)) runner.report(new Error(text));
+  return runner;
+}
+
+/** Sends a request that only Weir answers. */
+async function checkServer(q: Requests): Promise<void> {
+  const subject = q.consumerAPI("PENDING");
+  try {
+    await q.sendNow({ subject, data: '{"limit":1}' }, 2 * firstWait);
+  } catch (cause) {
+    if (!(cause instanceof UnknownOutcomeError)) throw cause;
+    const why = "nats-server would ignore the delays of retries, and store results more than once";
+    throw new Error(`a worker needs Weir, and this server does not answer ${subject}: ${why}`, {
+      cause,
+    });
+  }
+}
+
+/** Yields the settings of the consumer that keep a worker from doing as it is told. */
+function* troublesOf(
+  { config }: Requests,
+  { perWorker, filters, attempts, putsOff }: Consumer,
+  { concurrency, prefetch }: Runner,
+  handlers: Map<string, Handler>,
+): Generator<string> {
+  const consumer = `the consumer ${config.consumer}`;
+  const raise = `raise weir.worker_in_flight of ${consumer}`;
+  if (perWorker > 0 && perWorker < concurrency) {
+    yield `only ${perWorker} jobs run at once: ${raise}`;
+  } else if (perWorker > 0 && perWorker < concurrency + prefetch) {
+    const when = "once all its workers set their concurrency";
+    yield `only ${perWorker - concurrency} jobs are taken ahead: ${raise}, ${when}`;
+  }
+  for (const filter of filtersWithoutKeys(filters, config.subject)) {
+    const advice = `add the filter ${filter}.*`;
+    yield `${consumer} gets no jobs with a key or an id from its filter ${filter}: ${advice}`;
+  }
+  for (const [kind, { options }] of handlers) {
+    if ((options.attempts ?? 0) > attempts) {
+      yield `the kind "${kind}" gets only the ${attempts} attempts of its queue: raise those`;
+    }
+  }
+  if (prefetch && !putsOff) yield `a stop will run the jobs that have not begun: ${countedNaks}`;
+}
