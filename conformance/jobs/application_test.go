@@ -1,21 +1,28 @@
 package jobs
 
 import (
+	"context"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
 
 	"weir/conformance/internal/trial"
+	"weir/conformance/procs"
 )
 
 // TestApplicationOfTheManual builds both programs of the manual outside of the checkout, and runs
-// each twice, as after a deploy.
+// each twice, as after a deploy. The server has no configuration for them.
 func TestApplicationOfTheManual(t *testing.T) {
 	source := read("docs/examples/app.ts")
-	if lines := strings.Count(source, "\n"); lines > 30 || block(t, "application.md", "import {") != source {
+	if lines := strings.Count(source, "\n"); lines > 25 || block(t, "application.md", "import {") != source {
 		t.Errorf("app.ts has %d lines, or the page shows another program", lines)
 	}
 	if !strings.Contains(read("docs/examples/app.go"), block(t, "application.md", "const (")) {
@@ -28,33 +35,88 @@ func TestApplicationOfTheManual(t *testing.T) {
 			if lang.name == golang.name {
 				command = []string{buildFromGit(t)}
 			}
-			s := newScene(t, lang, setup{})
-			first := runApplication(s, command, 1)
-			s.equal("the nightly job", first, "[0 0 3 * * *] [Europe/Berlin] [jobs.default.cleanup]")
-			seq := s.last("JOBS", "later.default.nightly").Sequence
+			s := newBareScene(t, lang, procs.Spec{Nodes: 1})
+			const nightly = "queue.shop.later.default.nightly"
+			runApplication(s, command, 1)
+			first := s.last("QUEUE_shop", nightly)
+			s.equal("the nightly job", first.Header.Get("Nats-Schedule"), "0 0 4 * * *")
+			s.equal("its zone", first.Header.Get("Nats-Schedule-Time-Zone"), "Europe/Berlin")
 			runApplication(s, command, 2)
-			s.equal("the schedule's sequence", s.last("JOBS", "later.default.nightly").Sequence, seq)
+			s.equal("the schedule's sequence", s.last("QUEUE_shop", nightly).Sequence, first.Sequence)
 		})
 	}
 }
 
-// runApplication runs the program for the nth time, and returns the headers of its nightly job.
-func runApplication(s *scene, command []string, n uint64) string {
-	var out strings.Builder
-	cmd := exec.CommandContext(s.ctx, command[0], command[1:]...)
-	cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), "NATS_URL="+s.cluster.URLs()), &out, s.Output()
-	if err := cmd.Start(); err != nil {
+// runApplication runs the program for the nth time.
+func runApplication(s *scene, command []string, n uint64) {
+	app := s.startExample(command)
+	app.awaitOutput("invoice: ")
+	target := s.last("QUEUE_shop", "queue.shop.later.default.nightly").Header.Get("Nats-Schedule-Target")
+	trial.Must(s.js.Publish(s.ctx, target, []byte("null"))) // as at night
+	s.awaitCount("QUEUE_shop", 1+n)                         // the schedule and the delayed e-mails
+	app.terminate()
+	s.contains(strings.ToLower(app.output()), "sent to ada@example.com", "cleaned up", "total:", "42")
+}
+
+// newBareScene starts servers without a queue, after it has built the programs of a language.
+func newBareScene(t *testing.T, lang language, spec procs.Spec) *scene {
+	lang.driver(t)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	t.Cleanup(cancel)
+	spec.Bin = trial.Weir
+	s := &scene{T: t, ctx: ctx, lang: lang, cluster: procs.Run(ctx, t, spec)}
+	s.nc, s.js = trial.Connect(t, s.cluster.URLs(), nats.UserInfo("admin", "secret"))
+	return s
+}
+
+// example is a running program of the manual.
+type example struct {
+	*scene
+	cmd  *exec.Cmd
+	wait func() error
+
+	mu  sync.Mutex
+	out strings.Builder
+}
+
+func (s *scene) startExample(command []string, env ...string) *example {
+	e := &example{scene: s, cmd: exec.CommandContext(s.ctx, command[0], command[1:]...)}
+	e.cmd.Env = append(append(os.Environ(), "NATS_URL="+s.cluster.URLs()), env...)
+	e.cmd.Stdout, e.cmd.Stderr, e.wait = e, s.Output(), sync.OnceValue(e.cmd.Wait)
+	if err := e.cmd.Start(); err != nil {
 		s.Fatal(err)
 	}
-	s.awaitCount("RESULTS", n)
-	s.equal("the result", string(s.last("RESULTS", "results.invoice.17").Data), `{"order":17,"total":42}`)
-	trial.Must(s.js.Publish(s.ctx, "jobs.default.cleanup", []byte("null"))) // as at night
-	s.awaitCount("JOBS", 1+n)                                               // the schedule and the delayed e-mails
-	s.equal("the signal", cmd.Process.Signal(syscall.SIGTERM), nil)
-	s.equal("the end", cmd.Wait(), nil)
-	s.contains(out.String(), "sent to ada@example.com", "cleaned up")
-	h := s.last("JOBS", "later.default.nightly").Header
-	return "[" + h.Get("Nats-Schedule") + "] [" + h.Get("Nats-Schedule-Time-Zone") + "] [" + h.Get("Nats-Schedule-Target") + "]"
+	s.Cleanup(func() { e.wait() }) // the end of the context has killed it
+	return e
+}
+
+func (e *example) Write(text []byte) (int, error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.out.Write(text)
+}
+
+func (e *example) output() string {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.out.String()
+}
+
+func (e *example) awaitOutput(text string) {
+	e.Helper()
+	e.eventually("the program prints "+text, func(context.Context) error {
+		if out := e.output(); !strings.Contains(out, text) {
+			return fmt.Errorf("it has printed %q", out)
+		}
+		return nil
+	})
+}
+
+// terminate stops the program as a deploy does.
+func (e *example) terminate() {
+	e.Helper()
+	e.equal("the signal", e.cmd.Process.Signal(syscall.SIGTERM), nil)
+	e.equal("the end", e.wait(), nil)
 }
 
 // buildFromGit follows the page's commands, with a local repository in place of the team's. The

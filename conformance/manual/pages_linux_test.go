@@ -247,14 +247,13 @@ grep -E '^    nats (stream|consumer) add' $MANUAL/queues.md | sed 's/--replicas 
 	},
 	{
 		page: "docs/application.md", skip: "^go ", // conformance/jobs builds both programs as the page says
-		before: queueFile + `sed -i "/^    DEAD {/i $(grep '^RESULTS {' $MANUAL/application.md)" queue.conf
-weir dev -c queue.conf > dev.log 2>&1 &
+		before: `weir dev > dev.log 2>&1 &
 go build -C $MANUAL/../jobs -o $PWD/app ../docs/examples/app.go ../docs/examples/business.go
 until grep -q 'Weir is running' dev.log; do sleep 0.1; done
 ./app &
-until nats stream get RESULTS 1 > /dev/null 2>&1; do sleep 0.1; done
+until grep -q '^invoice: ' said; do sleep 0.1; done
 `,
-		answers: []string{"sent to eve@example.com", `"total":42`},
+		after: "weir jobs\n", answers: []string{"sent to ada@example.com", "Total:42", "QUEUE_shop"},
 	},
 	{
 		page: "docs/archive.md", files: map[string]string{"server_tags": "tags.part"},

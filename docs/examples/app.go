@@ -21,15 +21,20 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	defer stop()
-	nc, err := nats.Connect(os.Getenv("NATS_URL"), nats.MaxReconnects(-1))
+	nc, err := nats.Connect(os.Getenv("NATS_URL"), nats.MaxReconnects(-1), nats.PingInterval(5*time.Second))
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer nc.Close()
-	queue := jobs.New(nc, jobs.Config{})
-	if err := add(ctx, queue); err != nil {
+	queue, err := jobs.Declare(ctx, nc, "shop", jobs.Settings{})
+	if err != nil {
 		log.Fatal(err)
 	}
+	go func() {
+		if err := add(ctx, queue); err != nil {
+			log.Print(err)
+		}
+	}()
 	if err := work(ctx, queue); err != nil {
 		log.Fatal(err)
 	}
@@ -42,24 +47,32 @@ const (
 )
 
 func work(ctx context.Context, queue *jobs.Queue) error {
-	return queue.Work(ctx, jobs.WorkOptions{},
+	return queue.Work(ctx, jobs.WorkOptions{Concurrency: 10},
 		email.Handle(func(ctx context.Context, job *jobs.Job[Email]) error {
 			return sendEmail(ctx, job.Data)
 		}),
-		cleanup.Handle(func(ctx context.Context, _ *jobs.Job[any]) error { return cleanUp(ctx) }),
 		invoice.Handle(func(ctx context.Context, job *jobs.Job[int]) error {
 			made, err := makeInvoice(ctx, job.Data)
-			job.SetResult(fmt.Sprint("results.invoice.", job.Data), made)
+			job.SetOutput(made)
 			return err
 		}),
+		cleanup.Handle(func(ctx context.Context, _ *jobs.Job[any]) error { return cleanUp(ctx) }),
 	)
 }
 
 func add(ctx context.Context, queue *jobs.Queue) error {
-	atNight := jobs.RepeatOptions{Cron: "0 3 * * *", Zone: "Europe/Berlin"}
+	atNight := jobs.RepeatOptions{Cron: "0 4 * * *", Zone: "Europe/Berlin"}
 	err1 := cleanup.Repeat(ctx, queue, "nightly", nil, atNight)
 	_, err2 := email.Add(ctx, queue, Email{"ada@example.com"}, jobs.AddOptions{})
 	_, err3 := email.Add(ctx, queue, Email{"bob@example.com"}, jobs.AddOptions{Delay: time.Hour})
-	_, err4 := invoice.Add(ctx, queue, 17, jobs.AddOptions{Key: "order-17"})
-	return errors.Join(err1, err2, err3, err4)
+	added, err4 := invoice.Add(ctx, queue, 17, jobs.AddOptions{Track: true})
+	if err := errors.Join(err1, err2, err3, err4); err != nil {
+		return err
+	}
+	var made Invoice
+	if err := queue.Wait(ctx, added.Ref, &made); err != nil {
+		return err
+	}
+	fmt.Printf("invoice: %+v\n", made)
+	return nil
 }

@@ -1,24 +1,24 @@
 import { connect } from "@nats-io/transport-node";
-import { Queue } from "weir-jobs";
+import { type Handlers, Queue } from "weir-jobs";
 import { cleanUp, type Email, makeInvoice, sendEmail } from "./business.js";
 
 type Jobs = { email: Email; invoice: number; cleanup: null };
+const handlers: Handlers<Jobs> = {
+  email: (job) => sendEmail(job.data),
+  invoice: (job) => makeInvoice(job.data),
+  cleanup: () => cleanUp(),
+};
 
 const servers = process.env.NATS_URL?.split(",");
-const nc = await connect({ servers, maxReconnectAttempts: -1 });
-const queue = new Queue<Jobs>(nc);
-
-const worker = await queue.work({
-  email: (job) => sendEmail(job.data),
-  cleanup: () => cleanUp(),
-  invoice: async (job) => {
-    job.setResult(`results.invoice.${job.data}`, await makeInvoice(job.data));
-  },
-});
+const stayConnected = { maxReconnectAttempts: -1, pingInterval: 5000 };
+const nc = await connect({ servers, ...stayConnected });
+const queue = await Queue.declare<Jobs>(nc, "shop");
+const worker = await queue.work(handlers, { concurrency: 10 });
 process.once("SIGTERM", () => worker.stop().finally(() => nc.close()));
 
-const atNight = { cron: "0 3 * * *", zone: "Europe/Berlin" };
+const atNight = { cron: "0 4 * * *", zone: "Europe/Berlin" };
 await queue.repeat("nightly", "cleanup", null, atNight);
 await queue.add("email", { to: "ada@example.com" });
 await queue.add("email", { to: "bob@example.com" }, { delay: 3600_000 });
-await queue.add("invoice", 17, { key: "order-17" });
+const { ref } = await queue.add("invoice", 17, { track: true });
+console.log("invoice:", await queue.wait(ref));

@@ -42,7 +42,8 @@ func main() {
 	defer stop()
 	host, _ := os.Hostname()
 	name := fmt.Sprintf("worker-%s-%d", host, os.Getpid())
-	nc, err := nats.Connect(os.Getenv("NATS_URL"), nats.Name(name), nats.MaxReconnects(-1))
+	nc, err := nats.Connect(os.Getenv("NATS_URL"), nats.Name(name),
+		nats.MaxReconnects(-1), nats.PingInterval(5*time.Second))
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -19,7 +19,8 @@ const inURL = /([^/,:\s]+)(?::([^/,]*))?@/g;
 const [, user, pass] = inURL.exec(process.env.NATS_URL ?? "")?.map((s) => s && unescape(s)) ?? [];
 const login = pass === undefined ? { token: user } : { user, pass };
 const servers = process.env.NATS_URL?.replace(inURL, "").split(",");
-const nc = await connect({ servers, ...login, name, maxReconnectAttempts: -1 });
+const stayConnected = { maxReconnectAttempts: -1, pingInterval: 5000 };
+const nc = await connect({ servers, ...login, name, ...stayConnected });
 
 const worker = await new Queue(nc).work({ "": work }); // for jobs of any kind
 for (const signal of ["SIGTERM", "SIGINT"]) {
