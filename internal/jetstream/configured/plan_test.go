@@ -17,6 +17,7 @@ import (
 //
 //	exists                   sets the state, in which each stream has 20 messages
 //	plan [bodies]            prints the plan of weir apply, with the requests
+//	phases                   prints its steps with their phases, for the examples of DESIGN.md
 //	stuck                    prints the steps that can run if the first is refused, and LowerEarly
 //	server [refused=STREAM]  prints what a server creates, and what the streams wait for
 //	       [deleted=STREAM]
@@ -34,6 +35,9 @@ func TestPlans(t *testing.T) {
 			}
 			if d.Cmd == "stuck" {
 				return describeStuck(MakePlan(file.JetStream.Streams, have).Steps)
+			}
+			if d.Cmd == "phases" {
+				return describePhases(t, MakePlan(file.JetStream.Streams, have))
 			}
 			state, name := have, ""
 			state.ofServer = d.Cmd == "server"
@@ -105,6 +109,25 @@ func describeStuck(steps []Step) string {
 	}
 	for title := LowerEarly(steps); title != ""; title = LowerEarly(steps) {
 		out += fmt.Sprintln("lowers early:", title)
+	}
+	return out
+}
+
+var phaseNames = map[phase]string{
+	widenStreams: "widenStreams", widenMirrors: "widenMirrors", createStreams: "createStreams",
+	freeFilters: "freeFilters", readStreams: "readStreams", freeForTargets: "freeForTargets",
+	openTargets: "openTargets", createCopies: "createCopies", createMirrors: "createMirrors",
+	readCopies: "readCopies", openSources: "openSources", freeSubjects: "freeSubjects",
+	openSubjects: "openSubjects", narrowConsumers: "narrowConsumers", crowdStreams: "crowdStreams",
+	narrowStreams: "narrowStreams",
+}
+
+func describePhases(t *testing.T, p *Plan) (out string) {
+	if len(p.Refused()) > 0 || len(p.TwoRuns) > 0 {
+		t.Fatalf("weir apply would not run this example: %v %v", p.Refused(), p.TwoRuns)
+	}
+	for _, s := range p.Steps {
+		out += fmt.Sprintf("%-16s %s\n", phaseNames[s.phase], &s)
 	}
 	return out
 }
