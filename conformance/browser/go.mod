@@ -9,6 +9,7 @@ require (
 	github.com/nats-io/nats.go v1.55.0
 	github.com/nats-io/nkeys v0.4.17
 	weir/conformance v0.0.0
+	weir/jobs v0.0.0
 )
 
 require (
@@ -20,3 +21,5 @@ require (
 )
 
 replace weir/conformance => ../
+
+replace weir/jobs => ../../jobs

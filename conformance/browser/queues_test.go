@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"net/url"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -17,6 +18,7 @@ import (
 
 	"weir/conformance/internal/trial"
 	"weir/conformance/procs"
+	"weir/jobs"
 )
 
 // manualsQueue is the queue.conf of docs/jobs.md, with retries that outlast a test.
@@ -34,7 +36,8 @@ const manualsQueue = `jetstream { streams {
 
 var withManualsQueue = strings.Replace(accounts, "jetstream: enabled", manualsQueue, 1)
 
-// namedQueue creates a queue as the job libraries do. Its dead letters go to dead.NAME.
+// namedQueue creates a queue like those of the job libraries, with retries that outlast a test. Its
+// dead letters go to dead.NAME.
 func namedQueue(t *testing.T, js jetstream.JetStream, name string, replicas int) jetstream.Consumer {
 	t.Helper()
 	stream, prefix := "QUEUE_"+name, "queue."+name
@@ -182,15 +185,22 @@ func TestQueuesAreThoseOfWeirJobs(t *testing.T) {
 	p.wait("main", "queue.emails.jobs.acme.send")
 }
 
-// TestDeclaredNames finds queues by names that their streams have in an escaped form.
+// TestDeclaredNames finds the job library's queues by names that their streams have in an escaped
+// form.
 func TestDeclaredNames(t *testing.T) {
 	c := startCluster(t, 1, withManualsQueue)
-	_, js := connect(t, c.Nodes[0], "app")
-	for i, name := range []string{"Büro: e.mail", hostileName} {
-		stream := fmt.Sprint("QUEUE_", i)
-		makeStream(t, js, jetstream.StreamConfig{Name: stream, Metadata: map[string]string{"weir.queue": name}}, 0)
-		makeConsumer(t, js, stream, jetstream.ConsumerConfig{Durable: "workers"})
+	nc, js := connect(t, c.Nodes[0], "app")
+	const send jobs.Kind[int] = "send"
+	trial.Must(jobs.Declare(t.Context(), nc, hostileName, jobs.Settings{}))
+	queue := trial.Must(jobs.Declare(t.Context(), nc, "Büro: e.mail", jobs.Settings{}))
+	for _, delay := range []time.Duration{0, 0, 0, time.Hour} {
+		trial.Must(send.Add(t.Context(), queue, 1, jobs.AddOptions{Delay: delay, Track: true}))
 	}
+	if err := send.Repeat(t.Context(), queue, "weekly", 1, jobs.RepeatOptions{Every: 168 * time.Hour}); err != nil {
+		t.Fatal(err)
+	}
+	stream := "QUEUE_" + jobs.Token("Büro: e.mail")
+	take(t, trial.Must(js.Consumer(t.Context(), stream, "workers")), 1, jetstream.Msg.Term)
 	p := open(t, c.Nodes[0], 1280)
 	p.login("app")
 	p.visit("#/queues", "Queues")
@@ -198,9 +208,14 @@ func TestDeclaredNames(t *testing.T) {
 	p.wantOnlyText(1280)
 	p.do("filter", typeInto("main input[type=search]", "o: E.m"))
 	p.until("one row is left", `document.querySelectorAll(".queues tbody tr").length === 1`)
-	p.wait(".queues td[data-title=Queue]", "Büro: e.mail")
+	for column, want := range map[string]string{"Queue": "Büro: e.mail", "Waiting": "2", "Delayed": "2", "Dead": "1"} {
+		p.wait(".queues td[data-title="+column+"]", want)
+	}
 	p.do("open the queue", click(".queues td[data-title=Queue] a"))
 	p.wait("main h1", "workers")
+	p.visit("#/streams/APP/"+url.PathEscape(stream)+"?tab=schedules", stream)
+	p.waitForSchedules(2)
+	p.wait("table[aria-label=Schedules] tbody tr:first-child", "weekly")
 }
 
 // TestRetriesAreNotGreen looks at queues whose jobs all wait for their retries, with and without
@@ -226,8 +241,8 @@ func TestRetriesAreNotGreen(t *testing.T) {
 	plain := makeConsumer(t, js, "PLAIN", jetstream.ConsumerConfig{Durable: "workers"})
 	take(t, plain, 3, func(m jetstream.Msg) error { return m.NakWithDelay(time.Hour) })
 	p.visit("#/queues", "Queues")
-	for stream, jobs := range map[string]string{"QUEUE_emails": "12", "PLAIN": "3"} {
-		p.wait(queueCell(stream, "Retrying"), jobs)
+	for stream, want := range map[string]string{"QUEUE_emails": "12", "PLAIN": "3"} {
+		p.wait(queueCell(stream, "Retrying"), want)
 		p.wait(queueCell(stream, "State")+" .tag.idle", "waits for retries")
 	}
 	p.wait(queueCell("JOBS", "State")+" .tag.ok", "up to date")
