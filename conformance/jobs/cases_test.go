@@ -24,11 +24,13 @@ var (
 // waits is a job that runs until its program is told "release".
 var waits = with{"data": with{"wait": true}}
 
-var cases = []struct {
+type jobCase struct {
 	name  string
 	setup setup
 	run   func(*scene)
-}{
+}
+
+var cases = []jobCase{
 	{"a rolling restart", setup{servers: 3, changes: []string{"max_deliver: 5", `max_deliver: 20, ack_wait: "5s"`, ",30s,10m", ""}}, rollingRestart},
 	{"the only server is killed", setup{}, killedServer},
 	{"a killed worker", setup{changes: []string{`"5s"`, `"0s"`}}, killedWorker},
@@ -62,7 +64,7 @@ var cases = []struct {
 }
 
 func TestCases(t *testing.T) {
-	for _, c := range cases {
+	for _, c := range slices.Concat(productionCases, cases, namedCases, adminCases, trackedCases) {
 		for _, lang := range languages {
 			t.Run(c.name+"/"+lang.name, func(t *testing.T) {
 				t.Parallel()

@@ -19,6 +19,7 @@ import (
 
 	"weir/conformance/internal/trial"
 	"weir/conformance/procs"
+	"weir/jobs"
 )
 
 // scene is the servers of one case, with a plain client that looks at them.
@@ -29,6 +30,11 @@ type scene struct {
 	cluster *procs.Cluster
 	nc      *nats.Conn
 	js      jetstream.JetStream
+
+	named                  bool
+	settings               with     // of the named queue
+	stream, dead, subjects string   // the queue's streams, and how the subjects of its jobs begin
+	env                    []string // of the programs
 }
 
 // setup says how the servers of a case differ from one server with the manual's queue.conf.
@@ -36,33 +42,55 @@ type setup struct {
 	servers int
 	changes []string // pairs of an old and a new text
 	extra   string
+	named   bool // the servers have no queue, and each program declares the queue "mail"
+	old     bool // the servers are of the last release
 }
+
+// beside are the streams that the cases need beside queue.conf.
+const beside = `RESULTS { subjects: [ "results.>" ], replicas: $REPLICAS }
+TRACKED { subjects: [ "tracked.>" ], max_msgs_per_subject: 1, max_age: "24h", replicas: $REPLICAS }
+`
 
 func newScene(t *testing.T, lang language, set setup) *scene {
 	lang.driver(t)
+	spec := procs.Spec{Bin: trial.Weir, Nodes: max(set.servers, 1), Extra: set.extra}
+	if set.old {
+		spec.Bin = trial.BuildRelease(t, trial.LastRelease)
+	}
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	t.Cleanup(cancel)
-	s := &scene{T: t, ctx: ctx, lang: lang}
+	s := &scene{T: t, ctx: ctx, lang: lang, named: set.named, stream: "JOBS", dead: "DEAD", subjects: "jobs"}
+	if set.named {
+		s.stream, s.dead, s.subjects = "QUEUE_mail", "DEAD_mail", "queue.mail.jobs"
+	} else {
+		spec.JetStream = strings.ReplaceAll(queueConf(t, set.changes), "$REPLICAS", fmt.Sprint(spec.Nodes))
+	}
+	s.cluster = procs.Run(ctx, t, spec)
+	s.nc, s.js = trial.Connect(t, s.cluster.URLs(), nats.UserInfo("admin", "secret"))
+	if set.named {
+		return s
+	}
+	s.eventually("the queue exists", func(ctx context.Context) error {
+		_, consumer := s.js.Consumer(ctx, "JOBS", "workers")
+		_, dead := s.js.Stream(ctx, "DEAD")
+		_, results := s.js.Stream(ctx, "RESULTS")
+		_, tracked := s.js.Stream(ctx, "TRACKED")
+		return errors.Join(consumer, dead, results, tracked)
+	})
+	return s
+}
+
+// queueConf returns what the manual's queue.conf has in its block jetstream, with changes.
+func queueConf(t *testing.T, changes []string) string {
 	_, conf, _ := strings.Cut(block(t, "jobs.md", "REPLICAS"), "jetstream {")
 	conf = strings.TrimSuffix(conf, "}\n")
-	changes := slices.Concat([]string{"    DEAD {", block(t, "application.md", "RESULTS") + "DEAD {"}, set.changes)
-	for pair := range slices.Chunk(changes, 2) {
+	for pair := range slices.Chunk(slices.Concat([]string{"    DEAD {", beside + "DEAD {"}, changes), 2) {
 		if !strings.Contains(conf, pair[0]) {
 			t.Fatalf("queue.conf lacks %q", pair[0])
 		}
 		conf = strings.Replace(conf, pair[0], pair[1], 1)
 	}
-	n := max(set.servers, 1)
-	conf = strings.ReplaceAll(conf, "$REPLICAS", fmt.Sprint(n))
-	s.cluster = procs.Run(ctx, t, procs.Spec{Bin: trial.Weir, Nodes: n, JetStream: conf, Extra: set.extra})
-	s.nc, s.js = trial.Connect(t, s.cluster.URLs(), nats.UserInfo("admin", "secret"))
-	s.eventually("the queue exists", func(ctx context.Context) error {
-		_, consumer := s.js.Consumer(ctx, "JOBS", "workers")
-		_, dead := s.js.Stream(ctx, "DEAD")
-		_, results := s.js.Stream(ctx, "RESULTS")
-		return errors.Join(consumer, dead, results)
-	})
-	return s
+	return conf
 }
 
 func (s *scene) eventually(what string, check func(context.Context) error) {
@@ -71,7 +99,7 @@ func (s *scene) eventually(what string, check func(context.Context) error) {
 }
 
 func (s *scene) consumer() *jetstream.ConsumerInfo {
-	return trial.Must(s.js.Consumer(s.ctx, "JOBS", "workers")).CachedInfo()
+	return trial.Must(s.js.Consumer(s.ctx, s.stream, "workers")).CachedInfo()
 }
 
 // awaitCount waits until a stream has exactly n messages.
@@ -106,8 +134,8 @@ func (s *scene) last(stream, subject string) (m *jetstream.RawStreamMsg) {
 // letter waits for the nth dead letter, and returns its attempts as one text.
 func (s *scene) letter(n uint64) (attempts int, text string) {
 	s.Helper()
-	s.awaitCount("DEAD", n)
-	list := s.last("DEAD", "dead.jobs").Header.Values("Weir-Dead-Attempt")
+	s.awaitCount(s.dead, n)
+	list := s.last(s.dead, ">").Header.Values("Weir-Dead-Attempt")
 	return len(list), strings.Join(list, "\n")
 }
 
@@ -144,6 +172,10 @@ type event struct {
 	ID, Attempt, Running        int
 	Seq                         uint64
 	Duplicate, Removed, Unknown bool
+	Ref, JobID, Class           string
+	Headers                     map[string]string
+	LastAttempt                 bool
+	Value                       json.RawMessage
 	at                          time.Time
 }
 
@@ -159,7 +191,13 @@ type program struct {
 	events []event
 }
 
-func (s *scene) start() *program { return s.startAs(s.lang, "admin") }
+func (s *scene) start() *program {
+	p := s.startAs(s.lang, "admin")
+	if s.named {
+		p.call("declare", with{"name": "mail", "settings": s.settings})
+	}
+	return p
+}
 
 func (s *scene) startAs(lang language, user string) *program {
 	return s.startAt(lang, user, s.cluster.URLs())
@@ -168,7 +206,7 @@ func (s *scene) startAs(lang language, user string) *program {
 func (s *scene) startAt(lang language, user, urls string) *program {
 	command := lang.driver(s.T)
 	p := &program{scene: s, cmd: exec.CommandContext(s.ctx, command[0], command[1:]...)}
-	p.cmd.Env = append(os.Environ(), "NATS_URL="+urls, "NATS_USER="+user)
+	p.cmd.Env = slices.Concat(os.Environ(), s.env, []string{"NATS_URL=" + urls, "NATS_USER=" + user})
 	p.cmd.Stderr, p.in = s.Output(), trial.Must(p.cmd.StdinPipe())
 	out := json.NewDecoder(trial.Must(p.cmd.StdoutPipe()))
 	if err := p.cmd.Start(); err != nil {
@@ -270,4 +308,75 @@ func (p *program) stop() {
 	p.Helper()
 	p.call("stop", nil)
 	p.succeeded(p.workID)
+}
+
+// value returns the value of a call.
+func value[T any](p *program, call string, options with) (v T) {
+	p.Helper()
+	if err := json.Unmarshal(p.call(call, options).Value, &v); err != nil {
+		p.Fatal(err)
+	}
+	return v
+}
+
+// returns checks the value of a call, as JSON.
+func (p *program) returns(call string, options with, want any) {
+	p.Helper()
+	p.equal(fmt.Sprint(call, " ", options), string(p.call(call, options).Value), want)
+}
+
+func (p *program) add(options with) string {
+	p.Helper()
+	return p.call("add", options).Ref
+}
+
+// awaitState waits until a job is in a state, or for "" until the queue does not know it.
+func (p *program) awaitState(ref string, state jobs.State) (job jobs.Info) {
+	p.Helper()
+	p.eventually(fmt.Sprintf("%s is %q", ref, state), func(context.Context) error {
+		job = value[jobs.Info](p, "get", with{"ref": ref})
+		if job.State != state {
+			return fmt.Errorf("it is %q", job.State)
+		}
+		return nil
+	})
+	return job
+}
+
+func (p *program) awaitCounts(want jobs.Counts) {
+	p.Helper()
+	p.eventually(fmt.Sprintf("the counts are %+v", want), func(context.Context) error {
+		if got := value[jobs.Counts](p, "count", nil); got != want {
+			return fmt.Errorf("they are %+v", got)
+		}
+		return nil
+	})
+}
+
+// awaitError waits until the worker has reported an error with a text.
+func (p *program) awaitError(text string) {
+	p.Helper()
+	p.eventually("an error with "+text, func(context.Context) error {
+		reported := p.seen("error")
+		if !slices.ContainsFunc(reported, func(e event) bool { return strings.Contains(e.Error, text) }) {
+			return fmt.Errorf("there are %+v", reported)
+		}
+		return nil
+	})
+}
+
+// firstAttempts checks that n jobs are done, each at its first attempt.
+func (p *program) firstAttempts(n int) {
+	p.Helper()
+	for _, e := range p.await(n, "done") {
+		p.equal("the attempt", e.Attempt, 1)
+	}
+}
+
+// fill stores jobs with a plain client.
+func (s *scene) fill(n int, kind, data string) {
+	for range n {
+		trial.Must(s.js.PublishAsync(s.subjects+".default."+kind, []byte(data)))
+	}
+	<-s.js.PublishAsyncComplete()
 }

@@ -1,12 +1,17 @@
 // Calls the TypeScript library for the cases of the folder above, as ../driver does with Go's.
 import { once } from "node:events";
 import { createInterface } from "node:readline";
-import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "@nats-io/transport-node";
-import type { AddOptions, Job, QueueConfig, RepeatOptions, WorkOptions } from "weir-jobs";
-import { PermanentError, Queue, RetryError, token, UnknownOutcomeError } from "weir-jobs";
+import * as weir from "weir-jobs";
+import { handle, isScript, releasing, say, type Script } from "./handler.js";
 
-interface Command extends Omit<AddOptions, "at">, RepeatOptions, WorkOptions {
+interface Command
+  extends
+    Omit<weir.AddOptions, "at">,
+    weir.RepeatOptions,
+    weir.WorkOptions,
+    weir.ListOptions,
+    weir.ClearOptions {
   id: number;
   call: string;
   /** Is passed in place of the options, whatever it is. */
@@ -15,22 +20,19 @@ interface Command extends Omit<AddOptions, "at">, RepeatOptions, WorkOptions {
   name: string;
   data: Script;
   kinds: string[];
-  queue?: QueueConfig;
+  queue?: weir.QueueConfig;
+  settings?: weir.Settings;
   at?: number;
+  ref: string;
+  state: "dead";
+  items: Command[];
+  count: number;
+  stopTimeout?: number;
+  hooked?: boolean;
 }
 
-/** The data of a job, which says what its handler does. */
-interface Script {
-  sleep?: number;
-  retryAfter?: number;
-  fail?: string;
-  result?: string;
-  permanent?: boolean;
-  panic?: boolean;
-  hang?: boolean;
-  wait?: boolean;
-  attempts?: number;
-}
+type Jobs = Record<string, Script>;
+type Queue = weir.Queue<Jobs>;
 
 const nc = await connect({
   servers: process.env.NATS_URL?.split(","),
@@ -38,81 +40,139 @@ const nc = await connect({
   pass: "secret",
   maxReconnectAttempts: -1,
   reconnectTimeWait: 100,
+  noRandomize: true,
   inboxPrefix: "own",
+  ...(process.env.PINGS ? { pingInterval: 5000, timeout: 2000 } : {}),
 });
 const stopping = new AbortController();
 const stopped = once(stopping.signal, "abort");
-const releasing = new AbortController();
-const released = once(releasing.signal, "abort");
-const say = (event: object) => console.log(JSON.stringify(event));
-let running = 0;
+let named: Queue | undefined;
 
-async function handle(job: Job<Script>) {
-  const { tenant, kind, key, subject, seq, attempt } = job;
-  const s = job.data ?? {};
-  say({ type: "started", tenant, kind, key, subject, seq, attempt, running: ++running });
-  if (s.sleep) await sleep(s.sleep);
-  if (s.wait) await released;
-  running--;
-  if (s.result) job.setResult(s.result + token(key), { attempt });
-  if (!s.attempts || attempt <= s.attempts) {
-    if (s.hang) {
-      await once(job.signal, "abort");
-      say({ type: "cancelled" });
-      await new Promise(() => {});
-    }
-    if (s.panic) throw s.fail;
-    if (s.permanent) throw new PermanentError(s.fail);
-    if (s.retryAfter) throw new RetryError(s.retryAfter, s.fail);
-    if (s.fail) throw new Error(s.fail);
+/** Returns the named queue that was last declared or opened, or else an operator's. */
+function queueOf(c: Command): Queue {
+  let queue = named ?? new weir.Queue<Jobs>(nc, c.queue);
+  for (const name of c.hooked ? ["outer", "inner"] : []) {
+    queue = queue.withAddHook((job, next) => {
+      job.headers.hooks = `${job.headers.hooks ?? ""}${name}/${job.tenant}/${job.kind};`;
+      return next();
+    });
   }
-  say({ type: "done", key, seq, attempt });
+  return queue;
 }
 
-async function call(c: Command) {
-  const queue = new Queue<Record<string, Script>>(nc, c.queue);
+const addOptions = (c: Command) => c.options ?? { ...c, at: c.at ? new Date(c.at) : undefined };
+
+async function work(queue: Queue, c: Command) {
+  const handlers = Object.fromEntries(c.kinds.map((kind) => [kind, handle]));
+  const limits = c.kinds.map((kind) => [kind, { check: isScript, ...c.byKind?.[kind] }] as const);
+  const onError = (error: Error, job?: weir.Job) => {
+    const { tenant, seq, attempt } = job ?? {};
+    say({ type: "error", error: error.message, tenant, seq, attempt });
+  };
+  const hook = async ({ headers }: weir.RunningJob, next: () => Promise<void>) => {
+    let value = false;
+    try {
+      await next();
+      value = true;
+    } finally {
+      say({ type: "hooked", headers, value });
+    }
+  };
+  const byKind = Object.fromEntries(limits);
+  const options = { ...c, onError, byKind, hook: c.hooked ? hook : undefined };
+  const worker = await queue.work(handlers, options);
+  await Promise.race([stopped, nc.closed()]);
+  return worker.stop({ timeout: c.stopTimeout });
+}
+
+async function call(c: Command): Promise<unknown> {
+  const queue = queueOf(c);
   switch (c.call) {
+    case "declare":
+      return void (named = await weir.Queue.declare<Jobs>(nc, c.name, c.settings ?? {}));
+    case "open":
+      return void (named = await weir.Queue.open<Jobs>(nc, c.name));
     case "add":
-      return queue.add(
-        c.kind,
-        c.data,
-        c.options ?? { ...c, at: c.at ? new Date(c.at) : undefined },
-      );
+      return queue.add(c.kind, c.data, addOptions(c));
     case "repeat":
       return queue.repeat(c.name, c.kind, c.data, c);
     case "remove":
       return { removed: await queue.removeRepeat(c.name, c.options ?? c) };
     case "removeDelayed":
       return { removed: await queue.removeDelayed(c.kind, c.key ?? "", c.options ?? c) };
-    case "work": {
-      const handlers = Object.fromEntries(c.kinds.map((kind) => [kind, handle]));
-      const onError = (error: Error, job?: Job) => {
-        const { tenant, seq, attempt } = job ?? {};
-        say({ type: "error", error: error.message, tenant, seq, attempt });
-      };
-      const worker = await queue.work(handlers, { ...c, onError });
-      await Promise.race([stopped, nc.closed()]);
-      return worker.stop();
-    }
+    case "ref":
+      return { ref: queue.ref(c.kind, c) };
+    case "subject":
+      return { subject: queue.subject(c.kind, c.tenant) };
+    case "work":
+      return work(queue, c);
     case "stop":
       return stopping.abort();
     case "release":
       return releasing.abort();
+    case "reconnect":
+      return nc.reconnect();
     case "close":
       return nc.close();
   }
+  return { value: (await callForValue(queue, c)) ?? null };
+}
+
+async function callForValue(queue: Queue, c: Command): Promise<unknown> {
+  switch (c.call) {
+    case "addMany": {
+      const items = c.items.map((item) => ({ data: item.data, options: addOptions(item) }));
+      const outcomes = await queue.addMany(c.kind, items);
+      return outcomes.map((o) => (o.status === "fulfilled" ? o.value : { error: `${o.reason}` }));
+    }
+    case "burst": {
+      const adds = Array.from({ length: c.count }, () => queue.add(c.kind, {}));
+      return (await Promise.allSettled(adds)).filter((o) => o.status === "rejected").length;
+    }
+    case "wait":
+      return queue.wait(c.ref, { signal: c.timeout ? AbortSignal.timeout(c.timeout) : undefined });
+    case "removeJob":
+      return queue.remove(c.ref);
+    case "get":
+    case "cancel":
+    case "retry":
+      return queue[c.call](c.ref);
+    case "list":
+      return queue.list(c.state, c);
+    case "retryAll":
+      return queue.retryAll(c.state);
+    case "clear":
+    case "clearDead":
+      return queue[c.call](c);
+    case "repeats":
+    case "count":
+    case "pause":
+    case "resume":
+      return queue[c.call]();
+  }
+  throw new Error(`no such call: ${c.call}`);
+}
+
+/** Returns the class of an error that a program can tell apart. */
+function classOf(error: Error): string | undefined {
+  if (error instanceof weir.JobFailedError) return "failed";
+  if (error instanceof weir.JobCancelledError) return "cancelled";
+  if (error instanceof weir.NoJobError) return "no job";
+  if (error instanceof weir.JobRunningError) return "running";
+  return error.name === "TimeoutError" ? "timeout" : undefined;
 }
 
 for await (const line of createInterface(process.stdin)) {
   const c = JSON.parse(line, (_, value: unknown) => (value === "NaN" ? NaN : value)) as Command;
   call(c).then(
-    (added) => say({ type: "answer", id: c.id, ...(added ?? {}) }),
+    (results) => say({ type: "answer", id: c.id, ...(results ?? {}) }),
     (error: Error) =>
       say({
         type: "answer",
         id: c.id,
         error: error.message,
-        unknown: error instanceof UnknownOutcomeError,
+        unknown: error instanceof weir.UnknownOutcomeError,
+        class: classOf(error),
       }),
   );
 }

@@ -1,5 +1,5 @@
 // The type checker is the test of this file, which never runs.
-import type { Queue } from "weir-jobs";
+import type { Handlers, Job, Queue } from "weir-jobs";
 
 declare const queue: Queue<{ a: number; b: string }>;
 declare const untyped: Queue;
@@ -13,3 +13,19 @@ await untyped.work({ "": (job) => job.kind });
 await queue.work({ a: () => {} });
 // @ts-expect-error: the queue has no kind c
 await queue.work({ c: () => {}, "": () => {} });
+
+await queue.work<"a">({ a: (job) => job.data.toFixed() }, { byKind: { a: { attempts: 1 } } });
+// @ts-expect-error: the queue has no kind c
+await queue.work<"a">({ a: () => {} }, { byKind: { c: { attempts: 1 } } });
+// @ts-expect-error: the data of the kind a is a number
+await queue.addMany("a", [{ data: "1" }]);
+
+declare const some: Queue<Pick<{ a: number; b: string }, "a">>;
+declare const all: Handlers<{ a: number; b: string }>;
+await some.work({ a: (job: Job<number>) => job.seq });
+await queue.work(all);
+
+// A test may make a job by hand.
+const names = { subject: "", tenant: "", kind: "a", key: "" };
+const { signal } = new AbortController();
+export const job: Job<number> = { ...names, data: 1, seq: 1, attempt: 1, signal, setResult() {} };

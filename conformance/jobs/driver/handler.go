@@ -1,0 +1,113 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"weir/jobs"
+)
+
+// script is the data of a job, and says what its handler does.
+type script struct {
+	Sleep, RetryAfter      int64
+	Fail, Result           string
+	Permanent, Panic, Hang bool
+	Wait                   bool  // until the call release
+	Attempts               int   // fail only so many attempts
+	PutOff                 int64 // put jobs off for 100 ms, until this program has done it so often
+	Yield                  bool  // wait for a stop, and put the job off
+	Progress               []any
+	Output                 any
+	Large                  bool // the result and the output are larger than a message
+}
+
+func (d *driver) work(q *jobs.Queue, c command) error {
+	var handlers []jobs.Handler
+	for _, name := range c.Kinds {
+		own := c.ByKind[name]
+		limits := jobs.KindOptions{Attempts: own.Attempts, RetryAfter: allMS(own.RetryAfter), Timeout: ms(own.Timeout)}
+		handlers = append(handlers, jobs.Kind[script](name).Handle(d.handle).With(limits))
+	}
+	o := jobs.WorkOptions{
+		Concurrency: c.Concurrency, Timeout: ms(c.Timeout), StopTimeout: ms(c.StopTimeout), Prefetch: c.Prefetch,
+		Cancellable: c.Cancellable,
+	}
+	o.OnError = func(err error, job *jobs.Job[[]byte]) {
+		e := event{"type": "error", "error": err.Error()}
+		if job != nil {
+			e["tenant"], e["seq"], e["attempt"] = job.Tenant, job.Seq, job.Attempt
+		}
+		d.say(e)
+	}
+	if c.Hooked {
+		o.Hook = func(ctx context.Context, job *jobs.Job[[]byte], next func(context.Context) error) error {
+			err := next(ctx)
+			d.say(event{"type": "hooked", "headers": job.Headers(), "value": err == nil})
+			return err
+		}
+	}
+	return q.Work(d.working, o, handlers...)
+}
+
+func (d *driver) handle(ctx context.Context, job *jobs.Job[script]) error {
+	d.say(event{
+		"type": "started", "tenant": job.Tenant, "kind": job.Kind, "key": job.Key, "subject": job.Subject,
+		"seq": job.Seq, "attempt": job.Attempt, "running": d.running.Add(1),
+		"jobId": job.ID, "ref": job.Ref, "headers": job.Headers(), "lastAttempt": job.LastAttempt,
+	})
+	defer d.running.Add(-1)
+	s := job.Data
+	for _, value := range s.Progress {
+		if err := job.SetProgress(value); err != nil {
+			return err
+		}
+	}
+	time.Sleep(ms(s.Sleep))
+	if s.Wait {
+		<-d.released
+	}
+	var value any = map[string]int{"attempt": job.Attempt}
+	if s.Large {
+		value = strings.Repeat("x", 2<<20)
+		s.Output = value
+	}
+	if s.Result != "" {
+		job.SetResult(s.Result+jobs.Token(job.Key), value)
+	}
+	job.SetOutput(s.Output)
+	if s.Attempts == 0 || job.Attempt <= s.Attempts {
+		if err := d.misbehave(ctx, job); err != nil {
+			return err
+		}
+	}
+	d.say(event{"type": "done", "key": job.Key, "seq": job.Seq, "attempt": job.Attempt, "ref": job.Ref})
+	return nil
+}
+
+func (d *driver) misbehave(ctx context.Context, job *jobs.Job[script]) error {
+	s := job.Data
+	var reason error
+	if s.Fail != "" {
+		reason = errors.New(s.Fail)
+	}
+	switch {
+	case s.PutOff > 0 && d.putOff.Add(1) <= s.PutOff:
+		return jobs.PutOff(100*time.Millisecond, errors.New("not yet"))
+	case s.Yield:
+		<-job.Stopping()
+		return jobs.PutOff(0, nil)
+	case s.Hang:
+		<-ctx.Done()
+		d.say(event{"type": "cancelled", "error": context.Cause(ctx).Error()})
+		select {}
+	case s.Panic:
+		panic(s.Fail)
+	case s.Permanent:
+		return jobs.Permanent(reason)
+	case s.RetryAfter > 0:
+		return jobs.RetryAfter(ms(s.RetryAfter), reason)
+	}
+	return reason
+}
