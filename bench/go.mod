@@ -11,6 +11,7 @@ require (
 	github.com/synadia-io/orbit.go/pcgroups v0.2.3
 	golang.org/x/sys v0.50.0
 	weir/conformance v0.0.0
+	weir/jobs v0.0.0
 )
 
 require (
@@ -21,3 +22,5 @@ require (
 )
 
 replace weir/conformance => ../conformance
+
+replace weir/jobs => ../jobs

@@ -7,6 +7,7 @@
 //	consuming   what consumers do, in 46 cells, on three servers and on one
 //	jobs        consumers with tenants, priorities and retries, beside plain ones
 //	queues      the manual's job queue beside BullMQ, RabbitMQ and a queue in PostgreSQL
+//	idle        what named queues without jobs cost a cluster, with their workers
 //	neighbours  small publishers beside others that move much data
 //	waiting     publishers that wait for each ack, beside the least that this costs
 //	syncs       the same on disks whose syncs take milliseconds, and beside one slow disk
@@ -67,6 +68,7 @@ var commands = map[string]func(context.Context) error{
 	"consuming":  runConsuming,
 	"failover":   runFailover,
 	"fleets":     runFleets,
+	"idle":       runIdle,
 	"jobs":       runJobs,
 	"latency":    runLatency,
 	"lines":      runLines,

@@ -35,6 +35,7 @@ type page struct {
 	Latency            string // the section that `bench latency` has written
 	Lines              string // the same of `bench lines`
 	Queues             string // the same of `bench queues`
+	Idle               string // the same of `bench idle`
 }
 
 // runPage is `bench page`: it takes the figures of performance.md in one run, and writes that
@@ -76,6 +77,7 @@ func runPage(ctx context.Context) error {
 	p.Latency = strings.TrimSuffix(latencySection.FindString(string(before)), "## ")
 	p.Lines = strings.TrimSuffix(linesSection.FindString(string(before)), "## ")
 	p.Queues = strings.TrimSuffix(queuesSection.FindString(string(before)), "## ")
+	p.Idle = strings.TrimSuffix(idleSection.FindString(string(before)), "## ")
 	text, table, err := p.render()
 	if err != nil {
 		return err

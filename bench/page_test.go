@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -98,5 +99,51 @@ func TestReadmeQuotesTheQueues(t *testing.T) {
 		if !strings.Contains(string(queuesSection.Find(page)), row) {
 			t.Errorf("the page lacks %q", row)
 		}
+	}
+}
+
+// TestJobSectionsAreReplaced writes made-up figures twice into a copy of the two pages.
+func TestJobSectionsAreReplaced(t *testing.T) {
+	root := t.TempDir()
+	readme, page := filepath.Join(root, "README.md"), pageFile(root)
+	if err := os.MkdirAll(filepath.Dir(page), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	read := func(name string) string {
+		text, err := os.ReadFile(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(text)
+	}
+	for to, from := range map[string]string{readme: "../README.md", page: pageFile("..")} {
+		if err := os.WriteFile(to, []byte(read(from)), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, figure := range []string{"first", "second"} {
+		queues := queueFigures{Table: []string{queuesCorner + " Weir |", "|---|---:|"}}
+		for _, row := range queueRows {
+			queues.Table = append(queues.Table, "| "+row.title+" | "+figure+" figure |")
+		}
+		idle := idleFigures{Table: []string{"| the queues alone | " + figure + " share |"}}
+		if err := errors.Join(queues.write(root), writeSection(root, idleSection, "idle", idle)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for name, counts := range map[string]map[string]int{
+		readme: {"first figure": 0, "second figure": 2, "[job queues](docs/reference/": 1, "both ways.\n\n" + queuesCorner: 1},
+		page:   {"first figure": 0, "second figure": len(queueRows), "first share": 0, "second share |\n\n## ": 1},
+	} {
+		for text, want := range counts {
+			got := strings.Count(read(name), text)
+			if got != want {
+				t.Errorf("%s has %q %d times, want %d", filepath.Base(name), text, got, want)
+			}
+		}
+	}
+	without := func(name string) string { return queuesInReadme.ReplaceAllString(read(name), "") }
+	if without(readme) != without("../README.md") {
+		t.Errorf("the rest of the README has changed:\n%s", read(readme))
 	}
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"flag"
@@ -47,6 +48,8 @@ const queuesCorner = "| jobs on one server |"
 var (
 	queuesSection = regexp.MustCompile(`(?ms)^## Other job queues\n.*?^## `)
 	queuesTable   = regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(queuesCorner) + `.*\n(\|.*\n)+`)
+	// queuesInReadme is that table with the paragraph before it.
+	queuesInReadme = regexp.MustCompile(`(?m)^(.+\n)+\n` + queuesTable.String())
 )
 
 // runQueues is `bench queues`. It needs Linux and Node.js.
@@ -99,20 +102,24 @@ func runQueues(ctx context.Context) error {
 	return all.write(*root)
 }
 
-// write replaces the section of the page and the README's rows, or prints the section if root is
-// empty.
+// write replaces the section of the page and the README's paragraph and rows. It prints the section
+// if root is empty.
 func (all queueFigures) write(root string) error {
 	if err := writeSection(root, queuesSection, "queues", all); err != nil || root == "" {
 		return err
 	}
-	table := ""
+	var quoted []string
 	for i, text := range all.Table {
 		isQuoted := func(r queueRow) bool { return r.readme && strings.HasPrefix(text, "| "+r.title+" |") }
 		if i < 2 || slices.ContainsFunc(queueRows, isQuoted) {
-			table += text + "\n"
+			quoted = append(quoted, text)
 		}
 	}
-	return replaceReadmeTable(root, queuesTable, []byte(table))
+	var text bytes.Buffer
+	if err := pageTemplate.ExecuteTemplate(&text, "queues in the readme", quoted); err != nil {
+		return err
+	}
+	return replaceReadmeTable(root, queuesInReadme, text.Bytes())
 }
 
 // compareQueues returns a row of the table. The systems take turns.

@@ -30,6 +30,7 @@ func queueSystems() []queueSystem {
 	const first = "before it confirms"
 	return []queueSystem{
 		{name: "Weir", syncs: first, client: "weir", start: (*queueServer).weir},
+		{name: "Weir, 300 jobs ahead", syncs: first, client: "weirAhead", start: (*queueServer).plainWeir},
 		{name: "BullMQ on Valkey", syncs: first, client: "bullmq", programs: []string{"valkey-server"}, start: valkey("always")},
 		{name: "BullMQ, as usual", syncs: "once a second", client: "bullmq", programs: []string{"valkey-server"}, start: valkey("everysec")},
 		{name: "RabbitMQ, quorum queue", syncs: first, client: "rabbitmq", programs: []string{"rabbitmq-server", "epmd"}, start: (*queueServer).rabbitMQ, lacksDelays: true},
@@ -159,11 +160,21 @@ func (s *queueServer) weir() error {
 		return errors.New("docs/jobs.md lacks queue.conf")
 	}
 	text := fmt.Appendf(nil, "REPLICAS: 1%s%d%s", m[1], cmp.Or(s.row.atOnce, 4), m[2])
-	program, err := filepath.Abs(s.options.weir)
-	if err = errors.Join(err, os.WriteFile(filepath.Join(s.home, "queue.conf"), text, 0o600)); err != nil {
+	if err := os.WriteFile(filepath.Join(s.home, "queue.conf"), text, 0o600); err != nil {
 		return err
 	}
-	return s.run("Server is ready", program, "-c", "queue.conf", "-sd", ".", "-a", "127.0.0.1", "-p", s.ports[0])
+	return s.runWeir("-c", "queue.conf")
+}
+
+// plainWeir starts a server without a configuration, for a client that declares its queue.
+func (s *queueServer) plainWeir() error { return s.runWeir("-js") }
+
+func (s *queueServer) runWeir(flags ...string) error {
+	program, err := filepath.Abs(s.options.weir)
+	if err != nil {
+		return err
+	}
+	return s.run("Server is ready", append([]string{program, "-sd", ".", "-a", "127.0.0.1", "-p", s.ports[0]}, flags...)...)
 }
 
 // valkey has the settings of BullMQ's page "Going to production", with a choice of syncs.

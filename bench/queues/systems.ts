@@ -31,6 +31,25 @@ async function weir(port: number): Promise<Queue> {
   };
 }
 
+async function weirAhead(port: number): Promise<Queue> {
+  // Jobs that are taken ahead count as running, and four workers have more than the default allows.
+  const settings = { maxRunning: 2000 };
+  const open = async () =>
+    WeirQueue.declare<{ job: Job }>(await connect({ port, noAsyncTraces: true }), "jobs", settings);
+  const queue = await open();
+  return {
+    add: (job) => queue.add("job", job),
+    async addMany(jobs, delay) {
+      const items = jobs.map((data) => ({ data, options: { delay } }));
+      for (const outcome of await queue.addMany("job", items)) {
+        if (outcome.status === "rejected") throw outcome.reason;
+      }
+    },
+    work: async (concurrency, run) =>
+      (await open()).work({ job: (job) => run(job.data) }, { concurrency, prefetch: 300 }),
+  };
+}
+
 async function bullmq(port: number): Promise<Queue> {
   const connection = { host: "127.0.0.1", port };
   const defaultJobOptions = { attempts: 5, removeOnComplete: true };
@@ -110,6 +129,7 @@ async function postgresql(port: number): Promise<Queue> {
 
 export const systems: Record<string, (port: number) => Promise<Queue>> = {
   weir,
+  weirAhead,
   bullmq,
   rabbitmq,
   postgresql,
