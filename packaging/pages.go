@@ -12,7 +12,7 @@ import (
 // the source, which is not installed.
 var manualPages = []string{
 	"README.md", "SECURITY.md", "docs/*.*", "docs/reference/*", "docs/console/*", "docs/examples/*.*",
-	"docs/examples/outbox/main.*", "docs/examples/outbox/outbox.*",
+	"docs/examples/outbox/main.*", "docs/examples/outbox/outbox.*", "docs/examples/trace/main.*",
 	"docs/developers/acks.md", "docs/developers/differences.md", "docs/developers/measurements.md",
 	"docs/developers/error-codes.md",
 }
