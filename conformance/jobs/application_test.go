@@ -47,6 +47,19 @@ func TestApplicationOfTheManual(t *testing.T) {
 	}
 }
 
+// TestApplicationOfTheReadme runs the program that buildTypeScript has taken from the README.
+func TestApplicationOfTheReadme(t *testing.T) {
+	t.Parallel()
+	s := newBareScene(t, typeScript, procs.Spec{Nodes: 1})
+	source := string(trial.Must(os.ReadFile(filepath.Join(built, "readme.js"))))
+	source = strings.Replace(source, "connect({", "connect({ servers: process.env.NATS_URL,", 1)
+	program := filepath.Join(built, "readme-with-port.js")
+	if err := os.WriteFile(program, []byte(source), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s.startExample([]string{"node", program}).awaitOutput("Hello, Ada!")
+}
+
 // runApplication runs the program for the nth time.
 func runApplication(s *scene, command []string, n uint64) {
 	app := s.startExample(command)

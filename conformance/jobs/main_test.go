@@ -70,6 +70,7 @@ func buildTypeScript() ([]string, error) {
 	return []string{"node", filepath.Join(built, "driver.js")}, shell(context.Background(), built, `
 		go run -C "$CHECKOUT/packaging" . -npm -out "$BUILT/dist"
 		cp "$CHECKOUT"/conformance/jobs/typescript/*.* "$CHECKOUT"/docs/examples/*.ts .
+		sed -n '/^import { connect/,/^console.log/p' "$CHECKOUT/README.md" > readme.ts
 		export npm_config_prefer_offline=true npm_config_ignore_scripts=true npm_config_audit=false
 		npm ci
 		npm install ./dist/weir-jobs-*.tgz

@@ -50,9 +50,9 @@ weir jobs show JOBS workers 5 | grep 'ended: '
 // configuredQueue uses all that queue.conf declares, with a complete worker.
 const configuredQueue = goWorker + `nats kv put settings colour blue
 weir status
-nats pub jobs.acme '{"seconds": 1}' --jetstream
-nats pub jobs.acme 'no JSON' --jetstream
-until grep -q 'jobs.acme: done' said && nats stream get DEAD 1 > /dev/null 2>&1; do sleep 0.1; done
+nats pub jobs.acme.report '{"seconds": 1}' --jetstream
+nats pub jobs.acme.report 'no JSON' --jetstream
+until grep -q 'jobs.acme.report: done' said && nats stream get DEAD 1 > /dev/null 2>&1; do sleep 0.1; done
 nats stream info KV_settings
 `
 
@@ -65,6 +65,9 @@ const (
 	jobStreams = "grep '^    nats stream add' $MANUAL/queues.md | sh -e\n"
 	jobQueue   = jobStreams + "grep '^    nats consumer add' $MANUAL/queues.md | sh -e\n"
 )
+
+// threeJobs adds the jobs of jobs.md: one succeeds, one is unreadable, and one fails.
+const threeJobs = "grep '^    nats pub jobs' $MANUAL/jobs.md | sh -e\n"
 
 // goWorker starts the complete worker in Go.
 const goWorker = `go build -C $MANUAL/../jobs -o $PWD/worker ../docs/examples/jobs.go
@@ -158,7 +161,7 @@ nats --server weir1.example.com --user app --password change-me-too stream add O
 	},
 	{
 		page: "docs/clients.md", section: "Workers that fetch ahead", before: dev, answers: []string{"all orders are in order"},
-		after: `sed 's/"log"/"log"; "time"/; s/fmt.Printf/time.Sleep(60 * time.Millisecond); &/' $MANUAL/examples/worker.go > slow.go
+		after: `sed 's/fmt.Printf/time.Sleep(60 * time.Millisecond); &/' $MANUAL/examples/worker.go > slow.go
 (cd $MANUAL/../conformance && go build -o $OLDPWD/slow $OLDPWD/slow.go)
 ` + slowWorkers("./slow"),
 	},
@@ -196,23 +199,23 @@ nats --server weir1.example.com --user app --password change-me-too stream add O
 		after: "node once.mjs\n", answers: []string{"result stored as message 1"},
 	},
 	{
-		page: "docs/jobs.md", section: "A worker", library: javaScript, before: dev + jobQueue + javaScripts, files: map[string]string{"import {": "short.mjs"},
+		page: "docs/queues.md", section: "A worker", library: javaScript, before: dev + jobQueue + threeJobs + javaScripts, files: map[string]string{"import {": "short.mjs"},
 		after: "node short.mjs &\nuntil grep -q '^jobs.globex' said; do sleep 0.1; done\nkill $!\n" + jobWorker("node jobs.mjs"),
 	},
 	{
-		page: "docs/jobs.md", section: "A worker", variant: " without servers", library: javaScript, before: dev + "servers=$!\n" + jobQueue + javaScripts,
+		page: "docs/queues.md", section: "A worker", variant: " without servers", library: javaScript, before: dev + "servers=$!\n" + jobQueue + threeJobs + javaScripts,
 		after: `node jobs.mjs &
-until grep -q 'jobs.acme: done' said; do sleep 0.1; done
+until grep -q 'jobs.acme.report: done' said; do sleep 0.1; done
 kill -KILL $servers
 kill $!
 fails wait $!
 `,
 		answers: []string{"no server answers"},
 	},
-	{page: "docs/jobs.md", section: "A worker", library: java, before: dev + jobQueue, after: jobWorker(`java -cp "$NATS_JAVA_JAR" $MANUAL/examples/Jobs.java`)},
+	{page: "docs/queues.md", section: "A worker", library: java, before: dev + jobQueue + threeJobs, after: jobWorker(`java -cp "$NATS_JAVA_JAR" $MANUAL/examples/Jobs.java`)},
 	{
 		// Each of the four threads meets a stack overflow in the parser.
-		page: "docs/jobs.md", section: "A worker", variant: " with errors", library: java, before: dev + jobStreams,
+		page: "docs/queues.md", section: "A worker", variant: " with errors", library: java, before: dev + jobStreams,
 		after: `nats pub jobs.deep "$(printf '[%.0s' $(seq 100000))" --count 4 --quiet
 nats pub jobs.deep '{}' --jetstream
 java -cp "$NATS_JAVA_JAR" $MANUAL/examples/Jobs.java &
@@ -220,30 +223,30 @@ java -cp "$NATS_JAVA_JAR" $MANUAL/examples/Jobs.java &
 		answers: []string{"jobs.deep: failed: java.lang.StackOverflowError", "jobs.deep: done"},
 	},
 	{
-		page: "docs/jobs.md", section: "A worker", variant: " with a login", library: javaScript,
+		page: "docs/queues.md", section: "A worker", variant: " with a login", library: javaScript,
 		before: javaScripts + `weir --addr 127.0.0.1 --jetstream --store_dir store --user app --pass 50%off@ > weir.log 2>&1 &
 until grep -q 'Server is ready' weir.log; do sleep 0.1; done
 export NATS_URL=nats://app:50%25off%40@127.0.0.1
 grep -E '^    nats (stream|consumer) add' $MANUAL/queues.md | sed 's/--replicas 3//' | sh -e
-`,
-		files: map[string]string{"import {": "short.mjs"}, after: "NATS_URL=nats://app:50%off%40@127.0.0.1 node jobs.mjs &\n", answers: []string{"jobs.acme: done"},
+` + threeJobs,
+		files: map[string]string{"import {": "short.mjs"}, after: "NATS_URL=nats://app:50%off%40@127.0.0.1 node jobs.mjs &\n", answers: []string{"jobs.acme.report: done"},
 	},
-	{page: "docs/jobs.md", section: "A worker", library: python, before: dev + jobStreams, after: jobWorker("python3 $MANUAL/examples/jobs.py")},
+	{page: "docs/queues.md", section: "A worker", library: python, before: dev + jobStreams + threeJobs, after: jobWorker("python3 $MANUAL/examples/jobs.py")},
 	{
 		// TestWorkerOfTheManual puts the same worker under load.
 		page: "docs/jobs.md",
 		then: map[string]string{
 			"weir dev":             goWorker,
-			"nats pub jobs.globex": "until grep -q 'jobs.acme: done' said && nats stream get DEAD 1 > /dev/null 2>&1; do sleep 0.1; done\n",
+			"nats pub jobs.globex": "until grep -q 'jobs.acme.report: done' said && nats stream get DEAD 1 > /dev/null 2>&1; do sleep 0.1; done\n",
 		},
 		answers: []string{
-			"subj: mails.high.acme", "weir.tenant_rate: 600/m", "weir.status.retries_waiting", "nak: the service is down",
-			"terminated: unreadable payload", "Sent back 1 dead letter.", "Europe/Berlin  0 0 3 * * *",
+			"subj: mails.acme.password", "weir.tenant_rate: 600/m", "weir.status.retries_waiting", "nak: the service is down",
+			"terminated: unreadable payload", "Sent back 1 dead letter.",
 		},
 	},
 	{
 		page: "docs/queues.md", before: dev, then: map[string]string{"nats consumer add JOBS": goWorker},
-		names: []string{"--schedule-after 10m", "--schedule-after 2s"}, answers: []string{"jobs.initech: done"},
+		names: []string{"--schedule-after 10m", "--schedule-after 2s"}, answers: []string{"jobs.initech.report: done", "Europe/Berlin  0 0 3 * * *"},
 	},
 	{
 		page: "docs/application.md", skip: "^go ", // conformance/jobs builds both programs as the page says
@@ -346,9 +349,9 @@ eval "$(grep 'weir apply' server1.log) --force"
 	},
 	{
 		page: "docs/jobs.md", section: "A queue", library: javaScript, before: javaScripts,
-		after: `sed -n '/^import { jetstream /,/^}$/{p;/^}$/q}' $MANUAL/jobs.md > short.mjs
+		after: `sed -n '/^import { jetstream /,/^}$/{p;/^}$/q}' $MANUAL/queues.md > short.mjs
 node short.mjs &
-nats pub jobs.acme '{"seconds": 1}' --jetstream
+nats pub jobs.acme.report '{"seconds": 1}' --jetstream
 until grep -q '^jobs.acme' said; do sleep 0.1; done
 `,
 	},
@@ -414,7 +417,7 @@ renew second
 		names:  []string{"nats server", "nats --context admin server", "SERVER", "n2"},
 		then:   map[string]string{"weir jobs": "export NATS_URL=nats://app:secret@host1:4222\n" + goWorker + "unset NATS_URL\n"},
 		skip:   "peer-remove|^weir -c", // the servers run already, and the fourth is removed at the end
-		after:  "nats --context admin server cluster peer-remove n4 --force\n", answers: []string{"jobs.acme: done"},
+		after:  "nats --context admin server cluster peer-remove n4 --force\n", answers: []string{"jobs.acme.report: done"},
 	},
 	{
 		page: "docs/rearranging.md", hosts: []string{"host1", "host2", "host3", "host4"}, inline: true,

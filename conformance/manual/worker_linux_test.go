@@ -26,7 +26,7 @@ const (
 	workerAttempts = 5
 )
 
-// TestWorkerOfTheManual builds the worker of jobs.md, and runs three processes of it against a
+// TestWorkerOfTheManual builds the worker of queues.md, and runs three processes of it against a
 // cluster. One tenant has a backlog of slow jobs throughout.
 func TestWorkerOfTheManual(t *testing.T) {
 	program := buildWorker(t)
@@ -73,7 +73,7 @@ func TestWorkerOfTheManual(t *testing.T) {
 	}
 }
 
-// buildWorker compiles the worker that jobs.md links to.
+// buildWorker compiles the worker that queues.md links to.
 func buildWorker(t *testing.T) string {
 	t.Helper()
 	source := trial.Must(os.ReadFile(filepath.Join(trial.Root, "docs/examples/jobs.go")))

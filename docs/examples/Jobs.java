@@ -1,4 +1,4 @@
-// A worker for the stream JOBS of ../jobs.md. Put your code into work. Needs Java 17 and io.nats:jnats.
+// A worker for the stream JOBS of ../queues.md. Put your code into work. Needs Java 17 and io.nats:jnats.
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
@@ -94,7 +94,8 @@ public class Jobs {
     public static void main(String[] args) throws Exception {
         String name = "worker-" + ProcessHandle.current().pid();
         String servers = System.getenv().getOrDefault("NATS_URL", Options.DEFAULT_URL);
-        Connection nc = Nats.connect(Options.builder().server(servers).connectionName(name).maxReconnects(-1).build());
+        Connection nc = Nats.connect(Options.builder().server(servers).connectionName(name)
+            .maxReconnects(-1).pingInterval(Duration.ofSeconds(5)).build());
         var options = Map.of(
             "weir.worker_in_flight", String.valueOf(AT_ONCE),
             "weir.ack_wait_after_disconnect", "5s",

@@ -10,8 +10,8 @@ const handlers: Handlers<Jobs> = {
 };
 
 const servers = process.env.NATS_URL?.split(",");
-const stayConnected = { maxReconnectAttempts: -1, pingInterval: 5000 };
-const nc = await connect({ servers, ...stayConnected });
+const timers = { pingInterval: 5000, timeout: 2000 };
+const nc = await connect({ servers, maxReconnectAttempts: -1, ...timers });
 const queue = await Queue.declare<Jobs>(nc, "shop");
 const worker = await queue.work(handlers, { concurrency: 10 });
 process.once("SIGTERM", () => worker.stop().finally(() => nc.close()));

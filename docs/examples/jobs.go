@@ -1,6 +1,6 @@
 //go:build ignore
 
-// A worker for ../jobs.md, on the library of ../application.md. Put your code into work.
+// A worker for ../queues.md, on the library of ../application.md. Put your code into work.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// A worker for ../jobs.md, on the library of ../application.md. Put your code into work.
+// A worker for ../queues.md, on the library of ../application.md. Put your code into work.
 // Needs: npm install @nats-io/transport-node ./weir-jobs-*.tgz
 import { hostname } from "node:os";
 import { unescape } from "node:querystring";
@@ -19,8 +19,8 @@ const inURL = /([^/,:\s]+)(?::([^/,]*))?@/g;
 const [, user, pass] = inURL.exec(process.env.NATS_URL ?? "")?.map((s) => s && unescape(s)) ?? [];
 const login = pass === undefined ? { token: user } : { user, pass };
 const servers = process.env.NATS_URL?.replace(inURL, "").split(",");
-const stayConnected = { maxReconnectAttempts: -1, pingInterval: 5000 };
-const nc = await connect({ servers, ...login, name, ...stayConnected });
+const timers = { pingInterval: 5000, timeout: 2000 };
+const nc = await connect({ servers, ...login, name, maxReconnectAttempts: -1, ...timers });
 
 const worker = await new Queue(nc).work({ "": work }); // for jobs of any kind
 for (const signal of ["SIGTERM", "SIGINT"]) {

@@ -1,4 +1,4 @@
-"""A worker for the stream JOBS of ../jobs.md. Put your code into work. Needs: pip install nats-py"""
+"""A worker for the stream JOBS of ../queues.md. Put your code into work. Needs: pip install nats-py"""
 import asyncio
 import json
 import os
@@ -73,7 +73,7 @@ async def main():
         signal.signal(number, lambda *_: stopping.set())
     name = f"worker-{socket.gethostname()}-{os.getpid()}"
     servers = os.environ.get("NATS_URL", "nats://127.0.0.1:4222").split(",")
-    nc = await nats.connect(servers, name=name, max_reconnect_attempts=-1)
+    nc = await nats.connect(servers, name=name, max_reconnect_attempts=-1, ping_interval=5)
     options = {
         "weir.worker_in_flight": str(AT_ONCE),
         "weir.ack_wait_after_disconnect": "5s",

@@ -3,7 +3,7 @@
 import { jetstream, jetstreamManager } from "@nats-io/jetstream";
 import { connect } from "@nats-io/transport-node";
 
-const nc = await connect();
+const nc = await connect({ pingInterval: 5000, timeout: 2000 });
 const manager = await jetstreamManager(nc);
 await manager.consumers.add("ORDERS", {
   durable_name: "shipping",

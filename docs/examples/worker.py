@@ -7,7 +7,7 @@ from nats.js.api import ConsumerConfig
 
 
 async def main():
-    nc = await nats.connect()
+    nc = await nats.connect(ping_interval=5)
     js = nc.jetstream()
     await js.add_consumer(
         "ORDERS",

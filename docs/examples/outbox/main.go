@@ -59,7 +59,7 @@ func order(ctx context.Context, db *pgxpool.Pool, customer, item string) error {
 }
 
 func relay(ctx context.Context, db *pgxpool.Pool) error {
-	nc, err := nats.Connect(os.Getenv("NATS_URL"), nats.MaxReconnects(-1))
+	nc, err := nats.Connect(os.Getenv("NATS_URL"), nats.MaxReconnects(-1), nats.PingInterval(5*time.Second))
 	if err != nil {
 		return err
 	}

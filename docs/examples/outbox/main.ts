@@ -40,7 +40,8 @@ async function runRelay(): Promise<void> {
   const stop = new AbortController();
   process.once("SIGTERM", () => stop.abort());
   const servers = process.env.NATS_URL?.split(",");
-  const nc = await connect({ servers, maxReconnectAttempts: -1 });
+  const timers = { pingInterval: 5000, timeout: 2000 };
+  const nc = await connect({ servers, maxReconnectAttempts: -1, ...timers });
   const queue = await Queue.declare(nc, "mail", { duplicateWindow: 600_000 });
   await relay(db, "mail", queue, stop.signal);
   await nc.close();
