@@ -156,7 +156,10 @@ const maxID = 200
 
 // header returns the headers that a job and a repeated job have in common.
 func (q *Queue) header(o AddOptions) (nats.Header, error) {
-	header := nats.Header{"Nats-Expected-Stream": {q.config.Stream}}
+	header := nats.Header{}
+	if q.named == nil { // the subjects of a named queue already say which stream has them
+		header.Set("Nats-Expected-Stream", q.config.Stream)
+	}
 	if o.Attempts < 0 || Token(o.Priority) != o.Priority {
 		return nil, errors.New("attempts cannot be negative, and a priority has only letters, digits, - and _")
 	}

@@ -104,7 +104,8 @@ export function headerOf({ config, named }: Place, options: CommonOptions, track
   checkOption("priority", options.priority, "text");
   checkOption("attempts", attempts, "a whole number from 0");
   checkOption("headers", headers, "an object");
-  const header: Record<string, string> = { "Nats-Expected-Stream": config.stream };
+  // The subjects of a named queue already say which stream has them.
+  const header: Record<string, string> = named ? {} : { "Nats-Expected-Stream": config.stream };
   if (priority) {
     if (!/^[\w-]+$/.test(priority)) throw new Error("a priority has only letters, digits, - and _");
     named?.checkJob(priority, attempts ?? 0);

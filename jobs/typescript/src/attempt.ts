@@ -32,6 +32,7 @@ const noOptions: KindOptions = {};
  */
 export class Attempt {
   readonly job: View;
+  readonly kind: string;
   readonly reply: string;
   options = noOptions;
   result?: { subject: string; value: unknown };
@@ -46,6 +47,7 @@ export class Attempt {
   finished = false;
   /** "In progress" would replace the delay of the retry with the ack wait. */
   nakked = false;
+  private readonly view: View;
   private readonly hasOwnSubject: boolean;
   private name?: Ref;
   private aborter?: AbortController;
@@ -59,13 +61,25 @@ export class Attempt {
     const [tenant, kind, last] = split(subject, host.prefix);
     this.reply = m.reply ?? "";
     this.hasOwnSubject = last !== "";
-    this.job = new View(this, subject, textOf(tenant), textOf(kind), textOf(last));
-    // The last five tokens of an ack subject are numbers. An import from another account hides it.
+    const job = (this.view = new View(this, subject, textOf(tenant), textOf(kind), textOf(last)));
+    this.kind = job.kind;
+    this.job = new Proxy(job, withOwnGetters);
+    // In an operator's queue, another program may have chosen such a key.
+    if (last.startsWith("~") && (host.isNamed || !this.ref.shared)) job.key = "";
+  }
+
+  /**
+   * Reads a number of the ack subject, whose longer form has a domain and an account before it. It
+   * is 0 if an import from another account hides that subject.
+   */
+  number(index: number): number {
     const tokens = this.reply.split(".");
-    const first = tokens.length === 9 ? 4 : 6;
-    this.job.attempt = Number(tokens[first] ?? 0);
-    this.job.seq = Number(tokens[first + 1] ?? 0);
-    if (last.startsWith("~") && !this.ref.shared) this.job.key = "";
+    return Number(tokens[(tokens.length === 9 ? 4 : 6) + index] ?? 0);
+  }
+
+  /** Says quickly that this is no retry, as is true of most jobs. */
+  get isFirst(): boolean {
+    return /\.1\.\d+\.\d+\.\d+\.\d+$/.test(this.reply);
   }
 
   get header(): HeaderReader {
@@ -83,8 +97,7 @@ export class Attempt {
 
   /** In milliseconds. It is huge if the ack subject is hidden. */
   get age(): number {
-    const tokens = this.reply.split(".");
-    return Date.now() - Number(tokens[tokens.length === 9 ? 7 : 9] ?? 0) / 1e6;
+    return Date.now() - this.number(3) / 1e6;
   }
 
   /** The attempts of the job or its kind, or 0. */
@@ -117,13 +130,14 @@ export class Attempt {
 
   /** Reads the data, and throws if the handler should not get it. */
   parse(): void {
+    const { view } = this;
     try {
-      this.job.data = this.m.json();
+      view.data = this.m.json();
     } catch (cause) {
       throw new PermanentError(`unreadable payload: ${reasonOf(cause)}`, { cause });
     }
     try {
-      if (this.options.check?.(this.job.data) === false) throw new Error("it fails the check");
+      if (this.options.check?.(view.data) === false) throw new Error("it fails the check");
     } catch (cause) {
       throw new MisfitError(`unreadable payload: ${reasonOf(cause)}`, true, { cause });
     }
@@ -137,35 +151,10 @@ export class Attempt {
   }
 }
 
-/** The job as its handler sees it. All its members are its own, so `{ ...job }` copies them. */
+/** The job as its handler sees it. */
 class View implements RunningJob {
   data: unknown;
-  seq = 0;
-  attempt = 0;
-  declare readonly id: string;
-  declare readonly ref: string;
-  declare readonly headers: Record<string, string>;
-  declare readonly lastAttempt: boolean;
-  declare readonly signal: AbortSignal;
-  declare readonly stopping: AbortSignal;
   readonly #of: Attempt;
-
-  static readonly #onDemand = Object.entries<(a: Attempt) => unknown>({
-    id: (a) => textOf(a.ref.id),
-    ref: (a) => a.ref.toString(),
-    headers: (a) => usersHeaders(a.header),
-    lastAttempt: (a) => a.job.attempt >= Math.min(a.attempts || Infinity, a.host.ceiling),
-    signal: (a) => a.signal,
-    stopping: (a) => a.stopping,
-  }).map(([name, read]) => ({
-    name,
-    descriptor: {
-      enumerable: true,
-      get(this: View) {
-        return read(this.#of);
-      },
-    },
-  }));
 
   constructor(
     of: Attempt,
@@ -175,9 +164,38 @@ class View implements RunningJob {
     public key: string,
   ) {
     this.#of = of;
-    for (const { name, descriptor } of View.#onDemand) {
-      Object.defineProperty(this, name, descriptor);
-    }
+  }
+
+  get attempt(): number {
+    return this.#of.number(0);
+  }
+
+  get seq(): number {
+    return this.#of.number(1);
+  }
+
+  get id(): string {
+    return textOf(this.#of.ref.id);
+  }
+
+  get ref(): string {
+    return this.#of.ref.toString();
+  }
+
+  get headers(): Record<string, string> {
+    return usersHeaders(this.#of.header);
+  }
+
+  get lastAttempt(): boolean {
+    return this.attempt >= Math.min(this.#of.attempts || Infinity, this.#of.host.ceiling);
+  }
+
+  get signal(): AbortSignal {
+    return this.#of.signal;
+  }
+
+  get stopping(): AbortSignal {
+    return this.#of.stopping;
   }
 
   setResult = (subject: string, value: unknown): void => {
@@ -186,3 +204,19 @@ class View implements RunningJob {
 
   setProgress = (value: unknown): void => this.#of.setProgress(value);
 }
+
+const getters = Object.getOwnPropertyNames(View.prototype).filter((name) => name !== "constructor");
+
+/**
+ * Shows a job's getters as its own members, so that `{ ...job }` copies them. Defining them on each
+ * job would make an empty job a third slower.
+ */
+const withOwnGetters: ProxyHandler<View> = {
+  get: (job, name) => Reflect.get(job, name),
+  ownKeys: (job) => [...new Set([...Reflect.ownKeys(job), ...getters])],
+  getOwnPropertyDescriptor(job, name) {
+    const own = Reflect.getOwnPropertyDescriptor(job, name);
+    if (own || !getters.includes(String(name))) return own;
+    return { get: () => Reflect.get(job, name), enumerable: true, configurable: true };
+  },
+};

@@ -21,6 +21,8 @@ export const countedNaks =
   "to put jobs off, the consumer needs an option for jobs, " +
   "and the servers the finished upgrade to Weir 0.10";
 
+const ack = new TextEncoder().encode("+ACK");
+
 /** Returns the result and the output of a job that is done, as JSON. Either may be missing. */
 export function encode(a: Attempt) {
   const write = <T>(what: string, writer: () => T): T => {
@@ -39,11 +41,14 @@ export function encode(a: Attempt) {
   return { result, output };
 }
 
-/** Tells the server how jobs have ended, and waits for its confirmation. */
+/** Tells the server how jobs have ended. */
 export class Answers {
   /** The troubles that were reported in this minute. */
   private readonly reported = new Set<string>();
   private forgotten = 0;
+  /** The ack subjects of short jobs that are done. */
+  private readonly acks: string[] = [];
+  private ackTimer?: ReturnType<typeof setTimeout>;
 
   constructor(
     private readonly q: Requests,
@@ -51,7 +56,27 @@ export class Answers {
     private readonly report: (error: Error, job: RunningJob) => void,
   ) {}
 
-  /** Never fails. */
+  /**
+   * Acknowledges a short job without a confirmation. Up to mayWait acks wait for those of the next
+   * jobs, but no longer than the next timer. Otherwise each job that was taken ahead would cost a
+   * write to the socket, which doubles its time.
+   */
+  ack(a: Attempt, mayWait: number): void {
+    if (mayWait === 0 && this.acks.length === 0) return this.q.nc.publish(a.reply, ack);
+    if (this.acks.push(a.reply) > mayWait) return this.sendAcks();
+    this.ackTimer ??= setTimeout(() => {
+      this.ackTimer = undefined;
+      this.sendAcks();
+    });
+  }
+
+  sendAcks(): void {
+    for (const subject of this.acks.splice(0)) {
+      if (!this.q.nc.isClosed() && !this.q.nc.isDraining()) this.q.nc.publish(subject, ack);
+    }
+  }
+
+  /** Waits for the server's confirmation, and never fails. */
   async answer(a: Attempt, failure?: Failure): Promise<void> {
     if (!failure && (a.result || a.tracked)) {
       try {

@@ -13,7 +13,6 @@ import type { Handler, StopOptions, Worker, WorkOptions } from "./work.js";
 export const defaultTimeout = 3600_000;
 // From this many milliseconds, a job is worth waiting until its ack has arrived.
 const confirmFrom = 100;
-const ack = new TextEncoder().encode("+ACK");
 const longestTimer = 2 ** 31 - 1;
 
 export const timeLimit = (limit: number) =>
@@ -135,7 +134,7 @@ export class Runner implements Worker, Puller, Host {
 
   private async run(a: Attempt, now: number): Promise<void> {
     const { job } = a;
-    const handler = this.handlers.get(job.kind) ?? this.handlers.get("");
+    const handler = this.handlers.get(a.kind) ?? this.handlers.get("");
     if (handler) a.options = handler.options;
     a.began = now;
     a.deadline = now + (a.options.timeout || this.timeout);
@@ -143,7 +142,7 @@ export class Runner implements Worker, Puller, Host {
     let failure: Failure | undefined;
     try {
       if (!handler) throw this.noHandler(job);
-      if (job.attempt > 1) this.checkAttempts(a);
+      if (!a.isFirst) this.checkAttempts(a);
       a.parse();
       const { hook } = this.options;
       if (hook) await hook(job, async () => void (a.output = await handler.run(job)));
@@ -212,7 +211,8 @@ export class Runner implements Worker, Puller, Host {
     a.finished = true;
     const isPlain = !failure && !a.result && !a.tracked;
     if (isPlain && performance.now() - (a.began ?? 0) < confirmFrom && this.pulls.online) {
-      this.q.nc.publish(a.reply, ack); // without promises, which cost as much as the job
+      // This takes no promises, which cost as much as the job.
+      this.answers.ack(a, Math.min(this.backlog.length, this.prefetch / 4));
       return this.release(a);
     }
     this.answering++;
@@ -283,6 +283,7 @@ export class Runner implements Worker, Puller, Host {
     this.stopState = "ended";
     clearTimeout(this.limitTimer);
     clearTimeout(this.stopTimer);
+    this.answers.sendAcks();
     this.pulls.end();
     this.stopListening?.();
     if (!inTime || !(await succeeds(() => this.q.nc.flush()))) {
