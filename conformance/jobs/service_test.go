@@ -26,7 +26,7 @@ func TestServiceOfTheManual(t *testing.T) {
 			command := []string{"node", filepath.Join(built, "service.js")}
 			if lang.name == golang.name {
 				command = []string{filepath.Join(t.TempDir(), "service")}
-				const script = `go build -C "$CHECKOUT/jobs" -o "$OUT" ../docs/examples/service.go ../docs/examples/business.go`
+				const script = `go build -C "$CHECKOUT/jobs" -o "$OUT" ../docs/examples/service.go`
 				if err := shell(t.Context(), ".", script, "OUT="+command[0]); err != nil {
 					t.Fatal(err)
 				}

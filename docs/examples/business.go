@@ -1,6 +1,6 @@
 //go:build ignore
 
-// Stands for your own code in app.go and service.go.
+// Stands for your own code in app.go.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Stands for your own code in app.ts and service.ts.
+// Stands for your own code in app.ts.
 export type Email = { to: string };
 
 export async function sendEmail(email: Email) {

@@ -1,7 +1,6 @@
 //go:build ignore
 
-// A web service with three queues, for ../application.md. It needs business.go. Run any number of
-// instances.
+// A web service with three queues, for ../application.md. Run any number of instances.
 //
 //	POST /mails?to=ADDRESS&id=ID  sends an e-mail; a repeated request with this id sends no second
 //	POST /quotes?items=N          waits for a job, and answers with its output
@@ -40,6 +39,10 @@ const (
 	quote jobs.Kind[int]   = "quote"
 	csv   jobs.Kind[int]   = "csv"
 )
+
+type Email struct {
+	To string `json:"to"`
+}
 
 type object = map[string]any
 
@@ -105,7 +108,10 @@ func run() error {
 	return err
 }
 
-func runSend(ctx context.Context, job *jobs.Job[Email]) error { return sendEmail(ctx, job.Data) }
+func runSend(_ context.Context, job *jobs.Job[Email]) error {
+	fmt.Println("sent to", job.Data.To)
+	return nil
+}
 
 func runQuote(_ context.Context, job *jobs.Job[int]) error {
 	if job.Data > 1000 {

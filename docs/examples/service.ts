@@ -14,7 +14,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "@nats-io/transport-node";
 import { JobFailedError, PermanentError, Queue } from "weir-jobs";
 import type { RunningJob } from "weir-jobs";
-import { type Email, sendEmail } from "./business.js";
+
+type Email = { to: string };
 
 const servers = process.env.NATS_URL?.split(",");
 const timers = { pingInterval: 5000, timeout: 2000 };
@@ -31,6 +32,10 @@ const quotes = await Queue.declare<{ quote: number }>(nc, "quotes", {
 const exports = await Queue.declare<{ csv: number }>(nc, "exports", {
   track: true,
 });
+
+function send(job: RunningJob<Email>) {
+  console.log(`sent to ${job.data.to}`);
+}
 
 function quote({ data: items }: RunningJob<number>) {
   if (items > 1000) throw new PermanentError("we do not have so many");
@@ -52,7 +57,7 @@ async function csv(job: RunningJob<number>) {
 }
 
 const workers = [
-  await mail.work({ send: (job) => sendEmail(job.data) }, { concurrency: 10 }),
+  await mail.work({ send }, { concurrency: 10 }),
   await quotes.work({ quote }, { concurrency: 20, timeout: 5000 }),
   await exports.work({ csv }, { concurrency: 2 }),
 ];
