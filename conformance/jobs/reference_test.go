@@ -10,6 +10,7 @@ import (
 	"sync"
 	"testing"
 
+	"weir/conformance/internal/trial"
 	"weir/conformance/procs"
 )
 
@@ -153,7 +154,8 @@ func TestOperatorsQueueOfTheReference(t *testing.T) {
 			_, tracked := s.js.Stream(ctx, "TRACKED")
 			return errors.Join(consumer, dead, tracked)
 		})
-		s.equal("the filters", len(s.consumer().Config.FilterSubjects), 2)
+		consumer := trial.Must(s.js.Consumer(s.ctx, "JOBS", "workers"))
+		s.equal("the filters", len(consumer.CachedInfo().Config.FilterSubjects), 2)
 		tour{s, "operator"}.walk("admin", "admin", "admin")
 	})
 }
