@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -111,6 +112,7 @@ func TestRestoreAfterAClockWasAhead(t *testing.T) {
 		s.create("ORDERS")
 		s.publish("ORDERS", 5, "old")
 		s.saveNow()
+		meanwhile := time.Now().Add(2*time.Hour + time.Second)
 		c.SetClock(0, 0)
 		s.deleteSaved("ORDERS")
 		s.create("ORDERS")
@@ -125,6 +127,37 @@ func TestRestoreAfterAClockWasAhead(t *testing.T) {
 			next.restore(args, 0, "50 messages")
 			next.has("ORDERS", words{"new": 50})
 		}
+		time.Sleep(time.Until(meanwhile))
+		next := startSite(t, bucket, "read_only: true")
+		next.restore("--before "+meanwhile.Format(time.RFC3339)+" ORDERS", 0, "5 messages")
+		next.has("ORDERS", words{"old": 5})
+	})
+}
+
+// A stream that is deleted while the bucket or its server is away has no mark until the next sweep.
+func TestRestoreAfterADeletionWithoutMark(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		bucket := t.TempDir()
+		s := siteOf(t, startAlone(t, siteAccounts+fmt.Sprintf("backups { to: %q, every: 24h }", bucket)), bucket)
+		s.create("ORDERS")
+		s.publish("ORDERS", 5, "old")
+		s.saveNow()
+		time.Sleep(3 * time.Second)
+		if err := errors.Join(os.Rename(bucket, bucket+".away"), os.WriteFile(bucket, nil, 0o600)); err != nil {
+			t.Fatal(err)
+		}
+		s.must("STREAM.DELETE.ORDERS", "")
+		time.Sleep(15 * time.Second)
+		if err := errors.Join(os.Remove(bucket), os.Rename(bucket+".away", bucket)); err != nil {
+			t.Fatal(err)
+		}
+		s.create("ORDERS")
+		s.publish("ORDERS", 50, "new")
+		s.saveNow()
+		s.deleteSaved("ORDERS")
+		startSite(t, bucket, "read_only: true").read("list", "", 0, "deleted")
+		s.restore("ORDERS", 0, "50 messages")
+		s.has("ORDERS", words{"new": 50})
 	})
 }
 

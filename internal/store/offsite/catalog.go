@@ -15,8 +15,7 @@ import (
 // Saved is a stream that has backups, or whose first backup was begun.
 type Saved struct {
 	Account, Stream string
-	// Deleted reports that the cluster with the newest backup has deleted every saved stream of
-	// this name.
+	// Deleted reports that the stream was deleted after its newest backup, and has no successor.
 	Deleted bool
 	// Backups are listed with the newest first.
 	Backups []Entry
@@ -62,9 +61,23 @@ func (s *Saved) sum() {
 	for _, l := range s.lives {
 		s.Backups = append(s.Backups, l.backups...)
 	}
-	s.Deleted = len(s.Backups) > 0 && !slices.ContainsFunc(s.lives, func(l *life) bool {
-		return l.cluster == s.lives[0].cluster && len(l.backups) > 0 && !l.isMarkedDeleted()
-	})
+	s.Deleted = len(s.Backups) > 0 && s.lives[0].isMarkedDeleted() && s.successor(s.lives[0]) == nil
+}
+
+// successor returns the incarnation that a cluster has created last, if l was deleted and that one
+// was not. A wrong clock may have given l the later backups, but groups are numbered in the order
+// of their creation. An earlier incarnation without a mark proves nothing, because marks get lost.
+func (s *Saved) successor(l *life) *life {
+	last := l
+	for _, other := range s.lives {
+		if other.cluster == l.cluster && other.group > last.group && len(other.backups) > 0 {
+			last = other
+		}
+	}
+	if !l.isMarkedDeleted() || last.isMarkedDeleted() {
+		return nil
+	}
+	return last
 }
 
 // Catalog calls visit for every stream with backups of any cluster, by account and stream as they

@@ -102,8 +102,8 @@ func (c *Contents) hidesEarlier(s *Saved, latest *Choice) bool {
 }
 
 // firstOf returns the stream's backup from the first cluster in line that has one from before the
-// query's time. A query without a time prefers a stream that was not deleted, because a wrong clock
-// may have given a deleted one the later backups.
+// query's time. A query without a time prefers the successor of a deleted stream. One with a time
+// does not, so that every backup can be selected.
 func (c *Contents) firstOf(s *Saved, line []*cluster) *Choice {
 	for _, x := range line {
 		var found []*Choice
@@ -112,15 +112,17 @@ func (c *Contents) firstOf(s *Saved, line []*cluster) *Choice {
 				found = append(found, &Choice{Entry: l.backups[i], Deleted: l.wasDeleted(c.query.Before), Group: l.group, life: l, seen: x.seen})
 			}
 		}
-		if i := slices.IndexFunc(found, func(f *Choice) bool { return !f.Deleted }); i > 0 && c.query.Before.IsZero() {
+		if len(found) == 0 {
+			continue
+		}
+		next := s.successor(found[0].life)
+		if i := slices.IndexFunc(found, func(f *Choice) bool { return f.life == next }); i > 0 && c.query.Before.IsZero() {
 			found = slices.Concat(found[i:i+1], found[:i], found[i+1:])
 		}
 		for i := 1; i < len(found); i++ {
 			found[i-1].Former = found[i]
 		}
-		if len(found) > 0 {
-			return found[0]
-		}
+		return found[0]
 	}
 	return nil
 }
