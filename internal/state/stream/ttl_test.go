@@ -126,3 +126,16 @@ func TestExpiryReadsLittleAtATime(t *testing.T) {
 		t.Errorf("%d bytes were read at once", read)
 	}
 }
+
+// A first message that never expires must not keep the expiry due.
+func TestNothingIsDueBehindAMessageThatNeverExpires(t *testing.T) {
+	h := newHistory(t, api.StreamConfig{Name: "S", Subjects: []string{"s"}, AllowMsgTTL: true, MaxAge: time.Minute})
+	h.publish("s", headerTTL, "never")
+	h.now += int64(30 * time.Second)
+	h.publish("s")
+	h.now += int64(40 * time.Second)
+	h.expire()
+	if left := time.Duration(h.s.NextExpiry() - h.now); left.Round(time.Second) != 20*time.Second {
+		t.Errorf("the next message expires in %v", left)
+	}
+}
