@@ -285,6 +285,19 @@ func (c *Clocks) Stamp(now time.Time) time.Time {
 	return now
 }
 
+// Agreed returns the time that most clocks agree on while this server's clock shows now. Without a
+// majority it returns now, so that a step of one other clock changes nothing here.
+func (c *Clocks) Agreed(now time.Time) time.Time {
+	if len(*c.counted.Load()) == 0 {
+		return now
+	}
+	var room [8]time.Duration
+	if by, majority := median(c.offsets(room[:0], now)); majority {
+		return now.Add(by)
+	}
+	return now
+}
+
 // Stamping returns a clock whose Now is the result of Stamp, for code that stores messages.
 func (c *Clocks) Stamping() base.Clock { return stamping{c.cfg.Clock, c} }
 

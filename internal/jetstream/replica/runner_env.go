@@ -15,7 +15,7 @@ import (
 
 func (s *Stream) runnerEnv() *runner.Env {
 	return &runner.Env{
-		Clock: s.env.Clock, Stamp: s.env.Clocks.Stamp, Log: s.env.Logger, Account: s.account,
+		Clock: s.env.Clock, Agreed: s.env.Clocks.Agreed, Log: s.env.Logger, Account: s.account,
 		Store: readStore{s.store.Reader().Quick(), s}, SlowStore: readStore{s.store.Reader(), s},
 		Clients: runnerClients{s}, Group: runnerGroup{s},
 	}

@@ -30,8 +30,8 @@ const clockTolerance = time.Second
 func (c *turnClock) begin(env *Env) (by time.Duration) {
 	c.now, c.elapsed = env.Clock.Now(), env.Clock.Elapsed()
 	c.wall = c.now.Round(0)
-	if env.Stamp != nil {
-		c.wall = env.Stamp(c.now).Round(0)
+	if env.Agreed != nil {
+		c.wall = env.Agreed(c.now).Round(0)
 	}
 	zero := time.Duration(c.wall.UnixNano()) - c.elapsed
 	if by = zero - c.zero; by.Abs() < clockTolerance {

@@ -14,10 +14,10 @@ import (
 // while a lock of the runner is held.
 type Env struct {
 	Clock base.Clock
-	// Stamp returns the cluster's time while Clock shows now; see peers.Clocks. nil stands for the
+	// Agreed returns the cluster's time while Clock shows now; see peers.Clocks. nil stands for the
 	// time of Clock.
-	Stamp func(now time.Time) time.Time
-	Log   base.Logger
+	Agreed func(now time.Time) time.Time
+	Log    base.Logger
 	// Account names the runners that have one share of the Scheduler's goroutines.
 	Account string
 	// Store may refuse a long search or a wait for the disk, and SlowStore does not; see search.go.
