@@ -195,14 +195,116 @@ func TestJobsFromTheFutureAreFreed(t *testing.T) {
 	})
 }
 
-// A plain consumer stores a nak as a delivery in the future, which a job queue would cut short.
+// A plain consumer stores a nak as a delivery in the future. It stays so when the consumer gets an
+// option for jobs, as in the stores of 0.9.0.
 func TestDelayOutlastsTheFirstOptionForJobs(t *testing.T) {
+	for _, like := range []string{"RETRYING", "WATCHING"} {
+		virtualtest.Case(t, like, func(t *testing.T) {
+			s := startSingleShop(t)
+			c := putOffOne(s, consumerConfig{}, time.Hour)
+			_, err := s.js.UpdateConsumer(t.Context(), "Q", consumerConfig{Durable: "c", Metadata: metadata(queueKinds[like]...)})
+			s.check(err)
+			s.bootWithClocks(0)
+			c.wantAfter(time.Hour)
+		})
+	}
+}
+
+// putOff is a queue whose first job was put off.
+type putOff struct{ waitingJobs }
+
+func putOffOne(s *shop, cfg consumerConfig, delay time.Duration, options ...string) putOff {
+	_, err := s.js.CreateStream(s.t.Context(), streamConfig{Name: "Q", Subjects: []string{"Q.*"}, Replicas: len(s.cluster.Servers)})
+	s.check(err)
+	scene{s, "Q"}.consumer(cfg, options...)
+	s.publish("Q", 1)
+	p := putOff{waitingJobs{s, time.Now()}}
+	m, err := p.consumerOf("Q").Next()
+	s.check(err)
+	s.check(m.NakWithDelay(delay))
+	time.Sleep(2 * time.Second)
+	return p
+}
+
+// wantAfter checks that the next job comes so long after the nak.
+func (p putOff) wantAfter(due time.Duration) {
+	p.t.Helper()
+	const late = 20 * time.Second
+	for time.Since(p.began) < due+late {
+		_, err := p.consumerOf("Q").Next(jetstream.FetchMaxWait(5 * time.Second))
+		if errors.Is(err, nats.ErrTimeout) {
+			continue
+		}
+		p.check(err)
+		if after := time.Since(p.began); after < due {
+			p.t.Errorf("the job is due after %v, and has come after %v", due, after)
+		}
+		return
+	}
+	p.t.Errorf("the job is due after %v, and has not come", due)
+}
+
+// The clock was right at the restart, so its step is no correction.
+func TestClockStepsAfterARestart(t *testing.T) {
+	for name, options := range queueKinds {
+		for _, by := range []time.Duration{2 * time.Hour, -2 * time.Hour} {
+			virtualtest.Case(t, name+by.String(), func(t *testing.T) {
+				p := putOffOne(startSingleShop(t), consumerConfig{}, 5*time.Minute, options...)
+				p.bootWithClocks(0)
+				time.Sleep(2 * time.Second)
+				p.setClocks(by)
+				p.wantAfter(5 * time.Minute)
+			})
+		}
+	}
+}
+
+// Only two servers return after a power cut, and the clock of the one without the consumer steps.
+func TestOtherOfTwoClocksSteps(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
-		w := startWaitingJobs(startClusterShop(t))
-		_, err := w.js.UpdateConsumer(t.Context(), "PLAIN", consumerConfig{Durable: "c", AckWait: jobAckWait, Metadata: metadata("weir.retry_after=1ms")})
-		w.check(err)
-		scene{w.shop, "PLAIN"}.move()
-		time.Sleep(time.Second)
-		w.wantOnTime(5 * time.Second)
+		p := putOffOne(startClusterShop(t), consumerConfig{}, 5*time.Minute, queueKinds["RETRYING"]...)
+		p.js.Conn().Close()
+		for i := range 3 {
+			p.cluster.Kill(i)
+		}
+		p.cluster.Start(0)
+		p.cluster.Start(1)
+		time.Sleep(30 * time.Second)
+		_, p.js = p.cluster.Connect(0)
+		other := map[string]int{"n1": 1, "n2": 0}[p.consumerOf("Q").CachedInfo().Cluster.Leader]
+		p.cluster.SetClock(other, 2*time.Hour)
+		time.Sleep(15 * time.Second)
+		if _, err := p.consumerOf("Q").Next(jetstream.FetchMaxWait(5 * time.Second)); !errors.Is(err, nats.ErrTimeout) {
+			t.Fatalf("the job has come early: %v", err)
+		}
+		p.js.Conn().Close()
+		p.cluster.Kill(0)
+		p.cluster.Kill(1)
+		p.setClocks(0)
+		p.cluster.StartAll() // the step has left nothing in the store
+		_, p.js = p.cluster.Connect(0)
+		p.wantAfter(5 * time.Minute)
 	})
+}
+
+// A nak for decades leaves in the store what 0.9.0 left of a running job after a boot in 1970.
+func TestLastDeliveryFromTheFutureIsFreed(t *testing.T) {
+	for name, options := range map[string][]string{"plain": nil, "job queue": queueKinds["RETRYING"]} {
+		virtualtest.Case(t, name, func(t *testing.T) {
+			cfg := consumerConfig{Durable: "c", MaxDeliver: 1, MaxAckPending: 1}
+			p := putOffOne(startSingleShop(t), cfg, -to1970())
+			cfg.Metadata = metadata(options...)
+			_, err := p.js.UpdateConsumer(t.Context(), "Q", cfg)
+			p.check(err)
+			p.publish("Q", 2)
+			p.bootWithClocks(0)
+			time.Sleep(time.Second) // the consumer starts
+			p.weir("", 0, "0 jobs", "jobs", "retry", "Q", "c")
+			m, err := p.consumerOf("Q").Next()
+			p.check(err)
+			if m.Subject() != "Q.2" {
+				t.Errorf("%s has come", m.Subject())
+			}
+		})
+	}
 }

@@ -101,11 +101,11 @@ const clockSlack = time.Minute
 // weir.ack_wait_after_disconnect it begins again, because progress reports may have been lost, and
 // the option promises that no message comes back early.
 //
-// A delivery in the future is a nak with a long delay that recordRest has stored, or it comes from
-// a clock that differs. A consumer with options for jobs stores its naks in another way, so its
-// running jobs never have more than one ack wait left.
+// A clock that shows a time before the consumer's last use has started wrong, or an earlier one was
+// wrong. Its correction must not move the stored times, and a running job does not wait for it.
 func (r *Runner) adopt(st *State) {
 	unknown, now := r.buffers.unknownRecipient(), r.wall.UnixNano()
+	isBehind := st.LastUsed.Sub(r.wall) > clockSlack
 	for _, stored := range st.Pending {
 		p := pendingMsg{consumer: stored.ConsumerSeq, delivery: stored.ConsumerSeq, deliveries: stored.Deliveries, sent: stored.Time, to: unknown}
 		if p.deliveries > 1 { // the state has only the consumer sequence of the first delivery
@@ -127,21 +127,31 @@ func (r *Runner) adopt(st *State) {
 		case sendingOf(stored.Time) != wasSent:
 			p = p.unsent(sendingOf(stored.Time))
 		case stored.Resting:
-			p.state, p.deadline, p.fixed = resting, max(stored.Time, 1), true
+			p.state, p.deadline, p.fixed = resting, max(stored.Time, 1), isBehind
+		case stored.Time > now+int64(clockSlack) && r.deadline(1, 1) != 0:
+			p = r.adoptPostdated(p, st.Options, isBehind)
 		case r.jobs.WatchesClients:
-			p.state, p.deadline, p.sent = inFlight, r.deadline(now, uint64(p.deliveries)), min(p.sent, now)
-		case st.Options.HasJobs():
-			p.sent = min(p.sent, now)
-			p.state, p.deadline = inFlight, r.deadline(p.sent, uint64(p.deliveries))
+			p.state, p.deadline = inFlight, r.deadline(max(p.sent, now), uint64(p.deliveries))
 		default:
 			p.state, p.deadline = inFlight, r.deadline(p.sent, uint64(p.deliveries))
-			p.fixed = p.deadline != 0 && p.sent > now+int64(clockSlack)
-			// An order does not rely on a clock, because the message may be in a client's buffer.
-			if p.fixed && r.order == nil {
-				p.state, p.sent = resting, 0
-				p.ending = unanswered // a clock is no proof for a cancel, but a Handover is
-			}
 		}
 		r.change(stored.Seq, pendingMsg{}, p)
 	}
+}
+
+// adoptPostdated takes over a delivery in the future. It comes from a clock that differs, or it is
+// a nak with a long delay that recordRest has stored while the consumer had no options for jobs.
+func (r *Runner) adoptPostdated(p pendingMsg, o *consumer.Options, isBehind bool) pendingMsg {
+	if isBehind && o.HasJobs() {
+		p.sent = r.wall.UnixNano()
+	} else {
+		p.postdated, p.fixed = true, isBehind
+	}
+	p.state, p.deadline = inFlight, r.deadline(p.sent, uint64(p.deliveries))
+	// An order does not rely on a clock, because the message may be in a client's buffer.
+	if !o.HasJobs() && r.order == nil {
+		p.state, p.sent = resting, 0
+		p.ending = unanswered // a clock is no proof for a cancel, but a Handover is
+	}
+	return p
 }

@@ -118,7 +118,7 @@ func (r *Runner) FlowReply(subj string, header []byte) {
 // Update changes the configuration and the options.
 func (r *Runner) Update(cfg *api.ConsumerConfig, o *consumer.Options) {
 	r.post(func(r *Runner) {
-		before, retryAfter, hadJobs := r.cfg, r.jobs.RetryAfter, r.state.Options.HasJobs()
+		before, retryAfter := r.cfg, r.jobs.RetryAfter
 		r.endReservation() // it was made for other limits
 		r.forgetSkips()
 		r.setOptions(o)
@@ -128,9 +128,6 @@ func (r *Runner) Update(cfg *api.ConsumerConfig, o *consumer.Options) {
 			r.unusedSince = r.now // a new threshold counts from now, because clients could not know of it before
 		}
 		r.reconsiderPending(before)
-		if !hadJobs && o.HasJobs() {
-			r.recordRestsAgain()
-		}
 	})
 }
 

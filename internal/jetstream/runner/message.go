@@ -53,8 +53,10 @@ type pendingMsg struct {
 	ending             ending // of the last delivery, while the message awaits its retry
 	// uncounted means that the last delivery was put off, and wasPutOff that any was.
 	uncounted, wasPutOff bool
-	// fixed means that the deadline is the end of a delay that an earlier runner has stored. A jump
-	// of the time does not move it, because the jump may correct a clock that has started wrong.
+	// postdated means that the deadline follows from a delivery in the future that was adopted.
+	postdated bool
+	// fixed means that the deadline was adopted while the clock was behind. A jump of the time does
+	// not move it, because the jump corrects that clock.
 	fixed bool
 }
 
@@ -80,16 +82,19 @@ func (p *pendingMsg) recipient() recipient {
 // worker returns the worker that has the message, or nil.
 func (p *pendingMsg) worker() *worker { return p.recipient().worker }
 
-// isDelayed reports whether the message waits for the end of a delay. With an order, a message
-// that was adopted with a delay is in flight; see adopt.
-func (p *pendingMsg) isDelayed() bool { return p.state == resting || p.fixed }
+// isDelayed reports whether the message waits for the end of a delay. With an order or options for
+// jobs, a postdated message is in flight; see adoptPostdated.
+func (p *pendingMsg) isDelayed() bool { return p.state == resting || p.postdated }
 
 // in returns the message in another state. deadline is 0 if that state has none.
 func (p pendingMsg) in(state msgState, deadline int64) pendingMsg {
 	if state.isWithClient() && !p.state.isWithClient() && p.to != nil {
 		p.to = new(p.recipient()) // a late answer has revived a delivery that its worker had lost
 	}
-	p.state, p.deadline, p.fixed = state, deadline, p.fixed && deadline == p.deadline
+	if deadline != p.deadline {
+		p.postdated, p.fixed = false, false
+	}
+	p.state, p.deadline = state, deadline
 	return p
 }
 

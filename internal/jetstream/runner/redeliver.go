@@ -54,7 +54,7 @@ func (r *Runner) reconsiderPending(before *api.ConsumerConfig) {
 		case !r.state.Options.HasJobs():
 			next = p.in(resting, max(at, 1))
 		}
-		next.fixed = p.fixed
+		next.postdated, next.fixed = p.postdated, p.fixed
 		r.change(seq, p, next)
 	}
 }

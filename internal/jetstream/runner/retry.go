@@ -91,16 +91,6 @@ func (r *Runner) recordRest(seq uint64, p pendingMsg, until int64) {
 	}
 }
 
-// recordRestsAgain is for a consumer that has got its first option for jobs. Its next runner would
-// take the rests that are stored as deliveries in the future for running jobs.
-func (r *Runner) recordRestsAgain() {
-	for seq, p := range r.pending.all() {
-		if p.isDelayed() {
-			r.deltas.recordAs(shared, func(o *consumer.Ops) { o.Rest(seq, p.deadline) })
-		}
-	}
-}
-
 // maxPendingForAttempts is the number of pending messages beyond which a job queue without dead
 // letters keeps only naks with reasons. Each message with attempts costs a key in the store.
 const maxPendingForAttempts = 10_000

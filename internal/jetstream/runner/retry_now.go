@@ -113,10 +113,17 @@ func (r *Runner) failedAt(seq uint64, p pendingMsg) int64 {
 }
 
 // endRestAt lets the rest of a message end at a time, if that is earlier and a retry follows. It
-// returns how many messages it has changed.
+// returns how many retries it has brought forward. A postdated last delivery is given up, because
+// it could hold its room for decades.
 func (r *Runner) endRestAt(seq uint64, at int64) int {
 	p, _ := r.pending.get(seq)
-	if !p.isDelayed() || at >= p.deadline || r.isLastDelivery(p) {
+	if !p.isDelayed() || at >= p.deadline {
+		return 0
+	}
+	if r.isLastDelivery(p) {
+		if p.postdated {
+			r.exceed(seq, p)
+		}
 		return 0
 	}
 	r.recordRest(seq, p, at)

@@ -240,10 +240,10 @@ func New(env *Env, sched *Scheduler, id Identity, cfg *api.ConsumerConfig, st St
 	}
 	r.setOptions(st.Options)
 	r.hasLetters = r.sendsLetters()
-	if st.LastUsed.After(r.now) { // a clock is wrong, and its correction must not use up the threshold
-		st.LastUsed = r.now
-	}
 	r.active, r.unusedSince = st.LastUsed, r.now
+	if r.active.After(r.now) { // a clock is wrong, and its correction must not use up the threshold
+		r.active = r.now
+	}
 	r.status.LastUsed, r.status.Began = r.active, r.now
 	r.configure(cfg)
 	if st.CameBack {
@@ -256,7 +256,7 @@ func New(env *Env, sched *Scheduler, id Identity, cfg *api.ConsumerConfig, st St
 	if st.Pin.ID != "" {
 		r.pin.pinState = pinState{id: st.Pin.ID, since: st.Pin.Since, seen: r.now}
 	}
-	st.Pending, st.Waiting, st.Endings, st.Abandoned = nil, nil, nil, nil
+	st.Pending, st.Waiting, st.Endings, st.Abandoned, st.LastUsed = nil, nil, nil, nil, r.active
 	r.state = st
 	return r
 }
