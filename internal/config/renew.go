@@ -31,7 +31,7 @@ func (t *TLS) Renewal(now time.Time, sides Sides) (_ *TLS, failed error) {
 		renewed, err := old.readAgain(now)
 		if err == nil && !renewed.Equal(old) {
 			next.Certificates[i] = *renewed
-			err = cmp.Or(next.checkIssuers(old, renewed, t.CAs, sides), next.checkUsages(old, sides))
+			err = cmp.Or(next.checkIssuers(old, renewed, t.CAs, sides, now), next.checkUsages(old, sides))
 		}
 		if err != nil {
 			next.Certificates[i], failed = *old, cmp.Or(failed, err)
@@ -91,23 +91,47 @@ func (c *Certificate) readAgain(now time.Time) (*Certificate, error) {
 // checkIssuers refuses a renewed certificate that peers could not trace to an authority. The server
 // does not know which authorities they trust. If the block verifies peers, they probably trust the
 // block's own, which were oldCAs before. Otherwise only a lost intermediate is certain to fail.
-func (t *TLS) checkIssuers(old, renewed *Certificate, oldCAs []*x509.Certificate, sides Sides) error {
+func (t *TLS) checkIssuers(old, renewed *Certificate, oldCAs []*x509.Certificate, sides Sides, now time.Time) error {
 	was, is := old.issuers(), renewed.issuers()
-	leaf, hadIntermediate := is[0], len(was) > 1 && !isRoot(was[1])
-	trusted := t.CAs
-	if !t.Asks() && !sides.Dials { // ca_file may be a copy of the intermediate, which is not sent to peers
-		trusted = slices.DeleteFunc(slices.Clone(t.CAs), func(ca *x509.Certificate) bool { return !isRoot(ca) })
-	}
-	signedByRoot := isRoot(leaf) || bytes.Equal(leaf.RawIssuer, was[len(was)-1].RawIssuer)
+	anchors, top := t.anchors(sides), is[len(is)-1]
+	isKnown := func(chain []*x509.Certificate) bool { return isSigned(chain, anchors) || hasSystemRoot(chain, now) }
+
+	// The name of an issuer does not say whether it is a root. It is an intermediate if the old
+	// file had it as one. It probably is one if the certificate has no issuer below it any more, and
+	// either has a stale one there, or has left all roots that the server knows.
+	wasSent := slices.ContainsFunc(was[1:], func(c *x509.Certificate) bool { return !isRoot(c) && bytes.Equal(c.RawSubject, top.RawIssuer) })
+	hadIntermediate := len(was) > 1 && !isRoot(was[1])
+	standsAlone := hadIntermediate && len(is) == 1 && !bytes.Equal(top.RawIssuer, was[len(was)-1].RawIssuer)
+	isLost := wasSent || (standsAlone && (len(renewed.chain()) > 1 || isKnown(was)))
 	switch {
-	case isSigned(is, trusted):
-	case hadIntermediate && len(is) == 1 && !signedByRoot:
-		return fmt.Errorf("%s lacks the intermediate certificate %q: add it below the server's", renewed.CertFile, leaf.Issuer)
-	case t.Asks() && isSigned(was, oldCAs):
+	case isLost && !isRoot(top) && !isKnown(is):
+		return fmt.Errorf("%s lacks the intermediate certificate %q: add it below the server's, or to ca_file if it is a root", renewed.CertFile, top.Issuer)
+	case t.Asks() && isSigned(was, oldCAs) && !isSigned(is, t.CAs):
 		return fmt.Errorf("%s is signed by %q: add that authority to %s, or below the server's certificate if it is an intermediate",
-			renewed.CertFile, is[len(is)-1].Issuer, t.CAFile)
+			renewed.CertFile, top.Issuer, t.CAFile)
 	}
 	return nil
+}
+
+// anchors returns the block's authorities that its peers probably have, too. Servers share their
+// ca_file. Clients get no intermediate from it, and need only the root. They have an intermediate
+// only if the block verifies them by that alone.
+func (t *TLS) anchors(sides Sides) []*x509.Certificate {
+	if sides.Dials {
+		return t.CAs
+	}
+	return slices.DeleteFunc(slices.Clone(t.CAs), func(ca *x509.Certificate) bool {
+		return !isRoot(ca) && (!t.Asks() || isSigned([]*x509.Certificate{ca}, t.CAs))
+	})
+}
+
+// hasSystemRoot reports whether a root of the operating system has signed a certificate of the
+// chain. Some systems fetch a missing intermediate, which other clients would not do.
+func hasSystemRoot(chain []*x509.Certificate, now time.Time) bool {
+	return slices.ContainsFunc(chain, func(link *x509.Certificate) bool {
+		paths, err := link.Verify(x509.VerifyOptions{CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
+		return err == nil && slices.ContainsFunc(paths, func(path []*x509.Certificate) bool { return len(path) <= 2 })
+	})
 }
 
 // checkUsages refuses to replace old if the block then lacks a usage that it had and needs.

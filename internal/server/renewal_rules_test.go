@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -113,34 +115,43 @@ func TestWhichRenewalsAreTaken(t *testing.T) {
 		root, other := tlstest.NewCA(t, "root"), tlstest.NewCA(t, "other")
 		r1, r2, own := root.Intermediate(t, "R1"), root.Intermediate(t, "R2"), root.Server(t)
 		usual, direct := issued{by: r1, below: with(r1)}, issued{by: root}
+		lower := r1.Intermediate(t, "lower")
 		for _, c := range []struct {
 			name, block string
-			trusted     *tlstest.CA
+			trusted     []*tlstest.CA
 			old, next   issued
 			refused     string
 		}{
-			{"lost intermediate", clients, root, usual, issued{by: r1}, `lacks the intermediate certificate "CN=R1"`},
-			{"lost the next intermediate", clients, other, usual, issued{by: r2}, `lacks the intermediate certificate "CN=R2"`},
-			{"stale intermediate", routes, root, usual, issued{by: r2, below: with(r1)}, `lacks the intermediate certificate "CN=R2"`},
-			{"intermediate only in ca_file", clients, r1, usual, issued{by: r1}, "lacks the intermediate"},
-			{"unknown authority", routes, root, direct, issued{by: other}, `is signed by "CN=other": add that authority`},
-			{"routes for servers only", routes, root, direct, issued{by: root, only: serverAuth}, "clientAuth"},
-			{"routes for clients only", routes, root, direct, issued{by: root, only: clientAuth}, "serverAuth"},
-			{"gateways for servers only", gateways, root, direct, issued{by: root, only: serverAuth}, "clientAuth"},
-			{"leaf for servers only", leaf, root, direct, issued{by: root, only: serverAuth}, "clientAuth"},
-			{"listener for clients only", clients, root, direct, issued{by: root, only: clientAuth}, "serverAuth"},
+			{"lost intermediate", clients, with(root), usual, issued{by: r1}, `lacks the intermediate certificate "CN=R1"`},
+			{"lost the next intermediate", clients, with(root), usual, issued{by: r2}, `lacks the intermediate certificate "CN=R2"`},
+			{"stale intermediate", routes, with(root), usual, issued{by: r2, below: with(r1)}, `lacks the intermediate certificate "CN=R2"`},
+			{"intermediate only in ca_file", clients, with(r1), usual, issued{by: r1}, "lacks the intermediate"},
+			{"intermediate and root in ca_file", verifying, with(root, r1), usual, issued{by: r1}, "lacks the intermediate"},
+			{"lost intermediate of an unknown root", clients, with(other), usual, issued{by: r1}, "lacks the intermediate"},
+			{"stale intermediate of an unknown root", clients, with(other), usual, issued{by: r2, below: with(r1)}, "lacks the intermediate"},
+			{"lost upper intermediate", clients, with(other), issued{by: lower, below: with(lower, r1)}, issued{by: lower, below: with(lower)}, `"CN=R1"`},
+			{"unknown authority", routes, with(root), direct, issued{by: other}, `is signed by "CN=other": add that authority`},
+			{"routes for servers only", routes, with(root), direct, issued{by: root, only: serverAuth}, "clientAuth"},
+			{"routes for clients only", routes, with(root), direct, issued{by: root, only: clientAuth}, "serverAuth"},
+			{"gateways for servers only", gateways, with(root), direct, issued{by: root, only: serverAuth}, "clientAuth"},
+			{"leaf for servers only", leaf, with(root), direct, issued{by: root, only: serverAuth}, "clientAuth"},
+			{"listener for clients only", clients, with(root), direct, issued{by: root, only: clientAuth}, "serverAuth"},
 
-			{"listener for servers only", verifying, root, direct, issued{by: root, only: serverAuth}, ""},
-			{"gateway that only accepts", accepting, root, direct, issued{by: root, only: serverAuth}, ""},
-			{"leaf for clients only", leaf, root, direct, issued{by: root, only: clientAuth}, ""},
-			{"routes that never dialled", routes, root, issued{by: root, only: serverAuth}, issued{by: root, only: serverAuth}, ""},
-			{"another intermediate", routes, root, usual, issued{by: r2, below: with(root, r2)}, ""},
-			{"peers trust the intermediate", routes, r1, usual, issued{by: r1}, ""},
-			{"by the intermediate's root", clients, other, usual, direct, ""},
-			{"by a root in ca_file", clients, other, usual, issued{by: other}, ""},
-			{"without the root", clients, other, issued{by: root, below: with(root)}, direct, ""},
+			{"listener for servers only", verifying, with(root), direct, issued{by: root, only: serverAuth}, ""},
+			{"gateway that only accepts", accepting, with(root), direct, issued{by: root, only: serverAuth}, ""},
+			{"leaf for clients only", leaf, with(root), direct, issued{by: root, only: clientAuth}, ""},
+			{"routes that never dialled", routes, with(root), issued{by: root, only: serverAuth}, issued{by: root, only: serverAuth}, ""},
+			{"another intermediate", routes, with(root), usual, issued{by: r2, below: with(root, r2)}, ""},
+			{"peers trust the intermediate", routes, with(r1), usual, issued{by: r1}, ""},
+			{"by the intermediate's root", clients, with(other), usual, direct, ""},
+			{"by a root in ca_file", clients, with(other), usual, issued{by: other}, ""},
+			{"from one unknown root to another", clients, with(other), usual, issued{by: tlstest.NewCA(t, "third")}, ""},
+			{"clients trust the intermediate", verifying, with(r1), usual, issued{by: r1}, ""},
+			{"servers have the intermediate", routes, with(root, r1), usual, issued{by: r1}, ""},
+			{"never had the intermediate", verifying, with(root, r1), issued{by: r1}, issued{by: r1}, ""},
+			{"without the root", clients, with(other), issued{by: root, below: with(root)}, direct, ""},
 		} {
-			files := newSecret(t, c.old, c.trusted)
+			files := newSecret(t, c.old, c.trusted...)
 			block := strings.Replace(c.block, "OWN", fmt.Sprintf("cert_file: %q, key_file: %q", own.CertFile, own.KeyFile), 1)
 			s := servertest.StartReloaded(t, files.in(block))
 			files.renew(c.next, "localhost")
@@ -155,6 +166,41 @@ func TestWhichRenewalsAreTaken(t *testing.T) {
 				t.Errorf("%s: after a reload: %s", c.name, problem)
 			}
 			s.Shutdown()
+		}
+	})
+}
+
+// A process reads the system's roots once, so the test runs again in one of its own.
+func TestRenewalsByRootsOfTheSystem(t *testing.T) {
+	const rootsVariable = "WEIR_TEST_SYSTEM_ROOTS"
+	if runtime.GOOS != "linux" {
+		t.Skip("SSL_CERT_FILE does not name this system's roots")
+	}
+	dir := os.Getenv(rootsVariable)
+	if dir == "" {
+		dir = t.TempDir()
+		again := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
+		again.Env = append(os.Environ(), rootsVariable+"="+dir, "SSL_CERT_FILE="+filepath.Join(dir, "ca.crt"))
+		if out, err := again.CombinedOutput(); err != nil {
+			t.Fatalf("%v\n%s", err, out)
+		}
+		return
+	}
+	virtualtest.Run(t, func(t *testing.T) {
+		root, other := tlstest.NewCA(t, "root"), tlstest.NewCA(t, "other")
+		r1, r2 := root.Intermediate(t, "R1"), root.Intermediate(t, "R2")
+		(&secret{t, dir}).trust(root, other)
+		files := newSecret(t, issued{by: r1, below: with(r1)}, tlstest.NewCA(t, "private"))
+		s := servertest.StartReloaded(t, files.in("tls { FILES }"))
+		files.renew(issued{by: r2}, "localhost")
+		time.Sleep(time.Minute)
+		if s.Log.Has("Loaded the renewed") {
+			t.Error("a renewal without the next intermediate was taken")
+		}
+		files.renew(issued{by: other}, "localhost")
+		time.Sleep(time.Minute)
+		if !s.Log.Has("Loaded the renewed") {
+			t.Error("a renewal by another root was not taken")
 		}
 	})
 }
