@@ -67,7 +67,7 @@ func (q *Queue) streams(s Settings) []part {
 			"subjects": []string{c.Subject + ".>", c.Later + ".>"}, "retention": "workqueue", "allow_msg_schedules": true,
 			"discard": "new", "max_msgs": s.MaxJobs, "max_bytes": maxBytes, "duplicate_window": s.DuplicateWindow,
 		},
-		metadata: map[string]string{"weir.queue": n.name, "weir.tenant_by": "subject:4"},
+		metadata: map[string]string{"jobs.queue": n.name, "weir.tenant_by": "subject:4"},
 	}, {
 		stream: n.deadStream(),
 		config: fields{"subjects": []string{n.deadSubject()}, "discard": "new", "max_msgs": s.MaxJobs, "max_bytes": maxBytes},

@@ -43,7 +43,7 @@ func namedQueue(t *testing.T, js jetstream.JetStream, name string, replicas int)
 	stream, prefix := "QUEUE_"+name, "queue."+name
 	makeStream(t, js, jetstream.StreamConfig{
 		Name: stream, Subjects: []string{prefix + ".jobs.>", prefix + ".later.>"}, Retention: jetstream.WorkQueuePolicy, AllowMsgSchedules: true, Replicas: replicas,
-		Metadata: map[string]string{"weir.queue": name},
+		Metadata: map[string]string{"jobs.queue": name},
 	}, 0)
 	return makeConsumer(t, js, stream, jetstream.ConsumerConfig{
 		Durable: "workers", FilterSubject: prefix + ".jobs.>", AckWait: time.Hour, Metadata: map[string]string{"weir.retry_after": "1h", "weir.dead_letter": "dead." + name},

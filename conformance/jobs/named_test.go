@@ -1,7 +1,9 @@
 package jobs
 
 import (
+	"context"
 	"fmt"
+	"os/exec"
 	"slices"
 	"strings"
 	"time"
@@ -49,6 +51,13 @@ func declareAtOnce(s *scene) {
 	}
 	instances[0].call("add", with{"delay": 1})
 	instances[1].work(nil).await(1, "done")
+	s.eventually("the status is OK", func(ctx context.Context) error {
+		out, err := exec.CommandContext(ctx, trial.Weir, "status", "--no-context", "-s", s.cluster.Nodes[0].URL()).CombinedOutput()
+		if err != nil || strings.Contains(string(out), "WARNING") {
+			return fmt.Errorf("%v: %s", err, out)
+		}
+		return nil
+	})
 }
 
 func changedDeclaration(s *scene) {
@@ -112,7 +121,7 @@ func queueNames(s *scene) {
 		other.awaitCounts(jobs.Counts{Waiting: 1})
 	}
 	s.awaitCount("JOBS", 0)
-	s.equal("the plain name", s.streamConfig("QUEUE_a%2Eb").Metadata["weir.queue"], "a.b")
+	s.equal("the plain name", s.streamConfig("QUEUE_a%2Eb").Metadata["jobs.queue"], "a.b")
 	p.refused("declare", with{"name": ""}, "needs a name")
 	p.refused("declare", with{"name": strings.Repeat("ü", 40)}, "at most 200 bytes")
 	trial.Must(s.js.CreateStream(s.ctx, jetstream.StreamConfig{Name: "DEAD_LETTERS", Subjects: []string{"letters"}}))

@@ -44,7 +44,7 @@ function streamsOf({ config }: Requests, named: Named, s: Complete): [string, Co
     retention: "workqueue",
     allow_msg_schedules: true,
     duplicate_window: nanoseconds(s.duplicateWindow),
-    metadata: { "weir.queue": named.name, "weir.tenant_by": "subject:4" },
+    metadata: { "jobs.queue": named.name, "weir.tenant_by": "subject:4" },
   };
   const tracked = {
     subjects: [`${config.tracked}.>`],

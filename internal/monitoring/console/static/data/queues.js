@@ -60,7 +60,7 @@ async function queuesOfAccount(session, login, text) {
 }
 
 // titleOf is the name that an application has declared for a queue, or else its stream's.
-const titleOf = (s) => s.config?.metadata?.["weir.queue"] || s.name;
+const titleOf = (s) => s.config?.metadata?.["jobs.queue"] || s.name;
 
 // matchingStreams returns { list, isPart }. Servers search only the names of streams, in which a
 // declared name is escaped, so the page searches the declared names itself.
