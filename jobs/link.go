@@ -51,6 +51,13 @@ func linkOf(nc *nats.Conn) *link {
 
 // take waits until a request of a size may be sent, and returns the number of places to free.
 func (l *link) take(ctx context.Context, size int) (taken int, _ error) {
+	if size < bytesPerPlace {
+		select {
+		case l.places <- struct{}{}: // not while others wait, because they get each free place
+			return 1, nil
+		default:
+		}
+	}
 	select {
 	case l.taking <- struct{}{}:
 		defer func() { <-l.taking }()
