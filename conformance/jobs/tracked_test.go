@@ -2,6 +2,7 @@ package jobs
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -158,6 +159,13 @@ func recordsExpire(s *scene) {
 	ref := p.await(1, "done")[0].Ref
 	p.call("remove", with{"name": "n"})
 	p.returns("wait", with{"ref": ref}, 7)
+	p.call("add", with{"data": with{"result": p.call("subject", with{"tenant": "next"}).Subject}})
+	s.eventually("the follow-up is tracked, too", func(context.Context) error {
+		if len(p.list("ended", with{"tenant": "next"})) == 0 {
+			return errors.New("it has no record")
+		}
+		return nil
+	})
 	p.awaitState(ref, "")
 	p.awaitCounts(jobs.Counts{})
 }
