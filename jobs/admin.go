@@ -2,7 +2,10 @@ package jobs
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
+
+	"github.com/nats-io/nats.go"
 )
 
 // Retry ends the wait of a job that is retrying, or gives a dead job all its attempts again. It
@@ -76,7 +79,7 @@ func (q *Queue) Clear(ctx context.Context, o ClearOptions) (cleared int, _ error
 		filters[0] = later + ".>"
 	}
 	for _, filter := range filters {
-		a, err := q.api(ctx, "STREAM.PURGE", q.config.Stream, fields{"filter": filter})
+		a, err := q.purge(ctx, q.config.Stream, filter)
 		cleared += a.Purged
 		if err != nil {
 			return cleared, err
@@ -86,6 +89,11 @@ func (q *Queue) Clear(ctx context.Context, o ClearOptions) (cleared int, _ error
 		_ = q.nc.Publish(q.clearedSubject(), nil) // without it, callers of Wait only learn of it later
 	}
 	return cleared, nil
+}
+
+func (q *Queue) purge(ctx context.Context, stream, filter string) (answer, error) {
+	data, _ := json.Marshal(fields{"filter": filter}) // strings cannot fail
+	return q.send(ctx, request{Msg: &nats.Msg{Subject: q.config.API + ".STREAM.PURGE." + stream, Data: data}, slow: true})
 }
 
 // ClearDeadOptions are the options of ClearDead.
@@ -100,7 +108,7 @@ func (q *Queue) ClearDead(ctx context.Context, o ClearDeadOptions) (cleared int,
 		return 0, err
 	}
 	if q.named != nil && o.Tenant == "" {
-		a, err := q.api(ctx, "STREAM.PURGE", stream, nil)
+		a, err := q.purge(ctx, stream, "")
 		return a.Purged, err
 	}
 	for l, err := range q.letters(ctx, stream, 0, fields{}) {

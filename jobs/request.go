@@ -17,6 +17,7 @@ const (
 	patience  = 30 * time.Second
 	firstWait = 2 * time.Second // for the first answer
 	laterWait = 5 * time.Second // for the answer to a repeat
+	slowWait  = 20 * time.Second
 	pause     = 100 * time.Millisecond
 )
 
@@ -34,6 +35,7 @@ type fields = map[string]any
 type request struct {
 	*nats.Msg
 	stored bool // a stream should have the subject
+	slow   bool // the server may need slowWait, and would count less for a repeat
 	// first sends the first try, if that is not an ordinary request of the client.
 	first func(context.Context, *nats.Msg) (*nats.Msg, error)
 }
@@ -79,6 +81,9 @@ func (q *Queue) sendUntil(ctx context.Context, r request, end time.Time) (answer
 		return answer{}, err
 	}
 	for wait := firstWait; ; wait = laterWait {
+		if r.slow {
+			wait = slowWait
+		}
 		earlier := q.nc.LastError()
 		a, err := q.try(ctx, r, wait)
 		if errors.Is(err, context.Canceled) || errors.Is(err, nats.ErrConnectionClosed) {

@@ -60,17 +60,22 @@ export async function clear(q: Requests, options: ClearOptions): Promise<number>
   let cleared = 0;
   // Jobs move from later to now, so this order leaves none behind.
   for (const filter of [options.repeats ? `${later}.>` : `${later}.*.>`, `${now}.>`, now]) {
-    cleared += (await q.api("STREAM.PURGE", q.config.stream, { filter })).purged ?? 0;
+    cleared += await purge(q, q.config.stream, filter);
   }
   if (q.named && cleared > 0) q.nc.publish(clearedSubject(q)); // tells the callers of wait
   return cleared;
+}
+
+async function purge(q: Requests, stream: string, filter?: string): Promise<number> {
+  const subject = `${q.config.api}.STREAM.PURGE.${stream}`;
+  return (await q.send({ subject, data: JSON.stringify({ filter }), slow: true })).purged ?? 0;
 }
 
 export async function clearDead(q: Requests, options: ClearDeadOptions): Promise<number> {
   checkOptions(options, { tenant: "text" });
   const stream = (await deadLetters(q))?.stream;
   if (!stream) return 0;
-  if (q.named && !options.tenant) return (await q.api("STREAM.PURGE", stream)).purged ?? 0;
+  if (q.named && !options.tenant) return purge(q, stream);
   let cleared = 0;
   for await (const { seq, subject } of letters(q, stream, 0)) {
     if (options.tenant && split(subject, q.config.subject)[0] !== token(options.tenant)) continue;

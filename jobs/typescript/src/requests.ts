@@ -26,6 +26,7 @@ export interface QueueConfig {
 const patience = 30_000;
 export const firstWait = 2000; // for the first answer
 const laterWait = 5000; // for the answer to a repeat
+const slowWait = 20_000;
 const pause = 100;
 
 // A restart of a server can cause these errors.
@@ -38,6 +39,8 @@ export interface Message {
   header?: Record<string, string>;
   /** A stream should have the subject. */
   stored?: boolean;
+  /** The server may need slowWait, and would count less for a repeat. */
+  slow?: boolean;
   /** The codes of errors that are answers like any other. */
   expected?: number[];
 }
@@ -141,7 +144,7 @@ export class Requests {
       let answer: Answer | undefined;
       let failure: Error | undefined;
       try {
-        answer = await this.try(m, wait);
+        answer = await this.try(m, m.slow ? slowWait : wait);
       } catch (error) {
         failure = passingFailure(m, error);
       }
