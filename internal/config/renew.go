@@ -97,8 +97,8 @@ func (t *TLS) checkIssuers(old, renewed *Certificate, oldCAs []*x509.Certificate
 	isKnown := func(chain []*x509.Certificate) bool { return isSigned(chain, anchors) || hasSystemRoot(chain, now) }
 
 	// The name of an issuer does not say whether it is a root. It is an intermediate if the old
-	// file had it as one. It probably is one if the certificate has no issuer below it any more, and
-	// either has a stale one there, or has left all roots that the server knows.
+	// file had it as one. It probably is one if the certificate has no issuer below it any more,
+	// and either has a stale one there, or has left all roots that the server knows.
 	wasSent := slices.ContainsFunc(was[1:], func(c *x509.Certificate) bool { return !isRoot(c) && bytes.Equal(c.RawSubject, top.RawIssuer) })
 	hadIntermediate := len(was) > 1 && !isRoot(was[1])
 	standsAlone := hadIntermediate && len(is) == 1 && !bytes.Equal(top.RawIssuer, was[len(was)-1].RawIssuer)
