@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -53,5 +54,29 @@ func TestRulesForQueuesBeginWithTheFinishedUpgrade(t *testing.T) {
 		}
 		o.Must(o.App, "STREAM.UPDATE.Q", refusing)
 		o.Must(o.App, "STREAM.UPDATE.Q", tenants)
+	})
+}
+
+func TestRestoreBeforeTheFinishNamesSchedulesThatDoNotRun(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		saved := startSite(t, t.TempDir(), "")
+		saved.create("Q", `"subjects":["Q.>"]`, `"allow_msg_schedules":true`)
+		header := nats.Header{"Nats-Schedule": {"0 0 9 * * sat-sun"}, "Nats-Schedule-Target": {"Q.job"}}
+		if _, err := saved.app.RequestMsg(&nats.Msg{Subject: "Q.weekends", Header: header}, time.Second); err != nil {
+			t.Fatal(err)
+		}
+		saved.saveNow()
+		saved.Shutdown()
+
+		o := startUpgrading(t, "false")
+		for i := range o.Configs {
+			o.Configs[i] += fmt.Sprintf("\nbackups { to: %q, read_only: true }", saved.bucket)
+			o.restartAs(i, 0)
+		}
+		o.ConnectAll(t)
+		o.want("backups restore", 0, "1 stream restored", "such as sat-sun do not run")
+		o.finishUpgrade()
+		o.Must(o.App, "STREAM.DELETE.Q", "")
+		o.want("backups restore", 0, "1 stream restored", "!sat-sun")
 	})
 }
