@@ -40,8 +40,10 @@ func TestRulesForQueuesBeginWithTheFinishedUpgrade(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			return o.Info("Q").State.Msgs > before
 		}
-		if !addsJobs() || !addsJobs() {
-			t.Error("the repeat skips runs before the finish")
+		for range 2 {
+			if !addsJobs() {
+				t.Error("the repeat skips runs before the finish")
+			}
 		}
 
 		o.finishUpgrade()
