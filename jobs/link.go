@@ -13,14 +13,15 @@ import (
 )
 
 const (
-	// maxOpen bounds the open requests of a connection. More would only wait in buffers, until
+	// maxOpen bounds the open requests of a queue. More would only wait in buffers, until
 	// they time out and are sent again.
 	maxOpen = 256
 	// A request counts once more for each time that it has bytesPerPlace.
 	bytesPerPlace = 32 << 10
 )
 
-// link is what all queues on one connection share.
+// link is what all values of one queue on one connection share. Each queue has its own, so that one
+// without a leader holds up no other.
 type link struct {
 	taking   chan struct{} // held while a request takes its places
 	places   chan struct{}
@@ -31,12 +32,17 @@ type link struct {
 }
 
 var (
-	links sync.Map // by weak pointers to their connections
+	links sync.Map // by linkKey
 	epoch = time.Now()
 )
 
-func linkOf(nc *nats.Conn) *link {
-	key := weak.Make(nc)
+type linkKey struct {
+	nc          weak.Pointer[nats.Conn]
+	api, stream string
+}
+
+func linkOf(nc *nats.Conn, config Config) *link {
+	key := linkKey{weak.Make(nc), config.API, config.Stream}
 	l, known := links.Load(key)
 	if !known {
 		l, known = links.LoadOrStore(key, &link{
@@ -44,7 +50,7 @@ func linkOf(nc *nats.Conn) *link {
 		})
 	}
 	if !known && nc != nil {
-		runtime.AddCleanup(nc, func(key weak.Pointer[nats.Conn]) { links.Delete(key) }, key)
+		runtime.AddCleanup(nc, func(key linkKey) { links.Delete(key) }, key)
 	}
 	return l.(*link)
 }

@@ -37,14 +37,15 @@ type Queue struct {
 // New returns a queue that an operator has created, as with queue.conf. It sends nothing, and never
 // closes the connection. [Declare] returns a queue that the program owns.
 func New(nc *nats.Conn, config Config) *Queue {
-	return &Queue{nc: nc, link: linkOf(nc), config: Config{
+	config = Config{
 		Stream:   cmp.Or(config.Stream, "JOBS"),
 		Consumer: cmp.Or(config.Consumer, "workers"),
 		Subject:  cmp.Or(config.Subject, "jobs"),
 		Later:    cmp.Or(config.Later, "later"),
 		API:      cmp.Or(config.API, "$JS.API"),
 		Tracked:  cmp.Or(config.Tracked, "tracked"),
-	}}
+	}
+	return &Queue{nc: nc, link: linkOf(nc, config), config: config}
 }
 
 // Kind is the name of a kind of job whose data has the type T:

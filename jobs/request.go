@@ -53,7 +53,7 @@ func (q *Queue) ask(ctx context.Context, subject string, body fields) (answer, e
 	return q.send(ctx, request{Msg: m})
 }
 
-// send waits until the connection has room for another request, and sends it. The wait counts for
+// send waits until the queue has room for another request, and sends it. The wait counts for
 // its patience only while no request is answered.
 func (q *Queue) send(ctx context.Context, r request) (answer, error) {
 	began := time.Now()

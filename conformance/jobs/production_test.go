@@ -24,6 +24,7 @@ var productionCases = []jobCase{
 	{"a silent server", setup{servers: 3}, silentServer},
 	{"a deploy with a new kind", oneAttempt, deployOfNewKind},
 	{"a burst", setup{}, burst},
+	{"a burst to a queue that does not answer", setup{}, burstToSilentQueue},
 	{"adds during reconnects", setup{}, addsDuringReconnects},
 	{"a raised limit", setup{}, raisedLimit},
 	{"a filter without keys", setup{changes: []string{`filter_subject: "jobs.>"`, `filter_subject: "jobs.*.mail"`}}, filterWithoutKeys},
@@ -84,6 +85,20 @@ func burst(s *scene) {
 	s.nc.Flush()
 	if sent, _, _ := copies.Pending(); sent > n+n/20 {
 		s.Errorf("%d requests were sent", sent)
+	}
+}
+
+func burstToSilentQueue(s *scene) {
+	silent := trial.Must(s.nc.SubscribeSync("silent.>"))
+	s.nc.Flush()
+	p := s.start()
+	p.send("burst", with{"count": 600, "queue": with{"stream": "SILENT", "subject": "silent"}})
+	for range 256 {
+		trial.Must(silent.NextMsgWithContext(s.ctx))
+	}
+	began := time.Now()
+	if took := p.call("add", nil).at.Sub(began); took > 20*time.Second {
+		s.Errorf("an add to another queue has waited %v for the burst to give up", took)
 	}
 }
 

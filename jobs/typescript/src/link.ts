@@ -1,6 +1,6 @@
 import type { Msg, NatsConnection, Status, Subscription } from "@nats-io/nats-core";
 
-// This bounds the open requests of a connection. More would only wait in buffers, until they time
+// This bounds the open requests of a queue. More would only wait in buffers, until they time
 // out and are sent again.
 const maxOpen = 256;
 // A request counts once more for each time that it has this many characters.
@@ -15,9 +15,12 @@ interface Waiting {
 /** Gets the job's sequence in a message, or 0. A refused subscription gives an error instead. */
 export type Listener = (seq: number, error?: Error) => void;
 
-/** What all queues on one connection share. */
+/**
+ * What all objects of one queue on one connection share. Each queue has its own, so that one
+ * without a leader holds up no other.
+ */
 export class Link {
-  private static readonly all = new WeakMap<NatsConnection, Link>();
+  private static readonly all = new WeakMap<NatsConnection, Map<string, Link>>();
   /** When the last answer came. */
   answered = 0;
   private free = maxOpen;
@@ -28,9 +31,10 @@ export class Link {
 
   private constructor(private readonly nc: NatsConnection) {}
 
-  static of(nc: NatsConnection): Link {
-    const link = Link.all.get(nc) ?? new Link(nc);
-    Link.all.set(nc, link);
+  static of(nc: NatsConnection, queue: string): Link {
+    const links = Link.all.get(nc) ?? new Map<string, Link>();
+    const link = links.get(queue) ?? new Link(nc);
+    Link.all.set(nc, links.set(queue, link));
     return link;
   }
 

@@ -89,7 +89,7 @@ export class Requests {
   }
 
   get link(): Link {
-    return (this.shared ??= Link.of(this.nc));
+    return (this.shared ??= Link.of(this.nc, `${this.config.api} ${this.config.stream}`));
   }
 
   consumerAPI(verb: string): string {
@@ -115,7 +115,7 @@ export class Requests {
   }
 
   /**
-   * Waits until the connection has room for another request, and sends it. The wait counts for its
+   * Waits until the queue has room for another request, and sends it. The wait counts for its
    * patience only while no request is answered.
    */
   async send(m: Message): Promise<Answer> {
