@@ -36,6 +36,7 @@ type request struct {
 	*nats.Msg
 	stored bool // a stream should have the subject
 	slow   bool // the server may need slowWait, and would count less for a repeat
+	late   bool // it is harmless however late it arrives
 	// first sends the first try, if that is not an ordinary request of the client.
 	first func(context.Context, *nats.Msg) (*nats.Msg, error)
 }
@@ -69,8 +70,10 @@ func (q *Queue) send(ctx context.Context, r request) (answer, error) {
 	return q.sendUntil(ctx, r, end)
 }
 
-// sendNow does not wait for room, so that a worker's answers never wait behind adds.
+// sendNow does not wait for room, so that a worker's answers never wait behind adds. The
+// client may keep them through an outage of any length, because each names its delivery.
 func (q *Queue) sendNow(ctx context.Context, r request) (answer, error) {
+	r.late = true
 	return q.sendUntil(ctx, r, time.Now().Add(patience))
 }
 
@@ -127,10 +130,10 @@ func unanswered(m *nats.Msg, err error) error {
 	return fmt.Errorf("no answer on %s, so %w: %w", m.Subject, ErrUnknownOutcome, err)
 }
 
-// try sends nothing without a connection. The client would keep the message, and send it when the
-// stream may have forgotten the id of an earlier try.
+// try sends nothing without a connection that would do harm later. The client would keep the
+// message, and send it when the stream may have forgotten the id of an earlier try.
 func (q *Queue) try(ctx context.Context, r request, wait time.Duration) (a answer, _ error) {
-	if q.nc.IsReconnecting() {
+	if !r.late && q.nc.IsReconnecting() {
 		return a, errOffline
 	}
 	ctx, cancel := context.WithTimeout(ctx, wait)

@@ -3,6 +3,7 @@ package jobs
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -67,4 +68,37 @@ func TestMisfitWaitsADayForANewerWorker(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAckOutlastsALongOutage(t *testing.T) {
+	withServer(t, func(t *testing.T, s *fakeServer) {
+		ctx, stop := context.WithCancel(t.Context())
+		ack := fmt.Sprintf("$JS.ACK.JOBS.workers.1.7.7.%d.0", time.Now().UnixNano())
+		delivered := false
+		nc := s.connect(func(m *nats.Msg) (string, bool) {
+			if strings.Contains(m.Subject, ".MSG.NEXT.") && !delivered {
+				delivered = true
+				s.deliver(m.Reply, "jobs.default.number", ack, "1")
+			}
+			return `{"config":{},"jobs":{}}`, strings.Contains(m.Subject, ".INFO.")
+		})
+		ended, release := make(chan error), make(chan struct{})
+		handler := number.Handle(func(context.Context, *Job[int]) error {
+			<-release
+			return nil
+		})
+		go func() {
+			ended <- New(nc, Config{}).Work(ctx, WorkOptions{OnError: func(error, *Job[[]byte]) {}}, handler)
+		}()
+		sleep(ctx, time.Second)
+		s.setDown(true)
+		close(release)
+		sleep(ctx, 2*patience)
+		s.setDown(false)
+		sleep(ctx, patience)
+		isAck := func(m *nats.Msg) bool { return m.Subject == ack && string(m.Data) == "+ACK" }
+		equal(t, "the ack has arrived", slices.ContainsFunc(s.messages(), isAck), true)
+		stop()
+		check(t, <-ended)
+	})
 }
