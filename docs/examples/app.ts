@@ -1,9 +1,9 @@
 import { connect } from "@nats-io/transport-node";
-import { type Handlers, Queue } from "weir-jobs";
+import { type JobHandlers, Queue } from "weir-jobs";
 import { cleanUp, type Email, makeInvoice, sendEmail } from "./business.js";
 
 type Jobs = { email: Email; invoice: number; cleanup: null };
-const handlers: Handlers<Jobs> = {
+const handlers: JobHandlers<Jobs> = {
   email: (job) => sendEmail(job.data),
   invoice: (job) => makeInvoice(job.data),
   cleanup: () => cleanUp(),

@@ -1,5 +1,5 @@
 // The type checker is the test of this file, which never runs.
-import type { Handlers, Job, Queue } from "weir-jobs";
+import type { Handlers, Job, JobHandlers, Queue, WorkOptions } from "weir-jobs";
 
 declare const queue: Queue<{ a: number; b: string }>;
 declare const untyped: Queue;
@@ -29,3 +29,13 @@ await queue.work(all);
 const names = { subject: "", tenant: "", kind: "a", key: "" };
 const { signal } = new AbortController();
 export const job: Job<number> = { ...names, data: 1, seq: 1, attempt: 1, signal, setResult() {} };
+await all.a?.(job);
+export const mock: Pick<Queue, "add"> = { add: async () => ({ seq: 1, duplicate: false }) };
+
+export function start<J extends object>(q: Queue<J>, h: Handlers<J>, options: WorkOptions) {
+  return q.work(h, options);
+}
+
+const running: JobHandlers<{ a: number }> = { a: (job) => job.setProgress(job.data) };
+await some.work(running);
+await some.work({ a: (job) => job.setProgress(job.data.toFixed()) });

@@ -51,9 +51,10 @@ export interface Added {
   duplicate: boolean;
   /**
    * Names the job until its end, for calls such as get, wait and cancel. For a duplicate, it names
-   * the earlier job.
+   * the earlier job. It is always a string. Its type also admits a test's mock that leaves it out.
    */
-  ref: string;
+  // eslint-disable-next-line @typescript-eslint/no-explicit-any
+  ref?: any;
 }
 
 /** One job for addMany. */

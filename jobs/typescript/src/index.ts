@@ -6,7 +6,7 @@ export type { Counts } from "./count.js";
 export { JobCancelledError, PermanentError, PutOffError, RetryError } from "./failure.js";
 export type { End } from "./failure.js";
 export type { JobInfo, State } from "./info.js";
-export type { Handlers, Job, KindOptions, RunningJob } from "./job.js";
+export type { Handlers, Job, JobHandlers, KindOptions, RunningJob } from "./job.js";
 export type { ListedState, ListOptions, Page } from "./list.js";
 export type { OpenOptions, Settings } from "./named.js";
 export { Queue } from "./queue.js";

@@ -52,13 +52,20 @@ export interface RunningJob<T = unknown> extends Job<T> {
  * output of a tracked job. The handler of the empty kind gets the jobs without another. Only with
  * that handler can a kind be left out.
  */
-export type Handlers<Jobs> =
-  (Partial<EachKind<Jobs>> & OtherKinds<Jobs>) | (EachKind<Jobs> & Partial<OtherKinds<Jobs>>);
+export type JobHandlers<Jobs> = HandlersOf<Jobs, "running">;
 
-type EachKind<Jobs> = { [K in keyof Jobs]-?: (job: RunningJob<Jobs[K]>) => unknown };
-type OtherKinds<Jobs> = {
-  "": (job: RunningJob<"" extends keyof Jobs ? Jobs[""] : unknown>) => unknown;
+/** As JobHandlers, for handlers that need no more than a Job, which a test can make by hand. */
+export type Handlers<Jobs> = HandlersOf<Jobs, "plain">;
+
+type Shape = "plain" | "running";
+type Handler<T, S extends Shape> = (job: { plain: Job<T>; running: RunningJob<T> }[S]) => unknown;
+type EachKind<Jobs, S extends Shape> = { [K in keyof Jobs]-?: Handler<Jobs[K], S> };
+type OtherKinds<Jobs, S extends Shape> = {
+  "": Handler<"" extends keyof Jobs ? Jobs[""] : unknown, S>;
 };
+type HandlersOf<Jobs, S extends Shape> =
+  | (Partial<EachKind<Jobs, S>> & OtherKinds<Jobs, S>)
+  | (EachKind<Jobs, S> & Partial<OtherKinds<Jobs, S>>);
 
 /** Limits for one kind, in place of those of its queue and its worker. */
 export interface KindOptions {

@@ -7,7 +7,7 @@ import { count, type Counts } from "./count.js";
 import { declare, open } from "./declare.js";
 import { get } from "./get.js";
 import type { JobInfo } from "./info.js";
-import type { Handlers } from "./job.js";
+import type { Handlers, JobHandlers } from "./job.js";
 import { list, type ListedState, type ListOptions, type Page } from "./list.js";
 import { Named, type OpenOptions, type Settings } from "./named.js";
 import { asOptions, checkOption } from "./options.js";
@@ -144,11 +144,15 @@ export class Queue<Jobs extends object = Record<string, unknown>> {
    * and the work continues until stop is called or the connection is closed. It needs a handler for
    * each kind, unless you name those that it runs: `queue.work<"email">(...)`.
    */
-  async work<K extends keyof Jobs = keyof Jobs>(
-    handlers: Handlers<Pick<Jobs, Stated<K>>>,
-    options: WorkOptions<Jobs> = {},
-  ): Promise<Worker> {
-    return startWorker(this.requests, handlers, asOptions(options) as WorkOptions);
+  work<K extends keyof Jobs = keyof Jobs>(
+    handlers: JobHandlers<Pick<Jobs, Stated<K>>>,
+    options?: WorkOptions<Jobs>,
+  ): Promise<Worker>;
+  /** The same, for code that is generic in Jobs. */
+  work(handlers: JobHandlers<Jobs> | Handlers<Jobs>, options?: WorkOptions): Promise<Worker>;
+  /** Starts a worker. */
+  async work(handlers: object, options: object = {}): Promise<Worker> {
+    return startWorker(this.requests, handlers, asOptions(options));
   }
 
   /**
