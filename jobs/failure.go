@@ -102,7 +102,7 @@ func (a *attempt) failed(err error) []byte {
 // misfitPatience is the age up to which a job waits for a worker that can run it.
 const misfitPatience = 24 * time.Hour
 
-// misfitDelay returns how long to put off a job that this worker cannot run, or 0 if it is too old.
+// misfitDelay returns the longest wait of a job that this worker cannot run, or 0 if it is too old.
 // A young job returns soon, because a deploy has newer workers beside this one.
 func misfitDelay(age time.Duration) time.Duration {
 	if age >= misfitPatience {

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -79,11 +80,13 @@ func (w *worker) reportFailure(a *attempt, err error) error {
 	putsOff := w.consumer.putsOff
 	w.mu.Unlock()
 	f, delay := failureOf(err), misfitDelay(time.Since(a.stored))
+	mayWait := f.misfit && delay > 0 && w.keepsForADay(a)
 	switch {
-	case f.misfit && delay > 0 && putsOff:
+	case mayWait && putsOff:
 		w.reportRarely("kind "+a.kind, fmt.Errorf("%s is put off until it is a day old: %w", a.Subject, err), a)
-		return PutOff(delay, err)
-	case f.misfit && delay > 0: // its retries are its only chance to reach a newer worker
+		// Jobs that are due together would all go to the idle worker again.
+		return PutOff(delay-rand.N(delay/2), err)
+	case mayWait: // its retries are its only chance to reach a newer worker
 		err = f.error
 	case f.putOff && !putsOff:
 		w.reportRarely("put off", fmt.Errorf("%s is put off, and uses an attempt: %w", a.Subject, errCounted), a)

@@ -53,6 +53,7 @@ type worker struct {
 	inbox       string
 	round       time.Duration
 	putProgress func(*attempt)
+	expiry      expiry
 	jobs        sync.WaitGroup // counts held
 	idle        chan bool      // goroutines wait here for their next job
 	settled     chan struct{}  // gets a value when the worker stops and has no open pull

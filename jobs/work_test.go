@@ -19,7 +19,7 @@ func answerTo(t *testing.T, s *fakeServer, kind, data string, age time.Duration,
 	answers, delivered := make(chan []byte, 1), false
 	nc := s.connect(func(m *nats.Msg) (string, bool) {
 		switch {
-		case strings.Contains(m.Subject, ".CONSUMER.INFO."):
+		case strings.Contains(m.Subject, ".INFO."):
 			return fmt.Sprintf(`{"config":{"max_deliver":5},"jobs":{"uncounted_naks":%t}}`, putsOff), true
 		case strings.Contains(m.Subject, ".MSG.NEXT.") && !delivered:
 			delivered = true
@@ -64,6 +64,9 @@ func TestMisfitWaitsADayForANewerWorker(t *testing.T) {
 				fails(t, "the report", reports[0], row.report)
 				fails(t, "the reason in the report", reports[0], got.Reason)
 				got.Reason = ""
+				if got.Delay >= row.want.Delay/2 { // it is spread over that half
+					got.Delay = max(got.Delay, row.want.Delay)
+				}
 				equal(t, "the answer", got, row.want)
 			})
 		})

@@ -23,6 +23,7 @@ var (
 var productionCases = []jobCase{
 	{"a silent server", setup{servers: 3}, silentServer},
 	{"a deploy with a new kind", oneAttempt, deployOfNewKind},
+	{"jobs of another kind in a queue with max_age", setup{changes: append([]string{"allow_msg_schedules: true", `max_age: "1h"`}, twoAttempts.changes...)}, misfitsThatWouldExpire},
 	{"a burst", setup{}, burst},
 	{"a burst to a queue that does not answer", setup{}, burstToSilentQueue},
 	{"adds during reconnects", setup{}, addsDuringReconnects},
@@ -72,7 +73,17 @@ func deployOfNewKind(s *scene) {
 	s.start().work(with{"kinds": []string{"toString"}, "concurrency": 1}).firstAttempts(30)
 	s.awaitCount("JOBS", 1)
 	s.awaitCount("DEAD", 0)
-	s.equal("the reports", len(old.seen("error")), 2)
+	if reports := len(old.seen("error")); reports > 2*3 { // a case has three minutes
+		s.Errorf("there are %d reports, and not one a minute for each kind", reports)
+	}
+}
+
+// misfitsThatWouldExpire cannot wait for a day, so they have to become dead letters.
+func misfitsThatWouldExpire(s *scene) {
+	s.start().work(nil)
+	s.fill(1, "video", "{}")
+	s.fill(1, "mail", `{"sleep": "a text"}`)
+	s.awaitCount("DEAD", 2)
 }
 
 func burst(s *scene) {

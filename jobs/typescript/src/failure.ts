@@ -54,7 +54,7 @@ export class MisfitError extends Error {
 }
 
 /**
- * Returns how long to put off a job that this worker cannot run, or 0 if it is a day old. A young
+ * Returns the longest wait of a job that this worker cannot run, or 0 if it is a day old. A young
  * job returns soon, because a deploy has newer workers beside this one.
  */
 export function misfitDelay(age: number): number {

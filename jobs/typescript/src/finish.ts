@@ -46,6 +46,8 @@ export class Answers {
   /** The troubles that were reported in this minute. */
   private readonly reported = new Set<string>();
   private forgotten = 0;
+  /** What the worker knows of the stream's max_age. */
+  private expiry?: { read: number; keeps: Promise<boolean> };
   /** The ack subjects of short jobs that are done. */
   private readonly acks: string[] = [];
   private ackTimer?: ReturnType<typeof setTimeout>;
@@ -89,7 +91,7 @@ export class Answers {
       let data = "+ACK";
       if (failure) {
         a.nakked = true;
-        const error = this.reportFailure(a, failure.error);
+        const { error } = await this.reportFailure(a, failure.error);
         data = answerOf(a.judge(error), error);
         if (this.pulls.online) publishProgress(this.q, a);
       }
@@ -100,15 +102,17 @@ export class Answers {
   }
 
   /** Tells onError of an error, and returns the one that decides about the job. */
-  private reportFailure(a: Attempt, error: unknown): unknown {
+  private async reportFailure(a: Attempt, error: unknown): Promise<Failure> {
     const { putsOff, attempts } = this.pulls.consumer;
     const { subject, kind } = a.job;
     if (error instanceof MisfitError) {
-      const delay = misfitDelay(a.age);
+      const longest = misfitDelay(a.age);
+      // Jobs that are due together would all go to the idle worker again.
+      const delay = longest && (await this.keepsForADay(a)) ? longest * (1 - Math.random() / 2) : 0;
       if (delay && putsOff) {
         const text = `${subject} is put off until it is a day old: ${error.message}`;
         this.reportRarely(`kind ${kind}`, text, a);
-        return new PutOffError(delay, error.message);
+        return { error: new PutOffError(delay, error.message) };
       }
       // Without that, the retries of a young job are its only chance to reach a newer worker.
       if (!delay && error.permanent) error = new PermanentError(error.message, { cause: error });
@@ -116,14 +120,36 @@ export class Answers {
     if (putOffIn(error)) {
       const text = `${subject} is put off, and uses an attempt: ${countedNaks}`;
       if (!putsOff) this.reportRarely("put off", text, a);
-      return error;
+      return { error };
     }
     this.reportAbout(a, "has failed", error);
     if (a.attempts > attempts && a.attempts !== a.options.attempts) {
       const text = `${subject} gets only the ${attempts} attempts of its queue: raise those`;
       this.reportRarely("attempts", text, a);
     }
-    return error;
+    return { error };
+  }
+
+  /**
+   * Says whether a job is sure to outlast its wait for a newer worker, and its retries after that.
+   * Otherwise it could expire without a dead letter.
+   */
+  private async keepsForADay(a: Attempt): Promise<boolean> {
+    const { named, config } = this.q;
+    if (named) return true;
+    if (!this.expiry || Date.now() - this.expiry.read > 60_000) {
+      const twoDays = 48 * 3600e9;
+      const keeps = this.q.sendNow({ subject: `${config.api}.STREAM.INFO.${config.stream}` }).then(
+        (info) => Number(info.config?.max_age || Infinity) >= twoDays,
+        (cause: unknown) => {
+          const what = "cannot wait for a newer worker: the stream's max_age is unknown";
+          this.reportAbout(a, what, cause);
+          return false;
+        },
+      );
+      this.expiry = { read: Date.now(), keeps };
+    }
+    return (await this.expiry.keeps) && !a.header.get("Nats-TTL");
   }
 
   private reportAbout({ job }: Attempt, what: string, cause: unknown): void {

@@ -11,6 +11,7 @@ async function workOn(t: TestContext, handlers: Handlers<Jobs>, job: Delivery) {
   const { kind, data, hours = 0, putsOff = true } = job;
   const info = { config: { max_deliver: 5 }, jobs: { uncounted_naks: putsOff } };
   const c = new FakeConnection(t, ({ subject }) => (subject.includes(".INFO.") ? info : {}));
+  t.mock.method(Math, "random", () => 0);
   const reports: string[] = [];
   const worker = await new Queue<Jobs>(c.nc).work(handlers, {
     onError: (error) => reports.push(error.message),
