@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strconv"
@@ -151,5 +152,22 @@ func TestAddManyKeepsTheOrderAndHasAnOutcomeForEachJob(t *testing.T) {
 			equal(t, "the job in this place", string(m.Data), strconv.Itoa(i))
 			equal(t, fmt.Sprint("job ", i, " is stored"), outcomes[i].Err == nil && outcomes[i].Seq == uint64(i), i != 500)
 		}
+	})
+}
+
+func TestAddManyWithAHookThatLimitsAdds(t *testing.T) {
+	withServer(t, func(t *testing.T, s *fakeServer) {
+		nc := s.connect(func(*nats.Msg) (string, bool) { return `{"seq":1}`, true })
+		places := make(chan struct{}, 2)
+		q := New(nc, Config{}).WithAddHook(func(ctx context.Context, job *Adding, next func(context.Context) (Added, error)) (Added, error) {
+			if string(job.Data) == "0" {
+				sleep(ctx, time.Second) // so later jobs could take the places
+			}
+			places <- struct{}{}
+			defer func() { <-places }()
+			return next(ctx)
+		})
+		_, err := number.AddMany(t.Context(), q, []Item[int]{{Data: 0}, {Data: 1}, {Data: 2}, {Data: 3}})
+		check(t, err)
 	})
 }
