@@ -3,7 +3,6 @@ package jobs
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -94,22 +93,5 @@ func (w *worker) keepDeadline(ctx context.Context, giveUp func()) {
 	w.mu.Unlock()
 	if sleep(ctx, lostAfter+firstWait) {
 		giveUp()
-	}
-}
-
-// cancel ends the job with a sequence, which the server no longer has.
-func (w *worker) cancel(seq uint64) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for a := range w.held {
-		if a.seq != seq || a.answering || seq == 0 {
-			continue
-		}
-		if a.abort != nil {
-			a.abort(ErrCancelled)
-			continue
-		}
-		w.backlog = slices.DeleteFunc(w.backlog, func(other *attempt) bool { return other == a })
-		w.releaseLocked(a)
 	}
 }

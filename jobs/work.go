@@ -34,7 +34,7 @@ type WorkOptions struct {
 	// Hook runs around each handler, which next calls. The job has its payload as Data.
 	Hook func(ctx context.Context, job *Job[[]byte], next func(context.Context) error) error
 	// Cancellable ends the context of a job that is cancelled, which needs the right to subscribe
-	// to advisories. In a named queue, that is always so.
+	// to advisories and to read jobs. In a named queue, that is always so.
 	Cancellable bool
 }
 
@@ -105,6 +105,9 @@ func (q *Queue) Work(ctx context.Context, o WorkOptions, handlers ...Handler) er
 	var background sync.WaitGroup
 	background.Go(func() { w.runRounds(working) })
 	background.Go(func() { w.followConsumer(working) })
+	if w.Cancellable {
+		background.Go(func() { w.findLostCancels(working) })
+	}
 	if !sub.IsValid() { // the connection has closed before the handler was set
 		lost()
 	}

@@ -128,6 +128,7 @@ func TestLeastRightsAreNeeded(t *testing.T) {
 					r.run("declare", "OWNER")
 					if role == "work" {
 						r.run("add", "ADDER")
+						trial.Must(r.js.Publish(r.ctx, "queue.mail.jobs.default.task", []byte(`"hang"`))) // comes last
 					}
 					e := r.start(role, fmt.Sprint(name, i))
 					e.awaitOutput(`"` + strings.TrimSuffix(m[1], ">"))

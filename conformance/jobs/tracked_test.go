@@ -15,6 +15,7 @@ var trackedCases = slices.Concat(
 	[]jobCase{
 		{"waiting sends nothing", named, waitingIsQuiet},
 		{"waiting through a kill", setup{servers: 3, named: true}, waitThroughKill},
+		{"a cancel whose news is lost", setup{named: true, extra: declarers}, lostCancel},
 		{"records expire", named, recordsExpire},
 		{"tracking without a stream", setup{changes: []string{`"tracked.>"`, `"other.>"`}}, trackingWithoutStream},
 	},
@@ -120,6 +121,18 @@ func cancelRunning(s *scene) {
 	deaf.stop()
 	admin.awaitState(ref, jobs.Cancelled)
 	s.equal("errors", len(deaf.seen("error")), 0)
+}
+
+// lostCancel has a worker that gets no advisories, as if it were reconnecting.
+func lostCancel(s *scene) {
+	admin, p := s.start(), s.startAs(s.lang, "reader")
+	p.call("open", with{"name": "mail"})
+	ref := admin.add(with{"data": with{"hang": true}})
+	p.work(nil).await(1, "started")
+	admin.returns("cancel", with{"ref": ref}, true)
+	s.contains(p.await(1, "cancelled")[0].Error, "the job was cancelled")
+	admin.call("add", nil)
+	p.await(1, "done")
 }
 
 // waitingIsQuiet counts the requests of a wait, whose looks come after 1, 5 and 21 seconds.

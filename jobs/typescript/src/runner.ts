@@ -1,5 +1,6 @@
 import type { Msg } from "@nats-io/nats-core";
 import { Attempt, type Host, stopped } from "./attempt.js";
+import { followCancels } from "./cancels.js";
 import type { Consumer } from "./consumer.js";
 import { JobCancelledError, MisfitError, PermanentError, PutOffError } from "./failure.js";
 import { Answers, countedNaks, type Failure } from "./finish.js";
@@ -59,9 +60,7 @@ export class Runner implements Worker, Puller, Host {
     this.pulls = new Pulls(q, this, consumer);
     this.answers = new Answers(q, this.pulls, (error, job) => this.report(error, job));
     if (options.cancellable || q.named) {
-      this.stopListening = q.link.listen(q.advisory("MSG_TERMINATED"), (seq, error) =>
-        error ? this.pulls.reportDenial(error) : this.cancel(seq),
-      );
+      this.stopListening = followCancels(q, this, (error) => this.pulls.reportDenial(error));
     }
     this.pulls.beginRound();
   }
@@ -195,7 +194,7 @@ export class Runner implements Worker, Puller, Host {
   }
 
   /** Ends the job with a sequence, which the server no longer has. */
-  private cancel(seq: number): void {
+  cancel(seq: number): void {
     for (const a of this.held) {
       if (a.job.seq !== seq || a.finished || !seq) continue;
       a.finished = true;

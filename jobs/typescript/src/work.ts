@@ -33,8 +33,8 @@ export interface WorkOptions<Jobs = Record<string, unknown>> {
   /** Limits for some kinds. Those of the empty kind count for the jobs that its handler gets. */
   byKind?: { [K in keyof Jobs | ""]?: KindOptions };
   /**
-   * Aborts the signal of a job that is cancelled, which needs the right to subscribe to advisories.
-   * In a named queue, that is always so.
+   * Aborts the signal of a job that is cancelled, which needs the right to subscribe to advisories
+   * and to read jobs. In a named queue, that is always so.
    */
   cancellable?: boolean;
 }
