@@ -114,10 +114,13 @@ func (w *waiter) stopListening() {
 func (w *waiter) await(ctx context.Context) (*found, error) {
 	wait := time.Second
 	var unsettled time.Time // since when the job is between two places
-	for {
+	for isFirst := true; ; isFirst = false {
 		f, err := w.look(ctx)
 		if err != nil || f != nil && f.stream != w.config.Stream {
 			return f, err
+		}
+		if isFirst && f != nil && f.State == Running { // its news may have passed just now
+			wait = soon
 		}
 		next := wait
 		switch {
@@ -151,7 +154,7 @@ func longer(wait, waited time.Duration) time.Duration {
 	case waited < wait:
 		return 25 * soon
 	case wait < time.Second:
-		return 2 * wait
+		return 3 * wait
 	}
 	return 4 * wait
 }

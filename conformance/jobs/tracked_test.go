@@ -16,6 +16,7 @@ var trackedCases = slices.Concat(
 		{"waiting sends nothing", named, waitingIsQuiet},
 		{"waiting through a kill", setup{servers: 3, named: true}, waitThroughKill},
 		{"a cancel whose news is lost", setup{named: true, extra: declarers}, lostCancel},
+		{"a wait for a job that runs", named, waitAfterTheNews},
 		{"records expire", named, recordsExpire},
 		{"tracking without a stream", setup{changes: []string{`"tracked.>"`, `"other.>"`}}, trackingWithoutStream},
 	},
@@ -148,6 +149,23 @@ func waitingIsQuiet(s *scene) {
 	}
 	p.work(nil)
 	s.equal("the output", string(p.succeeded(id).Value), 1)
+}
+
+// waitAfterTheNews waits for a running job, whose record may have passed just before the wait and
+// be stored just after its first look. So it has to look again soon.
+func waitAfterTheNews(s *scene) {
+	p := s.start().work(nil)
+	ref := p.add(with{"track": true, "data": with{"wait": true}})
+	p.await(1, "started")
+	looks := trial.Must(s.nc.SubscribeSync("$JS.API.CONSUMER.PENDING.>"))
+	s.nc.Flush()
+	p.send("wait", with{"ref": ref})
+	soon, cancel := context.WithTimeout(s.ctx, 20*time.Second) // otherwise the fifth comes after 85
+	defer cancel()
+	for range 5 {
+		_, err := looks.NextMsgWithContext(soon)
+		s.equal("a look", err, nil)
+	}
 }
 
 func waitThroughKill(s *scene) {

@@ -95,7 +95,9 @@ class Waiter {
   private async follow(): Promise<Found | undefined> {
     let unsettled: number | undefined; // since when the job is between two places
     for (let wait = 1000; !this.ended;) {
+      const isFirst = this.seq === 0;
       const found = await this.look();
+      if (isFirst && found?.info.state === "running") wait = soon; // its news may have just passed
       if (found && found.stream !== this.q.config.stream) return found;
       if (found && found.info.state !== "given_up") unsettled = undefined;
       else if (unsettled === undefined) [unsettled, wait] = [performance.now(), soon];
@@ -105,7 +107,7 @@ class Waiter {
       const isDueFirst = due > 0 && due < wait;
       if (this.news === undefined) await this.sleep(isDueFirst ? due : wait);
       if (this.news === undefined) {
-        wait = isDueFirst ? 25 * soon : wait * (wait < 1000 ? 2 : 4);
+        wait = isDueFirst ? 25 * soon : wait * (wait < 1000 ? 3 : 4);
         continue;
       }
       await new Promise((resume) => setTimeout(resume, soon));
