@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 )
 
 // ErrNoJob is in the error of a call about a job that the queue does not know. A job that is not
@@ -30,6 +31,11 @@ func (q *Queue) Get(ctx context.Context, ref string) (Info, error) {
 // find returns a job, or nil. It looks in the order in which jobs move, so it cannot miss one. The
 // second look into the queue finds a dead job that was retried meanwhile.
 func (q *Queue) find(ctx context.Context, r ref) (*found, error) {
+	return q.findSince(ctx, r, time.Time{})
+}
+
+// findSince searches only the dead letters from a time on.
+func (q *Queue) findSince(ctx context.Context, r ref, since time.Time) (*found, error) {
 	f, err := q.findInQueue(ctx, r)
 	if f != nil || err != nil {
 		return f, err
@@ -42,7 +48,10 @@ func (q *Queue) find(ctx context.Context, r ref) (*found, error) {
 	if err != nil {
 		return nil, err
 	}
-	dead, err := q.findDead(ctx, r, ended)
+	if ended != nil { // an earlier dead job with its ref does not count
+		since = ended.Time
+	}
+	dead, err := q.findDead(ctx, r, since)
 	switch {
 	case dead != nil || err != nil:
 		return dead, err
@@ -100,9 +109,8 @@ func (q *Queue) findMessage(ctx context.Context, r ref) (*storedMessage, error) 
 	return nil, nil
 }
 
-// findDead returns the last dead job with a ref, or nil. If a job with that ref has ended in
-// another way, only later dead jobs count.
-func (q *Queue) findDead(ctx context.Context, r ref, ended *found) (last *found, _ error) {
+// findDead returns the last dead job with a ref, or nil.
+func (q *Queue) findDead(ctx context.Context, r ref, since time.Time) (last *found, _ error) {
 	stream, _, err := q.deadLetters(ctx)
 	if stream == "" {
 		return nil, err
@@ -111,8 +119,8 @@ func (q *Queue) findDead(ctx context.Context, r ref, ended *found) (last *found,
 	if r.seq == 0 {
 		selection = fields{"subject": r.subject(q.config.Subject)}
 	}
-	if ended != nil {
-		first, err := q.read(ctx, stream, fields{"start_time": ended.Time})
+	if !since.IsZero() {
+		first, err := q.read(ctx, stream, fields{"start_time": since})
 		if first == nil {
 			return nil, err
 		}

@@ -25,7 +25,8 @@ const (
 type link struct {
 	taking   chan struct{} // held while a request takes its places
 	places   chan struct{}
-	answered atomic.Int64 // when the last answer came, as the time since epoch
+	scanning chan struct{} // held during a search of dead letters, so that other scans get their turns
+	answered atomic.Int64  // when the last answer came, as the time since epoch
 
 	mu        sync.Mutex
 	listeners map[string]*listeners // by subject
@@ -46,7 +47,8 @@ func linkOf(nc *nats.Conn, config Config) *link {
 	l, known := links.Load(key)
 	if !known {
 		l, known = links.LoadOrStore(key, &link{
-			taking: make(chan struct{}, 1), places: make(chan struct{}, maxOpen), listeners: map[string]*listeners{},
+			taking: make(chan struct{}, 1), places: make(chan struct{}, maxOpen), scanning: make(chan struct{}, 1),
+			listeners: map[string]*listeners{},
 		})
 	}
 	if !known && nc != nil {

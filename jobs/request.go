@@ -37,6 +37,7 @@ type request struct {
 	stored bool // a stream should have the subject
 	slow   bool // the server may need slowWait, and would count less for a repeat
 	late   bool // it is harmless however late it arrives
+	scan   bool // it waits for other scans of the queue
 	// first sends the first try, if that is not an ordinary request of the client.
 	first func(context.Context, *nats.Msg) (*nats.Msg, error)
 }
@@ -58,6 +59,14 @@ func (q *Queue) ask(ctx context.Context, subject string, body fields) (answer, e
 // its patience only while no request is answered.
 func (q *Queue) send(ctx context.Context, r request) (answer, error) {
 	began := time.Now()
+	if r.scan {
+		select {
+		case q.link.scanning <- struct{}{}:
+			defer func() { <-q.link.scanning }()
+		case <-ctx.Done():
+			return answer{}, unanswered(r.Msg, ctx.Err())
+		}
+	}
 	places, err := q.link.take(ctx, len(r.Data))
 	defer q.link.free(places)
 	if err != nil {

@@ -2,6 +2,7 @@ package jobs
 
 import (
 	"context"
+	"encoding/json"
 	"iter"
 	"time"
 
@@ -83,7 +84,8 @@ func (q *Queue) letters(ctx context.Context, stream string, from uint64, selecti
 	return func(yield func(letter, error) bool) {
 		query := fields{"letters": q.ownLetters(selection), "from_seq": from}
 		for {
-			a, err := q.api(ctx, "STREAM.MSG.GET", stream, query)
+			data, _ := json.Marshal(query) // the package's own values cannot fail
+			a, err := q.send(ctx, request{Msg: &nats.Msg{Subject: q.config.API + ".STREAM.MSG.GET." + stream, Data: data}, scan: true})
 			if err != nil {
 				yield(letter{}, err)
 				return

@@ -61,6 +61,7 @@ type waiter struct {
 	*Queue
 	ref      ref
 	seq      atomic.Uint64 // of the job when it was last seen
+	since    time.Time     // its dead letter is not older
 	news     chan struct{}
 	statuses chan nats.Status
 	subjects []string
@@ -128,6 +129,9 @@ func (w *waiter) await(ctx context.Context) (*found, error) {
 			unsettled = time.Time{}
 		case unsettled.IsZero():
 			unsettled, wait, next = time.Now(), soon, soon
+		case time.Since(unsettled) > settleFor && f == nil: // without trusting any clock
+			w.since = time.Time{}
+			return w.look(ctx)
 		case time.Since(unsettled) > settleFor:
 			return f, nil
 		}
@@ -160,7 +164,7 @@ func longer(wait, waited time.Duration) time.Duration {
 }
 
 func (w *waiter) look(ctx context.Context) (*found, error) {
-	f, err := w.find(ctx, w.ref)
+	f, err := w.findSince(ctx, w.ref, w.since)
 	last := w.nc.LastError()
 	switch {
 	case ctx.Err() != nil:
@@ -174,5 +178,6 @@ func (w *waiter) look(ctx context.Context) (*found, error) {
 	}
 	w.ref = f.ref // and not the next job with its key
 	w.seq.Store(f.Seq)
+	w.since = f.Time.Add(-time.Second) // the clock of another server may differ
 	return f, nil
 }

@@ -77,11 +77,14 @@ func endsOfAWait(s *scene) {
 	p.refused("wait", with{"ref": p.add(with{"delay": 3600_000})}, "add the job with the option")
 	p.returns("removeJob", with{"ref": ref}, true)
 	s.equal("a removed job", p.answer(removed).Class, "cancelled")
+	scans := trial.Must(s.nc.SubscribeSync("$JS.API.STREAM.MSG.GET." + s.dead))
+	s.nc.Flush()
 	p.work(nil)
 	for id, reason := range map[int]string{failed: "no such user", exhausted: "down"} {
 		s.equal("a dead job", p.answer(id).Class, "failed")
 		s.contains(p.answer(id).Error, reason)
 	}
+	s.contains(string(trial.Must(scans.NextMsgWithContext(s.ctx)).Data), "start_time") // and not all letters
 	_, cleared := waitFor(with{"delay": 3600_000})
 	p.call("clear", nil)
 	s.equal("a cleared job", p.answer(cleared).Class, "no job")

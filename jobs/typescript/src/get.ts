@@ -13,14 +13,16 @@ export async function get(q: Requests, text: string): Promise<JobInfo | undefine
 
 /**
  * Looks in the order in which jobs move, so it cannot miss one. The second look into the queue
- * finds a dead job that was retried meanwhile.
+ * finds a dead job that was retried meanwhile. It searches only the dead letters since a time.
  */
-export async function find(q: Requests, ref: Ref): Promise<Found | undefined> {
+export async function find(q: Requests, ref: Ref, since?: string): Promise<Found | undefined> {
   const unfinished = await findInQueue(q, ref);
   if (unfinished) return unfinished;
   const record = await readRecord(q, ref, "end");
   const ended = record && describeEnded(record.stream, record.m);
-  return (await findDead(q, ref, ended)) ?? ended ?? (ref.shared ? undefined : findInQueue(q, ref));
+  // If a job with this ref has ended, an earlier dead one does not count.
+  const dead = await findDead(q, ref, ended?.time ?? since);
+  return dead ?? ended ?? (ref.shared ? undefined : findInQueue(q, ref));
 }
 
 /** Returns an unfinished job with its state. */
@@ -53,14 +55,11 @@ async function findMessage(q: Requests, ref: Ref): Promise<Stored | undefined> {
   return undefined;
 }
 
-/**
- * Returns the last dead job with a ref. If a job with that ref has ended in another way, only later
- * dead jobs count.
- */
-async function findDead(q: Requests, ref: Ref, ended?: Found): Promise<Found | undefined> {
+/** Returns the last dead job with a ref. */
+async function findDead(q: Requests, ref: Ref, since?: string): Promise<Found | undefined> {
   const stream = (await deadLetters(q))?.stream;
   if (!stream) return undefined;
-  const from = ended ? (await read(q, stream, { start_time: ended.time }))?.seq : 0;
+  const from = since ? (await read(q, stream, { start_time: since }))?.seq : 0;
   if (from === undefined) return undefined;
   const selection = ref.seq ? { seq: ref.seq } : { subject: ref.subject(q.config.subject) };
   let last;

@@ -23,6 +23,8 @@ export class Link {
   private static readonly all = new WeakMap<NatsConnection, Map<string, Link>>();
   /** When the last answer came. */
   answered = 0;
+  /** Ends with the last search of dead letters. One at a time lets other scans get their turns. */
+  scanning: Promise<unknown> = Promise.resolve();
   private free = maxOpen;
   private first?: Waiting;
   private last?: Waiting;

@@ -126,12 +126,24 @@ export class Requests {
       if (!waiting) return await this.sendNow(m);
       const began = Date.now();
       await waiting;
-      const left = Math.max(began, link.answered) + patience - Date.now();
-      if (left < 0) throw unanswered(m, new Error("no server answers the requests before it"));
-      return await this.sendNow(m, left);
+      return await this.sendAfterWait(m, began);
     } finally {
       link.release(places);
     }
+  }
+
+  /** Sends a request when the queue's earlier scans have ended. */
+  scan(m: Message): Promise<Answer> {
+    const began = Date.now();
+    const answer = this.link.scanning.then(() => this.sendAfterWait(m, began));
+    this.link.scanning = answer.catch(() => undefined); // its caller gets the error
+    return answer;
+  }
+
+  private sendAfterWait(m: Message, began: number): Promise<Answer> {
+    const left = Math.max(began, this.link.answered) + patience - Date.now();
+    if (left < 0) throw unanswered(m, new Error("no server answers the requests before it"));
+    return this.sendNow(m, left);
   }
 
   /** Does not wait for room, so that a worker's answers never wait behind adds. */

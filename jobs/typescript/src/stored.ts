@@ -96,7 +96,8 @@ export async function* letters(
 ): AsyncGenerator<Letter> {
   for (let page: Answer = { next_seq: from }; page.next_seq !== undefined;) {
     const range = { from_seq: page.next_seq, up_to_seq: page.up_to_seq };
-    page = await q.api("STREAM.MSG.GET", stream, { letters: ownLetters(q, selection), ...range });
+    const data = JSON.stringify({ letters: ownLetters(q, selection), ...range });
+    page = await q.scan({ subject: `${q.config.api}.STREAM.MSG.GET.${stream}`, data });
     yield* page.letters ?? [];
   }
 }

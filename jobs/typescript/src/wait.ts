@@ -52,6 +52,8 @@ class Waiter {
   private seq = 0;
   /** The wait that follows news that have not been looked into. */
   private news?: number;
+  /** Its dead letter is not older. */
+  private since?: string;
   private wake?: () => void;
   private ended = false;
 
@@ -101,7 +103,10 @@ class Waiter {
       if (found && found.stream !== this.q.config.stream) return found;
       if (found && found.info.state !== "given_up") unsettled = undefined;
       else if (unsettled === undefined) [unsettled, wait] = [performance.now(), soon];
-      else if (performance.now() - unsettled > settleFor) return found;
+      else if (performance.now() - unsettled > settleFor) {
+        this.since = undefined; // the last look trusts no clock
+        return found ?? this.look();
+      }
       // A delayed job gets another sequence when it is due.
       const due = found?.info.state === "delayed" ? Number(found.info.due) - Date.now() : 0;
       const isDueFirst = due > 0 && due < wait;
@@ -127,13 +132,15 @@ class Waiter {
   }
 
   private async look(): Promise<Found | undefined> {
-    const found = await find(this.q, this.ref);
+    const found = await find(this.q, this.ref, this.since);
     if (!found) return undefined;
     if (!found.info.tracked && found.info.state !== "dead") {
       throw new Error(`cannot wait for ${found.info.ref}: add the job with the option track`);
     }
     this.ref = found.ref; // and not the next job with its key
     this.seq = found.info.seq;
+    // The clock of another server may differ.
+    this.since = new Date(found.info.time.getTime() - 1000).toISOString();
     return found;
   }
 }
