@@ -3,6 +3,7 @@ package jobs
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 
 	"github.com/nats-io/nats.go"
@@ -63,15 +64,19 @@ func (q *Queue) RetryAll(ctx context.Context, state State) (int, error) {
 	}
 }
 
-// ClearOptions are the options of Clear.
+// ClearOptions are the options of Clear. Set either Tenant or AllTenants.
 type ClearOptions struct {
-	Tenant  string // all tenants by default
-	Repeats bool   // end the repeats, too
+	Tenant     string // the tenant whose jobs go, which may be "default"
+	AllTenants bool   // or all
+	Repeats    bool   // end the repeats, too
 }
 
 // Clear deletes all unfinished jobs, and counts them. That cancels those that run. Dead jobs stay,
 // and so do the repeats unless the options say otherwise. Tracked jobs are forgotten.
 func (q *Queue) Clear(ctx context.Context, o ClearOptions) (cleared int, _ error) {
+	if err := checkTenants(o.Tenant, o.AllTenants); err != nil {
+		return 0, err
+	}
 	// Jobs move from later to now, so this order leaves none behind.
 	later, now := q.config.Later+"."+tokenOrAny(o.Tenant), q.config.Subject+"."+tokenOrAny(o.Tenant)
 	filters := []string{later + ".*.>", now + ".>", now}
@@ -96,13 +101,25 @@ func (q *Queue) purge(ctx context.Context, stream, filter string) (answer, error
 	return q.send(ctx, request{Msg: &nats.Msg{Subject: q.config.API + ".STREAM.PURGE." + stream, Data: data}, slow: true})
 }
 
-// ClearDeadOptions are the options of ClearDead.
+// ClearDeadOptions are the options of ClearDead. Set either Tenant or AllTenants.
 type ClearDeadOptions struct {
-	Tenant string // all tenants by default
+	Tenant     string // the tenant whose jobs go, which may be "default"
+	AllTenants bool   // or all
+}
+
+// checkTenants keeps a tenant that is empty by mistake from meaning all of them.
+func checkTenants(tenant string, all bool) error {
+	if (tenant != "") == all {
+		return errors.New("name either a tenant or all tenants")
+	}
+	return nil
 }
 
 // ClearDead deletes the dead jobs, and counts them.
 func (q *Queue) ClearDead(ctx context.Context, o ClearDeadOptions) (cleared int, _ error) {
+	if err := checkTenants(o.Tenant, o.AllTenants); err != nil {
+		return 0, err
+	}
 	stream, _, err := q.deadLetters(ctx)
 	if stream == "" {
 		return 0, err

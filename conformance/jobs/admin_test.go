@@ -22,8 +22,9 @@ var adminCases = slices.Concat(
 )
 
 var (
-	dies    = with{"fail": "no such user", "permanent": true}
-	retries = with{"fail": "busy", "retryAfter": 3600_000, "attempts": 1}
+	allTenants = with{"allTenants": true}
+	dies       = with{"fail": "no such user", "permanent": true}
+	retries    = with{"fail": "busy", "retryAfter": 3600_000, "attempts": 1}
 )
 
 // refsLast follows each form of a ref from its add to the dead letters, in both languages.
@@ -167,16 +168,19 @@ func clearAndPause(s *scene) {
 	p.inEachState()
 	p.call("pause", nil)
 	p.returns("clear", with{"tenant": "*"}, 0)
+	for _, call := range []string{"clear", "clearDead"} {
+		p.refused(call, with{"tenant": ""}, "either a tenant or all tenants")
+	}
 	p.returns("clear", with{"tenant": "a"}, 8)
 	p.returns("clearDead", with{"tenant": "a"}, 2)
 	p.awaitCounts(jobs.Counts{Waiting: 1, Delayed: 1, Running: 1, Retrying: 1, Dead: 1, Ended: 3, Paused: true})
 	p.await(2, "cancelled")
 	p.call("resume", nil)
 	p.await(4, "done")
-	p.returns("clear", nil, 3)
-	p.returns("clearDead", nil, 1)
+	p.returns("clear", allTenants, 3)
+	p.returns("clearDead", allTenants, 1)
 	p.awaitCounts(jobs.Counts{Ended: 3})
 	s.equal("the repeats", len(value[[]jobs.Repeat](p, "repeats", nil)), 1)
-	p.returns("clear", with{"repeats": true}, 1)
+	p.returns("clear", with{"repeats": true, "allTenants": true}, 1)
 	p.returns("repeats", nil, "[]")
 }

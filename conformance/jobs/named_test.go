@@ -174,6 +174,6 @@ func declareWithoutRights(s *scene) {
 	p.refused("cancel", with{"ref": ref}, "$JS.API.STREAM.MSG.DELETE.QUEUE_mail", advice)
 	p.refused("wait", with{"ref": ref}, "Subscription to", advice)
 	p.call("removeJob", with{"ref": "no ref"})
-	s.start().call("clear", nil)
+	s.start().call("clear", allTenants)
 	p.work(nil).awaitError("MSG_TERMINATED.QUEUE_mail.workers")
 }

@@ -86,7 +86,7 @@ func endsOfAWait(s *scene) {
 	}
 	s.contains(string(trial.Must(scans.NextMsgWithContext(s.ctx)).Data), "start_time") // and not all letters
 	_, cleared := waitFor(with{"delay": 3600_000})
-	p.call("clear", nil)
+	p.call("clear", allTenants)
 	s.equal("a cleared job", p.answer(cleared).Class, "no job")
 	s.equal("no ref", p.refused("wait", with{"ref": ">"}).Class, "no job")
 }

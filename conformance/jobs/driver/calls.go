@@ -14,23 +14,23 @@ import (
 
 // command has the options of all calls. Its times are in milliseconds.
 type command struct {
-	ID                             int
-	Call, Kind, Name, Key, Tenant  string
-	Cron, Zone, JobID, Priority    string
-	Ref, From                      string
-	State                          jobs.State
-	Data                           json.RawMessage
-	Headers                        jobs.Headers
-	Kinds                          []string
-	Queue                          jobs.Config
-	Items                          []command
-	Delay, At, Every, Timeout      int64
-	StopTimeout                    int64
-	Concurrency, Prefetch          int
-	Attempts, Limit, Count         int
-	Track, SkipUnfinished, Repeats bool
-	Cancellable, Hooked            bool
-	ByKind                         map[string]struct {
+	ID                              int
+	Call, Kind, Name, Key, Tenant   string
+	Cron, Zone, JobID, Priority     string
+	Ref, From                       string
+	State                           jobs.State
+	Data                            json.RawMessage
+	Headers                         jobs.Headers
+	Kinds                           []string
+	Queue                           jobs.Config
+	Items                           []command
+	Delay, At, Every, Timeout       int64
+	StopTimeout                     int64
+	Concurrency, Prefetch           int
+	Attempts, Limit, Count          int
+	Track, SkipUnfinished, Repeats  bool
+	Cancellable, Hooked, AllTenants bool
+	ByKind                          map[string]struct {
 		Attempts   int
 		RetryAfter []int64
 		Timeout    int64
@@ -155,9 +155,9 @@ func administer(ctx context.Context, q *jobs.Queue, c command) (any, error) {
 	case "retryAll":
 		return q.RetryAll(ctx, c.State)
 	case "clear":
-		return q.Clear(ctx, jobs.ClearOptions{Tenant: c.Tenant, Repeats: c.Repeats})
+		return q.Clear(ctx, jobs.ClearOptions{Tenant: c.Tenant, AllTenants: c.AllTenants, Repeats: c.Repeats})
 	case "clearDead":
-		return q.ClearDead(ctx, jobs.ClearDeadOptions{Tenant: c.Tenant})
+		return q.ClearDead(ctx, jobs.ClearDeadOptions{Tenant: c.Tenant, AllTenants: c.AllTenants})
 	case "pause":
 		return nil, q.Pause(ctx)
 	case "resume":

@@ -109,9 +109,9 @@ func repair(ctx context.Context, q *jobs.Queue) {
 	}
 	fmt.Println("retry", must(q.Retry(ctx, retrying)), must(q.Retry(ctx, dead[0])))
 	fmt.Println("remove", must(q.Remove(ctx, dead[1])))
-	fmt.Println("clearDead", must(q.ClearDead(ctx, jobs.ClearDeadOptions{})))
+	fmt.Println("clearDead", must(q.ClearDead(ctx, jobs.ClearDeadOptions{AllTenants: true})))
 	fmt.Println("retryAll", must(q.RetryAll(ctx, jobs.Dead)))
-	fmt.Println("clear", must(q.Clear(ctx, jobs.ClearOptions{})))
+	fmt.Println("clear", must(q.Clear(ctx, jobs.ClearOptions{AllTenants: true})))
 	check(q.Resume(ctx))
 }
 

@@ -72,9 +72,9 @@ async function repair() {
   }
   console.log("retry", await q.retry(retrying), await q.retry(dead[0]));
   console.log("remove", await q.remove(dead[1]));
-  console.log("clearDead", await q.clearDead());
+  console.log("clearDead", await q.clearDead({ allTenants: true }));
   console.log("retryAll", await q.retryAll("dead"));
-  console.log("clear", await q.clear());
+  console.log("clear", await q.clear({ allTenants: true }));
   await q.resume();
 }
 

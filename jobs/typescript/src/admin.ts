@@ -7,13 +7,15 @@ import { deadLetters, letters, ownLetters } from "./stored.js";
 import { split, token, tokenOrAny } from "./subjects.js";
 import { clearedSubject } from "./wait.js";
 
-/** The options of clearDead. */
+/** The options of clearDead. Set either tenant or allTenants. */
 export interface ClearDeadOptions {
-  /** All tenants by default. */
+  /** The tenant whose jobs go, which may be "default". */
   tenant?: string;
+  /** The jobs of all tenants go. */
+  allTenants?: boolean;
 }
 
-/** The options of clear. */
+/** The options of clear. Set either tenant or allTenants. */
 export interface ClearOptions extends ClearDeadOptions {
   /** Ends the repeats, too. */
   repeats?: boolean;
@@ -53,8 +55,17 @@ export async function retryAll(q: Requests, state: string): Promise<number> {
   return returned;
 }
 
+/** Keeps a tenant that is missing by mistake from meaning all of them. */
+function checkTenants(options: ClearDeadOptions = {}): void {
+  checkOptions(options, { tenant: "text", allTenants: "true or false" });
+  if (!options.tenant === !options.allTenants) {
+    throw new Error("name either a tenant or all tenants, with { allTenants: true }");
+  }
+}
+
 export async function clear(q: Requests, options: ClearOptions): Promise<number> {
-  checkOptions(options, { tenant: "text", repeats: "true or false" });
+  checkTenants(options);
+  checkOptions(options, { repeats: "true or false" });
   const tenant = tokenOrAny(options.tenant);
   const [later, now] = [`${q.config.later}.${tenant}`, `${q.config.subject}.${tenant}`];
   let cleared = 0;
@@ -72,7 +83,7 @@ async function purge(q: Requests, stream: string, filter?: string): Promise<numb
 }
 
 export async function clearDead(q: Requests, options: ClearDeadOptions): Promise<number> {
-  checkOptions(options, { tenant: "text" });
+  checkTenants(options);
   const stream = (await deadLetters(q))?.stream;
   if (!stream) return 0;
   if (q.named && !options.tenant) return purge(q, stream);

@@ -235,12 +235,12 @@ export class Queue<Jobs extends object = Record<string, unknown>> {
    * Deletes all unfinished jobs, and counts them. That cancels those that run. Dead jobs stay, and
    * so do the repeats unless the options say otherwise. Tracked jobs are forgotten.
    */
-  clear(options: ClearOptions = {}): Promise<number> {
+  clear(options: ClearOptions): Promise<number> {
     return clear(this.requests, options);
   }
 
   /** Deletes the dead jobs, and counts them. */
-  clearDead(options: ClearDeadOptions = {}): Promise<number> {
+  clearDead(options: ClearDeadOptions): Promise<number> {
     return clearDead(this.requests, options);
   }
 
