@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,7 +11,7 @@ import (
 )
 
 // Retry ends the wait of a job that is retrying, or gives a dead job all its attempts again. It
-// reports whether the job was in one of these states.
+// reports whether the job was in one of these states. It fails if another job has taken its key.
 func (q *Queue) Retry(ctx context.Context, ref string) (bool, error) {
 	r, err := parseRef(ref)
 	if err != nil {
@@ -26,7 +27,21 @@ func (q *Queue) Retry(ctx context.Context, ref string) (bool, error) {
 	case f.State != Dead:
 		return false, nil
 	}
-	a, err := q.api(ctx, "STREAM.MSG.RETURN", f.stream, fields{"seq": f.at, "to_consumer": true})
+	return q.revive(ctx, f.stream, f.at, f.ref)
+}
+
+var errKeyTaken = errors.New("the dead job stays, because an unfinished job has its key")
+
+// revive sends a dead letter back, which the server would do whoever has its key.
+func (q *Queue) revive(ctx context.Context, stream string, seq uint64, r ref) (bool, error) {
+	if r.key != "" {
+		r.id = ""
+		holder, err := q.findMessage(ctx, r)
+		if holder != nil || err != nil {
+			return false, cmp.Or(err, errKeyTaken)
+		}
+	}
+	a, err := q.api(ctx, "STREAM.MSG.RETURN", stream, fields{"seq": seq, "to_consumer": true})
 	if code(err) == codeNoMessage {
 		return a.resent, nil
 	}
@@ -37,7 +52,8 @@ func (q *Queue) Retry(ctx context.Context, ref string) (bool, error) {
 }
 
 // RetryAll does as Retry with all jobs that are Retrying, or all that are Dead, and counts them.
-// Dead jobs that cannot return stay where they are, and the error says why.
+// Dead jobs whose keys are taken stay where they are. So do those that cannot return for another
+// reason, which the error names.
 func (q *Queue) RetryAll(ctx context.Context, state State) (int, error) {
 	if state == Retrying {
 		a, err := q.ask(ctx, q.consumerAPI("RETRY"), nil)
@@ -50,18 +66,49 @@ func (q *Queue) RetryAll(ctx context.Context, state State) (int, error) {
 	if stream == "" {
 		return 0, err
 	}
-	query, returned := fields{"letters": q.ownLetters(fields{}), "to_consumer": true, "one_step": true}, 0
-	for {
-		a, err := q.api(ctx, "STREAM.MSG.RETURN", stream, query)
-		returned += a.Returned
-		if err == nil && len(a.Failed) > 0 {
-			err = fmt.Errorf("only %d dead jobs have returned: %w", returned, q.advise(a.Failed[0].Error))
+	returned, err := q.reviveAll(ctx, stream)
+	if err != nil {
+		err = fmt.Errorf("only %d dead jobs have returned: %w", returned, err)
+	}
+	return returned, err
+}
+
+// reviveAll sends the jobs with keys back one by one, and those between them together.
+func (q *Queue) reviveAll(ctx context.Context, stream string) (returned int, _ error) {
+	var from, upTo uint64
+	reviveRange := func() error {
+		for from != 0 {
+			a, err := q.api(ctx, "STREAM.MSG.RETURN", stream, fields{
+				"letters": q.ownLetters(fields{}), "to_consumer": true, "one_step": true, "from_seq": from, "up_to_seq": upTo,
+			})
+			returned, from = returned+a.Returned, a.Next
+			if len(a.Failed) > 0 {
+				return q.advise(a.Failed[0].Error)
+			}
+			if err != nil {
+				return err
+			}
 		}
-		if err != nil || a.Next == 0 {
+		return nil
+	}
+	for l, err := range q.letters(ctx, stream, 0, fields{}) {
+		r := q.refOf(l.Subject, nil, l.StreamSeq)
+		if err == nil && r.key == "" {
+			from, upTo = cmp.Or(from, l.Seq), l.Seq
+			continue
+		}
+		if err = errors.Join(err, reviveRange()); err != nil {
 			return returned, err
 		}
-		query["from_seq"], query["up_to_seq"] = a.Next, a.UpTo
+		revived, err := q.revive(ctx, stream, l.Seq, r)
+		if revived {
+			returned++
+		} else if err != nil && err != errKeyTaken {
+			return returned, err
+		}
 	}
+	err := reviveRange()
+	return returned, err
 }
 
 // ClearOptions are the options of Clear. Set either Tenant or AllTenants.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"weir/conformance/internal/trial"
 	"weir/jobs"
@@ -19,6 +20,8 @@ var adminCases = slices.Concat(
 	onBoth("count and list", countAndList),
 	onBoth("remove and retry", removeAndRetry),
 	onBoth("clear and pause", clearAndPause),
+	onBoth("dead jobs respect keys", deadJobsWithKeys),
+	[]jobCase{{"dead letters of another queue", twoQueues, lettersOfAnotherQueue}},
 )
 
 var (
@@ -135,6 +138,8 @@ func countAndList(s *scene) {
 func removeAndRetry(s *scene) {
 	p := s.start()
 	all := p.inEachState()
+	deletes := trial.Must(s.nc.SubscribeSync("$JS.API.STREAM.MSG.DELETE." + s.stream))
+	s.nc.Flush()
 	for state, refs := range all {
 		job := with{"ref": refs[0]}
 		if state == "running" {
@@ -144,6 +149,11 @@ func removeAndRetry(s *scene) {
 		p.returns("removeJob", job, true)
 		p.returns("removeJob", job, false)
 	}
+	bodies := ""
+	for range 3 {
+		bodies += string(trial.Must(deletes.NextMsgWithContext(s.ctx)).Data)
+	}
+	s.equal("deletes that the server refuses once a worker has the job", strings.Count(bodies, `"cancel"`), 2)
 	p.awaitCounts(jobs.Counts{Waiting: 2, Delayed: 2, Running: 3, Retrying: 2, Dead: 2, Ended: 2})
 
 	p.returns("retry", with{"ref": all["waiting"][1]}, false)
@@ -183,4 +193,34 @@ func clearAndPause(s *scene) {
 	s.equal("the repeats", len(value[[]jobs.Repeat](p, "repeats", nil)), 1)
 	p.returns("clear", with{"repeats": true, "allTenants": true}, 1)
 	p.returns("repeats", nil, "[]")
+}
+
+func deadJobsWithKeys(s *scene) {
+	p := s.start().work(nil)
+	var refs []string
+	for _, key := range []string{"", "k", "", "k", "other", ""} {
+		refs = append(refs, p.add(with{"key": key, "data": dies}))
+		p.awaitState(refs[len(refs)-1], jobs.Dead)
+	}
+	p.stop()
+	p.call("add", with{"key": "other", "delay": 3600_000})
+	p.refused("retry", with{"ref": refs[4]}, "an unfinished job has its key")
+	p.returns("retryAll", with{"state": "dead"}, 4)
+	s.equal("the jobs that stay dead", p.list("dead", nil), refs[3:5])
+}
+
+var twoQueues = setup{changes: []string{"DEAD {", `OTHER { subjects: ["other.>"], retention: workqueue
+	consumers { workers { metadata { weir.dead_letter: "dead.other", weir.worker_in_flight: 1 } } } }
+DEAD {`}}
+
+func lettersOfAnotherQueue(s *scene) {
+	other := with{"stream": "OTHER", "subject": "other"}
+	p := s.start().work(with{"queue": other})
+	p.call("add", with{"queue": other, "data": dies})
+	s.awaitCount("DEAD", 1)
+	s.equal("the list", len(p.list("dead", nil)), 0)
+	p.returns("retryAll", with{"state": "dead"}, 0)
+	p.returns("clearDead", allTenants, 0)
+	p.awaitCounts(jobs.Counts{})
+	s.awaitCount("DEAD", 1)
 }

@@ -1,8 +1,10 @@
-import { type Answer, codes } from "./answer.js";
-import { find } from "./get.js";
+import { codes } from "./answer.js";
+import { reasonOf } from "./failure.js";
+import { find, findMessage } from "./get.js";
+import { noHeaders } from "./headers.js";
 import { checkOptions } from "./options.js";
 import { Ref } from "./ref.js";
-import type { Requests } from "./requests.js";
+import { type Requests, UnknownOutcomeError } from "./requests.js";
 import { deadLetters, letters, ownLetters } from "./stored.js";
 import { split, token, tokenOrAny } from "./subjects.js";
 import { clearedSubject } from "./wait.js";
@@ -29,8 +31,20 @@ export async function retry(q: Requests, text: string): Promise<boolean> {
     return Boolean(retried || resent);
   }
   if (found?.info.state !== "dead") return false;
-  const query = { seq: found.at, to_consumer: true };
-  const answer = await q.api("STREAM.MSG.RETURN", found.stream, query, codes.noMessage);
+  if (await isKeyTaken(q, found.ref)) {
+    throw new Error("the dead job stays, because an unfinished job has its key");
+  }
+  return revive(q, found.stream, found.at);
+}
+
+/** The server would send a dead letter back whoever has its key. */
+async function isKeyTaken(q: Requests, { tenant, kind, key }: Ref): Promise<boolean> {
+  return Boolean(key && (await findMessage(q, new Ref(tenant, kind, key, ""))));
+}
+
+async function revive(q: Requests, stream: string, seq: number): Promise<boolean> {
+  const query = { seq, to_consumer: true };
+  const answer = await q.api("STREAM.MSG.RETURN", stream, query, codes.noMessage);
   if (answer.failed?.[0]) throw q.refused(answer.failed[0].error);
   return !answer.error || Boolean(answer.resent);
 }
@@ -41,18 +55,37 @@ export async function retryAll(q: Requests, state: string): Promise<number> {
     throw new Error(`cannot retry the state ${JSON.stringify(state)}: choose retrying or dead`);
   }
   const stream = (await deadLetters(q))?.stream;
+  return stream ? reviveAll(q, stream) : 0;
+}
+
+/** Sends the jobs with keys back one by one, and those between them together. */
+async function reviveAll(q: Requests, stream: string): Promise<number> {
+  let [returned, from, upTo] = [0, 0, 0];
   const query = { letters: ownLetters(q), to_consumer: true, one_step: true };
-  let returned = 0;
-  for (let page: Answer = { next_seq: 0 }; stream && page.next_seq !== undefined;) {
-    const range = { from_seq: page.next_seq, up_to_seq: page.up_to_seq };
-    page = await q.api("STREAM.MSG.RETURN", stream, { ...query, ...range });
-    returned += page.returned ?? 0;
-    const cause = page.failed?.[0] && q.refused(page.failed[0].error);
-    if (cause) {
-      throw new Error(`only ${returned} dead jobs have returned: ${cause.message}`, { cause });
+  const reviveRange = async () => {
+    while (from) {
+      const range = { from_seq: from, up_to_seq: upTo };
+      const page = await q.api("STREAM.MSG.RETURN", stream, { ...query, ...range });
+      [returned, from] = [returned + (page.returned ?? 0), page.next_seq ?? 0];
+      if (page.failed?.[0]) throw q.refused(page.failed[0].error);
     }
+  };
+  try {
+    for await (const { seq, subject, stream_seq } of letters(q, stream, 0)) {
+      const ref = Ref.of(subject, q.config.subject, noHeaders, stream_seq);
+      if (!ref.key) {
+        [from, upTo] = [from || seq, seq];
+        continue;
+      }
+      await reviveRange();
+      if (!(await isKeyTaken(q, ref)) && (await revive(q, stream, seq))) returned++;
+    }
+    await reviveRange();
+    return returned;
+  } catch (cause) {
+    const Kind = cause instanceof UnknownOutcomeError ? UnknownOutcomeError : Error;
+    throw new Kind(`only ${returned} dead jobs have returned: ${reasonOf(cause)}`, { cause });
   }
-  return returned;
 }
 
 /** Keeps a tenant that is missing by mistake from meaning all of them. */

@@ -42,7 +42,7 @@ export async function findInQueue(q: Requests, ref: Ref): Promise<Found | undefi
   }
 }
 
-async function findMessage(q: Requests, ref: Ref): Promise<Stored | undefined> {
+export async function findMessage(q: Requests, ref: Ref): Promise<Stored | undefined> {
   const { stream, subject, later } = q.config;
   const isIt = (m: Stored) => !m.done && !repeats(m) && ref.names(refOfStored(q, m));
   const query = ref.seq ? { seq: ref.seq } : { last_by_subj: ref.laterSubject(later) };

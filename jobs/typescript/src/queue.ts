@@ -217,15 +217,15 @@ export class Queue<Jobs extends object = Record<string, unknown>> {
 
   /**
    * Ends the wait of a job that is retrying, or gives a dead job all its attempts again. It says
-   * whether the job was in one of these states.
+   * whether the job was in one of these states. It fails if another job has taken its key.
    */
   retry(ref: string): Promise<boolean> {
     return retry(this.requests, ref);
   }
 
   /**
-   * Does as retry with all jobs in a state, and counts them. Dead jobs that cannot return stay
-   * where they are, and the call fails with the reason.
+   * Does as retry with all jobs in a state, and counts them. Dead jobs whose keys are taken stay
+   * where they are. So do those that cannot return for another reason, and the call then fails.
    */
   retryAll(state: "retrying" | "dead"): Promise<number> {
     return retryAll(this.requests, state);
