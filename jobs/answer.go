@@ -23,6 +23,8 @@ const (
 	codeSubjectTaken    = 10071
 	codeNoCluster       = 10074
 	codeNotStored       = 10077
+	codeNeedsMaxBytes   = 10113
+	codeTooManyPending  = 10121
 	codeConsumerExists  = 10148
 	codeBusy            = 10167
 	codeNoSchedules     = 10188

@@ -194,6 +194,10 @@ func (q *Queue) adviseDeclaring(err error) error {
 		return fmt.Errorf("%w: named queues need servers whose upgrade to Weir 0.10 is finished", err)
 	case refused.Code == codeNoPeers:
 		return fmt.Errorf("%w: start more servers, or declare fewer replicas or bytes", err)
+	case refused.Code == codeNeedsMaxBytes:
+		return fmt.Errorf("%w: set MaxBytes", err)
+	case refused.Code == codeTooManyPending:
+		return fmt.Errorf("%w: lower MaxRunning", err)
 	case refused.Code == codeDeniedLetters:
 		return fmt.Errorf("%w: allow %s in the user's permissions", err, q.named.deadSubject())
 	}

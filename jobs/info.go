@@ -35,6 +35,7 @@ type Info struct {
 	ID       string          `json:"id"`
 	Seq      uint64          `json:"seq"`                // its last number in the queue
 	Data     json.RawMessage `json:"data,omitempty"`     // nil if it is not JSON, or has ended with over 64 KiB
+	Priority string          `json:"priority,omitempty"` // empty once it is done or cancelled
 	Headers  Headers         `json:"headers"`            // empty once it is done or cancelled
 	Attempts int             `json:"attempts"`           // how many have begun
 	Reason   string          `json:"reason,omitempty"`   // of its last failure
@@ -79,7 +80,7 @@ func (q *Queue) newFound(m *storedMessage, subject string, seq uint64) *found {
 	r := q.refOf(subject, m.header, seq)
 	f := &found{ref: r, at: m.Seq, Info: Info{
 		Ref: r.String(), ID: textOf(r.id), Seq: seq, Data: jsonOrNil(m.Data), Headers: usersHeaders(m.header),
-		Time: m.Time, Tracked: isTracked(m.header, r),
+		Priority: m.header.Get(headerPriority), Time: m.Time, Tracked: isTracked(m.header, r),
 	}}
 	f.Tenant, f.Kind, f.Key = q.namesOf(subject, r)
 	return f

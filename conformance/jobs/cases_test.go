@@ -91,6 +91,7 @@ func TestOptionsOfOtherTypes(t *testing.T) {
 	for _, call := range []string{"add", "remove", "removeDelayed"} {
 		p.refused(call, with{"name": "n", "options": "b"}, "the options have to be an object")
 	}
+	p.refused("declare", with{"name": "n", "settings": with{"concurrency": 5}}, `has no setting "concurrency"`)
 	p.refused("add", with{"delay": "NaN"}, "the option delay has to be a finite number")
 	p.refused("add", with{"queue": with{"stream": 0}}, "the option stream has to be text")
 	s.awaitCount("JOBS", 0)

@@ -132,7 +132,7 @@ func queueNames(s *scene) {
 func priorities(s *scene) {
 	p := s.start()
 	followUp := p.call("subject", with{"kind": "sms"}).Subject
-	p.call("add", with{"priority": "low", "key": "low"})
+	s.equal("the priority", p.awaitState(p.add(with{"priority": "low", "key": "low"}), jobs.Waiting).Priority, "low")
 	p.call("add", with{"data": with{"result": followUp, "fail": "once", "retryAfter": 1, "attempts": 1}, "priority": "high"})
 	p.call("add", with{"key": "normal"})
 	p.refused("add", with{"priority": "urgent"}, "no priority urgent, only high, normal, low")

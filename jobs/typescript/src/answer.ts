@@ -16,6 +16,8 @@ export const codes = {
   subjectTaken: 10071,
   noCluster: 10074,
   notStored: 10077,
+  needsMaxBytes: 10113,
+  tooManyPending: 10121,
   consumerExists: 10148,
   busy: 10167,
   noSchedules: 10188,

@@ -130,6 +130,8 @@ function advice(error: unknown, named: Named): string {
     return ": named queues need servers whose upgrade to Weir 0.10 is finished";
   }
   if (code === codes.noPeers) return ": start more servers, or declare fewer replicas or bytes";
+  if (code === codes.needsMaxBytes) return ": set maxBytes";
+  if (code === codes.tooManyPending) return ": lower maxRunning";
   if (code === codes.deniedLetters) return `: allow ${named.deadSubject} in the user's permissions`;
   return "";
 }

@@ -41,6 +41,8 @@ export interface JobInfo {
   data: unknown;
   /** Is empty once the job is done or cancelled. */
   headers: Record<string, string>;
+  /** Is missing once the job is done or cancelled. */
+  priority?: string;
   /** How many attempts have begun. */
   attempts: number;
   /** Of its last failure. */
@@ -102,6 +104,7 @@ function newFound(q: Requests, stream: string, m: Stored, subject: string, seq: 
     seq,
     data: parseOrNothing(m.text),
     headers: usersHeaders(m.header),
+    priority: m.header.get(names.priority) || undefined,
     attempts: 0,
     time: new Date(m.time),
     tracked: isTracked(m.header, ref),

@@ -98,7 +98,8 @@ export class Named {
 /** Returns the settings that count, or says why they are invalid. */
 export function withDefaults(settings: Settings) {
   const count = "a whole number from 0";
-  checkOptions(settings, {
+  const types = {
+    api: "text",
     attempts: count,
     retryAfter: "a list of times",
     rate: "text",
@@ -112,7 +113,10 @@ export function withDefaults(settings: Settings) {
     keepTracked: "a time from 0",
     duplicateWindow: "a time from 0",
     replicas: count,
-  });
+  } as const;
+  checkOptions(settings, types);
+  const unknown = Object.keys(settings).find((name) => !Object.hasOwn(types, name));
+  if (unknown) throw new TypeError(`a queue has no setting ${JSON.stringify(unknown)}`);
   const { retryAfter, priorities } = settings;
   const s = {
     ...settings,
