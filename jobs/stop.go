@@ -24,6 +24,13 @@ func (w *worker) drain(sub *nats.Subscription, drained <-chan struct{}) {
 	}
 	w.mu.Lock()
 	w.paused, w.ended = false, true
+	if w.Prefetch > 0 && w.nc.IsClosed() { // other workers get them, and this one cannot answer
+		backlog := w.backlog
+		w.backlog = nil
+		for _, a := range backlog {
+			w.releaseLocked(a)
+		}
+	}
 	if w.returnsJobsLocked() {
 		w.handBackLocked(len(w.backlog), ErrStopped)
 	}

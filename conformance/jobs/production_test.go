@@ -40,6 +40,7 @@ var productionCases = []jobCase{
 	{"limits by kind and by job", setup{changes: []string{`"1s,30s,10m"`, `"1h"`, `"5s"`, `"0s"`}}, limitsByKind},
 	{"repeats that skip", setup{}, repeatsThatSkip},
 	{"prefetch", manyAhead, prefetch},
+	{"prefetch and a closed connection", manyAhead, prefetchWithoutConnection},
 	{"servers of the last release", oldServer, lastRelease},
 }
 
@@ -377,6 +378,17 @@ func prefetch(s *scene) {
 	next.call("release", nil)
 	next.firstAttempts(38)
 	s.awaitCount("DEAD", 0)
+}
+
+func prefetchWithoutConnection(s *scene) {
+	s.fill(10, "mail", `{"wait": true}`)
+	p := s.start().work(with{"concurrency": 1, "prefetch": 20})
+	p.awaitCounts(jobs.Counts{Running: 10})
+	p.call("close", nil)
+	s.hold(200 * time.Millisecond) // in which the worker learns of it
+	p.call("release", nil)
+	s.contains(p.answer(p.workID).Error, "may run again")
+	s.equal("started", len(p.seen("started")), 1)
 }
 
 // lastRelease has servers that can neither put a job off nor skip a run.

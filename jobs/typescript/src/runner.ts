@@ -121,6 +121,10 @@ export class Runner implements Worker, Puller, Host {
 
   /** Begins no job while a round is overdue, so that handlers that block do not add up. */
   private startBacklog(): void {
+    // Other workers get the jobs that were taken ahead, and this one could not answer them.
+    if (this.prefetch > 0 && this.q.nc.isClosed()) {
+      for (const a of this.backlog.splice(0)) this.held.delete(a);
+    }
     if (this.flushing || (this.isStopping && !this.beginsJobsInStop)) return;
     while (this.backlog.length > 0 && this.held.size - this.backlog.length < this.concurrency) {
       const now = performance.now();
