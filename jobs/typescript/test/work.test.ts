@@ -1,13 +1,13 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
-import { type Handlers, Queue, type RunningJob } from "../src/index.js";
+import { type JobHandlers, Queue, type RunningJob } from "../src/index.js";
 import { FakeConnection } from "./connection.js";
 
 type Jobs = { number: number; twice: number };
 type Delivery = { kind: string; data: string; hours?: number; putsOff?: boolean };
 
 /** Gives a worker one job, and returns its answers and its reports. */
-async function workOn(t: TestContext, handlers: Handlers<Jobs>, job: Delivery) {
+async function workOn(t: TestContext, handlers: JobHandlers<Jobs>, job: Delivery) {
   const { kind, data, hours = 0, putsOff = true } = job;
   const info = { config: { max_deliver: 5 }, jobs: { uncounted_naks: putsOff } };
   const c = new FakeConnection(t, ({ subject }) => (subject.includes(".INFO.") ? info : {}));
