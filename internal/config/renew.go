@@ -94,17 +94,15 @@ func (c *Certificate) readAgain(now time.Time) (*Certificate, error) {
 func (t *TLS) checkIssuers(old, renewed *Certificate, oldCAs []*x509.Certificate, sides Sides, now time.Time) error {
 	was, is := old.issuers(), renewed.issuers()
 	anchors, top := t.anchors(sides), is[len(is)-1]
-	isKnown := func(chain []*x509.Certificate) bool { return isSigned(chain, anchors) || hasSystemRoot(chain, now) }
 
 	// The name of an issuer does not say whether it is a root. It is an intermediate if the old
-	// file had it as one. It probably is one if the certificate has no issuer below it any more,
-	// and either has a stale one there, or has left all roots that the server knows.
+	// file had it as one. It probably is one if the certificate has only a stale issuer below it.
 	wasSent := slices.ContainsFunc(was[1:], func(c *x509.Certificate) bool { return !isRoot(c) && bytes.Equal(c.RawSubject, top.RawIssuer) })
 	hadIntermediate := len(was) > 1 && !isRoot(was[1])
 	standsAlone := hadIntermediate && len(is) == 1 && !bytes.Equal(top.RawIssuer, was[len(was)-1].RawIssuer)
-	isLost := wasSent || (standsAlone && (len(renewed.chain()) > 1 || isKnown(was)))
+	isLost := wasSent || (standsAlone && len(renewed.chain()) > 1)
 	switch {
-	case isLost && !isRoot(top) && !isKnown(is):
+	case isLost && !isRoot(top) && !isSigned(is, anchors) && !hasSystemRoot(is, now):
 		return fmt.Errorf("%s lacks the intermediate certificate %q: add it below the server's, or to ca_file if it is a root", renewed.CertFile, top.Issuer)
 	case t.Asks() && isSigned(was, oldCAs) && !isSigned(is, t.CAs):
 		return fmt.Errorf("%s is signed by %q: add that authority to %s, or below the server's certificate if it is an intermediate",

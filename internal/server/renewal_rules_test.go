@@ -123,7 +123,7 @@ func TestWhichRenewalsAreTaken(t *testing.T) {
 			refused     string
 		}{
 			{"lost intermediate", clients, with(root), usual, issued{by: r1}, `lacks the intermediate certificate "CN=R1"`},
-			{"lost the next intermediate", clients, with(root), usual, issued{by: r2}, `lacks the intermediate certificate "CN=R2"`},
+			{"lost the next intermediate", routes, with(root), usual, issued{by: r2}, `is signed by "CN=R2"`},
 			{"stale intermediate", routes, with(root), usual, issued{by: r2, below: with(r1)}, `lacks the intermediate certificate "CN=R2"`},
 			{"intermediate only in ca_file", clients, with(r1), usual, issued{by: r1}, "lacks the intermediate"},
 			{"intermediate and root in ca_file", verifying, with(root, r1), usual, issued{by: r1}, "lacks the intermediate"},
@@ -146,6 +146,7 @@ func TestWhichRenewalsAreTaken(t *testing.T) {
 			{"by the intermediate's root", clients, with(other), usual, direct, ""},
 			{"by a root in ca_file", clients, with(other), usual, issued{by: other}, ""},
 			{"from one unknown root to another", clients, with(other), usual, issued{by: tlstest.NewCA(t, "third")}, ""},
+			{"from a known root to an unknown one", clients, with(root), usual, issued{by: other}, ""},
 			{"clients trust the intermediate", verifying, with(r1), usual, issued{by: r1}, ""},
 			{"servers have the intermediate", routes, with(root, r1), usual, issued{by: r1}, ""},
 			{"never had the intermediate", verifying, with(root, r1), issued{by: r1}, issued{by: r1}, ""},
@@ -188,19 +189,19 @@ func TestRenewalsByRootsOfTheSystem(t *testing.T) {
 	}
 	virtualtest.Run(t, func(t *testing.T) {
 		root, other := tlstest.NewCA(t, "root"), tlstest.NewCA(t, "other")
-		r1, r2 := root.Intermediate(t, "R1"), root.Intermediate(t, "R2")
+		r1 := root.Intermediate(t, "R1")
 		(&secret{t, dir}).trust(root, other)
-		files := newSecret(t, issued{by: r1, below: with(r1)}, tlstest.NewCA(t, "private"))
-		s := servertest.StartReloaded(t, files.in("tls { FILES }"))
-		files.renew(issued{by: r2}, "localhost")
-		time.Sleep(time.Minute)
-		if s.Log.Has("Loaded the renewed") {
-			t.Error("a renewal without the next intermediate was taken")
-		}
-		files.renew(issued{by: other}, "localhost")
-		time.Sleep(time.Minute)
-		if !s.Log.Has("Loaded the renewed") {
-			t.Error("a renewal by another root was not taken")
+		for name, next := range map[string]issued{
+			"a private root":                      {by: tlstest.NewCA(t, "own")},
+			"another root, above the stale chain": {by: other, below: with(r1)},
+		} {
+			files := newSecret(t, issued{by: r1, below: with(r1)}, tlstest.NewCA(t, "private"))
+			s := servertest.StartReloaded(t, files.in("tls { FILES }"))
+			files.renew(next, "localhost")
+			time.Sleep(time.Minute)
+			if !s.Log.Has("Loaded the renewed") {
+				t.Errorf("a renewal by %s was not taken", name)
+			}
 		}
 	})
 }
