@@ -288,7 +288,8 @@ func TestOtherOfTwoClocksSteps(t *testing.T) {
 }
 
 // A nak for decades leaves in the store what 0.9.0 left of a running job after a boot in 1970.
-func TestLastDeliveryFromTheFutureIsFreed(t *testing.T) {
+// A retry cannot tell the two apart, so it must not give the job up.
+func TestLastDeliveryFromTheFutureNeedsAnotherAttempt(t *testing.T) {
 	for name, options := range map[string][]string{"plain": nil, "job queue": queueKinds["RETRYING"]} {
 		virtualtest.Case(t, name, func(t *testing.T) {
 			cfg := consumerConfig{Durable: "c", MaxDeliver: 1, MaxAckPending: 1}
@@ -300,11 +301,48 @@ func TestLastDeliveryFromTheFutureIsFreed(t *testing.T) {
 			p.bootWithClocks(0)
 			time.Sleep(time.Second) // the consumer starts
 			p.weir("", 0, "0 jobs", "jobs", "retry", "Q", "c")
+			p.weir("", 1, "not waiting for a retry", "jobs", "retry", "Q", "c", "1")
+			cfg.MaxDeliver = 2
+			_, err = p.js.UpdateConsumer(t.Context(), "Q", cfg)
+			p.check(err)
+			p.weir("", 0, "1 job", "jobs", "retry", "Q", "c")
 			m, err := p.consumerOf("Q").Next()
 			p.check(err)
-			if m.Subject() != "Q.2" {
+			if m.Subject() != "Q.1" {
 				t.Errorf("%s has come", m.Subject())
 			}
+		})
+	}
+}
+
+// The only replica is on a server whose clock stays wrong. After its restart, it has too few other
+// clocks to know that.
+func TestSingleReplicaKeepsItsWrongClock(t *testing.T) {
+	for _, by := range []time.Duration{2 * time.Hour, -50 * time.Second} {
+		virtualtest.Case(t, by.String(), func(t *testing.T) {
+			s := startClusterShop(t)
+			st, err := s.js.CreateStream(t.Context(), streamConfig{Name: "Q", Subjects: []string{"Q.*"}})
+			s.check(err)
+			scene{s, "Q"}.consumer(consumerConfig{}, queueKinds["RETRYING"]...)
+			s.publish("Q", 1)
+			wrong := map[string]int{"n1": 0, "n2": 1, "n3": 2}[st.CachedInfo().Cluster.Leader]
+			s.cluster.SetClock(wrong, by)
+			time.Sleep(15 * time.Second) // the servers have compared their clocks
+			p := putOff{waitingJobs{s, time.Now()}}
+			m, err := p.consumerOf("Q").Next()
+			s.check(err)
+			s.check(m.NakWithDelay(5 * time.Minute))
+			time.Sleep(2 * time.Second)
+
+			s.js.Conn().Close()
+			s.cluster.Kill((wrong + 1) % 3)
+			s.cluster.Kill(wrong)
+			s.cluster.Start(wrong)
+			time.Sleep(30 * time.Second)
+			s.cluster.Start((wrong + 1) % 3)
+			time.Sleep(15 * time.Second)
+			_, s.js = s.cluster.Connect(wrong)
+			p.wantAfter(5 * time.Minute)
 		})
 	}
 }

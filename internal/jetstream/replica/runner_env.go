@@ -15,10 +15,19 @@ import (
 
 func (s *Stream) runnerEnv() *runner.Env {
 	return &runner.Env{
-		Clock: s.env.Clock, Agreed: s.env.Clocks.Agreed, Log: s.env.Logger, Account: s.account,
+		Clock: s.env.Clock, Agreed: s.runnerTime, Log: s.env.Logger, Account: s.account,
 		Store: readStore{s.store.Reader().Quick(), s}, SlowStore: readStore{s.store.Reader(), s},
 		Clients: runnerClients{s}, Group: runnerGroup{s},
 	}
+}
+
+// runnerTime returns the time of deadlines. Those of a single replica stay on this server, so they
+// use its clock, which it also has after a restart without the other servers.
+func (s *Stream) runnerTime(now time.Time) time.Time {
+	if s.copies() == 1 {
+		return now
+	}
+	return s.env.Clocks.Agreed(now)
 }
 
 // runnerClients implements runner.Clients with the router.

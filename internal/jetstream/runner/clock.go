@@ -11,7 +11,7 @@ import (
 // Deadlines are times of day, because the next runner needs them on another server. They are in the
 // cluster's time, so one wrong clock among three neither moves them nor reaches the log. When the
 // cluster's time itself jumps, the runner shifts them, so that clients keep the time that they had
-// left.
+// left. For a stream with a single replica, this server's clock stands for the cluster's time.
 type turnClock struct {
 	// now is the time of this server's clock. Its monotonic reading serves all waits that are not
 	// replicated.

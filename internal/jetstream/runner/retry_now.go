@@ -113,17 +113,10 @@ func (r *Runner) failedAt(seq uint64, p pendingMsg) int64 {
 }
 
 // endRestAt lets the rest of a message end at a time, if that is earlier and a retry follows. It
-// returns how many retries it has brought forward. A postdated last delivery is given up, because
-// it could hold its room for decades.
+// returns how many retries it has brought forward.
 func (r *Runner) endRestAt(seq uint64, at int64) int {
 	p, _ := r.pending.get(seq)
-	if !p.isDelayed() || at >= p.deadline {
-		return 0
-	}
-	if r.isLastDelivery(p) {
-		if p.postdated {
-			r.exceed(seq, p)
-		}
+	if !p.isDelayed() || at >= p.deadline || r.isLastDelivery(p) {
 		return 0
 	}
 	r.recordRest(seq, p, at)
