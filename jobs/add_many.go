@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/nats-io/nats.go"
 )
@@ -25,8 +26,8 @@ type ItemOutcome struct {
 }
 
 // AddMany adds jobs much faster than a loop of Add, and returns an outcome for each. It is not
-// atomic: the error says how many have failed, and the others are stored. Jobs without keys keep
-// their order unless a request has to be repeated.
+// atomic: the error says how many have failed, and the others are stored. The jobs keep their order
+// unless a request has to be repeated, or one is held up for seconds.
 func (k Kind[T]) AddMany(ctx context.Context, q *Queue, items []Item[T]) ([]ItemOutcome, error) {
 	outcomes := make([]ItemOutcome, len(items))
 	b, err := q.newBatch()
@@ -38,25 +39,26 @@ func (k Kind[T]) AddMany(ctx context.Context, q *Queue, items []Item[T]) ([]Item
 	}
 	defer b.sub.Unsubscribe()
 	var adding sync.WaitGroup
-	window := make(chan struct{}, maxOpen)
+	window, turn := make(chan struct{}, maxOpen), make(chan struct{})
+	close(turn)
 	for i, item := range items {
 		window <- struct{}{}
-		outcome, sent := &outcomes[i], make(chan struct{})
-		outcome.Err = b.ended(ctx)
-		if outcome.Err != nil {
-			<-window
-			continue
-		}
-		pass := sync.OnceFunc(func() { close(sent) })
+		own, next := turn, make(chan struct{})
+		turn = next
 		adding.Go(func() {
 			defer func() { <-window }()
-			defer pass()
-			outcome.Added, outcome.Err = q.add(ctx, string(k), item.Data, item.Options, b.sender(i, pass))
-			b.note(outcome.Err)
+			pass := sync.OnceFunc(func() { close(next) })
+			defer func() {
+				<-own
+				pass()
+			}()
+			outcome := &outcomes[i]
+			outcome.Err = b.ended(ctx)
+			if outcome.Err == nil {
+				outcome.Added, outcome.Err = q.add(ctx, string(k), item.Data, item.Options, b.sender(ctx, i, own, pass))
+				b.note(outcome.Err)
+			}
 		})
-		if item.Options.Key == "" { // the lookups of keys run side by side
-			<-sent
-		}
 	}
 	adding.Wait()
 	return outcomes, firstFailure(outcomes)
@@ -101,8 +103,8 @@ func (q *Queue) newBatch() (b *batch, err error) {
 	return b, err
 }
 
-// sender returns the sender of job i. It calls pass when it has sent.
-func (b *batch) sender(i int, pass func()) sender {
+// sender returns the sender of job i. It waits for its turn, and passes that on when it has sent.
+func (b *batch) sender(all context.Context, i int, turn <-chan struct{}, pass func()) sender {
 	first := func(ctx context.Context, m *nats.Msg) (*nats.Msg, error) {
 		number, reply := strconv.Itoa(i), make(chan *nats.Msg, 1)
 		b.replies.Store(number, reply)
@@ -123,6 +125,13 @@ func (b *batch) sender(i int, pass func()) sender {
 		}
 	}
 	return func(ctx context.Context, r request) (answer, error) {
+		select {
+		case <-turn:
+		case <-time.After(firstWait): // an earlier job may wait for what this one's hook holds
+		}
+		if err := b.ended(all); err != nil {
+			return answer{}, err
+		}
 		r.first = first
 		return b.send(ctx, r)
 	}

@@ -171,3 +171,22 @@ func TestAddManyWithAHookThatLimitsAdds(t *testing.T) {
 		check(t, err)
 	})
 }
+
+func TestAddManyRunsHooksSideBySideAndKeepsTheOrder(t *testing.T) {
+	withServer(t, func(t *testing.T, s *fakeServer) {
+		nc := s.connect(func(*nats.Msg) (string, bool) { return `{"seq":1}`, true })
+		q := New(nc, Config{}).WithAddHook(func(ctx context.Context, job *Adding, next func(context.Context) (Added, error)) (Added, error) {
+			sleep(ctx, time.Duration('9'-job.Data[0])*100*time.Millisecond) // the first is the slowest
+			return next(ctx)
+		})
+		began := time.Now()
+		_, err := number.AddMany(t.Context(), q, []Item[int]{{Data: 0}, {Data: 1}, {Data: 2}, {Data: 3}})
+		check(t, err)
+		equal(t, "the virtual time", time.Since(began), 900*time.Millisecond)
+		order := ""
+		for _, m := range s.messages() {
+			order += string(m.Data)
+		}
+		equal(t, "the order", order, "0123")
+	})
+}
