@@ -70,7 +70,7 @@ func (w *worker) answer(a *attempt, result *nats.Msg, output json.RawMessage, er
 		a.nakked = true
 		w.mu.Unlock()
 	}
-	_, err = w.sendNow(w.answers, request{Msg: &nats.Msg{Subject: a.Reply, Data: body}})
+	_, err = w.sendNow(w.answers, request{Msg: &nats.Msg{Subject: a.Reply, Data: body}, late: true})
 	return err
 }
 
@@ -112,7 +112,8 @@ func (w *worker) storeWithAck(a *attempt, result *nats.Msg, output json.RawMessa
 		record.Header.Set("Weir-Ack", a.Reply)
 		return storeError("output", w.storeRecord(record))
 	}
-	_, err := w.sendNow(w.answers, request{Msg: result, stored: true})
+	// A result that arrived after the worker had given up would end the job without its record.
+	_, err := w.sendNow(w.answers, request{Msg: result, stored: true, late: record == nil})
 	if err == nil && record != nil {
 		if err := w.storeRecord(record); err != nil {
 			w.report(a, "is done, but its output is lost", err)

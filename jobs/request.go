@@ -36,7 +36,7 @@ type request struct {
 	*nats.Msg
 	stored bool // a stream should have the subject
 	slow   bool // the server may need slowWait, and would count less for a repeat
-	late   bool // it is harmless however late it arrives
+	late   bool // the client may keep it through an outage, as it names its delivery
 	scan   bool // it waits for other scans of the queue
 	// first sends the first try, if that is not an ordinary request of the client.
 	first func(context.Context, *nats.Msg) (*nats.Msg, error)
@@ -79,10 +79,8 @@ func (q *Queue) send(ctx context.Context, r request) (answer, error) {
 	return q.sendUntil(ctx, r, end)
 }
 
-// sendNow does not wait for room, so that a worker's answers never wait behind adds. The
-// client may keep them through an outage of any length, because each names its delivery.
+// sendNow does not wait for room, so that a worker's answers never wait behind adds.
 func (q *Queue) sendNow(ctx context.Context, r request) (answer, error) {
-	r.late = true
 	return q.sendUntil(ctx, r, time.Now().Add(patience))
 }
 
