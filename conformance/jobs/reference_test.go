@@ -88,6 +88,8 @@ func inEachLanguage(t *testing.T, test func(*testing.T, language)) {
 	}
 }
 
+var twoFilters = regexp.MustCompile(`filter_subjects: \[.*\]`)
+
 var quotedSubject = regexp.MustCompile(`"([^"]+)"`)
 
 // rightsOfTheReference has a user for each block, such as ADDER. The user ADDER0 lacks the block's
@@ -145,7 +147,7 @@ func TestOperatorsQueueOfTheReference(t *testing.T) {
 		_, conf, _ := strings.Cut(block(t, "jobs.md", "REPLICAS"), "jetstream {")
 		conf = strings.NewReplacer(
 			"    DEAD {", block(t, referencePage, "TRACKED")+"DEAD {",
-			`filter_subject: "jobs.>",`, strings.ReplaceAll(block(t, referencePage, "filter_subjects"), "video", "task"),
+			`filter_subject: "jobs.>",`, strings.ReplaceAll(twoFilters.FindString(read("docs/"+referencePage))+"\n", "video", "task"),
 			"weir.worker_in_flight: 4", block(t, referencePage, "weir.priority_by"),
 		).Replace(strings.TrimSuffix(conf, "}\n"))
 		s := newBareScene(t, lang, procs.Spec{Nodes: 1, JetStream: strings.ReplaceAll(conf, "$REPLICAS", "1")})
