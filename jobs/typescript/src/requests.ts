@@ -1,4 +1,4 @@
-import { headers, type NatsConnection } from "@nats-io/nats-core";
+import { headers, type Msg, type NatsConnection } from "@nats-io/nats-core";
 import { type Answer, codes, type Refusal, RefusedError } from "./answer.js";
 import { Link } from "./link.js";
 import type { Named } from "./named.js";
@@ -118,64 +118,65 @@ export class Requests {
    * Waits until the queue has room for another request, and sends it. The wait counts for its
    * patience only while no request is answered.
    */
-  async send(m: Message): Promise<Answer> {
-    const { link } = this;
+  send(m: Message): Promise<Answer> {
     const places = Link.placesFor(m.data);
-    const waiting = link.take(places);
-    try {
-      if (!waiting) return await this.sendNow(m);
-      const began = Date.now();
-      await waiting;
-      return await this.sendAfterWait(m, began);
-    } finally {
-      link.release(places);
-    }
+    const waiting = this.link.take(places);
+    return waiting ? this.sendAfter(waiting, m, places) : this.sendNow(m, patience, places);
+  }
+
+  private async sendAfter(waiting: Promise<unknown>, m: Message, places = 0): Promise<Answer> {
+    const began = Date.now();
+    await waiting;
+    const left = Math.max(began, this.link.answered) + patience - Date.now();
+    if (left >= 0) return this.sendNow(m, left, places);
+    this.link.release(places);
+    throw unanswered(m, new Error("no server answers the requests before it"));
   }
 
   /** Sends a request when the queue's earlier scans have ended. */
   scan(m: Message): Promise<Answer> {
-    const began = Date.now();
-    const answer = this.link.scanning.then(() => this.sendAfterWait(m, began));
+    const answer = this.sendAfter(this.link.scanning, m);
     this.link.scanning = answer.catch(() => undefined); // its caller gets the error
     return answer;
   }
 
-  private sendAfterWait(m: Message, began: number): Promise<Answer> {
-    const left = Math.max(began, this.link.answered) + patience - Date.now();
-    if (left < 0) throw unanswered(m, new Error("no server answers the requests before it"));
-    return this.sendNow(m, left);
-  }
-
-  /** Does not wait for room, so that a worker's answers never wait behind adds. */
-  async sendNow(m: Message, repeatFor = patience): Promise<Answer> {
-    checkSubject(m.subject);
+  /**
+   * Does not wait for room, so that a worker's answers never wait behind adds. It releases the
+   * places itself, because another async function around it would slow each add.
+   */
+  async sendNow(m: Message, repeatFor = patience, places = 0): Promise<Answer> {
     const end = Date.now() + repeatFor;
     let mayLackStream = m.stored;
     let resent = false;
-    for (let wait = firstWait; ; wait = laterWait) {
-      let answer: Answer | undefined;
-      let failure: Error | undefined;
-      try {
-        answer = await this.try(m, m.slow ? slowWait : wait);
-      } catch (error) {
-        failure = passingFailure(m, error);
-      }
-      if (answer) {
-        const { error } = answer;
-        if (!error || !passing.includes(error.err_code)) return this.accept(m, answer, resent);
-        failure = this.refused(error);
-      }
-      const isUnheard = named(failure?.cause, "NoResponders");
-      resent ||= !isUnheard;
-      if (mayLackStream && isUnheard) {
-        mayLackStream = false; // one look is enough
-        if (await this.lacksStream(m.subject)) {
-          const advice = "create the stream, or add that to its subjects";
-          throw new Error(`no stream has the subject ${m.subject}: ${advice}`);
+    try {
+      checkSubject(m.subject);
+      for (let wait = firstWait; ; wait = laterWait) {
+        let answer: Answer | undefined;
+        let failure: Error | undefined;
+        try {
+          answer = answerOf(await this.try(m, m.slow ? slowWait : wait));
+        } catch (error) {
+          failure = passingFailure(m, error);
         }
+        if (answer) {
+          const { error } = answer;
+          if (!error || !passing.includes(error.err_code)) return this.accept(m, answer, resent);
+          failure = this.refused(error);
+        }
+        const isUnheard = named(failure?.cause, "NoResponders");
+        resent ||= !isUnheard;
+        if (mayLackStream && isUnheard) {
+          mayLackStream = false; // one look is enough
+          if (await this.lacksStream(m.subject)) {
+            const advice = "create the stream, or add that to its subjects";
+            throw new Error(`no stream has the subject ${m.subject}: ${advice}`);
+          }
+        }
+        if (Date.now() > end) throw unanswered(m, failure);
+        await new Promise((resume) => setTimeout(resume, pause));
       }
-      if (Date.now() > end) throw unanswered(m, failure);
-      await new Promise((resume) => setTimeout(resume, pause));
+    } finally {
+      this.link.release(places);
     }
   }
 
@@ -188,22 +189,26 @@ export class Requests {
     return answer;
   }
 
-  private async try(m: Message, timeout: number): Promise<Answer> {
+  private try(m: Message, timeout: number): Promise<Msg> {
     const header = m.header && headers();
     for (const name in m.header) header?.set(name, m.header[name] ?? "");
-    const reply = await this.nc.request(m.subject, m.data, { timeout, headers: header });
-    return reply.data.length > 0 ? reply.json<Answer>() : {}; // the answer to an ack is empty
+    return this.nc.request(m.subject, m.data, { timeout, headers: header });
   }
 
   /** Tells a missing stream from one that has no leader at the moment. */
   private lacksStream(subject: string): Promise<boolean> {
     const names = { subject: `${this.config.api}.STREAM.NAMES`, data: JSON.stringify({ subject }) };
-    return this.try(names, firstWait).then(
-      (answer) => !answer.error && !answer.streams?.length,
-      () => false,
-    );
+    return this.try(names, firstWait)
+      .then(answerOf)
+      .then(
+        (answer) => !answer.error && !answer.streams?.length,
+        () => false,
+      );
   }
 }
+
+/** The answer to an ack is empty. */
+const answerOf = (reply: Msg): Answer => (reply.data.length > 0 ? reply.json<Answer>() : {});
 
 /** Returns an error of the client if a repeat may cure it, and throws all others. */
 function passingFailure(m: Message, error: unknown): Error {

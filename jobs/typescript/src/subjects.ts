@@ -2,6 +2,7 @@ import { checkOption } from "./options.js";
 
 /** Escapes a text as in URLs, so that it is one token of a subject and no wildcard. */
 export function token(text: string): string {
+  if (typeof text === "string" && /^[\w-]*$/.test(text)) return text;
   const escape = (c: string) => "%" + c.charCodeAt(0).toString(16).toUpperCase();
   return encodeURIComponent(text).replace(/[.!~*'()]/g, escape);
 }
