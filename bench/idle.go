@@ -44,7 +44,8 @@ func runIdle(ctx context.Context) error {
 	if err := flags.Parse(os.Args[2:]); err != nil {
 		return err
 	}
-	if flags.NArg() > 0 || f.Queues < 1 || f.Instances < 1 || f.Length <= 0 {
+	measuresNothing := f.Queues < 1 || f.Instances < 1 || f.Length <= 0
+	if flags.NArg() > 0 || measuresNothing {
 		return errors.New("wrong usage; see -h")
 	}
 	cleanUp, err := o.prepare(ctx)

@@ -32,7 +32,7 @@ func (q *Queue) Retry(ctx context.Context, ref string) (bool, error) {
 
 var errKeyTaken = errors.New("the dead job stays, because an unfinished job has its key")
 
-// revive sends a dead letter back, which the server would do whoever has its key.
+// revive sends a dead letter back, unless its key is taken. The server does not look at keys.
 func (q *Queue) revive(ctx context.Context, stream string, seq uint64, r ref) (bool, error) {
 	if r.key != "" {
 		r.id = ""

@@ -37,7 +37,7 @@ export async function retry(q: Requests, text: string): Promise<boolean> {
   return revive(q, found.stream, found.at);
 }
 
-/** The server would send a dead letter back whoever has its key. */
+/** The server does not look at keys when it sends a dead letter back. */
 async function isKeyTaken(q: Requests, { tenant, kind, key }: Ref): Promise<boolean> {
   return Boolean(key && (await findMessage(q, new Ref(tenant, kind, key, ""))));
 }
