@@ -306,7 +306,7 @@ func (c *applyCommand) awaitCopies(s *configured.Step) error {
 		err = c.ask("STREAM.INFO."+s.Stream, struct{}{}, &after)
 	}
 	if err == nil && !reflect.DeepEqual(origin.Config.Finished(), after.Config.Finished()) {
-		return errors.New("it was changed during the wait for its copies")
+		return errors.New("it was changed during the wait for its mirrors and sources")
 	}
 	return err
 }

@@ -171,7 +171,7 @@ func TestStatusOfAHoldAndARepair(t *testing.T) {
 		o.want("status", 0, "!hold", "Server n3 is offline", "1 replica of n3 cannot be replaced", "the tags !n4")
 		o.Must(o.App, "STREAM.DELETE.PINNED", nil)
 		time.Sleep(25 * time.Second)
-		o.want("status", 0, "Server n3 is offline and was replaced", "!cannot", "!one copy less", "!route")
+		o.want("status", 0, "Server n3 is offline and was replaced", "!cannot", "!one replica less", "!route")
 		var done float64
 		for _, i := range []int{0, 1, 3} {
 			done += servertest.Total(servertest.Scrape(t, o.Servers[i], "")["weir_replica_moves_total"], "state", "done")

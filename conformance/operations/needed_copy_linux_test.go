@@ -49,7 +49,7 @@ func TestNeededCopyDoesNotFit(t *testing.T) {
 		if strings.Contains(log, "no space left") {
 			t.Fatal("the volume was full")
 		}
-		if !strings.Contains(log, "a copy of the stream needs") || free() < room*3/4 {
+		if !strings.Contains(log, "a replica of the stream needs") || free() < room*3/4 {
 			return fmt.Errorf("%d bytes are free", free())
 		}
 		return nil

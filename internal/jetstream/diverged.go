@@ -177,7 +177,7 @@ func (k *keeper) Problems() (list []error) {
 	if n := len(k.kept); n > 0 {
 		list = append(list, fmt.Errorf("JetStream: acknowledged messages may be missing, because servers were set back to older disks, or lost replicas were removed. "+
 			"%s has %s of this server, such as %s. Restore what you need, then delete the directory",
-			k.dir(), base.Counted(n, "copy of a stream", "copies of streams"), strings.Join(k.kept[:min(n, maxListed)], ", ")))
+			k.dir(), base.Counted(n, "saved replica"), strings.Join(k.kept[:min(n, maxListed)], ", ")))
 	}
 	return append(list, waiting...)
 }

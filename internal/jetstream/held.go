@@ -125,7 +125,7 @@ func (n *Node) KeptRoom() string {
 		parts = append(parts, base.Size(sizes[name])+" in "+name)
 	}
 	if more := len(names) - maxListed; more > 0 {
-		parts = append(parts, base.Counted(more, "smaller copy", "smaller copies"))
+		parts = append(parts, base.Counted(more, "smaller replica"))
 	}
-	return "Copies that are kept aside take room: " + strings.Join(parts, ", ")
+	return "Replicas that are kept aside take room: " + strings.Join(parts, ", ")
 }

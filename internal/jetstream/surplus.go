@@ -138,7 +138,7 @@ func (n *Node) holdSurplus(h heldReplica, why error) {
 		return
 	}
 	isNews := h.problem == nil
-	h.problem = fmt.Errorf("JetStream stream %s: this server keeps its former replica, which may be the last copy, because %w", h.stream, why)
+	h.problem = fmt.Errorf("JetStream stream %s: this server keeps its former replica, which may be the last one, because %w", h.stream, why)
 	if isNews {
 		n.cfg.Logger.Warnf("%v", h.problem)
 		// Entries that the store lacks would keep the log of all streams from being released.

@@ -161,7 +161,7 @@ func TestIDsThatDoNotFit(t *testing.T) {
 		}
 		c.Until("the copy is refused", isRefused)
 		got := fmt.Sprint(c.Servers[2].Monitor().Problemz(monitor.ProblemzOptions{}))
-		if _, isCopying := c.Servers[2].Node().Stream("APP", "S").Copying(); isCopying || !strings.Contains(got, "a copy of the stream needs "+base.Size(refusal.Needed)) {
+		if _, isCopying := c.Servers[2].Node().Stream("APP", "S").Copying(); isCopying || !strings.Contains(got, "a replica of the stream needs "+base.Size(refusal.Needed)) {
 			t.Errorf("the status says %s; a copy is under way: %t", got, isCopying)
 		}
 		lack := int64(refusal.Needed - refusal.Available)

@@ -47,11 +47,11 @@ func choose(copies []*streamCopy, state *meta.State) (_ []*streamCopy, absent []
 			continue
 		case c.assignment == nil && state.Knows(c.id.Group):
 			c.extra = true
-			c.Notes = append(c.Notes, "The cluster no longer listed this stream, so weir backups restore leaves this copy out")
+			c.Notes = append(c.Notes, "The cluster no longer listed this stream, so weir backups restore leaves this replica out")
 			continue
 		case taken[its]:
 			c.extra = true
-			c.Notes = append(c.Notes, "This is a former replica, so weir backups restore leaves this copy out")
+			c.Notes = append(c.Notes, "This is a former replica, so weir backups restore leaves it out")
 		case c.assignment != nil && !c.isCurrent():
 			c.Notes = append(c.Notes, "This is a former replica. It lacks all that the stream has stored since the replica left")
 		}
@@ -79,7 +79,7 @@ func whyAbsent(a *meta.Assignment, state *meta.State) string {
 	if a.Restoring {
 		return "its restore was not complete"
 	}
-	why, before := "this server has no copy", ". It was assigned to "
+	why, before := "this server has no replica", ". It was assigned to "
 	for _, id := range a.Nodes() {
 		if node := state.NodeByID(id); node != nil {
 			why, before = why+before+node.Name, ", "

@@ -55,7 +55,7 @@ func (m *Member) reportEnded(a *meta.Assignment, isDone bool) {
 	counts.GivenUp.Add(1)
 	from, to := m.adviseMove(a, "given_up")
 	if m.healing.lines.admit() {
-		m.cfg.Logger.Noticef("JetStream stream %s > %s cancels its move from %s to %s: the old server is back, the copy has failed, or the stream was changed", a.Account, a.Name, from, to)
+		m.cfg.Logger.Noticef("JetStream stream %s > %s cancels its move from %s to %s: the old server is back, the new replica has failed, or the stream was changed", a.Account, a.Name, from, to)
 	}
 }
 

@@ -98,7 +98,7 @@ func (i *installation) endWithoutRoom(refusal *stores.NoRoomError, err error) ti
 	if refusal.Contended {
 		return refusalPause
 	}
-	i.debug("delete the part of a copy that cannot be completed", i.store.DropStaging())
+	i.debug("delete the part of a replica that cannot be completed", i.store.DropStaging())
 	outgrown, ok := errors.AsType[*msgstore.RoomError](err)
 	if !ok {
 		return refusalPause

@@ -45,7 +45,7 @@ func (s *Stream) beginLife(ctx context.Context, a *meta.Assignment) error {
 
 // ErrMirrorBehind is the error of SharedWith for a mirror that has fewer messages than its own
 // copy. Only the messages that it has yet to get can show whether they are the same.
-var ErrMirrorBehind = errors.New("the origin is a mirror that has not reached the position of its copy yet")
+var ErrMirrorBehind = errors.New("the origin is a mirror that has not reached the position of this mirror or source yet")
 
 // SharedWith returns the sequence up to which a mirror or source with the bookmark b has the
 // messages of this stream that match filter. That is b.Seq, unless this stream has gone back.

@@ -27,7 +27,7 @@ type NoRoomError struct {
 }
 
 func (e *NoRoomError) Error() string {
-	text := fmt.Sprintf("a copy of the stream needs %s, and %s has room for %s", base.Size(e.Needed), cmp.Or(e.Limit, "the disk"), base.Size(e.Available))
+	text := fmt.Sprintf("a replica of the stream needs %s, and %s has room for %s", base.Size(e.Needed), cmp.Or(e.Limit, "the disk"), base.Size(e.Available))
 	if e.kept != "" {
 		text += ". " + e.kept
 	}

@@ -45,7 +45,7 @@ func (s *search) configured(c *Configured) {
 	switch {
 	case c.Unfinished:
 		p.Kind, p.Severity, p.Title = ConfiguredDiffers, Warning, what+c.meanwhile()
-		p.Cause = "It waits for readers in the configuration: its consumers and copies, or the other readers of a work queue that it copies. At a limit, it may refuse new messages until then."
+		p.Cause = "It waits for readers in the configuration: its consumers, mirrors and sources, or the other readers of a work queue that it copies. At a limit, it may refuse new messages until then."
 		p.Action = "Solve their problems, or remove them from the file. Then reload, or run weir apply again if that has created the stream. " +
 			"If the file no longer has this stream, add it again or delete the stream."
 	case c.Missing == "" && len(c.Differences) == 0:

@@ -45,8 +45,8 @@ func (s *search) stalledCopy(c Copy) {
 		Action: "Give that server a faster network or disk, or slow the publishers down for a while.",
 	}
 	if c.Broken != "" {
-		p.Cause, p.Detail = fmt.Sprintf("The copy breaks off again and again. The replica still lacks %s.", base.Size(c.Left)), c.Broken
-		p.Action = "Check the route to the stream's leader, and that server's log. The copy continues by itself."
+		p.Cause, p.Detail = fmt.Sprintf("Copying breaks off again and again. The replica still lacks %s.", base.Size(c.Left)), c.Broken
+		p.Action = "Check the route to the stream's leader, and that server's log. The replica tries again by itself."
 	}
 	s.add(p)
 }

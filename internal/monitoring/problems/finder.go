@@ -102,7 +102,7 @@ func (s *search) cluster() {
 		}
 		p := Problem{
 			Kind: ServerOffline, Severity: Warning, Subject: Subject{Server: peer.Name}, Since: s.now.Add(-peer.Away), Title: "Server " + serverName(peer.Name) + " is offline",
-			Cause:  "The other servers keep running. Streams with a replica there have one copy less.",
+			Cause:  "The other servers keep running. The streams of this server have one replica less.",
 			Action: "Start it again, and restart no other server before. If its disk is lost, start a server of the same name with an empty store.",
 		}
 		if slices.Contains(s.Healing.Emptied, peer.Name) {
@@ -137,7 +137,7 @@ func (s *search) tooOld() {
 		p := Problem{
 			Kind: ServerTooOld, Severity: Warning, Subject: Subject{Server: name},
 			Title:  fmt.Sprintf("Server %s runs Weir %s, which is too old for the cluster", serverName(name), s.TooOld[name]),
-			Cause:  "That release cannot read what the cluster stores. Streams with a replica there have one copy less.",
+			Cause:  "That release cannot read what the cluster stores. The streams of this server have one replica less.",
 			Action: "Upgrade it to Weir " + base.Version + ", and restart no other server before.",
 		}
 		if s.report.NoMajority {
@@ -248,7 +248,7 @@ func (s *search) store() {
 	const makeRoom = "Purge or delete streams, give them limits, or "
 	freeDisk := makeRoom + "give the server a larger disk."
 	if s.KeptRoom != "" {
-		freeDisk = sentence(s.KeptRoom) + " Move or delete these copies, or give the server a larger disk."
+		freeDisk = sentence(s.KeptRoom) + " Move or delete these replicas, or give the server a larger disk."
 	}
 	switch {
 	case s.DiskFull != "":
@@ -264,7 +264,7 @@ func (s *search) store() {
 	}
 	if len(s.OlderDisks) > 0 {
 		s.here(DataMissing, Critical, "Acknowledged messages may be missing on %s", "Servers were set back to older disks or lost replicas were removed, and streams have continued without some messages.",
-			"The error names the streams, and any copies that the server has saved. Restore what you need, then delete the copies.", strings.Join(s.OlderDisks, "\n"))
+			"The error names the streams, and any replicas that the server has saved. Restore what you need, then delete the saved replicas.", strings.Join(s.OlderDisks, "\n"))
 	}
 	if s.Continued != "" {
 		s.here(DataMissing, Warning, "The last messages may be missing: the cluster has continued from %s", "Most servers were replaced at once, and lost their memory streams.",
@@ -281,8 +281,8 @@ func (s *search) store() {
 			"the store is in "+s.TemporaryStore)
 	}
 	if len(s.KeptCopies) > 0 {
-		s.here(CopyKept, Warning, "%s keeps former replicas that may be the last copies", "Their streams have moved to other replicas, and not all of these work.",
-			`Start the servers of these streams, and the copies are deleted. If the servers are lost, stop this one and run "weir scrub -c FILE --export DIR".`, strings.Join(s.KeptCopies, "\n"))
+		s.here(CopyKept, Warning, "%s keeps former replicas that may be the last ones", "Their streams have moved to other replicas, and not all of these work.",
+			`Start the servers of these streams, and the former replicas are deleted. If the servers are lost, stop this one and run "weir scrub -c FILE --export DIR".`, strings.Join(s.KeptCopies, "\n"))
 	}
 	if s.BackupsDiffer != "" {
 		s.add(Problem{

@@ -207,7 +207,7 @@ var kinds = []kindRules{
 	{SettingsDiffer, moment, "The servers have different settings for repairs and balancing"},
 	{LimitsTooHigh, 0, "The streams of %s cannot reach their max_bytes"},
 	{NoVolume, 0, "The data of %s is deleted with their containers"},
-	{CopyKept, 0, "%s keep former replicas that may be the last copies"},
+	{CopyKept, 0, "%s keep former replicas that may be the last ones"},
 	{BackupsFail, 0, "The backups of %d streams fail"},
 	{BackupsDiffer, 0, "The servers save their backups in different places"},
 	{StorageLow, 0, "%s have little storage left"},

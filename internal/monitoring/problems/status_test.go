@@ -45,7 +45,7 @@ func TestWhatFactsMean(t *testing.T) {
 		want, text string
 	}{
 		{"nothing", []Facts{{Voters: 2, DiskFree: 11, DiskSize: 100, Stored: 8, MaxStored: 10}, {MaxStored: -1}}, "", ""},
-		{"a dead server is one problem", []Facts{withoutN3, withoutN3}, "warning: Server n3 is offline", "one copy less"},
+		{"a dead server is one problem", []Facts{withoutN3, withoutN3}, "warning: Server n3 is offline", "one replica less"},
 		{"a suspended server, too", one(Facts{Voters: 3, Offline: []Peer{{Name: "n3"}}, Routes: []Route{{Peer: "n3", Error: "timeout"}}}), "warning: Server n3 is offline", "timeout"},
 		{"with the streams that only it has", []Facts{withoutN3, withStreams(withoutN3, Stream{Name: "S", Offline: true}, Stream{Name: "T", Offline: true})},
 			"critical: Server n3 is offline", "2 streams have no other replica and are offline, too: S and T."},

@@ -110,7 +110,7 @@ func (s *search) future(st *Stream) {
 func (s *search) gaps(st *Stream) {
 	p := Problem{
 		Kind: OriginGap, Severity: Warning, Subject: Subject{Account: st.Account, Stream: st.Name},
-		Action: "Give the origin limits that outlast an interruption of the copy.",
+		Action: "Give the origin limits that outlast an interruption of the mirror or source.",
 	}
 	missed, upTo := uint64(0), ""
 	for _, g := range st.Gaps {
