@@ -159,6 +159,15 @@ func (p *page) WorstRate() line {
 	return slices.Concat(p.Publishing, p.Three, lines{alone}).Worst()
 }
 
+// BestRate returns the row or cell with the highest ratio.
+func (p *page) BestRate() (line, error) {
+	create, err := p.Others.Named("create")
+	create.Title = "replicated consumers created"
+	alone := slices.MaxFunc(p.One, byRatio)
+	alone.Title = "one server, " + alone.Title
+	return slices.MaxFunc(slices.Concat(p.Publishing, p.Three, lines{alone, create}), byRatio), err
+}
+
 // render returns the page, and the table for the README.
 func (p *page) render() (text, table []byte, err error) {
 	var whole, readme bytes.Buffer

@@ -1,10 +1,13 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -43,7 +46,7 @@ func TestPageRenders(t *testing.T) {
 		}
 	}
 	for _, want := range []string{"worst rate: one server, " + p.One[0].Title + ", per second | 1,000 | 300 | 200 |\n",
-		"46 workloads, per second | 1,000 | 300 | 2,500 |\n", "of 1 KiB, per second | 1,000 | 300 | 2,500 |\n"} {
+		"46 workloads, per second | 1,000 | 300 | 2,500 |\n", "best rate: " + p.Three[0].Title + ", per second | 1,000 | 300 | 1,000,000,000 |\n"} {
 		if !strings.Contains(string(table), want) {
 			t.Errorf("the README's table lacks %q:\n%s", want, table)
 		}
@@ -92,14 +95,38 @@ func TestReadmeQuotesTheQueues(t *testing.T) {
 		t.Fatal(err)
 	}
 	rows := slices.Collect(strings.Lines(string(queuesTable.Find(readme))))
-	if len(rows) != 4 {
-		t.Errorf("want a head and two rows, got %q", rows)
+	if len(rows) != 2+len(readmeQueueRows) {
+		t.Errorf("want a head and %d rows, got %q", len(readmeQueueRows), rows)
 	}
+	section := string(queuesSection.Find(page))
+	withoutLabel := strings.NewReplacer(bestRate, "", worstRate, "")
 	for _, row := range rows {
-		if !strings.Contains(string(queuesSection.Find(page)), row) {
+		if !strings.Contains(section, withoutLabel.Replace(row)) {
 			t.Errorf("the page lacks %q", row)
 		}
 	}
+	rates := regexp.MustCompile(`(?m)^\| (?:added|run) a second.*\n`).FindAllString(section, -1)
+	slices.SortFunc(rates, func(a, b string) int { return cmp.Compare(queueRatio(t, a), queueRatio(t, b)) })
+	for label, row := range map[string]string{worstRate: rates[0], bestRate: rates[len(rates)-1]} {
+		if !slices.Contains(rows, "| "+label+strings.TrimPrefix(row, "| ")) {
+			t.Errorf("readmeQueueRows and the README need the label %q for %q", label, row)
+		}
+	}
+}
+
+// queueRatio divides the rate in Weir's first column by that of the fastest other system.
+func queueRatio(t *testing.T, row string) float64 {
+	t.Helper()
+	const weirColumns = 2
+	var rates []float64
+	for _, cell := range strings.Split(strings.Trim(row, "| \n"), " | ")[1:] {
+		rate, err := strconv.ParseFloat(strings.ReplaceAll(cell, ",", ""), 64)
+		if err != nil {
+			t.Fatal(err)
+		}
+		rates = append(rates, rate)
+	}
+	return rates[0] / slices.Max(rates[weirColumns:])
 }
 
 // TestJobSectionsAreReplaced writes made-up figures twice into a copy of the two pages.
@@ -132,7 +159,7 @@ func TestJobSectionsAreReplaced(t *testing.T) {
 		}
 	}
 	for name, counts := range map[string]map[string]int{
-		readme: {"first figure": 0, "second figure": 2, "[job queues](docs/reference/": 1, "both ways.\n\n" + queuesCorner: 1},
+		readme: {"first figure": 0, "second figure": len(readmeQueueRows), "[job queues](docs/reference/": 1, "both ways.\n\n" + queuesCorner: 1},
 		page:   {"first figure": 0, "second figure": len(queueRows), "first share": 0, "second share |\n\n## ": 1},
 	} {
 		for text, want := range counts {

@@ -22,20 +22,31 @@ type queueRow struct {
 	atOnce  int    // the jobs of a worker, which Weir's queue limits
 	memory  bool   // the figure is the server's memory after the work
 	delayed bool
-	readme  bool // the README has the row, too
 }
 
 var queueRows = []queueRow{
-	{title: "added a second, one at a time", work: "add 1", readme: true},
+	{title: "added a second, one at a time", work: "add 1"},
 	{title: "added a second, 16 at a time", work: "add 16"},
 	{title: "added a second, 500 at a time", work: "fill 30000"},
-	{title: "run a second, one at a time", work: "run 1 1 20000", atOnce: 1, readme: true},
+	{title: "run a second, one at a time", work: "run 1 1 20000", atOnce: 1},
 	{title: "run a second, 4 workers with 4 each", work: "run 4 4 40000"},
 	{title: "run a second, 2 workers with 100 each", work: "run 2 100 40000", atOnce: 100},
 	{title: "median ms from adding to starting", work: "start 300"},
 	{title: "MiB with 500,000 waiting jobs", work: "fill 500000", memory: true},
 	{title: "MiB with 500,000 delayed jobs", work: "fill 500000 86400000", memory: true, delayed: true},
 }
+
+// readmeQueueRows are the rows that the README quotes, from Weir's best to its worst. A label
+// compares Weir's first column with the fastest other system, and a test checks it.
+var readmeQueueRows = []struct{ label, title string }{
+	{bestRate, "run a second, 2 workers with 100 each"},
+	{"", "MiB with 500,000 waiting jobs"},
+	{"", "added a second, 16 at a time"},
+	{"", "added a second, one at a time"},
+	{worstRate, "run a second, one at a time"},
+}
+
+const bestRate, worstRate = "best rate: ", "worst rate: "
 
 // queueFigures is the data of the template "queues".
 type queueFigures struct {
@@ -108,11 +119,12 @@ func (all queueFigures) write(root string) error {
 	if err := writeSection(root, queuesSection, "queues", all); err != nil || root == "" {
 		return err
 	}
-	var quoted []string
-	for i, text := range all.Table {
-		isQuoted := func(r queueRow) bool { return r.readme && strings.HasPrefix(text, "| "+r.title+" |") }
-		if i < 2 || slices.ContainsFunc(queueRows, isQuoted) {
-			quoted = append(quoted, text)
+	quoted := slices.Clone(all.Table[:2]) // the head
+	for _, row := range readmeQueueRows {
+		for _, text := range all.Table {
+			if strings.HasPrefix(text, "| "+row.title+" |") {
+				quoted = append(quoted, "| "+row.label+strings.TrimPrefix(text, "| "))
+			}
 		}
 	}
 	var text bytes.Buffer
