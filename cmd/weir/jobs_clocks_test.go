@@ -3,6 +3,8 @@ package main
 import (
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -345,4 +347,57 @@ func TestSingleReplicaKeepsItsWrongClock(t *testing.T) {
 			p.wantAfter(5 * time.Minute)
 		})
 	}
+}
+
+// A server whose clock stays wrong restarts while another one is down, so it has too few clocks to
+// know that. It gets the consumers, and learns the cluster's time when the third server returns.
+func TestWrongClockRestartsWithoutAMajorityOfClocks(t *testing.T) {
+	for _, by := range []time.Duration{-50 * time.Second, 50 * time.Second} {
+		virtualtest.Case(t, by.String(), func(t *testing.T) {
+			s := startClusterShop(t)
+			s.cluster.SetClock(1, by)
+			w := startWaitingJobs(s)
+			s.restartSecondWithoutThird(slices.Sorted(maps.Keys(queueKinds))...)
+			s.cluster.Start(2)
+			time.Sleep(time.Second)
+			w.wantOnTime(30 * time.Second)
+		})
+	}
+}
+
+// What such a server has stored meanwhile is in its own time, and moves to the right one.
+func TestNakOnAWrongClockWithoutAMajorityOfClocks(t *testing.T) {
+	for _, by := range []time.Duration{-2 * time.Hour, 2 * time.Hour} {
+		virtualtest.Case(t, by.String(), func(t *testing.T) {
+			s := startClusterShop(t)
+			s.cluster.SetClock(1, by)
+			q := s.scene("Q", streamConfig{})
+			q.consumer(consumerConfig{}, queueKinds["RETRYING"]...)
+			s.publish("Q", 1)
+			s.restartSecondWithoutThird("Q")
+			p := putOff{waitingJobs{s, time.Now()}}
+			m, err := p.consumerOf("Q").Next()
+			s.check(err)
+			s.check(m.NakWithDelay(5 * time.Minute))
+			time.Sleep(2 * time.Second)
+			s.cluster.Start(2)
+			time.Sleep(time.Second)
+			p.wantAfter(5 * time.Minute)
+		})
+	}
+}
+
+// restartSecondWithoutThird stops the third server and restarts the second, which then runs the
+// consumers of the streams.
+func (s *shop) restartSecondWithoutThird(streams ...string) {
+	s.cluster.Stop(2)
+	s.cluster.Stop(1)
+	s.cluster.Start(1)
+	time.Sleep(12 * time.Second)
+	for _, name := range streams {
+		if (waitingJobs{shop: s}).consumerOf(name).CachedInfo().Cluster.Leader != "n2" {
+			scene{s, name}.move()
+		}
+	}
+	time.Sleep(time.Second)
 }

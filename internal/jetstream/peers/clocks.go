@@ -43,7 +43,8 @@ type ClocksConfig struct {
 	// Changed is called when IsWrong has changed.
 	Changed func()
 	// Set is called after this server's clock, or the time that Now returns, has jumped. Timers run
-	// on elapsed time, so timers that were set for a certain time of day are wrong then.
+	// on elapsed time, so timers that were set for a certain time of day are wrong then. It is also
+	// called when the clocks have gained or lost a majority, which changes what Agreed returns.
 	Set func()
 }
 
@@ -183,7 +184,7 @@ func (c *Clocks) Read(ctx context.Context) {
 	if before.isWrong() != now.isWrong() {
 		c.cfg.Changed()
 	}
-	if c.wasSet() {
+	if c.wasSet() || before.majority != now.majority {
 		c.cfg.Set()
 	}
 }
@@ -286,16 +287,16 @@ func (c *Clocks) Stamp(now time.Time) time.Time {
 }
 
 // Agreed returns the time that most clocks agree on while this server's clock shows now. Without a
-// majority it returns now, so that a step of one other clock changes nothing here.
-func (c *Clocks) Agreed(now time.Time) time.Time {
+// majority it returns now and false, so that a step of one other clock changes nothing here.
+func (c *Clocks) Agreed(now time.Time) (_ time.Time, ok bool) {
 	if len(*c.counted.Load()) == 0 {
-		return now
+		return now, false
 	}
 	var room [8]time.Duration
 	if by, majority := median(c.offsets(room[:0], now)); majority {
-		return now.Add(by)
+		return now.Add(by), true
 	}
-	return now
+	return now, false
 }
 
 // Stamping returns a clock whose Now is the result of Stamp, for code that stores messages.

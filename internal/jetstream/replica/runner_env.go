@@ -23,9 +23,9 @@ func (s *Stream) runnerEnv() *runner.Env {
 
 // runnerTime returns the time of deadlines. Those of a single replica stay on this server, so they
 // use its clock, which it also has after a restart without the other servers.
-func (s *Stream) runnerTime(now time.Time) time.Time {
+func (s *Stream) runnerTime(now time.Time) (_ time.Time, isAgreed bool) {
 	if s.copies() == 1 {
-		return now
+		return now, true
 	}
 	return s.env.Clocks.Agreed(now)
 }

@@ -14,9 +14,9 @@ import (
 // while a lock of the runner is held.
 type Env struct {
 	Clock base.Clock
-	// Agreed returns the cluster's time while Clock shows now; see peers.Clocks. nil stands for the
-	// time of Clock.
-	Agreed func(now time.Time) time.Time
+	// Agreed returns the cluster's time while Clock shows now, and whether most clocks agree on it;
+	// see peers.Clocks. nil stands for the time of Clock.
+	Agreed func(now time.Time) (time.Time, bool)
 	Log    base.Logger
 	// Account names the runners that have one share of the Scheduler's goroutines.
 	Account string

@@ -54,7 +54,7 @@ func (r *Runner) reconsiderPending(before *api.ConsumerConfig) {
 		case !r.state.Options.HasJobs():
 			next = p.in(resting, max(at, 1))
 		}
-		next.postdated, next.fixed = p.postdated, p.fixed
+		next.postdated, next.adopted = p.postdated, p.adopted
 		r.change(seq, p, next)
 	}
 }

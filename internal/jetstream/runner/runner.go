@@ -357,8 +357,8 @@ func (r *Runner) step(s *scratch) (more bool, wake time.Duration) {
 		return false, forever
 	}
 	r.scratch = s
-	if by := r.begin(r.env); by != 0 {
-		r.pending.shift(by.Round(time.Microsecond), r.recordShifted) // see ownTime
+	if by, corrects := r.begin(r.env); by != 0 {
+		r.pending.shift(by.Round(time.Microsecond), corrects, r.recordShifted) // see ownTime
 	}
 	now := r.now
 	r.retryAt = time.Time{}
@@ -441,9 +441,13 @@ func (r *Runner) work() (more bool) {
 func (r *Runner) recordShifted(seq uint64, p pendingMsg) {
 	if p.state == resting {
 		r.recordRest(seq, p, p.deadline)
-	} else {
-		r.deltas.recordTouch(seq, p.deadline-int64(r.ackWait(uint64(p.deliveries))))
+		return
 	}
+	since := p.deadline - int64(r.ackWait(uint64(p.deliveries)))
+	if r.jobs.WatchesClients && !p.postdated { // the next runner begins the wait again, and no later
+		since = min(since, r.wall.UnixNano())
+	}
+	r.deltas.recordTouch(seq, since)
 }
 
 // shrink frees memory when a consumer that once had many pending messages has been idle for
