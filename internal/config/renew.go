@@ -10,8 +10,12 @@ import (
 	"time"
 )
 
-// Sides says on which sides of a connection a tls block shows its certificate.
-type Sides struct{ Accepts, Dials bool }
+// Sides says on which sides of a connection a tls block shows its certificate, and to whom.
+type Sides struct {
+	Accepts, Dials bool
+	// ServesClients means that the peers may be clients, and not only servers.
+	ServesClients bool
+}
 
 // Renewal reads the block's files again, and returns the block with all that may be taken from
 // them. failed says why something was not taken. Renewal is stricter than a reload, because no
@@ -111,11 +115,11 @@ func (t *TLS) checkIssuers(old, renewed *Certificate, oldCAs []*x509.Certificate
 	return nil
 }
 
-// anchors returns the block's authorities that its peers probably have, too. Servers share their
-// ca_file. Clients get no intermediate from it, and need only the root. They have an intermediate
-// only if the block verifies them by that alone.
+// anchors returns the block's authorities that its peers probably have, too. Servers that verify
+// each other share their ca_file. Clients get no intermediate from it, and need only the root. They
+// have an intermediate only if the block verifies them by that alone.
 func (t *TLS) anchors(sides Sides) []*x509.Certificate {
-	if sides.Dials {
+	if sides.Dials || (t.Asks() && !sides.ServesClients) {
 		return t.CAs
 	}
 	return slices.DeleteFunc(slices.Clone(t.CAs), func(ca *x509.Certificate) bool {
@@ -230,7 +234,8 @@ func (c *Config) WithTLS(renew func(*TLS, Sides) *TLS) *Config {
 			}
 		}
 	}
-	replace(Sides{Accepts: true}, &next.TLS, &next.LeafNodes.TLS, &next.WebSocket.TLS, &next.MQTT.TLS)
+	replace(Sides{Accepts: true, ServesClients: true}, &next.TLS, &next.WebSocket.TLS, &next.MQTT.TLS)
+	replace(Sides{Accepts: true}, &next.LeafNodes.TLS)
 	replace(Sides{Accepts: true, Dials: true}, &next.Cluster.TLS)
 	replace(Sides{Accepts: true, Dials: c.Gateway.dialsWithOwnTLS()}, &next.Gateway.TLS)
 	replace(Sides{Dials: true}, &next.Resolver.TLS)

@@ -108,6 +108,8 @@ func TestWhichRenewalsAreTaken(t *testing.T) {
 		routes    = `cluster { name: c, listen: "127.0.0.1:-1", tls { FILES } }`
 		gateways  = `gateway { name: c, listen: "127.0.0.1:-1", tls { FILES } }`
 		leaf      = `leafnodes { remotes: [ { url: "tls://127.0.0.1:1", tls { FILES } } ] }`
+		hub       = `leafnodes { listen: "127.0.0.1:-1", tls { FILES, verify: true } }`
+		openHub   = `leafnodes { listen: "127.0.0.1:-1", tls { FILES } }`
 		accepting = `gateway { name: c, listen: "127.0.0.1:-1", tls { FILES },
 			gateways: [ { name: d, url: "nats://127.0.0.1:1", tls { OWN } } ] }`
 	)
@@ -127,6 +129,8 @@ func TestWhichRenewalsAreTaken(t *testing.T) {
 			{"stale intermediate", routes, with(root), usual, issued{by: r2, below: with(r1)}, `lacks the intermediate certificate "CN=R2"`},
 			{"intermediate only in ca_file", clients, with(r1), usual, issued{by: r1}, "lacks the intermediate"},
 			{"intermediate and root in ca_file", verifying, with(root, r1), usual, issued{by: r1}, "lacks the intermediate"},
+			{"hub that has no use for ca_file", openHub, with(root, r1), usual, issued{by: r1}, "lacks the intermediate"},
+			{"hub with only the root", hub, with(root), usual, issued{by: r1}, "lacks the intermediate"},
 			{"lost intermediate of an unknown root", clients, with(other), usual, issued{by: r1}, "lacks the intermediate"},
 			{"stale intermediate of an unknown root", clients, with(other), usual, issued{by: r2, below: with(r1)}, "lacks the intermediate"},
 			{"lost upper intermediate", clients, with(other), issued{by: lower, below: with(lower, r1)}, issued{by: lower, below: with(lower)}, `"CN=R1"`},
@@ -149,6 +153,8 @@ func TestWhichRenewalsAreTaken(t *testing.T) {
 			{"from a known root to an unknown one", clients, with(root), usual, issued{by: other}, ""},
 			{"clients trust the intermediate", verifying, with(r1), usual, issued{by: r1}, ""},
 			{"servers have the intermediate", routes, with(root, r1), usual, issued{by: r1}, ""},
+			{"leaf nodes have the intermediate", hub, with(root, r1), usual, issued{by: r1}, ""},
+			{"gateways have the intermediate", accepting, with(root, r1), usual, issued{by: r1}, ""},
 			{"never had the intermediate", verifying, with(root, r1), issued{by: r1}, issued{by: r1}, ""},
 			{"without the root", clients, with(other), issued{by: root, below: with(root)}, direct, ""},
 		} {
