@@ -105,10 +105,12 @@ func (t *TLS) checkIssuers(old, renewed *Certificate, oldCAs []*x509.Certificate
 	hadIntermediate := len(was) > 1 && !isRoot(was[1])
 	standsAlone := hadIntermediate && len(is) == 1 && !bytes.Equal(top.RawIssuer, was[len(was)-1].RawIssuer)
 	isLost := wasSent || (standsAlone && len(renewed.chain()) > 1)
+	isTraceable := isRoot(top) || isSigned(is, anchors)
+	hasLeftAuthorities := isSigned(was, oldCAs) && !isSigned(is, t.CAs)
 	switch {
-	case isLost && !isRoot(top) && !isSigned(is, anchors) && !hasSystemRoot(is, now):
+	case isLost && !isTraceable && !hasSystemRoot(is, now):
 		return fmt.Errorf("%s lacks the intermediate certificate %q: add it below the server's, or to ca_file if it is a root", renewed.CertFile, top.Issuer)
-	case t.Asks() && isSigned(was, oldCAs) && !isSigned(is, t.CAs):
+	case t.Asks() && hasLeftAuthorities:
 		return fmt.Errorf("%s is signed by %q: add that authority to %s, or below the server's certificate if it is an intermediate",
 			renewed.CertFile, top.Issuer, t.CAFile)
 	}

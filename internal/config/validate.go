@@ -73,11 +73,16 @@ func (c *Config) advice() (warnings Errors) {
 		login *Authorization
 		dials bool
 	}{{blockCluster, c.Cluster.TLS, &c.Cluster.Authorization, true}, {blockGateway, c.Gateway.TLS, &c.Gateway.Authorization, c.Gateway.dialsWithOwnTLS()}} {
-		if b.tls != nil && b.dials && len(b.tls.Certificates) > 0 && !b.tls.allows(x509.ExtKeyUsageClientAuth) {
+		if b.tls == nil {
+			continue
+		}
+		lacksClientAuth := len(b.tls.Certificates) > 0 && !b.tls.allows(x509.ExtKeyUsageClientAuth)
+		if b.dials && lacksClientAuth {
 			warnings.Addf(c.keyPos[b.name+" tls"],
 				"the certificate of %s.tls lacks the extended key usage clientAuth, so other servers refuse this server's connections", b.name)
 		}
-		if b.tls != nil && b.tls.VerifyAndMap && !b.tls.VerifyKnownURLs && b.login.Username == "" {
+		checksName := b.tls.VerifyKnownURLs || b.login.Username != ""
+		if b.tls.VerifyAndMap && !checksName {
 			warnings.Addf(c.keyPos[b.name+" tls"],
 				"%s.tls has verify_and_map, but %s.authorization names no user: every server whose certificate the ca_file signed may connect", b.name, b.name)
 		}

@@ -474,7 +474,8 @@ func (wp *waitingPulls) beat(now time.Time) {
 // waits for its first message until it expires. If only max_ack_pending blocks further messages,
 // the pulls stay, because acks make room; beat ends them at their next heartbeat.
 func (wp *waitingPulls) endNoWait() {
-	if wp.r.ackRoom() == 0 && !wp.r.paused() && wp.r.pendingCount() > 0 || wp.r.awaitsStore {
+	awaitsAcks := wp.r.ackRoom() == 0 && !wp.r.paused() && wp.r.pendingCount() > 0
+	if awaitsAcks || wp.r.awaitsStore {
 		return
 	}
 	wp.queue.keep(func(w *request) bool {

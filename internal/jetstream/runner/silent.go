@@ -31,7 +31,8 @@ func (r *Runner) noteSilence(p pendingMsg) {
 	hasOthers, hasLimit := r.hasAnsweringWorker(), r.isJobQueue && r.cfg.MaxDeliver > 0
 	r.pulls.queue.keep(func(w *request) bool {
 		// The only worker keeps a pull that it has made since: that may wait for this very message.
-		ends := w.workerKey() == x.key && (hasOthers || hasLimit && r.toWall(w.came) <= p.sent && w.served)
+		wasServedBefore := w.served && r.toWall(w.came) <= p.sent
+		ends := w.workerKey() == x.key && (hasOthers || (hasLimit && wasServedBefore))
 		if ends {
 			r.pulls.endStatus(w, 408, "Request Timeout")
 		}

@@ -162,7 +162,9 @@ func (r *Runner) endDoubts(at time.Duration) {
 
 func (r *Runner) endDoubt(seq uint64) {
 	p, ok := r.pending.get(seq)
-	if !ok || p.sending != wasSent || p.state == atGate || (p.state == resting && r.state.Options.HasJobs()) {
+	isUnsent := p.sending != wasSent || p.state == atGate
+	hasStoredRest := p.state == resting && r.state.Options.HasJobs()
+	if !ok || isUnsent || hasStoredRest {
 		return // a later record has replaced the doubt
 	}
 	since := cmp.Or(p.deadline, r.wall.UnixNano()) - int64(r.ackWait(uint64(p.deliveries)))
