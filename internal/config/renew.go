@@ -101,10 +101,11 @@ func (t *TLS) checkIssuers(old, renewed *Certificate, oldCAs []*x509.Certificate
 
 	// The name of an issuer does not say whether it is a root. It is an intermediate if the old
 	// file had it as one. It probably is one if the certificate has only a stale issuer below it.
+	// Only the certificate's own issuer counts: a higher one may be a root that was cross-signed.
 	wasSent := slices.ContainsFunc(was[1:], func(c *x509.Certificate) bool { return !isRoot(c) && bytes.Equal(c.RawSubject, top.RawIssuer) })
 	hadIntermediate := len(was) > 1 && !isRoot(was[1])
-	standsAlone := hadIntermediate && len(is) == 1 && !bytes.Equal(top.RawIssuer, was[len(was)-1].RawIssuer)
-	isLost := wasSent || (standsAlone && len(renewed.chain()) > 1)
+	hasStaleIssuer := hadIntermediate && len(renewed.chain()) > 1 && !bytes.Equal(top.RawIssuer, was[len(was)-1].RawIssuer)
+	isLost := len(is) == 1 && (wasSent || hasStaleIssuer)
 	isTraceable := isRoot(top) || isSigned(is, anchors)
 	hasLeftAuthorities := isSigned(was, oldCAs) && !isSigned(is, t.CAs)
 	switch {
