@@ -41,6 +41,43 @@ type ConsumerWork struct {
 	Lost        *ConsumerLosses // nil if there are none
 	// Awaited is the message that has kept later ones of its key waiting for the longest time.
 	Awaited consumer.Pending
+	PutOff  PutOffJobs
+}
+
+// PutOffJobs describes the jobs that workers have put off.
+type PutOffJobs struct {
+	Count int // those that wait for their next delivery
+	// Seq is the oldest job whose last delivery was put off for at most shortPutOff, or 0. Last is
+	// the end of that delivery.
+	Seq  uint64
+	Last consumer.Attempt
+}
+
+// shortPutOff is above the minute for which the job libraries put off a job that they cannot read.
+// A longer wait is a handler's plan, and must not hide such a job.
+const shortPutOff = 2 * time.Minute
+
+func putOffJobs(c *consumer.Consumer, now time.Time) (jobs PutOffJobs) {
+	if !c.Options.HasJobs() {
+		return jobs
+	}
+	horizon := now.Add(shortPutOff).UnixNano() // spares decoding the attempts of most long waits
+	c.AscendPending(0, func(p consumer.Pending) bool {
+		if p.Resting && p.Uncounted {
+			jobs.Count++
+		}
+		if jobs.Seq != 0 || p.Latest == 0 || p.Time > horizon {
+			return true
+		}
+		// p.Time is the end of the wait, or the time of the delivery that has followed it.
+		list := c.AttemptsOf(p.Seq)
+		n := len(list) - 1
+		if n >= 0 && list[n].IsPutOff() && p.Time-list[n].Time <= int64(shortPutOff) {
+			jobs.Seq, jobs.Last = p.Seq, list[n]
+		}
+		return true
+	})
+	return jobs
 }
 
 // workChunk is how many consumers are read under one lock, so that applying entries does not wait
@@ -72,7 +109,7 @@ func (s *Stream) ConsumersAtWork() []ConsumerWork {
 				places[len(work)-first] = placeOf(c, now)
 				work = append(work, ConsumerWork{
 					Name: c.Name, Created: c.Created, Options: c.Options, Config: c.Config, AckPending: c.NumAckPending(), Redelivered: c.NumRedelivered(), Held: c.NumHeld(),
-					MostDelivered: mostDelivered(c), DeadLetters: s.describeLetters(c),
+					MostDelivered: mostDelivered(c), PutOff: putOffJobs(c, now), DeadLetters: s.describeLetters(c),
 					Unprocessed: c.FirstUnprocessed(), Filter: c.Filter, LastAcked: c.LastAcked, Lost: lost,
 				})
 			}

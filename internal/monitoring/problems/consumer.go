@@ -121,6 +121,7 @@ type Consumer struct {
 	Keyless                       int    `json:"-"`
 	// Failure is how the last attempt of the oldest message that has failed ended, or empty.
 	Failure string `json:"-"`
+	PutOff  PutOff `json:"-"`
 	// Plan is set together with Jobs.
 	Plan *JobPlan `json:"-"`
 	// Began is when this server began to run the consumer. Totals count from then on.
@@ -139,6 +140,8 @@ type Consumer struct {
 	lostBefore  uint64
 	// failsSince is since when many deliveries have failed without an ack, or zero.
 	failsSince time.Time
+	// putOffSince is since when workers have put one job off again and again, or zero.
+	putOffSince time.Time
 	// newLetters counts the dead letters since lettersSince, if they are enough for a warning.
 	newLetters   uint64
 	lettersSince time.Time
@@ -312,6 +315,8 @@ func (c *Consumer) Problem(now time.Time) *Problem {
 		return &p
 	case !c.failsSince.IsZero():
 		return new(c.failingProblem())
+	case !c.putOffSince.IsZero():
+		return new(c.putOffProblem())
 	case c.hasExceeded(now):
 		return new(c.exceededProblem())
 	case c.hasMistake():

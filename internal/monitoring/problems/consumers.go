@@ -42,6 +42,9 @@ type history struct {
 	// failuresAtAck is Consumer.failures at the last survey that saw new acks.
 	failuresAtAck uint64
 	failsSince    time.Time
+	// putOffSeq is PutOff.Seq, and putOffSince its PutOff.Time at the first survey that saw it.
+	putOffSeq   uint64
+	putOffSince time.Time
 	// beforeGivingUp is the totals before the present run of messages that were given up.
 	beforeGivingUp Totals
 	givesUpSince   time.Time
@@ -61,7 +64,11 @@ type mark struct {
 	at      time.Time
 	totals  Totals
 	backlog uint64
+	putOff  int // PutOff.Count
 }
+
+// load is the backlog without the jobs that are put off, for which more clients would do nothing.
+func (m *mark) load() int64 { return int64(m.backlog) - int64(m.putOff) }
 
 const (
 	markEvery = 30 * time.Second
@@ -123,6 +130,10 @@ func (cs *Consumers) Judge(c *Consumer) {
 		h.failsSince = cmp.Or(h.failsSince, now)
 		c.failsSince = h.failsSince
 		cs.found.add(cs.listed, MessagesFail, c.Account, c.failingProblem)
+	}
+	c.putOffSince = h.notePutOff(c)
+	if !c.putOffSince.IsZero() && c.failsSince.IsZero() {
+		cs.found.add(cs.listed, MessagesFail, c.Account, c.putOffProblem)
 	}
 	if c.hasMistake() {
 		cs.found.add(cs.listed, ConsumerMistake, c.Account, c.mistakeProblem)
@@ -203,9 +214,9 @@ func (h *history) note(c *Consumer, now time.Time) {
 	if now.Sub(h.marks[0].at) < markEvery {
 		return
 	}
-	h.marks = [...]mark{{now, c.Totals, c.backlog()}, h.marks[0], h.marks[1]}
+	h.marks = [...]mark{{now, c.Totals, c.backlog(), c.PutOff.Count}, h.marks[0], h.marks[1]}
 	switch before := h.oldest(); {
-	case paused || c.backlog() <= before.backlog:
+	case paused || h.marks[0].load() <= before.load():
 		h.growsSince = time.Time{}
 	case h.growsSince.IsZero():
 		h.growsSince = h.marks[1].at

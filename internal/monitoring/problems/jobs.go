@@ -112,7 +112,10 @@ func (c *Consumer) describeLimit() (cause, action string) {
 		return fmt.Sprintf("The consumer is at max_ack_pending (%s).", number(c.MaxAckPending)),
 			"Raise max_ack_pending if clients are idle. Otherwise make them faster, or add clients."
 	case api.HeldByRetries:
-		return counted(retries, "message has failed and waits", "messages have failed and wait") + " for " + c.option("weir.retry_after") + "." + c.lastFailure(),
+		if c.PutOff.Count > c.numFailed() {
+			return "Workers have put off " + counted(c.PutOff.Count, "job", "jobs") + ".", putOffAdvice
+		}
+		return counted(c.numFailed(), "message has failed and waits", "messages have failed and wait") + " for " + c.option("weir.retry_after") + "." + c.lastFailure(),
 			"Correct the cause of the failures. More clients do not help."
 	case api.HeldByTooManyRetries:
 		return counted(retries, "message waits", "messages wait") + " for a retry. So many count for max_ack_pending, so the consumer delivers no new messages." + c.lastFailure(),
@@ -135,18 +138,26 @@ func (c *Consumer) failures() uint64 {
 	if !c.hasRetries() {
 		return 0
 	}
-	return uint64(c.Jobs.Retries.Waiting) + c.Totals.Redelivered
+	return uint64(c.numFailed()) + c.Totals.Redelivered
+}
+
+// numFailed counts the messages that wait for a retry, without those that were put off.
+func (c *Consumer) numFailed() int {
+	if !c.hasRetries() {
+		return 0
+	}
+	return max(c.Jobs.Retries.Waiting-c.PutOff.Count, 0)
 }
 
 // onlyFails reports whether clients fail all of many messages, before that shows in another way.
 func (h *history) onlyFails(c *Consumer, now time.Time) bool {
-	return c.State == Active && c.MaxWait == 0 && c.failures() >= h.failuresAtAck+manyFailures && c.Jobs.Retries.Waiting >= manyGivenUp &&
+	return c.State == Active && c.MaxWait == 0 && c.failures() >= h.failuresAtAck+manyFailures && c.numFailed() >= manyGivenUp &&
 		now.Sub(c.Began) >= leastWorkTime && now.Sub(c.LastAcked) >= leastWorkTime
 }
 
 func (c *Consumer) failingProblem() Problem {
 	return c.problem(MessagesFail, Warning, c.failsSince, "fails all its messages",
-		counted(c.Jobs.Retries.Waiting, "message waits", "messages wait")+" for a retry, and clients acknowledge none."+c.lastFailure(),
+		counted(c.numFailed(), "message waits", "messages wait")+" for a retry, and clients acknowledge none."+c.lastFailure(),
 		"Correct the cause. Pause the consumer until then, so that the messages keep their attempts.").withJobs("retrying")
 }
 

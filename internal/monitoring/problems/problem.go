@@ -189,7 +189,7 @@ var kinds = []kindRules{
 	{KeysBlocked, 0, "%d consumers have blocked keys"},
 	{ConsumerStalled, 0, "%d consumers are stalled"},
 	{BacklogGrows, 0, "%d consumers fall behind"},
-	{MessagesFail, 0, "%d consumers fail all their messages"},
+	{MessagesFail, 0, "%d consumers fail or put off their messages"},
 	{TooManyTenants, 0, "%d consumers have too many tenants"},
 	{RepairBlocked, 0, "Replicas of %s cannot be replaced"},
 	{MoveBlocked, 0, "Replicas cannot move off %s"},

@@ -66,6 +66,9 @@ func consumerStatus(st *replica.Stream, w *replica.ConsumerWork) problems.Consum
 	}
 	if w.Jobs != nil {
 		c.Plan = jobPlan(w.Config)
+		last := w.PutOff.Last
+		_, reason, _ := strings.Cut(last.Ended, ": ")
+		c.PutOff = problems.PutOff{Count: w.PutOff.Count, Seq: w.PutOff.Seq, Time: timeOf(last.Time), Reason: api.ReasonGroup(reason)}
 	}
 	if w.Jobs != nil && w.Jobs.Retries != nil && w.Jobs.Retries.Waiting > 0 {
 		c.Failure = oldestFailure(st, w.Name)
@@ -85,7 +88,7 @@ func oldestFailure(st *replica.Stream, name string) (reason string) {
 	st.View(func(m *groupstate.Machine) {
 		if c := m.Consumer(name); c != nil {
 			c.AscendPending(0, func(p consumer.Pending) bool {
-				if attempts := c.AttemptsOf(p.Seq); len(attempts) > 0 {
+				if attempts := c.AttemptsOf(p.Seq); len(attempts) > 0 && !p.Uncounted {
 					reason = api.ReasonGroup(api.WorkersReason(attempts[len(attempts)-1].Ended))
 				}
 				left--
