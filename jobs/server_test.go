@@ -133,13 +133,23 @@ func readMessage(in io.Reader, words []string) (m *nats.Msg, err error) {
 	return m, err
 }
 
-// deliver sends a message to the subscription of an inbox. Only answer may call it.
+// deliver sends a message to the subscription of an inbox. The client has to be connected.
 func (s *fakeServer) deliver(inbox, subject, reply, data string) {
+	s.deliverWith(inbox, subject, reply, "", data)
+}
+
+// deliverWith also sends the lines of a header.
+func (s *fakeServer) deliverWith(inbox, subject, reply, header, data string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	verb, sizes := "MSG", strconv.Itoa(len(data))
+	if header != "" {
+		header = "NATS/1.0\r\n" + header + "\r\n"
+		verb, sizes = "HMSG", fmt.Sprint(len(header), len(header+data))
+	}
 	for number, filter := range s.subs {
 		if covers(filter, inbox) {
-			s.out <- fmt.Sprintf("MSG %s %s %s %d\r\n%s\r\n", subject, number, reply, len(data), data)
+			s.out <- fmt.Sprintf("%s %s %s %s %s\r\n%s\r\n", verb, subject, number, reply, sizes, header+data)
 		}
 	}
 }

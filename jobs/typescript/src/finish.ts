@@ -1,6 +1,7 @@
 import { nuid } from "@nats-io/nats-core";
 import { codes, RefusedError } from "./answer.js";
 import type { Attempt } from "./attempt.js";
+import { Expiry } from "./expiry.js";
 import { answerOf, misfitDelay, MisfitError, PermanentError } from "./failure.js";
 import { PutOffError, putOffIn, reasonOf } from "./failure.js";
 import { names } from "./headers.js";
@@ -46,8 +47,7 @@ export class Answers {
   /** The troubles that were reported in this minute. */
   private readonly reported = new Set<string>();
   private forgotten = 0;
-  /** What the worker knows of the stream's max_age. */
-  private expiry?: { read: number; keeps: Promise<boolean> };
+  private readonly expiry: Expiry;
   /** The ack subjects of short jobs that are done. */
   private readonly acks: string[] = [];
   private ackTimer?: ReturnType<typeof setTimeout>;
@@ -56,7 +56,9 @@ export class Answers {
     private readonly q: Requests,
     private readonly pulls: Pulls,
     private readonly report: (error: Error, job: RunningJob) => void,
-  ) {}
+  ) {
+    this.expiry = new Expiry(q);
+  }
 
   /**
    * Acknowledges a short job without a confirmation. Up to mayWait acks wait for those of the next
@@ -130,26 +132,13 @@ export class Answers {
     return { error };
   }
 
-  /**
-   * Says whether a job is sure to outlast its wait for a newer worker, and its retries after that.
-   * Otherwise it could expire without a dead letter.
-   */
   private async keepsForADay(a: Attempt): Promise<boolean> {
-    const { named, config } = this.q;
-    if (named) return true;
-    if (!this.expiry || Date.now() - this.expiry.read > 60_000) {
-      const twoDays = 48 * 3600e9;
-      const keeps = this.q.sendNow({ subject: `${config.api}.STREAM.INFO.${config.stream}` }).then(
-        (info) => Number(info.config?.max_age || Infinity) >= twoDays,
-        (cause: unknown) => {
-          const what = "cannot wait for a newer worker: the stream's max_age is unknown";
-          this.reportAbout(a, what, cause);
-          return false;
-        },
-      );
-      this.expiry = { read: Date.now(), keeps };
-    }
-    return (await this.expiry.keeps) && !a.header.get("Nats-TTL");
+    if (this.q.named) return true;
+    const keeps = await this.expiry.keepsForADay((error) => {
+      const what = "cannot wait for a newer worker: the stream's max_age is unknown";
+      this.reportRarely("max_age", `${a.job.subject} ${what}: ${reasonOf(error)}`, a);
+    });
+    return keeps && !a.header.get("Nats-TTL");
   }
 
   private reportAbout({ job }: Attempt, what: string, cause: unknown): void {
