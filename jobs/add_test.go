@@ -190,3 +190,18 @@ func TestAddManyRunsHooksSideBySideAndKeepsTheOrder(t *testing.T) {
 		equal(t, "the order", order, "0123")
 	})
 }
+
+// The stream also knows the id if the answer to this call's first try was lost.
+func TestOwnRepeatIsNoDuplicate(t *testing.T) {
+	for _, isFirstLost := range []bool{true, false} {
+		withServer(t, func(t *testing.T, s *fakeServer) {
+			began := time.Now()
+			nc := s.connect(func(*nats.Msg) (string, bool) {
+				return `{"seq":7,"duplicate":true}`, !isFirstLost || time.Now().After(began)
+			})
+			added, err := number.Add(t.Context(), New(nc, Config{}), 1, AddOptions{JobID: "a"})
+			check(t, err)
+			equal(t, "it is a duplicate", added.Duplicate, !isFirstLost)
+		})
+	}
+}

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -23,6 +24,7 @@ import (
 type fakeServer struct {
 	t      *testing.T
 	answer func(*nats.Msg) (text string, ok bool)
+	isDeaf atomic.Bool // it leaves pings unanswered
 
 	mu       sync.Mutex
 	down     bool
@@ -92,7 +94,9 @@ func (s *fakeServer) serve(in *bufio.Reader, out chan<- string) error {
 	words := strings.Fields(line)
 	switch words[0] {
 	case "PING":
-		out <- "PONG\r\n"
+		if !s.isDeaf.Load() {
+			out <- "PONG\r\n"
+		}
 	case "SUB":
 		s.mu.Lock()
 		defer s.mu.Unlock()

@@ -2,10 +2,13 @@ package jobs
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -14,7 +17,6 @@ import (
 // testWorker is a worker for numbers, whose jobs the test delivers.
 type testWorker struct {
 	s    *fakeServer
-	nc   *nats.Conn
 	stop func() error // returns the error of Work
 }
 
@@ -38,9 +40,14 @@ func startWorker(t *testing.T, s *fakeServer, o WorkOptions, putsOff bool,
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error)
 	go func() { ended <- New(nc, Config{}).Work(ctx, o, number.Handle(handle)) }()
-	w := &testWorker{s: s, nc: nc, stop: sync.OnceValue(func() error {
+	w := &testWorker{s: s, stop: sync.OnceValue(func() error {
 		stop()
-		return <-ended
+		select {
+		case err := <-ended:
+			return err
+		case <-time.After(10 * time.Minute):
+			return errors.New("the worker does not stop")
+		}
 	})}
 	t.Cleanup(func() { _ = w.stop() }) // a test that cares about the error has asked for it
 	return w
@@ -67,4 +74,70 @@ func (w *testWorker) answers(seq int) (answers []string) {
 		}
 	}
 	return answers
+}
+
+// untilReleased returns a handler that waits for the channel, and then sets a result if told to.
+func untilReleased(release <-chan struct{}, hasResult bool) func(context.Context, *Job[int]) error {
+	return func(_ context.Context, job *Job[int]) error {
+		<-release
+		if hasResult {
+			job.SetResult("results.number", 2)
+		}
+		return nil
+	}
+}
+
+// On a server that counts each nak, the job would lose an attempt.
+func TestSurplusIsHandedBackOnlyWithoutAnAttempt(t *testing.T) {
+	for putsOff, want := range map[bool]string{true: "-NAK", false: "+ACK"} {
+		withServer(t, func(t *testing.T, s *fakeServer) {
+			release := make(chan struct{})
+			w := startWorker(t, s, WorkOptions{}, putsOff, untilReleased(release, false), confirm)
+			w.deliver(1, "number", "")
+			w.deliver(2, "number", "")
+			time.Sleep(3 * time.Second)
+			close(release)
+			check(t, w.stop())
+			verb, _, _ := strings.Cut(strings.Join(w.answers(2), ","), " ")
+			equal(t, "the answer to the second job", verb, want)
+		})
+	}
+}
+
+// Nothing would run that job or hand it back, so the stop would wait for ever.
+func TestWorkerThatHasGivenUpTakesNoJob(t *testing.T) {
+	withServer(t, func(t *testing.T, s *fakeServer) {
+		var w *testWorker
+		deliverLate := func(_ error, job *Job[[]byte]) {
+			if job != nil { // the worker has given up on its answer
+				w.deliver(2, "number", "")
+				synctest.Wait()
+			}
+		}
+		o := WorkOptions{StopTimeout: time.Second, OnError: deliverLate}
+		w = startWorker(t, s, o, true, untilReleased(t.Context().Done(), false), staySilent)
+		w.deliver(1, "number", "")
+		synctest.Wait()
+		s.isDeaf.Store(true)
+		fails(t, "the stop", w.stop(), "no server answers, so the last jobs may run again")
+	})
+}
+
+// A result ends its job. If it arrived after the worker had given up, no record would follow it.
+func TestResultOutlastsALongOutageOnlyWithoutARecord(t *testing.T) {
+	for header, arrives := range map[string]bool{"": true, headerTrack + ": true\r\n": false} {
+		withServer(t, func(t *testing.T, s *fakeServer) {
+			release := make(chan struct{})
+			w := startWorker(t, s, WorkOptions{}, true, untilReleased(release, true), confirm)
+			w.deliver(1, "number", header)
+			time.Sleep(time.Second)
+			s.setDown(true)
+			close(release)
+			time.Sleep(3 * patience)
+			s.setDown(false)
+			time.Sleep(patience)
+			isResult := func(m *nats.Msg) bool { return m.Subject == "results.number" }
+			equal(t, "the result has arrived", slices.ContainsFunc(s.messages(), isResult), arrives)
+		})
+	}
 }

@@ -2,6 +2,7 @@ import type { TestContext } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import {
   type Msg,
+  type MsgHdrs,
   type NatsConnection,
   type RequestOptions,
   TimeoutError,
@@ -11,11 +12,12 @@ export interface Sent {
   subject: string;
   data: string;
   reply?: string;
+  headers?: MsgHdrs;
 }
 
-function messageOf({ subject, data, reply }: Sent): Msg {
+function messageOf({ subject, data, reply, headers }: Sent): Msg {
   const readers = { string: () => data, json: () => JSON.parse(data) };
-  return { subject, reply, data: Buffer.from(data), ...readers } as unknown as Msg;
+  return { subject, reply, headers, data: Buffer.from(data), ...readers } as unknown as Msg;
 }
 
 /** Has as much of a connection as the library uses, in a test whose time is virtual. */

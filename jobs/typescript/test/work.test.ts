@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
+import { headers } from "@nats-io/nats-core";
 import { type JobHandlers, Queue, type RunningJob } from "../src/index.js";
 import { FakeConnection } from "./connection.js";
 
@@ -89,5 +90,28 @@ for (const kind of ["constructor", "toString", "sum"]) {
   test(`the member ${kind} of an instance is no handler`, async (t) => {
     const { reports } = await workOn(t, new Doubler(), { kind, data: "3" });
     assert.match(reports.join(), /has no handler for the kind/);
+  });
+}
+
+const afterResult: [string, object | undefined, string[]][] = [
+  ["is stored", {}, ["result", "end"]],
+  ["comes after a cancel", { error: { err_code: 60001 } }, ["result"]],
+  ["gets no answer", undefined, ["result"]],
+];
+
+for (const [name, answer, stored] of afterResult) {
+  test(`the record of a job whose result ${name}`, async (t) => {
+    const c = new FakeConnection(t, (m) => (m.subject === "my.result" ? answer : { jobs: {} }));
+    const handlers = { number: (job: RunningJob<unknown>) => job.setResult("my.result", 2) };
+    const worker = await new Queue(c.nc).work(handlers, { onError: () => undefined });
+    const inbox = c.sent.find((m) => m.subject.includes(".MSG.NEXT."))?.reply ?? "";
+    const reply = `$JS.ACK.JOBS.workers.1.7.7.${Date.now()}000000.0`;
+    const job = { subject: "jobs.default.number.~a", data: "1", reply, headers: headers() };
+    job.headers.set("Weir-Job-Id", "a");
+    job.headers.set("Weir-Job-Track", "true");
+    c.deliver(inbox, job);
+    await c.timeOf(worker.stop());
+    const sent = c.sent.flatMap((m) => /(?<=\.)(result|end)$/.exec(m.subject)?.[0] ?? []);
+    assert.deepEqual([...new Set(sent)], stored);
   });
 }
