@@ -73,6 +73,11 @@ var queueKinds = map[string][]string{
 }
 
 func startWaitingJobs(s *shop) waitingJobs {
+	fillQueues(s)
+	return takeJobs(s)
+}
+
+func fillQueues(s *shop) {
 	for name, options := range queueKinds {
 		_, err := s.js.CreateStream(s.t.Context(), streamConfig{Name: name, Subjects: []string{name + ".*"}, Replicas: len(s.cluster.Servers)})
 		s.check(err)
@@ -80,6 +85,9 @@ func startWaitingJobs(s *shop) waitingJobs {
 		s.publish(name, 1)
 		s.publish(name, 2)
 	}
+}
+
+func takeJobs(s *shop) waitingJobs {
 	time.Sleep(15 * time.Second) // the servers have compared their clocks
 	w := waitingJobs{s, time.Now()}
 	for name := range queueKinds {
@@ -148,6 +156,24 @@ func TestJobsAfterABootWithAnOldClock(t *testing.T) {
 	}
 }
 
+// Workers take jobs while the clocks are old, and the consumers begin again before the correction.
+func TestJobsThatAreTakenWithAnOldClock(t *testing.T) {
+	for servers, start := range map[string]func(*testing.T) *shop{"single": startSingleShop, "cluster": startClusterShop} {
+		for name, ahead := range map[string]func() time.Duration{"1970": to1970, "2h": func() time.Duration { return -2 * time.Hour }} {
+			virtualtest.Case(t, servers+"_"+name, func(t *testing.T) {
+				s, by := start(t), ahead()
+				fillQueues(s)
+				s.bootWithClocks(by)
+				w := takeJobs(s)
+				s.bootWithClocks(by)
+				time.Sleep(15 * time.Second)
+				s.setClocks(0)
+				w.wantOnTime(45 * time.Second)
+			})
+		}
+	}
+}
+
 // Each server in turn has a wrong clock, and so hands its consumers to the others.
 func TestOneClockOfThreeSteps(t *testing.T) {
 	for _, by := range []time.Duration{2 * time.Hour, -2 * time.Hour} {
@@ -176,6 +202,25 @@ func TestAllClocksStep(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 			w.wantOnTime(25 * time.Second)
+		})
+	}
+}
+
+// The consumers have moved, and then the clocks are set one after the other. For a while, a server
+// whose clock has not moved is outvoted.
+func TestAllClocksStepInTurn(t *testing.T) {
+	for last := range 3 {
+		virtualtest.Case(t, fmt.Sprint(last), func(t *testing.T) {
+			w := startWaitingJobs(startClusterShop(t))
+			for name := range queueKinds {
+				scene{w.shop, name}.move()
+			}
+			time.Sleep(time.Second)
+			w.cluster.SetClock((last+1)%3, 2*time.Hour)
+			w.cluster.SetClock((last+2)%3, 2*time.Hour)
+			time.Sleep(15 * time.Second)
+			w.cluster.SetClock(last, 2*time.Hour)
+			w.wantOnTime(45 * time.Second)
 		})
 	}
 }

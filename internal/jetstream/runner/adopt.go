@@ -105,8 +105,10 @@ const clockSlack = time.Minute
 // wrong. Its correction must not move the stored times, and a running job does not wait for it.
 func (r *Runner) adopt(st *State) {
 	unknown, now := r.buffers.unknownRecipient(), r.wall.UnixNano()
-	r.beganBehind = st.LastUsed.Sub(r.wall) > clockSlack
+	behind := st.LastUsed.Sub(r.wall)
 	for _, stored := range st.Pending {
+		// A time that is nearer to this clock's than to the last use was stored since that start.
+		isBehind := behind > clockSlack && stored.Time-now > int64(behind/2)
 		p := pendingMsg{consumer: stored.ConsumerSeq, delivery: stored.ConsumerSeq, deliveries: stored.Deliveries, sent: stored.Time, to: unknown}
 		if p.deliveries > 1 { // the state has only the consumer sequence of the first delivery
 			p.delivery = st.Delivered.Consumer
@@ -127,9 +129,9 @@ func (r *Runner) adopt(st *State) {
 		case sendingOf(stored.Time) != wasSent:
 			p = p.unsent(sendingOf(stored.Time))
 		case stored.Resting:
-			p.state, p.deadline, p.adopted = resting, max(stored.Time, 1), true
+			p.state, p.deadline, p.adopted, p.fixed = resting, max(stored.Time, 1), true, isBehind
 		case stored.Time > now+int64(clockSlack) && r.deadline(1, 1) != 0:
-			p = r.adoptPostdated(p, st.Options)
+			p = r.adoptPostdated(p, st.Options, isBehind)
 		case r.jobs.WatchesClients:
 			p.state, p.deadline = inFlight, r.deadline(max(p.sent, now), uint64(p.deliveries))
 		default:
@@ -141,11 +143,11 @@ func (r *Runner) adopt(st *State) {
 
 // adoptPostdated takes over a delivery in the future. It comes from a clock that differs, or it is
 // a nak with a long delay that recordRest has stored while the consumer had no options for jobs.
-func (r *Runner) adoptPostdated(p pendingMsg, o *consumer.Options) pendingMsg {
-	if r.beganBehind && o.HasJobs() {
+func (r *Runner) adoptPostdated(p pendingMsg, o *consumer.Options, isBehind bool) pendingMsg {
+	if isBehind && o.HasJobs() {
 		p.sent = r.wall.UnixNano()
 	} else {
-		p.postdated, p.adopted = true, true
+		p.postdated, p.adopted, p.fixed = true, true, isBehind
 	}
 	p.state, p.deadline = inFlight, r.deadline(p.sent, uint64(p.deliveries))
 	// An order does not rely on a clock, because the message may be in a client's buffer.

@@ -24,31 +24,28 @@ type turnClock struct {
 	// wasAgreed means that most clocks have agreed on wall in some turn. Until then wall is only
 	// this server's time.
 	wasAgreed bool
-	// beganBehind means that the first turn's time was before the consumer's last use.
-	beganBehind bool
 }
 
 // clockTolerance is the largest jump of the time that does not shift ack deadlines.
 const clockTolerance = time.Second
 
 // begin reads the clock, and returns by how much the cluster's time has jumped since the last turn.
-// corrects means that the jump only ends an error of this server, so that the times that earlier
-// runners have stored are right as they are. That is so if the runner began behind, or if the first
-// majority of clocks outvotes this server's.
-func (c *turnClock) begin(env *Env) (by time.Duration, corrects bool) {
+// isFirstOutvoted means that the first majority of clocks has caused the jump. The cluster's time
+// has not moved then, so the times that earlier runners have stored are right as they are.
+func (c *turnClock) begin(env *Env) (by time.Duration, isFirstOutvoted bool) {
 	c.now, c.elapsed = env.Clock.Now(), env.Clock.Elapsed()
 	wall, isAgreed := c.now, false
 	if env.Agreed != nil {
 		wall, isAgreed = env.Agreed(c.now)
 	}
-	isFirstOutvoted := !c.wasAgreed && !wall.Equal(c.now)
+	isFirstOutvoted = !c.wasAgreed && !wall.Equal(c.now)
 	c.wall, c.wasAgreed = wall.Round(0), c.wasAgreed || isAgreed
 	zero := time.Duration(c.wall.UnixNano()) - c.elapsed
 	if by = zero - c.zero; by.Abs() < clockTolerance {
 		return 0, false
 	}
 	c.zero = zero
-	return by, c.beganBehind || isFirstOutvoted
+	return by, isFirstOutvoted
 }
 
 // toLocal converts a time of the cluster to one that can be compared with now.

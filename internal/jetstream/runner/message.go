@@ -55,9 +55,10 @@ type pendingMsg struct {
 	uncounted, wasPutOff bool
 	// postdated means that the deadline follows from a delivery in the future that was adopted.
 	postdated bool
-	// adopted means that the deadline follows from a time that an earlier runner has stored. A jump
-	// that only corrects this server's time does not move it; see turnClock.begin.
-	adopted bool
+	// adopted means that the deadline follows from a time that an earlier runner has stored; see
+	// turnClock.begin. fixed means that it was adopted while the clock was behind the one that had
+	// stored it. No jump of the time moves it, because the jump corrects that clock.
+	adopted, fixed bool
 }
 
 // recipient is the client of a delivery. The messages of a pull share one, so it is never changed.
@@ -92,7 +93,7 @@ func (p pendingMsg) in(state msgState, deadline int64) pendingMsg {
 		p.to = new(p.recipient()) // a late answer has revived a delivery that its worker had lost
 	}
 	if deadline != p.deadline {
-		p.postdated, p.adopted = false, false
+		p.postdated, p.adopted, p.fixed = false, false, false
 	}
 	p.state, p.deadline = state, deadline
 	return p

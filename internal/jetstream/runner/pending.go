@@ -139,11 +139,11 @@ func (s *pendingSet) compactOdd() {
 	s.odd = kept
 }
 
-// shift moves the deadlines by a duration, and calls visit for their messages.
+// shift moves the deadlines that are not fixed by a duration, and calls visit for their messages.
 func (s *pendingSet) shift(by time.Duration, keepsAdopted bool, visit func(seq uint64, p pendingMsg)) {
 	s.rising, s.risingHead, s.odd = s.rising[:0], 0, s.odd[:0]
 	for seq, p := range s.all() {
-		stays := keepsAdopted && p.adopted
+		stays := p.fixed || keepsAdopted && p.adopted
 		if p.sent != 0 && !stays {
 			p.sent += int64(by)
 		}

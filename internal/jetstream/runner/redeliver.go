@@ -54,7 +54,7 @@ func (r *Runner) reconsiderPending(before *api.ConsumerConfig) {
 		case !r.state.Options.HasJobs():
 			next = p.in(resting, max(at, 1))
 		}
-		next.postdated, next.adopted = p.postdated, p.adopted
+		next.postdated, next.adopted, next.fixed = p.postdated, p.adopted, p.fixed
 		r.change(seq, p, next)
 	}
 }

@@ -357,8 +357,8 @@ func (r *Runner) step(s *scratch) (more bool, wake time.Duration) {
 		return false, forever
 	}
 	r.scratch = s
-	if by, corrects := r.begin(r.env); by != 0 {
-		r.pending.shift(by.Round(time.Microsecond), corrects, r.recordShifted) // see ownTime
+	if by, keepsAdopted := r.begin(r.env); by != 0 {
+		r.pending.shift(by.Round(time.Microsecond), keepsAdopted, r.recordShifted) // see ownTime
 	}
 	now := r.now
 	r.retryAt = time.Time{}
