@@ -1,9 +1,11 @@
 package jobs
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -75,6 +77,24 @@ type answer struct {
 	Failed   []struct{ Error *refusal }
 
 	resent bool // an earlier try may have taken effect
+}
+
+// parseAnswer reads the usual confirmation of a publish by itself, because encoding/json would take
+// a tenth of an add's time.
+func parseAnswer(data []byte) (answer, error) {
+	rest, isStored := bytes.CutPrefix(data, []byte(`{"stream":"`))
+	_, rest, _ = bytes.Cut(rest, []byte(`"`))
+	rest, hasSeq := bytes.CutPrefix(rest, []byte(`,"seq":`))
+	rest, ends := bytes.CutSuffix(rest, []byte("}"))
+	if isStored && hasSeq && ends {
+		seq, err := strconv.ParseUint(string(rest), 10, 64)
+		if err == nil {
+			return answer{Seq: seq}, nil
+		}
+	}
+	var a answer
+	err := json.Unmarshal(data, &a)
+	return a, err
 }
 
 type pendingJob struct {

@@ -3,6 +3,7 @@ package jobs
 import (
 	"cmp"
 	"crypto/rand"
+	"encoding/base32"
 	"fmt"
 	"regexp"
 	"strconv"
@@ -35,21 +36,27 @@ func newRef(kind string, o AddOptions) ref {
 
 // newID begins with the time, which keeps neighbours together in the server's index of subjects.
 func newID() string {
-	return strconv.FormatInt(time.Now().UnixMilli(), 36) + rand.Text()[:16]
+	var random [10]byte
+	rand.Read(random[:]) // it never fails
+	id := strconv.AppendInt(make([]byte, 0, 32), time.Now().UnixMilli(), 36)
+	return string(base32.StdEncoding.AppendEncode(id, random[:]))
 }
 
+// String allocates once, because each add and each delivery calls it.
 func (r ref) String() string {
-	return r.tenant + "." + r.kind + "." + r.key + r.suffix()
+	return r.tenant + "." + r.kind + "." + r.key + string(r.appendSuffix(make([]byte, 0, 64)))
 }
 
-func (r ref) suffix() string {
-	switch {
-	case r.shared:
-		return "~" + r.id + "~" + strconv.FormatUint(r.seq, 10)
-	case r.id != "":
-		return "~" + r.id
+func (r ref) suffix() string { return string(r.appendSuffix(nil)) }
+
+func (r ref) appendSuffix(text []byte) []byte {
+	if r.shared || r.id != "" {
+		text = append(append(text, '~'), r.id...)
 	}
-	return ""
+	if r.shared {
+		text = strconv.AppendUint(append(text, '~'), r.seq, 10)
+	}
+	return text
 }
 
 var refSyntax = regexp.MustCompile(`^([\w%-]*)\.([\w%-]*)\.([\w%-]*)(?:~([\w%-]*)(?:~(\d{1,15}))?)?$`)

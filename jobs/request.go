@@ -139,9 +139,9 @@ func unanswered(m *nats.Msg, err error) error {
 
 // try sends nothing without a connection that would do harm later. The client would keep the
 // message, and send it when the stream may have forgotten the id of an earlier try.
-func (q *Queue) try(ctx context.Context, r request, wait time.Duration) (a answer, _ error) {
+func (q *Queue) try(ctx context.Context, r request, wait time.Duration) (answer, error) {
 	if !r.late && q.nc.IsReconnecting() {
-		return a, errOffline
+		return answer{}, errOffline
 	}
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
@@ -150,9 +150,10 @@ func (q *Queue) try(ctx context.Context, r request, wait time.Duration) (a answe
 	}
 	reply, err := r.first(ctx, r.Msg)
 	if err != nil || len(reply.Data) == 0 { // the answer to an ack is empty
-		return a, err
+		return answer{}, err
 	}
-	if err := json.Unmarshal(reply.Data, &a); err != nil {
+	a, err := parseAnswer(reply.Data)
+	if err != nil {
 		return a, fmt.Errorf("the answer on %s is not from JetStream: %w", r.Subject, err)
 	}
 	if a.Error != nil {
