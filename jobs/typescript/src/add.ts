@@ -89,7 +89,8 @@ export function refOfOptions(kind: string, { tenant, key, jobId }: AddOptions): 
   checkOption("tenant", tenant, "text");
   checkOption("key", key, "text");
   checkOption("jobId", jobId, "text");
-  const [keyToken, id] = [key ? token(key) : "", jobId ? token(jobId) : ""];
+  const keyToken = key ? token(key) : "";
+  const id = jobId ? token(jobId) : "";
   return new Ref(tenant ? token(tenant) : "default", token(kind), keyToken, id);
 }
 

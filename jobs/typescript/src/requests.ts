@@ -191,7 +191,8 @@ export class Requests {
 
   private try(m: Message, timeout: number): Promise<Msg> {
     const header = m.header && headers();
-    for (const name in m.header) header?.set(name, m.header[name] ?? "");
+    // Each name comes once, and set would first search for it.
+    for (const name in m.header) header?.append(name, m.header[name] ?? "");
     return this.nc.request(m.subject, m.data, { timeout, headers: header });
   }
 
