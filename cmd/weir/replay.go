@@ -30,7 +30,7 @@ Flags:
         --dry-run            only count the messages
     -f, --force              publish without asking
         --again              begin anew, although the same command has begun or finished
-        --state FILE         where to note the progress (in your cache directory)
+        --state-file FILE    where to note the progress (in your cache directory)
 ` + loginUsage
 
 type replayCommand struct {
@@ -66,7 +66,7 @@ func (c *replayCommand) define() {
 	set := c.flags
 	set.StringVar(&c.target, "to", "", "")
 	set.StringVar(&c.filter, "subject", ">", "")
-	set.StringVar(&c.statePath, "state", "", "")
+	set.StringVar(&c.statePath, "state-file", "", "")
 	for name, to := range map[string]*time.Time{"since": &c.since, "until": &c.until} {
 		set.Var(&typedTime{to: to}, name, "")
 	}

@@ -67,7 +67,7 @@ func (c *replayCommand) loadState(source, target *api.StreamInfo) (continues boo
 	if c.statePath == "" {
 		cache, err := os.UserCacheDir()
 		if err != nil {
-			return false, fmt.Errorf("no place to note the progress: %w. Name a file with --state", err)
+			return false, fmt.Errorf("no place to note the progress: %w. Name a file with --state-file", err)
 		}
 		c.statePath = filepath.Join(cache, "weir", "replay-"+c.command+".json")
 	}
@@ -98,7 +98,7 @@ func (c *replayCommand) saveState() error {
 		err = hostfs.WriteFile(c.disk, c.statePath, base.JSON(&c.state))
 	}
 	if err != nil {
-		return fmt.Errorf("cannot note the progress; --state names another file: %w", err)
+		return fmt.Errorf("cannot note the progress; --state-file names another file: %w", err)
 	}
 	return nil
 }

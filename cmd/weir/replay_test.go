@@ -37,7 +37,7 @@ func (r *replayer) replay(args string, status int, texts ...string) {
 		stdin: strings.NewReader("y\n"), stdout: &out, stderr: &out, network: virtualtest.Host(r.t), disk: vfs.Default,
 		natsOptions: []nats.Option{nats.SetCustomDialer(r.dialer), nats.SkipHostLookup()},
 	}
-	got := env.run(strings.Fields("replay --user app --password pw --server " + r.ClientURL() + " --state " + r.state + " " + args))
+	got := env.run(strings.Fields("replay --user app --password pw --server " + r.ClientURL() + " --state-file " + r.state + " " + args))
 	expectOutput(r.t, got, out.String(), status, texts...)
 }
 
