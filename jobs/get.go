@@ -12,20 +12,20 @@ import (
 var ErrNoJob = errors.New("the queue has no such job")
 
 // Get returns the job with a ref, or [ErrNoJob].
-func (q *Queue) Get(ctx context.Context, ref string) (Info, error) {
+func (q *Queue) Get(ctx context.Context, ref string) (JobInfo, error) {
 	r, err := parseRef(ref)
 	if err != nil {
-		return Info{}, err
+		return JobInfo{}, err
 	}
 	f, err := q.find(ctx, r)
 	if err == nil && f == nil {
 		err = fmt.Errorf("%s: %w", ref, ErrNoJob)
 	}
 	if err != nil {
-		return Info{}, err
+		return JobInfo{}, err
 	}
 	err = q.addProgress(ctx, f)
-	return f.Info, err
+	return f.JobInfo, err
 }
 
 // find returns a job, or nil. It looks in the order in which jobs move, so it cannot miss one. The

@@ -25,8 +25,8 @@ const (
 	Ended State = "ended"
 )
 
-// Info describes a job.
-type Info struct {
+// JobInfo describes a job.
+type JobInfo struct {
 	Ref      string          `json:"ref"`
 	State    State           `json:"state"`
 	Tenant   string          `json:"tenant"`
@@ -48,7 +48,7 @@ type Info struct {
 
 // found is a job with the place of its message.
 type found struct {
-	Info
+	JobInfo
 	ref    ref
 	stream string
 	at     uint64
@@ -78,7 +78,7 @@ func (q *Queue) describe(m *storedMessage) *found {
 
 func (q *Queue) newFound(m *storedMessage, subject string, seq uint64) *found {
 	r := q.refOf(subject, m.header, seq)
-	f := &found{ref: r, at: m.Seq, Info: Info{
+	f := &found{ref: r, at: m.Seq, JobInfo: JobInfo{
 		Ref: r.String(), ID: textOf(r.id), Seq: seq, Data: jsonOrNil(m.Data), Headers: usersHeaders(m.header),
 		Priority: m.header.Get(headerPriority), Time: m.Time, Tracked: isTracked(m.header, r),
 	}}
@@ -130,7 +130,7 @@ func describeEnded(stream string, m *storedMessage) (*found, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &found{ref: r, stream: stream, at: m.Seq, Info: Info{
+	return &found{ref: r, stream: stream, at: m.Seq, JobInfo: JobInfo{
 		Ref: end.Ref, State: end.State, Tenant: textOf(r.tenant), Kind: textOf(r.kind), Key: textOf(r.key), ID: textOf(r.id),
 		Seq: end.Seq, Data: end.Data, Headers: Headers{}, Attempts: end.Attempts, Time: m.Time,
 		Tracked: true, Progress: end.Progress, Output: end.Output,

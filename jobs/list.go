@@ -17,8 +17,8 @@ type ListOptions struct {
 
 // Page is a part of a list of jobs.
 type Page struct {
-	Jobs []Info `json:"jobs"`
-	Next string `json:"next,omitempty"` // empty on the last page
+	Jobs []JobInfo `json:"jobs"`
+	Next string    `json:"next,omitempty"` // empty on the last page
 }
 
 // List returns a page of the jobs that are Waiting, Delayed, Running, Retrying, Dead or Ended, in
@@ -29,7 +29,7 @@ func (q *Queue) List(ctx context.Context, state State, o ListOptions) (Page, err
 	if err != nil || l.limit < 0 || l.limit > 1000 {
 		return Page{}, fmt.Errorf("a page has up to 1,000 jobs, and begins at the Next of another, not at %.20q", o.From)
 	}
-	l.page.Jobs = []Info{}
+	l.page.Jobs = []JobInfo{}
 	switch state {
 	case Waiting:
 		err = l.waiting(from)
@@ -69,7 +69,7 @@ func (l *lister) add(f *found, err error) (bool, error) {
 		return false, nil
 	}
 	err = l.addProgress(l.ctx, f)
-	l.page.Jobs = append(l.page.Jobs, f.Info)
+	l.page.Jobs = append(l.page.Jobs, f.JobInfo)
 	return err == nil, err
 }
 

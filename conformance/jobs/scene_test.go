@@ -331,10 +331,10 @@ func (p *program) add(options with) string {
 }
 
 // awaitState waits until a job is in a state, or for "" until the queue does not know it.
-func (p *program) awaitState(ref string, state jobs.State) (job jobs.Info) {
+func (p *program) awaitState(ref string, state jobs.State) (job jobs.JobInfo) {
 	p.Helper()
 	p.eventually(fmt.Sprintf("%s is %q", ref, state), func(context.Context) error {
-		job = value[jobs.Info](p, "get", with{"ref": ref})
+		job = value[jobs.JobInfo](p, "get", with{"ref": ref})
 		if job.State != state {
 			return fmt.Errorf("it is %q", job.State)
 		}
