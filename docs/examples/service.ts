@@ -127,5 +127,5 @@ console.log("ready");
 // run after five more seconds return to their queues, for another instance.
 await Promise.race([once(process, "SIGTERM"), once(process, "SIGINT")]);
 await once(server.close(), "close");
-await Promise.all(workers.map((worker) => worker.stop({ timeout: 5000 })));
+await Promise.all(workers.map((worker) => worker.stop({ stopTimeout: 5000 })));
 await nc.close();

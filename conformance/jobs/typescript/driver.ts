@@ -82,7 +82,7 @@ async function work(queue: Queue, c: Command) {
   const options = { ...c, onError, byKind, hook: c.hooked ? hook : undefined };
   const worker = await queue.work(handlers, options);
   await Promise.race([stopped, nc.closed()]);
-  return worker.stop({ timeout: c.stopTimeout });
+  return worker.stop({ stopTimeout: c.stopTimeout });
 }
 
 async function call(c: Command): Promise<unknown> {

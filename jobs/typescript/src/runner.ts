@@ -239,8 +239,8 @@ export class Runner implements Worker, Puller, Host {
   }
 
   async stop(options?: StopOptions): Promise<void> {
-    const timeout = options?.timeout ?? undefined;
-    checkOption("timeout", timeout, "a time from 0");
+    const timeout = options?.stopTimeout ?? undefined;
+    checkOption("stopTimeout", timeout, "a time from 0");
     if (timeout !== undefined && this.stopState !== "ended") {
       this.stopTimer ??= setTimeout(() => this.passDeadline(), Math.min(timeout, longestTimer));
       if (!this.pulls.consumer.putsOff) {

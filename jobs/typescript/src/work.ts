@@ -45,14 +45,14 @@ export interface StopOptions {
    * Gives the stop a deadline, in milliseconds. No job begins after the stop, and those that still
    * run at the deadline are aborted. They all return to the queue without using an attempt.
    */
-  timeout?: number;
+  stopTimeout?: number;
 }
 
 /** Runs jobs until it is stopped, or its connection is closed. */
 export interface Worker {
   /**
-   * Asks for no more jobs, and finishes those that the worker has or gets within about a second. A
-   * timeout and the option prefetch change that. It fails if no server answers.
+   * Asks for no more jobs, and finishes those that the worker has or gets within about a second.
+   * The options stopTimeout and prefetch change that. It fails if no server answers.
    */
   stop(options?: StopOptions): Promise<void>;
 }
