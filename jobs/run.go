@@ -146,9 +146,9 @@ func (q *Queue) encode(a *attempt) (result *nats.Msg, output json.RawMessage, er
 		return nil, nil, Permanent(fmt.Errorf("invalid result: %w", err))
 	}
 	result = &nats.Msg{Subject: a.result.subject, Data: data, Header: nats.Header{"Weir-Ack": {a.Reply}, headerMsgID: {newID()}}}
-	if q.named != nil && covers("queue.*.jobs.>", result.Subject) { // or the follow-up would come last
+	if covers("queue.*.jobs.>", result.Subject) { // or the follow-up would come last
 		result.Header.Set(headerPriority, normalPriority)
-		if q.named.track && covers(q.config.Subject+".>", result.Subject) {
+		if q.named != nil && q.named.track && covers(q.config.Subject+".>", result.Subject) {
 			result.Header.Set(headerTrack, "true")
 		}
 	}

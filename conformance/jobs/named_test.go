@@ -19,6 +19,7 @@ var namedCases = []jobCase{
 	{"a changed declaration", named, changedDeclaration},
 	{"names of queues stay text", setup{}, queueNames},
 	{"priorities and a follow-up", named, priorities},
+	{"a follow-up from an operator's queue", setup{}, followUpIntoNamedQueue},
 	{"a full queue", named, fullQueue},
 	{"a declaration without rights", setup{named: true, extra: declarers}, declareWithoutRights},
 }
@@ -144,6 +145,17 @@ func priorities(s *scene) {
 		return slices.IndexFunc(runs, func(e event) bool { return e.Key == key && e.Kind == kind })
 	}
 	s.equal("normal before low, and one follow-up", []any{position("normal", "mail") < position("low", "mail"), position("", "sms") > 0, len(runs)}, []any{true, true, 5})
+}
+
+func followUpIntoNamedQueue(s *scene) {
+	operators, p := s.start(), s.start()
+	p.call("declare", with{"name": "mail"})
+	p.call("add", with{"priority": "low"})
+	operators.call("add", with{"data": with{"result": p.call("subject", with{"kind": "sms"}).Subject}})
+	operators.work(nil)
+	s.awaitCount("QUEUE_mail", 2)
+	runs := p.work(with{"kinds": []string{"mail", "sms"}}).await(2, "started")
+	s.equal("the follow-up before the low job", []string{runs[0].Kind, runs[1].Kind}, []string{"sms", "mail"})
 }
 
 func fullQueue(s *scene) {

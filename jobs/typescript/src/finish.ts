@@ -170,10 +170,10 @@ export class Answers {
     }
     if (!result) return;
     const header: Record<string, string> = { [names.ack]: a.reply, [names.msgId]: nuid.next() };
-    if (this.q.named && covers("queue.*.jobs.>", result.subject)) {
+    if (covers("queue.*.jobs.>", result.subject)) {
       header[names.priority] = normalPriority; // or the follow-up would come last
       const isOwn = covers(`${this.q.config.subject}.>`, result.subject);
-      if (isOwn && this.q.named.track) header[names.track] = "true";
+      if (isOwn && this.q.named?.track) header[names.track] = "true";
     }
     const { error } = await this.store("result", { ...result, header });
     if (error || !record) return;
