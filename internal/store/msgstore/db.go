@@ -129,6 +129,8 @@ type DB struct {
 	compactions compactions
 	unflushed   atomic.Int64 // bytes committed to the index since its last flush began
 	flushing    atomic.Int64 // bytes of the flush that is under way
+	// sinceCheckpoint counts the bytes of the flushes that have begun since the last checkpoint.
+	sinceCheckpoint atomic.Int64
 
 	checkpointMu base.LongMutex
 	garbage      garbage

@@ -23,12 +23,43 @@ const pacePause = 10 * time.Millisecond
 // flushCategory is Pebble's category for the files that a flush writes.
 const flushCategory = "pebble-memtable-flush"
 
+func (db *DB) beginFlush() {
+	size := db.unflushed.Swap(0)
+	db.flushing.Store(size)
+	db.sinceCheckpoint.Add(size)
+}
+
 // awaitCompactions delays a flush until level 0 has room for its table.
 func (db *DB) awaitCompactions() {
+	db.gatherFlushes(db.sinceCheckpoint.Load())
 	for db.failure() == nil && !db.compactions.isPaused() && db.isLevel0Full() {
 		if !base.Sleep(base.SystemClock, pacePause, db.closing) {
 			return
 		}
+	}
+}
+
+// A flush of subjects in no order spans the whole index, so taking it to the last level rewrites
+// all of that. Pebble does so after each flush with many deletes, if it has the time. Therefore the
+// compactions of a busy index wait until they can merge gatheredFlushes at once. That changes only
+// when tables are rewritten, and never delays a flush, which waits only at maxSublevels.
+const gatheredFlushes = 6
+
+// busyParts defines a busy index: it flushes this part of a memtable between two checkpoints.
+const busyParts = 8
+
+// gatherFlushes decides whether compactions wait for further flushes, from the bytes that were
+// flushed since the last checkpoint. They never wait in memory, on a disk that is short of room, or
+// in an index that is no larger than a few flushes.
+func (db *DB) gatherFlushes(flushed int64) {
+	memTable, gathers := db.opts.MemTableSize, false
+	if flushed >= memTable/busyParts && !db.opts.Memory {
+		m := pebbleOf(db).Metrics()
+		isLarge := m.Total().TablesSize-m.Levels[0].TablesSize >= 2*memTable
+		gathers = isLarge && m.Levels[0].Sublevels < gatheredFlushes && db.hasRoom(0, backlogParts*gatheredFlushes*memTable)
+	}
+	if db.compactions.gathering.Swap(gathers) && !gathers {
+		db.compactions.wake()
 	}
 }
 

@@ -193,7 +193,7 @@ func pebbleOptions(db *DB, log pebbleLogger) *pebble.Options {
 		// Fail the DB, because Pebble would retry at once and for ever.
 		BackgroundError:   func(err error) { db.fail(fmt.Errorf("write index: %w", err)) },
 		DataCorruption:    func(info pebble.DataCorruptionInfo) { db.fail(base.Corruptf("index: %v", info.Details)) },
-		FlushBegin:        func(pebble.FlushInfo) { db.flushing.Store(db.unflushed.Swap(0)) },
+		FlushBegin:        func(pebble.FlushInfo) { db.beginFlush() },
 		FlushEnd:          func(pebble.FlushInfo) { db.compactions.flushed.Add(max(db.flushing.Swap(0), 1)) },
 		CompactionBegin:   func(pebble.CompactionInfo) { db.compactions.begin() },
 		CompactionEnd:     func(pebble.CompactionInfo) { db.compactions.end() },
@@ -238,9 +238,9 @@ func openPebble(db *DB, dir string) (*pebble.DB, error) {
 }
 
 // stoppingScheduler allows no compactions while they are paused or once the DB has failed, because
-// Pebble retries a failed compaction at once and for ever. It wraps Pebble's usual scheduler
-// without that scheduler's timer. So a second compaction can begin only when a table is written or
-// another compaction ends.
+// Pebble retries a failed compaction at once and for ever. It also allows none while flushes are
+// gathered. It wraps Pebble's usual scheduler without that scheduler's timer. So a second
+// compaction can begin only when a table is written or another compaction ends.
 type stoppingScheduler struct {
 	pebble.CompactionScheduler
 	db *DB
@@ -264,7 +264,7 @@ type stoppingDB struct {
 
 // GetAllowedWithoutPermission implements pebble.DBForCompaction: how many compactions may run.
 func (p stoppingDB) GetAllowedWithoutPermission() int {
-	if p.db.failure() != nil || p.db.compactions.isPaused() {
+	if p.db.failure() != nil || p.db.compactions.isPaused() || p.db.compactions.gathering.Load() {
 		return 0
 	}
 	return p.DBForCompaction.GetAllowedWithoutPermission()

@@ -95,12 +95,13 @@ const giveBackTime = time.Second
 
 // compactions is the state of the index's compactions.
 type compactions struct {
-	running  atomic.Int32
-	ended    atomic.Uint64             // counts the compactions that have ended
-	written  atomic.Int64              // bytes since no compaction was running
-	pausedAt atomic.Pointer[time.Time] // nil unless compactions are paused
-	flushed  atomic.Int64              // bytes of the flushes that have ended since the pause began
-	wake     func()                    // makes Pebble begin the compactions that wait
+	running   atomic.Int32
+	ended     atomic.Uint64             // counts the compactions that have ended
+	written   atomic.Int64              // bytes since no compaction was running
+	pausedAt  atomic.Pointer[time.Time] // nil unless compactions are paused
+	flushed   atomic.Int64              // bytes of the flushes that have ended since the pause began
+	gathering atomic.Bool               // see gatherFlushes
+	wake      func()                    // makes Pebble begin the compactions that wait
 }
 
 func (c *compactions) isPaused() bool { return c.pausedAt.Load() != nil }
