@@ -73,6 +73,46 @@ func (s *Store) PurgeMatching(pattern, from string, below, keep uint64, most int
 	}
 }
 
+// loadOldestSubjects loads the entries of the subjects of the oldest messages below a sequence, for
+// at most most messages. In alphabetical order, each lookup continues in the tables of the index
+// that the last one has opened. The deletes that follow would load the same entries one by one.
+func (s *Store) loadOldestSubjects(below uint64, most int) error {
+	if s.cur.state.NumSubjects <= maxEntries {
+		return nil
+	}
+	if s.tail != nil {
+		below = min(below, s.tail.base) // its file may lack the newest records
+	}
+	missing, left := map[string]bool{}, min(most, maxChanges)
+	visit := func(_ uint64, literal string) bool {
+		if left == 0 {
+			return false
+		}
+		left--
+		if !missing[literal] && s.area.subjects[literal] == nil {
+			missing[strings.Clone(literal)] = true
+		}
+		return true
+	}
+	var err error
+	s.mu.RLock()
+	v := s.applyView()
+	v.last = min(v.last, max(below, 1)-1)
+	for from := v.first; from != 0 && err == nil; {
+		from, _, err = v.scanHeads(from, readWindow, visit)
+	}
+	s.mu.RUnlock()
+	if err != nil {
+		return err
+	}
+	for _, literal := range slices.Sorted(maps.Keys(missing)) {
+		if _, err := s.entry(literal); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // run is a range of adjacent subjects whose totals the next Commit deletes with one range deletion.
 type run struct{ first, last string }
 

@@ -537,6 +537,9 @@ func (s *Store) Purge(below uint64, most int) (msgs uint64, done bool, err error
 		s.resetAll()
 		return st.Msgs, true, nil
 	}
+	if err := s.loadOldestSubjects(below, most); err != nil {
+		return 0, false, err
+	}
 	for s.cur.state.Msgs > 0 && s.cur.state.FirstSeq < below {
 		if msgs == uint64(most) {
 			return msgs, false, nil
