@@ -107,14 +107,25 @@ func (v view) lastSince(f subject.Filter, m *lastMatch) (last uint64, ok bool, e
 	return m.last, ok, err
 }
 
-// lastWalked asks the index for the last message that a pattern with wildcards
-// matches. steps is the number of subjects that it went through.
+// lastWalked asks the index for the last message that a pattern with wildcards matches. steps is
+// the number of subjects that it went through. The caller does not hold mu.
+//
+// A pattern with many subjects usually has a recent message. So if the walk turns out to be long,
+// more of the newest messages are read first.
 func (v view) lastWalked(pattern string) (last uint64, steps int, err error) {
 	w, err := v.walk(pattern, "")
 	if err != nil {
 		return 0, 0, err
 	}
 	for ; ; steps++ {
+		if steps == minCachedSubjects {
+			v.s.mu.RLock()
+			recent, _, more, err := v.nthLastNear(subject.NewFilter(pattern), v.last, 1, wildcardBudget)
+			v.s.mu.RUnlock()
+			if !more {
+				return recent, steps, errors.Join(err, w.close())
+			}
+		}
 		ok, err := w.next()
 		if err != nil || !ok {
 			return last, steps, errors.Join(err, w.close())

@@ -102,3 +102,26 @@ func (d *driver) checkLastMatching() {
 		}
 	}
 }
+
+// Publishers wait while a new consumer looks for its last message. If that is recent, the search
+// must not go through all subjects of the filter.
+func TestRecentLastMatchAmongManySubjects(t *testing.T) {
+	const keys = 20000
+	k := newKeyStore(t, keys, 1, 0)
+	for _, c := range []struct {
+		others int
+		walks  bool
+	}{{wildcardBudget - 1, false}, {1, true}} {
+		for range c.others {
+			k.must(k.s.Append(&msg.Message{Seq: k.s.State().LastSeq + 1, Subject: "other"}))
+		}
+		last, steps, err := k.s.applyView().lastWalked("key.>")
+		if last != keys || err != nil || (steps >= keys) != c.walks {
+			t.Errorf("%+v: found %d after %d subjects: %v", c, last, steps, err)
+		}
+		last, _, err = k.s.LastMatching(subject.NewFilter("key.>", "none"), math.MaxUint64)
+		if last != keys || err != nil {
+			t.Errorf("%+v: two filters find %d: %v", c, last, err)
+		}
+	}
+}
