@@ -22,7 +22,7 @@
 //	streams     thousands of replicated streams
 //	repair      the replicas of a dead server are replaced, by the cluster and by peer-remove
 //	return      what a server is sent that has missed a little of a large stream
-//	store       a stream of ten million subjects
+//	store       a stream of ten million subjects, or a large one at its limit
 //	space       disk space and writes after a long history
 //	processing  a backlog that workers share, beside other brokers
 //	turns       several programs that take turns of a moment, by processor time

@@ -36,6 +36,7 @@ type page struct {
 	Lines              string // the same of `bench lines`
 	Queues             string // the same of `bench queues`
 	Idle               string // the same of `bench idle`
+	Events             string // the same of `bench store -events`
 }
 
 // runPage is `bench page`: it takes the figures of performance.md in one run, and writes that
@@ -78,6 +79,7 @@ func runPage(ctx context.Context) error {
 	p.Lines = strings.TrimSuffix(linesSection.FindString(string(before)), "## ")
 	p.Queues = strings.TrimSuffix(queuesSection.FindString(string(before)), "## ")
 	p.Idle = strings.TrimSuffix(idleSection.FindString(string(before)), "## ")
+	p.Events = strings.TrimSuffix(eventsSection.FindString(string(before)), "## ")
 	text, table, err := p.render()
 	if err != nil {
 		return err

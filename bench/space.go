@@ -194,10 +194,5 @@ func (t *spaceTrial) writtenAfter(d time.Duration) (bytes int64, err error) {
 	if err != nil {
 		return 0, err
 	}
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", t.node.PID()))
-	if err == nil {
-		_, rest, _ := strings.Cut(string(text), "\nwrite_bytes:")
-		_, err = fmt.Sscan(rest, &bytes)
-	}
-	return bytes, err
+	return writtenBy(t.node.PID())
 }

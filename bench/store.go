@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -18,11 +20,13 @@ import (
 // storeOptions say how much `bench store` stores and how long it may take.
 type storeOptions struct {
 	options
-	subjects   int // messages of the first stream, each with a subject of its own
-	overwrites int // messages that replace others of the first stream
-	messages   int // messages of the second stream
-	limited    int // messages of each stream with limits that nothing reaches
-	size       int // bytes of a payload
+	subjects   int      // messages of the first stream, each with a subject of its own
+	overwrites int      // messages that replace others of the first stream
+	messages   int      // messages of the second stream
+	limited    int      // messages of each stream with limits that nothing reaches
+	events     int      // messages of the stream of events; 0 selects the other parts
+	by         []string // the limits at which that stream turns over
+	size       int      // bytes of a payload
 	replicas   int
 	limit      time.Duration // the time limit of each filling
 	sides      []side
@@ -40,6 +44,10 @@ func runStore(ctx context.Context) error {
 	flags.IntVar(&o.overwrites, "overwrites", 1_000_000, "messages that then replace random ones of them")
 	flags.IntVar(&o.messages, "messages", 0, "messages of a second stream with 1000 subjects; 0 leaves this part out")
 	flags.IntVar(&o.limited, "limited", 0, "messages of each of a few streams with limits that nothing reaches; 0 leaves this part out")
+	flags.IntVar(&o.events, "events", 0, "messages of a stream at its limit, with five for each subject; it replaces the other parts")
+	by := flags.String("by", "max_msgs,max_bytes,max_age", "the `limits` at which that stream turns over, one after the other")
+	flags.IntVar(&o.rounds, "rounds", 1, "rounds of the stream of events; the median counts")
+	root := flags.String("root", "", "the `directory` whose docs get the table of the stream of events")
 	flags.IntVar(&o.size, "size", 64, "bytes of a payload")
 	flags.IntVar(&o.replicas, "replicas", 1, "replicas, and nodes")
 	flags.DurationVar(&o.limit, "limit", 15*time.Minute, "longest time of one filling; it ends there with what is stored")
@@ -48,8 +56,12 @@ func runStore(ctx context.Context) error {
 	if err := flags.Parse(os.Args[2:]); err != nil {
 		return err
 	}
-	o.sides = storeSides[*only]
-	if flags.NArg() > 0 || o.sides == nil || o.replicas < 1 || o.size < 1 {
+	o.sides, o.by = storeSides[*only], strings.FieldsFunc(*by, func(r rune) bool { return r == ',' })
+	hasUnknownLimit := slices.ContainsFunc(o.by, func(limit string) bool { return eventLimits[limit] == nil })
+	measuresNothing := o.sides == nil || o.replicas < 1 || o.size < 1 || o.rounds < 1
+	needsEvents := o.rounds > 1 || *root != ""
+	fitsThePage := o.replicas == 1 && *only == ""
+	if flags.NArg() > 0 || hasUnknownLimit || measuresNothing || needsEvents && o.events == 0 || *root != "" && !fitsThePage {
 		return errors.New("wrong usage; see -h")
 	}
 	cleanUp, err := o.prepare(ctx)
@@ -58,14 +70,18 @@ func runStore(ctx context.Context) error {
 	}
 	defer cleanUp()
 	var t storeTable
-	for _, s := range o.sides {
-		if err := o.storeSide(ctx, s, &t); err != nil {
-			t.print(os.Stdout, &o)
-			return fmt.Errorf("%s: %w", o.bin(s), err)
+	defer t.print(os.Stdout, &o)
+	for range o.rounds {
+		for _, s := range o.sides {
+			if err := o.storeSide(ctx, s, &t); err != nil {
+				return fmt.Errorf("%s: %w", o.bin(s), err)
+			}
 		}
 	}
-	t.print(os.Stdout, &o)
-	return nil
+	if *root == "" {
+		return nil
+	}
+	return o.writeEvents(ctx, *root, &t)
 }
 
 // storeSide runs all parts on one side.
@@ -84,6 +100,9 @@ func (o *storeOptions) storeSide(ctx context.Context, s side, t *storeTable) (er
 		return err
 	}
 	trial := &storeTrial{o: o, c: c, side: s, table: t}
+	if o.events > 0 {
+		return trial.events(ctx)
+	}
 	if o.subjects > 0 {
 		if err := trial.manySubjects(ctx); err != nil {
 			return fmt.Errorf("many subjects: %w", err)
@@ -153,15 +172,29 @@ func (t *storeTrial) note(row, format string, args ...any) {
 	t.table.set(row, t.side, text)
 }
 
+// measured enters one round's value of a figure. The table shows the median.
+func (t *storeTrial) measured(row string, value float64, format func(float64) string) {
+	t.note(row, "%s", format(value))
+	key := storeCell{row, t.side}
+	t.table.rounds[key] = append(t.table.rounds[key], value)
+	t.table.set(row, t.side, format(median(t.table.rounds[key])))
+}
+
+type storeCell struct {
+	row  string
+	side side
+}
+
 // storeTable collects figures by row, in the order in which rows first appear.
 type storeTable struct {
 	rows    []string
 	figures map[string]*[2]string
+	rounds  map[storeCell][]float64
 }
 
 func (t *storeTable) set(row string, s side, text string) {
 	if t.figures == nil {
-		t.figures = map[string]*[2]string{}
+		t.figures, t.rounds = map[string]*[2]string{}, map[storeCell][]float64{}
 	}
 	if t.figures[row] == nil {
 		t.figures[row] = &[2]string{"–", "–"}
@@ -173,9 +206,14 @@ func (t *storeTable) set(row string, s side, text string) {
 func (t *storeTable) print(out io.Writer, o *storeOptions) {
 	fmt.Fprintf(out, "\n%s. %d replicas, file storage, %d B payloads, one client with a window of %d: %s.\n\n",
 		time.Now().Format(time.DateOnly), o.replicas, o.size, storeWindow, machine())
-	fmt.Fprintln(out, "| | nats-server | Weir |")
-	fmt.Fprintln(out, "|---|---:|---:|")
+	fmt.Fprintln(out, strings.Join(t.lines(), "\n"))
+}
+
+// lines returns the table in Markdown.
+func (t *storeTable) lines() []string {
+	lines := []string{"| | nats-server | Weir |", "|---|---:|---:|"}
 	for _, row := range t.rows {
-		fmt.Fprintf(out, "| %s | %s | %s |\n", row, t.figures[row][peerSide], t.figures[row][weirSide])
+		lines = append(lines, fmt.Sprintf("| %s | %s | %s |", row, t.figures[row][peerSide], t.figures[row][weirSide]))
 	}
+	return lines
 }

@@ -18,16 +18,22 @@ const megabyte = 1 << 20
 
 // memory notes the largest resident memory of a node, now and at its peak.
 func (t *storeTrial) memory(what string) error {
-	var now, peak int64
+	now, peak, err := t.resident()
+	if err == nil {
+		t.note(what+": resident memory, peak", "%d MiB, %d MiB", now/megabyte, peak/megabyte)
+	}
+	return err
+}
+
+func (t *storeTrial) resident() (now, peak int64, err error) {
 	for _, n := range t.c.Nodes {
 		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.PID()))
 		if err != nil {
-			return err
+			return 0, 0, err
 		}
 		now, peak = max(now, statusField(status, "VmRSS:")), max(peak, statusField(status, "VmHWM:"))
 	}
-	t.note(what+": resident memory, peak", "%d MiB, %d MiB", now/megabyte, peak/megabyte)
-	return nil
+	return now, peak, nil
 }
 
 // statusField is a field of /proc/PID/status, in bytes.
