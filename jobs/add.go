@@ -65,25 +65,32 @@ func (q *Queue) WithAddHook(hook AddHook) *Queue {
 // Add stores a job. If no server answers, it tries again for 30 seconds or until ctx ends, and the
 // job is stored once.
 func (k Kind[T]) Add(ctx context.Context, q *Queue, data T, o AddOptions) (Added, error) {
-	return q.add(ctx, string(k), data, o, q.send)
+	return q.add(ctx, string(k), data, o, q.storeAlone)
 }
 
 // sender sends the request that stores a job.
 type sender func(context.Context, request) (answer, error)
 
-func (q *Queue) add(ctx context.Context, kind string, data any, o AddOptions, send sender) (Added, error) {
+// storer stores a job, within the hook if there is one.
+type storer func(ctx context.Context, kind string, payload []byte, o AddOptions) (Added, error)
+
+func (q *Queue) add(ctx context.Context, kind string, data any, o AddOptions, store storer) (Added, error) {
 	payload, err := json.Marshal(data)
 	if err != nil {
 		return Added{}, err
 	}
 	if q.hook == nil {
-		return q.store(ctx, kind, payload, o, send)
+		return store(ctx, kind, payload, o)
 	}
 	job := &Adding{Tenant: textOf(newRef(kind, o).tenant), Kind: kind, Key: o.Key, Data: payload, Headers: copyHeaders(o.Headers)}
 	return (*q.hook)(ctx, job, func(ctx context.Context) (Added, error) {
 		o.Headers = job.Headers
-		return q.store(ctx, kind, payload, o, send)
+		return store(ctx, kind, payload, o)
 	})
+}
+
+func (q *Queue) storeAlone(ctx context.Context, kind string, payload []byte, o AddOptions) (Added, error) {
+	return q.store(ctx, kind, payload, o, q.send)
 }
 
 func (q *Queue) store(ctx context.Context, kind string, payload []byte, o AddOptions, send sender) (Added, error) {

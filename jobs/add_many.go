@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/nats-io/nats.go"
 )
@@ -27,7 +26,8 @@ type ItemOutcome struct {
 
 // AddMany adds jobs much faster than a loop of Add, and returns an outcome for each. It is not
 // atomic: the error says how many have failed, and the others are stored. The jobs keep their order
-// unless a request has to be repeated, or one is held up for seconds.
+// unless a request has to be repeated. So a job's hook begins when that of the job before it has
+// called next.
 func (k Kind[T]) AddMany(ctx context.Context, q *Queue, items []Item[T]) ([]ItemOutcome, error) {
 	outcomes := make([]ItemOutcome, len(items))
 	b, err := q.newBatch()
@@ -43,22 +43,32 @@ func (k Kind[T]) AddMany(ctx context.Context, q *Queue, items []Item[T]) ([]Item
 	close(turn)
 	for i, item := range items {
 		window <- struct{}{}
-		own, next := turn, make(chan struct{})
+		own, next, begun := turn, make(chan struct{}), make(chan struct{})
 		turn = next
 		adding.Go(func() {
 			defer func() { <-window }()
-			pass := sync.OnceFunc(func() { close(next) })
-			defer func() {
+			pass, begin := sync.OnceFunc(func() { close(next) }), sync.OnceFunc(func() { close(begun) })
+			end := func() {
+				begin()
 				<-own
 				pass()
-			}()
+			}
+			defer end()
+			store := func(each context.Context, kind string, payload []byte, o AddOptions) (Added, error) {
+				begin()
+				defer end()
+				return q.store(each, kind, payload, o, b.sender(ctx, i, own, pass))
+			}
 			outcome := &outcomes[i]
 			outcome.Err = b.ended(ctx)
 			if outcome.Err == nil {
-				outcome.Added, outcome.Err = q.add(ctx, string(k), item.Data, item.Options, b.sender(ctx, i, own, pass))
+				outcome.Added, outcome.Err = q.add(ctx, string(k), item.Data, item.Options, store)
 				b.note(outcome.Err)
 			}
 		})
+		if q.hook != nil {
+			<-begun // a later job must not wait for its turn while its hook holds what this one needs
+		}
 	}
 	adding.Wait()
 	return outcomes, firstFailure(outcomes)
@@ -125,10 +135,7 @@ func (b *batch) sender(all context.Context, i int, turn <-chan struct{}, pass fu
 		}
 	}
 	return func(ctx context.Context, r request) (answer, error) {
-		select {
-		case <-turn:
-		case <-time.After(firstWait): // an earlier job may wait for what this one's hook holds
-		}
+		<-turn
 		if err := b.ended(all); err != nil {
 			return answer{}, err
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -167,28 +168,40 @@ func TestAddManyWithAHookThatLimitsAdds(t *testing.T) {
 			defer func() { <-places }()
 			return next(ctx)
 		})
-		_, err := number.AddMany(t.Context(), q, []Item[int]{{Data: 0}, {Data: 1}, {Data: 2}, {Data: 3}})
-		check(t, err)
-	})
-}
-
-func TestAddManyRunsHooksSideBySideAndKeepsTheOrder(t *testing.T) {
-	withServer(t, func(t *testing.T, s *fakeServer) {
-		nc := s.connect(func(*nats.Msg) (string, bool) { return `{"seq":1}`, true })
-		q := New(nc, Config{}).WithAddHook(func(ctx context.Context, job *Adding, next func(context.Context) (Added, error)) (Added, error) {
-			sleep(ctx, time.Duration('9'-job.Data[0])*100*time.Millisecond) // the first is the slowest
-			return next(ctx)
-		})
 		began := time.Now()
 		_, err := number.AddMany(t.Context(), q, []Item[int]{{Data: 0}, {Data: 1}, {Data: 2}, {Data: 3}})
 		check(t, err)
-		equal(t, "the virtual time", time.Since(began), 900*time.Millisecond)
-		order := ""
-		for _, m := range s.messages() {
+		equal(t, "the virtual time", time.Since(began), time.Second)
+		equal(t, "the order", orderOfJobs(s), "0123")
+	})
+}
+
+// The lookups of keys run side by side, and the first one is answered last.
+func TestAddManyKeepsTheOrderBehindASlowLookup(t *testing.T) {
+	withServer(t, func(t *testing.T, s *fakeServer) {
+		isFirst := true
+		nc := s.connect(func(m *nats.Msg) (string, bool) {
+			if !strings.HasPrefix(m.Subject, "$JS.API.") {
+				return `{"seq":1}`, true
+			}
+			answers := !isFirst
+			isFirst = false
+			return `{"error":{"code":404,"err_code":10037}}`, answers
+		})
+		items := []Item[int]{{Data: 0, Options: AddOptions{Key: "k"}}, {Data: 1}, {Data: 2}, {Data: 3}}
+		_, err := number.AddMany(t.Context(), New(nc, Config{}), items)
+		check(t, err)
+		equal(t, "the order", orderOfJobs(s), "0123")
+	})
+}
+
+func orderOfJobs(s *fakeServer) (order string) {
+	for _, m := range s.messages() {
+		if !strings.HasPrefix(m.Subject, "$JS.API.") {
 			order += string(m.Data)
 		}
-		equal(t, "the order", order, "0123")
-	})
+	}
+	return order
 }
 
 // The stream also knows the id if the answer to this call's first try was lost.
