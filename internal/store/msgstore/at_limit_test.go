@@ -1,11 +1,16 @@
 package msgstore
 
 import (
+	"errors"
 	"fmt"
+	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"weir/internal/base/basetest"
 	"weir/internal/state/msg"
@@ -101,6 +106,33 @@ func TestStreamAtItsLimitGathersFlushes(t *testing.T) {
 		l.publish(1, chunkSize)
 		if n := l.sublevels(); n > 1 {
 			t.Errorf("an index that is short of room keeps %d sublevels", n)
+		}
+	})
+}
+
+// The disk fills when a large flush writes its MANIFEST. Pebble holds a lock meanwhile, which the
+// checkpoint must not wait for.
+func TestCheckpointOfABusyIndexFailsOnAFullDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var isFull atomic.Bool
+		l := newLimitedStore(t, errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if isFull.Load() && op.Kind == errorfs.OpFileWrite && strings.Contains(op.Path, "MANIFEST") {
+				return syscall.ENOSPC
+			}
+			return nil
+		})), chunkSize)
+		l.s.Set([]byte("key"), make([]byte, 50<<10))
+		l.must(l.s.Commit(1))
+		isFull.Store(true)
+		defer isFull.Store(false)
+		ended := make(chan error, 1)
+		go func() {
+			_, err := l.s.db.Checkpoint()
+			ended <- err
+		}()
+		synctest.Wait()
+		if len(ended) == 0 || !errors.Is(<-ended, syscall.ENOSPC) {
+			t.Error("the checkpoint has not reported the full disk")
 		}
 	})
 }

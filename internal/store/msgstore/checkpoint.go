@@ -16,11 +16,13 @@ func (db *DB) Checkpoint() (map[StoreID]uint64, error) {
 		return nil, err
 	}
 	defer db.compactions.resume() // after files are deleted
-	defer func() { db.gatherFlushes(db.sinceCheckpoint.Swap(0)) }()
 	waste := db.garbage.take()
 	if err := db.Flush(); err != nil {
 		db.garbage.putBack(waste)
 		return nil, err
+	}
+	if !db.isBusy(db.sinceCheckpoint.Swap(0)) {
+		db.compactions.gather(false)
 	}
 	db.noteDurable(applied)
 	spare := db.opts.Payloads.Spare(applied, unused, db.opts.LogEnds)

@@ -31,7 +31,7 @@ func (db *DB) beginFlush() {
 
 // awaitCompactions delays a flush until level 0 has room for its table.
 func (db *DB) awaitCompactions() {
-	db.gatherFlushes(db.sinceCheckpoint.Load())
+	db.compactions.gather(db.mayGatherFlushes())
 	for db.failure() == nil && !db.compactions.isPaused() && db.isLevel0Full() {
 		if !base.Sleep(base.SystemClock, pacePause, db.closing) {
 			return
@@ -45,21 +45,25 @@ func (db *DB) awaitCompactions() {
 // when tables are rewritten, and never delays a flush, which waits only at maxSublevels.
 const gatheredFlushes = 6
 
-// busyParts defines a busy index: it flushes this part of a memtable between two checkpoints.
-const busyParts = 8
+// isBusy reports whether an index is busy that flushes so many bytes between two checkpoints.
+func (db *DB) isBusy(flushed int64) bool { return flushed >= db.opts.MemTableSize/8 }
 
-// gatherFlushes decides whether compactions wait for further flushes, from the bytes that were
-// flushed since the last checkpoint. They never wait in memory, on a disk that is short of room, or
-// in an index that is no larger than a few flushes.
-func (db *DB) gatherFlushes(flushed int64) {
-	memTable, gathers := db.opts.MemTableSize, false
-	if flushed >= memTable/busyParts && !db.opts.Memory {
-		m := pebbleOf(db).Metrics()
-		isLarge := m.Total().TablesSize-m.Levels[0].TablesSize >= 2*memTable
-		gathers = isLarge && m.Levels[0].Sublevels < gatheredFlushes && db.hasRoom(0, backlogParts*gatheredFlushes*memTable)
+// mayGatherFlushes reports whether compactions should wait for further flushes. They never wait in
+// memory, on a disk that is short of room, or in an index that is no larger than a few flushes.
+// Only a flush may ask, because Pebble's metrics block while its MANIFEST waits for room.
+func (db *DB) mayGatherFlushes() bool {
+	if db.opts.Memory || !db.isBusy(db.sinceCheckpoint.Load()) {
+		return false
 	}
-	if db.compactions.gathering.Swap(gathers) && !gathers {
-		db.compactions.wake()
+	m, memTable := pebbleOf(db).Metrics(), db.opts.MemTableSize
+	isLarge := m.Total().TablesSize-m.Levels[0].TablesSize >= 2*memTable
+	return isLarge && m.Levels[0].Sublevels < gatheredFlushes && db.hasRoom(0, backlogParts*gatheredFlushes*memTable)
+}
+
+// gather makes compactions wait for further flushes, or ends their wait.
+func (c *compactions) gather(on bool) {
+	if c.gathering.Swap(on) && !on {
+		c.wake()
 	}
 }
 

@@ -100,7 +100,7 @@ type compactions struct {
 	written   atomic.Int64              // bytes since no compaction was running
 	pausedAt  atomic.Pointer[time.Time] // nil unless compactions are paused
 	flushed   atomic.Int64              // bytes of the flushes that have ended since the pause began
-	gathering atomic.Bool               // see gatherFlushes
+	gathering atomic.Bool               // see gatheredFlushes
 	wake      func()                    // makes Pebble begin the compactions that wait
 }
 
