@@ -210,9 +210,6 @@ func (s *Store) LastMatching(f subject.Filter, upTo uint64) (uint64, bool, error
 		return last, last > 0, err
 	}
 	last, ok, more, err := v.lastNear(f, upTo)
-	if more && f.HasWildcards() {
-		last, ok, more, err = v.nthLastNear(f, upTo, 1, wildcardBudget)
-	}
 	if !more {
 		return last, ok, err
 	}

@@ -24,6 +24,9 @@ const (
 	// minCachedSubjects is the number of subjects from which a search is cached. Patterns with
 	// fewer subjects are searched again quickly, and there may be very many such patterns.
 	minCachedSubjects = 1024
+	// longWalk is a number of subjects beside which it costs little to read wildcardBudget messages
+	// backwards, one by one.
+	longWalk = 64 * wildcardBudget
 )
 
 // lastMatching returns the last message that a pattern with wildcards matches on the apply side, or
@@ -118,7 +121,7 @@ func (v view) lastWalked(pattern string) (last uint64, steps int, err error) {
 		return 0, 0, err
 	}
 	for ; ; steps++ {
-		if steps == minCachedSubjects {
+		if steps == longWalk {
 			v.s.mu.RLock()
 			recent, _, more, err := v.nthLastNear(subject.NewFilter(pattern), v.last, 1, wildcardBudget)
 			v.s.mu.RUnlock()

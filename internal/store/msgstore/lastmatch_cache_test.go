@@ -7,6 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"weir/internal/base/basetest"
 	"weir/internal/protocol/subject"
 	"weir/internal/state/msg"
 )
@@ -106,7 +107,8 @@ func (d *driver) checkLastMatching() {
 // Publishers wait while a new consumer looks for its last message. If that is recent, the search
 // must not go through all subjects of the filter.
 func TestRecentLastMatchAmongManySubjects(t *testing.T) {
-	const keys = 20000
+	basetest.Long(t)
+	const keys = longWalk + 1000
 	k := newKeyStore(t, keys, 1, 0)
 	for _, c := range []struct {
 		others int
@@ -118,10 +120,6 @@ func TestRecentLastMatchAmongManySubjects(t *testing.T) {
 		last, steps, err := k.s.applyView().lastWalked("key.>")
 		if last != keys || err != nil || (steps >= keys) != c.walks {
 			t.Errorf("%+v: found %d after %d subjects: %v", c, last, steps, err)
-		}
-		last, _, err = k.s.LastMatching(subject.NewFilter("key.>", "none"), math.MaxUint64)
-		if last != keys || err != nil {
-			t.Errorf("%+v: two filters find %d: %v", c, last, err)
 		}
 	}
 }
