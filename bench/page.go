@@ -154,6 +154,18 @@ func (p *page) WorstWait() (row string, err error) {
 	return row, nil
 }
 
+// restartFigures matches the size of the large stream, and both programs' times to restart.
+var restartFigures = regexp.MustCompile(`(?s)a stream of (\S+) messages.*\| ` + restartRow + ` \| (\S+ s) \| (\S+ s) \|`)
+
+// Restart returns the README's row for the restart of a large stream.
+func (p *page) Restart() (string, error) {
+	m := restartFigures.FindStringSubmatch(p.Events)
+	if m == nil {
+		return "", errors.New("the page lacks the restart of a large stream")
+	}
+	return fmt.Sprintf("one server with %s messages: %s | %s |  | %s", m[1], restartRow, m[2], m[3]), nil
+}
+
 // WorstRate returns the row or cell with the lowest ratio.
 func (p *page) WorstRate() line {
 	alone := p.One.Worst()

@@ -35,6 +35,7 @@ func TestPageRenders(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.Latency = strings.TrimSuffix(latencySection.FindString(string(before)), "## ")
+	p.Events = strings.TrimSuffix(eventsSection.FindString(string(before)), "## ")
 	text, table, err := p.render()
 	if err != nil {
 		t.Fatal(err)
@@ -54,6 +55,9 @@ func TestPageRenders(t *testing.T) {
 	readme, err := os.ReadFile("../README.md")
 	if want, err := p.WorstWait(); !strings.Contains(string(readme), "cloud disk: "+want+" |\n") || !strings.Contains(want, " ms") {
 		t.Errorf("the README does not quote the section on latency: %q, %v", want, err)
+	}
+	if want, err := p.Restart(); err != nil || !strings.Contains(string(readme), "| "+want+" |\n") {
+		t.Errorf("the README does not quote the restart of a large stream: %q, %v", want, err)
 	}
 	if err != nil || !readmeTable.Match(readme) || string(readmeTable.Find(table)) != string(table) {
 		t.Errorf("the README's table cannot be replaced by this one, and then again: %v\n%s", err, table)
