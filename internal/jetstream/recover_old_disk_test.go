@@ -448,7 +448,7 @@ func savedReplicas(h *nodetest.Server, want int) map[string]uint64 {
 	var names []string
 	h.Until("saved replicas", func() bool {
 		names, _ = h.FS.List("store/diverged")
-		return len(names) == want && strings.Contains(fmt.Sprint(h.Node.Warnings()), fmt.Sprintf("store/diverged has %d cop", want))
+		return len(names) == want && strings.Contains(fmt.Sprint(h.Node.Warnings()), fmt.Sprintf("store/diverged has %d saved replica", want))
 	})
 	saved := map[string]uint64{}
 	for _, name := range names {
