@@ -214,6 +214,9 @@ func (e *eventsTrial) restart(ctx context.Context) error {
 		return err
 	}
 	e.measured(restartRow, time.Since(begun).Seconds(), inSeconds)
+	if err := e.c.Ready(ctx); err != nil { // nats-server drops requests until it has a meta leader
+		return err
+	}
 	return procs.Until(ctx, "the client is back", func() error { return requestWithin(ctx, time.Second, e.nc, probeSubject, "") })
 }
 
