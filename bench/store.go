@@ -59,9 +59,9 @@ func runStore(ctx context.Context) error {
 	o.sides, o.by = storeSides[*only], strings.FieldsFunc(*by, func(r rune) bool { return r == ',' })
 	hasUnknownLimit := slices.ContainsFunc(o.by, func(limit string) bool { return eventLimits[limit] == nil })
 	measuresNothing := o.sides == nil || o.replicas < 1 || o.size < 1 || o.rounds < 1
-	needsEvents := o.rounds > 1 || *root != ""
-	fitsThePage := o.replicas == 1 && *only == ""
-	if flags.NArg() > 0 || hasUnknownLimit || measuresNothing || needsEvents && o.events == 0 || *root != "" && !fitsThePage {
+	lacksEvents := o.events == 0 && (o.rounds > 1 || *root != "")
+	misfitsThePage := *root != "" && (o.replicas > 1 || *only != "")
+	if flags.NArg() > 0 || hasUnknownLimit || measuresNothing || lacksEvents || misfitsThePage {
 		return errors.New("wrong usage; see -h")
 	}
 	cleanUp, err := o.prepare(ctx)

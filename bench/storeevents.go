@@ -193,27 +193,13 @@ func inSeconds(v float64) string { return fmt.Sprintf("%.2f s", v) }
 
 // restart kills all servers, and times the first ack after their start.
 func (e *eventsTrial) restart(ctx context.Context) error {
-	e.c.Kill()
-	begun := time.Now()
-	for _, n := range e.c.Nodes {
-		if err := n.Start(); err != nil {
-			return err
-		}
-	}
-	ctx, cancel := context.WithTimeout(ctx, e.o.limit)
-	defer cancel()
-	err := procs.Until(ctx, "a message is stored", func() error {
-		nc, _, err := e.connect()
-		if err != nil {
-			return err
-		}
-		defer nc.Close()
-		return requestWithin(ctx, time.Second, nc, probeSubject, "")
-	})
+	took, err := e.answerAfterKill(ctx, probeSubject)
 	if err != nil {
 		return err
 	}
-	e.measured(restartRow, time.Since(begun).Seconds(), inSeconds)
+	e.measured(restartRow, took.Seconds(), inSeconds)
+	ctx, cancel := context.WithTimeout(ctx, e.o.limit)
+	defer cancel()
 	if err := e.c.Ready(ctx); err != nil { // nats-server drops requests until it has a meta leader
 		return err
 	}

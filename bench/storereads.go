@@ -131,28 +131,33 @@ func (t *storeTrial) sequenceReads(ctx context.Context, what string, n int) erro
 // crashed kills all nodes, starts them, and notes when the first message is read
 // again.
 func (t *storeTrial) crashed(ctx context.Context, what string, subject string) error {
+	took, err := t.answerAfterKill(ctx, "$JS.API.DIRECT.GET."+streamName+"."+subject)
+	if err != nil {
+		return err
+	}
+	t.note(what+": from the start after SIGKILL to the first read", "%s", short(took))
+	return t.memory(what + " opened after a crash")
+}
+
+// answerAfterKill kills all nodes and starts them. It returns the time from their start until an
+// empty request succeeds.
+func (t *storeTrial) answerAfterKill(ctx context.Context, subject string) (time.Duration, error) {
 	t.c.Kill()
 	begun := time.Now()
 	for _, n := range t.c.Nodes {
 		if err := n.Start(); err != nil {
-			return err
+			return 0, err
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, t.o.limit)
 	defer cancel()
-	err := procs.Until(ctx, "a message is read", func() error {
+	err := procs.Until(ctx, subject+" is answered", func() error {
 		nc, _, err := t.connect()
 		if err != nil {
 			return err
 		}
 		defer nc.Close()
-		short, cancel := context.WithTimeout(ctx, time.Second)
-		defer cancel()
-		return request(short, nc, "$JS.API.DIRECT.GET."+streamName+"."+subject, "")
+		return requestWithin(ctx, time.Second, nc, subject, "")
 	})
-	if err != nil {
-		return err
-	}
-	t.note(what+": from the start after SIGKILL to the first read", "%s", short(time.Since(begun)))
-	return t.memory(what + " opened after a crash")
+	return time.Since(begun), err
 }
