@@ -17,9 +17,9 @@ import (
 // The limit follows JetStream's speed. It grows with each turn during which all answers were quick,
 // so a fast server soon has hundreds of turns under way, and it shrinks with each turn during which
 // an answer was slow. An answer is slow by its time in queues, not by its time on the line (see
-// latencies). Turns behind a long line end too rarely for that growth, so there the limit jumps to
-// what the line has room for. Each account has at least one turn, and never waits for the turns of
-// another account.
+// latencies). The limit never jumps to what a long line seems to have room for, because the first
+// answers over a narrow line that has stalled look the same. Each account has at least one turn,
+// and never waits for the turns of another account.
 type admission struct {
 	accounts *atomic.Int64 // counts the accounts of the server that have turns under way
 
@@ -63,7 +63,7 @@ func (a *admission) join(w *waiter) {
 	defer a.mu.Unlock()
 	if a.running == 0 {
 		a.accounts.Add(1)
-		a.answers = latencies{sampleBegan: w.since}
+		a.answers = latencies{}
 	}
 	a.waiting[w.task] = append(a.waiting[w.task], w)
 	a.grantLocked()
@@ -100,7 +100,7 @@ func (a *admission) begin() (end func()) {
 		case a.answers.slow != slow:
 			a.earned = max(a.earned-1, 0)
 		case a.answers.quick != quick && a.numWaitingLocked() > 0:
-			a.earnLocked(a.earned + 1)
+			a.earned = min(a.earned+1, maxEarnedTurns+int(a.answers.distance/distancePerTurn))
 		}
 		a.running--
 		a.grantLocked()
@@ -109,11 +109,6 @@ func (a *admission) begin() (end func()) {
 			a.earned, a.waiting = 0, [len(a.waiting)][]*waiter{}
 		}
 	}
-}
-
-// earnLocked sets the number of earned turns, within its limit.
-func (a *admission) earnLocked(turns int) {
-	a.earned = min(turns, maxEarnedTurns+int(a.answers.distance/distancePerTurn))
 }
 
 // backlog returns how many clients wait, and whether slow answers are a reason for that.
@@ -127,8 +122,7 @@ func (a *admission) numWaitingLocked() int {
 	return len(a.waiting[subscribing]) + len(a.waiting[opening])
 }
 
-// noteAnswer records how long a call to JetStream took, and grants the turns that a long line has
-// room for.
+// noteAnswer records how long a call to JetStream took.
 func (s *store) noteAnswer(c *call, isAnswered bool) {
 	a, clock, timeout := &s.admission, s.service.cfg.Clock, s.service.apiTimeout()
 	a.mu.Lock()
@@ -137,11 +131,6 @@ func (s *store) noteAnswer(c *call, isAnswered bool) {
 		return
 	}
 	a.answers.note(c.kind, timeout-c.deadline.Sub(clock.Now()), timeout, isAnswered)
-	room := a.answers.endSample(clock.Elapsed(), timeout, a.running)
-	if room > max(a.running, sharedTurns+a.earned) && a.numWaitingLocked() > 0 {
-		a.earnLocked(room - sharedTurns)
-		a.grantLocked()
-	}
 }
 
 // dismiss ends the wait of the waiters that match.

@@ -14,21 +14,7 @@ type latencies struct {
 	distance time.Duration            // the least value in fastest: the round trip to JetStream
 	// quick and slow count the answers that have waited in queues briefly, and too long.
 	quick, slow uint64
-
-	// A sample has about one answer for each turn: their number, and their total time in queues.
-	sampleBegan  time.Duration // in Clock.Elapsed time
-	sampleSize   int
-	sampleQueued time.Duration
 }
-
-// leastQueued is the shortest time in queues that a sample is taken to show. A shorter one is
-// noise, and would promise room for any number of requests.
-const leastQueued = 5 * time.Millisecond
-
-// maxGrowth limits by what factor one sample raises the number of turns. Requests that cross a
-// narrow line in one piece are answered together. Even the fastest has then waited for all others,
-// so the sample shows no queue. Only a sample with more requests can show it.
-const maxGrowth = 4
 
 // tolerated returns how long a request may wait in queues before JetStream counts as overloaded.
 func tolerated(timeout time.Duration) time.Duration { return timeout / 10 }
@@ -51,20 +37,4 @@ func (l *latencies) note(kind string, took, timeout time.Duration, isAnswered bo
 	} else {
 		l.slow++
 	}
-	l.sampleSize++
-	l.sampleQueued += max(queued, 0)
-}
-
-// endSample ends the sample if it is complete, and returns how many turns the line has room for.
-// That is the number with which requests would spend about half as long in queues as on the line.
-// It is 0 while the sample is incomplete, and less than running if JetStream is near.
-func (l *latencies) endSample(now, timeout time.Duration, running int) (room int) {
-	if l.sampleSize < running || now-l.sampleBegan < l.distance {
-		return 0
-	}
-	allowed := min(l.distance, tolerated(timeout)) / 2
-	queued := max(l.sampleQueued/time.Duration(l.sampleSize), leastQueued)
-	room = min(int(time.Duration(running)*allowed/queued), maxGrowth*running)
-	l.sampleBegan, l.sampleSize, l.sampleQueued = now, 0, 0
-	return room
 }

@@ -318,7 +318,7 @@ func TestFleetFarFromJetStream(t *testing.T) {
 	})
 }
 
-// A fleet behind a long line gets in about as soon as one device does, with new sessions and when
+// A fleet behind a long line takes at most thrice as long as one device, with new sessions and when
 // it returns to them. The log does not speak of an overload.
 func TestFleetBehindLongLine(t *testing.T) {
 	for _, delay := range []time.Duration{farLine.Delay, time.Second} {
@@ -336,7 +336,7 @@ func TestFleetBehindLongLine(t *testing.T) {
 			}
 			one := measure(1)
 			for _, sessions := range []string{"new", "stored"} {
-				if all := measure(basetest.Size(400, 1000)); all > one*3/2 {
+				if all := measure(basetest.Size(400, 1000)); all > 3*one {
 					t.Errorf("one device takes %v, and the fleet with %s sessions %v", one, sessions, all)
 				}
 			}
@@ -347,13 +347,17 @@ func TestFleetBehindLongLine(t *testing.T) {
 	}
 }
 
-// A line that is long and narrow is not flooded: the fleet gets in without a refusal.
+// A line that is long and narrow is not flooded: the fleet gets in without a refusal. That holds
+// also if the line stalls at first, so that all answers come late and together.
 func TestFleetBehindLongNarrowLine(t *testing.T) {
 	for _, rate := range []int{slowLine.Rate, 120_000} {
-		virtualtest.Case(t, fmt.Sprint(rate), func(t *testing.T) {
-			e := startEdge(t, virtual.Line{Delay: farLine.Delay, Rate: rate})
-			startFleet(t, e.addr(), 300, time.Hour)()
-		})
+		for _, stall := range []time.Duration{0, 3 * time.Second} {
+			virtualtest.Case(t, fmt.Sprint(rate, " after ", stall), func(t *testing.T) {
+				e := startEdge(t, virtual.Line{Delay: farLine.Delay, Rate: rate})
+				virtualtest.Network(t).Stall("n1", "n2", stall)
+				startFleet(t, e.addr(), 300, time.Hour)()
+			})
+		}
 	}
 }
 
