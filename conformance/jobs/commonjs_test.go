@@ -30,16 +30,14 @@ func TestPackageInCommonJS(t *testing.T) {
 				import required from "./required.cjs"
 				assert.equal(required, PermanentError)' >both.mjs
 			node both.mjs
-			for format in esm:mjs cjs:cjs; do
-				npm exec --no -- esbuild both.mjs --bundle --platform=node '--external:@nats-io/*' \
-					--format=${format%:*} --outfile=bundle.${format#*:}
-				node bundle.${format#*:}
+			# With conditions of its own, esbuild drops the condition "module".
+			for conditions in "" --conditions=production; do
+				for format in esm:mjs cjs:cjs; do
+					npm exec --no -- esbuild both.mjs --bundle --platform=node '--external:@nats-io/*' \
+						$conditions --format=${format%:*} --outfile=bundle.${format#*:}
+					node bundle.${format#*:}
+				done
 			done`,
-		// With them, esbuild drops the condition "module".
-		"a bundle with its own conditions": `
-			echo 'export { Queue } from "weir-jobs"' | npm exec --no -- esbuild --bundle --platform=node \
-				'--external:@nats-io/*' --format=esm --conditions=production --outfile=own.mjs
-			node own.mjs`,
 		// A deployment that traces imports has only the files that a bundler would take.
 		"import loads the ES module": `
 			node --no-experimental-detect-module --input-type=module -e 'import "weir-jobs"
