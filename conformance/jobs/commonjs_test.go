@@ -38,6 +38,20 @@ func TestPackageInCommonJS(t *testing.T) {
 					node bundle.${format#*:}
 				done
 			done`,
+		"errors of the other form": `
+			node --no-experimental-require-module -e '
+				const { PermanentError, PutOffError, RetryError } = require("weir-jobs")
+				import("weir-jobs").then(async (imported) => {
+					assert.notEqual(imported.PermanentError, PermanentError)
+					for (const [error, want] of [
+						[new PermanentError(), "given_up 0"],
+						[new RetryError(7), "retry 7"],
+						[new PutOffError(9), "put_off 9"],
+					]) {
+						const { end, delay } = await imported.tryJob(() => Promise.reject(error), {})
+						assert.equal(end + " " + delay, want)
+					}
+				})'`,
 		// A deployment that traces imports has only the files that a bundler would take.
 		"import loads the ES module": `
 			node --no-experimental-detect-module --input-type=module -e 'import "weir-jobs"

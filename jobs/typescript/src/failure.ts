@@ -36,6 +36,14 @@ export class PutOffError extends Error {
   }
 }
 
+// A program may load this package twice, as tsx does for import and require. Its handlers then
+// throw classes that instanceof does not know. So these errors have a mark that both loads share.
+const mark = Symbol.for("weir-jobs.error");
+const markOf = (error: unknown) => (Object(error) as { [mark]?: string })[mark];
+Object.defineProperty(PermanentError.prototype, mark, { value: "permanent" });
+Object.defineProperty(RetryError.prototype, mark, { value: "retry" });
+Object.defineProperty(PutOffError.prototype, mark, { value: "put_off" });
+
 /** wait fails with this if the job was cancelled or removed. It also aborts the job's signal. */
 export class JobCancelledError extends Error {
   override name = "JobCancelledError";
@@ -64,8 +72,7 @@ export function misfitDelay(age: number): number {
 /** Returns as much of an error's text as the server keeps. A handler can throw any value. */
 export function reasonOf(error: unknown): string {
   try {
-    const own = [PermanentError, RetryError, PutOffError].some((kind) => error instanceof kind);
-    if (own && !(error as Error).message) return "the handler gave no reason";
+    if (markOf(error) && !(error as Error).message) return "the handler gave no reason";
     return String((error instanceof Error && error.message) || error).slice(0, 512);
   } catch {
     return "an error without a text";
@@ -76,7 +83,7 @@ export function reasonOf(error: unknown): string {
 export function putOffIn(error: unknown): PutOffError | undefined {
   const { name, cause } = Object(error) as Error;
   const inner = name === "AbortError" ? cause : error;
-  return inner instanceof PutOffError ? inner : undefined;
+  return markOf(inner) === "put_off" ? (inner as PutOffError) : undefined;
 }
 
 /** What becomes of a job after an attempt. */
@@ -101,9 +108,10 @@ export function judge(
     return { end: "put_off", delay };
   }
   const isLast = attempts > 0 && attempt >= attempts;
-  if (error instanceof PermanentError || isLast) return { end: "given_up", delay: 0 };
-  const isOwn = error instanceof RetryError && Number.isFinite(error.delay);
-  const delay = isOwn ? error.delay : waits[Math.min(Math.max(attempt, 1), waits.length) - 1];
+  if (markOf(error) === "permanent" || isLast) return { end: "given_up", delay: 0 };
+  const asked = markOf(error) === "retry" ? (error as RetryError).delay : NaN;
+  const isOwn = Number.isFinite(asked);
+  const delay = isOwn ? asked : waits[Math.min(Math.max(attempt, 1), waits.length) - 1];
   return { end: "retry", delay: delay === undefined ? 0 : Math.max(delay, 1) };
 }
 

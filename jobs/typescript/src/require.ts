@@ -8,6 +8,6 @@ declare const module: { exports: unknown };
 try {
   module.exports = require("./esm/index.js");
 } catch {
-  // If the cause is another one than the form of the module, this throws it again.
+  // An error that both forms have, such as a missing client, is thrown again here.
   module.exports = require("./index.js");
 }
