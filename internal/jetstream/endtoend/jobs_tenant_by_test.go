@@ -133,6 +133,31 @@ func TestOtherStreamsGetTheJobsOfTenantsWithEqualIDs(t *testing.T) {
 	})
 }
 
+// A source may read a message long after it was stored.
+func TestSourceGetsTheJobsOfTenantsAfterTheOptionIsRemoved(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		q := startScheduling(t, withTenants)
+		q.add("now.a", "Nats-Msg-Id=1")
+		q.add("now.b", "Nats-Msg-Id=1")
+		q.Update("JOBS", func(c *api.StreamConfig) { delete(c.Metadata, "weir.tenant_by") })
+		q.add("now.a", "Nats-Msg-Id=after")
+		q.Update("JOBS", func(c *api.StreamConfig) { c.Description = "changed again" })
+		restartOfAll.happen(q)
+		s, err := q.JS.CreateStream(q.Ctx, jetstream.StreamConfig{
+			Name: "SOURCE", Sources: []*jetstream.StreamSource{{Name: "JOBS"}}, Duplicates: 2 * time.Minute,
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(5 * time.Second)
+		for i, want := range [][2]string{{"Weir-Msg-Id", "1"}, {"Weir-Msg-Id", "1"}, {"Nats-Msg-Id", "after"}} {
+			if m, err := s.GetMsg(q.Ctx, uint64(i+1)); err != nil || m.Header.Get(want[0]) != want[1] {
+				t.Errorf("message %d is %+v, want the header %v: %v", i+1, m, want, err)
+			}
+		}
+	})
+}
+
 func TestSchedulesFromBeforeTenantsKeepRunning(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		q := startScheduling(t)

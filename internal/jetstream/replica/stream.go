@@ -168,7 +168,9 @@ func (s *Stream) noteMachineLocked() {
 	s.acksDelete.Store(made && s.machine.Stream().Config().Retention != api.LimitsRetention)
 	s.runners.env.SafeQueue.Store(s.machine.Level() >= groupstate.SafeQueueLevel)
 	s.runners.env.HasSchedules.Store(made && s.machine.Stream().Config().AllowMsgSchedules)
-	s.runners.env.HasTenants.Store(made && s.machine.Stream().HasTenants())
+	if made {
+		s.runners.env.TenantsUpTo.Store(s.machine.Stream().TenantsUpTo())
+	}
 }
 
 // AcksDelete reports whether the stream has the retention policy interest or workqueue.

@@ -185,7 +185,7 @@ func (r *Runner) deliverOne(w *request, now time.Time) outcome {
 
 // adapt makes a stored message into the one that this consumer delivers.
 func (r *Runner) adapt(m *msg.Message) {
-	if r.env.HasTenants.Load() && consumer.RoleOf(r.cfg) == consumer.MirrorOrSource {
+	if m.Seq <= r.env.TenantsUpTo.Load() && consumer.RoleOf(r.cfg) == consumer.MirrorOrSource {
 		m.Header = stream.WithTenantID(m.Header)
 	}
 	if r.cfg.HeadersOnly {

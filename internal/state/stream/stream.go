@@ -50,6 +50,8 @@ type Stream struct {
 	life      life
 	transform *subject.Transform
 	tenantBy  *consumer.KeyBy // nil without TenantOption
+	// tenantsEnded is the last sequence at the time when TenantOption was last removed, or 0.
+	tenantsEnded uint64
 
 	schedules schedules
 	ids       messageIDs
@@ -115,6 +117,8 @@ type header struct {
 	Created int64            `json:"created"`
 	Loading bool             `json:"loading,omitempty"`
 	Life    life             `json:"life,omitzero"`
+
+	TenantsEnded uint64 `json:"tenants_ended,omitempty"` // only with Stream.SafeQueue
 }
 
 // Open loads the stream from store. ok is false if there is none: the next call must be Init.
@@ -140,7 +144,7 @@ func Open(store *ApplyStore) (s *Stream, ok bool, err error) {
 	if err := json.Unmarshal(value[1:], &h); err != nil {
 		return nil, false, base.Corruptf("stream header: %w", err)
 	}
-	s.created, s.loading, s.life = h.Created, h.Loading, h.Life
+	s.created, s.loading, s.life, s.tenantsEnded = h.Created, h.Loading, h.Life, h.TenantsEnded
 	if err := s.setConfig(h.Config); err != nil {
 		return nil, false, base.Corruptf("stream header: %w", err)
 	}
@@ -188,7 +192,7 @@ func (s *Stream) restartAging() {
 }
 
 func (s *Stream) saveHeader() {
-	doc := base.JSON(header{s.cfg, s.created, s.loading, s.life})
+	doc := base.JSON(header{s.cfg, s.created, s.loading, s.life, s.tenantsEnded})
 	s.store.Set([]byte{keyHeader}, append([]byte{headerFormat}, doc...))
 }
 
@@ -201,8 +205,11 @@ func (s *Stream) Created() time.Time { return time.Unix(0, s.created).UTC() }
 // Update puts cfg, which has passed CheckUpdate, in force, and removes messages beyond the new
 // limits.
 func (s *Stream) Update(cfg api.StreamConfig) {
-	old := s.cfg
+	old, hadTenants := s.cfg, s.HasTenants()
 	s.store.Fail(s.setConfig(cfg))
+	if hadTenants && !s.HasTenants() {
+		s.tenantsEnded = s.store.State().LastSeq
+	}
 	s.origins.goOn(&old, &cfg)
 	s.restartAging()
 	s.saveHeader()
@@ -230,7 +237,7 @@ func (s *Stream) Flush() {
 // Hash returns a hash of the state that the stream keeps in addition to its messages.
 func (s *Stream) Hash() uint64 {
 	h := fnv.New64a()
-	h.Write(base.JSON(header{s.cfg, s.created, s.loading, s.life}))
+	h.Write(base.JSON(header{s.cfg, s.created, s.loading, s.life, s.tenantsEnded}))
 	h.Write([]byte(s.ids.last))
 	fmt.Fprint(h, s.ttls.spared, s.ttls.keys, s.ttls.at, s.schedules.active, s.schedules.next)
 	for _, seq := range slices.Sorted(maps.Keys(s.schedules.zoned)) {

@@ -2,6 +2,7 @@ package stream
 
 import (
 	"bytes"
+	"math"
 	"strings"
 
 	"weir/internal/protocol/api"
@@ -37,6 +38,15 @@ func checkTenantOption(c *api.StreamConfig) *apierr.Error {
 
 // HasTenants reports whether TenantOption is in effect.
 func (s *Stream) HasTenants() bool { return s.tenantBy != nil && s.SafeQueue }
+
+// TenantsUpTo returns the sequence up to which messages of different tenants may have the same id.
+// They stay in the stream when TenantOption is removed, and a source may read them later.
+func (s *Stream) TenantsUpTo() uint64 {
+	if s.HasTenants() {
+		return math.MaxUint64
+	}
+	return s.tenantsEnded
+}
 
 // isOfTenant reports whether all subjects that a pattern matches belong to a tenant.
 func (s *Stream) isOfTenant(pattern, tenant string) bool {
