@@ -39,7 +39,8 @@ export class PutOffError extends Error {
 // A program may load this package twice, as tsx does for import and require. Its handlers then
 // throw classes that instanceof does not know. So these errors have a mark that both loads share.
 const mark = Symbol.for("weir-jobs.error");
-const markOf = (error: unknown) => (Object(error) as { [mark]?: string })[mark];
+const markOf = (error: unknown) =>
+  (Object.getPrototypeOf(Object(error)) as { [mark]?: string } | null)?.[mark];
 Object.defineProperty(PermanentError.prototype, mark, { value: "permanent" });
 Object.defineProperty(RetryError.prototype, mark, { value: "retry" });
 Object.defineProperty(PutOffError.prototype, mark, { value: "put_off" });

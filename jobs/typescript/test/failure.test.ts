@@ -60,6 +60,11 @@ test("any value that is thrown has a reason", () => {
   for (const [error, reason] of reasons) assert.equal(reasonOf(error), reason);
 });
 
+test("a thrown value that allows no symbol as a key fails its attempt", () => {
+  const strict = new Proxy({}, { get: (_, key) => assert.equal(typeof key, "string") });
+  assert.equal(judge(strict, 1).end, "retry");
+});
+
 test("a misfit waits longer as it ages, until it is a day old", () => {
   for (const row of table<{ age: number; delay: number }>("misfits")) {
     assert.deepEqual({ ...row, delay: misfitDelay(row.age) }, row);
