@@ -120,6 +120,19 @@ func TestCopyOfAStreamThatDiscardsOldMessagesDoesSoToo(t *testing.T) {
 	})
 }
 
+func TestSourceOfACopyGetsTheJobsOfTenantsWithEqualIDs(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		r := startReplayer(t, replayQueue)
+		r.add("jobs.acme", "acme", "Nats-Msg-Id", "1")
+		r.add("jobs.other", "other", "Nats-Msg-Id", "1")
+		r.saveNow()
+		r.restore("JOBS --as OLD", 0)
+		r.must("STREAM.CREATE.SOURCE", `{"name": "SOURCE", "sources": [{"name": "OLD"}], "duplicate_window": 120000000000}`)
+		time.Sleep(5 * time.Second)
+		r.has("SOURCE", words{"acme": 1, "other": 1})
+	})
+}
+
 func TestReplayRunsTheLastHourAgain(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		r := startReplayer(t, replayQueue+", ARCHIVE { mirror { name: JOBS } }")
