@@ -57,7 +57,8 @@ func TestCommandsOfTheManual(t *testing.T) {
 			for _, want := range w.answers { // background commands may still be running
 				script += fmt.Sprintf("until grep -v '^\\$ ' said | grep -qF %q; do sleep 0.05; done\n", want)
 			}
-			pageContext, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+			// A page may have to compile the whole server, beside other tests.
+			pageContext, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 			defer cancel()
 			cmd := exec.CommandContext(pageContext, "unshare", inOwnNetwork("bash", "-c", script)...)
 			cmd.Dir = dir
