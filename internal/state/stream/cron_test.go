@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"weir/internal/base/basetest"
 )
 
 // TestTimetableWithoutValues checks that a pattern with an empty field is refused. Publishing such
@@ -147,12 +149,9 @@ func distinctZones(t *testing.T, from, to time.Time) (zones []*time.Location) {
 	return zones
 }
 
-func TestCronInAllZonesForTenYears(t *testing.T) {
+func TestCronInAllZones(t *testing.T) {
 	from := time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
-	to := from.AddDate(10, 0, 0)
-	if testing.Short() {
-		to = from.AddDate(2, 1, 0) // past the end of a leap year
-	}
+	to := from.AddDate(basetest.Size(2, 10), 1, 0) // past the end of a leap year
 	zones := distinctZones(t, from, to)
 	if len(zones) < 50 {
 		t.Fatalf("only %d zones differ", len(zones))
