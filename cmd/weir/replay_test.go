@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/nats-io/nats.go"
 
+	"weir/internal/base"
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/protocol/api"
 	"weir/internal/server/servertest"
@@ -120,16 +121,28 @@ func TestCopyOfAStreamThatDiscardsOldMessagesDoesSoToo(t *testing.T) {
 	})
 }
 
-func TestSourceOfACopyGetsTheJobsOfTenantsWithEqualIDs(t *testing.T) {
+func TestSourceOfARestoredStreamGetsTheJobsOfTenantsWithEqualIDs(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		r := startReplayer(t, replayQueue)
 		r.add("jobs.acme", "acme", "Nats-Msg-Id", "1")
 		r.add("jobs.other", "other", "Nats-Msg-Id", "1")
 		r.saveNow()
-		r.restore("JOBS --as OLD", 0)
-		r.must("STREAM.CREATE.SOURCE", `{"name": "SOURCE", "sources": [{"name": "OLD"}], "duplicate_window": 120000000000}`)
-		time.Sleep(5 * time.Second)
-		r.has("SOURCE", words{"acme": 1, "other": 1})
+		r.restore("JOBS --as COPY", 0)
+
+		var info api.StreamInfoResponse
+		r.ask("STREAM.INFO.JOBS", "", &info)
+		delete(info.Config.Metadata, "weir.tenant_by")
+		r.must("STREAM.UPDATE.JOBS", string(base.JSON(info.Config)))
+		r.saveNow()
+		r.restore("JOBS --as LATER_COPY", 0)
+		r.must("STREAM.DELETE.JOBS", "")
+		r.restore("JOBS", 0)
+
+		for _, origin := range []string{"COPY", "LATER_COPY", "JOBS"} {
+			r.must("STREAM.CREATE.OF_"+origin, `{"name": "OF_`+origin+`", "sources": [{"name": "`+origin+`"}], "duplicate_window": 120000000000}`)
+			time.Sleep(5 * time.Second)
+			r.has("OF_"+origin, words{"acme": 1, "other": 1})
+		}
 	})
 }
 

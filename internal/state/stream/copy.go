@@ -141,7 +141,8 @@ func (o *origins) CopiedWhole(src *api.StreamSource) (last uint64, identity stri
 // not name any more.
 func (o *origins) HadOtherOrigins() bool {
 	for origin := range o.known {
-		if _, named := o.named[origin]; !named && !strings.HasPrefix(origin, "*") { // an ancestor or a bookmark
+		isOrigin := !strings.HasPrefix(origin, "*") // not an ancestor, a bookmark or tenantsKey
+		if _, named := o.named[origin]; isOrigin && !named {
 			return true
 		}
 	}

@@ -79,12 +79,15 @@ func (o *origins) Copied() (list []string) {
 // FormerOrigins returns, for a backup, how far the other origins were copied: the origin that the
 // stream mirrors or once mirrored, and sources that were removed. If they become sources later,
 // they are not copied again.
-func (o *origins) FormerOrigins() map[string]uint64 {
+func (s *Stream) FormerOrigins() map[string]uint64 {
 	former := make(map[string]uint64)
-	for key, known := range o.known {
-		if _, named := o.named[key]; known.last > 0 && (!named || o.cfg.Mirror != nil) {
+	for key, known := range s.origins.known {
+		if _, named := s.origins.named[key]; known.last > 0 && (!named || s.cfg.Mirror != nil) {
 			former[key] = known.last
 		}
+	}
+	if s.HasTenants() { // the backup may be restored without TenantOption
+		former[tenantsKey] = s.store.State().LastSeq
 	}
 	return former
 }

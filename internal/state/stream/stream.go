@@ -50,8 +50,6 @@ type Stream struct {
 	life      life
 	transform *subject.Transform
 	tenantBy  *consumer.KeyBy // nil without TenantOption
-	// tenantsEnded is the last sequence at the time when TenantOption was last removed, or 0.
-	tenantsEnded uint64
 
 	schedules schedules
 	ids       messageIDs
@@ -117,8 +115,6 @@ type header struct {
 	Created int64            `json:"created"`
 	Loading bool             `json:"loading,omitempty"`
 	Life    life             `json:"life,omitzero"`
-
-	TenantsEnded uint64 `json:"tenants_ended,omitempty"` // only with Stream.SafeQueue
 }
 
 // Open loads the stream from store. ok is false if there is none: the next call must be Init.
@@ -144,7 +140,7 @@ func Open(store *ApplyStore) (s *Stream, ok bool, err error) {
 	if err := json.Unmarshal(value[1:], &h); err != nil {
 		return nil, false, base.Corruptf("stream header: %w", err)
 	}
-	s.created, s.loading, s.life, s.tenantsEnded = h.Created, h.Loading, h.Life, h.TenantsEnded
+	s.created, s.loading, s.life = h.Created, h.Loading, h.Life
 	if err := s.setConfig(h.Config); err != nil {
 		return nil, false, base.Corruptf("stream header: %w", err)
 	}
@@ -192,7 +188,7 @@ func (s *Stream) restartAging() {
 }
 
 func (s *Stream) saveHeader() {
-	doc := base.JSON(header{s.cfg, s.created, s.loading, s.life, s.tenantsEnded})
+	doc := base.JSON(header{s.cfg, s.created, s.loading, s.life})
 	s.store.Set([]byte{keyHeader}, append([]byte{headerFormat}, doc...))
 }
 
@@ -208,7 +204,7 @@ func (s *Stream) Update(cfg api.StreamConfig) {
 	old, hadTenants := s.cfg, s.HasTenants()
 	s.store.Fail(s.setConfig(cfg))
 	if hadTenants && !s.HasTenants() {
-		s.tenantsEnded = s.store.State().LastSeq
+		s.origins.reach(tenantsKey, s.store.State().LastSeq)
 	}
 	s.origins.goOn(&old, &cfg)
 	s.restartAging()
@@ -237,7 +233,7 @@ func (s *Stream) Flush() {
 // Hash returns a hash of the state that the stream keeps in addition to its messages.
 func (s *Stream) Hash() uint64 {
 	h := fnv.New64a()
-	h.Write(base.JSON(header{s.cfg, s.created, s.loading, s.life, s.tenantsEnded}))
+	h.Write(base.JSON(header{s.cfg, s.created, s.loading, s.life}))
 	h.Write([]byte(s.ids.last))
 	fmt.Fprint(h, s.ttls.spared, s.ttls.keys, s.ttls.at, s.schedules.active, s.schedules.next)
 	for _, seq := range slices.Sorted(maps.Keys(s.schedules.zoned)) {

@@ -39,13 +39,26 @@ func checkTenantOption(c *api.StreamConfig) *apierr.Error {
 // HasTenants reports whether TenantOption is in effect.
 func (s *Stream) HasTenants() bool { return s.tenantBy != nil && s.SafeQueue }
 
+// tenantsKey has the last sequence that was stored with tenants, once TenantOption is gone. It is
+// among the origins, so it is in backups, like ancestors. No OriginKey is equal to it.
+const tenantsKey = "*tenants"
+
 // TenantsUpTo returns the sequence up to which messages of different tenants may have the same id.
 // They stay in the stream when TenantOption is removed, and a source may read them later.
 func (s *Stream) TenantsUpTo() uint64 {
 	if s.HasTenants() {
 		return math.MaxUint64
 	}
-	return s.tenantsEnded
+	return s.origins.CopiedUpTo(tenantsKey)
+}
+
+// OnlyTenants returns what a copy of the messages needs of the former origins in a backup: how far
+// the stream had tenants.
+func OnlyTenants(former map[string]uint64) map[string]uint64 {
+	if last := former[tenantsKey]; last > 0 {
+		return map[string]uint64{tenantsKey: last}
+	}
+	return nil
 }
 
 // isOfTenant reports whether all subjects that a pattern matches belong to a tenant.

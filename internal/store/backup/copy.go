@@ -11,22 +11,19 @@ import (
 // CopyConfig returns the configuration of a stream that holds the messages of another stream's
 // backup. The copy is passive: it copies nothing, republishes nothing, and expires nothing. It
 // keeps the discard policy, because a stream that discards new messages may be above its max_bytes.
-// It keeps the tenants, too, because their messages may have equal ids.
 func CopyConfig(from *api.StreamConfig, name, description string) api.StreamConfig {
-	cfg := api.StreamConfig{
+	return api.StreamConfig{
 		Name: name, Description: description,
 		Storage: from.Storage, Replicas: from.Replicas, Placement: from.Placement, Compression: from.Compression,
 		MaxBytes: from.MaxBytes, Discard: from.Discard,
 		MaxMsgs: -1, MaxMsgsPer: -1, MaxMsgSize: -1, MaxConsumers: -1, AllowDirect: true,
 	}
-	if by := from.Metadata[stream.TenantOption]; by != "" {
-		cfg.Metadata = map[string]string{stream.TenantOption: by}
-	}
-	return cfg
 }
 
 // OnlyMessages turns the state into that of a copy, which has no consumers, origins or alarms.
-func (s *State) OnlyMessages() { s.Consumers, s.Copied, s.Former, s.Alarms = 0, nil, nil, nil }
+func (s *State) OnlyMessages() {
+	s.Consumers, s.Copied, s.Former, s.Alarms = 0, nil, stream.OnlyTenants(s.Former), nil
+}
 
 // WriteCopy reads an archive that a Writer wrote, and writes the archive of its copy.
 func WriteCopy(to io.Writer, from io.Reader, now int64) error {
