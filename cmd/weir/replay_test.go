@@ -107,16 +107,17 @@ func TestReplayBringsBackAQueueThatWasAboveItsLimit(t *testing.T) {
 	})
 }
 
-func TestCopyOfAStreamThatDiscardsOldMessagesDoesSoToo(t *testing.T) {
+func TestCopyWithinItsLimitDiscardsOldMessages(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
-		r := startReplayer(t, `EVENTS { subjects: ["events"], max_bytes: 400 }`)
-		r.publish("events", 20, "old")
+		// Ten messages fill the stream to the last byte.
+		r := startReplayer(t, `EVENTS { subjects: ["events"], max_bytes: 400, discard: new }`)
+		r.publish("events", 10, "old")
 		r.saveNow()
-		r.restore("EVENTS --as OLD", 0)
+		r.restore("EVENTS --as OLD", 0, "10 messages")
 		var info api.StreamInfoResponse
 		r.ask("STREAM.INFO.OLD", "", &info)
-		if info.Config.Discard != api.DiscardOld {
-			t.Errorf("the copy discards %v messages, so the status calls it full", info.Config.Discard)
+		if info.State.Bytes != 400 || info.Config.Discard != api.DiscardOld {
+			t.Errorf("the copy has %d bytes and discards %v messages, so the status calls it full", info.State.Bytes, info.Config.Discard)
 		}
 	})
 }

@@ -74,7 +74,7 @@ func readCopyRequest(dir, name string) ([]byte, error) {
 	if err := json.Unmarshal(text, &head); err != nil {
 		return nil, fmt.Errorf("%s: %w. If the store is encrypted, run weir scrub --copy-diverged first", path, err)
 	}
-	head.Config, head.State.Consumers = backup.CopyConfig(&head.Config, name, "Copy of "+head.Config.Name), 0
+	head.Config, head.State.Consumers = backup.CopyConfig(&head.Config, head.State.Bytes, name, "Copy of "+head.Config.Name), 0
 	return json.Marshal(&head)
 }
 

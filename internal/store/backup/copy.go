@@ -9,13 +9,19 @@ import (
 )
 
 // CopyConfig returns the configuration of a stream that holds the messages of another stream's
-// backup. The copy is passive: it copies nothing, republishes nothing, and expires nothing. It
-// keeps the discard policy, because a stream that discards new messages may be above its max_bytes.
-func CopyConfig(from *api.StreamConfig, name, description string) api.StreamConfig {
+// backup. The copy is passive: it copies nothing, republishes nothing, and expires nothing.
+// bytes is the size of the messages.
+func CopyConfig(from *api.StreamConfig, bytes uint64, name, description string) api.StreamConfig {
+	// A stream that discards new messages may be above its limit, and the copy must keep them all.
+	// Other copies discard old messages, so that the status does not call them nearly full.
+	discard := api.DiscardOld
+	if from.MaxBytes > 0 && bytes > uint64(from.MaxBytes) {
+		discard = api.DiscardNew
+	}
 	return api.StreamConfig{
 		Name: name, Description: description,
 		Storage: from.Storage, Replicas: from.Replicas, Placement: from.Placement, Compression: from.Compression,
-		MaxBytes: from.MaxBytes, Discard: from.Discard,
+		MaxBytes: from.MaxBytes, Discard: discard,
 		MaxMsgs: -1, MaxMsgsPer: -1, MaxMsgSize: -1, MaxConsumers: -1, AllowDirect: true,
 	}
 }

@@ -51,7 +51,7 @@ func (b *Backup) Continue(last uint64) error {
 // backup.CopyConfig.
 func (b *Backup) CopyAs(name string) error {
 	b.Stream, b.State.Consumers = name, 0
-	b.Config = backup.CopyConfig(&b.Config, name, CopyDescription(b.Config.Name, b.Time))
+	b.Config = backup.CopyConfig(&b.Config, b.State.Bytes, name, CopyDescription(b.Config.Name, b.Time))
 	return b.changeHead((*backup.State).OnlyMessages)
 }
 
