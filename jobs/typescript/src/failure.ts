@@ -36,11 +36,19 @@ export class PutOffError extends Error {
   }
 }
 
+/** A handler can throw any value, also a proxy that refuses to be read. */
+function propertyOf(error: unknown, key: PropertyKey): unknown {
+  try {
+    return Reflect.get(Object(error) as object, key);
+  } catch {
+    return undefined;
+  }
+}
+
 // A program may load this package twice, as tsx does for import and require. Its handlers then
 // throw classes that instanceof does not know. So these errors have a mark that both loads share.
 const mark = Symbol.for("weir-jobs.error");
-const markOf = (error: unknown) =>
-  (Object.getPrototypeOf(Object(error)) as { [mark]?: string } | null)?.[mark];
+const markOf = (error: unknown) => propertyOf(error, mark);
 Object.defineProperty(PermanentError.prototype, mark, { value: "permanent" });
 Object.defineProperty(RetryError.prototype, mark, { value: "retry" });
 Object.defineProperty(PutOffError.prototype, mark, { value: "put_off" });
@@ -82,8 +90,7 @@ export function reasonOf(error: unknown): string {
 
 /** Finds a PutOffError also in the AbortError into which Node's functions wrap a reason. */
 export function putOffIn(error: unknown): PutOffError | undefined {
-  const { name, cause } = Object(error) as Error;
-  const inner = name === "AbortError" ? cause : error;
+  const inner = propertyOf(error, "name") === "AbortError" ? propertyOf(error, "cause") : error;
   return markOf(inner) === "put_off" ? (inner as PutOffError) : undefined;
 }
 

@@ -60,9 +60,13 @@ test("any value that is thrown has a reason", () => {
   for (const [error, reason] of reasons) assert.equal(reasonOf(error), reason);
 });
 
-test("a thrown value that allows no symbol as a key fails its attempt", () => {
-  const strict = new Proxy({}, { get: (_, key) => assert.equal(typeof key, "string") });
-  assert.equal(judge(strict, 1).end, "retry");
+test("a thrown value that refuses to be read fails its attempt", () => {
+  const strict = new Proxy({}, { get: () => assert.fail("no such property") });
+  const revoked = Proxy.revocable({}, {});
+  revoked.revoke();
+  for (const error of [strict, revoked.proxy, Object.create(strict) as unknown]) {
+    assert.match(answerOf(judge(error, 1), error), /^-NAK /);
+  }
 });
 
 test("a misfit waits longer as it ages, until it is a day old", () => {
