@@ -1,9 +1,12 @@
-# Shared by .ci/run and .ci/nightly, which source it in the root of the repository.
+# Shared by the scripts in .ci, which source it in the root of the repository.
 # shellcheck shell=bash
 
 # Tools are kept between runs.
 tools=${WEIR_TOOLS:-${XDG_CACHE_HOME:-$HOME/.cache}/weir-tools}
 export PATH=$tools/bin:$PATH
+
+# The scripts include the tests that basetest.Slow leaves out of a plain go test.
+export TEST_ROUNDS=${TEST_ROUNDS:-1}
 
 # Under the race detector these packages take too long for .ci/run, so .ci/nightly runs them.
 # shellcheck disable=SC2034

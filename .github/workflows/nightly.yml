@@ -84,3 +84,5 @@ jobs:
         with:
           go-version-file: go.mod
       - run: go test -timeout 45m ./...
+        env:
+          TEST_ROUNDS: 1

@@ -27,6 +27,7 @@ import (
 // status must get the waiting jobs done. checkSafeQueue has the stricter rule for a queue that is
 // changed only by weir apply --safe.
 func TestEveryJobArrives(t *testing.T) {
+	basetest.Slow(t)
 	for seed := range basetest.Rounds(3) {
 		t.Run(fmt.Sprint("seed_", seed), func(t *testing.T) {
 			virtualtest.Run(t, func(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"weir/internal/base/basetest"
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/server"
 	"weir/internal/server/servertest"
@@ -158,6 +159,7 @@ func TestJobsAfterABootWithAnOldClock(t *testing.T) {
 
 // Workers take jobs while the clocks are old, and the consumers begin again before the correction.
 func TestJobsThatAreTakenWithAnOldClock(t *testing.T) {
+	basetest.Slow(t)
 	for servers, start := range map[string]func(*testing.T) *shop{"single": startSingleShop, "cluster": startClusterShop} {
 		for name, ahead := range map[string]func() time.Duration{"1970": to1970, "2h": func() time.Duration { return -2 * time.Hour }} {
 			virtualtest.Case(t, servers+"_"+name, func(t *testing.T) {
@@ -209,6 +211,7 @@ func TestAllClocksStep(t *testing.T) {
 // The consumers have moved, and then the clocks are set one after the other. For a while, a server
 // whose clock has not moved is outvoted.
 func TestAllClocksStepInTurn(t *testing.T) {
+	basetest.Slow(t)
 	for last := range 3 {
 		virtualtest.Case(t, fmt.Sprint(last), func(t *testing.T) {
 			w := startWaitingJobs(startClusterShop(t))

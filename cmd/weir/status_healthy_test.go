@@ -7,6 +7,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"weir/internal/base/basetest"
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/monitoring/problems"
 )
@@ -156,6 +157,7 @@ var healthyWork = []struct {
 }
 
 func TestHealthyWorkIsQuiet(t *testing.T) {
+	basetest.Slow(t)
 	var s *shop
 	var minutes []int
 	virtualtest.Run(t, func(t *testing.T) {

@@ -22,6 +22,7 @@ import (
 // have finished exactly the messages that its own workers have acknowledged with permission, by the
 // rules of permissions.md. No site may hear acks that do not concern it.
 func TestAcksInAFleet(t *testing.T) {
+	basetest.Slow(t)
 	for seed := range uint64(basetest.Rounds(2)) {
 		virtualtest.Case(t, fmt.Sprint(seed), func(t *testing.T) {
 			w := &fleetRun{fleet: startFleet(t, seed), listens: seed%4 == 1 || seed%4 == 2}

@@ -16,6 +16,7 @@ import (
 // with its consumers. When it then loses its majority, the log counts the streams.
 func TestManyStreamsWakeInTurns(t *testing.T) {
 	basetest.Long(t)
+	basetest.Slow(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		const streams = 460
 		c, ctx := servertest.StartCluster(t, 3), t.Context()

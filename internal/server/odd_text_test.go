@@ -127,6 +127,7 @@ func oddTexts(random *rand.Rand, valid, root string) (texts []string) {
 // that the server publishes cross those links.
 func TestOddTextStaysText(t *testing.T) {
 	basetest.Long(t)
+	basetest.Slow(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		root := t.TempDir()
 		dir := filepath.Join(root, "a", "b", "c") // so that no path of the test leads out of root

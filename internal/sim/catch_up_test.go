@@ -4,11 +4,13 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/base/basetest"
 	"weir/internal/protocol/api"
 )
 
 // TestCatchUp plays stories in which a replica lacks more than the log has, and its line is slow.
 func TestCatchUp(t *testing.T) {
+	basetest.Slow(t)
 	playStories(t, map[string]func(*healing){
 		"returns": (*healing).returnsToLargeStream, "busy": (*healing).busyStreamIsCopied, "interrupted": (*healing).copyIsInterrupted,
 	})

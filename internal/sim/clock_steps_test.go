@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/base/basetest"
 	"weir/internal/jetstream/peers"
 	"weir/internal/jetstream/replica"
 )
@@ -61,5 +62,6 @@ func (w *world) actFor(d time.Duration) {
 // TestClockSteps runs schedules in which one clock at a time is far off. The clocks are right
 // otherwise, so that the times of retries and ack waits are checked exactly.
 func TestClockSteps(t *testing.T) {
+	basetest.Slow(t)
 	runSchedules(t, func(o *Options) { o.Jobs, o.RightClocks, o.ClockSteps, o.Steps = true, true, true, 150 })
 }

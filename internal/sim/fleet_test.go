@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/base/basetest"
 	"weir/internal/clients/mqtt/packet"
 	"weir/internal/protocol/api"
 )
@@ -211,5 +212,6 @@ func (f *fleet) judgeWill(link *deviceLink, later []*deviceLink) {
 // TestDevices runs schedules with MQTT devices, in which servers are suspended for long. For odd
 // seeds the network is sound, and wills are judged.
 func TestDevices(t *testing.T) {
+	basetest.Slow(t)
 	runSchedules(t, func(o *Options) { o.Devices, o.Suspending, o.SoundNetwork, o.Steps = true, true, o.Seed%2 == 1, 200 })
 }

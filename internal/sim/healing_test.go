@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/base/basetest"
 	"weir/internal/protocol/api"
 )
 
@@ -30,6 +31,7 @@ func TestSchedulesWithHealing(t *testing.T) {
 // TestHealing plays stories in which no operator repairs the cluster. The type healing has the
 // promises.
 func TestHealing(t *testing.T) {
+	basetest.Slow(t)
 	playStories(t, map[string]func(*healing){
 		"deaths": (*healing).threeOfFiveDie, "new-names": (*healing).allAreReplaced, "interrupted": (*healing).repairsAreInterrupted,
 		"last-copy": (*healing).returnsToDeadHolders, "partition": (*healing).partitionLasts, "zone": (*healing).zoneIsDown,

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/base/basetest"
 	"weir/internal/protocol/api"
 )
 
@@ -17,6 +18,7 @@ import (
 //     never stops a replicated stream and loses no message, even if the server's disk is replaced;
 //   - a stream whose majority runs and is connected takes messages.
 func TestLongRepairs(t *testing.T) {
+	basetest.Slow(t)
 	playStories(t, map[string]func(*healing){
 		"healthy": (*healing).operatorGoesByHealth, "can-stop": (*healing).operatorAsksFirst,
 		"no-votes": (*healing).returnWithoutVotes, "three-of-five": (*healing).threeOfFiveRun,

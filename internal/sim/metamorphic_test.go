@@ -25,6 +25,7 @@ var (
 // crashes, step-downs and snapshots in between. Clients must see the same results on all of them.
 func TestEqualResults(t *testing.T) {
 	basetest.Long(t)
+	basetest.Slow(t)
 	many, length := *lists, cmp.Or(*listSize, size(16, 30))
 	if many == 0 {
 		many = max(*seeds/5, 1)

@@ -124,6 +124,7 @@ func TestOrderByKey(t *testing.T) {
 // TestShortLogs runs schedules in which every replica that lags catches up from snapshots. It
 // needs two seeds, because all messages count as large with odd ones.
 func TestShortLogs(t *testing.T) {
+	basetest.Slow(t)
 	eachSeed(t, max(*seeds, 2), func(t *testing.T, seed uint64) {
 		o := schedule(seed)
 		o.ShortLogs, o.SlowDisks = true, seed%5 == 0

@@ -26,7 +26,7 @@ func RunWithBallast(m *testing.M) {
 
 // RunOnOneProcessor is RunWithBallast for a package whose tests run one after the other in virtual
 // time. Their goroutines mostly wait for each other, and a second processor spends its time on
-// waking up. Runs with TEST_ROUNDS keep all processors, and so see more orders of events.
+// waking up. Runs with several rounds keep all processors, and so see more orders of events.
 func RunOnOneProcessor(m *testing.M) {
 	if mayTune() && times() == 1 {
 		runtime.GOMAXPROCS(1)

@@ -4,6 +4,8 @@ import (
 	"os"
 	"strconv"
 	"testing"
+
+	"weir/internal/base/splittest"
 )
 
 // Rounds returns how many random runs a test makes, each with a seed of its own. The default is n,
@@ -26,7 +28,7 @@ func OneIn(n int) int {
 	return max(n/times(), 1)
 }
 
-// Size returns the size of a test's work: small by default, and large with TEST_ROUNDS.
+// Size returns the size of a test's work: small by default, and large with several rounds.
 func Size[T any](small, large T) T {
 	if times() > 1 {
 		return large
@@ -39,6 +41,15 @@ func Long(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("too long for -short")
+	}
+}
+
+// Slow leaves a test of over a second out of the README's test command. The test runs if -run
+// chooses it, or if TEST_ROUNDS is set, as it is by all scripts in .ci.
+func Slow(t testing.TB) {
+	t.Helper()
+	if os.Getenv("TEST_ROUNDS") == "" && !splittest.IsChosen() {
+		t.Skip("a slow test, which runs with TEST_ROUNDS=1")
 	}
 }
 

@@ -37,6 +37,14 @@ func Split() {
 	os.Exit(0)
 }
 
+// partVariable is set in the environment of the processes that Split starts.
+const partVariable = "TEST_PART"
+
+// IsChosen reports whether the user has chosen tests with -run, which Split uses, too.
+func IsChosen() bool {
+	return flag.Lookup("test.run").Value.String() != "" && os.Getenv(partVariable) == ""
+}
+
 func runParts() error {
 	list, err := exec.Command(os.Args[0], "-test.list=^(Test|Fuzz|Example)").Output()
 	if err != nil {
@@ -72,6 +80,7 @@ func runPart(number int, names []string, log string) ([]byte, error) {
 	}
 	own := []string{"-test.run=^(" + strings.Join(names, "|") + ")$", "-test.testlogfile=" + log}
 	part := exec.Command(os.Args[0], slices.Concat(os.Args[1:], own)...)
+	part.Env = append(os.Environ(), fmt.Sprint(partVariable, "=", number))
 	part.Stdout, part.Stderr = os.Stdout, os.Stderr // a signal may end this process first
 	if err := part.Run(); err != nil || log == "" {
 		return nil, err

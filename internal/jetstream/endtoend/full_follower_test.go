@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"weir/internal/base/basetest"
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/monitoring/monitor"
 	"weir/internal/protocol/api"
@@ -134,6 +135,7 @@ func TestFullFollowerOfSmallStreams(t *testing.T) {
 // TestFullFollowerOfIDs makes room by a shorter duplicate window. Fewer messages make none, and the
 // window is enough without them.
 func TestFullFollowerOfIDs(t *testing.T) {
+	basetest.Slow(t)
 	for name, maxMsgs := range map[string]int64{"fewer messages": 10, "the same messages": 100} {
 		t.Run(name, func(t *testing.T) {
 			virtualtest.Run(t, func(t *testing.T) {
@@ -164,6 +166,7 @@ func (c *catchUpOfIDs) publishCompressible(stream string) {
 // TestSnapshotBringsPurgeToTightDisk starts a server on a nearly full disk, after its stream has
 // shrunk. A fresh replica would not fit, so the snapshot must need no margin.
 func TestSnapshotBringsPurgeToTightDisk(t *testing.T) {
+	basetest.Slow(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		c := startCatchUpOfIDs(t, 3)
 		c.change("S", func(c *jetstream.StreamConfig) { c.MaxMsgs, c.Compression = -1, jetstream.S2Compression })
@@ -192,6 +195,7 @@ func TestSnapshotBringsPurgeToTightDisk(t *testing.T) {
 // TestFullFollowerOfCompressedStream shrinks a stream that fits on the third server only while it
 // is compressed. A catch-up is not, so the fresh replica waits, but the other streams get the room.
 func TestFullFollowerOfCompressedStream(t *testing.T) {
+	basetest.Slow(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		c := startCatchUpOfIDs(t, 3)
 		c.Stream("M", 3, func(c *api.StreamConfig) { c.Compression = api.S2Compression })

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/base/basetest"
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/jetstream"
 	"weir/internal/protocol/api"
@@ -16,6 +17,7 @@ import (
 // TestPublishersDoNotNoticeBalancing spreads streams from three servers over six. Meanwhile each
 // stream has a publisher that never repeats a message.
 func TestPublishersDoNotNoticeBalancing(t *testing.T) {
+	basetest.Slow(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		const servers, streams = 6, 60
 		r := servertest.StartAPICluster(t, servers)

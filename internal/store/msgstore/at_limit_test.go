@@ -80,6 +80,7 @@ func (l limitedStore) publishUntilGathered() {
 
 func TestStreamAtItsLimitGathersFlushes(t *testing.T) {
 	basetest.Long(t)
+	basetest.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		disk := new(tightDisk)
 		l := newLimitedStore(t, disk.wrap(vfs.NewMem()), 32*chunkSize)

@@ -50,6 +50,7 @@ func (p *pair) flushedRounds() (err error) {
 // there.
 func TestCrashWhileCatchingUp(t *testing.T) {
 	basetest.Long(t)
+	basetest.Slow(t)
 	t.Parallel()
 	for seed, wrap := range []func(vfs.FS) vfs.FS{plainFS, encrypting(t)} {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

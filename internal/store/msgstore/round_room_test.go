@@ -93,6 +93,7 @@ func (p *pair) addSubjects(size int) {
 // completed. The others leave room on the disk, give back what they took, and say what they need.
 func TestRoomForTheIndex(t *testing.T) {
 	basetest.Long(t)
+	basetest.Slow(t)
 	const size, margin = 3 << 20, 5 << 20
 	subjects := func(p *pair) { p.addSubjects(size) }
 	ids := func(p *pair) { p.setIDs(size) }

@@ -350,6 +350,7 @@ func TestFleetBehindLongLine(t *testing.T) {
 // A line that is long and narrow is not flooded: the fleet gets in without a refusal. That holds
 // also if the line stalls at first, so that all answers come late and together.
 func TestFleetBehindLongNarrowLine(t *testing.T) {
+	basetest.Slow(t)
 	for _, rate := range []int{slowLine.Rate, 120_000} {
 		for _, stall := range []time.Duration{0, 3 * time.Second} {
 			virtualtest.Case(t, fmt.Sprint(rate, " after ", stall), func(t *testing.T) {
