@@ -26,7 +26,7 @@ import (
 // sessions may be stored on any server of the cluster or in another domain.
 //
 // Replies arrive on this server's own inbox subjects, on any goroutine. A call without a reply
-// fails after a timeout; see dueLocked.
+// fails after a timeout.
 type store struct {
 	service *Service
 	account *account.Account
@@ -49,8 +49,6 @@ type store struct {
 	lastID uint64
 	calls  map[uint64]*call
 	timer  base.Timer // nil while there are no calls
-	// heard is the latest answer of JetStream: when it came, and the deadline of its call.
-	heard  struct{ at, deadline time.Time }
 	asking turns
 	silent atomic.Bool // the last request of ask got no answer
 
@@ -156,9 +154,6 @@ func (s *store) answered(_ *router.Sub, _ router.Source, m *router.Msg) {
 func (s *store) finish(id uint64, a answer) {
 	s.mu.Lock()
 	c := s.calls[id]
-	if c != nil && c.kind != "" && a.err == nil {
-		s.heard.at, s.heard.deadline = s.service.cfg.Clock.Now(), c.deadline
-	}
 	s.mu.Unlock()
 	if c == nil {
 		return
@@ -193,32 +188,14 @@ func (s *store) finish(id uint64, a answer) {
 	}
 }
 
-// dueLocked returns when a call fails. While JetStream still answers the calls that were sent
-// before it, the call is in a queue and not lost, so its timeout counts from the latest answer.
-// Such a queue forms when a line loses its rate, and failing all its calls would only make the
-// clients send them again. A call that was sent a moment later counts as earlier, because reads
-// pass writes.
-func (s *store) dueLocked(c *call) time.Time {
-	timeout := s.service.apiTimeout()
-	isOvertaken := s.heard.deadline.Sub(c.deadline) > tolerated(timeout)
-	if due := s.heard.at.Add(timeout); !isOvertaken && due.After(c.deadline) {
-		return due
-	}
-	return c.deadline
-}
-
-// sweep ends the calls that wait for too long. A server that stops waits for no queue.
+// sweep ends the calls that wait for too long.
 func (s *store) sweep() {
-	now, isStopped := s.service.cfg.Clock.Now(), s.service.isStopped()
+	now := s.service.cfg.Clock.Now()
 	s.mu.Lock()
 	var late []uint64
 	next := time.Duration(0)
 	for id, c := range s.calls {
-		due := c.deadline
-		if !isStopped {
-			due = s.dueLocked(c)
-		}
-		if wait := due.Sub(now); wait <= 0 {
+		if wait := c.deadline.Sub(now); wait <= 0 {
 			late = append(late, id)
 		} else if next == 0 || wait < next {
 			next = wait
