@@ -117,9 +117,7 @@ func (c *client) subscribe(first byte, body []byte) error {
 	if err := c.save(); err != nil {
 		return c.storeFailed(err)
 	}
-	if err := c.createFeeds(wishes); err != nil {
-		return c.storeFailed(err)
-	}
+	c.createFeeds(wishes)
 	// Store the base, or another connection would give the messages other identifiers.
 	if c.record.Base != c.out.base {
 		c.out.base = c.record.Base
@@ -196,10 +194,8 @@ func (c *client) prepareFilter(w *wish) packet.Code {
 	return packet.Code(w.QoS)
 }
 
-// createFeeds makes the consumers that are missing, all at once. It fails if it cannot tell
-// whether a consumer of a kept session was made. That consumer must not be deleted: the stored
-// session names it, so the next connection may use it before the deletion arrives.
-func (c *client) createFeeds(wishes []*wish) (unknown error) {
+// createFeeds makes the consumers that are missing, all at once.
+func (c *client) createFeeds(wishes []*wish) {
 	errs, count := make(chan func(), len(wishes)+1), 0
 	if cfg := c.record.PubRel; cfg != nil && c.releases == nil {
 		count++
@@ -227,10 +223,7 @@ func (c *client) createFeeds(wishes []*wish) (unknown error) {
 				if next := info.Delivered.Stream + 1; err == nil && first && (c.record.Base == 0 || next < c.record.Base) {
 					c.record.Base = next
 				}
-				switch {
-				case c.kept && isTemporary(err):
-					unknown = err
-				case err != nil:
+				if err != nil {
 					c.fleetLog().Errorf("Subscribe to %q: %v", w.Topic, err)
 					w.code = packet.CodeUnspecified
 					c.forget(w.sub)
@@ -241,7 +234,6 @@ func (c *client) createFeeds(wishes []*wish) (unknown error) {
 	for range count {
 		(<-errs)()
 	}
-	return unknown
 }
 
 func newFeeds(wishes []*wish) (n int) {
