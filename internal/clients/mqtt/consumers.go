@@ -219,6 +219,15 @@ func (c *client) deleteConsumers(r *record) {
 	if r.PubRel != nil {
 		c.deleteConsumer(streamReleased, r.PubRel)
 	}
+	c.deleteDropped(r)
+}
+
+// deleteDropped deletes the consumers that a session has given up, without waiting.
+func (c *client) deleteDropped(r *record) {
+	for _, name := range r.Dropped {
+		c.deleteConsumer(streamMessages, &api.ConsumerConfig{Name: name})
+	}
+	r.Dropped = nil
 }
 
 func (c *client) deleteConsumer(stream string, cfg *api.ConsumerConfig) {

@@ -34,6 +34,8 @@ type record struct {
 	Will    bool                           `json:"will,omitempty"`    // there may be a delayedWill
 	// Retained lists the retained messages that were on their way to the client.
 	Retained []unfinished `json:"retained,omitempty"`
+	// Dropped names consumers on $MQTT_msgs that are yet to be deleted; see dropAfterSave.
+	Dropped []string `json:"dropped,omitempty"`
 }
 
 // options are the subscription options that version 5 has added.
@@ -169,6 +171,7 @@ func (c *client) save(headers ...string) error {
 	seq, err := c.store.replace(c.recordSubject(), c.recordSeq, base.JSON(&c.record), headers...)
 	if err == nil {
 		c.recordSeq = seq
+		c.deleteDropped(&c.record)
 	}
 	return err
 }
