@@ -1,4 +1,4 @@
-# Shared by the scripts in .ci, which source it in the root of the repository.
+# Shared by the scripts in .ci, which source it.
 # shellcheck shell=bash
 
 # Tools are kept between runs.
