@@ -230,6 +230,20 @@ func (c *client) deleteDropped(r *record) {
 	r.Dropped = nil
 }
 
+// deleteOnceAnswered deletes dropped consumers when JetStream answers again, if the client is still
+// connected. They would otherwise collect messages until its session is stored.
+func (c *client) deleteOnceAnswered(names []string) {
+	c.store.ask("CONSUMER.INFO."+streamMessages+"."+names[0], struct{}{}, nil, func(err error) {
+		switch {
+		case c.leaving.Load():
+		case isTemporary(err):
+			c.service.cfg.Clock.AfterFunc(retryPause, func() { c.deleteOnceAnswered(names) })
+		default:
+			c.deleteDropped(&record{Dropped: names})
+		}
+	})
+}
+
 func (c *client) deleteConsumer(stream string, cfg *api.ConsumerConfig) {
 	if cfg.DeliverGroup != "" {
 		return // other members of the group may still use the consumer

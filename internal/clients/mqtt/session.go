@@ -242,6 +242,7 @@ func (c *client) closeSession(goingDown, changed bool) {
 		now := c.service.stamp()
 		c.record.Left, headers = &now, []string{headerTTL, ttl(c.record.Expiry)}
 	}
+	changed = changed || len(c.record.Dropped) > 0
 	if !changed && headers == nil && (goingDown || len(c.record.Cons) == 0 && !c.owns) {
 		return // all servers will know that this server is gone, or nothing depends on the owner
 	}

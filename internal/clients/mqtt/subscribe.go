@@ -237,11 +237,15 @@ func (c *client) createFeeds(wishes []*wish) {
 	for range count {
 		(<-errs)()
 	}
+	if len(c.record.Dropped) > 0 {
+		c.deleteOnceAnswered(slices.Clone(c.record.Dropped))
+	}
 }
 
 // dropAfterSave takes a consumer that may have been made out of the record, and leaves its deletion
-// to save. As long as the stored record has the consumer, a connection on another server may begin
-// to use it, and a deletion that was held up on the line would leave that one without messages.
+// to save or deleteOnceAnswered. As long as the stored record has the consumer, a connection on
+// another server may begin to use it, and a deletion that was held up on the line would leave that
+// one without messages.
 func (c *client) dropAfterSave(w *wish) {
 	if w.feed.DeliverGroup == "" {
 		delete(c.record.Cons, w.sub.key())

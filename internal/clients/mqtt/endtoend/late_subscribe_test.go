@@ -11,18 +11,18 @@ import (
 )
 
 // failSubscribe cuts the first edge's line after a device's SUBSCRIBE was stored, and before its
-// consumer is made. The device then leaves. What the edge sends meanwhile arrives after mend.
-func failSubscribe(t *testing.T, e *twoEdges) (mend func()) {
+// consumer is made. What the edge sends meanwhile arrives after mend.
+func failSubscribe(t *testing.T, e *twoEdges, filter string) (device *mqtttest.Client, mend func()) {
 	t.Helper()
 	network := virtualtest.Network(t)
-	device := mqtttest.Login(t, e.Servers[1].MQTTAddr(), named(kept, "device"))
+	device = mqtttest.Login(t, e.Servers[1].MQTTAddr(), named(kept, "device"))
 	time.Sleep(time.Second)
 	network.SetLine("n1", "n2", virtual.Line{Delay: 200 * time.Millisecond})
-	device.Subscribe(1, "1cmd")
+	device.Subscribe(1, "1"+filter)
 	time.Sleep(300 * time.Millisecond)
 	network.SetCut("n2", "n1", true)
-	device.Want("SUBACK 1 [128]").Close()
-	return func() {
+	device.Want("SUBACK 1 [128]")
+	return device, func() {
 		network.SetCut("n2", "n1", false)
 		time.Sleep(time.Minute)
 	}
@@ -31,7 +31,8 @@ func failSubscribe(t *testing.T, e *twoEdges) (mend func()) {
 func TestFailedSubscribeLeavesTheNextConnectionItsConsumer(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		e := startTwoEdges(t)
-		mend := failSubscribe(t, e)
+		first, mend := failSubscribe(t, e, "cmd")
+		first.Close()
 		addr := e.Servers[2].MQTTAddr()
 		second := mqtttest.Login(t, addr, named(kept, "device")).Subscribe(1, "1cmd").Want("SUBACK 1 [1]")
 		mend()
@@ -42,19 +43,30 @@ func TestFailedSubscribeLeavesTheNextConnectionItsConsumer(t *testing.T) {
 	})
 }
 
-// The server does not learn that it has stored the session without the subscription. So the next
-// connection deletes the consumer, whether it resumes the session or ends it.
 func TestFailedSubscribeLeavesNoConsumerBehind(t *testing.T) {
-	for name, next := range map[string]mqtttest.Connect{"resumed": kept, "ended": clean} {
+	for name, c := range map[string]struct {
+		leaves bool
+		next   *mqtttest.Connect
+	}{
+		"the device stays": {},
+		// The server does not learn that it has stored the session without the subscription.
+		"the session is resumed": {true, &kept},
+		"the session is ended":   {true, &clean},
+	} {
 		virtualtest.Case(t, name, func(t *testing.T) {
 			e := startTwoEdges(t)
-			mqtttest.Login(t, e.Servers[1].MQTTAddr(), named(kept, "device")).Subscribe(1, "1news").Want("SUBACK 1 [1]").Disconnect()
-			mend := failSubscribe(t, e)
+			addr := e.Servers[1].MQTTAddr()
+			device, mend := failSubscribe(t, e, "cmd")
+			if c.leaves {
+				device.Close()
+			}
 			time.Sleep(3 * apiTimeout)
 			mend()
-			mqtttest.Login(t, e.Servers[1].MQTTAddr(), named(next, "device")).Disconnect()
-			time.Sleep(time.Minute)
-			mqtttest.Login(t, e.Servers[1].MQTTAddr(), clean).Pub("cmd", "go", 1).Want("PUBACK 1")
+			if c.next != nil {
+				mqtttest.Login(t, addr, named(*c.next, "device")).Disconnect()
+				time.Sleep(time.Minute)
+			}
+			mqtttest.Login(t, addr, clean).Pub("cmd", "go", 1).Want("PUBACK 1")
 			_, js := e.Connect(0)
 			s, err := js.Stream(t.Context(), "$MQTT_msgs")
 			if err != nil {
@@ -65,4 +77,18 @@ func TestFailedSubscribeLeavesNoConsumerBehind(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestFailedSubscribeLeavesAGroupItsConsumer(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		e := startTwoEdges(t)
+		addr := e.Servers[2].MQTTAddr()
+		member := mqtttest.Login(t, addr, named(kept, "member")).Subscribe(1, "1$share/g/cmd").Want("SUBACK 1 [1]")
+		_, mend := failSubscribe(t, e, "$share/g/cmd")
+		mend()
+		mqtttest.Login(t, addr, clean).Pub("cmd", "go", 1).Want("PUBACK 1")
+		if got := member.NextWithin(time.Minute); !strings.HasPrefix(got, "PUBLISH cmd") {
+			t.Errorf("got %s, want the message", got)
+		}
+	})
 }
