@@ -219,29 +219,6 @@ func (c *client) deleteConsumers(r *record) {
 	if r.PubRel != nil {
 		c.deleteConsumer(streamReleased, r.PubRel)
 	}
-	c.deleteDropped(r)
-}
-
-// deleteDropped deletes the consumers that a session has given up, without waiting.
-func (c *client) deleteDropped(r *record) {
-	for _, name := range r.Dropped {
-		c.deleteConsumer(streamMessages, &api.ConsumerConfig{Name: name})
-	}
-	r.Dropped = nil
-}
-
-// deleteOnceAnswered deletes dropped consumers when JetStream answers again, if the client is still
-// connected. They would otherwise collect messages until its session is stored.
-func (c *client) deleteOnceAnswered(names []string) {
-	c.store.ask("CONSUMER.INFO."+streamMessages+"."+names[0], struct{}{}, nil, func(err error) {
-		switch {
-		case c.leaving.Load():
-		case isTemporary(err):
-			c.service.cfg.Clock.AfterFunc(retryPause, func() { c.deleteOnceAnswered(names) })
-		default:
-			c.deleteDropped(&record{Dropped: names})
-		}
-	})
 }
 
 func (c *client) deleteConsumer(stream string, cfg *api.ConsumerConfig) {

@@ -34,8 +34,6 @@ type record struct {
 	Will    bool                           `json:"will,omitempty"`    // there may be a delayedWill
 	// Retained lists the retained messages that were on their way to the client.
 	Retained []unfinished `json:"retained,omitempty"`
-	// Dropped names consumers on $MQTT_msgs that are yet to be deleted; see dropAfterSave.
-	Dropped []string `json:"dropped,omitempty"`
 }
 
 // options are the subscription options that version 5 has added.
@@ -171,7 +169,6 @@ func (c *client) save(headers ...string) error {
 	seq, err := c.store.replace(c.recordSubject(), c.recordSeq, base.JSON(&c.record), headers...)
 	if err == nil {
 		c.recordSeq = seq
-		c.deleteDropped(&c.record)
 	}
 	return err
 }
@@ -242,7 +239,6 @@ func (c *client) closeSession(goingDown, changed bool) {
 		now := c.service.stamp()
 		c.record.Left, headers = &now, []string{headerTTL, ttl(c.record.Expiry)}
 	}
-	changed = changed || len(c.record.Dropped) > 0
 	if !changed && headers == nil && (goingDown || len(c.record.Cons) == 0 && !c.owns) {
 		return // all servers will know that this server is gone, or nothing depends on the owner
 	}

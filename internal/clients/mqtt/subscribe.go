@@ -226,9 +226,6 @@ func (c *client) createFeeds(wishes []*wish) {
 				if err != nil {
 					c.fleetLog().Errorf("Subscribe to %q: %v", w.Topic, err)
 					w.code = packet.CodeUnspecified
-					if c.kept && isTemporary(err) {
-						c.dropAfterSave(w)
-					}
 					c.forget(w.sub)
 				}
 			}
@@ -236,20 +233,6 @@ func (c *client) createFeeds(wishes []*wish) {
 	}
 	for range count {
 		(<-errs)()
-	}
-	if len(c.record.Dropped) > 0 {
-		c.deleteOnceAnswered(slices.Clone(c.record.Dropped))
-	}
-}
-
-// dropAfterSave takes a consumer that may have been made out of the record, and leaves its deletion
-// to save or deleteOnceAnswered. As long as the stored record has the consumer, a connection on
-// another server may begin to use it, and a deletion that was held up on the line would leave that
-// one without messages.
-func (c *client) dropAfterSave(w *wish) {
-	if w.feed.DeliverGroup == "" {
-		delete(c.record.Cons, w.sub.key())
-		c.record.Dropped = append(c.record.Dropped, nameOf(w.feed))
 	}
 }
 
