@@ -19,15 +19,24 @@ static natsOptions *to(const char *server) {
     return o;
 }
 
-// enter logs in, does a round trip and destroys the options.
-static void enter(const char *step, natsOptions *o) {
+// try_to_enter logs in, does a round trip and destroys the options. It repeats a refused login
+// until it has had so many tries.
+static void try_to_enter(const char *step, natsOptions *o, int tries) {
     natsConnection *nc = NULL;
-    natsStatus s = natsConnection_Connect(&nc, o);
+    natsStatus s;
+    do s = natsConnection_Connect(&nc, o);
+    while (s == NATS_CONNECTION_AUTH_FAILED && --tries > 0);
     if (s == NATS_OK) s = natsConnection_Flush(nc);
     finish(step, s, NULL);
     natsConnection_Destroy(nc);
     natsOptions_Destroy(o);
 }
+
+static void enter(const char *step, natsOptions *o) { try_to_enter(step, o, 1); }
+
+// nats.c 3.4 leaves out a signature whose first byte is zero, so any server refuses one in 256 of
+// its logins with a key.
+static void enter_with_key(const char *step, natsOptions *o) { try_to_enter(step, o, 2); }
 
 static void user(const char *step, const char *name, const char *password) {
     natsOptions *o = to("users");
@@ -87,7 +96,7 @@ void logins(const char *urls) {
     enter("a wrong token", o);
     o = to("users");
     natsOptions_SetNKeyFromSeed(o, getenv("NKEY"), file("user.seed"));
-    enter("an NKey", o);
+    enter_with_key("an NKey", o);
 
     certificate("a certificate", "tls", true, true);
     certificate("no certificate", "tls", true, false);
@@ -103,7 +112,7 @@ void logins(const char *urls) {
         o = to("operator");
         natsOptions_SetUserCredentialsFromFiles(o, file(name), NULL);
         snprintf(name, sizeof name, "credentials: %s", names[i]);
-        enter(name, o);
+        enter_with_key(name, o);
     }
     enter("no credentials", to("operator"));
     limits();
