@@ -11,6 +11,7 @@ import (
 	"weir/internal/clients/mqtt/packet"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
+	"weir/internal/protocol/wire"
 )
 
 // Each subscription with QoS 1 or 2 has a consumer on $MQTT_msgs. A session with a QoS 2
@@ -222,12 +223,24 @@ func (c *client) deleteConsumers(r *record) {
 }
 
 func (c *client) deleteConsumer(stream string, cfg *api.ConsumerConfig) {
+	c.askToDelete(stream, cfg, nil)
+}
+
+// deleteUnlessBound deletes the consumer of a refused filter, which may have been made after all.
+// The stored record still names it. So if the request is held up on the line, the client's next
+// connection may be using the consumer on another server when it arrives.
+func (c *client) deleteUnlessBound(cfg *api.ConsumerConfig) {
+	c.askToDelete(streamMessages, cfg, wire.HeaderBlock(api.UnlessBoundHeader, "true"))
+}
+
+func (c *client) askToDelete(stream string, cfg *api.ConsumerConfig, header []byte) {
 	if cfg.DeliverGroup != "" {
 		return // other members of the group may still use the consumer
 	}
 	name := nameOf(cfg)
-	c.askInTurn("CONSUMER.DELETE."+stream+"."+name, struct{}{}, nil, func(err error) {
-		if err != nil && !errors.Is(err, apierr.JSConsumerNotFoundErr) {
+	c.askInTurn("CONSUMER.DELETE."+stream+"."+name, headerOnly{header}, nil, func(err error) {
+		isGone, isBound := errors.Is(err, apierr.JSConsumerNotFoundErr), errors.Is(err, apierr.JSConsumerNameExistErr)
+		if err != nil && !isGone && !isBound {
 			c.fleetLog().Warnf("Consumer %s cannot be deleted: %v", name, err)
 		}
 	})

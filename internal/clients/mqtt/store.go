@@ -100,9 +100,9 @@ func newStore(s *Service, acc *account.Account) (*store, error) {
 }
 
 // request sends a request, and returns at once.
-func (s *store) request(subj string, payload []byte, take func(answer) (last bool)) {
+func (s *store) request(subj string, header, payload []byte, take func(answer) (last bool)) {
 	operation, _, _ := strings.Cut(subj, ".$MQTT_") // the names of the stream and the consumer follow
-	s.send(router.Requesting, subj, nil, payload, &call{take: take, repeatable: true, kind: operation})
+	s.send(router.Requesting, subj, header, payload, &call{take: take, repeatable: true, kind: operation})
 }
 
 // requestAck is like request, for the ack subject of a delivery.
@@ -252,13 +252,17 @@ func (s *store) askSince(since time.Time, subj string, request, response any, do
 	})
 }
 
+// headerOnly is a request with this header block and an empty document.
+type headerOnly struct{ block []byte }
+
 func (s *store) askNow(subj string, request, response any, done func(error)) {
+	header, _ := request.(headerOnly)
 	body := base.JSON(request)
 	clock := s.service.cfg.Clock
 	deadline := clock.Now().Add(s.service.apiTimeout())
 	var try func()
 	try = func() {
-		s.request(s.api+subj, body, func(a answer) bool {
+		s.request(s.api+subj, header.block, body, func(a answer) bool {
 			if err := readAnswer(a, response); isTemporary(err) && clock.Now().Add(retryPause).Before(deadline) {
 				clock.AfterFunc(retryPause, try)
 			} else {

@@ -67,7 +67,7 @@ func (s *store) read(stream string, request api.StreamMsgGetRequest) (found []st
 	err = s.patiently(func() error {
 		found = nil
 		done := make(chan error, 1)
-		s.request(s.api+"DIRECT.GET."+stream, body, func(a answer) bool {
+		s.request(s.api+"DIRECT.GET."+stream, nil, body, func(a answer) bool {
 			code, text, isStatus := wire.Status(a.header)
 			switch {
 			case a.err != nil:

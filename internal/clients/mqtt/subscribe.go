@@ -226,6 +226,8 @@ func (c *client) createFeeds(wishes []*wish) {
 				if err != nil {
 					c.fleetLog().Errorf("Subscribe to %q: %v", w.Topic, err)
 					w.code = packet.CodeUnspecified
+					delete(c.record.Cons, w.sub.key())
+					c.deleteUnlessBound(w.feed)
 					c.forget(w.sub)
 				}
 			}

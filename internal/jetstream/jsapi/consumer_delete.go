@@ -1,7 +1,9 @@
 package jsapi
 
 import (
+	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
+	"weir/internal/protocol/wire"
 	"weir/internal/state/consumer"
 	"weir/internal/state/groupstate"
 )
@@ -16,9 +18,15 @@ func (c *call) consumerDelete() *apierr.Error {
 		st.SyncAll(c.svc.ctx, []string{c.consumer()})
 	}
 	cmd := &groupstate.ConsumerDelete{Name: c.consumer(), Time: c.svc.cfg.Clock.Now().UnixNano()}
+	var deliver string
 	st.View(func(m *groupstate.Machine) {
-		x := m.Consumer(cmd.Name)
-		cmd.Volatile = x != nil && consumer.IsVolatile(x.Config)
+		if x := m.Consumer(cmd.Name); x != nil {
+			cmd.Volatile, deliver = consumer.IsVolatile(x.Config), x.Config.DeliverSubject
+		}
 	})
+	_, sparesBound := wire.GetHeader(c.Header, api.UnlessBoundHeader)
+	if sparesBound && c.svc.cfg.Router.IsSubscribed(c.acc, deliver) {
+		return apierr.JSConsumerNameExistErr
+	}
 	return c.proposeChange(st, cmd.Name, cmd, c.applied, func() {})
 }

@@ -172,3 +172,7 @@ type ConsumerNextRequest struct {
 	ID            string `json:"id,omitempty"`
 	Priority      int    `json:"priority,omitempty"`
 }
+
+// UnlessBoundHeader makes a request to delete a push consumer fail if its deliver subject has a
+// subscriber. The MQTT service sends it. Releases before 0.10.0 and nats-server ignore it.
+const UnlessBoundHeader = "Weir-Unless-Bound"
