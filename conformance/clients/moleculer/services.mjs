@@ -42,6 +42,11 @@ for (const [kind, options] of Object.entries({ "its own balancer": {}, "queue gr
   await step(`${kind}: start`, async () => {
     await Promise.all([...workers, client].map((b) => b.start()));
     await client.waitForServices("math", 10_000);
+    // A node joins its queue groups a second after its start, but may name its services earlier.
+    for (const { transit } of options.disableBalancer ? [...workers, client] : []) {
+      await until(() => transit.tx.subscriptions.length > 0);
+      await transit.tx.client.flush();
+    }
     await until(async () => (await client.call("$node.list")).filter((n) => n.available).length === 3);
   });
   await step(`${kind}: an action`, () => client.call("math.add", { a: 1, b: 2 }));
