@@ -50,6 +50,11 @@ func TestServerBeyondASatellite(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		r.Start(2)
 		r.Ready(2)
+		r.Until("the others know that n3 runs again", func() bool {
+			n3 := r.Servers[2].Node().ID()
+			life := func(at int) uint64 { return r.Servers[at].Node().Status(n3).Life }
+			return life(0) == life(2) && life(1) == life(2)
+		})
 		r.Stream("S", 1, func(c *api.StreamConfig) { c.Placement = &api.Placement{Tags: excludes("n1", "n2")} })
 		r.Publish("S.x", 1)
 		r.Update("S", func(c *api.StreamConfig) { c.Placement = &api.Placement{Tags: excludes("n2", "n3")} })
