@@ -40,14 +40,14 @@ func TestPageRenders(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"| `Fetch` of 10 | 1,000 | 2,500 | 2.50 | 1,000 | 2,500 | 2.50 |\n", "all 46 workloads** | 1,000 | 2,500 | 2.50 |", "silent | 5.00 s | 0.30 s |\n",
+	for _, want := range []string{"| `Fetch` of 10 | 1,000 | 2,500 | 2.50 | 1,000 | 2,500 | 2.50 |\n", "the median ratio** | 1,000 | 2,500 | 2.50 |", "silent | 5.00 s | 0.30 s |\n",
 		"| 1,000 | 200 | 0.20 |\n", "window 500 | 1,000 | 300 | 2,500 | 2.50 | 20.0 | 8.0 |\n"} {
 		if !strings.Contains(string(text), want) {
 			t.Errorf("the page lacks %q:\n%s", want, text)
 		}
 	}
 	for _, want := range []string{"worst rate: one server, " + p.One[0].Title + ", per second | 1,000 | 300 | 200 |\n",
-		"46 workloads, per second | 1,000 | 300 | 2,500 |\n", "best rate: " + p.Three[0].Title + ", per second | 1,000 | 300 | 1,000,000,000 |\n"} {
+		"46 workloads, the one with the median ratio, per second | 1,000 | 300 | 2,500 |\n", "best rate: " + p.Three[0].Title + ", per second | 1,000 | 300 | 1,000,000,000 |\n"} {
 		if !strings.Contains(string(table), want) {
 			t.Errorf("the README's table lacks %q:\n%s", want, table)
 		}
