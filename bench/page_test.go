@@ -47,7 +47,8 @@ func TestPageRenders(t *testing.T) {
 		}
 	}
 	for _, want := range []string{"worst rate: one server, " + p.One[0].Title + ", per second | 1,000 | 300 | 200 |\n",
-		"46 workloads, the one with the median ratio, per second | 1,000 | 300 | 2,500 |\n", "best rate: " + p.Three[0].Title + ", per second | 1,000 | 300 | 1,000,000,000 |\n"} {
+		"46 workloads of consumers and buckets: " + p.Three.Median().Title + ", per second | 1,000 | 300 | 2,500 |\n",
+		"best rate: " + p.Three[0].Title + ", per second | 1,000 | 300 | 1,000,000,000 |\n"} {
 		if !strings.Contains(string(table), want) {
 			t.Errorf("the README's table lacks %q:\n%s", want, table)
 		}
