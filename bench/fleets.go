@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"time"
 
+	"github.com/dustin/go-humanize"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -76,7 +77,7 @@ func (o *options) compareFleet(ctx context.Context, f fleet) error {
 			}
 		}
 	}
-	fmt.Printf("| **%s and %s %s** | | | | |\n", commas(int64(f.count/10)), commas(int64(f.count)), f.name)
+	fmt.Printf("| **%s and %s %s** | | | | |\n", humanize.Comma(int64(f.count/10)), humanize.Comma(int64(f.count)), f.name)
 	for _, title := range columns[0].titles {
 		var figures [][]float64
 		for _, t := range columns {

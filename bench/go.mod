@@ -3,12 +3,11 @@ module weir/bench
 go 1.26.8
 
 require (
+	github.com/dustin/go-humanize v1.0.1
 	github.com/elastic/go-seccomp-bpf v1.6.0
 	github.com/nats-io/jwt/v2 v2.8.3
 	github.com/nats-io/nats.go v1.56.0
 	github.com/nats-io/nkeys v0.4.17
-	github.com/rabbitmq/amqp091-go v1.17.0
-	github.com/synadia-io/orbit.go/pcgroups v0.2.3
 	golang.org/x/sys v0.50.0
 	weir/conformance v0.0.0
 	weir/jobs v0.0.0

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/dustin/go-humanize"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -102,7 +103,7 @@ func (w *lineWork) countBytes(size int, await func(messages int) error) (string,
 		return "", err
 	}
 	err := await(3 * share / size)
-	return commas((w.net.bytes.Load() - before) / int64(3*share/size)), err
+	return humanize.Comma((w.net.bytes.Load() - before) / int64(3*share/size)), err
 }
 
 // bytesWithWorkers is bytesOf with five durable consumers. Their workers are at the second server,
@@ -259,7 +260,7 @@ func (w *lineWork) stall() (string, error) {
 	time.AfterFunc(time.Second, func() { w.net.change(func() { w.net.stalled = time.Now().Add(4 * time.Second) }) })
 	_, err := paced(n, 10*time.Millisecond, func(int) error { return w.conns[0].Publish("ticks", nil) })
 	err = cmp.Or(err, procs.Until(w.ctx, "the last message has arrived", isLinked))
-	return commas(n - received.Load()), err
+	return humanize.Comma(n - received.Load()), err
 }
 
 // newReplica measures how fast a second replica gets 80 MiB, after its first 2 MB.

@@ -5,7 +5,6 @@
 //
 //	page        these rows and the cells of consuming, written to performance.md and README.md
 //	consuming   what consumers do, in 46 cells, on three servers and on one
-//	jobs        consumers with tenants, priorities and retries, beside plain ones
 //	queues      the manual's job queue beside BullMQ, RabbitMQ and a queue in PostgreSQL
 //	idle        what named queues without jobs cost a cluster, with their workers
 //	neighbours  small publishers beside others that move much data
@@ -20,11 +19,8 @@
 //	failover    the wait for an ack after a leader is killed or goes silent
 //	scale       many replicated consumers on one stream
 //	streams     thousands of replicated streams
-//	repair      the replicas of a dead server are replaced, by the cluster and by peer-remove
-//	return      what a server is sent that has missed a little of a large stream
 //	store       a stream of ten million subjects, or a large one at its limit
 //	space       disk space and writes after a long history
-//	processing  a backlog that workers share, beside other brokers
 //	turns       several programs that take turns of a moment, by processor time
 package main
 
@@ -69,16 +65,12 @@ var commands = map[string]func(context.Context) error{
 	"failover":   runFailover,
 	"fleets":     runFleets,
 	"idle":       runIdle,
-	"jobs":       runJobs,
 	"latency":    runLatency,
 	"lines":      runLines,
 	"memory":     runMemory,
 	"neighbours": runNeighbours,
 	"page":       runPage,
-	"processing": runProcessing,
 	"queues":     runQueues,
-	"repair":     runRepair,
-	"return":     runReturn,
 	"scale":      runScale,
 	"single":     runSingle,
 	"small":      runSmall,

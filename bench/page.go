@@ -15,6 +15,8 @@ import (
 	"text/template"
 	"time"
 
+	"github.com/dustin/go-humanize"
+
 	"weir/conformance/procs"
 )
 
@@ -211,7 +213,7 @@ func (o *consuming) measurePage(ctx context.Context) (p *page, err error) {
 	o.length, o.limit = scaled(pageLength), max(scaled(cellTime), cellTime/4)
 	p = &page{
 		Machine: machine(), Rounds: o.rounds,
-		Length: o.length, Steady: scaled(pageSteady), Limit: o.limit, Consumers: commas(int64(consumers)),
+		Length: o.length, Steady: scaled(pageSteady), Limit: o.limit, Consumers: humanize.Comma(int64(consumers)),
 	}
 	p.Peer, err = versionOf(ctx, o.peer)
 	if err != nil {

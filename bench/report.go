@@ -9,9 +9,10 @@ import (
 	"os/exec"
 	"runtime"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
+
+	"github.com/dustin/go-humanize"
 )
 
 // compareCommon prints the table of common work.
@@ -78,16 +79,7 @@ func thousands(rate float64) string {
 	for n/unit >= 1000 {
 		unit *= 10
 	}
-	return commas((n + unit/2) / unit * unit)
-}
-
-// commas is a number with a comma between each three digits.
-func commas(n int64) string {
-	text := strconv.FormatInt(n, 10)
-	for i := len(text) - 3; i > 0; i -= 3 {
-		text = text[:i] + "," + text[i:]
-	}
-	return text
+	return humanize.Comma((n + unit/2) / unit * unit)
 }
 
 // versionOf is the first line that a program prints about its version.

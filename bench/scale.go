@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize"
+
 	"weir/conformance/procs"
 )
 
@@ -127,7 +129,7 @@ func (o *options) reportScale(ctx context.Context, out *os.File, columns []scale
 	fmt.Fprintf(out, "%s (default settings) and %s. A message has arrived when the last of its consumers delivered it.\n\n", peer, weir)
 	header, rule := "| |", "|---|"
 	for _, c := range columns {
-		header += fmt.Sprintf(" %s, %s |", [...]string{"nats-server", "Weir"}[c.side], commas(int64(c.consumers)))
+		header += fmt.Sprintf(" %s, %s |", [...]string{"nats-server", "Weir"}[c.side], humanize.Comma(int64(c.consumers)))
 		rule += "---:|"
 	}
 	fmt.Fprintf(out, "%s\n%s\n", header, rule)

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/dustin/go-humanize"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -100,7 +101,7 @@ func (w *scaleWork) costs() error {
 	if err := w.create(); err != nil {
 		return err
 	}
-	w.put("created per second", commas(int64(float64(w.n)/time.Since(begun).Seconds())))
+	w.put("created per second", humanize.Comma(int64(float64(w.n)/time.Since(begun).Seconds())))
 	w.put("CPU of the three servers per creation, µs", spent())
 	after, err := w.atRest()
 	if err != nil {
@@ -338,7 +339,7 @@ func (w *scaleWork) latencies() error {
 	for _, size := range scaleSets {
 		to := min(size, w.n)
 		if size > w.n && size != scaleSets[0] {
-			w.put("message to "+commas(int64(size))+", ms", "")
+			w.put("message to "+humanize.Comma(int64(size))+", ms", "")
 			continue
 		}
 		var all []time.Duration
@@ -350,7 +351,7 @@ func (w *scaleWork) latencies() error {
 			all = append(all, took)
 		}
 		slices.Sort(all)
-		figure := "message to " + commas(int64(size)) + ", ms"
+		figure := "message to " + humanize.Comma(int64(size)) + ", ms"
 		if size == 1 {
 			figure = "message to 1 consumer, ms"
 		}

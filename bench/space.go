@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/dustin/go-humanize"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -97,7 +98,7 @@ func runSpace(ctx context.Context) error {
 		return err
 	}
 	var table strings.Builder
-	mib := func(i int) string { return commas((sizes[i] + 1<<19) >> 20) }
+	mib := func(i int) string { return humanize.Comma((sizes[i] + 1<<19) >> 20) }
 	for i, row := range rows {
 		fmt.Fprintf(&table, "| %s | %s | %s |\n", row.title, mib(2*i), mib(2*i+1))
 	}

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize"
+
 	"weir/conformance/procs"
 )
 
@@ -61,6 +63,6 @@ func runStreams(ctx context.Context) error {
 		return err
 	}
 	fmt.Printf("%s. %s R3 file streams with a durable each; three nodes and the client on one machine: %s. %s.\n\n| | |\n|---|---:|\n",
-		time.Now().Format(time.DateOnly), commas(int64(w.n)), machine(), version)
+		time.Now().Format(time.DateOnly), humanize.Comma(int64(w.n)), machine(), version)
 	return w.run(ctx)
 }

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/dustin/go-humanize"
 	"github.com/nats-io/nats.go"
 
 	"weir/conformance/procs"
@@ -102,7 +103,7 @@ func (w *streamsWork) subjects(ctx context.Context) error {
 			return fmt.Errorf("delete the stream with many subjects: %w", err)
 		}
 	}
-	w.put("a stream with "+commas(manySubjects)+" subjects created in, and once more, s", "%.1f, %.1f", took[0].Seconds(), took[1].Seconds())
+	w.put("a stream with "+humanize.Comma(manySubjects)+" subjects created in, and once more, s", "%.1f, %.1f", took[0].Seconds(), took[1].Seconds())
 	return nil
 }
 
@@ -114,7 +115,7 @@ func (w *streamsWork) create(ctx context.Context) error {
 	err = w.ask(ctx, w.n, streamsCreates, createStream)
 	if full := (*fullError)(nil); errors.As(err, &full) {
 		w.n = full.first
-		w.put("refused after so many streams", "%s: %s", commas(int64(w.n)), full.description)
+		w.put("refused after so many streams", "%s: %s", humanize.Comma(int64(w.n)), full.description)
 	} else if err != nil {
 		return fmt.Errorf("create streams: %w", err)
 	}
@@ -168,7 +169,7 @@ func (w *streamsWork) spread(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		w.put("CPU of the three servers for a message spread over "+commas(int64(k))+", µs", "%.0f", f.cpu)
+		w.put("CPU of the three servers for a message spread over "+humanize.Comma(int64(k))+", µs", "%.0f", f.cpu)
 	}
 	return nil
 }
