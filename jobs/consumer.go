@@ -57,6 +57,21 @@ func (c *consumer) filtersWithoutKeys(prefix string) (narrow []string) {
 	return narrow
 }
 
+// waitsAside reports whether a job can be put off, and then holds up no other. Without
+// weir.retry_after it would count for max_ack_pending. With an order, the jobs of its key would
+// wait for it. With a rate, each of its deliveries would take the place of another.
+func (c *consumer) waitsAside() bool {
+	has := func(option string) bool { return c.Metadata[option] != "" }
+	hasRate := has("weir.rate") || has("weir.tenant_rate")
+	return c.putsOff && has("weir.retry_after") && !has("weir.order_by") && !hasRate
+}
+
+// pausesRetries reports whether weir.retry_after ends with a time above 0.
+func (c *consumer) pausesRetries() bool {
+	times := strings.Split(c.Metadata["weir.retry_after"], ",")
+	return strings.ContainsAny(times[len(times)-1], "123456789")
+}
+
 // priorities returns the consumer's priorities, the most urgent first.
 func (c *consumer) priorities() []string {
 	return strings.Split(c.Metadata["weir.priorities"], ",")

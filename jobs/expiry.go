@@ -62,7 +62,7 @@ func (w *worker) readMaxAge() (time.Duration, error) {
 func (e *expiry) note(maxAge time.Duration, err error) error {
 	if !errors.Is(err, ErrUnknownOutcome) {
 		e.nextRead, e.isAnswered = time.Now().Add(time.Minute), true
-		e.mayExpire = err != nil || (maxAge > 0 && maxAge < 2*misfitPatience)
+		e.mayExpire = err != nil || (maxAge > 0 && maxAge < 2*unknownKind.maxAge)
 		return err
 	}
 	e.nextRead = time.Now().Add(askAgainAfter)

@@ -14,7 +14,7 @@ type failure struct {
 	error
 	permanent bool
 	putOff    bool
-	misfit    bool // a newer worker may be able to run the job
+	misfit    *misfit // nil unless a newer worker may be able to run the job
 	delay     time.Duration
 }
 
@@ -99,14 +99,27 @@ func (a *attempt) failed(err error) []byte {
 	return append([]byte("-NAK "), data...)
 }
 
-// misfitPatience is the age up to which a job waits for a worker that can run it.
-const misfitPatience = 24 * time.Hour
+// A misfit is a job that this worker cannot run, but a newer one may. It is put off for that worker
+// up to an age.
+type misfit struct {
+	maxAge time.Duration
+	inText string
+}
 
-// misfitDelay returns the longest wait of a job that this worker cannot run, or 0 if it is too old.
-// A young job returns soon, because a deploy has newer workers beside this one.
+var (
+	unknownKind = &misfit{maxAge: 24 * time.Hour, inText: "a day"}
+	// This is more often a producer's mistake, and the job keeps its key from the corrected one.
+	otherType = &misfit{maxAge: 10 * time.Minute, inText: "ten minutes"}
+)
+
+// misfitDelay returns the longest time for which a misfit is put off. A young job returns soon,
+// because a deploy has newer workers beside this one.
 func misfitDelay(age time.Duration) time.Duration {
-	if age >= misfitPatience {
-		return 0
-	}
 	return min(max(age/20, time.Second), time.Minute)
+}
+
+// misfitPause returns the wait of a misfit that has failed, where its queue has none. It grows
+// slowly, because the job holds up others meanwhile.
+func misfitPause(attempt int) time.Duration {
+	return time.Duration(min(max(attempt/5, 1), 60)) * time.Second
 }

@@ -70,3 +70,12 @@ func TestMisfitDelay(t *testing.T) {
 		equal(t, "at the age of "+row.Age.duration().String(), misfitDelay(row.Age.duration()), row.Delay.duration())
 	}
 }
+
+func TestMisfitPause(t *testing.T) {
+	for _, row := range table[struct {
+		Attempt int
+		Pause   millis
+	}](t, "misfitPauses") {
+		equal(t, fmt.Sprint("after attempt ", row.Attempt), misfitPause(row.Attempt), row.Pause.duration())
+	}
+}

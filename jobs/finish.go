@@ -77,25 +77,35 @@ func (w *worker) answer(a *attempt, result *nats.Msg, output json.RawMessage, er
 // reportFailure tells OnError of an error, and returns the one that decides about the job.
 func (w *worker) reportFailure(a *attempt, err error) error {
 	w.mu.Lock()
-	putsOff := w.consumer.putsOff
+	c := w.consumer
 	w.mu.Unlock()
-	f, delay := failureOf(err), misfitDelay(time.Since(a.stored))
-	mayWait := f.misfit && delay > 0 && w.keepsForADay(a)
+	f := failureOf(err)
 	switch {
-	case mayWait && putsOff:
-		w.reportRarely("kind "+a.kind, fmt.Errorf("%s is put off until it is a day old: %w", a.Subject, err), a)
-		// Jobs that are due together would all go to the idle worker again.
-		return PutOff(delay-rand.N(delay/2), err)
-	case mayWait: // its retries are its only chance to reach a newer worker
-		err = f.error
-	case f.putOff && !putsOff:
+	case f.misfit != nil:
+		return w.reportMisfit(a, c, err)
+	case !f.putOff:
+		w.report(a, "has failed", err)
+	case !c.putsOff:
 		w.reportRarely("put off", fmt.Errorf("%s is put off, and uses an attempt: %w", a.Subject, errCounted), a)
-		return err
-	case f.putOff:
-		return err
+	}
+	return err
+}
+
+// reportMisfit is reportFailure for a job that a newer worker may be able to run.
+func (w *worker) reportMisfit(a *attempt, c *consumer, err error) error {
+	f := failureOf(err)
+	age := time.Since(a.stored)
+	if age < f.misfit.maxAge && c.waitsAside() && w.keepsForADay(a) {
+		w.reportRarely("kind "+a.kind, fmt.Errorf("%s is put off until it is %s old: %w", a.Subject, f.misfit.inText, err), a)
+		// Jobs that are due together would all go to the idle worker again.
+		delay := misfitDelay(age)
+		return PutOff(delay-rand.N(delay/2), err)
 	}
 	w.report(a, "has failed", err)
-	return err
+	if f.permanent || c.pausesRetries() {
+		return err
+	}
+	return RetryAfter(misfitPause(a.number), err)
 }
 
 // storeWithAck stores the result of a job or the record of its end, which also acknowledges it. If

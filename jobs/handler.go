@@ -21,7 +21,8 @@ type Handler struct {
 // is cancelled, and at the deadline of a stop. The handler of the empty kind gets all jobs that
 // have no other handler.
 //
-// A job whose JSON does not fit T is left to newer workers: it is put off until it is a day old.
+// A job whose JSON does not fit T is given up. Where that holds up no other job, it is first put
+// off for newer workers until it is ten minutes old.
 func (k Kind[T]) Handle(work func(ctx context.Context, job *Job[T]) error) Handler {
 	return Handler{kind: string(k), run: func(ctx context.Context, a *attempt) error {
 		job := newJob[T](a)
@@ -31,7 +32,7 @@ func (k Kind[T]) Handle(work func(ctx context.Context, job *Job[T]) error) Handl
 		}
 		err = fmt.Errorf("unreadable payload: %w", err)
 		if json.Valid(a.Data) {
-			return &failure{error: err, permanent: true, misfit: true}
+			return &failure{error: err, permanent: true, misfit: otherType}
 		}
 		return Permanent(err)
 	}}

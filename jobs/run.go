@@ -113,7 +113,7 @@ func (w *worker) noHandler(a *attempt) error {
 	if !strings.HasPrefix(a.Subject, w.config.Subject+".") {
 		err = fmt.Errorf("%w: the subject does not begin with %q, so set the queue's option Subject", err, w.config.Subject+".")
 	}
-	return &failure{error: err, misfit: true}
+	return &failure{error: err, misfit: unknownKind}
 }
 
 // interrupt finishes a job whose context has ended.

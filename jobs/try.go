@@ -73,7 +73,7 @@ func (q *Queue) outcomeOf(a *attempt, err error) Outcome {
 		outcome.ResultSubject, outcome.Result = result.Subject, result.Data
 	}
 	outcome.End, outcome.Delay = a.judge(outcome.Err)
-	if failureOf(err).misfit {
+	if failureOf(err).misfit != nil {
 		outcome.End, outcome.Delay = EndPutOff, misfitDelay(0)
 	}
 	return outcome

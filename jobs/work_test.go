@@ -2,6 +2,7 @@ package jobs
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,7 +13,7 @@ import (
 )
 
 // answerTo gives a worker for numbers one job. It returns the worker's answer and its reports.
-func answerTo(t *testing.T, s *fakeServer, kind, data string, age time.Duration, putsOff bool) (told, []error) {
+func answerTo(t *testing.T, s *fakeServer, kind, data string, age time.Duration, info string) (told, []error) {
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	ack := fmt.Sprintf("$JS.ACK.JOBS.workers.1.7.7.%d.0", time.Now().Add(-age).UnixNano())
@@ -20,7 +21,7 @@ func answerTo(t *testing.T, s *fakeServer, kind, data string, age time.Duration,
 	nc := s.connect(func(m *nats.Msg) (string, bool) {
 		switch {
 		case strings.Contains(m.Subject, ".INFO."):
-			return fmt.Sprintf(`{"config":{"max_deliver":5},"jobs":{"uncounted_naks":%t}}`, putsOff), true
+			return info, true
 		case strings.Contains(m.Subject, ".MSG.NEXT.") && !delivered:
 			delivered = true
 			s.deliver(m.Reply, "jobs.default."+kind, ack, data)
@@ -37,37 +38,37 @@ func answerTo(t *testing.T, s *fakeServer, kind, data string, age time.Duration,
 	return toldBy(t, <-answers), reports
 }
 
-func TestMisfitWaitsADayForANewerWorker(t *testing.T) {
-	const young, old = 23 * time.Hour, 25 * time.Hour
-	putOff, retry, givenUp := told{Verb: "-NAK", Delay: time.Minute}, told{Verb: "-NAK", Count: true}, told{Verb: "+TERM", Count: true}
-	for name, row := range map[string]struct {
-		kind, data string
-		age        time.Duration
-		putsOff    bool
-		want       told
-		report     string
-	}{
-		"a young job of an unknown kind":  {"video", "1", young, true, putOff, "is put off until it is a day old: this worker has no handler"},
-		"an old job of an unknown kind":   {"video", "1", old, true, retry, "has failed: this worker has no handler"},
-		"young data of another type":      {"number", `"1"`, young, true, putOff, "is put off until it is a day old: unreadable payload"},
-		"old data of another type":        {"number", `"1"`, old, true, givenUp, "has failed: unreadable payload"},
-		"invalid JSON":                    {"number", "{", 0, true, givenUp, "has failed: unreadable payload"},
-		"an unknown kind, an old server":  {"video", "1", young, false, retry, "has failed: this worker has no handler"},
-		"another type, and an old server": {"number", `"1"`, young, false, retry, "has failed: unreadable payload"},
-	} {
-		t.Run(name, func(t *testing.T) {
+func TestMisfitWaitsOnlyWhereItHoldsUpNoOther(t *testing.T) {
+	for _, row := range table[struct {
+		Name, Job, Report, End string
+		Age, Delay             millis
+		Options                map[string]string
+		CountsNaks             bool
+	}](t, "misfitAnswers") {
+		t.Run(row.Name, func(t *testing.T) {
 			withServer(t, func(t *testing.T, s *fakeServer) {
-				got, reports := answerTo(t, s, row.kind, row.data, row.age, row.putsOff)
+				info, err := json.Marshal(fields{
+					"config": fields{"metadata": row.Options}, "jobs": fields{"uncounted_naks": !row.CountsNaks},
+				})
+				check(t, err)
+				kind, data, _ := strings.Cut(row.Job, " ")
+				got, reports := answerTo(t, s, kind, data, row.Age.duration(), string(info))
 				if len(reports) != 1 || got.Reason == "" {
 					t.Fatalf("want one report and a reason, got %v and %+v", reports, got)
 				}
-				fails(t, "the report", reports[0], row.report)
+				fails(t, "the report", reports[0], row.Report)
 				fails(t, "the reason in the report", reports[0], got.Reason)
-				got.Reason = ""
-				if got.Delay >= row.want.Delay/2 { // it is spread over that half
-					got.Delay = max(got.Delay, row.want.Delay)
+				want := told{Verb: "-NAK", Reason: got.Reason, Delay: row.Delay.duration(), Count: true}
+				switch End(row.End) {
+				case EndGivenUp:
+					want.Verb = "+TERM"
+				case EndPutOff:
+					want.Count = false
+					if got.Delay >= want.Delay/2 { // it is spread over that half
+						got.Delay = max(got.Delay, want.Delay)
+					}
 				}
-				equal(t, "the answer", got, row.want)
+				equal(t, "the answer", got, want)
 			})
 		})
 	}

@@ -28,7 +28,7 @@ func startWorker(t *testing.T, s *fakeServer, o WorkOptions, putsOff bool,
 	nc := s.connect(func(m *nats.Msg) (string, bool) {
 		switch {
 		case strings.Contains(m.Subject, ".CONSUMER.INFO."):
-			return fmt.Sprintf(`{"config":{},"jobs":{"uncounted_naks":%t}}`, putsOff), true
+			return fmt.Sprintf(`{"config":{"metadata":{"weir.retry_after":"1s"}},"jobs":{"uncounted_naks":%t}}`, putsOff), true
 		case strings.Contains(m.Subject, ".MSG.NEXT."), m.Reply == "":
 			return "", false
 		}

@@ -15,15 +15,13 @@ var (
 	named      = setup{named: true}
 	oneAttempt = setup{changes: []string{"max_deliver: 5", "max_deliver: 1"}}
 	manyAhead  = setup{changes: []string{"max_deliver: 5", "max_deliver: 1", "in_flight: 4", "in_flight: 50"}}
-	oldServer  = setup{old: true, changes: []string{
-		", max_bytes: 1GB, discard: new", "", `metadata { weir.tenant_by: "subject:2" }`, "", `"1s,30s,10m"`, `"100ms"`,
+	noOptions  = setup{changes: []string{
+		"weir.worker_in_flight: 4", "", `weir.ack_wait_after_disconnect: "5s"`, "", retryTimes, "", turns, "",
 	}}
 )
 
 var productionCases = []jobCase{
 	{"a silent server", setup{servers: 3}, silentServer},
-	{"a deploy with a new kind", oneAttempt, deployOfNewKind},
-	{"jobs of another kind in a queue with max_age", setup{changes: append([]string{"allow_msg_schedules: true", `max_age: "1h"`}, twoAttempts.changes...)}, misfitsThatWouldExpire},
 	{"a burst", setup{}, burst},
 	{"a burst to a queue that does not answer", setup{}, burstToSilentQueue},
 	{"adds during reconnects", setup{}, addsDuringReconnects},
@@ -41,7 +39,7 @@ var productionCases = []jobCase{
 	{"repeats that skip", setup{}, repeatsThatSkip},
 	{"prefetch", manyAhead, prefetch},
 	{"prefetch and a closed connection", manyAhead, prefetchWithoutConnection},
-	{"servers of the last release", oldServer, lastRelease},
+	{"a consumer that cannot put jobs off", noOptions, countedNaks},
 }
 
 // silentServer freezes the server of two workers. One has the manual's ping interval.
@@ -62,29 +60,6 @@ func silentServer(s *scene) {
 	p.await(before+1, "done")
 	p.awaitError("no server has answered")
 	plain.awaitError("no server has answered")
-}
-
-// deployOfNewKind has one attempt for each job, which the old worker must not use.
-func deployOfNewKind(s *scene) {
-	old := s.start().work(nil)
-	s.fill(30, "toString", "{}")
-	s.fill(1, "mail", `{"sleep": "a text"}`)
-	old.awaitError(`put off until it is a day old: this worker has no handler for the kind "toString"`)
-	old.awaitError("put off until it is a day old: unreadable payload")
-	s.start().work(with{"kinds": []string{"toString"}, "concurrency": 1}).firstAttempts(30)
-	s.awaitCount("JOBS", 1)
-	s.awaitCount("DEAD", 0)
-	if reports := len(old.seen("error")); reports > 2*3 { // a case has three minutes
-		s.Errorf("there are %d reports, and not one a minute for each kind", reports)
-	}
-}
-
-// misfitsThatWouldExpire cannot wait for a day, so they have to become dead letters.
-func misfitsThatWouldExpire(s *scene) {
-	s.start().work(nil)
-	s.fill(1, "video", "{}")
-	s.fill(1, "mail", `{"sleep": "a text"}`)
-	s.awaitCount("DEAD", 2)
 }
 
 func burst(s *scene) {
@@ -391,22 +366,17 @@ func prefetchWithoutConnection(s *scene) {
 	s.equal("started", len(p.seen("started")), 1)
 }
 
-// lastRelease has servers that can neither put a job off nor skip a run.
-func lastRelease(s *scene) {
+// countedNaks has a consumer without an option for jobs, where each nak uses an attempt.
+func countedNaks(s *scene) {
 	p := s.start()
-	p.refused("declare", with{"name": "mail"}, "upgrade to Weir 0.10")
-	p.refused("repeat", with{"name": "n", "every": 1000, "skipUnfinished": true}, "cannot skip unfinished runs")
 	p.work(with{"concurrency": 1, "prefetch": 3})
 	p.awaitError("a stop will run the jobs that have not begun")
 	p.call("add", with{"data": with{"putOff": 1}})
 	s.equal("the attempt", p.await(1, "done")[0].Attempt, 2)
 	p.awaitError("is put off, and uses an attempt")
-	s.fill(1, "mail", `{"sleep": "a text"}`)
-	attempts, _ := s.letter(1)
-	s.equal("the attempts of other data", attempts, 5)
 
 	s.fill(4, "mail", `{"wait": true}`)
-	p.awaitCounts(jobs.Counts{Running: 4, Dead: 1})
+	p.awaitCounts(jobs.Counts{Running: 4})
 	p.call("stop", nil)
 	p.call("release", nil)
 	p.succeeded(p.workID)

@@ -43,7 +43,6 @@ type setup struct {
 	changes []string // pairs of an old and a new text
 	extra   string
 	named   bool // the servers have no queue, and each program declares the queue "mail"
-	old     bool // the servers are of the last release
 }
 
 // beside are the streams that the cases need beside queue.conf.
@@ -54,9 +53,6 @@ TRACKED { subjects: [ "tracked.>" ], max_msgs_per_subject: 1, max_age: "24h", re
 func newScene(t *testing.T, lang language, set setup) *scene {
 	lang.driver(t)
 	spec := procs.Spec{Bin: trial.Weir, Nodes: max(set.servers, 1), Extra: set.extra}
-	if set.old {
-		spec.Bin = trial.BuildRelease(t, trial.LastRelease)
-	}
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	t.Cleanup(cancel)
 	s := &scene{T: t, ctx: ctx, lang: lang, named: set.named, stream: "JOBS", dead: "DEAD", subjects: "jobs"}

@@ -1,5 +1,5 @@
 import type { Msg } from "@nats-io/nats-core";
-import { judge, MisfitError, PermanentError, PutOffError, reasonOf } from "./failure.js";
+import { judge, MisfitError, otherType, PermanentError, PutOffError, reasonOf } from "./failure.js";
 import type { Verdict } from "./failure.js";
 import { type HeaderReader, names, noHeaders, usersHeaders } from "./headers.js";
 import type { KindOptions, RunningJob } from "./job.js";
@@ -139,7 +139,7 @@ export class Attempt {
     try {
       if (this.options.check?.(view.data) === false) throw new Error("it fails the check");
     } catch (cause) {
-      throw new MisfitError(`unreadable payload: ${reasonOf(cause)}`, true, { cause });
+      throw new MisfitError(`unreadable payload: ${reasonOf(cause)}`, otherType, { cause });
     }
   }
 

@@ -35,6 +35,22 @@ export async function readConsumer(q: Requests): Promise<Consumer> {
   };
 }
 
+/**
+ * Says whether a job can be put off, and then holds up no other. Without weir.retry_after it would
+ * count for max_ack_pending. With an order, the jobs of its key would wait for it. With a rate,
+ * each of its deliveries would take the place of another.
+ */
+export function waitsAside({ putsOff, metadata }: Consumer): boolean {
+  const has = (option: string) => Boolean(metadata[option]);
+  const hasRate = has("weir.rate") || has("weir.tenant_rate");
+  return putsOff && has("weir.retry_after") && !has("weir.order_by") && !hasRate;
+}
+
+/** Says whether weir.retry_after ends with a time above 0. */
+export function pausesRetries({ metadata }: Consumer): boolean {
+  return /[1-9][^,]*$/.test(metadata["weir.retry_after"] ?? "");
+}
+
 /** Returns the filters that match a kind, but not its jobs with a key or an id. */
 export function filtersWithoutKeys(filters: string[], prefix: string): string[] {
   const hasKeys = (filter: string) => filters.some((other) => covers(other, `${filter}.*`));

@@ -58,12 +58,25 @@ export class JobCancelledError extends Error {
   override name = "JobCancelledError";
 }
 
-/** This worker cannot run a job, but a newer one may. */
+/**
+ * A misfit is a job that this worker cannot run, but a newer one may. It is put off for that worker
+ * up to an age.
+ */
+interface Misfit {
+  maxAge: number;
+  inText: string;
+  /** A job that cannot wait is given up, and not retried. */
+  permanent: boolean;
+}
+
+export const unknownKind: Misfit = { maxAge: 24 * 3600_000, inText: "a day", permanent: false };
+// This is more often a producer's mistake, and the job keeps its key from the corrected one.
+export const otherType: Misfit = { maxAge: 10 * 60_000, inText: "ten minutes", permanent: true };
+
 export class MisfitError extends Error {
   constructor(
     message: string,
-    /** What becomes of a job that is too old to wait. */
-    readonly permanent: boolean,
+    readonly misfit: Misfit,
     options?: ErrorOptions,
   ) {
     super(message, options);
@@ -71,11 +84,19 @@ export class MisfitError extends Error {
 }
 
 /**
- * Returns the longest wait of a job that this worker cannot run, or 0 if it is a day old. A young
- * job returns soon, because a deploy has newer workers beside this one.
+ * Returns the longest time for which a misfit is put off. A young job returns soon, because a
+ * deploy has newer workers beside this one.
  */
 export function misfitDelay(age: number): number {
-  return age < 24 * 3600_000 ? Math.min(Math.max(age / 20, 1000), 60_000) : 0;
+  return Math.min(Math.max(age / 20, 1000), 60_000);
+}
+
+/**
+ * Returns the wait of a misfit that has failed, where its queue has none. It grows slowly, because
+ * the job holds up others meanwhile.
+ */
+export function misfitPause(attempt: number): number {
+  return Math.min(Math.floor(attempt / 5) || 1, 60) * 1000;
 }
 
 /** Returns as much of an error's text as the server keeps. A handler can throw any value. */

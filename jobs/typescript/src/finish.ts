@@ -1,9 +1,10 @@
 import { nuid } from "@nats-io/nats-core";
 import { codes, RefusedError } from "./answer.js";
 import type { Attempt } from "./attempt.js";
+import { pausesRetries, waitsAside } from "./consumer.js";
 import { Expiry } from "./expiry.js";
-import { answerOf, misfitDelay, MisfitError, PermanentError } from "./failure.js";
-import { PutOffError, putOffIn, reasonOf } from "./failure.js";
+import { answerOf, misfitDelay, MisfitError, misfitPause, PermanentError } from "./failure.js";
+import { PutOffError, putOffIn, reasonOf, RetryError } from "./failure.js";
 import { names } from "./headers.js";
 import type { RunningJob } from "./job.js";
 import { normalPriority } from "./named.js";
@@ -106,19 +107,8 @@ export class Answers {
   /** Tells onError of an error, and returns the one that decides about the job. */
   private async reportFailure(a: Attempt, error: unknown): Promise<Failure> {
     const { putsOff, attempts } = this.pulls.consumer;
-    const { subject, kind } = a.job;
-    if (error instanceof MisfitError) {
-      const longest = misfitDelay(a.age);
-      // Jobs that are due together would all go to the idle worker again.
-      const delay = longest && (await this.keepsForADay(a)) ? longest * (1 - Math.random() / 2) : 0;
-      if (delay && putsOff) {
-        const text = `${subject} is put off until it is a day old: ${error.message}`;
-        this.reportRarely(`kind ${kind}`, text, a);
-        return { error: new PutOffError(delay, error.message) };
-      }
-      // Without that, the retries of a young job are its only chance to reach a newer worker.
-      if (!delay && error.permanent) error = new PermanentError(error.message, { cause: error });
-    }
+    const { subject } = a.job;
+    if (error instanceof MisfitError) return { error: await this.reportMisfit(a, error) };
     if (putOffIn(error)) {
       const text = `${subject} is put off, and uses an attempt: ${countedNaks}`;
       if (!putsOff) this.reportRarely("put off", text, a);
@@ -130,6 +120,21 @@ export class Answers {
       this.reportRarely("attempts", text, a);
     }
     return { error };
+  }
+
+  private async reportMisfit(a: Attempt, error: MisfitError): Promise<Error> {
+    const { consumer } = this.pulls;
+    const { message, misfit } = error;
+    if (a.age < misfit.maxAge && waitsAside(consumer) && (await this.keepsForADay(a))) {
+      const text = `${a.job.subject} is put off until it is ${misfit.inText} old: ${message}`;
+      this.reportRarely(`kind ${a.job.kind}`, text, a);
+      // Jobs that are due together would all go to the idle worker again.
+      return new PutOffError(misfitDelay(a.age) * (1 - Math.random() / 2), message);
+    }
+    const failure = misfit.permanent ? new PermanentError(message, { cause: error }) : error;
+    this.reportAbout(a, "has failed", failure);
+    if (misfit.permanent || pausesRetries(consumer)) return failure;
+    return new RetryError(misfitPause(a.job.attempt), message);
   }
 
   private async keepsForADay(a: Attempt): Promise<boolean> {

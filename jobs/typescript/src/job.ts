@@ -77,7 +77,8 @@ export interface KindOptions {
   timeout?: number;
   /**
    * Throws or returns false if the data has another type than the handler expects. Such a job is
-   * left to newer workers: it is put off until it is a day old.
+   * given up. Where that holds up no other job, it is first put off for newer workers until it is
+   * ten minutes old.
    */
   check?: (data: unknown) => unknown;
 }

@@ -3,6 +3,7 @@ import { Attempt, type Host, stopped } from "./attempt.js";
 import { followCancels } from "./cancels.js";
 import type { Consumer } from "./consumer.js";
 import { JobCancelledError, MisfitError, PermanentError, PutOffError } from "./failure.js";
+import { unknownKind } from "./failure.js";
 import { Answers, countedNaks, type Failure } from "./finish.js";
 import type { RunningJob } from "./job.js";
 import { checkOption } from "./options.js";
@@ -161,7 +162,7 @@ export class Runner implements Worker, Puller, Host {
     const prefix = `${this.prefix}.`;
     const text = `this worker has no handler for the kind "${kind}"`;
     const advice = `the subject does not begin with "${prefix}", so set the queue's option subject`;
-    return new MisfitError(subject.startsWith(prefix) ? text : `${text}: ${advice}`, false);
+    return new MisfitError(subject.startsWith(prefix) ? text : `${text}: ${advice}`, unknownKind);
   }
 
   private checkAttempts({ attempts, job }: Attempt): void {

@@ -10,7 +10,8 @@ import { FakeConnection } from "./connection.js";
  */
 async function misfitsEachSecond(t: TestContext, isUp: (second: number) => boolean) {
   let second = 0;
-  const info = { config: {}, jobs: { uncounted_naks: true } };
+  const config = { metadata: { "weir.retry_after": "1s" } };
+  const info = { config, jobs: { uncounted_naks: true } };
   const isInfo = ({ subject }: { subject: string }) => subject.includes(".STREAM.INFO.");
   const c = new FakeConnection(t, (m) => (!isInfo(m) || isUp(second) ? info : undefined));
   const options = { concurrency: 10, onError: () => undefined };

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { answerOf, judge, misfitDelay, reasonOf } from "../src/failure.js";
+import { answerOf, judge, misfitDelay, misfitPause, reasonOf } from "../src/failure.js";
 import { type End, PermanentError, PutOffError, RetryError } from "../src/index.js";
 import { table } from "./table.js";
 
@@ -69,8 +69,14 @@ test("a thrown value that refuses to be read fails its attempt", () => {
   }
 });
 
-test("a misfit waits longer as it ages, until it is a day old", () => {
+test("a misfit waits longer as it ages", () => {
   for (const row of table<{ age: number; delay: number }>("misfits")) {
     assert.deepEqual({ ...row, delay: misfitDelay(row.age) }, row);
+  }
+});
+
+test("a misfit that fails pauses longer with its attempts", () => {
+  for (const row of table<{ attempt: number; pause: number }>("misfitPauses")) {
+    assert.deepEqual({ ...row, pause: misfitPause(row.attempt) }, row);
   }
 });

@@ -3,14 +3,21 @@ import { test, type TestContext } from "node:test";
 import { headers } from "@nats-io/nats-core";
 import { type JobHandlers, Queue, type RunningJob } from "../src/index.js";
 import { FakeConnection } from "./connection.js";
+import { table } from "./table.js";
 
 type Jobs = { number: number; twice: number };
-type Delivery = { kind: string; data: string; hours?: number; putsOff?: boolean };
+type Delivery = {
+  kind: string;
+  data: string;
+  age?: number;
+  options?: object;
+  countsNaks?: boolean;
+};
 
 /** Gives a worker one job, and returns its answers and its reports. */
 async function workOn(t: TestContext, handlers: JobHandlers<Jobs>, job: Delivery) {
-  const { kind, data, hours = 0, putsOff = true } = job;
-  const info = { config: { max_deliver: 5 }, jobs: { uncounted_naks: putsOff } };
+  const { kind, data, age = 0, options, countsNaks } = job;
+  const info = { config: { metadata: options }, jobs: { uncounted_naks: !countsNaks } };
   const c = new FakeConnection(t, ({ subject }) => (subject.includes(".INFO.") ? info : {}));
   t.mock.method(Math, "random", () => 0);
   const reports: string[] = [];
@@ -19,48 +26,29 @@ async function workOn(t: TestContext, handlers: JobHandlers<Jobs>, job: Delivery
     byKind: { number: { check: (data) => typeof data === "number" } },
   });
   const inbox = c.sent.find((m) => m.subject.includes(".MSG.NEXT."))?.reply ?? "";
-  const reply = `$JS.ACK.JOBS.workers.1.7.7.${Date.now() - hours * 3600_000}000000.0`;
+  const reply = `$JS.ACK.JOBS.workers.1.7.7.${Date.now() - age}000000.0`;
   c.deliver(inbox, { subject: `jobs.default.${kind}`, data, reply });
   await c.timeOf(worker.stop());
   return { answers: c.sent.filter((m) => m.subject === reply).map((m) => m.data), reports };
 }
 
-const unknown = {
-  kind: "video",
-  data: "1",
-  reason: 'this worker has no handler for the kind "video"',
-};
-const otherType = { kind: "number", data: '"1"', reason: "unreadable payload: it fails the check" };
-const ends = {
-  "put off": (reason: string) =>
-    `-NAK ${JSON.stringify({ reason, delay: "60000ms", count: false })}`,
-  retried: (reason: string) => `-NAK ${JSON.stringify({ reason })}`,
-  "given up": (reason: string) => `+TERM ${reason}`,
-};
-const misfits: [string, Delivery & { reason: string }, keyof typeof ends][] = [
-  ["a young job of an unknown kind", { ...unknown, hours: 23 }, "put off"],
-  ["an old job of an unknown kind", { ...unknown, hours: 25 }, "retried"],
-  ["young data of another type", { ...otherType, hours: 23 }, "put off"],
-  ["old data of another type", { ...otherType, hours: 25 }, "given up"],
-  ["on an old server, an unknown kind", { ...unknown, putsOff: false }, "retried"],
-  ["on an old server, data of another type", { ...otherType, putsOff: false }, "retried"],
-];
+type Misfit = Delivery & { name: string; job: string; end: string; delay: number; report: string };
 const unreachable = { number: () => assert.fail("it ran"), twice: () => assert.fail("it ran") };
 
-for (const [name, job, end] of misfits) {
-  test(`${name} is ${end}`, async (t) => {
-    const what = end === "put off" ? "is put off until it is a day old" : "has failed";
-    assert.deepEqual(await workOn(t, unreachable, job), {
-      answers: [ends[end](job.reason)],
-      reports: [`jobs.default.${job.kind} ${what}: ${job.reason}`],
-    });
+for (const row of table<Misfit>("misfitAnswers")) {
+  test(`${row.name} ends as ${row.end}`, async (t) => {
+    const [kind = "", data = ""] = row.job.split(" ");
+    const { answers, reports } = await workOn(t, unreachable, { ...row, kind, data });
+    assert.equal(reports.length, 1);
+    const report = reports.join();
+    assert.ok(report.startsWith(`jobs.default.${kind} ${row.report}`), report);
+    const reason = report.slice(report.indexOf(": ") + 2);
+    const delay = row.delay ? `${row.delay}ms` : undefined;
+    const count = row.end === "put_off" ? false : undefined;
+    const nak = `-NAK ${JSON.stringify({ reason, delay, count })}`;
+    assert.deepEqual(answers, [row.end === "given_up" ? `+TERM ${reason}` : nak]);
   });
 }
-
-test("invalid JSON is given up at once", async (t) => {
-  const { answers } = await workOn(t, unreachable, { kind: "number", data: "{" });
-  assert.match(answers.join("\n"), /^\+TERM unreadable payload: .*$/);
-});
 
 class Adder {
   sum = 0;
