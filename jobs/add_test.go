@@ -218,3 +218,11 @@ func TestOwnRepeatIsNoDuplicate(t *testing.T) {
 		})
 	}
 }
+
+func TestRepeatRefusesServersThatWouldNotSkip(t *testing.T) {
+	withServer(t, func(t *testing.T, s *fakeServer) {
+		q := New(s.connect(func(*nats.Msg) (string, bool) { return `{"config":{},"jobs":{}}`, true }), Config{})
+		err := number.Repeat(t.Context(), q, "n", 1, RepeatOptions{Every: time.Second, SkipUnfinished: true})
+		fails(t, "the repeat", err, "cannot skip unfinished runs")
+	})
+}

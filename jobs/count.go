@@ -2,7 +2,6 @@ package jobs
 
 import (
 	"context"
-	"errors"
 )
 
 // Counts has the number of jobs in each state.
@@ -39,9 +38,6 @@ func (q *Queue) countUnfinished(ctx context.Context, c *Counts) error {
 	a, err := q.ask(ctx, q.consumerAPI("PENDING"), fields{"count": true, "limit": 1})
 	if err != nil {
 		return err
-	}
-	if a.Counts == nil {
-		return errors.New("the server does not count jobs: upgrade it")
 	}
 	c.Running, c.Retrying = a.Counts.Running, a.Counts.Retrying
 	// The consumer counts a removed job as waiting until its turn comes.

@@ -209,7 +209,7 @@ func (w *worker) checkConsumer(c *consumer) {
 	}
 }
 
-var errCounted = errors.New("to put jobs off, the consumer needs an option for jobs, and the servers the finished upgrade to Weir 0.10")
+var errCounted = errors.New("this consumer cannot put jobs off: set weir.retry_after on it")
 
 // reportRarely reports a trouble once a minute, however many jobs have it.
 func (w *worker) reportRarely(trouble string, err error, a *attempt) {

@@ -22,15 +22,12 @@ await queue.addMany("a", [{ data: "1" }]);
 
 declare const some: Queue<Pick<{ a: number; b: string }, "a">>;
 declare const all: Handlers<{ a: number; b: string }>;
-await some.work({ a: (job: Job<number>) => job.seq });
+await some.work({ a: (job: Job<number>) => job.setProgress(job.seq) });
 await queue.work(all);
 
-// A test may make a job by hand.
-const names = { subject: "", tenant: "", kind: "a", key: "" };
-const { signal } = new AbortController();
-export const job: Job<number> = { ...names, data: 1, seq: 1, attempt: 1, signal, setResult() {} };
-await all.a?.(job);
-export const mock: Pick<Queue, "add"> = { add: async () => ({ seq: 1, duplicate: false }) };
+export const ref: string = (await queue.add("a", 1)).ref;
+// @ts-expect-error: a ref is a string
+export const seq: number = (await queue.add("a", 1)).ref;
 
 export function start<J extends object>(q: Queue<J>, h: Handlers<J>, options: WorkOptions) {
   return q.work(h, options);

@@ -51,11 +51,9 @@ export interface Added {
   duplicate: boolean;
   /**
    * Names the job until its end, for calls such as get, wait and cancel. For a duplicate, it names
-   * the earlier job, unless that has the same jobId and another key. It is always a string. Its
-   * type also admits a test's mock that leaves it out.
+   * the earlier job, unless that has the same jobId and another key.
    */
-  // eslint-disable-next-line @typescript-eslint/no-explicit-any
-  ref?: any;
+  ref: string;
 }
 
 /** One job for addMany. */

@@ -30,13 +30,12 @@ async function countUnfinished(q: Requests) {
   const { stream, later } = q.config;
   const { state, total: schedules = 0 } = await countSubjects(q, stream, `${later}.>`);
   const { counts } = await q.ask(q.consumerAPI("PENDING"), { count: true, limit: 1 });
-  if (!counts || !state) throw new Error("the server does not count jobs: upgrade it");
-  const { running, retrying } = counts;
+  const { waiting = 0, running = 0, retrying = 0 } = counts ?? {};
   // The consumer counts a removed job as waiting until its turn comes.
-  const others = Math.max(state.messages - schedules - running - retrying, 0);
+  const others = Math.max((state?.messages ?? 0) - schedules - running - retrying, 0);
   const repeats = schedules && (await countSubjects(q, stream, `${later}.*.*`)).total;
   const delayed = Math.max(schedules - (repeats ?? 0), 0);
-  return { waiting: Math.min(counts.waiting, others), delayed, running, retrying };
+  return { waiting: Math.min(waiting, others), delayed, running, retrying };
 }
 
 async function countDead(q: Requests): Promise<number> {

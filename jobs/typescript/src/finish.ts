@@ -19,9 +19,7 @@ export interface Failure {
   error: unknown;
 }
 
-export const countedNaks =
-  "to put jobs off, the consumer needs an option for jobs, " +
-  "and the servers the finished upgrade to Weir 0.10";
+export const countedNaks = "this consumer cannot put jobs off: set weir.retry_after on it";
 
 const ack = new TextEncoder().encode("+ACK");
 

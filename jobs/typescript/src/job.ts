@@ -1,5 +1,5 @@
-/** One attempt to run a job. Handlers get a RunningJob, which has more. */
-export interface Job<T = unknown> {
+/** One attempt to run a job, as its handler gets it. */
+export interface RunningJob<T = unknown> {
   /** The parsed JSON. Only the option check of its kind tests that it has the type T. */
   readonly data: T;
   /** The subject of the job's message. */
@@ -22,10 +22,6 @@ export interface Job<T = unknown> {
    * parts of the subject that come from users.
    */
   setResult(subject: string, value: unknown): void;
-}
-
-/** A job as its handler gets it. */
-export interface RunningJob<T = unknown> extends Job<T> {
   /** The jobId, or a random one; empty for the job of a repeat. */
   readonly id: string;
   /** As add has returned it. */
@@ -46,26 +42,24 @@ export interface RunningJob<T = unknown> extends Job<T> {
   setProgress(value: unknown): void;
 }
 
+/** Another name of RunningJob. */
+export type Job<T = unknown> = RunningJob<T>;
+
 /**
  * A function for each kind of job, in an object or as the methods of one. If it throws, the job is
  * tried again as the queue says, and the error's message is the reason. What it returns is the
  * output of a tracked job. The handler of the empty kind gets the jobs without another. Only with
  * that handler can a kind be left out.
  */
-export type JobHandlers<Jobs> = HandlersOf<Jobs, "running">;
+export type JobHandlers<Jobs> =
+  (Partial<EachKind<Jobs>> & OtherKinds<Jobs>) | (EachKind<Jobs> & Partial<OtherKinds<Jobs>>);
 
-/** As JobHandlers, for handlers that need no more than a Job, which a test can make by hand. */
-export type Handlers<Jobs> = HandlersOf<Jobs, "plain">;
+/** Another name of JobHandlers. */
+export type Handlers<Jobs> = JobHandlers<Jobs>;
 
-type Shape = "plain" | "running";
-type Handler<T, S extends Shape> = (job: { plain: Job<T>; running: RunningJob<T> }[S]) => unknown;
-type EachKind<Jobs, S extends Shape> = { [K in keyof Jobs]-?: Handler<Jobs[K], S> };
-type OtherKinds<Jobs, S extends Shape> = {
-  "": Handler<"" extends keyof Jobs ? Jobs[""] : unknown, S>;
-};
-type HandlersOf<Jobs, S extends Shape> =
-  | (Partial<EachKind<Jobs, S>> & OtherKinds<Jobs, S>)
-  | (EachKind<Jobs, S> & Partial<OtherKinds<Jobs, S>>);
+type Handler<T> = (job: RunningJob<T>) => unknown;
+type EachKind<Jobs> = { [K in keyof Jobs]-?: Handler<Jobs[K]> };
+type OtherKinds<Jobs> = { "": Handler<"" extends keyof Jobs ? Jobs[""] : unknown> };
 
 /** Limits for one kind, in place of those of its queue and its worker. */
 export interface KindOptions {

@@ -7,7 +7,7 @@ import { count, type Counts } from "./count.js";
 import { declare, open } from "./declare.js";
 import { get } from "./get.js";
 import type { JobInfo } from "./info.js";
-import type { Handlers, JobHandlers } from "./job.js";
+import type { JobHandlers } from "./job.js";
 import { list, type ListedState, type ListOptions, type Page } from "./list.js";
 import { Named, type OpenOptions, type Settings } from "./named.js";
 import { asOptions, checkOption } from "./options.js";
@@ -150,7 +150,7 @@ export class Queue<Jobs extends object = Record<string, unknown>> {
     options?: WorkOptions<Jobs>,
   ): Promise<Worker>;
   /** The same, for code that is generic in Jobs. */
-  work(handlers: JobHandlers<Jobs> | Handlers<Jobs>, options?: WorkOptions): Promise<Worker>;
+  work(handlers: JobHandlers<Jobs>, options?: WorkOptions): Promise<Worker>;
   /** Starts a worker. */
   async work(handlers: object, options: object = {}): Promise<Worker> {
     return startWorker(this.requests, handlers, asOptions(options));

@@ -47,3 +47,9 @@ test("an add that meets its own first try is no duplicate", async (t) => {
   await c.timeOf(adding);
   assert.deepEqual(await adding, { seq: 7, duplicate: false, ref: "default.number.~id" });
 });
+
+test("repeat refuses servers that would not skip", async (t) => {
+  const queue = new Queue(new FakeConnection(t, () => ({ config: {}, jobs: {} })).nc);
+  const options = { every: 1000, skipUnfinished: true };
+  await assert.rejects(queue.repeat("n", "number", 1, options), /cannot skip unfinished runs/);
+});
