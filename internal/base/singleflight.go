@@ -8,6 +8,9 @@ import (
 
 // SingleFlight makes one call on behalf of all callers that want its result at the same time. The
 // zero value is ready for use.
+//
+// The singleflight of x/sync would not do. It recovers a panic and raises it again without the
+// stack of its origin, by which package panics decides whether the process may continue.
 type SingleFlight[K comparable, V any] struct {
 	mu    sync.Mutex
 	calls map[K]*call[V]

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/hbollon/go-edlib"
+
 	"weir/internal/config/syntax"
 )
 
@@ -46,43 +48,19 @@ func hintFor(block, key string) string {
 }
 
 // Closest returns the name that a key was probably meant to be, or "". Such a name begins with the
-// whole key, or differs from it in at most one letter out of four.
+// whole key, or differs from it in at most one letter out of four. A swap of two neighbours counts
+// as one.
 func Closest(names []string, key string) (best string) {
 	least := (len(key)+3)/4 + 1
 	for _, name := range names {
 		if strings.HasPrefix(name, key+"_") {
 			return name
 		}
-		if n := distance(name, key); n < least {
+		if n := edlib.OSADamerauLevenshteinDistance(name, key); n < least {
 			best, least = name, n
 		}
 	}
 	return best
-}
-
-// distance returns the edit distance of a and b: the number of letters to add, remove, replace or
-// swap with the next letter.
-func distance(a, b string) int {
-	before, last := []int(nil), make([]int, len(b)+1)
-	for j := range last {
-		last[j] = j
-	}
-	for i := range len(a) {
-		row := make([]int, len(b)+1)
-		row[0] = i + 1
-		for j := range len(b) {
-			changed := last[j]
-			if a[i] != b[j] {
-				changed++
-			}
-			row[j+1] = min(changed, last[j+1]+1, row[j]+1)
-			if i > 0 && j > 0 && a[i] == b[j-1] && a[i-1] == b[j] {
-				row[j+1] = min(row[j+1], before[j-1]+1)
-			}
-		}
-		before, last = last, row
-	}
-	return last[len(b)]
 }
 
 // variableText matches a string that was meant as a variable but is not one, because it is quoted.

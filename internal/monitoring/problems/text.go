@@ -8,16 +8,12 @@ import (
 	"time"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/dustin/go-humanize"
 )
 
 // number writes a count with commas between its thousands.
-func number[N int | int64 | uint64](n N) string {
-	text := fmt.Sprint(n)
-	for i := len(text) - 3; i > 0; i -= 3 {
-		text = text[:i] + "," + text[i:]
-	}
-	return text
-}
+func number[N int | int64 | uint64](n N) string { return humanize.Comma(int64(n)) }
 
 // counted writes a count with the words that fit it.
 func counted[N int | int64 | uint64](n N, one, many string) string {
