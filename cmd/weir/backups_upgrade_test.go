@@ -34,6 +34,8 @@ func TestBackupsOfEarlierReleases(t *testing.T) {
 		{"v0.8.0-encrypted", "key: upgrade", ""},
 		{"v0.9.0-plain", "", ""},
 		{"v0.9.0-encrypted", "key: upgrade", ""},
+		{"v0.10.0-plain", "", ""},
+		{"v0.10.0-encrypted", "key: upgrade", ""},
 	} {
 		virtualtest.Case(t, c.name, func(t *testing.T) {
 			s := startSite(t, unpackBucket(t, c.name), c.block)
