@@ -39,7 +39,7 @@ func TestPutOffUsesNoAttempt(t *testing.T) {
 		virtualtest.Case(t, options, func(t *testing.T) {
 			q := startJobs(t)
 			q.create(jetstream.ConsumerConfig{MaxDeliver: 2}, options)
-			if i := q.info(); !i.Jobs.UncountedNaks || i.Config.Metadata["weir.status.uncounted_naks"] != "true" {
+			if i := q.info(); !i.Jobs.UncountedNaks || i.Config.Metadata["weir.status.uncounted_naks"] != "" {
 				t.Errorf("the consumer does not offer the rule: %v", i.Config.Metadata)
 			}
 			q.add("a")

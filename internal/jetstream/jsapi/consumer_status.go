@@ -49,9 +49,6 @@ func addJobStatus(m map[string]string, j *api.ConsumerJobs) {
 	if j.HeldBack != "" {
 		m[statusPrefix+"held_back"] = string(j.HeldBack)
 	}
-	if j.UncountedNaks {
-		m[statusPrefix+"uncounted_naks"] = "true"
-	}
 	if r := j.Retries; r != nil {
 		m[statusPrefix+"retries_waiting"] = strconv.Itoa(r.Waiting)
 		if r.Next != nil {
