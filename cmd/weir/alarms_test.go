@@ -40,15 +40,14 @@ func (o operator) declareConsumer(onlyCreates bool, options ...string) (map[stri
 	return c.CachedInfo().Config.Metadata, nil
 }
 
-// An operator sets weir.may_skip while it is still stored in the metadata, and the application
-// declares weir.max_wait. Both must stay in force through the finish.
+// An operator has set weir.may_skip while it was still stored in the metadata, and the application
+// has declared weir.max_wait. Both must stay in force.
 func TestAlarmsThroughTheUpgrade(t *testing.T) {
 	for _, names := range []string{"S", "S c"} {
 		virtualtest.Case(t, names, func(t *testing.T) {
-			o := startWithFormat7(t)
+			o := startFromFormat7(t)
 			app, declare := operator{o.APICluster, t, "app"}, declarer(o.declareStream)
 			if names != "S" {
-				o.Stream("S", 1)
 				declare = o.declareConsumer
 			}
 			const create, update, day = true, false, "weir.max_wait=1d"
@@ -65,13 +64,7 @@ func TestAlarmsThroughTheUpgrade(t *testing.T) {
 				app.want("alarms "+names+" "+flags, 0, fmt.Sprintf("weir.max_wait %s weir.may_skip %s", maxWait, maySkip))
 			}
 			const former = "weir.max_wait=24h weir.may_skip=true"
-			want(create, day, "weir.max_wait=24h")
-			inForce("--may-skip", "24h", "true")
-			want(create, day, former)
-			want(update, day, former)
-			want(create, "weir.max_wait=5m weir.may_skip=false", former)
-
-			o.finishUpgrade()
+			inForce("", "24h", "true")
 			want(create, day, former)
 			want(create, "weir.max_wait=5m", former)
 			want(update, day, day)
@@ -94,12 +87,12 @@ func TestAlarmsThroughTheUpgrade(t *testing.T) {
 	}
 }
 
-// An application has declared weir.may_skip before the finish. A reset must not keep it from
+// An application has declared weir.may_skip before format 8. A reset must not keep it from
 // starting.
 func TestResetAfterTheUpgrade(t *testing.T) {
 	for after, updates := range map[string]bool{"true": true, "not set": false} {
 		virtualtest.Case(t, after, func(t *testing.T) {
-			o := startWithFormat7(t)
+			o := startFromFormat7(t)
 			app := operator{o.APICluster, t, "app"}
 			declareBoth := func(onlyCreates bool) {
 				t.Helper()
@@ -109,8 +102,6 @@ func TestResetAfterTheUpgrade(t *testing.T) {
 					}
 				}
 			}
-			declareBoth(true)
-			o.finishUpgrade()
 			declareBoth(!updates)
 			app.want("alarms S --reset", 0, "may_skip "+after)
 			app.want("alarms S c --reset", 0, "may_skip "+after)
@@ -119,21 +110,14 @@ func TestResetAfterTheUpgrade(t *testing.T) {
 	}
 }
 
-func (o operator) finishUpgrade() { o.want("upgrade finish", 0, "The upgrade is finished") }
-
 func TestInheritedAlarmSilencesLossesUntilReset(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
-		o := startWithFormat7(t)
+		o := startFromFormat7(t)
 		app := operator{o.APICluster, t, "app"}
-		must := func(_ map[string]string, err error) {
-			if err != nil {
-				t.Fatal(err)
-			}
+		app.want("alarms S c --reset", 0, "may_skip not set")
+		if _, err := o.declareStream(false); err != nil {
+			t.Fatal(err)
 		}
-		must(o.declareStream(true, "weir.may_skip=true"))
-		must(o.declareConsumer(true))
-		o.finishUpgrade()
-		must(o.declareStream(false))
 		o.Publish("S.a", 5)
 		time.Sleep(20 * time.Second)
 		o.want("status", 0, "!has lost")

@@ -458,19 +458,11 @@ func TestBacklogOfATenantHidesNoSkippedJobs(t *testing.T) {
 // Jobs that were finished before the upgrade have no mark, and still leave once they are copied.
 func TestJobsThatWaitForACopyDuringTheUpgrade(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
-		o := startWithFormat8(t)
+		o := startFromFormat7(t)
 		s := &shop{t: t, cluster: o.Cluster, js: o.JS}
-		jobs := s.scene("JOBS", streamConfig{Retention: jetstream.WorkQueuePolicy})
-		c := jobs.filter("*")
-		jobs.archive("")
-		time.Sleep(5 * time.Second)
-		jobs.pauseCopy(20 * time.Second)
-		jobs.send(2)
-		jobs.take(c, 2, jetstream.Msg.Ack)
-		o.want("upgrade finish", 0, "The upgrade is finished")
-		time.Sleep(40 * time.Second)
-		if n := s.stored("JOBS"); n != 0 {
-			t.Errorf("the queue has %d messages", n)
+		time.Sleep(2 * time.Minute)
+		if queue, mirror := s.stored("JOBS"), s.stored("JOBS_COPY"); queue != 0 || mirror != 2 {
+			t.Errorf("the queue has %d messages, and its mirror %d", queue, mirror)
 		}
 	})
 }

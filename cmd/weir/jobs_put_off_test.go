@@ -105,37 +105,3 @@ func TestStatusNamesJobsThatArePutOffAgainAndAgain(t *testing.T) {
 		s.wantNoProblem("ONE")
 	})
 }
-
-// A replica of the last release cannot apply the rule. Only the consumer needs the new level.
-func TestPutOffBeginsWithTheFinishedUpgrade(t *testing.T) {
-	virtualtest.Run(t, func(t *testing.T) {
-		o := startUpgrading(t, "false")
-		o.restartAs(2, 0)
-		o.ConnectAll(t)
-		o.Stream("Q", 3)
-		c, err := o.JS.CreateConsumer(t.Context(), "Q", consumerConfig{Durable: "c", Metadata: metadata("weir.worker_in_flight=1")})
-		if err != nil {
-			t.Fatal(err)
-		}
-		o.Publish("Q.job", 1)
-		putOff := func(number uint64, isOffered bool) {
-			t.Helper()
-			m, err := c.Next(jetstream.FetchMaxWait(time.Second))
-			if err != nil {
-				t.Fatal(err)
-			}
-			if meta, _ := m.Metadata(); meta.NumDelivered != number || o.ConsumerInfo("Q", "c").Jobs.UncountedNaks != isOffered {
-				t.Fatalf("delivery %d, want %d and uncounted_naks %t", meta.NumDelivered, number, isOffered)
-			}
-			if _, err := o.App.Request(m.Reply(), []byte(`-NAK {"count": false}`), time.Second); err != nil {
-				t.Fatal(err)
-			}
-		}
-		putOff(1, false)
-		putOff(2, false)
-		o.finishUpgrade()
-		time.Sleep(time.Second)
-		putOff(3, true)
-		putOff(3, true)
-	})
-}

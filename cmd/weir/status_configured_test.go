@@ -335,23 +335,3 @@ func TestStatusNamesAStreamThatWaitsInVain(t *testing.T) {
 		s.publish("S", 1, "order")
 	})
 }
-
-// A replica of 0.8.0 would store a message that the others refuse.
-func TestWaitingStreamRefusesMessagesOnlyAfterTheUpgrade(t *testing.T) {
-	virtualtest.Run(t, func(t *testing.T) {
-		o := startWithFormat8(t)
-		o.Must(o.App, "STREAM.CREATE.S", `{"name": "S", "max_msgs": 1, "num_replicas": 3, "metadata": {"_weir.awaiting.interest": "yes"}}`)
-		isStored := func() bool {
-			_, err := o.JS.Publish(t.Context(), "S", nil)
-			return err == nil
-		}
-		if first, second := isStored(), isStored(); !first || !second {
-			t.Error("a message is refused before the finish")
-		}
-		o.finishUpgrade()
-		time.Sleep(10 * time.Second)
-		if isStored() {
-			t.Error("a message is pushed out after the finish")
-		}
-	})
-}

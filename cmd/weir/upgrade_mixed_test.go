@@ -23,16 +23,13 @@ func TestUpgradeWhileReleasesDiffer(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer nc.Close()
-		for i, c := range []struct{ name, own, other, backTo, want string }{
-			{"n1", "0.9.0", base.Version, "", "is not finished. The servers can go back to 0.9.0"},
-			{"n1", "0.8.0", "0.7.0", "0.7.0", "different releases. The servers can still go back to 0.7.0"},
-			{"n1", "0.7.0", "0.8.0", "", "different releases. The servers can still go back to 0.7.0"},
-			{"n1", "0.6.0", "0.8.0", "", "different releases. The servers can still go back to 0.6.0"},
-			{"n1", "0.7.0", "", "", "do not answer. The servers can still go back to 0.7.0"},
-			{"n1", "0.7.0", "0.7.0", "", "All servers run 0.7.0. They cannot go back to a release before it"},
-			{"hub", "0.7.0", "0.8.0", "", "different releases. To see how far"},
+		for i, c := range []struct{ own, other, want string }{
+			{base.OldestPeer, base.Version, "is not finished. The servers can go back to " + base.OldestPeer},
+			{base.OldestPeer, "", "Some servers do not answer"},
+			{base.OldestPeer, base.OldestPeer, "All servers run " + base.OldestPeer + ". They cannot go back to a release before it"},
+			{base.Version, base.OldestPeer, "The cluster runs different releases"},
 		} {
-			answer := base.JSON(api.Upgrade{Finished: true, BackTo: c.backTo, Servers: []api.UpgradeServer{{Name: c.name, Release: c.own}, {Name: "n2", Release: c.other}}})
+			answer := base.JSON(api.Upgrade{Finished: true, Servers: []api.UpgradeServer{{Name: "n1", Release: c.own}, {Name: "n2", Release: c.other}}})
 			prefix := fmt.Sprint("played", i)
 			_, err := nc.Subscribe(prefix+".>", func(m *nats.Msg) {
 				if err := m.Respond(answer); err != nil {
@@ -46,7 +43,7 @@ func TestUpgradeWhileReleasesDiffer(t *testing.T) {
 			status, out := d.run("upgrade --context played")
 			expectOutput(t, status, oneLine(out), 0, c.want)
 			if c.other == base.Version {
-				d.want("upgrade finish --context played", 1, `"n1" runs Weir 0.9.0; upgrade it first`)
+				d.want("upgrade finish --context played", 1, `"n1" runs Weir `+base.OldestPeer+"; upgrade it first")
 			} else {
 				d.want("upgrade finish --json --context played", 0, string(answer))
 			}

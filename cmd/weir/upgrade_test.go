@@ -1,10 +1,7 @@
 package main
 
 import (
-	"maps"
 	"regexp"
-	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -14,6 +11,7 @@ import (
 	"weir/internal/server"
 	"weir/internal/server/servertest"
 	"weir/internal/state/groupstate"
+	"weir/internal/state/meta"
 	"weir/internal/store/storedir"
 )
 
@@ -37,43 +35,54 @@ func (o operator) wantLayout(want int) {
 	}
 }
 
-// startUpgrading starts a cluster whose third server plays a release with an older format.
+// startUpgrading starts a cluster whose third server plays the last release.
 func startUpgrading(t *testing.T, finishAfter string) operator {
-	return startFounded(t, finishAfter, 0, 0, base.OldestProtocol)
-}
-
-// startFounded starts servers that announce protocols, of which the lowest decides the format.
-func startFounded(t *testing.T, finishAfter string, protocols ...int) operator {
-	o := startOperated(t, len(protocols), "finish_upgrade_after: "+finishAfter)
+	o := startOperated(t, 3, "finish_upgrade_after: "+finishAfter)
 	o.want("upgrade", 0, "The upgrade is finished") // as in every new cluster
 	o.Shutdown()
 	for i := range o.Servers {
 		o.LoseStore(i)
 		o.Configs[i] = regexp.MustCompile(`store_dir: "[^"]*"`).ReplaceAllString(o.Configs[i], `store_dir: "/data"`)
 	}
-	o.Protocols = maps.Collect(slices.All(protocols))
+	o.Protocols = map[int]int{2: base.OldestProtocol}
 	o.StartAll()
 	o.ConnectAll(t)
 	return o
 }
 
-// startWithFormat7 starts a server that 0.6.0 has set up, and that has never finished an upgrade.
-func startWithFormat7(t *testing.T) operator {
-	o := startFounded(t, "false", 7)
-	o.restartAs(0, 0)
-	o.ConnectAll(t)
-	o.want("upgrade", 0, "is not finished", "can go back to "+base.OldestPeer)
-	return o
+// startFromFormat7 opens the stores of a cluster that 0.6.0 has set up, and that has come to 0.10.0
+// without finishing an upgrade. The stream S and its consumer c have declared weir.max_wait=1d, and
+// an operator has given both weir.may_skip. The work queue JOBS has two finished jobs, which its
+// mirror lacks.
+func startFromFormat7(t *testing.T) operator {
+	dir := t.TempDir()
+	servertest.UnpackStores(t, "../../testdata/upgrade/cases/unfinished-format7.tar.zst", dir)
+	r := &servertest.APICluster{Cluster: servertest.NewClusterOnDisk(t, dir, 3, "")}
+	t.Cleanup(r.Shutdown)
+	r.ConnectAll(t)
+	r.Until("S has a leader", func() bool { return r.Ask(r.App, "CONSUMER.INFO.S.c", nil).Error == nil })
+	return operator{r, t, "sys"}
 }
 
-// startWithFormat8 starts a cluster that 0.8.0 has set up, and that has never finished an upgrade.
-func startWithFormat8(t *testing.T) operator {
-	o := startFounded(t, "false", 9, 9, 9)
-	o.Shutdown()
-	o.Protocols = nil
-	o.StartAll()
-	o.ConnectAll(t)
-	return o
+// A server of the last release leads its streams by the format that the meta group has recorded.
+func TestClusterWithAnOlderFormatGetsThatOfTheLastRelease(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		o := startFromFormat7(t)
+		o.want("upgrade", 0, "is not finished", "can go back to "+base.OldestPeer)
+		for _, s := range o.Servers {
+			o.Until("the format is recorded", func() (is bool) {
+				s.Node().Meta().View(func(st *meta.State) { is = !st.RecordsOldFormat() && st.Format() == base.OldestFormat })
+				return is
+			})
+		}
+		o.Until("the queue has the rules of that format", func() bool { return o.level("JOBS") == base.OldestFormat })
+	})
+}
+
+// level returns the level of a stream's log on the first server.
+func (o operator) level(stream string) (level int) {
+	o.Servers[0].Node().Stream(o.Account, stream).View(func(m *groupstate.Machine) { level = m.Level() })
+	return level
 }
 
 func TestUpgradeIsFinishedByCommand(t *testing.T) {
@@ -81,11 +90,6 @@ func TestUpgradeIsFinishedByCommand(t *testing.T) {
 		o := startUpgrading(t, "false")
 		o.Stream("S", 3)
 		o.Consumer("S", "c", "")
-		level := func() (level int) {
-			o.Servers[0].Node().Stream(o.Account, "S").View(func(m *groupstate.Machine) { level = m.Level() })
-			return level
-		}
-		raise := func() error { return o.Servers[0].Node().Stream(o.Account, "S").RaiseTo(base.Format) }
 		o.want("upgrade", 0, "n1 "+base.Version, "n3 "+base.OldestPeer, "can go back to "+base.OldestPeer)
 		o.want("upgrade finish", 1, `server "n3" runs Weir `+base.OldestPeer)
 		o.Refused(o.Sys, "SERVER.UPGRADE.FINISH", "", 60014)
@@ -98,20 +102,17 @@ func TestUpgradeIsFinishedByCommand(t *testing.T) {
 		o.want("status", 0, "OK", "is not finished")
 		o.want("upgrade now", 1, "finish")
 		operator{o.APICluster, t, "app"}.want("upgrade finish", 1, "system account")
-		o.wantLayout(base.OldestLayout)
-		if err := raise(); err == nil || !strings.Contains(err.Error(), "weir upgrade finish") || level() > base.OldestLayout {
-			t.Errorf("a new format before the finish: %v", err)
+		o.wantLayout(base.OldestFormat)
+		if level := o.level("S"); level != base.OldestFormat {
+			t.Errorf("the stream has level %d before the finish", level)
 		}
 
 		o.want("upgrade finish", 0, "The upgrade is finished", "cannot go back")
 		o.wantLayout(base.Format)
-		o.Until("the stream uses the new format", func() bool { return level() == groupstate.FineLossesLevel })
+		o.Until("the stream uses the new format", func() bool { return o.level("S") == base.Format })
 		time.Sleep(10 * time.Second)
 		o.want("upgrade finish --json", 0, `"finished":true`)
 		o.want("status", 0, "OK", "!upgrade")
-		if err := raise(); err != nil {
-			t.Error(err)
-		}
 
 		o.Stop(2)
 		o.LoseStore(2)
@@ -145,7 +146,7 @@ func TestUpgradeIsFinishedByRunningTime(t *testing.T) {
 		o.Shutdown()
 		o.StartAll()
 		o.want("upgrade", 0, "can go back", " s), or until")
-		o.wantLayout(base.OldestLayout)
+		o.wantLayout(base.OldestFormat)
 		time.Sleep(25 * time.Second)
 		o.want("upgrade", 0, "The upgrade is finished")
 		o.wantLayout(base.Format)
@@ -173,7 +174,7 @@ func TestUpgradeOfSingleServer(t *testing.T) {
 			defer o.Shutdown()
 			o.StartAll()
 			o.restartAs(0, 0)
-			o.wantLayout(base.OldestLayout)
+			o.wantLayout(base.OldestFormat)
 			o.want("upgrade finish", c.status, c.text)
 			time.Sleep(70 * time.Second)
 			o.wantLayout(base.Format)

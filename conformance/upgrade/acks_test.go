@@ -25,12 +25,6 @@ const shopAndOffice = `accounts {
 // TestAcksInAHalfUpgradedHub acknowledges jobs on every server after each step of an upgrade. Other
 // jobs run while the next server is upgraded.
 func TestAcksInAHalfUpgradedHub(t *testing.T) {
-	for _, edge := range trial.InTurn([]string{trial.LastRelease, trial.OldStamps}) {
-		t.Run(edge, func(t *testing.T) { upgradeHub(t, trial.BuildRelease(t, edge)) })
-	}
-}
-
-func upgradeHub(t *testing.T, edgeProgram string) {
 	release, leaves := trial.BuildRelease(t, trial.LastRelease), procs.FreeAddress(t)
 	ctx := trial.Context(t)
 	hub := trial.StartSpec(ctx, t, procs.Spec{Bin: release, JetStream: "domain: hub", Extra: shopAndOffice})
@@ -38,7 +32,7 @@ func upgradeHub(t *testing.T, edgeProgram string) {
 		t.Fatal(err)
 	}
 	trial.RestartAs(ctx, t, hub.Nodes[1], release)
-	edge := trial.StartSpec(ctx, t, procs.Spec{Bin: edgeProgram, Nodes: 1, NodeNames: "edge", JetStream: "domain: edge",
+	edge := trial.StartSpec(ctx, t, procs.Spec{Bin: release, Nodes: 1, NodeNames: "edge", JetStream: "domain: edge",
 		Extra: fmt.Sprintf(`leafnodes { remotes: [{url: "nats-leaf://office:pw@%s"}] }`, leaves)})
 	_, atShop := trial.Connect(t, hub.URLs(), nats.UserInfo("shop", "pw"))
 	_, atEdge := trial.Connect(t, edge.URLs())

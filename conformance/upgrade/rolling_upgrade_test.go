@@ -8,7 +8,6 @@ import (
 	"maps"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -31,13 +30,11 @@ func (s start) founder() string { return s.releases[0] }
 
 var starts = []start{
 	{"finished", []string{trial.LastRelease}},
-	{"format 6", []string{trial.Format6, trial.Format7, trial.Format8, trial.LastRelease}},
-	{"format 7", []string{trial.Format7, trial.Format8, trial.LastRelease}},
-	{"format 8", []string{trial.Format8, trial.LastRelease}},
+	{"unfinished", trial.Releases[len(trial.Releases)-2:]},
 }
 
 // wayBack is what weir upgrade says before the finish.
-const wayBack = "The servers can go back to 0.9.0"
+const wayBack = "The servers can go back to 0.10.0"
 
 // TestRollingUpgrade takes servers from an earlier release to this program, back, and forward
 // again, and finishes the upgrade, while applications of every kind work. With -short, servers
@@ -111,7 +108,6 @@ func (r *rollout) run() {
 	r.rollForward()
 	r.command(trial.Weir, "upgrade", wayBack)
 	r.command(trial.Weir, "upgrade finish", "The upgrade is finished")
-	r.apps.schedules.addMirror(ctx, t)
 	r.checkRefusal(r.Nodes[len(r.Nodes)-1], r.from.releases...)
 	r.command(trial.Weir, "upgrade", "cannot go back")
 
@@ -140,8 +136,8 @@ func (r *rollout) rollForward() {
 		if i == len(r.Nodes)-1 {
 			return
 		}
-		r.command(trial.Weir, "upgrade finish", "runs Weir 0.9.0; upgrade it first")
-		r.commandAt(r.Nodes[len(r.Nodes)-1], trial.Weir, "upgrade finish", "runs Weir 0.9.0; upgrade it first")
+		r.command(trial.Weir, "upgrade finish", "runs Weir 0.10.0; upgrade it first")
+		r.commandAt(r.Nodes[len(r.Nodes)-1], trial.Weir, "upgrade finish", "runs Weir 0.10.0; upgrade it first")
 		for _, next := range r.Nodes {
 			workload.Lead(r.ctx, r.t, r.js.Conn(), r.Cluster, r.js, next)
 			r.progress()
@@ -207,25 +203,12 @@ func listFiles(t *testing.T, dir string) map[string]string {
 	return files
 }
 
-// Releases up to 0.8.0 log an error if they get a new stream while they shut down.
-var (
-	upTo08   = regexp.MustCompile(`Weir v0\.[0-8]\.`)
-	lateOpen = regexp.MustCompile(`cannot (open|delete the damaged) stream .*(group is stopped|context canceled)\n`)
-)
-
 // compareReplicas waits until the replicas of each stream have the same hash. No replica may have
 // been replaced on the way, which would hide that a release could not read it.
 func (r *rollout) compareReplicas() {
 	for _, node := range r.Nodes {
-		isOld, stops := false, false
 		for line := range strings.Lines(node.Log()) {
-			switch {
-			case strings.Contains(line, "Starting Weir v"):
-				isOld, stops = upTo08.MatchString(line), false
-			case strings.Contains(line, "Initiating Shutdown"):
-				stops = true
-			case isOld && stops && lateOpen.MatchString(line):
-			case strings.Contains(line, "[ERR] JetStream"):
+			if strings.Contains(line, "[ERR] JetStream") {
 				r.t.Errorf("%s: %s", node.Name, line)
 			}
 		}

@@ -28,6 +28,7 @@ func startSchedules(ctx context.Context, t *testing.T, js jetstream.JetStream, r
 	s := &schedules{js: js, queue: trial.Must(js.CreateStream(ctx, jetstream.StreamConfig{
 		Name: "PLANNED", Subjects: []string{"plan.*", "due.*"}, Retention: jetstream.WorkQueuePolicy, AllowMsgSchedules: true, Replicas: replicas,
 	}))}
+	s.mirror = trial.Must(js.CreateStream(ctx, jetstream.StreamConfig{Name: "ARCHIVE", Mirror: &jetstream.StreamSource{Name: "PLANNED"}, Replicas: replicas}))
 	worker := trial.Must(s.queue.CreateConsumer(ctx, jetstream.ConsumerConfig{Durable: "worker", FilterSubject: "due.*", AckWait: 2 * time.Second}))
 	t.Cleanup(trial.Must(worker.Consume(func(m jetstream.Msg) {
 		if m.Subject() == "due.repeated" {
@@ -54,13 +55,6 @@ func (s *schedules) plan(ctx context.Context, name, when, target string) error {
 // delay adds a job whose delay is long enough for a server to restart meanwhile.
 func (s *schedules) delay(ctx context.Context, n int) error {
 	return s.plan(ctx, strconv.Itoa(n), after(4*time.Second), "due.delayed")
-}
-
-// addMirror mirrors the queue. Before the upgrade is finished, that would delete its schedules.
-func (s *schedules) addMirror(ctx context.Context, t *testing.T) {
-	s.mirror = trial.Must(s.js.CreateStream(ctx, jetstream.StreamConfig{
-		Name: "ARCHIVE", Mirror: &jetstream.StreamSource{Name: "PLANNED"}, Replicas: s.queue.CachedInfo().Config.Replicas,
-	}))
 }
 
 // finish checks that the schedules outlast their copies, and that each repeated job reaches the

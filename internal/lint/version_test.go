@@ -22,11 +22,11 @@ func TestPagesNameTheVersion(t *testing.T) {
 	}
 }
 
-// A guide describes this release. What differs in earlier ones belongs on the pages about upgrades.
+// A guide describes this release. What differs in earlier ones belongs on the page about upgrades.
 func TestGuidesNameNoEarlierRelease(t *testing.T) {
 	release := regexp.MustCompile(`\s(0\.\d+\.0)(?:[\s,;:]|\.\s)`)
 	walk(t, func(name string) {
-		if !isPage(name) || filepath.Base(name) == "upgrading.md" || filepath.Base(name) == "old-releases.md" {
+		if !isPage(name) || filepath.Base(name) == "upgrading.md" {
 			return
 		}
 		for _, m := range release.FindAllStringSubmatch(readText(t, name), -1) {

@@ -19,8 +19,7 @@ import (
 //
 // Only the responder's node knows who the responder is. The reply subject of a measured request
 // ends in measuredTail. When a client publishes to such a subject, its node sends a description of
-// the client to the measuring node, on the system account and ahead of the answer. Older nodes send
-// only the answer.
+// the client to the measuring node, on the system account and ahead of the answer.
 
 // LatencyEnv gives latency measurements access to the server.
 type LatencyEnv struct {

@@ -37,25 +37,18 @@ func untilMessages(t *testing.T, nc *nats.Conn, stream string, n int) {
 }
 
 // TestCopiesWithLeastPermissions copies a work queue over a leaf node in both directions. The link
-// allows only the subjects that nats-server uses, or only those that Weir 0.4.0 used.
+// allows only the subjects that nats-server uses.
 func TestCopiesWithLeastPermissions(t *testing.T) {
 	basetest.Long(t)
-	const (
-		mirror, source = `"mirror":%s`, `"sources":[%s]`
-		atOnce, later  = 2 * time.Second, 20 * time.Second
-	)
+	const mirror, source = `"mirror":%s`, `"sources":[%s]`
 	for _, c := range []struct {
 		name, kind, deliver, toCopy, more string
-		within                            time.Duration
 	}{
-		{"mirror", mirror, "", `"$JSC.R.*", "$JS.M.*"`, "", atOnce},
-		{"source", source, "", `"$JSC.R.*", "$JS.S.*"`, "", atOnce},
-		{"mirror with a prefix", mirror, "in", `"$JSC.R.*", "in.M.*"`, "", atOnce},
-		{"source with a prefix", source, "in", `"$JSC.R.*", "in.S.*"`, "", atOnce},
-		{"long subjects", source, "", `"$JSC.R.HERE.*.SALES.*.*", "$JS.S.*"`, "feature_flags { js_api_reply_v2: true, js_ack_fc_v2: true }", atOnce},
-		{"former answers", source, "", `"_INBOX.*.*", "$JS.S.*"`, "", later},
-		{"former prefix", mirror, "in", `"$JSC.R.*", "_INBOX.>", "in.*"`, "", later},
-		{"former answers and prefix", mirror, "in", `"_INBOX.>", "in.*"`, "", later},
+		{"mirror", mirror, "", `"$JSC.R.*", "$JS.M.*"`, ""},
+		{"source", source, "", `"$JSC.R.*", "$JS.S.*"`, ""},
+		{"mirror with a prefix", mirror, "in", `"$JSC.R.*", "in.M.*"`, ""},
+		{"source with a prefix", source, "in", `"$JSC.R.*", "in.S.*"`, ""},
+		{"long subjects", source, "", `"$JSC.R.HERE.*.SALES.*.*", "$JS.S.*"`, "feature_flags { js_api_reply_v2: true, js_ack_fc_v2: true }"},
 	} {
 		for here, there := range map[string]string{"hub": "edge", "edge": "hub"} {
 			virtualtest.Case(t, c.name+" at the "+here, func(t *testing.T) {
@@ -76,7 +69,7 @@ func TestCopiesWithLeastPermissions(t *testing.T) {
 				from := fmt.Sprintf(`{"name":"SALES","external":{"api":"$JS.%s.API","deliver":%q}}`, there, c.deliver)
 				mustAPI(t, copying, "STREAM.CREATE.ALL", `{"name":"ALL",`+fmt.Sprintf(c.kind, from)+`}`)
 				untilMessages(t, copying, "ALL", 3)
-				if took := time.Since(began); took > c.within {
+				if took := time.Since(began); took > 2*time.Second {
 					t.Errorf("the copy began after %v of virtual time", took)
 				}
 				untilMessages(t, origin, "SALES", 0)

@@ -169,7 +169,7 @@ func TestEqualNamesShowNoGap(t *testing.T) {
 	}
 }
 
-// A job may still have a stamp in the layout of 0.7.0, which 0.8.0 wrote beside such servers.
+// A job may still have a stamp in the other layout that the last release writes.
 func TestStampsOutlastAnUpgrade(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		s := planSites(t, 3, "", "edge").start()

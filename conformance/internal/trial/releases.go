@@ -13,23 +13,13 @@ import (
 )
 
 // Releases are the revisions that servers are upgraded from, oldest first.
-var Releases = []string{"f736735", "fc79b4b", "abde577", "7ce38d2", "31cb942", "5049a7d", "c796d6e", "56e7b5d", "c62f2ab", "7ffc13d"}
+var Releases = []string{"f736735", "fc79b4b", "abde577", "7ce38d2", "31cb942", "5049a7d", "c796d6e", "56e7b5d", "c62f2ab", "7ffc13d", "a71b917"}
 
 // TooOld are the releases whose servers cannot be in one cluster with this program.
-var TooOld = Releases[:9]
+var TooOld = Releases[:len(Releases)-1]
 
 // LastRelease is the release before this program.
 var LastRelease = Releases[len(Releases)-1]
-
-// A cluster keeps the format of the release that has formed it until it finishes an upgrade.
-const (
-	Format6 = "5049a7d"
-	Format7 = "c796d6e"
-	Format8 = "c62f2ab"
-)
-
-// OldStamps is the release that knows only the first layout of stamps.
-const OldStamps = "56e7b5d"
 
 // InTurn returns the costly cases that a test runs, such as those with old releases: all of them,
 // or one if WEIR_DAY has the number of a day, as in .ci/nightly.

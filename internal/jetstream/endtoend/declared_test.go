@@ -236,29 +236,6 @@ func TestAlarmsOutlastABackup(t *testing.T) {
 	})
 }
 
-// Until its upgrade is finished, a cluster stores the alarms of a backup as 0.6.0 does.
-func TestAlarmsAreRestoredInTheOlderFormat(t *testing.T) {
-	virtualtest.Run(t, func(t *testing.T) {
-		r := servertest.StartAPICluster(t, 1)
-		addAlarms(r)
-		b := backup(r, r.App, "UPGRADEALARMS")
-		r.Shutdown()
-		for i := range r.Servers {
-			r.LoseStore(i)
-		}
-		r.Protocols = map[int]int{0: 7}
-		r.StartAll()
-		r.ConnectAll(t)
-		if answer := restore(r, r.App, b); answer.Error != nil {
-			t.Fatalf("%s", answer.Raw)
-		}
-		for _, d := range withAlarms(r) {
-			d.metadata, d.operators = map[string]string{"weir.max_wait": "24h", "weir.may_skip": "true"}, nil
-			d.check(d.read())
-		}
-	})
-}
-
 func TestOnlyOperatorsRequestsSetAlarms(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		r := servertest.StartAPICluster(t, 3)

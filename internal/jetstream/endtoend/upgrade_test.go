@@ -7,8 +7,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -27,7 +25,8 @@ import (
 
 // upgradeDir holds stores written by releases, or by builds between releases. NAME.tar.zst contains
 // the store directories of a three-server cluster as NewClusterOnDisk creates it, and NAME.json
-// describes the contents of its streams. These files are never deleted.
+// describes the contents of its streams. These files are never deleted. The folder cases has stores
+// for single tests.
 const upgradeDir = "../../../testdata/upgrade"
 
 // upgradeKey returns the encryption key of a store. Only stores named *-encrypted have a key.
@@ -61,7 +60,7 @@ func TestUpgrade(t *testing.T) {
 
 func openStores(t *testing.T, name string) {
 	dir := t.TempDir()
-	unpack(t, name+".tar.zst", dir)
+	servertest.UnpackStores(t, name+".tar.zst", dir)
 	want, err := os.ReadFile(name + ".json")
 	if err != nil {
 		t.Fatal(err)
@@ -95,6 +94,30 @@ func openStores(t *testing.T, name string) {
 	if bytes.Contains(r.Must(r.App, "STREAM.NAMES", nil).Raw, []byte("UPGRADEALARMS")) { // from format 8 on
 		checkAlarms(r)
 	}
+}
+
+// A server of 0.9.0 has refused a schedule for weekday 7, acknowledged a job as sequence 1, and was
+// killed. Today's rules accept that schedule, so a replay by them would give the job sequence 2.
+func TestLogOfKilledServerIsReplayedByItsOwnRules(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		dir := t.TempDir()
+		servertest.UnpackStores(t, filepath.Join(upgradeDir, "cases", "killed-0.9.0.tar.zst"), dir)
+		r := &servertest.APICluster{Cluster: servertest.NewClusterOnDisk(t, dir, 1, "")}
+		t.Cleanup(r.Shutdown)
+		r.ConnectAll(t)
+		jobs, err := r.JS.Stream(r.Ctx, "JOBS")
+		if err != nil {
+			t.Fatal(err)
+		}
+		first, err := jobs.GetMsg(r.Ctx, 1)
+		if err != nil || string(first.Data) != "acknowledged" || jobs.CachedInfo().State.LastSeq != 1 {
+			t.Fatalf("the first message is %+v in %+v: %v", first, jobs.CachedInfo().State, err)
+		}
+		header := nats.Header{"Nats-Schedule": {"0 0 9 * * 7"}, "Nats-Schedule-Target": {"jobs.a"}}
+		if ack, err := r.JS.PublishMsg(r.Ctx, &nats.Msg{Subject: "later.sunday", Header: header}); err != nil || ack.Sequence != 2 {
+			t.Errorf("today's rules answer the same schedule with %+v: %v", ack, err)
+		}
+	})
 }
 
 // hasSources reports whether the store has the streams of addSources. Stores before 0.4.0 do not.
@@ -146,7 +169,8 @@ func upgradeContents(r *servertest.APICluster) []byte {
 	}
 	if r.Ask(r.App, "CONSUMER.INFO.UPGRADE3.jobs", nil).Error == nil { // stores of 0.3.0 have none
 		jobs := r.ConsumerInfo("UPGRADE3", "jobs").Jobs
-		jobs.HeldBack = "" // not stored
+		jobs.HeldBack = ""         // not stored
+		jobs.UncountedNaks = false // not stored
 		contents["UPGRADE3"].Consumers["jobs"] = string(base.JSON(jobs))
 	}
 	return append(indented(r.T, contents), '\n')
@@ -242,61 +266,4 @@ func pack(t *testing.T, dir, path string) {
 	if err := errors.Join(w.AddFS(os.DirFS(dir)), w.Close(), z.Close(), os.WriteFile(path, packed.Bytes(), 0o644)); err != nil {
 		t.Fatal(err)
 	}
-}
-
-// unpack extracts the tar.zst archive at path into dir.
-func unpack(t *testing.T, path, dir string) {
-	t.Helper()
-	packed, err := os.Open(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer packed.Close()
-	z, err := zstd.NewReader(packed)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer z.Close()
-	for r := tar.NewReader(z); ; {
-		h, err := r.Next()
-		if errors.Is(err, io.EOF) {
-			return
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		to := filepath.Join(dir, h.Name)
-		if h.FileInfo().IsDir() {
-			err = os.MkdirAll(to, 0o755)
-		} else {
-			err = unpackFile(to, r, h.FileInfo())
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-}
-
-// unpackFile writes a sparse file. It skips blocks of zeros, which make up most of a Raft log.
-func unpackFile(to string, from io.Reader, info fs.FileInfo) error {
-	if err := os.MkdirAll(filepath.Dir(to), 0o755); err != nil {
-		return err
-	}
-	f, err := os.Create(to)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	var block, zeros [64 << 10]byte
-	for at := int64(0); at < info.Size(); {
-		n, err := io.ReadFull(from, block[:min(info.Size()-at, int64(len(block)))])
-		if err == nil && !bytes.Equal(block[:n], zeros[:n]) {
-			_, err = f.WriteAt(block[:n], at)
-		}
-		if err != nil {
-			return err
-		}
-		at += int64(n)
-	}
-	return f.Truncate(info.Size())
 }

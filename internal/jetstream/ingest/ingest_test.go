@@ -95,7 +95,6 @@ func (b *bench) Hold(_ *ackpublish.Publish, _ time.Duration, done func(Hold, str
 	b.held = done
 }
 
-func (b *bench) ReadExactly()                     {}
 func (b *bench) BatchAbandoned(id, reason string) { b.abandoned = append(b.abandoned, id+" "+reason) }
 
 // publish publishes to the stream and returns the answers that the publisher receives immediately.

@@ -324,7 +324,6 @@ func (n *node) CheckStorage(int, []byte, int) *apierr.Error {
 	}
 	return nil
 }
-func (n *node) ReadExactly()                                                                   {}
 func (n *node) BatchAbandoned(string, string)                                                  {}
 func (n *node) PurgeReplaced(groupstate.Published, func(*groupstate.Published, *router.Batch)) {}
 

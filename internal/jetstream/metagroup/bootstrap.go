@@ -54,7 +54,7 @@ type Hello struct {
 	Member      bool        `json:"member"`
 	ClusterID   string      `json:"cluster_id,omitempty"`
 	Coordinator base.NodeID `json:"coordinator,omitempty"` // of the plan that the sender has promised to join
-	// Replica is a member's replica of the group. Releases up to 0.7.0 leave it out.
+	// Replica is a member's replica of the group.
 	Replica base.ReplicaID `json:"replica,omitempty"`
 	// Empty means that the sender is the only member of its group, and that the group has no
 	// streams.
@@ -84,8 +84,7 @@ type JoinRequest struct {
 	// Member means that the node is in the group already, and wants its entry in the meta state
 	// updated.
 	Member bool `json:"member,omitempty"`
-	// Voters are the names of the group's voters, as a Member knows them. Releases up to 0.9.0
-	// leave them out.
+	// Voters are the names of the group's voters, as a Member knows them.
 	Voters []string `json:"voters,omitempty"`
 }
 
@@ -99,8 +98,7 @@ type JoinAnswer struct {
 	// Removed means that an operator has removed the node, which believes itself a member, from the
 	// group.
 	Removed bool `json:"removed,omitempty"`
-	// Dispensable means that the node is Removed, and that no stream needs its store. Servers of
-	// earlier releases never set it.
+	// Dispensable means that the node is Removed, and that no stream needs its store.
 	Dispensable bool `json:"dispensable,omitempty"`
 	// Forgotten means that the group had never heard of the node, which believes itself a member.
 	Forgotten bool `json:"forgotten,omitempty"`

@@ -178,7 +178,7 @@ func (m *Member) newIdentity(ctx context.Context, open base.ReplicaID) (a JoinAn
 func (m *Member) greetMembers(ctx context.Context) []Hello {
 	as := m.boot.Membership()
 	return slices.DeleteFunc(m.boot.GreetAll(ctx), func(h Hello) bool {
-		return !h.Member || h.ClusterID != as.ClusterID || h.Replica != 0 && meta.EraOf(h.Replica) != meta.EraOf(as.Replica)
+		return !h.Member || h.ClusterID != as.ClusterID || meta.EraOf(h.Replica) != meta.EraOf(as.Replica)
 	})
 }
 

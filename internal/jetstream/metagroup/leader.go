@@ -222,12 +222,20 @@ func (m *Member) reconcileLoop() {
 
 func (m *Member) reconcileOnce(ctx context.Context, g *Replica) (done bool, err error) {
 	var wanted []base.Replica
-	var initialised bool
+	var initialised, hasOldFormat bool
 	g.View(func(s *meta.State) {
-		wanted, initialised = s.MetaReplicas(), s.ClusterID() != ""
+		wanted = s.MetaReplicas()
+		initialised = s.ClusterID() != ""
+		hasOldFormat = s.RecordsOldFormat()
 	})
 	if !initialised {
 		_, err := g.Propose(ctx, m.firstCommand(g.Voters()))
+		return false, err
+	}
+	if hasOldFormat {
+		// This server accepts all that base.OldestFormat has. Members of base.OldestPeer use its
+		// rules for the streams that they lead only once the format is recorded.
+		_, err := g.Propose(ctx, &meta.FormatRaise{Format: base.OldestFormat})
 		return false, err
 	}
 	if m.selfOutdated() {

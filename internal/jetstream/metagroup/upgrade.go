@@ -136,11 +136,11 @@ func judgeUpgrade(format int, members []memberRelease) (u api.Upgrade) {
 	}
 	switch {
 	case format >= base.Format:
-		return api.Upgrade{Servers: u.Servers, Finished: true, BackTo: base.BackTo(format)}
+		return api.Upgrade{Servers: u.Servers, Finished: true}
 	case isBegun:
 		left, isManual = 0, false
 	default:
-		u.BackTo = base.BackTo(format)
+		u.BackTo = base.OldestPeer
 	}
 	if u.Obstacle == "" && !isManual {
 		u.FinishesIn = &left
@@ -172,8 +172,8 @@ func (m *Member) FinishUpgrade(ctx context.Context) *apierr.Error {
 	if !m.LeadsMeta() {
 		return apierr.JSClusterNotAvailErr
 	}
-	members, format := m.releases(ctx), m.Format()
-	switch u := judgeUpgrade(format, members); {
+	members := m.releases(ctx)
+	switch u := judgeUpgrade(m.Format(), members); {
 	case u.Finished:
 		return nil
 	case u.Obstacle != "":
@@ -187,7 +187,7 @@ func (m *Member) FinishUpgrade(ctx context.Context) *apierr.Error {
 	if _, err := m.MetaReplica().Propose(ctx, &meta.FormatRaise{Format: base.Format}); err != nil {
 		return apierr.JSClusterNotAvailErr
 	}
-	m.cfg.Logger.Noticef("JetStream upgrade to Weir %s is finished: servers can no longer go back to %s", base.Version, base.BackTo(format))
+	m.cfg.Logger.Noticef("JetStream upgrade to Weir %s is finished: servers can no longer go back to %s", base.Version, base.OldestPeer)
 	return nil
 }
 

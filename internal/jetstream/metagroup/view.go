@@ -2,7 +2,6 @@ package metagroup
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"sync/atomic"
 
@@ -29,14 +28,6 @@ func (v *Viewer) View(read func(*meta.State)) bool {
 	}
 	g.View(read)
 	return true
-}
-
-// MayStore returns an error if the cluster does not have a base.Format yet.
-func (v *Viewer) MayStore(format int) error {
-	if has := v.Format(); format > has {
-		return fmt.Errorf(`servers can still go back to Weir %s: run "weir upgrade finish" first`, base.BackTo(has))
-	}
-	return nil
 }
 
 // Format returns the highest base.Format in which the cluster may store data, as far as this node

@@ -323,29 +323,6 @@ func TestPromotedMirrorWithSources(t *testing.T) {
 	}
 }
 
-// A copied message can require exact parsing of its headers, just as a published message can.
-func TestCopiesNeedExactHeaders(t *testing.T) {
-	for name, cfg := range map[string]api.StreamConfig{"mirror": mirrorOf(), "source": sourceOf()} {
-		t.Run(name, func(t *testing.T) {
-			run(t, cfg, func(w *world) {
-				for id, want := range map[string]bool{"a": false, "a\u00a0": true} {
-					w.origin.change(func() {
-						w.origin.messages = append(w.origin.messages, originMsg{"o.a", id, wire.HeaderBlock("Nats-Msg-Id", id)})
-						w.origin.deliverAll()
-					})
-					synctest.Wait()
-					w.mu.Lock()
-					if w.isExact != want {
-						t.Errorf("id %q: exact headers %t, want %t", id, w.isExact, want)
-					}
-					w.isExact = false
-					w.mu.Unlock()
-				}
-			})
-		})
-	}
-}
-
 // A message whose header looks like a server's status message is copied like any other message.
 func TestMessageThatLooksLikeStatus(t *testing.T) {
 	run(t, sourceOf(), func(w *world) {

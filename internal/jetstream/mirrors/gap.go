@@ -51,7 +51,7 @@ func (f *fetcher) noteGap(c *consumerInfo, position uint64) {
 const subjectsTimeout = 2 * time.Second
 
 // wantsAll reports whether the consumer is known to match every message of the origin. nats-server
-// and Weir up to 0.7.0 do not say that, so they are asked for their subjects.
+// does not say that, so it is asked for its subjects.
 func (f *fetcher) wantsAll(c *consumerInfo) bool {
 	filters, request := c.Config.Filters(), "STREAM.INFO."+f.Config.Name
 	switch {

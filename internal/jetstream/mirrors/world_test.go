@@ -39,7 +39,6 @@ type world struct {
 	index     uint64
 	isLeader  bool
 	noOrigin  bool // this node knows of no stream O
-	isExact   bool // exact parsing of headers was requested
 	proposals int
 	failures  int           // the number of upcoming proposals that are lost
 	disk      time.Duration // how long a proposal takes
@@ -80,7 +79,6 @@ func (w *world) View(read func(*stream.Stream)) {
 	defer w.mu.Unlock()
 	read(w.state.Stream())
 }
-func (w *world) ReadExactly()                 { w.mu.Lock(); defer w.mu.Unlock(); w.isExact = true }
 func (w *world) CheckSpace(int) *apierr.Error { return nil }
 func (w *world) ClusterID() string            { return "here" }
 func (w *world) HasStream(name string) bool {

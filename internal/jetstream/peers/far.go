@@ -112,8 +112,7 @@ func (t *Table) betweenLocked(a, b base.NodeID) (d time.Duration, isKnown bool) 
 }
 
 // FarAmong returns those of a stream's servers that are far. It returns none unless all distances
-// are known and all linked servers have told theirs: a server of the last release does not, and
-// would give the work back.
+// are known and all linked servers have told theirs, so that none gives the work back.
 func (t *Table) FarAmong(nodes []base.NodeID) (far []base.NodeID) {
 	if len(nodes) < 3 {
 		return nil

@@ -439,21 +439,3 @@ func TestReconnectRepeatsNoFetch(t *testing.T) {
 		})
 	}
 }
-
-func TestNoteOfAnOlderServerKeepsTheRestoredRequest(t *testing.T) {
-	for reply, statuses := range map[string][]string{"_INBOX.a.1": nil, "_INBOX.a.2": {"a.2 408 {5 0}"}} {
-		run(t, "C", "a.*", func(w *world) {
-			w.pull("a.1", `{"batch":5}`)
-			time.Sleep(time.Second)
-			w.connect("C", "other")
-			key := noteKey{"A", "_INBOX.a.*"}
-			n, _ := w.noteOf(key)
-			n.restored = true
-			w.share(key, n)
-			n.reply, n.request = reply, nil
-			w.HandleFrame(0, FrameKind, appendNote([]byte{keptNote}, key, n, time.Now()))
-			w.connect("C", "a.*")
-			w.want(statuses...)
-		})
-	}
-}

@@ -42,7 +42,7 @@ func Ended(rest Count, noWait bool) []byte {
 
 // Interrupted is Ended for a server that does not know the client's library. A pull with no_wait
 // and an expiry may be an ordinary fetch, which would fail at 409. It gets a marked 408, which the
-// client's own server takes for 409, if it runs Weir 0.9.0 or later.
+// client's own server takes for 409, if it runs Weir.
 func Interrupted(rest Count, noWait, expires bool) []byte {
 	if noWait && expires {
 		return wire.AppendHeader(Ended(rest, false), earlyHeader, "true")

@@ -66,7 +66,7 @@ func (s *Stream) StartLeading(a *meta.Assignment) error { return s.startLeading(
 func (s *Stream) ProposeOK(ctx context.Context, c groupstate.Command) error {
 	return s.proposeOK(ctx, c)
 }
-func (s *Stream) PutConfig(ctx context.Context, a *meta.Assignment) error { return s.putConfig(ctx, a) }
+func (s *Stream) Create(ctx context.Context, a *meta.Assignment) error { return s.create(ctx, a) }
 func (s *Stream) RetireAt(ctx context.Context, node base.NodeID, ids []uint64) {
 	s.retireAt(ctx, node, ids)
 }

@@ -12,24 +12,13 @@ import (
 	"weir/internal/jetstream/replica"
 	"weir/internal/protocol/api"
 	"weir/internal/router"
-	"weir/internal/state/consumer"
 	"weir/internal/state/groupstate"
 )
 
-// useNewEntry makes a stream apply log entries that older servers do not know.
-func useNewEntry(c *nodetest.Cluster, stream string) {
+// awaitRules waits until a stream has the rules of this release, which older servers do not know.
+func awaitRules(c *nodetest.Cluster, stream string) {
 	c.T.Helper()
 	s := c.Leader(stream).Stream(stream)
-	cfg := nodetest.ConsumerConfig("ordered")
-	cfg.Metadata = map[string]string{"weir.order_by": "subject"}
-	r, err := s.Propose(c.T.Context(), &groupstate.ConsumerCreate{Time: 1, Runner: s.ChooseRunner(0), Config: cfg, Options: true})
-	if err != nil || r.Err != nil {
-		c.T.Fatal(err, r.Err)
-	}
-	c.Runner(stream, "ordered")
-	if err := s.Group().Propose(groupstate.Append(nil, groupstate.Origin{}, &groupstate.Raise{Level: base.Format})); err != nil {
-		c.T.Fatal(err)
-	}
 	c.Until("the level of this release", func() bool { return logLevel(s) == base.Format })
 }
 
@@ -41,7 +30,7 @@ func TestOlderServerJoinsLater(t *testing.T) {
 		c := nodetest.StartCluster(t, 3)
 		cfg := nodetest.StreamConfig("S", api.FileStorage, 1)
 		c.CreateStream(cfg, c.All[0])
-		useNewEntry(c, "S")
+		awaitRules(c, "S")
 		h, old := c.All[0], c.All[2]
 		s, id := h.Stream("S"), old.Node.ID()
 		h.Node.PeerUp(peers.Peer{Node: id, Name: old.Name, JetStream: true, Protocol: base.OldestProtocol})
@@ -67,7 +56,7 @@ func TestOlderServerRunsNoOrderedConsumer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := nodetest.StartCluster(t, 3)
 		c.CreateStream(nodetest.StreamConfig("S", api.FileStorage, 3), c.All...)
-		useNewEntry(c, "S")
+		awaitRules(c, "S")
 		h := c.Leader("S")
 		s := h.Stream("S")
 		for _, o := range c.All {
@@ -78,40 +67,6 @@ func TestOlderServerRunsNoOrderedConsumer(t *testing.T) {
 		if online := s.OnlineVoters(); !slices.Equal(online, []base.ReplicaID{s.Replica()}) {
 			t.Errorf("replicas %v can run consumers, want %v", online, s.Replica())
 		}
-	})
-}
-
-// TestUnseenReplica checks that a stream may keep using the kinds of entries that it has used
-// before, even if its leader does not know the version of an offline replica.
-func TestUnseenReplica(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := nodetest.StartCluster(t, 3)
-		c.CreateStream(nodetest.StreamConfig("S", api.FileStorage, 3), c.All...)
-		if got := logLevel(c.Leader("S").Stream("S")); got != 0 {
-			t.Fatalf("level %d of a new stream", got)
-		}
-		useNewEntry(c, "S")
-		for _, h := range c.All {
-			c.Until("the entry on "+h.Name, func() bool { return logLevel(h.Stream("S")) == base.Format })
-		}
-		for _, h := range c.All {
-			c.Kill(h)
-		}
-		c.Start(c.All[0])
-		c.Start(c.All[1])
-		s := c.Leader("S").Stream("S")
-		if err := s.RaiseTo(base.Format); err != nil {
-			t.Error(err)
-		}
-		if err := s.RaiseTo(base.Format + 1); err == nil {
-			t.Error("the log may have a level that no release knows")
-		}
-		s.View(func(m *groupstate.Machine) {
-			if x := m.Consumer("ordered"); x == nil || x.Options == nil || !consumer.HasOptions(x.Config.Metadata) {
-				t.Errorf("consumer %+v", x)
-			}
-		})
 	})
 }
 
@@ -140,28 +95,6 @@ func TestIDsThatEndInSpace(t *testing.T) {
 		publish("a\u2003", false)
 		publish("a", false)
 		c.UntilAll("S", 3)
-	})
-}
-
-// TestExactHeadersAreAskedForOnce checks that exact parsing of headers is proposed once, not once
-// per message. Otherwise commands would pile up while a disk hangs.
-func TestExactHeadersAreAskedForOnce(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := nodetest.StartCluster(t, 2)
-		c.CreateStream(nodetest.StreamConfig("S", api.FileStorage, 2), c.All...)
-		s := c.Leader("S").Stream("S")
-		c.Until("the subscription", s.TakesMessages)
-		s.Applying().Lock()
-		before := s.Group().Applied()
-		for range 100 {
-			s.ReadExactly()
-		}
-		s.Applying().Unlock()
-		c.Publish("S")
-		if n := s.Group().Applied() - before; logLevel(s) != groupstate.ExactLevel || n > 20 {
-			t.Errorf("%d entries were applied, the level is %d", n, logLevel(s))
-		}
 	})
 }
 

@@ -202,7 +202,7 @@ func TestReviveGoesOn(t *testing.T) {
 		demand(t, u, &groupstate.LoadConsumer{Time: 1, Config: nodetest.ConsumerConfig("b")})
 		ctx, cancel := context.WithTimeout(context.Background(), basetest.Patience)
 		defer cancel()
-		if err := u.PutConfig(ctx, other); err != nil {
+		if err := u.Create(ctx, other); err != nil {
 			t.Fatal(err)
 		}
 		if !u.Ready() || !u.HasConsumer("a") || !u.HasConsumer("b") {

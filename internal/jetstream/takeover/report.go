@@ -166,9 +166,6 @@ func (s *Service) read(r *report, accounts []string) error {
 	return nil
 }
 
-// errOlder is the error for a server that does not answer methodReport.
-var errOlder = errors.New("it does not say what it has: if it has an older version, upgrade it first")
-
 // gather returns the reports of all servers that have an old store, or nil if no store has a
 // stream.
 func (s *Service) gather(accounts []string) (map[base.NodeID]*report, error) {
@@ -194,7 +191,7 @@ func (s *Service) gather(accounts []string) (map[base.NodeID]*report, error) {
 		return nil, nil
 	}
 	if silent != 0 {
-		return nil, fmt.Errorf("server %s: %w", s.cfg.Node.NodeName(silent), errOlder)
+		return nil, fmt.Errorf("server %s does not say what it has", s.cfg.Node.NodeName(silent))
 	}
 	return reports, nil
 }

@@ -285,32 +285,6 @@ func TestRefusals(t *testing.T) {
 	})
 }
 
-// Clients of an older cluster without JetStream reach that of a newer one, and the reverse.
-func TestOlderReleaseInAnotherCluster(t *testing.T) {
-	for _, c := range []struct {
-		protocol           int
-		own, theirs, links bool
-	}{
-		{oldestRelayProtocol, true, false, true},
-		{oldestRelayProtocol, false, true, true},
-		{oldestRelayProtocol - 1, true, false, false},
-		{base.OldestProtocol - 1, true, true, false},
-	} {
-		virtualtest.Run(t, func(t *testing.T) {
-			a := startNode(t, 1, func(cfg *Config) { cfg.Far, cfg.JetStream = true, c.own })
-			b := startNode(t, 2, routeTo(a), func(cfg *Config) {
-				cfg.Far, cfg.Cluster, cfg.JetStream = true, "D", c.theirs
-				cfg.Describe = func(info *PeerInfo) { info.Protocol = c.protocol }
-			})
-			if c.links {
-				a.awaitUp(b)
-			} else {
-				a.awaitLog("is too old for a cluster")
-			}
-		})
-	}
-}
-
 // TestCopiedStore starts a server with a copy of the store of a running server. The copy is
 // refused, and does not take the original's place when the original is restarted.
 func TestCopiedStore(t *testing.T) {

@@ -217,9 +217,9 @@ func (r *receiver) needsNoAck(reply string) bool {
 
 // takeAck decides how far an ack from the peer goes. It returns true if the ack needs no more.
 //
-// nats-server and Weir before 0.7.0 also send the acks of their own consumers. So their ack
-// reaches another link only if its delivery has gone to them, and nothing at all if it may be for
-// a stream of their own. A refusal is not logged, because such acks are no fault of the user.
+// nats-server also sends the acks of its own consumers. So its ack reaches another link only if
+// the delivery has gone to that server, and nothing at all if it may be for one of that server's
+// streams. A refusal is not logged, because such acks are no fault of the user.
 func (r *receiver) takeAck(ack string, m *wire.Msg) (done bool) {
 	l := r.link
 	switch {

@@ -43,8 +43,7 @@ type session struct {
 }
 
 // cookieName returns a name that contains the port, as browsers share cookies between the ports of
-// a host. Up to 0.8.0 it began with weir-console, and had a shorter path. With that name, this
-// cookie would hide the cookie of a server that has gone back to such a release.
+// a host.
 func cookieName(r *http.Request) string {
 	_, port, err := net.SplitHostPort(r.Host)
 	if err != nil {

@@ -94,7 +94,7 @@ type ConsumerPendingResponse struct {
 	Undelivered bool       `json:"undelivered,omitempty"`
 	Next        uint64     `json:"next_seq,omitempty"`
 	Counts      *JobCounts `json:"counts,omitempty"`
-	// Abandoned repeats the request's field, which an older server may have ignored.
+	// Abandoned repeats the request's field. compat(0.10.0): the commands of that release need it.
 	Abandoned bool `json:"abandoned,omitempty"`
 }
 

@@ -37,7 +37,7 @@ func TestStampLayouts(t *testing.T) {
 		{StampLayout, example, "000001.07.5.0099.0002"},
 		{OldStampLayout, example, "000001.07.005.99.0002"},
 		{StampLayout, ShortStamp, "01.07.5.99.2"},
-		{StampLayout, ShortStamp | 2<<5, "01.07.005.99.2"},
+		{StampLayout, ShortStamp | 2<<5, "01.07.5.0099.2"},
 	} {
 		if got := c.layout.Put(c.stamp, "$JS.ACK.S.C.1.7.5.99.2"); got != "$JS.ACK.S.C."+c.want {
 			t.Errorf("stamp %d in %v gives %s, want %s", c.stamp, c.layout, got, c.want)

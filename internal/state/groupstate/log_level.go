@@ -7,11 +7,13 @@ import (
 	"weir/internal/base"
 )
 
-// The level of a command, or of a field of a command, is the base.Format that introduced it. It may
-// be proposed only when the cluster has that format (replica.Stream.RaiseTo). Otherwise a replica
-// that does not know a command would fail, and a replica that does not know a field would diverge.
-// A Raise must precede the first entry of a new level, because that is where a replica of an
-// earlier release stops.
+// The level of a command, or of a field of a command, is the base.Format that introduced it. A
+// leader raises its log to the cluster's format, and proposes nothing of a higher level. Otherwise
+// a replica that does not know a command would fail, and a replica that does not know a field would
+// diverge. A replica of an earlier release stops at the Raise.
+//
+// The levels up to base.OldestFormat remain because the log of an old store is replayed by the
+// rules under which its clients were answered. There, the first use of a feature raises the level.
 const (
 	OptionsLevel    = 1  // options in a consumer's metadata
 	AckPublishLevel = 1  // publishes that acknowledge deliveries
@@ -62,7 +64,7 @@ func (m *Machine) setLevel(to int) {
 	}
 }
 
-// Raise raises the level ahead of a message that needs the higher level. It has no result.
+// Raise gives the following entries the rules of a level. It has no result.
 type Raise struct {
 	Level int `json:"level"`
 }

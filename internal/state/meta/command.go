@@ -30,9 +30,9 @@ type Body interface {
 type MetaInit struct {
 	ClusterID string     `json:"cluster_id"`
 	Nodes     []NodeSpec `json:"nodes"`
-	// Format is the highest base.Format that all founders know, or 0 for base.OldestFormat.
+	// Format is the highest base.Format that all founders know, or 0 in an entry before format 7.
 	Format int `json:"format,omitempty"`
-	// Upgraded lists the nodes that have healingProtocol. Only earlier releases propose it.
+	// Upgraded lists the nodes that have healingProtocol. Only the logs of old stores have it.
 	Upgraded []base.NodeID `json:"upgraded,omitempty"`
 }
 

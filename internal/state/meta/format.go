@@ -5,8 +5,8 @@ import (
 	"weir/internal/protocol/apierr"
 )
 
-// FormatRaise finishes an upgrade: from now on, servers may store data in that base.Format. The
-// proposer has raised the layout of every member's store, so no older release reads this command.
+// FormatRaise finishes an upgrade: from now on, servers may store data in that base.Format. A
+// server that does not know the format stops at this command.
 type FormatRaise struct {
 	Format int `json:"format"`
 }
@@ -18,6 +18,10 @@ func (c *FormatRaise) apply(t *transition) *apierr.Error {
 
 // Format returns the highest base.Format in which the cluster's servers may store data.
 func (s *State) Format() int { return max(s.format, base.OldestFormat) }
+
+// RecordsOldFormat reports whether the cluster comes from a release before base.OldestPeer, and
+// has never finished the upgrade to that one.
+func (s *State) RecordsOldFormat() bool { return s.format < base.OldestFormat }
 
 // Format returns the base.Format that the command gives the cluster, or 0 if it gives none.
 func (c Command) Format() int {

@@ -61,7 +61,7 @@ func (r *roundReader) beginKeys() error {
 		return err
 	}
 	// The staging becomes a whole copy before it gets a key. If this round breaks off, the next one
-	// then replaces all keys, also in release 0.8.0, which expects none in a staging.
+	// then replaces all keys.
 	if err := s.db.copyKind(s.number, g.number, kindErased); err != nil {
 		return err
 	}

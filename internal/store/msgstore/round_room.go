@@ -98,7 +98,7 @@ func (r *roundReader) checkRoom() error {
 
 // roomToDrop is what a round that has got into the disk's reserve must leave, as a rewrite does.
 // Deleting a staging first writes many small tables, and perhaps a new MANIFEST. Only received
-// keys count: release 0.8.0 stored them twice, so a copy that fitted there is not refused.
+// keys count, so that a copy of few keys fits on a nearly full disk.
 func (r *roundReader) roomToDrop() uint64 {
 	db := r.s.db
 	disk, err := db.opts.FS.GetDiskUsage(db.opts.Dir)

@@ -34,7 +34,7 @@ type Identity struct {
 	// that Encryption must be saved before anything else is written.
 	ring    *encryptedfs.Ring
 	rekeyed bool
-	// isOlder means that the store had a layout before base.OldestLayout when it was opened.
+	// isOlder means that the store had a layout before base.OldestFormat when it was opened.
 	isOlder bool
 	// isNew means that the store does not exist yet, so the identity is not saved. Make creates the
 	// store.
@@ -62,7 +62,7 @@ func OpenIdentity(fs vfs.FS, dir, name string) (Identity, error) {
 	case errors.Is(err, os.ErrNotExist) && used:
 		return replaceIdentity(fs, dir, name)
 	case errors.Is(err, os.ErrNotExist):
-		return Identity{Version: base.OldestLayout, Node: NewNodeID(), Name: name, isNew: true}, nil
+		return Identity{Version: base.OldestFormat, Node: NewNodeID(), Name: name, isNew: true}, nil
 	}
 	if err != nil {
 		return Identity{}, fmt.Errorf("open store identity: %w", err)
@@ -88,7 +88,7 @@ func readIdentity(r io.Reader, path string) (Identity, error) {
 	if err := id.checkLayout(); err != nil {
 		return Identity{}, err
 	}
-	id.isOlder, id.Version = id.Version < base.OldestLayout, max(id.Version, base.OldestLayout)
+	id.isOlder, id.Version = id.Version < base.OldestFormat, max(id.Version, base.OldestFormat)
 	if id.Node == 0 {
 		return Identity{}, base.Corruptf("store identity %s names no node", path)
 	}
@@ -102,7 +102,7 @@ func replaceIdentity(fs vfs.FS, dir, name string) (Identity, error) {
 	if err := checkPlain(fs, dir); err != nil {
 		return Identity{}, err
 	}
-	id := Identity{Version: base.OldestLayout, Node: NewNodeID(), Name: name}
+	id := Identity{Version: base.OldestFormat, Node: NewNodeID(), Name: name}
 	m, err := ReadMembership(fs, dir)
 	if err != nil {
 		return Identity{}, err

@@ -21,7 +21,7 @@ func (id *Identity) checkLayout() error {
 		"Nothing was changed: start that release or a later one", id.Version, base.Format, base.Version, id.Release)
 }
 
-// Claim raises an older layout to base.OldestLayout, and saves keys that the operator has
+// Claim raises an older layout to base.OldestFormat, and saves keys that the operator has
 // changed, before any file uses them. The store must be locked.
 func (id *Identity) Claim(fs vfs.FS, dir string) error {
 	if !id.rekeyed && !id.isOlder {

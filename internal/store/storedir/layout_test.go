@@ -37,7 +37,7 @@ func TestLeastLayout(t *testing.T) {
 			must(err)
 			must(json.Unmarshal(raw, &id))
 		}
-		if id.Version != base.OldestLayout || id.IsNew() != (name == "new") {
+		if id.Version != base.OldestFormat || id.IsNew() != (name == "new") {
 			t.Errorf("%s: the store has %+v", name, id)
 		}
 	}

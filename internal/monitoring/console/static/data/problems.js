@@ -63,7 +63,7 @@ const labels = {
   backups_fail: "backups fail", storage_low: "little storage", stream_nearly_full: "at its limit", takeover_runs: "takes over", draining: "stopping",
   server_offline: "offline", stream_offline: "offline", stream_leaderless: "no leader", copy_kept: "keeps old replicas", disk_slow: "slow disk",
   messages_dropped: "drops messages", clients_refused: "refuses clients", logins_refused: "refuses logins", slow_clients: "drops slow clients",
-  schedules_lost: "lost schedules", schedules_at_risk: "may delete schedules", origin_gap: "missed messages", server_too_old: "too old",
+  schedules_lost: "lost schedules", origin_gap: "missed messages", server_too_old: "too old",
   copy_stalled: "replica does not catch up", no_volume: "no volume", limits_too_high: "limits too high",
   move_blocked: "replicas cannot move",
   configured_missing: "missing", configured_differs: "differs from the file", takeover_skipped: "no takeover",
