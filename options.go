@@ -11,8 +11,8 @@ import (
 	"weir/internal/config"
 )
 
-// Options configure a server. With the zero value, the server listens on port 4222 of all
-// interfaces, admits every client and has no JetStream.
+// Options configure a server. With the zero value, the server listens on port 4222 of 127.0.0.1,
+// admits every client and has no JetStream.
 //
 // ConfigFile or Config has the configuration. The fields below Logger are applied over it, as flags
 // are, and again at each [Server.Reload]. A field that has its zero value changes nothing.
@@ -31,7 +31,9 @@ type Options struct {
 	// unique name, and must keep it.
 	ServerName string
 
-	// Host is the address that the server listens on for clients, such as "127.0.0.1".
+	// Host is the address that the server listens on for clients. The default is all interfaces if
+	// clients need a login, if Port is above 0, or if the configuration has a port. Otherwise it is
+	// 127.0.0.1.
 	Host string
 	// Port is the port for clients; -1 takes a free one.
 	Port int
@@ -103,6 +105,9 @@ func (o Options) apply(c *config.Config) {
 	c.Log.Debug = c.Log.Debug || o.Debug
 	c.ServerName = cmp.Or(o.ServerName, c.ServerName)
 	c.Host, c.Port = cmp.Or(o.Host, c.Host), cmp.Or(o.Port, c.Port)
+	if o.Port > 0 {
+		c.OverridePort(o.Port)
+	}
 	if o.DontListen {
 		c.DontListen, c.Port = true, 0
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -107,12 +108,7 @@ func (f *serveFlags) define() {
 
 func (f *serveFlags) defineServer() {
 	f.text(func(c *config.Config, v string) { c.Host = v }, "a", "addr", "net")
-	f.port(func(c *config.Config, n int) {
-		c.Port = n
-		if n == 0 {
-			c.Port = config.DefaultPort
-		}
-	}, "p", "port")
+	f.port(func(c *config.Config, n int) { c.OverridePort(cmp.Or(n, config.DefaultPort)) }, "p", "port")
 	f.text(func(c *config.Config, v string) { c.ServerName = v }, "n", "name", "server_name")
 	f.text(func(c *config.Config, v string) { c.PIDFile = v }, "P", "pid")
 	f.port(func(c *config.Config, n int) { c.HTTPPort = n }, "m", "http_port")
@@ -122,9 +118,9 @@ func (f *serveFlags) defineServer() {
 	f.text(func(c *config.Config, v string) { c.PortsFileDir = v }, "ports_file_dir")
 	f.bool(func(c *config.Config, v bool) { c.JetStream.Enabled = v }, "js", "jetstream")
 	f.text(func(c *config.Config, v string) { c.JetStream.StoreDir = v }, "sd", "store_dir")
-	f.text(func(c *config.Config, v string) { c.Authorization.OverrideUser(v) }, "user")
-	f.text(func(c *config.Config, v string) { c.Authorization.Password = v }, "pass")
-	f.text(func(c *config.Config, v string) { c.Authorization.OverrideToken(v) }, "auth")
+	f.login(func(c *config.Config, v string) { c.Authorization.OverrideUser(v) }, "user")
+	f.login(func(c *config.Config, v string) { c.Authorization.Password = v }, "pass")
+	f.login(func(c *config.Config, v string) { c.Authorization.OverrideToken(v) }, "auth")
 }
 
 func (f *serveFlags) defineLog() {
@@ -171,6 +167,18 @@ func (f *serveFlags) defineCluster() {
 	f.text(func(c *config.Config, v string) { c.Cluster.Advertise = v }, "cluster_advertise")
 	f.bool(func(c *config.Config, v bool) { c.NoAdvertise = v }, "no_advertise")
 	f.count(func(c *config.Config, n int) { c.Cluster.ConnectRetries = n }, "connect_retries")
+}
+
+// login defines a flag for a name or a secret. It refuses the empty value of an unset variable,
+// which would leave the server without a login.
+func (f *serveFlags) login(apply func(*config.Config, string), name string) {
+	f.set.Func(name, "", func(v string) error {
+		if v == "" {
+			return errors.New("must not be empty; give it a value, or leave out the flag")
+		}
+		f.overrides = append(f.overrides, func(c *config.Config) { apply(c, v) })
+		return nil
+	})
 }
 
 // text, bool, count and port define one flag under several names.

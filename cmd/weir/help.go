@@ -2,7 +2,8 @@ package main
 
 const serverFlags = `
 Server:
-    -a, --addr, --net HOST           listen on this host (0.0.0.0)
+    -a, --addr, --net HOST           listen on this host (0.0.0.0; 127.0.0.1 without a login
+                                     or a port)
     -p, --port PORT                  listen on this port for clients (4222; -1: any free one)
     -n, --name, --server_name NAME   name of the server
     -P, --pid FILE                   write the process id to a file

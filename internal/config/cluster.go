@@ -170,6 +170,9 @@ func ParseClusterListen(text string) (Override, error) {
 	if anyPort {
 		port = -1
 	}
+	if u.User != nil && u.User.Username() == "" {
+		return nil, fmt.Errorf("%q has an empty user; give a user and a password, or leave out the @", syntax.RedactAddress(text))
+	}
 	return func(c *Config) {
 		c.Cluster.Host, c.Cluster.Port = u.Hostname(), port
 		if u.User != nil {

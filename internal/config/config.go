@@ -26,7 +26,8 @@ type Config struct {
 	Tags       []string          `reload:"live"` // in lower case; used by placement
 	Metadata   map[string]string `reload:"live"`
 
-	// Host and Port are the client listener. Port -1 takes any free port.
+	// Host and Port are the client listener. Port -1 takes any free port. The default of Host
+	// depends on the logins; see chooseHost.
 	Host string
 	Port int
 	// DontListen leaves the client listener closed. No key of a file sets it.
@@ -102,6 +103,11 @@ type Config struct {
 
 	empty    bool      // the text has no field
 	tlsFlags *TLSFlags // nil if no TLS flag was given
+	// portChosen means that OverridePort was called, and httpHostChosen that HTTPHost does not
+	// follow Host.
+	portChosen, httpHostChosen bool
+	// hostByLogins means that the logins alone have decided Host.
+	hostByLogins bool
 	// givenTLS is the argument of UseTLS; nil without a call.
 	givenTLS *tls.Config
 	// keyPos maps "block key" to where the key stands, for Validate.
@@ -204,18 +210,13 @@ type Authorization struct {
 
 // OverrideUser replaces the file's single user or token with a user. Users is not changed.
 func (a *Authorization) OverrideUser(name string) {
-	a.Username = name
-	if name != "" {
-		a.Token, a.given = "", true
-	}
+	a.Username, a.Token, a.given = name, "", true
 }
 
 // OverrideToken replaces the file's single user or token with a token. Users is not changed.
 func (a *Authorization) OverrideToken(token string) {
-	a.Token = token
-	if token != "" {
-		a.Username, a.Password, a.given = "", "", true
-	}
+	a.Username, a.Password = "", ""
+	a.Token, a.given = token, true
 }
 
 // User is one user. It has either a name and a password or an nkey.
@@ -308,6 +309,9 @@ type Cluster struct {
 	Port          int           `read:"port"`
 	Advertise     string        `reload:"live" read:"advertised"` // "host" or "host:port" that other servers get
 	Authorization Authorization `reload:"live" read:"route login"`
+	// TrustedNetwork admits servers from any address without a password or a certificate, although
+	// clients need a login.
+	TrustedNetwork bool `reload:"live"`
 	// Routes are the servers to connect to: host and port, with user and password if the server
 	// needs them. One reachable server is enough to find all.
 	Routes []*url.URL `reload:"live"`

@@ -68,7 +68,14 @@ func transcript(c *Config, err error) string {
 		fmt.Fprintf(&sb, "route %d: %s\n", i, r)
 	}
 	c.File, c.Digest, c.Warnings, c.Cluster.Routes = "", "", nil, nil
-	got, base := flat(c), flat(Default())
+	defaults := Default()
+	if c.StaysOnLoopback() { // so for most transcripts; TestDefaultHost has the rule
+		defaults.Host = c.Host
+		if !c.httpHostChosen {
+			defaults.HTTPHost = c.Host
+		}
+	}
+	got, base := flat(c), flat(defaults)
 	var keys []string
 	for k := range got {
 		if got[k] != base[k] {

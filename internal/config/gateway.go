@@ -18,6 +18,8 @@ type Gateway struct {
 	Advertise     string        `read:"advertised"`
 	Authorization Authorization `read:"gateway login"`            // one user and password, for both directions
 	TLS           *TLS          `reload:"live" read:"server tls"` // for the listener, and for remotes without their own
+	// TrustedNetwork is as in Cluster.
+	TrustedNetwork bool `reload:"live"`
 	// Remotes are the clusters to connect to, without this cluster. One remote is enough to find
 	// all.
 	Remotes []GatewayRemote `key:"gateways"`

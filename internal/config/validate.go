@@ -87,6 +87,7 @@ func (c *Config) advice() (warnings Errors) {
 				"%s.tls has verify_and_map, but %s.authorization names no user: every server whose certificate the ca_file signed may connect", b.name, b.name)
 		}
 	}
+	c.peerAdvice(&warnings)
 	c.backupAdvice(&warnings)
 	return warnings
 }
@@ -222,8 +223,7 @@ func (v *validator) cluster() {
 // identifies reports whether servers can prove that they are the user: by its password, or by a
 // certificate.
 func (a *Authorization) identifies(block *TLS) bool {
-	byCertificate := block != nil && (block.VerifyAndMap || block.VerifyKnownURLs)
-	return (a.Username == "") == (a.Password == "") || byCertificate && a.Username != ""
+	return (a.Username == "") == (a.Password == "") || (block.namesPeers() && a.Username != "")
 }
 
 func (c *Config) hasUser(name string) bool { return c.User(name) != nil }

@@ -93,7 +93,9 @@ func (s *Server) reload() error {
 	if err != nil {
 		return err
 	}
-	cfg = withDomain(old, cfg)
+	if cfg, err = withDomain(old, cfg).KeepHost(old); err != nil {
+		return err
+	}
 	changes, err := compare(old, cfg)
 	if err != nil {
 		return err
@@ -171,7 +173,11 @@ func (s *Server) updateAccounts(old, cfg *config.Config) error {
 
 // CheckReload returns why a server that runs with one configuration would refuse to reload another.
 func CheckReload(old, next *config.Config) error {
-	_, err := compare(old, withDomain(old, next))
+	next, err := withDomain(old, next).KeepHost(old)
+	if err != nil {
+		return err
+	}
+	_, err = compare(old, next)
 	return err
 }
 

@@ -287,6 +287,10 @@ func (s *Server) startAll() error {
 			return err
 		}
 	}
+	if s.cfg.StaysOnLoopback() {
+		s.log.Noticef("Only this machine can connect, because clients need no login. To accept other machines, add users, " +
+			"or set listen: 0.0.0.0:4222 (the flag -a 0.0.0.0, or Options.Host)")
+	}
 	if s.far != nil { // after the gateways, whose address far links announce
 		if err := s.far.mesh.Start(); err != nil {
 			return fmt.Errorf("start links to other clusters: %w", err)

@@ -33,6 +33,8 @@ type parser struct {
 	depth int
 	// includes counts the files that were included so far.
 	includes int
+	// numFields counts the fields that were read so far.
+	numFields int
 }
 
 // Source provides files and environment variables.
@@ -147,6 +149,7 @@ func (p *parser) field() error {
 		p.bareSecret = *f
 	}
 	p.scopes[len(p.scopes)-1].put(f)
+	p.numFields++
 	return p.fieldEnd(key)
 }
 
@@ -265,7 +268,14 @@ func (p *parser) include(pos Pos) error {
 	outer := p.scanner
 	p.scanner = newScanner(path, string(text))
 	defer func() { p.scanner = outer }()
-	return p.wholeFile()
+	before := p.numFields
+	if err := p.wholeFile(); err != nil {
+		return err
+	}
+	if p.numFields == before {
+		p.scopes[len(p.scopes)-1].KeylessFile = path
+	}
+	return nil
 }
 
 func (p *parser) value() (*Value, error) {

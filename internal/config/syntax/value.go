@@ -87,7 +87,9 @@ type Block struct {
 	Fields []*Field
 	// EmptyFile is the path of an included file that has only white space, or "".
 	EmptyFile string
-	keys      map[string]bool // the keys of Fields, if there are many
+	// KeylessFile is the path of an included file that has no keys, or "". It may have comments.
+	KeylessFile string
+	keys        map[string]bool // the keys of Fields, if there are many
 }
 
 // manyFields is the number of fields from which a block keeps a set of their keys.

@@ -1,0 +1,110 @@
+package config
+
+import (
+	"errors"
+	"slices"
+)
+
+// clientsNeedLogin reports whether the configuration says who may connect to the client port. Users
+// of the system account alone do not, because the server then admits every other client, too.
+func (c *Config) clientsNeedLogin() bool {
+	a := &c.Authorization
+	hasUsers := func(a Account) bool { return len(a.Users) > 0 && (a.Name != c.SystemAccount || c.NoAuthUser != "") }
+	byUser := a.hasSingle() || len(a.Users) > 0 || slices.ContainsFunc(c.Accounts, hasUsers)
+	byCertificate := c.TLS != nil && c.TLS.MayRefuseClients()
+	return byUser || byCertificate || a.Callout != nil || c.Operator.Enabled()
+}
+
+// HasLogins reports whether any client, device or leaf node needs a login. Another server has the
+// rights of them all, so it is then not admitted without a check.
+func (c *Config) HasLogins() bool {
+	hasUsers := func(a Account) bool { return len(a.Users) > 0 }
+	asksCertificate := func(t *TLS) bool { return t != nil && t.MayRefuseClients() }
+	atListener := c.WebSocket.Authorization.hasSingle() || c.MQTT.Authorization.hasSingle() || c.LeafNodes.Authorization.HasUsers()
+	byCertificate := slices.ContainsFunc([]*TLS{c.WebSocket.TLS, c.MQTT.TLS, c.LeafNodes.TLS}, asksCertificate)
+	return c.clientsNeedLogin() || slices.ContainsFunc(c.Accounts, hasUsers) || atListener || byCertificate
+}
+
+func (a *Authorization) hasSingle() bool { return a.Username != "" || a.Token != "" }
+
+// namesPeers reports whether a certificate takes the place of a password. t may be nil.
+func (t *TLS) namesPeers() bool { return t != nil && (t.VerifyAndMap || t.VerifyKnownURLs) }
+
+// needsNoPassword reports whether a user of clients is meant to have no password: it is a
+// no_auth_user, or certificates name the users. In the latter case no listener takes the name alone.
+func (c *Config) needsNoPassword(user string) bool {
+	isAnybody := slices.Contains([]string{c.NoAuthUser, c.WebSocket.NoAuthUser, c.MQTT.NoAuthUser}, user)
+	namesLeaves := c.LeafNodes.TLS.namesPeers() && !c.LeafNodes.Authorization.HasUsers()
+	return isAnybody || namesLeaves || slices.ContainsFunc([]*TLS{c.TLS, c.WebSocket.TLS, c.MQTT.TLS}, (*TLS).namesPeers)
+}
+
+// The two defaults of Host.
+const (
+	loopbackHost = "127.0.0.1"
+	anyHost      = "0.0.0.0"
+)
+
+// OverridePort sets the port for clients as one that the user has chosen; see chooseHost.
+func (c *Config) OverridePort(port int) { c.Port, c.portChosen = port, true }
+
+// chooseHost sets Host if the user has not. A server that admits every client stays on loopback,
+// unless its user has chosen a port, or it runs in the image, whose user publishes ports.
+func (c *Config) chooseHost() {
+	if c.Host != "" {
+		return
+	}
+	_, hasPort := c.keyPos[blockTop+" port"]
+	_, hasListen := c.keyPos[blockTop+" listen"]
+	c.hostByLogins = !hasPort && !hasListen && !c.portChosen && !c.DontListen && ImageStoreDir() == ""
+	c.Host = anyHost
+	if c.hostByLogins && !c.clientsNeedLogin() {
+		c.Host = loopbackHost
+	}
+}
+
+// StaysOnLoopback reports whether the server listens on loopback for lack of a login.
+func (c *Config) StaysOnLoopback() bool { return c.hostByLogins && c.Host == loopbackHost }
+
+// KeepHost prepares c for a reload of a server that runs with old, whose listeners cannot move. The
+// first login applies at once, and the server stays on loopback until it restarts. The last login
+// cannot be removed, because the server would be open to the network.
+func (c *Config) KeepHost(old *Config) (*Config, error) {
+	if !c.hostByLogins || c.Host == old.Host {
+		return c, nil
+	}
+	if c.StaysOnLoopback() && old.hostByLogins {
+		return nil, errors.New("without a login, the server would admit every client from the network. " +
+			"Keep a login, restart the server to listen on loopback, or set listen: " + anyHost + ":4222")
+	}
+	if !old.StaysOnLoopback() {
+		return c, nil // the user has removed a host, which a reload refuses
+	}
+	kept := *c
+	kept.Host = old.Host
+	if !c.httpHostChosen {
+		kept.HTTPHost = old.Host
+	}
+	kept.Warnings = slices.Clone(c.Warnings)
+	kept.Warnings.Addf(Pos{File: c.File}, "the server listens on loopback until it restarts")
+	return &kept, nil
+}
+
+// peerAdvice warns of a port for other servers at which no server of another machine is admitted.
+func (c *Config) peerAdvice(warnings *Errors) {
+	for _, b := range []struct {
+		name, list string
+		isOpen     bool // other machines reach the port
+		admitsSome bool
+	}{
+		{blockCluster, "routes", c.Cluster.Enabled() && !isLoopback(c.Cluster.Host),
+			len(c.Cluster.Routes) > 0 || c.Cluster.Authorization.hasSingle() || c.Cluster.TLS != nil || c.Cluster.TrustedNetwork},
+		{blockGateway, "gateways", c.Gateway.Enabled() && !isLoopback(c.Gateway.Host),
+			len(c.Gateway.Remotes) > 0 || c.Gateway.Authorization.hasSingle() || c.Gateway.TLS != nil || c.Gateway.TrustedNetwork},
+	} {
+		if b.isOpen && !b.admitsSome && c.HasLogins() {
+			warnings.Addf(c.keyPos[blockTop+" "+b.name],
+				"%[1]s admits no server of another machine, because clients need a login. Set %[1]s.%[2]s, %[1]s.authorization or %[1]s.trusted_network: true",
+				b.name, b.list)
+		}
+	}
+}

@@ -1,0 +1,66 @@
+package config
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// A user who is meant to have no password may have an empty one, as generated files write it.
+func TestEmptyPasswordsOfCertificateUsers(t *testing.T) {
+	mapped := &TLS{VerifyAndMap: true}
+	for text, certify := range map[string]Override{
+		`authorization { users: [{user: "CN=a", password: ""}] }`:               func(c *Config) { c.TLS = mapped },
+		`accounts { A { users: [{user: "CN=a", password: ""}] } }`:              func(c *Config) { c.MQTT.TLS = mapped },
+		`cluster { authorization { user: "CN=a", password: "" } }`:              func(c *Config) { c.Cluster.TLS = mapped },
+		`leafnodes { authorization { users: [{user: "CN=a", password: ""}] } }`: func(c *Config) { c.LeafNodes.TLS = mapped },
+	} {
+		if _, err := Parse(text, "w.conf"); err == nil || !strings.Contains(err.Error(), "must not be empty") {
+			t.Errorf("%s without certificates: %v", text, err)
+		}
+		if _, err := Parse(text, "w.conf", certify); err != nil && strings.Contains(err.Error(), "must not be empty") {
+			t.Errorf("%s with certificates: %v", text, err)
+		}
+	}
+}
+
+func TestIncludeOfCommentsIsNoLogin(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "users.conf"), []byte("# users: [{user: a, password: b}]\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	_, err := Parse("authorization { timeout: 3, include users.conf }", filepath.Join(dir, "w.conf"))
+	if err == nil || !strings.Contains(err.Error(), "users.conf has no keys") {
+		t.Errorf("Parse returns %v", err)
+	}
+}
+
+func TestDefaultHost(t *testing.T) {
+	const system = "accounts { $SYS { users: [{user: s, password: p}] } }"
+	for text, want := range map[string]string{
+		"":                                  loopbackHost,
+		"http_port: 8222":                   loopbackHost,
+		`host: ""`:                          loopbackHost,
+		system:                              loopbackHost,
+		"mqtt { authorization {token: t} }": loopbackHost,
+		"port: 4222":                        anyHost,
+		"port: -1":                          anyHost,
+		"listen: 4222":                      anyHost,
+		"host: 0.0.0.0":                     anyHost,
+		"authorization { token: t }":        anyHost,
+		"accounts { A { users: [{user: a, password: p}] } }": anyHost,
+	} {
+		c, err := Parse(text, "w.conf")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if c.Host != want || c.HTTPHost != want {
+			t.Errorf("%q listens on %s, and for monitoring on %s, want %s", text, c.Host, c.HTTPHost, want)
+		}
+	}
+	t.Setenv("WEIR_IMAGE_STORE_DIR", "/data")
+	if c, err := New(); err != nil || c.Host != anyHost {
+		t.Errorf("the image has %+v: %v", c, err)
+	}
+}
