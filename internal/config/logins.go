@@ -31,7 +31,7 @@ func (a *Authorization) hasSingle() bool { return a.Username != "" || a.Token !=
 func (t *TLS) namesPeers() bool { return t != nil && (t.VerifyAndMap || t.VerifyKnownURLs) }
 
 // needsNoPassword reports whether a user of clients is meant to have no password: it is a
-// no_auth_user, or certificates name the users. In the latter case no listener takes the name alone.
+// no_auth_user, or certificates name the users. Then no listener takes the name alone.
 func (c *Config) needsNoPassword(user string) bool {
 	isAnybody := slices.Contains([]string{c.NoAuthUser, c.WebSocket.NoAuthUser, c.MQTT.NoAuthUser}, user)
 	namesLeaves := c.LeafNodes.TLS.namesPeers() && !c.LeafNodes.Authorization.HasUsers()

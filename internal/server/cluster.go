@@ -15,6 +15,7 @@ import (
 	"weir/internal/jetstream/metagroup"
 	"weir/internal/jetstream/pulls"
 	"weir/internal/links/cluster"
+	"weir/internal/links/sockets"
 	"weir/internal/links/textlink"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/wire"
@@ -80,6 +81,9 @@ func (s *Server) buildCluster(node base.NodeID) error {
 func (s *Server) describeToPeers(p *cluster.PeerInfo) {
 	p.ClientURLs, p.WebSocketURLs, p.LeafURLs, p.MQTTURLs = s.addresses.client(), s.addresses.webSocket(), s.addresses.leaf(), s.addresses.mqtt()
 	p.Protocol = s.protocol
+	for _, route := range s.conf().Cluster.Routes {
+		p.RouteHosts = append(p.RouteHosts, route.Hostname())
+	}
 	p.GatewayURL, p.Gateways = s.gateways.URL(), s.gateways.Known()
 	if s.cfg.Gateway.Enabled() {
 		p.MetaGroup = s.metaGroup()
@@ -92,8 +96,8 @@ func (s *Server) configureCluster(c *cluster.Config, cfg *config.Config) {
 	c.Advertise, c.Routes, c.Tags, c.MaxPayload = cfg.Cluster.Advertise, cfg.Cluster.Routes, cfg.Tags, cfg.Limits.MaxPayload
 	c.MaxPendingClient, c.MaxPendingStalled = cfg.Limits.MaxPending, limits.Size()/8
 	c.User, c.Password = login.Username, login.Password
-	c.Authorize = func(conn net.Conn, user, password string) bool {
-		return s.admitServer(account.EntranceRoute, cfg, conn, user, password) == nil
+	c.Authorize = func(conn net.Conn, user, password string) error {
+		return s.admitServer(account.EntranceRoute, cfg, conn, user, password)
 	}
 	configureLinks(c, cfg)
 }
@@ -257,5 +261,17 @@ func configureLinks(c *cluster.Config, cfg *config.Config) {
 
 // admitServer returns an error if a server that has dialled this server is not allowed to connect.
 func (s *Server) admitServer(at account.Entrance, cfg *config.Config, conn net.Conn, user, password string) error {
-	return account.AdmitServer(at, cfg, textlink.TLSState(conn), user, password, s.log.Debugf)
+	isListed := func() bool {
+		return sockets.Dialer{Clock: s.clock, Resolve: s.network.LookupHost}.ComesFrom(conn, s.expectedHosts(at))
+	}
+	peer := &account.Server{TLS: textlink.TLSState(conn), User: user, Password: password, IsListed: isListed}
+	return account.AdmitServer(at, cfg, peer, s.log.Debugf)
+}
+
+// expectedHosts returns the names and addresses of the servers that belong to an entrance.
+func (s *Server) expectedHosts(at account.Entrance) []string {
+	if at == account.EntranceRoute {
+		return s.mesh.Hosts()
+	}
+	return append(s.gateways.Hosts(), s.farMesh().Hosts()...)
 }

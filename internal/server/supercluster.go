@@ -50,8 +50,8 @@ func (s *Server) buildFarLinks(node base.NodeID) (err error) {
 		User: login.Username, Password: login.Password, AcceptsCluster: s.gateways.Knows, CheckPinned: s.gateways.CheckPinned,
 		Clock: s.clock, Log: s.log, Seed: randomSeed(),
 	}
-	cfg.Authorize = func(conn net.Conn, user, password string) bool {
-		return s.admitServer(account.EntranceFarLink, s.conf(), conn, user, password) == nil
+	cfg.Authorize = func(conn net.Conn, user, password string) error {
+		return s.admitServer(account.EntranceFarLink, s.conf(), conn, user, password)
 	}
 	f := &farLinks{server: s, given: givenConns{conns: make(chan net.Conn, maxGiven), closed: make(chan struct{}), addr: s.gateways.Addr}}
 	cfg.Listen, cfg.Dial = func(string) (net.Listener, error) { return &f.given, nil }, f.dial

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"slices"
 
 	"weir/internal/config"
 	"weir/internal/config/tlsconf"
@@ -308,42 +307,4 @@ func (s *registryState) findSingle(a *config.Authorization, c *Credentials) (*Us
 		return nil, err
 	}
 	return keep(nil, name, s.accounts.get(GlobalName), config.User{Username: a.Username, Password: wanted}), nil
-}
-
-// AdmitServer returns nil if a server that has dialled this one may connect, and otherwise the
-// reason. The server is identified either by its certificate or by its password. state is nil for a
-// connection from before TLS was enabled, which needs no certificate.
-func AdmitServer(e Entrance, c *config.Config, state *tls.ConnectionState, user, password string, debugf func(string, ...any)) error {
-	if int(e) >= len(entrances) || entrances[e].connection != "" {
-		return fmt.Errorf("%w: no servers come in here", ErrUnauthorized)
-	}
-	row := &entrances[e]
-	block, login := row.certificate.tls(c), row.login.single(c)
-	if state != nil && block != nil && (block.VerifyKnownURLs || block.VerifyAndMap) {
-		if len(state.PeerCertificates) == 0 {
-			return fmt.Errorf("%w: the server has no certificate", ErrUnauthorized)
-		}
-		cert := state.PeerCertificates[0]
-		isHost := func(u *url.URL) bool { return cert.VerifyHostname(u.Hostname()) == nil }
-		if block.VerifyKnownURLs && slices.ContainsFunc(row.login.hosts(c), isHost) {
-			return nil
-		}
-		if block.VerifyAndMap && login.Username == "" && !block.VerifyKnownURLs {
-			return nil // no name to compare; package config warns that every verified server is accepted
-		}
-		if block.VerifyAndMap && login.Username != "" {
-			anybody := func(string) bool { return true }
-			if _, found := NewCertificateUsers(slices.Values([]string{login.Username})).Find(cert, anybody, debugf); found {
-				return nil
-			}
-		}
-		return fmt.Errorf("%w: the certificate names no server that is configured", ErrUnauthorized)
-	}
-	switch login.Username {
-	case "":
-		return nil
-	case user:
-		return checkPassword(login.Password, password)
-	}
-	return ErrUnauthorized
 }

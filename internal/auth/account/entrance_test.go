@@ -65,7 +65,7 @@ func TestServersIdentify(t *testing.T) {
 		}
 		name, password, _ := strings.Cut(c.user, ":")
 		for _, e := range []Entrance{EntranceRoute, EntranceGateway, EntranceFarLink} {
-			if err := AdmitServer(e, cfg, state, name, password, t.Logf); (err == nil) != c.admitted {
+			if err := AdmitServer(e, cfg, &Server{TLS: state, User: name, Password: password, IsListed: func() bool { return true }}, t.Logf); (err == nil) != c.admitted {
 				t.Errorf("entrance %d, %+v, login %+v: certificate of %q with %q: %v", e, c.tls, c.login, c.certificate, c.user, err)
 			}
 		}
@@ -82,7 +82,7 @@ func TestEntrancesAreForUsersOrServers(t *testing.T) {
 	}
 	for e := range Entrance(len(entrances) + 1) {
 		_, asUser := r.Authenticate(t.Context(), &Credentials{Entrance: e})
-		asServer := AdmitServer(e, &config.Config{}, nil, "", "", t.Logf)
+		asServer := AdmitServer(e, &config.Config{}, &Server{}, t.Logf)
 		want := "user"
 		if e >= EntranceRoute && e != EntranceConsole {
 			want = "server"

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"weir/internal/auth/account"
 	"weir/internal/base"
 	"weir/internal/links/sockets"
 	"weir/internal/router"
@@ -45,7 +46,11 @@ func (m *Mesh) logRefusal(conn net.Conn, err error) {
 		m.noteRefused(hostOf(conn.RemoteAddr()), err)
 	}
 	if m.refusals.Due(conn.RemoteAddr(), err, m.cfg.Clock.Now()) {
-		m.cfg.Log.Errorf("Cluster connection from %s closed: %v", conn.RemoteAddr(), err)
+		log := m.cfg.Log.Errorf
+		if isUnlisted(err) {
+			log = m.cfg.Log.Warnf
+		}
+		log("Cluster connection from %s closed: %v", conn.RemoteAddr(), err)
 	}
 }
 
@@ -78,10 +83,16 @@ func (m *Mesh) acceptHandshake(accepted net.Conn) (*link, error) {
 		return nil, fmt.Errorf("send a hello: %w", err)
 	}
 	r := m.verify(h)
-	if r != refuseSelf && !m.admits(conn, h.User, h.Password) {
-		// Without the right password a peer does not learn the result of verify, either.
+	var denied error
+	if r != refuseSelf {
+		denied = m.authorize(conn, h.User, h.Password)
+	}
+	switch { // a peer that is not authorized does not learn the result of verify, either
+	case errors.Is(denied, account.ErrUnlisted):
+		r = m.refuseUnlisted()
+	case denied != nil:
 		r = refusef("%s by server %q: the user or password of its route is wrong. Set the same cluster.authorization on all servers", violation, h.Info.Name)
-	} else {
+	default:
 		m.noteIfTooOld(&h.Info)
 	}
 	if r != nil {

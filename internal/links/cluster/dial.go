@@ -45,8 +45,10 @@ type target struct {
 	failure string
 	// unreached means that the last attempt did not even get a connection.
 	unreached bool
-	logged    loggedError
-	began     time.Time
+	// waiting means that every attempt since this node's start was refused as unlisted.
+	waiting bool
+	logged  loggedError
+	began   time.Time
 
 	// tlsName is the name that the node's certificate must contain. Only the dialing goroutine uses
 	// it.
@@ -239,12 +241,13 @@ func (m *Mesh) logRouteError(last *loggedError, label string, err error, early b
 	if m.ctx.Err() != nil || text == last.text && (early || last.warned) || (errors.As(err, &r) && r.Quiet) {
 		return
 	}
-	last.text, last.warned = text, !early || r != nil
+	needsOperator := r != nil && !isUnlisted(err)
+	last.text, last.warned = text, !early || needsOperator
 	if !m.refusals.DueFor(fmt.Sprint(label, last.warned), err, m.cfg.Clock.Now()) {
 		return // several errors alternate, and this error was logged recently
 	}
 	switch {
-	case r != nil:
+	case needsOperator:
 		m.cfg.Log.Errorf("Cluster route %s refused: %v", label, err)
 	case early:
 		m.cfg.Log.Noticef("Route to %s: %v. Retrying", label, err)

@@ -5,6 +5,7 @@ import (
 	"net"
 	"testing"
 
+	"weir/internal/auth/account"
 	"weir/internal/router"
 )
 
@@ -15,7 +16,7 @@ func FuzzHandshake(f *testing.F) {
 	f.Add(append(begin, appendFrame(nil, frameRefuse, []byte(`{"reason":"no"}`))...))
 	f.Add([]byte("INFO {}\r\n"))
 	n := &node{id: 9}
-	m, err := New(Config{Node: 9, Name: "n9", Cluster: "C", Authorize: func(net.Conn, string, string) bool { return false }}, router.New(1), n)
+	m, err := New(Config{Node: 9, Name: "n9", Cluster: "C", Authorize: func(net.Conn, string, string) error { return account.ErrUnauthorized }}, router.New(1), n)
 	if err != nil {
 		f.Fatal(err)
 	}

@@ -43,11 +43,11 @@ type passwords struct {
 func (p *passwords) authorize(want string) func(*Config) {
 	return func(cfg *Config) {
 		withPassword(want)(cfg)
-		cfg.Authorize = func(_ net.Conn, _, got string) bool {
+		cfg.Authorize = func(_ net.Conn, _, got string) error {
 			p.mu.Lock()
 			defer p.mu.Unlock()
 			p.seen = append(p.seen, got)
-			return got == want
+			return allowIf(got == want)
 		}
 	}
 }

@@ -67,6 +67,7 @@ func (m *Mesh) tryRegister(l *link, h *hello) (old *link, _ *refusal) {
 		return old, refuseRestarted
 	}
 	*p.slot(l.kind) = l
+	delete(m.refusedNodes, refusedText(hostOf(l.conn.RemoteAddr()), m.refuseUnlisted()))
 	for _, other := range p.links() {
 		if other.incarnation != l.incarnation {
 			other.fail(errReplaced)

@@ -64,10 +64,10 @@ type Config struct {
 	Routes    []*url.URL
 
 	// User and Password are sent to peers whose route URL has no credentials. Authorize decides
-	// whether to accept a peer that dialed, by its credentials or its certificate. If Authorize is
-	// nil, every peer is accepted.
+	// whether to accept a peer that dialed, by its credentials, its certificate or its address. If
+	// Authorize is nil, every peer is accepted.
 	User, Password string
-	Authorize      func(conn net.Conn, user, password string) bool
+	Authorize      func(conn net.Conn, user, password string) error
 
 	// TLS encrypts the links. They are not encrypted if TLS is nil or switched off.
 	TLS *tlsconf.Endpoint
@@ -136,10 +136,12 @@ type PeerInfo struct {
 	// MQTTURLs are the addresses at which MQTT clients connect.
 	MQTTURLs []string `json:"mqtt_urls,omitempty"`
 	// LeafURLs are the addresses at which leaf nodes connect.
-	LeafURLs  []string `json:"leaf_urls,omitempty"`
-	JetStream bool     `json:"jetstream,omitempty"`
-	Domain    string   `json:"domain,omitempty"`
-	Tags      []string `json:"tags,omitempty"`
+	LeafURLs []string `json:"leaf_urls,omitempty"`
+	// RouteHosts are the hosts of the node's configured routes; see Hosts.
+	RouteHosts []string `json:"route_hosts,omitempty"`
+	JetStream  bool     `json:"jetstream,omitempty"`
+	Domain     string   `json:"domain,omitempty"`
+	Tags       []string `json:"tags,omitempty"`
 	// Protocol is the node's base.Protocol.
 	Protocol int `json:"log_level,omitempty"`
 	// Compression is the node's configured mode.
@@ -232,6 +234,7 @@ type Mesh struct {
 	cancel     context.CancelFunc
 	group      sync.WaitGroup
 	listener   net.Listener
+	began      time.Time // when Start was called
 	handshakes handshakes
 
 	eventMu sync.Mutex
@@ -348,7 +351,7 @@ func (m *Mesh) Start() error {
 		return fmt.Errorf("listen for cluster connections on %s: the listener has no address yet", address)
 	}
 	m.mu.Lock()
-	m.listener = listener
+	m.listener, m.began = listener, m.cfg.Clock.Now()
 	routes := m.routes
 	m.mu.Unlock()
 	if !m.cfg.Far { // the owner of a far listener logs it itself

@@ -248,7 +248,7 @@ func TestRouteThatIsNotThereYet(t *testing.T) {
 func TestRefusals(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		a := startNode(t, 5, func(cfg *Config) {
-			cfg.Authorize = func(_ net.Conn, user, password string) bool { return user == "u" && password == "p" }
+			cfg.Authorize = func(_ net.Conn, user, password string) error { return allowIf(user == "u" && password == "p") }
 		})
 		login := func(cfg *Config) { cfg.User, cfg.Password = "u", "p" }
 		b := startNode(t, 6, routeTo(a), login)

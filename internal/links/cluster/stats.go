@@ -140,6 +140,8 @@ func (m *Mesh) noteFailure(t *target, err error) {
 	var r *refusal
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	isStarting := m.cfg.Clock.Now().Sub(m.began) < startupTime
+	t.waiting = isUnlisted(err) && (t.waiting || isStarting)
 	switch {
 	case err == nil || errors.As(err, &r) && r.Quiet:
 		t.failure = ""
@@ -155,7 +157,11 @@ func (m *Mesh) noteRefused(host string, err error) {
 	if m.refusedNodes == nil || len(m.refusedNodes) >= maxRefusedNodes {
 		m.refusedNodes = make(map[string]time.Time)
 	}
-	m.refusedNodes[fmt.Sprintf("refused a server at %s: %v", host, err)] = m.cfg.Clock.Now()
+	m.refusedNodes[refusedText(host, err)] = m.cfg.Clock.Now()
+}
+
+func refusedText(host string, err error) string {
+	return fmt.Sprintf("refused a server at %s: %v", host, err)
 }
 
 const maxRefusedNodes = 64

@@ -58,10 +58,12 @@ func (m *Mesh) Update(change func(*Config)) {
 	}
 }
 
-// admits reports whether a peer that dialed is authorized.
-func (m *Mesh) admits(conn net.Conn, user, password string) bool {
-	authorize := m.present.Load().Authorize
-	return authorize == nil || authorize(conn, user, password)
+// authorize returns an error if a peer that dialed is not authorized.
+func (m *Mesh) authorize(conn net.Conn, user, password string) error {
+	if authorize := m.present.Load().Authorize; authorize != nil {
+		return authorize(conn, user, password)
+	}
+	return nil
 }
 
 // recheck applies the current configuration to the link, and ends the link if that configuration
@@ -75,7 +77,7 @@ func (l *link) recheck() {
 		l.updatePermissions()
 	}
 	cfg := l.mesh.present.Load()
-	if l.dialed || l.mesh.admits(l.conn, l.user, l.password) {
+	if l.dialed || l.mesh.authorize(l.conn, l.user, l.password) == nil {
 		l.admitted.Store(cfg)
 	} else {
 		l.fail(errors.New(violation))

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/auth/account"
 	"weir/internal/base"
 	"weir/internal/host/virtual/virtualtest"
 )
@@ -15,7 +16,7 @@ import (
 func withPassword(password string) func(*Config) {
 	return func(cfg *Config) {
 		cfg.User, cfg.Password = "u", password
-		cfg.Authorize = func(_ net.Conn, u, p string) bool { return u == "u" && p == password }
+		cfg.Authorize = func(_ net.Conn, u, p string) error { return allowIf(u == "u" && p == password) }
 	}
 }
 
@@ -116,4 +117,12 @@ func TestRemovedRouteIsForgotten(t *testing.T) {
 		a.mesh.Shutdown()
 		b.mesh.Shutdown()
 	})
+}
+
+// allowIf is the result of Config.Authorize for a peer whose login is right, or wrong.
+func allowIf(isRight bool) error {
+	if !isRight {
+		return account.ErrUnauthorized
+	}
+	return nil
 }

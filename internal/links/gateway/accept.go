@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/internal/auth/account"
 	"weir/internal/base"
 	"weir/internal/base/panics"
 	"weir/internal/config"
@@ -53,6 +54,10 @@ type refusal string
 func (r refusal) Error() string { return string(r) }
 
 const authorizationViolation refusal = "Authorization Violation"
+
+// unlisted is the refusal of a server that Config.Authorize does not know by its address.
+const unlisted = authorizationViolation + ": clients need a login, so a server without a password must be listed. " +
+	"Add it to gateway.gateways, or set gateway.authorization or gateway.trusted_network on all servers"
 
 // welcome returns nil without an error if Config.Handover has taken the connection.
 func (g *Gateways) welcome(conn net.Conn) (*inbound, error) {
@@ -106,7 +111,10 @@ func (g *Gateways) readHello(setup *textlink.Setup) (*connect, *info, error) {
 	if hello.Gateway == "" {
 		return nil, nil, refusal("attempted to connect to gateway port")
 	}
-	if err := g.cfg.Authorize(setup, hello.User, hello.Password); err != nil {
+	switch err := g.cfg.Authorize(setup, hello.User, hello.Password); {
+	case errors.Is(err, account.ErrUnlisted):
+		return nil, nil, unlisted
+	case err != nil:
 		g.cfg.Log.Errorf("%s - authentication error of gateway %.160q: %v", setup.RemoteAddr(), hello.Gateway, err)
 		return nil, nil, authorizationViolation
 	}
@@ -136,4 +144,23 @@ func (g *Gateways) check(hello *connect, peer *info) error {
 func (g *Gateways) Knows(name string) bool {
 	return !g.cfg.Settings.RejectUnknown ||
 		slices.ContainsFunc(g.cfg.Settings.Remotes, func(r config.GatewayRemote) bool { return r.Name == name })
+}
+
+// Hosts returns the names and addresses at which this server expects the servers of other clusters:
+// those that are configured, those that it has heard of, and those of its connections.
+func (g *Gateways) Hosts() (hosts []string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, r := range g.remotes {
+		hosts = slices.Concat(hosts, r.learned, r.greeted)
+		if r.configured != nil {
+			for _, u := range r.configured.URLs {
+				hosts = append(hosts, u.Host)
+			}
+		}
+	}
+	for _, l := range g.linksLocked() {
+		hosts = append(hosts, l.Conn().RemoteAddr().String())
+	}
+	return hosts
 }

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
@@ -38,6 +39,9 @@ func (g *Gateways) dial(r *remote, a *address) (*outbound, error) {
 		refuse(duplicateName(peer.ServerName))
 		return nil, fmt.Errorf("remote server has a duplicate name: %q", peer.ServerName)
 	}
+	g.mu.Lock()
+	r.greeted = append([]string{setup.RemoteAddr().String()}, peer.URLs...)
+	g.mu.Unlock()
 	user, password := g.cfg.Settings.Authorization.Username, g.cfg.Settings.Authorization.Password
 	if a.user != nil {
 		user = a.user.Username()
@@ -75,6 +79,9 @@ func (g *Gateways) awaitConsent(setup *textlink.Setup) error {
 	line, err := setup.ReadLine()
 	if err != nil {
 		return err
+	}
+	if bytes.Contains(line.Args, []byte(unlisted)) {
+		return fmt.Errorf("the other server says '%w'", unlisted)
 	}
 	return fmt.Errorf("the other server says %s", line.Args)
 }

@@ -83,7 +83,7 @@ func startSite(t testing.TB, change func(*Config)) *site {
 		change(&cfg)
 	}
 	cfg.Authorize = func(_ net.Conn, user, password string) error {
-		return account.AdmitServer(account.EntranceGateway, &config.Config{Gateway: cfg.Settings}, nil, user, password, x.log.Debugf)
+		return account.AdmitServer(account.EntranceGateway, &config.Config{Gateway: cfg.Settings}, &account.Server{User: user, Password: password}, x.log.Debugf)
 	}
 	x.Gateways = New(cfg)
 	x.router.ServeGateways(router.GatewayEnv{Clock: base.SystemClock, Cluster: x.hash, Gateway: x.Gateway, Node: x.Node})

@@ -72,6 +72,7 @@ func (g *Gateways) clusterNodes() []cluster.PeerInfo {
 	for _, n := range append([]cluster.PeerInfo{own}, g.cfg.Nodes()...) {
 		if n.GatewayURL != "" {
 			n.Addr, n.GatewayURL, n.ClientURLs, n.WebSocketURLs, n.Gateways = n.GatewayURL, "", nil, nil, nil
+			n.RouteHosts = nil
 			list = append(list, n)
 		}
 	}

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"errors"
 	"net"
 	"net/url"
 	"slices"
@@ -20,8 +21,14 @@ type remote struct {
 	tls        *tlsconf.Endpoint
 	wake       chan struct{}       // capacity 1; signals a reason to dial at once
 	complaints textlink.Complaints // used by the dialling goroutine
+	// unlisted means that a server of the cluster has refused the last attempt, because it has not
+	// heard of this server yet. It is used by the dialling goroutine.
+	unlisted bool
 
 	// Guarded by Gateways.mu:
+	// greeted has the address that answered last, and those in its INFO. They are known before a
+	// login, so two clusters that each know one address of the other can admit all its servers.
+	greeted []string
 	learned []string           // addresses that the cluster itself has sent
 	nodes   []cluster.PeerInfo // known only for a Weir cluster
 	out     *outbound          // nil while there is none
@@ -78,12 +85,14 @@ func (g *Gateways) keepConnected(r *remote) {
 // connectAny dials the addresses of a cluster in random order until one answers, and returns when
 // that connection has ended. It returns false if none answers.
 func (g *Gateways) connectAny(r *remote) bool {
+	r.unlisted = false
 	for _, a := range g.addressesOf(r) {
 		if g.ctx.Err() != nil {
 			return false
 		}
 		out, err := g.dial(r, &a)
 		if err != nil {
+			r.unlisted = r.unlisted || errors.Is(err, unlisted)
 			if !r.complaints.New(a.host, err) {
 				continue
 			}
@@ -102,7 +111,8 @@ func (g *Gateways) connectAny(r *remote) bool {
 func (g *Gateways) giveUp(r *remote, failures int) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if r.configured != nil || failures <= g.cfg.Settings.ConnectRetries || g.hasInboundLocked(r.name) {
+	answers := r.unlisted || g.hasInboundLocked(r.name)
+	if r.configured != nil || failures <= g.cfg.Settings.ConnectRetries || answers {
 		return g.ctx.Err() != nil
 	}
 	delete(g.remotes, r.name)

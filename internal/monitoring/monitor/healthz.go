@@ -123,6 +123,8 @@ func (opts *HealthzOptions) misfit() Health {
 type Conditions struct {
 	Starting bool // the server does not accept clients yet
 	LameDuck bool // the server no longer accepts new clients
+	// Unlisted is the reason why the cluster has not admitted this server since its start.
+	Unlisted error
 	// JetStream means that the server has JetStream. The next four fields describe it.
 	JetStream bool
 	// NeedsRestart is the reason why nothing can be stored until the server restarts.
@@ -172,6 +174,8 @@ func (c *Conditions) judge(opts HealthzOptions) Health {
 		return Health{Status: http.StatusOK}
 	case c.LameDuck:
 		return ill(http.StatusServiceUnavailable, HealthConnection, "server is in lame duck mode")
+	case c.Unlisted != nil:
+		return ill(http.StatusServiceUnavailable, HealthConnection, c.Unlisted.Error())
 	case opts.JSServerOnly || !c.JetStream:
 		return Health{Status: http.StatusOK}
 	}

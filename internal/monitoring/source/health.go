@@ -13,6 +13,7 @@ import (
 // health answers the probes.
 func (s *server) health(opts monitor.HealthzOptions) monitor.Health {
 	c := monitor.Conditions{Starting: s.Clients.Addr() == nil && !s.Config().DontListen, LameDuck: s.Leaving(), JetStream: s.Node != nil, Notices: s.notices}
+	c.Unlisted = s.Mesh.Waiting()
 	if opts.OperatorsValid {
 		c.Connections = operator.Expired(&s.Config().Operator, s.Clock.Now())
 	}
