@@ -86,7 +86,7 @@ pod() { # pod NUMBER MODE OWNER: of the volume
 	rm -r $1/data
 	mkdir -m $2 $1/data
 	chown $3 $1/data
-	ip netns exec nats-$1 env -i PATH=/usr/local/bin SERVER_NAME=nats-$1 APP_PASSWORD=change-me ADMIN_PASSWORD=change-me-too \
+	ip netns exec nats-$1 env -i PATH=/usr/local/bin SERVER_NAME=nats-$1 APP_PASSWORD=one ADMIN_PASSWORD=two \
 		$(command -v chroot) --userspec=65532:65532 $1 weir --config /etc/nats-config/nats.conf > $1.log 2>&1 &
 }
 probe() { # probe NUMBER PATH STATUS: until it answers so

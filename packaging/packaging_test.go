@@ -56,7 +56,8 @@ func TestFilesOfAPackage(t *testing.T) {
 	})
 	t.Run("sample configurations are valid", func(t *testing.T) {
 		foreign := regexp.MustCompile(`/var/|/usr/|systemctl`)
-		for _, name := range []string{"weir.conf", "cluster.conf"} {
+		const ofUsers = "APP_PASSWORD=\"1\"\nADMIN_PASSWORD=\"2\"\n"
+		for name, passwords := range map[string]string{"weir.conf": ofUsers, "cluster.conf": ofUsers + `ROUTE_PASSWORD="3"`} {
 			sample, err := os.ReadFile(filepath.Join("files", name))
 			if err != nil {
 				t.Fatal(err)
@@ -66,8 +67,15 @@ func TestFilesOfAPackage(t *testing.T) {
 				if system != "linux" && foreign.Match(text) {
 					t.Errorf("%s for %s has paths or commands of Linux:\n%s", name, system, text)
 				}
-				file := filepath.Join(t.TempDir(), name)
+				dir := t.TempDir()
+				file := filepath.Join(dir, name)
 				if err := os.WriteFile(file, text, 0o600); err != nil {
+					t.Fatal(err)
+				}
+				if exec.Command(r.program(own), "-t", "-c", file).Run() == nil {
+					t.Errorf("%s for %s works without passwords of the user's own", name, system)
+				}
+				if err := os.WriteFile(filepath.Join(dir, "passwords.conf"), []byte(passwords), 0o600); err != nil {
 					t.Fatal(err)
 				}
 				if text, err := exec.Command(r.program(own), "-t", "-c", file).CombinedOutput(); err != nil {

@@ -106,8 +106,11 @@ var (
 // globally installed modules.
 const javaScripts = "ln -s \"$(npm root -g)\" node_modules; cp $MANUAL/examples/*.mjs .\n"
 
-// packaged starts a server with the configuration of the packages.
-const packaged = `weir -c $MANUAL/../packaging/files/weir.conf > weir.log 2>&1 &
+// packaged starts a server with the configuration of the packages. The walk's directory stands for
+// /etc/weir.
+const packaged = `cp $MANUAL/../packaging/files/weir.conf .
+printf 'APP_PASSWORD="one"\nADMIN_PASSWORD="two"\n' > passwords.conf
+weir -c weir.conf > weir.log 2>&1 &
 until grep -q 'Server is ready' weir.log; do sleep 0.1; done
 `
 
@@ -123,17 +126,19 @@ var walks = append(recoveries(), []walk{
 	{
 		page: "README.md", section: "Install it", answers: []string{"Stored in Stream"},
 		// The module packaging tests the packages.
-		before: production + packaged, skip: "-C packaging|^weir -c",
+		before: production + packaged, skip: "-C packaging|^weir -c", names: []string{"sudo cat /etc/weir/", "cat "},
 	},
 	{
 		page: "docs/installation.md", hosts: []string{"weir1.example.com", "weir2.example.com", "weir3.example.com"}, skip: "^go ",
-		before: production + packaged + `for i in 1 2 3; do
+		names: []string{"sudo cat /etc/weir/", "cat "},
+		before: production + packaged + `echo 'ROUTE_PASSWORD="three"' >> passwords.conf
+for i in 1 2 3; do
 	sed "s/^server_name: weir1/server_name: weir$i/" $MANUAL/../packaging/files/cluster.conf > $i.conf
 	serve weir$i.example.com $i.conf
 done
 `,
 		after: `weir version
-nats --server weir1.example.com --user app --password change-me-too stream add ORDERS --subjects 'orders.>' --replicas 3 --defaults
+nats --server weir1.example.com --user app --password "$APP_PASSWORD" stream add ORDERS --subjects 'orders.>' --replicas 3 --defaults
 `, answers: []string{"Replicas: 3"},
 	},
 	{
@@ -302,8 +307,8 @@ until weir health http://127.0.0.1:8221; do sleep 0.1; done
 	},
 	{
 		page: "docs/reference/config-files.md", inline: true, tools: []string{"curl", "jq"},
-		before:  packaged + "cp $MANUAL/../packaging/files/weir.conf .\nsed 's/^server_name.*/&; debug: true/' weir.conf > new.conf\n",
-		names:   []string{"NEWFILE", "new.conf", "FILE", "weir.conf", "<server id>", "'$(curl -s http://127.0.0.1:8222/varz | jq -r .server_id)'", "nats request", "nats --user admin --password change-me-too request"},
+		before:  packaged + "sed 's/^server_name.*/&; debug: true/' weir.conf > new.conf\n",
+		names:   []string{"NEWFILE", "new.conf", "FILE", "weir.conf", "<server id>", "'$(curl -s http://127.0.0.1:8222/varz | jq -r .server_id)'", "nats request", "nats --user admin --password two request"},
 		skip:    "^weir --signal$", // the heading of a table
 		answers: []string{`"name":"weir1"`},
 	},

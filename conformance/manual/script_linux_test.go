@@ -96,7 +96,7 @@ var (
 	fileName = regexp.MustCompile("^`([a-z-]+\\.(?:conf|json))`.*:$")
 	// isCommand matches the beginning of a line that is a command. inline matches a command within
 	// a sentence.
-	isCommand = regexp.MustCompile(`^([A-Z_]+="[^"]*" )?(weir|nats|nsc|mosquitto_\w+|go|\./[a-z-]+\.sh) `)
+	isCommand = regexp.MustCompile(`^([A-Z_]+="[^"]*" )?(weir|nats|nsc|mosquitto_\w+|go|eval|\./[a-z-]+\.sh) `)
 	inline    = regexp.MustCompile("`((?:weir|nats|nsc) [^`]+)`")
 	comment   = regexp.MustCompile(`\s+# .*`)
 	isServer  = regexp.MustCompile(`^([A-Z_]+="[^"]*" )?weir (-c|-p|dev)`)
