@@ -363,9 +363,10 @@ func TestConsoleIsOffWhereOthersReachThePort(t *testing.T) {
 			{`http: "127.0.0.1:-1"`, true},
 			{`http: "localhost:-1"`, true},
 			{`http: "127.0.0.1:-1", console: false`, false},
-			{`http_port: -1`, false},
-			{`http_port: -1, console: true`, true},
-			{`http_port: -1, console { plain_http: true }`, true},
+			{`http_port: -1`, true}, // without a login or a port, the server is on loopback
+			{`port: 4222, http_port: -1`, false},
+			{`port: 4222, http_port: -1, console: true`, true},
+			{`port: 4222, http_port: -1, console { plain_http: true }`, true},
 		} {
 			cfg, err := config.Parse(c.text, "test")
 			if err != nil {
