@@ -48,7 +48,8 @@ func (n *node) configuration() string {
 		text += fmt.Sprintf("mqtt { port: %d }\n", mqttPort)
 	}
 	if len(w.nodes) > 1 {
-		text += fmt.Sprintf("cluster { name: %s, port: %d, routes: %s, compression: %s }\n",
+		// Spare servers join although no routes list them.
+		text += fmt.Sprintf("cluster { name: %s, port: %d, routes: %s, compression: %s, trusted_network: true }\n",
 			n.cluster(), routePort, w.urls(n.cluster(), routePort), n.compression())
 	}
 	if w.options.Clusters > 1 {
