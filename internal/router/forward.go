@@ -52,7 +52,7 @@ func (s *Source) mayGet(in *peerInterest, m *Msg) bool {
 	if isSigned(m.Route()) && !strings.HasPrefix(in.of.subject, replyPrefix) {
 		return false // older servers would give it to every subscriber
 	}
-	return in.peer.restricted == nil || in.peer.restricted.Admits(m.Route(), in.of.queue)
+	return in.peer.restricted == nil || in.peer.restricted.Admits(m.Route(), in.of.subject, in.of.queue)
 }
 
 // forwards reports whether messages from sources of a kind may go to any peer.

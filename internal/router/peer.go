@@ -72,8 +72,8 @@ type Gateway interface {
 // message, and answers a request at once if no peer may receive it.
 type Restricted interface {
 	// Admits reports whether a message may be sent to the peer, for a member of a queue group or,
-	// if queue is empty, for plain subscriptions.
-	Admits(subject []byte, queue string) bool
+	// if queue is empty, for plain subscriptions. wanted is the pattern of the subscription.
+	Admits(subject []byte, wanted, queue string) bool
 }
 
 // peer is the router's state for a Peer.

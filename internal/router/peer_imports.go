@@ -66,14 +66,14 @@ func (p *importedPeer) Deliver(_ string, b *Batch, m *Msg, queues []string) {
 }
 
 // Admits reports whether the peer may receive the message under its subject in the importing
-// account.
-func (p *importedPeer) Admits(subject []byte, queue string) bool {
+// account. The exporter has chosen to share the message, so it counts as wanted by its name.
+func (p *importedPeer) Admits(subject []byte, _, queue string) bool {
 	to, ok := p.stream.Mapping.Apply(base.View(subject))
 	if !ok {
 		return false
 	}
 	restricted, limited := p.Peer.(Restricted)
-	return !limited || restricted.Admits([]byte(to), queue)
+	return !limited || restricted.Admits([]byte(to), to, queue)
 }
 
 // importForPeerLocked records a peer's interest in the accounts that export the subject.

@@ -181,7 +181,7 @@ func (s *Session) endIfForbidden(u *account.User, sub *router.Sub) {
 	if sub.Queue != "" {
 		which += fmt.Sprintf(" using queue %q", sub.Queue)
 	}
-	which += fmt.Sprintf(" (sid %q)", sub.SID)
+	which += fmt.Sprintf(" (sid %q)", sub.SID) + inboxCure(u.Permissions, sub.Subject, sub.Queue)
 	s.server.logger.Noticef("Removed sub %s for User %q - not authorized", which, u.Name)
 	s.Send(s.protocol.AppendError(nil, "", "Permissions Violation for Subscription to "+which))
 }

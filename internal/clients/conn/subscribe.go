@@ -3,6 +3,7 @@ package conn
 import (
 	"fmt"
 
+	"weir/internal/auth/account"
 	"weir/internal/protocol/subject"
 	"weir/internal/router"
 )
@@ -52,12 +53,13 @@ func (s *Session) SubscribeTagged(subj, queue, sid string, tag any) error {
 // checkSubscribe checks permissions and limits.
 func (s *Session) checkSubscribe(cs *router.ClientSub) error {
 	if !s.user.Permissions.CanSubscribe(cs.Subject, cs.Queue) {
+		cure := inboxCure(s.user.Permissions, cs.Subject, cs.Queue)
 		if cs.Queue == "" {
-			s.Logger().Errorf("Subscription Violation - Subject %q, SID %s", cs.Subject, cs.SID)
-			return Refusal(fmt.Sprintf("Permissions Violation for Subscription to %q", cs.Subject))
+			s.Logger().Errorf("Subscription Violation - Subject %q, SID %s%s", cs.Subject, cs.SID, cure)
+			return Refusal(fmt.Sprintf("Permissions Violation for Subscription to %q%s", cs.Subject, cure))
 		}
-		s.Logger().Errorf("Subscription Violation - Subject %q, Queue: %q, SID %s", cs.Subject, cs.Queue, cs.SID)
-		return Refusal(fmt.Sprintf("Permissions Violation for Subscription to %q using queue %q", cs.Subject, cs.Queue))
+		s.Logger().Errorf("Subscription Violation - Subject %q, Queue: %q, SID %s%s", cs.Subject, cs.Queue, cs.SID, cure)
+		return Refusal(fmt.Sprintf("Permissions Violation for Subscription to %q using queue %q%s", cs.Subject, cs.Queue, cure))
 	}
 	limits := &s.server.cfg().Limits
 	if n := limits.MaxSubTokens; n > 0 && subject.NumTokens(cs.Subject) > n {
@@ -72,6 +74,15 @@ func (s *Session) checkSubscribe(cs *router.ClientSub) error {
 		return Refusal(errMaxSubs)
 	}
 	return nil
+}
+
+// inboxCure returns the end of the error for a refused subscription. It is empty unless a rule for
+// inboxes seems to allow the subscription.
+func inboxCure(p *account.Permissions, subj, queue string) string {
+	if !p.CoversSubscription(subj, queue) {
+		return ""
+	}
+	return ", which has the inboxes of other clients: name one, as in _INBOX.ID.>, or let the user subscribe to >"
 }
 
 // Unsubscribe ends the subscription with the given sid, if there is one. If most is positive, the

@@ -4,8 +4,13 @@ import (
 	"crypto/rand"
 	"encoding/base64"
 	"errors"
+	"maps"
+	"regexp"
+	"slices"
 	"strings"
 	"time"
+
+	"github.com/nats-io/nuid"
 
 	"weir/internal/auth/account"
 	"weir/internal/base"
@@ -110,9 +115,23 @@ func (c *client) offer(p *packet.Connect) packet.Properties {
 		props = append(props, packet.Property{ID: packet.AssignedClientID, Text: c.id})
 	}
 	if n, _ := p.Properties.Number(packet.RequestResponseInfo); n == 1 {
-		props = append(props, packet.Property{ID: packet.ResponseInfo, Text: "_INBOX/" + base.ShortName(c.id)})
+		props = append(props, packet.Property{ID: packet.ResponseInfo, Text: "_INBOX/" + c.inboxID()})
 	}
 	return props
+}
+
+// ownInbox matches a subscription to the inbox that a session was offered.
+var ownInbox = regexp.MustCompile(`^_INBOX\.([0-9A-Za-z]{8})(\.|$)`)
+
+// inboxID returns the name of the client's inbox. It is random, because other users may subscribe
+// to an inbox whose name they know. A session keeps the inbox to which it has subscribed.
+func (c *client) inboxID() string {
+	for _, key := range slices.Sorted(maps.Keys(c.record.Subs)) {
+		if found := ownInbox.FindStringSubmatch(key); found != nil {
+			return found[1]
+		}
+	}
+	return base.ShortName(nuid.Next())
 }
 
 // awaitAdmission waits for the account's streams, and then for a turn; see awaitTurn.

@@ -11,6 +11,7 @@ import (
 	"weir/internal/clients/mqtt/topic"
 	"weir/internal/jetstream/runner"
 	"weir/internal/protocol/api"
+	"weir/internal/protocol/subject"
 	"weir/internal/router"
 )
 
@@ -75,6 +76,14 @@ func (c *client) giveBack(subj string, deadline time.Time, done func()) {
 	})
 }
 
+// mayHaveStored reports whether a subscription may have a stored message. Its consumer outlasts a
+// reload that takes the permission away, and the permission for an inbox depends on the filter.
+func (c *client) mayHaveStored(s *subscription, subj []byte) bool {
+	isHidden := subj[0] == '$' && s.HidesInternal()
+	isOverheard := subject.IsInbox(base.View(subj)) && subject.SpansInboxes(s.Subject) && !c.MayReceive([]byte(s.Subject), s.Group)
+	return !isHidden && !isOverheard && c.MayReceive(subj, s.Group)
+}
+
 // deliver handles a stored message from a consumer. It runs on the goroutine of the consumer's
 // runner, or of the link to the runner's node.
 func (c *client) deliver(s *subscription, a ack, b *router.Batch, m *router.Msg) {
@@ -85,7 +94,7 @@ func (c *client) deliver(s *subscription, a ack, b *router.Batch, m *router.Msg)
 	}
 	acks := []ack{a}
 	subj, ok := bytes.CutPrefix(m.Subject, []byte(subjectMessages))
-	if !ok || len(subj) == 0 || subj[0] == '$' && s.HidesInternal() || !c.MayReceive(subj, s.Group) {
+	if !ok || len(subj) == 0 || !c.mayHaveStored(s, subj) {
 		c.out.confirm(acks)
 		return
 	}

@@ -29,7 +29,7 @@ func NewPermissions(c *config.RoutePermissions, exempt string) *Permissions {
 
 // imports reports whether a subscription here is announced to other nodes.
 func (p *Permissions) imports(i *router.Interest) bool {
-	return p == nil || i.Account == p.exempt || p.in.CanSubscribe(i.Subject, "")
+	return p == nil || i.Account == p.exempt || p.in.CoversSubscription(i.Subject, "")
 }
 
 // importsMessage reports whether a message from another node is accepted. A wildcard subscription

@@ -19,6 +19,10 @@ type filter struct {
 	limited bool // only the subjects in allow may cross
 	allow   []account.Rule
 	deny    []account.Rule
+	// guardsInboxes is set for the messages to a leaf node whose user has a rule for inboxes. Only
+	// the rules in allowSpanning then let a subscription have the inboxes of all clients.
+	guardsInboxes bool
+	allowSpanning []account.Rule
 }
 
 // newFilter builds a filter from the rules of the link's user and further denied subjects.
@@ -29,6 +33,20 @@ func newFilter(rules *config.SubjectPermission, denied ...[]string) *filter {
 		f.deny = append(f.deny, account.Rules(rules.Deny)...)
 	}
 	return f
+}
+
+// guardingInboxes makes a new filter treat rules for inboxes as they are treated for clients.
+func (f *filter) guardingInboxes() *filter {
+	f.allowSpanning = account.WithoutInboxRules(f.allow)
+	f.guardsInboxes = len(f.allowSpanning) < len(f.allow)
+	return f
+}
+
+// hidesInbox reports whether a message is for an inbox that the subscription to wanted does not
+// name. Any client of a leaf node may make such a subscription, so it does not end the link.
+func (f *filter) hidesInbox(literal, wanted, queue string) bool {
+	isOverheard := f.guardsInboxes && subject.IsInbox(literal) && subject.SpansInboxes(wanted)
+	return isOverheard && !account.AllowsSubscription(f.allowSpanning, literal, queue)
 }
 
 // free lists the prefixes that every filter passes: replies, acks and loop detection subjects. No

@@ -1,6 +1,7 @@
 package endtoend
 
 import (
+	"regexp"
 	"testing"
 	"time"
 
@@ -122,5 +123,36 @@ func TestMQTTSharedSubscriptionsAreQueueGroups(t *testing.T) {
 		c.Subscribe(2, "0$share/workers/jobs").Want("SUBACK 2 [0]")
 		p.Pub("jobs", "2", 0)
 		c.Want(`PUBLISH jobs "2" q0`)
+	})
+}
+
+// A rule for inboxes lets a device read only an inbox whose name it knows.
+func TestMQTTInboxesArePrivate(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		users := func(may string) string {
+			return `server_name: s, jetstream: {}, mqtt { listen: "127.0.0.1:-1" }, authorization { users [
+			{user: all, password: p}, {user: u, password: p, permissions: {subscribe: "` + may + `"}} ] }`
+		}
+		s := servertest.StartReloaded(t, users(">"))
+		early := mqtttest.Login(t, s.MQTTAddr(), mqtttest.Connect{ID: "early", Clean: true, User: "u", Password: "p"})
+		early.Subscribe(1, "1_INBOX/#").Want("SUBACK 1 [1]")
+		s.MustChange(users("_INBOX.>"))
+		connect := func(clean bool) (c *mqtttest.Client, inbox string) {
+			c = mqtttest.Dial(t, s.MQTTAddr()).Connect(mqtttest.Connect{ID: "device", V5: true, Clean: clean, User: "u", Password: "p",
+				Properties: packet.Properties{{ID: packet.RequestResponseInfo, Number: 1}, {ID: packet.SessionExpiry, Number: 60}}})
+			return c, regexp.MustCompile(`_INBOX/\w+`).FindString(c.Next())
+		}
+		c, inbox := connect(true)
+		c.Subscribe(1, "0_INBOX/#", "1_INBOX/+/+", "1$share/g/_INBOX/+", "0"+inbox+"/#").Want("SUBACK 1 [135 135 135 0]")
+		p := mqtttest.Login(t, s.MQTTAddr(), mqtttest.Connect{ID: "p", Clean: true, User: "all", Password: "p"})
+		p.Pub(inbox+"/1", "private", 1).Want("PUBACK 1")
+		c.Want(`PUBLISH ` + inbox + `/1 "private" q0`).Disconnect()
+		early.Silent()
+
+		c, kept := connect(false)
+		c.Disconnect()
+		if _, fresh := connect(true); kept != inbox || fresh == inbox {
+			t.Errorf("after %s, the session has %s, and a new session of that id %s", inbox, kept, fresh)
+		}
 	})
 }
