@@ -9,8 +9,10 @@ import (
 	"github.com/nats-io/nkeys"
 
 	"weir/internal/auth/operator/operatortest"
+	"weir/internal/base/basetest"
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/monitoring/monitor"
+	"weir/internal/monitoring/problems"
 	"weir/internal/server/servertest"
 )
 
@@ -53,11 +55,39 @@ func TestReloadRenewsTheOperatorsToken(t *testing.T) {
 
 func TestExpiredOperator(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
-		o := operatortest.NewOperator(t, func(c *jwt.OperatorClaims) { c.Expires = time.Now().Add(-time.Minute).Unix() })
-		system := o.SystemAccount()
-		r := servertest.StartReloaded(t, o.Config(system))
+		const day = 24 * time.Hour
+		o := operatortest.NewOperator(t, func(c *jwt.OperatorClaims) { c.Expires = time.Now().Add(40 * day).Unix() })
+		system, a := o.SystemAccount(), o.Account("A")
+		r := servertest.StartReloaded(t, o.Config(system, a))
 		x := &servertest.Operated{T: t, Server: r.Server, Operator: o, System: system}
-		x.Connect(system.User("admin"))
+		wantStatus := func(want string) {
+			t.Helper()
+			basetest.Until(t, "the status "+want, func() bool {
+				titles := ""
+				for _, g := range r.Monitor().Statusz(monitor.ProblemzOptions{}).Groups {
+					if g.Kind == problems.Certificate {
+						titles += g.Problems[0].Title
+					}
+				}
+				return strings.HasSuffix(titles, want) && (titles == "") == (want == "")
+			})
+		}
+		expireIn := func(d time.Duration) {
+			o.Claims.Expires = time.Now().Add(d).Unix()
+			o.Renew()
+			r.MustChange(o.Config(system, a))
+		}
+		wantStatus("")
+		expireIn(20 * day)
+		wantStatus("expires soon")
+		joe := x.Connect(a.User("joe"))
+		expireIn(-time.Minute)
+		wantStatus("has expired")
+		x.Refused("a user", a.User("jim"))
+		x.Refused("a user of the system account", system.User("admin"))
+		if !servertest.Flushed(joe) || !r.Log.Has("The operator's token has expired: renew it and reload") {
+			t.Error("a client is disconnected, or the log lacks the cure")
+		}
 		if !r.Log.Has("WRN Trusted operator \"O\" (" + o.Public + ") expired at ") {
 			t.Error("the log has no warning")
 		}
@@ -70,7 +100,9 @@ func TestExpiredOperator(t *testing.T) {
 		}
 		o.Claims.Expires = 0
 		o.Renew()
-		r.MustChange(o.Config(system))
+		r.MustChange(o.Config(system, a))
+		x.Connect(a.User("jim"))
+		wantStatus("")
 		if z := r.Monitor().Healthz(probe); z.StatusCode != 200 {
 			t.Errorf("after the renewal: %+v", z)
 		}

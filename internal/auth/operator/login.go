@@ -118,6 +118,9 @@ func (a *Authority) user(ctx context.Context, in *Login, proof bool) (*account.U
 	if err := s.mayConnect(in.Credentials, proof, now, a.cfg.Logger.Debugf); err != nil {
 		return nil, err
 	}
+	if hasExpired(a.operator.Load(), l.claims.Issuer, now) {
+		return nil, refusal("The operator's token has expired: renew it and reload")
+	}
 	return a.newUser(s, in.Account, now), nil
 }
 

@@ -30,6 +30,7 @@ type Facts struct {
 
 	Rejected      []Rejected
 	Certificates  []ExpiringCertificate
+	Operators     []OperatorToken
 	FailedReload  string // why the last reload has failed
 	FailedRenewal string // why a renewed certificate cannot be used
 	Draining      bool
@@ -87,6 +88,12 @@ type Route struct {
 // ExpiringCertificate is a certificate that expires soon, or is not valid.
 type ExpiringCertificate struct {
 	Invalid bool
+	Warning string
+}
+
+// OperatorToken is the token of a trusted operator that has an expiry.
+type OperatorToken struct {
+	Left    time.Duration // until it expires; 0 or less afterwards
 	Warning string
 }
 

@@ -219,10 +219,24 @@ func (s *search) connections() {
 			s.here(Certificate, Critical, "A certificate of %s is not valid", c.cause(), replace, "")
 		}
 	}
+	const renew = "Renew the operator's token, and reload every server."
+	for _, t := range s.Operators {
+		if t.Left <= 0 {
+			s.here(Certificate, Critical, "An operator's token on %s has expired", "The users of its accounts cannot log in.", renew, t.Warning)
+		}
+	}
 	for _, c := range s.Certificates {
 		s.here(Certificate, Warning, "A certificate of %s expires soon", c.cause(), replace, "")
 	}
+	for _, t := range s.Operators {
+		if t.Left < tokenNotice {
+			s.here(Certificate, Warning, "An operator's token on %s expires soon", "Then the users of its accounts cannot log in.", renew, t.Warning)
+		}
+	}
 }
+
+// tokenNotice is how long before its expiry an operator's token is a problem, as for certificates.
+const tokenNotice = 30 * 24 * time.Hour
 
 // cause is the certificate's warning without the advice that it has for the log.
 func (c ExpiringCertificate) cause() string {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/auth/operator"
 	"weir/internal/base"
 	"weir/internal/clients/conn"
 	"weir/internal/config"
@@ -38,6 +39,9 @@ func (s *server) facts() *problems.Facts {
 		if warning := c.Warning(now); warning != "" {
 			f.Certificates = append(f.Certificates, problems.ExpiringCertificate{Invalid: c.Stage(now) == tlsconf.Invalid, Warning: warning})
 		}
+	}
+	for _, e := range operator.Endings(&s.Config().Operator, now) {
+		f.Operators = append(f.Operators, problems.OperatorToken{Left: e.Until.Sub(now), Warning: e.Warning})
 	}
 	for _, r := range s.Clients.Rejections() {
 		f.Rejected = append(f.Rejected, problems.Rejected{
