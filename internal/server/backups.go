@@ -28,7 +28,7 @@ func (s *Server) backups() (*offsite.Store, error) {
 	defer b.mu.Unlock()
 	switch {
 	case !cfg.Enabled():
-		return nil, fmt.Errorf("the configuration of server %s has no backups block", s.name)
+		return nil, fmt.Errorf("the configuration of server %s has %w", s.name, backups.ErrNoBucket)
 	case b.of != nil && b.of.Equal(cfg):
 		return b.store, nil
 	}

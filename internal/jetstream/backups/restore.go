@@ -66,7 +66,7 @@ func (s *Restorer) Stop() {
 type Request struct {
 	api.BackupsRestoreRequest
 	// Operator is true for a user of the system account. Other users do not see the bucket's
-	// errors.
+	// errors, nor the backups from before a purge of their account.
 	Operator bool
 }
 

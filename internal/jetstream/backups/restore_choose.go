@@ -24,13 +24,18 @@ type wanted struct {
 // if the user has to choose a cluster for any of them.
 func (j *restoreJob) choose(ctx context.Context) (list []wanted, err error) {
 	j.cfg.View(func(st *meta.State) { j.cluster = strings.ToLower(st.ClusterID()) })
-	q := offsite.Query{Account: j.req.Account, Own: j.cluster, Cluster: j.req.Cluster}
+	q := offsite.Query{Account: j.req.Account, Own: j.cluster, Cluster: j.req.Cluster, Tenant: !j.req.Operator}
 	if j.req.Before != nil {
 		q.Before = *j.req.Before
 	}
 	j.contents, err = j.from.Contents(ctx, q)
 	if err != nil {
 		return nil, bucketError{err}
+	}
+	for _, stream := range j.req.Streams {
+		if err := j.contents.CheckPurged(stream); err != nil {
+			list = append(list, wanted{name: name{j.req.Account, cmp.Or(j.req.As, stream)}, err: err, named: true})
+		}
 	}
 	deleted := 0
 	for _, s := range j.contents.Streams {

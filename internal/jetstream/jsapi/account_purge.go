@@ -7,8 +7,11 @@ import (
 )
 
 // accountPurge answers $JS.API.ACCOUNT.PURGE.<account> (system account) on the meta leader. It
-// deletes all streams of the account.
+// deletes all streams of the account, and leaves its backups to the system account.
 func (c *call) accountPurge() *apierr.Error {
+	if err := c.svc.restorer.Withhold(c.arg(0)); err != nil {
+		return apierr.WeirBackups(err)
+	}
 	if result, ok := c.proposeMeta(&meta.AccountPurge{Account: c.arg(0)}); !ok {
 		return result.Err
 	}

@@ -22,6 +22,8 @@ type Query struct {
 	Before  time.Time // zero selects the newest backup
 	// All keeps every backup in the lists. Otherwise they have only the few that Choose needs.
 	All bool
+	// Tenant leaves out the backups from before a purge of the account.
+	Tenant bool
 }
 
 // Contents are the streams in a bucket, and the clusters that saved them.
@@ -36,6 +38,7 @@ type Contents struct {
 	// others are the candidate clusters apart from own. line are the selected clusters, latest
 	// first. If line is nil, the user has to choose.
 	others, line []*cluster
+	purged       map[string]bool // the folders of the streams that Query.Tenant has left out
 }
 
 // Contents lists the bucket.
@@ -46,6 +49,10 @@ func (s *Store) Contents(ctx context.Context, q Query) (*Contents, error) {
 	}
 	c := &Contents{store: s, query: q, clusters: all, own: all.of(strings.ToLower(q.Own))}
 	err = s.walk(ctx, prefixOf(q.Account, ""), func(lives []*life) error {
+		lives = c.withoutPurged(lives)
+		if len(lives) == 0 {
+			return nil
+		}
 		all.add(lives)
 		for _, l := range lives {
 			if !q.All {

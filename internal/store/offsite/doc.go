@@ -10,6 +10,7 @@
 //	<account>/<stream>/<incarnation>/deleted-<time>-<history>-<index>-<time>-<random>
 //	<account>/<stream>/<incarnation>/from-<incarnation>
 //	<account>/<stream>/<incarnation>/restored-<time>
+//	<account>/<stream>/<incarnation>/purged-<cluster>
 //	=clusters/<cluster>/<server>
 //
 // A part holds the messages of a range of sequences, as a piece of an archive of package backup. A

@@ -26,6 +26,7 @@ type life struct {
 	deletions []deletion
 	deleted   deletion // the mark that no backup has outdated, or zero
 	settled   []Entry  // the marks that losses are settled
+	purgedBy  []string // the clusters that have purged the account since
 	// restored is the mark that the stream was restored from the incarnation in the folder from.
 	restored   bucket.Object
 	from       string
@@ -45,6 +46,8 @@ func (l *life) add(o bucket.Object) {
 		l.hasParts = true
 	case kind == kindDeleted:
 		l.deletions = append(l.deletions, parseDeletion(o, rest))
+	case kind == kindPurged:
+		l.purgedBy = append(l.purgedBy, rest)
 	case kind == kindFrom:
 		l.restored, l.from = o, streamOf(l.dir)+rest+"/"
 	case kind == kindRestored:

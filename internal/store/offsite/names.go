@@ -133,6 +133,7 @@ const (
 	kindPart     = "part"
 	kindDeleted  = "deleted"
 	kindFrom     = "from"
+	kindPurged   = "purged"
 	kindRestored = "restored"
 	kindSettled  = "settled"
 )
