@@ -9,6 +9,7 @@ import (
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/subject"
 	"weir/internal/protocol/wire"
+	"weir/internal/state/stream"
 )
 
 // Sender is a connection that has logged in as a user.
@@ -19,6 +20,9 @@ type Sender interface {
 	Denies(subj string) bool
 	// MayAcknowledge reports whether the connection may publish to the ack subject of a delivery.
 	MayAcknowledge(subj string) bool
+	// Relays reports whether the connection is another server, which also sends the messages that
+	// its streams republish or answer with.
+	Relays() bool
 }
 
 // Authorize checks the subjects that a message implies (implied.go) against the rights of its
@@ -28,10 +32,20 @@ type Sender interface {
 // If only a side effect is forbidden, Authorize changes m so that it has none; see disarm.
 func (r *Router) Authorize(acc *account.Account, by Sender, m *Msg) *Implied {
 	p := by.Permissions()
-	return r.authorize(acc, m, func(i *Implied) bool {
+	return r.authorize(acc, m, by.Relays(), func(i *Implied) bool {
+		allows := func(pattern string) bool { return p.CanPublishAll(pattern, r.WithoutDomain(acc, pattern)) }
+		denies := func(pattern string) bool {
+			return p.DeniesPublish(pattern) || p.DeniesPublish(r.WithoutDomain(acc, pattern))
+		}
 		switch i.Use {
-		case Requested:
-			return p.CanPublishAll(i.Subject, r.WithoutDomain(acc, i.Subject))
+		case Requested, Ordered:
+			return i.hasAny(allows)
+		case Republished:
+			return allows(i.Subject) || (r.manages(acc, p, i) && !p.DeniesAny(i.Subject))
+		case Copied:
+			return i.hasAny(allows) || (r.manages(acc, p, i) && !i.hasAny(denies))
+		case Overheard:
+			return (p.CanSubscribe(i.Subject, "") && !p.Filters(i.Subject, "")) || r.manages(acc, p, i)
 		case Renamed:
 			return !by.Denies(i.Subject)
 		case Acknowledged:
@@ -44,6 +58,11 @@ func (r *Router) Authorize(acc *account.Account, by Sender, m *Msg) *Implied {
 		}
 		return p.CanPublish(i.Subject)
 	})
+}
+
+// hasAny reports whether holds is true for the subject or for one that is as good.
+func (i *Implied) hasAny(holds func(pattern string) bool) bool {
+	return holds(i.Subject) || slices.ContainsFunc(i.or, holds)
 }
 
 // isAnswerOnly reports whether a subject leads back through a service import, and into no stream.
@@ -59,26 +78,37 @@ func LimitTrace(m *Msg, permits func(dest []byte) bool) bool {
 	return !subject.ValidLiteral(dest) || permits(Unmarked([]byte(dest))) || disarm(m, &Implied{Subject: dest, Use: Traced})
 }
 
-// updateAnyStream is the request by which a sender could empty every stream. Such a sender may
-// choose any Destination, as tools do that set up streams and consumers but publish nothing.
-const updateAnyStream = "STREAM.UPDATE.*"
-
-// manages reports whether a user's allow rules cover updateAnyStream, and no deny rule takes out
-// the stream of a Destination. If the name of that stream is not known, only a rule for all streams
-// does.
-func (r *Router) manages(acc *account.Account, p *account.Permissions, i *Implied) bool {
-	all := i.api + updateAnyStream
-	one := all
-	if i.Stream != "" && !isStream(i.Stream) {
-		one = strings.TrimSuffix(all, "*") + i.Stream
+// managing returns the requests, without the name of a stream, that make a sender an administrator
+// if it may send one of them for all streams. Such a sender could empty every stream. It may choose
+// any destination and origin, as tools do that set up or restore streams but publish nothing.
+func (i *Implied) managing() []string {
+	if i.restores {
+		return []string{i.api + "STREAM.UPDATE.", i.api + "STREAM.RESTORE."}
 	}
-	return p.AllowsAll(all, r.WithoutDomain(acc, all)) && p.CanPublishEither(one, r.WithoutDomain(acc, one))
+	return []string{i.api + "STREAM.UPDATE."}
+}
+
+// manages reports whether a user is an administrator, and no deny rule takes out the stream that
+// stores an implied subject. If the name of that stream is not known, only a rule for all streams
+// does. A pattern may lead into several streams, so there any such rule counts.
+func (r *Router) manages(acc *account.Account, p *account.Permissions, i *Implied) bool {
+	return slices.ContainsFunc(i.managing(), func(request string) bool {
+		all := request + "*"
+		if i.Use == Republished && i.Stream != "" && subject.HasWildcard(i.Subject) {
+			return p.CanPublishAll(all, r.WithoutDomain(acc, all))
+		}
+		one := all
+		if i.Stream != "" && !isStream(i.Stream) {
+			one = request + i.Stream
+		}
+		return p.AllowsAll(all, r.WithoutDomain(acc, all)) && p.CanPublishEither(one, r.WithoutDomain(acc, one))
+	})
 }
 
 // RefusesDelivery returns why a service import would drop a consumer's delivery of a message with
 // the subject subj, or "" if none would.
 func (r *Router) RefusesDelivery(acc *account.Account, to, subj string) (reason string) {
-	if !strings.HasPrefix(subj, "$") || !acc.HasAliases() {
+	if !acc.HasAliases() || isForReader(to) {
 		return ""
 	}
 	r.follow(acc, to, func(at place) {
@@ -106,7 +136,7 @@ func (r *Router) authorizeImport(importer, exporter *account.Account, m *Msg) *I
 			return im.From.Name() == exporter.Name() && subject.Subset(pattern, im.Mapping.To())
 		})
 	}
-	return r.authorize(exporter, m, func(i *Implied) bool {
+	return r.authorize(exporter, m, false, func(i *Implied) bool {
 		switch i.Use {
 		case Requested, Renamed: // the export names the very request
 			return true
@@ -114,15 +144,15 @@ func (r *Router) authorizeImport(importer, exporter *account.Account, m *Msg) *I
 			return true
 		case Traced:
 			return !r.writes(exporter, i.Subject) || imports(i.Subject)
-		case Destination:
-			return imports(i.Subject) || imports(i.api+updateAnyStream)
+		case Destination, Republished, Copied, Overheard:
+			return i.hasAny(imports) || slices.ContainsFunc(i.managing(), func(request string) bool { return imports(request + "*") })
 		}
-		return imports(i.Subject)
+		return i.hasAny(imports)
 	})
 }
 
-func (r *Router) authorize(acc *account.Account, m *Msg, permits func(*Implied) bool) *Implied {
-	list := r.implied(acc, m)
+func (r *Router) authorize(acc *account.Account, m *Msg, relayed bool, permits func(*Implied) bool) *Implied {
+	list := r.implied(acc, m, relayed)
 	for n := range list {
 		if i := &list[n]; !permits(i) && !disarm(m, i) {
 			return i
@@ -131,12 +161,20 @@ func (r *Router) authorize(acc *account.Account, m *Msg, permits func(*Implied) 
 	return nil
 }
 
+// maxMarkedHeader bounds the work for a request that names many forbidden origins. Several hundred
+// fit.
+const maxMarkedHeader = 16 << 10
+
 // disarm changes a message so that it does not reach a forbidden subject. It returns false if that
 // subject is the very purpose of the message.
 func disarm(m *Msg, forbidden *Implied) bool {
 	switch forbidden.Use {
-	case Destination: // JetStream decides, because a consumer that has the subject already may keep it
+	case Destination, Republished, Copied, Overheard:
+		// JetStream decides, because a consumer or stream that has the subject already may keep it.
 		m.Header = wire.AppendHeader(m.Header, api.ForbiddenHeader, forbidden.field)
+		return len(m.Header) <= maxMarkedHeader
+	case Ordered:
+		m.Header = stream.Forbid(m.Header, forbidden.field, forbidden.Subject)
 	case Answered:
 		m.UnstoredAnswers = true
 		return forbidden.Subject[0] != '$' // a key is no client's inbox

@@ -13,6 +13,8 @@ func (salesOnly) Denies(string) bool { return false }
 
 func (salesOnly) MayAcknowledge(string) bool { return false }
 
+func (salesOnly) Relays() bool { return false }
+
 func (salesOnly) Permissions() *account.Permissions {
 	return account.NewPermissions(&config.Permissions{Publish: config.SubjectPermission{Allow: []string{"sales.>"}}})
 }

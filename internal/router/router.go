@@ -198,7 +198,7 @@ func (r *Router) Publish(acc *account.Account, from Source, m *Msg) (delivered i
 		return 0
 	}
 	if from.may == NoCommand && len(m.Header) > 0 && from.trace == nil {
-		m = withoutOrders(m)
+		m = r.withoutStreamOrders(acc, withoutOrders(m))
 	}
 	if m.UnstoredAnswers {
 		m = r.GuardAnswers(acc, m)

@@ -1,10 +1,12 @@
 package router
 
 import (
+	"slices"
 	"strings"
 
 	"weir/internal/auth/account"
 	"weir/internal/protocol/api"
+	"weir/internal/protocol/subject"
 )
 
 // Streams tells the router about the JetStream of its server.
@@ -45,21 +47,41 @@ func (r *Router) isStored(acc *account.Account, subj string) (found bool) {
 	return found
 }
 
-// bucketOf returns the stream in which a delivery to the subject to would replace a key or an
-// object, or "". A stream stores a delivery under the subject that it had in its own stream. The
-// subjects of buckets, and of the state of MQTT, begin with a dollar sign.
-func (r *Router) bucketOf(acc *account.Account, to, subj string) (bucket string) {
-	if !strings.HasPrefix(subj, "$") {
+// storingBoth returns the stream that would store a delivery to the subject to under another of its
+// own subjects, or "". A stream stores a delivery under the subject that it had in its first
+// stream.
+func (r *Router) storingBoth(acc *account.Account, to, subj string) (both string) {
+	if isForReader(to) {
 		return ""
 	}
 	r.follow(acc, to, func(at place) {
 		if stream, noAck := r.streamAt(at); stream != "" && !noAck {
 			if second, _ := r.streamAt(place{at.acc, subj}); second == stream {
-				bucket = stream
+				both = stream
 			}
 		}
 	})
-	return bucket
+	return both
+}
+
+// isForReader reports whether a deliver subject is the usual one of a client, a mirror or a source.
+// Most deliveries have such a subject, and need no search for a stream.
+func isForReader(to string) bool {
+	return subject.IsInbox(to) || strings.HasPrefix(to, "$JS.M.") || strings.HasPrefix(to, "$JS.S.")
+}
+
+// otherStream identifies a stream that stores a subject of a pattern, unless the stream own stores
+// them all. It returns "" if there is none.
+func (r *Router) otherStream(at place, own string) string {
+	if r.streams != nil {
+		cfg, _ := r.streams.Storing(at.acc.Name(), at.subj)
+		covers := func(pattern string) bool { return subject.Subset(at.subj, pattern) }
+		if cfg != nil && cfg.Name == own && slices.ContainsFunc(cfg.Subjects, covers) {
+			return ""
+		}
+	}
+	stream, _ := r.streamAt(at)
+	return stream
 }
 
 // streamAt identifies the stream that stores a subject, and returns "" if there is none. A server

@@ -23,31 +23,35 @@ func addWorkers(t *testing.T, nc *nats.Conn, stream, more string) {
 
 const explicitAcks = `"ack_policy":"explicit","ack_wait":3600000000000`
 
-// shopAndOffice starts a server on which the shop imports the service from.shop of its head office.
+// shopAndOffice starts a server on which the shop imports the services from.shop and orders.> of
+// its head office.
 func shopAndOffice(t *testing.T, officeImports string) (shop, office *nats.Conn) {
 	s := servertest.Start(t, `jetstream: enabled, accounts {
-		SHOP { jetstream: enabled, users: [{user: shop, password: pw}], exports: [{service: "$JS.ACK.>"}], imports: [{service: {account: HQ, subject: from.shop}}] }
-		HQ { jetstream: enabled, users: [{user: hq, password: pw}], exports: [{service: from.shop}], imports: [`+officeImports+`] } }`)
+		SHOP { jetstream: enabled, users: [{user: shop, password: pw}], exports: [{service: "$JS.ACK.>"}]
+			imports: [{service: {account: HQ, subject: from.shop}}, {service: {account: HQ, subject: "orders.>"}, to: "hq.orders.>"}] }
+		HQ { jetstream: enabled, users: [{user: hq, password: pw}], exports: [{service: from.shop}, {service: "orders.>"}], imports: [`+officeImports+`] } }`)
 	return servertest.Connect(t, s, "shop"), servertest.Connect(t, s, "hq")
 }
 
-// TestConsumerForwardsIntoAnotherAccount forwards an order, and then a message that would replace a
-// key there. That one stays in its stream, and is reported.
+// TestConsumerForwardsIntoAnotherAccount forwards an order, and then a message that would be stored
+// under a subject which the shop does not import. That one stays in its stream, and is reported.
 func TestConsumerForwardsIntoAnotherAccount(t *testing.T) {
-	virtualtest.Run(t, func(t *testing.T) {
-		shop, office := shopAndOffice(t, "")
-		mustAPI(t, office, "STREAM.CREATE.ALL", `{"name":"ALL","subjects":["from.shop","orders.>","$KV.cfg.>"]}`)
-		mustAPI(t, shop, "STREAM.CREATE.ORDERS", `{"name":"ORDERS","subjects":["orders.>","$KV.cfg.>"],"retention":"interest"}`)
-		addWorkers(t, shop, "ORDERS", `"deliver_subject":"from.shop","ack_policy":"none"`)
-		request(t, shop, "orders.1", "")
-		request(t, shop, "$KV.cfg.price", "")
-		time.Sleep(time.Minute)
-		untilMessages(t, office, "ALL", 1)
-		untilMessages(t, shop, "ORDERS", 1)
-		if status := request(t, shop, "$SYS.REQ.ACCOUNT.PING.STATUSZ", "").Data; !strings.Contains(string(status), "Stream ALL of account HQ") {
-			t.Errorf("the status is %s", status)
-		}
-	})
+	for _, forbidden := range []string{"$KV.cfg.price", "refunds"} {
+		virtualtest.Case(t, forbidden, func(t *testing.T) {
+			shop, office := shopAndOffice(t, "")
+			mustAPI(t, office, "STREAM.CREATE.ALL", `{"name":"ALL","subjects":["from.shop","orders.>","`+forbidden+`"]}`)
+			mustAPI(t, shop, "STREAM.CREATE.ORDERS", `{"name":"ORDERS","subjects":["orders.>","`+forbidden+`"],"retention":"interest"}`)
+			addWorkers(t, shop, "ORDERS", `"deliver_subject":"from.shop","ack_policy":"none"`)
+			request(t, shop, "orders.1", "")
+			request(t, shop, forbidden, "")
+			time.Sleep(time.Minute)
+			untilMessages(t, office, "ALL", 1)
+			untilMessages(t, shop, "ORDERS", 1)
+			if status := request(t, shop, "$SYS.REQ.ACCOUNT.PING.STATUSZ", "").Data; !strings.Contains(string(status), "Stream ALL of account HQ") {
+				t.Errorf("the status is %s", status)
+			}
+		})
+	}
 }
 
 func TestPushThroughServiceImport(t *testing.T) {
@@ -199,23 +203,21 @@ func TestAuditStreamLeavesSourcesAlone(t *testing.T) {
 	})
 }
 
-// TestLeafMirrorsDespiteDenyRules copies 1 MB over a link that denies the API without a domain, or
-// flow control.
+// TestLeafMirrorsDespiteDenyRules copies 1 MB over a link that denies flow control, and the
+// requests about streams without a domain.
 func TestLeafMirrorsDespiteDenyRules(t *testing.T) {
-	for _, denied := range []string{`"$JS.API.>"`, `["$JS.FC.>", "$JS.API.STREAM.>"]`} {
-		virtualtest.Case(t, denied, func(t *testing.T) {
-			hub, edge := hubAndEdge(t, `publish: {deny: `+denied+`}`, "")
-			mustAPI(t, hub, "STREAM.CREATE.S", `{"name":"S"}`)
-			for range 100 {
-				request(t, hub, "S", strings.Repeat("x", 10_000))
-			}
-			mustAPI(t, edge, "STREAM.CREATE.M", `{"name":"M","mirror":{"name":"S","external":{"api":"$JS.hub.API"}}}`)
-			untilMessages(t, edge, "M", 100)
-			if m, err := edge.Request("$JS.hub.API.STREAM.DELETE.S", nil, time.Second); err == nil {
-				t.Errorf("the leaf node deletes the stream: %s", m.Data)
-			}
-		})
-	}
+	virtualtest.Run(t, func(t *testing.T) {
+		hub, edge := hubAndEdge(t, `publish: {deny: ["$JS.FC.>", "$JS.API.STREAM.>"]}`, "")
+		mustAPI(t, hub, "STREAM.CREATE.S", `{"name":"S"}`)
+		for range 100 {
+			request(t, hub, "S", strings.Repeat("x", 10_000))
+		}
+		mustAPI(t, edge, "STREAM.CREATE.M", `{"name":"M","mirror":{"name":"S","external":{"api":"$JS.hub.API"}}}`)
+		untilMessages(t, edge, "M", 100)
+		if m, err := edge.Request("$JS.hub.API.STREAM.DELETE.S", nil, time.Second); err == nil {
+			t.Errorf("the leaf node deletes the stream: %s", m.Data)
+		}
+	})
 }
 
 func TestDenyRuleForOneStreamLeavesOthersAlone(t *testing.T) {

@@ -107,6 +107,8 @@ func (x sender) Permissions() *account.Permissions { return x.p }
 
 func (x sender) Denies(subj string) bool { return x.p.DeniesPublish(subj) }
 
+func (x sender) Relays() bool { return false }
+
 // MayAcknowledge does not cache its result, because each delivery has a different subject. It does
 // not use up the permission to reply, as the publish may fail and be repeated.
 func (x sender) MayAcknowledge(subj string) bool {

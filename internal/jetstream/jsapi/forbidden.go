@@ -1,10 +1,13 @@
 package jsapi
 
 import (
+	"slices"
+
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
 	"weir/internal/protocol/wire"
 	"weir/internal/state/groupstate"
+	"weir/internal/state/meta"
 )
 
 // isForbidden reports whether the sender of the request may not publish to the subject in a field;
@@ -33,4 +36,35 @@ func (c *consumerCreation) checkDestinations() *apierr.Error {
 		return apierr.WeirForbidden(api.DeadLetterField, letters)
 	}
 	return nil
+}
+
+// checkReach refuses to make a stream read or write what the sender may not. asked is the
+// configuration as it was sent. The stream keeps the settings that it has, as programs repeat their
+// request at each start. have is nil if there is no such stream.
+func (c *call) checkReach(asked *api.StreamConfig, have *meta.Assignment) (err *apierr.Error) {
+	if _, marked := wire.GetHeader(c.Header, api.ForbiddenHeader); !marked {
+		return nil
+	}
+	reaches := asked.Reaches(api.Prefix)
+	var kept []api.Reach
+	if have != nil && have.Config != nil {
+		kept = have.Config.Reaches(api.Prefix)
+	}
+	wire.VisitHeaders(c.Header, func(key, value []byte) bool {
+		n, ok := api.ReachIndex(string(value))
+		if string(key) == api.ForbiddenHeader && ok && n < len(reaches) && !slices.ContainsFunc(kept, reaches[n].Equal) {
+			err = forbiddenReach(reaches[n])
+		}
+		return err == nil
+	})
+	return err
+}
+
+func forbiddenReach(r api.Reach) *apierr.Error {
+	if r.Field == api.SubjectsField {
+		e := *apierr.WeirForbidden(r.Field, r.Subjects[0])
+		e.Description = r.Field + ": no permission to subscribe to " + r.Subjects[0] + ", which has the inboxes of other clients"
+		return &e
+	}
+	return apierr.WeirForbidden(r.Field, r.Subjects[0])
 }

@@ -111,3 +111,6 @@ func (r *receiver) authorize(m *wire.Msg) bool {
 
 // maxLogged is how many bytes of a subject the log shows.
 const maxLogged = 256
+
+// Relays implements router.Sender.
+func (r *rights) Relays() bool { return true }

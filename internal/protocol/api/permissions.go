@@ -1,8 +1,13 @@
 package api
 
 import (
+	"cmp"
 	"encoding/json"
+	"slices"
+	"strconv"
 	"strings"
+
+	"weir/internal/protocol/subject"
 )
 
 // BackupsRestore is the subject of a BackupsRestoreRequest, after the prefix.
@@ -30,7 +35,7 @@ func RestoreImplies(body []byte) (requests []string) {
 // not publish. The server that knows the sender adds the header, once for each such field.
 const ForbiddenHeader = "Weir-Forbidden"
 
-// The values of ForbiddenHeader.
+// The values of ForbiddenHeader for a consumer or a backup. Those for a stream are of ReachField.
 const (
 	DeliverField    = "deliver_subject"
 	DeadLetterField = "weir.dead_letter"
@@ -53,4 +58,122 @@ func Destinations(request string, body []byte) (deliver, letters string) {
 		}
 	}
 	return "", ""
+}
+
+// ConfigOf returns the configuration in a request, named without its prefix, that creates, updates
+// or restores a stream. It returns nil for other requests, and for a body that the API refuses
+// because it cannot be decoded.
+func ConfigOf(request string, body []byte) (cfg *StreamConfig, restores bool) {
+	switch {
+	case strings.HasPrefix(request, "STREAM.CREATE."), strings.HasPrefix(request, "STREAM.UPDATE."):
+		var req StreamCreateRequest
+		if json.Unmarshal(body, &req) == nil {
+			return &req.StreamConfig, false
+		}
+	case strings.HasPrefix(request, "STREAM.RESTORE."):
+		var req StreamRestoreRequest
+		if json.Unmarshal(body, &req) == nil {
+			return &req.Config, true
+		}
+	}
+	return nil, false
+}
+
+// Reach is a setting by which a stream reads or writes what belongs to others.
+type Reach struct {
+	Field string
+	// Subjects are patterns, of which a user needs the permission for one. For SubjectsField that
+	// is the permission to subscribe, otherwise to publish.
+	Subjects []string
+	Origin   string // the stream of this JetStream that a mirror or source copies
+}
+
+// The values of Reach.Field.
+const (
+	SubjectsField  = "subjects"
+	RepublishField = "republish"
+	TransformField = "subject_transform"
+	MirrorField    = "mirror"
+	SourcesField   = "sources"
+)
+
+// ReachField returns the value of ForbiddenHeader for an index into StreamConfig.Reaches.
+func ReachField(index int) string { return reachPrefix + strconv.Itoa(index) }
+
+const reachPrefix = "reach "
+
+// ReachIndex is the inverse of ReachField. It reports false for other values.
+func ReachIndex(field string) (index int, ok bool) {
+	number, ok := strings.CutPrefix(field, reachPrefix)
+	index, err := strconv.Atoi(number)
+	return index, ok && err == nil && index >= 0
+}
+
+// Equal reports whether both settings reach the same.
+func (r Reach) Equal(other Reach) bool {
+	return r.Field == other.Field && slices.Equal(r.Subjects, other.Subjects)
+}
+
+// Reaches lists the settings that need permissions of their own. prefix is the prefix under which
+// the user reaches the API.
+func (c *StreamConfig) Reaches(prefix string) (list []Reach) {
+	for _, pattern := range c.Subjects {
+		if subject.SpansInboxes(pattern) {
+			list = append(list, Reach{Field: SubjectsField, Subjects: []string{pattern}})
+		}
+	}
+	if c.RePublish != nil && c.RePublish.Destination != "" {
+		list = append(list, Reach{Field: RepublishField, Subjects: []string{subject.DestinationFilter(c.RePublish.Destination)}})
+	}
+	list = c.Mirror.reaches(list, MirrorField, prefix)
+	for _, from := range c.Sources {
+		list = from.reaches(list, SourcesField, prefix)
+	}
+	for _, t := range c.transforms() {
+		if t.Destination != "" && t.Destination != t.Source {
+			list = append(list, Reach{Field: TransformField, Subjects: []string{subject.DestinationFilter(t.Destination)}})
+		}
+	}
+	return list
+}
+
+// transforms returns all transforms that choose the subjects of stored messages.
+func (c *StreamConfig) transforms() (list []SubjectTransform) {
+	if c.SubjectTransform != nil {
+		list = append(list, *c.SubjectTransform)
+	}
+	for _, from := range append([]*StreamSource{c.Mirror}, c.Sources...) {
+		if from != nil {
+			list = append(list, from.SubjectTransforms...)
+		}
+	}
+	return list
+}
+
+// reaches adds the requests by which a client could read the same messages, once for each filter.
+func (s *StreamSource) reaches(list []Reach, field, prefix string) []Reach {
+	if s == nil {
+		return list
+	}
+	origin := s.Name
+	if s.External != nil && s.External.APIPrefix != "" {
+		origin, prefix = "", s.External.APIPrefix+"."
+	}
+	create := prefix + "CONSUMER.CREATE." + s.Name
+	add := func(narrow ...string) {
+		list = append(list, Reach{field, slices.Concat(narrow, []string{create, create + ".*"}), origin})
+	}
+	switch {
+	case s.Consumer != nil:
+		add(prefix + "CONSUMER.RESET." + s.Name + "." + s.Consumer.Name)
+		return list
+	case s.FilterSubject != "":
+		add(create + ".*." + s.FilterSubject)
+	case len(s.SubjectTransforms) == 0:
+		add()
+	}
+	for _, t := range s.SubjectTransforms {
+		add(create + ".*." + cmp.Or(t.Source, ">"))
+	}
+	return list
 }

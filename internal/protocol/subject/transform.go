@@ -120,14 +120,21 @@ func (t *Transform) Apply(subject string) (mapped string, ok bool) {
 }
 
 // These match the functions in a destination. Some give one token, and others any number.
-var (
-	oneToken  = regexp.MustCompile(`(?i)\$\d+|\{\{\s*(wildcard|partition)[^}]*}}`)
-	anyTokens = regexp.MustCompile(`\{\{.*`)
-)
+// oneToken matches the tokens of a destination that give exactly one token.
+var oneToken = regexp.MustCompile(`(?i)^(\$\+?\d+|\{\{\s*(wildcard|partition).*}})$`)
 
 // DestinationFilter returns a filter for the subjects that a transform's destination can give.
 func DestinationFilter(dest string) string {
-	return anyTokens.ReplaceAllString(oneToken.ReplaceAllString(dest, "*"), ">")
+	tokens := strings.Split(dest, ".")
+	for i, token := range tokens {
+		switch {
+		case oneToken.MatchString(token):
+			tokens[i] = "*"
+		case strings.HasPrefix(token, "{{"):
+			return strings.Join(append(tokens[:i], ">"), ".")
+		}
+	}
+	return strings.Join(tokens, ".")
 }
 
 func (t *Transform) compile(token string, last bool) (step, error) {

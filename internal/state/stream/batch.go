@@ -32,7 +32,7 @@ func (s *Stream) PublishBatch(now int64, pubs []Pub, stored *msg.Message, each f
 	for i := range pubs {
 		s.prepare(now, &pubs[i], stored)
 		if e := s.checkInBatch(&b, stored); e != nil {
-			return Published{Err: e}
+			return Published{Err: orForbidden(e, pubs[i].Header)}
 		}
 	}
 	var last Published

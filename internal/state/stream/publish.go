@@ -115,7 +115,7 @@ func (s *Stream) publish(now int64, p *Pub, stored *msg.Message, how publishKind
 		refused = s.checkRoom(d, stored)
 	}
 	if refused != nil {
-		return Published{Err: refused}
+		return Published{Err: orForbidden(refused, p.Header)}
 	}
 	result := s.keep(now, d, stored)
 	result.Counter = counter

@@ -1,0 +1,269 @@
+package server_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"weir/internal/base/basetest"
+	"weir/internal/host/virtual/virtualtest"
+	"weir/internal/server"
+	"weir/internal/server/servertest"
+)
+
+// sharedAccounts has keys and jobs that acme shares with globex. The users acme and leaf, and
+// the account B, may use only the subjects of acme.
+const sharedAccounts = `
+OWN: ["keys.acme.>", "keys.*", "jobs.acme.>", "later.acme.>"]
+accounts {
+	A {
+		jetstream: enabled
+		users: [
+			{user: app, password: pw}
+			{user: acme, password: pw, permissions: {publish: $OWN}}
+			{user: leaf, password: pw, permissions: {publish: $OWN}}
+			{user: keeper, password: pw, permissions: {publish: ["keys.*", "jobs.acme.>", "later.acme.>",
+				"$JS.API.STREAM.PURGE.KEYS", "$JS.API.STREAM.PURGE.JOBS", "$JS.API.STREAM.MSG.GET.JOBS"]}}
+			{user: owner, password: pw, permissions: {subscribe: "_INBOX.>", publish: ["$JS.API.STREAM.*.MINE", "$JS.API.CONSUMER.*.MINE.>", "$JS.API.CONSUMER.MSG.NEXT.MINE.*",
+				mine, "out.>", "keys.acme.>", "$JS.API.CONSUMER.CREATE.JOBS.*.jobs.acme.>"]}}
+			{user: tool, password: pw, permissions: {subscribe: "_INBOX.>", publish: {allow: "$JS.API.STREAM.>", deny: ["keys.globex.>", "$JS.API.CONSUMER.*.KEYS"]}}}
+			{user: restorer, password: pw, permissions: {publish: "$JS.API.STREAM.RESTORE.*"}}
+		]
+		exports: [{service: ">"}]
+	}
+	B {
+		users: [{user: importer, password: pw}]
+		imports: [
+			{service: {account: A, subject: "keys.acme.>"}}, {service: {account: A, subject: "keys.*"}}
+			{service: {account: A, subject: "jobs.acme.>"}}, {service: {account: A, subject: "later.acme.>"}}
+			{service: {account: A, subject: "$JS.API.STREAM.CREATE.MINE"}}
+		]
+	}
+	C {
+		users: [{user: renamed, password: pw, permissions: {publish: {allow: "a.>", deny: "a.jobs.globex.>"}}}]
+		imports: [{service: {account: A, subject: "jobs.>"}, to: "a.jobs.>"}, {service: {account: A, subject: "later.>"}, to: "a.later.>"}]
+	}
+}`
+
+type shared struct {
+	t   *testing.T
+	hub *server.Server
+	app *nats.Conn
+}
+
+const farAway = "Nats-Schedule: @at 2099-01-01T00:00:00Z"
+
+func startShared(t *testing.T) *shared {
+	x := &shared{t: t, hub: servertest.Start(t, `server_name: hub, jetstream { domain: hub }, leafnodes { listen: "127.0.0.1:-1" }`+sharedAccounts)}
+	x.app = x.connect("app")
+	mustAPI(t, x.app, "STREAM.CREATE.KEYS", `{"name":"KEYS","subjects":["keys.>"],"allow_rollup_hdrs":true,"allow_atomic":true}`)
+	mustAPI(t, x.app, "STREAM.CREATE.JOBS", `{"name":"JOBS","subjects":["jobs.>","later.>"],"allow_msg_schedules":true}`)
+	request(t, x.app, "keys.globex.key", "private")
+	request(t, x.app, "jobs.globex.mail", "private")
+	x.publish(x.app, "later.globex.1", farAway, "Nats-Schedule-Target: jobs.globex.mail")
+	return x
+}
+
+func (x *shared) connect(user string) *nats.Conn { return servertest.Connect(x.t, x.hub, user) }
+
+// edge returns a client of a leaf node that logs in to the hub as hubUser.
+func (x *shared) edge(hubUser, permissions string) *nats.Conn {
+	edge := servertest.Start(x.t, fmt.Sprintf(`server_name: edge, leafnodes { remotes: [{url: "nats-leaf://%s:pw@%s"}] }
+		authorization { users: [{user: app, password: pw, permissions: {%s}}] }`, hubUser, x.hub.Leaves().Addr(), permissions))
+	basetest.Until(x.t, "the edge knows the streams", func() bool {
+		acc := edge.Accounts().Account("$G")
+		return edge.Router().HasInterest(acc, "later.acme.1") && edge.Router().HasInterest(acc, "keys.acme.1")
+	})
+	return servertest.Connect(x.t, edge, "app")
+}
+
+// publish returns the stream's error, or "".
+func (x *shared) publish(nc *nats.Conn, subj string, headers ...string) string {
+	x.t.Helper()
+	m := nats.NewMsg(subj)
+	for _, line := range headers {
+		name, value, _ := strings.Cut(line, ": ")
+		m.Header.Add(name, value)
+	}
+	answer, err := nc.RequestMsg(m, basetest.Patience)
+	if err != nil {
+		x.t.Fatalf("%s %q: %v", subj, headers, err)
+	}
+	return errorIn(x.t, answer)
+}
+
+// unharmed checks that globex has its key, its job and its schedule, and no more.
+func (x *shared) unharmed() {
+	x.t.Helper()
+	for name, want := range map[string]string{"KEYS": "map[keys.globex.key:1]", "JOBS": "map[jobs.globex.mail:1 later.globex.1:1]"} {
+		filter := map[string]string{"KEYS": "keys.globex.>", "JOBS": "*.globex.>"}[name]
+		info := mustAPI(x.t, x.app, "STREAM.INFO."+name, fmt.Sprintf(`{"subjects_filter":%q}`, filter))
+		if got := servertest.Pick(x.t, info, "state", "subjects"); got != want {
+			x.t.Errorf("globex has %s in %s", got, name)
+		}
+	}
+}
+
+func TestHeadersNeedTheRightsOfTheirActs(t *testing.T) {
+	for name, connect := range map[string]func(*shared) *nats.Conn{
+		"client":   func(x *shared) *nats.Conn { return x.connect("acme") },
+		"importer": func(x *shared) *nats.Conn { return x.connect("importer") },
+		"leaf":     func(x *shared) *nats.Conn { return x.edge("leaf", "") },
+		"client of a leaf": func(x *shared) *nats.Conn {
+			return x.edge("app", `publish: ["keys.acme.>", "keys.*", "jobs.acme.>", "later.acme.>"]`)
+		},
+	} {
+		virtualtest.Case(t, name, func(t *testing.T) {
+			x := startShared(t)
+			nc := connect(x)
+			const own, ends = "Nats-Schedule-Target: jobs.acme.mail", "Nats-Schedule-Next: purge"
+			for _, c := range []struct {
+				subj, needs string
+				headers     []string
+			}{
+				{"keys.acme.1", "$JS.API.STREAM.PURGE.", []string{"Nats-Rollup: all"}},
+				{"keys.acme.1", "$JS.API.STREAM.PURGE.", []string{"Nats-Rollup: ALL", "Nats-Rollup: sub", "Nats-Stream: KEYS"}},
+				{"keys.acme.1", "$JS.API.STREAM.PURGE.", []string{"Nats-Rollup: all", "Nats-Batch-Id: b", "Nats-Batch-Sequence: 1", "Nats-Batch-Commit: 1"}},
+				{"keys.>", "keys.>", []string{"Nats-Rollup: sub"}},
+				{"later.acme.1", "jobs.globex.refund", []string{farAway, "Nats-Schedule-Target: jobs.globex.refund"}},
+				{"later.acme.1", "$JS.API.STREAM.MSG.GET.", []string{farAway, own, "Nats-Schedule-Source: jobs.globex.mail"}},
+				{"jobs.acme.mail", "later.globex.1", []string{"Nats-Scheduler: later.globex.1", ends}},
+
+				{"keys.acme.1", "", []string{"Nats-Rollup: sub", "KV-Operation: PURGE"}},
+				{"keys.acme.>", "", []string{"Nats-Rollup: sub"}},
+				{"later.acme.1", "", []string{farAway, own, "Nats-Schedule-Rollup: sub"}},
+				{"jobs.acme.mail", "", []string{"Nats-Scheduler: later.acme.1", ends}},
+			} {
+				if name == "leaf" && c.subj == "keys.>" {
+					continue // a leaf node does not take the wildcard for a token that its rule allows
+				}
+				got := x.publish(nc, c.subj, c.headers...)
+				if (got == "") != (c.needs == "") || (got != "" && !strings.Contains(got, "no permission to publish to "+c.needs)) {
+					t.Errorf("%s with %q gets %q", c.subj, c.headers, got)
+				}
+			}
+			x.unharmed()
+		})
+	}
+}
+
+func TestHeadersWorkWithTheRightsOfTheirActs(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		x := startShared(t)
+		keeper, renamed := x.connect("keeper"), x.connect("renamed")
+		for _, got := range []string{
+			x.publish(keeper, "later.acme.1", farAway, "Nats-Schedule-Target: jobs.acme.mail", "Nats-Schedule-Source: jobs.globex.mail"),
+			x.publish(keeper, "jobs.acme.mail", "Nats-Scheduler: later.globex.1", "Nats-Schedule-Next: purge"),
+			x.publish(keeper, "keys.>", "Nats-Rollup: sub"),
+			x.publish(keeper, "keys.key", "Nats-Rollup: all"),
+			x.publish(x.edge("keeper", `publish: ["keys.>", "$JS.API.STREAM.PURGE.KEYS"]`), "keys.key", "Nats-Rollup: all", "Nats-Expected-Stream: KEYS"),
+			x.publish(renamed, "a.later.acme.1", farAway, "Nats-Schedule-Target: jobs.acme.mail"),
+		} {
+			if got != "" {
+				t.Error(got)
+			}
+		}
+		if got := x.publish(renamed, "a.later.acme.1", farAway, "Nats-Schedule-Target: jobs.globex.mail"); !strings.HasSuffix(got, "to a.jobs.globex.mail") {
+			t.Errorf("a target that is denied under its imported name gets %q", got)
+		}
+	})
+}
+
+// TestStoredHeadersGiveNoOrders lets the server publish a rollup that its own stream has permitted.
+func TestStoredHeadersGiveNoOrders(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		x := startShared(t)
+		owner := x.connect("owner")
+		mustAPI(t, owner, "STREAM.CREATE.MINE", `{"name":"MINE","subjects":["mine"],"allow_rollup_hdrs":true,"republish":{"dest":"keys.acme.>"}}`)
+		if got := x.publish(owner, "mine", "Nats-Rollup: all"); got != "" {
+			t.Fatal(got)
+		}
+		untilMessages(t, x.app, "KEYS", 2)
+		mustAPI(t, owner, "CONSUMER.CREATE.MINE.P", `{"stream_name":"MINE","config":{"name":"P","ack_policy":"none"}}`)
+		published(t, owner, &nats.Msg{Subject: "$JS.API.CONSUMER.MSG.NEXT.MINE.P", Reply: "keys.acme.pulled"})
+		untilMessages(t, x.app, "KEYS", 3)
+		x.unharmed()
+
+		reader := servertest.Subscribe(t, x.app, "reader", "")
+		mustAPI(t, x.app, "CONSUMER.CREATE.MINE.R", `{"stream_name":"MINE","config":{"name":"R","ack_policy":"none","deliver_subject":"reader"}}`)
+		if m, err := reader.NextMsg(time.Second); err != nil || m.Header.Get("Nats-Rollup") != "all" {
+			t.Errorf("a reader gets %v, %v", m, err)
+		}
+	})
+}
+
+func TestStreamsReachOnlyWhatTheirAuthorsMay(t *testing.T) {
+	const (
+		toGlobex = `"subjects":["mine"],"republish":{"src":"mine","dest":"keys.globex.key"}`
+		toJobs   = `"subjects":["mine.*"],"republish":{"src":"mine.*","dest":"jobs.{{wildcard(1)}}.mail"}`
+		allJobs  = `"sources":[{"name":"JOBS"}]`
+		inboxes  = `"subjects":["_INBOX.*.*"],"no_ack":true`
+	)
+	virtualtest.Run(t, func(t *testing.T) {
+		x := startShared(t)
+		for _, c := range []struct{ user, verb, config, want string }{
+			{"owner", "CREATE", toGlobex, "republish: no permission to publish to keys.globex.key"},
+			{"owner", "CREATE", toJobs, "republish: no permission to publish to jobs.*.mail"},
+			{"owner", "CREATE", `"Mirror":{"NAME":"KEYS"}`, "mirror: no permission to publish to $JS.API.CONSUMER.CREATE.KEYS"},
+			{"owner", "CREATE", allJobs, "sources: no permission to publish to $JS.API.CONSUMER.CREATE.JOBS"},
+			{"owner", "CREATE", `"sources":[{"name":"JOBS","subject_transforms":[{"src":"jobs.acme.>"},{"src":"later.>"}]}]`, "CREATE.JOBS.*.later.>"},
+			{"owner", "CREATE", `"sources":[{"name":"JOBS","external":{"api":"$JS.hub.API"}}]`, "$JS.hub.API.CONSUMER.CREATE.JOBS"},
+			{"owner", "CREATE", `"subjects":["mine"],"subject_transform":{"src":"mine","dest":"keys.globex.key"}`, "subject_transform: no permission"},
+			{"owner", "CREATE", inboxes, "no permission to subscribe to _INBOX.*.*"},
+			{"owner", "RESTORE", allJobs, "sources: no permission"},
+			{"importer", "CREATE", allJobs, "sources: no permission"},
+			{"importer", "CREATE", toGlobex, "republish: no permission"},
+			{"tool", "CREATE", toGlobex, "republish: no permission"},
+			{"tool", "CREATE", `"mirror":{"name":"KEYS"}`, "mirror: no permission"},
+
+			{"owner", "CREATE", `"subjects":["mine"],"republish":{"dest":"out.>"},"subject_transform":{"src":"mine","dest":"stored"}`, ""},
+			{"owner", "CREATE", `"mirror":{"name":"JOBS","filter_subject":"jobs.acme.>"}`, ""},
+			{"importer", "CREATE", `"subjects":["mine"],"republish":{"dest":"jobs.acme.>"}`, ""},
+			{"tool", "CREATE", allJobs, ""},
+			{"tool", "CREATE", toJobs, ""},
+			{"restorer", "RESTORE", allJobs, ""},
+		} {
+			body := `{"name":"MINE",` + c.config + `}`
+			if c.verb == "RESTORE" {
+				body = `{"config":` + body + `}`
+			}
+			got := errorIn(t, request(t, x.connect(c.user), "$JS.API.STREAM."+c.verb+".MINE", body))
+			if (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
+				t.Errorf("%s with %s gets %q", c.user, c.config, got)
+			}
+			if got == "" && c.verb == "CREATE" {
+				mustAPI(t, x.app, "STREAM.DELETE.MINE", "")
+			}
+		}
+	})
+}
+
+func TestStreamKeepsWhatItReaches(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		x := startShared(t)
+		owner := x.connect("owner")
+		const config = `{"name":"MINE","subjects":["mine"],"republish":{"src":"mine","dest":"books"},"sources":[{"name":"JOBS","filter_subject":"later.>"}%s]%s}`
+		mustAPI(t, x.app, "STREAM.CREATE.MINE", fmt.Sprintf(config, "", ""))
+		mustAPI(t, owner, "STREAM.CREATE.MINE", fmt.Sprintf(config, "", ""))
+		mustAPI(t, owner, "STREAM.UPDATE.MINE", fmt.Sprintf(config, `,{"name":"JOBS","filter_subject":"jobs.acme.>"}`, `,"max_msgs":5`))
+		for _, wider := range []string{fmt.Sprintf(config, `,{"name":"KEYS"}`, ""), strings.Replace(fmt.Sprintf(config, "", ""), "later.>", "*.globex.>", 1)} {
+			if _, got := askAPI(t, owner, "STREAM.UPDATE.MINE", wider); !strings.Contains(got, "sources: no permission") {
+				t.Errorf("%s gets %q", wider, got)
+			}
+		}
+	})
+}
+
+// errorIn returns the description of the error in an answer of JetStream, or "".
+func errorIn(t *testing.T, m *nats.Msg) string {
+	t.Helper()
+	var answer struct{ Error struct{ Description string } }
+	if err := json.Unmarshal(m.Data, &answer); err != nil {
+		t.Fatalf("%q: %v", m.Data, err)
+	}
+	return answer.Error.Description
+}
