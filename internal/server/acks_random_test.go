@@ -184,7 +184,7 @@ func (w *fleetRun) intrude() {
 		}
 	}
 	for _, e := range w.edges {
-		if slices.Contains(e.deny, "$JS.API.>") && e.allow != nil && !slices.ContainsFunc(e.allow, func(s string) bool { return strings.HasPrefix(s, "$JS.hub.") }) {
+		if slices.Contains(e.deny, "$JS.API.>") {
 			m, err := e.nc.Request("$JS.hub.API.CONSUMER.CREATE.ORDERS.x",
 				[]byte(`{"stream_name":"ORDERS","config":{"name":"x","ack_policy":"explicit","metadata":{"weir.dead_letter":"$KV.cfg.price"}}}`), time.Second)
 			if err == nil && !strings.Contains(string(m.Data), `"error"`) {

@@ -240,17 +240,25 @@ func TestLeafWithoutRightFinishesNoJob(t *testing.T) {
 	}
 }
 
-func TestLeafThatIsDeniedTheAPIManagesNothing(t *testing.T) {
-	virtualtest.Run(t, func(t *testing.T) {
-		hub, edge := hubAndEdge(t, `publish: {allow: [sales, "$JS.>"], deny: "$JS.API.>"}`, "")
-		mustAPI(t, hub, "STREAM.CREATE.KV_cfg", `{"name":"KV_cfg","subjects":["$KV.cfg.>"]}`)
-		mustAPI(t, hub, "STREAM.CREATE.S", `{"name":"S"}`)
-		answer := request(t, edge, "$JS.hub.API.CONSUMER.CREATE.S.C",
-			`{"stream_name":"S","config":{"name":"C","ack_policy":"explicit","metadata":{"weir.dead_letter":"$KV.cfg.price"}}}`)
-		if !strings.Contains(string(answer.Data), "no permission to publish to $KV.cfg.price") {
-			t.Errorf("the leaf node gets %s", answer.Data)
-		}
-	})
+func TestLeafThatIsDeniedTheAPIGetsNoAnswerUnderADomain(t *testing.T) {
+	for _, allow := range []string{``, `allow: [sales, "$JS.>"]`, `allow: [sales, "$JS.*.API.>"]`} {
+		virtualtest.Case(t, allow, func(t *testing.T) {
+			hub, edge := hubAndEdge(t, `publish: {deny: "$JS.API.>", `+allow+`}`, "")
+			mustAPI(t, hub, "STREAM.CREATE.S", `{"name":"S","subjects":["sales"],"allow_direct":true}`)
+			mustAPI(t, hub, "CONSUMER.CREATE.S.C", `{"stream_name":"S","config":{"durable_name":"C","ack_policy":"explicit"}}`)
+			servertest.ServeText(t, hub, "$JS.other.API.>", "another domain")
+			basetest.Until(t, "the edge's sale is stored", func() bool { return strings.Contains(servertest.Request(edge, "sales"), `"seq"`) })
+			for _, subj := range []string{
+				"hub.API.INFO", "hub.API.STREAM.INFO.S", "hub.API.DIRECT.GET.S.sales", "hub.API.CONSUMER.MSG.NEXT.S.C",
+				"hub.API.CONSUMER.DELETE.S.C", "other.API.STREAM.DELETE.S",
+			} {
+				if m, err := edge.Request("$JS."+subj, nil, time.Second); err == nil {
+					t.Errorf("%s is answered: %s", subj, m.Data)
+				}
+			}
+			mustAPI(t, hub, "CONSUMER.INFO.S.C", "")
+		})
+	}
 }
 
 // TestTypedPrefixPassesNoPermission lets a user type the form of a signed reply subject, and the

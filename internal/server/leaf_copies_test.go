@@ -57,7 +57,7 @@ func TestCopiesWithLeastPermissions(t *testing.T) {
 				if here == "edge" {
 					sends, receives = receives, sends
 				}
-				copying, origin := hubAndEdge(t, `publish: {allow: [`+sends+`], deny: "$JS.API.>"}, subscribe: [`+receives+`]`, c.more)
+				copying, origin := hubAndEdge(t, `publish: [`+sends+`], subscribe: [`+receives+`]`, c.more)
 				if here == "edge" {
 					copying, origin = origin, copying
 				}

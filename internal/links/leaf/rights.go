@@ -2,7 +2,6 @@ package leaf
 
 import (
 	"errors"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -17,14 +16,6 @@ import (
 type rights struct {
 	link        *link
 	permissions *account.Permissions
-	// reading has the deny rules for the requests in readRequests.
-	reading *account.Permissions
-}
-
-// readRequests begin the requests that mirrors, sources and other readers of a stream need.
-var readRequests = []string{
-	"INFO", "STREAM.INFO.", "STREAM.MSG.GET.", "DIRECT.GET.",
-	"CONSUMER.CREATE.", "CONSUMER.DURABLE.CREATE.", "CONSUMER.INFO.", "CONSUMER.MSG.NEXT.", "CONSUMER.RESET.", "CONSUMER.DELETE.",
 }
 
 // newRights returns the rights of a link's user, or nil if the user may do everything.
@@ -32,30 +23,17 @@ func newRights(l *link) *rights {
 	if l.user.Permissions == nil {
 		return nil
 	}
-	conf := *l.user.Permissions.Config()
-	// A rule that denies the whole API keeps two JetStreams apart. It does not stop readers that
-	// name the domain, nor any such request if an allow rule names the domain, too.
-	conf.Publish.Deny = slices.DeleteFunc(slices.Clone(conf.Publish.Deny), func(s string) bool { return s == api.Prefix+">" })
-	r := &rights{link: l, permissions: l.user.Permissions, reading: account.NewPermissions(&conf)}
-	if slices.ContainsFunc(conf.Publish.Allow, func(s string) bool {
-		return strings.HasPrefix(s, "$JS."+l.server.cfg.Domain+".") || strings.HasPrefix(s, "$JS.*.API.")
-	}) {
-		r.permissions = r.reading
-	}
-	return r
+	return &rights{link: l, permissions: l.user.Permissions}
 }
 
 // Permissions implements router.Sender.
 func (r *rights) Permissions() *account.Permissions { return r.permissions }
 
 // Denies implements router.Sender.
-func (r *rights) Denies(subj string) bool {
-	request, ok := strings.CutPrefix(subj, api.Prefix)
-	if ok && slices.ContainsFunc(readRequests, func(read string) bool { return strings.HasPrefix(request, read) }) {
-		return r.reading.DeniesPublish(subj)
-	}
-	return r.permissions.DeniesPublish(subj)
-}
+func (r *rights) Denies(subj string) bool { return r.permissions.DeniesPublish(subj) }
+
+// Relays implements router.Sender.
+func (r *rights) Relays() bool { return true }
 
 // MayAcknowledge implements router.Sender. A worker of the consumer needs no allow rule.
 func (r *rights) MayAcknowledge(ack string) bool {
@@ -79,10 +57,12 @@ func (r *rights) mayPull(ack string) bool {
 		return !r.Denies(api.Prefix + pull)
 	}
 	// A leaf node with a JetStream of its own reaches this one only by its domain.
-	return (!l.peer.Load().JetStream || l.account.SharesJetStream()) && l.user.Permissions.CanPublish(api.Prefix+pull)
+	return (!l.peer.Load().JetStream || l.account.SharesJetStream()) && r.permissions.CanPublish(api.Prefix+pull)
 }
 
 const pullRequest = "CONSUMER.MSG.NEXT."
+
+const wholeAPI = api.Prefix + ">"
 
 var errNotAuthorized = errors.New("not authorized")
 
@@ -94,6 +74,13 @@ func (r *receiver) authorize(m *wire.Msg) bool {
 		return true
 	}
 	subj := base.View(router.Unmarked(m.Route()))
+	if _, isRequest := api.CutPrefix(subj); isRequest && l.rights.Denies(wholeAPI) {
+		if r.violations.DueFor("", errNotAuthorized, l.server.cfg.Clock.Now()) {
+			l.server.cfg.Log.Errorf("%s - Publish Violation - Subject %q: the deny rule for %s holds under every domain. "+
+				"Replace it with allow rules for the requests that the leaf node needs", l, base.Shorten(subj, maxLogged), wholeAPI)
+		}
+		return false
+	}
 	refused := l.server.cfg.Router.Authorize(l.account, l.rights, m)
 	if refused != nil && r.violations.DueFor("", errNotAuthorized, l.server.cfg.Clock.Now()) {
 		stream := ""
@@ -111,6 +98,3 @@ func (r *receiver) authorize(m *wire.Msg) bool {
 
 // maxLogged is how many bytes of a subject the log shows.
 const maxLogged = 256
-
-// Relays implements router.Sender.
-func (r *rights) Relays() bool { return true }
