@@ -224,6 +224,17 @@ func TestFaultsEndWithStatusOne(t *testing.T) {
 	}
 }
 
+func TestCheckSaysThatTheServerStaysOnLoopback(t *testing.T) {
+	file := writeConf(t, "server_name: a")
+	for flag, want := range map[string]bool{"-D": true, "-p=4222": false, "-a=0.0.0.0": false, "-auth=t": false} {
+		h := newHarness()
+		rc := h.env.run([]string{"-t", "-c", file, flag})
+		if said := strings.Contains(h.stderr.String(), "Only this machine can connect"); rc != 0 || said != want {
+			t.Errorf("%s: status %d: %s", flag, rc, h.stderr.String())
+		}
+	}
+}
+
 func TestFlagErrorsHideSecrets(t *testing.T) {
 	for _, args := range [][]string{
 		{"--cluster", "nats://a:hush@b:99999"},

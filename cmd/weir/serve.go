@@ -148,6 +148,9 @@ func (env *environment) printWarnings(cfg *config.Config) {
 
 func (env *environment) reportValid(cfg *config.Config) error {
 	env.printWarnings(cfg)
+	if cfg.StaysOnLoopback() {
+		fmt.Fprintf(env.stderr, "%s: %s\n", env.name(), config.LoopbackNotice)
+	}
 	_, err := fmt.Fprintf(env.stderr, "%s: configuration file %s is valid (%s)\n", env.name(), cfg.File, cfg.Digest)
 	return err
 }

@@ -79,11 +79,13 @@ func (d *decoder) refuseEmptyUsers(kind string, b *block, needsNoPassword func(u
 	}
 }
 
-// refuseEmptyValues reports each of the keys whose value is an empty string or an empty list.
+// refuseEmptyValues reports each of the keys whose value is an empty string, an empty list, or the
+// null of a generated file, which would otherwise be the password "null".
 func (d *decoder) refuseEmptyValues(kind string, b *block, keys ...string) {
 	for _, f := range fieldsNamed(kind, b, keys...) {
 		v := f.Value
-		isEmpty := (v.Kind == syntax.KindString && v.Text == "") || (v.Kind == syntax.KindList && len(v.List) == 0)
+		hasNoText := v.Kind == syntax.KindString && (v.Text == "" || v.Null)
+		isEmpty := hasNoText || (v.Kind == syntax.KindList && len(v.List) == 0)
 		switch {
 		case isEmpty && v.Variable != "":
 			d.faults.Addf(v.Pos, "key %q must not be empty; set the variable $%s, or remove the key", f.Key, v.Variable)

@@ -62,6 +62,10 @@ func (c *Config) chooseHost() {
 	}
 }
 
+// LoopbackNotice is for the operator of a server that StaysOnLoopback.
+const LoopbackNotice = "Only this machine can connect, because clients need no login. To accept other machines, add users, " +
+	"or set listen: 0.0.0.0:4222 (the flag -a 0.0.0.0, or Options.Host)"
+
 // StaysOnLoopback reports whether the server listens on loopback for lack of a login.
 func (c *Config) StaysOnLoopback() bool { return c.hostByLogins && c.Host == loopbackHost }
 

@@ -288,8 +288,7 @@ func (s *Server) startAll() error {
 		}
 	}
 	if s.cfg.StaysOnLoopback() {
-		s.log.Noticef("Only this machine can connect, because clients need no login. To accept other machines, add users, " +
-			"or set listen: 0.0.0.0:4222 (the flag -a 0.0.0.0, or Options.Host)")
+		s.log.Noticef("%s", config.LoopbackNotice)
 	}
 	if s.far != nil { // after the gateways, whose address far links announce
 		if err := s.far.mesh.Start(); err != nil {
