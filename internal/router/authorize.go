@@ -45,7 +45,8 @@ func (r *Router) Authorize(acc *account.Account, by Sender, m *Msg) *Implied {
 		case Copied:
 			return i.hasAny(allows) || (r.manages(acc, p, i) && !i.hasAny(denies))
 		case Overheard:
-			return (p.CanSubscribe(i.Subject, "") && !p.Filters(i.Subject, "")) || r.manages(acc, p, i)
+			readsAll := p.CanSubscribe(i.Subject, "") && !p.Filters(i.Subject, "")
+			return readsAll || (i.field != api.InboxesField && r.manages(acc, p, i))
 		case Renamed:
 			return !by.Denies(i.Subject)
 		case Acknowledged:
@@ -170,7 +171,7 @@ const maxMarkedHeader = 16 << 10
 func disarm(m *Msg, forbidden *Implied) bool {
 	switch forbidden.Use {
 	case Destination, Republished, Copied, Overheard:
-		// JetStream decides, because a consumer or stream that has the subject already may keep it.
+		// The receiver decides, because a consumer or stream that has the subject may keep it.
 		m.Header = wire.AppendHeader(m.Header, api.ForbiddenHeader, forbidden.field)
 		return len(m.Header) <= maxMarkedHeader
 	case Ordered:

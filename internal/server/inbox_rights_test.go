@@ -1,6 +1,7 @@
 package server_test
 
 import (
+	"encoding/json"
 	"strings"
 	"testing"
 	"time"
@@ -94,4 +95,21 @@ func TestLeafReadsOnlyTheInboxesThatItNames(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestListOfConnectionsHidesInboxes(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := servertest.Start(t, `accounts { A { users: [{user: app, password: pw}
+			{user: tenant, password: pw, permissions: {subscribe: "_INBOX.>"}}
+			{user: audit, password: pw, permissions: {subscribe: ">"}}] } }`)
+		servertest.Subscribe(t, servertest.Connect(t, s, "app"), "_INBOX.secret.1", "")
+		for user, want := range map[string]string{"tenant": `"_INBOX.hidden.1"`, "audit": `"_INBOX.secret.1"`, "app": `"_INBOX.secret.1"`} {
+			nc := servertest.Connect(t, s, user)
+			for subj, body := range map[string]string{"ACCOUNT": `{"subscriptions":true}`, "SERVER": `{"subscriptions_detail":true}`} {
+				if got := request(t, nc, "$SYS.REQ."+subj+".PING.CONNZ", body).Data; !strings.Contains(string(got), want) || !json.Valid(got) {
+					t.Errorf("%s gets %s", user, got)
+				}
+			}
+		}
+	})
 }

@@ -1,14 +1,18 @@
 package sysaccount
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"weir/internal/auth/account"
+	"weir/internal/protocol/api"
+	"weir/internal/protocol/wire"
 	"weir/internal/router"
 )
 
@@ -55,8 +59,9 @@ const (
 )
 
 // relayToAll asks all servers in the system account about an account, and passes on their answers.
-// That way the other servers need no subscription for each account.
-func (s *Service) relayToAll(acc *account.Account, subject, reply string, body []byte) {
+// That way the other servers need no subscription for each account. shown returns
+// the copy of an answer that the client gets.
+func (s *Service) relayToAll(acc *account.Account, subject, reply string, body []byte, shown func([]byte) []byte) {
 	body, err := aboutOwn(acc.Name(), body)
 	if err != nil {
 		s.send(acc, reply, refusedReply{s.Identity(), replyError{http.StatusBadRequest, err.Error()}})
@@ -67,7 +72,7 @@ func (s *Service) relayToAll(acc *account.Account, subject, reply string, body [
 	timer := s.cfg.Clock.AfterFunc(relayTime, cancel)
 	defer timer.Stop()
 	err = s.askWithFar(ctx, ownRequests[subject], body, s.cfg.FarNodes(), func(answer []byte) bool {
-		s.cfg.Router.Publish(acc, router.Internal, &router.Msg{Subject: []byte(reply), Payload: slices.Clone(answer)})
+		s.cfg.Router.Publish(acc, router.Internal, &router.Msg{Subject: []byte(reply), Payload: shown(answer)})
 		return true
 	})
 	if err != nil {
@@ -77,7 +82,25 @@ func (s *Service) relayToAll(acc *account.Account, subject, reply string, body [
 
 // takeOwn queues a request of an account about itself.
 func (s *Service) takeOwn(sub *router.Sub, _ router.Source, m *router.Msg) {
-	if len(m.Reply) > 0 {
-		s.enqueue(s.relayed, sub, m, s.relayToAll)
+	if len(m.Reply) == 0 {
+		return
 	}
+	shown := bytes.Clone
+	wire.VisitHeaders(m.Header, func(key, value []byte) bool {
+		if string(key) == api.ForbiddenHeader && string(value) == api.InboxesField {
+			shown = withoutInboxes
+		}
+		return true
+	})
+	s.enqueue(s.relayed, sub, m, func(acc *account.Account, subject, reply string, body []byte) {
+		s.relayToAll(acc, subject, reply, body, shown)
+	})
+}
+
+// inboxName matches the first two tokens of an inbox in a JSON document.
+var inboxName = regexp.MustCompile(`"_INBOX\.([^."\\]|\\.)+`)
+
+// withoutInboxes hides the names of inboxes, with which a user could subscribe to them.
+func withoutInboxes(answer []byte) []byte {
+	return inboxName.ReplaceAllLiteral(answer, []byte(`"_INBOX.hidden`))
 }

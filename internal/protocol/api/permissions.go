@@ -41,6 +41,10 @@ const (
 	DeadLetterField = "weir.dead_letter"
 )
 
+// InboxesField is the value of ForbiddenHeader in a request for connections whose sender may not
+// learn the inboxes of other clients.
+const InboxesField = "inboxes"
+
 // Destinations returns the subjects to which a request, named without its prefix, has the messages
 // of a stream sent: as deliveries or a backup, and as dead letters. It returns none for a body that
 // the API refuses because it cannot be decoded.
