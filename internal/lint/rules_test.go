@@ -24,7 +24,7 @@ var folders = [][]string{
 // orders lists the folders whose packages may import only packages that come earlier in their row.
 // Packages of other folders may import each other freely. "." is the folder's own package.
 var orders = map[string][]string{
-	"links":     {"sockets", "websocket", "rpc", "textlink", "cluster", "gateway", "leaf"},
+	"links":     {"sockets", "origin", "websocket", "rpc", "textlink", "cluster", "gateway", "leaf"},
 	"jetstream": {"peers", "members", "quota", "balance", "leaderchange", "pulls", "runner", "ackpublish", "stores", "durables", "metagroup", "mirrors", "deadletters", "ingest", "replica", ".", "nodetest", "export", "takeover", "jsroute", "backups", "configured", "jsapi", "endtoend"},
 }
 

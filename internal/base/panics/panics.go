@@ -37,7 +37,8 @@ var serving = map[string]bool{
 	"auth/resolver": false, // its directory is shared by all accounts
 
 	"clients": true, "monitoring": true,
-	"links/sockets": true, "links/websocket": true, "links/textlink": true, "links/leaf": true, "links/gateway": true,
+	"links/sockets": true, "links/origin": true, "links/websocket": true,
+	"links/textlink": true, "links/leaf": true, "links/gateway": true,
 	"links/cluster": false, "links/rpc": false, // one link serves all clients
 
 	"jetstream": false, "jetstream/jsapi": true,

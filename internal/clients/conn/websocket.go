@@ -1,6 +1,7 @@
 package conn
 
 import (
+	"cmp"
 	"errors"
 	"net"
 	"net/http"
@@ -27,6 +28,8 @@ type webSocketListener struct {
 	server *Server
 	block  *config.WebSocket
 	tls    *tlsconf.Endpoint
+	// ignored limits the warnings about cookies of other origins.
+	ignored sockets.Rarely
 }
 
 // ListenWebSocket accepts clients at the address of the block, if it has one, until Shutdown. The
@@ -70,10 +73,11 @@ func (w *webSocketListener) handshake(h *Handshake) error {
 	if w.block.HandshakeTimeout > 0 {
 		h.Limit(w.block.HandshakeTimeout)
 	}
-	nc, request, err := websocket.Accept(h.Conn, &websocket.Policy{
+	policy := &websocket.Policy{
 		Secure: block != nil, SameOrigin: w.block.SameOrigin, AllowedOrigins: w.block.AllowedOrigins,
 		Compression: w.block.Compression, Headers: w.block.Headers, Refuse: w.refusePath,
-	})
+	}
+	nc, request, err := websocket.Accept(h.Conn, policy)
 	if errors.Is(err, websocket.ErrSilent) {
 		return err
 	}
@@ -93,10 +97,7 @@ func (w *webSocketListener) handshake(h *Handshake) error {
 	if strings.HasSuffix(request.URL.Path, websocket.MQTTPath) {
 		h.Protocol = w.server.mqtt.Load()
 	}
-	h.Presented = account.Credentials{
-		User: cookie(request, w.block.UserCookie), Password: cookie(request, w.block.PassCookie),
-		Token: cookie(request, w.block.TokenCookie), JWT: cookie(request, w.block.JWTCookie),
-	}
+	h.Presented = w.cookieLogin(request, policy, h.Conn.RemoteAddr())
 	if ip := net.ParseIP(request.Header.Get("X-Forwarded-For")); ip != nil {
 		h.ForwardedFor = ip.String()
 		if strings.Contains(h.ForwardedFor, ":") {
@@ -118,6 +119,26 @@ func (w *webSocketListener) refusePath(path string) *websocket.RequestError {
 		return &websocket.RequestError{Status: http.StatusNotFound, Reason: "not configured to accept MQTT connections"}
 	}
 	return nil
+}
+
+var errOtherOrigin = errors.New("cookies of another origin")
+
+// cookieLogin returns the credentials in the cookies of a request. For a page of another origin it
+// returns none, and that page can still log in with credentials of its own.
+func (w *webSocketListener) cookieLogin(r *http.Request, policy *websocket.Policy, from net.Addr) account.Credentials {
+	c := account.Credentials{
+		User: cookie(r, w.block.UserCookie), Password: cookie(r, w.block.PassCookie),
+		Token: cookie(r, w.block.TokenCookie), JWT: cookie(r, w.block.JWTCookie),
+	}
+	if policy.TrustsCookies(r) {
+		return c
+	}
+	hasLogin := cmp.Or(c.User, c.Password, c.Token, c.JWT) != ""
+	if hasLogin && w.ignored.Due(from, errOtherOrigin, w.server.clock.Now()) {
+		w.server.logger.Warnf("Websocket client %s: its login by cookie does not count, because its page is from %.160q. "+
+			"If that site is yours, add it to websocket.allowed_origins", from, websocket.Origin(r))
+	}
+	return account.Credentials{}
 }
 
 // cookie returns the value of a cookie, if there is one of that name.

@@ -96,6 +96,46 @@ func TestWebSocketInfo(t *testing.T) {
 	})
 }
 
+// A browser sends the cookies of a site whichever page connects to it.
+func TestCookiesCountOnlyFromTheSameOrAListedOrigin(t *testing.T) {
+	const user = "authorization { user: a, password: pa }\nwebsocket { %s, user_cookie: u, pass_cookie: p }"
+	const token = "authorization { token: s3cr3t }\nwebsocket { %s, token_cookie: t }"
+	for name, c := range map[string]struct {
+		keys, origin string // HOST in origin is the listener's address
+		counts       bool
+	}{
+		"no browser":            {"", "", true},
+		"the same origin":       {"", "http://HOST", true},
+		"a proxy that encrypts": {"", "https://HOST", true},
+		"a listed origin":       {`, allowed_origins: ["https://app.example"]`, "https://app.example", true},
+		"another site":          {"", "https://other.example", false},
+		"another port":          {"", "http://127.0.0.1:1", false},
+		"a sandboxed page":      {"", "null", false},
+	} {
+		for config, own := range map[string]nats.Option{user: nats.UserInfo("a", "pa"), token: nats.Token("s3cr3t")} {
+			virtualtest.Case(t, name, func(t *testing.T) {
+				log := &traceLog{}
+				_, to := startWebSocketWithLog(t, fmt.Sprintf(config, `listen: "127.0.0.1:-1", no_tls: true`+c.keys), nil, log)
+				page := nats.WebSocketConnectionHeaders(http.Header{
+					"Cookie": {"u=a; p=pa; t=s3cr3t"}, "Origin": {strings.ReplaceAll(c.origin, "HOST", strings.TrimPrefix(to, "ws://"))},
+				})
+				nc, err := virtualtest.Connect(t, to, page)
+				if err == nil {
+					nc.Close()
+				}
+				if (err == nil) != c.counts {
+					t.Errorf("the login ends with %v", err)
+				}
+				if warns := log.has("add it to websocket.allowed_origins"); warns == c.counts {
+					t.Errorf("a warning in the log: %v", warns)
+				}
+				// Each page can log in with credentials of its own.
+				must[*nats.Conn](t)(virtualtest.Connect(t, to, page, own)).Close()
+			})
+		}
+	}
+}
+
 func TestWebSocketCredentials(t *testing.T) {
 	const users = "accounts { A { users: [ { user: a, password: pa }, { user: only, password: po, allowed_connection_types: [STANDARD] } ] } }\n"
 	for name, c := range map[string]struct {

@@ -12,8 +12,9 @@ import (
 	"net/http"
 	"net/url"
 	"os"
-	"slices"
 	"strings"
+
+	"weir/internal/links/origin"
 )
 
 // maxRequest bounds the request for an upgrade; cookies may carry tokens of some size.
@@ -146,13 +147,19 @@ func hasToken(h http.Header, name, token string) bool {
 	return false
 }
 
-// checkOrigin checks the origin of a request against the policy. Only browsers send an origin.
+// Origin returns the origin of the page that made a request. It is empty unless the client is a
+// browser.
+func Origin(r *http.Request) string {
+	return cmp.Or(r.Header.Get("Origin"), r.Header.Get("Sec-Websocket-Origin"))
+}
+
+// checkOrigin checks the origin of a request against the policy.
 func (p *Policy) checkOrigin(r *http.Request) error {
-	text := cmp.Or(r.Header.Get("Origin"), r.Header.Get("Sec-Websocket-Origin"))
+	text := Origin(r)
 	if text == "" || !p.SameOrigin && len(p.AllowedOrigins) == 0 {
 		return nil
 	}
-	origin, err := url.ParseRequestURI(text)
+	page, err := url.ParseRequestURI(text)
 	if err != nil {
 		return err
 	}
@@ -161,25 +168,21 @@ func (p *Policy) checkOrigin(r *http.Request) error {
 		if p.Secure {
 			own.Scheme = "https"
 		}
-		if !sameOrigin(origin, own) {
+		if !origin.Equal(page, own) {
 			return errors.New("not same origin")
 		}
 	}
-	if len(p.AllowedOrigins) > 0 && !slices.ContainsFunc(p.AllowedOrigins, func(o *url.URL) bool { return sameOrigin(o, origin) }) {
+	if len(p.AllowedOrigins) > 0 && !origin.IsListed(text, p.AllowedOrigins) {
 		return errors.New("not in the allowed list")
 	}
 	return nil
 }
 
-func sameOrigin(a, b *url.URL) bool {
-	return strings.EqualFold(a.Scheme, b.Scheme) && strings.EqualFold(a.Hostname(), b.Hostname()) && port(a) == port(b)
-}
-
-func port(u *url.URL) string {
-	if u.Port() == "" && strings.EqualFold(u.Scheme, "https") {
-		return "443"
-	}
-	return cmp.Or(u.Port(), "80")
+// TrustsCookies reports whether the cookies of a request may log its client in. A browser adds them
+// whichever page connects, so they count only for a page of the same or a listed origin.
+func (p *Policy) TrustsCookies(r *http.Request) bool {
+	page := Origin(r)
+	return page == "" || origin.IsOwn(page, r.Host, p.Secure) || origin.IsListed(page, p.AllowedOrigins)
 }
 
 const (
