@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/cookiejar"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -72,14 +73,17 @@ const requestsOfAPage = 8
 func lookAgain(t *testing.T, n *procs.Node, user string, asked [][]byte, begin int, looking *atomic.Bool) {
 	jar, _ := cookiejar.New(nil) // never fails
 	client := http.Client{Jar: jar}
-	send := func(path string, body []byte) {
+	send := func(path string, body []byte) (text []byte) {
 		answer, err := client.Post(fmt.Sprintf("http://127.0.0.1:%d/console/api/%s", n.Monitor, path), "application/json", bytes.NewReader(body))
 		if err == nil {
-			_, _ = io.Copy(io.Discard, answer.Body) // only the server's work counts
+			text, _ = io.ReadAll(answer.Body) // only the server's work counts
 			answer.Body.Close()
 		}
+		return text
 	}
-	send("login", fmt.Appendf(nil, `{"user":%q,"password":"pw"}`, user))
+	// The recorded requests name the login of the page that made them.
+	loginField := regexp.MustCompile(`"login":"\w+"`)
+	ownLogin := loginField.Find(send("login", fmt.Appendf(nil, `{"user":%q,"password":"pw"}`, user)))
 	tick := time.NewTicker(5 * time.Second)
 	defer tick.Stop()
 	for at := begin * requestsOfAPage; ; at += requestsOfAPage {
@@ -90,7 +94,7 @@ func lookAgain(t *testing.T, n *procs.Node, user string, asked [][]byte, begin i
 		}
 		for i := range requestsOfAPage {
 			if looking.Load() {
-				send("ask", asked[(at+i)%len(asked)])
+				send("ask", loginField.ReplaceAllLiteral(asked[(at+i)%len(asked)], ownLogin))
 			}
 		}
 	}

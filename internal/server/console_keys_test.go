@@ -75,7 +75,7 @@ func TestObjectsAreFiles(t *testing.T) {
 			b := newBrowser(t, s)
 			b.want("api/login", `{"user":"app","password":"pw"}`, "200")
 			request := func(method string, body io.Reader) (*http.Response, []byte) {
-				r, err := http.NewRequestWithContext(t.Context(), method, b.base+"api/object?login=1&store=files&name="+url.QueryEscape(name), body)
+				r, err := http.NewRequestWithContext(t.Context(), method, b.base+"api/object?login="+b.logins[0]+"&store=files&name="+url.QueryEscape(name), body)
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -25,7 +25,7 @@ func TestConsoleBelowThePrefixOfAProxy(t *testing.T) {
 		}
 		b.base += "/"
 		b.want("api/login", `{"user":"app","password":"pw"}`, "200")
-		events, err := b.http.Get(b.base + "api/events")
+		events, err := b.http.Get(b.base + "api/events?login=" + b.logins[0])
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/http/cookiejar"
 	"net/url"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -67,6 +68,24 @@ type browser struct {
 	base string
 	http http.Client
 	from string // the client address in X-Forwarded-For; empty without a proxy
+	// logins has the ids that the server gave to this browser. Tests name them by their numbers
+	// from 1.
+	logins []string
+}
+
+// loginNumber matches the number of a login in a request of a test, and loginID an id in an answer.
+var loginNumber, loginID = regexp.MustCompile(`"login":\d+`), regexp.MustCompile(`"login":"(\w+)"`)
+
+// withIDs replaces the numbers of logins in a request by their ids.
+func (b *browser) withIDs(body string) string {
+	return loginNumber.ReplaceAllStringFunc(body, func(field string) string {
+		for i, id := range b.logins {
+			if field == fmt.Sprintf(`"login":%d`, i+1) {
+				return fmt.Sprintf(`"login":%q`, id)
+			}
+		}
+		return `"login":"none"`
+	})
 }
 
 func newBrowser(t *testing.T, s *server.Server) *browser {
@@ -82,7 +101,7 @@ func newBrowser(t *testing.T, s *server.Server) *browser {
 // call makes a request and returns the status code followed by the body of the answer.
 func (b *browser) call(path, body string) string {
 	b.t.Helper()
-	request, err := http.NewRequest(http.MethodPost, b.base+path, strings.NewReader(body))
+	request, err := http.NewRequest(http.MethodPost, b.base+path, strings.NewReader(b.withIDs(body)))
 	if err != nil {
 		b.t.Fatal(err)
 	}
@@ -97,6 +116,9 @@ func (b *browser) call(path, body string) string {
 	text, err := io.ReadAll(answer.Body)
 	if err != nil {
 		b.t.Fatal(err)
+	}
+	if id := loginID.FindSubmatch(text); id != nil && path == "api/login" {
+		b.logins = append(b.logins, string(id[1]))
 	}
 	return fmt.Sprint(answer.StatusCode, " ", string(text))
 }
@@ -130,16 +152,56 @@ func TestLoginIsAClient(t *testing.T) {
 		s := startConsole(t, consoleAccounts)
 		b := newBrowser(t, s)
 		b.want("api/ask", `{"login":1,"subject":"$JS.API.INFO"}`, "401")
-		b.want("api/login", `{"user":"app","password":"pw"}`, "200", `"login":1`, `"account":"APP"`, `"system":false`)
-		b.want("api/login", `{"user":"sys","password":"pw"}`, "200", `"login":2`, `"system":true`)
+		b.want("api/login", `{"user":"app","password":"pw"}`, "200", `"account":"APP"`, `"system":false`)
+		b.want("api/login", `{"user":"sys","password":"pw"}`, "200", `"system":true`)
 		b.want("api/ask", `{"login":2,"all":true,"subject":"$SYS.REQ.SERVER.PING.CONNZ","body":{"auth":true}}`, "200", `"weir console"`, `"authorized_user":"app"`)
 		b.want("api/ask", `{"login":1,"subject":"$JS.API.INFO"}`, "200", "io.nats.jetstream.api.v1.account_info_response")
 		b.want("api/logout", `{"login":1}`, "200")
 		b.want("api/ask", `{"login":1,"subject":"$JS.API.INFO"}`, "401")
 
 		// Another browser cannot use the login.
-		newBrowser(t, s).want("api/ask", `{"login":2,"subject":"$JS.API.INFO"}`, "401")
+		other := newBrowser(t, s)
+		other.logins = b.logins
+		other.want("api/ask", `{"login":2,"subject":"$JS.API.INFO"}`, "401")
 	})
+}
+
+// A tab keeps its login's id while another tab of the browser logs out, and logs in as another
+// user.
+func TestOldTabDoesNotActAsTheNextUser(t *testing.T) {
+	const accounts = `listen: "127.0.0.1:-1", http: "127.0.0.1:-1", jetstream: enabled, console { actions: true }
+		accounts { SHOP { jetstream: enabled, users: [{user: shop, password: pw}] }, BANK { jetstream: enabled, users: [{user: bank, password: pw}] } }`
+	for _, how := range []string{"logout", "logout beside another login", "restart"} {
+		virtualtest.Case(t, how, func(t *testing.T) {
+			s := startConsole(t, accounts)
+			b := newBrowser(t, s)
+			if how == "logout beside another login" {
+				b.want("api/login", `{"user":"shop","password":"pw"}`, "200")
+			}
+			b.want("api/login", `{"user":"shop","password":"pw"}`, "200")
+			tab := b.logins[len(b.logins)-1]
+			if how == "restart" {
+				s.Shutdown()
+				s = startConsole(t, accounts)
+				b.base = newBrowser(t, s).base
+			} else {
+				b.want("api/logout", fmt.Sprintf(`{"login":%q}`, tab), "200")
+			}
+			bank := servertest.Connect(t, s, "bank")
+			mustAPI(t, bank, "STREAM.CREATE.ORDERS", `{"name":"ORDERS"}`)
+			request(t, bank, "ORDERS", "money")
+			b.want("api/login", `{"user":"bank","password":"pw"}`, "200")
+
+			b.want("api/ask", fmt.Sprintf(`{"login":%q,"subject":"$JS.API.STREAM.INFO.ORDERS"}`, tab), "401")
+			b.want("api/action", fmt.Sprintf(`{"login":%q,"subject":"$JS.API.STREAM.PURGE.ORDERS"}`, tab), "401")
+			for _, path := range []string{"api/events?", "api/payload?stream=ORDERS&seq=1&", "api/object?store=s&name=n&"} {
+				if got := b.get(path + "login=" + tab); !strings.Contains(got, "logged out") {
+					t.Errorf("%s: %s", path, got)
+				}
+			}
+			b.want("api/ask", fmt.Sprintf(`{"login":%d,"subject":"$JS.API.STREAM.INFO.ORDERS"}`, len(b.logins)), "200", `"messages":1`)
+		})
+	}
 }
 
 // TestKeysStayInTheBrowser logs in with an nkey as the console page does. The server sends a nonce,
@@ -209,7 +271,7 @@ func TestLoginsKeepTheirPermissions(t *testing.T) {
 		b.want("api/ask", `{"login":1,"subject":"$JS.API.STREAM.INFO.S"}`, "403", "may not ask this", "$JS.API.STREAM.INFO.S")
 		b.want("api/ask", `{"login":1,"all":true,"subject":"$SYS.REQ.SERVER.PING.VARZ"}`, "403")
 		b.want("api/login", `{"user":"mute","password":"pw"}`, "200", `"user":"mute"`)
-		b.want("api/login", `{"user":"app","password":"pw"}`, "200", `"login":3`)
+		b.want("api/login", `{"user":"app","password":"pw"}`, "200")
 		b.want("api/ask", `{"login":3,"all":true,"subject":"$SYS.REQ.SERVER.PING.VARZ"}`, "403", "system account")
 	})
 }
@@ -273,9 +335,11 @@ func TestEachLoginHasAnotherCookie(t *testing.T) {
 			t.Fatal(err)
 		}
 		other.http.Jar.SetCookies(site, b.http.Jar.Cookies(site))
+		other.logins = b.logins
 		other.want("api/ask", `{"login":1,"subject":"$SYS.REQ.USER.INFO"}`, "200")
-		b.want("api/login", `{"user":"sys","password":"pw"}`, "200", `"login":2`)
+		b.want("api/login", `{"user":"sys","password":"pw"}`, "200")
 		b.want("api/ask", `{"login":1,"subject":"$JS.API.INFO"}`, "200")
+		other.logins = b.logins
 		for _, login := range []string{"1", "2"} {
 			other.want("api/ask", `{"login":`+login+`,"subject":"$SYS.REQ.USER.INFO"}`, "401")
 		}
@@ -472,7 +536,7 @@ func TestEventsArriveAsTheyHappen(t *testing.T) {
 		b := newBrowser(t, s)
 		b.want("api/login", `{"user":"sys","password":"pw"}`, "200")
 		b.want("api/login", `{"user":"app","password":"pw"}`, "200")
-		answer, err := b.http.Get(b.base + "api/events")
+		answer, err := b.http.Get(b.base + "api/events?login=" + strings.Join(b.logins, "&login="))
 		if err != nil {
 			t.Fatal(err)
 		}

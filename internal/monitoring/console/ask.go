@@ -23,7 +23,7 @@ const patience = 2 * time.Second
 
 // question is a request that the page wants to be made.
 type question struct {
-	Login   int             `json:"login"`
+	Login   string          `json:"login"`
 	Subject string          `json:"subject"`
 	Body    json.RawMessage `json:"body"`
 	// All waits for the answers of all servers, and not for the first one.
@@ -66,9 +66,9 @@ func (c *Console) serveAsk(_ http.ResponseWriter, r *http.Request, q *question) 
 var errLoggedOut = failure{http.StatusUnauthorized, "You are logged out."}
 
 // login finds one of the browser's logins.
-func (c *Console) login(r *http.Request, number int) (*login, error) {
+func (c *Console) login(r *http.Request, id string) (*login, error) {
 	for _, l := range c.sessions.logins(sessionKey(r)) {
-		if l.number == number {
+		if l.id == id {
 			return l, nil
 		}
 	}

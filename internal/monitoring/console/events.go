@@ -30,9 +30,11 @@ const (
 	maxUnread = 1000
 )
 
-// serveEvents sends the events of all logins of the browser as they happen, as server-sent events.
+// serveEvents sends the events of the logins that the page names, as server-sent events.
 func (c *Console) serveEvents(w http.ResponseWriter, r *http.Request) {
 	logins, err := c.sessions.logins(sessionKey(r)), c.checkWay(r)
+	named := r.URL.Query()["login"]
+	logins = slices.DeleteFunc(logins, func(l *login) bool { return !slices.Contains(named, l.id) })
 	if len(logins) == 0 {
 		err = errLoggedOut
 	}

@@ -14,7 +14,7 @@ import (
 
 // keysWanted asks for some keys of a bucket, or for the objects of a store, by name.
 type keysWanted struct {
-	Login  int    `json:"login"`
+	Login  string `json:"login"`
 	Stream string `json:"stream"` // KV_<bucket> or OBJ_<store>
 	Find   string `json:"find"`   // a part of the name, in upper or lower case
 	Offset int    `json:"offset"`

@@ -22,7 +22,9 @@ import (
 
 // login is a client connection through which the page makes requests.
 type login struct {
-	number  int // unique within the session
+	// id names the login in the page's requests. It is random, because a page may outlive its
+	// session and its server, and must never reach the login of a later user.
+	id      string
 	nc      *nats.Conn
 	user    string
 	account string
@@ -134,7 +136,7 @@ func cannotConnect(err error) error {
 	return failure{http.StatusServiceUnavailable, "The server takes no clients now: " + strings.TrimPrefix(err.Error(), "nats: ")}
 }
 
-func (c *Console) serveLogout(_ http.ResponseWriter, r *http.Request, which *struct{ Login int }) (any, error) {
+func (c *Console) serveLogout(_ http.ResponseWriter, r *http.Request, which *struct{ Login string }) (any, error) {
 	c.sessions.remove(sessionKey(r), which.Login)
 	return struct{}{}, nil
 }
@@ -155,7 +157,7 @@ func (c *Console) dialFor(r *http.Request) inProcess {
 
 // connect makes a login. sign signs the nonce for credentials with a key.
 func (c *Console) connect(dial inProcess, cred credentials, sign nats.SignatureHandler) (*login, error) {
-	l := &login{domain: cred.Domain, servers: roster{clock: c.opts.Clock, known: c.opts.Known, removed: c.opts.Removed}}
+	l := &login{id: rand.Text(), domain: cred.Domain, servers: roster{clock: c.opts.Clock, known: c.opts.Known, removed: c.opts.Removed}}
 	options := []nats.Option{
 		nats.InProcessServer(dial), nats.Name("weir console"), nats.NoReconnect(), nats.Timeout(connectTimeout),
 		nats.IgnoreDiscoveredServers(), // a wrong password would be tried once for each server

@@ -23,7 +23,7 @@ const (
 // that sequence, newest first. Otherwise it asks for the messages from the sequence From or the
 // time Since on, oldest first.
 type searched struct {
-	Login  int    `json:"login"`
+	Login  string `json:"login"`
 	Stream string `json:"stream"`
 	// Subject is a filter, which may have wildcards; empty is all.
 	Subject string `json:"subject"`
@@ -78,9 +78,8 @@ func (c *Console) serveMessages(_ http.ResponseWriter, r *http.Request, q *searc
 // servePayload sends one payload to keep as a file. Browsers never show it as a page.
 func (c *Console) servePayload(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
-	login, _ := strconv.Atoi(q.Get("login")) // 0 matches no login
 	seq, _ := strconv.ParseUint(q.Get("seq"), 10, 64)
-	s, err := c.streamReader(r, login, q.Get("stream"))
+	s, err := c.streamReader(r, q.Get("login"), q.Get("stream"))
 	var m *storedMessage
 	if err == nil {
 		m, err = s.get(r.Context(), map[string]any{"seq": seq})
@@ -105,8 +104,8 @@ type streamReader struct {
 	direct string // subject of direct gets
 }
 
-func (c *Console) streamReader(r *http.Request, number int, stream string) (*streamReader, error) {
-	l, err := c.login(r, number)
+func (c *Console) streamReader(r *http.Request, id, stream string) (*streamReader, error) {
+	l, err := c.login(r, id)
 	if err != nil {
 		return nil, err
 	}

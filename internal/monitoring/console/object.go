@@ -45,8 +45,7 @@ func (c *Console) serveObject(w http.ResponseWriter, r *http.Request) {
 
 func (c *Console) object(w http.ResponseWriter, r *http.Request) error {
 	q := r.URL.Query()
-	number, _ := strconv.Atoi(q.Get("login")) // 0 matches no login
-	l, err := c.login(r, number)
+	l, err := c.login(r, q.Get("login"))
 	if err != nil {
 		return err
 	}

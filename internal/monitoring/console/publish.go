@@ -16,7 +16,7 @@ import (
 
 // published is a message that a user wants to publish.
 type published struct {
-	Login   int         `json:"login"`
+	Login   string      `json:"login"`
 	Subject string      `json:"subject"`
 	Header  nats.Header `json:"header"`
 	Data    []byte      `json:"data"`

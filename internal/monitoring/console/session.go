@@ -1,7 +1,6 @@
 package console
 
 import (
-	"cmp"
 	"crypto/rand"
 	"net"
 	"net/http"
@@ -35,7 +34,7 @@ type sessions struct {
 // to the system account and a login to an application's account.
 type session struct {
 	key    string
-	logins []*login // by number
+	logins []*login // the oldest first
 	begun  time.Time
 	used   time.Time
 	left   time.Time // when a page was closed; zero if one is open
@@ -101,10 +100,6 @@ func (s *sessions) add(key string, l *login) (string, bool) {
 	base.Put(&s.byKey, x.key, x)
 	x.begun = s.clock.Now()
 	x.used = x.begun
-	for _, other := range x.logins {
-		l.number = max(l.number, other.number)
-	}
-	l.number++
 	x.logins = append(x.logins, l)
 	return x.key, true
 }
@@ -126,7 +121,7 @@ func (s *sessions) setOpen(key string, open bool) {
 }
 
 // remove ends one login of a browser.
-func (s *sessions) remove(key string, number int) {
+func (s *sessions) remove(key, id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	x := s.byKey[key]
@@ -134,10 +129,10 @@ func (s *sessions) remove(key string, number int) {
 		return
 	}
 	x.logins = slices.DeleteFunc(x.logins, func(l *login) bool {
-		if l.number == number {
+		if l.id == id {
 			l.nc.Close()
 		}
-		return l.number == number
+		return l.id == id
 	})
 	if len(x.logins) == 0 {
 		s.endLocked(x)
@@ -182,7 +177,7 @@ func (s *sessions) closeAll() {
 
 // describedLogin is the page's view of a login.
 type describedLogin struct {
-	Number  int    `json:"login"`
+	ID      string `json:"login"`
 	User    string `json:"user"`
 	Account string `json:"account"` // followed by the domain, if the login names one
 	System  bool   `json:"system"`
@@ -210,7 +205,6 @@ func (c *Console) serveSession(_ http.ResponseWriter, r *http.Request) (any, err
 	for _, l := range c.sessions.logins(sessionKey(r)) {
 		doc.Logins = append(doc.Logins, c.describe(l))
 	}
-	slices.SortFunc(doc.Logins, func(a, b describedLogin) int { return cmp.Compare(a.Number, b.Number) })
 	return doc, nil
 }
 
@@ -221,7 +215,7 @@ func (c *Console) servePage(_ http.ResponseWriter, r *http.Request) (any, error)
 }
 
 func (c *Console) describe(l *login) describedLogin {
-	d := describedLogin{Number: l.number, User: l.user, Account: l.account, System: l.account == c.opts.SystemAccount(), Domain: l.domain}
+	d := describedLogin{ID: l.id, User: l.user, Account: l.account, System: l.account == c.opts.SystemAccount(), Domain: l.domain}
 	if l.domain != "" {
 		d.Account += " in " + l.domain
 	}

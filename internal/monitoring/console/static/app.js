@@ -1,7 +1,7 @@
 // The frame around the pages: the menu, the header, and which page the address names.
 import { html, render, useEffect, useRef, useState } from "./lib/html.js";
 import { choose, to, useAddress } from "./lib/address.js";
-import { leaveWithPage, login, logout, onLoggedOut, session as readSession } from "./lib/api.js";
+import { leaveWithPage, login, logout, onLoggedOut, session as readSession, whoIs } from "./lib/api.js";
 import { Switch } from "./lib/changes.js";
 import { clock, useClock, useLiveFor } from "./lib/live.js";
 import { Name, Problem, Waiting } from "./lib/parts.js";
@@ -52,25 +52,34 @@ const pages = {
   login: { title: "Log in", part: "none", list: Login },
 };
 
+// withoutNewLogins leaves out the logins that other tabs have made. A tab whose login has ended then
+// asks for one, and does not continue as another user.
+function withoutNewLogins(before, s) {
+  if (!before || !s.needs_login) return s;
+  return { ...s, logins: s.logins.filter((l) => before.logins.some((known) => known.login === l.login)) };
+}
+
 function App() {
   const [session, setSession] = useState();
   const [error, setError] = useState();
-  const changed = async () => {
+  // load reads the browser's session. choose(before, s) returns the part of it that this tab uses.
+  const load = async (choose) => {
     try {
       let s = await readSession();
       if (!s.needs_login && s.logins.length === 0) {
         await login({});
         s = await readSession();
       }
-      setSession(s);
+      setSession((before) => choose(before, s));
       setError(undefined);
     } catch (e) {
       setError(e);
     }
   };
+  const changed = () => load((_, s) => s);
   useEffect(() => {
     changed();
-    onLoggedOut(changed);
+    onLoggedOut(() => load(withoutNewLogins));
     leaveWithPage();
   }, []);
   if (session) return html`<${Frame} session=${session} changed=${changed} />`;
@@ -96,7 +105,7 @@ function Frame({ session, changed }) {
   const about = Object.fromEntries(names.map((name, i) => [name, parts[i]]));
   return html`<${Menu} session=${session} at=${pages[at]?.part ?? at} status=${status.data} changed=${changed} />
     <div><${Header} session=${session} />
-    <main id="main" tabindex="-1"><${Missing} />${Page ? html`<${Page} key=${path} session=${session} status=${status} changed=${changed} ...${about} />` : html`<h1>Not found</h1>`}</main></div>`;
+    <main id="main" tabindex="-1"><${Missing} />${Page ? html`<${Page} key=${path + whoIs(session)} session=${session} status=${status} changed=${changed} ...${about} />` : html`<h1>Not found</h1>`}</main></div>`;
 }
 
 const Logo = () => html`<svg width="20" height="20" viewBox="0 0 20 20" aria-hidden="true"><path d="M1 6h6v8h12" /><path d="M1 11h2M11 18h8" /></svg>`;

@@ -5,9 +5,28 @@ import { systemLogin } from "./ask.js";
 
 // problems is the document of /statusz. Users of accounts get the problems of the servers and of
 // their accounts.
-export function problems(session) {
+export async function problems(session) {
   const accounts = systemLogin(session) ? [] : session.logins.map((l) => ["acc", l.account]);
-  return monitoring(`statusz?${new URLSearchParams(accounts)}`);
+  return withQuotes(session, await monitoring(`statusz?${new URLSearchParams(accounts)}`));
+}
+
+// hidesQuote reports whether a problem or a group lacks the text of a client; see HiddenQuote.
+const hidesQuote = ({ cause }) => cause?.includes("(shown after a login)");
+
+// withQuotes adds the texts that the monitoring port hides, as far as the logins may read them.
+async function withQuotes(session, status) {
+  if (!status.groups.some((g) => g.problems.some(hidesQuote))) return status;
+  const system = systemLogin(session), keyOf = (p) => JSON.stringify([p.kind, p.account, p.stream, p.consumer]);
+  const asked = system ? [monitoring("varz").then((v) => ask(system, `$SYS.REQ.SERVER.${v.server_id}.STATUSZ`))]
+    : session.logins.map((l) => ask(l, "$SYS.REQ.ACCOUNT.PING.STATUSZ"));
+  // A user who may not ask sees the problems without the texts.
+  const answers = (await Promise.allSettled(asked)).filter((a) => a.status === "fulfilled");
+  const causes = new Map(answers.flatMap((a) => a.value.data.groups).flatMap((g) => g.problems).map((p) => [keyOf(p), p.cause]));
+  for (const g of status.groups) {
+    for (const p of g.problems.filter(hidesQuote)) p.cause = causes.get(keyOf(p)) ?? p.cause;
+    if (hidesQuote(g)) g.cause = g.problems[0].cause;
+  }
+  return status;
 }
 
 // mostClusters bounds how many other clusters and leaf nodes are asked.

@@ -25,7 +25,7 @@ async function send(path, body) {
   } catch {
     throw new Failure(answer.status, text || answer.statusText);
   }
-  if (answer.status === 401 && path === "api/ask") whenLoggedOut();
+  if (answer.status === 401 && path !== "api/login") whenLoggedOut();
   // The probe of a server that is not healthy is an answer, too.
   if (!answer.ok && !path.startsWith("../")) throw new Failure(answer.status, doc.error);
   return doc;
@@ -34,9 +34,12 @@ async function send(path, body) {
 let whenLoggedOut = () => {};
 export const onLoggedOut = (f) => { whenLoggedOut = f; };
 
+// whoIs is a text that changes whenever a login of a session begins or ends.
+export const whoIs = ({ logins }) => logins.map((l) => l.login).join();
+
 export const session = () => send("api/session");
 export const login = (credentials) => send("api/login", credentials);
-export const logout = (number) => send("api/logout", { login: number });
+export const logout = (id) => send("api/logout", { login: id });
 
 // leaveWithPage tells the server when the browser closes the page, so that its logins end soon, and
 // that other pages are still open.
@@ -86,7 +89,7 @@ export async function act(login, subject, body) {
 
 // eventsAddress is where the events come from that the logins may see. It is one for all of them,
 // as a browser opens few connections to a server.
-export const eventsAddress = "api/events";
+export const eventsAddress = (logins) => `api/events?${new URLSearchParams(logins.map((l) => ["login", l.login]))}`;
 
 // messages searches the messages of a stream; see messages.go.
 export const messages = (login, search) => send("api/messages", { login: login.login, ...search });
@@ -103,6 +106,7 @@ export const objectAddress = (login, store, name) => `api/object?${new URLSearch
 // changeObject stores an object, a file, or deletes it.
 export async function changeObject(method, address, file) {
   const answer = await fetch(address, { method, body: file });
+  if (answer.status === 401) whenLoggedOut();
   if (!answer.ok) throw new Failure(answer.status, await answer.text());
 }
 

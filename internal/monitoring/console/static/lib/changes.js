@@ -1,7 +1,7 @@
 // Buttons that change something. There are some only if the server's configuration allows them, and
 // they work for a quarter of an hour after somebody has allowed changes.
 import { html, useEffect, useRef, useState } from "./html.js";
-import { act } from "./api.js";
+import { act, whoIs } from "./api.js";
 import { Problem } from "./parts.js";
 import { clockTime, short, visible } from "./text.js";
 
@@ -32,6 +32,7 @@ export function Switch({ session }) {
     const timer = setTimeout(() => allow(0), changes.until - Date.now());
     return () => clearTimeout(timer);
   }, [on]);
+  useEffect(() => allow(0), [whoIs(session)]); // one user does not allow changes for the next
   if (session.logins.length === 0) return null;
   if (!session.actions) return html`<span class="soft" title="To change something here, set console { actions: true } in the configuration of this server.">Read-only</span>`;
   return on ? html`<button type="button" class="changes-on" title="Make the console read-only again" onClick=${() => allow(0)}>Changes until ${clockTime(changes.until)}</button>`

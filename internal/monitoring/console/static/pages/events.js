@@ -29,7 +29,7 @@ export function Events({ session }) {
   }, [hour.data, paused]);
   useEffect(() => {
     if (paused) return undefined;
-    const source = new EventSource(eventsAddress), timer = setInterval(() => setList(log.rows()), drawTime);
+    const source = new EventSource(eventsAddress(session.logins)), timer = setInterval(() => setList(log.rows()), drawTime);
     source.onopen = () => setState("open");
     source.onerror = () => setState("lost");
     source.onmessage = ({ data }) => {

@@ -42,14 +42,14 @@ function command(config, before) {
 
 // Account is a field for which of several accounts something is created in.
 export function Account({ logins, login, choose }) {
-  return logins.length > 1 && html`<label>Account <select onChange=${(e) => choose(Number(e.target.value))}>${logins.map((l) =>
+  return logins.length > 1 && html`<label>Account <select onChange=${(e) => choose(e.target.value)}>${logins.map((l) =>
     html`<option value=${l.login} selected=${l === login}>${visible(l.account)}</option>`)}</select></label>`;
 }
 
 // useAccount is [login, choose] for such a field.
 export function useAccount(logins) {
-  const [number, choose] = useState();
-  return [logins.find((l) => l.login === number) ?? logins[0], choose];
+  const [id, choose] = useState();
+  return [logins.find((l) => l.login === id) ?? logins[0], choose];
 }
 
 // CreateStream creates one in the account of a login. With several, the form asks for which.
