@@ -40,7 +40,7 @@ func TestJobQueuesWaitAsPlanned(t *testing.T) {
 
 		_, out := weirStatus(t, monitorURL(s.server))
 		text := strings.Join(strings.Fields(out), " ")
-		if !strings.Contains(text, `keep to weir.tenant_rate (2/m). Tenant "7"`) {
+		if !strings.Contains(text, `keep to weir.tenant_rate (2/m). Tenant (shown after a login) has the largest backlog`) {
 			t.Errorf("the tenants' rate is not named:\n%s", out)
 		}
 		for _, word := range []string{"critical", "stalled", "paced", "retried", "start more clients"} {

@@ -224,7 +224,7 @@ func TestSixQuietTroubles(t *testing.T) {
 			`Stream COPY cannot copy from ORIGIN \(15 min\) The origin does not exist`,
 			`Consumer fraud on PAYMENTS cannot store 1 dead letter .* No stream takes the subject LETTERS.fraud`,
 			`Consumer mailer on MAILS gives up its messages .* No dead letters keep them`,
-			`Consumer billing on ORDERS has blocked keys .* Key "ORDERS.1" has waited 15 min for message 1,`,
+			`Consumer billing on ORDERS has blocked keys .* Key \(shown after a login\) has waited 15 min for message 1,`,
 			`Consumer resize on IMAGES falls behind .* 400 messages are unprocessed, the oldest for 13 min. Each second 0.5 arrive, and clients finish 0.1`,
 		} {
 			if !regexp.MustCompile(want).MatchString(oneLine(out)) {

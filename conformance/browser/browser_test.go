@@ -33,6 +33,9 @@ var (
 	browser context.Context
 )
 
+// reboundName is the name of a site that has pointed it at this machine.
+const reboundName = "rebound.example"
+
 func TestMain(m *testing.M) { os.Exit(trial.Run(func() int { return run(m) })) }
 
 func run(m *testing.M) int {
@@ -46,11 +49,10 @@ func run(m *testing.M) int {
 		return 1
 	}
 	defer os.RemoveAll(dir)
-	// The browser resolves no host except 127.0.0.1, so that the tests cannot reach another
-	// machine.
+	// The browser reaches no host except 127.0.0.1, so that the tests stay on this machine.
 	options := append(chromedp.DefaultExecAllocatorOptions[:],
 		chromedp.ExecPath(program), chromedp.StartTimeout(waitLimit), chromedp.UserDataDir(filepath.Join(dir, "profile")), chromedp.NoSandbox,
-		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"), chromedp.Flag("no-proxy-server", true),
+		chromedp.Flag("host-resolver-rules", "MAP "+reboundName+" 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"), chromedp.Flag("no-proxy-server", true),
 		chromedp.Flag("disable-component-update", true), chromedp.Flag("disable-domain-reliability", true))
 	allocator, stop := chromedp.NewExecAllocator(context.Background(), options...)
 	defer stop()

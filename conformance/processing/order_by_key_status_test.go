@@ -59,7 +59,7 @@ func TestOperatorsSeeWaitingKeys(t *testing.T) {
 	if err := node.Get(ctx, "/consumerz", &work); err != nil {
 		t.Fatal(err)
 	}
-	if o := work.Consumers[0].Order; o.InFlight != 2 || o.Longest.Key != "stuck" || o.Longest.WaitsFor != 4 {
+	if o := work.Consumers[0].Order; o.InFlight != 2 || o.Longest.Key != "" || o.Longest.WaitsFor != 4 { // the key needs a login
 		t.Errorf("/consumerz has %+v", o)
 	}
 	for name, want := range map[string]string{"keys_in_flight": "2", "keys_waiting": "2", "awaited_stream_seq": "4"} {

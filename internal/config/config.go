@@ -56,6 +56,8 @@ type Config struct {
 	HTTPSPort    int    `key:"https_port" read:"port"` // in place of HTTPPort, over HTTPS; needs TLS
 	HTTPBasePath string `read:"path"`                  // with a leading slash and without one at the end
 	Console      Console
+	// HTTPAllowedOrigins are the other origins whose pages may read the monitoring port.
+	HTTPAllowedOrigins []*url.URL
 
 	Limits   Limits   `key:"/"`
 	Log      Log      `key:"/" reload:"live"`

@@ -28,6 +28,10 @@ func (c *Config) ServesConsole() bool {
 	return isLoopback(cmp.Or(c.HTTPHost, c.Host))
 }
 
+func decodeMonitoringOrigins(d *decoder, f *field, c *Config) {
+	c.HTTPAllowedOrigins = readURLs(d, f, parseOrigin)
+}
+
 // decodeConsole reads true, false, or a block of settings, which turns the console on.
 func decodeConsole(d *decoder, f *field, c *Config) {
 	on := true

@@ -51,6 +51,8 @@ func topSchema() schema[Config] {
 		"https":   listen(func(c *Config) (*string, *int) { return &c.HTTPHost, &c.HTTPSPort }),
 		"console": decodeConsole,
 
+		"http_allowed_origins": decodeMonitoringOrigins,
+
 		"log_format": put(keyword(LogText, LogJSON), func(c *Config) *LogFormat { return &c.Log.Format }),
 
 		"operator":         decodeOperators,

@@ -55,12 +55,16 @@ func decodeOrigins(d *decoder, f *field, w *WebSocket) {
 		if text == "*" {
 			return nil, errors.New(`does not take "*"; leave the key out to allow every origin`)
 		}
-		u, err := url.ParseRequestURI(text)
-		if err != nil || u.Host == "" {
-			return nil, fmt.Errorf("must have origins such as https://example.com, which %q is not", syntax.WithoutCredentials(text))
-		}
-		return u, nil
+		return parseOrigin(text)
 	})
+}
+
+func parseOrigin(text string) (*url.URL, error) {
+	u, err := url.ParseRequestURI(text)
+	if err != nil || u.Host == "" {
+		return nil, fmt.Errorf("must have origins such as https://example.com, which %q is not", syntax.WithoutCredentials(text))
+	}
+	return u, nil
 }
 
 // ownHeaders lists the response headers that the handshake sets itself.

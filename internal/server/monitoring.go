@@ -21,7 +21,8 @@ import (
 func (s *Server) buildMonitoring() {
 	s.monitor = monitor.New(source.New(s.seen()), monitor.Options{
 		BasePath: s.cfg.HTTPBasePath, Clock: s.clock, Logger: s.log, Events: s.events,
-		OtherReports: func() []problems.Report { return s.system.Reports() },
+		AllowedOrigins: s.cfg.HTTPAllowedOrigins,
+		OtherReports:   func() []problems.Report { return s.system.Reports() },
 	})
 	s.metrics = metrics.New(source.NewMetrics(s.seen(), s.monitor), s.clock, s.log)
 	s.monitor.Handle("/metrics", "Metrics", s.metrics)

@@ -43,8 +43,7 @@ func TestRequests(t *testing.T) {
 func get(h http.Handler, target string) string {
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, target, nil))
-	return fmt.Sprintf("%d %s origin=%s\n%s\n", w.Code, w.Header().Get("Content-Type"),
-		w.Header().Get("Access-Control-Allow-Origin"), strings.TrimSuffix(w.Body.String(), "\n"))
+	return fmt.Sprintf("%d %s\n%s\n", w.Code, w.Header().Get("Content-Type"), strings.TrimSuffix(w.Body.String(), "\n"))
 }
 
 func testSource() Source {

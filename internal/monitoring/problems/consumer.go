@@ -327,7 +327,8 @@ func (c *Consumer) Problem(now time.Time) *Problem {
 	return nil
 }
 
-// problem returns a problem of the consumer. what is the end of its title.
+// problem returns a problem of the consumer. what is the end of its title. Texts of clients belong
+// in cause, in quotation marks; see WithoutQuote.
 func (c *Consumer) problem(kind Kind, severity Severity, since time.Time, what, cause, action string) Problem {
 	return Problem{
 		Kind: kind, Severity: severity, Subject: Subject{Account: c.Account, Stream: c.Stream, Consumer: c.Name}, Since: since.UTC(),

@@ -88,6 +88,13 @@ type clientEvent struct {
 	left   bool
 }
 
+var _ monitor.PrivateEvent = (*clientEvent)(nil)
+
+// WithoutTexts leaves out the name of a refused login.
+func (e *clientEvent) WithoutTexts() any {
+	return &clientEvent{e.from, e.Advisory, monitor.WithoutRefusedName(e.client), e.left}
+}
+
 // MarshalJSON makes the document.
 func (e *clientEvent) MarshalJSON() ([]byte, error) {
 	if !e.left {
