@@ -32,8 +32,8 @@ type Options struct {
 	ServerName string
 
 	// Host is the address that the server listens on for clients. The default is all interfaces if
-	// clients need a login, if Port is above 0, or if the configuration has a port. Otherwise it is
-	// 127.0.0.1.
+	// clients need a login, if Port is above 0, if the configuration has a port for clients, or if
+	// other machines can reach the port of the cluster. Otherwise it is 127.0.0.1.
 	Host string
 	// Port is the port for clients; -1 takes a free one.
 	Port int

@@ -13,21 +13,23 @@ import (
 // a missing one.
 func (d *decoder) refuseEmptyLogins(root *block) {
 	c := d.cfg
+	ofClients := c.clientsNeedLogin()
 	d.refuseEmptyValues(blockTop, root, "operator", "trusted_keys")
 	for _, f := range blocksOf(blockTop, root, "authorization") {
 		d.refuseEmptyLogin(blockAuthorization, f.Value.Fields, c.needsNoPassword)
-		d.refuseEmptyBlock(f, c.clientsNeedLogin())
+		d.refuseEmptyBlock(f, ofClients)
 	}
 	for _, f := range blocksOf(blockTop, root, "accounts") {
-		d.refuseEmptyBlock(f, c.clientsNeedLogin())
+		d.refuseEmptyBlock(f, ofClients)
 		for _, account := range f.Value.Fields.Fields {
 			if account.Used || account.Value.Kind != syntax.KindBlock {
 				continue
 			}
 			d.refuseEmptyUsers(blockAccount, account.Value.Fields, c.needsNoPassword)
-			d.refuseKeylessInclude(account.Value, c.clientsNeedLogin())
+			d.refuseKeylessInclude(account.Value, ofClients)
 		}
 	}
+	// Leaf nodes, WebSocket and MQTT fall back on the logins of clients.
 	for _, l := range []struct {
 		name, kind string
 		hasLogin   bool
@@ -35,9 +37,9 @@ func (d *decoder) refuseEmptyLogins(root *block) {
 	}{
 		{blockCluster, blockAuthorization, c.Cluster.Authorization.hasSingle(), c.Cluster.TLS.namesPeers()},
 		{blockGateway, blockAuthorization, c.Gateway.Authorization.hasSingle(), c.Gateway.TLS.namesPeers()},
-		{blockLeafNodes, blockLeafAuth, c.LeafNodes.Authorization.HasUsers(), c.LeafNodes.TLS.namesPeers()},
-		{blockWebSocket, blockListenerAuthorization, c.WebSocket.Authorization.hasSingle(), false},
-		{blockMQTT, blockListenerAuthorization, c.MQTT.Authorization.hasSingle(), false},
+		{blockLeafNodes, blockLeafAuth, ofClients || c.LeafNodes.Authorization.HasUsers(), c.LeafNodes.TLS.namesPeers()},
+		{blockWebSocket, blockListenerAuthorization, ofClients || c.WebSocket.Authorization.hasSingle(), false},
+		{blockMQTT, blockListenerAuthorization, ofClients || c.MQTT.Authorization.hasSingle(), false},
 	} {
 		for _, listener := range blocksOf(blockTop, root, l.name) {
 			for _, f := range blocksOf(l.name, listener.Value.Fields, "authorization") {

@@ -48,19 +48,25 @@ const (
 func (c *Config) OverridePort(port int) { c.Port, c.portChosen = port, true }
 
 // chooseHost sets Host if the user has not. A server that admits every client stays on loopback,
-// unless its user has chosen a port, or it runs in the image, whose user publishes ports.
+// unless its user has chosen a port, has opened one to other servers, or runs it in the image,
+// where the user publishes ports.
 func (c *Config) chooseHost() {
 	if c.Host != "" {
 		return
 	}
 	_, hasPort := c.keyPos[blockTop+" port"]
 	_, hasListen := c.keyPos[blockTop+" listen"]
-	c.hostByLogins = !hasPort && !hasListen && !c.portChosen && !c.DontListen && ImageStoreDir() == ""
+	isChosen := hasPort || hasListen || c.portChosen || c.DontListen
+	c.hostByLogins = !isChosen && !c.Cluster.isOnNetwork() && !c.Gateway.isOnNetwork() && ImageStoreDir() == ""
 	c.Host = anyHost
 	if c.hostByLogins && !c.clientsNeedLogin() {
 		c.Host = loopbackHost
 	}
 }
+
+// isOnNetwork reports whether other machines can reach the port for servers.
+func (c *Cluster) isOnNetwork() bool { return c.Enabled() && !isLoopback(c.Host) }
+func (g *Gateway) isOnNetwork() bool { return g.Enabled() && !isLoopback(g.Host) }
 
 // LoopbackNotice is for the operator of a server that StaysOnLoopback.
 const LoopbackNotice = "Only this machine can connect, because clients need no login. To accept other machines, add users, " +
@@ -100,9 +106,9 @@ func (c *Config) peerAdvice(warnings *Errors) {
 		isOpen     bool // other machines reach the port
 		admitsSome bool
 	}{
-		{blockCluster, "routes", c.Cluster.Enabled() && !isLoopback(c.Cluster.Host),
+		{blockCluster, "routes", c.Cluster.isOnNetwork(),
 			len(c.Cluster.Routes) > 0 || c.Cluster.Authorization.hasSingle() || c.Cluster.TLS != nil || c.Cluster.TrustedNetwork},
-		{blockGateway, "gateways", c.Gateway.Enabled() && !isLoopback(c.Gateway.Host),
+		{blockGateway, "gateways", c.Gateway.isOnNetwork(),
 			len(c.Gateway.Remotes) > 0 || c.Gateway.Authorization.hasSingle() || c.Gateway.TLS != nil || c.Gateway.TrustedNetwork},
 	} {
 		if b.isOpen && !b.admitsSome && c.HasLogins() {

@@ -39,16 +39,19 @@ func TestIncludeOfCommentsIsNoLogin(t *testing.T) {
 func TestDefaultHost(t *testing.T) {
 	const system = "accounts { $SYS { users: [{user: s, password: p}] } }"
 	for text, want := range map[string]string{
-		"":                                  loopbackHost,
-		"http_port: 8222":                   loopbackHost,
-		`host: ""`:                          loopbackHost,
-		system:                              loopbackHost,
-		"mqtt { authorization {token: t} }": loopbackHost,
-		"port: 4222":                        anyHost,
-		"port: -1":                          anyHost,
-		"listen: 4222":                      anyHost,
-		"host: 0.0.0.0":                     anyHost,
-		"authorization { token: t }":        anyHost,
+		"":                                     loopbackHost,
+		"http_port: 8222":                      loopbackHost,
+		`host: ""`:                             loopbackHost,
+		system:                                 loopbackHost,
+		"mqtt { authorization {token: t} }":    loopbackHost,
+		`cluster { listen: "127.0.0.1:6222" }`: loopbackHost,
+		"cluster { port: 6222 }":               anyHost,
+		"gateway { name: g, port: 7222 }":      anyHost,
+		"port: 4222":                           anyHost,
+		"port: -1":                             anyHost,
+		"listen: 4222":                         anyHost,
+		"host: 0.0.0.0":                        anyHost,
+		"authorization { token: t }":           anyHost,
 		"accounts { A { users: [{user: a, password: p}] } }": anyHost,
 	} {
 		c, err := Parse(text, "w.conf")

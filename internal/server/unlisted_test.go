@@ -256,6 +256,19 @@ func TestServerListedByAnotherMemberJoins(t *testing.T) {
 	})
 }
 
+// One member admits every server, as one of an older release does.
+func TestServerThatAMemberReportsJoinsBeforeItsNameLeadsToIt(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		ms := newMachines(t)
+		routes := listing("", "a", "b", "c")
+		a, b, c := ms.start("a", routes), ms.start("b", listing("trusted_network: true", "a", "b", "c")), ms.start("c", routes)
+		ms.wantLinked(a, b, c)
+		c.Shutdown()
+		ms.stale.Store("c", c.ip)
+		ms.wantLinked(a, b, ms.start("c", routes))
+	})
+}
+
 // Clusters that know one address of one other cluster admit all servers, and share their streams.
 func TestListedClustersAdmitAllTheirServers(t *testing.T) {
 	basetest.Long(t)

@@ -51,6 +51,9 @@ func (m *Mesh) Hosts() (hosts []string) {
 	}
 	for _, l := range m.linksLocked() {
 		hosts = append(hosts, l.conn.RemoteAddr().String())
+		for _, a := range l.knows { // no target has these while a route still leads to an old address
+			hosts = append(hosts, a.Addr)
+		}
 	}
 	return hosts
 }
