@@ -23,6 +23,9 @@ func (s *Stores) CheckpointFiles() {
 		if s.isDue() {
 			s.Checkpoint()
 		}
+		if err := s.sweep(); err != nil {
+			s.cfg.Logger.Warnf("JetStream cannot note that erased messages have left the log, and repeats that at its next start: %v", err)
+		}
 	})
 }
 
@@ -151,6 +154,9 @@ func (s *Stores) saveStreams(memory, patient bool) error {
 		if !patient || pressed[id.Group] {
 			s.compact(memory, id, index, pressed[id.Group] && !patient)
 		}
+	}
+	if !memory && err == nil {
+		s.sweeper.lastDurable.Store(&durable)
 	}
 	if !memory {
 		held := s.sizes.heldPayloads

@@ -89,6 +89,7 @@ type Stores struct {
 	identityMu sync.Mutex                        // held while the identity is saved
 	payloads   *msgfile.Payloads
 	broken     atomic.Pointer[error] // see Broken
+	sweeper    sweeper
 
 	memoryMu    sync.Mutex            // held during checkpoints of memory streams
 	saveFailure atomic.Pointer[error] // error of the last checkpoint; the pointer is never nil
@@ -138,7 +139,7 @@ func (s *Stores) openFile() (err error) {
 	}
 	s.FileDB, err = msgstore.Open(msgstore.Options{
 		FS: fs, Dir: fs.PathJoin(dir, storedir.StreamsDir), Logger: s.cfg.Logger, BeforeSync: s.FileLog.SyncApplied, Damaged: s.cfg.Replicas.Damaged,
-		Payloads: s.payloads, LinkLeast: large, LogEnds: s.logEnds, SealEpoch: s.FileLog.SealEpoch, CatchUpStep: s.cfg.CatchUpStep,
+		Payloads: s.payloads, LinkLeast: large, LogEnds: s.logEnds, SealEpoch: s.FileLog.SealEpoch, SweepsLog: true, CatchUpStep: s.cfg.CatchUpStep,
 		SegmentSize: s.sizes.messageFile, MemTableSize: s.sizes.memTable,
 	})
 	if err != nil {

@@ -188,6 +188,13 @@ func runCrashes(t *testing.T, seed uint64, steps int, first, later wrapFS) {
 			}
 		case n < 30:
 			l.Group(m.key.group, m.key.replica).Renew()
+		case n < 32:
+			l.Retire()
+		case n < 36:
+			holders, _ := l.Retiring()
+			for _, g := range holders {
+				g.Renew()
+			}
 		case n < 50:
 			waits.Wait()
 		default:

@@ -17,7 +17,8 @@
 // sync only has to write data and no metadata. A segment that no group needs is recycled under the
 // next number, with a new random stamp. Every record carries its file's stamp and its own offset,
 // so that leftovers from an earlier use of the file (which may be a client's payload) are never
-// mistaken for a record. A file gets its final name only after its header is durable.
+// mistaken for a record. A file gets its final name only after its header is durable. Files that
+// may have erased messages are deleted instead: see Log.Retire.
 //
 // # Epochs, marks and torn tails
 //

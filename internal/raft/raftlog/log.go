@@ -209,6 +209,8 @@ type Log struct {
 	part    politePart
 	// trim is the number of spare files to keep, plus one. 0 means that no Trim is requested.
 	trim atomic.Int64
+	// retirement says how far Retire has come; see notRetiring.
+	retirement atomic.Int64
 	// relaxed means that relaxed batches may be completed but not durable. syncDue means that it is
 	// time to sync them.
 	relaxed, syncDue atomic.Bool

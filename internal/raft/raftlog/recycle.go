@@ -23,6 +23,8 @@ type recycler struct {
 	busy bool
 	// startAt is the offset in the current file at which the preparation of the next file starts.
 	startAt int64
+	// firstFresh is the lowest number of a file that may be recycled; see Log.Retire.
+	firstFresh uint64
 	// most is the recent peak of the number of files in use.
 	most int
 }
@@ -69,18 +71,15 @@ func (s *recycler) poll(w *writer) {
 
 func (s *recycler) start(w *writer) {
 	var recycle string
-	if len(s.free) > 0 {
+	s.busy = s.deleteRetired(w) && len(s.free) > 0
+	if s.busy {
 		recycle = s.free[0]
 	}
 	m, number := w.maker, w.next
-	s.run(func() (*segment, error) { return m.make(number, recycle) })
-}
-
-func (s *recycler) run(work func() (*segment, error)) {
 	result := make(chan recycleResult, 1)
-	s.making, s.busy = result, len(s.free) > 0
+	s.making = result
 	go func() {
-		seg, err := work()
+		seg, err := m.make(number, recycle)
 		result <- recycleResult{seg, err}
 	}()
 }

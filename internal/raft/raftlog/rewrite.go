@@ -7,9 +7,9 @@ import (
 )
 
 // Renew writes the replica's entries again at the end of the log, so that they no longer hold back
-// old files. It is meant for a replica that is not running, whose entries cannot be compacted and
-// would otherwise keep the files of all other groups from being recycled. It does not wait for the
-// writer. If the entries do not fit into one file, they stay where they are.
+// old files. It is meant for a replica that is not running or has no majority, whose entries cannot
+// be compacted and would otherwise keep the files of all other groups from being recycled. It does
+// not wait for the writer. If the entries do not fit into one file, they stay where they are.
 func (g *Group) Renew() { g.log.enqueue(pending{g: g, renew: true}) }
 
 // renew rewrites the entries of g in a single record, so that a crash leaves either the old or the

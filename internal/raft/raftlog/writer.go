@@ -100,6 +100,7 @@ func (w *writer) run() {
 		if trim := w.l.trim.Swap(0); trim > 0 {
 			w.trim(int(trim - 1))
 		}
+		w.retire()
 		if len(items) > 0 {
 			continue
 		}
@@ -239,17 +240,22 @@ func (w *writer) addTombstone(g *Group) error {
 // records and continue with the next file.
 func (w *writer) reserve(bodyLen int) error {
 	if !w.hasRoomFor(bodyLen) {
-		w.sync = w.sync || w.unsynced || len(w.buf) > 0
-		w.flush()
-		if w.l.err != nil {
-			return w.l.err
-		}
-		if err := w.rotate(); err != nil {
+		if err := w.endFile(); err != nil {
 			return err
 		}
 	}
 	w.openEpoch()
 	return nil
+}
+
+// endFile makes the records so far durable, and continues with the next file.
+func (w *writer) endFile() error {
+	w.sync = w.sync || w.unsynced || len(w.buf) > 0
+	w.flush()
+	if w.l.err != nil {
+		return w.l.err
+	}
+	return w.rotate()
 }
 
 // hasRoomFor reports whether reserve stays in the current file. An empty file takes any record.

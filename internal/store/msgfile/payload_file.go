@@ -43,6 +43,8 @@ type payloadFile struct {
 	last uint64
 	// found means that the file is older than this process.
 	found bool
+	// isRetired means that the file may have a copy of an erased message; see retire.go.
+	isRetired bool
 	// size is the length of the file in bytes; see Replica.Bytes.
 	size int64
 }

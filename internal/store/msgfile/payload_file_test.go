@@ -9,6 +9,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"weir/internal/host/hostfs"
 )
 
 // TestLifeOfPayloadFile: a payload file is free when nothing needs it, and is deleted when the log
@@ -190,6 +192,36 @@ func TestPayloadsOfReplacedEntriesAreFreed(t *testing.T) {
 		})
 		if err := p.Close(); err != nil || len(spare) != c.free {
 			t.Errorf("%s: %d files are free, %v", name, len(spare), err)
+		}
+	}
+}
+
+// No erasure would find a message in what is left of a file's former use.
+func TestReusedPayloadFileKeepsNothingOfItsFormerUse(t *testing.T) {
+	for name, end := range map[string]func(*Payloads){
+		"the next file begins": func(p *Payloads) { p.Put(3, 4, 3, make([]byte, 8<<10), 0) },
+		"the server stops":     func(*Payloads) {},
+	} {
+		fs, id := vfs.NewMem(), StoreID{3, 4}
+		p, err := OpenPayloads(fs, "payloads", 10<<10)
+		if err != nil {
+			t.Fatal(err)
+		}
+		p.Put(3, 4, 1, bytes.Repeat([]byte("old "), 2<<10), 0)
+		spare := p.Spare(map[StoreID]uint64{id: 1}, map[StoreID][]uint64{id: {1}}, func(StoreID) (first, end uint64) { return 1, 1 })
+		spare.Sealed()
+		if err := errors.Join(p.Sync(), spare.Remove()); err != nil {
+			t.Fatal(err)
+		}
+		entry := bytes.Repeat([]byte("new "), 1<<10)
+		p.Put(3, 4, 2, entry, 0)
+		end(p)
+		if err := p.Close(); err != nil {
+			t.Fatal(err)
+		}
+		got, err := hostfs.ReadFile(fs, "payloads/3-4/00000002.seg")
+		if want := append(entry, make([]byte, 4<<10)...); err != nil || !bytes.Equal(got, want) {
+			t.Errorf("%s: the file has %d bytes and %d of its former words: %v", name, len(got), bytes.Count(got, []byte("old")), err)
 		}
 	}
 }

@@ -32,7 +32,7 @@ type Payloads struct {
 	files    *Dir
 	fileSize int64
 	noReuse  bool
-	held     atomic.Pointer[map[StoreID][]uint64] // see Holding
+	held     atomic.Pointer[map[StoreID][]heldFile] // see Holding
 
 	mu       sync.Mutex
 	replicas map[StoreID]*Replica
@@ -119,10 +119,7 @@ func (p *Payloads) dirName(number uint32) string {
 
 // Keep removes the payloads of all replicas but the known ones.
 func (p *Payloads) Keep(known func(StoreID) bool) error {
-	p.mu.Lock()
-	all := slices.Collect(maps.Values(p.replicas))
-	p.mu.Unlock()
-	for _, r := range all {
+	for _, r := range p.all() {
 		if known(r.id) {
 			continue
 		}
@@ -138,7 +135,18 @@ func (p *Payloads) Keep(known func(StoreID) bool) error {
 const erasedName = "erased"
 
 // Close closes the files. They must not be used any more.
-func (p *Payloads) Close() error { return p.files.Close() }
+func (p *Payloads) Close() (err error) {
+	for _, r := range p.all() {
+		err = errors.Join(err, r.clearRest())
+	}
+	return errors.Join(err, p.files.Close())
+}
+
+func (p *Payloads) all() []*Replica {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Collect(maps.Values(p.replicas))
+}
 
 // Put writes the data of an entry and returns a reference to it. The data is durable after Sync.
 // Unless part is 0, at most 1.5 times part bytes are left for that Sync. If the data cannot be
@@ -164,6 +172,7 @@ func (p *Payloads) Put(group base.GroupID, replica base.ReplicaID, index uint64,
 			r.files[i].last, r.files[i].size = max(r.files[i].last, index), size
 		}
 	}
+	r.written = writtenPart{at.file, int64(at.off) + int64(len(data))}
 	r.expectLocked(index, at)
 	ref = binary.AppendUvarint(binary.AppendUvarint(nil, at.file), uint64(at.off))
 	ref = binary.AppendUvarint(ref, uint64(len(data)))
@@ -188,6 +197,9 @@ func (r *Replica) place(index uint64, data []byte) (at Payload, fresh bool) {
 func (r *Replica) write(at Payload, fresh bool, part int) (size int64, err error) {
 	var f *File
 	if fresh {
+		if err := r.clearRest(); err != nil {
+			return 0, err
+		}
 		f, err = r.begin(at.file)
 	} else {
 		f, err = r.of.files.Open(Key{r.number, at.file})

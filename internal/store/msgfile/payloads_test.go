@@ -166,7 +166,7 @@ func TestUnusedPayloads(t *testing.T) {
 		t.Errorf("%v are not used", unused)
 	}
 	p := &Payloads{}
-	p.held.Store(&map[StoreID][]uint64{{1, 1}: {7}, {2, 2}: {10, 20, 30, 40}, {3, 3}: {11, 21, 31}})
+	p.held.Store(&map[StoreID][]heldFile{{1, 1}: {{last: 7}}, {2, 2}: {{last: 10}, {last: 20}, {last: 30}, {last: 40}}, {3, 3}: {{last: 11}, {last: 21}, {last: 31}}})
 	for most, want := range map[int]map[StoreID]uint64{
 		8: {}, 6: {{2, 2}: 20}, 3: {{2, 2}: 40, {3, 3}: 11}, 0: {{1, 1}: 7, {2, 2}: 40, {3, 3}: 31},
 	} {

@@ -30,6 +30,8 @@ type Replica struct {
 	// ID of the last file that was begun, and last is the index of the last entry that was put.
 	end          int64
 	newest, last uint64
+	// written is the part of the newest file that this process has put entries into.
+	written writtenPart
 	// puts counts the calls of Put. It changes only with mu held.
 	puts atomic.Uint64
 	// begun counts the files that were begun since the last release.
@@ -143,7 +145,7 @@ type Spare map[*Replica][]*payloadFile
 // store has become durable since its files were found unused. logEnds returns the range of entries
 // in a store's log: those after first, up to last.
 func (p *Payloads) Spare(applied map[StoreID]uint64, unused map[StoreID][]uint64, logEnds func(StoreID) (first, last uint64)) Spare {
-	spare, held := Spare{}, map[StoreID][]uint64{}
+	spare, held := Spare{}, map[StoreID][]heldFile{}
 	for id, files := range unused {
 		r := p.Replica(id)
 		puts := r.puts.Load()
@@ -163,8 +165,8 @@ func (p *Payloads) Spare(applied map[StoreID]uint64, unused map[StoreID][]uint64
 }
 
 // Holding returns the replicas whose logs must release their oldest entries, and up to which index,
-// so that at most most payload files are kept only for the logs. It uses the result of the last
-// call of Spare.
+// so that at most most payload files, and no retired one, are kept only for the logs. It uses the
+// result of the last call of Spare.
 func (p *Payloads) Holding(most int) map[StoreID]uint64 {
 	held := p.held.Load()
 	if held == nil {
@@ -181,15 +183,28 @@ func (p *Payloads) Holding(most int) map[StoreID]uint64 {
 		}
 		files := (*held)[id]
 		n := min(surplus, len(files))
-		release[id] = files[n-1]
+		release[id] = files[n-1].last
 		surplus -= n
+	}
+	for id, files := range *held {
+		for _, f := range files {
+			if f.isRetired {
+				release[id] = max(release[id], f.last)
+			}
+		}
 	}
 	return release
 }
 
-// spare returns the replica's free files. For each file that is kept only because the log is not
-// compacted, held has the index of its last entry. puts is r.puts from before the log was asked.
-func (r *Replica) spare(unused []uint64, applied, logBase, logLast, puts uint64) (free []*payloadFile, held []uint64) {
+// heldFile is a payload file that only the log needs. last is the index of its last entry.
+type heldFile struct {
+	last      uint64
+	isRetired bool
+}
+
+// spare returns the replica's free files. held has the files that are kept only because the log is
+// not compacted. puts is r.puts from before the log was asked.
+func (r *Replica) spare(unused []uint64, applied, logBase, logLast, puts uint64) (free []*payloadFile, held []heldFile) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	// Entries that a new leader has replaced may have indexes that an idle log never reaches. But a
@@ -206,6 +221,9 @@ func (r *Replica) spare(unused []uint64, applied, logBase, logLast, puts uint64)
 	r.foundLast = min(r.foundLast, logLast)
 	for i, f := range r.files {
 		last := max(r.last, logLast) // no file up to this one has a later entry
+		if f.isRetired {
+			last = r.last // it takes no more entries, so a busy log does not keep it
+		}
 		if i+1 < len(r.files) {
 			last = r.files[i+1].id - 1
 		}
@@ -225,7 +243,7 @@ func (r *Replica) spare(unused []uint64, applied, logBase, logLast, puts uint64)
 			continue
 		}
 		if last > logBase {
-			held = append(held, last)
+			held = append(held, heldFile{last, f.isRetired})
 			continue
 		}
 		f.state = fileFree
@@ -291,7 +309,7 @@ func (r *Replica) takeSurplus() (surplus []*payloadFile) {
 		if f.state != fileSealed {
 			return false
 		}
-		if keep > 0 {
+		if keep > 0 && !f.isRetired {
 			keep--
 			return false
 		}
@@ -326,7 +344,7 @@ func (r *Replica) takeSealed() *payloadFile {
 		return nil
 	}
 	r.begun++
-	i := slices.IndexFunc(r.files, func(f *payloadFile) bool { return f.state == fileSealed })
+	i := slices.IndexFunc(r.files, func(f *payloadFile) bool { return f.state == fileSealed && !f.isRetired })
 	if i < 0 {
 		return nil
 	}

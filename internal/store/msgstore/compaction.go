@@ -181,7 +181,7 @@ func (db *DB) Tidy() (ending []StoreID) {
 }
 
 // compactionDue records the store's state for the next call. It reports whether the compactor has
-// work in the store, and whether the store is calm and its tail should end.
+// work in the store, and whether its tail should end.
 func (s *Store) compactionDue() (rewrite, end bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -189,6 +189,9 @@ func (s *Store) compactionDue() (rewrite, end bool) {
 	s.settled = s.committed.state
 	if s.closed.Load() {
 		return false, false
+	}
+	if n := len(s.complete()); n < len(s.segs) && s.usesRetired(s.segs[n]) {
+		return true, true
 	}
 	if len(s.unmeasured) > 0 {
 		return true, false
@@ -212,7 +215,10 @@ func (s *Store) complete() []*segment {
 // gain little. It never picks the tail, or a segment with uncommitted changes.
 func (s *Store) rewritable() []*segment {
 	all := s.complete()
-	erase := slices.IndexFunc(all, func(g *segment) bool { return g.mayRewrite() && len(g.erasures) > 0 })
+	erase := slices.IndexFunc(all, func(g *segment) bool {
+		keepsErased := len(g.erasures) > 0 || s.usesRetired(g)
+		return g.mayRewrite() && keepsErased
+	})
 	if erase >= 0 {
 		return slices.Clone(all[erase : erase+1])
 	}

@@ -54,6 +54,8 @@ type Options struct {
 	Payloads  *msgfile.Payloads
 	LogEnds   func(StoreID) (first, last uint64)
 	SealEpoch func() error
+	// SweepsLog means that the owner calls TakeErased and ForgetErased.
+	SweepsLog bool
 	// LinkLeast is the size in bytes from which a body in a payload is referenced instead of
 	// copied. For a smaller body, the reference would cost more than the copy. Default: 512.
 	LinkLeast int
@@ -134,6 +136,7 @@ type DB struct {
 
 	checkpointMu base.LongMutex
 	garbage      garbage
+	erased       erasedCopies
 	tables       tableBudget
 	reads        readLimit
 	compactor    *compactor

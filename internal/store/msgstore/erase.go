@@ -88,8 +88,6 @@ func (db *DB) erase(all []erasure) error {
 	if err := db.opts.SealEpoch(); err != nil {
 		return fmt.Errorf("erase messages: %w", err)
 	}
-	b := newBatch(db)
-	defer b.Close()
 	wiped := map[msgfile.Key]bool{}
 	for _, x := range all {
 		if !wiped[x.key] {
@@ -99,15 +97,15 @@ func (db *DB) erase(all []erasure) error {
 			}
 			wiped[x.key] = x.whole
 		}
-		b.delete(x.dbKey())
 	}
 	if err := errors.Join(db.files.Sync(), db.opts.Payloads.Sync()); err != nil {
 		db.fail(err)
 		return err
 	}
-	if err := b.commit(); err != nil {
-		return indexError("erase messages", err)
+	if !db.opts.SweepsLog {
+		return db.forgetErasures(all)
 	}
+	db.erased.add(Erased{list: all})
 	return nil
 }
 

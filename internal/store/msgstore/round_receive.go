@@ -227,6 +227,9 @@ func (r *roundReader) has(want sample) bool {
 
 func (r *roundReader) takeErased(payload []byte) error {
 	staged := r.g.store
+	if r.s.db.opts.SweepsLog && len(payload) > 0 {
+		r.s.db.erased.add(Erased{missed: true})
+	}
 	marks := newBatch(r.s.db)
 	defer marks.Close()
 	for d := (base.Decoder{Rest: payload}); len(d.Rest) > 0; {

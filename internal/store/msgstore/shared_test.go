@@ -99,7 +99,7 @@ func openShared(fs vfs.FS, rng *rand.Rand, of map[StoreID]promise, large int) (*
 	}
 	x.db, err = Open(Options{
 		FS: fs, Dir: "node/streams", SegmentSize: 8 << 10, MemTableSize: 1 << 20, MaxOpenFiles: 8, LinkLeast: max(large/3, 1),
-		BeforeSync: x.log.SyncApplied, Payloads: x.payloads, SealEpoch: x.log.SealEpoch,
+		BeforeSync: x.log.SyncApplied, Payloads: x.payloads, SweepsLog: true, SealEpoch: x.log.SealEpoch,
 		LogEnds: func(id StoreID) (first, last uint64) {
 			g := x.log.Group(id.Group, id.Replica)
 			last, err := g.LastIndex()
@@ -298,6 +298,10 @@ func (x *shared) checkpoint() error {
 	for _, r := range x.replicas {
 		x.promises.change(r.id, func(p *promise) { p.durable = applied[r.id] })
 		r.log.Compact(applied[r.id] - min(applied[r.id], x.rng.Uint64N(8)))
+	}
+	if erased := x.db.TakeErased(); erased != nil {
+		x.log.Retire()
+		return x.db.ForgetErased(erased)
 	}
 	return nil
 }

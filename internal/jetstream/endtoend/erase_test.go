@@ -1,0 +1,178 @@
+package endtoend
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"weir/internal/host/virtual/virtualtest"
+	"weir/internal/protocol/api"
+	"weir/internal/server/servertest"
+)
+
+const secretText = "a-private-text"
+
+// filesWithSecret lists the files below dir that have secretText.
+func filesWithSecret(t testing.TB, fs vfs.FS, dir string) (found []string) {
+	names, _ := fs.List(dir) // a file has none
+	for _, name := range names {
+		found = append(found, filesWithSecret(t, fs, fs.PathJoin(dir, name))...)
+	}
+	if info, err := fs.Stat(dir); err != nil || info.IsDir() {
+		return found
+	}
+	f, err := fs.Open(dir)
+	if err != nil {
+		return found // deleted meanwhile
+	}
+	defer f.Close()
+	content, err := io.ReadAll(f)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if bytes.Contains(content, []byte(secretText)) {
+		found = append(found, dir)
+	}
+	return found
+}
+
+// erasing is a cluster whose stream S gets a secret between other messages.
+type erasing struct {
+	*servertest.APICluster
+	t      *testing.T
+	stored uint64
+}
+
+// publishAround publishes the secret in one burst with messages of a size, and returns its
+// sequence.
+func (e *erasing) publishAround(secret string, size int) (seq uint64) {
+	const burst = 200
+	for i := range burst {
+		data := bytes.Repeat([]byte{'a' + byte(i%26)}, size)
+		e.stored++
+		if i == burst/2 {
+			data = []byte(secret)
+			seq = e.stored
+		}
+		if _, err := e.JS.PublishAsync("S.x", data); err != nil {
+			e.T.Fatal(err)
+		}
+	}
+	<-e.JS.PublishAsyncComplete()
+	return seq
+}
+
+func (e *erasing) copies(servers ...int) (found []string) {
+	for _, i := range servers {
+		for _, file := range filesWithSecret(e.T, e.Disk(i), "/") {
+			found = append(found, fmt.Sprint("n", i+1, ":", file))
+		}
+	}
+	return found
+}
+
+// wait lets five minutes pass while the streams stay busy.
+func (e *erasing) wait() {
+	for range 60 {
+		e.Publish("S.later", 1)
+		e.stored++
+		time.Sleep(5 * time.Second)
+	}
+}
+
+func TestErasedMessageLeavesAllFiles(t *testing.T) {
+	long := strings.Repeat(secretText, 100)
+	for name, c := range map[string]struct {
+		secret, place string
+		around        int
+		isCompressed  bool
+		meanwhile     func(*erasing)
+	}{
+		"small":             {secret: secretText, place: "raft", around: 20},
+		"large":             {secret: long, place: "payloads", around: 2000},
+		"small among large": {secret: secretText, place: "payloads", around: 2000},
+		"compressed":        {secret: secretText, place: "raft", around: 20, isCompressed: true},
+		"a restart": {secret: secretText, place: "payloads", around: 2000, meanwhile: func(e *erasing) {
+			time.Sleep(35 * time.Second) // the message is overwritten in its segment
+			e.Shutdown()
+			e.StartAll()
+			e.ConnectAll(e.t)
+		}},
+	} {
+		virtualtest.Case(t, name, func(t *testing.T) {
+			e := &erasing{t: t, APICluster: servertest.StartAPICluster(t, 3)}
+			e.Stream("OTHER", 3)
+			e.Publish("OTHER.x", 3)
+			e.Stream("S", 3, func(cfg *api.StreamConfig) {
+				if c.isCompressed {
+					cfg.Compression = api.S2Compression
+				}
+			})
+			for range 2 { // the second erasure waits for the next sweep
+				seq := e.publishAround(c.secret, c.around)
+				time.Sleep(time.Second)
+				if found := e.copies(0, 1, 2); !strings.Contains(fmt.Sprint(found), c.place) {
+					t.Fatalf("before the erasure, the secret is in %v", found)
+				}
+				e.Must(e.App, "STREAM.MSG.DELETE.S", fmt.Sprintf(`{"seq":%d}`, seq))
+				time.Sleep(40 * time.Second)
+				if c.meanwhile != nil {
+					c.meanwhile(e)
+				}
+			}
+			e.wait()
+			if found := e.copies(0, 1, 2); len(found) > 0 {
+				t.Errorf("the secret is still in %v", found)
+			}
+			e.Shutdown()
+			e.StartAll()
+			e.ConnectAll(t)
+			awaitStream(e.APICluster, "S")
+			if got := e.Info("S").State.Msgs; got != e.stored-2 {
+				t.Errorf("%d of %d other messages are left", got, e.stored-2)
+			}
+			sameOnAll(e.APICluster, "S")
+			sameOnAll(e.APICluster, "OTHER")
+		})
+	}
+}
+
+// The log of the online servers keeps entries for an offline one, and has entries of a stream that
+// cannot commit them without that server.
+func TestErasureWhileAServerIsOffline(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		e := &erasing{t: t, APICluster: servertest.StartAPICluster(t, 3)}
+		e.Stream("S", 3)
+		e.Stream("PAIR", 2, func(cfg *api.StreamConfig) { cfg.Placement = &api.Placement{Tags: []string{"!n1"}} })
+		seq := e.publishAround(secretText, 20)
+		leader := e.Server(e.Info("PAIR").Cluster.Leader)
+		away := 3 - leader
+		e.Host(away).LosePower()
+		if err := e.At(t, leader).Publish("PAIR.x", nil); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(100 * time.Millisecond)
+		e.Kill(away)
+		time.Sleep(10 * time.Second)
+		e.Must(e.App, "STREAM.MSG.DELETE.S", fmt.Sprintf(`{"seq":%d}`, seq))
+		e.wait()
+		if found := e.copies(0, leader); len(found) > 0 {
+			t.Errorf("the secret is still in %v", found)
+		}
+		e.Start(away)
+		e.ConnectAll(t) // with a new deadline
+		e.wait()
+		if found := e.copies(away); len(found) > 0 {
+			t.Errorf("after its return, the secret is still in %v", found)
+		}
+		sameOnAll(e.APICluster, "S")
+		if got := e.Info("PAIR").State.Msgs; got != 1 {
+			t.Errorf("the stream without a majority has %d messages, want 1", got)
+		}
+	})
+}
