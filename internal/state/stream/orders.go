@@ -36,9 +36,19 @@ type Order struct {
 	Header, Subject string
 }
 
-// MayHaveOrders is a fast test that is false for most header blocks without orders.
+// MayHaveOrders is a fast test that is false for most header blocks without orders. It looks only
+// at the beginnings of lines, because a search would stop at each "Nats-".
 func MayHaveOrders(header []byte) bool {
-	return bytes.Contains(header, []byte(headerRollup)) || bytes.Contains(header, []byte(schedulePrefix))
+	for rest := base.View(header); ; {
+		end := strings.IndexByte(rest, '\n')
+		if end < 0 {
+			return false
+		}
+		rest = rest[end+1:]
+		if strings.HasPrefix(rest, headerRollup) || strings.HasPrefix(rest, schedulePrefix) {
+			return true
+		}
+	}
 }
 
 // OrdersOf returns the orders of a message, and the only stream that would take it if a header
@@ -115,6 +125,9 @@ func WithoutOrders(subj string, header []byte) []byte {
 
 // orForbidden returns the error for a refused message: e, unless Forbid has marked a header.
 func orForbidden(e *apierr.Error, header []byte) *apierr.Error {
+	if !MayHaveOrders(header) {
+		return e
+	}
 	for _, name := range []string{headerRollup, headerScheduleTarget, headerScheduleSource, headerScheduler} {
 		if needed, ok := strings.CutPrefix(string(headerValue(header, name)), forbiddenPrefix); ok {
 			return apierr.WeirForbidden(name, needed)
