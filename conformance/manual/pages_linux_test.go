@@ -407,7 +407,7 @@ fails nats --user worker --password … pub orders.eu 'one pallet'
 sed -i "s#/etc/weir#$PWD#" tls.part
 renew() { openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout server.key -out server.pem -days 90 -subj /CN=$1 -addext subjectAltName=DNS:host1; }
 renew first
-echo 'pidfile: /run/weir/weir.pid; include tls.part' > weir.conf
+echo 'port: 4222; pidfile: /run/weir/weir.pid; include tls.part' > weir.conf
 serve host1 weir.conf
 renew second
 `,
@@ -605,7 +605,7 @@ nats context save east --server nats://east-1.example.com --select
 	},
 	{
 		page: "docs/migration.md", section: "Backup and restore", hosts: []string{"old", "new"}, tools: []string{"nats-server"},
-		before: `echo 'jetstream { store_dir: /var/lib/weir }' > both.conf
+		before: `echo 'port: 4222, jetstream { store_dir: /var/lib/weir }' > both.conf
 serve old both.conf nats-server
 serve new both.conf
 nats --server nats://old:4222 stream add ORDERS --subjects 'orders.>' --defaults

@@ -18,6 +18,7 @@ import (
 	"weir/internal/base/basetest"
 	"weir/internal/config"
 	"weir/internal/config/tlsconf/tlstest"
+	"weir/internal/host/virtual"
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/monitoring/monitor"
 	"weir/internal/server"
@@ -32,6 +33,8 @@ type machines struct {
 	logins string
 	// stale has the addresses that name servers still give for machines that have moved.
 	stale sync.Map
+	// lookupTime is how long name servers take to answer.
+	lookupTime time.Duration
 }
 
 func newMachines(t *testing.T) *machines {
@@ -47,14 +50,17 @@ type machine struct {
 	log        *servertest.LogLines
 }
 
-// staleNames is a network whose lookups lag behind.
-type staleNames struct {
+// lateNames is a network whose lookups may be slow or stale.
+type lateNames struct {
 	base.Network
-	stale *sync.Map
+	all *machines
 }
 
-func (n staleNames) LookupHost(ctx context.Context, name string) ([]string, error) {
-	if ip, ok := n.stale.Load(name); ok {
+func (n lateNames) LookupHost(ctx context.Context, name string) ([]string, error) {
+	if !base.Sleep(base.SystemClock, n.all.lookupTime, ctx.Done()) {
+		return nil, ctx.Err()
+	}
+	if ip, ok := n.all.stale.Load(name); ok {
 		return []string{ip.(netip.Addr).String()}, nil
 	}
 	return n.Network.LookupHost(ctx, name)
@@ -71,14 +77,14 @@ func (ms *machines) start(name, text string) *machine {
 	}
 	m.write(text)
 	load := func() (*config.Config, error) {
-		return config.Load(m.file, func(c *config.Config) { c.JetStream.InMemory = true })
+		return config.Load(m.file, func(c *config.Config) { c.JetStream.InMemory = c.JetStream.StoreDir == "" })
 	}
 	cfg, err := load()
 	if err != nil {
 		t.Fatal(err)
 	}
 	host := virtualtest.Network(t).NewHost(name, m.ip)
-	m.Server, err = server.New(cfg, m.log, server.Machine{Network: staleNames{host, &ms.stale}, Clock: host.Clock()})
+	m.Server, err = server.New(cfg, m.log, server.Machine{Network: lateNames{host, ms}, Clock: host.Clock()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -261,11 +267,39 @@ func TestServerThatAMemberReportsJoinsBeforeItsNameLeadsToIt(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		ms := newMachines(t)
 		routes := listing("", "a", "b", "c")
-		a, b, c := ms.start("a", routes), ms.start("b", listing("trusted_network: true", "a", "b", "c")), ms.start("c", routes)
+		ofC := fmt.Sprintf("%s, jetstream { store_dir: %q }", routes, t.TempDir()) // the store keeps its identity
+		a, b, c := ms.start("a", routes), ms.start("b", listing("trusted_network: true", "a", "b", "c")), ms.start("c", ofC)
 		ms.wantLinked(a, b, c)
 		c.Shutdown()
 		ms.stale.Store("c", c.ip)
-		ms.wantLinked(a, b, ms.start("c", routes))
+		ms.wantLinked(a, b, ms.start("c", ofC))
+	})
+}
+
+// A login cannot wait as long as a resolver does whose first name server is down.
+func TestListedServersJoinWithSlowLookups(t *testing.T) {
+	for kind, blocks := range map[string][2]string{
+		"routes":   {listing("", "b"), listing("", "a")},
+		"gateways": {gatewayListing("a", "", [2]string{"b", "b"}), gatewayListing("b", "", [2]string{"a", "a"})},
+	} {
+		virtualtest.Case(t, kind, func(t *testing.T) {
+			ms := newMachines(t)
+			ms.lookupTime = 3 * time.Second
+			ms.wantLinked(ms.start("a", blocks[0]), ms.start("b", blocks[1]))
+		})
+	}
+}
+
+// Two clusters hear of each other from a third at different times. The first to dial is refused,
+// and must not forget the other.
+func TestListedClustersThatLearnOfEachOtherJoin(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		ms := newMachines(t)
+		virtualtest.Network(t).SetLine("a", "c", virtual.Line{Delay: 200 * time.Millisecond})
+		a := ms.start("a", gatewayListing("a", "", [2]string{"b", "b"}, [2]string{"c", "c"}))
+		b := ms.start("b", gatewayListing("b", "", [2]string{"a", "a"}))
+		ms.wantLinked(a, b)
+		ms.wantLinked(b, ms.start("c", gatewayListing("c", "", [2]string{"a", "a"})))
 	})
 }
 
