@@ -98,7 +98,8 @@ func TestStatusNamesJobsThatArePutOffAgainAndAgain(t *testing.T) {
 				t.Fatalf("after %v, want two queues in %+v", time.Since(began), found)
 			}
 		}
-		s.wantProblem("UNKNOWN", `^warning Consumer c on UNKNOWN keeps putting off jobs. .* job 2 again and again for \d min.*"no handler". In all, \d+ jobs`)
+		s.wantProblem("UNKNOWN", `^warning Consumer c on UNKNOWN keeps putting off jobs. .* job 2 again and again for \d min.* In all, \d+ jobs`)
+		s.wantQuote("no handler")
 		isDeployed.Store(true)
 		time.Sleep(time.Minute)
 		s.wantNoProblem("UNKNOWN")

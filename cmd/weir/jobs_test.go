@@ -115,7 +115,8 @@ func TestAdviceInAnOutage(t *testing.T) {
 		for _, pattern := range []string{"^warning .* fails all its messages. 60 messages wait", "^critical .* gives up its messages"} {
 			jobs.take(c, 60, s.nak("the service is down"))
 			time.Sleep(45 * time.Second)
-			p := s.wantProblem("JOBS", pattern+`.*"the service is down"`)
+			p := s.wantProblem("JOBS", pattern)
+			s.wantQuote("the service is down")
 			d.want(strings.TrimPrefix(p.Command, "weir "), 0, "JOBS.1", "the service is down")
 			time.Sleep(12 * time.Second)
 		}

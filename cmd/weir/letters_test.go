@@ -48,7 +48,8 @@ func TestLetters(t *testing.T) {
 		jobs.take(c, 10, jetstream.Msg.Ack)
 		time.Sleep(20 * time.Second)
 		s.publish("DEAD", 0) // no letter
-		s.wantProblem("JOBS", `warning .* has 8 new dead letters.*"SMTP is down for mail …"`)
+		s.wantProblem("JOBS", `warning .* has 8 new dead letters`)
+		s.wantQuote("SMTP is down for mail …")
 		s.weir("", 0, "mail 5", "letters", "list", "DEAD", "--since", "2h ago")
 		s.play([]commandStep{
 			{"letters list DEAD", "", 0, ` 2 \S+ c 4 JOBS.1 SMTP is down for mail 1 .*2J`},

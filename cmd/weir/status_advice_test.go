@@ -45,6 +45,15 @@ func (s *shop) wantProblem(stream, pattern string) problems.Problem {
 	return list[0]
 }
 
+// wantQuote checks that the status quotes a worker's text for a client that has connected.
+func (s *shop) wantQuote(text string) {
+	s.t.Helper()
+	_, out := weirStatus(s.t, "--server", s.cluster.Servers[0].ClientURL(), "--no-context", "--all")
+	if !strings.Contains(oneLine(out), `"`+text+`"`) {
+		s.t.Errorf("%q is not in:\n%s", text, out)
+	}
+}
+
 // follow runs the command of a problem as a shell reads it, and checks that the problem ends.
 func (s *shop) follow(p problems.Problem) {
 	s.t.Helper()
