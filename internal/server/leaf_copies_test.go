@@ -77,3 +77,20 @@ func TestCopiesWithLeastPermissions(t *testing.T) {
 		}
 	}
 }
+
+// The origin answers each request for a consumer, so only the silence of those shows the fault.
+func TestCopyWhoseDeliveriesAreForbiddenSaysSo(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		copying, origin := hubAndEdge(t, `publish: {allow: ["$JSC.R.*", "in.*"]}`, "")
+		mustAPI(t, origin, "STREAM.CREATE.SALES", `{"name":"SALES"}`)
+		request(t, origin, "SALES", "sold")
+		mustAPI(t, copying, "STREAM.CREATE.ALL", `{"name":"ALL","mirror":{"name":"SALES","external":{"api":"$JS.edge.API","deliver":"in"}}}`)
+		time.Sleep(time.Minute)
+		for range 60 {
+			if info := mustAPI(t, copying, "STREAM.INFO.ALL", ""); !strings.Contains(string(info), `"error"`) {
+				t.Fatalf("the mirror reports no error: %s", info)
+			}
+			time.Sleep(3 * time.Second)
+		}
+	})
+}

@@ -46,6 +46,9 @@ type inbox struct {
 	lacks       *apierr.Error // why messages are missing that will not be copied
 	isEphemeral bool          // the consumer is ephemeral, so it cannot be paused
 	readers     []reader
+	// isUnheard means that the last consumer has ended without a delivery or a heartbeat. An answer
+	// of the origin then does not show that the next one will be heard.
+	isUnheard bool
 	// patience is how much longer than usual the consumer may be silent, because earlier ones
 	// delivered nothing in time. It lasts until the stream has caught up.
 	patience time.Duration
@@ -101,7 +104,9 @@ func (in *inbox) receive(_ *router.Sub, _ router.Source, m *router.Msg) {
 	}
 	in.lastActive = in.clock.Now()
 	if !in.isActive {
-		in.isActive, in.problem = true, nil
+		in.isActive = true
+		in.isUnheard = false
+		in.problem = nil
 	}
 	// A message's header may look like a status, so check the reply subject first.
 	d, err := parseReply(string(m.Reply))
@@ -214,6 +219,7 @@ func (in *inbox) mayBeSilentLocked() time.Duration { return 3*in.heartbeat + hea
 func (in *inbox) gaveUp() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
+	in.isUnheard = !in.isActive
 	if in.next == 1 && in.pending > 0 {
 		in.patience = min(in.patience+in.mayBeSilentLocked(), maxPatience)
 	}
@@ -289,7 +295,8 @@ func (in *inbox) connected(c *consumerInfo, isEphemeral bool) {
 	defer in.mu.Unlock()
 	in.heartbeat = max(c.Config.Heartbeat, heartbeat)
 	in.isEphemeral = isEphemeral
-	if in.isOwn || in.isActive { // an existing consumer may deliver to another subject
+	willBeHeard := in.isOwn && !in.isUnheard // an existing consumer may deliver to another subject
+	if in.isActive || willBeHeard {
 		in.problem = nil
 	}
 	in.lastActive = in.clock.Now()
