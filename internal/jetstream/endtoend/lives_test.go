@@ -170,3 +170,16 @@ func TestLeaderChangesInNewLife(t *testing.T) {
 		changeLeader(2)
 	})
 }
+
+func TestConsumerWithCrossingFiltersReturnsWithItsMemoryStream(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		r := servertest.StartAPICluster(t, 1)
+		r.Stream("S", 1, func(c *api.StreamConfig) { c.Storage = api.MemoryStorage })
+		r.Consumer("S", "c", durable("c", `"filter_subjects":["S.*.a","S.a.*"]`))
+		r.Shutdown()
+		r.StartAll()
+		r.ConnectAll(t)
+		awaitStream(r, "S")
+		r.Must(r.App, "CONSUMER.INFO.S.c", nil)
+	})
+}

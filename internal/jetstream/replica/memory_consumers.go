@@ -95,7 +95,7 @@ func (s *Stream) beginAgain(ctx context.Context, a *meta.Assignment, exists bool
 		r, err := s.Propose(ctx, &groupstate.LoadConsumer{
 			Time: c.Created, Config: c.Config, Options: c.Options, Declared: consumer.NeedsDeclared(&c.Config, c.Options),
 			Jobs: c.Options && consumer.HasJobOptions(c.Config.Metadata), Losses: c.Options && consumer.HasAlarms(c.Config.Metadata),
-			Delivered: consumer.Pair{Stream: last}, AckFloor: consumer.Pair{Stream: last},
+			Delivered: consumer.Pair{Stream: last}, AckFloor: consumer.Pair{Stream: last}, Limits: consumer.Limits{Relaxed: true},
 		})
 		if err != nil {
 			return err
