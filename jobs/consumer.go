@@ -59,12 +59,15 @@ func (c *consumer) filtersWithoutKeys(prefix string) (narrow []string) {
 
 // waitsAside reports whether a job can be put off, and then holds up no other. Without
 // weir.retry_after it would count for max_ack_pending. With an order, the jobs of its key would
-// wait for it. With a rate, each of its deliveries would take the place of another.
+// wait for it.
 func (c *consumer) waitsAside() bool {
-	has := func(option string) bool { return c.Metadata[option] != "" }
-	hasRate := has("weir.rate") || has("weir.tenant_rate")
-	return c.putsOff && has("weir.retry_after") && !has("weir.order_by") && !hasRate
+	return c.putsOff && c.has("weir.retry_after") && !c.has("weir.order_by")
 }
+
+// hasRate reports whether each delivery takes the place of another.
+func (c *consumer) hasRate() bool { return c.has("weir.rate") || c.has("weir.tenant_rate") }
+
+func (c *consumer) has(option string) bool { return c.Metadata[option] != "" }
 
 // pausesRetries reports whether weir.retry_after ends with a time above 0.
 func (c *consumer) pausesRetries() bool {

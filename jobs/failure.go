@@ -118,6 +118,12 @@ func misfitDelay(age time.Duration) time.Duration {
 	return min(max(age/20, time.Second), time.Minute)
 }
 
+// misfitDelayWithRate is misfitDelay for a queue with a rate. The job returns about as rarely as
+// one that fails, so that it leaves the rate to others.
+func misfitDelayWithRate(age time.Duration) time.Duration {
+	return min(max(age, 30*time.Second), 10*time.Minute)
+}
+
 // misfitPause returns the wait of a misfit that has failed, where its queue has none. It grows
 // slowly, because the job holds up others meanwhile.
 func misfitPause(attempt int) time.Duration {

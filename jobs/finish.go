@@ -99,6 +99,9 @@ func (w *worker) reportMisfit(a *attempt, c *consumer, err error) error {
 		w.reportRarely("kind "+a.kind, fmt.Errorf("%s is put off until it is %s old: %w", a.Subject, f.misfit.inText, err), a)
 		// Jobs that are due together would all go to the idle worker again.
 		delay := misfitDelay(age)
+		if c.hasRate() {
+			delay = misfitDelayWithRate(age)
+		}
 		return PutOff(delay-rand.N(delay/2), err)
 	}
 	w.report(a, "has failed", err)

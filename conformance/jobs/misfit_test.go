@@ -28,8 +28,8 @@ var misfitCases = []jobCase{
 	{"a deploy with a new kind", oneAttempt, deployOfNewKind},
 	{"misfits in a queue with max_age", shortLived, misfitsThatWouldExpire},
 	{"misfits in a queue with an order", ordered, misfitsBeforeGoodJobs},
-	{"misfits in a queue with a rate", withRate, misfitsBeforeGoodJobs},
-	{"misfits in a queue with a tenant's rate", withTenantRate, misfitsBeforeGoodJobs},
+	{"misfits in a queue with a rate", withRate, misfitsLeaveTheRate},
+	{"misfits in a queue with a tenant's rate", withTenantRate, misfitsLeaveTheRate},
 	{"misfits that count for max_ack_pending", fewPending, misfitsBeforeGoodJobs},
 	{"misfits in a queue without options", endless, misfitsPause},
 }
@@ -66,6 +66,24 @@ func misfitsBeforeGoodJobs(s *scene) {
 	s.start().work(nil).firstAttempts(good)
 	s.awaitCount("DEAD", 2*each)
 	s.equal("the deliveries", s.consumer().Delivered.Consumer, each+2*each+good)
+}
+
+// misfitsLeaveTheRate has as many misfits as the queue begins in a second. They wait for a newer
+// worker, and do not return while the good jobs run.
+func misfitsLeaveTheRate(s *scene) {
+	const each, good = 10, 60
+	s.fill(each, "mail", otherType)
+	s.fill(each, "video", "{}")
+	s.fill(good, "mail", "{}")
+	began := time.Now()
+	s.start().work(nil).firstAttempts(good)
+	s.awaitCount("JOBS", 2*each)
+	s.awaitCount("DEAD", 0)
+	deliveries := s.consumer().Delivered.Consumer
+	returns := uint64(time.Since(began) / (15 * time.Second)) // that is the shortest pause
+	if most := good + 2*each*(1+returns); deliveries > most {
+		s.Errorf("there were %d deliveries, want at most %d", deliveries, most)
+	}
 }
 
 // misfitsPause has a queue that retries without a pause, and without an end.

@@ -37,13 +37,15 @@ export async function readConsumer(q: Requests): Promise<Consumer> {
 
 /**
  * Says whether a job can be put off, and then holds up no other. Without weir.retry_after it would
- * count for max_ack_pending. With an order, the jobs of its key would wait for it. With a rate,
- * each of its deliveries would take the place of another.
+ * count for max_ack_pending. With an order, the jobs of its key would wait for it.
  */
 export function waitsAside({ putsOff, metadata }: Consumer): boolean {
-  const has = (option: string) => Boolean(metadata[option]);
-  const hasRate = has("weir.rate") || has("weir.tenant_rate");
-  return putsOff && has("weir.retry_after") && !has("weir.order_by") && !hasRate;
+  return putsOff && Boolean(metadata["weir.retry_after"]) && !metadata["weir.order_by"];
+}
+
+/** Says whether each delivery takes the place of another. */
+export function hasRate({ metadata }: Consumer): boolean {
+  return Boolean(metadata["weir.rate"] || metadata["weir.tenant_rate"]);
 }
 
 /** Says whether weir.retry_after ends with a time above 0. */

@@ -92,6 +92,14 @@ export function misfitDelay(age: number): number {
 }
 
 /**
+ * Is misfitDelay for a queue with a rate. The job returns about as rarely as one that fails, so
+ * that it leaves the rate to others.
+ */
+export function misfitDelayWithRate(age: number): number {
+  return Math.min(Math.max(age, 30_000), 600_000);
+}
+
+/**
  * Returns the wait of a misfit that has failed, where its queue has none. It grows slowly, because
  * the job holds up others meanwhile.
  */

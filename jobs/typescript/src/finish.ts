@@ -1,10 +1,10 @@
 import { nuid } from "@nats-io/nats-core";
 import { codes, RefusedError } from "./answer.js";
 import type { Attempt } from "./attempt.js";
-import { pausesRetries, waitsAside } from "./consumer.js";
+import { hasRate, pausesRetries, waitsAside } from "./consumer.js";
 import { Expiry } from "./expiry.js";
 import { answerOf, misfitDelay, MisfitError, misfitPause, PermanentError } from "./failure.js";
-import { PutOffError, putOffIn, reasonOf, RetryError } from "./failure.js";
+import { misfitDelayWithRate, PutOffError, putOffIn, reasonOf, RetryError } from "./failure.js";
 import { names } from "./headers.js";
 import type { RunningJob } from "./job.js";
 import { normalPriority } from "./named.js";
@@ -126,8 +126,9 @@ export class Answers {
     if (a.age < misfit.maxAge && waitsAside(consumer) && (await this.keepsForADay(a))) {
       const text = `${a.job.subject} is put off until it is ${misfit.inText} old: ${message}`;
       this.reportRarely(`kind ${a.job.kind}`, text, a);
+      const delay = hasRate(consumer) ? misfitDelayWithRate(a.age) : misfitDelay(a.age);
       // Jobs that are due together would all go to the idle worker again.
-      return new PutOffError(misfitDelay(a.age) * (1 - Math.random() / 2), message);
+      return new PutOffError(delay * (1 - Math.random() / 2), message);
     }
     const failure = misfit.permanent ? new PermanentError(message, { cause: error }) : error;
     this.reportAbout(a, "has failed", failure);
