@@ -225,3 +225,25 @@ func TestReusedPayloadFileKeepsNothingOfItsFormerUse(t *testing.T) {
 		}
 	}
 }
+
+func TestNewestPayloadFileIsRetiredWithOthers(t *testing.T) {
+	p, err := OpenPayloads(vfs.NewMem(), "payloads", 10<<10) // one entry per file
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer p.Close()
+	for index := uint64(1); index <= 3; index++ {
+		p.Put(3, 4, index, make([]byte, 8<<10), 0)
+	}
+	r := p.Replica(StoreID{3, 4})
+	r.Retire(1, 1)
+	p.Put(3, 4, 4, []byte("it would fit into the third file"), 0)
+	for id, want := range map[uint64]bool{1: true, 2: false, 3: true, 4: false} {
+		if got := r.HasRetired(id, id); got != want {
+			t.Errorf("file %d is retired: %t, want %t", id, got, want)
+		}
+	}
+	if len(r.files) != 4 {
+		t.Error("a retired file has taken another entry")
+	}
+}
