@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -173,6 +174,63 @@ func TestErasureWhileAServerIsOffline(t *testing.T) {
 		sameOnAll(e.APICluster, "S")
 		if got := e.Info("PAIR").State.Msgs; got != 1 {
 			t.Errorf("the stream without a majority has %d messages, want 1", got)
+		}
+	})
+}
+
+// No store is left that could note the erasure, or remember it through a restart.
+func TestErasedMessageLeavesTheLogOfARemovedReplica(t *testing.T) {
+	for name, remove := range map[string]func(e *erasing, erase func()){
+		"scaled down": func(e *erasing, erase func()) {
+			e.Must(e.App, "STREAM.UPDATE.S", `{"name":"S","subjects":["S.>"],"num_replicas":1}`)
+			time.Sleep(10 * time.Second)
+			erase()
+		},
+		"deleted before a restart": func(e *erasing, erase func()) {
+			erase()
+			e.Must(e.App, "STREAM.DELETE.S", nil)
+			time.Sleep(2 * time.Second)
+			e.Shutdown()
+			e.StartAll()
+		},
+	} {
+		virtualtest.Case(t, name, func(t *testing.T) {
+			e := &erasing{t: t, APICluster: servertest.StartAPICluster(t, 3)}
+			e.Stream("S", 3)
+			seq := e.publishAround(secretText, 20)
+			remove(e, func() { e.Must(e.App, "STREAM.MSG.DELETE.S", fmt.Sprintf(`{"seq":%d}`, seq)) })
+			time.Sleep(5 * time.Minute)
+			if found := e.copies(0, 1, 2); len(found) > 0 {
+				t.Errorf("the secret is still in %v", found)
+			}
+		})
+	}
+}
+
+// A large message is overwritten in its payload, so the others need not be copied.
+func TestErasingALargeMessageRewritesNoOther(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		e := &erasing{t: t, APICluster: servertest.StartAPICluster(t, 1)}
+		e.Stream("S", 1)
+		var seq uint64
+		for _, text := range append(slices.Repeat([]string{"another-text"}, 30), secretText) {
+			ack, err := e.JS.Publish(e.Ctx, "S.x", bytes.Repeat([]byte(text), 20_000))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if text == secretText {
+				seq = ack.Sequence
+			}
+		}
+		before := e.copies(0)
+		if len(before) != 1 || !strings.Contains(before[0], "payloads") {
+			t.Fatalf("the secret is in %v", before)
+		}
+		e.Must(e.App, "STREAM.MSG.DELETE.S", fmt.Sprintf(`{"seq":%d}`, seq))
+		time.Sleep(5 * time.Minute)
+		_, err := e.Disk(0).Stat(strings.TrimPrefix(before[0], "n1:"))
+		if found := e.copies(0); len(found) > 0 || err != nil {
+			t.Errorf("the secret is in %v, and its payload file has: %v", found, err)
 		}
 	})
 }

@@ -40,6 +40,9 @@ func (s *Stores) sweep() error {
 			return nil
 		}
 		w.erased = s.FileDB.TakeErased()
+		if w.erased == nil && s.FileLog.HasRemoved() {
+			w.erased = new(msgstore.Erased) // a removed replica no longer learns what is erased
+		}
 		if w.erased != nil {
 			w.begun += age
 			w.durable = nil

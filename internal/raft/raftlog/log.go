@@ -211,6 +211,7 @@ type Log struct {
 	trim atomic.Int64
 	// retirement says how far Retire has come; see notRetiring.
 	retirement atomic.Int64
+	hasRemoved atomic.Bool // see HasRemoved
 	// relaxed means that relaxed batches may be completed but not durable. syncDue means that it is
 	// time to sync them.
 	relaxed, syncDue atomic.Bool

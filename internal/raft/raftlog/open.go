@@ -290,6 +290,7 @@ func (w *writer) takeGroups(s *scanner) {
 		case st.dead:
 			g.err = ErrRemoved
 			w.l.removed[key] = struct{}{}
+			w.l.hasRemoved.Store(true)
 		case err != nil:
 			g.err, g.anchor = err, w.l.segments[0]
 			g.keepLocked(st.remains(err))

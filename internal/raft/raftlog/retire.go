@@ -16,6 +16,9 @@ func (l *Log) Retire() {
 	l.wakeWriter()
 }
 
+// HasRemoved reports whether files that are not retired may have entries of a removed replica.
+func (l *Log) HasRemoved() bool { return l.hasRemoved.Load() }
+
 // Retiring lets the work of Retire continue, and reports whether all retired files are deleted.
 // Until then it lists the replicas whose entries hold such files back. Their owners must compact or
 // renew them.
@@ -86,6 +89,7 @@ func (w *writer) beginRetirement() bool {
 		}
 	}
 	s.firstFresh = w.next
+	w.l.hasRemoved.Store(false)
 	return true
 }
 

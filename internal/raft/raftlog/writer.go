@@ -438,6 +438,7 @@ func (w *writer) notePlaced(p *placed) {
 		delete(w.l.groups, g.key)
 		w.l.removed[g.key] = struct{}{}
 		w.l.groupsMu.Unlock()
+		w.l.hasRemoved.Store(true)
 		w.unlink(g)
 		return
 	}
