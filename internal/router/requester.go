@@ -4,12 +4,15 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/rand"
 	"sync"
-
-	"github.com/nats-io/nuid"
 
 	"weir/internal/auth/account"
 )
+
+// NewID returns a token that is as long as the ids of stock clients. No such token tells anything
+// of the next, because users see some of them, and the name of an inbox is its only secret.
+func NewID() string { return rand.Text()[:22] }
 
 // Requester lets the server send requests in an account as a client would. All answers arrive
 // through one subscription, so that other servers learn of it once.
@@ -26,7 +29,7 @@ type Requester struct {
 // NewRequester subscribes to the reply subjects that begin with prefix, which ends in a dot. An
 // empty prefix stands for a new one below _INBOX. The caller must close the Requester.
 func (r *Router) NewRequester(acc *account.Account, prefix string) (q *Requester, err error) {
-	q = &Requester{router: r, account: acc, prefix: cmp.Or(prefix, "_INBOX."+nuid.Next()+"."), inboxes: make(map[string]*Inbox)}
+	q = &Requester{router: r, account: acc, prefix: cmp.Or(prefix, "_INBOX."+NewID()+"."), inboxes: make(map[string]*Inbox)}
 	q.sub, err = r.Subscribe(acc, q.prefix+"*", "", q.answered, SubOptions{})
 	if err != nil {
 		return nil, err
@@ -67,7 +70,7 @@ type Inbox struct {
 
 // NewInbox returns an inbox with room for some answers. The caller must close it.
 func (q *Requester) NewInbox(room int) *Inbox {
-	in := &Inbox{Answers: make(chan *Msg, room), of: q, token: nuid.Next()}
+	in := &Inbox{Answers: make(chan *Msg, room), of: q, token: NewID()}
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.inboxes[in.token] = in

@@ -10,13 +10,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/nats-io/nuid"
-
 	"weir/internal/auth/account"
 	"weir/internal/base"
 	"weir/internal/clients/conn"
 	"weir/internal/clients/mqtt/packet"
 	"weir/internal/clients/mqtt/topic"
+	"weir/internal/router"
 )
 
 // connect handles CONNECT: it authenticates the client and opens the session of its client id.
@@ -131,7 +130,7 @@ func (c *client) inboxID() string {
 			return found[1]
 		}
 	}
-	return base.ShortName(nuid.Next())
+	return base.ShortName(router.NewID())
 }
 
 // awaitAdmission waits for the account's streams, and then for a turn; see awaitTurn.

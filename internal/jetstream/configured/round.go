@@ -9,8 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/nats-io/nuid"
-
 	"weir/internal/base"
 	"weir/internal/config"
 	"weir/internal/jetstream/takeover"
@@ -324,7 +322,7 @@ func (r *round) update(a *meta.Assignment, next *api.StreamConfig) (done bool, e
 		return false, nil
 	}
 	origin := &meta.Origin{
-		Node: r.cfg.Node.ID(), Subject: api.Prefix + "STREAM.UPDATE." + a.Name, Reply: "_INBOX." + nuid.Next(),
+		Node: r.cfg.Node.ID(), Subject: api.Prefix + "STREAM.UPDATE." + a.Name, Reply: "_INBOX." + router.NewID(),
 		Client: base.JSON(api.ClientInfo{Account: a.Account, Name: clientName, Kind: clientKind}),
 	}
 	answered := make(chan struct{}, 1)

@@ -8,14 +8,13 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/nats-io/nuid"
-
 	"weir/internal/base"
 	"weir/internal/jetstream/runner"
 	"weir/internal/links/rpc"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
 	"weir/internal/raft/rafthost"
+	"weir/internal/router"
 	"weir/internal/state/groupstate"
 	"weir/internal/state/msg"
 	"weir/internal/state/stream"
@@ -54,7 +53,7 @@ func (s *Stream) CancelJob(job api.JobToCancel, noErase bool) *apierr.Error {
 		return apierr.WeirCancelLater("the stream is cancelling other jobs")
 	}
 	defer s.runners.cancels.leave()
-	c := &cancellation{Stream: s, JobToCancel: job, token: nuid.Next()}
+	c := &cancellation{Stream: s, JobToCancel: job, token: router.NewID()}
 	if refused := c.prepare(); refused != nil {
 		return refused
 	}

@@ -3,8 +3,6 @@ package replica
 import (
 	"time"
 
-	"github.com/nats-io/nuid"
-
 	"weir/internal/base"
 	"weir/internal/jetstream/runner"
 	"weir/internal/protocol/api"
@@ -78,7 +76,7 @@ func (c runnerClients) Advise(id runner.Identity, e runner.Event) {
 	c.env.Events.RunnerEvent(c.Stream, id, e)
 }
 
-func (runnerClients) NewPin() string { return nuid.Next() }
+func (runnerClients) NewPin() string { return router.NewID() }
 
 // runnerGroup implements runner.Group with a replica.
 type runnerGroup struct{ *Stream }

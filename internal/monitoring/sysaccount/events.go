@@ -6,8 +6,6 @@ import (
 	"encoding/json"
 	"slices"
 
-	"github.com/nats-io/nuid"
-
 	"weir/internal/auth/account"
 	"weir/internal/clients/conn"
 	"weir/internal/monitoring/monitor"
@@ -156,7 +154,7 @@ func (s *Service) accountConnections(st *monitor.AccountStat) accountConnections
 }
 
 func (s *Service) advisory(kind string) api.Advisory {
-	return api.Advisory{Type: kind, ID: nuid.Next(), Time: s.cfg.Clock.Now().UTC()}
+	return api.Advisory{Type: kind, ID: router.NewID(), Time: s.cfg.Clock.Now().UTC()}
 }
 
 func eventClient(c *conn.ConnInfo) *api.ClientInfo {
