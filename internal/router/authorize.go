@@ -38,10 +38,13 @@ func (r *Router) Authorize(acc *account.Account, by Sender, m *Msg) *Implied {
 			return p.DeniesPublish(pattern) || p.DeniesPublish(r.WithoutDomain(acc, pattern))
 		}
 		switch i.Use {
-		case Requested, Ordered:
+		case Requested, Ordered, OrderedElsewhere:
 			return i.hasAny(allows)
 		case Republished:
-			return allows(i.Subject) || (r.manages(acc, p, i) && !p.DeniesAny(i.Subject))
+			isAllowed := p.AllowsAll(i.Subject, r.WithoutDomain(acc, i.Subject)) || r.manages(acc, p, i)
+			return isAllowed && !p.HasDenyRule(func(rule string) bool { return republishes(i.Subject, rule) })
+		case UnderDomain:
+			return !p.DeniesAll(api.AllRequests) || p.AllowsByName(i.Subject, i.api)
 		case Copied:
 			return i.hasAny(allows) || (r.manages(acc, p, i) && !i.hasAny(denies))
 		case Overheard:
@@ -59,6 +62,14 @@ func (r *Router) Authorize(acc *account.Account, by Sender, m *Msg) *Implied {
 		}
 		return p.CanPublish(i.Subject)
 	})
+}
+
+// republishes reports whether a stream that republishes to a pattern may reach the subjects of a
+// rule. It gives no commands, and a leading wildcard is not meant for the subjects of the server.
+func republishes(pattern, rule string) bool {
+	first, _, _ := strings.Cut(pattern, ".")
+	isOfServer := strings.HasPrefix(rule, "$SYS.") || CommandOf(rule) != NoCommand
+	return subject.Overlap(pattern, rule) && !(isOfServer && subject.HasWildcard(first))
 }
 
 // hasAny reports whether holds is true for the subject or for one that is as good.
@@ -139,7 +150,7 @@ func (r *Router) authorizeImport(importer, exporter *account.Account, m *Msg) *I
 	}
 	return r.authorize(exporter, m, false, func(i *Implied) bool {
 		switch i.Use {
-		case Requested, Renamed: // the export names the very request
+		case Requested, Renamed, UnderDomain: // the export names the very request
 			return true
 		case Acknowledged: // withoutRights has made the stream refuse the message with an error
 			return true
@@ -153,6 +164,9 @@ func (r *Router) authorizeImport(importer, exporter *account.Account, m *Msg) *I
 }
 
 func (r *Router) authorize(acc *account.Account, m *Msg, relayed bool, permits func(*Implied) bool) *Implied {
+	if stream.MayHaveOrders(m.Header) {
+		m.Header = wire.WithFullLineEnds(m.Header)
+	}
 	list := r.implied(acc, m, relayed)
 	for n := range list {
 		if i := &list[n]; !permits(i) && !disarm(m, i) {
@@ -176,6 +190,8 @@ func disarm(m *Msg, forbidden *Implied) bool {
 		return len(m.Header) <= maxMarkedHeader
 	case Ordered:
 		m.Header = stream.Forbid(m.Header, forbidden.field, forbidden.Subject)
+	case OrderedElsewhere:
+		m.Header = stream.OnlyFor(m.Header, forbidden.Stream)
 	case Answered:
 		m.UnstoredAnswers = true
 		return forbidden.Subject[0] != '$' // a key is no client's inbox

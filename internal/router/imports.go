@@ -190,6 +190,9 @@ func (r *Router) deliverShadow(s *Sub, from *Source, m *Msg) bool {
 			from = &untraced
 		}
 	}
+	if s.of.client == nil {
+		r.limitExportedOrders(s.of.acc, s.acc, out)
+	}
 	if s.of.client == nil && r.writes(s.of.acc, base.View(Unmarked(out.Reply))) {
 		out.Reply = nil // the exporter has chosen where a stream of the importer would answer
 	}

@@ -1,6 +1,8 @@
 package router
 
 import (
+	"slices"
+
 	"weir/internal/auth/account"
 	"weir/internal/base"
 	"weir/internal/protocol/api"
@@ -12,10 +14,15 @@ import (
 // A header that gives a stream an order (stream.Order) needs the permission that the same act needs
 // without the header. If that is missing, the message still reaches its subscribers, but streams
 // refuse it. So the rule also protects streams that this server does not know, such as a hub's.
+//
+// A message that a stream has stored before keeps its headers for its readers. A server that knows
+// of a stream on its subject removes the orders: where it publishes the message, or where that
+// arrives over a leaf node's link or a stream import.
 
 // isCopy reports whether a message seems to be one that a stream has stored before. Its headers
 // then are data for its reader, unless another stream stores it. Clients cannot make deliveries,
 // but they can set the header that marks a republished message or the answer to a direct get.
+// Behind a link, that costs them their orders.
 func isCopy(m *Msg, relayed bool) bool {
 	if len(m.To) > 0 || !relayed {
 		return len(m.To) > 0
@@ -36,15 +43,21 @@ func (r *Router) impliedByOrders(list []Implied, acc *account.Account, m *Msg) [
 	}
 	before := len(list)
 	add := func(of *account.Account, name string) {
-		if isStream(name) {
+		if isStream(name) || unknown != "*" { // only the expected stream takes the message
 			name = unknown
 		}
 		for _, o := range orders {
-			needs := neededFor(o, name)
-			if of != acc && len(m.To) == 0 {
-				needs = importedAs(acc, of, needs)
+			need := func(use Use, in string) {
+				needs := neededFor(o, in)
+				if of != acc && len(m.To) == 0 {
+					needs = importedAs(acc, of, needs)
+				}
+				list = append(list, Implied{Subject: needs[0], or: needs[1:], Use: use, Stream: name, field: o.Header})
 			}
-			list = append(list, Implied{Subject: needs[0], or: needs[1:], Use: Ordered, field: o.Header})
+			need(Ordered, name)
+			if expected == "" && name != "*" && o.Kind != stream.Adds {
+				need(OrderedElsewhere, "*")
+			}
 		}
 	}
 	r.follow(acc, base.View(Unmarked(m.Route())), func(at place) {
@@ -99,4 +112,36 @@ func (r *Router) withoutStreamOrders(acc *account.Account, m *Msg) *Msg {
 	out := *m
 	out.Header = stream.WithoutOrders(base.View(Unmarked(m.Subject)), m.Header)
 	return &out
+}
+
+// WithoutCopiedOrders is withoutStreamOrders for a message from another server, which does not know
+// the streams of this one.
+func (r *Router) WithoutCopiedOrders(acc *account.Account, m *Msg) *Msg {
+	if !stream.MayHaveOrders(m.Header) || !isCopy(m, true) {
+		return m
+	}
+	return r.withoutStreamOrders(acc, m)
+}
+
+// limitExportedOrders changes a message that a stream import brings to the streams of an importer.
+// The exporter's rights there are the subjects that are imported from it, and no request.
+func (r *Router) limitExportedOrders(importer, exporter *account.Account, m *Msg) {
+	if !stream.MayHaveOrders(m.Header) {
+		return
+	}
+	if isCopy(m, true) {
+		m.Header = r.withoutStreamOrders(importer, m).Header
+		return
+	}
+	imports := func(pattern string) bool {
+		return CommandOf(pattern) == NoCommand && slices.ContainsFunc(importer.StreamImports(), func(im *account.StreamImport) bool {
+			return im.From.Name() == exporter.Name() && subject.Subset(pattern, im.Mapping.To())
+		})
+	}
+	m.Header = wire.WithFullLineEnds(m.Header)
+	for _, i := range r.impliedByOrders(nil, importer, m) {
+		if !i.hasAny(imports) {
+			disarm(m, &i)
+		}
+	}
 }

@@ -61,6 +61,7 @@ func (p *importedPeer) Deliver(_ string, b *Batch, m *Msg, queues []string) {
 		}
 		out.Header = WithoutTrace(out.Header)
 	}
+	p.router.limitExportedOrders(p.account, p.stream.From, &out)
 	m = p.router.stampDelivery(p.router.subsOf(p.account), stampOf(p.stream.From), &out)
 	p.Peer.Deliver(p.account.Name(), b, withSafeReply(p.account, m), queues)
 }

@@ -3,6 +3,7 @@ package server_test
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -29,12 +30,17 @@ accounts {
 			{user: keeper, password: pw, permissions: {publish: ["keys.*", "jobs.acme.>", "later.acme.>",
 				"$JS.API.STREAM.PURGE.KEYS", "$JS.API.STREAM.PURGE.JOBS", "$JS.API.STREAM.MSG.GET.JOBS"]}}
 			{user: owner, password: pw, permissions: {subscribe: "_INBOX.>", publish: ["$JS.API.STREAM.*.MINE", "$JS.API.CONSUMER.*.MINE.>", "$JS.API.CONSUMER.MSG.NEXT.MINE.*",
-				mine, "out.>", "keys.acme.>", "$JS.API.CONSUMER.CREATE.JOBS.*.jobs.acme.>"]}}
+				mine, "out.>", "keys.acme.>", "$JS.API.CONSUMER.CREATE.JOBS.*.jobs.acme.>", "$JS.API.CONSUMER.RESET.JOBS.copy"]}}
+			{user: ops, password: pw, permissions: {publish: {allow: ">", deny: ["$SYS.>", "$JS.API.STREAM.PURGE.>"]}}}
+			{user: partial, password: pw, permissions: {publish: {allow: "$JS.API.STREAM.>", deny: "$JS.API.STREAM.UPDATE.AUDIT"}}}
+			{user: reader, password: pw, permissions: {publish: "$JS.API.STREAM.*.MINE", subscribe: {allow: ">", deny: "_INBOX.boss.>"}}}
 			{user: tool, password: pw, permissions: {subscribe: "_INBOX.>", publish: {allow: "$JS.API.STREAM.>", deny: ["keys.globex.>", "$JS.API.CONSUMER.*.KEYS"]}}}
 			{user: restorer, password: pw, permissions: {publish: "$JS.API.STREAM.RESTORE.*"}}
 		]
 		exports: [{service: ">"}]
+		imports: [{stream: {account: D, subject: "jobs.d.>"}}]
 	}
+	D { users: [{user: exporter, password: pw}], exports: [{stream: "jobs.d.>"}] }
 	B {
 		users: [{user: importer, password: pw}]
 		imports: [
@@ -128,6 +134,7 @@ func TestHeadersNeedTheRightsOfTheirActs(t *testing.T) {
 				{"keys.acme.1", "$JS.API.STREAM.PURGE.", []string{"Nats-Rollup: all"}},
 				{"keys.acme.1", "$JS.API.STREAM.PURGE.", []string{"Nats-Rollup: ALL", "Nats-Rollup: sub", "Nats-Stream: KEYS"}},
 				{"keys.acme.1", "$JS.API.STREAM.PURGE.", []string{"Nats-Rollup: all", "Nats-Batch-Id: b", "Nats-Batch-Sequence: 1", "Nats-Batch-Commit: 1"}},
+				{"keys.acme.1", "$JS.API.STREAM.PURGE.", []string{"Nats-Rollup: all\u00a0"}},
 				{"keys.>", "keys.>", []string{"Nats-Rollup: sub"}},
 				{"later.acme.1", "jobs.globex.refund", []string{farAway, "Nats-Schedule-Target: jobs.globex.refund"}},
 				{"later.acme.1", "$JS.API.STREAM.MSG.GET.", []string{farAway, own, "Nats-Schedule-Source: jobs.globex.mail"}},
@@ -140,6 +147,9 @@ func TestHeadersNeedTheRightsOfTheirActs(t *testing.T) {
 			} {
 				if name == "leaf" && c.subj == "keys.>" {
 					continue // a leaf node does not take the wildcard for a token that its rule allows
+				}
+				if name == "leaf" && slices.Contains(c.headers, "Nats-Stream: KEYS") {
+					c.needs = "" // it is stored as a copy, without its order
 				}
 				got := x.publish(nc, c.subj, c.headers...)
 				if (got == "") != (c.needs == "") || (got != "" && !strings.Contains(got, "no permission to publish to "+c.needs)) {
@@ -202,6 +212,10 @@ func TestStreamsReachOnlyWhatTheirAuthorsMay(t *testing.T) {
 		toJobs   = `"subjects":["mine.*"],"republish":{"src":"mine.*","dest":"jobs.{{wildcard(1)}}.mail"}`
 		allJobs  = `"sources":[{"name":"JOBS"}]`
 		inboxes  = `"subjects":["_INBOX.*.*"],"no_ack":true`
+
+		toService  = `"subjects":["mine.>"],"subject_transform":{"src":"mine.>","dest":"svc.>"},"republish":`
+		byConsumer = `"sources":[{"name":"JOBS","consumer":{"name":"copy","deliver_subject":`
+		byPrefix   = `"name":"JOBS","filter_subject":"jobs.acme.>","external":{"api":"","deliver":`
 	)
 	virtualtest.Run(t, func(t *testing.T) {
 		x := startShared(t)
@@ -214,6 +228,16 @@ func TestStreamsReachOnlyWhatTheirAuthorsMay(t *testing.T) {
 			{"owner", "CREATE", `"sources":[{"name":"JOBS","external":{"api":"$JS.hub.API"}}]`, "$JS.hub.API.CONSUMER.CREATE.JOBS"},
 			{"owner", "CREATE", `"subjects":["mine"],"subject_transform":{"src":"mine","dest":"keys.globex.key"}`, "subject_transform: no permission"},
 			{"owner", "CREATE", inboxes, "no permission to subscribe to _INBOX.*.*"},
+			{"owner", "CREATE", `"subjects":["*.*.a.b"],"no_ack":true`, "no permission to subscribe to *.*.a.b"},
+			{"reader", "CREATE", inboxes, "no permission to subscribe to _INBOX.*.*"},
+			{"owner", "CREATE", toService + `{"src":"svc.>"}`, "republish: no permission to publish to svc.>"},
+			{"owner", "CREATE", toService + `{}`, "republish: no permission to publish to >"},
+			{"owner", "CREATE", `"sources":[{"name":"JOBS","subject_transforms":[{"src":"jobs.acme.>","dest":"keys.globex.>"}]}]`, "subject_transform: no permission"},
+			{"owner", "CREATE", byConsumer + `"billing"}}]`, "consumer.deliver_subject: no permission to subscribe to billing"},
+			{"owner", "CREATE", `"sources":[{` + byPrefix + `"jobs.globex"}}]`, "external.deliver: no permission to publish to jobs.globex.S.*"},
+			{"owner", "CREATE", `"mirror":{` + byPrefix + `"jobs.globex"}}`, "external.deliver: no permission to publish to jobs.globex.M.*"},
+			{"partial", "CREATE", toJobs, "republish: no permission"},
+			{"tool", "CREATE", `"subjects":["mine.*"],"republish":{"src":"mine.*","dest":"{{wildcard(1)}}.globex.key"}`, "republish: no permission"},
 			{"owner", "RESTORE", allJobs, "sources: no permission"},
 			{"importer", "CREATE", allJobs, "sources: no permission"},
 			{"importer", "CREATE", toGlobex, "republish: no permission"},
@@ -223,6 +247,9 @@ func TestStreamsReachOnlyWhatTheirAuthorsMay(t *testing.T) {
 			{"owner", "CREATE", `"subjects":["mine"],"republish":{"dest":"out.>"},"subject_transform":{"src":"mine","dest":"stored"}`, ""},
 			{"owner", "CREATE", `"mirror":{"name":"JOBS","filter_subject":"jobs.acme.>"}`, ""},
 			{"importer", "CREATE", `"subjects":["mine"],"republish":{"dest":"jobs.acme.>"}`, ""},
+			{"owner", "CREATE", byConsumer + `"_INBOX.copy"}}]`, ""},
+			{"owner", "CREATE", `"sources":[{` + byPrefix + `"copies"}}]`, ""},
+			{"ops", "CREATE", `"subjects":["mine.*"],"republish":{"src":"mine.*","dest":"{{wildcard(1)}}.done"}`, ""},
 			{"tool", "CREATE", allJobs, ""},
 			{"tool", "CREATE", toJobs, ""},
 			{"restorer", "RESTORE", allJobs, ""},

@@ -61,10 +61,13 @@ func (c *call) checkReach(asked *api.StreamConfig, have *meta.Assignment) (err *
 }
 
 func forbiddenReach(r api.Reach) *apierr.Error {
-	if r.Field == api.SubjectsField {
-		e := *apierr.WeirForbidden(r.Field, r.Subjects[0])
-		e.Description = r.Field + ": no permission to subscribe to " + r.Subjects[0] + ", which has the inboxes of other clients"
-		return &e
+	e := *apierr.WeirForbidden(r.Field, r.Subjects[0])
+	unread := r.Field + ": no permission to subscribe to " + r.Subjects[0]
+	switch r.Field {
+	case api.SubjectsField:
+		e.Description = unread + ", which has the inboxes of other clients"
+	case api.ListensField:
+		e.Description = unread
 	}
-	return apierr.WeirForbidden(r.Field, r.Subjects[0])
+	return &e
 }

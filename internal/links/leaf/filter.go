@@ -23,6 +23,9 @@ type filter struct {
 	// the rules in allowSpanning then let a subscription have the inboxes of all clients.
 	guardsInboxes bool
 	allowSpanning []account.Rule
+	// deniesAPI is set for the messages to a leaf node whose user may receive no request to
+	// JetStream. That holds under every domain.
+	deniesAPI bool
 }
 
 // newFilter builds a filter from the rules of the link's user and further denied subjects.
@@ -35,11 +38,25 @@ func newFilter(rules *config.SubjectPermission, denied ...[]string) *filter {
 	return f
 }
 
-// guardingInboxes makes a new filter treat rules for inboxes as they are treated for clients.
-func (f *filter) guardingInboxes() *filter {
+// newUserFilter is newFilter for the messages to a leaf node, whose user has the rules subscribe.
+// It treats rules for inboxes as they are treated for clients.
+func newUserFilter(subscribe *config.SubjectPermission, denied ...[]string) *filter {
+	f := newFilter(subscribe, denied...)
+	f.deniesAPI = slices.ContainsFunc(newFilter(subscribe).deny, func(r account.Rule) bool {
+		return r.IsFor("") && subject.Subset(api.AllRequests, r.Subject)
+	})
 	f.allowSpanning = account.WithoutInboxRules(f.allow)
 	f.guardsInboxes = len(f.allowSpanning) < len(f.allow)
 	return f
+}
+
+// deniesRequest reports whether a subject is a request that deniesAPI keeps from the leaf node.
+func (f *filter) deniesRequest(subj string) bool {
+	if !f.deniesAPI {
+		return false
+	}
+	_, isRequest := api.CutPrefix(subj)
+	return isRequest
 }
 
 // hidesInbox reports whether a message is for an inbox that the subscription to wanted does not

@@ -81,7 +81,7 @@ func (l *link) Info() *router.PeerInfo { return &l.info }
 // Admits reports whether a message may go to the peer.
 func (l *link) Admits(subject []byte, wanted, queue string) bool {
 	out, subj := l.out.Load(), router.Unsigned(base.View(router.Unmarked(subject)))
-	if out.hidesInbox(subj, wanted, queue) {
+	if out.hidesInbox(subj, wanted, queue) || out.deniesRequest(subj) {
 		return false
 	}
 	return out.passesTo(base.View(subject), queue) && !out.deniesKey(subj) && !(strings.HasPrefix(subj, api.AckPrefix) && out.denies(subj))

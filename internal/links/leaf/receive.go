@@ -198,6 +198,7 @@ func (r *receiver) Message(_ []byte, m *wire.Msg, queues [][]byte) error {
 	if plain && !router.Map(l.account, m) {
 		return nil
 	}
+	m = l.server.cfg.Router.WithoutCopiedOrders(l.account, m)
 	ack := base.View(router.Unmarked(m.Route()))
 	switch {
 	case strings.HasPrefix(ack, api.AckPrefix) && r.takeAck(ack, m), !r.authorize(m):

@@ -62,8 +62,6 @@ func (r *rights) mayPull(ack string) bool {
 
 const pullRequest = "CONSUMER.MSG.NEXT."
 
-const wholeAPI = api.Prefix + ">"
-
 var errNotAuthorized = errors.New("not authorized")
 
 // authorize reports whether the leaf's user may do all that a message implies. If not, the link
@@ -74,10 +72,10 @@ func (r *receiver) authorize(m *wire.Msg) bool {
 		return true
 	}
 	subj := base.View(router.Unmarked(m.Route()))
-	if _, isRequest := api.CutPrefix(subj); isRequest && l.rights.Denies(wholeAPI) {
+	if _, isRequest := api.CutPrefix(subj); isRequest && l.rights.permissions.DeniesAll(api.AllRequests) {
 		if r.violations.DueFor("", errNotAuthorized, l.server.cfg.Clock.Now()) {
 			l.server.cfg.Log.Errorf("%s - Publish Violation - Subject %q: the deny rule for %s holds under every domain. "+
-				"Replace it with allow rules for the requests that the leaf node needs", l, base.Shorten(subj, maxLogged), wholeAPI)
+				"Replace it with allow rules for the requests that the leaf node needs", l, base.Shorten(subj, maxLogged), api.AllRequests)
 		}
 		return false
 	}

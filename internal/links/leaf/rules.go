@@ -37,7 +37,7 @@ func rulesFrom(p *config.SubjectPermission) *config.SubjectPermission {
 func (l *link) setRules(publish, subscribe *config.SubjectPermission) {
 	domains := l.domains()
 	if l.user != nil { // the leaf is on the other side
-		l.out.Store(newFilter(subscribe, l.expand(l.denyPublish), domains.NotSent()).guardingInboxes())
+		l.out.Store(newUserFilter(subscribe, l.expand(l.denyPublish), domains.NotSent()))
 		l.in.Store(newFilter(publish))
 		return
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -88,19 +87,11 @@ func (s *Service) takeOwn(sub *router.Sub, _ router.Source, m *router.Msg) {
 	shown := bytes.Clone
 	wire.VisitHeaders(m.Header, func(key, value []byte) bool {
 		if string(key) == api.ForbiddenHeader && string(value) == api.InboxesField {
-			shown = withoutInboxes
+			shown = api.WithoutInboxes
 		}
 		return true
 	})
 	s.enqueue(s.relayed, sub, m, func(acc *account.Account, subject, reply string, body []byte) {
 		s.relayToAll(acc, subject, reply, body, shown)
 	})
-}
-
-// inboxName matches the first two tokens of an inbox in a JSON document.
-var inboxName = regexp.MustCompile(`"_INBOX\.([^."\\]|\\.)+`)
-
-// withoutInboxes hides the names of inboxes, with which a user could subscribe to them.
-func withoutInboxes(answer []byte) []byte {
-	return inboxName.ReplaceAllLiteral(answer, []byte(`"_INBOX.hidden`))
 }

@@ -3,12 +3,16 @@ package api
 import (
 	"cmp"
 	"encoding/json"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"weir/internal/protocol/subject"
 )
+
+// AllRequests matches all requests to JetStream that name no domain.
+const AllRequests = Prefix + ">"
 
 // BackupsRestore is the subject of a BackupsRestoreRequest, after the prefix.
 const BackupsRestore = "BACKUPS.RESTORE"
@@ -44,6 +48,15 @@ const (
 // InboxesField is the value of ForbiddenHeader in a request for connections whose sender may not
 // learn the inboxes of other clients.
 const InboxesField = "inboxes"
+
+// inboxName matches the first two tokens of an inbox in a JSON document.
+var inboxName = regexp.MustCompile(`"_INBOX\.([^."\\]|\\.)+`)
+
+// WithoutInboxes returns a copy of a JSON document that hides the names of inboxes, with which a
+// user could subscribe to them.
+func WithoutInboxes(doc []byte) []byte {
+	return inboxName.ReplaceAllLiteral(doc, []byte(`"_INBOX.hidden`))
+}
 
 // Destinations returns the subjects to which a request, named without its prefix, has the messages
 // of a stream sent: as deliveries or a backup, and as dead letters. It returns none for a body that
@@ -86,8 +99,8 @@ func ConfigOf(request string, body []byte) (cfg *StreamConfig, restores bool) {
 // Reach is a setting by which a stream reads or writes what belongs to others.
 type Reach struct {
 	Field string
-	// Subjects are patterns, of which a user needs the permission for one. For SubjectsField that
-	// is the permission to subscribe, otherwise to publish.
+	// Subjects are patterns, of which a user needs the permission for one. For SubjectsField and
+	// ListensField that is the permission to subscribe, otherwise to publish.
 	Subjects []string
 	Origin   string // the stream of this JetStream that a mirror or source copies
 }
@@ -99,6 +112,10 @@ const (
 	TransformField = "subject_transform"
 	MirrorField    = "mirror"
 	SourcesField   = "sources"
+
+	// These are settings of a mirror or source.
+	ListensField       = "consumer.deliver_subject"
+	DeliverPrefixField = "external.deliver"
 )
 
 // ReachField returns the value of ForbiddenHeader for an index into StreamConfig.Reaches.
@@ -126,8 +143,9 @@ func (c *StreamConfig) Reaches(prefix string) (list []Reach) {
 			list = append(list, Reach{Field: SubjectsField, Subjects: []string{pattern}})
 		}
 	}
-	if c.RePublish != nil && c.RePublish.Destination != "" {
-		list = append(list, Reach{Field: RepublishField, Subjects: []string{subject.DestinationFilter(c.RePublish.Destination)}})
+	if r := c.RePublish; r != nil { // without a destination, messages keep their subjects
+		to := subject.DestinationFilter(cmp.Or(r.Destination, r.Source, ">"))
+		list = append(list, Reach{Field: RepublishField, Subjects: []string{to}})
 	}
 	list = c.Mirror.reaches(list, MirrorField, prefix)
 	for _, from := range c.Sources {
@@ -154,7 +172,8 @@ func (c *StreamConfig) transforms() (list []SubjectTransform) {
 	return list
 }
 
-// reaches adds the requests by which a client could read the same messages, once for each filter.
+// reaches adds the requests by which a client could read the same messages, once for each filter,
+// and the subjects on which they arrive.
 func (s *StreamSource) reaches(list []Reach, field, prefix string) []Reach {
 	if s == nil {
 		return list
@@ -167,10 +186,18 @@ func (s *StreamSource) reaches(list []Reach, field, prefix string) []Reach {
 	add := func(narrow ...string) {
 		list = append(list, Reach{field, slices.Concat(narrow, []string{create, create + ".*"}), origin})
 	}
-	switch {
-	case s.Consumer != nil:
+	if s.Consumer != nil {
 		add(prefix + "CONSUMER.RESET." + s.Name + "." + s.Consumer.Name)
-		return list
+		return append(list, Reach{Field: ListensField, Subjects: []string{s.Consumer.DeliverSubject}})
+	}
+	if s.External != nil && s.External.DeliverPrefix != "" {
+		kind := ".S.*"
+		if field == MirrorField {
+			kind = ".M.*"
+		}
+		list = append(list, Reach{Field: DeliverPrefixField, Subjects: []string{s.External.DeliverPrefix + kind}})
+	}
+	switch {
 	case s.FilterSubject != "":
 		add(create + ".*." + s.FilterSubject)
 	case len(s.SubjectTransforms) == 0:

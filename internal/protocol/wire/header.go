@@ -84,6 +84,17 @@ func DelHeader(hdr []byte, key string) []byte {
 	return block
 }
 
+// WithFullLineEnds returns a block in which each line ends in CRLF. The functions of this file end
+// a line at any LF, and streams only at CRLF. So in other blocks, DelHeader can turn a part of a
+// value into a header that streams obey. A block that needs no change comes back as it is.
+func WithFullLineEnds(hdr []byte) []byte {
+	lf, crlf := []byte{'\n'}, []byte(lineEnd)
+	if bytes.Count(hdr, lf) == bytes.Count(hdr, crlf) {
+		return hdr
+	}
+	return bytes.ReplaceAll(bytes.ReplaceAll(hdr, crlf, lf), lf, crlf)
+}
+
 // HeaderBlock makes a block of pairs of keys and values.
 func HeaderBlock(pairs ...string) []byte { return statusBlock(headerVersion, pairs) }
 

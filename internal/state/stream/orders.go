@@ -52,7 +52,8 @@ func MayHaveOrders(header []byte) bool {
 }
 
 // OrdersOf returns the orders of a message, and the only stream that would take it if a header
-// names one. The results share memory with the arguments.
+// names one. The results share memory with the arguments. They hold after later changes of the
+// block only if that is a result of wire.WithFullLineEnds.
 func OrdersOf(subj string, header []byte) (list []Order, onlyStream string) {
 	var exact, loose directives // streams differ in Stream.ExactHeaders
 	exact.parse(header, true)
@@ -99,16 +100,25 @@ const maxForbidden = 256
 // Forbid returns a copy of a header block that streams refuse for the Order in the header name.
 // needed is the subject whose permission the publisher lacks.
 func Forbid(header []byte, name, needed string) []byte {
-	status, rest, _ := bytes.Cut(header, crlf) // the first value of a header counts
-	line := name + ": " + forbiddenPrefix + base.Shorten(needed, maxForbidden)
-	return slices.Concat(status, crlf, []byte(line), crlf, rest)
+	return withFirst(header, name, forbiddenPrefix+base.Shorten(needed, maxForbidden))
+}
+
+// OnlyFor returns a copy of a header block that all streams refuse but the one with that name.
+func OnlyFor(header []byte, name string) []byte { return withFirst(header, headerExpectedStream, name) }
+
+// withFirst gives a header a new first value, which is the one that counts.
+func withFirst(header []byte, name, value string) []byte {
+	status, rest, _ := bytes.Cut(header, crlf)
+	return slices.Concat(status, crlf, []byte(name+": "+value), crlf, rest)
 }
 
 // WithoutOrders returns a header block with which a message that was stored before has no orders
 // for the next stream. That stream stores it, unless it is a schedule.
 func WithoutOrders(subj string, header []byte) []byte {
+	header = wire.WithFullLineEnds(header)
 	orders, _ := OrdersOf(subj, header)
 	for _, o := range orders {
+		header = wire.DelHeader(header, headerExpectedStream) // it may be of OnlyFor
 		switch o.Kind {
 		case PurgesAll, PurgesMany:
 			header = wire.DelHeader(header, headerRollup)
