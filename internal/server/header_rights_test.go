@@ -236,6 +236,7 @@ func TestStreamsReachOnlyWhatTheirAuthorsMay(t *testing.T) {
 			{"owner", "CREATE", byConsumer + `"billing"}}]`, "consumer.deliver_subject: no permission to subscribe to billing"},
 			{"owner", "CREATE", `"sources":[{` + byPrefix + `"jobs.globex"}}]`, "external.deliver: no permission to publish to jobs.globex.S.*"},
 			{"owner", "CREATE", `"mirror":{` + byPrefix + `"jobs.globex"}}`, "external.deliver: no permission to publish to jobs.globex.M.*"},
+			{"owner", "CREATE", `"sources":[{"name":"JOBS","consumer":{"name":"other","deliver_subject":"_INBOX.copy"}}]`, "CONSUMER.RESET.JOBS.other"},
 			{"partial", "CREATE", toJobs, "republish: no permission"},
 			{"tool", "CREATE", `"subjects":["mine.*"],"republish":{"src":"mine.*","dest":"{{wildcard(1)}}.globex.key"}`, "republish: no permission"},
 			{"owner", "RESTORE", allJobs, "sources: no permission"},
