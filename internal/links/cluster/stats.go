@@ -142,6 +142,7 @@ func (m *Mesh) noteFailure(t *target, err error) {
 	defer m.mu.Unlock()
 	isStarting := m.cfg.Clock.Now().Sub(m.began) < startupTime
 	t.waiting = isUnlisted(err) && (t.waiting || isStarting)
+	m.noteRefuserLocked(t, err)
 	switch {
 	case err == nil || errors.As(err, &r) && r.Quiet:
 		t.failure = ""

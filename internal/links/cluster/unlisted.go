@@ -20,13 +20,27 @@ func (m *Mesh) refuseUnlisted() *refusal {
 	if m.cfg.Far {
 		block, list = "gateway", "gateways"
 	}
-	return refusef("%s: clients need a login, so a server without a password must be listed. "+
+	r := refusef("%s: clients need a login, so a server without a password must be listed. "+
 		"Add it to %[2]s.%[3]s, or set %[2]s.authorization or %[2]s.trusted_network on all servers", unlisted, block, list)
+	r.Node = m.node()
+	return r
 }
 
 func isUnlisted(err error) bool {
 	r, ok := errors.AsType[*refusal](err)
 	return ok && strings.HasPrefix(r.Reason, unlisted)
+}
+
+// noteRefuserLocked notes which node is at a target that has refused this node, if that node has
+// dialed this one. The target then needs no further attempt.
+func (m *Mesh) noteRefuserLocked(t *target, err error) {
+	r, ok := errors.AsType[*refusal](err)
+	if !ok {
+		return
+	}
+	if p := m.peers[r.Node]; p != nil && p.up {
+		t.node, t.name = r.Node, p.info.Name
+	}
 }
 
 // Hosts returns the names and addresses at which this node expects peers: those of its routes and
@@ -59,8 +73,8 @@ func (m *Mesh) Hosts() (hosts []string) {
 }
 
 // Waiting returns an error while a server of this node's routes has refused it as unlisted ever
-// since this node started. Clients of this node would miss the messages of that server. m may be
-// nil.
+// since this node started, and has not dialed this node either. Clients of this node would miss the
+// messages of that server. m may be nil.
 func (m *Mesh) Waiting() error {
 	if m == nil {
 		return nil
@@ -68,7 +82,7 @@ func (m *Mesh) Waiting() error {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	for _, t := range m.targets {
-		if t.route && t.waiting {
+		if t.route && t.waiting && !m.isReachedLocked(t.addr) {
 			return fmt.Errorf("no route to server %s: %s", t.label, t.failure)
 		}
 	}
