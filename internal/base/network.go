@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/http"
+	"net/netip"
 	"time"
 )
 
@@ -12,6 +13,8 @@ type Network interface {
 	// Listen takes any free port if the port is 0.
 	Listen(address string) (net.Listener, error)
 	Dial(ctx context.Context, address string) (net.Conn, error)
+	// DialFrom is Dial from one of the machine's addresses.
+	DialFrom(ctx context.Context, source netip.Addr, address string) (net.Conn, error)
 	// LookupHost returns the IP addresses of a host name.
 	LookupHost(ctx context.Context, name string) ([]string, error)
 	// OwnIPs returns the addresses of the machine's interfaces.
@@ -27,6 +30,11 @@ func (systemNetwork) Listen(address string) (net.Listener, error) { return net.L
 
 func (systemNetwork) Dial(ctx context.Context, address string) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "tcp", address)
+}
+
+func (systemNetwork) DialFrom(ctx context.Context, source netip.Addr, address string) (net.Conn, error) {
+	dialer := net.Dialer{LocalAddr: net.TCPAddrFromAddrPort(netip.AddrPortFrom(source, 0))}
+	return dialer.DialContext(ctx, "tcp", address)
 }
 
 // LookupHost returns when ctx is cancelled. The resolver's LookupHost waits for the name server.

@@ -2,6 +2,9 @@ package config
 
 import (
 	"cmp"
+	"errors"
+	"net/url"
+	"strings"
 
 	"weir/internal/config/syntax"
 )
@@ -29,7 +32,12 @@ func (c *Config) ServesConsole() bool {
 }
 
 func decodeMonitoringOrigins(d *decoder, f *field, c *Config) {
-	c.HTTPAllowedOrigins = readURLs(d, f, parseOrigin)
+	c.HTTPAllowedOrigins = readURLs(d, f, func(text string) (*url.URL, error) {
+		if strings.Contains(text, "*") {
+			return nil, errors.New("takes no wildcards; list each origin, such as https://example.com")
+		}
+		return parseOrigin(text)
+	})
 }
 
 // decodeConsole reads true, false, or a block of settings, which turns the console on.

@@ -91,12 +91,20 @@ func (d *decoder) decode(kind string, b *block, into reflect.Value, handler func
 		case f.Used:
 		case f.After != "":
 			d.faults.Addf(f.Pos, "%s is an unknown key", f.Name(false))
+		case kind == blockTop && d.isSpareSecret(f):
 		case kind == blockTop:
 			d.faults.Addf(f.Pos, "unknown key %q%s", f.Key, hintFor(kind, f.Key))
 		default:
 			d.faults.Addf(f.Pos, "unknown key %q in block %s%s", f.Key, kind, hintFor(kind, f.Key))
 		}
 	}
+}
+
+// isSpareSecret reports whether a field is a variable for a secret in an included file. Several
+// configurations may share such a file, and each uses only some of its variables.
+func (d *decoder) isSpareSecret(f *field) bool {
+	isVariable := f.Key == strings.ToUpper(f.Key) && strings.Contains(f.Key, "_")
+	return isVariable && syntax.IsSecretName(f.Key) && f.Pos.File != d.cfg.File
 }
 
 // decodeField decodes a field that has the name of an option. An upper-case field that is referred

@@ -13,11 +13,17 @@ import (
 // a missing one.
 func (d *decoder) refuseEmptyLogins(root *block) {
 	c := d.cfg
-	ofClients := c.clientsNeedLogin()
+	// Without users, verify_and_map admits every certificate.
+	ofClients := c.namesClients() || (c.TLS.asksCertificate() && !c.TLS.namesPeers())
+	d.refuseKeylessInclude(&value{Pos: Pos{File: c.File}, Fields: root}, ofClients)
 	d.refuseEmptyValues(blockTop, root, "operator", "trusted_keys")
 	for _, f := range blocksOf(blockTop, root, "authorization") {
 		d.refuseEmptyLogin(blockAuthorization, f.Value.Fields, c.needsNoPassword)
+		d.refuseNoUsers(blockAuthorization, f.Value.Fields)
 		d.refuseEmptyBlock(f, ofClients)
+	}
+	if !ofClients {
+		d.refuseEmptyValues(blockTop, root, "accounts")
 	}
 	for _, f := range blocksOf(blockTop, root, "accounts") {
 		d.refuseEmptyBlock(f, ofClients)
@@ -26,10 +32,22 @@ func (d *decoder) refuseEmptyLogins(root *block) {
 				continue
 			}
 			d.refuseEmptyUsers(blockAccount, account.Value.Fields, c.needsNoPassword)
+			d.refuseNoUsers(blockAccount, account.Value.Fields)
 			d.refuseKeylessInclude(account.Value, ofClients)
 		}
 	}
-	// Leaf nodes, WebSocket and MQTT fall back on the logins of clients.
+	d.refuseEmptyListenerLogins(root, ofClients)
+}
+
+// refuseEmptyListenerLogins checks the blocks of the other ports. Leaf nodes, WebSocket and MQTT
+// fall back on the logins of clients.
+func (d *decoder) refuseEmptyListenerLogins(root *block, ofClients bool) {
+	c := d.cfg
+	for _, p := range c.sidePorts() {
+		for _, listener := range blocksOf(blockTop, root, p.block) {
+			d.refuseKeylessInclude(listener.Value, ofClients || p.hasLogin() || !p.isEnabled)
+		}
+	}
 	for _, l := range []struct {
 		name, kind string
 		hasLogin   bool
@@ -44,6 +62,7 @@ func (d *decoder) refuseEmptyLogins(root *block) {
 		for _, listener := range blocksOf(blockTop, root, l.name) {
 			for _, f := range blocksOf(l.name, listener.Value.Fields, "authorization") {
 				d.refuseEmptyLogin(l.kind, f.Value.Fields, func(string) bool { return l.certifies })
+				d.refuseEmptyValues(l.kind, f.Value.Fields, "users")
 				d.refuseEmptyBlock(f, l.hasLogin)
 			}
 		}
@@ -68,9 +87,16 @@ func (d *decoder) refuseEmptyLogin(kind string, b *block, needsNoPassword func(u
 	d.refuseEmptyUsers(kind, b, needsNoPassword)
 }
 
-// refuseEmptyUsers checks the list of users of a block, and each user in it.
+// refuseNoUsers reports an empty list of users for clients, unless other users remain. The list
+// then admits nobody.
+func (d *decoder) refuseNoUsers(kind string, b *block) {
+	if !d.cfg.namesClients() {
+		d.refuseEmptyValues(kind, b, "users")
+	}
+}
+
+// refuseEmptyUsers checks each user in the list of a block.
 func (d *decoder) refuseEmptyUsers(kind string, b *block, needsNoPassword func(user string) bool) {
-	d.refuseEmptyValues(kind, b, "users")
 	for _, f := range fieldsNamed(kind, b, "users") {
 		for _, user := range f.Value.List {
 			if user.Kind == syntax.KindBlock {

@@ -88,6 +88,8 @@ func (c *Config) advice() (warnings Errors) {
 		}
 	}
 	c.peerAdvice(&warnings)
+	c.seedAdvice(&warnings)
+	c.certificateAdvice(&warnings)
 	c.backupAdvice(&warnings)
 	return warnings
 }

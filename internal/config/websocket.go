@@ -55,6 +55,9 @@ func decodeOrigins(d *decoder, f *field, w *WebSocket) {
 		if text == "*" {
 			return nil, errors.New(`does not take "*"; leave the key out to allow every origin`)
 		}
+		if strings.Contains(text, "*") {
+			d.warn(f, "has a wildcard, which matches no page; list each origin")
+		}
 		return parseOrigin(text)
 	})
 }

@@ -52,7 +52,7 @@ func (s *Server) buildCluster(node base.NodeID) error {
 		Node: node, ID: s.id, Name: s.name, Cluster: c.Name, Version: wire.ServerVersion,
 		Host: c.Host, Port: max(c.Port, 0), TLS: s.revocations.newServerTLS(c.TLS, kindRouter),
 		JetStream: s.takeovers.startsWithJetStream(), Domain: s.cfg.JetStream.Domain, Describe: s.describeToPeers,
-		Listen: s.network.Listen, Dial: s.network.Dial, Resolve: s.network.LookupHost,
+		Listen: s.network.Listen, Dial: s.routeNetwork().Dial, Resolve: s.network.LookupHost,
 		Clock: s.clock, Log: s.log, Seed: randomSeed(), Watcher: peerHandler{s},
 	}
 	s.configureCluster(&cfg, s.cfg)

@@ -21,7 +21,7 @@ func (s *Server) buildGateways() {
 	s.gateways = gateway.New(gateway.Config{
 		Settings: s.cfg.Gateway, ServerID: s.id, ServerName: s.name, Go: runtime.Version(),
 		Limits: func() *config.Limits { return &s.conf().Limits }, TLS: newTLS(s.cfg.Gateway.TLS), NewTLS: newTLS,
-		Router: s.router, Network: s.network, Clock: s.clock, Log: s.log, Seed: randomSeed(), NextID: s.clients.NextID,
+		Router: s.router, Network: s.gatewayNetwork(), Clock: s.clock, Log: s.log, Seed: randomSeed(), NextID: s.clients.NextID,
 		Nodes: s.mesh.Peers, Own: s.describeNode, Link: s.mesh.Link, Advertised: s.gatewayURL, Changed: s.mesh.Announce, Accounts: s.accountNames,
 		Authorize: func(conn net.Conn, user, password string) error {
 			return s.admitServer(account.EntranceGateway, s.conf(), conn, user, password)

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -35,6 +36,8 @@ type machines struct {
 	stale sync.Map
 	// lookupTime is how long name servers take to answer.
 	lookupTime time.Duration
+	// source, if set, returns the network from which a machine dials unless it chooses an address.
+	source func(own *virtual.Host) base.Network
 }
 
 func newMachines(t *testing.T) *machines {
@@ -50,10 +53,22 @@ type machine struct {
 	log        *servertest.LogLines
 }
 
-// lateNames is a network whose lookups may be slow or stale.
+// lateNames is a network whose lookups may be slow or stale, and which may dial from elsewhere.
 type lateNames struct {
-	base.Network
+	*virtual.Host
 	all *machines
+}
+
+func (n lateNames) Dial(ctx context.Context, address string) (net.Conn, error) {
+	if n.all.source != nil {
+		return n.all.source(n.Host).Dial(ctx, address)
+	}
+	return n.Host.Dial(ctx, address)
+}
+
+// unlistedHost returns a host whose address no server lists.
+func unlistedHost(t *testing.T) *virtual.Host {
+	return virtualtest.Network(t).NewHost("unlisted", netip.MustParseAddr("10.9.9.9"))
 }
 
 func (n lateNames) LookupHost(ctx context.Context, name string) ([]string, error) {
@@ -63,7 +78,7 @@ func (n lateNames) LookupHost(ctx context.Context, name string) ([]string, error
 	if ip, ok := n.all.stale.Load(name); ok {
 		return []string{ip.(netip.Addr).String()}, nil
 	}
-	return n.Network.LookupHost(ctx, name)
+	return n.Host.LookupHost(ctx, name)
 }
 
 // start starts a server at a new address.
@@ -325,5 +340,71 @@ func TestListedClustersAdmitAllTheirServers(t *testing.T) {
 			answer, err := nc.Request("$JS.API.STREAM.CREATE.S", []byte(`{"name":"S","placement":{"cluster":"c"}}`), time.Second)
 			return err == nil && !strings.Contains(string(answer.Data), `"error"`)
 		})
+	})
+}
+
+// The system dials from the first address of a machine, and the servers listen on a second one.
+func TestListedServersOnSecondAddressesJoin(t *testing.T) {
+	for kind, block := range map[string]func(own, other string) string{
+		"routes":   func(own, _ string) string { return listing("host: "+own, "a", "b") },
+		"gateways": func(own, other string) string { return gatewayListing(own, "host: "+own, [2]string{other, other}) },
+		"far links": func(own, other string) string {
+			return gatewayListing(own, "host: "+own, [2]string{other, other}) + "cluster { port: 6222 }"
+		},
+	} {
+		virtualtest.Case(t, kind, func(t *testing.T) {
+			ms, first := newMachines(t), unlistedHost(t)
+			ms.source = func(*virtual.Host) base.Network { return first }
+			a, b := ms.start("a", block("a", "b")), ms.start("b", block("b", "a"))
+			ms.wantLinked(a, b)
+			if kind == "far links" {
+				basetest.Until(t, "the far link opens", func() bool { return a.log.Has("JetStream link to b") })
+			}
+		})
+	}
+}
+
+// NAT changes the address from which b dials, so only a can open the route.
+func TestRefusedServerThatItsPeerHasDialledIsHealthy(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		ms, nat := newMachines(t), unlistedHost(t)
+		ms.source = func(own *virtual.Host) base.Network {
+			if own.Name() == "b" {
+				return nat
+			}
+			return own
+		}
+		a, b := ms.start("a", listing("", "a", "b")), ms.start("b", listing("", "a", "b"))
+		basetest.Until(t, "b is refused", func() bool { return b.log.Has("unlisted address") })
+		ms.wantLinked(a, b)
+		basetest.Until(t, "b is healthy", func() bool {
+			z := b.Monitor().Healthz(monitor.HealthzOptions{Details: true})
+			return z.StatusCode == 200 && len(z.Errors) == 0
+		})
+	})
+}
+
+// b opens its gateway from its listed address, and then dials from another. a cannot dial.
+func TestUnlistedFarLinkIsRefused(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		ms, stranger := newMachines(t), unlistedHost(t)
+		dead := virtualtest.Network(t).NewHost("dead", netip.MustParseAddr("10.9.9.8"))
+		dead.Kill()
+		var dials atomic.Int32
+		ms.source = func(own *virtual.Host) base.Network {
+			switch {
+			case own.Name() == "a":
+				return dead
+			case dials.Add(1) == 1:
+				return own
+			}
+			return stranger
+		}
+		a := ms.start("a", gatewayListing("a", "", [2]string{"b", "b"})+"cluster { port: 6222 }")
+		b := ms.start("b", gatewayListing("b", "", [2]string{"a", "a"})+"cluster { port: 6222 }")
+		basetest.Until(t, "a decides", func() bool { return b.log.Has("unlisted address") || b.log.Has("JetStream link to") })
+		if a.log.Has("JetStream link to") || b.log.Has("JetStream link to") {
+			t.Errorf("a has admitted the link:\n%s", b.log.All())
+		}
 	})
 }

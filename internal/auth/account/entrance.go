@@ -126,6 +126,9 @@ type configured struct {
 	// named means that clients without credentials are refused here, although other entrances may
 	// accept them.
 	named bool
+	// uncertified means that the client port asks for certificates and this entrance does not. Who
+	// needs no credentials there has proved something, so nobody comes in here without them.
+	uncertified bool
 }
 
 func configureEntrances(c *config.Config) []configured {
@@ -143,6 +146,8 @@ func configureEntrances(c *config.Config) []configured {
 			list[i].certified = c.TLS != nil && !c.AllowNonTLS && c.TLS.MayRefuseClients()
 			list[i].named = c.Console.Enabled == nil || !*c.Console.Enabled
 		}
+		hasOwnPort := e.carrier == webSocket || e.carrier == mqtt || e.carrier == leafNodes
+		list[i].uncertified = hasOwnPort && c.SkipsCertificates(list[i].carried)
 	}
 	return list
 }
@@ -198,6 +203,10 @@ var (
 	ErrNoCertificate = fmt.Errorf("%w: clients need a certificate", ErrUnauthorized)
 	ErrNotNamed      = fmt.Errorf("%w: the configuration does not open the console to those without credentials", ErrUnauthorized)
 )
+
+// errUncertified refuses a client without credentials at an entrance that is uncertified.
+var errUncertified = fmt.Errorf("%w: clients need a certificate, and this port asks for none. "+
+	"Set verify in its tls block, or give it an authorization", ErrUnauthorized)
 
 // enter fills in the fields of c that depend on the entrance, and refuses a certificate or an
 // anonymous client that the entrance does not accept.

@@ -51,6 +51,9 @@ func (r *Registry) placesLeaves(s *registryState) bool {
 
 func (s *registryState) leafOf(c *Credentials) (*config.LeafUser, error) {
 	if s.open && !s.leaves.HasUsers() {
+		if s.entrances[c.Entrance].uncertified {
+			return nil, errUncertified
+		}
 		return &config.LeafUser{Account: s.leaves.Account}, nil
 	}
 	return findLeaf(&s.leaves, c)

@@ -190,6 +190,9 @@ func (s *registryState) find(c *Credentials) (*User, error) {
 		return u, err
 	}
 	if s.noAuth != nil && (s.open || c.Empty()) {
+		if s.entrances[c.Entrance].uncertified {
+			return nil, errUncertified
+		}
 		return s.noAuth.ofAnybody()
 	}
 	if c.NKey != "" {
@@ -226,6 +229,10 @@ func (s *registryState) findName(c *Credentials) (*User, error) {
 	}
 	if err := checkPassword(u.conf.Password, c.Password); err != nil {
 		return nil, err
+	}
+	rules := &s.entrances[c.Entrance]
+	if rules.uncertified && u.conf.Password == "" && u.Name != rules.noAuthUser {
+		return nil, errUncertified
 	}
 	if s.mapped && u.conf.Password == "" && u != s.anybodyAt(c.Entrance) {
 		// A user without a password is proved only by a certificate. The name alone is not enough,

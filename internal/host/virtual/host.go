@@ -157,6 +157,14 @@ func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 	return h.dial(ctx, address, false)
 }
 
+// DialFrom implements base.Network. A host has only one address.
+func (h *Host) DialFrom(ctx context.Context, source netip.Addr, address string) (net.Conn, error) {
+	if source != h.ip {
+		return nil, systemError("dial", "bind", netip.AddrPortFrom(source, 0), syscall.EADDRNOTAVAIL)
+	}
+	return h.Dial(ctx, address)
+}
+
 // DialAtOnce is Dial without latency for the connection and for the handshake that follows it. The
 // stock client needs that in virtual time: it holds a mutex while it reconnects, and time does not
 // pass while another goroutine waits for that mutex. It holds the mutex while it writes, too, so

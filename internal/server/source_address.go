@@ -1,0 +1,40 @@
+package server
+
+import (
+	"context"
+	"net"
+	"net/netip"
+
+	"weir/internal/base"
+)
+
+// peerNetwork is the network of routes or of gateways. Where peers know this server only by its
+// address, it dials from the address that it listens on, because that is the one that they list.
+// The system would choose the first address of an interface.
+type peerNetwork struct {
+	base.Network
+	listener       func() net.Addr // nil before the server listens
+	knownByAddress func() bool
+}
+
+func (s *Server) routeNetwork() base.Network {
+	return peerNetwork{s.network, func() net.Addr { return s.mesh.Addr() }, func() bool { return s.conf().Cluster.KnowsPeersByAddress() }}
+}
+
+func (s *Server) gatewayNetwork() base.Network {
+	return peerNetwork{s.network, func() net.Addr { return s.gateways.Addr() }, func() bool { return s.conf().Gateway.KnowsPeersByAddress() }}
+}
+
+func (n peerNetwork) Dial(ctx context.Context, address string) (net.Conn, error) {
+	listener, listens := n.listener().(*net.TCPAddr)
+	target, err := netip.ParseAddrPort(address)
+	if !listens || err != nil || !n.knownByAddress() {
+		return n.Network.Dial(ctx, address) // it reports a malformed address
+	}
+	from, to := listener.AddrPort().Addr().Unmap(), target.Addr().Unmap()
+	canReach := from.IsGlobalUnicast() && to.IsGlobalUnicast() && from.Is4() == to.Is4()
+	if !canReach {
+		return n.Network.Dial(ctx, address)
+	}
+	return n.Network.DialFrom(ctx, from, address)
+}
