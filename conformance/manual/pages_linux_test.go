@@ -78,6 +78,8 @@ until grep -q ' is ready' said; do sleep 0.1; done
 // pathServers starts the cluster of clustering.md. Each server also reads more.conf, and writes
 // its process id to HOST.pid.
 const pathServers = queueFile + `touch more.conf
+printf '%s_PASSWORD="secret"\n' APP ADMIN ROUTE > passwords.conf
+export APP_PASSWORD=secret ADMIN_PASSWORD=secret
 for i in 1 2 3; do
 	sed -n "/^server_name: n1/,/^system_account/{s/: n1/: n$i/;p}" $MANUAL/clustering.md > host$i.conf
 	echo "pidfile: host$i.pid, include more.conf" >> host$i.conf
@@ -90,7 +92,7 @@ well host1 host2 host3
 const readersCluster = pathServers + "grep '^    nats ' $MANUAL/clustering.md | sh -e\n"
 
 // fourthServer adds a spare server to pathServers.
-const fourthServer = `sed 's/: n1/: n4/; s/host1.pid/host4.pid/; s#routes: .*#routes: [ nats://route:secret@host2:6222 ]#' host1.conf > host4.conf
+const fourthServer = `sed 's/: n1/: n4/; s/host1.pid/host4.pid/; s#routes: .*#routes: [ nats://host2:6222 ]#' host1.conf > host4.conf
 serve host4 host4.conf
 well host4
 `
@@ -289,7 +291,10 @@ until weir health http://127.0.0.1:8221; do sleep 0.1; done
 	},
 	// The lines of the usage texts are no commands.
 	{page: "docs/reference/flags.md", skip: `\[|^weir (version|help|scrub|dev|takeover|backups|alarms|jobs|letters|replay|completion (SHELL|fish))|^nats backup`, after: "nats stream ls\n"},
-	{page: "docs/edge.md", answers: []string{"two apples", "PRICES > apple"}},
+	{
+		page: "docs/edge.md", before: "export SHOP_PASSWORD=one BERLIN_PASSWORD=two TILL_PASSWORD=three\n",
+		answers: []string{"two apples", "PRICES > apple"},
+	},
 	{
 		page: "docs/mqtt.md", tools: []string{"mosquitto_pub", "mosquitto_sub"}, answers: []string{"home/kitchen/temp 21", "home/kitchen/temp 22"},
 		// A reader types more slowly than the client subscribes. A script must wait for it.
