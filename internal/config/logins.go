@@ -89,10 +89,10 @@ func (c *Config) chooseHost() {
 	_, hasPort := c.keyPos[blockTop+" port"]
 	_, hasListen := c.keyPos[blockTop+" listen"]
 	isChosen := hasPort || hasListen || c.portChosen || c.DontListen
-	isOpen := c.Cluster.isOnNetwork() || c.Gateway.isOnNetwork() || slices.ContainsFunc(c.sidePorts(), sidePort.isOpenToNetwork)
-	c.hostByLogins = !isChosen && !isOpen && ImageStoreDir() == ""
+	c.hostByLogins = !isChosen && !c.Cluster.isOnNetwork() && !c.Gateway.isOnNetwork() && ImageStoreDir() == ""
 	c.Host = anyHost
-	if c.hostByLogins && !c.clientsNeedLogin() {
+	hasOpenPort := slices.ContainsFunc(c.sidePorts(), sidePort.isOpenToNetwork)
+	if c.hostByLogins && !c.clientsNeedLogin() && !hasOpenPort {
 		c.Host = loopbackHost
 	}
 }
@@ -125,11 +125,11 @@ func (c *Config) KeepHost(old *Config) (*Config, error) {
 	if !c.hostByLogins || c.Host == old.Host {
 		return c, nil
 	}
-	if c.StaysOnLoopback() && old.hostByLogins {
+	if c.StaysOnLoopback() && old.hostByLogins && old.clientsNeedLogin() {
 		return nil, errors.New("without a login, the server would admit every client from the network. " +
 			"Keep a login, restart the server to listen on loopback, or set listen: " + anyHost + ":4222")
 	}
-	if !old.StaysOnLoopback() {
+	if !old.hostByLogins {
 		return c, nil // the user has removed a host, which a reload refuses
 	}
 	kept := *c
@@ -138,7 +138,7 @@ func (c *Config) KeepHost(old *Config) (*Config, error) {
 		kept.HTTPHost = old.Host
 	}
 	kept.Warnings = slices.Clone(c.Warnings)
-	kept.Warnings.Addf(Pos{File: c.File}, "the server listens on loopback until it restarts")
+	kept.Warnings.Addf(Pos{File: c.File}, "the server listens on %s until it restarts", old.Host)
 	return &kept, nil
 }
 

@@ -123,3 +123,17 @@ func TestOriginsTakeNoWildcards(t *testing.T) {
 		t.Errorf("for WebSocket, Parse does not warn: %v", err)
 	}
 }
+
+func TestReloadThatGivesLeafNodesALoginKeepsTheHost(t *testing.T) {
+	old, err := Parse("leafnodes { port: 7422 }", "w.conf")
+	if err != nil {
+		t.Fatal(err)
+	}
+	next, err := Parse("leafnodes { port: 7422, authorization { user: a, password: b } }", "w.conf")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if kept, err := next.KeepHost(old); err != nil || kept.Host != old.Host || kept.HTTPHost != old.HTTPHost {
+		t.Errorf("the reload moves a listener, or fails: %v", err)
+	}
+}
