@@ -138,7 +138,11 @@ func (c *Config) KeepHost(old *Config) (*Config, error) {
 		kept.HTTPHost = old.Host
 	}
 	kept.Warnings = slices.Clone(c.Warnings)
-	kept.Warnings.Addf(Pos{File: c.File}, "the server listens on %s until it restarts", old.Host)
+	where := "all interfaces"
+	if old.StaysOnLoopback() {
+		where = "loopback"
+	}
+	kept.Warnings.Addf(Pos{File: c.File}, "the server listens on %s until it restarts", where)
 	return &kept, nil
 }
 
