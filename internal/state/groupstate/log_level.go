@@ -31,6 +31,7 @@ const (
 	DeclaredLevel   = 8  // consumer.Declared, and ConsumerAlarms
 	JobsStayLevel   = 9  // stream.Stream.KeepsJobs, kept_schedules.go and queue_copies.go
 	SafeQueueLevel  = 10 // stream.Stream.SafeQueue, consumer.PassesSchedules and consumer.Ops.PutOff
+	SafeChangeLevel = 11 // stream.Stream.SafeChanges, and the rules that keep jobs through changes
 )
 
 // keyLevel is the key of Machine.level, which is stored as a uvarint. No key of a stream or of a
@@ -59,6 +60,7 @@ func (m *Machine) setLevel(to int) {
 	m.stream.ExemptLetters = to >= LetterSizeLevel
 	m.stream.KeepsJobs = to >= JobsStayLevel
 	m.stream.SafeQueue = to >= SafeQueueLevel
+	m.stream.SafeChanges = to >= SafeChangeLevel
 	for _, c := range m.byID {
 		c.CountsLosses, c.CountsLateAcks = to >= LossesLevel, to >= FineLossesLevel
 	}

@@ -78,6 +78,9 @@ type Stream struct {
 	// SafeQueue turns on the rules for job queues that format 10 has added. It is replicated state
 	// (groupstate.SafeQueueLevel).
 	SafeQueue bool
+	// SafeChanges turns on the rules that format 11 has added. It is replicated state
+	// (groupstate.SafeChangeLevel).
+	SafeChanges bool
 
 	// StepMost limits how many messages one entry removes, so that no entry takes long to apply. It
 	// must be the same on all replicas, so only tests change it.
