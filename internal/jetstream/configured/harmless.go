@@ -118,7 +118,7 @@ func (j streamJudge) ofStream(d Difference) error {
 		return cmp.Or(j.ofNewSubjects(), j.ofRemovedSubjects())
 	}
 	if key, isMetadata := strings.CutPrefix(d.setting, "metadata "); isMetadata {
-		return unless(key != stream.TenantOption, d)
+		return unless(key != stream.TenantOption && key != stream.SharedIDsOption, d)
 	}
 	setting, _, _ := strings.Cut(d.setting, " ")
 	return unless(map[string]bool{

@@ -47,7 +47,7 @@ func (s *search) ignoredOptions(st *Stream) {
 			"Move it to the metadata of the stream's consumers.")
 	}
 	if st.UnknownOption != "" {
-		warn("has an unknown option", st.UnknownOption+" in its metadata has no effect.", "Correct the key. Streams know weir.max_wait, weir.may_skip and weir.tenant_by.")
+		warn("has an unknown option", st.UnknownOption+" in its metadata has no effect.", "Correct the key. Streams know weir.max_wait, weir.may_skip, weir.shared_ids and weir.tenant_by.")
 	}
 	if st.BadOption != "" {
 		warn("has an option with a wrong value", st.BadOption+".", "Correct it in the stream's metadata.")

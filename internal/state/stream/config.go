@@ -87,6 +87,7 @@ func CheckAlone(cfg api.StreamConfig, limits Limits, pedantic bool) (api.StreamC
 		checkRePublish,
 		checkPlacement,
 		checkTenantOption,
+		checkSharedIDsOption,
 	}
 	for _, step := range steps {
 		if e := step(&cfg); e != nil {

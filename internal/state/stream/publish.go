@@ -140,7 +140,7 @@ func (s *Stream) keep(now int64, d *directives, m *msg.Message) (result Publishe
 	if s.cfg.RePublish != nil {
 		result.Previous, _ = s.store.LastFor(m.Subject)
 	}
-	s.ids.note(now, d.msgID, s.idOf(d.msgID, m.Subject), m)
+	s.noteID(now, d, m)
 	if d.rollup == rollupSubject && subject.HasWildcard(m.Subject) {
 		result.Replaces = []Replaced{{strings.Clone(m.Subject), m.Seq}}
 	}

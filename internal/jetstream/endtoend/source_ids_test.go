@@ -1,0 +1,48 @@
+package endtoend
+
+import (
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"weir/internal/host/virtual/virtualtest"
+	"weir/internal/server/servertest"
+)
+
+func TestEachOriginHasItsOwnIDs(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		r := servertest.StartAPICluster(t, 3)
+		sell := func(subject string) {
+			if _, err := r.JS.Publish(r.Ctx, subject, nil, jetstream.WithMsgID("1")); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for _, shop := range []string{"BERLIN", "PARIS"} {
+			r.Stream(shop, 1)
+			sell(shop + ".sales")
+			sell(shop + ".sales")
+		}
+		shops := []*jetstream.StreamSource{{Name: "BERLIN"}, {Name: "PARIS"}}
+		for _, cfg := range []jetstream.StreamConfig{
+			{Name: "EUROPE", Sources: shops},
+			{Name: "WORLD", Sources: []*jetstream.StreamSource{{Name: "EUROPE"}}},
+			{Name: "WITH_OWN", Sources: shops, Subjects: []string{"own"}},
+			{Name: "SHARED", Sources: shops, Metadata: map[string]string{"weir.shared_ids": "true"}},
+		} {
+			cfg.Duplicates = 2 * time.Minute // as the nats command line sets it
+			if _, err := r.JS.CreateStream(r.Ctx, cfg); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(10 * time.Second)
+		sell("own")
+		sell("own")
+		for name, want := range map[string]uint64{"EUROPE": 2, "WORLD": 2, "WITH_OWN": 3, "SHARED": 1} {
+			if got := r.Info(name).State.Msgs; got != want {
+				t.Errorf("%s has %d messages, want %d", name, got, want)
+			}
+		}
+		r.Refused(r.App, "STREAM.CREATE.WRONG", jetstream.StreamConfig{Name: "WRONG", Metadata: map[string]string{"weir.shared_ids": "yes"}}, 10052)
+	})
+}
