@@ -154,6 +154,7 @@ func (s *Stream) keep(now int64, d *directives, m *msg.Message) (result Publishe
 		}
 		return result
 	}
+	d.replacedDue = s.dueOfEqual(&d.schedule, m.Subject)
 	result.EndedSchedule = s.schedules.unplanLast(m.Subject)
 	s.add(d, m)
 	if d.rollup == rollupSubject {

@@ -183,6 +183,7 @@ func (s *Stream) followSchedule(d *directives, m *msg.Message, stored bool) {
 			return
 		}
 		s.begin(sched, m.Time, m, s.SafeQueue)
+		s.schedules.bringForward(m.Seq, d.replacedDue)
 		return
 	case sched.pattern == "" && sched.next == nextPurge:
 		seq, planned := s.schedules.lastPlanned(sched.scheduler)
