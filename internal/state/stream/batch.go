@@ -30,6 +30,9 @@ func (s *Stream) PublishBatch(now int64, pubs []Pub, stored *msg.Message, each f
 	s.ids.forget(now, forgetMost*len(pubs))
 	b := batchCheck{subjects: map[string]uint64{}, ids: map[string]struct{}{}}
 	for i := range pubs {
+		if e := s.checkTaken(pubs[i].Subject); e != nil {
+			return Published{Err: e}
+		}
 		s.prepare(now, &pubs[i], stored)
 		if e := s.checkInBatch(&b, stored); e != nil {
 			return Published{Err: orForbidden(e, pubs[i].Header)}

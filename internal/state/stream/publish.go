@@ -93,6 +93,11 @@ func (s *Stream) publish(now int64, p *Pub, stored *msg.Message, how publishKind
 	case letter, returned:
 		d.forMoved(&s.cfg, how)
 	}
+	if how != copied && how != returned {
+		if e := s.checkTaken(p.Subject); e != nil {
+			return Published{Err: e}
+		}
+	}
 	literal := p.Subject
 	if how != returned {
 		literal = s.subjectOf(literal)

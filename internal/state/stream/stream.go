@@ -49,7 +49,9 @@ type Stream struct {
 	created   int64 // Unix nanoseconds
 	life      life
 	transform *subject.Transform
-	tenantBy  *consumer.KeyBy // nil without TenantOption
+	// givenUp has the subjects that the last change of the transform has taken away.
+	givenUp  []string
+	tenantBy *consumer.KeyBy // nil without TenantOption
 
 	schedules schedules
 	ids       messageIDs
@@ -118,6 +120,7 @@ type header struct {
 	Created int64            `json:"created"`
 	Loading bool             `json:"loading,omitempty"`
 	Life    life             `json:"life,omitzero"`
+	GivenUp []string         `json:"given_up,omitempty"`
 }
 
 // Open loads the stream from store. ok is false if there is none: the next call must be Init.
@@ -143,7 +146,7 @@ func Open(store *ApplyStore) (s *Stream, ok bool, err error) {
 	if err := json.Unmarshal(value[1:], &h); err != nil {
 		return nil, false, base.Corruptf("stream header: %w", err)
 	}
-	s.created, s.loading, s.life = h.Created, h.Loading, h.Life
+	s.created, s.loading, s.life, s.givenUp = h.Created, h.Loading, h.Life, h.GivenUp
 	if err := s.setConfig(h.Config); err != nil {
 		return nil, false, base.Corruptf("stream header: %w", err)
 	}
@@ -191,7 +194,7 @@ func (s *Stream) restartAging() {
 }
 
 func (s *Stream) saveHeader() {
-	doc := base.JSON(header{s.cfg, s.created, s.loading, s.life})
+	doc := base.JSON(header{s.cfg, s.created, s.loading, s.life, s.givenUp})
 	s.store.Set([]byte{keyHeader}, append([]byte{headerFormat}, doc...))
 }
 
@@ -210,6 +213,7 @@ func (s *Stream) Update(cfg api.StreamConfig) {
 		s.origins.reach(tenantsKey, s.store.State().LastSeq)
 	}
 	s.origins.goOn(&old, &cfg)
+	s.noteGivenUp(&old)
 	s.restartAging()
 	s.saveHeader()
 	if !cfg.AllowBatched {
@@ -236,7 +240,7 @@ func (s *Stream) Flush() {
 // Hash returns a hash of the state that the stream keeps in addition to its messages.
 func (s *Stream) Hash() uint64 {
 	h := fnv.New64a()
-	h.Write(base.JSON(header{s.cfg, s.created, s.loading, s.life}))
+	h.Write(base.JSON(header{s.cfg, s.created, s.loading, s.life, s.givenUp}))
 	h.Write([]byte(s.ids.last))
 	fmt.Fprint(h, s.ttls.spared, s.ttls.keys, s.ttls.at, s.schedules.active, s.schedules.next)
 	for _, seq := range slices.Sorted(maps.Keys(s.schedules.zoned)) {
