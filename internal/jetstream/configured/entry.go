@@ -174,6 +174,7 @@ func (e *entry) differing(differences []Difference, update Request, refused *api
 func (e *streamEntry) compare() {
 	file, have := e.file, e.have
 	file.MirrorDirect = have.MirrorDirect
+	file.Replicas = cmp.Or(file.Replicas, have.Replicas)
 	file.Mirror, file.Sources = withTimesOf(have, file.Mirror), nil
 	for _, from := range e.file.Sources {
 		file.Sources = append(file.Sources, withTimesOf(have, from))
