@@ -4,12 +4,12 @@ import (
 	"bytes"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/protocol/api"
@@ -207,30 +207,26 @@ func TestErasedMessageLeavesTheLogOfARemovedReplica(t *testing.T) {
 	}
 }
 
-// A large message is overwritten in its payload, so the others need not be copied.
-func TestErasingALargeMessageRewritesNoOther(t *testing.T) {
+// The payload also has the entry of a publish that the stream has dropped as a duplicate.
+func TestErasedMessageThatWasPublishedTwice(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		e := &erasing{t: t, APICluster: servertest.StartAPICluster(t, 1)}
-		e.Stream("S", 1)
-		var seq uint64
-		for _, text := range append(slices.Repeat([]string{"another-text"}, 30), secretText) {
-			ack, err := e.JS.Publish(e.Ctx, "S.x", bytes.Repeat([]byte(text), 20_000))
+		e.Stream("S", 1, func(c *api.StreamConfig) { c.Duplicates = time.Minute })
+		publish := func(text, id string) uint64 {
+			ack, err := e.JS.Publish(e.Ctx, "S.x", bytes.Repeat([]byte(text), 10_000), jetstream.WithMsgID(id))
 			if err != nil {
 				t.Fatal(err)
 			}
-			if text == secretText {
-				seq = ack.Sequence
-			}
+			return ack.Sequence
 		}
-		before := e.copies(0)
-		if len(before) != 1 || !strings.Contains(before[0], "payloads") {
-			t.Fatalf("the secret is in %v", before)
+		for i := range 30 {
+			publish("another-text", fmt.Sprint(i))
 		}
-		e.Must(e.App, "STREAM.MSG.DELETE.S", fmt.Sprintf(`{"seq":%d}`, seq))
+		publish(secretText, "twice")
+		e.Must(e.App, "STREAM.MSG.DELETE.S", fmt.Sprintf(`{"seq":%d}`, publish(secretText, "twice")))
 		time.Sleep(5 * time.Minute)
-		_, err := e.Disk(0).Stat(strings.TrimPrefix(before[0], "n1:"))
-		if found := e.copies(0); len(found) > 0 || err != nil {
-			t.Errorf("the secret is in %v, and its payload file has: %v", found, err)
+		if found := e.copies(0); len(found) > 0 {
+			t.Errorf("the secret is still in %v", found)
 		}
 	})
 }

@@ -151,23 +151,6 @@ func (f *File) Overwrite(b []byte, off int64) error {
 	return f.overwriteLocked(b, off)
 }
 
-// RefersToPayload reports whether a part of the n bytes at an offset is in a payload.
-func (f *File) RefersToPayload(off int64, n int) bool {
-	l, err := Reader{File: f}.layout()
-	if err != nil || l.linked == nil {
-		return false
-	}
-	f.dir.erasing.Lock()
-	defer f.dir.erasing.Unlock()
-	parts, _ := l.linked.parts(Reader{File: f}, make([]byte, n), off) // Overwrite reports damage
-	for _, p := range parts {
-		if p.file != 0 {
-			return true
-		}
-	}
-	return false
-}
-
 func (f *File) overwriteLocked(b []byte, at int64) error {
 	_, err := f.f.WriteAt(b, at)
 	f.dir.markDirty(f)

@@ -23,9 +23,6 @@ type erasure struct {
 	// whole means that the file is packed. Such a file is overwritten as a whole, once its live
 	// messages are copied to another file.
 	whole bool
-	// wasLinked means that the body was overwritten in its payload, so no payload has a copy. It is
-	// not stored.
-	wasLinked bool
 }
 
 func (x erasure) dbKey() []byte { return appendUintKey(nil, x.key.Store, kindErase, x.seq) }
@@ -92,8 +89,7 @@ func (db *DB) erase(all []erasure) error {
 		return fmt.Errorf("erase messages: %w", err)
 	}
 	wiped := map[msgfile.Key]bool{}
-	for i := range all {
-		x := &all[i]
+	for _, x := range all {
 		if !wiped[x.key] {
 			// A missing file counts as corruption, and means that the message is gone already.
 			if err := db.overwrite(x); err != nil && !base.IsCorrupt(err) {
@@ -113,7 +109,7 @@ func (db *DB) erase(all []erasure) error {
 	return nil
 }
 
-func (db *DB) overwrite(x *erasure) error {
+func (db *DB) overwrite(x erasure) error {
 	h, err := db.files.Open(x.key)
 	if err != nil {
 		return err
@@ -122,7 +118,6 @@ func (db *DB) overwrite(x *erasure) error {
 	if x.whole {
 		return h.Wipe()
 	}
-	x.wasLinked = h.RefersToPayload(x.off, x.size)
 	return h.Overwrite(x.blank(), x.off)
 }
 

@@ -43,7 +43,7 @@ func (db *DB) TakeErased() *Erased {
 	}
 	stores := db.openByNumber()
 	for _, x := range e.list {
-		if s := stores[x.key.Store]; s != nil && !x.wasLinked {
+		if s := stores[x.key.Store]; s != nil {
 			s.retirePayloadsAround(x.seq)
 		}
 	}
