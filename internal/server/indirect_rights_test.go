@@ -138,8 +138,8 @@ func TestRollupOfASourceSparesOtherMessages(t *testing.T) {
 		for _, c := range []struct{ subj, rollup, all, only string }{
 			{"mine.a", "sub", "map[mine.a:1 mine.not.his:1]", "map[mine.a:1]"},
 			{"mine.b", "all", "map[mine.a:1 mine.b:1 mine.not.his:1]", "map[mine.b:1]"},
-			{"mine.*", "sub", "map[mine.*:1 mine.not.his:1]", "map[mine.*:1]"},
-			{"mine.>", "sub", "map[mine.*:1 mine.>:1 mine.not.his:1]", "map[mine.>:1]"},
+			{"mine.*", "sub", "map[mine.*:1 mine.a:1 mine.b:1 mine.not.his:1]", "map[mine.*:1]"},
+			{"mine.>", "sub", "map[mine.*:1 mine.>:1 mine.a:1 mine.b:1 mine.not.his:1]", "map[mine.>:1]"},
 		} {
 			x.publish(x.app, c.subj, "Nats-Rollup: "+c.rollup)
 			for name, want := range map[string]string{"ALL": c.all, "COPY": c.only} {
