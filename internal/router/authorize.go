@@ -65,11 +65,11 @@ func (r *Router) Authorize(acc *account.Account, by Sender, m *Msg) *Implied {
 }
 
 // republishes reports whether a stream that republishes to a pattern may reach the subjects of a
-// rule. It gives no commands, and a leading wildcard is not meant for the subjects of the server.
+// rule. It gives no commands, so a leading wildcard does not reach those.
 func republishes(pattern, rule string) bool {
 	first, _, _ := strings.Cut(pattern, ".")
-	isOfServer := strings.HasPrefix(rule, "$SYS.") || CommandOf(rule) != NoCommand
-	return subject.Overlap(pattern, rule) && !(isOfServer && subject.HasWildcard(first))
+	isCommand := !strings.HasPrefix(rule, "$SYS.") && CommandOf(rule) != NoCommand
+	return subject.Overlap(pattern, rule) && !(isCommand && subject.HasWildcard(first))
 }
 
 // hasAny reports whether holds is true for the subject or for one that is as good.
