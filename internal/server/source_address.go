@@ -10,7 +10,8 @@ import (
 
 // peerNetwork is the network of routes or of gateways. Where peers know this server only by its
 // address, it dials from the address that it listens on, because that is the one that they list.
-// The system would choose the first address of an interface.
+// The system would choose the first address of an interface. A server that advertises another
+// address leaves the choice to the system, as peers may not reach its listener's.
 type peerNetwork struct {
 	base.Network
 	listener       func() net.Addr // nil before the server listens
@@ -18,11 +19,17 @@ type peerNetwork struct {
 }
 
 func (s *Server) routeNetwork() base.Network {
-	return peerNetwork{s.network, func() net.Addr { return s.mesh.Addr() }, func() bool { return s.conf().Cluster.KnowsPeersByAddress() }}
+	return peerNetwork{s.network, func() net.Addr { return s.mesh.Addr() }, func() bool {
+		c := s.conf()
+		return c.HasLogins() && c.Cluster.KnowsPeersByAddress() && c.Cluster.Advertise == ""
+	}}
 }
 
 func (s *Server) gatewayNetwork() base.Network {
-	return peerNetwork{s.network, func() net.Addr { return s.gateways.Addr() }, func() bool { return s.conf().Gateway.KnowsPeersByAddress() }}
+	return peerNetwork{s.network, func() net.Addr { return s.gateways.Addr() }, func() bool {
+		c := s.conf()
+		return c.HasLogins() && c.Gateway.KnowsPeersByAddress() && c.Gateway.Advertise == ""
+	}}
 }
 
 func (n peerNetwork) Dial(ctx context.Context, address string) (net.Conn, error) {
