@@ -408,3 +408,28 @@ func TestUnlistedFarLinkIsRefused(t *testing.T) {
 		}
 	})
 }
+
+// Peers may have no way back to the address of a listener.
+func TestSystemChoosesTheSourceWhereNoPeerChecksIt(t *testing.T) {
+	for name, c := range map[string]struct {
+		hasLogins bool
+		more      string
+	}{"no logins": {false, ""}, "another address is advertised": {true, `, advertise: "a:6222"`}} {
+		virtualtest.Case(t, name, func(t *testing.T) {
+			ms := newMachines(t)
+			if !c.hasLogins {
+				ms.logins = ""
+			}
+			var isChosen atomic.Bool
+			ms.source = func(own *virtual.Host) base.Network {
+				isChosen.Store(isChosen.Load() || own.Name() == "a")
+				return own
+			}
+			b := ms.start("b", listing("host: b", "a", "b"))
+			ms.wantLinked(ms.start("a", listing("host: a"+c.more, "a", "b")), b)
+			if !isChosen.Load() {
+				t.Error("the server has dialled from the address of its listener")
+			}
+		})
+	}
+}
