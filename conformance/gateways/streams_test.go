@@ -51,9 +51,14 @@ func TestGatewaysKeepStreamsApart(t *testing.T) {
 	for _, c := range clusters {
 		_, js := trial.Connect(t, c.URLs())
 		for _, to := range clusters {
-			if ack, err := js.Publish(ctx, to.Name, nil); err != nil || ack.Domain != to.Name {
-				t.Errorf("publish to %s from %s: %+v, %v", to.Name, c.Name, ack, err)
-			}
+			// A server is ready before its gateways are connected, and drops a message until then.
+			trial.Eventually(ctx, t, "a publish to "+to.Name+" from "+c.Name, func(ctx context.Context) error {
+				ack, err := js.Publish(ctx, to.Name, nil, jetstream.WithMsgID(c.Name))
+				if err == nil && ack.Domain != to.Name {
+					t.Errorf("publish to %s from %s: %+v", to.Name, c.Name, ack)
+				}
+				return err
+			})
 		}
 		if s, err := js.Stream(ctx, "S"); err != nil || !slices.Equal(s.CachedInfo().Config.Subjects, []string{c.Name}) {
 			t.Errorf("the stream of %s: %+v, %v", c.Name, s, err)
