@@ -212,7 +212,9 @@ type Authorization struct {
 
 // OverrideUser replaces the file's single user or token with a user. Users is not changed.
 func (a *Authorization) OverrideUser(name string) {
-	a.Username, a.Token, a.given = name, "", true
+	a.Username = name
+	a.Token = ""
+	a.given = true
 }
 
 // OverrideToken replaces the file's single user or token with a token. Users is not changed.

@@ -88,7 +88,7 @@ func (d *decoder) refuseEmptyLogin(kind string, b *block, needsNoPassword func(u
 }
 
 // refuseNoUsers reports an empty list of users for clients, unless other users remain. The list
-// then admits nobody.
+// then admits no one.
 func (d *decoder) refuseNoUsers(kind string, b *block) {
 	if !d.cfg.namesClients() {
 		d.refuseEmptyValues(kind, b, "users")

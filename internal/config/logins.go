@@ -23,7 +23,8 @@ func (t *TLS) asksCertificate() bool { return t != nil && t.MayRefuseClients() }
 // SkipsCertificates reports whether the client port needs a certificate, and a listener with these
 // tls settings, which may be nil, does not.
 func (c *Config) SkipsCertificates(listener *TLS) bool {
-	needsCertificate := c.TLS != nil && !c.AllowNonTLS && (c.TLS.Verify || len(c.TLS.PinnedCerts) > 0)
+	needsTLS := c.TLS != nil && !c.AllowNonTLS
+	needsCertificate := needsTLS && (c.TLS.Verify || len(c.TLS.PinnedCerts) > 0)
 	return needsCertificate && !listener.asksCertificate()
 }
 
@@ -37,7 +38,9 @@ type sidePort struct {
 }
 
 func (c *Config) sidePorts() []sidePort {
-	l, w, m := &c.LeafNodes, &c.WebSocket, &c.MQTT
+	l := &c.LeafNodes
+	w := &c.WebSocket
+	m := &c.MQTT
 	return []sidePort{
 		{blockLeafNodes, l.Host, l.Enabled(), l.Authorization.HasUsers(), l.TLS, ""},
 		{blockWebSocket, w.Host, w.Enabled(), w.Authorization.hasSingle(), w.TLS, w.NoAuthUser},
@@ -89,7 +92,8 @@ func (c *Config) chooseHost() {
 	_, hasPort := c.keyPos[blockTop+" port"]
 	_, hasListen := c.keyPos[blockTop+" listen"]
 	isChosen := hasPort || hasListen || c.portChosen || c.DontListen
-	c.hostByLogins = !isChosen && !c.Cluster.isOnNetwork() && !c.Gateway.isOnNetwork() && ImageStoreDir() == ""
+	hasPeers := c.Cluster.isOnNetwork() || c.Gateway.isOnNetwork()
+	c.hostByLogins = !isChosen && !hasPeers && ImageStoreDir() == ""
 	c.Host = anyHost
 	hasOpenPort := slices.ContainsFunc(c.sidePorts(), sidePort.isOpenToNetwork)
 	if c.hostByLogins && !c.clientsNeedLogin() && !hasOpenPort {
@@ -168,7 +172,8 @@ func (c *Config) peerAdvice(warnings *Errors) {
 func (c *Config) seedAdvice(warnings *Errors) {
 	routes := c.Cluster.Routes
 	namesOne := len(routes) == 1 && routes[0].User == nil && !isLoopback(routes[0].Hostname())
-	if namesOne && c.Cluster.isOnNetwork() && c.Cluster.KnowsPeersByAddress() && c.HasLogins() {
+	checksAddresses := c.Cluster.KnowsPeersByAddress() && c.HasLogins()
+	if namesOne && c.Cluster.isOnNetwork() && checksAddresses {
 		warnings.Addf(c.keyPos[blockCluster+" routes"], "cluster.routes has only one entry. Because clients need a login, "+
 			"a server that no other one lists cannot join. List all servers, or set cluster.authorization or cluster.trusted_network: true")
 	}
@@ -179,9 +184,11 @@ func (c *Config) seedAdvice(warnings *Errors) {
 func (c *Config) certificateAdvice(warnings *Errors) {
 	needsNoUser := !c.namesClients() || c.NoAuthUser != ""
 	for _, p := range c.sidePorts() {
-		if needsNoUser && p.isEnabled && c.SkipsCertificates(p.tls) && !p.hasUsers && p.noAuthUser == "" {
+		hasOwnLogin := p.hasUsers || p.noAuthUser != ""
+		skipsCertificates := p.isEnabled && c.SkipsCertificates(p.tls)
+		if needsNoUser && skipsCertificates && !hasOwnLogin {
 			warnings.Addf(c.keyPos[blockTop+" "+p.block],
-				"%[1]s admits nobody without credentials, because clients need a certificate. Set verify in %[1]s.tls, or %[1]s.authorization", p.block)
+				"%[1]s admits no one without credentials, because clients need a certificate. Set verify in %[1]s.tls, or %[1]s.authorization", p.block)
 		}
 	}
 }

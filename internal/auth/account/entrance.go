@@ -127,7 +127,7 @@ type configured struct {
 	// accept them.
 	named bool
 	// uncertified means that the client port asks for certificates and this entrance does not. Who
-	// needs no credentials there has proved something, so nobody comes in here without them.
+	// needs no credentials there has proved something, so no one comes in here without them.
 	uncertified bool
 }
 
