@@ -37,8 +37,9 @@ func (r *Router) Authorize(acc *account.Account, by Sender, m *Msg) *Implied {
 		denies := func(pattern string) bool {
 			return p.DeniesPublish(pattern) || p.DeniesPublish(r.WithoutDomain(acc, pattern))
 		}
+		readsAll := func(pattern string) bool { return p.CanSubscribe(pattern, "") && !p.Filters(pattern, "") }
 		switch i.Use {
-		case Requested, Ordered, OrderedElsewhere:
+		case Requested, Included, Ordered, OrderedElsewhere:
 			return i.hasAny(allows)
 		case Republished:
 			isAllowed := p.AllowsAll(i.Subject, r.WithoutDomain(acc, i.Subject)) || r.manages(acc, p, i)
@@ -48,8 +49,10 @@ func (r *Router) Authorize(acc *account.Account, by Sender, m *Msg) *Implied {
 		case Copied:
 			return i.hasAny(allows) || (r.manages(acc, p, i) && !i.hasAny(denies))
 		case Overheard:
-			readsAll := p.CanSubscribe(i.Subject, "") && !p.Filters(i.Subject, "")
-			return readsAll || (i.field != api.InboxesField && r.manages(acc, p, i))
+			return readsAll(i.Subject) || (i.field != api.InboxesField && r.manages(acc, p, i))
+		case Captured:
+			isPublisher := allows(i.Subject) && !p.DeniesSome(i.Subject, "")
+			return readsAll(i.Subject) || isPublisher || r.manages(acc, p, i)
 		case Renamed:
 			return !by.Denies(i.Subject)
 		case Acknowledged:
@@ -156,7 +159,7 @@ func (r *Router) authorizeImport(importer, exporter *account.Account, m *Msg) *I
 			return true
 		case Traced:
 			return !r.writes(exporter, i.Subject) || imports(i.Subject)
-		case Destination, Republished, Copied, Overheard:
+		case Destination, Republished, Copied, Overheard, Captured:
 			return i.hasAny(imports) || slices.ContainsFunc(i.managing(), func(request string) bool { return imports(request + "*") })
 		}
 		return i.hasAny(imports)
@@ -184,7 +187,7 @@ const maxMarkedHeader = 16 << 10
 // subject is the very purpose of the message.
 func disarm(m *Msg, forbidden *Implied) bool {
 	switch forbidden.Use {
-	case Destination, Republished, Copied, Overheard:
+	case Destination, Republished, Copied, Overheard, Captured, Included:
 		// The receiver decides, because a consumer or stream that has the subject may keep it.
 		m.Header = wire.AppendHeader(m.Header, api.ForbiddenHeader, forbidden.field)
 		return len(m.Header) <= maxMarkedHeader

@@ -30,11 +30,13 @@ accounts {
 			{user: keeper, password: pw, permissions: {publish: ["keys.*", "jobs.acme.>", "later.acme.>",
 				"$JS.API.STREAM.PURGE.KEYS", "$JS.API.STREAM.PURGE.JOBS", "$JS.API.STREAM.MSG.GET.JOBS"]}}
 			{user: owner, password: pw, permissions: {subscribe: "_INBOX.>", publish: ["$JS.API.STREAM.*.MINE", "$JS.API.CONSUMER.*.MINE.>", "$JS.API.CONSUMER.MSG.NEXT.MINE.*",
-				mine, "out.>", "keys.acme.>", "$JS.API.CONSUMER.CREATE.JOBS.*.jobs.acme.>", "$JS.API.CONSUMER.RESET.JOBS.copy"]}}
+				mine, "mine.>", "out.>", "keys.acme.>", "$JS.API.CONSUMER.CREATE.JOBS.*.jobs.acme.>", "$JS.API.CONSUMER.RESET.JOBS.copy"]}}
 			{user: ops, password: pw, permissions: {publish: {allow: ">", deny: ["$SYS.>", "$JS.API.STREAM.PURGE.>"]}}}
 			{user: partial, password: pw, permissions: {publish: {allow: "$JS.API.STREAM.>", deny: "$JS.API.STREAM.UPDATE.AUDIT"}}}
 			{user: reader, password: pw, permissions: {publish: "$JS.API.STREAM.*.MINE", subscribe: {allow: ">", deny: "_INBOX.boss.>"}}}
 			{user: tool, password: pw, permissions: {subscribe: "_INBOX.>", publish: {allow: "$JS.API.STREAM.>", deny: ["keys.globex.>", "$JS.API.CONSUMER.*.KEYS"]}}}
+			{user: blind, password: pw, permissions: {publish: ["$JS.API.STREAM.CREATE.*", "$JS.API.CONSUMER.CREATE.KEYS", "calls.>"],
+				subscribe: {allow: "_INBOX.>", deny: "calls.boss"}}}
 			{user: restorer, password: pw, permissions: {publish: "$JS.API.STREAM.RESTORE.*"}}
 		]
 		exports: [{service: ">"}]
@@ -46,7 +48,7 @@ accounts {
 		imports: [
 			{service: {account: A, subject: "keys.acme.>"}}, {service: {account: A, subject: "keys.*"}}
 			{service: {account: A, subject: "jobs.acme.>"}}, {service: {account: A, subject: "later.acme.>"}}
-			{service: {account: A, subject: "$JS.API.STREAM.CREATE.MINE"}}
+			{service: {account: A, subject: "$JS.API.STREAM.CREATE.MINE"}}, {service: {account: A, subject: mine}}
 		]
 	}
 	C {
@@ -239,7 +241,12 @@ func TestStreamsReachOnlyWhatTheirAuthorsMay(t *testing.T) {
 			{"owner", "CREATE", `"sources":[{"name":"JOBS","consumer":{"name":"other","deliver_subject":"_INBOX.copy"}}]`, "CONSUMER.RESET.JOBS.other"},
 			{"partial", "CREATE", toJobs, "republish: no permission"},
 			{"tool", "CREATE", `"subjects":["mine.*"],"republish":{"src":"mine.*","dest":"{{wildcard(1)}}.globex.key"}`, "republish: no permission"},
-			{"owner", "RESTORE", allJobs, "sources: no permission"},
+			{"owner", "RESTORE", `"subjects":["mine"]`, "restore from a file: no permission to publish to $JS.API.STREAM.RESTORE.*"},
+			{"owner", "CREATE", `"subjects":["mine","logins.>"]`, "subjects: no permission to subscribe to logins.>"},
+			{"owner", "CREATE", `"max_msgs":1`, "subjects: no permission to subscribe to MINE"},
+			{"importer", "CREATE", `"subjects":["logins"]`, "subjects: no permission to subscribe to logins"},
+			{"blind", "CREATE", `"subjects":["calls.*"]`, "subjects: no permission to subscribe to calls.*"},
+			{"blind", "CREATE", `"subjects":["$KV.prices.>"]`, "subjects: no permission"},
 			{"importer", "CREATE", allJobs, "sources: no permission"},
 			{"importer", "CREATE", toGlobex, "republish: no permission"},
 			{"tool", "CREATE", toGlobex, "republish: no permission"},
@@ -252,6 +259,9 @@ func TestStreamsReachOnlyWhatTheirAuthorsMay(t *testing.T) {
 			{"owner", "CREATE", `"sources":[{` + byPrefix + `"copies"}}]`, ""},
 			{"ops", "CREATE", `"subjects":["mine.*"],"republish":{"src":"mine.*","dest":"done.{{wildcard(1)}}"}`, ""},
 			{"ops", "CREATE", `"subjects":["mine.>"],"republish":{"src":"mine.>","dest":">"}`, "republish: no permission"},
+			{"blind", "CREATE", `"subjects":["calls.mine"]`, ""},
+			{"reader", "CREATE", `"subjects":["logins.>"]`, ""},
+			{"tool", "CREATE", `"subjects":["logins.>"]`, ""},
 			{"tool", "CREATE", allJobs, ""},
 			{"tool", "CREATE", toJobs, ""},
 			{"restorer", "RESTORE", allJobs, ""},
@@ -284,6 +294,38 @@ func TestStreamKeepsWhatItReaches(t *testing.T) {
 				t.Errorf("%s gets %q", wider, got)
 			}
 		}
+	})
+}
+
+func TestStreamKeepsItsSubjectsAndBucketsHaveTheirOwn(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		x := startShared(t)
+		owner := x.connect("owner")
+		mustAPI(t, x.app, "STREAM.CREATE.MINE", `{"name":"MINE","subjects":["logins.>"]}`)
+		mustAPI(t, owner, "STREAM.CREATE.MINE", `{"name":"MINE","subjects":["logins.>"]}`)
+		mustAPI(t, owner, "STREAM.UPDATE.MINE", `{"set_alarms":{}}`)
+		mustAPI(t, owner, "STREAM.UPDATE.MINE", `{"name":"MINE","subjects":["logins.eu"]}`)
+		if _, got := askAPI(t, owner, "STREAM.UPDATE.MINE", `{"name":"MINE","subjects":["logins.>"]}`); !strings.Contains(got, "subjects: no permission") {
+			t.Errorf("a wider subject gets %q", got)
+		}
+		blind := x.connect("blind")
+		mustAPI(t, blind, "STREAM.CREATE.KV_prices", `{"name":"KV_prices","subjects":["$KV.prices.>"]}`)
+		mustAPI(t, blind, "STREAM.CREATE.OBJ_files", `{"name":"OBJ_files","subjects":["$O.files.C.>","$O.files.M.>"]}`)
+	})
+}
+
+func TestNameInTheBodyUpdatesNoConsumerOfOthers(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		x := startShared(t)
+		blind := x.connect("blind")
+		const reader = `{"stream_name":"KEYS","config":{"name":%q,"ack_policy":"explicit","filter_subject":%q}}`
+		mustAPI(t, x.app, "CONSUMER.CREATE.KEYS.audit", fmt.Sprintf(reader, "audit", "keys.>"))
+		mustAPI(t, blind, "CONSUMER.CREATE.KEYS", fmt.Sprintf(reader, "own", "keys.acme.>"))
+		narrowed := fmt.Sprintf(reader, "audit", "keys.none")
+		if _, got := askAPI(t, blind, "CONSUMER.CREATE.KEYS", narrowed); !strings.Contains(got, "no permission to publish to $JS.API.CONSUMER.CREATE.KEYS.audit") {
+			t.Errorf("the update gets %q", got)
+		}
+		mustAPI(t, x.connect("ops"), "CONSUMER.CREATE.KEYS", narrowed)
 	})
 }
 

@@ -5,7 +5,9 @@ import (
 
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
+	"weir/internal/protocol/subject"
 	"weir/internal/protocol/wire"
+	"weir/internal/state/consumer"
 	"weir/internal/state/groupstate"
 	"weir/internal/state/meta"
 )
@@ -22,6 +24,7 @@ func (c *call) isForbidden(field string) (forbidden bool) {
 
 // checkDestinations refuses to make a consumer write into a stream to which the sender may not
 // publish. A consumer that has the subject keeps it, as workers repeat their request at each start.
+// It also refuses the update of a user's consumer whose name the sender may not use.
 func (c *consumerCreation) checkDestinations() *apierr.Error {
 	asked, has := &c.req.Config, &api.ConsumerConfig{}
 	c.st.View(func(m *groupstate.Machine) {
@@ -30,6 +33,8 @@ func (c *consumerCreation) checkDestinations() *apierr.Error {
 		}
 	})
 	switch letters := asked.Metadata[api.DeadLetterField]; {
+	case c.isForbidden(api.NameField) && has.Name != "" && consumer.IsUsers(has):
+		return apierr.WeirForbidden(api.NameField, api.Prefix+"CONSUMER.CREATE."+c.st.Name()+"."+has.Name)
 	case c.isForbidden(api.DeliverField) && asked.DeliverSubject != has.DeliverSubject:
 		return apierr.WeirForbidden(api.DeliverField, asked.DeliverSubject)
 	case c.isForbidden(api.DeadLetterField) && letters != has.Metadata[api.DeadLetterField]:
@@ -52,7 +57,7 @@ func (c *call) checkReach(asked *api.StreamConfig, have *meta.Assignment) (err *
 	}
 	wire.VisitHeaders(c.Header, func(key, value []byte) bool {
 		n, ok := api.ReachIndex(string(value))
-		if string(key) == api.ForbiddenHeader && ok && n < len(reaches) && !slices.ContainsFunc(kept, reaches[n].Equal) {
+		if string(key) == api.ForbiddenHeader && ok && n < len(reaches) && !slices.ContainsFunc(kept, reaches[n].IsWithin) {
 			err = forbiddenReach(reaches[n])
 		}
 		return err == nil
@@ -65,7 +70,10 @@ func forbiddenReach(r api.Reach) *apierr.Error {
 	unread := r.Field + ": no permission to subscribe to " + r.Subjects[0]
 	switch r.Field {
 	case api.SubjectsField:
-		e.Description = unread + ", which has the inboxes of other clients"
+		e.Description = unread
+		if subject.SpansInboxes(r.Subjects[0]) {
+			e.Description += ", which has the inboxes of other clients"
+		}
 	case api.ListensField:
 		e.Description = unread
 	}

@@ -41,6 +41,8 @@ const ForbiddenHeader = "Weir-Forbidden"
 
 // The values of ForbiddenHeader for a consumer or a backup. Those for a stream are of ReachField.
 const (
+	NameField       = "name"
+	FileField       = "restore from a file"
 	DeliverField    = "deliver_subject"
 	DeadLetterField = "weir.dead_letter"
 )
@@ -77,6 +79,20 @@ func Destinations(request string, body []byte) (deliver, letters string) {
 	return "", ""
 }
 
+// NamedInBody returns "STREAM.CONSUMER" for a request, named without its prefix, that creates a
+// consumer whose name is only in the body. It returns "" for other requests.
+func NamedInBody(request string, body []byte) string {
+	stream, ok := strings.CutPrefix(request, "CONSUMER.CREATE.")
+	if !ok || strings.Contains(stream, ".") {
+		return ""
+	}
+	var req ConsumerCreateRequest
+	if json.Unmarshal(body, &req) != nil || req.Config.Name == "" {
+		return ""
+	}
+	return stream + "." + req.Config.Name
+}
+
 // ConfigOf returns the configuration in a request, named without its prefix, that creates, updates
 // or restores a stream. It returns nil for other requests, and for a body that the API refuses
 // because it cannot be decoded.
@@ -99,8 +115,9 @@ func ConfigOf(request string, body []byte) (cfg *StreamConfig, restores bool) {
 // Reach is a setting by which a stream reads or writes what belongs to others.
 type Reach struct {
 	Field string
-	// Subjects are patterns, of which a user needs the permission for one. For SubjectsField and
-	// ListensField that is the permission to subscribe, otherwise to publish.
+	// Subjects are patterns, of which a user needs the permission for one. For ListensField that
+	// is the permission to subscribe, for SubjectsField to subscribe or to publish, and otherwise to
+	// publish.
 	Subjects []string
 	Origin   string // the stream of this JetStream that a mirror or source copies
 }
@@ -130,16 +147,24 @@ func ReachIndex(field string) (index int, ok bool) {
 	return index, ok && err == nil && index >= 0
 }
 
-// Equal reports whether both settings reach the same.
-func (r Reach) Equal(other Reach) bool {
+// IsWithin reports whether r reaches nothing that another setting does not.
+func (r Reach) IsWithin(other Reach) bool {
+	if r.Field == SubjectsField && other.Field == SubjectsField {
+		return subject.Subset(r.Subjects[0], other.Subjects[0])
+	}
 	return r.Field == other.Field && slices.Equal(r.Subjects, other.Subjects)
 }
 
 // Reaches lists the settings that need permissions of their own. prefix is the prefix under which
 // the user reaches the API.
 func (c *StreamConfig) Reaches(prefix string) (list []Reach) {
-	for _, pattern := range c.Subjects {
-		if subject.SpansInboxes(pattern) {
+	subjects := c.Subjects
+	copies := c.Mirror != nil || len(c.Sources) > 0
+	if len(subjects) == 0 && !copies && c.Name != "" {
+		subjects = []string{c.Name}
+	}
+	for _, pattern := range subjects {
+		if !c.isOwnSubject(pattern) {
 			list = append(list, Reach{Field: SubjectsField, Subjects: []string{pattern}})
 		}
 	}
@@ -157,6 +182,16 @@ func (c *StreamConfig) Reaches(prefix string) (list []Reach) {
 		}
 	}
 	return list
+}
+
+// isOwnSubject reports whether a pattern is within the subjects of the bucket or object store that
+// the stream's name stands for.
+func (c *StreamConfig) isOwnSubject(pattern string) bool {
+	if bucket, ok := strings.CutPrefix(c.Name, "KV_"); ok {
+		return strings.HasPrefix(pattern, "$KV."+bucket+".")
+	}
+	bucket, ok := strings.CutPrefix(c.Name, "OBJ_")
+	return ok && strings.HasPrefix(pattern, "$O."+bucket+".")
 }
 
 // transforms returns all transforms that choose the subjects of stored messages.
@@ -180,7 +215,8 @@ func (s *StreamSource) reaches(list []Reach, field, prefix string) []Reach {
 	}
 	origin := s.Name
 	if s.External != nil && s.External.APIPrefix != "" {
-		origin, prefix = "", s.External.APIPrefix+"."
+		origin = ""
+		prefix = s.External.APIPrefix + "."
 	}
 	create := prefix + "CONSUMER.CREATE." + s.Name
 	add := func(narrow ...string) {
