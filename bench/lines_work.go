@@ -26,12 +26,14 @@ type lineWork struct {
 	hub string // the address for leaf nodes
 }
 
-// create creates a stream whose subject is its name, through the client of a server.
+// create creates a stream whose subject is its name, through the client of a server. The servers
+// differ in their default number of replicas, so it asks for one.
 func (w *lineWork) create(server int, cfg jetstream.StreamConfig) (s jetstream.Stream, err error) {
 	js, err := jetstream.New(w.conns[server])
 	if err != nil {
 		return nil, err
 	}
+	cfg.Replicas = cmp.Or(cfg.Replicas, 1)
 	err = procs.Until(w.ctx, "the stream is created", func() error {
 		s, err = js.CreateStream(w.ctx, cfg)
 		return err

@@ -335,7 +335,7 @@ func TestApplyDoesNotUndoAChangeDuringItsWait(t *testing.T) {
 func TestApplyFailsForAStreamThatIsOffline(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		q := &triedQueue{shop: startClusterShop(t)}
-		old, err := q.js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "OLD"})
+		old, err := q.js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "OLD", Replicas: 1})
 		q.check(err)
 		at := slices.IndexFunc(q.cluster.Servers, func(s *server.Server) bool { return s.Name() == old.CachedInfo().Cluster.Leader })
 		q.cluster.Kill(at)

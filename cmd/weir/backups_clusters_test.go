@@ -321,7 +321,7 @@ func TestThreeServers(t *testing.T) {
 		for i := 0; at == 0; i++ {
 			var info api.StreamInfo
 			single = fmt.Sprint("ONE", i)
-			s.create(single)
+			s.create(single, `"num_replicas":1`)
 			s.publish(single, 5, "one")
 			s.ask("STREAM.INFO."+single, "", &info)
 			at = slices.Index([]string{"n1", "n2", "n3"}, info.Cluster.Leader)

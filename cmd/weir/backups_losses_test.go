@@ -31,7 +31,7 @@ func TestStreamBegunAnew(t *testing.T) {
 		for i := 0; at == 0; i++ {
 			var info api.StreamInfo
 			name = fmt.Sprint("ONE", i)
-			s.create(name)
+			s.create(name, `"num_replicas":1`)
 			s.ask("STREAM.INFO."+name, "", &info)
 			at = slices.Index([]string{"n1", "n2", "n3"}, info.Cluster.Leader)
 		}

@@ -255,8 +255,8 @@ func TestRestoreWithoutPlace(t *testing.T) {
 	ctx := trial.Context(t)
 	s := startSaved(ctx, t, 2, "server_tags: [disk]\n")
 	_, js := trial.Connect(t, s.URL())
-	fillStream(ctx, t, js, jetstream.StreamConfig{Name: "PLACED", Placement: &jetstream.Placement{Tags: []string{"disk"}}}, 10, 10)
-	fillStream(ctx, t, js, jetstream.StreamConfig{Name: "ANYWHERE"}, 10, 10)
+	fillStream(ctx, t, js, jetstream.StreamConfig{Name: "PLACED", Replicas: 1, Placement: &jetstream.Placement{Tags: []string{"disk"}}}, 10, 10)
+	fillStream(ctx, t, js, jetstream.StreamConfig{Name: "ANYWHERE", Replicas: 1}, 10, 10)
 	for _, node := range s.Nodes {
 		text, err := os.ReadFile(node.ConfigFile())
 		if err == nil {

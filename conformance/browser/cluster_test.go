@@ -1,6 +1,7 @@
 package browser
 
 import (
+	"cmp"
 	"context"
 	"testing"
 
@@ -49,7 +50,8 @@ func connect(t *testing.T, n *procs.Node, user string) (*nats.Conn, jetstream.Je
 	return nc, js
 }
 
-// makeStream makes a stream that takes <name>.> and publishes messages to it.
+// makeStream makes a stream that takes <name>.> and publishes messages to it. It has one replica
+// unless cfg names a number.
 func makeStream(t *testing.T, js jetstream.JetStream, cfg jetstream.StreamConfig, messages int) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
@@ -57,6 +59,7 @@ func makeStream(t *testing.T, js jetstream.JetStream, cfg jetstream.StreamConfig
 	if cfg.Subjects == nil {
 		cfg.Subjects = []string{cfg.Name + ".>"}
 	}
+	cfg.Replicas = cmp.Or(cfg.Replicas, 1)
 	if _, err := js.CreateStream(ctx, cfg); err != nil {
 		t.Fatal(err)
 	}

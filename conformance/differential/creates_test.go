@@ -139,7 +139,8 @@ func sendConsumerBack(t *testing.T, nc *nats.Conn, verb, config string) object {
 }
 
 func sendStreamBack(t *testing.T, nc *nats.Conn, config string) object {
-	first := callAPI(t, nc, "STREAM.CREATE.T", json.RawMessage(config))
+	create := &step{subject: "$JS.API.STREAM.CREATE.T", body: config}
+	first := callAPI(t, nc, "STREAM.CREATE.T", json.RawMessage(create.withReplicas()))
 	answers := object{"1 create": first}
 	if shown, ok := first["config"].(object); ok {
 		answers["2 as it is"] = callAPI(t, nc, "STREAM.CREATE.T", shown)

@@ -232,6 +232,9 @@ func (g *talk) configure(name string, cfg document) *step {
 	} else {
 		delete(cfg, "opt_start_seq")
 	}
+	if g.stream["retention"] != nil && g.Replicas > 1 { // only Weir accepts fewer replicas here
+		delete(cfg, "num_replicas")
+	}
 	delete(cfg, "priority_groups")
 	if cfg["priority_policy"] != nil {
 		cfg["priority_groups"] = []string{"g"}

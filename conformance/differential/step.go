@@ -119,7 +119,7 @@ func ask(nc *nats.Conn, s *step) (*answer, error) {
 		return nil, err
 	}
 	defer sub.Unsubscribe() //nolint:errcheck // the connection may be gone
-	m := &nats.Msg{Subject: s.subject, Reply: inbox, Header: s.header, Data: []byte(s.body)}
+	m := &nats.Msg{Subject: s.subject, Reply: inbox, Header: s.header, Data: []byte(s.withReplicas())}
 	if err := nc.PublishMsg(m); err != nil {
 		return nil, err
 	}
@@ -146,4 +146,14 @@ func ask(nc *nats.Conn, s *step) (*answer, error) {
 			return a, nil
 		}
 	}
+}
+
+// withReplicas returns the body, in which a new stream without a number of replicas asks for one.
+// That is the default of nats-server, where a cluster of Weir would choose three.
+func (s *step) withReplicas() string {
+	fields, isObject := strings.CutPrefix(s.body, `{"`)
+	if !isObject || !strings.Contains(s.subject, ".STREAM.CREATE.") || strings.Contains(fields, `"num_replicas"`) {
+		return s.body
+	}
+	return `{"num_replicas":1,"` + fields
 }

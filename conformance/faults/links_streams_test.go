@@ -61,6 +61,7 @@ func (l *linkLoad) copyStreams(ctx context.Context) {
 func (l *linkLoad) create(ctx context.Context, s *linkedCluster, js jetstream.JetStream, cfg jetstream.StreamConfig) {
 	l.n.t.Helper()
 	cfg.AllowDirect = true
+	cfg.Replicas = 1
 	if len(s.Nodes) >= 3 {
 		cfg.Replicas = 3
 	}

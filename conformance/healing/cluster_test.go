@@ -215,7 +215,7 @@ func (c *cluster) finish() {
 			c.t.Errorf("%s has %d of %d messages", name, has, c.messages[name])
 		}
 	}
-	_, err := c.js.CreateStream(c.ctx, jetstream.StreamConfig{Name: "LAST"})
+	_, err := c.js.CreateStream(c.ctx, jetstream.StreamConfig{Name: "LAST", Replicas: 1})
 	c.must(err)
 }
 

@@ -22,7 +22,7 @@ func TestScriptOfTheManual(t *testing.T) {
 	cli, dir := trial.Need(t, procs.NatsCLI), t.TempDir()
 	c := start(t, 3, "")
 	c.addStreams(4, jetstream.FileStorage, 4)
-	single, err := c.js.CreateStream(c.ctx, jetstream.StreamConfig{Name: "SINGLE"})
+	single, err := c.js.CreateStream(c.ctx, jetstream.StreamConfig{Name: "SINGLE", Replicas: 1})
 	c.must(err)
 	_, err = single.CreateConsumer(c.ctx, jetstream.ConsumerConfig{Durable: "d"})
 	c.must(err)

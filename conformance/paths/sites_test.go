@@ -258,7 +258,7 @@ func (s *site) prepare() {
 	}
 	create(s.admin, jetstream.StreamConfig{Name: "PROBE", Replicas: len(s.far)})
 	if s.path.audit != "" {
-		create(s.connect(s.near, "probe", "$JS.API"), jetstream.StreamConfig{Name: "AUDIT", Subjects: []string{s.path.audit}, NoAck: true, MaxMsgs: 100})
+		create(s.connect(s.near, "probe", "$JS.API"), jetstream.StreamConfig{Name: "AUDIT", Replicas: 1, Subjects: []string{s.path.audit}, NoAck: true, MaxMsgs: 100})
 	}
 	for _, a := range applications {
 		s.apps = append(s.apps, &app{site: s, js: s.connect(s.near, a.name, s.api())})

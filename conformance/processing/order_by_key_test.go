@@ -1,6 +1,7 @@
 package processing
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -182,6 +183,7 @@ func (o *orderTrial) stream(cfg jetstream.StreamConfig, subjects string) {
 	o.Helper()
 	cfg.Name = strings.ReplaceAll(o.Name(), "/", "-")
 	cfg.Subjects = []string{cfg.Name + ".>"}
+	cfg.Replicas = cmp.Or(cfg.Replicas, 1)
 	if _, err := o.js.CreateStream(o.ctx, cfg); err != nil {
 		o.Fatal(err)
 	}

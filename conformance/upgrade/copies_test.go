@@ -17,7 +17,7 @@ import (
 var copies = []jetstream.StreamConfig{
 	{Name: "MIRROR", Replicas: 3, Mirror: &jetstream.StreamSource{Name: "WORK"}},
 	{Name: "SOURCE", Replicas: 3, Sources: []*jetstream.StreamSource{{Name: "WORK"}}},
-	{Name: "SOURCE_ALONE", Sources: []*jetstream.StreamSource{{Name: "WORK"}}},
+	{Name: "SOURCE_ALONE", Replicas: 1, Sources: []*jetstream.StreamSource{{Name: "WORK"}}},
 }
 
 func createCopies(ctx context.Context, t *testing.T, js jetstream.JetStream, servers int) {
@@ -62,7 +62,7 @@ func TestOlderSourceOfMemoryStream(t *testing.T) {
 	ctx := trial.Context(t)
 	c := trial.StartSpec(ctx, t, procs.Spec{Bin: release})
 	_, js := trial.Connect(t, c.URLs())
-	trial.Must(js.CreateStream(ctx, jetstream.StreamConfig{Name: "FAST", Storage: jetstream.MemoryStorage, Retention: jetstream.WorkQueuePolicy}))
+	trial.Must(js.CreateStream(ctx, jetstream.StreamConfig{Name: "FAST", Replicas: 1, Storage: jetstream.MemoryStorage, Retention: jetstream.WorkQueuePolicy}))
 	all := trial.Must(js.CreateStream(ctx, jetstream.StreamConfig{Name: "ALL", Replicas: 3, Sources: []*jetstream.StreamSource{{Name: "FAST"}}}))
 	publish := func(count int, want uint64) {
 		for range count {

@@ -82,7 +82,7 @@ func checkAlone(ctx context.Context, t *testing.T, nc *nats.Conn, want []workloa
 // storeAlone fills a stream of one replica and returns its messages.
 func storeAlone(ctx context.Context, t *testing.T, js jetstream.JetStream) []workload.Stored {
 	t.Helper()
-	if _, err := js.CreateStream(ctx, jetstream.StreamConfig{Name: "ALONE", Subjects: []string{"alone"}, AllowDirect: true}); err != nil {
+	if _, err := js.CreateStream(ctx, jetstream.StreamConfig{Name: "ALONE", Replicas: 1, Subjects: []string{"alone"}, AllowDirect: true}); err != nil {
 		t.Fatal(err)
 	}
 	for range 100 {

@@ -84,7 +84,7 @@ func configuredCluster(t *testing.T, seeds int, streams ...string) *servertest.C
 
 func TestConfiguredStreamsInACluster(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
-		const same = "JOBS { replicas: 3, consumers { w {} } }, ONE { consumers { c {} } }"
+		const same = "JOBS { consumers { w { num_replicas: 3 } } }, ONE { replicas: 1, consumers { c {} } }"
 		c := configuredCluster(t, 3, same+", ODD { max_msgs: 1, consumers { c { max_deliver: 1 } } }", same+", ODD { max_msgs: 2, consumers { c { max_deliver: 2 } } }", same+", OWN {}")
 		c.StartAll()
 		time.Sleep(time.Minute)

@@ -39,7 +39,7 @@ func TestAllListenersWaitForStreams(t *testing.T) {
 		c := servertest.StartClusterWith(t, 2, `
 			websocket { listen: "127.0.0.1:-1", no_tls: true }, mqtt { listen: "127.0.0.1:-1" }, leafnodes { listen: "127.0.0.1:-1" }`)
 		_, js := c.Connect(0)
-		s, err := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S"})
+		s, err := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S", Replicas: 1})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -74,7 +74,7 @@ func publishAfterRestarts(t *testing.T, c *servertest.Cluster) {
 	_, js := c.Connect(0)
 	var here []string
 	for i := 0; len(here) < 4; i++ {
-		cfg := jetstream.StreamConfig{Name: fmt.Sprint("S", i), Storage: jetstream.StorageType(len(here) % 2)}
+		cfg := jetstream.StreamConfig{Name: fmt.Sprint("S", i), Replicas: 1, Storage: jetstream.StorageType(len(here) % 2)}
 		if _, err := js.CreateStream(t.Context(), cfg); err != nil {
 			t.Fatal(err)
 		}

@@ -135,7 +135,7 @@ await step("mirror and sources", async () => {
   };
 });
 await step("publish to a mirror", () => js.publish("mirror", "x", { timeout: 300 }));
-await step("a source that does not exist", () => jsm.streams.add({ name: "lost", sources: [{ name: "missing" }] }).then(brief));
+await step("a source that does not exist", () => jsm.streams.add({ name: "lost", num_replicas: 1, sources: [{ name: "missing" }] }).then(brief));
 
 await step("names", async () => (await take(jsm.streams.names(), 99)).sort());
 await step("names by subject", () => take(jsm.streams.names("plain.a"), 99));
@@ -148,7 +148,7 @@ await step("a stream and its alternates", async () => {
 });
 
 await step("many streams in pages", async () => {
-  for (let i = 0; i < 300; i++) await jsm.streams.add({ name: `page${i}`, subjects: [`page.${i}`], storage: "memory" });
+  for (let i = 0; i < 300; i++) await jsm.streams.add({ name: `page${i}`, subjects: [`page.${i}`], storage: "memory", num_replicas: 1 });
   const names = await take(jsm.streams.names("page.*"), 999), list = await take(jsm.streams.list("page.*"), 999);
   for (const name of names) await jsm.streams.delete(name);
   return [names.length, list.length];
@@ -171,7 +171,7 @@ await step("advisories", async () => {
     }
   })();
   await nc.flush();
-  await jsm.streams.add({ name: "advised", subjects: ["advised"] });
+  await jsm.streams.add({ name: "advised", subjects: ["advised"], num_replicas: 1 });
   // Weir's advisory follows the answer, and the next change could overtake it.
   await until(() => seen.some((a) => a.action === "create"));
   await jsm.streams.update("advised", { subjects: ["advised", "twice"] });

@@ -49,9 +49,10 @@ func NewSideOf(ctx context.Context, t *testing.T, name string, spec procs.Spec) 
 	return &Side{URL: c.Nodes[0].URL(), JS: js, Nodes: c.Nodes}
 }
 
-// Stream creates a stream.
+// Stream creates a stream. It has one replica on both programs unless cfg names a number.
 func (s *Side) Stream(ctx context.Context, t *testing.T, cfg jetstream.StreamConfig) jetstream.Stream {
 	t.Helper()
+	cfg.Replicas = cmp.Or(cfg.Replicas, 1)
 	st, err := s.JS.CreateStream(ctx, cfg)
 	if err != nil {
 		t.Fatal(err)

@@ -78,6 +78,12 @@ func (p *planner) read(s *config.Stream) *streamEntry {
 		}
 		p.missing(&e.entry, file, streamRequest("CREATE", file))
 	}
+	if file.Replicas == 0 && !p.Standalone { // the cluster chooses the number, or has chosen it
+		want.Replicas = stream.DefaultReplicas
+		if e.have != nil {
+			want.Replicas = e.have.Replicas
+		}
+	}
 	for i := 0; i < len(s.Consumers) && (e.have != nil || refused == nil); i++ {
 		e.consumers = append(e.consumers, p.readConsumer(&s.Consumers[i], e, &want))
 	}

@@ -459,15 +459,6 @@ func TestOrderOfChecks(t *testing.T) {
 	})
 }
 
-func TestInterestReplicas(t *testing.T) {
-	virtualtest.Run(t, func(t *testing.T) {
-		r := servertest.StartAPICluster(t, 3)
-		r.Stream("LI", 3, func(c *api.StreamConfig) { c.Retention = api.InterestRetention })
-		r.Refused(r.App, "CONSUMER.CREATE.LI.c", servertest.ConsumerBody("LI", "", "c", durable("c", `"num_replicas":1`)), 10134)
-		r.Consumer("LI", "c", durable("c", `"num_replicas":3`))
-	})
-}
-
 func TestUpdateRules(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		r := servertest.StartAPICluster(t, 3)

@@ -80,6 +80,9 @@ func (a *applier) checkConsumer(asked api.ConsumerConfig, l consumer.Limits, ped
 		a.raiseLevel(OptionsLevel)
 	}
 	cfg, refused = consumer.Check(asked, a.stream.Config(), l, pedantic)
+	if refused == nil && a.level < SafeChangeLevel {
+		refused = checkEqualReplicas(&cfg, a.stream.Config())
+	}
 	switch {
 	case refused != nil || !hasOptions:
 	case a.level >= DeclaredLevel:
@@ -92,6 +95,16 @@ func (a *applier) checkConsumer(asked api.ConsumerConfig, l consumer.Limits, ped
 		o, refused = consumer.ParseOptionsWithoutJobs(&cfg)
 	}
 	return cfg, o, refused
+}
+
+// checkEqualReplicas is a rule of the logs before SafeChangeLevel. It protects nothing, as every
+// replica of a stream has all consumers, and it refuses the ordered consumers of stock clients.
+func checkEqualReplicas(c *api.ConsumerConfig, of *api.StreamConfig) *apierr.Error {
+	differs := c.Replicas != 0 && c.Replicas != max(of.Replicas, 1)
+	if differs && of.Retention != api.LimitsRetention {
+		return apierr.JSConsumerReplicasShouldMatchStream
+	}
+	return nil
 }
 
 // add registers a new consumer.

@@ -19,6 +19,7 @@ const (
 	MaxDescriptionLen = 4096
 	MaxMetadataLen    = 128 << 10 // bytes of keys and values together
 	MaxReplicas       = 5
+	DefaultReplicas   = 3 // of a new stream in a cluster, if it can have that many
 	// MaxSeq is the highest sequence from which a client may let a stream continue.
 	MaxSeq = 1 << 62
 	// maxGivenSeq is the highest sequence that a copied message or a backup may bring, so that
