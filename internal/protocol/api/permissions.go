@@ -116,8 +116,8 @@ func ConfigOf(request string, body []byte) (cfg *StreamConfig, restores bool) {
 type Reach struct {
 	Field string
 	// Subjects are patterns, of which a user needs the permission for one. For ListensField that
-	// is the permission to subscribe, for SubjectsField to subscribe or to publish, and otherwise to
-	// publish.
+	// is the permission to subscribe, for SubjectsField to subscribe or to publish, and otherwise
+	// to publish.
 	Subjects []string
 	Origin   string // the stream of this JetStream that a mirror or source copies
 }
