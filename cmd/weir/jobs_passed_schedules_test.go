@@ -13,7 +13,7 @@ func TestListsOfAQueueWhoseFilterMatchesSchedules(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		s := startClusterShop(t)
 		jobs := s.scene("JOBS", streamConfig{Retention: jetstream.WorkQueuePolicy, AllowMsgSchedules: true})
-		jobs.consumer(consumerConfig{FilterSubject: "JOBS.>"}, "weir.retry_after=1s")
+		jobs.consumer(consumerConfig{FilterSubject: "JOBS.>"})
 		jobs.send(1)
 		_, err := s.js.PublishMsg(t.Context(), &nats.Msg{Subject: "JOBS.later", Header: nats.Header{"Nats-Schedule": {"@every 24h"}, "Nats-Schedule-Target": {"JOBS.1"}}})
 		s.check(err)

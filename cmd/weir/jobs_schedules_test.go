@@ -89,8 +89,12 @@ func TestRetentionKeepsSchedules(t *testing.T) {
 			_, err := s.js.UpdateStream(s.t.Context(), streamConfig{Name: s.name, Subjects: []string{s.name + ".*"}, Replicas: 3, AllowMsgSchedules: true, Retention: interest})
 			s.check(err)
 		}, 3},
-		{"ACKED", queue, func(s scene) { s.take(s.filter("*"), 2, jetstream.Msg.Ack) }, 0},
-		{"ACKED_INTEREST", interest, func(s scene) { s.take(s.filter("*"), 2, jetstream.Msg.Ack) }, 0},
+		{"WORKER", queue, func(s scene) { s.filter("*") }, 3},
+		{"ACKED_UNDER_LIMITS", limits, func(s scene) {
+			s.take(s.filter("*"), 2, func(m jetstream.Msg) error { return m.DoubleAck(s.t.Context()) })
+			_, err := s.js.UpdateStream(s.t.Context(), streamConfig{Name: s.name, Subjects: []string{s.name + ".*"}, Replicas: 3, AllowMsgSchedules: true, Retention: interest})
+			s.check(err)
+		}, 3},
 	}
 	virtualtest.Run(t, func(t *testing.T) {
 		s := startClusterShop(t)
@@ -115,20 +119,17 @@ func TestRetentionKeepsSchedules(t *testing.T) {
 	})
 }
 
-// A worker's ack ends a schedule, whether it comes before that of a mirror or after it.
-func TestAcknowledgedScheduleEndsBesideMirror(t *testing.T) {
+// A schedule stays when both a worker and a mirror have passed it.
+func TestScheduleStaysBesideWorkerAndMirror(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		s := startClusterShop(t)
 		jobs := s.scene("JOBS", streamConfig{Retention: jetstream.WorkQueuePolicy, AllowMsgSchedules: true})
-		c := jobs.filter("*")
+		jobs.filter("*")
 		jobs.archive("")
 		time.Sleep(5 * time.Second)
 		jobs.plan()
-		jobs.take(c, 1, jetstream.Msg.Ack)
-		time.Sleep(5 * time.Second)
-		jobs.take(c, 1, jetstream.Msg.Ack)
-		time.Sleep(5 * time.Second)
-		if n := s.stored("JOBS"); n != 0 {
+		time.Sleep(10 * time.Second)
+		if n := s.stored("JOBS"); n != 2 {
 			t.Errorf("the queue has %d messages", n)
 		}
 	})

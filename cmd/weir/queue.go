@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"weir/internal/base"
@@ -58,6 +59,18 @@ func (s *session) streamNames(on string) (names []string, err error) {
 	}
 }
 
+// passesSchedules reports whether the consumer leaves out the schedules that its filter matches.
+func (q *queue) passesSchedules() (bool, error) {
+	if q.Jobs != nil && q.Jobs.UncountedNaks { // both came with the same format
+		return true, nil
+	}
+	var info api.StreamInfoResponse
+	if err := q.ask("STREAM.INFO."+q.Stream, struct{}{}, &info); err != nil {
+		return false, err
+	}
+	return info.Config.AllowMsgSchedules && info.Config.Retention != api.LimitsRetention, nil
+}
+
 func (q *queue) takes(literal string) bool {
 	return subject.NewFilter(q.Config.Filters()...).Match(literal)
 }
@@ -102,11 +115,12 @@ func (q *queue) eachWaiting(pattern string, visit func(*api.StoredMsg) error) er
 	if left == 0 {
 		return nil
 	}
+	passesSchedules := sync.OnceValues(q.passesSchedules)
 	return q.eachStored(pattern, from, func(m *api.StoredMsg) error {
-		// Workers pass schedules by from the same format on that has uncounted naks.
-		passesSchedules := q.Jobs != nil && q.Jobs.UncountedNaks
-		if passesSchedules && asDelayed(m) != nil {
-			return nil
+		if asDelayed(m) != nil {
+			if passes, err := passesSchedules(); passes || err != nil {
+				return err
+			}
 		}
 		if m.Sequence <= q.Delivered.Stream {
 			progress.show("Looking through "+visibleWord(q.Stream), m.Sequence, q.Delivered.Stream)

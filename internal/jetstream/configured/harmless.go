@@ -239,29 +239,18 @@ func (j streamJudge) ofConsumer(c *consumerEntry, d Difference) error {
 	}[d.setting], d)
 }
 
-// ofWiderFilter finds schedules that a worker of a queue would begin to read, and jobs that it has
-// passed under its old filter.
+// ofWiderFilter finds jobs that a worker of a queue has passed under its old filter.
 func (j streamJudge) ofWiderFilter(c *consumerEntry) error {
-	var before []string
-	if !c.Creates {
-		before = filtersOf(c.have)
-	}
-	added := uncovered(filtersOf(&c.next), before)
-	if len(added) > 0 && j.e.next.AllowMsgSchedules && covers(filtersOf(&c.next), j.e.next.Subjects) {
-		return risky("its filter would match all subjects, also those of schedules")
-	}
-	if c.Creates && !j.e.have.AllowMsgSchedules {
+	if c.Creates {
 		return nil
 	}
-	for _, pattern := range added {
+	before := filtersOf(c.have)
+	for _, pattern := range uncovered(filtersOf(&c.next), before) {
 		err := j.list(j.e.Stream, pattern, before, func(stored, target string) error {
-			switch {
-			case target != "":
-				return risky("its filter would match the schedule on %s", stored)
-			case !c.Creates:
-				return risky("it may have passed the jobs on %s, and would not deliver them", stored)
+			if target != "" {
+				return nil
 			}
-			return nil
+			return risky("it may have passed the jobs on %s, and would not deliver them", stored)
 		})
 		if err != nil {
 			return err

@@ -96,11 +96,11 @@ func TestStoredSchedulesAreNoBacklog(t *testing.T) {
 	})
 }
 
-// A consumer without options for jobs gets schedules. It has not finished those that it passed by
-// while it had such an option.
+// Under limits retention, a consumer without options for jobs gets schedules. It has not finished
+// those that it passed by while it had such an option.
 func TestSchedulesAndChangedOptions(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
-		q := startScheduledJobs(t, api.WorkQueueRetention)
+		q := startScheduledJobs(t, api.LimitsRetention)
 		q.create(jetstream.ConsumerConfig{}, "")
 		q.delay("a", "later", time.Hour)
 		w := q.worker("w", 0)
@@ -110,6 +110,7 @@ func TestSchedulesAndChangedOptions(t *testing.T) {
 		w.takeAll("")
 		q.counts(0, 0, 0)
 		q.change("worker_in_flight=")
+		q.Update("JOBS", func(c *api.StreamConfig) { c.Retention = api.InterestRetention })
 		q.Stream("ARCHIVE", 3, func(c *api.StreamConfig) { c.Subjects, c.Mirror = nil, &api.StreamSource{Name: "JOBS"} })
 		servertest.UntilCopied(q.Ctx, t, q.JS, "ARCHIVE", 1)
 		q.stores(1)

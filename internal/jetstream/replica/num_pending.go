@@ -28,7 +28,7 @@ type consumerPlace struct {
 	order             *consumer.OrderStatus // nil if the consumer does not order by key
 	jobs              *api.ConsumerJobs     // nil without options for jobs; lacks what only the store and the runner know
 	backlog           *consumer.Backlog     // nil unless the consumer takes turns
-	passesSchedules   bool                  // see consumer.PassesSchedules
+	role              consumer.Role
 }
 
 // placeOf returns the place of a consumer.
@@ -36,7 +36,7 @@ func placeOf(c *consumer.Consumer, now time.Time) consumerPlace {
 	return consumerPlace{
 		filter: c.Filter, next: c.Position() + 1, bound: c.LastPerSubject, floor: c.AckFloor.Stream, passedOver: c.NumPassedOver(),
 		options: c.Options, order: c.OrderStatus(), jobs: jobsOf(c, now), backlog: c.Backlog(),
-		passesSchedules: consumer.PassesSchedules(c.Config, c.Options),
+		role: c.Role(),
 	}
 }
 

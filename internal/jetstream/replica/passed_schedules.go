@@ -8,8 +8,8 @@ import (
 	"weir/internal/state/stream"
 )
 
-// Workers with options for jobs pass schedules by. This file keeps such schedules out of their
-// counts. A queue whose filters leave the schedules out pays for none of it.
+// Workers pass schedules by. This file keeps such schedules out of their counts. A queue whose
+// filters leave the schedules out pays for none of it.
 
 const (
 	// sampledSchedules is how many stored schedules are compared with the filter of a consumer that
@@ -25,10 +25,9 @@ func (s *Stream) noteSchedules(e *groupstate.Effects) {
 	if !s.machine.Stream().HasPlanned() {
 		return
 	}
-	passes := func(c *consumer.Consumer) bool { return consumer.PassesSchedules(c.Config, c.Options) }
 	for i := range e.Stored {
 		m := &e.Stored[i]
-		if stream.IsSchedule(m.Header) && slices.ContainsFunc(s.machine.Matching(m.Subject).Plain, passes) {
+		if stream.IsSchedule(m.Header) && slices.ContainsFunc(s.machine.Matching(m.Subject).Plain, groupstate.Acknowledges) {
 			s.runners.env.SchedulesUpTo.Store(m.Seq)
 		}
 	}
@@ -40,7 +39,7 @@ func (s *Stream) noteSchedules(e *groupstate.Effects) {
 // noteStoredSchedules is noteSchedules for the schedules that were stored before a consumer began,
 // or before this replica was opened.
 func (s *Stream) noteStoredSchedules(c *consumer.Consumer) {
-	if !consumer.PassesSchedules(c.Config, c.Options) || !s.machine.Stream().HasPlanned() {
+	if !groupstate.Acknowledges(c) || !s.machine.Stream().HasPlanned() {
 		return
 	}
 	seqs, err := stream.Planned(s.store.ScanKeys, sampledSchedules)
@@ -57,7 +56,7 @@ func (s *Stream) noteStoredSchedules(c *consumer.Consumer) {
 // hasSchedulesAhead reports whether a consumer has yet to reach schedules that it will pass by.
 func (s *Stream) hasSchedulesAhead(p *consumerPlace) bool {
 	env := s.runners.env
-	return p.passesSchedules && env.SafeQueue.Load() && p.next <= env.SchedulesUpTo.Load()
+	return p.next <= env.SchedulesUpTo.Load() && env.PassesSchedules(p.role, p.options)
 }
 
 // countWaiting is pendingCounter.Pending without the schedules that the consumer will pass by.

@@ -28,10 +28,12 @@ type Env struct {
 	// SafeQueue means that the stream's log has reached groupstate.SafeQueueLevel, and HasSchedules
 	// that the stream allows schedules.
 	SafeQueue, HasSchedules atomic.Bool
+	// HidesSchedules is groupstate.Machine.HidesSchedules.
+	HidesSchedules atomic.Bool
 	// TenantsUpTo is stream.Stream.TenantsUpTo.
 	TenantsUpTo atomic.Uint64
-	// SchedulesUpTo is the last sequence that is known to be a schedule in the filter of a consumer
-	// that passes schedules by. Only counts depend on it.
+	// SchedulesUpTo is the last sequence that is known to be a schedule in the filter of a worker.
+	// Only counts depend on it.
 	SchedulesUpTo atomic.Uint64
 
 	Counts Counts

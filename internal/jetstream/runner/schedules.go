@@ -6,14 +6,19 @@ import (
 	"weir/internal/state/stream"
 )
 
-// A worker with options for jobs passes schedules by, as it does letters for other consumers
-// (returned.go). The group keeps a planned schedule in spite of the ack that this records.
+// A worker passes schedules by, as it does letters for other consumers (returned.go). The group
+// keeps a planned schedule in spite of the ack that this records.
 //
 // The check before each delivery keeps that promise. All other checks only pass a schedule by
 // early, so that it does not look like a waiting job.
 
 func (r *Runner) passesSchedules() bool {
-	return r.env.HasSchedules.Load() && r.env.SafeQueue.Load() && consumer.PassesSchedules(r.cfg, r.state.Options)
+	return r.env.HasSchedules.Load() && r.env.PassesSchedules(consumer.RoleOf(r.cfg), r.state.Options)
+}
+
+// PassesSchedules is consumer.PassesSchedules under the stream's present rules.
+func (env *Env) PassesSchedules(role consumer.Role, o *consumer.Options) bool {
+	return env.SafeQueue.Load() && consumer.PassesSchedules(role, o, env.HidesSchedules.Load())
 }
 
 // isSchedule reports whether a message is a schedule that the consumer must not deliver.

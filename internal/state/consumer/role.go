@@ -33,9 +33,9 @@ func RoleOf(cfg *api.ConsumerConfig) Role {
 func (c *Consumer) Role() Role { return RoleOf(c.Config) }
 
 // PassesSchedules reports whether a consumer neither delivers nor deletes schedules, from
-// groupstate.SafeQueueLevel on. o may be nil.
-func PassesSchedules(cfg *api.ConsumerConfig, o *Options) bool {
-	return o.HasJobs() && RoleOf(cfg) == Worker
+// groupstate.SafeQueueLevel on. o may be nil. everyWorker is groupstate.Machine.HidesSchedules.
+func PassesSchedules(role Role, o *Options, everyWorker bool) bool {
+	return role == Worker && (everyWorker || o.HasJobs())
 }
 
 // IsUsers reports whether a user has created a consumer, and not a mirror or source. Such a
