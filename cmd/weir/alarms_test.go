@@ -72,7 +72,8 @@ func TestAlarmsThroughTheUpgrade(t *testing.T) {
 			if n := o.Logged("has removed weir.may_skip"); n != 1 {
 				t.Errorf("the log names the inherited key %d times", n)
 			}
-			want(update, "", "")
+			want(update, "", day)
+			want(update, "weir.max_wait=", "weir.max_wait=")
 			inForce("", "not set", "true")
 			want(update, "weir.may_skip=false", "weir.may_skip=false")
 			inForce("", "not set", "false")
@@ -81,7 +82,7 @@ func TestAlarmsThroughTheUpgrade(t *testing.T) {
 			inForce("--may-skip --max-wait 2h", "2h", "true")
 			want(create, "weir.may_skip=false", "weir.may_skip=false")
 			inForce("--reset", "not set", "false")
-			want(update, "", "")
+			want(update, "weir.may_skip=", "weir.may_skip=")
 			inForce("", "not set", "not set")
 		})
 	}

@@ -139,7 +139,7 @@ func (q *triedQueue) changeAttempts() string {
 	cfg := &q.consumerConfig
 	cfg.MaxDeliver, cfg.Metadata["weir.dead_letter"] = oneOf(q.random, 1, 2, 5), "dead.jobs"
 	if q.random.IntN(2) == 0 {
-		delete(cfg.Metadata, "weir.dead_letter")
+		cfg.Metadata["weir.dead_letter"] = ""
 	}
 	q.putConsumer()
 	return fmt.Sprintf("max_deliver %d, dead letters on %q", cfg.MaxDeliver, cfg.Metadata["weir.dead_letter"])

@@ -132,7 +132,7 @@ func TestSourceOfARestoredStreamGetsTheJobsOfTenantsWithEqualIDs(t *testing.T) {
 
 		var info api.StreamInfoResponse
 		r.ask("STREAM.INFO.JOBS", "", &info)
-		delete(info.Config.Metadata, "weir.tenant_by")
+		info.Config.Metadata["weir.tenant_by"] = ""
 		r.must("STREAM.UPDATE.JOBS", string(base.JSON(info.Config)))
 		r.saveNow()
 		r.restore("JOBS --as LATER_COPY", 0)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/base"
 	"weir/internal/config"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
@@ -132,6 +133,30 @@ func streamRequest(verb string, cfg api.StreamConfig) Request {
 	return Request{api.Prefix + "STREAM." + verb + "." + cfg.Name, encode(keysOf(cfg))}
 }
 
+// withRemovals returns the metadata of an update that leads from have to next. Only an empty value
+// removes one of the options.
+func withRemovals(have, next map[string]string, options []string) map[string]string {
+	next = maps.Clone(next)
+	for _, key := range options {
+		if have[key] != "" && next[key] == "" {
+			base.Put(&next, key, "")
+		}
+	}
+	return next
+}
+
+// update returns the request that gives an existing stream a configuration.
+func (e *streamEntry) update(cfg api.StreamConfig) Request {
+	cfg.Metadata = withRemovals(e.have.Metadata, cfg.Metadata, stream.OptionKeys())
+	return streamRequest("UPDATE", cfg)
+}
+
+// update returns the request that gives an existing consumer a configuration.
+func (e *consumerEntry) update(cfg api.ConsumerConfig) Request {
+	cfg.Metadata = withRemovals(e.have.Metadata, cfg.Metadata, consumer.OptionKeys())
+	return consumerRequest(e.Stream, api.ActionUpdate, cfg)
+}
+
 func consumerRequest(stream, action string, cfg api.ConsumerConfig) Request {
 	body := encode(map[string]any{"stream_name": stream, "action": action, "config": keysOf(cfg)})
 	return Request{api.Prefix + "CONSUMER.CREATE." + stream + "." + cfg.Name, body}
@@ -196,7 +221,7 @@ func (e *streamEntry) compare() {
 	next, refused := stream.CheckUpdate(have, asked, stream.Limits{}, false)
 	alone, _ := stream.CheckUpdate(have, file, stream.Limits{}, false) // no request asks for that
 	e.asked, e.next = asked, next
-	e.differing(differences(e.wording, *have, next, alone), streamRequest("UPDATE", asked), cmp.Or(unreadable, refused))
+	e.differing(differences(e.wording, *have, next, alone), e.update(asked), cmp.Or(unreadable, refused))
 }
 
 // compare leaves out a pause, and the defaults that depend on the limits of a server or an account.
@@ -234,7 +259,7 @@ func (e *consumerEntry) compare(of *api.StreamConfig) {
 		refused = cmp.Or(refused, apierr.JSConsumerCreateErrF(`its backoff replaces ack_wait: add "backoff: null", or remove ack_wait`))
 	}
 	e.asked, e.next = withLimitsOf(of, asked), next
-	e.differing(differences(e.wording, *have, next, alone), consumerRequest(e.Stream, api.ActionUpdate, e.asked), cmp.Or(unreadable, refused))
+	e.differing(differences(e.wording, *have, next, alone), e.update(e.asked), cmp.Or(unreadable, refused))
 	if want := e.file.PauseUntil; want != nil && e.resets.Names("pause_until") && (have.PauseUntil == nil || !have.PauseUntil.Equal(*want)) {
 		e.Differences = append(e.Differences, Difference{Key: "pause_until", Want: show("", want), Unnamed: true, Note: "only a new consumer takes it; use nats consumer pause"})
 	}

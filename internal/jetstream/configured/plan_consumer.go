@@ -54,7 +54,7 @@ func (p *planner) planConsumer(e *consumerEntry, of *streamEntry) {
 		first = append(first, Difference{Key: "wider filters"})
 	}
 	if len(first) > 0 {
-		p.add(&e.Change, when, consumerRequest(e.Stream, api.ActionUpdate, early), first)
+		p.add(&e.Change, when, e.update(early), first)
 	}
 	if len(last) > 0 {
 		p.add(&e.Change, narrowConsumers, e.Remedy, last)

@@ -177,7 +177,7 @@ func (p *planner) planUpdates(e *streamEntry) {
 		if len(due) == 0 || refused != nil {
 			continue
 		}
-		if r := streamRequest("UPDATE", cfg); r != last {
+		if r := e.update(cfg); r != last {
 			s := p.add(&e.Change, when, r, due)
 			s.result = &result
 			s.After, last = p.awaitedCopies(e, when, s.Deletes), r
@@ -202,7 +202,7 @@ func (p *planner) planUpdates(e *streamEntry) {
 func (p *planner) withLimits(e *streamEntry, s Step, cfg api.StreamConfig) *Step {
 	limits := []string{"max_age", "max_bytes", "max_msgs", "max_msgs_per_subject", "discard", "discard_new_per_subject"}
 	cfg, _ = overlay(cfg, e.next, func(setting string) bool { return slices.Contains(limits, setting) })
-	s.Request = streamRequest("UPDATE", cfg)
+	s.Request = e.update(cfg)
 	s.Deletes, s.After = deletesMessages, p.awaitedCopies(e, s.phase, deletesMessages)
 	for _, c := range e.copies {
 		if c.changesCopyOf(e.Stream) {

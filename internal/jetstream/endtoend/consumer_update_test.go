@@ -37,8 +37,7 @@ func TestInactiveThresholdBeginsWithTheUpdate(t *testing.T) {
 	})
 }
 
-// Waiting dead letters survive an update that removes the dead letter option. That happens when an
-// operator adds a label with nats consumer edit, which replaces all metadata.
+// Waiting dead letters survive an update that removes the dead letter option.
 func TestLettersOutliveTheirOption(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		d := newDeadLetters(t, "LABEL", 3, func(c *api.StreamConfig) { c.MaxMsgSize = 1 }) // too small for letters
@@ -47,14 +46,10 @@ func TestLettersOutliveTheirOption(t *testing.T) {
 			d.mustDo(d.next().Term())
 		}
 		d.Until("the letters wait", func() bool { return d.status().DeadLetters.Waiting == 2 })
-		removed := d.Listen(d.App, "CONSUMER.OPTIONS_REMOVED.LABEL.workers")
 		_, err := d.js.UpdateConsumer(d.ctx, d.queue, jetstream.ConsumerConfig{
-			Durable: "workers", AckPolicy: jetstream.AckExplicitPolicy, AckWait: basetest.Patience, MaxDeliver: 2, Metadata: map[string]string{"team": "risk"},
+			Durable: "workers", AckPolicy: jetstream.AckExplicitPolicy, AckWait: basetest.Patience, MaxDeliver: 2, Metadata: map[string]string{"weir.dead_letter": ""},
 		})
 		d.mustDo(err)
-		if advisory := d.Next(removed); fmt.Sprint(advisory["options"], advisory["waiting_letters"]) != "[weir.dead_letter] 2" {
-			t.Errorf("advisory %v", advisory)
-		}
 
 		// Messages that are given up from now on have no letters, and the consumer may move.
 		d.send("later")
@@ -73,14 +68,14 @@ func TestLettersOutliveTheirOption(t *testing.T) {
 	})
 }
 
-func TestUpdateWithoutTheOrderSaysToRepeatIt(t *testing.T) {
+func TestOrderCannotBeRemoved(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		r := servertest.StartAPICluster(t, 3)
 		r.Stream("KEYS", 1)
 		r.Consumer("KEYS", "c", durable("c", `"metadata":{"weir.order_by":"subject:2"}`))
-		body := servertest.ConsumerBody("KEYS", "update", "c", durable("c", `"metadata":{"team":"risk"}`))
+		body := servertest.ConsumerBody("KEYS", "update", "c", durable("c", `"metadata":{"weir.order_by":""}`))
 		text := r.Refused(r.App, "CONSUMER.CREATE.KEYS.c", body, 10012).Error.Description
-		if !strings.Contains(text, "repeat weir.order_by:subject:2") || strings.Contains(text, "delete") {
+		if !strings.Contains(text, "weir.order_by cannot be updated") {
 			t.Errorf("the refusal is %q", text)
 		}
 	})

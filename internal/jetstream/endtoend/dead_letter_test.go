@@ -189,7 +189,7 @@ func TestDeadLetterNeedsStream(t *testing.T) {
 			"weir.dead_letter=DNSM":           "no stream takes the subject DNSM",
 			"weir.dead_letter=DNS.a":          "its own dead letters",
 			"weir.dead_letter=DNS.*":          "without wildcards",
-			"weir.dead_letter=":               "without wildcards",
+			"weir.dead_letter=":               "",
 			"weir.dead_letter_expired=true":   "needs weir.dead_letter",
 			"weir.dead_letter=DNS.b filter=DNS.a weir.dead_letter_expired=1":    "want true or false",
 			"weir.dead_letter=DNS.b filter=DNS.a weir.dead_letters=1":           "weir.dead_letters",

@@ -167,6 +167,11 @@ func TestProgramsReadWhatTheyDeclared(t *testing.T) {
 				}
 				before := maps.Clone(d.metadata)
 				draw(random, d.metadata, drawnAlarms...)
+				for key := range before {
+					if _, stays := d.metadata[key]; !stays { // only an empty value removes an option
+						d.metadata[key] = ""
+					}
+				}
 				differs := before["weir.max_wait"] != d.metadata["weir.max_wait"] || before["weir.may_skip"] != d.metadata["weir.may_skip"]
 				if answer := d.declare("create"); differs != (answer.Error != nil) {
 					t.Errorf("%s has %v, and a create with %v gets %s", name, before, d.metadata, answer.Raw)

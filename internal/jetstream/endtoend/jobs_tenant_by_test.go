@@ -139,7 +139,7 @@ func TestSourceGetsTheJobsOfTenantsAfterTheOptionIsRemoved(t *testing.T) {
 		q := startScheduling(t, withTenants)
 		q.add("now.a", "Nats-Msg-Id=1")
 		q.add("now.b", "Nats-Msg-Id=1")
-		q.Update("JOBS", func(c *api.StreamConfig) { delete(c.Metadata, "weir.tenant_by") })
+		q.Update("JOBS", func(c *api.StreamConfig) { c.Metadata["weir.tenant_by"] = "" })
 		q.add("now.a", "Nats-Msg-Id=after")
 		q.Update("JOBS", func(c *api.StreamConfig) { c.Description = "changed again" })
 		restartOfAll.happen(q)

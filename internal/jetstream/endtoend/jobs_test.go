@@ -51,9 +51,6 @@ func withOptions(cfg jetstream.ConsumerConfig, options string) jetstream.Consume
 	for _, option := range strings.Fields(options) {
 		name, value, _ := strings.Cut(option, "=")
 		metadata["weir."+name] = value
-		if value == "" {
-			delete(metadata, "weir."+name)
-		}
 	}
 	cfg.Metadata = metadata
 	return cfg

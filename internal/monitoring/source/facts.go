@@ -259,7 +259,7 @@ func usedShare(cfg *api.StreamConfig, messages, bytes uint64) (used float64) {
 func ignoredOptions(cfg *api.StreamConfig) (ofConsumers, unknown string) {
 	for key := range cfg.Metadata {
 		switch {
-		case !strings.HasPrefix(strings.ToLower(key), consumer.OptionPrefix), consumer.IsAlarm(key), key == stream.TenantOption, key == stream.SharedIDsOption:
+		case !strings.HasPrefix(strings.ToLower(key), consumer.OptionPrefix), slices.Contains(stream.OptionKeys(), key):
 		case slices.Contains(consumer.OptionKeys(), key):
 			ofConsumers = min(cmp.Or(ofConsumers, key), key)
 		default:

@@ -28,16 +28,6 @@ type ConsumerAckMetric struct {
 	Deliveries  uint64        `json:"deliveries"`
 }
 
-// OptionsRemoved tells that an update has removed options of Weir from a consumer's metadata.
-type OptionsRemoved struct {
-	JSAdvisory
-	Options []string `json:"options"`
-	// WaitingLetters counts the dead letters that were waiting at the time of the update. They will
-	// still be stored.
-	WaitingLetters int         `json:"waiting_letters,omitempty"`
-	Client         *ClientInfo `json:"client,omitempty"`
-}
-
 // DeadLetterFailed tells that dead letters of a consumer cannot be stored. It is published again
 // when the reason changes.
 type DeadLetterFailed struct {

@@ -216,10 +216,7 @@ func FollowOptions(old, asked *Options) *apierr.Error {
 		{fairByOption, &old.FairBy, &asked.FairBy},
 		{priorityByOption, &old.PriorityBy, &asked.PriorityBy},
 	} {
-		switch {
-		case fixed.old.set() && !fixed.asked.set():
-			return apierr.JSConsumerCreateErrF(fmt.Sprintf("%s cannot be removed. An update replaces all metadata, so repeat %[1]s:%s in it, and all other options", fixed.key, fixed.old))
-		case fixed.old.String() != fixed.asked.String():
+		if fixed.old.String() != fixed.asked.String() {
 			return apierr.JSConsumerCreateErrF(fixed.key + " cannot be updated: delete the consumer and create it again")
 		}
 	}

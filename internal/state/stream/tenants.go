@@ -19,6 +19,11 @@ import (
 // Subjects that lack these tokens count as one further tenant.
 const TenantOption = "weir.tenant_by"
 
+// OptionKeys returns all metadata keys that have an effect on a stream.
+func OptionKeys() []string {
+	return []string{consumer.MaxWaitOption, consumer.MaySkipOption, TenantOption, SharedIDsOption}
+}
+
 // tenantsOf returns nil if a configuration has no valid TenantOption. It takes no header as the
 // tenant, because publishers choose their headers freely.
 func tenantsOf(c *api.StreamConfig) *consumer.KeyBy {

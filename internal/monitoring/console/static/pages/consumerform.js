@@ -25,9 +25,6 @@ const fields = [
 
 const initial = { durable_name: "", filter_subjects: [], deliver_policy: "all", ack_policy: "explicit", ack_wait: 30e9, max_ack_pending: 1000, max_deliver: -1 };
 
-// An update keeps these options unless it gives them an empty value.
-const alarms = ["weir.max_wait", "weir.may_skip"];
-
 // withMetadata is a configuration with these entries as its metadata.
 const withMetadata = ({ metadata: _, ...config }, entries) => entries.length > 0 ? { ...config, metadata: Object.fromEntries(entries) } : config;
 
@@ -53,7 +50,7 @@ function Option({ of: o, value, disabled }) {
 function read(of, before, typed) {
   const config = readConfig(of, before, typed);
   const set = options.map(({ key }) => [key, typed[key]?.trim() ?? before.metadata?.[key]])
-    .filter(([key, value]) => value || alarms.includes(key) && before.metadata?.[key]);
+    .filter(([key, value]) => value || before.metadata?.[key]); // an empty value removes an option
   return withMetadata(config, [...Object.entries(config.metadata ?? {}), ...set]);
 }
 
@@ -73,7 +70,7 @@ function command(stream, name, config, before) {
     return `nats request ${quote(subject)} ${quote(write(body))}`;
   }
   return ["nats consumer", before ? "edit" : "add", quote(stream), quote(name || "NAME"), ...before ? [] : ["--pull"], ...flags(of, config, from),
-    ...sameMetadata ? [] : metadata.map(([key, value]) => `--metadata=${quote(`${key}:${value}`)}`), // these replace all metadata
+    ...sameMetadata ? [] : metadata.map(([key, value]) => `--metadata=${quote(`${key}:${value}`)}`), // these replace all labels
     before ? "--force" : "--defaults"].join(" ");
 }
 
