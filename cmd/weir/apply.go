@@ -232,6 +232,7 @@ func (c *applyCommand) send(steps []configured.Step) error {
 		err := c.awaitCopies(&s)
 		if err == nil {
 			err = c.ask(strings.TrimPrefix(s.Subject, api.Prefix), json.RawMessage(s.Body), nil)
+			err = adviseOnRemoval(err)
 		}
 		if err != nil {
 			left, failures = append(left, s), append(failures, fmt.Sprintf("%s: %v", visibleWord(s.Title), err))
@@ -343,4 +344,13 @@ func (p positions) lagBehind(copy, origin *api.StreamInfo, asked time.Time) stri
 		}
 	}
 	return ""
+}
+
+// adviseOnRemoval names the cure if a server has refused the empty value that removes an option.
+// compat(0.10.0)
+func adviseOnRemoval(err error) error {
+	if err != nil && strings.Contains(err.Error(), `: "": `) {
+		return fmt.Errorf("%w. To remove the option, upgrade all servers to 0.11.0 first", err)
+	}
+	return err
 }

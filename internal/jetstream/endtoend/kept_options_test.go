@@ -1,6 +1,7 @@
 package endtoend
 
 import (
+	"errors"
 	"maps"
 	"strings"
 	"testing"
@@ -53,6 +54,23 @@ func TestUpdateKeepsTheOptionsThatItLeavesOut(t *testing.T) {
 			if !maps.Equal(got, step.consumer) {
 				t.Errorf("after %v the consumer has %v", ofConsumer, got)
 			}
+		}
+	})
+}
+
+// A creation asks for exactly its options, so it does not match a consumer or stream that has more.
+func TestCreationKeepsNoOptions(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		r := servertest.StartAPICluster(t, 1)
+		r.Stream("JOBS", 1, func(c *api.StreamConfig) { c.Metadata = map[string]string{"weir.tenant_by": "subject:2"} })
+		r.Consumer("JOBS", "w", durable("w", `"metadata":{"weir.rate":"5/s"}`))
+		_, err := r.JS.CreateConsumer(r.Ctx, "JOBS", jetstream.ConsumerConfig{Durable: "w"})
+		if !errors.Is(err, jetstream.ErrConsumerExists) {
+			t.Errorf("a consumer without the option: %v", err)
+		}
+		_, err = r.JS.CreateStream(r.Ctx, jetstream.StreamConfig{Name: "JOBS", Subjects: []string{"JOBS.>"}})
+		if !errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
+			t.Errorf("a stream without the option: %v", err)
 		}
 	})
 }
