@@ -13,7 +13,7 @@ import (
 
 // checkSafe returns an error unless all changes of a plan are known to be harmless.
 func (c *applyCommand) checkSafe(plan *configured.Plan) error {
-	risk, err := plan.FirstRisk(c.listSubjects)
+	risk, err := plan.FirstRisk(c.listSubjects, c.readFormat)
 	if err != nil {
 		return fmt.Errorf("--safe changes nothing, because it cannot see what a stream holds: %w", err)
 	}
@@ -25,6 +25,13 @@ func (c *applyCommand) checkSafe(plan *configured.Plan) error {
 		what += ": " + risk.Why
 	}
 	return fmt.Errorf("--safe changes nothing because of step %d: %s. Check it, and run the command without --safe", risk.Step+1, visibleWord(what))
+}
+
+// readFormat is the configured.FormatReader of a session. compat(0.10.0)
+func (s *session) readFormat(stream string) (int, error) {
+	var info api.StreamInfoResponse
+	err := s.ask("STREAM.INFO."+stream, api.StreamInfoRequest{Count: true}, &info)
+	return info.Format, err
 }
 
 // listSubjects is the configured.Lister of a session.

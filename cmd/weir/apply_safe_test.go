@@ -6,6 +6,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"weir/internal/base"
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/server/servertest"
 )
@@ -46,7 +47,7 @@ func TestSafeAcceptsOnlyHarmlessChanges(t *testing.T) {
 		"a filter for everything": {change: filters + `|filter_subjects: [">"]`},
 		"a filter for schedules":  {change: filters + `|filter_subjects: ["jobs.>", "mail.>", "later.>"]`, stored: "later.x jobs.a"},
 		"a worker for schedules":  {change: `consumers {|consumers { c { filter_subject: "later.>" },`, stored: "later.x jobs.a"},
-		"a filter behind jobs":    {change: filters + `|filter_subjects: ["jobs.>", "mail.>", "idle.>"]`, stored: "idle.a", refusal: "passed the jobs on idle.a"},
+		"a filter behind jobs":    {change: filters + `|filter_subjects: ["jobs.>", "mail.>", "idle.>"]`, stored: "idle.a"},
 		"a stored job":            {change: onlyJobs, stored: "mail.a", refusal: "mail.a would have no worker"},
 		"a planned job":           {change: onlyJobs, stored: "later.x mail.a", refusal: "mail.a would have no worker"},
 		"a mistyped filter":       {change: filters + `|filter_subjects: ["job.>", "mail.>"]`, refusal: "leaves out jobs.>"},
@@ -102,5 +103,23 @@ func TestSafeFinishesItsOwnEmptyStream(t *testing.T) {
 		const streams = "streams { S { retention: interest, max_consumers: %, consumers { a {}, b {} } } }"
 		s.apply(nil, alone(t, strings.Replace(streams, "%", "1", 1))+"--safe", 1, "run the command again")
 		s.apply(nil, alone(t, strings.Replace(streams, "%", "2", 1))+"--safe", 0, "Applied stream S.")
+	})
+}
+
+// Until the upgrade is finished, a worker still takes schedules. compat(0.10.0)
+func TestSafeKnowsTheRulesOfAnUnfinishedUpgrade(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		o := startUpgrading(t, "false")
+		app := operator{o.APICluster, t, "app"}
+		file := func(filter string) string {
+			return alone(t, `streams { Q { subjects: ["q.>"], retention: workqueue, allow_msg_schedules: true, consumers { w { filter_subject: "`+filter+`" } } } }`)
+		}
+		app.want("apply --safe "+file("q.a"), 0, "Applied")
+		app.want("apply --safe "+file("q.>"), 1, "also those of schedules", "the upgrade is finished")
+		o.restartAs(2, 0)
+		o.Until("the upgrade can be finished", func() bool { return o.Servers[0].Node().Meta().Upgrade(t.Context()).Obstacle == "" })
+		o.want("upgrade finish", 0, "The upgrade is finished")
+		o.Until("the stream uses the new format", func() bool { return o.level("Q") == base.Format })
+		app.want("apply --safe "+file("q.>"), 0, "Applied")
 	})
 }

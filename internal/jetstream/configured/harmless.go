@@ -10,6 +10,7 @@ import (
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/subject"
 	"weir/internal/state/consumer"
+	"weir/internal/state/groupstate"
 	"weir/internal/state/stream"
 )
 
@@ -22,6 +23,9 @@ import (
 // An error of visit ends the list, and is returned.
 type Lister func(stream, pattern string, except []string, visit func(subject, target string) error) error
 
+// FormatReader returns the format of a stream's log, or 0 if its servers do not say. compat(0.10.0)
+type FormatReader func(stream string) (int, error)
+
 // Risk is a change that is not known to be harmless.
 type Risk struct {
 	Step int    // the index of the step that makes it
@@ -31,9 +35,9 @@ type Risk struct {
 func (r *Risk) Error() string { return r.Why }
 
 // FirstRisk returns a change of the plan that is not known to be harmless, or nil.
-func (p *Plan) FirstRisk(list Lister) (*Risk, error) {
+func (p *Plan) FirstRisk(list Lister, format FormatReader) (*Risk, error) {
 	for _, e := range p.planner.entries {
-		judge := streamJudge{p.planner, e, list}
+		judge := streamJudge{p.planner, e, list, format}
 		for _, d := range e.Differences {
 			if risk, err := p.locate(&e.Change, d, judge.ofStream(d)); risk != nil || err != nil {
 				return risk, err
@@ -82,8 +86,9 @@ func unless(isHarmless bool, d Difference) error {
 // harmless change, a *Risk, or an error of the Lister.
 type streamJudge struct {
 	*planner
-	e    *streamEntry
-	list Lister
+	e      *streamEntry
+	list   Lister
+	format FormatReader
 }
 
 // Any change of these settings is harmless, unless the plan says that it can delete something.
@@ -217,7 +222,7 @@ func (j streamJudge) ofConsumer(c *consumerEntry, d Difference) error {
 	case d.Unnamed, j.e.Creates:
 		return nil
 	case isFilter && j.e.next.Retention == api.WorkQueueRetention:
-		return cmp.Or(j.ofWiderFilter(c), j.ofNarrowerFilter(c))
+		return cmp.Or(j.unlessUpgraded(j.ofWiderFilter(c)), j.ofNarrowerFilter(c))
 	case d.Deletes != "":
 		return &Risk{}
 	case isFilter, slices.Contains(harmlessOfConsumer, d.setting):
@@ -239,18 +244,41 @@ func (j streamJudge) ofConsumer(c *consumerEntry, d Difference) error {
 	}[d.setting], d)
 }
 
-// ofWiderFilter finds jobs that a worker of a queue has passed under its old filter.
+// unlessUpgraded drops a risk that exists only until the upgrade is finished. compat(0.10.0)
+func (j streamJudge) unlessUpgraded(verdict error) error {
+	risk, ok := errors.AsType[*Risk](verdict)
+	if !ok {
+		return verdict
+	}
+	if format, err := j.format(j.e.Stream); err != nil || format >= groupstate.SafeChangeLevel {
+		return err
+	}
+	return risky("%s. It is harmless once all servers run 0.11.0 and the upgrade is finished", risk.Why)
+}
+
+// ofWiderFilter finds schedules that a worker of a queue would begin to read, and jobs that it has
+// passed under its old filter. compat(0.10.0)
 func (j streamJudge) ofWiderFilter(c *consumerEntry) error {
-	if c.Creates {
+	var before []string
+	if !c.Creates {
+		before = filtersOf(c.have)
+	}
+	added := uncovered(filtersOf(&c.next), before)
+	if len(added) > 0 && j.e.next.AllowMsgSchedules && covers(filtersOf(&c.next), j.e.next.Subjects) {
+		return risky("its filter would match all subjects, also those of schedules")
+	}
+	if c.Creates && !j.e.have.AllowMsgSchedules {
 		return nil
 	}
-	before := filtersOf(c.have)
-	for _, pattern := range uncovered(filtersOf(&c.next), before) {
+	for _, pattern := range added {
 		err := j.list(j.e.Stream, pattern, before, func(stored, target string) error {
-			if target != "" {
-				return nil
+			switch {
+			case target != "":
+				return risky("its filter would match the schedule on %s", stored)
+			case !c.Creates:
+				return risky("it may have passed the jobs on %s, and would not deliver them", stored)
 			}
-			return risky("it may have passed the jobs on %s, and would not deliver them", stored)
+			return nil
 		})
 		if err != nil {
 			return err

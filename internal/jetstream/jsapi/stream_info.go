@@ -44,6 +44,7 @@ func (c *call) streamInfo() *apierr.Error {
 		doc.Paged, err = listSubjects(st, &info.State, req.SubjectsFilter, req.Offset)
 	}
 	if err == nil && req.Count {
+		doc.Format = st.Format()
 		doc.AbandonedCount, err = st.CountAbandoned("")
 	}
 	if err != nil {

@@ -85,6 +85,9 @@ type StreamInfoResponse struct {
 	Paged
 	*StreamInfo
 	AbandonedCount
+	// Format is that of the stream's log, if the request has Count. compat(0.10.0): weir apply
+	// --safe needs it to tell which rules hold.
+	Format int `json:"format,omitempty"`
 }
 
 // StreamNamesRequest filters by overlap with a subject.
