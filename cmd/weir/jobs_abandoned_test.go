@@ -50,24 +50,42 @@ func TestJobsBehindAWidenedFilter(t *testing.T) {
 			_, err := s.js.UpdateConsumer(t.Context(), name, cfg)
 			s.check(err)
 			time.Sleep(10 * time.Second)
-			p := s.wantProblem(name, "warning Consumer c on .* will not deliver 10 messages. The oldest is on .*1, .* before its filter matched.* sequences are 2, 4 and 8 more")
-			s.weir("", 0, `^JOB SUBJECT 2 \S+1 4 \S+1 6 .* 20 \S+1$`, "jobs", "list", name, "c", "--state", "abandoned")
-			s.weir("", 0, "^JOB SUBJECT$", "jobs", "list", name, "c", "--state", "abandoned", "--subject", "*.0")
-			s.weir("", 0, `^{\S*"consumer":"c",\S*"abandoned":10,\S*$`, "jobs", "list", name, "--json")
-			s.weir("", 0, "State abandoned: .* will not deliver", "jobs", "show", name, "c", "2")
-			if _, out := weirStatus(t, monitorURL(s.cluster.Servers[0])); !strings.Contains(out, "Next: Reset the consumer") || strings.Contains(out, "To silence") {
-				t.Errorf("the cure is not the first advice, or is marked as silencing:\n%s", out)
-			}
-			if !strings.Contains(p.Action, "may run twice") {
-				t.Errorf("the advice has no price: %s", p.Action)
-			}
-
-			s.resetAsAdvised(p)
 			jobs.take(c, 10, jetstream.Msg.Ack)
 			time.Sleep(10 * time.Second)
 			s.wantNoProblem(name)
 			s.weir("", 0, "LETTERS .* c 0 0 0 0 - - -$", "jobs", "list", name)
 		}
+	})
+}
+
+// skip lets the scene's consumer continue at a sequence.
+func (s scene) skip(to int) {
+	_, err := s.js.Conn().Request("$JS.API.CONSUMER.RESET."+s.name+".c", fmt.Appendf(nil, `{"seq":%d}`, to), servertest.RequestTime)
+	s.check(err)
+}
+
+func TestJobsBehindAReset(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startClusterShop(t)
+		jobs := s.scene("JOBS", streamConfig{Retention: jetstream.WorkQueuePolicy})
+		jobs.send(10)
+		c := jobs.filter("*")
+		jobs.skip(11)
+		time.Sleep(40 * time.Second)
+		p := s.wantProblem("JOBS", "warning Consumer c on .* will not deliver 10 messages. The oldest is on .*0, .* by a reset.* sequences are 1, 2 and 8 more")
+		s.weir("", 0, `^JOB SUBJECT 2 \S+1 4 \S+1 6 .* 10 \S+1$`, "jobs", "list", "JOBS", "c", "--state", "abandoned", "--subject", "*.1")
+		s.weir("", 0, `^{\S*"consumer":"c",\S*"abandoned":10,\S*$`, "jobs", "list", "JOBS", "--json")
+		s.weir("", 0, "State abandoned: .* will not deliver", "jobs", "show", "JOBS", "c", "2")
+		if _, out := weirStatus(t, monitorURL(s.cluster.Servers[0])); !strings.Contains(out, "Next: Reset the consumer") || strings.Contains(out, "To silence") {
+			t.Errorf("the cure is not the first advice, or is marked as silencing:\n%s", out)
+		}
+		if !strings.Contains(p.Action, "may run twice") {
+			t.Errorf("the advice has no price: %s", p.Action)
+		}
+		s.resetAsAdvised(p)
+		jobs.take(c, 10, jetstream.Msg.Ack)
+		time.Sleep(10 * time.Second)
+		s.wantNoProblem("JOBS")
 	})
 }
 
@@ -158,9 +176,11 @@ func TestJobsThatOnlyACopyGets(t *testing.T) {
 		{"SKIPPED", func(s scene) {
 			s.send(5)
 			s.take(s.filter("0"), 3, jetstream.Msg.Ack)
-			s.filter("*")
+			c := s.filter("*")
 			s.archive("")
-		}, 2, "will not deliver 2 messages"},
+			time.Sleep(5 * time.Second)
+			s.take(c, 2, jetstream.Msg.Ack)
+		}, 0, ""},
 		{"RESET", func(s scene) {
 			s.send(2)
 			s.filter("*")
@@ -203,12 +223,12 @@ func TestJobsThatOnlyACopyGets(t *testing.T) {
 			s.filter("0", "1")
 			s.archive("")
 			s.source("THIRD", "")
-		}, 2, "will not deliver 2 messages"},
-		{"SKIPPED_WHILE_BEHIND", skipsWhileCopyIsBehind, 2, "will not deliver 2 messages"},
+		}, 2, ""},
+		{"SKIPPED_WHILE_BEHIND", skipsWhileCopyIsBehind, 2, ""},
 		{"COPY_DELETED", func(s scene) {
 			skipsWhileCopyIsBehind(s)
 			s.check(s.js.DeleteStream(s.t.Context(), s.name+"_COPY"))
-		}, 2, "will not deliver 2 messages"},
+		}, 2, ""},
 		{"FORWARDED_AFTER_CHANGES", func(s scene) {
 			s.filter("0")
 			s.check(s.js.DeleteConsumer(s.t.Context(), s.name, "c"))
@@ -289,8 +309,8 @@ func TestConsumerMaySkipJobsThatExpire(t *testing.T) {
 		s := startClusterShop(t)
 		jobs := s.scene("JOBS", streamConfig{Retention: jetstream.WorkQueuePolicy, MaxAge: 10 * time.Second})
 		jobs.send(5)
-		jobs.take(jobs.filter("0"), 3, jetstream.Msg.Ack)
 		jobs.filter("*")
+		jobs.skip(6)
 		s.weir("", 0, "", "alarms", "JOBS", "c", "--may-skip")
 		time.Sleep(20 * time.Second)
 		s.wantNoProblem("JOBS")
@@ -407,9 +427,9 @@ func TestManyAbandonedJobsHideNoOthers(t *testing.T) {
 		s := startClusterShop(t)
 		jobs := s.queueOnOneServer()
 		jobs.flood(11_000, func(int) *nats.Msg { return nats.NewMsg("JOBS.unread") })
-		jobs.send(41)
-		jobs.take(jobs.filter("0"), 21, jetstream.Msg.Ack)
+		jobs.send(20)
 		jobs.filter("0", "1")
+		jobs.skip(11_021)
 		time.Sleep(35 * time.Second)
 		jobs.wantTitles("Consumer c on JOBS will not deliver at least 10 messages", "Work queue JOBS has no consumer for JOBS.unread")
 		st, err := s.js.Stream(t.Context(), "JOBS")
@@ -423,14 +443,14 @@ func TestManyAbandonedJobsHideNoOthers(t *testing.T) {
 	})
 }
 
-func TestBacklogOfATenantHidesNoSkippedJobs(t *testing.T) {
+func TestWiderFilterBesideTheBacklogOfATenant(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		s := startClusterShop(t)
 		jobs := s.queueOnOneServer()
 		add := func(n int, subject, tenant string) {
 			jobs.flood(n, func(int) *nats.Msg { return &nats.Msg{Subject: subject, Header: nats.Header{"Tenant": {tenant}}} })
 		}
-		jobs.archive("JOBS.0") // without a mirror, the wider filter would return to the jobs
+		jobs.archive("JOBS.0")
 		add(50, "JOBS.0", "large")
 		add(3, "JOBS.1", "small")
 		add(1, "JOBS.0", "small")
@@ -447,10 +467,10 @@ func TestBacklogOfATenantHidesNoSkippedJobs(t *testing.T) {
 		_, err := s.js.UpdateConsumer(t.Context(), "JOBS", cfg)
 		s.check(err)
 		time.Sleep(35 * time.Second)
-		jobs.wantTitles("Consumer c on JOBS will not deliver 3 messages")
-		jobs.take(c, 51-taken, jetstream.Msg.Ack)
+		jobs.wantTitles()
+		jobs.take(c, 54-taken, jetstream.Msg.Ack)
 		if m, err := c.Next(jetstream.FetchMaxWait(time.Second)); err == nil {
-			t.Errorf("the consumer delivers a job on %s after all", m.Subject())
+			t.Errorf("the consumer delivers a job on %s again", m.Subject())
 		}
 	})
 }

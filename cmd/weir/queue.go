@@ -115,6 +115,15 @@ func (q *queue) eachWaiting(pattern string, visit func(*api.StoredMsg) error) er
 	if left == 0 {
 		return nil
 	}
+	// A consumer that has gone back for a wider filter has delivered jobs ahead of its position.
+	hasGoneBack := false
+	if q.NumAckPending+q.Jobs.NumRetries() > 0 {
+		page, err := q.pending(api.ConsumerPendingRequest{From: q.Delivered.Stream + 1, Limit: 1})
+		if err != nil {
+			return err
+		}
+		hasGoneBack = len(page.Messages) > 0
+	}
 	passesSchedules := sync.OnceValues(q.passesSchedules)
 	return q.eachStored(pattern, from, func(m *api.StoredMsg) error {
 		if asDelayed(m) != nil {
@@ -122,7 +131,7 @@ func (q *queue) eachWaiting(pattern string, visit func(*api.StoredMsg) error) er
 				return err
 			}
 		}
-		if m.Sequence <= q.Delivered.Stream {
+		if m.Sequence <= q.Delivered.Stream || hasGoneBack {
 			progress.show("Looking through "+visibleWord(q.Stream), m.Sequence, q.Delivered.Stream)
 			if page, err := q.pending(api.ConsumerPendingRequest{From: m.Sequence, Limit: 1, Trace: true}); err != nil || !page.Undelivered {
 				return err

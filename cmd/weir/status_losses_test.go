@@ -115,9 +115,9 @@ var losses = []struct {
 	}, dropped, `has dropped 5 messages`},
 	{"UNREAD_QUEUE", streamConfig{Retention: jetstream.WorkQueuePolicy, MaxAge: time.Second}, func(s scene) { s.send(4) }, dropped, `has dropped 4 messages.*Create a consumer`},
 	{"SKIPPED", streamConfig{Retention: jetstream.WorkQueuePolicy, MaxAge: 20 * time.Second}, func(s scene) {
-		s.send(5)
-		s.take(s.filter("0"), 3, jetstream.Msg.Ack)
+		s.send(2)
 		s.filter("*")
+		s.skip(3)
 	}, dropped, `has dropped 2 messages.*no consumer was going to deliver them`},
 	{"PILE", streamConfig{Retention: jetstream.WorkQueuePolicy}, consumerEnds, late, `has no consumer. 10 messages wait.*Create the consumer again`},
 	{"HALF_READ", streamConfig{Retention: jetstream.WorkQueuePolicy, Metadata: metadata("weir.max_wait=10s")}, func(s scene) {

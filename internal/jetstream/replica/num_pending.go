@@ -24,6 +24,7 @@ type consumerPlace struct {
 	// passedOver counts the messages between the ack floor and next that wait for their keys'
 	// turns.
 	floor, passedOver uint64
+	deliveredAhead    uint64 // see consumer.Consumer.NumDeliveredAhead
 	options           *consumer.Options
 	order             *consumer.OrderStatus // nil if the consumer does not order by key
 	jobs              *api.ConsumerJobs     // nil without options for jobs; lacks what only the store and the runner know
@@ -36,7 +37,7 @@ func placeOf(c *consumer.Consumer, now time.Time) consumerPlace {
 	return consumerPlace{
 		filter: c.Filter, next: c.Position() + 1, bound: c.LastPerSubject, floor: c.AckFloor.Stream, passedOver: c.NumPassedOver(),
 		options: c.Options, order: c.OrderStatus(), jobs: jobsOf(c, now), backlog: c.Backlog(),
-		role: c.Role(),
+		role: c.Role(), deliveredAhead: c.NumDeliveredAhead(),
 	}
 }
 
@@ -63,7 +64,8 @@ func newPendingCounter(store msgstore.Reader) *pendingCounter {
 // Pending returns how many messages a consumer still has to deliver. Messages that cannot be
 // counted because the store is damaged are left out.
 func (c *pendingCounter) Pending(p *consumerPlace) uint64 {
-	return c.ahead(p) + c.passedOver(p)
+	ahead := c.ahead(p)
+	return ahead - min(ahead, p.deliveredAhead) + c.passedOver(p)
 }
 
 func (c *pendingCounter) ahead(p *consumerPlace) uint64 {

@@ -43,14 +43,18 @@ func (s *Stream) RetireForUpdate(cmd *groupstate.ConsumerCreate) {
 	var list groupstate.Runners
 	s.View(func(m *groupstate.Machine) {
 		c := m.Consumer(cmd.Config.Name)
-		if c == nil || c.Options == nil || cmd.Action == groupstate.ActionCreate {
+		if c == nil || cmd.Action == groupstate.ActionCreate {
 			return
 		}
 		cfg, refused := consumer.Check(cmd.Config, m.Stream().Config(), cmd.Limits, cmd.Pedantic)
 		if refused != nil || consumer.Same(&cfg, c.Config) {
 			return
 		}
-		if o, refused := consumer.ParseOptions(&cfg); refused == nil && consumer.FollowOptions(c.Options, o) == nil && c.NeedsNewEpoch(&cfg, o) {
+		o, refused := consumer.ParseOptions(&cfg)
+		if refused != nil || consumer.FollowOptions(c.Options, o) != nil {
+			return
+		}
+		if m.Widens(c, &cfg) || (c.Options != nil && c.NeedsNewEpoch(&cfg, o)) {
 			list = groupstate.Runners{{Consumer: c.ID, Epoch: c.Epoch}}
 		}
 	})

@@ -116,6 +116,9 @@ func (s *Stream) syncRunner(change consumerChange) {
 	id := runner.Identity{Stream: s.name, Consumer: c.Name, Group: s.id, ID: c.ID, Epoch: c.Epoch, Scope: s.env.scope(s.acc)}
 	st := runner.StateOf(c)
 	st.RemovesAcked = s.machine.RemovesAcked()
+	taken, err := s.machine.Taken(c, s.store.ScanKeys)
+	s.ReportCorruption(err) // finished jobs may run again until the replica has stopped
+	st.Taken = taken
 	st.StreamCreated = s.machine.Stream().Created().UnixNano()
 	if change.Change == groupstate.RunnerChanged {
 		st.Inherits = s.store.Reader().State().LastSeq

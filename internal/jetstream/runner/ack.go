@@ -175,7 +175,7 @@ func (a *Ack) pull(rest []byte) PullRequest {
 // payload and repeated acks are confirmed as well. An ack of a message that was never delivered is
 // not.
 func (r *Runner) confirm(a *Ack) {
-	if a.Reply == "" || !r.takesAcks || a.Stream > r.state.Delivered.Stream || len(r.deltas.onCommit) >= maxAwaited {
+	if a.Reply == "" || !r.takesAcks || !r.mayHaveDelivered(a.Stream) || len(r.deltas.onCommit) >= maxAwaited {
 		return
 	}
 	r.tally.NoteWait()
@@ -226,7 +226,8 @@ func (r *Runner) lateAck(a *Ack) {
 }
 
 func (r *Runner) mayBeLate(a *Ack) bool {
-	return r.cfg.MaxDeliver > 0 && a.Stream <= r.state.Delivered.Stream && r.deltas.uncommitted < maxUncommittedTouches
+	wasDelivered := a.Stream <= r.state.Delivered.Stream || r.isTaken(a.Stream)
+	return r.cfg.MaxDeliver > 0 && wasDelivered && r.deltas.uncommitted < maxUncommittedTouches
 }
 
 func (r *Runner) nak(a *Ack, now time.Time) {

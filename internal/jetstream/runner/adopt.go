@@ -45,6 +45,8 @@ type State struct {
 	RemovesAcked bool
 	Refiltered   uint64
 	Abandoned    []uint64
+	// Taken is groupstate.Machine.Taken.
+	Taken []uint64
 	// LastUsed is when the consumer was last used, as far as the group knows.
 	LastUsed time.Time
 }
@@ -70,10 +72,10 @@ func StateOf(c *consumer.Consumer) State {
 		Delivered: c.Delivered, AckFloor: c.AckFloor, Pending: make([]PendingMsg, 0, c.NumPending()),
 		Ticket: c.Ticket, LastPerSubject: c.LastPerSubject, GivenBefore: c.GivenBefore, Reserved: c.Reserved,
 		LastUsed: time.Unix(0, max(c.LastDelivered, c.LastAcked, c.Created.UnixNano())),
-		Options:  c.Options, Position: c.Position(), Waiting: c.WaitingKeys(),
+		Options:  c.Options, Position: c.Position(), Waiting: c.WaitingKeys(), Refiltered: c.Refiltered,
 	}
 	if c.Options.TakesTurns() && c.Refiltered > c.AckFloor.Stream {
-		st.Refiltered, st.Abandoned = c.Refiltered, c.AllAbandoned()
+		st.Abandoned = c.AllAbandoned()
 	}
 	if p := c.Pin; p != nil {
 		st.Pin = Pin{ID: p.ID, Since: time.Unix(0, p.Since)}

@@ -27,6 +27,10 @@ func (r *Runner) scanKeys(from, upTo uint64, visit func(seq uint64, key consumer
 	if from > upTo {
 		return from, nil
 	}
+	if from <= r.lastTaken() {
+		undelivered := visit
+		visit = func(seq uint64, key consumer.Key) bool { return r.isTaken(seq) || undelivered(seq, key) }
+	}
 	// Subjects are cheaper to read than messages, unless most of them are for other consumers.
 	needsHeaders := r.keys.options.HasKeyInHeader() || from <= r.schedulesUpTo()
 	if needsHeaders || (!r.filter.All() && r.countFrom(from)*subjectsForOne <= upTo-from) {
@@ -161,7 +165,8 @@ type recount struct {
 	keys map[consumer.Key]*consumer.WaitingKey
 	// delivered is set in a work queue whose filters have changed. All stored messages but these
 	// are undelivered there. So each key waits with all that follow its last delivered message,
-	// although the consumer is far ahead of them for other keys.
+	// although the consumer is far ahead of them for other keys. compat(0.10.0): from
+	// groupstate.SafeChangeLevel on, the consumer goes back instead.
 	delivered map[uint64]bool
 }
 
@@ -176,7 +181,8 @@ func newRecount(st *State) (c *recount) {
 		}
 		c.at, c.keys[w.Key] = min(c.at, w.First), &consumer.WaitingKey{First: w.First}
 	}
-	if c != nil && st.RemovesAcked && st.Refiltered >= c.at {
+	if c != nil && st.RemovesAcked && st.Refiltered >= c.at && st.Refiltered > st.AckFloor.Stream {
+		st.Taken = nil // the recount has to see these messages
 		c.delivered = map[uint64]bool{}
 		for _, p := range st.Pending {
 			c.delivered[p.Seq] = true

@@ -198,7 +198,7 @@ func (r *Runner) passBusy() error {
 	o, n := r.order, 0
 	err := r.env.Store.SkipWhile(r.next, func(seq uint64, literal string) bool {
 		n++
-		if n > subjectsAtATime || !r.filter.Match(literal) {
+		if n > subjectsAtATime || !r.filter.Match(literal) || r.isTaken(seq) {
 			return false
 		}
 		q := o.keys[o.options.KeyOf(literal, nil)]

@@ -61,6 +61,9 @@ func (r *Runner) Returned(upTo uint64) {
 // stopped only because the turn's budget was used up.
 func (r *Runner) passAhead() (more bool) {
 	m, upTo := &r.scratch.m, max(r.returnedUpTo, r.schedulesUpTo())
+	if r.next <= r.lastTaken() { // reading passes them
+		upTo = max(upTo, r.lastTaken())
+	}
 	if upTo == 0 {
 		return false
 	}

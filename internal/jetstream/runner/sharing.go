@@ -323,5 +323,5 @@ func (r *Runner) awaitsDelivery(seq uint64) bool {
 		return err != nil
 	}
 	q := r.keys.keys[r.keys.options.KeyOf(m.Subject, m.Header)]
-	return q != nil && q.count > 0 && seq >= q.first()
+	return q != nil && q.count > 0 && seq >= q.first() && !r.isTaken(seq)
 }

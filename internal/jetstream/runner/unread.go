@@ -54,9 +54,8 @@ func newUnread(store Store, st *State) unread {
 	return u
 }
 
-// readNext reads the next message that was never delivered. All of m, including its subject, is
-// valid only until the next read.
-func (r *Runner) readNext(m *msg.Message) (bool, error) {
+// readMatching is readNext without regard to State.Taken.
+func (r *Runner) readMatching(m *msg.Message) (bool, error) {
 	s, a := r.scratch, &r.ahead
 	for r.next <= r.lastsTo {
 		if ok, err := r.nextLast(m, s.buf); ok || err != nil {

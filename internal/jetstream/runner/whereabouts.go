@@ -145,5 +145,5 @@ func (r *Runner) AwaitsDelivery(ctx context.Context, m *msg.Message) (awaits, ok
 
 // isUndelivered is AwaitsDelivery for a message that the filter matches.
 func (r *Runner) isUndelivered(seq uint64) bool {
-	return seq >= r.next || (r.keys != nil && r.awaitsDelivery(seq))
+	return (seq >= r.next && !r.isTaken(seq)) || (r.keys != nil && r.awaitsDelivery(seq))
 }

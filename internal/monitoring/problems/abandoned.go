@@ -31,7 +31,7 @@ func (a Abandoned) problem(u *Unclaimed, name Subject, now time.Time) Problem {
 		Cause: "The oldest is on " + a.Subject + ", and has been in the work queue for " + Duration(waited) + ".",
 	}
 	if n := a.Count - a.GivenUp; n > 0 {
-		p.Cause += " The consumer passed " + number(n) + " before its filter matched them, or by a reset."
+		p.Cause += " The consumer passed " + number(n) + " by a reset, or under another filter before the upgrade to 0.11.0 was finished."
 	}
 	if a.GivenUp > 0 {
 		p.Cause += " " + number(a.GivenUp) + " reached max_deliver without a dead letter."

@@ -236,7 +236,7 @@ func (c *Consumer) Floor() Pair {
 func (c *Consumer) FirstUnprocessed() uint64 {
 	first := c.Position() + 1
 	if p := c.pending.first(); p != nil {
-		first = p.Seq
+		first = min(first, p.Seq)
 	}
 	if c.order != nil && c.order.len() > 0 {
 		first = min(first, c.AckFloor.Stream+1)
@@ -492,7 +492,7 @@ func (a *opApplier) raiseFloor() {
 		a.AckFloor = a.Delivered
 		return
 	}
-	a.AckFloor = Pair{max(a.AckFloor.Consumer, p.ConsumerSeq-1), max(a.AckFloor.Stream, p.Seq-1)}
+	a.AckFloor = Pair{max(a.AckFloor.Consumer, p.ConsumerSeq-1), max(a.AckFloor.Stream, min(p.Seq-1, a.Delivered.Stream))}
 }
 
 // Purged updates the consumer after a purge of all messages below first. It reports whether the

@@ -190,7 +190,7 @@ func (a *opApplier) raiseFloorByKey(scan bool) {
 	}
 	floor := Pair{a.AckFloor.Consumer, a.Delivered.Stream}
 	if p := a.pending.first(); p != nil {
-		floor.Stream = p.Seq - 1
+		floor.Stream = min(floor.Stream, p.Seq-1)
 	}
 	if first := a.order.lowest(); first != math.MaxUint64 {
 		floor.Stream = min(floor.Stream, first-1)

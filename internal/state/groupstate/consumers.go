@@ -162,13 +162,20 @@ func (a *applier) consumerUpdate(cmd *ConsumerCreate, old *consumer.Consumer, cf
 // one.
 func (a *applier) reconfigure(c *consumer.Consumer, cfg api.ConsumerConfig, newEpoch bool) error {
 	before, from := c.Filter, c.Hold()
+	widens := a.Widens(c, &cfg)
+	newEpoch = newEpoch || widens
 	a.unlinkFilters(c)
 	c.Update(cfg, newEpoch)
 	if !slices.Equal(before.Subjects(), c.Filter.Subjects()) {
 		c.Refiltered = a.store.State().LastSeq
 	}
 	a.linkFilters(c)
-	a.keepAbandoned(c)
+	if !a.goesBack(c) { // or a wider filter would deliver the abandoned jobs again
+		a.keepAbandoned(c)
+	}
+	if widens {
+		a.widen(c, before)
+	}
 	a.touch(c)
 	a.changed(ConsumerUpdated, c)
 	if newEpoch {
@@ -182,10 +189,7 @@ func (a *applier) reconfigure(c *consumer.Consumer, cfg api.ConsumerConfig, newE
 
 // keepAbandoned forgets the abandoned messages that the consumer's filter no longer matches.
 func (a *applier) keepAbandoned(c *consumer.Consumer) {
-	c.KeepAbandoned(func(seq uint64) bool {
-		info, ok := a.store.Info(seq)
-		return ok && c.Filter.Match(info.Subject)
-	})
+	c.KeepAbandoned(func(seq uint64) bool { return a.matches(c, seq) })
 }
 
 // reconsider releases messages after a consumer has lost interest in those that f matches, starting
@@ -300,6 +304,7 @@ func (a *applier) consumerDelete(cmd *ConsumerDelete) error {
 	kept := func() uint64 { return a.store.State().Msgs + a.unclaimed.Dropped.N }
 	from, before := c.Hold(), kept()
 	a.noteWorkerLeaves(c, cmd.Time)
+	a.handOverPending(c)
 	a.remove(c)
 	a.reply(Reply{Consumer: c})
 	a.reconsider(c, c.Filter, from)
@@ -353,6 +358,7 @@ func (a *applier) consumerReset(cmd *ConsumerReset) error {
 		c.LastPerSubject = a.store.State().LastSeq
 		a.raiseLevel(ConsumerLevel)
 	}
+	a.handOverPending(c)
 	a.restart(c, start)
 	return nil
 }
@@ -437,6 +443,9 @@ func (a *applier) delta(c *consumer.Consumer, now int64, d Delta) (consumer.Verd
 	verdict, err := c.Apply(now, d.Epoch, d.Ticket, d.Ops, &a.from)
 	if err != nil || verdict != consumer.Applied {
 		return verdict, err
+	}
+	if c.Skipped > 0 && a.goesBack(c) {
+		c.FollowSkip()
 	}
 	a.touch(c)
 	if a.from.rest != nil {

@@ -13,7 +13,7 @@ type Fate byte
 const (
 	Awaited   Fate = iota // a consumer has yet to deliver or to finish the message
 	Unmatched             // no application's consumer has its subject in its filter
-	Skipped               // the consumer has passed it under an earlier filter, or by a reset
+	Skipped               // the consumer has passed it by a reset, or below SafeChangeLevel
 	GivenUp               // it has reached max_deliver without a dead letter
 )
 

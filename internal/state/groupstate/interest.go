@@ -48,9 +48,10 @@ func (m *Machine) removeUnwanted(seq uint64) {
 // consumers can share messages with other consumers.
 func (m *Machine) IsCopied() bool { return len(m.byID) > m.counted }
 
-// RemovesAcked reports whether the entry that acknowledges a message also removes it.
+// RemovesAcked reports whether the entry that acknowledges a message also removes it. It is false
+// from SafeChangeLevel on, where no runner needs to know. compat(0.10.0)
 func (m *Machine) RemovesAcked() bool {
-	return m.stream.Config().Retention == api.WorkQueueRetention && !m.IsCopied()
+	return m.level < SafeChangeLevel && m.stream.Config().Retention == api.WorkQueueRetention && !m.IsCopied()
 }
 
 func (m *Machine) wantedByOthers(c *consumer.Consumer, seq uint64) bool {
@@ -60,6 +61,10 @@ func (m *Machine) wantedByOthers(c *consumer.Consumer, seq uint64) bool {
 	info, ok := m.store.Info(seq)
 	if !ok {
 		return true // the message is already gone
+	}
+	if seq <= c.Refiltered && m.goesBack(c) { // the job is finished for the subject's next worker, too
+		isCopyBehind := func(other *consumer.Consumer) bool { return !Acknowledges(other) && m.needs(other, info.Subject, seq) }
+		return slices.ContainsFunc(m.Matching(info.Subject).Plain, isCopyBehind)
 	}
 	return m.needed(info.Subject, seq, c)
 }
@@ -83,7 +88,8 @@ func (m *Machine) needed(literal string, seq uint64, except *consumer.Consumer) 
 // needs reports whether a consumer whose filter matches a message still has to deliver it or is
 // waiting for its ack.
 func (m *Machine) needs(c *consumer.Consumer, literal string, seq uint64) bool {
-	return c.Needs(seq) || c.MayWait(seq) && c.Waits(seq, m.keyOf(c, literal, seq))
+	isAhead := c.Needs(seq) || (c.MayWait(seq) && c.Waits(seq, m.keyOf(c, literal, seq)))
+	return isAhead && !m.leavesOutDone(c, seq)
 }
 
 // keyOf returns the key of a stored message for a consumer that has keys.
