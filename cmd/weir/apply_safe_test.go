@@ -44,6 +44,7 @@ func TestSafeAcceptsOnlyHarmlessChanges(t *testing.T) {
 		"a wider source":          {before: `DEAD {|ALL { sources { name: LOG, filter_subject: log.a } }, DEAD {`, change: `DEAD {|ALL { sources { name: LOG, filter_subject: "log.>" } }, DEAD {`},
 		"a narrower source":       {before: `DEAD {|ALL { sources { name: LOG } }, DEAD {`, change: `DEAD {|ALL { sources { name: LOG, filter_subject: log.a } }, DEAD {`, refusal: unknown},
 		"a new archive of a log":  {change: "DEAD {|OLD { mirror { name: LOG } }, DEAD {"},
+		"jobs for an archive":     {before: "DEAD {|DONE { mirror { name: JOBS } }, DEAD {", change: "DEAD {|DONE { mirror { name: JOBS } }, DEAD {|discard: new|discard: new, metadata { weir.may_skip: true }", refusal: unknown},
 		"a filter for everything": {change: filters + `|filter_subjects: [">"]`},
 		"a filter for schedules":  {change: filters + `|filter_subjects: ["jobs.>", "mail.>", "later.>"]`, stored: "later.x jobs.a"},
 		"a worker for schedules":  {change: `consumers {|consumers { c { filter_subject: "later.>" },`, stored: "later.x jobs.a"},
@@ -112,7 +113,7 @@ func TestSafeKnowsTheRulesOfAnUnfinishedUpgrade(t *testing.T) {
 		o := startUpgrading(t, "false")
 		app := operator{o.APICluster, t, "app"}
 		file := func(filter string) string {
-			return alone(t, `streams { Q { subjects: ["q.>"], retention: workqueue, allow_msg_schedules: true, consumers { w { filter_subject: "`+filter+`" } } } }`)
+			return alone(t, `streams { Q { subjects: ["q.>"], num_replicas: 3, retention: workqueue, allow_msg_schedules: true, consumers { w { filter_subject: "`+filter+`" } } } }`)
 		}
 		app.want("apply --safe "+file("q.a"), 0, "Applied")
 		app.want("apply --safe "+file("q.>"), 1, "also those of schedules", "the upgrade is finished")

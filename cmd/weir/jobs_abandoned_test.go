@@ -145,19 +145,31 @@ func TestStatusNamesTheJobThatWasGivenUp(t *testing.T) {
 	})
 }
 
-// A mirror or source takes the messages that no worker reads. That is a problem for an archive of
-// jobs, and the purpose of other copies.
+// An archive of jobs leaves the messages that no worker has had. Other copies exist to take them.
 func TestJobsThatOnlyACopyGets(t *testing.T) {
-	const toNoWorker = "warning Work queue .* has given 2 messages to no worker"
+	const toNoWorker = "^warning Work queue .* has no consumer"
 	rows := []struct {
 		name   string
 		play   func(scene)
 		stored uint64
 		says   string
 	}{
-		{"FORWARDED", func(s scene) { s.archive(""); s.send(4) }, 0, ""},
-		{"HALF_FORWARDED", func(s scene) { s.filter("0"); s.archive(s.name + ".1"); s.send(4) }, 2, ""},
-		{"NEW_KIND", func(s scene) { s.filter("0"); s.archive(""); s.send(4) }, 2, toNoWorker},
+		{"FORWARDED", func(s scene) { s.source("HUB", ""); s.send(4) }, 0, ""},
+		{"HALF_FORWARDED", func(s scene) { s.filter("0"); s.source("HUB", s.name+".1"); s.send(4) }, 2, ""},
+		{"BEFORE_THE_WORKER", func(s scene) {
+			s.archive("")
+			s.send(4)
+			time.Sleep(5 * time.Second)
+			s.take(s.filter("*"), 4, jetstream.Msg.Ack)
+		}, 0, ""},
+		{"BESIDE_A_SOURCE", func(s scene) {
+			s.archive("")
+			s.send(4)
+			time.Sleep(5 * time.Second)
+			s.source("HUB", "")
+		}, 4, toNoWorker},
+		{"NEW_KIND_OF_SOURCE", func(s scene) { s.filter("0"); s.source("DONE", ""); s.send(4) }, 4, toNoWorker},
+		{"NEW_KIND", func(s scene) { s.filter("0"); s.archive(""); s.send(4) }, 4, toNoWorker},
 		{"RECREATED", func(s scene) {
 			s.filter("*")
 			s.archive("")
@@ -165,14 +177,22 @@ func TestJobsThatOnlyACopyGets(t *testing.T) {
 			s.check(s.js.DeleteConsumer(s.t.Context(), s.name, "c"))
 			s.send(2)
 			time.Sleep(5 * time.Second)
-			s.filter("*")
-		}, 0, toNoWorker},
+			s.take(s.filter("*"), 2, jetstream.Msg.Ack)
+		}, 0, ""},
+		{"TWO_DELETED", func(s scene) {
+			for _, token := range []string{"0", "1"} {
+				s.filter(token)
+				s.check(s.js.DeleteConsumer(s.t.Context(), s.name, "c"))
+			}
+			s.source("DONE", s.name+".0")
+			s.send(1)
+		}, 1, toNoWorker},
 		{"REPLACED", func(s scene) {
 			s.filter("*")
 			s.check(s.js.DeleteConsumer(s.t.Context(), s.name, "c"))
 			s.archive(s.name + ".*")
 			s.send(2)
-		}, 0, toNoWorker},
+		}, 2, toNoWorker},
 		{"SKIPPED", func(s scene) {
 			s.send(5)
 			s.take(s.filter("0"), 3, jetstream.Msg.Ack)
@@ -190,11 +210,11 @@ func TestJobsThatOnlyACopyGets(t *testing.T) {
 		}, 2, "will not deliver 2 messages"},
 		{"NARROWED", func(s scene) {
 			s.filter("*")
-			s.archive(s.name + ".1")
+			s.source("DONE", s.name+".1")
 			time.Sleep(5 * time.Second)
 			s.filter("0")
 			s.send(4)
-		}, 2, toNoWorker},
+		}, 4, toNoWorker},
 		{"CANCELLED", func(s scene) {
 			s.filter("0")
 			s.archive("")
@@ -232,7 +252,7 @@ func TestJobsThatOnlyACopyGets(t *testing.T) {
 		{"FORWARDED_AFTER_CHANGES", func(s scene) {
 			s.filter("0")
 			s.check(s.js.DeleteConsumer(s.t.Context(), s.name, "c"))
-			s.archive(s.name + ".1")
+			s.source("HUB", s.name+".1")
 			s.publish(s.name, 1)
 		}, 0, ""},
 		{"DONE_BEFORE_COPIED", func(s scene) {

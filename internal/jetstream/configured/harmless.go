@@ -123,7 +123,8 @@ func (j streamJudge) ofStream(d Difference) error {
 		return cmp.Or(j.ofNewSubjects(), j.ofRemovedSubjects())
 	}
 	if key, isMetadata := strings.CutPrefix(d.setting, "metadata "); isMetadata {
-		return unless(key != stream.TenantOption && key != stream.SharedIDsOption, d)
+		givesJobsToCopies := key == consumer.MaySkipOption && next.Retention == api.WorkQueueRetention && len(j.e.copies) > 0
+		return unless(key != stream.TenantOption && key != stream.SharedIDsOption && !givesJobsToCopies, d)
 	}
 	setting, _, _ := strings.Cut(d.setting, " ")
 	return unless(map[string]bool{

@@ -11,6 +11,10 @@ const (
 	SourceConsumerPrefix = "JS_SRC_"
 )
 
+// ArchiveMetadata marks the consumer of a mirror that is in its origin's account and domain. A work
+// queue keeps its jobs for a worker although such a mirror has copied them.
+const ArchiveMetadata = "_nats.copy.archive"
+
 // scopeTokens returns how many tokens stand between the prefix and the stream's name in the subject
 // of an ack or of an answer to flow control.
 func scopeTokens(subj string) int {

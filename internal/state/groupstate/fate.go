@@ -23,8 +23,8 @@ func (m *Machine) MayBeAbandoned(literal string, seq uint64) (may bool, worker *
 	if worker = m.ownerOf(literal); worker != nil {
 		return !awaits(worker, literal, seq), worker
 	}
-	// A message without a worker leaves the queue once it is copied.
-	return !slices.ContainsFunc(m.Matching(literal).Plain, func(c *consumer.Consumer) bool { return c.Needs(seq) }), nil
+	willBeCopied := slices.ContainsFunc(m.Matching(literal).Plain, func(c *consumer.Consumer) bool { return c.Needs(seq) })
+	return !willBeCopied || m.keepsForWorker(literal), nil
 }
 
 // awaits is Machine.needs without the store. It is false for a message that waits for the turn of

@@ -115,7 +115,7 @@ func (m *Machine) finished(literal string, seq uint64) bool {
 	if m.marksDone(seq) {
 		worked = m.isDone(seq)
 	}
-	return worked && !m.keepsSchedule(seq)
+	return (worked || m.isGivenToCopy(literal, seq)) && !m.keepsSchedule(seq)
 }
 
 // Matching returns the consumers whose filters match a subject. It does not keep literal, which may

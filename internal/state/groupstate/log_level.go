@@ -50,6 +50,9 @@ func (m *Machine) raiseLevel(to int) {
 	if m.level < JobsStayLevel && to >= JobsStayLevel {
 		m.beginMarks()
 	}
+	if m.level < SafeChangeLevel && to >= SafeChangeLevel {
+		m.forgetLongGoneWorker()
+	}
 	m.setLevel(to)
 	m.store.Set(keyLevel, binary.AppendUvarint(nil, uint64(to)))
 }

@@ -367,6 +367,7 @@ func (a *applier) update(c *Update) error {
 		return a.reply(Reply{Err: apierr.JSStreamUpdateErrF("a mirror or source has just begun to read the stream")})
 	}
 	a.time = c.Time
+	keptJobs := !a.maySkipWorkers()
 	a.stream.Update(c.Config)
 	a.out.StreamChanged, a.out.Trimmed = true, true
 	a.reply(Reply{})
@@ -375,6 +376,9 @@ func (a *applier) update(c *Update) error {
 		if c.Config.Retention == api.InterestRetention {
 			a.releaseUnwanted(subject.Filter{}, 0)
 		}
+	}
+	if keptJobs && a.maySkipWorkers() && a.IsCopied() {
+		a.releaseUnwanted(subject.Filter{}, 0)
 	}
 	return nil
 }

@@ -3,12 +3,9 @@ package groupstate
 import (
 	"bytes"
 	"encoding/binary"
-	"slices"
-	"time"
 
 	"weir/internal/base"
 	"weir/internal/protocol/api"
-	"weir/internal/protocol/subject"
 	"weir/internal/state/consumer"
 	"weir/internal/state/msg"
 	"weir/internal/state/stream"
@@ -20,17 +17,19 @@ import (
 //
 //   - A consumer needs neither the jobs that it has finished nor those that it has skipped. So a
 //     job that is finished before it is copied gets a mark under keyDone. Only such a job leaves.
-//   - A job may have no worker. It leaves all the same, because a queue may exist only to be
-//     copied. It is counted if the copy shares subjects with a worker, or has lately done so.
+//   - A job may have no worker. It leaves unless one is expected (expected_workers.go), because a
+//     queue may exist only to be copied.
 type queueCopies struct {
 	// unmarkedUpTo is the last message that may have been finished before there were marks.
 	unmarkedUpTo uint64
 	// lastMarked is the highest sequence that has had a mark. It spares a queue without copies the
 	// search for marks.
 	lastMarked uint64
-	// left is the last filter that a worker has given up, at leftAt (Unix nanoseconds).
-	left       []string
-	leftAt     int64
+	// left has the filters that workers have given up, the last one at leftAt (Unix nanoseconds).
+	// Below SafeChangeLevel it has only that one.
+	left   []string
+	leftAt int64
+	// onlyCopied counts the jobs that have left without their worker below SafeChangeLevel.
 	onlyCopied consumer.Tally
 	dirty      bool
 }
@@ -41,43 +40,18 @@ const (
 	keyDone   = 'D' // + sequence (8 bytes) → nothing
 )
 
-// workerReturnTime is how long a worker is expected back. It is then taken to be gone on purpose.
-const workerReturnTime = 24 * time.Hour
-
 // OnlyCopied counts the jobs that have left a work queue for a mirror or source, without a worker.
+// compat(0.10.0): only an unfinished upgrade adds to it.
 func (m *Machine) OnlyCopied() consumer.Tally { return m.copies.onlyCopied }
 
 func (m *Machine) guardsJobs() bool {
 	return m.level >= JobsStayLevel && m.stream.Config().Retention == api.WorkQueueRetention
 }
 
-// noteWorkerLeaves is called before a consumer is deleted or gets other filters, at now (Unix
-// nanoseconds).
-func (m *Machine) noteWorkerLeaves(c *consumer.Consumer, now int64) {
-	q := &m.copies
-	if m.guardsJobs() && Acknowledges(c) {
-		q.left, q.leftAt, q.dirty = filterPatterns(c), now, true
-	}
-}
-
-func (m *Machine) expectsWorker() bool {
-	return m.copies.left != nil && m.time < base.After(m.copies.leftAt, workerReturnTime)
-}
-
-// isForWorkers reports whether a pattern overlaps the filter of a worker, or the one that a worker
-// has lately given up.
-func (m *Machine) isForWorkers(pattern string) (is bool) {
-	m.index.Overlapping(pattern, func(_, _ string, c *consumer.Consumer) bool {
-		is = Acknowledges(c)
-		return !is
-	})
-	return is || m.expectsWorker() && slices.ContainsFunc(m.copies.left, func(left string) bool { return subject.Overlap(left, pattern) })
-}
-
 // leavesToCopy reports whether a message without a mark may leave a work queue, after the consumer
 // c of a mirror or source has finished it as the last one.
 func (m *Machine) leavesToCopy(c *consumer.Consumer, seq uint64) bool {
-	if !m.guardsJobs() || m.counted == 0 && !m.expectsWorker() {
+	if !m.guardsJobs() {
 		return true
 	}
 	info, ok := m.store.Info(seq)
@@ -85,7 +59,9 @@ func (m *Machine) leavesToCopy(c *consumer.Consumer, seq uint64) bool {
 	case !ok:
 	case m.ownerOf(info.Subject) != nil:
 		return !m.marksDone(seq)
-	case slices.ContainsFunc(filterPatterns(c), m.isForWorkers) && !m.onlyEndsSchedule(seq):
+	case m.level >= SafeChangeLevel:
+		return !m.keepsForWorker(info.Subject) || m.onlyEndsSchedule(seq)
+	case m.sharesWithWorkers(c) && !m.onlyEndsSchedule(seq):
 		m.copies.onlyCopied.Add(consumer.Tally{N: 1, Seq: seq, Time: m.time})
 		m.copies.dirty = true
 	}
