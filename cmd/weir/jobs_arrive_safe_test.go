@@ -26,7 +26,7 @@ type safelyChanged struct {
 
 // checkSafeQueue runs the manual's queue through random changes of its file, floods, hostile
 // headers, restores, moves and wrong clocks. No one follows any advice, and no problem excuses a
-// job: each must be done, have failed into a dead letter, or be planned for later.
+// job.
 func checkSafeQueue(t *testing.T, seed uint64) {
 	q := &safelyChanged{triedQueue: &triedQueue{shop: startClusterShop(t), random: rand.New(rand.NewPCG(seed, 2)), hasConsumer: true}}
 	q.file = strings.Replace(manualQueue(t), "max_bytes: 1GB", "max_bytes: 100KB", 1)
@@ -41,6 +41,13 @@ func checkSafeQueue(t *testing.T, seed uint64) {
 		q.startWorkers()
 		time.Sleep(5 * time.Second)
 	}
+	q.checkAllArrive()
+}
+
+// checkAllArrive lets the queue come to rest. Each job must then be done, have failed into a dead
+// letter, or be planned for later.
+func (q *triedQueue) checkAllArrive() {
+	t := q.t
 	q.stopAdding()
 	q.mend()
 	time.Sleep(2 * time.Minute)
@@ -139,7 +146,7 @@ func (q *safelyChanged) attack() string {
 }
 
 // restore replaces the queue by its backup, while no job is added.
-func (q *safelyChanged) restore() string {
+func (q *triedQueue) restore() string {
 	q.turn <- struct{}{}
 	defer func() { <-q.turn }()
 	nc := q.js.Conn()

@@ -25,7 +25,7 @@ import (
 // changes. Each acknowledged job must be done, have a dead letter, be planned for later, have been
 // deleted by a request that says so, or be covered by a problem in the status. The advice of the
 // status must get the waiting jobs done. checkSafeQueue has the stricter rule for a queue that is
-// changed only by weir apply --safe.
+// changed only by weir apply --safe, and checkChangedQueue for changes that delete nothing.
 func TestEveryJobArrives(t *testing.T) {
 	basetest.Slow(t)
 	for seed := range basetest.Rounds(3) {
@@ -49,6 +49,7 @@ func TestEveryJobArrives(t *testing.T) {
 	}
 	for seed := range basetest.Rounds(2) {
 		virtualtest.Case(t, fmt.Sprint("safe_", seed), func(t *testing.T) { checkSafeQueue(t, uint64(seed)) })
+		virtualtest.Case(t, fmt.Sprint("changed_", seed), func(t *testing.T) { checkChangedQueue(t, uint64(seed)) })
 	}
 }
 
@@ -61,9 +62,9 @@ type triedQueue struct {
 	streamConfig   streamConfig
 	consumerConfig consumerConfig
 	hasConsumer    bool
-	// These say what may have taken jobs since the last account.
-	hadLimit, hadCopy, hasCopy bool
-	settled                    map[string]bool // jobs that were deleted on request, or reported as lost
+	hasCopy        bool
+	hadLimit       bool            // since the last account
+	settled        map[string]bool // jobs that were deleted on request, or reported as lost
 }
 
 func startTriedQueue(t *testing.T, seed uint64) *triedQueue {
@@ -146,7 +147,7 @@ func (q *triedQueue) changeAttempts() string {
 }
 
 func (q *triedQueue) changeCopy() string {
-	q.hasCopy, q.hadCopy = !q.hasCopy, true
+	q.hasCopy = !q.hasCopy
 	if !q.hasCopy {
 		q.check(q.js.DeleteStream(q.t.Context(), "DONE"))
 		return "no copy"
@@ -281,8 +282,8 @@ func (q *triedQueue) accountForMissing() {
 			}
 		}
 	}
-	readAt, hadLimit, hadCopy := time.Now(), q.hadLimit, q.hadCopy
-	q.hadLimit, q.hadCopy = false, q.hasCopy
+	readAt, hadLimit := time.Now(), q.hadLimit
+	q.hadLimit = false
 	if len(missing) > 0 {
 		time.Sleep(6 * time.Second) // the status leaves out losses that an ack may take back
 	}
@@ -291,8 +292,7 @@ func (q *triedQueue) accountForMissing() {
 		reported[p.Kind] = true
 	}
 	for id, due := range missing {
-		isCovered := hadCopy && reported[problems.MessagesDropped] ||
-			hadLimit && (reported[problems.MessagesLost] || reported[problems.MessagesDropped] || jobKind(id) == delayedOnce && reported[problems.SchedulesLost])
+		isCovered := hadLimit && (reported[problems.MessagesLost] || reported[problems.MessagesDropped] || jobKind(id) == delayedOnce && reported[problems.SchedulesLost])
 		// A job without a dead letter is reported when it is given up, and not again when a limit
 		// deletes it.
 		isCovered = isCovered || hadLimit && reported[problems.MessagesGivenUp] && q.hasFailed(id)
@@ -347,7 +347,7 @@ func (q *triedQueue) accountForStored() {
 // that the repeated ones run.
 func (q *triedQueue) followAdvice() {
 	q.mend()
-	for range 3 { // a wider filter may need a reset next, and a young job is no problem yet
+	for range 3 { // the status may have several problems, and a young job is none yet
 		if _, ok := q.problem(problems.NoConsumer); ok {
 			q.consumerConfig.FilterSubjects = []string{"jobs.>", "mail.>"}
 			q.putConsumer()
