@@ -247,3 +247,82 @@ func TestSubjectMovesToAnotherWorker(t *testing.T) {
 		}
 	}
 }
+
+// The consumer goes back while the jobs that it has begun, and a tenant's older ones, still wait.
+func TestWiderFilterBesideRunningJobs(t *testing.T) {
+	for name, options := range kindsOfWorkers {
+		virtualtest.Case(t, name, func(t *testing.T) {
+			q := startEmptyQueue(t)
+			cfg := jetstream.ConsumerConfig{Durable: "w", AckWait: time.Hour, Metadata: options}
+			w := q.filter(cfg, "a.*")
+			q.Publish("JOBS.b.x", 30)
+			q.Publish("JOBS.a.x", 2)
+			batch, err := w.Fetch(2)
+			q.must(err)
+			first, second := <-batch.Messages(), <-batch.Messages()
+			q.filter(cfg, ">")
+			q.waiting("w", 30, 2)
+			q.must(first.DoubleAck(q.Ctx))
+			if floor := q.ConsumerInfo("JOBS", "w").AckFloor.Stream; floor != 0 {
+				t.Errorf("the ack floor has passed waiting jobs: %d", floor)
+			}
+			if name == "ordered" { // the key is busy
+				q.gives(w)
+				q.waiting("w", 30, 1)
+			}
+			q.must(second.DoubleAck(q.Ctx))
+			if got := q.takeAll(w, 100); len(got) != 30 {
+				t.Errorf("the jobs %v have run", got)
+			}
+			q.holds(0)
+		})
+	}
+}
+
+// A tenant's backlog begins before the first job that the filter adds.
+func TestWiderFilterKeepsAnOlderBacklog(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		q := startEmptyQueue(t)
+		cfg := jetstream.ConsumerConfig{Durable: "w", Metadata: kindsOfWorkers["fair"]}
+		w := q.filter(cfg, "a.*")
+		q.Publish("JOBS.a.x", 3)
+		q.Publish("JOBS.b.x", 1)
+		q.Publish("JOBS.a.y", 1)
+		first, second := q.next(w), q.next(w)
+		q.filter(cfg, ">")
+		q.must(first.DoubleAck(q.Ctx))
+		q.must(second.DoubleAck(q.Ctx))
+		q.gives(w, 2, 3, 4)
+	})
+}
+
+// The deliveries of a busy worker are not all committed when the update arrives.
+func TestWiderFilterUnderLoad(t *testing.T) {
+	for name, options := range kindsOfWorkers {
+		virtualtest.Case(t, name, func(t *testing.T) {
+			q := startEmptyQueue(t)
+			cfg := jetstream.ConsumerConfig{Durable: "w", AckWait: time.Hour, Metadata: options}
+			w := q.filter(cfg, "a.*")
+			for i := range 50 {
+				q.Publish(fmt.Sprint("JOBS.b.", i), 1)
+				q.Publish(fmt.Sprint("JOBS.a.", i), 1)
+			}
+			batch, err := w.Fetch(20)
+			q.must(err)
+			running := []jetstream.Msg{<-batch.Messages()}
+			q.filter(cfg, ">")
+			for m := range batch.Messages() {
+				running = append(running, m)
+			}
+			got := q.takeAll(w, 100)
+			for _, m := range running {
+				q.must(m.DoubleAck(q.Ctx))
+			}
+			got = append(got, q.takeAll(w, 100)...)
+			if len(running)+len(got) != 100 {
+				t.Errorf("%d and %d of 100 jobs have run", len(running), len(got))
+			}
+			q.holds(0)
+		})
+	}
+}
