@@ -68,3 +68,21 @@ func TestCopiesOfQueuesAcrossTheUpgrade(t *testing.T) {
 		holds("JOBS", 1)
 	})
 }
+
+// The setting gives away only jobs without a worker.
+func TestMaySkipLeavesTheJobsOfAWorker(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startClusterShop(t)
+		jobs := s.scene("JOBS", streamConfig{Retention: jetstream.WorkQueuePolicy})
+		jobs.filter("0")
+		jobs.archive("")
+		jobs.send(4)
+		jobs.skip(5)
+		time.Sleep(5 * time.Second)
+		s.weir("", 0, "", "alarms", "JOBS", "--may-skip")
+		time.Sleep(5 * time.Second)
+		if n := s.stored("JOBS"); n != 2 {
+			t.Errorf("the queue has %d jobs, want the worker's 2", n)
+		}
+	})
+}

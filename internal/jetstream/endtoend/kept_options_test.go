@@ -11,6 +11,7 @@ import (
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/protocol/api"
 	"weir/internal/server/servertest"
+	"weir/internal/state/groupstate"
 )
 
 func TestUpdateKeepsTheOptionsThatItLeavesOut(t *testing.T) {
@@ -71,6 +72,25 @@ func TestCreationKeepsNoOptions(t *testing.T) {
 		_, err = r.JS.CreateStream(r.Ctx, jetstream.StreamConfig{Name: "JOBS", Subjects: []string{"JOBS.>"}})
 		if !errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
 			t.Errorf("a stream without the option: %v", err)
+		}
+	})
+}
+
+// nats-server stores any key as a label. An update that leaves it out must not put it into force.
+func TestUpdateKeepsNoLabelAsAnOption(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		r := servertest.StartAPICluster(t, 1)
+		r.Stream("JOBS", 1)
+		cfg := api.ConsumerConfig{Name: "w", Durable: "w", AckPolicy: api.AckExplicit, Metadata: map[string]string{"weir.rate": "1/h"}}
+		if _, err := r.Servers[0].Node().Stream(r.Account, "JOBS").Propose(r.Ctx, &groupstate.ConsumerCreate{Config: cfg}); err != nil {
+			t.Fatal(err)
+		}
+		c, err := r.JS.UpdateConsumer(r.Ctx, "JOBS", jetstream.ConsumerConfig{Durable: "w", Description: "new"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if rate := c.CachedInfo().Config.Metadata["weir.rate"]; rate != "" {
+			t.Errorf("the consumer has the rate %s", rate)
 		}
 	})
 }

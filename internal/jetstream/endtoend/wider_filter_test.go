@@ -127,12 +127,12 @@ func (q *jobQueue) waiting(name string, undelivered uint64, pending int) {
 	})
 }
 
-// stallArchive gives the queue the consumer of a mirror that copies nothing until it is created.
+// stallArchive gives the queue a mirror that copies only one job until resume is called.
 func (q *jobQueue) stallArchive() (resume func()) {
 	q.Stream("ARCHIVE", 1, func(c *api.StreamConfig) {
 		c.Subjects, c.Mirror, c.MaxMsgs, c.Discard = nil, &api.StreamSource{Name: "JOBS"}, 1, api.DiscardNew
 	})
-	q.Until("the archive reads the queue", func() bool { return q.isCopied() })
+	q.Until("the archive reads the queue", q.isCopied)
 	return func() { q.Update("ARCHIVE", func(c *api.StreamConfig) { c.MaxMsgs = -1 }) }
 }
 
@@ -194,8 +194,6 @@ func TestWiderFilterRepeatsNoJob(t *testing.T) {
 			q.Must(q.App, "CONSUMER.LEADER.STEPDOWN.JOBS.w", nil)
 			resume()
 			q.Until("the finished jobs have left", func() bool { return q.Info("JOBS").State.Msgs == 5 })
-			_, err = q.App.Request(second.Reply(), []byte("+ACK"), time.Second) // as after a lost answer
-			q.must(err)
 			q.waiting("w", 4, 0)
 			got := q.takeAll(w, 100)
 			slices.Sort(got)
@@ -325,4 +323,25 @@ func TestWiderFilterUnderLoad(t *testing.T) {
 			q.holds(0)
 		})
 	}
+}
+
+// Ahead of the consumer are only a job that waits for the archive, and one that has left.
+func TestWiderFilterPassesFinishedJobs(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		q := startEmptyQueue(t)
+		q.stallArchive()
+		cfg := jetstream.ConsumerConfig{Durable: "w"}
+		w := q.filter(cfg, "a")
+		q.Publish("JOBS.b", 2)
+		q.Publish("JOBS.a", 2)
+		q.must(q.next(w).DoubleAck(q.Ctx))
+		last := q.next(w)
+		q.must(last.DoubleAck(q.Ctx))
+		q.Must(q.App, "STREAM.MSG.DELETE.JOBS", `{"seq":4}`)
+		q.filter(cfg, ">")
+		_, err := q.App.Request(last.Reply(), []byte("+ACK"), time.Second) // as after a lost answer
+		q.must(err)
+		q.gives(w, 1, 2)
+		q.waiting("w", 0, 0)
+	})
 }
