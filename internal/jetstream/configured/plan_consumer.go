@@ -73,7 +73,7 @@ func (e *consumerEntry) judgeFilters(d *Difference, of *streamEntry, added, drop
 	if len(stream.Origins(of.have)) > 0 || of.have.SubjectTransform != nil {
 		stored = []string{">"}
 	}
-	if overlap(uncovered(stored, filtersOf(e.have)), added) && d.Deletes != strandsMessages {
+	if !isQueue && overlap(uncovered(stored, filtersOf(e.have)), added) { // a queue's worker goes back
 		d.Note = strandsMessages
 	}
 }
