@@ -13,6 +13,13 @@ import (
 // readFile reads certificates, keys and credentials.
 var readFile = os.ReadFile
 
+// canReadAgain is false for a certificate from a store, which has no file, and for a pipe, which
+// would block. It is true for a missing file, so that its loss is reported.
+func canReadAgain(file string) bool {
+	info, err := os.Stat(file)
+	return file != "" && (err != nil || info.Mode().IsRegular())
+}
+
 // LoadCertificate reads a chain and its key.
 func LoadCertificate(certFile, keyFile string) (Certificate, error) {
 	c := Certificate{CertFile: certFile, KeyFile: keyFile}

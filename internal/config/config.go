@@ -433,6 +433,8 @@ func Default() *Config {
 		Port:         DefaultPort,
 		HTTPHost:     "0.0.0.0",
 		HTTPBasePath: "",
+
+		WatchCertificates: true,
 		Limits: Limits{
 			MaxControlLine:   4 << 10,
 			MaxConnectLine:   4 << 10,

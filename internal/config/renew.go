@@ -24,12 +24,12 @@ type Sides struct {
 func (t *TLS) Renewal(now time.Time, sides Sides) (_ *TLS, failed error) {
 	next := *t
 	next.Certificates = slices.Clone(t.Certificates)
-	if t.CAFile != "" {
-		next.CAs, failed = t.withNewAuthorities(now)
+	if canReadAgain(t.CAFile) {
+		failed = next.takeAuthorities(now)
 	}
 	for i := range t.Certificates {
 		old := &t.Certificates[i]
-		if old.CertFile == "" { // it is from a certificate store
+		if !canReadAgain(old.CertFile) || !canReadAgain(old.KeyFile) {
 			continue
 		}
 		renewed, err := old.readAgain(now)
@@ -44,22 +44,43 @@ func (t *TLS) Renewal(now time.Time, sides Sides) (_ *TLS, failed error) {
 	return &next, failed
 }
 
-// withNewAuthorities returns the block's authorities and those that its file has gained. An
-// authority that has left the file stays until it expires, so the list does not grow for ever.
-func (t *TLS) withNewAuthorities(now time.Time) ([]*x509.Certificate, error) {
+// takeAuthorities adds the authorities that the block's file has gained. An authority that has left
+// the file stays until it expires, so the list does not grow for ever.
+func (t *TLS) takeAuthorities(now time.Time) error {
 	inFile, err := LoadCAs(t.CAFile)
 	if err != nil {
-		return t.CAs, fmt.Errorf("ca_file %s: %w", t.CAFile, err)
+		return fmt.Errorf("ca_file %s: %w", t.CAFile, err)
 	}
-	all := slices.DeleteFunc(slices.Clone(t.CAs), func(ca *x509.Certificate) bool {
-		return now.After(ca.NotAfter) && !slices.ContainsFunc(inFile, ca.Equal)
-	})
+	var all, left []*x509.Certificate
+	for _, ca := range t.CAs {
+		switch {
+		case slices.ContainsFunc(inFile, ca.Equal):
+			all = append(all, ca)
+		case !now.After(ca.NotAfter):
+			all, left = append(all, ca), append(left, ca)
+		}
+	}
 	for _, ca := range inFile {
 		if !slices.ContainsFunc(all, ca.Equal) {
 			all = append(all, ca)
 		}
 	}
-	return all, nil
+	t.CAs, t.leftFile = all, left
+	return nil
+}
+
+// ListedCAs returns the trusted authorities without those that have left their file.
+func (t *TLS) ListedCAs() []*x509.Certificate {
+	return slices.DeleteFunc(slices.Clone(t.CAs), func(ca *x509.Certificate) bool { return slices.ContainsFunc(t.leftFile, ca.Equal) })
+}
+
+// Outlives reports whether an authority has signed a certificate of the block, or one of its
+// issuers, and expires before that certificate.
+func (t *TLS) Outlives(ca *x509.Certificate) bool {
+	return slices.ContainsFunc(t.Certificates, func(c Certificate) bool {
+		chain := c.issuers()
+		return len(chain) > 0 && chain[0].NotAfter.After(ca.NotAfter) && isSigned(chain, []*x509.Certificate{ca})
+	})
 }
 
 // readAgain returns the certificate that the files have now. A new one must be whole and valid.

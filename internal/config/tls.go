@@ -26,6 +26,8 @@ type TLS struct {
 	// CAs are the certificates in CAFile, which verify the certificates of peers. Without a CAFile,
 	// the system's authorities are used.
 	CAs []*x509.Certificate
+	// leftFile are those of CAs that CAFile has lost since the last reload; see Renewal.
+	leftFile []*x509.Certificate
 
 	// Verify requires peers to show a certificate that a CA signed. It is always set in blocks for
 	// links between servers.

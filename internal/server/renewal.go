@@ -10,6 +10,7 @@ import (
 
 	"weir/internal/base"
 	"weir/internal/config"
+	"weir/internal/config/tlsconf"
 )
 
 const (
@@ -19,9 +20,9 @@ const (
 	renewalPatience = time.Minute
 )
 
-// renewal takes renewed certificates and new authorities from their files, with watch_certificates.
-// It compares their contents, so it does not matter how a tool replaces them. It takes a block when
-// two looks in a row have found the same, because a chain that is being written can look complete.
+// renewal takes renewed certificates and new authorities from their files. It compares their
+// contents, so it does not matter how a tool replaces them. It takes a block when two looks in a
+// row have found the same, because a chain that is being written can look complete.
 type renewal struct {
 	failure atomic.Pointer[string] // why files have been unusable for renewalPatience
 
@@ -40,7 +41,7 @@ func (s *Server) watchCertificates() {
 	w.found, w.failingSince = nil, time.Time{}
 	w.failure.Store(nil)
 	switch {
-	case w.ended || !s.conf().WatchCertificates:
+	case w.ended || !s.conf().WatchCertificates || len(tlsconf.Certificates(s.conf())) == 0:
 	case w.timer == nil:
 		w.timer = s.clock.AfterFunc(renewalEvery, s.lookAtCertificates)
 	default:
@@ -122,7 +123,8 @@ func (s *Server) renewCertificates(now time.Time) (failed error) {
 // describeRenewal returns the log lines for the files that a block has loaded, and for the names
 // that its certificates have dropped.
 func describeRenewal(old, next *config.TLS) (loaded, dropped []string) {
-	if !slices.EqualFunc(old.CAs, next.CAs, (*x509.Certificate).Equal) {
+	same := func(a, b []*x509.Certificate) bool { return slices.EqualFunc(a, b, (*x509.Certificate).Equal) }
+	if !same(old.CAs, next.CAs) || !same(old.ListedCAs(), next.ListedCAs()) {
 		loaded = append(loaded, "Loaded the certificate authorities in "+next.CAFile)
 	}
 	for i := range old.Certificates {

@@ -88,7 +88,7 @@ func (s *secret) renew(c issued, names ...string) {
 func (s *secret) in(text string) string {
 	files := fmt.Sprintf("cert_file: %q, key_file: %q, ca_file: %q",
 		filepath.Join(s.dir, "tls.crt"), filepath.Join(s.dir, "tls.key"), filepath.Join(s.dir, "ca.crt"))
-	return "watch_certificates: true\n" + strings.ReplaceAll(text, "FILES", files)
+	return strings.ReplaceAll(text, "FILES", files)
 }
 
 // renewalProblem returns the status of a server's renewal, or "" if it has no such problem.

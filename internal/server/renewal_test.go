@@ -138,7 +138,7 @@ func TestRenewalByAnotherAuthorityWithoutVerify(t *testing.T) {
 	})
 }
 
-func TestCertificatesAreWatchedOnlyWithTheKey(t *testing.T) {
+func TestWatchingCanBeTurnedOff(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		w := startWatchingFiles(t, false)
 		renew := func(name string) {

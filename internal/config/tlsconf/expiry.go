@@ -20,8 +20,11 @@ type Certificate struct {
 	File    string
 	Subject string
 	CA      bool
-	From    time.Time
-	Until   time.Time
+	// Spare means that the authority's end need not break anything: its file has one that lasts
+	// longer, and no certificate of this server outlives it as its issuer.
+	Spare bool
+	From  time.Time
+	Until time.Time
 }
 
 // CertificateKey identifies a certificate.
@@ -41,6 +44,7 @@ const (
 	Fine Stage = iota
 	EndsSoon
 	EndsVerySoon
+	Ended   // a spare authority has expired
 	Invalid // the certificate has expired, or is not valid yet
 )
 
@@ -55,6 +59,8 @@ const (
 func (c *Certificate) Stage(now time.Time) Stage {
 	quarter := c.Until.Sub(c.From) / 4
 	switch left := c.Until.Sub(now); {
+	case left <= 0 && c.Spare:
+		return Ended
 	case left <= 0 || now.Before(c.From):
 		return Invalid
 	case left <= min(verySoon, quarter):
@@ -78,6 +84,8 @@ func (c *Certificate) Warning(now time.Time) string {
 		return ""
 	case now.Before(c.From):
 		return fmt.Sprintf("%s is not valid before %s: check the clock, or replace the file and reload", what, c.From.UTC().Format(time.DateTime))
+	case left <= 0 && c.Spare:
+		return fmt.Sprintf("%s expired on %s: peers that it has signed are refused. Replace the file and reload", what, day(c.Until))
 	case left <= 0:
 		return fmt.Sprintf("%s expired on %s: connections fail. Replace the file and reload", what, day(c.Until))
 	case left < time.Hour:
@@ -139,39 +147,61 @@ func (all *certificates) add(use string, block *config.TLS) {
 		if first == nil {
 			continue
 		}
-		all.addOne(use, c.CertFile, first, false)
+		all.addOne(use, c.CertFile, first, false, false)
 		if last.NotBefore.After(first.NotBefore) {
-			all.addOne(use, c.CertFile, last, false)
+			all.addOne(use, c.CertFile, last, false, false)
 		}
 	}
+	all.addAuthorities(use, block)
+}
+
+// addAuthorities adds the authorities in a block's file that no other one there has replaced.
+func (all *certificates) addAuthorities(use string, block *config.TLS) {
+	inFile := block.ListedCAs()
+	if len(inFile) == 0 {
+		return
+	}
+	last := slices.MaxFunc(inFile, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
 	authorities := make(map[string]*x509.Certificate) // a renewed authority replaces the old one
-	var last *x509.Certificate
-	for _, cert := range block.CAs {
-		if other := authorities[subject(cert)]; other == nil || other.NotAfter.Before(cert.NotAfter) {
-			authorities[subject(cert)] = cert
+	for _, ca := range inFile {
+		if isRotated(ca, inFile) && !block.Outlives(ca) {
+			continue
 		}
-		if last == nil || last.NotAfter.Before(cert.NotAfter) {
-			last = cert
+		if other := authorities[subject(ca)]; other == nil || other.NotAfter.Before(ca.NotAfter) {
+			authorities[subject(ca)] = ca
 		}
 	}
 	if len(authorities) > ownAuthorities {
 		authorities = map[string]*x509.Certificate{"": last}
 	}
 	for _, name := range slices.Sorted(maps.Keys(authorities)) {
-		all.addOne(use, block.CAFile, authorities[name], true)
+		ca := authorities[name]
+		isSpare := ca.NotAfter.Before(last.NotAfter) && !block.Outlives(ca)
+		all.addOne(use, block.CAFile, ca, true, isSpare)
 	}
 }
 
-func (all *certificates) addOne(use, file string, cert *x509.Certificate, ca bool) {
+// isRotated reports whether a tool has replaced an authority with a later one. Tools such as SPIRE
+// give each another name, so the sign is a lifetime that nobody would renew by hand.
+func isRotated(ca *x509.Certificate, inFile []*x509.Certificate) bool {
+	isLater := func(next *x509.Certificate) bool {
+		return next.NotBefore.After(ca.NotBefore) && next.NotAfter.After(ca.NotAfter)
+	}
+	return ca.NotAfter.Sub(ca.NotBefore) <= soon && slices.ContainsFunc(inFile, isLater)
+}
+
+func (all *certificates) addOne(use, file string, cert *x509.Certificate, ca, isSpare bool) {
 	name := subject(cert)
 	at := slices.IndexFunc(*all, func(c *Certificate) bool {
 		return c.File == file && c.Subject == name && c.CA == ca && c.Until.Equal(cert.NotAfter)
 	})
 	if at < 0 {
-		*all = append(*all, &Certificate{File: file, Subject: name, CA: ca, From: cert.NotBefore, Until: cert.NotAfter})
+		*all = append(*all, &Certificate{File: file, Subject: name, CA: ca, Spare: true, From: cert.NotBefore, Until: cert.NotAfter})
 		at = len(*all) - 1
 	}
-	if c := (*all)[at]; !slices.Contains(c.Uses, use) {
+	c := (*all)[at]
+	c.Spare = c.Spare && isSpare // in every use
+	if !slices.Contains(c.Uses, use) {
 		c.Uses = append(c.Uses, use)
 	}
 }

@@ -77,7 +77,8 @@ func TestEndOfAuthorities(t *testing.T) {
 	now := time.Now().Truncate(time.Second)
 	make := func(name string, days int) *x509.Certificate {
 		return tlstest.NewCA(t, "root").Issue(t, func(c *x509.Certificate) {
-			c.Subject.CommonName, c.NotAfter = name, now.Add(time.Duration(days)*24*time.Hour)
+			c.Subject.CommonName = name
+			c.NotBefore, c.NotAfter = now.Add(-time.Hour), now.Add(time.Duration(days)*24*time.Hour)
 		}).Leaf
 	}
 	list := func(cas ...*x509.Certificate) (names []string) {

@@ -88,6 +88,7 @@ type Route struct {
 // ExpiringCertificate is a certificate that expires soon, or is not valid.
 type ExpiringCertificate struct {
 	Invalid bool
+	Ended   bool // it is an authority that has expired beside a valid one
 	Warning string
 }
 

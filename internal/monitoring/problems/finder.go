@@ -226,7 +226,11 @@ func (s *search) connections() {
 		}
 	}
 	for _, c := range s.Certificates {
-		s.here(Certificate, Warning, "A certificate of %s expires soon", c.cause(), replace, "")
+		title := "A certificate of %s expires soon"
+		if c.Ended {
+			title = "One of the certificate authorities of %s has expired"
+		}
+		s.here(Certificate, Warning, title, c.cause(), replace, "")
 	}
 	for _, t := range s.Operators {
 		if t.Left < tokenNotice {

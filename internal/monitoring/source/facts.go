@@ -37,7 +37,8 @@ func (s *server) facts() *problems.Facts {
 	now := s.Clock.Now()
 	for _, c := range tlsconf.Certificates(s.Config()) {
 		if warning := c.Warning(now); warning != "" {
-			f.Certificates = append(f.Certificates, problems.ExpiringCertificate{Invalid: c.Stage(now) == tlsconf.Invalid, Warning: warning})
+			stage := c.Stage(now)
+			f.Certificates = append(f.Certificates, problems.ExpiringCertificate{Invalid: stage == tlsconf.Invalid, Ended: stage == tlsconf.Ended, Warning: warning})
 		}
 	}
 	for _, e := range operator.Endings(&s.Config().Operator, now) {

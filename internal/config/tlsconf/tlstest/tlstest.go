@@ -32,15 +32,21 @@ type Cert struct {
 }
 
 // NewCA makes an authority that signs itself.
-func NewCA(t testing.TB, name string) *CA { return newCA(t, name, nil) }
+func NewCA(t testing.TB, name string) *CA { return newCA(t, name, nil, lifetime) }
+
+// NewLastingCA makes an authority that is valid for the given time.
+func NewLastingCA(t testing.TB, name string, lasts time.Duration) *CA {
+	return newCA(t, name, nil, lasts)
+}
 
 // Intermediate makes an authority that ca signs.
-func (ca *CA) Intermediate(t testing.TB, name string) *CA { return newCA(t, name, ca) }
+func (ca *CA) Intermediate(t testing.TB, name string) *CA { return newCA(t, name, ca, lifetime) }
 
-func newCA(t testing.TB, name string, parent *CA) *CA {
+func newCA(t testing.TB, name string, parent *CA, lasts time.Duration) *CA {
 	t.Helper()
 	template := newTemplate(t)
 	template.Subject = pkix.Name{CommonName: name}
+	template.NotAfter = time.Now().Add(lasts)
 	template.IsCA, template.BasicConstraintsValid = true, true
 	template.KeyUsage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign | x509.KeyUsageDigitalSignature
 	template.ExtKeyUsage = nil
@@ -75,6 +81,9 @@ func (ca *CA) Issue(t testing.TB, edit func(*x509.Certificate)) *Cert {
 	return sign(t, template, ca)
 }
 
+// lifetime is how long certificates and authorities are valid by default.
+const lifetime = 24 * time.Hour
+
 func newTemplate(t testing.TB) *x509.Certificate {
 	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 100))
 	if err != nil {
@@ -82,7 +91,7 @@ func newTemplate(t testing.TB) *x509.Certificate {
 	}
 	now := time.Now()
 	return &x509.Certificate{
-		SerialNumber: serial, NotBefore: now.Add(-time.Hour), NotAfter: now.Add(24 * time.Hour),
+		SerialNumber: serial, NotBefore: now.Add(-time.Hour), NotAfter: now.Add(lifetime),
 		KeyUsage:    x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
