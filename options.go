@@ -52,8 +52,8 @@ type Options struct {
 
 	// JetStream turns JetStream on.
 	JetStream bool
-	// StoreDir is the directory of JetStream. Without one, here or in the configuration, it is in
-	// the system's temporary directory.
+	// StoreDir is the directory of JetStream. Without one, here or in the configuration, it is
+	// .local/state/weir in the user's home directory, or the state directory of a systemd service.
 	StoreDir string
 	// InMemory keeps all of JetStream in memory, also streams with file storage. No directory is
 	// used, and everything is lost at Shutdown. It excludes StoreDir.

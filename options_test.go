@@ -99,7 +99,7 @@ func TestClusterFromFields(t *testing.T) {
 }
 
 func TestInMemoryUsesNoDirectory(t *testing.T) {
-	dir := t.TempDir()
+	dir := emptyHome(t)
 	t.Setenv("TMPDIR", dir)
 	t.Chdir(dir)
 	for _, text := range []string{"", fmt.Sprintf("jetstream { store_dir: %q }", dir)} {

@@ -123,13 +123,13 @@ func TestStoreInUse(t *testing.T) {
 	})
 }
 
-// TestSharedTemporaryDirectory starts servers that have no store_dir, as test suites do.
-func TestSharedTemporaryDirectory(t *testing.T) {
-	t.Setenv("TMPDIR", t.TempDir())
+// TestSharedDefaultDirectory starts servers that have no store_dir, as test suites do.
+func TestSharedDefaultDirectory(t *testing.T) {
+	home := emptyHome(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		for want := range 3 {
 			start(t, weir.Options{Config: `listen: "127.0.0.1:-1", jetstream: enabled`})
-			if stores, err := os.ReadDir(filepath.Join(os.TempDir(), "weir")); err != nil || len(stores) != want+1 {
+			if stores, err := os.ReadDir(filepath.Join(home, ".local", "state", "weir")); err != nil || len(stores) != want+1 {
 				t.Errorf("%d servers have the stores %v, %v", want+1, stores, err)
 			}
 		}

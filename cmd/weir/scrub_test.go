@@ -116,7 +116,7 @@ func TestCopyDivergedDecrypts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir := filepath.Join(cfg.JetStream.StorePath(), "weir")
+	dir := filepath.Join(cfg.JetStream.StoreDir, "weir")
 	id, err := storedir.Open(vfs.Default, dir, "n1", false, cfg.JetStream.Encryption)
 	if err == nil {
 		err = id.Make(vfs.Default, dir)

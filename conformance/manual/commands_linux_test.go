@@ -63,7 +63,7 @@ func TestCommandsOfTheManual(t *testing.T) {
 			cmd := exec.CommandContext(pageContext, "unshare", inOwnNetwork("bash", "-c", script)...)
 			cmd.Dir = dir
 			cmd.Env = append(append(os.Environ(), given...), "HOME="+dir, "XDG_CONFIG_HOME="+filepath.Join(dir, ".config"), "XDG_DATA_HOME=", "PATH="+dir+":"+os.Getenv("PATH"))
-			cmd.Env = append(cmd.Env, "TMPDIR="+t.TempDir()) // for the store of a server without store_dir
+			cmd.Env = append(cmd.Env, "TMPDIR="+t.TempDir(), "STATE_DIRECTORY="+t.TempDir()) // for the store of a server without store_dir
 			if err := cmd.Run(); err != nil {
 				t.Errorf("%v; wanted are %q", err, w.answers)
 				logs, _ := filepath.Glob(filepath.Join(dir, "*.log")) // the pattern is well-formed

@@ -52,9 +52,6 @@ func (c *Config) advice() (warnings Errors) {
 	if c.Limits.MaxPayload > advisedMaxPayload {
 		warnings.Addf(c.keyPos[blockTop+" max_payload"], "max_payload is above 8MB; large messages are better stored elsewhere and referred to")
 	}
-	if c.JetStream.Enabled && c.JetStream.StoreDir == "" && !c.JetStream.InMemory && ImageStoreDir() == "" {
-		warnings.Addf(c.keyPos[blockTop+" jetstream"], "jetstream has no store_dir, so data goes to the temporary directory %s", c.JetStream.StorePath())
-	}
 	if streams := c.JetStream.Streams; len(streams) > 0 && !c.JetStream.Enabled {
 		warnings.Addf(streams[0].pos, "this server creates no streams or buckets, because its JetStream is off")
 	}

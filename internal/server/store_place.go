@@ -45,7 +45,11 @@ func (s *Server) storeOf(cfg *config.Config) (storeFS, error) {
 		return storeFS{}, fmt.Errorf("JetStream store: %w", err)
 	}
 	if js.StoreDir == "" {
-		if filepath.Dir(dir) == js.StorePath() {
+		if better := storedir.LastingPlace(fs, dir); better != "" {
+			s.log.Warnf("The data of an earlier start is in %s, which a reboot may delete. "+
+				"Stop the server, and move the contents of that directory to %s", filepath.Dir(dir), filepath.Dir(better))
+		}
+		if storedir.IsShared(dir) {
 			dir = s.freeStore(storeFS{fs, dir})
 		}
 		s.log.Noticef("JetStream stores its data in %s", dir)
@@ -61,8 +65,8 @@ func (s *Server) storeOf(cfg *config.Config) (storeFS, error) {
 	return storeFS{fs, dir}, nil
 }
 
-// freeStore returns the first store in the temporary directory that no other server uses. Tests
-// start several servers without a store_dir, and nats-server lets them share one.
+// freeStore returns the first store in the default place that no other server uses. Tests start
+// several servers without a store_dir, and nats-server lets them share one.
 func (s *Server) freeStore(store storeFS) string {
 	dir, end := store.dir, s.clock.Now().Add(restartOverlap/5)
 	inUse := func() bool { return raftlog.InUse(store.fs, filepath.Join(dir, storedir.RaftDir)) }

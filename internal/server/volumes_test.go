@@ -26,6 +26,7 @@ func mountLine(source, point, options string) string {
 func TestVolumesAndTheStore(t *testing.T) {
 	basetest.Long(t)
 	t.Setenv("TMPDIR", "/tmp")
+	t.Setenv("STATE_DIRECTORY", "/var/tmp/state") // every user may create it
 	const (
 		withDir = `jetstream { store_dir: /data }`
 		done    = "You can delete /data/jetstream."
@@ -35,22 +36,24 @@ func TestVolumesAndTheStore(t *testing.T) {
 	pod := host + mountLine("/var/lib/kubelet/pods/1/etc-hosts", "/etc/hosts", "rw")
 	emptyDir := mountLine("/var/lib/kubelet/pods/1/volumes/kubernetes.io~empty-dir/js", "/data", "rw")
 	for name, c := range map[string]struct{ config, mounts, home, made, want string }{
-		"a host":                     {withDir, host + old, "/data", "", "To store outside of the volume, create /data/weir"},
-		"a service":                  {withDir, host + mountLine("/data", "/data", "rw") + old, "/data", "", "which is not on it"},
-		"a disk's own jetstream":     {withDir, host + mountLine("/jetstream", "/data/jetstream", "rw"), "/data", "", "which is not on it"},
-		"jetstream on itself":        {withDir, host + mountLine("/data/jetstream", "/data/jetstream", "rw"), "/data", "", done},
-		"the directory was created":  {withDir, host + old, "/data", "/data/weir", done},
-		"the store was put aside":    {withDir, host + old, "/data", "/data/weir.removed-1", done},
-		"a host with two volumes":    {withDir, host + mountLine("/", "/data", "rw") + old, "/data", "", done},
-		"a host with its own hosts":  {withDir, host + mountLine("/etc/hosts.lab", "/etc/hosts", "rw"), "/data", "", done},
-		"a container":                {withDir, docker + old, "/data", "", "/data/weir, which is deleted with the container. Mount"},
-		"a pod":                      {withDir, pod + emptyDir + old, "/data", "", "/data/weir, which is deleted with the container. Mount"},
-		"a read-only volume":         {withDir, docker + mountLine("/", "/data/jetstream", "ro"), "/data", "", "Keep /data/jetstream, because"},
-		"a test in a container":      {`jetstream { store_dir: /tmp/t }`, docker, "/tmp/t", "", "You can delete"},
-		"a path with a space":        {`jetstream { store_dir: "/my data" }`, docker + mountLine("/", `/my\040data`, "rw"), "/my data", "", "You can delete"},
-		"a volume on its default":    {`jetstream: enabled`, host + mountLine("/", "/tmp/nats/jetstream", "rw"), "/tmp/nats", "", "/tmp/weir/weir, which is not on it. Start with --store_dir /tmp/nats"},
-		"or above, in a container":   {`jetstream: enabled`, docker + mountLine("/", "/tmp/nats", "rw"), "/tmp/nats", "", "with the container. Start with --store_dir /tmp/nats"},
-		"the default of nats-server": {`jetstream: enabled`, host, "/tmp/nats", "", "start with --store_dir /tmp/nats"},
+		"a host":                       {withDir, host + old, "/data", "", "To store outside of the volume, create /data/weir"},
+		"a service":                    {withDir, host + mountLine("/data", "/data", "rw") + old, "/data", "", "which is not on it"},
+		"a disk's own jetstream":       {withDir, host + mountLine("/jetstream", "/data/jetstream", "rw"), "/data", "", "which is not on it"},
+		"jetstream on itself":          {withDir, host + mountLine("/data/jetstream", "/data/jetstream", "rw"), "/data", "", done},
+		"the directory was created":    {withDir, host + old, "/data", "/data/weir", done},
+		"the store was put aside":      {withDir, host + old, "/data", "/data/weir.removed-1", done},
+		"a host with two volumes":      {withDir, host + mountLine("/", "/data", "rw") + old, "/data", "", done},
+		"a host with its own hosts":    {withDir, host + mountLine("/etc/hosts.lab", "/etc/hosts", "rw"), "/data", "", done},
+		"a container":                  {withDir, docker + old, "/data", "", "/data/weir, which is deleted with the container. Mount"},
+		"a pod":                        {withDir, pod + emptyDir + old, "/data", "", "/data/weir, which is deleted with the container. Mount"},
+		"a read-only volume":           {withDir, docker + mountLine("/", "/data/jetstream", "ro"), "/data", "", "Keep /data/jetstream, because"},
+		"a test in a container":        {`jetstream { store_dir: /tmp/t }`, docker, "/tmp/t", "", "You can delete"},
+		"a path with a space":          {`jetstream { store_dir: "/my data" }`, docker + mountLine("/", `/my\040data`, "rw"), "/my data", "", "You can delete"},
+		"a volume on its default":      {`jetstream: enabled`, host + mountLine("/", "/tmp/nats/jetstream", "rw"), "/tmp/nats", "", "/var/tmp/state/weir, which is not on it. Start with --store_dir /tmp/nats"},
+		"or above, in a container":     {`jetstream: enabled`, docker + mountLine("/", "/tmp/nats", "rw"), "/tmp/nats", "", "with the container. Start with --store_dir /tmp/nats"},
+		"nats-server in the old place": {`jetstream: enabled`, host, "/tmp/weir", "", "of that directory to /var/tmp/state"},
+		"a volume on the old place":    {`jetstream: enabled`, docker + mountLine("/", "/tmp", "rw"), "/other", "", "stores its data in /tmp/weir/weir"},
+		"the default of nats-server":   {`jetstream: enabled`, host, "/tmp/nats", "", "start with --store_dir /tmp/nats"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			virtualtest.Run(t, func(t *testing.T) {

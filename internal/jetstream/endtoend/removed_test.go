@@ -99,5 +99,5 @@ func storePath(r *servertest.APICluster, server int) string {
 	if err != nil {
 		r.T.Fatal(err)
 	}
-	return cfg.JetStream.StorePath()
+	return cfg.JetStream.StoreDir
 }

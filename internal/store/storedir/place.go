@@ -22,15 +22,18 @@ const storeName = "weir"
 
 // Find returns the directory of a configuration's store, which need not exist. It changes nothing.
 //
-// There is a choice only in the image and without a store_dir. The places are a fixed list, so that
-// no change of mounts hides a store. A store in the place that is usual outside of the image wins.
+// There is a choice only without a store_dir. The places are a fixed list, so that no change of
+// mounts hides a store. In the image, a store in the temporary directory wins.
 func Find(fs vfs.FS, js *config.JetStream) (string, error) {
-	if js.StoreDir != "" || config.ImageStoreDir() == "" {
-		return filepath.Join(js.StorePath(), storeName), nil
+	if js.StoreDir != "" {
+		return filepath.Join(js.StoreDir, storeName), nil
 	}
-	usual := filepath.Join(js.StorePath(), storeName)
-	if isStore(fs, usual) {
-		return usual, nil
+	if config.ImageStoreDir() == "" {
+		return findOnHost(fs)
+	}
+	temporary := temporaryPlace()
+	if isStore(fs, temporary) {
+		return temporary, nil
 	}
 	others := placesOfImage()
 	switch first, second := isStore(fs, others[0]), isStore(fs, others[1]); {
@@ -41,7 +44,7 @@ func Find(fs vfs.FS, js *config.JetStream) (string, error) {
 	case second:
 		return others[1], nil
 	}
-	return placeOfNew(fs, usual, others), nil
+	return placeOfNew(fs, temporary, others), nil
 }
 
 // placesOfImage returns the further places in which the image looks for a store.
@@ -63,14 +66,14 @@ func Closed(fs vfs.FS, dir string) (homes []string) {
 	return homes
 }
 
-// placeOfNew chooses the place of a new store: beside the streams of nats-server, or else on a
-// volume, or else beside the volume that CheckVolume is to report. If the usual place has a mount,
-// or the image's own place is read-only, it comes first, and gives way only to places that can be
-// written.
-func placeOfNew(fs vfs.FS, usual string, places []string) string {
+// placeOfNew chooses the place of a new store in the image: beside the streams of nats-server, or
+// else on a volume, or else beside the volume that CheckVolume is to report. If the temporary place
+// has a mount, or the image's own place is read-only, it comes first, and gives way only to places
+// that can be written.
+func placeOfNew(fs vfs.FS, temporary string, places []string) string {
 	mounts := readMounts(fs)
-	if mount := mounts.Of(usual); !mount.ReadOnly && (len(mount.Point) > len("/") || mounts.Of(places[0]).ReadOnly) {
-		places = slices.Insert(slices.DeleteFunc(places, hostfs.CannotCreate), 0, usual)
+	if mount := mounts.Of(temporary); !mount.ReadOnly && (len(mount.Point) > len("/") || mounts.Of(places[0]).ReadOnly) {
+		places = slices.Insert(slices.DeleteFunc(places, hostfs.CannotCreate), 0, temporary)
 	}
 	for _, suits := range []func(dir string) bool{
 		func(dir string) bool { return hasStreams(fs, oldDir(dir)) },
