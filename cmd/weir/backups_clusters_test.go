@@ -144,8 +144,35 @@ func TestRehearsal(t *testing.T) {
 	})
 }
 
-// TestLostTwice loses a cluster that had replaced a lost cluster. The restore needs no --cluster,
-// and includes the streams that the second cluster had not restored yet.
+// A rehearsal without read_only runs while production is down, so it looks like its successor.
+func TestRehearsalDuringAnOutage(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		prod := production(t)
+		id := clusterOf(prod.Server)
+		prod.Shutdown()
+		rehearsal := startSite(t, prod.bucket, "", "server_name: rehearsal")
+		rehearsal.restore("", 0)
+		rehearsal.saved()
+		rehearsal.must("STREAM.PURGE.ORDERS", "")
+		rehearsal.publish("ORDERS", 3, "test")
+		rehearsal.deleteSaved("USERS")
+		rehearsal.saved()
+		rehearsal.signed()
+		rehearsal.Shutdown()
+
+		s := startSite(t, prod.bucket, "")
+		s.read("fetch", t.TempDir(), 1, "--cluster ID")
+		s.restore("", 1, "--cluster ID", id+" (production)", "(rehearsal)")
+		s.has("ORDERS", nil)
+		s.restore("--cluster "+id, 0, "2 streams restored")
+		s.restore("", 0, "2 exist already")
+		s.has("ORDERS", words{"real": 20})
+		s.has("USERS", words{"real": 20})
+	})
+}
+
+// TestLostTwice loses a cluster that had replaced a lost cluster. The restore of the second one
+// includes the streams that it had not restored yet.
 func TestLostTwice(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		first := production(t)
@@ -155,9 +182,10 @@ func TestLostTwice(t *testing.T) {
 		second.publish("ORDERS", 5, "later")
 		second.saved()
 		second.signed()
+		id := clusterOf(second.Server)
 		second.Shutdown()
 		s := startSite(t, first.bucket, "")
-		s.restore("", 0)
+		s.restore("--cluster "+id, 0)
 		s.restore("", 0, "2 exist already")
 		s.has("ORDERS", words{"real": 20, "later": 5})
 		s.has("USERS", words{"real": 20})
@@ -353,9 +381,10 @@ func TestThreeServers(t *testing.T) {
 		standIn.restore("", 0, "It has 1 replica and had 3")
 		standIn.saved()
 		standIn.signed()
+		id := clusterOf(standIn.Server)
 		standIn.Shutdown()
 		s = siteOf(t, servertest.StartClusterWith(t, 3, block), dir)
-		s.restore("", 0)
+		s.restore("--cluster "+id, 0)
 		s.has("THREE", words{"three": 5, "last": 1})
 		var info api.StreamInfo
 		s.ask("STREAM.INFO.THREE", "", &info)

@@ -54,10 +54,11 @@ func TestCopiedBucket(t *testing.T) {
 		second.publish("ORDERS", 5, "later")
 		second.saved()
 		second.signed()
+		id := clusterOf(second.Server)
 		second.Shutdown()
 		asCopies(t, first.bucket, func() {
 			s := startSite(t, first.bucket, "read_only: true")
-			s.restore("", 0, "1 stream restored", "1 more was deleted")
+			s.restore("--cluster "+id, 0, "1 stream restored", "1 more was deleted")
 			s.has("ORDERS", words{"real": 20, "later": 5})
 		})
 	})

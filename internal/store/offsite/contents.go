@@ -96,8 +96,9 @@ func (l *life) at(t time.Time) int {
 	return len(l.backups)
 }
 
-// findLine selects the clusters whose backups are used: one that no other cluster has replaced,
-// followed by the clusters that it has replaced.
+// findLine selects the clusters whose backups are used: one cluster, followed by those that it has
+// replaced. Among several, the user chooses. The latest is no safe choice, because a rehearsal
+// during an outage looks like the successor of production.
 func (c *Contents) findLine(ctx context.Context) error {
 	all := c.clusters
 	c.others = all.withBackups()
@@ -118,10 +119,10 @@ func (c *Contents) findLine(ctx context.Context) error {
 	heads := slices.Clone(c.others)
 	if hasParent { // this cluster's first restore has already chosen among the other clusters
 		heads = slices.DeleteFunc(heads, func(x *cluster) bool { return !isRestoredFrom(c.own, x) })
-	}
-	for _, x := range slices.Clone(heads) {
-		replaced := all.ancestors(x, all.replaces)
-		heads = slices.DeleteFunc(heads, func(old *cluster) bool { return slices.Contains(replaced, old) })
+		for _, x := range slices.Clone(heads) {
+			replaced := all.ancestors(x, all.replaces)
+			heads = slices.DeleteFunc(heads, func(old *cluster) bool { return slices.Contains(replaced, old) })
+		}
 	}
 	if len(heads) == 1 && (hasParent || c.own.streams == 0 || !heads[0].seen.Truncate(time.Second).After(c.own.first)) {
 		c.line = append(heads, all.ancestors(heads[0], all.replaces)...)

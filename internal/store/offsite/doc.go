@@ -38,8 +38,9 @@
 // Two incarnations are never treated as the same stream just because they have the same name. The
 // mark "from" says which incarnation a stream was restored from, and each server writes a sign of
 // life every minute. A cluster replaces another cluster if it has restored from it and the other
-// has been silent ever since. Only then does a restore prefer the new cluster without asking
-// (Contents.Choose), and only then are the old backups removed (Store.Sweep).
+// has been silent ever since. Only then does a restore of the new cluster's backups include the
+// streams that it had not restored yet (Contents.Choose), and only then are the old backups removed
+// (Store.Sweep). A rehearsal during an outage looks the same, so the user names the cluster.
 //
 // # Damage
 //

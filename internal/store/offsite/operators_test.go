@@ -21,7 +21,7 @@ import (
 // checks these properties:
 //
 //   - A restore uses production's last backups, or asks which cluster is meant. It does not ask if
-//     each cluster simply replaced the previous cluster. It reads a copy of the bucket.
+//     only one cluster has backups. It reads a copy of the bucket.
 //   - Each backup of production can be fetched for the retention period, unless it was damaged.
 //   - Later backups do not inherit the damage.
 //   - The backups of replaced clusters are eventually removed.
@@ -276,7 +276,7 @@ func (o *operators) choose(q Query) map[string]*Choice {
 func (o *operators) restore(to, from *site) {
 	o.pass(0)
 	chosen := o.choose(Query{Own: to.id})
-	if chosen == nil && o.isTidy {
+	if ids, _ := o.contents(Query{}).Clusters(o.ctx); chosen == nil && o.isTidy && len(ids) == 1 {
 		o.failf("the restore asks for a cluster")
 	}
 	if chosen == nil {
