@@ -23,9 +23,6 @@ const (
 	// lostAfter is the inactive threshold for the consumers of a session that is not kept. It
 	// removes them if the session's server dies.
 	lostAfter = 5 * time.Minute
-	// groupLostAfter is the inactive threshold for the consumer of a shared subscription, which no
-	// single client may delete.
-	groupLostAfter = 24 * time.Hour
 )
 
 func (s *Service) ackWait() time.Duration { return cmp.Or(s.block.Load().AckWait, defaultAckWait) }
@@ -42,7 +39,7 @@ func (c *client) feedOf(s *subscription) *api.ConsumerConfig {
 	if s.Group != "" {
 		name := "share_" + base.ShortName(s.key())
 		cfg.Durable, cfg.Name, cfg.DeliverSubject, cfg.DeliverGroup = name, name, "$MQTT.sub."+name, s.Group
-		cfg.InactiveThreshold = cmp.Or(c.service.block.Load().ConsumerInactiveTimeout, groupLostAfter)
+		cfg.InactiveThreshold = c.groupAbsence()
 	} else {
 		cfg.Description = "MQTT client " + strconv.Quote(base.Shorten(c.id, 200))
 	}
@@ -79,22 +76,40 @@ func (c *client) newConsumer(name, deliver string) *api.ConsumerConfig {
 // consumer_inactive_threshold is shorter, they outlive the session.
 func (c *client) absence() time.Duration {
 	most := c.service.block.Load().ConsumerInactiveTimeout
-	switch end := time.Duration(c.record.Expiry)*time.Second + lostAfter; {
+	switch end := c.record.absence(); {
 	case !c.kept:
 		return lostAfter
-	case c.record.Expiry > 0 && (most == 0 || end < most):
+	case end > 0 && (most == 0 || end < most):
 		return end
 	}
 	return most
+}
+
+// absence returns an inactive threshold that outlasts the stored session; 0 means for ever.
+func (r *record) absence() time.Duration {
+	if r.Expiry == 0 {
+		return 0
+	}
+	return time.Duration(r.Expiry)*time.Second + lostAfter
 }
 
 // limitConsumers updates the inactive threshold of the session's consumers after the session was
 // resumed or its expiry has changed.
 func (c *client) limitConsumers() error {
 	c.ensuring.Wait() // ensureConsumer uses the configurations, too
-	want, errs, count := c.absence(), make(chan error, len(c.record.Cons)+1), 0
+	errs, count := make(chan error, len(c.record.Cons)+1), 0
 	limit := func(stream string, cfg *api.ConsumerConfig) {
-		if cfg != nil && cfg.DeliverGroup == "" && cfg.InactiveThreshold != want {
+		if cfg == nil {
+			return
+		}
+		want := c.absence()
+		if cfg.DeliverGroup != "" {
+			want = c.groupAbsence()
+			if cfg.InactiveThreshold == 0 && want != 0 { // the session is no longer kept for ever
+				c.store.leftGroup(nameOf(cfg))
+			}
+		}
+		if cfg.InactiveThreshold != want {
 			count++
 			cfg.InactiveThreshold = want
 			c.createConsumer(stream, cfg, nil, func(err error) { errs <- err })
@@ -131,20 +146,34 @@ func (c *client) askInTurn(subj string, request, response any, done func(error))
 	})
 }
 
+// consumerInfo is the part of api.ConsumerInfo that sessions use.
+type consumerInfo struct {
+	Config    api.ConsumerConfig `json:"config"`
+	Delivered api.SequenceInfo   `json:"delivered"`
+}
+
 // createConsumer creates a consumer, and decodes the reply into response unless response is nil.
-func (c *client) createConsumer(stream string, cfg *api.ConsumerConfig, response any, done func(error)) {
+func (c *client) createConsumer(stream string, cfg *api.ConsumerConfig, response *consumerInfo, done func(error)) {
+	response = cmp.Or(response, new(consumerInfo))
+	if cfg.DeliverGroup != "" && c.service.block.Load().ConsumerInactiveTimeout == 0 {
+		c.joinGroup(cfg, response, done)
+		return
+	}
 	c.askInTurn("CONSUMER.CREATE."+stream+"."+nameOf(cfg), api.ConsumerCreateRequest{Stream: stream, Config: *cfg}, response, done)
 }
 
 // ensureConsumer creates a consumer again if it was deleted: after a long absence, or with its
-// stream.
+// stream. It also raises the inactive threshold of a group's consumer if that is too short.
 func (c *client) ensureConsumer(stream string, cfg *api.ConsumerConfig) {
 	c.ensuring.Add(1)
-	c.askInTurn("CONSUMER.INFO."+stream+"."+nameOf(cfg), struct{}{}, nil, func(err error) {
+	var have consumerInfo
+	c.askInTurn("CONSUMER.INFO."+stream+"."+nameOf(cfg), struct{}{}, &have, func(err error) {
 		if isTemporary(err) {
 			c.checkConsumerLater(stream, nameOf(cfg))
 		}
-		if !errors.Is(err, apierr.JSConsumerNotFoundErr) {
+		isShared := err == nil && cfg.DeliverGroup != ""
+		endsEarly := isShared && longer(have.Config.InactiveThreshold, cfg.InactiveThreshold) != have.Config.InactiveThreshold
+		if !endsEarly && !errors.Is(err, apierr.JSConsumerNotFoundErr) {
 			c.ensuring.Done()
 			return
 		}
@@ -235,7 +264,8 @@ func (c *client) deleteUnlessBound(cfg *api.ConsumerConfig) {
 
 func (c *client) askToDelete(stream string, cfg *api.ConsumerConfig, header []byte) {
 	if cfg.DeliverGroup != "" {
-		return // other members of the group may still use the consumer
+		c.store.leftGroup(nameOf(cfg)) // other members may still use the consumer
+		return
 	}
 	name := nameOf(cfg)
 	c.askInTurn("CONSUMER.DELETE."+stream+"."+name, headerOnly{header}, nil, func(err error) {

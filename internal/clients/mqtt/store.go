@@ -51,6 +51,8 @@ type store struct {
 	timer  base.Timer // nil while there are no calls
 	asking turns
 	silent atomic.Bool // the last request of ask got no answer
+	// reviews has a timer for each group's consumer that a member has just left; see leftGroup.
+	reviews map[string]base.Timer
 
 	admission admission
 	retaining pendingRetained

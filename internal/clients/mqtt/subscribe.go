@@ -217,7 +217,7 @@ func (c *client) createFeeds(wishes []*wish) {
 			continue
 		}
 		count++
-		var info api.ConsumerInfo
+		var info consumerInfo
 		c.createConsumer(streamMessages, w.feed, &info, func(err error) {
 			errs <- func() {
 				if next := info.Delivered.Stream + 1; err == nil && first && (c.record.Base == 0 || next < c.record.Base) {
