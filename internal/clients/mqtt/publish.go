@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"weir/internal/base"
 	"weir/internal/clients/conn"
@@ -133,6 +134,10 @@ type message struct {
 	id string
 	// again means that a server that has since died may already have released the message.
 	again bool
+	// replaces, unless 0, is the sequence of the only retained message that this one may replace.
+	replaces uint64
+	// retainedAs, unless nil, gets the sequence of the retained copy.
+	retainedAs *atomic.Uint64
 }
 
 // distribute publishes a message, stores the copies that its QoS and retain flag require, and then
@@ -152,6 +157,10 @@ func (c *client) distribute(m *message, done func(error)) {
 	}
 	if m.retain {
 		done = c.store.retaining.until(done)
+	}
+	if m.retain && c.will != nil && m.topic == c.will.Topic {
+		c.birth = new(atomic.Uint64)
+		m.retainedAs = c.birth
 	}
 	if m.retain && !c.Account().Maps(m.subject) && c.MayPublish(m.subject) {
 		// Store the retained copy first, so that a client that subscribes now gets the message from

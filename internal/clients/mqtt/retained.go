@@ -42,12 +42,21 @@ func (s *store) retain(m *message, subj, user string, done func(error)) {
 	if m.id != "" { // a second release must not replace a newer message
 		pairs = append(pairs, headerMsgID, m.id)
 	}
-	if seconds, ok := expiryOf(m.header); ok || forget {
+	seconds, expires := expiryOf(m.header)
+	if expires || forget {
 		pairs = append(pairs, headerTTL, ttl(seconds))
 	}
+	if m.replaces != 0 {
+		pairs = append(pairs, headerLastOfSubject, strconv.FormatUint(m.replaces, 10))
+	}
+	retainedAs := m.retainedAs
 	s.publish(subjectRetained+subj, ownHeaders(m.header, pairs...), m.payload, func(ack api.PubAck, err error) {
-		if forget && err == nil {
+		switch {
+		case err != nil:
+		case forget:
 			s.dropRetained(ack.Sequence)
+		case retainedAs != nil && !expires: // a message that expires is no condition for a will
+			retainedAs.Store(ack.Sequence)
 		}
 		done(err)
 	})

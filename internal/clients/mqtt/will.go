@@ -19,17 +19,57 @@ func (c *client) willMessage(w *packet.Will) *message {
 	return &message{topic: w.Topic, subject: subj, header: c.headerOf(&p), payload: w.Payload, reply: replySubject(&p), qos: w.QoS, retain: w.Retain}
 }
 
-// publishWill publishes a will without a delay, if the client may publish there now. The channel is
-// closed when the will is stored as well.
-func (c *client) publishWill() (stored <-chan struct{}) {
-	done := make(chan struct{})
-	c.distribute(c.willMessage(c.will), func(err error) {
-		if err != nil {
+// publishWill publishes a will without a delay, if the client may publish there now, and waits
+// until it is stored.
+//
+// A line may hold the will up until the client is back and has retained its next message. So the
+// will replaces only the message that this connection has retained on its topic, if there is one.
+// If another has taken its place, the will is retained only if the client is still away.
+func (c *client) publishWill(goingDown bool) {
+	m := c.willMessage(c.will)
+	hasFixedSubject := !c.Account().Maps(m.subject)
+	mustBeRetained := c.isRefused() && c.nextConnection() == nil // storeWill does not see a refusal then
+	if c.birth != nil && hasFixedSubject && !mustBeRetained {
+		m.replaces = c.birth.Load()
+	}
+	err := c.storeWill(goingDown, func(done func(error)) { c.distribute(m, done) })
+	if isWrongSequence(err) && c.nextConnection() == nil && (goingDown || !c.isBack()) {
+		m.replaces = 0
+		_ = c.storeWill(goingDown, func(done func(error)) { // it logs the error
+			c.store.retain(m, string(m.subject), c.Describe().User, c.store.retaining.until(done))
+		})
+	}
+}
+
+// storeWill begins a write of the will, and returns its error. It returns nil at once if the
+// server has ended the connection, as it does when the next one comes. Meanwhile the client stays
+// registered, so that a connection on another server waits for the will.
+func (c *client) storeWill(goingDown bool, write func(done func(error))) error {
+	stored := make(chan error, 1)
+	write(func(err error) {
+		if err != nil && !isWrongSequence(err) {
 			c.fleetLog().Warnf("Will on %q: %v", c.will.Topic, err)
 		}
-		close(done)
+		stored <- err
 	})
-	return done
+	if goingDown {
+		return <-stored // JetStream stops on this server when all clients are gone
+	}
+	select {
+	case err := <-stored:
+		return err
+	case <-c.refused: // see Service.leave
+		return nil
+	}
+}
+
+func (c *client) isRefused() bool {
+	select {
+	case <-c.refused:
+		return true
+	default:
+		return false
+	}
 }
 
 // endWill runs after the connection has ended. It discards the will if the client sent DISCONNECT,
@@ -43,15 +83,7 @@ func (c *client) endWill(goingDown bool) {
 	case w == nil && c.hasReturned(goingDown):
 		c.fleetLog().Noticef("The client is back on another server, so its will is not published")
 	case w == nil:
-		stored := c.publishWill()
-		if goingDown {
-			<-stored // JetStream stops on this server when all clients are gone
-		}
-		// The client stays registered, so that a connection on another server waits for the will.
-		select {
-		case <-stored:
-		case <-c.refused: // the next connection has come; see Service.leave
-		}
+		c.publishWill(goingDown)
 	case goingDown: // another server finds the will, or this one after its restart
 	default:
 		w.Due = new(c.service.now().Add(time.Duration(min(w.Delay, c.expiry)) * time.Second))

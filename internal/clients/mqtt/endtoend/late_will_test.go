@@ -209,3 +209,40 @@ func TestServerIsSuspendedBeforeLastWord(t *testing.T) {
 		e.wantState("online")
 	})
 }
+
+// The line to JetStream stalls just as the will is sent, for longer than the device's next
+// connection waits.
+func TestWillOnAStalledLine(t *testing.T) {
+	for state, returns := range map[string]bool{"online": true, "offline": false} {
+		virtualtest.Case(t, state, func(t *testing.T) {
+			e := startTwoEdges(t)
+			old := e.connect(1)
+			virtualtest.Network(t).SetLine("n1", "n2", virtual.Line{Delay: 20 * time.Second})
+			watcher := mqtttest.Login(t, e.Servers[2].MQTTAddr(), clean).Subscribe(1, "0state/+").Want("SUBACK 1 [0]")
+			watcher.Want(`PUBLISH state/0 "online" q0 retain`)
+			old.Close()
+			if got := watcher.NextWithin(time.Minute); got != `PUBLISH state/0 "offline" q0` {
+				t.Fatalf("the watcher gets %s", got)
+			}
+			if returns {
+				e.connect(2)
+			}
+			e.wantState(state)
+		})
+	}
+}
+
+func TestWillReplacesTheMessageOfAnotherClient(t *testing.T) {
+	for how, end := range map[string]func(*mqtttest.Client){
+		"close":          (*mqtttest.Client).Close,
+		"protocol error": func(c *mqtttest.Client) { c.Write([]byte{0, 0}) },
+	} {
+		virtualtest.Case(t, how, func(t *testing.T) {
+			e := startTwoEdges(t)
+			device := e.connect(1)
+			mqtttest.Login(t, e.Servers[2].MQTTAddr(), clean).Publish(online).Want("PUBACK 1")
+			end(device)
+			e.wantState("offline")
+		})
+	}
+}
