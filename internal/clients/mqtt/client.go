@@ -35,8 +35,8 @@ type client struct {
 	since   int64
 	will    *packet.Will // nil if the client has no will
 	delayed *delayedWill // the stored will, if the will has a delay
-	// birth gets the sequence of the client's latest retained message on its will's topic, when that
-	// is stored. It is nil if there is no such message.
+	// birth gets the sequence of the client's latest retained message on its will's topic, when
+	// that is stored. It is nil if there is no such message.
 	birth   *atomic.Uint64
 	subject []byte        // a buffer for the subject of the current message
 	gone    chan struct{} // closed when the connection has been cleaned up
