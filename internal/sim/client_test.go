@@ -24,10 +24,9 @@ type client struct {
 	// such sequence, and covers all earlier messages too.
 	said   map[uint64]bool
 	saidTo uint64
-	// confirmed has the time at which the double ack of each message was confirmed. upTo has the
-	// confirmed acks of a consumer with AckAll, which cover all earlier messages too.
+	// confirmed has the time at which the double ack of each message was confirmed. With AckAll, an
+	// ack is sure to cover only its own message, because the pulls come from many readers.
 	confirmed map[uint64]time.Time
-	upTo      []upTo
 	givenUp   map[uint64]string // the id of the max deliveries advisory, by sequence
 	keys      map[string]held   // by key, for a consumer that delivers in order
 	todo      []delivery
@@ -36,11 +35,6 @@ type client struct {
 type delivery struct {
 	seq   uint64
 	reply string
-}
-
-type upTo struct {
-	seq uint64
-	at  time.Time
 }
 
 // pull is a request for messages.
@@ -73,16 +67,10 @@ func (c *client) ackAll() bool { return c.config.AckPolicy == api.AckAll }
 // hasSaid reports whether an ack or term was sent that covers a message.
 func (c *client) hasSaid(seq uint64) bool { return c.said[seq] || seq <= c.saidTo }
 
-// doneAt returns when the server confirmed an ack or term that covers a message.
+// doneAt returns when the server confirmed an ack or term of a message.
 func (c *client) doneAt(seq uint64) (time.Time, bool) {
-	if at, ok := c.confirmed[seq]; ok {
-		return at, true
-	}
-	i := slices.IndexFunc(c.upTo, func(u upTo) bool { return u.seq >= seq })
-	if i < 0 {
-		return time.Time{}, false
-	}
-	return c.upTo[i].at, true
+	at, ok := c.confirmed[seq]
+	return at, ok
 }
 
 // pull requests messages through node n.
@@ -265,11 +253,7 @@ func (h *history) ackConfirmed(id string, m *message) {
 	if _, ok := c.client.doneAt(c.seq); ok || c.client.resets {
 		return // after a reset, a confirmed message is delivered again
 	}
-	if c.client.ackAll() {
-		c.client.upTo = append(c.client.upTo, upTo{c.seq, now()})
-	} else {
-		c.client.confirmed[c.seq] = now()
-	}
+	c.client.confirmed[c.seq] = now()
 }
 
 // gaveUp takes the advisory that a message was delivered as often as it may be.

@@ -135,7 +135,7 @@ func (h *history) summary() string {
 	defer h.mu.Unlock()
 	delivered, confirmed := 0, 0
 	for _, c := range h.clients {
-		confirmed += len(c.confirmed) + len(c.upTo)
+		confirmed += len(c.confirmed)
 		for _, n := range c.seen {
 			delivered += n
 		}

@@ -114,7 +114,15 @@ func (r *Runner) handleAck(a *Ack, now time.Time) {
 	}
 	a.SentTo = nil
 	r.active = now
-	r.noteAnswer(a)
+	p, _ := r.pending.get(a.Stream)
+	r.noteAnswer(a, &p)
+	if p.state == inFlight && r.cfg.AckPolicy == api.AckExplicit && IsPlainAck(a.Payload) {
+		// The usual case needs none of the checks below, nor a second lookup.
+		r.sample(a, p)
+		r.finish(a.Stream, p)
+		r.confirm(a)
+		return
+	}
 	if a.Stream > r.state.Delivered.Stream {
 		r.takeAckOfPredecessor(a)
 		if r.awaitsStore {
@@ -186,8 +194,12 @@ func (r *Runner) confirm(a *Ack) {
 func (r *Runner) ackMsg(a *Ack, now time.Time) {
 	if r.cfg.AckPolicy == api.AckAll || r.cfg.AckPolicy == api.AckFlowControl {
 		r.ackAll(a)
-		return
+	} else {
+		r.ackOne(a)
 	}
+}
+
+func (r *Runner) ackOne(a *Ack) {
 	p, ok := r.pending.get(a.Stream)
 	if !ok {
 		if !r.ackDeleted(a.Stream) {
@@ -197,13 +209,21 @@ func (r *Runner) ackMsg(a *Ack, now time.Time) {
 		return
 	}
 	r.sample(a, p)
-	r.forget(a.Stream, p)
-	r.deltas.recordAck(a.Stream)
+	r.finish(a.Stream, p)
+}
+
+// finish ends a pending message that is acknowledged.
+func (r *Runner) finish(seq uint64, p pendingMsg) {
+	r.forget(seq, p)
+	r.deltas.recordAck(seq)
 	r.totals.Acked++
 }
 
 func (r *Runner) ackAll(a *Ack) {
 	if a.Stream > r.state.Delivered.Stream {
+		return
+	}
+	if r.acksAll() && r.ackOnlyOwn(a) {
 		return
 	}
 	r.ackDeletedUpTo(a.Stream)
@@ -302,7 +322,9 @@ func (r *Runner) progress(a *Ack) {
 	}
 	next := p.in(inFlight, at)
 	next.ending = unanswered // so that a nak in a late Handover does not count
-	if a.Deliveries >= uint64(p.deliveries) {
+	// A message stays with the others of its buffer, unless it matters which connection has it.
+	mayMove := r.judgesWorkers() && !r.acksAll()
+	if a.Deliveries >= uint64(p.deliveries) && (mayMove || next.worker() == nil) {
 		r.claim(a, &next)
 	}
 	r.change(a.Stream, p, r.inFlightUntil(next, at))

@@ -107,6 +107,10 @@ const clockSlack = time.Minute
 // wrong. Its correction must not move the stored times, and a running job does not wait for it.
 func (r *Runner) adopt(st *State) {
 	unknown, now := r.buffers.unknownRecipient(), r.wall.UnixNano()
+	if r.hasSubscribersAsWorker() {
+		unknown = r.subscribersRecipient(earlierSubscribers)
+		r.pushing.earlier = unknown.worker
+	}
 	behind := st.LastUsed.Sub(r.wall)
 	for _, stored := range st.Pending {
 		// A time that is nearer to this clock's than to the last use was stored since that start.

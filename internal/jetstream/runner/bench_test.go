@@ -39,7 +39,14 @@ func (*benchNode) HasListener(string, string) bool        { return true }
 func (*benchNode) Congested([]byte, int, func()) bool     { return false }
 func (*benchNode) IsHalted([]byte) bool                   { return false }
 func (*benchNode) Live() bool                             { return true }
+func (*benchNode) Refuses(string, string) string          { return "" }
 func (*benchNode) Patience() time.Duration                { return 20 * time.Millisecond }
+
+// benchConnection is the connection of the benchmarks' client.
+type benchConnection struct{ Connection }
+
+func (benchConnection) Client() Client                 { return Client{Node: 1, ID: 1} }
+func (benchConnection) Watch(func(News)) (stop func()) { return func() {} }
 
 // BenchmarkDeliver pulls 128 byte messages in batches of 500 and acks each; an
 // operation is one message, delivered and acked.
@@ -49,6 +56,7 @@ func BenchmarkDeliver(b *testing.B) {
 		cfg  api.ConsumerConfig
 	}{
 		{"explicit", api.ConsumerConfig{AckPolicy: api.AckExplicit, AckWait: 30e9, MaxAckPending: 1000}},
+		{"all", api.ConsumerConfig{AckPolicy: api.AckAll, AckWait: 30e9, MaxAckPending: 1000}},
 		{"gated", api.ConsumerConfig{AckPolicy: api.AckExplicit, AckWait: 30e9, MaxDeliver: 5}},
 		{"none", api.ConsumerConfig{AckPolicy: api.AckNone}},
 		{"tenants", api.ConsumerConfig{AckPolicy: api.AckExplicit, AckWait: 30e9, MaxAckPending: 1000, Metadata: map[string]string{"weir.fair_by": "subject:1"}}},
@@ -86,7 +94,7 @@ func benchmarkDeliver(b *testing.B, cfg api.ConsumerConfig) {
 	b.ReportAllocs()
 	b.ResetTimer()
 	for node.got < uint64(b.N) {
-		r.Pull(PullRequest{Reply: "in", Body: body})
+		r.Pull(PullRequest{Reply: "in", Body: body, Client: benchConnection{}.Client(), Connection: benchConnection{}})
 		for range 5 {
 			r.step(s)
 			for _, a := range node.acks {

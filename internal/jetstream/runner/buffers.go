@@ -26,9 +26,11 @@ import (
 // clients as a single client, whose answers extend the ack waits of every client. That may
 // redeliver late, but never early.
 //
-// A job queue without an order gives the same time, but only to the jobs of a known worker, and not
-// to those that the worker has begun or passed. Its jobs may run in parallel, and a long one must
-// not keep another that hangs.
+// A consumer without an order gives the same time, but only to the messages of a known worker. Its
+// messages may run in parallel, and a long one must not keep another that hangs or was skipped. So
+// only the answers count that are for the latest delivery that the worker has reached. A message's
+// ack wait then ends one ack wait after the worker has come to it, or has last answered. A job
+// queue gives no time at all to a job that the worker has begun or passed.
 
 // buffers has a buffer for each client with pending messages. It is nil without an order by key.
 type buffers struct {
@@ -43,8 +45,11 @@ type buffer struct {
 	connection Client // connection and inbox are those of the client's latest pull
 	inbox      string
 	messages   int
-	answers    []answers // in rising order of both delivery and time
+	answers    answerLog
 }
+
+// answerLog has notes in rising order of both delivery and time.
+type answerLog []answers
 
 // answers is one note for several answers that arrived close together. It has the lowest consumer
 // sequence that they answered, and the clock's elapsed times at the first and the last answer.
@@ -127,14 +132,17 @@ func (b *buffers) move(from, to *buffer) {
 
 // noteAnswer records that a client has sent any kind of ack for a delivery. The answer to a stale
 // copy is credited to the unknown client, because its sender may have current messages further
-// back in its buffer.
-func (r *Runner) noteAnswer(a *Ack) {
-	if r.buffers == nil && r.workers == nil {
-		return
-	}
-	p, _ := r.pending.get(a.Stream)
+// back in its buffer. p is the state of the message.
+func (r *Runner) noteAnswer(a *Ack, p *pendingMsg) {
 	if x := p.worker(); x != nil && a.Deliveries == uint64(p.deliveries) {
-		x.reached = max(x.reached, p.delivery)
+		if p.delivery >= x.reached {
+			x.reached = p.delivery
+			// A note of this turn already covers later deliveries, and a busy worker has many acks
+			// in one.
+			if len(x.front) == 0 || x.front[len(x.front)-1].last != r.elapsed {
+				x.front.note(p.delivery, r.cfg, r.elapsed)
+			}
+		}
 		if x.answeredAt != r.elapsed {
 			x.answeredAt = r.elapsed
 			r.workers.silent.Delete(x.key)
@@ -147,7 +155,7 @@ func (r *Runner) noteAnswer(a *Ack) {
 	if from == nil || p.delivery != a.Consumer {
 		from = &r.buffers.unknown
 	}
-	from.note(a.Consumer, r.cfg, r.elapsed)
+	from.answers.note(a.Consumer, r.cfg, r.elapsed)
 }
 
 // restart gives every message in every buffer a whole ack wait from now. A runner calls it when it
@@ -160,7 +168,7 @@ func (b *buffers) restart(now time.Duration) {
 
 // note records an answer. It drops the notes about later deliveries, and those older than any ack
 // wait. now is the clock's elapsed time.
-func (b *buffer) note(delivery uint64, cfg *api.ConsumerConfig, now time.Duration) {
+func (l *answerLog) note(delivery uint64, cfg *api.ConsumerConfig, now time.Duration) {
 	shortest, longest := ackWait(cfg, 1), ackWait(cfg, 1)
 	for _, wait := range cfg.BackOff {
 		shortest, longest = min(shortest, wait), max(longest, wait)
@@ -168,7 +176,7 @@ func (b *buffer) note(delivery uint64, cfg *api.ConsumerConfig, now time.Duratio
 	// Answers within this time share a note. So the notes stay bounded even if the waits of a
 	// backoff differ widely.
 	together := max(shortest, longest/answersPerWait) / answersPerWait
-	list := b.answers[:b.before(delivery)]
+	list := (*l)[:l.before(delivery)]
 	for len(list) > 0 && now-list[0].last > longest {
 		list = list[1:]
 	}
@@ -177,22 +185,22 @@ func (b *buffer) note(delivery uint64, cfg *api.ConsumerConfig, now time.Duratio
 	} else {
 		list = append(list, answers{delivery, now, now})
 	}
-	b.answers = list
+	*l = list
 }
 
 // before returns how many notes are about deliveries before the given delivery.
-func (b *buffer) before(delivery uint64) int {
-	return sort.Search(len(b.answers), func(i int) bool { return b.answers[i].delivery >= delivery })
+func (l answerLog) before(delivery uint64) int {
+	return sort.Search(len(l), func(i int) bool { return l[i].delivery >= delivery })
 }
 
 // left returns how much of an ack wait is left of a delivery, counted from the last answer to an
 // earlier one.
-func (b *buffer) left(delivery uint64, wait, now time.Duration) time.Duration {
-	n := b.before(delivery)
+func (l answerLog) left(delivery uint64, wait, now time.Duration) time.Duration {
+	n := l.before(delivery)
 	if n == 0 {
 		return 0
 	}
-	return wait - (now - b.answers[n-1].last)
+	return wait - (now - l[n-1].last)
 }
 
 // timeInBuffer returns how much longer the ack wait of a message lasts at least, because its
@@ -200,9 +208,13 @@ func (b *buffer) left(delivery uint64, wait, now time.Duration) time.Duration {
 func (r *Runner) timeInBuffer(p pendingMsg) time.Duration {
 	to, wait := p.recipient(), r.ackWait(uint64(p.deliveries))
 	if to.buffer != nil {
-		return max(to.buffer.left(p.delivery, wait, r.elapsed), r.buffers.unknown.left(p.delivery, wait, r.elapsed))
+		return max(to.buffer.answers.left(p.delivery, wait, r.elapsed), r.buffers.unknown.answers.left(p.delivery, wait, r.elapsed))
 	}
-	if x := to.worker; r.isJobQueue && x != nil && x.endedAt == 0 && x.reached > 0 && p.delivery > x.reached {
+	switch x := to.worker; {
+	case x == nil:
+	case !r.isJobQueue:
+		return x.front.left(p.delivery, wait, r.elapsed)
+	case x.endedAt == 0 && x.reached > 0 && p.delivery > x.reached:
 		return wait - (r.elapsed - x.answeredAt)
 	}
 	return 0
@@ -223,14 +235,11 @@ func (r *Runner) extendInBuffer(seq uint64, p pendingMsg) bool {
 	return true
 }
 
-// extendForSuccessor replicates the time that jobs have gained in the buffers of their workers.
+// extendForSuccessor replicates the time that messages have gained in the buffers of their workers.
 func (r *Runner) extendForSuccessor() {
-	if !r.isJobQueue {
-		return
-	}
-	for _, x := range r.workers.byKey {
-		for _, seq := range r.workers.messagesOf(x) {
-			r.extendInBuffer(seq, r.pending.msgs[seq])
+	for seq, p := range r.pending.all() {
+		if p.worker() != nil {
+			r.extendInBuffer(seq, p)
 		}
 	}
 }

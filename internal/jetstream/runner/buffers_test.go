@@ -41,7 +41,12 @@ func TestAckWaitInABuffer(t *testing.T) {
 		{name: "another client", metadata: ordered, inboxes: [2]string{"_INBOX.a", "_INBOX.b"}, clients: [2]Client{{1, 1}, {1, 2}},
 			atSix: answer(1, ""), want: []int{0, 16, 10, 10, 10}},
 		{name: "a new runner", metadata: ordered, atSix: func(w *world) { w.takeOver(); w.settle() }, want: []int{16, 16, 16, 16, 16}},
-		{name: "without an order", atSix: answer(1, ""), want: []int{0, 10, 10, 10, 10}},
+		{name: "without an order", atSix: answer(1, ""), want: []int{0, 16, 16, 16, 10}},
+		{name: "skipped without an order", atSix: answer(2, ""), want: []int{10, 0, 16, 16, 10}},
+		{name: "passed without an order", want: []int{0, 10, 0, 16, 10}, atSix: func(w *world) {
+			w.ack(1, 3, 3, "", "")
+			w.ack(1, 1, 1, "", "")
+		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			bubble(t, api.ConsumerConfig{AckPolicy: api.AckExplicit, AckWait: 10 * time.Second, Metadata: c.metadata}, func(w *world) {
@@ -81,7 +86,7 @@ func TestNotesOfAnswersAreBounded(t *testing.T) {
 	cfg := &api.ConsumerConfig{AckWait: 30 * time.Second}
 	var b buffer
 	for i := range 1_000_000 {
-		b.note(uint64(i), cfg, time.Duration(i)*time.Millisecond)
+		b.answers.note(uint64(i), cfg, time.Duration(i)*time.Millisecond)
 		if len(b.answers) > answersPerWait+2 {
 			t.Fatalf("%d notes after %d answers", len(b.answers), i)
 		}

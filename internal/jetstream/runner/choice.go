@@ -14,7 +14,7 @@ func (r *Runner) nextMessage(w *request, m *msg.Message, now time.Time) (p pendi
 		return p, nothing
 	}
 	seq, otherwise := r.nextDue(w), nothing
-	if w != nil && r.workers != nil && r.numDue() > 0 {
+	if w != nil && r.numDue() > 0 && r.workers != nil && r.judgesWorkers() {
 		if r.getsNoRetries(w) {
 			seq, otherwise = 0, notForPull
 		} else if last := r.nextAlone(); last != 0 {

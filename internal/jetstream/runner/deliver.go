@@ -278,6 +278,9 @@ func (r *Runner) noteDelivery(m *msg.Message, was pendingMsg, w *request, gated 
 	}
 	if r.takesAcks {
 		p.sent, p.to = r.wall.UnixNano(), r.recipientOf(w)
+		if r.acksAll() {
+			r.readers.noteDelivery(&was, &p)
+		}
 		if !gated {
 			p.state, p.deadline = inFlight, r.deadline(p.sent, uint64(p.deliveries))
 		} else if inDoubt {
@@ -311,7 +314,7 @@ func (r *Runner) put(w *request, reply []byte, m *msg.Message, size int, gated b
 	var to []byte
 	if w == nil {
 		to = r.pushing.to
-		if r.jobs.WatchesClients {
+		if r.jobs.WatchesClients || (r.acksAll() && r.cfg.DeliverGroup != "") {
 			hdr = wire.SetHeader(hdr, router.ReceiptHeader, r.cfg.DeliverGroup)
 		}
 	} else {

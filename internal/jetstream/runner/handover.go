@@ -13,6 +13,9 @@ type Handover struct {
 	Doubt time.Duration `json:"doubt,omitempty"`
 	// Naks has the sequence and the number of deliveries of messages that were handed back.
 	Naks [][2]uint64 `json:"naks,omitempty"`
+	// SameSubscribers means that the present subscribers of a push consumer with the ack policy all
+	// have got all pending messages.
+	SameSubscribers bool `json:"same_subscribers,omitempty"`
 }
 
 // maxNaks bounds Handover.Naks.
@@ -43,7 +46,7 @@ func (r *Runner) handover() (h Handover, ok bool) {
 	if !r.succession.drained || r.succession.drainedAt != r.state.Delivered.Consumer {
 		return h, false
 	}
-	h = Handover{Consumer: r.id.ID, Epoch: r.id.Epoch, Doubt: r.doubtLeft()}
+	h = Handover{Consumer: r.id.ID, Epoch: r.id.Epoch, Doubt: r.doubtLeft(), SameSubscribers: r.hasSameSubscribers()}
 	for seq, p := range r.pending.all() {
 		if len(h.Naks) == min(maxNaks, r.pending.numRetries()) {
 			break
@@ -63,6 +66,9 @@ func (r *Runner) takeHandover(h Handover) {
 		return
 	}
 	r.succession.taken, r.succession.doubtUntil = true, r.elapsed+h.Doubt
+	if h.SameSubscribers {
+		r.joinEarlierSubscribers()
+	}
 	for _, nak := range h.Naks {
 		p, _ := r.pending.get(nak[0])
 		next := p

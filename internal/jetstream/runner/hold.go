@@ -66,7 +66,7 @@ func (r *Runner) takeHold(a *Ack, by consumer.Holder) error {
 		return ErrBusy
 	}
 	r.active = r.now
-	r.noteAnswer(a)
+	r.noteAnswer(a, new(r.pending.msgs[a.Stream]))
 	if r.cfg.AckPolicy != api.AckExplicit {
 		return apierr.WeirAckInvalid("the consumer " + r.id.Consumer + " does not have ack policy explicit")
 	}

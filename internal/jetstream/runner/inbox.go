@@ -167,7 +167,7 @@ func (r *Runner) ReplaceBy(to *Runner) {
 		if h, ok := r.handover(); ok {
 			to.TakeHandover(h)
 		}
-		acks := slices.Concat(r.workers.receipts(), r.pulls.recall(), r.postponed)
+		acks := slices.Concat(r.receipts(), r.pulls.recall(), r.postponed)
 		for _, a := range acks {
 			a.SentTo = r.firstRunnerOf(a)
 		}

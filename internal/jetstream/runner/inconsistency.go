@@ -156,6 +156,9 @@ func (a *audit) checkWorkers() {
 		a.recounted("messages of a worker", x.messages, n)
 		a.recounted("last attempts of a worker", x.alone, alone[x])
 		a.recounted("listed messages of a worker", len(ws.messagesOf(x)), n)
+		if x.key.subscribers != 0 {
+			continue // they are not listed
+		}
 		a.want((ws.byKey[x.key] == x) == (x.endedAt == 0), "the list of workers is wrong about connection", x.key.ID)
 		a.want(x.conn != nil || n > 0, "an unwatched worker stays without messages: connection", x.key.ID)
 	}

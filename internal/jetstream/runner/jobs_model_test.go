@@ -93,6 +93,9 @@ func (c *fakeConnection) Client() Client                           { return Clie
 func (c *fakeConnection) PassOnAck(string, string, []byte, []byte) {}
 
 func (c *fakeConnection) Watch(tell func(News)) (stop func()) {
+	if c.w == nil {
+		return nil
+	}
 	var ended bool
 	c.w.set(func() { c.watches, ended = append(c.watches, tell), c.ended })
 	tell(News{Name: fmt.Sprint("worker-", c.id), Ended: ended})

@@ -66,6 +66,9 @@ type recipient struct {
 	client Client
 	worker *worker // nil without Runner.workers, or if the worker is not known
 	buffer *buffer // nil without Runner.buffers
+	// since is the consumer sequence with which the message came from another reader to this one,
+	// or 0. Only the ack policy all sets it.
+	since uint64
 }
 
 // recipient returns the last client of the message. Its worker and its buffer count only while
@@ -81,7 +84,12 @@ func (p *pendingMsg) recipient() recipient {
 }
 
 // worker returns the worker that has the message, or nil.
-func (p *pendingMsg) worker() *worker { return p.recipient().worker }
+func (p *pendingMsg) worker() *worker {
+	if p.to == nil || !p.state.isWithClient() {
+		return nil
+	}
+	return p.to.worker
+}
 
 // isDelayed reports whether the message waits for the end of a delay. With an order or options for
 // jobs, a postdated message is in flight; see adoptPostdated.
@@ -111,9 +119,15 @@ func (p pendingMsg) asDue() pendingMsg {
 // is nil.
 func (r *Runner) recipientOf(w *request) *recipient {
 	if w == nil {
+		if r.hasSubscribersAsWorker() {
+			return r.pushing.subscribers
+		}
 		return r.buffers.unknownRecipient()
 	}
-	to := recipient{w.client, r.workers.of(w), r.buffers.of(w)}
+	if last := w.recipient; last != nil && r.buffers == nil && last.worker == w.worker {
+		return last
+	}
+	to := recipient{client: w.client, worker: r.workers.of(w), buffer: r.buffers.of(w)}
 	if w.recipient == nil || *w.recipient != to {
 		w.recipient = new(to)
 	}
@@ -140,16 +154,21 @@ func (r *Runner) change(seq uint64, was, p pendingMsg) {
 		r.withdrawn = append(r.withdrawn, seq)
 	}
 	r.pending.replace(seq, &was, &p)
-	if r.workers != nil || r.buffers != nil {
-		from, to := was.recipient(), p.recipient()
-		r.buffers.move(from.buffer, to.buffer)
-		r.workers.move(seq, from.worker, to.worker)
-		if was.alone && from.worker != nil {
-			from.worker.alone--
+	if r.buffers != nil {
+		r.buffers.move(was.recipient().buffer, p.recipient().buffer)
+	}
+	from, to := was.worker(), p.worker()
+	if from != to {
+		r.workers.move(seq, from, to)
+		if was.state != notPending && to != nil {
+			r.readers.changes++
 		}
-		if p.alone && to.worker != nil {
-			to.worker.alone++
-		}
+	}
+	if was.alone && from != nil {
+		from.alone--
+	}
+	if p.alone && to != nil {
+		to.alone++
 	}
 	if was.state == onHold && p.state != onHold {
 		r.endHold(seq)

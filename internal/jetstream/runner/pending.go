@@ -169,6 +169,17 @@ func (s *pendingSet) passTo(seq uint64, visit func(seq uint64, p pendingMsg)) {
 	}
 }
 
+// after returns the sequences above seq, for a consumer that delivers in the order of the stream.
+// They may be stale.
+func (s *pendingSet) after(seq uint64) []uint64 {
+	list := s.order[s.head:]
+	if len(list) == 0 || list[0] > seq {
+		return list
+	}
+	i, _ := slices.BinarySearch(list, seq+1)
+	return list[i:]
+}
+
 // nextDeadline is the earliest deadline, 0 when there is none.
 func (s *pendingSet) nextDeadline() int64 {
 	for s.risingHead < len(s.rising) && s.stale(s.rising[s.risingHead]) {

@@ -68,6 +68,11 @@ type pushState struct {
 	// node is the result of listenerNode until the elapsed time nodeUntil.
 	node      base.NodeID
 	nodeUntil time.Duration
+	// subscribers is the recipient of deliveries, or nil without Runner.workers. With the ack
+	// policy all, it is replaced whenever a subscription begins or ends. earlier is the worker of
+	// the messages that earlier runners have delivered, or nil.
+	subscribers *recipient
+	earlier     *worker
 }
 
 func (s *pushState) isBound() bool { return s != nil && s.bound }
@@ -97,6 +102,9 @@ func (s *pushState) checkInterest(now time.Time) {
 	s.bound = s.hasListener()
 	if r.resubscribed.Swap(false) || !s.bound {
 		s.mayLackLast = true
+		if r.acksAll() {
+			s.changeSubscribers(was && !s.bound && !s.halted)
+		}
 	}
 	if s.bound || was {
 		r.active = now

@@ -12,15 +12,20 @@ const unwatchedReceipt = "+GOT %d %d %q"
 // maxReceipt bounds the payload of a receipt, in bytes.
 const maxReceipt = 8 << 10
 
+// maxPlainReceipts bounds the receipts of a consumer that does not judge its workers. Each is a
+// request between servers, and many consumers may move at once. It is above the default of
+// max_ack_pending.
+const maxPlainReceipts = 4 << 10
+
 // receipts tell the next runner which workers have messages.
-func (ws *workers) receipts() (acks []*Ack) {
-	if ws == nil {
-		return nil
-	}
-	for seq, p := range ws.pending.msgs {
+func (r *Runner) receipts() (acks []*Ack) {
+	for seq, p := range r.pending.msgs {
 		x := p.worker()
-		if x == nil || p.state == atGate {
+		if x == nil || x.key.subscribers != 0 || p.state == atGate {
 			continue
+		}
+		if len(acks) == maxPlainReceipts && !r.judgesWorkers() {
+			break
 		}
 		a := &Ack{Stream: seq, Consumer: p.delivery, Deliveries: uint64(p.deliveries), Payload: ReceiptWord, From: x.conn}
 		if x.conn == nil {
@@ -35,7 +40,8 @@ func (ws *workers) receipts() (acks []*Ack) {
 // worker, because a late receipt may be for an earlier consumer of the same name.
 func (r *Runner) takeReceipt(a *Ack) {
 	p, _ := r.pending.get(a.Stream)
-	if r.workers == nil || p.state != inFlight && p.state != onHold || uint64(p.deliveries) != a.Deliveries || p.worker() != nil {
+	isKnown := p.worker() != nil && p.worker().key.subscribers == 0
+	if r.workers == nil || p.state != inFlight && p.state != onHold || uint64(p.deliveries) != a.Deliveries || isKnown {
 		return
 	}
 	next, key := p, workerKey{unwatched: true}

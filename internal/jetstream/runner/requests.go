@@ -374,7 +374,7 @@ func (wp *waitingPulls) passOn(acks []*Ack) {
 			wp.r.env.Ack(a.Subject(wp.r.ackPrefix), a.Reply, header, a.Payload)
 		}
 	}
-	for _, a := range wp.r.workers.receipts() {
+	for _, a := range wp.r.receipts() {
 		again(a)
 	}
 	for _, a := range acks {

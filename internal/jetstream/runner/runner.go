@@ -120,6 +120,7 @@ type Runner struct {
 	sharing       *sharing
 	buffers       *buffers // nil without an order
 	workers       *workers
+	readers       readers
 	receiptsUntil time.Duration // an elapsed time, or 0; see awaitsReceipts
 	// returnedUpTo is the last sequence that may be a letter for another consumer, as far as
 	// Returned has said.
@@ -231,6 +232,7 @@ func New(env *Env, sched *Scheduler, id Identity, cfg *api.ConsumerConfig, st St
 		jobs:      &noJobs, maxRetries: consumer.MaxRetries,
 	}
 	r.begin(env)
+	r.workers = newWorkers(cfg, &r.pending)
 	r.mailbox.of, r.mailbox.sched = r, sched
 	r.deltas, r.pulls.r, r.pin.r = deltaWriter{r: r, sent: st.Ticket, committed: st.Ticket, sentAt: r.elapsed - shareTime}, r, r
 	if st.Options.HasKeys() {
@@ -270,7 +272,9 @@ func (r *Runner) setOptions(o *consumer.Options) {
 	if o != nil {
 		r.jobs = &o.Jobs
 	}
-	r.followWorkers()
+	if r.judgesWorkers() {
+		r.workers.listMessages()
+	}
 	r.rate.change(before.Rate, r.jobs.Rate, r.elapsed)
 	if r.keys != nil {
 		r.keys.options = o
@@ -288,7 +292,7 @@ func (r *Runner) configure(cfg *api.ConsumerConfig) {
 	case cfg.DeliverSubject == "":
 		r.pushing = nil
 	case cfg.DeliverSubject != r.watched:
-		r.pushing = &pushState{r: r}
+		r.pushing = &pushState{r: r, subscribers: r.subscribersRecipient(firstSubscribers)}
 	}
 	switch paced := cfg.RateLimit > 0 || cfg.ReplayPolicy == api.ReplayOriginal; {
 	case !paced:

@@ -23,7 +23,7 @@ const (
 // noteSilence is called when the ack wait of a message has ended, before its delivery fails.
 func (r *Runner) noteSilence(p pendingMsg) {
 	x := p.worker()
-	if x == nil || x.silentIn == r.turn || r.acksAll() {
+	if x == nil || x.silentIn == r.turn || r.acksAll() || !r.judgesWorkers() {
 		return
 	}
 	x.silentIn = r.turn

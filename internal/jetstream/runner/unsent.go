@@ -74,6 +74,9 @@ func (r *Runner) mustWithdraw(g *gatedMsg) bool {
 	case g.pull != nil:
 		return !r.pulls.clientConnected(g.pull) || g.pull.halted
 	}
+	if r.acksAll() && r.pushing != nil && r.pushing.hasOtherSubscribers(new(r.pending.msgs[g.seq])) {
+		return true // an ack of the new subscribers would cover the messages of the earlier ones
+	}
 	return string(g.to) != r.cfg.DeliverSubject || !r.pushing.hasListener() || r.pushing.halted
 }
 

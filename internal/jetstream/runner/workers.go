@@ -1,12 +1,14 @@
 package runner
 
 import (
+	"maps"
 	"math"
 	"slices"
 	"strings"
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/protocol/api"
 )
 
 // Connection is the way from a runner to the connection of a client, on any node of the cluster.
@@ -30,30 +32,36 @@ type News struct {
 // maxWorkerName bounds the name of a client that is kept, in bytes.
 const maxWorkerName = 128
 
-// workers has the connections that take the messages. It is nil for a consumer without
-// options that need this. Unlike buffers, it never takes two connections for one client, because
-// the end of one must not take messages from the other.
+// workers has the connections that take the messages. It is nil for a consumer whose messages have
+// no ack wait. Unlike buffers, it never takes two connections for one client, because the end of
+// one must not take messages from the other.
 type workers struct {
 	byKey   map[workerKey]*worker
 	pending *pendingSet
-	known   int // messages whose worker is known
+	// lists means that each worker has its seqs. That costs time for each message, and pays only if
+	// very many are pending, as in a job queue.
+	lists bool
+	known int // messages whose worker is known
 	// silent has the workers that have let an ack wait end and have not answered since, with the
 	// elapsed time until which retries wait for other workers.
 	silent base.Recent[workerKey, time.Duration]
 }
 
 // workerKey identifies a worker by its connection. If that is not known, as behind a leaf node, the
-// inbox of its pulls takes its place.
+// inbox of its pulls takes its place. The subscribers of a deliver subject count as one worker.
 type workerKey struct {
 	Client
 	unwatched bool
 	inbox     string
+	// subscribers is 0 for a worker that pulls; see pushState.subscribers.
+	subscribers uint32
 }
 
 // worker is a connection that takes the consumer's messages. A watched worker is listed until its
-// connection ends, and any other while it has messages.
+// connection ends, the subscribers of a deliver subject never, and any other while it has messages.
 type worker struct {
 	key      workerKey
+	reader   workerKey // see covers.go
 	name     string
 	conn     Connection // nil if it is not watched
 	stop     func()     // ends the watch
@@ -65,29 +73,41 @@ type worker struct {
 	// time of its last answer.
 	reached    uint64
 	answeredAt time.Duration
-	silentIn   uint64 // the last turn in which one of its ack waits has ended
+	front      answerLog // the answers that were for the delivery reached
+	silentIn   uint64    // the last turn in which one of its ack waits has ended
+	covered    coverage
 }
 
-// followWorkers begins to keep track of workers if the consumer's options need that.
-func (r *Runner) followWorkers() {
-	if r.workers != nil || !r.takesAcks || !r.state.Options.HasJobs() && !r.sendsLetters() {
+// newWorkers returns nil if the messages of a consumer have no ack wait.
+func newWorkers(cfg *api.ConsumerConfig, pending *pendingSet) *workers {
+	if cfg.AckPolicy == api.AckNone || cfg.AckPolicy == api.AckFlowControl {
+		return nil
+	}
+	ws := &workers{pending: pending}
+	ws.silent.Keep, ws.silent.Max = time.Hour, 1<<12
+	return ws
+}
+
+// listMessages begins to keep worker.seqs.
+func (ws *workers) listMessages() {
+	if ws == nil || ws.lists {
 		return
 	}
-	r.workers = &workers{byKey: map[workerKey]*worker{}, pending: &r.pending}
-	r.workers.silent.Keep, r.workers.silent.Max = time.Hour, 1<<12
-	for _, w := range r.pulls.queue.list {
-		w.worker = r.workerOf(w.conn)
-	}
-	for seq, p := range r.pending.all() {
-		if x := r.workers.byKey[workerKey{Client: p.recipient().client}]; x != nil && p.state.isWithClient() {
-			r.change(seq, p, p.with(x))
+	ws.lists = true
+	for seq, p := range ws.pending.msgs {
+		if x := p.worker(); x != nil {
+			x.seqs = append(x.seqs, seq)
 		}
 	}
 }
 
+// judgesWorkers reports whether the consumer has options that need to know how each attempt of a
+// worker ends. Other consumers only ask which messages are in the same buffer.
+func (r *Runner) judgesWorkers() bool { return r.state.Options.HasJobs() || r.sendsLetters() }
+
 // with returns the message as one that a worker has, or an unknown client if x is nil.
 func (p pendingMsg) with(x *worker) pendingMsg {
-	p.to = &recipient{worker: x, buffer: p.recipient().buffer}
+	p.to = &recipient{worker: x, buffer: p.recipient().buffer, since: p.recipient().since}
 	if x != nil {
 		p.to.client = x.key.Client
 	}
@@ -104,12 +124,12 @@ func (r *Runner) workerOf(conn Connection) *worker {
 	if x := r.workers.byKey[key]; x != nil {
 		return x
 	}
-	x := &worker{key: key, conn: conn}
+	x := &worker{key: key, reader: key.reader(), conn: conn}
 	x.stop = conn.Watch(func(n News) { r.post(func(r *Runner) { r.hear(x, n) }) })
 	if x.stop == nil {
 		return nil
 	}
-	r.workers.byKey[key] = x
+	base.Put(&r.workers.byKey, key, x)
 	return x
 }
 
@@ -182,12 +202,11 @@ func (ws *workers) of(w *request) *worker {
 
 // move takes a message from one worker to another. Either may be nil.
 func (ws *workers) move(seq uint64, from, to *worker) {
-	if from == to {
-		return
-	}
 	if to != nil {
 		ws.known++
 		to.messages++
+	}
+	if to != nil && ws.lists {
 		to.seqs = append(to.seqs, seq)
 		if len(to.seqs) > 2*to.messages+minKeySeqs {
 			to.seqs = ws.messagesOf(to)
@@ -199,8 +218,9 @@ func (ws *workers) move(seq uint64, from, to *worker) {
 	ws.known--
 	from.messages--
 	switch {
-	case from.messages == 0 && from.conn == nil:
+	case from.messages == 0 && from.conn == nil && from.key.subscribers == 0:
 		delete(ws.byKey, from.key)
+	case !ws.lists:
 	case from.messages == 0:
 		from.seqs = from.seqs[:0]
 	case from.seqs[0] == seq: // most workers answer in order, and so leave no stale entries
@@ -210,7 +230,14 @@ func (ws *workers) move(seq uint64, from, to *worker) {
 
 // messagesOf returns the sequences of a worker's messages, in ascending order.
 func (ws *workers) messagesOf(x *worker) []uint64 {
-	seqs := slices.DeleteFunc(slices.Clone(x.seqs), func(seq uint64) bool {
+	if x.messages == 0 {
+		return nil
+	}
+	seqs := slices.Clone(x.seqs)
+	if !ws.lists {
+		seqs = slices.Collect(maps.Keys(ws.pending.msgs))
+	}
+	seqs = slices.DeleteFunc(seqs, func(seq uint64) bool {
 		p, _ := ws.pending.get(seq)
 		return p.worker() != x
 	})
@@ -220,7 +247,7 @@ func (ws *workers) messagesOf(x *worker) []uint64 {
 
 func (ws *workers) unwatched(key workerKey) *worker {
 	if ws.byKey[key] == nil {
-		ws.byKey[key] = &worker{key: key}
+		base.Put(&ws.byKey, key, &worker{key: key, reader: key.reader()})
 	}
 	return ws.byKey[key]
 }
@@ -239,7 +266,10 @@ func (r *Runner) hear(x *worker, n News) {
 		r.stopFollowing(x)
 		return
 	}
-	x.endedAt = r.wall.UnixNano()
+	x.endedAt, x.front = r.wall.UnixNano(), nil
+	if r.acksAll() {
+		r.repeatMessagesOf(x)
+	}
 	if !r.jobs.WatchesClients {
 		return
 	}
@@ -260,10 +290,14 @@ func (r *Runner) hear(x *worker, n News) {
 
 // stopFollowing turns a worker whose node is lost into one that is not watched. Its messages still
 // count for weir.worker_in_flight, because the connection may be the same when the node is back.
+// With the ack policy all they have no worker, because they may have been lost with the link.
 func (r *Runner) stopFollowing(x *worker) {
 	for _, seq := range r.workers.messagesOf(x) {
-		to := r.workers.unwatched(workerKey{Client: x.key.Client, unwatched: true})
-		to.name = x.name
+		var to *worker
+		if !r.acksAll() {
+			to = r.workers.unwatched(workerKey{Client: x.key.Client, unwatched: true})
+			to.name = x.name
+		}
 		p, _ := r.pending.get(seq)
 		r.change(seq, p, p.with(to))
 	}

@@ -1,0 +1,111 @@
+package endtoend
+
+import (
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"weir/internal/host/virtual/virtualtest"
+)
+
+const defaultAckWait = 30 * time.Second
+
+// TestDefaultWorkersWorkOnce checks that no ack wait ends in the buffer of a worker that needs
+// longer than an ack wait for the messages that its client fetches ahead.
+func TestDefaultWorkersWorkOnce(t *testing.T) {
+	const messages = 1000
+	twoPulling := func(q *jobQueue, work func(delivery)) {
+		q.worker("a", 0).handle(work)
+		q.worker("b", 1).handle(work)
+	}
+	for _, c := range []struct {
+		name  string
+		cfg   jetstream.ConsumerConfig
+		start func(q *jobQueue, work func(delivery))
+	}{
+		{name: "pull", start: twoPulling},
+		{name: "moves", start: twoPulling},
+		{name: "pool on one buffer", start: func(q *jobQueue, work func(delivery)) {
+			w := q.worker("a", 0).consume()
+			for i := range 3 {
+				go func() {
+					for list := w.await(1, time.Minute); len(list) > 0; list = w.await(1, time.Minute) {
+						time.Sleep(time.Duration(i) * time.Second)
+						work(list[0])
+					}
+				}()
+			}
+		}},
+		{"push", jetstream.ConsumerConfig{DeliverSubject: "pushed"}, func(q *jobQueue, work func(delivery)) {
+			q.worker("a", 0).handle(work)
+		}},
+		{"deliver group", jetstream.ConsumerConfig{DeliverSubject: "pushed", DeliverGroup: "g"}, twoPulling},
+		{"ack all", jetstream.ConsumerConfig{AckPolicy: jetstream.AckAllPolicy}, twoPulling},
+	} {
+		virtualtest.Case(t, c.name, func(t *testing.T) {
+			q := startJobs(t)
+			c.cfg.AckWait = defaultAckWait
+			q.create(c.cfg, "")
+			var runs atomic.Int64
+			c.start(q, func(d delivery) {
+				time.Sleep(100 * time.Millisecond)
+				runs.Add(1)
+				_ = d.Ack() // a lost ack shows as a second run
+			})
+			q.add("a*1000")
+			if c.name == "moves" {
+				time.Sleep(10 * time.Second)
+				plannedMove.happen(q)
+			}
+			time.Sleep(4 * time.Minute)
+			if runs.Load() != messages {
+				t.Errorf("%d messages were processed %d times", messages, runs.Load())
+			}
+		})
+	}
+}
+
+// TestDefaultWorkerLosesMessages checks when the messages come again that a worker does not answer.
+func TestDefaultWorkerLosesMessages(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		q := startJobs(t)
+		for _, c := range []struct {
+			name, want string
+			act        func(nc *nats.Conn, list []delivery)
+			after      time.Duration
+		}{
+			{"hangs at once", "a1#2 a2#2 a3#2", func(*nats.Conn, []delivery) {}, defaultAckWait},
+			{"hangs later", "a2#2 a3#2", func(_ *nats.Conn, list []delivery) {
+				time.Sleep(10 * time.Second)
+				q.ack(list[0])
+			}, 10*time.Second + defaultAckWait},
+			{"leaves", "a2#2 a3#2", func(nc *nats.Conn, list []delivery) {
+				time.Sleep(10 * time.Second)
+				q.ack(list[0])
+				nc.Close()
+			}, defaultAckWait},
+			{"skips one beside a long one", "a2#2", func(_ *nats.Conn, list []delivery) {
+				q.ack(list[2])
+				for range 5 {
+					time.Sleep(5 * time.Second)
+					q.must(list[0].InProgress())
+				}
+			}, defaultAckWait},
+		} {
+			virtualtest.Step(t, c.name, func() {
+				q.recreate(jetstream.ConsumerConfig{AckWait: defaultAckWait}, "")
+				q.add("a*3")
+				w, began := q.worker("w", 0), time.Now()
+				list := w.take("a1 a2 a3")
+				other := q.worker("other", 1).consume()
+				c.act(w.Conn, list)
+				again := other.await(3, time.Until(began.Add(c.after+time.Second)))
+				q.arrived(q.expect(bySequence(again), c.want), began, c.after, c.after)
+				other.Close()
+			})
+		}
+	})
+}

@@ -1,0 +1,72 @@
+package runner
+
+// A push consumer does not know which connection gets a delivery, unless it asks for receipts. So
+// the subscribers of its deliver subject count as one worker. With the ack policy all, another
+// worker takes their place whenever the router says that a subscription has begun or ended.
+
+// The values of workerKey.subscribers count up from these.
+const (
+	earlierSubscribers = 1 // those of earlier runners
+	firstSubscribers   = 2
+)
+
+// subscribersRecipient returns a new worker for the subscribers of the deliver subject.
+func (r *Runner) subscribersRecipient(number uint32) *recipient {
+	if r.workers == nil {
+		return nil
+	}
+	key := workerKey{subscribers: number}
+	return &recipient{worker: &worker{key: key, reader: key}}
+}
+
+// hasSubscribersAsWorker reports whether this is a push consumer whose subscribers count as one
+// worker. An order by key has a buffer for them, and receipts tell them apart.
+func (r *Runner) hasSubscribersAsWorker() bool {
+	return r.pushing != nil && r.workers != nil && r.buffers == nil && !r.jobs.WatchesClients
+}
+
+// changeSubscribers begins a new reader. haveLeft means that the subscribers have left by
+// themselves. Those that a stopping server sends away come back, and answer their messages.
+func (s *pushState) changeSubscribers(haveLeft bool) {
+	r, x := s.r, s.subscribers.worker
+	if haveLeft {
+		if s.earlier != nil {
+			r.repeatMessagesOf(s.earlier)
+		}
+		r.repeatMessagesOf(x)
+	}
+	s.subscribers = r.subscribersRecipient(x.key.subscribers + 1)
+}
+
+// isFormerSubscribers reports whether a worker stands for earlier subscribers of a deliver subject.
+func (r *Runner) isFormerSubscribers(x *worker) bool {
+	return x.key.subscribers != 0 && (r.pushing == nil || !isOneReader(x, r.pushing.subscribers.worker))
+}
+
+// hasOtherSubscribers reports whether the subscribers may have changed since a message's delivery.
+func (s *pushState) hasOtherSubscribers(p *pendingMsg) bool {
+	x, _ := p.lastWorker()
+	return s.r.resubscribed.Load() || !isOneReader(x, s.subscribers.worker)
+}
+
+// hasSameSubscribers returns Handover.SameSubscribers.
+func (r *Runner) hasSameSubscribers() bool {
+	if !r.acksAll() || r.pushing == nil {
+		return false
+	}
+	for _, p := range r.pending.all() {
+		if r.pushing.hasOtherSubscribers(&p) {
+			return false
+		}
+	}
+	return true
+}
+
+// joinEarlierSubscribers makes the subscribers of the previous runner and the first ones of this
+// runner one reader.
+func (r *Runner) joinEarlierSubscribers() {
+	if r.pushing != nil && r.pushing.earlier != nil {
+		r.pushing.earlier.reader = workerKey{subscribers: firstSubscribers}
+		r.readers.changes++
+	}
+}
