@@ -78,6 +78,8 @@ type Config struct {
 	Unreached func() []string
 	// IsSilent reports whether a linked node has sent nothing for about a second. It may be nil.
 	IsSilent func(base.NodeID) bool
+	// Lapses is cluster.Mesh.Lapses. It may be nil.
+	Lapses func() (count uint64, ok bool)
 	// Pulls, unless nil, keeps its notes in the store while the node runs.
 	Pulls *pulls.Tracker
 
@@ -244,7 +246,7 @@ func (n *Node) initReplicas() {
 	n.env = &replica.Services{
 		Tasks: n.tasks, Self: n.ID(), Cluster: cfg.Cluster, Domain: cfg.Domain, AckV2: cfg.AckV2, ReplyV2: cfg.ReplyV2, Logger: cfg.Logger, Accounts: cfg.Accounts, Router: cfg.Router,
 		Links: cfg.Links, Calls: n.calls, Peers: n.Table, Clocks: n.clocks, FS: cfg.FS, Dir: cfg.Dir, Disk: n.disk,
-		AckPublishes: n.newAckPublishes(), Events: n.events, IsSilent: cfg.IsSilent,
+		AckPublishes: n.newAckPublishes(), Events: n.events, IsSilent: cfg.IsSilent, Lapses: cfg.Lapses,
 	}
 	n.Set = replica.NewSet(n.env, cfg.BalanceAfter)
 	n.SetLimits(n.Room(), cfg.Batches, cfg.Backlog)

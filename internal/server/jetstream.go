@@ -169,7 +169,8 @@ func (s *Server) newJetStream(cfg *config.Config, store storeFS, identity stored
 		FS:      store.fs, Dir: store.dir, LogRoom: js.capacity.logRoom(),
 		UniqueTag: cfg.JetStream.UniqueTag, PlainRaft: cfg.JetStream.PlainRaft,
 		Accounts: s.accounts, Router: s.router, Links: s.links(), RTT: s.links().RTT, Distance: s.links().Distance, Pulls: s.pulls,
-		Protocol: s.protocol, Roster: s.roster, Unreached: s.mesh.Unreached, IsSilent: s.mesh.IsSilent, Clock: s.clock, Logger: s.log,
+		Protocol: s.protocol, Roster: s.roster, Unreached: s.mesh.Unreached, IsSilent: s.mesh.IsSilent, Lapses: s.mesh.Lapses,
+		Clock: s.clock, Logger: s.log,
 	}
 	if s.cfg.Gateway.Enabled() {
 		nodeConfig.Joined = s.joinedMetaGroup

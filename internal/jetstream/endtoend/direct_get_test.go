@@ -1,7 +1,11 @@
 package endtoend
 
 import (
+	"context"
 	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
 
 	"weir/internal/base/basetest"
 	"weir/internal/host/virtual/virtualtest"
@@ -23,6 +27,65 @@ func TestDirectGetOfASubjectWithoutHeaders(t *testing.T) {
 			if got := m.Header.Get("Status"); got != want || want == "" && (string(m.Data) != "1" || len(m.Header) > 0) {
 				t.Errorf("%s: %v %s", body, m.Header, m.Data)
 			}
+		}
+	})
+}
+
+// A bucket's leader is suspended until another has confirmed a new value. A get that reaches it
+// meanwhile is answered with that value. Then gets need no other server again.
+func TestGetFromSuspendedLeader(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		r := servertest.StartAPICluster(t, 3)
+		must := func(err error) {
+			t.Helper()
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		bucketOn := func(server int) jetstream.KeyValue {
+			js, err := jetstream.New(r.As(t, "app", server))
+			must(err)
+			kv, err := js.KeyValue(r.Ctx, "b")
+			must(err)
+			return kv
+		}
+		want := func(kv jetstream.KeyValue, value string) {
+			t.Helper()
+			entry, err := kv.Get(r.Ctx, "k")
+			must(err)
+			if string(entry.Value()) != value {
+				t.Errorf("got %s, want %s", entry.Value(), value)
+			}
+		}
+		_, err := r.JS.CreateKeyValue(r.Ctx, jetstream.KeyValueConfig{Bucket: "b", Replicas: 3})
+		must(err)
+		for _, value := range []string{"1", "2", "3", "4"} {
+			leader := r.Server(r.Info("KV_b").Cluster.Leader)
+			reader, writer := bucketOn(leader), bucketOn((leader+1)%3)
+			_, err = writer.PutString(r.Ctx, "k", "old")
+			must(err)
+			time.Sleep(time.Second)
+			r.Host(leader).Clock().Suspend()
+			r.Until("another leader confirms a value", func() bool {
+				_, err := writer.PutString(context.Background(), "k", value)
+				return err == nil
+			})
+			time.AfterFunc(moment, r.Host(leader).Clock().Resume)
+			want(reader, value)
+			time.Sleep(10 * time.Second)
+		}
+		leader := r.Server(r.Info("KV_b").Cluster.Leader)
+		reader := bucketOn(leader)
+		want(reader, "4")
+		time.Sleep(time.Minute)
+		for _, follower := range []int{(leader + 1) % 3, (leader + 2) % 3} {
+			r.Host(follower).Clock().Suspend()
+			defer r.Host(follower).Clock().Resume()
+		}
+		began := time.Now()
+		want(reader, "4")
+		if took := time.Since(began); took > moment {
+			t.Errorf("a get from an idle leader took %v", took)
 		}
 	})
 }

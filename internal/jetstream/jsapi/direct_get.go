@@ -16,10 +16,11 @@ import (
 )
 
 // directGet answers $JS.API.DIRECT.GET.<stream> with raw messages, whose headers give their
-// position, or with a status. The stream's leader answers, because it is never behind. If there has
-// been no leader for a while, any replica answers. The leader of a mirror in another cluster may
-// answer, too, from the mirror's messages: see Node.DirectReader. A stream that has neither
-// allow_direct nor such a mirror gives no answer, like a stream that does not exist.
+// position, or with a status. The stream's leader answers, because it is never behind. If it may
+// have been replaced, it first asks a majority. If there has been no leader for a while, any
+// replica answers. The leader of a mirror in another cluster may answer, too, from the mirror's
+// messages: see Node.DirectReader. A stream that has neither allow_direct nor such a mirror gives
+// no answer, like a stream that does not exist.
 func (c *call) directGet() *apierr.Error {
 	st, err := c.directStream()
 	if st == nil {
@@ -68,7 +69,13 @@ func (c *call) directGetLast() *apierr.Error {
 // already been held or answered.
 func (c *call) directStream() (*replica.Stream, *apierr.Error) {
 	if st := c.node.DirectReplica(c.Account, c.stream()); st != nil {
-		return st, nil
+		if !st.MayBeReplaced() {
+			return st, nil
+		}
+		if !st.Confirm(func() { c.later(c.routeNow) }) {
+			c.svc.requests.Hold(c.Request)
+		}
+		return nil, nil
 	}
 	st, err := c.replica(nil)
 	switch {

@@ -45,6 +45,8 @@ type Services struct {
 	Meta   *metagroup.Member
 	// IsSilent may be nil; see ingest.Config.
 	IsSilent func(base.NodeID) bool
+	// Lapses may be nil; see confirmation.
+	Lapses func() (count uint64, ok bool)
 
 	FS     vfs.FS
 	Dir    string // of the store

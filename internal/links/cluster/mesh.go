@@ -228,7 +228,8 @@ type Mesh struct {
 	router      *router.Router
 	handler     Handler
 	owners      [256]requestOwner // by request kind; never changes after Start
-	incarnation uint64            // random; differs between runs of the node
+	lapses      lapses
+	incarnation uint64 // random; differs between runs of the node
 
 	ctx        context.Context
 	cancel     context.CancelFunc

@@ -30,6 +30,7 @@ type hearing struct {
 	lastRead int64         // of all links, at the last check
 	quiet    time.Duration // checkEvery for each check since then
 	reported bool          // the peer was silent at the last check
+	lapsed   bool          // the result of hasLapsed at the last check
 }
 
 // hasSpoken reports whether a link has brought data since the last check, and when.
@@ -68,6 +69,7 @@ func (m *Mesh) IsSilent(node base.NodeID) bool {
 func (m *Mesh) watchPeers() {
 	base.Every(m.cfg.Clock, checkEvery, m.ctx.Done(), func(time.Time) {
 		silent, changes := m.checkSilence()
+		m.lapses.noteCheck(m.cfg.Clock.Now())
 		for _, node := range silent {
 			m.cfg.Watcher.PeerSilent(node)
 		}
@@ -103,6 +105,11 @@ func (m *Mesh) checkSilence() (silent []base.NodeID, changes map[string]bool) {
 		if p.up && h.quiet == checkEvery {
 			p.raft.ping()
 		}
+		lapsed := p.hasLapsed()
+		if lapsed && !h.lapsed && p.info.JetStream {
+			m.lapses.count.Add(1)
+		}
+		h.lapsed = lapsed
 		isSilent := p.up && h.quiet > p.patience()
 		if isSilent {
 			silent = append(silent, node)

@@ -126,6 +126,13 @@ func (g *Group) CanDecide(alive func(base.ReplicaID) bool) bool {
 	return m.quorum(alive)
 }
 
+// IsOnlyVoter reports whether no other replica could be elected in the place of this one.
+func (g *Group) IsOnlyVoter() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.members.onlyVoter(g.replica)
+}
+
 func (n *raftNode) peerStatus(r base.Replica) PeerStatus {
 	p := PeerStatus{Replica: r, Learner: n.members.isLearner(r.ID)}
 	ago := n.ticks - n.heard[uint64(r.ID)]
