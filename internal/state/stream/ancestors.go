@@ -27,10 +27,13 @@ func WithAncestor(former map[string]uint64, identity string, last uint64) map[st
 	return former
 }
 
-// OnlyAncestors returns the ancestors among the former origins of a backup.
-func OnlyAncestors(former map[string]uint64) map[string]uint64 {
+// FormerOfMirror returns what a restored mirror needs of the former origins in a backup: its
+// ancestors, and the arrival of its undated messages.
+func FormerOfMirror(former map[string]uint64) map[string]uint64 {
 	former = maps.Clone(former)
-	maps.DeleteFunc(former, func(key string, _ uint64) bool { return !strings.HasPrefix(key, ancestorKey) })
+	maps.DeleteFunc(former, func(key string, _ uint64) bool {
+		return !strings.HasPrefix(key, ancestorKey) && !strings.HasPrefix(key, undatedKey)
+	})
 	return former
 }
 

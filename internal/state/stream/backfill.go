@@ -41,7 +41,7 @@ func (s *Stream) backfillOne(w *sweep, seq uint64) {
 	var d directives
 	d.parse(m.Header, s.ExactHeaders)
 	if ttl, ok := parseTTL(d.ttl); ok && w.Lifetimes {
-		s.ttls.add(m.Seq, m.Time, ttl)
+		s.ttls.add(m.Seq, s.agesFrom(m.Time), ttl)
 	}
 	if !w.Schedules || d.schedule.pattern == "" || s.checkSchedule(&d, &m) != nil {
 		return

@@ -141,7 +141,7 @@ func (o *origins) CopiedWhole(src *api.StreamSource) (last uint64, identity stri
 // not name any more.
 func (o *origins) HadOtherOrigins() bool {
 	for origin := range o.known {
-		isOrigin := !strings.HasPrefix(origin, "*") // not an ancestor, a bookmark or tenantsKey
+		isOrigin := !strings.HasPrefix(origin, "*") // not an ancestor, a bookmark or a key like tenantsKey
 		if _, named := o.named[origin]; isOrigin && !named {
 			return true
 		}
@@ -213,6 +213,7 @@ func (s *Stream) copyToMirror(now int64, c *Copied, stored *msg.Message) Publish
 		return Published{Err: e}
 	}
 	s.ids.forget(now, forgetMost)
+	s.noteArrival(c.Time, now)
 	return s.keep(now, d, stored)
 }
 

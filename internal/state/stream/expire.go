@@ -25,7 +25,7 @@ func (s *Stream) NextExpiry() int64 {
 		}
 	}
 	if state := s.store.State(); s.cfg.MaxAge > 0 && state.Msgs > 0 && s.nextAge != 0 {
-		due := base.After(state.FirstTime, s.cfg.MaxAge)
+		due := base.After(s.agesFrom(state.FirstTime), s.cfg.MaxAge)
 		if s.ttls.spared >= state.FirstSeq { // the first message never expires
 			due = max(due, s.nextAge)
 		}
@@ -60,7 +60,7 @@ func (s *Stream) Expire(now int64, visit func(marker *msg.Message, previous uint
 // age schedules the max_age expiry of a stored message, unless an earlier expiry is scheduled.
 func (s *Stream) age(m *msg.Message) {
 	if s.nextAge == 0 {
-		s.nextAge = base.After(m.Time, s.cfg.MaxAge)
+		s.nextAge = base.After(s.agesFrom(m.Time), s.cfg.MaxAge)
 	}
 }
 
@@ -75,7 +75,7 @@ func (s *Stream) expireByAge(now int64, visit func(*msg.Message, uint64)) {
 			s.nextAge = 0
 			return
 		}
-		if due := base.After(info.Time, s.cfg.MaxAge); due > now {
+		if due := base.After(s.agesFrom(info.Time), s.cfg.MaxAge); due > now {
 			s.nextAge = due
 			return
 		}

@@ -179,7 +179,7 @@ func (s *Stream) add(d *directives, m *msg.Message) {
 	}
 	s.store.Append(m)
 	s.age(m)
-	s.ttls.add(m.Seq, m.Time, ttl)
+	s.ttls.add(m.Seq, s.agesFrom(m.Time), ttl)
 }
 
 // unwanted reports whether a message is not kept, because no consumer is interested.

@@ -190,7 +190,7 @@ func (s *Stream) setConfig(cfg api.StreamConfig) error {
 }
 
 func (s *Stream) restartAging() {
-	s.nextAge = base.After(s.store.State().FirstTime, s.cfg.MaxAge)
+	s.nextAge = base.After(s.agesFrom(s.store.State().FirstTime), s.cfg.MaxAge)
 }
 
 func (s *Stream) saveHeader() {
