@@ -339,3 +339,22 @@ func TestRefusedCopyStopsNoPublisher(t *testing.T) {
 		wantPending(t, js, "S", "billing", 1)
 	})
 }
+
+func TestWaitingInterestStreamKeepsMessagesAtTheLimitOfASubject(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		const waits = "retention: interest, consumers { late { " + awaitsDead + " } } }\n"
+		s := servertest.StartReloaded(t, "jetstream { streams { S { max_msgs_per_subject: 3, "+waits+"VALUES { max_msgs_per_subject: 1, "+waits+"} }")
+		js, _ := jetstream.New(servertest.Connect(t, s.Server, ""))
+		for range 3 {
+			servertest.Publish(t.Context(), t, js, "S")
+			servertest.Publish(t.Context(), t, js, "VALUES") // a newer value takes the place of the older one
+		}
+		if _, err := js.Publish(t.Context(), "S", nil); err == nil {
+			t.Error("S has pushed out a message")
+		}
+		createAsUser(t, js, "DEAD", jetstream.LimitsPolicy)
+		time.Sleep(10 * time.Second)
+		wantPending(t, js, "S", "late", 3)
+		servertest.Publish(t.Context(), t, js, "S") // it discards old messages again
+	})
+}

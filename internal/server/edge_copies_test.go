@@ -2,6 +2,7 @@ package server_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -69,4 +70,36 @@ func TestMirrorOfAnEdgeIn1970(t *testing.T) {
 			wantMessages(t, hub, "COPY", step.want)
 		}
 	})
+}
+
+// TestDeclaredCopiesOfAnExternalQueue checks that no copy takes the backlog before the others read,
+// also if one of them is refused at first.
+func TestDeclaredCopiesOfAnExternalQueue(t *testing.T) {
+	const origin = `{ name: SALES, external { api: "$JS.edge.API" } }`
+	for _, subjects := range []string{"free", "TAKEN"} {
+		virtualtest.Case(t, subjects, func(t *testing.T) {
+			config := fmt.Sprintf("server_name: hub, leafnodes { listen: %q }, jetstream { domain: hub, streams { MORE } }", virtualtest.FreeAddresses(t, 1)[0])
+			s := servertest.StartReloaded(t, strings.Replace(config, "MORE", "", 1))
+			hub, _ := jetstream.New(servertest.Connect(t, s.Server, ""))
+			edge, _ := jetstream.New(servertest.Connect(t, startLeaf(t, "edge", s.Server, "", "jetstream { domain: edge }"), ""))
+			createAsUser(t, hub, "TAKEN", jetstream.LimitsPolicy)
+			createAsUser(t, edge, "SALES", jetstream.WorkQueuePolicy)
+			for range 100 {
+				servertest.Publish(t.Context(), t, edge, "SALES")
+			}
+			time.Sleep(time.Second)
+			copies := fmt.Sprintf("A { mirror %s }, B { mirror %[1]s }, C { sources: [%[1]s], subjects: %s }", origin, subjects)
+			s.MustChange(strings.Replace(config, "MORE", copies, 1))
+			time.Sleep(time.Minute)
+			if err := hub.DeleteStream(t.Context(), "TAKEN"); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Minute)
+			for _, name := range []string{"A", "B", "C"} {
+				wantMessages(t, hub, name, 100)
+				wantFinished(t, hub, name, jetstream.LimitsPolicy)
+			}
+			wantMessages(t, edge, "SALES", 0)
+		})
+	}
 }

@@ -28,6 +28,9 @@ type Existing struct {
 	Config    *api.StreamConfig
 	Size      *Size // nil if it is not known
 	Consumers map[string]*api.ConsumerConfig
+	// Reached has the external origins that have answered the stream, so that it has its consumers
+	// there. A server fills it only while another copy waits for that.
+	Reached []externalOrigin
 }
 
 // Plan is the way from a State to a file. No step deletes a stream or consumer.

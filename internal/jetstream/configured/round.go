@@ -90,6 +90,7 @@ func (r *round) read(streams []config.Stream) State {
 			}
 		}
 	}
+	r.readReached(streams, have)
 	return have
 }
 

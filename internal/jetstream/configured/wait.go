@@ -26,6 +26,7 @@ func (p *planner) mustAwait(e *streamEntry) (w api.Awaiting) {
 	}
 	w.Interest = lacks && e.file.Retention == api.InterestRetention
 	w.Messages = w.Messages || slices.ContainsFunc(origins(&e.file), func(origin string) bool { return p.robs(e, origin, true) })
+	w.Messages = w.Messages || (p.ofServer && p.mayRobExternal(e))
 	return w
 }
 

@@ -306,6 +306,14 @@ func (in *inbox) connected(c *consumerInfo, isEphemeral bool) {
 	in.updateCaughtUpLocked()
 }
 
+// held records that the origin has answered, and keeps its messages for a stream that waits. Other
+// copies of an external origin can learn that only from stream info.
+func (in *inbox) held(c *consumerInfo) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.lastActive, in.pending = in.clock.Now(), c.Pending
+}
+
 func (in *inbox) updateCaughtUpLocked() {
 	in.caughtUp = in.caughtUp || in.pending+in.unstored <= smallLag
 }

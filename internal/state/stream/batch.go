@@ -201,7 +201,7 @@ func (s *Stream) checkRoomInBatch(b *batchCheck, d *directives, literal string, 
 		return apierr.JSStreamStoreFailedF("maximum messages exceeded")
 	case s.cfg.MaxBytes > 0 && state.Bytes+b.bytes+size > uint64(s.cfg.MaxBytes):
 		return apierr.JSStreamStoreFailedF("maximum bytes exceeded")
-	case !s.cfg.DiscardNewPer || d.rollup != "":
+	case !s.discardsNewPerSubject() || d.rollup != "":
 		return nil
 	}
 	n := s.store.CountFor(literal)

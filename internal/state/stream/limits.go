@@ -64,6 +64,13 @@ func (s *Stream) discardsNew() bool {
 	return s.cfg.Discard == api.DiscardNew || s.KeepsJobs && s.cfg.AwaitsInterest()
 }
 
+// discardsNewPerSubject is discardsNew for the limit of a subject. A newer value still takes the
+// place of an older one.
+func (s *Stream) discardsNewPerSubject() bool {
+	waits := s.SafeChanges && s.cfg.MaxMsgsPer > 0 && s.cfg.AwaitsInterest()
+	return s.cfg.DiscardNewPer || (waits && s.perSubjectReason() == Evicted)
+}
+
 // overLimits reports whether messages must leave. A stream that discards new messages keeps the
 // stored ones, also when a limit was lowered.
 func (s *Stream) overLimits() bool {
