@@ -46,3 +46,32 @@ func TestEachOriginHasItsOwnIDs(t *testing.T) {
 		r.Refused(r.App, "STREAM.CREATE.WRONG", jetstream.StreamConfig{Name: "WRONG", Metadata: map[string]string{"weir.shared_ids": "yes"}}, 10052)
 	})
 }
+
+func TestRestoredStreamTellsCopiedIDsFromItsOwn(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		r := servertest.StartAPICluster(t, 3)
+		isDuplicate := func(subject, id string) bool {
+			ack, err := r.JS.Publish(r.Ctx, subject, nil, jetstream.WithMsgID(id))
+			if err != nil {
+				t.Fatal(err)
+			}
+			return ack.Duplicate
+		}
+		r.Stream("SHOP", 1)
+		cfg := jetstream.StreamConfig{Name: "ALL", Subjects: []string{"own"}, Sources: []*jetstream.StreamSource{{Name: "SHOP"}}, Duplicates: time.Hour}
+		if _, err := r.JS.CreateStream(r.Ctx, cfg); err != nil {
+			t.Fatal(err)
+		}
+		isDuplicate("SHOP.sales", "copied")
+		isDuplicate("own", "own")
+		r.Until("the sale is copied", func() bool { return r.Info("ALL").State.Msgs == 2 })
+		b := backup(r, r.App, "ALL")
+		r.Must(r.App, "STREAM.DELETE.ALL", nil)
+		if a := restore(r, r.App, b); a.Error != nil {
+			t.Fatalf("restore: %s", a.Raw)
+		}
+		if copied, own := isDuplicate("own", "copied"), isDuplicate("own", "own"); copied || !own {
+			t.Errorf("duplicates: the copied id %t, the own id %t", copied, own)
+		}
+	})
+}

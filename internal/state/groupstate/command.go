@@ -56,6 +56,7 @@ const (
 	KindBeginLife         Kind = 38
 	KindConsumerAlarms    Kind = 39
 	KindLoadSundayLast    Kind = 40
+	KindLoadIDsOfOrigins  Kind = 41
 )
 
 // Origin says who proposed a command, so that its result reaches the waiting client. Seq numbers
@@ -217,9 +218,15 @@ type Load struct {
 	// SundayLast plans the schedules whose week ends with Sunday, too. It needs the format of
 	// SafeQueueLevel. The log itself gets that level only after the load.
 	SundayLast bool
+	// IDsOfOrigins is as in stream.LoadRules, and implies SundayLast. It needs the format of
+	// SafeChangeLevel.
+	IDsOfOrigins bool
 }
 
 func (c *Load) kind() Kind {
+	if c.IDsOfOrigins {
+		return KindLoadIDsOfOrigins
+	}
 	if c.SundayLast {
 		return KindLoadSundayLast
 	}
@@ -454,7 +461,7 @@ func HasLarge(cmd []byte, least uint64) bool {
 		r.Block()
 		r.Uvarint()
 		r.Varint()
-	case KindLoad, KindLoadSundayLast:
+	case KindLoad, KindLoadSundayLast, KindLoadIDsOfOrigins:
 		r.Varint()
 		r.Uvarint()
 		r.Varint()

@@ -7,14 +7,23 @@ import (
 	"weir/internal/protocol/apierr"
 	"weir/internal/state/consumer"
 	"weir/internal/state/msg"
+	"weir/internal/state/stream"
 )
 
 // loads reports whether a kind of command is for a stream that is being filled from a backup.
 func loads(k Kind) bool {
-	return k == KindLoad || k == KindLoadSundayLast || k == KindLoadConsumer || k == KindLoadPending || k == KindLoadOps || k == KindLoadEnd
+	ofMessages := k == KindLoad || k == KindLoadSundayLast || k == KindLoadIDsOfOrigins
+	return ofMessages || k == KindLoadConsumer || k == KindLoadPending || k == KindLoadOps || k == KindLoadEnd
 }
 
-func (a *applier) load(sundayLast bool) error {
+// loadBy returns the handler of a kind of Load.
+func loadBy(sundayLast, idsOfOrigins bool) func(*applier) error {
+	return func(a *applier) error {
+		return a.load(stream.LoadRules{SundayLast: sundayLast, IDsOfOrigins: idsOfOrigins})
+	}
+}
+
+func (a *applier) load(rules stream.LoadRules) error {
 	r := &a.body
 	now := r.Varint()
 	for len(r.Rest) > 0 {
@@ -23,7 +32,7 @@ func (a *applier) load(sundayLast bool) error {
 			break
 		}
 		m := msg.Message{Seq: c.Seq, Time: c.Time, Subject: c.Subject, Header: c.Header, Data: c.Data}
-		a.stream.Load(now, &m, sundayLast)
+		a.stream.Load(now, &m, rules)
 	}
 	return a.reply(Reply{})
 }

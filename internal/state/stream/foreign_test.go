@@ -15,7 +15,7 @@ func TestWhatNoStoreTakes(t *testing.T) {
 	long := "o." + strings.Repeat("x", 30_000)
 	twice := &api.SubjectTransform{Source: "o.*", Destination: "s.{{wildcard(1)}}.{{wildcard(1)}}.{{wildcard(1)}}"}
 	load := func(s *Stream, seq uint64, literal string) error {
-		s.Load(0, &msg.Message{Seq: seq, Subject: literal}, false)
+		s.Load(0, &msg.Message{Seq: seq, Subject: literal}, LoadRules{})
 		return nil
 	}
 	mirror := func(s *Stream, seq uint64, literal string) error {
@@ -26,7 +26,7 @@ func TestWhatNoStoreTakes(t *testing.T) {
 	end := func(s *Stream, seq uint64, _ string) error { s.EndLoad(seq, 0, nil, nil); return nil }
 	schedule := func(s *Stream, _ uint64, literal string) error {
 		header := block([]string{headerSchedule, "@every 1s", headerScheduleTarget, literal})
-		s.Load(0, &msg.Message{Seq: 1, Subject: "o.schedule", Header: header}, false)
+		s.Load(0, &msg.Message{Seq: 1, Subject: "o.schedule", Header: header}, LoadRules{})
 		s.Fire(2*second, nil, func(*msg.Message, uint64) {})
 		return nil
 	}
@@ -71,7 +71,7 @@ func TestWhatNoStoreTakes(t *testing.T) {
 func TestScheduleInNoTimeZone(t *testing.T) {
 	s, store := made(t, api.StreamConfig{Name: "S", Subjects: []string{"s.>"}, AllowMsgSchedules: true})
 	header := block([]string{headerSchedule, "@hourly", headerScheduleTarget, "s.t", ScheduleZoneHeader, "Europe\x00Berlin"})
-	s.Load(0, &msg.Message{Seq: 1, Subject: "s.a", Header: header}, false)
+	s.Load(0, &msg.Message{Seq: 1, Subject: "s.a", Header: header}, LoadRules{})
 	again, _, err := Open(&ApplyStore{Store: store})
 	if err != nil {
 		t.Fatal(err)

@@ -22,21 +22,28 @@ func (s *Stream) InitLoading(cfg api.StreamConfig, created int64) {
 // Loading reports whether the stream is being filled from a backup.
 func (s *Stream) Loading() bool { return s.loading }
 
+// LoadRules are the rules of later formats that apply to a load. The stream's log gets its level
+// only afterwards.
+type LoadRules struct {
+	SundayLast   bool // as in parseCron
+	IDsOfOrigins bool // the ids of copied messages count as with Stream.SafeChanges
+}
+
 // Load stores a message from a backup at now (Unix nanoseconds), with its original sequence and
 // time. Checks, interest and rollups took effect in the original stream and are not repeated.
 // Limits do apply, because they may be lower now. A message is skipped if its sequence is not above
-// the last one, or if no stream could store it. sundayLast is as in parseCron.
-func (s *Stream) Load(now int64, m *msg.Message, sundayLast bool) {
+// the last one, or if no stream could store it.
+func (s *Stream) Load(now int64, m *msg.Message, rules LoadRules) {
 	if !s.follows(m.Seq, m.Subject) {
 		return
 	}
 	d := &s.directives
 	d.parse(m.Header, s.ExactHeaders)
-	s.loadDirectives(now, d, m)
+	s.loadDirectives(now, d, m, rules)
 	s.schedules.unplanLast(m.Subject)
 	s.store.Append(m)
 	if s.cfg.AllowMsgSchedules && d.schedule.pattern != "" {
-		s.begin(&d.schedule, now, m, sundayLast)
+		s.begin(&d.schedule, now, m, rules.SundayLast)
 	}
 	s.age(m)
 	if s.cfg.Sealed {
@@ -47,8 +54,8 @@ func (s *Stream) Load(now int64, m *msg.Message, sundayLast bool) {
 
 // loadDirectives restores the state that derives from a message's headers: its ID, its source
 // position and its TTL.
-func (s *Stream) loadDirectives(now int64, d *directives, m *msg.Message) {
-	s.ids.note(now, d.msgID, d.msgID, m)
+func (s *Stream) loadDirectives(now int64, d *directives, m *msg.Message, rules LoadRules) {
+	s.noteID(now, d.msgID, m, rules.IDsOfOrigins && d.streamSource != "")
 	s.origins.loadPosition(d.streamSource)
 	if ttl, ok := parseTTL(d.ttl); ok && (s.cfg.AllowMsgTTL || s.cfg.SubjectDeleteMarkerTTL > 0) {
 		s.ttls.add(m.Seq, m.Time, ttl)

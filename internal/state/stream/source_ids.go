@@ -23,16 +23,18 @@ func checkSharedIDsOption(c *api.StreamConfig) *apierr.Error {
 
 // hasIDOfOrigin reports whether the id of a message counts only in the stream that it comes from.
 func (s *Stream) hasIDOfOrigin(d *directives) bool {
-	return d.copied && s.SafeChanges && s.cfg.Metadata[SharedIDsOption] != "true"
+	return d.copied && s.SafeChanges && !s.sharesIDs()
 }
+
+func (s *Stream) sharesIDs() bool { return s.cfg.Metadata[SharedIDsOption] == "true" }
 
 // noteID records the id of a message that is being stored at now (Unix nanoseconds). The id of an
 // origin must not stop the stream's own publishers. A stream without any keeps it, because it may
 // take the origin's place, as a promoted mirror does.
-func (s *Stream) noteID(now int64, d *directives, m *msg.Message) {
-	if s.hasIDOfOrigin(d) && len(s.cfg.Subjects) > 0 {
-		s.ids.setLast(d.msgID)
+func (s *Stream) noteID(now int64, id string, m *msg.Message, isOfOrigin bool) {
+	if isOfOrigin && len(s.cfg.Subjects) > 0 && !s.sharesIDs() {
+		s.ids.setLast(id)
 		return
 	}
-	s.ids.note(now, d.msgID, s.idOf(d.msgID, m.Subject), m)
+	s.ids.note(now, id, s.idOf(id, m.Subject), m)
 }

@@ -267,7 +267,7 @@ func (st *stage) meet(d *datadriven.TestData) string {
 func (st *stage) load(d *datadriven.TestData) string {
 	for _, arg := range d.CmdArgs {
 		m := st.message(d, arg.Key)
-		st.s.Load(st.now, &m, false)
+		st.s.Load(st.now, &m, LoadRules{})
 	}
 	return st.store.Summary()
 }
