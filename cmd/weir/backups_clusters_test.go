@@ -401,7 +401,7 @@ func TestDirectoryNotShared(t *testing.T) {
 		dir := t.TempDir()
 		c := servertest.StartClusterWith(t, 2, siteAccounts+fmt.Sprintf("backups { to: %q, every: 24h }", dir))
 		s := siteOf(t, c, dir)
-		s.create("S")
+		s.create("S", `"num_replicas":1`)
 		s.saveNow()
 		own := fmt.Sprintf("%016x", uint64(c.Servers[0].Node().ID()))
 		basetest.Until(t, "both servers have seen each other", func() bool {

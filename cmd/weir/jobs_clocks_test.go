@@ -371,7 +371,7 @@ func TestSingleReplicaKeepsItsWrongClock(t *testing.T) {
 	for _, by := range []time.Duration{2 * time.Hour, -50 * time.Second} {
 		virtualtest.Case(t, by.String(), func(t *testing.T) {
 			s := startClusterShop(t)
-			st, err := s.js.CreateStream(t.Context(), streamConfig{Name: "Q", Subjects: []string{"Q.*"}})
+			st, err := s.js.CreateStream(t.Context(), streamConfig{Name: "Q", Replicas: 1, Subjects: []string{"Q.*"}})
 			s.check(err)
 			scene{s, "Q"}.consumer(consumerConfig{}, queueKinds["RETRYING"]...)
 			s.publish("Q", 1)

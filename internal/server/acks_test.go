@@ -468,7 +468,7 @@ func TestAckLeavesByAServerWithoutJetStream(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		c := servertest.StartCluster(t, 3)
 		hub, _ := c.Connect(0)
-		mustAPI(t, hub, "STREAM.CREATE.JOBS", `{"name":"JOBS"}`)
+		mustAPI(t, hub, "STREAM.CREATE.JOBS", `{"name":"JOBS","num_replicas":1}`)
 		routes := regexp.MustCompile(`routes: .*\]`).FindString(c.Configs[0])
 		core := servertest.Start(t, `server_name: core, leafnodes { listen: "127.0.0.1:-1" }, cluster { name: test, listen: "127.0.0.1:-1", `+routes+" }")
 		edge := servertest.Connect(t, servertest.Start(t, fmt.Sprintf(

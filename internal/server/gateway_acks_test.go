@@ -42,7 +42,7 @@ func TestAcksFromAnotherJetStream(t *testing.T) {
 		servertest.Subscribe(t, here, "$JS.ACK.>", "")
 		var job *nats.Msg
 		for i, nc := range []*nats.Conn{here, there} {
-			mustAPI(t, nc, "STREAM.CREATE.TWIN", fmt.Sprintf(`{"name":"TWIN","subjects":["twin%d"]}`, i))
+			mustAPI(t, nc, "STREAM.CREATE.TWIN", fmt.Sprintf(`{"name":"TWIN","num_replicas":1,"subjects":["twin%d"]}`, i))
 			mustAPI(t, nc, "CONSUMER.CREATE.TWIN.W", `{"stream_name":"TWIN","config":{"durable_name":"W","ack_policy":"explicit"}}`)
 			request(t, nc, fmt.Sprint("twin", i), "")
 			job = request(t, nc, "$JS.API.CONSUMER.MSG.NEXT.TWIN.W", "1")

@@ -24,7 +24,7 @@ func TestPullOfAnotherAccountEndsWithItsClient(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := owner.CreateStream(ctx, jetstream.StreamConfig{Name: "S", Subjects: []string{"orders.*"}}); err != nil {
+		if _, err := owner.CreateStream(ctx, jetstream.StreamConfig{Name: "S", Replicas: 1, Subjects: []string{"orders.*"}}); err != nil {
 			t.Fatal(err)
 		}
 		consumer, err := owner.CreateConsumer(ctx, "S", jetstream.ConsumerConfig{Durable: "C", AckPolicy: jetstream.AckExplicitPolicy, AckWait: time.Hour})

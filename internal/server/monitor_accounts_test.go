@@ -194,7 +194,7 @@ func TestJszAsksEachServerOnceForAllAccounts(t *testing.T) {
 		}
 		c := servertest.StartClusterWith(t, 3, text+"}")
 		nc := servertest.Connect(t, c.Servers[0], "u42")
-		servertest.Ask(t, nc, "$JS.API.STREAM.CREATE.S", `{"name":"S"}`)
+		servertest.Ask(t, nc, "$JS.API.STREAM.CREATE.S", `{"name":"S","num_replicas":1}`)
 		request(t, nc, "S", "hello")
 		for _, s := range c.Servers {
 			z, err := s.Monitor().Jsz(monitor.JszOptions{Accounts: true})

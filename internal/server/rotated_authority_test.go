@@ -26,12 +26,12 @@ func certificateProblems(s *servertest.Reloaded) (text string) {
 // SPIRE gives each authority another name, and keeps an expired one in the file for a day.
 func TestRotatedAuthorityIsNoProblem(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
-		cas := with(tlstest.NewCA(t, "first"))
+		cas := with(tlstest.NewLastingCA(t, "first", time.Hour))
 		files := newSecret(t, issued{by: cas[0]}, cas...)
 		s := servertest.StartReloaded(t, files.in(`http: "127.0.0.1:-1", tls { FILES, verify: true }`))
 		for round := range 3 {
-			time.Sleep(13 * time.Hour)
-			next := tlstest.NewCA(t, fmt.Sprint("next", round))
+			time.Sleep(25 * time.Minute)
+			next := tlstest.NewLastingCA(t, fmt.Sprint("next", round), time.Hour)
 			cas = append(cas, next)
 			files.trust(cas...)
 			files.renew(issued{by: next}, "localhost")

@@ -20,7 +20,7 @@ func TestConsumerWaitsForSlowClientOfAnyServer(t *testing.T) {
 		const messages, size = 40, 200_000
 		c := servertest.StartClusterWith(t, 2, `max_pending: 2MB`)
 		_, js := c.Connect(0)
-		if _, err := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S"}); err != nil {
+		if _, err := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S", Replicas: 1}); err != nil {
 			t.Fatal(err)
 		}
 		for range messages {

@@ -134,7 +134,7 @@ func TestEqualEdgesOfDifferentHubServers(t *testing.T) {
 		s.Configs[s.servers["west"][1]] += "server_tags: [stores]"
 		s.start()
 		hub, east, west := s.client("hub", 0), s.client("east", 0), s.client("west", 1)
-		mustAPI(t, hub, "STREAM.CREATE.ALL", `{"name":"ALL"}`)
+		mustAPI(t, hub, "STREAM.CREATE.ALL", `{"name":"ALL","num_replicas":1}`)
 		request(t, hub, "ALL", "")
 		for _, nc := range []*nats.Conn{east, west} {
 			mustAPI(t, nc, "STREAM.CREATE.ORDERS", `{"name":"ORDERS","placement":{"tags":["stores"]},"mirror":{"name":"ALL","external":{"api":"$JS.hub.API"}}}`)

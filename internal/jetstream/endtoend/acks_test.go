@@ -308,7 +308,7 @@ func TestNodesOfBothVersions(t *testing.T) {
 		forms := map[bool]int{}
 		for i := range 12 {
 			name := fmt.Sprint("S", i)
-			if _, err := js.CreateStream(ctx, jetstream.StreamConfig{Name: name, Subjects: []string{name}}); err != nil {
+			if _, err := js.CreateStream(ctx, jetstream.StreamConfig{Name: name, Replicas: 1, Subjects: []string{name}}); err != nil {
 				t.Fatal(err)
 			}
 			servertest.Publish(ctx, t, js, name)

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/base/basetest"
 	"weir/internal/clients/mqtt/mqtttest"
 	"weir/internal/clients/mqtt/packet"
 	"weir/internal/host/virtual/virtualtest"
@@ -20,6 +21,7 @@ func joinJobs(t *testing.T, s *mqttServer, session mqtttest.Connect, id string) 
 
 // A member with a kept session is away for longer than a day, while others come and go.
 func TestSharedGroupWaitsForAKeptSession(t *testing.T) {
+	basetest.Slow(t)
 	forAWeek := mqtttest.Connect{V5: true, Properties: packet.Properties{{ID: packet.SessionExpiry, Number: 7 * 24 * 3600}}}
 	for name, session := range map[string]mqtttest.Connect{"for ever": kept, "for a week": forAWeek} {
 		virtualtest.Case(t, name, func(t *testing.T) {
@@ -41,6 +43,7 @@ func TestSharedGroupWaitsForAKeptSession(t *testing.T) {
 }
 
 func TestSharedGroupEndsAfterItsLastKeptSession(t *testing.T) {
+	basetest.Slow(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		s := startMQTT(t)
 		joinJobs(t, s, kept, "one").Disconnect()
