@@ -215,7 +215,7 @@ func TestStreamsReachOnlyWhatTheirAuthorsMay(t *testing.T) {
 		allJobs  = `"sources":[{"name":"JOBS"}]`
 		inboxes  = `"subjects":["_INBOX.*.*"],"no_ack":true`
 
-		toService  = `"subjects":["mine.>"],"subject_transform":{"src":"mine.>","dest":"svc.>"},"republish":`
+		toService  = `"subjects":["mine.>"],"republish":`
 		byConsumer = `"sources":[{"name":"JOBS","consumer":{"name":"copy","deliver_subject":`
 		byPrefix   = `"name":"JOBS","filter_subject":"jobs.acme.>","external":{"api":"","deliver":`
 	)
@@ -229,6 +229,7 @@ func TestStreamsReachOnlyWhatTheirAuthorsMay(t *testing.T) {
 			{"owner", "CREATE", `"sources":[{"name":"JOBS","subject_transforms":[{"src":"jobs.acme.>"},{"src":"later.>"}]}]`, "CREATE.JOBS.*.later.>"},
 			{"owner", "CREATE", `"sources":[{"name":"JOBS","external":{"api":"$JS.hub.API"}}]`, "$JS.hub.API.CONSUMER.CREATE.JOBS"},
 			{"owner", "CREATE", `"subjects":["mine"],"subject_transform":{"src":"mine","dest":"keys.globex.key"}`, "subject_transform: no permission"},
+			{"owner", "CREATE", `"subjects":["mine"],"subject_transform":{"src":"mine","dest":"orders.delete"}`, "subject_transform: no permission"},
 			{"owner", "CREATE", inboxes, "no permission to subscribe to _INBOX.*.*"},
 			{"owner", "CREATE", `"subjects":["*.*.a.b"],"no_ack":true`, "no permission to subscribe to *.*.a.b"},
 			{"reader", "CREATE", inboxes, "no permission to subscribe to _INBOX.*.*"},
@@ -252,7 +253,7 @@ func TestStreamsReachOnlyWhatTheirAuthorsMay(t *testing.T) {
 			{"tool", "CREATE", toGlobex, "republish: no permission"},
 			{"tool", "CREATE", `"mirror":{"name":"KEYS"}`, "mirror: no permission"},
 
-			{"owner", "CREATE", `"subjects":["mine"],"republish":{"dest":"out.>"},"subject_transform":{"src":"mine","dest":"stored"}`, ""},
+			{"owner", "CREATE", `"subjects":["mine"],"republish":{"dest":"out.>"},"subject_transform":{"src":"mine","dest":"mine.stored"}`, ""},
 			{"owner", "CREATE", `"mirror":{"name":"JOBS","filter_subject":"jobs.acme.>"}`, ""},
 			{"importer", "CREATE", `"subjects":["mine"],"republish":{"dest":"jobs.acme.>"}`, ""},
 			{"owner", "CREATE", byConsumer + `"_INBOX.copy"}}]`, ""},
@@ -322,7 +323,11 @@ func TestNameInTheBodyUpdatesNoConsumerOfOthers(t *testing.T) {
 		mustAPI(t, x.app, "CONSUMER.CREATE.KEYS.audit", fmt.Sprintf(reader, "audit", "keys.>"))
 		mustAPI(t, blind, "CONSUMER.CREATE.KEYS", fmt.Sprintf(reader, "own", "keys.acme.>"))
 		narrowed := fmt.Sprintf(reader, "audit", "keys.none")
-		if _, got := askAPI(t, blind, "CONSUMER.CREATE.KEYS", narrowed); !strings.Contains(got, "no permission to publish to $JS.API.CONSUMER.CREATE.KEYS.audit") {
+		if _, got := askAPI(t, blind, "CONSUMER.CREATE.KEYS", narrowed); !strings.Contains(got, "already exists") {
+			t.Errorf("the request gets %q", got)
+		}
+		update := strings.Replace(narrowed, "{", `{"action":"update",`, 1)
+		if _, got := askAPI(t, blind, "CONSUMER.CREATE.KEYS", update); !strings.HasSuffix(got, "publish to $JS.API.CONSUMER.CREATE.KEYS.audit") {
 			t.Errorf("the update gets %q", got)
 		}
 		mustAPI(t, x.connect("ops"), "CONSUMER.CREATE.KEYS", narrowed)

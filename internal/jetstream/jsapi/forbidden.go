@@ -32,8 +32,12 @@ func (c *consumerCreation) checkDestinations() *apierr.Error {
 			*has = *x.Config
 		}
 	})
+	mayOnlyCreate := c.isForbidden(api.NameField) && has.Name != "" && consumer.IsUsers(has)
+	if mayOnlyCreate && c.req.Action == api.ActionCreateOrUpdate {
+		c.req.Action = api.ActionCreate // an equal request still succeeds
+	}
 	switch letters := asked.Metadata[api.DeadLetterField]; {
-	case c.isForbidden(api.NameField) && has.Name != "" && consumer.IsUsers(has):
+	case mayOnlyCreate && c.req.Action == api.ActionUpdate:
 		return apierr.WeirForbidden(api.NameField, api.Prefix+"CONSUMER.CREATE."+c.st.Name()+"."+has.Name)
 	case c.isForbidden(api.DeliverField) && asked.DeliverSubject != has.DeliverSubject:
 		return apierr.WeirForbidden(api.DeliverField, asked.DeliverSubject)
