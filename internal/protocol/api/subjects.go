@@ -27,7 +27,7 @@ func DomainPrefix(domain string) string { return "$JS." + domain + ".API." }
 
 // Families are the first tokens of requests after the prefix.
 func Families() []string {
-	return []string{"INFO", "STREAM", "CONSUMER", "DIRECT", "META", "SERVER", "ACCOUNT", "BACKUPS"}
+	return []string{"INFO", "STREAM", "CONSUMER", "DIRECT", "META", "SERVER", "ACCOUNT", "BACKUPS", "JOB"}
 }
 
 // CutPrefix returns the subject of a request without its prefix, which may name any domain. It

@@ -237,4 +237,10 @@ var (
 	WeirCancelUnsure = with(503, 60019, "the job may be deleted, and a worker may have got it: %v")
 	// WeirOtherTenant refuses a message in a stream with weir.tenant_by.
 	WeirOtherTenant = with(403, 60020, "the header %v reaches beyond the tenant of the message's subject (weir.tenant_by)")
+	// WeirBadJob refuses a request about jobs that a repeat cannot cure.
+	WeirBadJob = with(400, 60021, "%v")
+	// WeirJobRunning refuses to remove a job.
+	WeirJobRunning = &Error{409, 60022, "a worker has the job, or may still run it: cancel it instead"}
+	// WeirKeyTaken refuses to send a dead letter back.
+	WeirKeyTaken = &Error{409, 60023, "the dead job stays, because an unfinished job has its key"}
 )

@@ -20,7 +20,8 @@ import (
 )
 
 const (
-	encodingSuffix = "-Encoding"
+	// EncodingSuffix ends the name of the header that marks another one as escaped.
+	EncodingSuffix = "-Encoding"
 	percent        = "percent"
 )
 
@@ -115,7 +116,7 @@ func escapeHeaders(block []byte, prefix string) []byte {
 		case f == jsonDocument:
 			out = fmt.Appendf(out, "%s: %s\r\n", name, JSON([]byte(value)))
 		default:
-			out = fmt.Appendf(out, "%s: %s\r\n%s: %s\r\n", name, Escape(value), name+encodingSuffix, percent)
+			out = fmt.Appendf(out, "%s: %s\r\n%s: %s\r\n", name, Escape(value), name+EncodingSuffix, percent)
 		}
 	}
 	return out
@@ -123,7 +124,7 @@ func escapeHeaders(block []byte, prefix string) []byte {
 
 // isEscaped reports whether the value of a header is escaped.
 func isEscaped(block []byte, name string) bool {
-	encoding, _ := wire.GetHeader(block, name+encodingSuffix)
+	encoding, _ := wire.GetHeader(block, name+EncodingSuffix)
 	return string(encoding) == percent
 }
 
@@ -140,5 +141,5 @@ func GetHeader(block []byte, name string) (text string, ok bool) {
 
 // DelHeader removes a header, and the header that names its encoding.
 func DelHeader(block []byte, name string) []byte {
-	return wire.DelHeader(wire.DelHeader(block, name), name+encodingSuffix)
+	return wire.DelHeader(wire.DelHeader(block, name), name+EncodingSuffix)
 }

@@ -1,0 +1,96 @@
+package api
+
+import (
+	"strings"
+
+	"weir/internal/protocol/subject"
+	"weir/internal/protocol/wire"
+)
+
+// These are the headers of requests about jobs. They are not in the body, so that the server which
+// knows the sender can check its rights without reading that.
+const (
+	// JobLayoutHeader has the three prefixes of an operator's queue, with spaces between them.
+	JobLayoutHeader = "Weir-Job-Layout"
+	// JobResultHeader has the subject of JobRequest.Result.
+	JobResultHeader = "Weir-Job-Result"
+)
+
+// A queue with the name NAME, which is escaped, has these streams and this consumer.
+const (
+	QueueStreamPrefix   = "QUEUE_"
+	DeadStreamPrefix    = "DEAD_"
+	TrackedStreamPrefix = "TRACKED_"
+	QueueConsumer       = "workers"
+)
+
+// JobLayout says how the subjects of a queue begin: those of its jobs, of its schedules, and of the
+// records of tracked jobs.
+type JobLayout struct {
+	Jobs, Later, Tracked string
+	// Name is the escaped name of a declared queue, and empty for an operator's queue.
+	Name string
+}
+
+// LayoutOf returns the layout for a request about a stream. Without JobLayoutHeader it follows from
+// the stream's name. ok is false if the header is invalid.
+func LayoutOf(stream string, header []byte) (l JobLayout, ok bool) {
+	if text, given := wire.GetHeader(header, JobLayoutHeader); given {
+		p := strings.Split(string(text), " ")
+		if len(p) != 3 || !subject.ValidLiteral(p[0]) || !subject.ValidLiteral(p[1]) || !subject.ValidLiteral(p[2]) {
+			return l, false
+		}
+		return JobLayout{Jobs: p[0], Later: p[1], Tracked: p[2]}, true
+	}
+	if name, _ := strings.CutPrefix(stream, QueueStreamPrefix); name != stream && name != "" {
+		prefix := "queue." + name
+		return JobLayout{Jobs: prefix + ".jobs", Later: prefix + ".later", Tracked: prefix + ".tracked", Name: name}, true
+	}
+	return JobLayout{Jobs: "jobs", Later: "later", Tracked: "tracked"}, true
+}
+
+// Twin returns the subject that a job with a key has while it is delayed, or "" if a subject is not
+// that of such a job.
+func (l JobLayout) Twin(literal string) string {
+	rest, ok := strings.CutPrefix(literal, l.Jobs+".")
+	if !ok || strings.Count(rest, ".") != 2 || strings.Contains(rest, "~") {
+		return ""
+	}
+	return l.Later + "." + rest
+}
+
+// These are the values of ForbiddenHeader in a request about jobs. Further values are the requests
+// that a deny rule covers, as "STREAM.PURGE.NAME" or "STREAM.PURGE.*"; see JobEquivalents.
+const (
+	OwnSubjectField    = "job with a subject of its own"
+	SharedSubjectField = "job"
+	LaterField         = "schedule"
+	WorkField          = "work"
+	ResultField        = "result"
+	WriteRecordsField  = "record"
+	ReadRecordsField   = "records"
+)
+
+// These are the requests whose work a request about jobs can do. A deny rule for one of them holds
+// there, too. Those about a consumer are followed by the stream's name.
+const (
+	GetMessage     = "STREAM.MSG.GET"
+	DeleteMessage  = "STREAM.MSG.DELETE"
+	ReturnMessage  = "STREAM.MSG.RETURN"
+	PurgeStream    = "STREAM.PURGE"
+	CreateStream   = "STREAM.CREATE"
+	UpdateStream   = "STREAM.UPDATE"
+	CreateConsumer = "CONSUMER.CREATE"
+	InfoOfConsumer = "CONSUMER.INFO"
+	PauseConsumer  = "CONSUMER.PAUSE"
+	RetryConsumer  = "CONSUMER.RETRY"
+)
+
+// JobEquivalents returns these requests for the queue in a stream, each without its last token.
+func JobEquivalents(stream string) []string {
+	list := []string{GetMessage, DeleteMessage, ReturnMessage, PurgeStream, CreateStream, UpdateStream}
+	for _, request := range []string{CreateConsumer, InfoOfConsumer, PauseConsumer, RetryConsumer} {
+		list = append(list, request+"."+stream)
+	}
+	return list
+}
