@@ -32,6 +32,10 @@ type Options struct {
 	Jobs
 }
 
+// StatusPrefix is the prefix of metadata keys that appear only in a consumer's info. Stock clients
+// print metadata, but not Weir's additional fields.
+const StatusPrefix = OptionPrefix + "status."
+
 // DeadLetterOption is the metadata key of Options.DeadLetter.
 const DeadLetterOption = "weir.dead_letter"
 

@@ -177,7 +177,7 @@ func (a *applier) storeOf(c *StoreAndAck, pubs []stream.Pub) stream.Published {
 	case Letter:
 		publish = a.stream.PublishLetter
 	case Returned:
-		publish = a.stream.PublishReturned
+		publish = a.returnJob
 	case ReturnedToOne:
 		publish = a.returnToOne
 	}
@@ -208,7 +208,7 @@ func (a *applier) returnToOne(now int64, p *stream.Pub, stored *msg.Message) str
 		p.Header = remove(p.Header, stream.ReturnedToHeader)
 	}
 	a.out.ReturnedToOne = true
-	return a.stream.PublishReturned(now, p, stored)
+	return a.returnJob(now, p, stored)
 }
 
 // owe notes the acknowledgements that come with stored messages.
@@ -252,6 +252,10 @@ func (a *applier) settle() error {
 		s := Settled{Consumer: r.Uvarint(), Seq: r.Uvarint(), By: consumer.DecodeHolder(r), Stored: r.Byte() == 1}
 		if !r.Bad && s.Consumer == 0 {
 			a.settleTaken(s)
+			continue
+		}
+		if !r.Bad && s.Consumer == FromOutbox {
+			a.settleOutgoing(s)
 			continue
 		}
 		c := a.byID[s.Consumer]
@@ -304,7 +308,7 @@ func (m *Machine) Held() (list []Settled) {
 	for seq, by := range m.taken {
 		list = append(list, Settled{Seq: seq, By: by})
 	}
-	return list
+	return m.jobs.outbox.appendHeld(list)
 }
 
 // noteHolding records whether publishes hold any deliveries of a consumer.

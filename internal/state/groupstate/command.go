@@ -57,6 +57,8 @@ const (
 	KindConsumerAlarms    Kind = 39
 	KindLoadSundayLast    Kind = 40
 	KindLoadIDsOfOrigins  Kind = 41
+	KindAddJobs           Kind = 42
+	KindChangeJob         Kind = 43
 )
 
 // Origin says who proposed a command, so that its result reaches the waiting client. Seq numbers
@@ -70,7 +72,7 @@ type Origin struct {
 
 // IsPublish reports whether a command stores messages that clients have published.
 func IsPublish(cmd []byte) bool {
-	return len(cmd) > 1 && (Kind(cmd[1]) == KindPublish || Kind(cmd[1]) == KindFastPublish)
+	return len(cmd) > 1 && (Kind(cmd[1]) == KindPublish || Kind(cmd[1]) == KindFastPublish || Kind(cmd[1]) == KindAddJobs)
 }
 
 // IsUpdate reports whether a command is an Update.
@@ -467,6 +469,10 @@ func HasLarge(cmd []byte, least uint64) bool {
 		r.Varint()
 	case KindStoreAndAck:
 		decodeStoreAndAck(&r)
+	case KindAddJobs:
+		r.Varint()
+		r.Block()
+		decodeJobHead(&r)
 	default:
 		return false
 	}

@@ -46,6 +46,10 @@ type Effects struct {
 	Owes, Holders []base.GroupID
 	// Dead has the consumers with new dead letters to store.
 	Dead []*consumer.Consumer
+	// Ended has the jobs that a ChangeJob has ended. Outgoing means that an entry of the outbox is
+	// new, or has a new holder.
+	Ended    []EndedJob
+	Outgoing bool
 	// ReturnedToOne means that a message may have been stored that all consumers but one pass by.
 	ReturnedToOne bool
 	// ScheduleEnded is the last schedule that was ended by a message from another schedule.
@@ -60,8 +64,12 @@ type EndedSchedule struct{ By, Subject string }
 func (e *Effects) Reset() {
 	*e = Effects{Published: e.Published[:0], Replies: e.Replies[:0], Stored: e.Stored[:0], Previous: e.Previous[:0], Deltas: e.Deltas[:0],
 		Consumers: e.Consumers[:0], Lost: e.Lost[:0], Unfinished: e.Unfinished[:0],
-		Settled: e.Settled[:0], Owes: e.Owes[:0], Holders: e.Holders[:0], Dead: e.Dead[:0], Affected: e.Affected[:0]}
+		Settled: e.Settled[:0], Owes: e.Owes[:0], Holders: e.Holders[:0], Dead: e.Dead[:0], Affected: e.Affected[:0], Ended: e.Ended[:0]}
 }
+
+// EndedJob is a job that a ChangeJob has ended. AckedFor is the ID of the consumer for which it was
+// acknowledged, or 0 if it was deleted.
+type EndedJob struct{ Seq, AckedFor uint64 }
 
 // Lost is a message that a consumer need not wait for any longer, because it was removed.
 type Lost struct {
@@ -99,6 +107,8 @@ type Reply struct {
 	// nothing. For the meaning of Late after a Take, see Take.
 	Published *stream.Published
 	Late      bool
+	// Outcome is that of an AddJobs or a ChangeJob.
+	Outcome []byte
 }
 
 // DeltaResult is the outcome of a delta.

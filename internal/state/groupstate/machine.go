@@ -60,6 +60,7 @@ type Machine struct {
 	holding map[uint64]*consumer.Consumer
 	// taken has the stored messages that publishes hold (see Take), by sequence.
 	taken map[uint64]consumer.Holder
+	jobs  jobState
 	level int // see Level
 	// Term is the term of the entry being applied. The caller of Apply sets it.
 	Term uint64
@@ -94,7 +95,7 @@ func New(store stream.Store, self base.ReplicaID) (*Machine, error) {
 	if slices.ContainsFunc(consumers, (*consumer.Consumer).NeedsLedger) {
 		m.openLedger()
 	}
-	for _, load := range []func() error{m.loadRelease, m.loadOwed, m.loadTaken, m.loadLevel, m.loadUnclaimed, m.loadCopies} {
+	for _, load := range []func() error{m.loadRelease, m.loadOwed, m.loadTaken, m.loadLevel, m.loadUnclaimed, m.loadCopies, m.loadJobs} {
 		if err := load(); err != nil {
 			return nil, fmt.Errorf("load stream: %w", err)
 		}
@@ -131,7 +132,7 @@ func (m *Machine) NextExpiry() int64 {
 	if m.release != nil {
 		return stream.Now
 	}
-	return m.stream.NextExpiry()
+	return m.jobs.requests.NextExpiry(m.stream.NextExpiry())
 }
 
 // Hash returns a hash of the state, without the store's messages. It is equal on replicas that have
@@ -144,6 +145,7 @@ func (m *Machine) Hash() uint64 {
 	}
 	m.hashOwed(h)
 	m.hashTaken(h)
+	m.hashJobs(h)
 	if u := &m.unclaimed; u.Dropped.N > 0 || u.Missing != "" {
 		h.Write(u.encode())
 	}
@@ -276,6 +278,8 @@ var appliers = [...]func(*applier) error{
 	KindRaise:             document((*applier).raise),
 	KindBeginLife:         document((*applier).beginLife),
 	KindConsumerAlarms:    document((*applier).consumerAlarms),
+	KindAddJobs:           (*applier).addJobs,
+	KindChangeJob:         (*applier).changeJob,
 }
 
 // document applies a command whose body is JSON.
@@ -342,6 +346,7 @@ func (a *applier) expire() error {
 	}
 	a.stream.Fire(now, zoned, visit)
 	a.stream.Expire(now, visit)
+	a.jobs.requests.Forget(now, a.stream.StepMost)
 	return nil
 }
 

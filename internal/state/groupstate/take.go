@@ -39,8 +39,11 @@ func (a *applier) take() error {
 	if !r.Done() {
 		return fmt.Errorf("take: %w", errCommand)
 	}
-	if t.Consumer == 0 {
+	switch t.Consumer {
+	case 0:
 		return a.takeMessage(&t)
+	case FromOutbox:
+		return a.takeOutgoing(&t)
 	}
 	c := a.byID[t.Consumer]
 	if c == nil {

@@ -202,3 +202,8 @@ func isDirective(name string) bool {
 	}
 	return strings.HasPrefix(name, schedulePrefix) || strings.HasPrefix(name, expectedPrefix)
 }
+
+// JobOf returns the message that a schedule would create if it ran once, and now.
+func JobOf(schedule *msg.Message) Pub {
+	return Pub{Subject: ScheduleTarget(schedule.Header), Header: ownHeaders(schedule.Header), Data: schedule.Data}
+}

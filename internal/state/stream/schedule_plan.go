@@ -282,3 +282,12 @@ func Planned(scan func(prefix []byte, visit func(key, value []byte) bool) error,
 	})
 	return seqs, err
 }
+
+// DueOf is IsPlanned with the time of the next run, in Unix nanoseconds. That is 0 for a moment
+// after a schedule with a time zone was stored.
+func (s *Stream) DueOf(seq uint64) (due int64, planned bool) {
+	if !s.schedules.active {
+		return 0, false
+	}
+	return s.schedules.dueOf(seq)
+}

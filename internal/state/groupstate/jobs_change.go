@@ -1,0 +1,172 @@
+package groupstate
+
+import (
+	"encoding/binary"
+
+	"weir/internal/base"
+	"weir/internal/protocol/api"
+	"weir/internal/state/consumer"
+	"weir/internal/state/stream"
+)
+
+// ChangeJob ends one job, and stores what takes its place. Either all of that happens, or the reply
+// has Err or Late and nothing does. Late means that the job does not meet the condition, so the
+// proposer has to read again. Without a job, the command only decides its request.
+type ChangeJob struct {
+	Time    int64  // Unix nanoseconds
+	Request string // its id; may be empty
+	// Outcome is remembered for the request. Reply.Outcome has this, or that of an earlier command.
+	Outcome []byte
+
+	Consumer uint64 // the consumer's ID
+	Seq      uint64 // the job; 0 for none
+	End      Ending
+	Next     *stream.Pub // a message for this stream; may be nil
+	Send     []Outgoing
+
+	// Delete lists further messages, which stay if a publish holds them. Reply.Purged counts those
+	// that are deleted. Sent lists entries of the outbox that have arrived.
+	Delete, Sent []uint64
+}
+
+// Ending is the way in which a ChangeJob ends its job. No publish may hold the job. The values are
+// stored in logs.
+type Ending byte
+
+const (
+	// Deleted deletes a job, whoever has it.
+	Deleted Ending = iota
+	// Withdrawn deletes a job that is undelivered or handed back. It needs
+	// consumer.Consumer.CommitsDeliveries.
+	Withdrawn
+	// Acknowledged acknowledges a job that is pending, and is not given up.
+	Acknowledged
+)
+
+func (*ChangeJob) kind() Kind { return KindChangeJob }
+
+func (c *ChangeJob) append(dst []byte) []byte {
+	dst = base.AppendBlock(base.AppendBlock(binary.AppendVarint(dst, c.Time), c.Request), c.Outcome)
+	dst = append(binary.AppendUvarint(binary.AppendUvarint(dst, c.Consumer), c.Seq), byte(c.End))
+	dst = base.AppendBool(dst, c.Next != nil)
+	if c.Next != nil {
+		dst = AppendMessage(dst, c.Next.Subject, c.Next.Header, c.Next.Data)
+	}
+	for _, list := range [][]uint64{c.Delete, c.Sent} {
+		dst = binary.AppendUvarint(dst, uint64(len(list)))
+		for _, number := range list {
+			dst = binary.AppendUvarint(dst, number)
+		}
+	}
+	for i := range c.Send {
+		dst = c.Send[i].append(dst)
+	}
+	return dst
+}
+
+func decodeChangeJob(r *base.Decoder) *ChangeJob {
+	c := &ChangeJob{
+		Time: r.Varint(), Request: base.View(r.Block()), Outcome: r.Block(),
+		Consumer: r.Uvarint(), Seq: r.Uvarint(), End: Ending(r.Byte()),
+	}
+	if r.Byte() == 1 {
+		c.Next = new(decodePub(r))
+	}
+	for _, list := range []*[]uint64{&c.Delete, &c.Sent} {
+		for n := r.Uvarint(); n > 0 && !r.Bad; n-- {
+			*list = append(*list, r.Uvarint())
+		}
+	}
+	for len(r.Rest) > 0 {
+		c.Send = append(c.Send, decodeOutgoing(r))
+	}
+	if c.End > Acknowledged {
+		r.Fail()
+	}
+	return c
+}
+
+func (a *applier) changeJob() error {
+	c := decodeChangeJob(&a.body)
+	if a.body.Bad || a.isSettled(c.Request) {
+		return nil
+	}
+	deletes := len(c.Delete) > 0 || (c.Seq != 0 && c.End != Acknowledged && !a.stream.IsPlanned(c.Seq))
+	if refused := a.stream.RefusesDeletes(); deletes && refused != nil {
+		return a.reply(Reply{Err: refused})
+	}
+	worker := a.byID[c.Consumer]
+	if c.Seq != 0 && !a.mayEnd(worker, c.Seq, c.End) {
+		return a.reply(Reply{Late: true})
+	}
+	if c.Next != nil { // it comes first, because only it can be refused
+		result := a.stream.PublishFollowUp(c.Time, c.Next, &a.message)
+		if result.Err != nil {
+			return a.reply(Reply{Err: result.Err})
+		}
+		if result.Stored {
+			a.stored(result.Previous)
+		}
+	}
+	if c.Seq != 0 {
+		a.endJob(c.Time, worker, c.Seq, c.End)
+	}
+	for _, o := range c.Send {
+		a.putOutgoing(o)
+	}
+	for _, number := range c.Sent {
+		a.dropOutgoing(number)
+	}
+	deleted := a.deleteUntaken(c.Delete)
+	a.conclude(c.Time, c.Request, c.Outcome)
+	if a.mine {
+		a.out.Replies[len(a.out.Replies)-1].Purged = deleted
+	}
+	return nil
+}
+
+// mayEnd checks the condition of an Ending. worker is nil if there is no such consumer.
+func (m *Machine) mayEnd(worker *consumer.Consumer, seq uint64, how Ending) bool {
+	if _, taken := m.taken[seq]; taken || !m.store.Has(seq) || m.isDone(seq) {
+		return false
+	}
+	if worker == nil {
+		return how == Deleted
+	}
+	_, isPending := worker.PendingOf(seq)
+	_, isHeld := worker.HolderOf(seq)
+	_, isGivenUp := worker.DeadOf(seq)
+	switch {
+	case isHeld:
+		return false
+	case how == Acknowledged:
+		return isPending && !isGivenUp && worker.Config.AckPolicy == api.AckExplicit
+	case how == Withdrawn:
+		return worker.CommitsDeliveries() && (!isPending || isGivenUp || worker.IsHandedBack(seq))
+	}
+	return true
+}
+
+func (a *applier) endJob(now int64, worker *consumer.Consumer, seq uint64, how Ending) {
+	if how != Acknowledged {
+		a.stream.Moved(seq)
+		a.out.Trimmed = true
+		a.out.Ended = append(a.out.Ended, EndedJob{Seq: seq})
+		return
+	}
+	a.from = consumerStream{applier: a, c: worker}
+	worker.Finish(now, seq, &a.from)
+	a.touch(worker)
+	a.out.Ended = append(a.out.Ended, EndedJob{Seq: seq, AckedFor: worker.ID})
+}
+
+func (a *applier) deleteUntaken(seqs []uint64) (deleted uint64) {
+	for _, seq := range seqs {
+		if _, taken := a.taken[seq]; !taken && a.store.Has(seq) {
+			a.stream.Moved(seq)
+			a.out.Trimmed = true
+			deleted++
+		}
+	}
+	return deleted
+}
