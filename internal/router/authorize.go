@@ -53,6 +53,11 @@ func (r *Router) Authorize(acc *account.Account, by Sender, m *Msg) *Implied {
 		case Captured:
 			isPublisher := allows(i.Subject) && !p.DeniesSome(i.Subject, "")
 			return readsAll(i.Subject) || isPublisher || r.manages(acc, p, i)
+		case Undenied:
+			return !p.HasDenyRule(func(rule string) bool { return subject.Overlap(rule, i.Subject) })
+		case Equivalents:
+			r.markEquivalents(acc, p, i, m)
+			return true
 		case Renamed:
 			return !by.Denies(i.Subject)
 		case Acknowledged:
@@ -153,7 +158,7 @@ func (r *Router) authorizeImport(importer, exporter *account.Account, m *Msg) *I
 	}
 	return r.authorize(exporter, m, false, func(i *Implied) bool {
 		switch i.Use {
-		case Requested, Renamed, UnderDomain: // the export names the very request
+		case Requested, Renamed, UnderDomain, Undenied, Equivalents: // the export names the very request
 			return true
 		case Acknowledged: // withoutRights has made the stream refuse the message with an error
 			return true
@@ -187,7 +192,7 @@ const maxMarkedHeader = 16 << 10
 // subject is the very purpose of the message.
 func disarm(m *Msg, forbidden *Implied) bool {
 	switch forbidden.Use {
-	case Destination, Republished, Copied, Overheard, Captured, Included:
+	case Destination, Republished, Copied, Overheard, Captured, Included, Undenied:
 		// The receiver decides, because a consumer or stream that has the subject may keep it.
 		m.Header = wire.AppendHeader(m.Header, api.ForbiddenHeader, forbidden.field)
 		return len(m.Header) <= maxMarkedHeader

@@ -1,0 +1,90 @@
+package router
+
+import (
+	"strings"
+
+	"weir/internal/auth/account"
+	"weir/internal/protocol/api"
+	"weir/internal/protocol/subject"
+	"weir/internal/protocol/wire"
+)
+
+// A request about jobs makes the server write and read for its sender. So it needs the right to
+// publish the jobs and results that it stores, and a worker's request needs the right to pull. The
+// other subjects of a declared queue follow from its name, which the request's subject has, so only
+// a deny rule keeps them from the sender. An operator's queue may name any prefixes, and needs the
+// rights for them. Which of all this a request uses depends on what it finds, so each missing right
+// only becomes a mark, which package jetstream/jobs reads.
+
+// impliedByJobs adds what a request, named without its prefix, may reach in acc.
+func (r *Router) impliedByJobs(list []Implied, acc *account.Account, prefix, request string, header []byte) []Implied {
+	rest, ok := strings.CutPrefix(request, "JOB.")
+	if !ok {
+		return list
+	}
+	tokens := strings.Split(rest, ".") // role, verb, stream, consumer, and perhaps tenant and kind
+	if len(tokens) < 4 {
+		return list
+	}
+	role, verb, stream, consumer := tokens[0], tokens[1], tokens[2], tokens[3]
+	layout, ok := api.LayoutOf(stream, header)
+	if !ok {
+		return list // the request is refused
+	}
+	own := Included
+	if layout.Name != "" {
+		own = Undenied
+	}
+	add := func(use Use, field, pattern string) {
+		list = append(list, Implied{Subject: pattern, Use: use, field: field})
+	}
+	switch {
+	case len(tokens) == 6:
+		names := "." + tokens[4] + "." + tokens[5]
+		add(Included, api.SharedSubjectField, layout.Jobs+names)
+		if verb == "REPEAT" {
+			add(own, api.LaterField, layout.Later+"."+tokens[4]+".*")
+			break
+		}
+		add(Included, api.OwnSubjectField, layout.Jobs+names+".*")
+		add(own, api.LaterField, layout.Later+names+".*")
+	case role == "USE":
+		add(Included, api.WorkField, prefix+"CONSUMER.MSG.NEXT."+stream+"."+consumer)
+		add(Undenied, api.WorkField, api.AckPrefix+stream+"."+consumer+".>")
+		add(own, api.WriteRecordsField, layout.Tracked+".>")
+		if result, _ := wire.GetHeader(header, api.JobResultHeader); subject.ValidLiteral(string(result)) {
+			add(Included, api.ResultField, string(result))
+		}
+	default:
+		add(own, api.WriteRecordsField, layout.Tracked+".>")
+		if verb == "DECLARE" {
+			list = append(list, Implied{Subject: layout.Jobs + ".>", Use: Captured, field: api.SubjectsField, api: prefix})
+		}
+		if layout.Name == "" {
+			records, _ := r.streamAt(place{acc, layout.Tracked + ".t.k.~.~id.end"})
+			if records == "" || isStream(records) {
+				records = "*"
+			}
+			add(Included, api.ReadRecordsField, prefix+api.GetMessage+"."+records)
+		}
+		list = append(list, Implied{Subject: stream, Use: Equivalents, api: prefix})
+	}
+	return list
+}
+
+// markEquivalents marks the requests about a queue's streams that a deny rule covers. The server of
+// the sender may not know the names of these streams, so each mark has the name in the rule.
+func (r *Router) markEquivalents(acc *account.Account, p *account.Permissions, i *Implied, m *Msg) {
+	for _, request := range api.JobEquivalents(i.Subject) {
+		pattern := i.api + request + ".*"
+		for _, form := range []string{pattern, r.WithoutDomain(acc, pattern)} {
+			p.HasDenyRule(func(rule string) bool {
+				if subject.Overlap(rule, form) {
+					name := strings.ReplaceAll(rule[strings.LastIndexByte(rule, '.')+1:], ">", "*")
+					m.Header = wire.AppendHeader(m.Header, api.ForbiddenHeader, request+"."+name)
+				}
+				return false
+			})
+		}
+	}
+}
