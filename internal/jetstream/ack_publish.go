@@ -17,7 +17,7 @@ import (
 
 func (n *Node) newAckPublishes() *ackpublish.Node {
 	return ackpublish.NewNode(ackpublish.NodeConfig{
-		Self: n.cfg.Identity.Node, Clock: n.clocks.Stamping(), Calls: n.calls, Leader: n.groupLeader, Hold: n.holdDelivery,
+		Self: n.cfg.Identity.Node, Clock: n.clocks.Stamping(), Calls: n.calls, Leader: n.GroupLeader, Hold: n.holdDelivery,
 		Party: func(id base.GroupID) *ackpublish.Party {
 			if s := n.ByGroup(id); s != nil {
 				return s.AckPublishes()
@@ -27,10 +27,16 @@ func (n *Node) newAckPublishes() *ackpublish.Node {
 	})
 }
 
-// groupLeader returns the node that leads a group. If this node has no replica of the group, it
+// AckPublishes returns the node's part in publishes that acknowledge or move messages.
+func (n *Node) AckPublishes() *ackpublish.Node { return n.env.AckPublishes }
+
+// Protocol returns the protocol of another node, or a negative number if that is not known.
+func (n *Node) Protocol(node base.NodeID) int { return n.env.Peers.Protocol(node) }
+
+// GroupLeader returns the node that leads a group. If this node has no replica of the group, it
 // returns a node that has one and therefore knows the leader. deleted reports that the group's
 // stream was deleted.
-func (n *Node) groupLeader(id base.GroupID) (node base.NodeID, deleted bool) {
+func (n *Node) GroupLeader(id base.GroupID) (node base.NodeID, deleted bool) {
 	if s := n.ByGroup(id); s != nil {
 		if l := s.Leader(); l.LeaderNode != 0 && n.Linked(l.LeaderNode) {
 			return l.LeaderNode, false

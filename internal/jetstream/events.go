@@ -38,6 +38,7 @@ func (NoEvents) MetaLeader()                                                    
 func (NoEvents) ReplicaMove(*meta.Assignment, api.ReplicaMove)                          {}
 func (NoEvents) ServerRemoved(*meta.Node)                                               {}
 func (NoEvents) ConsumerChanged(*replica.Stream, *consumer.Consumer, groupstate.Change) {}
+func (NoEvents) OutboxFilled(*replica.Stream)                                           {}
 func (NoEvents) BatchAbandoned(*replica.Stream, string, string)                         {}
 func (NoEvents) RunnerEvent(*replica.Stream, runner.Identity, runner.Event)             {}
 func (NoEvents) Answered(string) (requests, failed uint64)                              { return 0, 0 }

@@ -109,7 +109,7 @@ func TestDocsNameWhatExists(t *testing.T) {
 }
 
 // fileEnding matches the part of a file's name after the dot.
-var fileEnding = regexp.MustCompile(`^(csv|go|html|js|json|md|sh|txt)$`)
+var fileEnding = regexp.MustCompile(`^(csv|go|html|js|json|md|sh|tmpl|txt)$`)
 
 // isSource reports whether a name is that of a type or package of ours, and not of a configuration
 // block, a metric or another project's.

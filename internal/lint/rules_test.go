@@ -25,7 +25,7 @@ var folders = [][]string{
 // Packages of other folders may import each other freely. "." is the folder's own package.
 var orders = map[string][]string{
 	"links":     {"sockets", "origin", "websocket", "rpc", "textlink", "cluster", "gateway", "leaf"},
-	"jetstream": {"peers", "members", "quota", "balance", "leaderchange", "pulls", "runner", "ackpublish", "stores", "durables", "metagroup", "mirrors", "deadletters", "ingest", "replica", ".", "nodetest", "export", "takeover", "jsroute", "backups", "configured", "jsapi", "endtoend"},
+	"jetstream": {"peers", "members", "quota", "balance", "leaderchange", "pulls", "runner", "ackpublish", "stores", "durables", "metagroup", "mirrors", "deadletters", "ingest", "replica", ".", "nodetest", "export", "takeover", "jobs", "jsroute", "backups", "configured", "jsapi", "endtoend"},
 }
 
 // narrow lists the packages that may import less than their folder allows, each with all of its

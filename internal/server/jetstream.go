@@ -198,7 +198,7 @@ func (s *Server) newJetStream(cfg *config.Config, store storeFS, identity stored
 	js.api = jsapi.New(js.node, js.requests, jsapi.Config{
 		Name: s.name, ServerID: s.id, Cluster: s.meshName(), Domain: cfg.JetStream.Domain,
 		JetStream: cfg.JetStream, Router: s.router, Accounts: s.accounts, Logger: s.log, Clock: s.clock,
-		Remember: s.events.Add, Backups: s.backups, SaveNow: js.backups.SaveNow,
+		MaxPayload: func() int { return s.conf().Limits.MaxPayload }, Remember: s.events.Add, Backups: s.backups, SaveNow: js.backups.SaveNow,
 	})
 	return js, nil
 }

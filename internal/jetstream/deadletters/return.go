@@ -30,7 +30,7 @@ func (l *Letters) Return(seq uint64, toConsumer bool) *apierr.Error {
 	case !ok:
 		return apierr.JSNoMessageFoundErr
 	}
-	to, pub, refused := l.message(&m, toConsumer)
+	to, pub, refused := l.message(&m, returnOptions{toConsumer: toConsumer})
 	if refused == nil {
 		refused = l.returnOne(to, pub)
 	}
@@ -41,7 +41,7 @@ func (l *Letters) Return(seq uint64, toConsumer bool) *apierr.Error {
 }
 
 // message returns the original message of a dead letter, and the stream that it goes back to.
-func (l *Letters) message(m *msg.Message, toConsumer bool) (to base.GroupID, pub *ackpublish.Publish, refused *apierr.Error) {
+func (l *Letters) message(m *msg.Message, o returnOptions) (to base.GroupID, pub *ackpublish.Publish, refused *apierr.Error) {
 	name, literal, ok := origin(m.Header)
 	command := router.CommandOf(literal) // streams may store advisories
 	if !ok || !subject.ValidLiteral(literal) || command != router.NoCommand && command != router.Event {
@@ -54,13 +54,13 @@ func (l *Letters) message(m *msg.Message, toConsumer bool) (to base.GroupID, pub
 		return 0, nil, apierr.WeirSubjectGone(name, literal)
 	}
 	manner, onlyTo := groupstate.Returned, ""
-	if toConsumer {
+	if o.toConsumer {
 		manner = groupstate.ReturnedToOne
 		onlyTo, _ = ascii.GetHeader(m.Header, deadConsumer)
 	}
 	return to, &ackpublish.Publish{
 		Moves: &groupstate.Delivery{Group: l.env.Group, Seq: m.Seq}, Manner: manner,
-		Body: groupstate.AppendMessage(nil, literal, escaped(returnedHeader(m.Header, onlyTo)), m.Data),
+		Body: groupstate.AppendMessage(nil, literal, escaped(o.addTo(returnedHeader(m.Header, onlyTo), name, literal)), m.Data),
 	}, nil
 }
 
@@ -113,7 +113,7 @@ func (l *Letters) returnList(j *returning, list []msg.Message, down map[base.Gro
 	pubs := make(map[base.GroupID][]*ackpublish.Publish)
 	results := make(map[uint64]*apierr.Error, len(list))
 	for i := range list {
-		to, pub, refused := l.message(&list[i], j.toConsumer)
+		to, pub, refused := l.message(&list[i], returnOptions{toConsumer: j.toConsumer})
 		if refused != nil {
 			results[list[i].Seq] = refused
 			continue

@@ -60,15 +60,15 @@ func chooser(s api.LetterSelection) func(*msg.Message) bool {
 		if !isLetter || cmp.Or(s.Stream, stream) != stream || !subjects.Match(literal) {
 			return false
 		}
-		l := summarize(m)
+		l := Summarize(m)
 		return cmp.Or(s.Consumer, l.Consumer) == l.Consumer && cmp.Or(s.Seq, l.StreamSeq) == l.StreamSeq &&
 			!l.Time.Before(s.Since) && (s.Until.IsZero() || l.Time.Before(s.Until)) &&
 			(hasReason(l.Reason) || hasReason(l.Group) || hasReason(l.Cause))
 	}
 }
 
-// summarize reads the headers of a letter. Values that cannot be read stay zero.
-func summarize(m *msg.Message) api.Letter {
+// Summarize reads the headers of a letter. Values that cannot be read stay zero.
+func Summarize(m *msg.Message) api.Letter {
 	text := func(name string) string {
 		value, _ := ascii.GetHeader(m.Header, name)
 		return value
@@ -106,7 +106,7 @@ func (l *Letters) List(req *api.LettersRequest, maxBytes int) (*api.LettersRespo
 	doc := &api.LettersResponse{Letters: []api.Letter{}, UpTo: cmp.Or(req.UpTo, store.State().LastSeq)}
 	list, next, err := readLetters(store, max(req.From, 1), doc.UpTo, req.Filter, *req.Letters)
 	for i := range list {
-		letter := summarize(&list[i])
+		letter := Summarize(&list[i])
 		maxBytes -= len(base.JSON(letter))
 		if i > 0 && maxBytes < 0 {
 			next = letter.Seq

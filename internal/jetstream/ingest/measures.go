@@ -41,8 +41,8 @@ func (m *Measures) Refusals() (list []Refusal) {
 	return list
 }
 
-// countRefusal counts a refused message, whether or not its publisher gets an answer.
-func (in *Ingest) countRefusal(e *apierr.Error) {
+// CountRefusal counts a refused message, whether or not its publisher gets an answer.
+func (in *Ingest) CountRefusal(e *apierr.Error) {
 	m, now := &in.node.measures, in.node.Clock.Now()
 	m.refused(e)
 	m.mu.Lock()

@@ -27,7 +27,7 @@ func (in *Ingest) ack(reply string, whole *batch, p *groupstate.Published, out *
 	}
 	if reply == "" || in.replica.NoAck() {
 		if p.Err != nil {
-			in.countRefusal(p.Err)
+			in.CountRefusal(p.Err)
 		}
 		return
 	}
@@ -94,7 +94,7 @@ func (in *Ingest) appendAck(b []byte, p *groupstate.Published) []byte {
 }
 
 func (in *Ingest) publishError(e *apierr.Error, seq uint64) []byte {
-	in.countRefusal(e)
+	in.CountRefusal(e)
 	return publishError(in.Stream, e, seq)
 }
 
@@ -109,7 +109,7 @@ func publishError(stream string, e *apierr.Error, seq uint64) []byte {
 // refuse answers a publisher whose message was not taken.
 func (in *Ingest) refuse(reply string, e *apierr.Error) {
 	if reply == "" {
-		in.countRefusal(e)
+		in.CountRefusal(e)
 		return
 	}
 	in.node.answer(in.Account, nil, &router.Msg{

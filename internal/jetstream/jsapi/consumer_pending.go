@@ -27,7 +27,7 @@ func (c *call) consumerPending() *apierr.Error {
 	}
 	doc, err := st.ListPending(c.consumer(), &req)
 	if doc != nil && req.Count {
-		doc.Counts, err = st.CountJobs(c.consumer())
+		doc.Counts, err = st.CountJobs(c.consumer(), true)
 	}
 	switch {
 	case err != nil:

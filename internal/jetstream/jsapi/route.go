@@ -32,7 +32,7 @@ func (c *call) routeNow() *apierr.Error {
 	if err := c.authorise(); err != nil {
 		return err
 	}
-	if err := c.takenOver(); err != nil {
+	if err := cmp.Or(c.takenOver(), c.checkJobFormat(0)); err != nil {
 		return err
 	}
 	if c.endpoint.by == jsroute.EveryNode {
@@ -56,6 +56,9 @@ func (c *call) routeNow() *apierr.Error {
 		}
 		return c.handle()
 	case !place.Missing:
+		if err := c.checkJobFormat(place.Node); err != nil {
+			return err
+		}
 		c.svc.requests.Send(c.Request, place.Node)
 	case c.svc.requests.ShallDeny(c.Request, c.stream()):
 		return c.missing()

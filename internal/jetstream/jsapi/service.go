@@ -19,6 +19,7 @@ import (
 	"weir/internal/host/limits"
 	"weir/internal/jetstream"
 	"weir/internal/jetstream/backups"
+	"weir/internal/jetstream/jobs"
 	"weir/internal/jetstream/jsroute"
 	"weir/internal/router"
 	"weir/internal/store/offsite"
@@ -37,6 +38,8 @@ type Config struct {
 	Accounts *account.Registry
 	Logger   base.Logger
 	Clock    base.Clock
+	// MaxPayload returns the server's max_payload.
+	MaxPayload func() int
 	// Remember stores an account's advisory for the monitoring. It may be nil.
 	Remember func(kind, account, subject string, doc any)
 	// Backups returns the backups in the currently configured bucket.
@@ -80,6 +83,8 @@ type Service struct {
 	unknown  unknownFields
 	stats    stats
 	restorer *backups.Restorer
+	jobs     *jobs.Service
+	jobCalls jobCalls
 
 	placements placements
 
@@ -128,6 +133,10 @@ func New(node *jetstream.Node, requests *jsroute.Dispatcher, cfg Config) *Servic
 	s.node = node
 	s.restorer = backups.NewRestorer(backups.RestorerConfig{
 		Backups: cfg.Backups, View: node.View, Linked: node.Linked, Router: cfg.Router, Accounts: cfg.Accounts, Clock: cfg.Clock, Logger: cfg.Logger,
+	})
+	s.jobs = jobs.New(jobs.Config{
+		Node: node, Router: cfg.Router, Clock: cfg.Clock, Logger: cfg.Logger, MaxPayload: cfg.MaxPayload,
+		Context: s.ctx, Spawn: func(f func()) { s.spawn(f) },
 	})
 	methodWatchRestore.Handle(node.Calls(), s.handleWatchRestore)
 	methodSaveNow.Handle(node.Calls(), s.handleSaveNow)

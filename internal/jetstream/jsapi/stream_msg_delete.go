@@ -26,7 +26,7 @@ func (c *call) cancelJob(st *replica.Stream, req *api.StreamMsgDeleteRequest) *a
 		return apierr.JSInvalidJSONErr("cancel: want seq in it, and none beside it")
 	}
 	cancel := func() *apierr.Error {
-		if refused := st.CancelJob(*req.Cancel, req.NoErase); refused != nil {
+		if _, refused := st.WithdrawJob(*req.Cancel, &groupstate.DeleteMsg{Seq: req.Cancel.Seq, NoErase: req.NoErase}); refused != nil {
 			return refused
 		}
 		st.AfterRunners(func() { c.contain(c.ok) })

@@ -8,7 +8,7 @@ import (
 
 func table() []*endpoint {
 	var list []*endpoint
-	for _, part := range [][]*endpoint{accountTable, streamTable(), messageTable(), consumerTable(), systemTable()} {
+	for _, part := range [][]*endpoint{accountTable, streamTable(), messageTable(), consumerTable(), jobTable(), systemTable()} {
 		list = append(list, part...)
 	}
 	return list

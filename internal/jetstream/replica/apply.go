@@ -29,6 +29,7 @@ type applyResult struct {
 	wake          map[uint64]struct{} // consumers with new messages, by ID
 	lost          []groupstate.Lost   // pending messages that consumers here have lost
 	settled       []groupstate.Settled
+	ended         []groupstate.EndedJob
 	owes, holders []base.GroupID // as in groupstate.Effects
 	dead          []uint64       // consumers that run here and have further dead letters, by ID
 	republished   []republished
@@ -36,6 +37,7 @@ type applyResult struct {
 	trimmed       bool
 	changed       bool
 	returnedToOne bool // as in groupstate.Effects
+	outgoing      bool // as in groupstate.Effects
 	expired       bool // an Expire command was applied
 	used          bool // a command other than Expire was applied
 	newTerm       bool // the first entry of a term was applied
@@ -52,6 +54,7 @@ func (r *applyResult) reset() {
 		wake:        r.wake,
 		lost:        emptied(r.lost),
 		settled:     emptied(r.settled),
+		ended:       emptied(r.ended),
 		owes:        emptied(r.owes),
 		holders:     emptied(r.holders),
 		dead:        emptied(r.dead),
@@ -148,6 +151,8 @@ func (s *Stream) collectEffects(e *groupstate.Effects, known bool) {
 		a.changes = append(a.changes, consumerChange{c, known, c.Consumer.Epoch})
 	}
 	a.settled = append(a.settled, e.Settled...)
+	a.ended = append(a.ended, e.Ended...)
+	a.outgoing = a.outgoing || e.Outgoing
 	a.owes, a.holders = append(a.owes, e.Owes...), append(a.holders, e.Holders...)
 	for _, c := range e.Dead {
 		if s.runsHere(c) {
@@ -201,6 +206,7 @@ func (s *Stream) reportEffects() {
 	if a.changed {
 		s.declareFacts()
 	}
+	s.reportLeft(a)
 	// Before consumerChanged, because a runner that is replaced needs these results, too.
 	for _, d := range a.deltas {
 		if r := s.runners.get(d.ID); r != nil && r.Epoch() == d.Epoch && len(d.TooLate) > 0 {
@@ -223,15 +229,6 @@ func (s *Stream) reportEffects() {
 	}
 	if len(a.deltas) > 0 {
 		s.deltas.Applied()
-	}
-	for _, l := range a.lost {
-		switch r := s.runners.get(l.Consumer.ID); {
-		case r == nil:
-		case l.GivenUp:
-			r.GivenUp(l.Seq)
-		default:
-			r.Gone(l.Seq)
-		}
 	}
 	s.reportSettled(a)
 	for _, id := range a.dead {

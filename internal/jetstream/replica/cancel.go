@@ -45,27 +45,28 @@ type appointed struct {
 	node  base.NodeID
 }
 
-// CancelJob runs a cancellation on the stream's leader.
-func (s *Stream) CancelJob(job api.JobToCancel, noErase bool) *apierr.Error {
+// WithdrawJob runs a cancellation on the stream's leader. removal is the command of step 2. The
+// reply is zero unless that was applied.
+func (s *Stream) WithdrawJob(job api.JobToCancel, removal groupstate.Command) (reply groupstate.Reply, _ *apierr.Error) {
 	ctx, cancel := context.WithTimeout(s.env.Context, s.patience(CallTimeout))
 	defer cancel()
 	if !s.runners.cancels.take(ctx) {
-		return apierr.WeirCancelLater("the stream is cancelling other jobs")
+		return reply, apierr.WeirCancelLater("the stream is cancelling other jobs")
 	}
 	defer s.runners.cancels.leave()
 	c := &cancellation{Stream: s, JobToCancel: job, token: router.NewID()}
 	if refused := c.prepare(); refused != nil {
-		return refused
+		return reply, refused
 	}
 	refused := c.judge(c.askRunners(false))
 	if refused == nil {
-		refused = c.remove(noErase)
+		reply, refused = c.remove(removal)
 	}
 	same, confirmed := maps.Equal(c.asked, c.appointments()), c.askRunners(true)
 	if refused == nil && (!same || len(confirmed) < len(c.asked)) {
-		return apierr.WeirCancelUnsure("a consumer has changed meanwhile, or does not answer")
+		return reply, apierr.WeirCancelUnsure("a consumer has changed meanwhile, or does not answer")
 	}
-	return refused
+	return reply, refused
 }
 
 func (c *cancellation) prepare() *apierr.Error {
@@ -127,18 +128,19 @@ func (c *cancellation) isDelayedJob() (is bool) {
 	return is
 }
 
-func (c *cancellation) remove(noErase bool) *apierr.Error {
+func (c *cancellation) remove(removal groupstate.Command) (groupstate.Reply, *apierr.Error) {
 	ctx, cancel := context.WithTimeout(c.env.Context, ProposalTimeout)
 	defer cancel()
-	switch reply, err := c.Propose(ctx, &groupstate.DeleteMsg{Seq: c.Seq, NoErase: noErase}); {
+	reply, err := c.Propose(ctx, removal)
+	switch {
 	case errors.Is(err, rafthost.ErrNotTaken), errors.Is(err, rafthost.ErrOverloaded):
-		return apierr.WeirCancelLater(err)
+		return reply, apierr.WeirCancelLater(err)
 	case err != nil:
-		return apierr.WeirCancelUnsure(err)
+		return reply, apierr.WeirCancelUnsure(err)
 	case reply.Err != nil:
-		return apierr.WeirNotCancelled("The stream refuses: " + reply.Err.Description)
+		return reply, apierr.WeirNotCancelled("The stream refuses: " + reply.Err.Description)
 	}
-	return nil
+	return reply, nil
 }
 
 // withholdRequest is step 1 of a cancellation for the runners on one node, or with Release step 3.

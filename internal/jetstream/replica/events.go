@@ -32,6 +32,9 @@ type Events interface {
 	ConsumerChanged(s *Stream, c *consumer.Consumer, change groupstate.Change)
 	// BatchAbandoned reports that an atomic batch was dropped. reason is the text for the advisory.
 	BatchAbandoned(s *Stream, id, reason string)
+	// OutboxFilled reports that the outbox of a stream that this node leads may have entries to
+	// move.
+	OutboxFilled(s *Stream)
 	// RunnerEvent reports an event of a consumer that runs on this node.
 	RunnerEvent(s *Stream, consumer runner.Identity, e runner.Event)
 	// Answered returns how many API requests of an account this node has answered, and how many of

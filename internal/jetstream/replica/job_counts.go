@@ -13,8 +13,8 @@ import (
 )
 
 // CountJobs counts the jobs of a consumer that runs on this node. It returns nil if the consumer
-// does not run here, or has moved meanwhile.
-func (s *Stream) CountJobs(name string) (*api.JobCounts, error) {
+// does not run here, or has moved meanwhile. Only with delayed does it read schedules.
+func (s *Stream) CountJobs(name string, delayed bool) (*api.JobCounts, error) {
 	run := s.Runner(name)
 	if run == nil {
 		return nil, nil
@@ -34,7 +34,7 @@ func (s *Stream) CountJobs(name string) (*api.JobCounts, error) {
 	counts.Waiting = s.countWaiting(newPendingCounter(s.store.Reader()), place)
 	var err error
 	counts.AbandonedCount, err = s.CountAbandoned(name)
-	if err != nil || !s.AppliedConfig().AllowMsgSchedules {
+	if err != nil || !delayed || !s.AppliedConfig().AllowMsgSchedules {
 		return &counts, err
 	}
 	return &counts, s.countDelayed(place.filter, &counts)

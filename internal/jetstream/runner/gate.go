@@ -101,9 +101,11 @@ func (r *Runner) passGate(g *gatedMsg) bool {
 	if !ok || p.state != atGate || p.delivery != g.delivery {
 		return false
 	}
-	if p.deliveries == 1 && r.sendsLetters() && r.state.Options.DeadLetterExpired && !r.has(r.env.SlowStore, seq) {
+	keepsCopies := r.sendsLetters() && r.state.Options.DeadLetterExpired
+	if p.deliveries == 1 && (keepsCopies || r.order != nil) && !r.has(r.env.SlowStore, seq) {
 		// The message has left the stream. If it left before the delivery was committed, no copy
-		// was kept for a dead letter, and a client must not get it.
+		// was kept for a dead letter, and a client must not get it. With an order, the replicated
+		// state does not report that it has left.
 		r.dropMissing(seq, p)
 		return false
 	}

@@ -50,7 +50,8 @@ func (r *Runner) checkHold(seq uint64, by consumer.Holder) error {
 		holder, ok := c.HolderOf(seq)
 		held = ok && holder == by
 	})
-	if held {
+	// A deleted message stays pending while it blocks its key. It may be a job that was cancelled.
+	if held && (r.order == nil || r.has(r.env.SlowStore, seq)) {
 		return nil
 	}
 	r.settled(seq, by, false)
@@ -129,6 +130,22 @@ func (r *Runner) settled(seq uint64, by consumer.Holder, stored bool) {
 	if !r.isDrained(r.now) {
 		r.takePostponed()
 	}
+}
+
+// Finished tells the runner that the log has acknowledged a message without it.
+func (r *Runner) Finished(seq uint64) {
+	r.post(func(r *Runner) {
+		p, ok := r.pending.get(seq)
+		if !ok {
+			return
+		}
+		r.active = r.now
+		a := &Ack{Stream: seq, Consumer: p.delivery, Deliveries: uint64(p.deliveries)}
+		r.noteAnswer(a, &p)
+		r.sample(a, p)
+		r.forget(seq, p)
+		r.totals.Acked++
+	})
 }
 
 // waitsForOutcome keeps an ack for later if its message's delivery is on hold. It returns false if

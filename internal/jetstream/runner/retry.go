@@ -10,7 +10,7 @@ import (
 
 // How a delivery has ended, for consumer.Attempt. A nak may be followed by its reason.
 const (
-	endedByNak        = "nak"
+	endedByNak        = consumer.EndedByNak
 	endedByAckWait    = "ack_wait"
 	endedByDisconnect = "disconnect"
 )

@@ -474,14 +474,15 @@ func (r *Runner) handle(in *inbox) {
 	for _, seq := range in.tooLate {
 		r.takeBackAck(seq)
 	}
-	r.deltas.commitTo(in.committed)
-	if in.stored {
-		r.dropGone()
-	}
+	// Before the commits, so that a message which has left the stream does not pass the gate.
 	for _, seq := range in.gone {
 		if p, ok := r.pending.get(seq); ok {
 			r.lose(seq, p)
 		}
+	}
+	r.deltas.commitTo(in.committed)
+	if in.stored {
+		r.dropGone()
 	}
 	if in.acks != nil {
 		for i := range in.acks.list {

@@ -10,8 +10,8 @@ import (
 )
 
 // withheld is a message that the runner does not deliver, because the stream's leader is about to
-// delete it; see replica.CancelJob. The invariant: while Runner.withheld is set, the runner has not
-// delivered that message since Withhold.
+// delete it; see replica.WithdrawJob. The invariant: while Runner.withheld is set, the runner has
+// not delivered that message since Withhold.
 type withheld struct {
 	token string // identifies the cancel
 	seq   uint64

@@ -1,0 +1,222 @@
+package jobs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"weir/internal/base"
+	"weir/internal/jetstream/ackpublish"
+	"weir/internal/jetstream/replica"
+	"weir/internal/protocol/apierr"
+	"weir/internal/router"
+	"weir/internal/state/consumer"
+	"weir/internal/state/groupstate"
+)
+
+const (
+	// maxOutbox bounds the bytes in the outbox of a queue, which every replica keeps in memory.
+	maxOutbox = 16 << 20
+	// maxMoved and maxMovedBytes bound the entries that move to one stream together.
+	maxMoved      = 500
+	maxMovedBytes = 1 << 20
+	// refusedPause is how long a stream that has refused entries gets no others.
+	refusedPause = 250 * time.Millisecond
+)
+
+// lane is the records or the results in the outbox of a queue. Each has its own mover, so that a
+// full stream for results holds up no record.
+type lane struct {
+	queue   *replica.Stream
+	results bool
+}
+
+func (l lane) has(o *groupstate.Outgoing) bool { return l.results == (o.Kind == groupstate.Result) }
+
+// outgoing returns the entries of the queue's outbox that a function chooses.
+func (q *Queue) outgoing(chooses func(*groupstate.Outgoing) bool) []*groupstate.Outgoing {
+	return outgoingOf(q.replica, chooses)
+}
+
+func outgoingOf(st *replica.Stream, chooses func(*groupstate.Outgoing) bool) (list []*groupstate.Outgoing) {
+	st.View(func(m *groupstate.Machine) {
+		entries, _ := m.Outbox()
+		for _, o := range entries {
+			if chooses(o) {
+				list = append(list, o)
+			}
+		}
+	})
+	return list
+}
+
+func (q *Queue) isOutboxFull() (full bool) {
+	q.replica.View(func(m *groupstate.Machine) {
+		_, size := m.Outbox()
+		full = size >= maxOutbox
+	})
+	return full
+}
+
+// whyStuck returns why the queue's results or its records cannot leave the outbox, or nil.
+func (q *Queue) whyStuck(results bool) error {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.stuck[lane{q.replica, results}]
+}
+
+// awaitRecords waits a moment for the records that are in the outbox now, and returns those that
+// have stayed.
+func (q *Queue) awaitRecords(ctx context.Context) []*groupstate.Outgoing {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	left := q.outgoing(lane{}.has)
+	for len(left) > 0 && base.Sleep(q.Clock, 2*time.Millisecond, ctx.Done()) {
+		last := left[len(left)-1].Number
+		left = q.outgoing(func(o *groupstate.Outgoing) bool { return lane{}.has(o) && o.Number <= last })
+	}
+	return left
+}
+
+// Move moves the entries of a queue's outbox to their streams, for as long as the replica leads. It
+// does not block.
+func (s *Service) Move(st *replica.Stream) {
+	var has [2]bool
+	st.View(func(m *groupstate.Machine) {
+		entries, _ := m.Outbox()
+		for _, o := range entries {
+			has[0] = has[0] || o.Kind != groupstate.Result
+			has[1] = has[1] || o.Kind == groupstate.Result
+		}
+	})
+	for i, l := range []lane{{st, false}, {st, true}} {
+		if has[i] {
+			s.movers.Run(s.Spawn, l, func() { s.move(l) })
+		}
+	}
+}
+
+func (s *Service) move(l lane) {
+	defer s.noteStuck(l, nil)
+	for s.Context.Err() == nil && l.queue.Ready() && s.Node.ByGroup(l.queue.GroupID()) == l.queue {
+		// A result that a publish holds returns with a new call of Move if that publish fails.
+		entries := outgoingOf(l.queue, func(o *groupstate.Outgoing) bool { return l.has(o) && o.By == consumer.Holder{} })
+		if len(entries) == 0 {
+			return
+		}
+		moved, err := s.moveRound(l, entries)
+		s.noteStuck(l, err)
+		if moved == 0 {
+			base.Sleep(s.Clock, refusedPause, s.Context.Done())
+		}
+	}
+}
+
+// moveRound moves the first entries for each stream, and returns the last reason why one has
+// stayed.
+func (s *Service) moveRound(l lane, entries []*groupstate.Outgoing) (moved int, failed error) {
+	type load struct {
+		entries []*groupstate.Outgoing
+		bytes   int
+	}
+	loads := map[target]*load{}
+	for _, o := range entries {
+		var to target
+		to.group, to.name = s.Node.Meta().FindTaking(l.queue.Account(), o.Subject)
+		if loads[to] == nil {
+			loads[to] = new(load)
+		}
+		if x := loads[to]; len(x.entries) < maxMoved && x.bytes < maxMovedBytes {
+			x.entries = append(x.entries, o)
+			x.bytes += o.Size()
+		}
+	}
+	for to, x := range loads {
+		send := s.sendRecords
+		if l.results {
+			send = s.sendResults
+		}
+		n, err := 0, fmt.Errorf("no stream takes the subject %s", x.entries[0].Subject)
+		if to.group != 0 {
+			n, err = send(l.queue, to, x.entries)
+		}
+		moved += n
+		if err != nil {
+			failed = err
+		}
+	}
+	return moved, failed
+}
+
+func (s *Service) sendRecords(from *replica.Stream, to target, entries []*groupstate.Outgoing) (moved int, failed error) {
+	refused, failed := s.errands.keepRecords.ask(s.Context, s, to.group, entries)
+	var sent []uint64
+	for i, e := range refused {
+		if e != nil {
+			failed = e
+			continue
+		}
+		sent = append(sent, entries[i].Number)
+		s.tellSubscribers(from, entries[i])
+	}
+	if len(sent) > 0 {
+		if _, err := propose(s.Context, from, &groupstate.ChangeJob{Sent: sent}); err != nil {
+			return 0, nil // the next leader sends them again
+		}
+	}
+	if failed != nil {
+		failed = fmt.Errorf("stream %s: %w", to.name, failed)
+	}
+	return len(sent), failed
+}
+
+// tellSubscribers publishes a stored record for the clients that wait for it by a subscription to
+// the job or its key. The stream takes it for a duplicate.
+func (s *Service) tellSubscribers(from *replica.Stream, o *groupstate.Outgoing) {
+	acc := from.Owner()
+	ofJob := strings.TrimSuffix(o.Subject, "."+recordEnd)
+	ofKey := ofJob[:strings.LastIndexByte(ofJob, '.')] + ".*." + recordEnd
+	if o.Kind == groupstate.Record && (s.Router.IsSubscribed(acc, o.Subject) || s.Router.IsSubscribed(acc, ofKey)) {
+		s.Router.Publish(acc, router.Internal, &router.Msg{Subject: []byte(o.Subject), Header: o.Header, Payload: o.Data})
+	}
+}
+
+func (s *Service) sendResults(from *replica.Stream, to target, entries []*groupstate.Outgoing) (moved int, failed error) {
+	var list []*ackpublish.Publish
+	for _, o := range entries {
+		list = append(list, &ackpublish.Publish{
+			Moves: &groupstate.Delivery{Group: from.GroupID(), Consumer: groupstate.FromOutbox, Seq: o.Number},
+			Body:  groupstate.AppendMessage(nil, o.Subject, o.Header, o.Data),
+		})
+	}
+	results, failed := s.Node.AckPublishes().StoreAll(s.Context, to.group, list)
+	for _, p := range results {
+		switch {
+		case p == nil:
+		case p.Err == nil || errors.Is(p.Err, apierr.WeirAckLost("")): // lost: an earlier try has stored it
+			moved++
+		default:
+			failed = p.Err
+		}
+	}
+	if failed != nil {
+		failed = fmt.Errorf("stream %s: %w", to.name, failed)
+	}
+	return moved, failed
+}
+
+// noteStuck records why entries of a lane stay in the outbox, and logs a new reason.
+func (s *Service) noteStuck(l lane, why error) {
+	s.mu.Lock()
+	isNew := why != nil && fmt.Sprint(s.stuck[l]) != why.Error()
+	base.Put(&s.stuck, l, why)
+	if why == nil {
+		delete(s.stuck, l)
+	}
+	s.mu.Unlock()
+	if isNew && s.Context.Err() == nil {
+		s.Logger.Warnf("JetStream queue %s > %s: results or records of finished jobs wait in the queue: %v", l.queue.Account(), l.queue.Name(), why)
+	}
+}

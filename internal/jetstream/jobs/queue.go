@@ -1,0 +1,180 @@
+package jobs
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"weir/internal/base"
+	"weir/internal/jetstream/replica"
+	"weir/internal/protocol/api"
+	"weir/internal/protocol/apierr"
+	"weir/internal/protocol/wire"
+	"weir/internal/state/consumer"
+	"weir/internal/state/groupstate"
+)
+
+// names is what identifies a queue and its jobs. Other nodes get it with each errand.
+type names struct {
+	Stream, Consumer string
+	Layout           api.JobLayout
+}
+
+// Queue is a queue as one request sees it.
+type Queue struct {
+	*Service
+	names
+	request *Request
+	replica *replica.Stream
+
+	// These are read when the request begins. The state machine replaces them, and never changes
+	// them.
+	consumerID uint64
+	config     *api.ConsumerConfig
+	options    *consumer.Options // may be nil
+}
+
+func (s *Service) open(r *Request) (*Queue, *apierr.Error) {
+	layout, ok := api.LayoutOf(r.Stream, r.Header)
+	if !ok {
+		return nil, invalid("the header %s needs three subjects without wildcards", api.JobLayoutHeader)
+	}
+	q := &Queue{Service: s, names: names{r.Stream, r.Consumer, layout}, request: r, replica: r.Replica}
+	if r.Replica == nil {
+		return q, nil
+	}
+	r.Replica.View(func(m *groupstate.Machine) {
+		if c := m.Consumer(r.Consumer); c != nil {
+			q.consumerID, q.config, q.options = c.ID, c.Config, c.Options
+		}
+	})
+	return q, nil
+}
+
+// needsConsumer refuses a request about a queue without its consumer. Jobs can still be added to
+// such a queue, as while an operator recreates the consumer.
+func (q *Queue) needsConsumer() error {
+	if q.config == nil {
+		return apierr.JSConsumerNotFoundErr
+	}
+	return nil
+}
+
+func (q *Queue) isDeclared() bool { return q.Layout.Name != "" }
+
+// trackKey is in the metadata of the consumer of a declared queue whose jobs are all tracked.
+const trackKey = "jobs.track"
+
+func (q *Queue) tracksAll() bool { return q.config != nil && q.config.Metadata[trackKey] != "" }
+
+// target is another stream that belongs to a queue. Its group is 0 if there is none.
+type target struct {
+	group base.GroupID
+	name  string
+}
+
+func (q *Queue) taking(literal string) (t target) {
+	t.group, t.name = q.Node.Meta().FindTaking(q.request.Account.Name(), literal)
+	return t
+}
+
+func (q *Queue) records() target { return q.taking(q.Layout.Tracked + ".t.k.~.~id." + recordEnd) }
+
+func (q *Queue) letters() target {
+	if q.options == nil || q.options.DeadLetter == "" {
+		return target{}
+	}
+	return q.taking(q.options.DeadLetter)
+}
+
+// isMarked reports whether the sender's server has found that it lacks a right; see
+// router/implied_jobs.go.
+func (q *Queue) isMarked(field string) (marked bool) {
+	wire.VisitHeaders(q.request.Header, func(key, value []byte) bool {
+		marked = string(key) == api.ForbiddenHeader && string(value) == field
+		return !marked
+	})
+	return marked
+}
+
+// needs returns an error that names a subject if a field is marked.
+func (q *Queue) needs(field, subject string) error {
+	if q.isMarked(field) {
+		return apierr.WeirForbidden(field, subject)
+	}
+	return nil
+}
+
+// may returns an error if a deny rule covers a request about a stream or a consumer.
+func (q *Queue) may(request, name string) error {
+	if name != "" && (q.isMarked(request+"."+name) || q.isMarked(request+".*")) {
+		return apierr.WeirForbidden("a deny rule", api.Prefix+request+"."+name)
+	}
+	return nil
+}
+
+func (q *Queue) mayOfConsumer(request string) error { return q.may(request+"."+q.Stream, q.Consumer) }
+
+func invalid(format string, args ...any) *apierr.Error {
+	return apierr.WeirBadJob(fmt.Sprintf(format, args...))
+}
+
+// decode reads a document. An unknown field is an error, because ignoring it could change what a
+// request means.
+func decode(body []byte, doc any) error {
+	if len(body) == 0 {
+		return nil
+	}
+	d := json.NewDecoder(bytes.NewReader(body))
+	d.DisallowUnknownFields()
+	if err := d.Decode(doc); err != nil {
+		return apierr.JSInvalidJSONErr(err)
+	}
+	return nil
+}
+
+// read decodes the body of a request that needs the queue's consumer.
+func (q *Queue) read() (*api.JobRequest, error) {
+	req := new(api.JobRequest)
+	return req, cmp.Or(decode(q.request.Body, req), q.needsConsumer())
+}
+
+// encode writes JSON in which users' values are no longer than they were sent.
+func encode(doc any) []byte {
+	var out bytes.Buffer
+	e := json.NewEncoder(&out)
+	e.SetEscapeHTML(false)
+	err := e.Encode(doc)
+	base.Assert(err == nil, "a document about jobs cannot be encoded: %v", err)
+	return bytes.TrimSuffix(out.Bytes(), []byte("\n"))
+}
+
+// current waits until the replica has all that was confirmed to any client before the call, and the
+// acks that the consumer's runner has if it is on this node.
+func (q *Queue) current(ctx context.Context) error {
+	if err := q.committed(ctx); err != nil {
+		return err
+	}
+	if q.replica.Runner(q.Consumer) != nil && !q.replica.AwaitCurrent(q.Consumer) {
+		return apierr.JSClusterNotAvailErr
+	}
+	return nil
+}
+
+func (q *Queue) committed(ctx context.Context) error { return confirm(ctx, q.replica) }
+
+func confirm(ctx context.Context, st *replica.Stream) error {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	return st.Barrier(ctx, replica.Committed)
+}
+
+func timeOf(unixNano int64) time.Time {
+	if unixNano == 0 {
+		return time.Time{}
+	}
+	return time.Unix(0, unixNano).UTC()
+}

@@ -1,0 +1,129 @@
+package jobs
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"maps"
+	"reflect"
+	"strconv"
+	"strings"
+	"time"
+
+	"weir/internal/protocol/api"
+	"weir/internal/protocol/apierr"
+	"weir/internal/state/groupstate"
+	"weir/internal/state/msg"
+	"weir/internal/state/stream"
+)
+
+const headerSkip = "Weir-Schedule-Skip"
+
+// repeatSubject has one token less than the subject of a delayed job, so the two never meet.
+func (q *Queue) repeatSubject(tenant, name string) string {
+	return q.Layout.Later + "." + tenant + "." + token(name)
+}
+
+// Repeat answers USE.REPEAT. A declaration that is unchanged writes nothing.
+func Repeat(ctx context.Context, q *Queue) (*api.JobResponse, error) {
+	var req api.RepeatRequest
+	if err := decode(q.request.Body, &req); err != nil {
+		return nil, err
+	}
+	if err := cmp.Or(checkRequestID(req.ID), q.checkNames()); err != nil {
+		return nil, err
+	}
+	schedule, err := q.scheduleOf(&req)
+	if err != nil {
+		return nil, err
+	}
+	if err := q.committed(ctx); err != nil {
+		return nil, err
+	}
+	var held msg.Message
+	ok, err := q.replica.Store().Reader().LoadLast(schedule.Subject, &held, nil)
+	if err != nil || (ok && isSameRepeat(&held, schedule)) {
+		return new(api.JobResponse), err
+	}
+	at, err := now(q.replica)
+	if err != nil {
+		return nil, err
+	}
+	body := groupstate.AppendJob(nil, &groupstate.NewJob{Pub: *schedule})
+	if refused := q.checkRoom(len(body)); refused != nil {
+		return nil, refused
+	}
+	d, err := decisionOf(q.replica.Propose(ctx, &groupstate.AddJobs{Time: at.UnixNano(), Request: "repeat " + req.ID, Body: body}))
+	for _, p := range groupstate.DecodeAdded(d.Outcome) {
+		if p.Err != nil {
+			err = p.Err
+		}
+	}
+	return &api.JobResponse{Changed: 1}, err
+}
+
+func (q *Queue) scheduleOf(req *api.RepeatRequest) (*stream.Pub, error) {
+	literal := q.repeatSubject(q.request.Tenant, req.Name)
+	target := q.Layout.Jobs + "." + q.request.Tenant + "." + q.request.Kind
+	cfg := q.replica.AppliedConfig()
+	switch {
+	case req.Name == "" || len(req.Data) == 0:
+		return nil, invalid("a repeat needs a name and data")
+	case len(literal) > maxSubject || len(target) > maxSubject:
+		return nil, invalid("the subject %.40s... has over %d bytes: use a shorter key or name", literal, maxSubject)
+	case !takes(&cfg, literal):
+		return nil, apierr.JSStreamNotMatchErr
+	}
+	pattern, err := patternOf(&req.RepeatTimes)
+	if err = cmp.Or(err, q.needs(api.SharedSubjectField, target), q.needs(api.LaterField, literal)); err != nil {
+		return nil, err
+	}
+	h, err := q.appendOptions(nil, &api.JobOptions{Priority: req.Priority, Attempts: req.Attempts, Headers: req.Headers})
+	h = appendLine(appendLine(h, headerSchedule, pattern), headerTarget, target)
+	if req.Zone != "" {
+		h = appendLine(h, stream.ScheduleZoneHeader, req.Zone)
+	}
+	if req.SkipUnfinished {
+		h = appendLine(h, headerSkip, "unfinished")
+	}
+	return &stream.Pub{Subject: literal, Header: append(h, "\r\n"...), Data: req.Data}, err
+}
+
+// patternOf returns the stream's spelling of the times.
+func patternOf(t *api.RepeatTimes) (string, error) {
+	fields := strings.Fields(t.Cron)
+	_, unknownZone := time.LoadLocation(t.Zone)
+	switch {
+	case (t.Every == 0) == (len(fields) == 0):
+		return "", invalid("a repeated job has either an interval or a cron expression")
+	case t.Every != 0 && (t.Every < 1000 || t.Zone != ""):
+		return "", invalid("an interval is at least a second, and has no time zone")
+	case unknownZone != nil:
+		return "", apierr.JSMessageSchedulesTimeZoneInvalidErr
+	case t.Every != 0:
+		return "@every " + strconv.FormatFloat(float64(t.Every)/1000, 'f', -1, 64) + "s", nil
+	case len(fields) == 5:
+		return "0 " + strings.Join(fields, " "), nil
+	}
+	return strings.Join(fields, " "), nil
+}
+
+// isSameRepeat compares the data as values, because languages write the same JSON differently.
+func isSameRepeat(held *msg.Message, next *stream.Pub) bool {
+	for _, name := range []string{headerSchedule, headerTarget, stream.ScheduleZoneHeader, headerSkip, headerPriority, headerAttempts, headerTrack} {
+		if headerOf(held.Header, name) != headerOf(next.Header, name) {
+			return false
+		}
+	}
+	sameData := json.Valid(held.Data) && reflect.DeepEqual(valueOf(held.Data), valueOf(next.Data))
+	return sameData && maps.Equal(usersHeaders(held.Header), usersHeaders(next.Header))
+}
+
+// valueOf returns the value of valid JSON. Numbers stay text, so that large ones are not rounded.
+func valueOf(data []byte) (value any) {
+	d := json.NewDecoder(bytes.NewReader(data))
+	d.UseNumber()
+	_ = d.Decode(&value)
+	return value
+}

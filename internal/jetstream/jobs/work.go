@@ -1,0 +1,254 @@
+package jobs
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"strconv"
+	"time"
+
+	"weir/internal/protocol/api"
+	"weir/internal/protocol/apierr"
+	"weir/internal/protocol/subject"
+	"weir/internal/protocol/wire"
+	"weir/internal/router"
+	"weir/internal/state/groupstate"
+	"weir/internal/state/stream"
+)
+
+// Open answers USE.OPEN.
+func Open(_ context.Context, q *Queue) (*api.JobResponse, error) {
+	if err := q.needsConsumer(); err != nil {
+		return nil, err
+	}
+	stream := q.replica.AppliedConfig()
+	return &api.JobResponse{Queue: q.info(&stream)}, nil
+}
+
+// misfitAge is how long a job must last if it is to wait a day for a newer worker, and be retried
+// after that.
+const misfitAge = 48 * time.Hour
+
+func (q *Queue) info(cfg *api.StreamConfig) *api.QueueInfo {
+	c := q.config
+	info := &api.QueueInfo{
+		Attempts: max(c.MaxDeliver, 0), AckWait: c.AckWait.Milliseconds(), MaxBatch: c.MaxRequestBatch, Track: q.tracksAll(),
+		Warnings: q.filterWarnings(),
+	}
+	if o := q.options; o.HasJobs() {
+		info.PutsOff = true
+		info.PerWorker = o.WorkerInFlight
+		info.HasRate = o.Rate.Interval > 0 || o.TenantRate.Interval > 0
+		// Without retries, a job that is put off counts for max_ack_pending. With an order, the
+		// jobs of its key wait for it.
+		info.WaitsAside = o.Retries() && !o.InOrder() && (cfg.MaxAge == 0 || cfg.MaxAge >= misfitAge)
+		info.PausesRetries = o.Retries() && o.RetryAfter[len(o.RetryAfter)-1] > 0
+	}
+	return info
+}
+
+// filterWarnings names the filters that match a kind, but not its jobs with a key or an id.
+func (q *Queue) filterWarnings() (warnings []string) {
+	filters := q.config.Filters()
+	for _, filter := range filters {
+		hasKeys := false
+		for _, other := range filters {
+			hasKeys = hasKeys || subject.Subset(filter+".*", other)
+		}
+		if subject.Subset(filter, q.Layout.Jobs+".*.*") && !hasKeys {
+			warnings = append(warnings, fmt.Sprintf(
+				"the consumer %s gets no jobs with a key or an id from its filter %s: add the filter %[2]s.*", q.Consumer, filter))
+		}
+	}
+	return warnings
+}
+
+// readWork decodes a request that only a worker may send.
+func (q *Queue) readWork() (*api.JobRequest, error) {
+	req, err := q.read()
+	return req, cmp.Or(err, q.needs(api.WorkField, api.NextPrefix+q.Stream+"."+q.Consumer))
+}
+
+func (q *Queue) mayWriteRecords() error { return q.needs(api.WriteRecordsField, q.Layout.Tracked+".>") }
+
+// End answers USE.END. One entry acknowledges the job, and stores its result and its record.
+// Nothing has changed if a cancel or another attempt has ended the job first.
+func End(ctx context.Context, q *Queue) (*api.JobResponse, error) {
+	req, err := q.readWork()
+	if err = cmp.Or(err, checkRequestID(req.ID)); err != nil {
+		return nil, err
+	}
+	if q.config.AckPolicy != api.AckExplicit {
+		return nil, invalid("the consumer %s does not have ack policy explicit", q.Consumer)
+	}
+	id := "end " + req.ID
+	w := wanted{Ref: req.Ref, Seq: req.Seq}
+	isCurrent := false
+	o, err := q.insist(ctx, func(ctx context.Context) (outcome, error) {
+		f, err := q.findDelivered(w)
+		switch {
+		case err != nil:
+			return outcome{}, err
+		case f == nil && !isCurrent: // another replica may have delivered it before this one has it
+			isCurrent = true
+			return outcome{}, cmp.Or(q.committed(ctx), errMoved)
+		case f == nil:
+			return q.decide(ctx, id, outcome{}, nil)
+		case f.Attempts == 0: // its delivery is on the way to the log
+			return outcome{}, errMoved
+		}
+		change := &groupstate.ChangeJob{Consumer: q.consumerID, Seq: f.Seq, End: groupstate.Acknowledged}
+		lost, err := q.addResults(change, f, req)
+		if err != nil {
+			return outcome{}, err
+		}
+		return q.decide(ctx, id, outcome{Changed: 1, Lost: lost}, change)
+	})
+	return &api.JobResponse{Changed: o.Changed, Lost: o.Lost}, err
+}
+
+// findDelivered returns a job that the queue's consumer may still finish, or nil. It does not ask
+// the runner, because every tracked job passes here.
+func (q *Queue) findDelivered(w wanted) (f *found, err error) {
+	if !w.parse() {
+		return nil, nil
+	}
+	if f, err = q.findStored(q.Context, &w, q.describeByLog); f == nil {
+		return nil, err
+	}
+	if f.standing.Consumer != q.consumerID || f.State == api.JobGivenUp {
+		return nil, nil
+	}
+	return f, nil
+}
+
+// addResults adds the result and the record of a job to the change that ends it. A record that has
+// no place must not make the job run again, so lost then says why.
+func (q *Queue) addResults(change *groupstate.ChangeJob, f *found, req *api.JobRequest) (lost string, _ error) {
+	if literal := headerOf(q.request.Header, api.JobResultHeader); literal != "" {
+		if err := q.addResult(change, literal, req); err != nil {
+			return "", err
+		}
+	}
+	if !f.Tracked {
+		return "", nil
+	}
+	if err := q.mayWriteRecords(); err != nil {
+		return "", err
+	}
+	lost, err := q.checkOutbox()
+	if lost == "" && err == nil {
+		change.Send = append(change.Send, q.recordOf(f.Job, f.ref, record{State: api.JobDone, Progress: req.Progress, Output: req.Output}))
+	}
+	return lost, err
+}
+
+// checkOutbox returns why a record cannot be kept, or an error if there will soon be room for it.
+func (q *Queue) checkOutbox() (lost string, _ error) {
+	if q.records().group == 0 {
+		return fmt.Sprintf("no stream has the subjects %s.>", q.Layout.Tracked), nil
+	}
+	if !q.isOutboxFull() {
+		return "", nil
+	}
+	if why := q.whyStuck(false); why != nil {
+		return why.Error(), nil
+	}
+	if q.whyStuck(true) != nil && len(q.outgoing(lane{}.has)) < maxMoved { // results fill it
+		return "", nil
+	}
+	return "", apierr.JSStreamTooManyRequests
+}
+
+func (q *Queue) addResult(change *groupstate.ChangeJob, literal string, req *api.JobRequest) error {
+	isSubject := len(literal) <= maxSubject && subject.ValidLiteral(literal) && router.CommandOf(literal) == router.NoCommand
+	if !isSubject || len(req.Result) == 0 {
+		return invalid("a result needs a value, and a subject without wildcards that is not the server's own")
+	}
+	if err := q.needs(api.ResultField, literal); err != nil {
+		return err
+	}
+	header := wire.HeaderBlock(headerMsgID, req.ID)
+	if subject.Match(literal, "queue.*.jobs.>") { // or the follow-up would come last
+		header = wire.AppendHeader(header, headerPriority, normalPriority)
+	}
+	if q.tracksAll() && subject.Match(literal, q.Layout.Jobs+".>") {
+		header = wire.AppendHeader(header, headerTrack, "true")
+	}
+	result := stream.Pub{Subject: literal, Header: header, Data: req.Result}
+	switch to := q.taking(literal); {
+	case to.group == q.replica.GroupID():
+		change.Next = &result
+	case to.group == 0:
+		return invalid("no stream has the subject %s: create the stream, or add that to its subjects", literal)
+	case q.isOutboxFull() && q.whyStuck(true) != nil:
+		return invalid("earlier results cannot be stored: %v", q.whyStuck(true))
+	case q.isOutboxFull() && q.whyStuck(false) == nil:
+		return apierr.JSStreamTooManyRequests
+	default:
+		if err := q.checkSize(to, &result); err != nil {
+			return err
+		}
+		change.Send = append(change.Send, groupstate.Outgoing{Kind: groupstate.Result, Job: change.Seq, Time: q.Clock.Now().UnixNano(), Pub: result})
+	}
+	return nil
+}
+
+// checkSize refuses a result that its stream would never take.
+func (q *Queue) checkSize(to target, result *stream.Pub) error {
+	a := q.Node.Meta().AssignmentByGroup(to.group)
+	switch {
+	case a == nil || a.Config == nil:
+	case a.Config.Sealed:
+		return apierr.JSStreamSealedErr
+	case a.Config.MaxMsgSize >= 0 && len(result.Header)+len(result.Data) > int(a.Config.MaxMsgSize):
+		return apierr.JSStreamMessageExceedsMaximumErr
+	}
+	return nil
+}
+
+// Progress answers USE.PROGRESS. The queue's log does not decide about it, so a value can be lost.
+func Progress(ctx context.Context, q *Queue) (*api.JobResponse, error) {
+	req, err := q.readWork()
+	if err = cmp.Or(err, q.mayWriteRecords()); err != nil {
+		return nil, err
+	}
+	r, ok := parseRef(req.Ref)
+	if !ok || !r.hasNames() || r.suffix() == "" || !json.Valid(req.Progress) {
+		return nil, invalid("progress needs a value and the ref of one job, not %s", strconv.Quote(req.Ref[:min(len(req.Ref), 100)]))
+	}
+	entry := &groupstate.Outgoing{Pub: stream.Pub{
+		Subject: r.recordSubject(q.Layout.Tracked, recordProgress), Data: encode(record{Ref: req.Ref, Seq: req.Seq, Progress: req.Progress}),
+	}}
+	refused, err := q.errands.keepRecords.ask(ctx, q.Service, q.records().group, []*groupstate.Outgoing{entry})
+	if len(refused) > 0 && refused[0] != nil {
+		err = refused[0]
+	}
+	return new(api.JobResponse), err
+}
+
+// Alive answers USE.ALIVE with those of a worker's jobs that the queue no longer has.
+func Alive(_ context.Context, q *Queue) (*api.JobResponse, error) {
+	req, err := q.readWork()
+	if err != nil {
+		return nil, err
+	}
+	const most = 10_000
+	if len(req.Seqs) > most {
+		return nil, invalid("a request has at most %d sequences", most)
+	}
+	answer := new(api.JobResponse)
+	store := q.replica.Store().Reader()
+	last := store.State().LastSeq
+	for _, seq := range req.Seqs {
+		has, err := store.Has(seq)
+		if err != nil {
+			return nil, err
+		}
+		if !has && seq <= last {
+			answer.Gone = append(answer.Gone, seq)
+		}
+	}
+	return answer, nil
+}
