@@ -36,6 +36,7 @@
 //	acking_test.go      results that are stored together with acks, as in bank_test.go
 //	dying_test.go       dead letters
 //	jobs_test.go        retries, dead workers, limits, rates, tenants and priorities
+//	job_calls_test.go   adds, ends, cancels, removals and retries of jobs, and their repeats
 //	leaving_test.go     messages that are removed while their acks are pending
 //	lost_pulls_test.go  workers that react to statuses as the six stock clients do
 //	fleet_test.go       MQTT sessions, QoS 1 and 2, and wills

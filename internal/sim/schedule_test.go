@@ -147,6 +147,8 @@ func (w *world) favouredSide() side {
 		return w.sides[[]string{"hand", "bank"}[w.rand.IntN(2)]]
 	case o.Dying && w.chance(70):
 		return w.sides["dead"]
+	case o.JobCalls && w.chance(70):
+		return w.sides["calls"]
 	case o.Leaving && w.chance(70):
 		return w.sides["leave"]
 	case o.Jobs && w.chance(80):

@@ -26,7 +26,11 @@ func (c *Consumer) IsHandedBack(seq uint64) bool {
 	if p == nil || !p.Resting {
 		return false
 	}
-	if p.Uncounted || p.Time == NotSent {
+	sent := p.Deliveries
+	if p.Time == NotSent {
+		sent--
+	}
+	if p.Uncounted || sent == 0 {
 		return true
 	}
 	list := c.AttemptsOf(seq)
@@ -34,5 +38,5 @@ func (c *Consumer) IsHandedBack(seq uint64) bool {
 		return false
 	}
 	last := list[len(list)-1]
-	return last.Delivery == p.Deliveries && strings.HasPrefix(last.Ended, EndedByNak)
+	return last.Delivery == sent && strings.HasPrefix(last.Ended, EndedByNak)
 }
