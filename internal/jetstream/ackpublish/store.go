@@ -363,19 +363,29 @@ func (p *Party) release(held []groupstate.Delivery, by consumer.Holder) {
 // consumer. A worker can have both deliveries in its buffer, and a batch would then store two
 // results of one task.
 func namesMessageTwice(acks []string) bool {
-	type message struct {
-		stream, consumer string
-		seq              uint64
-	}
-	seen := make(map[message]bool, len(acks))
+	seen := make(map[Message]bool, len(acks))
 	for _, ack := range acks {
-		s, _ := runner.ReadSubject(ack)
-		a, ok := runner.ParseAckTokens(s.Rest)
-		m := message{s.Stream, s.Consumer, a.Stream}
-		if ok && seen[m] {
+		m := MessageOf(ack)
+		if m.seq != 0 && seen[m] {
 			return true
 		}
 		seen[m] = true
 	}
 	return false
+}
+
+// Message identifies a message of a consumer, whichever delivery of it an ack subject names.
+type Message struct {
+	stream, consumer string
+	seq              uint64 // 0 for a subject that is no ack
+}
+
+// MessageOf returns the message of an ack subject.
+func MessageOf(ack string) Message {
+	s, _ := runner.ReadSubject(ack)
+	a, ok := runner.ParseAckTokens(s.Rest)
+	if !ok {
+		return Message{}
+	}
+	return Message{s.Stream, s.Consumer, a.Stream}
 }

@@ -2,6 +2,7 @@ package ingest
 
 import (
 	"weir/internal/base"
+	"weir/internal/jetstream/ackpublish"
 	"weir/internal/router"
 )
 
@@ -29,11 +30,15 @@ type line struct {
 	before *batch
 	// acks are the deliveries that results in the line acknowledge.
 	acks deliveries
+	// behind counts the results that have not begun to hold, because an earlier one names a message
+	// of theirs.
+	behind int
 }
 
-// deliveries counts, for each ack subject, the results that acknowledge it. A result must not hold
-// a delivery that an earlier result of its line needs: each would wait for the other.
-type deliveries map[string]int
+// deliveries counts, for each message, the results that acknowledge it. A result must not hold a
+// message that an earlier result of its line needs, not even by a later delivery: each would wait
+// for the other.
+type deliveries map[ackpublish.Message]int
 
 // add adds the deliveries of a batch, or removes them if sign is -1. It reports whether any of them
 // was in the set before.
@@ -42,12 +47,13 @@ func (d deliveries) add(b *batch, sign int) (known bool) {
 		return false
 	}
 	for _, ack := range b.result.publish.Acks {
-		known = known || d[ack] > 0
+		known = known || d[ackpublish.MessageOf(ack)] > 0
 	}
 	for _, ack := range b.result.publish.Acks {
-		d[ack] += sign
-		if d[ack] == 0 {
-			delete(d, ack)
+		m := ackpublish.MessageOf(ack)
+		d[m] += sign
+		if d[m] == 0 {
+			delete(d, m)
 		}
 	}
 	return known
@@ -91,9 +97,6 @@ func (in *Ingest) advanceLocked(from publisher) {
 		return
 	}
 	if len(l.full) > 0 && l.full[0].waits() {
-		if !l.full[0].result.holding {
-			in.holdLocked(from, l.full[0], holdTime)
-		}
 		return
 	}
 	if l.before != nil && l.before == in.open {
@@ -110,7 +113,24 @@ func (in *Ingest) advanceLocked(from publisher) {
 		delete(in.lines, from)
 		return
 	}
-	in.advanceLocked(from) // the next result may now start to hold its deliveries
+	in.holdFreedLocked(from, l)
+}
+
+// holdFreedLocked starts the holds of all results whose messages no earlier result of the line
+// names any more. A client that has missed its answers repeats hundreds of results. If each began
+// only at the front, they would take a round trip each, and the new results behind them would be
+// repeated in turn.
+func (in *Ingest) holdFreedLocked(from publisher, l *line) {
+	if l.behind == 0 {
+		return
+	}
+	before := make(deliveries)
+	for _, b := range l.full {
+		if !before.add(b, 1) && b.waits() && !b.result.holding {
+			l.behind--
+			in.holdLocked(from, b, holdTime)
+		}
+	}
 }
 
 // endLinesLocked appends all lines to the ingest's queue. That is needed when the leader changes,

@@ -120,7 +120,9 @@ func (in *Ingest) addResultLocked(node base.NodeID, m *router.Msg, b *batch) *ap
 	q.push(b)
 	if l != nil {
 		in.lineBytes += b.size
-		if !l.acks.add(b, 1) {
+		if l.acks.add(b, 1) {
+			l.behind++
+		} else {
 			in.holdLocked(from, b, holdTime)
 		}
 	}
