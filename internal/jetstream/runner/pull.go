@@ -11,6 +11,7 @@ import (
 
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/wire"
+	"weir/internal/state/consumer"
 )
 
 // PullRequest is a client's request for messages. Its body is a JSON document or the number of
@@ -169,9 +170,9 @@ func (wp *waitingPulls) enqueue(req PullRequest, n *api.ConsumerNextRequest, now
 			return
 		}
 	}
-	if wp.r.cfg.MaxWaiting > 0 && wp.queue.len() >= wp.r.cfg.MaxWaiting {
+	if most := wp.r.maxWaiting(); most > 0 && wp.queue.len() >= most {
 		wp.dropUninterested()
-		if wp.queue.len() >= wp.r.cfg.MaxWaiting {
+		if wp.queue.len() >= most {
 			// After a status the client would pull again at once. A client that expects heartbeats
 			// gets no status, and pulls again only when it misses them.
 			if n.Heartbeat <= 0 {
@@ -198,4 +199,16 @@ func (wp *waitingPulls) enqueue(req PullRequest, n *api.ConsumerNextRequest, now
 		w.beatAt = now.Add(w.heartbeat)
 	}
 	wp.queue.add(w)
+}
+
+// mostWaitingForJobs takes the place of the default of max_waiting in a job queue. Each worker may
+// have a pull for every job that it has finished within a second, and no update can raise the
+// limit.
+const mostWaitingForJobs = 1 << 14
+
+func (r *Runner) maxWaiting() int {
+	if r.isJobQueue && r.cfg.MaxWaiting == consumer.DefaultMaxWaiting {
+		return mostWaitingForJobs
+	}
+	return r.cfg.MaxWaiting
 }

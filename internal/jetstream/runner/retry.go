@@ -125,11 +125,15 @@ func (r *Runner) numAckPending() int {
 	if !r.retries() {
 		return r.pending.len()
 	}
-	return r.pending.len() - min(r.pending.numRetries(), r.maxRetries)
+	return r.pending.len() - min(r.numAside(), r.maxRetries)
 }
+
+// numAside counts the messages that wait for a retry or for their dead letter. Neither may hold up
+// other jobs, and dead letters wait for as long as their stream is full.
+func (r *Runner) numAside() int { return r.pending.numRetries() + r.pending.count[givenUp] }
 
 // hasRoomForRetry reports whether max_ack_pending allows a redelivery. The retries beyond
 // maxRetries do not count here, or none of them could ever be delivered.
 func (r *Runner) hasRoomForRetry() bool {
-	return !r.retries() || r.cfg.MaxAckPending <= 0 || r.pending.len()-r.pending.numRetries() < r.cfg.MaxAckPending
+	return !r.retries() || r.cfg.MaxAckPending <= 0 || r.pending.len()-r.numAside() < r.cfg.MaxAckPending
 }

@@ -207,7 +207,12 @@ func (c *Consumer) Paused(now time.Time) bool {
 func (c *Consumer) NumPending() int { return c.pending.n }
 
 // NumAckPending returns the number of pending messages that count for max_ack_pending.
-func (c *Consumer) NumAckPending() int { return c.pending.n - min(c.NumRetries(), MaxRetries) }
+func (c *Consumer) NumAckPending() int {
+	if !c.Options.Retries() {
+		return c.pending.n
+	}
+	return c.pending.n - min(c.NumRetries()+c.NumDead(), MaxRetries)
+}
 
 // NumRedelivered returns how many pending messages were delivered more than once.
 func (c *Consumer) NumRedelivered() int { return c.redelivered }
