@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -227,6 +228,27 @@ func TestErasedMessageThatWasPublishedTwice(t *testing.T) {
 		time.Sleep(5 * time.Minute)
 		if found := e.copies(0); len(found) > 0 {
 			t.Errorf("the secret is still in %v", found)
+		}
+	})
+}
+
+func TestErasureRewritesOnlyTheSegmentsAroundIt(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		e := &erasing{t: t, APICluster: servertest.StartAPICluster(t, 1)}
+		e.Stream("S", 1)
+		for range 1700 { // six segments
+			if _, err := e.JS.Publish(e.Ctx, "S.x", bytes.Repeat([]byte(secretText), 120_000/len(secretText))); err != nil {
+				t.Fatal(err)
+			}
+		}
+		payloads := func() int {
+			return len(slices.DeleteFunc(e.copies(0), func(file string) bool { return !strings.Contains(file, "/payloads/") }))
+		}
+		before := payloads()
+		e.Must(e.App, "STREAM.MSG.DELETE.S", `{"seq":1}`)
+		time.Sleep(20 * time.Minute)
+		if after := payloads(); after < before/2 {
+			t.Errorf("%d of %d payload files are left", after, before)
 		}
 	})
 }

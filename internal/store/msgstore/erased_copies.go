@@ -13,6 +13,9 @@ import (
 // them again.
 type Erased struct {
 	list []erasure
+	// waiting has those whose payload files are retired already. The segments around them have
+	// been rewritten since, so retiring again would reach further each time.
+	waiting []erasure
 	// missed means that a catch-up has named erased messages, which the store may never have had.
 	missed bool
 }
@@ -27,6 +30,7 @@ func (c *erasedCopies) add(e Erased) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.next.list = append(c.next.list, e.list...)
+	c.next.waiting = append(c.next.waiting, e.waiting...)
 	c.next.missed = c.next.missed || e.missed
 }
 
@@ -38,7 +42,7 @@ func (db *DB) TakeErased() *Erased {
 	e := db.erased.next
 	db.erased.next = Erased{}
 	db.erased.mu.Unlock()
-	if len(e.list) == 0 && !e.missed {
+	if len(e.list)+len(e.waiting) == 0 && !e.missed {
 		return nil
 	}
 	stores := db.openByNumber()
@@ -57,8 +61,8 @@ func (db *DB) ForgetErased(e *Erased) error {
 	for number, s := range db.openByNumber() {
 		hasRetired[number] = s.payloads.HasRetired(0, math.MaxUint64)
 	}
-	waiting, done := split(e.list, func(x erasure) bool { return hasRetired[x.key.Store] })
-	db.erased.add(Erased{list: waiting})
+	waiting, done := split(append(e.list, e.waiting...), func(x erasure) bool { return hasRetired[x.key.Store] })
+	db.erased.add(Erased{waiting: waiting})
 	return db.forgetErasures(done)
 }
 
