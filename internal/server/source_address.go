@@ -16,20 +16,21 @@ type peerNetwork struct {
 	base.Network
 	listener       func() net.Addr // nil before the server listens
 	knownByAddress func() bool
+	advertised     func() string // "host" or "host:port"; empty for the listener's address
 }
 
 func (s *Server) routeNetwork() base.Network {
 	return peerNetwork{s.network, func() net.Addr { return s.mesh.Addr() }, func() bool {
 		c := s.conf()
-		return c.HasLogins() && c.Cluster.KnowsPeersByAddress() && c.Cluster.Advertise == ""
-	}}
+		return c.HasLogins() && c.Cluster.KnowsPeersByAddress()
+	}, func() string { return s.conf().Cluster.Advertise }}
 }
 
 func (s *Server) gatewayNetwork() base.Network {
 	return peerNetwork{s.network, func() net.Addr { return s.gateways.Addr() }, func() bool {
 		c := s.conf()
-		return c.HasLogins() && c.Gateway.KnowsPeersByAddress() && c.Gateway.Advertise == ""
-	}}
+		return c.HasLogins() && c.Gateway.KnowsPeersByAddress()
+	}, func() string { return s.conf().Gateway.Advertise }}
 }
 
 func (n peerNetwork) Dial(ctx context.Context, address string) (net.Conn, error) {
@@ -40,8 +41,16 @@ func (n peerNetwork) Dial(ctx context.Context, address string) (net.Conn, error)
 	}
 	from, to := listener.AddrPort().Addr().Unmap(), target.Addr().Unmap()
 	canReach := from.IsGlobalUnicast() && to.IsGlobalUnicast() && from.Is4() == to.Is4()
-	if !canReach {
+	if !canReach || n.advertisesAnother(from) {
 		return n.Network.Dial(ctx, address)
 	}
 	return n.Network.DialFrom(ctx, from, address)
+}
+
+func (n peerNetwork) advertisesAnother(listener netip.Addr) bool {
+	host := n.advertised()
+	if before, _, err := net.SplitHostPort(host); err == nil {
+		host = before
+	}
+	return host != "" && host != listener.String()
 }

@@ -409,12 +409,17 @@ func TestUnlistedFarLinkIsRefused(t *testing.T) {
 	})
 }
 
-// Peers may have no way back to the address of a listener.
+// Peers may have no way back to the address of a listener, unless that is the advertised one.
 func TestSystemChoosesTheSourceWhereNoPeerChecksIt(t *testing.T) {
 	for name, c := range map[string]struct {
 		hasLogins bool
 		more      string
-	}{"no logins": {false, ""}, "another address is advertised": {true, `, advertise: "a:6222"`}} {
+		isChosen  bool
+	}{
+		"no logins":                     {false, "", true},
+		"another address is advertised": {true, `, advertise: "a:6222"`, true},
+		"the listener's is advertised":  {true, `, advertise: "10.0.0.2:6222"`, false},
+	} {
 		virtualtest.Case(t, name, func(t *testing.T) {
 			ms := newMachines(t)
 			if !c.hasLogins {
@@ -427,8 +432,8 @@ func TestSystemChoosesTheSourceWhereNoPeerChecksIt(t *testing.T) {
 			}
 			b := ms.start("b", listing("host: b", "a", "b"))
 			ms.wantLinked(ms.start("a", listing("host: a"+c.more, "a", "b")), b)
-			if !isChosen.Load() {
-				t.Error("the server has dialled from the address of its listener")
+			if isChosen.Load() != c.isChosen {
+				t.Errorf("the system has chosen the source: %v", isChosen.Load())
 			}
 		})
 	}
