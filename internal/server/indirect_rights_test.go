@@ -226,3 +226,18 @@ func TestPinsTellNothingOfOtherIDs(t *testing.T) {
 		}
 	})
 }
+
+func TestRollupOfASourceIsJudgedAfterItsTransform(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		x := startShared(t)
+		mustAPI(t, x.app, "STREAM.CREATE.MINE", `{"name":"MINE","subjects":["mine.*"],"allow_rollup_hdrs":true}`)
+		mustAPI(t, x.app, "STREAM.CREATE.ALL", `{"name":"ALL","subjects":["t.own.*"],"allow_rollup_hdrs":true,
+			"sources":[{"name":"MINE","subject_transforms":[{"src":"mine.*","dest":"t.{{split(1,-)}}"}]}]}`)
+		request(t, x.app, "t.own.a", "")
+		x.publish(x.app, "mine.own->", "Nats-Rollup: sub")
+		basetest.Until(t, "the stream has both messages", func() bool {
+			info := mustAPI(t, x.app, "STREAM.INFO.ALL", `{"subjects_filter":">"}`)
+			return servertest.Pick(t, info, "state", "subjects") == "map[t.own.>:1 t.own.a:1]"
+		})
+	})
+}
