@@ -97,12 +97,13 @@ func (s *site) list(subjects []string) string {
 // applications, and "down" for one with the streams.
 func (s *site) accounts() string {
 	users, inboxes := s.user("probe", nil, nil), []string{inboxPrefix + ".>"}
+	reads := append([]string{"app.limited", "app.retired"}, inboxes...) // the deployment's streams
 	requests := []string{"API.STREAM.INFO.*", "API.CONSUMER.INFO.>"}
 	for _, a := range applications {
 		needs := strings.Fields(a.needs)
-		users, requests = users+s.user(a.name, needs, inboxes), append(requests, needs...)
+		users, requests = users+s.user(a.name, needs, reads), append(requests, needs...)
 	}
-	own := s.user("admin", nil, nil) + s.user("up", requests, inboxes) + s.user("down", inboxes, requests)
+	own := s.user("admin", nil, nil) + s.user("up", requests, reads) + s.user("down", reads, requests)
 	if s.path.api != importedAPI {
 		return "accounts { A { jetstream: enabled, users: [" + own + users + "] } }\n"
 	}

@@ -37,7 +37,15 @@ func (r *Router) Authorize(acc *account.Account, by Sender, m *Msg) *Implied {
 		denies := func(pattern string) bool {
 			return p.DeniesPublish(pattern) || p.DeniesPublish(r.WithoutDomain(acc, pattern))
 		}
-		readsAll := func(pattern string) bool { return p.CanSubscribe(pattern, "") && !p.Filters(pattern, "") }
+		if i.field == api.NameField && !by.Relays() {
+			i.field = api.ClientsNameField
+		}
+		if i.Use == Overheard || i.Use == Captured {
+			return r.mayCapture(acc, p, i)
+		}
+		if i.exporter != nil && i.Use != Undenied && !importsAsIs(acc, i.exporter, i.Subject) {
+			return p.CanPublishAll(">", ">") || (i.Use != Included && r.manages(acc, p, i))
+		}
 		switch i.Use {
 		case Requested, Included, Ordered, OrderedElsewhere:
 			return i.hasAny(allows)
@@ -48,11 +56,6 @@ func (r *Router) Authorize(acc *account.Account, by Sender, m *Msg) *Implied {
 			return !p.DeniesAll(api.AllRequests) || p.AllowsByName(i.Subject, i.api)
 		case Copied:
 			return i.hasAny(allows) || (r.manages(acc, p, i) && !i.hasAny(denies))
-		case Overheard:
-			return readsAll(i.Subject) || (i.field != api.InboxesField && r.manages(acc, p, i))
-		case Captured:
-			isPublisher := allows(i.Subject) && !p.DeniesSome(i.Subject, "")
-			return readsAll(i.Subject) || isPublisher || r.manages(acc, p, i)
 		case Undenied:
 			return !p.HasDenyRule(func(rule string) bool { return subject.Overlap(rule, i.Subject) })
 		case Equivalents:
@@ -69,6 +72,24 @@ func (r *Router) Authorize(acc *account.Account, by Sender, m *Msg) *Implied {
 			return p.CanPublish(i.Subject) || r.manages(acc, p, i) && !p.DeniesPublish(i.Subject)
 		}
 		return p.CanPublish(i.Subject)
+	})
+}
+
+// mayCapture reports whether a user may have a stream store the messages of an implied subject.
+// Rules for subscribing say nothing about the subjects of an exporter.
+func (r *Router) mayCapture(acc *account.Account, p *account.Permissions, i *Implied) bool {
+	reads := i.exporter == nil && p.CanSubscribe(i.Subject, "") && !p.Filters(i.Subject, "")
+	if reads || i.field == api.InboxesField {
+		return reads
+	}
+	return !p.DeniesSome(i.Subject, "") && (i.isOwn || r.manages(acc, p, i))
+}
+
+// importsAsIs reports whether the subjects of a pattern lead to the same subjects of an exporter.
+// Only then do the rules of an importer's user name those.
+func importsAsIs(importer, exporter *account.Account, pattern string) bool {
+	return slices.ContainsFunc(importer.ServiceImports(), func(im *account.ServiceImport) bool {
+		return im.From.Name() == exporter.Name() && im.Mapping.From() == im.Mapping.To() && subject.Subset(pattern, im.Mapping.To())
 	})
 }
 
@@ -157,6 +178,9 @@ func (r *Router) authorizeImport(importer, exporter *account.Account, m *Msg) *I
 		})
 	}
 	return r.authorize(exporter, m, false, func(i *Implied) bool {
+		manages := func() bool {
+			return slices.ContainsFunc(i.managing(), func(request string) bool { return imports(request + "*") })
+		}
 		switch i.Use {
 		case Requested, Renamed, UnderDomain, Undenied, Equivalents: // the export names the very request
 			return true
@@ -164,8 +188,10 @@ func (r *Router) authorizeImport(importer, exporter *account.Account, m *Msg) *I
 			return true
 		case Traced:
 			return !r.writes(exporter, i.Subject) || imports(i.Subject)
-		case Destination, Republished, Copied, Overheard, Captured:
-			return i.hasAny(imports) || slices.ContainsFunc(i.managing(), func(request string) bool { return imports(request + "*") })
+		case Destination, Republished, Copied:
+			return i.hasAny(imports) || manages()
+		case Overheard, Captured: // a service import gives no right to read
+			return i.isOwn || manages()
 		}
 		return i.hasAny(imports)
 	})

@@ -29,14 +29,15 @@ accounts {
 			{user: leaf, password: pw, permissions: {publish: $OWN}}
 			{user: keeper, password: pw, permissions: {publish: ["keys.*", "jobs.acme.>", "later.acme.>",
 				"$JS.API.STREAM.PURGE.KEYS", "$JS.API.STREAM.PURGE.JOBS", "$JS.API.STREAM.MSG.GET.JOBS"]}}
-			{user: owner, password: pw, permissions: {subscribe: "_INBOX.>", publish: ["$JS.API.STREAM.*.MINE", "$JS.API.CONSUMER.*.MINE.>", "$JS.API.CONSUMER.MSG.NEXT.MINE.*",
+			{user: owner, password: pw, permissions: {subscribe: ["_INBOX.>", mine, "mine.>"], publish: ["$JS.API.STREAM.*.MINE", "$JS.API.CONSUMER.*.MINE.>", "$JS.API.CONSUMER.MSG.NEXT.MINE.*",
 				mine, "mine.>", "out.>", "keys.acme.>", "$JS.API.CONSUMER.CREATE.JOBS.*.jobs.acme.>", "$JS.API.CONSUMER.RESET.JOBS.copy"]}}
 			{user: ops, password: pw, permissions: {publish: {allow: ">", deny: ["$SYS.>", "$JS.API.STREAM.PURGE.>"]}}}
 			{user: partial, password: pw, permissions: {publish: {allow: "$JS.API.STREAM.>", deny: "$JS.API.STREAM.UPDATE.AUDIT"}}}
 			{user: reader, password: pw, permissions: {publish: "$JS.API.STREAM.*.MINE", subscribe: {allow: ">", deny: "_INBOX.boss.>"}}}
 			{user: tool, password: pw, permissions: {subscribe: "_INBOX.>", publish: {allow: "$JS.API.STREAM.>", deny: ["keys.globex.>", "$JS.API.CONSUMER.*.KEYS"]}}}
-			{user: blind, password: pw, permissions: {publish: ["$JS.API.STREAM.CREATE.*", "$JS.API.CONSUMER.CREATE.KEYS", "calls.>"],
+			{user: blind, password: pw, permissions: {publish: ["$JS.API.STREAM.CREATE.*", "$JS.API.CONSUMER.CREATE.KEYS", "$JS.API.CONSUMER.CREATE.FEED", "calls.>"],
 				subscribe: {allow: "_INBOX.>", deny: "calls.boss"}}}
+			{user: unseeing, password: pw, permissions: {subscribe: {deny: ["calls.boss", "$KV.pay.>"]}}}
 			{user: restorer, password: pw, permissions: {publish: "$JS.API.STREAM.RESTORE.*"}}
 		]
 		exports: [{service: ">"}]
@@ -50,6 +51,13 @@ accounts {
 			{service: {account: A, subject: "jobs.acme.>"}}, {service: {account: A, subject: "later.acme.>"}}
 			{service: {account: A, subject: "$JS.API.STREAM.CREATE.MINE"}}, {service: {account: A, subject: mine}}
 		]
+	}
+	E {
+		users: [
+			{user: guest, password: pw, permissions: {publish: ["a.STREAM.CREATE.MINE", "keys.>", "out.>"]}}
+			{user: host, password: pw}
+		]
+		imports: [{service: {account: A, subject: "$JS.API.>"}, to: "a.>"}, {service: {account: A, subject: "out.>"}}]
 	}
 	C {
 		users: [{user: renamed, password: pw, permissions: {publish: {allow: "a.>", deny: "a.jobs.globex.>"}}}]
@@ -248,19 +256,22 @@ func TestStreamsReachOnlyWhatTheirAuthorsMay(t *testing.T) {
 			{"importer", "CREATE", `"subjects":["logins"]`, "subjects: no permission to subscribe to logins"},
 			{"blind", "CREATE", `"subjects":["calls.*"]`, "subjects: no permission to subscribe to calls.*"},
 			{"blind", "CREATE", `"subjects":["$KV.prices.>"]`, "subjects: no permission"},
+			{"blind", "CREATE", `"subjects":["calls.mine"]`, "subjects: no permission"},
+			{"unseeing", "CREATE", `"subjects":["calls.*"]`, "subjects: no permission"},
+			{"importer", "CREATE", `"subjects":["mine"]`, "subjects: no permission"},
+			{"guest", "CREATE", `"subjects":["logins"]`, "subjects: no permission"},
 			{"importer", "CREATE", allJobs, "sources: no permission"},
-			{"importer", "CREATE", toGlobex, "republish: no permission"},
 			{"tool", "CREATE", toGlobex, "republish: no permission"},
 			{"tool", "CREATE", `"mirror":{"name":"KEYS"}`, "mirror: no permission"},
 
 			{"owner", "CREATE", `"subjects":["mine"],"republish":{"dest":"out.>"},"subject_transform":{"src":"mine","dest":"mine.stored"}`, ""},
 			{"owner", "CREATE", `"mirror":{"name":"JOBS","filter_subject":"jobs.acme.>"}`, ""},
-			{"importer", "CREATE", `"subjects":["mine"],"republish":{"dest":"jobs.acme.>"}`, ""},
+			{"host", "CREATE", `"subjects":["logins"]`, ""},
 			{"owner", "CREATE", byConsumer + `"_INBOX.copy"}}]`, ""},
 			{"owner", "CREATE", `"sources":[{` + byPrefix + `"copies"}}]`, ""},
 			{"ops", "CREATE", `"subjects":["mine.*"],"republish":{"src":"mine.*","dest":"done.{{wildcard(1)}}"}`, ""},
 			{"ops", "CREATE", `"subjects":["mine.>"],"republish":{"src":"mine.>","dest":">"}`, "republish: no permission"},
-			{"blind", "CREATE", `"subjects":["calls.mine"]`, ""},
+			{"unseeing", "CREATE", `"subjects":["calls.mine"]`, ""},
 			{"reader", "CREATE", `"subjects":["logins.>"]`, ""},
 			{"tool", "CREATE", `"subjects":["logins.>"]`, ""},
 			{"tool", "CREATE", allJobs, ""},
@@ -271,12 +282,37 @@ func TestStreamsReachOnlyWhatTheirAuthorsMay(t *testing.T) {
 			if c.verb == "RESTORE" {
 				body = `{"config":` + body + `}`
 			}
-			got := errorIn(t, request(t, x.connect(c.user), "$JS.API.STREAM."+c.verb+".MINE", body))
+			got := x.errorOf(c.user, "STREAM."+c.verb+".MINE", body)
 			if (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
 				t.Errorf("%s with %s gets %q", c.user, c.config, got)
 			}
 			if got == "" && c.verb == "CREATE" {
 				mustAPI(t, x.app, "STREAM.DELETE.MINE", "")
+			}
+		}
+	})
+}
+
+// errorOf sends a request to the JetStream of A, and returns the description of the error.
+func (x *shared) errorOf(user, req, body string) string {
+	prefix := "$JS.API."
+	if user == "guest" || user == "host" {
+		prefix = "a."
+	}
+	return errorIn(x.t, request(x.t, x.connect(user), prefix+req, body))
+}
+
+func TestImportersRepublishOnlyToWhatTheyImport(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		x := startShared(t)
+		for _, c := range []struct {
+			user, dest string
+			isRefused  bool
+		}{{"importer", "keys.globex.key", true}, {"importer", "jobs.acme.x", false}, {"guest", "keys.globex.key", true}, {"guest", "out.x", false}} {
+			mustAPI(t, x.app, "STREAM.CREATE.MINE", `{"name":"MINE","subjects":["mine"]}`)
+			got := x.errorOf(c.user, "STREAM.CREATE.MINE", `{"name":"MINE","subjects":["mine"],"republish":{"src":"mine","dest":"`+c.dest+`"}}`)
+			if strings.HasPrefix(got, "republish: no permission") != c.isRefused {
+				t.Errorf("%s with %s gets %q", c.user, c.dest, got)
 			}
 		}
 	})
@@ -312,6 +348,12 @@ func TestStreamKeepsItsSubjectsAndBucketsHaveTheirOwn(t *testing.T) {
 		blind := x.connect("blind")
 		mustAPI(t, blind, "STREAM.CREATE.KV_prices", `{"name":"KV_prices","subjects":["$KV.prices.>"]}`)
 		mustAPI(t, blind, "STREAM.CREATE.OBJ_files", `{"name":"OBJ_files","subjects":["$O.files.C.>","$O.files.M.>"]}`)
+		mustAPI(t, blind, "STREAM.CREATE.DEAD_mail", `{"name":"DEAD_mail","subjects":["queue.mail.dead"]}`)
+		for user, stream := range map[string]string{"unseeing": `"KV_pay","subjects":["$KV.pay.>"]`, "blind": `"KV_pay","subjects":["queue.pay.dead"]`} {
+			if got := x.errorOf(user, "STREAM.CREATE.KV_pay", `{"name":`+stream+`}`); !strings.Contains(got, "subjects: no permission") {
+				t.Errorf("%s gets %q", user, got)
+			}
+		}
 	})
 }
 
@@ -331,6 +373,29 @@ func TestNameInTheBodyUpdatesNoConsumerOfOthers(t *testing.T) {
 			t.Errorf("the update gets %q", got)
 		}
 		mustAPI(t, x.connect("ops"), "CONSUMER.CREATE.KEYS", narrowed)
+	})
+}
+
+func TestClientTakesOverNoConsumerOfACopy(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		x := startShared(t)
+		mustAPI(t, x.app, "STREAM.CREATE.FEED", `{"name":"FEED","subjects":["feed.*"],"retention":"interest"}`)
+		const push = `"deliver_subject":"copy","flow_control":true,"idle_heartbeat":1000000000`
+		mustAPI(t, x.app, "CONSUMER.CREATE.FEED.audit", `{"stream_name":"FEED","config":{"durable_name":"audit","ack_policy":"flow_control",`+push+`}}`)
+		mustAPI(t, x.app, "STREAM.CREATE.COPY", `{"name":"COPY","mirror":{"name":"FEED"}}`)
+		var names []any
+		basetest.Until(t, "the mirror has its consumer", func() bool {
+			var list struct{ Consumers []any }
+			err := json.Unmarshal(request(t, x.app, "$JS.API.CONSUMER.NAMES.FEED", "").Data, &list)
+			names = list.Consumers
+			return err == nil && len(names) == 2
+		})
+		for _, name := range names {
+			body := fmt.Sprintf(`{"stream_name":"FEED","config":{"name":%q,"filter_subject":"feed.none","direct":true,"sourcing":true,"ack_policy":"none",%s}}`, name, push)
+			if got := x.errorOf("blind", "CONSUMER.CREATE.FEED", body); got == "" {
+				t.Errorf("the client has changed %s", name)
+			}
+		}
 	})
 }
 

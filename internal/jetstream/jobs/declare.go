@@ -143,8 +143,11 @@ func (d *declaration) declareStream(ctx context.Context, name string, replicas i
 	if errors.Is(err, apierr.JSStreamNotFoundErr) {
 		cfg := api.StreamConfig{Name: name, Replicas: replicas}
 		set(&cfg)
-		if err := cmp.Or(d.may(api.CreateStream, name), d.needs(api.SubjectsField, d.Layout.Jobs+".>")); err != nil {
+		if err := d.may(api.CreateStream, name); err != nil {
 			return nil, err
+		}
+		if d.isMarked(api.SubjectsField) {
+			return nil, apierr.WeirUnread(api.SubjectsField, "queue."+d.Layout.Name+".>")
 		}
 		err = d.ask(ctx, api.CreateStream+"."+name, &cfg, &info)
 		if errors.Is(err, apierr.JSStreamNameExistErr) { // another instance was first, with other settings

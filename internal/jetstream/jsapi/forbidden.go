@@ -24,20 +24,25 @@ func (c *call) isForbidden(field string) (forbidden bool) {
 
 // checkDestinations refuses to make a consumer write into a stream to which the sender may not
 // publish. A consumer that has the subject keeps it, as workers repeat their request at each start.
-// It also refuses the update of a user's consumer whose name the sender may not use.
+// It also refuses the update of a consumer whose name the sender may not use.
 func (c *consumerCreation) checkDestinations() *apierr.Error {
 	asked, has := &c.req.Config, &api.ConsumerConfig{}
 	c.st.View(func(m *groupstate.Machine) {
-		if x := m.Consumer(asked.Name); x != nil {
+		name := asked.Name
+		if asked.Direct && asked.Sourcing && m.Stream().Config().Retention != api.LimitsRetention {
+			name = consumer.KeptName(name)
+		}
+		if x := m.Consumer(name); x != nil {
 			*has = *x.Config
 		}
 	})
-	mayOnlyCreate := c.isForbidden(api.NameField) && has.Name != "" && consumer.IsUsers(has)
+	isOthers := c.isForbidden(api.ClientsNameField) || (c.isForbidden(api.NameField) && consumer.IsUsers(has))
+	mayOnlyCreate := has.Name != "" && isOthers
 	if mayOnlyCreate && c.req.Action == api.ActionCreateOrUpdate {
 		c.req.Action = api.ActionCreate // an equal request still succeeds
 	}
 	switch letters := asked.Metadata[api.DeadLetterField]; {
-	case mayOnlyCreate && c.req.Action == api.ActionUpdate:
+	case mayOnlyCreate && (c.req.Action == api.ActionUpdate || asked.Sourcing):
 		return apierr.WeirForbidden(api.NameField, api.Prefix+"CONSUMER.CREATE."+c.st.Name()+"."+has.Name)
 	case c.isForbidden(api.DeliverField) && asked.DeliverSubject != has.DeliverSubject:
 		return apierr.WeirForbidden(api.DeliverField, asked.DeliverSubject)
@@ -70,16 +75,12 @@ func (c *call) checkReach(asked *api.StreamConfig, have *meta.Assignment) (err *
 }
 
 func forbiddenReach(r api.Reach) *apierr.Error {
-	e := *apierr.WeirForbidden(r.Field, r.Subjects[0])
-	unread := r.Field + ": no permission to subscribe to " + r.Subjects[0]
-	switch r.Field {
-	case api.SubjectsField:
-		e.Description = unread
-		if subject.SpansInboxes(r.Subjects[0]) {
-			e.Description += ", which has the inboxes of other clients"
-		}
-	case api.ListensField:
-		e.Description = unread
+	switch subj := r.Subjects[0]; {
+	case r.Field == api.SubjectsField && subject.SpansInboxes(subj):
+		return apierr.WeirUnread(r.Field, subj+", which has the inboxes of other clients")
+	case r.Field == api.SubjectsField, r.Field == api.ListensField:
+		return apierr.WeirUnread(r.Field, subj)
+	default:
+		return apierr.WeirForbidden(r.Field, subj)
 	}
-	return &e
 }

@@ -47,6 +47,10 @@ const (
 	DeadLetterField = "weir.dead_letter"
 )
 
+// ClientsNameField replaces NameField if the sender is a client. Unlike a server, it has no mirror
+// or source whose consumer it would have to take over.
+const ClientsNameField = "name from a client"
+
 // InboxesField is the value of ForbiddenHeader in a request for connections whose sender may not
 // learn the inboxes of other clients.
 const InboxesField = "inboxes"
@@ -115,11 +119,12 @@ func ConfigOf(request string, body []byte) (cfg *StreamConfig, restores bool) {
 // Reach is a setting by which a stream reads or writes what belongs to others.
 type Reach struct {
 	Field string
-	// Subjects are patterns, of which a user needs the permission for one. For ListensField that
-	// is the permission to subscribe, for SubjectsField to subscribe or to publish, and otherwise
-	// to publish.
+	// Subjects are patterns, of which a user needs the permission for one. For ListensField and
+	// SubjectsField that is the permission to subscribe, and otherwise to publish.
 	Subjects []string
 	Origin   string // the stream of this JetStream that a mirror or source copies
+	// IsOwn says that the stream's name stands for the subjects, so only a deny rule withholds them.
+	IsOwn bool
 }
 
 // The values of Reach.Field.
@@ -164,9 +169,7 @@ func (c *StreamConfig) Reaches(prefix string) (list []Reach) {
 		subjects = []string{c.Name}
 	}
 	for _, pattern := range subjects {
-		if !c.isOwnSubject(pattern) {
-			list = append(list, Reach{Field: SubjectsField, Subjects: []string{pattern}})
-		}
+		list = append(list, Reach{Field: SubjectsField, Subjects: []string{pattern}, IsOwn: c.isOwnSubject(pattern)})
 	}
 	if r := c.RePublish; r != nil { // without a destination, messages keep their subjects
 		to := subject.DestinationFilter(cmp.Or(r.Destination, r.Source, ">"))
@@ -184,14 +187,17 @@ func (c *StreamConfig) Reaches(prefix string) (list []Reach) {
 	return list
 }
 
-// isOwnSubject reports whether a pattern is within the subjects of the bucket or object store that
-// the stream's name stands for.
+// ownSubjects has how the names of the streams of buckets, object stores and declared queues begin,
+// and what stands before the rest of the name in their subjects.
+var ownSubjects = map[string]string{
+	"KV_": "$KV.", "OBJ_": "$O.", QueueStreamPrefix: "queue.", DeadStreamPrefix: "queue.", TrackedStreamPrefix: "queue.",
+}
+
+// isOwnSubject reports whether a pattern is within the subjects that the stream's name stands for.
 func (c *StreamConfig) isOwnSubject(pattern string) bool {
-	if bucket, ok := strings.CutPrefix(c.Name, "KV_"); ok {
-		return strings.HasPrefix(pattern, "$KV."+bucket+".")
-	}
-	bucket, ok := strings.CutPrefix(c.Name, "OBJ_")
-	return ok && strings.HasPrefix(pattern, "$O."+bucket+".")
+	kind, name, _ := strings.Cut(c.Name, "_")
+	first, ok := ownSubjects[kind+"_"]
+	return ok && strings.HasPrefix(pattern, first+name+".")
 }
 
 // transforms returns all transforms that choose the subjects of stored messages.
@@ -220,7 +226,7 @@ func (s *StreamSource) reaches(list []Reach, field, prefix string) []Reach {
 	}
 	create := prefix + "CONSUMER.CREATE." + s.Name
 	add := func(narrow ...string) {
-		list = append(list, Reach{field, slices.Concat(narrow, []string{create, create + ".*"}), origin})
+		list = append(list, Reach{Field: field, Subjects: slices.Concat(narrow, []string{create, create + ".*"}), Origin: origin})
 	}
 	if s.Consumer != nil {
 		add(prefix + "CONSUMER.RESET." + s.Name + "." + s.Consumer.Name)

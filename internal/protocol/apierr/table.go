@@ -221,6 +221,8 @@ var (
 	// WeirForbidden means that a request would write into a stream that its sender may not publish
 	// to.
 	WeirForbidden = withTwo(403, 60012, "%v: no permission to publish to %v")
+	// WeirUnread is WeirForbidden for a stream that would store what the sender may not read.
+	WeirUnread = withTwo(403, 60012, "%v: no permission to subscribe to %v")
 	// WeirServerTooOld means that a server may not know the meta group's commands for holds and
 	// automatic moves. Such servers can no longer link, so only the replay of an old log yields it.
 	WeirServerTooOld = with(503, 60013, "holds and automatic moves need Weir 0.5.0 on all servers: upgrade %v")
