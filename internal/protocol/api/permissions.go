@@ -123,7 +123,8 @@ type Reach struct {
 	// SubjectsField that is the permission to subscribe, and otherwise to publish.
 	Subjects []string
 	Origin   string // the stream of this JetStream that a mirror or source copies
-	// IsOwn says that the stream's name stands for the subjects, so only a deny rule withholds them.
+	// IsOwn says that the stream's name stands for the subjects, so only a deny rule withholds
+	// them.
 	IsOwn bool
 }
 
