@@ -58,6 +58,8 @@ func (r *Router) Authorize(acc *account.Account, by Sender, m *Msg) *Implied {
 			return i.hasAny(allows) || (r.manages(acc, p, i) && !i.hasAny(denies))
 		case Undenied:
 			return !p.HasDenyRule(func(rule string) bool { return subject.Overlap(rule, i.Subject) })
+		case Heard:
+			return p.CanSubscribe(i.Subject, "")
 		case Equivalents:
 			r.markEquivalents(acc, p, i, m)
 			return true
@@ -182,7 +184,7 @@ func (r *Router) authorizeImport(importer, exporter *account.Account, m *Msg) *I
 			return slices.ContainsFunc(i.managing(), func(request string) bool { return imports(request + "*") })
 		}
 		switch i.Use {
-		case Requested, Renamed, UnderDomain, Undenied, Equivalents: // the export names the very request
+		case Requested, Renamed, UnderDomain, Undenied, Heard, Equivalents: // the export names the very request
 			return true
 		case Acknowledged: // withoutRights has made the stream refuse the message with an error
 			return true
@@ -218,7 +220,7 @@ const maxMarkedHeader = 16 << 10
 // subject is the very purpose of the message.
 func disarm(m *Msg, forbidden *Implied) bool {
 	switch forbidden.Use {
-	case Destination, Republished, Copied, Overheard, Captured, Included, Undenied:
+	case Destination, Republished, Copied, Overheard, Captured, Included, Undenied, Heard:
 		// The receiver decides, because a consumer or stream that has the subject may keep it.
 		m.Header = wire.AppendHeader(m.Header, api.ForbiddenHeader, forbidden.field)
 		return len(m.Header) <= maxMarkedHeader

@@ -38,6 +38,9 @@ func (r *Router) impliedByJobs(list []Implied, acc *account.Account, prefix, req
 	add := func(use Use, field, pattern string) {
 		list = append(list, Implied{Subject: pattern, Use: use, field: field})
 	}
+	if verb == "OPEN" || verb == "DECLARE" {
+		add(Heard, api.CancelsField, "$JS.EVENT.ADVISORY.CONSUMER.MSG_TERMINATED."+stream+"."+consumer)
+	}
 	switch {
 	case len(tokens) == 6:
 		names := "." + tokens[4] + "." + tokens[5]

@@ -340,6 +340,22 @@ func TestLargeJobIsReadInParts(t *testing.T) {
 	})
 }
 
+func TestKeysMayHaveAnyBytes(t *testing.T) {
+	onEachServer(t, api.QueueSettings{}, func(t *testing.T, q *jobClient) {
+		q.add(`{"key":"%FE","escaped":true}`)
+		q.add(`{"key":"%FF","escaped":true}`)
+		q.expect("acme.send.%FF", api.JobWaiting)
+	})
+}
+
+func TestRetryCanSpareADelayedJob(t *testing.T) {
+	onEachServer(t, api.QueueSettings{}, func(t *testing.T, q *jobClient) {
+		ref := q.add(`{"delay":3600000}`)
+		q.changes("ADMIN.RETRY", api.JobRequest{Ref: ref, OnlyFailed: true}, 0)
+		q.expect(ref, api.JobDelayed)
+	})
+}
+
 func TestRepeatIsDeclaredOnce(t *testing.T) {
 	onEachServer(t, api.QueueSettings{}, func(t *testing.T, q *jobClient) {
 		for i, data := range []string{`{"a":1,"b":2}`, `{"b":2, "a":1}`, `{"a":2}`} {
@@ -399,7 +415,9 @@ func TestRequestsAboutJobsGiveNoOtherRights(t *testing.T) {
 		job := api.JobRequest{Ref: ref, Result: []byte("1"), Progress: []byte("1")}
 
 		globex := as("globex")
-		globex.must("USE.OPEN", api.JobRequest{})
+		if !globex.must("USE.OPEN", api.JobRequest{}).Queue.TellsCancels || owner.must("USE.OPEN", api.JobRequest{}).Queue.TellsCancels {
+			t.Error("only a user who may subscribe to the advisory is to hear of it")
+		}
 		globex.refused("USE.END", job, forbidden)
 		globex.refused("USE.PROGRESS", job, forbidden)
 		careful := as("careful")

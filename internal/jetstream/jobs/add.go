@@ -108,6 +108,10 @@ func (b *bundle) add(options, data []byte) (ref, error) {
 		}
 		o = *parsed
 	}
+	if o.Escaped {
+		o.Key = textOf(o.Key)
+		o.ID = textOf(o.ID)
+	}
 	r := ref{tenant: b.request.Tenant, kind: b.request.Kind, key: token(o.Key), id: token(o.ID)}
 	if r.id == "" {
 		r.id = b.id + strconv.Itoa(len(b.jobs))

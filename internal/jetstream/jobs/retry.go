@@ -23,7 +23,7 @@ func Retry(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 	var o outcome
 	switch req.State {
 	case "":
-		o, err = q.retryOne(ctx, id, wanted{Ref: req.Ref, Seq: req.Seq})
+		o, err = q.retryOne(ctx, id, req)
 	case api.JobRetrying:
 		o.Changed, err = q.endRests(ctx, 0)
 		if err == nil {
@@ -37,8 +37,8 @@ func Retry(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 	return &api.JobResponse{Changed: o.Changed}, err
 }
 
-func (q *Queue) retryOne(ctx context.Context, id string, w wanted) (outcome, error) {
-	plan, err := q.insist(ctx, func(ctx context.Context) (outcome, error) { return q.planRetry(ctx, id, w) })
+func (q *Queue) retryOne(ctx context.Context, id string, req *api.JobRequest) (outcome, error) {
+	plan, err := q.insist(ctx, func(ctx context.Context) (outcome, error) { return q.planRetry(ctx, id, req) })
 	switch {
 	case err != nil || plan.Seq == 0:
 		return plan, err
@@ -64,11 +64,11 @@ func (q *Queue) retryOne(ctx context.Context, id string, w wanted) (outcome, err
 }
 
 // planRetry decides which job a request retries. The outcome has a Seq if a step has to follow.
-func (q *Queue) planRetry(ctx context.Context, id string, w wanted) (outcome, error) {
+func (q *Queue) planRetry(ctx context.Context, id string, req *api.JobRequest) (outcome, error) {
 	if err := q.current(ctx); err != nil {
 		return outcome{}, err
 	}
-	f, err := q.find(ctx, w)
+	f, err := q.find(ctx, wanted{Ref: req.Ref, Seq: req.Seq})
 	var plan outcome
 	var change *groupstate.ChangeJob
 	switch {
@@ -78,7 +78,7 @@ func (q *Queue) planRetry(ctx context.Context, id string, w wanted) (outcome, er
 	case f.State == api.JobDead:
 		letters := q.letters()
 		plan, err = outcome{Group: letters.group, Seq: f.StreamSeq}, q.may(api.ReturnMessage, letters.name)
-	case f.State == api.JobDelayed && f.Repeat == nil:
+	case f.State == api.JobDelayed && f.Repeat == nil && !req.OnlyFailed:
 		job := stream.JobOf(f.message)
 		plan.Changed, err = 1, q.mayOfConsumer(api.RetryConsumer)
 		change = &groupstate.ChangeJob{Seq: f.Seq, Next: &job}

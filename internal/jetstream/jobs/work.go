@@ -34,7 +34,7 @@ func (q *Queue) info(cfg *api.StreamConfig) *api.QueueInfo {
 	c := q.config
 	info := &api.QueueInfo{
 		Attempts: max(c.MaxDeliver, 0), AckWait: c.AckWait.Milliseconds(), MaxBatch: c.MaxRequestBatch, Track: q.tracksAll(),
-		Warnings: q.filterWarnings(),
+		TellsCancels: !q.isMarked(api.CancelsField), Warnings: q.filterWarnings(),
 	}
 	if o := q.options; o.HasJobs() {
 		info.PutsOff = true

@@ -66,6 +66,7 @@ const (
 	SharedSubjectField = "job"
 	LaterField         = "schedule"
 	WorkField          = "work"
+	CancelsField       = "cancels"
 	ResultField        = "result"
 	WriteRecordsField  = "record"
 	ReadRecordsField   = "records"

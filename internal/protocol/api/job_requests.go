@@ -57,6 +57,8 @@ type JobRequest struct {
 	Seqs     []uint64        `json:"seqs,omitempty"`
 
 	Paused bool `json:"paused,omitempty"`
+	// OnlyFailed makes RETRY spare a job that is delayed.
+	OnlyFailed bool `json:"only_failed,omitempty"`
 }
 
 // JobResponse is the answer to all requests about jobs. It has no type, so that it has room for
@@ -88,6 +90,8 @@ type JobOptions struct {
 	Attempts int               `json:"attempts,omitempty"`
 	Track    bool              `json:"track,omitempty"`
 	Headers  map[string]string `json:"headers,omitempty"`
+	// Escaped means that Key and ID are escaped as in URLs, because JSON cannot carry all bytes.
+	Escaped bool `json:"escaped,omitempty"`
 }
 
 // AddedJob is the outcome for one job of a bundle.
@@ -177,6 +181,8 @@ type QueueInfo struct {
 	PutsOff bool `json:"puts_off,omitempty"`
 	// WaitsAside means that a job which is put off holds up no other, and lasts for two days.
 	WaitsAside bool `json:"waits_aside,omitempty"`
+	// TellsCancels means that the sender may subscribe to the advisory about a cancel.
+	TellsCancels bool `json:"tells_cancels,omitempty"`
 	// PausesRetries means that the last wait between two attempts is above 0.
 	PausesRetries bool     `json:"pauses_retries,omitempty"`
 	Warnings      []string `json:"warnings,omitempty"`
