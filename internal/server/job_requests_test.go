@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -353,6 +355,29 @@ func TestRetryCanSpareADelayedJob(t *testing.T) {
 		ref := q.add(`{"delay":3600000}`)
 		q.changes("ADMIN.RETRY", api.JobRequest{Ref: ref, OnlyFailed: true}, 0)
 		q.expect(ref, api.JobDelayed)
+	})
+}
+
+func TestInstancesThatStartTogetherWriteOneRepeat(t *testing.T) {
+	onEachServer(t, api.QueueSettings{}, func(t *testing.T, q *jobClient) {
+		for _, data := range []string{"1", "2"} {
+			var changed atomic.Int64
+			var instances sync.WaitGroup
+			for range 20 {
+				instances.Go(func() {
+					req := api.RepeatRequest{ID: router.NewID(), RepeatTimes: api.RepeatTimes{Name: "n", Every: 60_000}, Data: []byte(data)}
+					got := q.send("USE.REPEAT", ".acme.send", base.JSON(req))
+					if got.Error != nil {
+						t.Error(got.Error)
+					}
+					changed.Add(int64(got.Changed))
+				})
+			}
+			instances.Wait()
+			if changed.Load() != 1 {
+				t.Errorf("%d instances have written the data %s", changed.Load(), data)
+			}
+		}
 	})
 }
 

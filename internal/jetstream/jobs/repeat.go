@@ -5,20 +5,26 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"maps"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
+	"weir/internal/protocol/wire"
 	"weir/internal/state/groupstate"
 	"weir/internal/state/msg"
 	"weir/internal/state/stream"
 )
 
-const headerSkip = "Weir-Schedule-Skip"
+const (
+	headerSkip     = "Weir-Schedule-Skip"
+	headerExpected = "Nats-Expected-Last-Subject-Sequence"
+)
 
 // repeatSubject has one token less than the subject of a delayed job, so the two never meet.
 func (q *Queue) repeatSubject(tenant, name string) string {
@@ -38,29 +44,42 @@ func Repeat(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 	if err != nil {
 		return nil, err
 	}
+	for round := range maxRounds {
+		changed, err := q.storeRepeat(ctx, "repeat "+req.ID+strconv.Itoa(round), *schedule)
+		if !errors.Is(err, apierr.JSStreamWrongLastSequenceErrF(0)) {
+			return &api.JobResponse{Changed: changed}, err
+		}
+	}
+	return nil, errMoved
+}
+
+// storeRepeat replaces only the schedule that it has read, so that of many instances that declare
+// the same at once, one writes.
+func (q *Queue) storeRepeat(ctx context.Context, id string, schedule stream.Pub) (changed int, _ error) {
 	if err := q.committed(ctx); err != nil {
-		return nil, err
+		return 0, err
 	}
 	var held msg.Message
 	ok, err := q.replica.Store().Reader().LoadLast(schedule.Subject, &held, nil)
-	if err != nil || (ok && isSameRepeat(&held, schedule)) {
-		return new(api.JobResponse), err
+	if err != nil || (ok && isSameRepeat(&held, &schedule)) {
+		return 0, err
 	}
 	at, err := now(q.replica)
 	if err != nil {
-		return nil, err
+		return 0, err
 	}
-	body := groupstate.AppendJob(nil, &groupstate.NewJob{Pub: *schedule})
+	schedule.Header = wire.AppendHeader(slices.Clone(schedule.Header), headerExpected, strconv.FormatUint(held.Seq, 10))
+	body := groupstate.AppendJob(nil, &groupstate.NewJob{Pub: schedule})
 	if refused := q.checkRoom(len(body)); refused != nil {
-		return nil, refused
+		return 0, refused
 	}
-	d, err := decisionOf(q.replica.Propose(ctx, &groupstate.AddJobs{Time: at.UnixNano(), Request: "repeat " + req.ID, Body: body}))
+	d, err := decisionOf(q.replica.Propose(ctx, &groupstate.AddJobs{Time: at.UnixNano(), Request: id, Body: body}))
 	for _, p := range groupstate.DecodeAdded(d.Outcome) {
 		if p.Err != nil {
 			err = p.Err
 		}
 	}
-	return &api.JobResponse{Changed: 1}, err
+	return 1, err
 }
 
 func (q *Queue) scheduleOf(req *api.RepeatRequest) (*stream.Pub, error) {
