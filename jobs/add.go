@@ -1,16 +1,10 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
-	"fmt"
-	"slices"
-	"strconv"
-	"strings"
 	"time"
-
-	"github.com/nats-io/nats.go"
 )
 
 // AddOptions are the options of Add. The zero value adds a job that runs now.
@@ -63,169 +57,60 @@ func (q *Queue) WithAddHook(hook AddHook) *Queue {
 }
 
 // Add stores a job. If no server answers, it tries again for 30 seconds or until ctx ends, and the
-// job is stored once.
+// job is stored once. Adds that are made at the same moment share a request.
 func (k Kind[T]) Add(ctx context.Context, q *Queue, data T, o AddOptions) (Added, error) {
-	return q.add(ctx, string(k), data, o, q.storeAlone)
+	return q.add(ctx, string(k), data, o, func(e *entry) *line { return q.link.putShared(q, e) })
 }
 
-// sender sends the request that stores a job.
-type sender func(context.Context, request) (answer, error)
-
-// storer stores a job, within the hook if there is one.
-type storer func(ctx context.Context, kind string, payload []byte, o AddOptions) (Added, error)
-
-func (q *Queue) add(ctx context.Context, kind string, data any, o AddOptions, store storer) (Added, error) {
+// add runs the hook around a job. put gives the job to a line, and returns that.
+func (q *Queue) add(ctx context.Context, kind string, data any, o AddOptions, put func(*entry) *line) (Added, error) {
 	payload, err := json.Marshal(data)
 	if err != nil {
 		return Added{}, err
 	}
-	if q.hook == nil {
-		return store(ctx, kind, payload, o)
+	store := func(ctx context.Context, o AddOptions) (Added, error) {
+		e := newEntry(ctx, q.addSubject("USE.ADD", o.Tenant, kind), payload, o)
+		return put(e).await(e)
 	}
-	job := &Adding{Tenant: textOf(newRef(kind, o).tenant), Kind: kind, Key: o.Key, Data: payload, Headers: copyHeaders(o.Headers)}
+	if q.hook == nil {
+		return store(ctx, o)
+	}
+	job := &Adding{Tenant: cmp.Or(o.Tenant, defaultTenant), Kind: kind, Key: o.Key, Data: payload, Headers: copyHeaders(o.Headers)}
 	return (*q.hook)(ctx, job, func(ctx context.Context) (Added, error) {
-		o.Headers = job.Headers
-		return store(ctx, kind, payload, o)
+		hooked := o
+		hooked.Headers = job.Headers
+		return store(ctx, hooked)
 	})
 }
 
-func (q *Queue) storeAlone(ctx context.Context, kind string, payload []byte, o AddOptions) (Added, error) {
-	return q.store(ctx, kind, payload, o, q.send)
+// addSubject returns the subject of a request that stores jobs of a tenant and a kind.
+func (q *Queue) addSubject(verb, tenant, kind string) string {
+	return q.jobAPI(verb) + tokens(tenant, kind)
 }
 
-func (q *Queue) store(ctx context.Context, kind string, payload []byte, o AddOptions, send sender) (Added, error) {
-	m, r, err := q.message(kind, o)
-	if err == nil && o.Track {
-		err = q.checkTracking(ctx)
+// encode returns the line of options in a bundle, which is empty for a plain job.
+func (o *AddOptions) encode() ([]byte, error) {
+	hasNames := o.Key != "" || o.JobID != ""
+	hasTime := o.Delay != 0 || !o.At.IsZero()
+	hasLimits := o.Priority != "" || o.Attempts != 0
+	if !hasNames && !hasTime && !hasLimits && !o.Track && o.Headers == nil {
+		return nil, nil
 	}
-	if err != nil {
-		return Added{}, err
-	}
-	m.Data = payload
-	if r.key != "" {
-		// The publish checks only its own subject for the key, because a wildcard would make the
-		// server search all subjects. A job moves from later to now, so this order cannot miss it.
-		holders := []string{r.laterSubject(q.config.Later)}
-		if m.Header.Get(headerSchedule) != "" {
-			holders = append(holders, r.subject(q.config.Subject))
-		}
-		for _, subject := range holders {
-			held, err := q.last(ctx, subject)
-			if err != nil || held.isUnfinished() {
-				return q.duplicateOf(held), err
-			}
-		}
-	}
-	return q.publish(ctx, m, r, send)
+	key, id := Token(o.Key), Token(o.JobID) // JSON cannot carry all bytes
+	return json.Marshal(struct {
+		Key      string    `json:"key,omitempty"`
+		ID       string    `json:"id,omitempty"`
+		Escaped  bool      `json:"escaped,omitempty"`
+		Delay    int64     `json:"delay,omitempty"`
+		At       time.Time `json:"at,omitzero"`
+		Priority string    `json:"priority,omitempty"`
+		Attempts int       `json:"attempts,omitempty"`
+		Track    bool      `json:"track,omitempty"`
+		Headers  Headers   `json:"headers,omitempty"`
+	}{key, id, key != o.Key || id != o.JobID, millisOf(o.Delay), o.At.UTC(), o.Priority, o.Attempts, o.Track, copyHeaders(o.Headers)})
 }
 
-// message returns the message of a job without its payload, and its ref without a sequence.
-func (q *Queue) message(kind string, o AddOptions) (*nats.Msg, ref, error) {
-	r := newRef(kind, o)
-	if o.Delay != 0 && !o.At.IsZero() {
-		return nil, r, errors.New("a job has either a delay or a time")
-	}
-	if o.Delay > 0 {
-		o.At = time.Now().Add(o.Delay)
-	}
-	header, err := q.header(o)
-	if err != nil {
-		return nil, r, err
-	}
-	// The filters of an operator's queue may count on plain jobs sharing the subject of their kind.
-	r.shared = q.named == nil && o.Key == "" && o.JobID == "" && !o.Track
-	if o.JobID == "" {
-		r.id = newID()
-		header.Set(headerMsgID, r.id)
-	} else {
-		header.Set(headerMsgID, r.tenant+"."+r.kind+"."+r.id)
-	}
-	if o.JobID != "" || !o.At.IsZero() { // a schedule's job does not get its Nats-Msg-Id
-		header.Set(headerID, r.id)
-	}
-	if o.JobID != "" || o.Key != "" {
-		header.Set(headerExpectedSeq, "0")
-	}
-	now := r.subject(q.config.Subject)
-	m := &nats.Msg{Subject: now, Header: header}
-	if !o.At.IsZero() {
-		m.Subject = r.laterSubject(q.config.Later)
-		header.Set(headerSchedule, "@at "+o.At.UTC().Format(time.RFC3339Nano))
-		header.Set(headerTarget, now)
-	}
-	if len(r.id) > maxID {
-		return nil, r, fmt.Errorf("an id has at most %d bytes when it is escaped", maxID)
-	}
-	return m, r, checkSubject(now)
-}
-
-const maxID = 200
-
-// header returns the headers that a job and a repeated job have in common.
-func (q *Queue) header(o AddOptions) (nats.Header, error) {
-	header := nats.Header{}
-	if q.named == nil { // the subjects of a named queue already say which stream has them
-		header.Set("Nats-Expected-Stream", q.config.Stream)
-	}
-	if o.Attempts < 0 || Token(o.Priority) != o.Priority {
-		return nil, errors.New("attempts cannot be negative, and a priority has only letters, digits, - and _")
-	}
-	if n := q.named; n != nil {
-		if o.Priority == "" {
-			o.Priority = normalPriority
-		}
-		if !slices.Contains(n.priorities, o.Priority) {
-			return nil, fmt.Errorf("the queue %q has no priority %s, only %s", n.name, o.Priority, strings.Join(n.priorities, ", "))
-		}
-		if n.attempts > 0 && o.Attempts > n.attempts {
-			return nil, fmt.Errorf("the queue %q allows %d attempts: raise them in its declaration", n.name, n.attempts)
-		}
-		o.Track = o.Track || n.track
-	}
-	if o.Priority != "" {
-		header.Set(headerPriority, o.Priority)
-	}
-	if o.Attempts > 0 {
-		header.Set(headerAttempts, strconv.Itoa(o.Attempts))
-	}
-	if o.Track {
-		header.Set(headerTrack, "true")
-	}
-	return header, setHeaders(header, o.Headers)
-}
-
-// publish stores a job, unless an unfinished one has its key. A finished job stays on its subject
-// until the queue's archive has it, so the second try expects that job, and the third that it has
-// left. If all are refused, another job has taken the key meanwhile.
-func (q *Queue) publish(ctx context.Context, m *nats.Msg, r ref, send sender) (Added, error) {
-	hasChosenID := m.Header.Get(headerMsgID) != r.id
-	for range 3 {
-		a, err := send(ctx, request{Msg: m, stored: true})
-		isTaken := code(err) == codeSubjectTaken
-		switch {
-		case isTaken && r.key == "", err == nil && a.Duplicate && hasChosenID && !a.resent:
-			return Added{Duplicate: true, Ref: r.String()}, nil
-		case err == nil:
-			if r.shared && m.Header.Get(headerID) == "" {
-				r.seq = a.Seq
-			}
-			return Added{Seq: a.Seq, Ref: r.String()}, nil
-		case !isTaken:
-			return Added{}, err
-		}
-		held, err := q.last(ctx, m.Subject)
-		if err != nil || held.isUnfinished() {
-			return q.duplicateOf(held), err
-		}
-		m.Header.Set(headerExpectedSeq, strconv.FormatUint(held.sequence(), 10))
-	}
-	r.id = ""
-	return Added{Duplicate: true, Ref: r.String()}, nil
-}
-
-func (q *Queue) duplicateOf(held *storedMessage) Added {
-	if held == nil {
-		return Added{}
-	}
-	return Added{Duplicate: true, Ref: q.refOfStored(held).String()}
+// millisOf rounds away from 0, which in a request means that an option is not set.
+func millisOf(d time.Duration) int64 {
+	return d.Milliseconds() + int64(cmp.Compare(d%time.Millisecond, 0))
 }

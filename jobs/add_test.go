@@ -15,7 +15,29 @@ import (
 
 const number Kind[int] = "number"
 
-func confirm(*nats.Msg) (string, bool)    { return `{"seq":7}`, true }
+// dataOf returns the data of each job in a bundle.
+func dataOf(m *nats.Msg) (data []string) {
+	for i, line := range strings.Split(string(m.Data), "\n") {
+		if i > 0 && i%2 == 0 {
+			data = append(data, line)
+		}
+	}
+	return data
+}
+
+// confirm gives each job of a bundle its data as its sequence, and refuses the job 500.
+func confirm(m *nats.Msg) (string, bool) {
+	var added []string
+	for _, data := range dataOf(m) {
+		outcome := `{"seq":` + strings.Trim(data, `"x`) + `}`
+		if data == "500" {
+			outcome = `{"error":{"err_code":10054,"description":"too large"}}`
+		}
+		added = append(added, outcome)
+	}
+	return `{"added":[` + strings.Join(added, ",") + `]}`, true
+}
+
 func staySilent(*nats.Msg) (string, bool) { return "", false }
 
 // beginAdd returns the channel that gets the error of an Add.
@@ -70,16 +92,14 @@ func TestFailedAddLeavesNoRequestsBehind(t *testing.T) {
 func TestAddIsRepeatedAfterForceReconnect(t *testing.T) {
 	withServer(t, func(t *testing.T, s *fakeServer) {
 		began := time.Now()
-		nc := s.connect(func(*nats.Msg) (string, bool) { return `{"seq":7,"duplicate":true}`, time.Now().After(began) })
+		nc := s.connect(func(*nats.Msg) (string, bool) { return `{"added":[{"seq":7}]}`, time.Now().After(began) })
 		ended := beginAdd(t, nc)
 		equal(t, "the open requests", len(s.messages()), 1)
 		check(t, nc.ForceReconnect())
 		check(t, <-ended)
 		sent := s.messages()
-		if len(sent) != 2 || sent[0].Header.Get(headerMsgID) == "" {
-			t.Fatalf("want two requests with an id, got %v", sent)
-		}
-		equal(t, "the headers of the repeat", sent[1].Header, sent[0].Header)
+		equal(t, "the requests", len(sent), 2)
+		equal(t, "the repeat", sent[1].Data, sent[0].Data)
 	})
 }
 
@@ -91,28 +111,26 @@ func wantOnePatience(t *testing.T, began time.Time) {
 	}
 }
 
-// sentJobs counts the different jobs that the server has got.
-func sentJobs(s *fakeServer) int {
-	ids := map[string]bool{}
-	for _, m := range s.messages() {
-		ids[m.Header.Get(headerMsgID)] = true
-	}
-	return len(ids)
+// silentQueue returns a queue whose server has answered once, and never again.
+func silentQueue(t *testing.T, s *fakeServer) *Queue {
+	q := New(s.connect(func(m *nats.Msg) (string, bool) { return "{}", strings.Contains(m.Subject, ".COUNT.") }), Config{})
+	_, err := q.Count(t.Context())
+	check(t, err)
+	return q
 }
 
 func TestWaitingAddsFailTogetherWithoutAnswers(t *testing.T) {
 	withServer(t, func(t *testing.T, s *fakeServer) {
-		nc, began := s.connect(staySilent), time.Now()
+		q, began := silentQueue(t, s), time.Now()
 		var adds sync.WaitGroup
 		for i := range 3000 {
 			adds.Go(func() {
-				_, err := number.Add(t.Context(), New(nc, Config{}), i, AddOptions{})
+				_, err := number.Add(t.Context(), q, i, AddOptions{Tenant: strconv.Itoa(i % 600)})
 				equal(t, "the outcome is unknown", errors.Is(err, ErrUnknownOutcome), true)
 			})
 		}
 		adds.Wait()
 		wantOnePatience(t, began)
-		equal(t, "the jobs that were sent", sentJobs(s), maxOpen)
 	})
 }
 
@@ -126,11 +144,13 @@ func numbers(count int) []Item[int] {
 
 func TestAddManyFailsAfterOnePatienceWithoutAnswers(t *testing.T) {
 	withServer(t, func(t *testing.T, s *fakeServer) {
-		q, began := New(s.connect(staySilent), Config{}), time.Now()
-		outcomes, err := number.AddMany(t.Context(), q, numbers(3000))
+		q, began, items := silentQueue(t, s), time.Now(), numbers(3000)
+		for i := range items {
+			items[i].Options.Tenant = strconv.Itoa(i) // so each is a bundle
+		}
+		outcomes, err := number.AddMany(t.Context(), q, items)
 		fails(t, "AddMany", err, "3000 of 3000 jobs have failed")
 		wantOnePatience(t, began)
-		equal(t, "the jobs that were sent", sentJobs(s), maxOpen)
 		for i, outcome := range outcomes {
 			equal(t, fmt.Sprint("the outcome is unknown for job ", i), errors.Is(outcome.Err, ErrUnknownOutcome), i < maxOpen)
 		}
@@ -139,26 +159,89 @@ func TestAddManyFailsAfterOnePatienceWithoutAnswers(t *testing.T) {
 
 func TestAddManyKeepsTheOrderAndHasAnOutcomeForEachJob(t *testing.T) {
 	withServer(t, func(t *testing.T, s *fakeServer) {
-		q := New(s.connect(func(m *nats.Msg) (string, bool) {
-			if string(m.Data) == "500" {
-				return `{"error":{"err_code":10054,"description":"too large"}}`, true
-			}
-			return `{"seq":` + string(m.Data) + `}`, true
-		}), Config{})
-		outcomes, err := number.AddMany(t.Context(), q, numbers(1000))
-		fails(t, "AddMany", err, "1 of 1000 jobs have failed, the first with: too large")
-		sent := s.messages()
-		equal(t, "the requests", len(sent), 1000)
-		for i, m := range sent {
-			equal(t, "the job in this place", string(m.Data), strconv.Itoa(i))
+		items := numbers(2500)
+		items[2200].Options.Tenant = "other"
+		outcomes, err := number.AddMany(t.Context(), New(s.connect(confirm), Config{}), items)
+		fails(t, "AddMany", err, "1 of 2500 jobs have failed, the first with: too large")
+		var sizes []int
+		var sent []string
+		for _, m := range s.messages() {
+			sizes = append(sizes, len(dataOf(m)))
+			sent = append(sent, dataOf(m)...)
+		}
+		equal(t, "the bundles", sizes, []int{1000, 1000, 200, 1, 299})
+		for i, data := range sent {
+			equal(t, "the job in this place", data, strconv.Itoa(i))
 			equal(t, fmt.Sprint("job ", i, " is stored"), outcomes[i].Err == nil && outcomes[i].Seq == uint64(i), i != 500)
 		}
 	})
 }
 
+func TestAddWaitsForNoOther(t *testing.T) {
+	withServer(t, func(t *testing.T, s *fakeServer) {
+		nc := s.connect(staySilent)
+		for i := range 3 {
+			beginAdd(t, nc)
+			equal(t, "the open requests", len(s.messages()), i+1)
+		}
+	})
+}
+
+func TestAddsOfABundleKeepTheirOwnContexts(t *testing.T) {
+	withServer(t, func(t *testing.T, s *fakeServer) {
+		began := time.Now()
+		l := &line{Queue: New(s.connect(func(m *nats.Msg) (string, bool) {
+			text, _ := confirm(m)
+			return text, time.Now().After(began)
+		}), Config{})}
+		short, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		first, second := newEntry(short, "add", []byte("1"), AddOptions{}), newEntry(t.Context(), "add", []byte("2"), AddOptions{})
+		l.put(first, second)
+		_, err := l.await(first)
+		equal(t, "the first has left", errors.Is(err, ErrUnknownOutcome) && errors.Is(err, context.DeadlineExceeded), true)
+		equal(t, "its time", time.Since(began), time.Second)
+		added, err := l.await(second)
+		check(t, err)
+		equal(t, "the sequence of the second", added.Seq, 2)
+	})
+}
+
+func TestLargeBatchOnAThinLineIsSentOnce(t *testing.T) {
+	withServer(t, func(t *testing.T, s *fakeServer) {
+		var busyUntil time.Time
+		nc := s.connect(func(m *nats.Msg) (string, bool) {
+			const timePerByte = 2 * time.Microsecond // 4 Mbit/s
+			busyUntil = time.Now().Add(max(time.Until(busyUntil), 0) + time.Duration(len(m.Data))*timePerByte)
+			text, _ := confirm(m)
+			time.AfterFunc(time.Until(busyUntil)+200*time.Millisecond, func() { s.deliver(m.Reply, m.Reply, "", text) })
+			return "", false
+		})
+		items := make([]Item[string], 1200)
+		for i := range items {
+			items[i].Data = "1" + strings.Repeat("x", 20_000)
+		}
+		_, err := Kind[string]("text").AddMany(t.Context(), New(nc, Config{}), items)
+		check(t, err)
+		sent := 0
+		for _, m := range s.messages() {
+			sent += len(dataOf(m))
+		}
+		equal(t, "the jobs that were sent", sent, len(items))
+	})
+}
+
+func TestServerThatNeverAnswersIsNamedSoon(t *testing.T) {
+	withServer(t, func(t *testing.T, s *fakeServer) {
+		began := time.Now()
+		fails(t, "the add", <-beginAdd(t, s.connect(staySilent)), "needs Weir 0.11.0")
+		equal(t, "it fails within ten seconds", time.Since(began) < 10*time.Second, true)
+	})
+}
+
 func TestAddManyWithAHookThatLimitsAdds(t *testing.T) {
 	withServer(t, func(t *testing.T, s *fakeServer) {
-		nc := s.connect(func(*nats.Msg) (string, bool) { return `{"seq":1}`, true })
+		nc := s.connect(confirm)
 		places := make(chan struct{}, 2)
 		q := New(nc, Config{}).WithAddHook(func(ctx context.Context, job *Adding, next func(context.Context) (Added, error)) (Added, error) {
 			if string(job.Data) == "0" {
@@ -176,53 +259,9 @@ func TestAddManyWithAHookThatLimitsAdds(t *testing.T) {
 	})
 }
 
-// The lookups of keys run side by side, and the first one is answered last.
-func TestAddManyKeepsTheOrderBehindASlowLookup(t *testing.T) {
-	withServer(t, func(t *testing.T, s *fakeServer) {
-		isFirst := true
-		nc := s.connect(func(m *nats.Msg) (string, bool) {
-			if !strings.HasPrefix(m.Subject, "$JS.API.") {
-				return `{"seq":1}`, true
-			}
-			answers := !isFirst
-			isFirst = false
-			return `{"error":{"code":404,"err_code":10037}}`, answers
-		})
-		items := []Item[int]{{Data: 0, Options: AddOptions{Key: "k"}}, {Data: 1}, {Data: 2}, {Data: 3}}
-		_, err := number.AddMany(t.Context(), New(nc, Config{}), items)
-		check(t, err)
-		equal(t, "the order", orderOfJobs(s), "0123")
-	})
-}
-
 func orderOfJobs(s *fakeServer) (order string) {
 	for _, m := range s.messages() {
-		if !strings.HasPrefix(m.Subject, "$JS.API.") {
-			order += string(m.Data)
-		}
+		order += strings.Join(dataOf(m), "")
 	}
 	return order
-}
-
-// The stream also knows the id if the answer to this call's first try was lost.
-func TestOwnRepeatIsNoDuplicate(t *testing.T) {
-	for _, isFirstLost := range []bool{true, false} {
-		withServer(t, func(t *testing.T, s *fakeServer) {
-			began := time.Now()
-			nc := s.connect(func(*nats.Msg) (string, bool) {
-				return `{"seq":7,"duplicate":true}`, !isFirstLost || time.Now().After(began)
-			})
-			added, err := number.Add(t.Context(), New(nc, Config{}), 1, AddOptions{JobID: "a"})
-			check(t, err)
-			equal(t, "it is a duplicate", added.Duplicate, !isFirstLost)
-		})
-	}
-}
-
-func TestRepeatRefusesServersThatWouldNotSkip(t *testing.T) {
-	withServer(t, func(t *testing.T, s *fakeServer) {
-		q := New(s.connect(func(*nats.Msg) (string, bool) { return `{"config":{},"jobs":{}}`, true }), Config{})
-		err := number.Repeat(t.Context(), q, "n", 1, RepeatOptions{Every: time.Second, SkipUnfinished: true})
-		fails(t, "the repeat", err, "cannot skip unfinished runs")
-	})
 }

@@ -33,6 +33,7 @@ type attempt struct {
 	// The worker's lock guards these.
 	abort     context.CancelCauseFunc // nil unless the handler runs, and can be aborted
 	answering bool
+	hints     int  // advisories about a cancel that the server has not confirmed or denied yet
 	nakked    bool // "in progress" would replace the delay of the retry with the ack wait
 
 	mu            sync.Mutex
@@ -54,7 +55,7 @@ func (q *Queue) newAttempt(m *nats.Msg) *attempt {
 	}
 	a.ref = q.refOf(m.Subject, m.Header, a.seq)
 	a.tenant, a.kind, a.key = q.namesOf(m.Subject, a.ref)
-	a.tracked = isTracked(m.Header, a.ref)
+	a.tracked = m.Header.Get(headerTrack) != "" && a.ref.mayBeTracked()
 	return a
 }
 
@@ -82,5 +83,11 @@ func (a *attempt) setLimits(options KindOptions, ceiling int) {
 
 // reaches reports whether this attempt is the last that a limit allows, or beyond it.
 func (a *attempt) reaches(limit int) bool { return limit > 0 && a.number >= limit }
+
+func (a *attempt) lastProgress() json.RawMessage {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.progress
+}
 
 func (a *attempt) isLast() bool { return a.reaches(a.options.Attempts) || a.reaches(a.ceiling) }

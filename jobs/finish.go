@@ -55,7 +55,11 @@ func (w *worker) releaseLocked(a *attempt) {
 
 func (w *worker) answer(a *attempt, result *nats.Msg, output json.RawMessage, err error) error {
 	if err == nil && (result != nil || a.tracked) {
-		err = w.storeWithAck(a, result, output)
+		if a.tracked {
+			err = w.end(a, result, output)
+		} else {
+			err = w.storeResult(a, result)
+		}
 		if err == nil {
 			return nil
 		}
@@ -63,8 +67,8 @@ func (w *worker) answer(a *attempt, result *nats.Msg, output json.RawMessage, er
 	body := []byte("+ACK")
 	if err != nil {
 		body = a.failed(w.reportFailure(a, err))
-		if a.tracked {
-			w.publishProgress(a)
+		if m := w.progressMessage(a); m != nil {
+			_, _ = w.try(w.answers, request{Msg: m}, firstWait) // a value can be lost
 		}
 		w.mu.Lock()
 		a.nakked = true
@@ -77,7 +81,7 @@ func (w *worker) answer(a *attempt, result *nats.Msg, output json.RawMessage, er
 // reportFailure tells OnError of an error, and returns the one that decides about the job.
 func (w *worker) reportFailure(a *attempt, err error) error {
 	w.mu.Lock()
-	c := w.consumer
+	c := w.info
 	w.mu.Unlock()
 	f := failureOf(err)
 	switch {
@@ -85,72 +89,95 @@ func (w *worker) reportFailure(a *attempt, err error) error {
 		return w.reportMisfit(a, c, err)
 	case !f.putOff:
 		w.report(a, "has failed", err)
-	case !c.putsOff:
+	case !c.PutsOff:
 		w.reportRarely("put off", fmt.Errorf("%s is put off, and uses an attempt: %w", a.Subject, errCounted), a)
 	}
 	return err
 }
 
 // reportMisfit is reportFailure for a job that a newer worker may be able to run.
-func (w *worker) reportMisfit(a *attempt, c *consumer, err error) error {
+func (w *worker) reportMisfit(a *attempt, c *queueInfo, err error) error {
 	f := failureOf(err)
 	age := time.Since(a.stored)
-	if age < f.misfit.maxAge && c.waitsAside() && w.keepsForADay(a) {
+	if age < f.misfit.maxAge && c.WaitsAside && a.Header.Get("Nats-TTL") == "" {
 		w.reportRarely("kind "+a.kind, fmt.Errorf("%s is put off until it is %s old: %w", a.Subject, f.misfit.inText, err), a)
 		// Jobs that are due together would all go to the idle worker again.
 		delay := misfitDelay(age)
-		if c.hasRate() {
+		if c.HasRate {
 			delay = misfitDelayWithRate(age)
 		}
 		return PutOff(delay-rand.N(delay/2), err)
 	}
 	w.report(a, "has failed", err)
-	if f.permanent || c.pausesRetries() {
+	if f.permanent || c.PausesRetries {
 		return err
 	}
 	return RetryAfter(misfitPause(a.number), err)
 }
 
-// storeWithAck stores the result of a job or the record of its end, which also acknowledges it. If
-// the job has both, the record follows the result.
-func (w *worker) storeWithAck(a *attempt, result *nats.Msg, output json.RawMessage) error {
-	var record *nats.Msg
-	if a.tracked {
-		record = w.recordOf(a, output)
-		if w.isTooLarge(record) {
-			return Permanent(fmt.Errorf("cannot store the output: %w", nats.ErrMaxPayload))
+// end acknowledges a tracked job, and stores its output and its result in the same step.
+func (w *worker) end(a *attempt, result *nats.Msg, output json.RawMessage) error {
+	const roomForNames = 8 << 10
+	body, size, what := fields{"id": newID(), "ref": a.ref.String(), "seq": a.seq}, len(output), "output"
+	if output != nil {
+		body["output"] = output
+	}
+	if result != nil {
+		body["result"] = json.RawMessage(result.Data)
+		size += len(result.Data)
+		what = "result on " + result.Subject
+	}
+	if progress := a.lastProgress(); progress != nil && int64(size+len(progress)+roomForNames) <= w.nc.MaxPayload() {
+		body["progress"] = progress
+	}
+	r, _ := w.request("USE.END", body) // its values are JSON already
+	if result != nil {
+		if r.Header == nil {
+			r.Header = nats.Header{}
 		}
+		r.Header.Set("Weir-Job-Result", result.Subject)
 	}
-	if result == nil {
-		record.Header.Set("Weir-Ack", a.Reply)
-		return storeError("output", w.storeRecord(record))
+	ended, err := w.sendNow(w.answers, r)
+	if ended.Lost != "" {
+		w.report(a, "is done, but its output is lost", errors.New(ended.Lost))
 	}
-	// A result that arrived after the worker had given up would end the job without its record.
-	_, err := w.sendNow(w.answers, request{Msg: result, stored: true, late: record == nil})
-	if err == nil && record != nil {
-		if err := w.storeRecord(record); err != nil {
-			w.report(a, "is done, but its output is lost", err)
-		}
-	}
-	return storeError("result", err)
+	return storeError(what, err)
 }
 
-func (w *worker) isTooLarge(m *nats.Msg) bool {
-	const roomForHeaders = 1 << 10
-	limit := w.nc.MaxPayload()
-	return limit > 0 && int64(len(m.Data)+roomForHeaders) > limit
+// storeResult stores the result of a job that is not tracked, which also acknowledges it.
+func (w *worker) storeResult(a *attempt, result *nats.Msg) error {
+	w.mu.Lock()
+	tracksAll := w.info.Track
+	w.mu.Unlock()
+	result.Header = nats.Header{headerAck: {a.Reply}, headerMsgID: {newID()}}
+	if covers("queue.*.jobs.>", result.Subject) { // or the follow-up would come last
+		result.Header.Set(headerPriority, "normal")
+	}
+	if tracksAll && covers(w.config.Subject+".>", result.Subject) {
+		result.Header.Set(headerTrack, "true")
+	}
+	_, err := w.sendNow(w.answers, request{Msg: result, late: true})
+	return storeError("result on "+result.Subject, err)
 }
 
-// storeRecord first expects no record. A cancel writes its own after it has deleted the job, so
-// the ack of the second try is refused then. Any other record is that of an earlier job.
-func (w *worker) storeRecord(record *nats.Msg) error {
-	record.Header.Set(headerExpectedSeq, "0")
-	_, err := w.sendNow(w.answers, request{Msg: record, stored: true})
-	if code(err) == codeSubjectTaken {
-		record.Header.Del(headerExpectedSeq)
-		_, err = w.sendNow(w.answers, request{Msg: record, stored: true})
+// progressMessage returns the request that stores a job's progress, or nil if it has no new one.
+func (w *worker) progressMessage(a *attempt) *nats.Msg {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if !a.progressIsNew || !w.nc.IsConnected() {
+		return nil
 	}
-	return err
+	a.progressIsNew, a.progressSent = false, time.Now()
+	r, _ := w.request("USE.PROGRESS", fields{"ref": a.ref.String(), "seq": a.seq, "progress": a.progress}) // it is JSON already
+	return r.Msg
+}
+
+// publishProgress does not listen for the answer, so a value can be lost.
+func (w *worker) publishProgress(a *attempt) {
+	if m := w.progressMessage(a); m != nil {
+		m.Reply = w.inbox + ".progress"
+		_ = w.nc.PublishMsg(m) // the value may be too large, and the next may fit
+	}
 }
 
 // storeError returns what a refused result or output means for its job.

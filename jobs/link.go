@@ -3,6 +3,7 @@ package jobs
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -17,7 +18,7 @@ const (
 	// they time out and are sent again.
 	maxOpen = 256
 	// A request counts once more for each time that it has bytesPerPlace.
-	bytesPerPlace = 32 << 10
+	bytesPerPlace = 8 << 10
 )
 
 // link is what all values of one queue on one connection share. Each queue has its own, so that one
@@ -25,11 +26,14 @@ const (
 type link struct {
 	taking   chan struct{} // held while a request takes its places
 	places   chan struct{}
-	scanning chan struct{} // held during a search of dead letters, so that other scans get their turns
-	answered atomic.Int64  // when the last answer came, as the time since epoch
+	answered atomic.Int64 // when the last answer came, as the time since epoch
+	isHeard  atomic.Bool  // a server has answered, if only that it is busy
+	tries    atomic.Int64 // numbers the tries in the order in which they are sent
+	reached  atomic.Int64 // the number of the last one that was answered
 
 	mu        sync.Mutex
 	listeners map[string]*listeners // by subject
+	lines     map[lineKey]*line     // those of Add that have jobs
 }
 
 var (
@@ -47,14 +51,49 @@ func linkOf(nc *nats.Conn, config Config) *link {
 	l, known := links.Load(key)
 	if !known {
 		l, known = links.LoadOrStore(key, &link{
-			taking: make(chan struct{}, 1), places: make(chan struct{}, maxOpen), scanning: make(chan struct{}, 1),
-			listeners: map[string]*listeners{},
+			taking: make(chan struct{}, 1), places: make(chan struct{}, maxOpen),
+			listeners: map[string]*listeners{}, lines: map[lineKey]*line{},
 		})
 	}
 	if !known && nc != nil {
 		runtime.AddCleanup(nc, func(key linkKey) { links.Delete(key) }, key)
 	}
 	return l.(*link)
+}
+
+type lineKey struct{ subject, layout string }
+
+// putShared gives a job to the line of its tenant and kind, and returns that.
+func (l *link) putShared(q *Queue, e *entry) *line {
+	key := lineKey{e.subject, q.layout}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	shared := l.lines[key]
+	if shared == nil {
+		shared = &line{Queue: q, onEmpty: func() {
+			l.mu.Lock()
+			defer l.mu.Unlock()
+			delete(l.lines, key) // if it has got another job meanwhile, it still sends that
+		}}
+		l.lines[key] = shared
+	}
+	shared.put(e)
+	return shared
+}
+
+// admit waits until the queue has room for another request. It returns the places to free, also
+// with an error, and when the request's patience ends. The wait counts for that only while no
+// request is answered.
+func (l *link) admit(ctx context.Context, m *nats.Msg, began time.Time) (places int, end time.Time, err error) {
+	places, err = l.take(ctx, len(m.Data))
+	end = l.silentSince(began).Add(patience)
+	if err == nil && time.Now().After(end) {
+		err = errors.New("no server answers the requests before it")
+	}
+	if err != nil {
+		err = unanswered(m.Subject, err)
+	}
+	return places, end, err
 }
 
 // take waits until a request of a size may be sent, and returns the number of places to free.

@@ -38,14 +38,14 @@ func (w *worker) capacity() int { return w.Concurrency + w.Prefetch }
 // surplusLocked returns how many jobs the worker has beyond its capacity.
 func (w *worker) surplusLocked() int { return len(w.held) - w.answering - w.capacity() }
 
-func (w *worker) setConsumerLocked(c *consumer) {
-	w.consumer, w.ahead = c, 0
-	if c.perWorker > 0 && c.perWorker <= w.capacity() {
+func (w *worker) setConsumerLocked(c *queueInfo) {
+	w.info, w.ahead = c, 0
+	if c.PerWorker > 0 && c.PerWorker <= w.capacity() {
 		w.ahead = pullAhead
 	}
 }
 
-// followConsumer learns of changed attempts and limits, and of a finished upgrade.
+// followConsumer learns of changed attempts and limits.
 func (w *worker) followConsumer(ctx context.Context) {
 	for sleep(ctx, rereadEvery) {
 		w.mu.Lock()
@@ -55,7 +55,7 @@ func (w *worker) followConsumer(ctx context.Context) {
 		if !gotJobs {
 			continue
 		}
-		c, err := w.readConsumer(ctx)
+		c, err := w.readInfo(ctx)
 		if err == nil { // the rounds report a missing server or consumer
 			w.mu.Lock()
 			w.setConsumerLocked(c)
@@ -77,7 +77,7 @@ func sleep(ctx context.Context, d time.Duration) bool {
 // runRounds keeps the jobs alive and pulls, until ctx ends.
 func (w *worker) runRounds(ctx context.Context) {
 	denial, forgotten := "", time.Now()
-	own := []string{w.consumerAPI("MSG.NEXT"), "$JS.ACK.", w.inbox, w.advisory("MSG_TERMINATED"), w.config.Tracked + "."}
+	own := []string{w.pullSubject(), "$JS.ACK.", w.inbox, w.jobAPI("USE.PROGRESS")}
 	for w.beginRound(); sleep(ctx, w.round); w.beginRound() {
 		err := w.nc.LastError()
 		if isDenial(err, own...) && err.Error() != denial {
@@ -112,7 +112,7 @@ func (w *worker) beginRound() {
 	if !w.nc.IsConnected() {
 		return
 	}
-	if !w.stopping && w.consumer.putsOff { // the pull that has brought them has ended
+	if !w.stopping && w.info.PutsOff { // the pull that has brought them has ended
 		w.handBackLocked(w.surplusLocked(), errSurplus)
 	}
 	for a := range w.held {
@@ -131,9 +131,9 @@ func (w *worker) pullLocked() {
 	if free <= worthAPull || w.stopping || len(w.held) > w.capacity() || !w.nc.IsConnected() {
 		return
 	}
-	batch, expires := min(free, cmp.Or(w.consumer.MaxBatch, free)), max(time.Until(w.roundEnd), time.Millisecond)
+	batch, expires := min(free, cmp.Or(w.info.MaxBatch, free)), max(time.Until(w.roundEnd), time.Millisecond)
 	pull := fmt.Appendf(nil, `{"batch":%d,"expires":%d}`, batch, expires)
-	_ = w.nc.PublishRequest(w.consumerAPI("MSG.NEXT"), w.inbox, pull) // the next round repeats it
+	_ = w.nc.PublishRequest(w.pullSubject(), w.inbox, pull) // the next round repeats it
 	w.asked += batch
 	w.pulled += batch
 	w.open += batch

@@ -1,24 +1,30 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/nats-io/nats.go"
 )
 
 const (
 	// patience bounds the repeats of a request. It is well within the two minutes for which a
-	// stream remembers the id of a message by default.
+	// queue remembers the id of a request.
 	patience  = 30 * time.Second
 	firstWait = 2 * time.Second // for the first answer
 	laterWait = 5 * time.Second // for the answer to a repeat
 	slowWait  = 20 * time.Second
 	pause     = 100 * time.Millisecond
+	// timePerByte is what a request may take on a line of 1 Mbit/s, beside these waits.
+	timePerByte = 8 * time.Microsecond
+	// doubtAfter is how long a queue may never have answered, before its servers are in doubt.
+	doubtAfter = 6 * time.Second
 )
 
 // ErrUnknownOutcome is in the error of a call that got no answer, so it may have taken effect.
@@ -28,53 +34,76 @@ var ErrUnknownOutcome = errors.New("the outcome is unknown")
 // errOffline is the outcome of a try that has sent nothing.
 var errOffline = errors.New("the client is not connected")
 
+var (
+	errTooOld = errors.New("the library needs Weir 0.11.0 or later on all servers, and neither an older one nor nats-server answers")
+	errNobody = errors.New("no JetStream gets the request: it needs Weir 0.11.0 or later, and behind a leaf node " +
+		"a domain for the queue's JetStream, whose prefix such as $JS.hub.API is the queue's option API")
+)
+
 // fields is a JSON object.
 type fields = map[string]any
 
 // request is a message that is safe to repeat.
 type request struct {
 	*nats.Msg
-	stored bool // a stream should have the subject
-	slow   bool // the server may need slowWait, and would count less for a repeat
-	late   bool // the client may keep it through an outage, as it names its delivery
-	scan   bool // it waits for other scans of the queue
+	wait      time.Duration // for each answer, if the server takes longer than usual
+	isEndless bool          // it outlasts any outage of a queue that has answered before
+	late      bool          // the client may keep it through an outage, as it names its delivery
 	// first sends the first try, if that is not an ordinary request of the client.
 	first func(context.Context, *nats.Msg) (*nats.Msg, error)
 }
 
-// api sends a request of JetStream's API about a stream.
-func (q *Queue) api(ctx context.Context, verb, stream string, body fields) (answer, error) {
-	return q.ask(ctx, q.config.API+"."+verb+"."+stream, body)
-}
-
-func (q *Queue) ask(ctx context.Context, subject string, body fields) (answer, error) {
-	m := &nats.Msg{Subject: subject}
-	if body != nil {
-		m.Data, _ = json.Marshal(body) // the package's own values cannot fail
+// message returns a request about the queue's jobs.
+func (q *Queue) message(subject string, body []byte) *nats.Msg {
+	m := &nats.Msg{Subject: subject, Data: body}
+	if !q.isNamed() {
+		m.Header = nats.Header{"Weir-Job-Layout": {q.layout}}
 	}
-	return q.send(ctx, request{Msg: m})
+	return m
 }
 
-// send waits until the queue has room for another request, and sends it. The wait counts for
-// its patience only while no request is answered.
-func (q *Queue) send(ctx context.Context, r request) (answer, error) {
-	began := time.Now()
-	if r.scan {
-		select {
-		case q.link.scanning <- struct{}{}:
-			defer func() { <-q.link.scanning }()
-		case <-ctx.Done():
-			return answer{}, unanswered(r.Msg, ctx.Err())
+func (q *Queue) request(verb string, body fields) (request, error) {
+	for _, name := range []string{"tenant", "kind", "repeat"} {
+		text, _ := body[name].(string)
+		if err := checkText(text); err != nil {
+			return request{}, err
 		}
 	}
-	places, err := q.link.take(ctx, len(r.Data))
+	data, err := json.Marshal(body)
+	if body == nil {
+		data = nil
+	}
+	return request{Msg: q.message(q.jobAPI(verb), data)}, err
+}
+
+// checkText refuses a name that JSON would change into another.
+func checkText(name string) error {
+	if !utf8.ValidString(name) {
+		return fmt.Errorf("the name %.100q is not valid UTF-8", name)
+	}
+	return nil
+}
+
+func (q *Queue) ask(ctx context.Context, verb string, body fields) (answer, error) {
+	r, err := q.request(verb, body)
+	if err != nil {
+		return answer{}, err
+	}
+	return q.send(ctx, r)
+}
+
+// change is ask for a request whose outcome the queue remembers.
+func (q *Queue) change(ctx context.Context, verb string, body fields) (answer, error) {
+	body["id"] = newID()
+	return q.ask(ctx, verb, body)
+}
+
+// send waits until the queue has room for another request, and sends it.
+func (q *Queue) send(ctx context.Context, r request) (answer, error) {
+	places, end, err := q.link.admit(ctx, r.Msg, time.Now())
 	defer q.link.free(places)
 	if err != nil {
-		return answer{}, unanswered(r.Msg, err)
-	}
-	end := q.link.silentSince(began).Add(patience)
-	if time.Now().After(end) {
-		return answer{}, unanswered(r.Msg, errors.New("no server answers the requests before it"))
+		return answer{}, err
 	}
 	return q.sendUntil(ctx, r, end)
 }
@@ -86,83 +115,140 @@ func (q *Queue) sendNow(ctx context.Context, r request) (answer, error) {
 
 // sendUntil sends a request until it gets an answer.
 func (q *Queue) sendUntil(ctx context.Context, r request, end time.Time) (answer, error) {
-	m, resent := r.Msg, false
-	if err := checkSubject(m.Subject); err != nil {
+	if err := checkSubject(r.Subject); err != nil {
 		return answer{}, err
 	}
+	onlineSince, reconnects, isFirstLook := time.Now(), q.nc.Stats().Reconnects, true
 	for wait := firstWait; ; wait = laterWait {
-		if r.slow {
-			wait = slowWait
-		}
-		earlier := q.nc.LastError()
-		a, err := q.try(ctx, r, wait)
+		a, err := q.try(ctx, r, cmp.Or(r.wait, wait))
 		if errors.Is(err, context.Canceled) || errors.Is(err, nats.ErrConnectionClosed) {
-			return a, unanswered(m, err)
+			return a, unanswered(r.Subject, err)
 		}
 		if !mayPass(err) {
-			q.link.answered.Store(int64(time.Since(epoch)))
-			a.resent = resent
-			if isFull(err) && m.Header.Get("Weir-Ack") != "" { // a result may go to any stream
-				return a, fmt.Errorf("%w: the stream of %s is full", err, m.Subject)
-			}
-			return a, q.advise(err)
+			return a, err
 		}
-		resent = resent || (err != errOffline && !errors.Is(err, nats.ErrNoResponders))
-		r.first = nil
-		// The client tells of a missing permission only through the connection's last error.
-		last := q.nc.LastError()
-		if last != earlier && isDenial(last, m.Subject, m.Header.Get("Weir-Ack")) {
-			return a, denied(last)
+		if err != errOffline {
+			r.first = nil
 		}
-		if last != earlier && isDenial(last, q.inboxes()) {
-			return a, unanswered(m, denied(last))
+		if now := q.nc.Stats().Reconnects; err == errOffline || now != reconnects {
+			onlineSince, reconnects = time.Now(), now
 		}
-		if r.stored && errors.Is(err, nats.ErrNoResponders) {
-			r.stored = false // one look is enough
-			if q.lacksStream(ctx, m.Subject) {
-				return a, fmt.Errorf("no stream has the subject %s: create the stream, or add that to its subjects", m.Subject)
+		isUnheard := errors.Is(err, nats.ErrNoResponders)
+		if isUnheard && isFirstLook && r.Header.Get(headerAck) != "" {
+			isFirstLook = false
+			if q.lacksStream(ctx, r.Subject) {
+				return a, fmt.Errorf("no stream has the subject %s: create the stream, or add that to its subjects", r.Subject)
 			}
 		}
-		if time.Now().After(end) || ctx.Err() != nil {
-			if errors.Is(last, nats.ErrPermissionViolation) {
+		if !q.link.isHeard.Load() && time.Since(onlineSince) > doubtAfter {
+			if why := q.checkServers(ctx); why != nil {
+				return a, unanswered(r.Subject, why)
+			}
+		}
+		isOverdue := time.Now().After(end) && !(r.isEndless && q.link.isHeard.Load())
+		if isOverdue || !sleep(ctx, pause) {
+			if last := q.nc.LastError(); isDenial(last, q.inboxes(), q.config.API+".JOB.") {
 				err = fmt.Errorf("%w, after %w", err, denied(last))
 			}
-			return a, unanswered(m, errors.Join(err, ctx.Err()))
-		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+			return a, unanswered(r.Subject, errors.Join(err, ctx.Err()))
 		}
 	}
 }
 
-func unanswered(m *nats.Msg, err error) error {
-	return fmt.Errorf("no answer on %s, so %w: %w", m.Subject, ErrUnknownOutcome, err)
+// checkServers returns an error if the connection works, and yet the simplest request about jobs
+// gets no answer.
+func (q *Queue) checkServers(ctx context.Context) error {
+	if q.nc.FlushTimeout(firstWait) != nil {
+		return nil
+	}
+	_, err := q.try(ctx, request{Msg: q.message(q.jobAPI("USE.OPEN"), nil)}, firstWait)
+	switch {
+	case q.link.isHeard.Load() || ctx.Err() != nil:
+	case errors.Is(err, nats.ErrNoResponders):
+		return errNobody
+	case errors.Is(err, context.DeadlineExceeded):
+		return errTooOld
+	}
+	return nil
+}
+
+func unanswered(subject string, err error) error {
+	return fmt.Errorf("no answer on %s, so %w: %w", subject, ErrUnknownOutcome, err)
 }
 
 // try sends nothing without a connection that would do harm later. The client would keep the
-// message, and send it when the stream may have forgotten the id of an earlier try.
-func (q *Queue) try(ctx context.Context, r request, wait time.Duration) (answer, error) {
+// message, and send it when the queue may have forgotten the id of an earlier try.
+func (q *Queue) try(ctx context.Context, r request, wait time.Duration) (a answer, _ error) {
 	if !r.late && q.nc.IsReconnecting() {
-		return answer{}, errOffline
+		return a, errOffline
 	}
-	ctx, cancel := context.WithTimeout(ctx, wait)
-	defer cancel()
+	caller := ctx
+	ctx, end := context.WithCancelCause(caller)
+	defer end(nil)
+	t := &openTry{
+		Queue: q, m: r.Msg, number: q.link.tries.Add(1), began: time.Now(), wait: wait + time.Duration(len(r.Data))*timePerByte,
+		earlier: q.nc.LastError(), reconnects: q.nc.Stats().Reconnects,
+	}
+	defer time.AfterFunc(firstWait, func() { end(t.watch(ctx)) }).Stop()
 	if r.first == nil {
 		r.first = q.nc.RequestMsgWithContext
 	}
 	reply, err := r.first(ctx, r.Msg)
-	if err != nil || len(reply.Data) == 0 { // the answer to an ack is empty
-		return answer{}, err
+	if errors.Is(err, context.Canceled) && caller.Err() == nil {
+		err = context.Cause(ctx)
 	}
-	a, err := parseAnswer(reply.Data)
 	if err != nil {
-		return a, fmt.Errorf("the answer on %s is not from JetStream: %w", r.Subject, err)
+		return a, err
+	}
+	q.link.isHeard.Store(true)
+	if len(reply.Data) > 0 { // the answer to an ack is empty
+		if err := json.Unmarshal(reply.Data, &a); err != nil {
+			return a, fmt.Errorf("the answer on %s is not from JetStream: %w", r.Subject, err)
+		}
 	}
 	if a.Error != nil {
-		return a, a.Error
+		err = a.Error
 	}
-	return a, nil
+	if !mayPass(err) {
+		q.link.answered.Store(int64(time.Since(epoch)))
+		q.link.reached.Store(t.number)
+	}
+	return a, err
+}
+
+// openTry is a request that waits for its answer.
+type openTry struct {
+	*Queue
+	m          *nats.Msg
+	number     int64
+	began      time.Time
+	wait       time.Duration
+	earlier    error // the connection's last error before it
+	reconnects uint64
+}
+
+// watch returns when no answer will come, or when ctx ends. On a thin line, a request may still be
+// behind others. So its wait begins again with each answer to an earlier one.
+func (t *openTry) watch(ctx context.Context) error {
+	for since := t.began; ; {
+		if t.link.reached.Load() < t.number {
+			since = t.link.silentSince(since)
+		}
+		// The client tells of a missing permission only through the connection's last error.
+		var err error
+		last := t.nc.LastError()
+		switch {
+		case last != t.earlier && isDenial(last, t.m.Subject+`"`, t.m.Header.Get(headerAck)):
+			err = denied(last)
+		case last != t.earlier && isDenial(last, t.inboxes()):
+			err = unanswered(t.m.Subject, denied(last))
+		case time.Since(since) >= t.wait || t.nc.Stats().Reconnects != t.reconnects:
+			err = context.DeadlineExceeded
+		}
+		if err != nil || !sleep(ctx, 250*time.Millisecond) {
+			return err
+		}
+	}
 }
 
 // mayPass reports whether a restart of a server can cause the error.
@@ -171,7 +257,7 @@ func mayPass(err error) bool {
 		return false
 	}
 	switch code(err) {
-	case codeUnavailable, codeBusy, codeAckTimeout, codeCancelLater:
+	case codeUnavailable, codeBusy, codeAckTimeout:
 		return true
 	}
 	isOffline := err == errOffline || errors.Is(err, nats.ErrDisconnected) || errors.Is(err, nats.ErrReconnectBufExceeded)

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"time"
 
@@ -23,7 +24,12 @@ func (e timeLimitError) Unwrap() error { return context.DeadlineExceeded }
 
 func (w *worker) mayBeginLocked() bool {
 	hasRoom := len(w.held)-len(w.backlog) < w.Concurrency
-	return !w.paused && len(w.backlog) > 0 && hasRoom && !w.returnsJobsLocked()
+	return !w.paused && hasRoom && w.nextLocked() >= 0 && !w.returnsJobsLocked()
+}
+
+// nextLocked returns the place of the first job in the backlog that is not in doubt, or -1.
+func (w *worker) nextLocked() int {
+	return slices.IndexFunc(w.backlog, func(a *attempt) bool { return a.hints == 0 })
 }
 
 // wakeLocked makes sure that a goroutine is on its way while a job may begin. One at a time is
@@ -47,7 +53,9 @@ func (w *worker) serve() {
 		w.mu.Lock()
 		w.waking = false
 		for w.mayBeginLocked() {
-			a, ctx, ceiling := w.backlog[0], w.ctx, w.consumer.MaxDeliver
+			next := w.nextLocked()
+			a, ctx, ceiling := w.backlog[next], w.ctx, w.info.Attempts
+			copy(w.backlog[1:], w.backlog[:next])
 			w.backlog = w.backlog[1:]
 			if w.Cancellable || w.StopTimeout > 0 {
 				ctx, a.abort = context.WithCancelCause(ctx)
@@ -90,7 +98,7 @@ func (w *worker) run(ctx context.Context, a *attempt, ceiling int) {
 	}
 	err = w.call(ctx, handler, a)
 	if err == nil {
-		result, output, err = w.encode(a)
+		result, output, err = a.encode()
 	}
 }
 
@@ -131,7 +139,7 @@ func (w *worker) interrupt(a *attempt, cause error, limit time.Duration) {
 }
 
 // encode returns the result and the output of a job that is done. Either may be nil.
-func (q *Queue) encode(a *attempt) (result *nats.Msg, output json.RawMessage, err error) {
+func (a *attempt) encode() (result *nats.Msg, output json.RawMessage, err error) {
 	if a.tracked && a.output != nil {
 		output, err = json.Marshal(a.output)
 		if err != nil {
@@ -145,12 +153,5 @@ func (q *Queue) encode(a *attempt) (result *nats.Msg, output json.RawMessage, er
 	if err := errors.Join(err, checkSubject(a.result.subject)); err != nil {
 		return nil, nil, Permanent(fmt.Errorf("invalid result: %w", err))
 	}
-	result = &nats.Msg{Subject: a.result.subject, Data: data, Header: nats.Header{"Weir-Ack": {a.Reply}, headerMsgID: {newID()}}}
-	if covers("queue.*.jobs.>", result.Subject) { // or the follow-up would come last
-		result.Header.Set(headerPriority, normalPriority)
-		if q.named != nil && q.named.track && covers(q.config.Subject+".>", result.Subject) {
-			result.Header.Set(headerTrack, "true")
-		}
-	}
-	return result, output, nil
+	return &nats.Msg{Subject: a.result.subject, Data: data}, output, nil
 }

@@ -68,7 +68,7 @@ func (w *worker) endPulls(drained <-chan struct{}) {
 // returnsJobsLocked reports whether the worker was told to stop, and begins no more jobs.
 func (w *worker) returnsJobsLocked() bool {
 	wantsTo := w.StopTimeout > 0 || w.Prefetch > 0
-	stopsEarly := wantsTo && w.consumer.putsOff && w.stop.Err() != nil
+	stopsEarly := wantsTo && w.info.PutsOff && w.stop.Err() != nil
 	return w.overdue || stopsEarly
 }
 

@@ -42,14 +42,12 @@ func textOf(token string) string {
 	return text
 }
 
-// tokens returns what follows the queue's prefix in the subject of a kind, or of a repeated job. A
-// delayed job has one more token, so it never has the subject of a repeated one.
-func tokens(tenant, name string) string {
-	return "." + Token(cmp.Or(tenant, "default")) + "." + Token(name)
-}
+const defaultTenant = "default"
 
-// tokenOrAny returns a token that matches a text, or all texts if that is empty.
-func tokenOrAny(text string) string { return cmp.Or(Token(text), "*") }
+// tokens returns the end of the subject of a tenant's kind.
+func tokens(tenant, name string) string {
+	return "." + Token(cmp.Or(tenant, defaultTenant)) + "." + Token(name)
+}
 
 // split returns the tokens of a subject after a prefix. The last has all that remains.
 func split(subject, prefix string) (tenant, kind, rest string) {

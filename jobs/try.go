@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"strconv"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -34,16 +35,11 @@ type Outcome struct {
 // job does, and the job is tracked. The handler's time limit ends its context. A panic is not
 // recovered.
 func (h Handler) Try(ctx context.Context, data any, o TryOptions) Outcome {
-	q := &Queue{config: Config{Subject: "jobs"}}
-	m, _, err := q.message(cmp.Or(h.kind, "other"), AddOptions{
-		Tenant: o.Tenant, Key: o.Key, JobID: o.JobID, Headers: o.Headers, Attempts: o.Attempts, Track: true,
-	})
-	if err == nil {
-		m.Data, err = json.Marshal(data)
-	}
+	m, err := o.delivery(cmp.Or(h.kind, "other"), data)
 	if err != nil {
 		return Outcome{End: EndGivenUp, Err: err}
 	}
+	q := &Queue{config: Config{Subject: "jobs"}}
 	a := q.newAttempt(m)
 	a.seq, a.number = 1, cmp.Or(o.Attempt, 1)
 	a.setLimits(h.options, 0)
@@ -60,14 +56,28 @@ func (h Handler) Try(ctx context.Context, data any, o TryOptions) Outcome {
 	if context.Cause(ctx) == timeLimitError(limit) {
 		err = timeLimitError(limit)
 	}
-	return q.outcomeOf(a, err)
+	return a.outcome(err)
 }
 
-func (q *Queue) outcomeOf(a *attempt, err error) Outcome {
+// delivery returns the message of a tracked job, as a worker would get it.
+func (o TryOptions) delivery(kind string, data any) (m *nats.Msg, err error) {
+	id := cmp.Or(Token(o.JobID), newID())
+	m = nats.NewMsg("jobs" + tokens(o.Tenant, kind) + "." + cmp.Or(Token(o.Key), "~"+id))
+	for name, value := range copyHeaders(o.Headers) {
+		m.Header.Set(name, value)
+	}
+	m.Header.Set(headerID, id)
+	m.Header.Set(headerTrack, "true")
+	m.Header.Set(headerAttempts, strconv.Itoa(o.Attempts))
+	m.Data, err = json.Marshal(data)
+	return m, err
+}
+
+func (a *attempt) outcome(err error) Outcome {
 	outcome := Outcome{Err: err, Progress: a.lastProgress()}
 	var result *nats.Msg
 	if err == nil {
-		result, outcome.Output, outcome.Err = q.encode(a)
+		result, outcome.Output, outcome.Err = a.encode()
 	}
 	if result != nil {
 		outcome.ResultSubject, outcome.Result = result.Subject, result.Data

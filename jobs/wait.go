@@ -6,10 +6,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"sync/atomic"
+	"slices"
 	"time"
-
-	"github.com/nats-io/nats.go"
 )
 
 // ErrFailed is in the error of Wait if the job has failed for good.
@@ -19,165 +17,53 @@ var ErrFailed = errors.New("the job has failed")
 // with which the context of its handler ends.
 var ErrCancelled = errors.New("the job was cancelled")
 
-const (
-	// soon is the first wait after news, which arrive just before the server has stored them.
-	soon = 4 * time.Millisecond
-	// settleFor is how long a job may be between two places, as between the queue and its record.
-	settleFor = 2 * time.Second
-)
+// renewAfter is when the answer to a wait counts as lost. The server sends one after 20 seconds.
+const renewAfter = 25 * time.Second
 
 // Wait waits for the end of a tracked job, or of ctx. If the job is done, Wait reads its output
 // into the value that output points to, unless that is nil. Otherwise the error has [ErrFailed],
 // [ErrCancelled] or [ErrNoJob]. Any number of programs can wait, also after the job's end.
 func (q *Queue) Wait(ctx context.Context, ref string, output any) error {
-	r, err := parseRef(ref)
-	if err != nil {
-		return err
-	}
-	w := &waiter{Queue: q, ref: r, news: make(chan struct{}, 1), earlier: q.nc.LastError()}
-	defer w.stopListening()
-	if err := w.listen(); err != nil {
-		return err
-	}
-	f, err := w.await(ctx)
+	job, err := q.awaitEnd(ctx, ref)
 	switch {
 	case err != nil:
-		return err
-	case f == nil:
-		return fmt.Errorf("%s: %w: it was cleared, was not tracked, or has ended too long ago", ref, ErrNoJob)
-	case f.State == Cancelled:
+		return cmp.Or(ctx.Err(), err)
+	case job == nil:
+		return fmt.Errorf("%.200s: %w: it was cleared, was not tracked, or has ended too long ago", ref, ErrNoJob)
+	case job.State == Cancelled:
 		return fmt.Errorf("%s: %w", ref, ErrCancelled)
-	case f.State != Done:
-		return fmt.Errorf("%s: %w: %s", ref, ErrFailed, cmp.Or(f.Reason, "it was given up"))
-	case output == nil || f.Output == nil:
+	case job.State != Done:
+		return fmt.Errorf("%s: %w: %s", ref, ErrFailed, cmp.Or(job.Reason, "it was given up"))
+	case output == nil || job.Output == nil:
 		return nil
 	}
-	return json.Unmarshal(f.Output, output)
+	return json.Unmarshal(job.Output, output)
 }
 
-// waiter looks for its job when there is news of it. News can be lost with a server, so it also
-// looks after times that grow fourfold.
-type waiter struct {
-	*Queue
-	ref      ref
-	seq      atomic.Uint64 // of the job when it was last seen
-	since    time.Time     // its dead letter is not older
-	news     chan struct{}
-	statuses chan nats.Status
-	subjects []string
-	earlier  error // the connection's last error before the subscriptions
-	stops    []func()
-}
-
-func (q *Queue) clearedSubject() string { return q.config.Tracked + ".cleared" }
-
-func (w *waiter) tell() {
-	select {
-	case w.news <- struct{}{}:
-	default:
-	}
-}
-
-func (w *waiter) listen() error {
-	w.statuses = w.nc.StatusChanged(nats.CONNECTED, nats.CLOSED)
-	w.stops = append(w.stops, func() { w.nc.RemoveStatusListener(w.statuses) })
-	w.subjects = []string{w.advisory("MSG_TERMINATED"), w.advisory("MAX_DELIVERIES"), w.clearedSubject()}
-	for _, subject := range w.subjects {
-		stop, err := w.link.listen(w.nc, subject, func(seq uint64) {
-			if seq == 0 || seq == w.seq.Load() || w.seq.Load() == 0 {
-				w.tell()
-			}
-		})
+// awaitEnd returns the job when it has ended, or nil if the queue does not know it. Its requests
+// take no place among those of the queue, because they are open for long.
+func (q *Queue) awaitEnd(ctx context.Context, ref string) (*described, error) {
+	for query := (fields{"ref": ref}); ; {
+		r, err := q.request("READ.WAIT", query)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		w.stops = append(w.stops, stop)
-	}
-	if w.ref.tenant == "" || w.ref.kind == "" { // such a job is never tracked
-		return nil
-	}
-	end := w.ref.recordSubject(w.config.Tracked, recordEnd)
-	sub, err := w.nc.Subscribe(end, func(*nats.Msg) { w.tell() })
-	if err == nil {
-		w.subjects = append(w.subjects, end)
-		w.stops = append(w.stops, func() { _ = sub.Unsubscribe() }) // fails only if it has ended
-	}
-	return err
-}
-
-func (w *waiter) stopListening() {
-	for _, stop := range w.stops {
-		stop()
-	}
-}
-
-// await returns the job when it has ended, or nil if the queue does not know it.
-func (w *waiter) await(ctx context.Context) (*found, error) {
-	wait := time.Second
-	var unsettled time.Time // since when the job is between two places
-	for isFirst := true; ; isFirst = false {
-		f, err := w.look(ctx)
-		if err != nil || (f != nil && f.stream != w.config.Stream) {
-			return f, err
+		r.wait = renewAfter
+		r.isEndless = true
+		a, err := q.sendNow(ctx, r)
+		job := a.Job
+		if job == nil {
+			return nil, err
 		}
-		if isFirst && f != nil && f.State == Running { // its news may have passed just now
-			wait = soon
+		switch job.State {
+		case Cancelled, Dead, GivenUp:
+			return job, nil
+		case Done:
+			job.Omitted = slices.DeleteFunc(job.Omitted, func(part string) bool { return part != "output" })
+			if isWhole, err := q.complete(ctx, job); isWhole || err != nil {
+				return job, err
+			}
 		}
-		next := wait
-		switch {
-		case f != nil && f.State != GivenUp:
-			unsettled = time.Time{}
-		case unsettled.IsZero():
-			unsettled, wait, next = time.Now(), soon, soon
-		case time.Since(unsettled) > settleFor && f == nil: // without trusting any clock
-			w.since = time.Time{}
-			return w.look(ctx)
-		case time.Since(unsettled) > settleFor:
-			return f, nil
-		}
-		if f != nil && f.State == Delayed && time.Until(f.Due) > 0 {
-			next = min(wait, time.Until(f.Due)) // it then gets another sequence
-		}
-		select {
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		case <-w.news:
-			wait = soon
-			sleep(ctx, soon)
-		case <-w.statuses:
-			wait = time.Second
-		case <-time.After(next):
-			wait = longer(wait, next)
-		}
+		query = fields{"ref": job.Ref, "seq": job.Seq} // and not the next job with its key
 	}
-}
-
-// longer returns the wait that follows another. It begins again if the last was cut short.
-func longer(wait, waited time.Duration) time.Duration {
-	switch {
-	case waited < wait:
-		return 25 * soon
-	case wait < time.Second:
-		return 3 * wait
-	}
-	return 4 * wait
-}
-
-func (w *waiter) look(ctx context.Context) (*found, error) {
-	f, err := w.findSince(ctx, w.ref, w.since)
-	last := w.nc.LastError()
-	switch {
-	case ctx.Err() != nil:
-		return nil, ctx.Err()
-	case last != w.earlier && isDenial(last, w.subjects...):
-		return nil, denied(last)
-	case f == nil:
-		return nil, err
-	case !f.Tracked && f.State != Dead:
-		return nil, fmt.Errorf("cannot wait for %s: add the job with the option Track", f.Ref)
-	}
-	w.ref = f.ref // and not the next job with its key
-	w.seq.Store(f.Seq)
-	w.since = f.Time.Add(-time.Second) // the clock of another server may differ
-	return f, nil
 }

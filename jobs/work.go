@@ -33,8 +33,7 @@ type WorkOptions struct {
 	Prefetch int
 	// Hook runs around each handler, which next calls. The job has its payload as Data.
 	Hook func(ctx context.Context, job *Job[[]byte], next func(context.Context) error) error
-	// Cancellable ends the context of a job that is cancelled, which needs the right to subscribe
-	// to advisories and to read jobs. In a named queue, that is always so.
+	// Cancellable ends the context of a job that is cancelled. In a named queue, that is always so.
 	Cancellable bool
 }
 
@@ -53,13 +52,13 @@ type worker struct {
 	inbox       string
 	round       time.Duration
 	putProgress func(*attempt)
-	expiry      expiry
+	hinted      chan struct{}  // gets a value when a job has got a hint
 	jobs        sync.WaitGroup // counts held
 	idle        chan bool      // goroutines wait here for their next job
 	settled     chan struct{}  // gets a value when the worker stops and has no open pull
 
-	mu       sync.Mutex
-	consumer *consumer
+	mu   sync.Mutex
+	info *queueInfo
 	pulls
 	held      map[*attempt]bool // jobs that run, or are in backlog
 	answering int               // how many of them have ended
@@ -84,8 +83,8 @@ func (q *Queue) Work(ctx context.Context, o WorkOptions, handlers ...Handler) er
 	if err != nil {
 		return err
 	}
-	if w.Cancellable {
-		stop, err := q.link.listen(q.nc, q.advisory("MSG_TERMINATED"), w.cancel)
+	if w.Cancellable && w.info.TellsCancels {
+		stop, err := q.link.listen(q.nc, q.cancelSubject(), w.hint)
 		if err != nil {
 			return err
 		}
@@ -106,7 +105,7 @@ func (q *Queue) Work(ctx context.Context, o WorkOptions, handlers ...Handler) er
 	background.Go(func() { w.runRounds(working) })
 	background.Go(func() { w.followConsumer(working) })
 	if w.Cancellable {
-		background.Go(func() { w.findLostCancels(working) })
+		background.Go(func() { w.followCancels(working) })
 	}
 	if !sub.IsValid() { // the connection has closed before the handler was set
 		lost()
@@ -138,7 +137,7 @@ func (q *Queue) newWorker(ctx context.Context, o WorkOptions, handlers []Handler
 	w := &worker{
 		Queue: q, WorkOptions: o, stop: ctx, ctx: context.WithoutCancel(ctx), inbox: q.nc.NewInbox(),
 		handlers: map[string]Handler{}, held: map[*attempt]bool{}, reported: map[string]bool{},
-		idle: make(chan bool), settled: make(chan struct{}, 1),
+		idle: make(chan bool), settled: make(chan struct{}, 1), hinted: make(chan struct{}, 1),
 	}
 	w.putProgress = w.publishProgress
 	for _, h := range handlers {
@@ -151,19 +150,16 @@ func (q *Queue) newWorker(ctx context.Context, o WorkOptions, handlers []Handler
 	if len(handlers) == 0 || len(w.handlers) < len(handlers) || hasNegative {
 		return nil, errors.New("a worker needs handlers of different kinds, and no negative options")
 	}
-	c, err := q.readConsumer(ctx)
-	if err == nil && !c.isForJobs {
-		err = w.checkServer(ctx)
-	}
+	c, err := q.readInfo(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if o.Prefetch > 0 && o.Concurrency == 0 && c.perWorker > 0 {
+	if o.Prefetch > 0 && o.Concurrency == 0 && c.PerWorker > 0 {
 		return nil, errors.New("set Concurrency beside Prefetch, because weir.worker_in_flight counts the jobs of both")
 	}
-	w.Concurrency, w.Timeout = cmp.Or(o.Concurrency, c.perWorker, 1), cmp.Or(o.Timeout, defaultTimeout)
-	w.Cancellable = o.Cancellable || q.named != nil
-	w.round = min(time.Second, cmp.Or(c.AckWait/3, time.Second))
+	w.Concurrency, w.Timeout = cmp.Or(o.Concurrency, c.PerWorker, 1), cmp.Or(o.Timeout, defaultTimeout)
+	w.Cancellable = o.Cancellable || q.isNamed()
+	w.round = min(time.Second, cmp.Or(time.Duration(c.AckWait)*time.Millisecond/3, time.Second))
 	if w.OnError == nil {
 		w.OnError = func(err error, _ *Job[[]byte]) { log.Print(err) }
 	}
@@ -172,39 +168,27 @@ func (q *Queue) newWorker(ctx context.Context, o WorkOptions, handlers []Handler
 	return w, nil
 }
 
-// checkServer sends a request that only Weir answers.
-func (w *worker) checkServer(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, firstWait+laterWait)
-	defer cancel()
-	_, err := w.ask(ctx, w.consumerAPI("PENDING"), fields{"limit": 1})
-	if errors.Is(err, ErrUnknownOutcome) {
-		return fmt.Errorf("a worker needs Weir, and this server does not answer %s: "+
-			"nats-server would ignore the delays of retries, and store results more than once", w.consumerAPI("PENDING"))
-	}
-	return err
-}
-
 // checkConsumer reports the settings of the consumer that keep the worker from doing as it is told.
-func (w *worker) checkConsumer(c *consumer) {
+func (w *worker) checkConsumer(c *queueInfo) {
 	report := func(format string, args ...any) { w.OnError(fmt.Errorf(format, args...), nil) }
 	name := w.config.Consumer
 	switch {
-	case c.perWorker == 0:
-	case c.perWorker < w.Concurrency:
-		report("only %d jobs run at once: raise weir.worker_in_flight of the consumer %s", c.perWorker, name)
-	case c.perWorker < w.capacity():
+	case c.PerWorker == 0:
+	case c.PerWorker < w.Concurrency:
+		report("only %d jobs run at once: raise weir.worker_in_flight of the consumer %s", c.PerWorker, name)
+	case c.PerWorker < w.capacity():
 		report("only %d jobs are taken ahead: raise weir.worker_in_flight of the consumer %s, "+
-			"once all its workers set their concurrency", c.perWorker-w.Concurrency, name)
+			"once all its workers set their concurrency", c.PerWorker-w.Concurrency, name)
 	}
-	for _, filter := range c.filtersWithoutKeys(w.config.Subject) {
-		report("the consumer %s gets no jobs with a key or an id from its filter %s: add the filter %[2]s.*", name, filter)
+	for _, warning := range c.Warnings {
+		report("%s", warning)
 	}
 	for kind, h := range w.handlers {
-		if c.MaxDeliver > 0 && h.options.Attempts > c.MaxDeliver {
-			report("the kind %q gets only the %d attempts of its queue: raise those", kind, c.MaxDeliver)
+		if c.Attempts > 0 && h.options.Attempts > c.Attempts {
+			report("the kind %q gets only the %d attempts of its queue: raise those", kind, c.Attempts)
 		}
 	}
-	if (w.StopTimeout > 0 || w.Prefetch > 0) && !c.putsOff {
+	if (w.StopTimeout > 0 || w.Prefetch > 0) && !c.PutsOff {
 		report("a stop will run the jobs that have not begun, and those that its deadline ends use an attempt: %w", errCounted)
 	}
 }

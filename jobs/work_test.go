@@ -20,7 +20,7 @@ func answerTo(t *testing.T, s *fakeServer, kind, data string, age time.Duration,
 	answers, delivered := make(chan []byte, 1), false
 	nc := s.connect(func(m *nats.Msg) (string, bool) {
 		switch {
-		case strings.Contains(m.Subject, ".INFO."):
+		case strings.Contains(m.Subject, ".OPEN."):
 			return info, true
 		case strings.Contains(m.Subject, ".MSG.NEXT.") && !delivered:
 			delivered = true
@@ -42,14 +42,11 @@ func TestMisfitWaitsOnlyWhereItHoldsUpNoOther(t *testing.T) {
 	for _, row := range table[struct {
 		Name, Job, Report, End string
 		Age, Delay             millis
-		Options                map[string]string
-		CountsNaks             bool
+		Queue                  json.RawMessage
 	}](t, "misfitAnswers") {
 		t.Run(row.Name, func(t *testing.T) {
 			withServer(t, func(t *testing.T, s *fakeServer) {
-				info, err := json.Marshal(fields{
-					"config": fields{"metadata": row.Options}, "jobs": fields{"uncounted_naks": !row.CountsNaks},
-				})
+				info, err := json.Marshal(fields{"queue": row.Queue})
 				check(t, err)
 				kind, data, _ := strings.Cut(row.Job, " ")
 				got, reports := answerTo(t, s, kind, data, row.Age.duration(), string(info))
@@ -84,7 +81,7 @@ func TestAckOutlastsALongOutage(t *testing.T) {
 				delivered = true
 				s.deliver(m.Reply, "jobs.default.number", ack, "1")
 			}
-			return `{"config":{},"jobs":{}}`, strings.Contains(m.Subject, ".INFO.")
+			return `{"queue":{}}`, strings.Contains(m.Subject, ".OPEN.")
 		})
 		ended, release := make(chan error), make(chan struct{})
 		handler := number.Handle(func(context.Context, *Job[int]) error {

@@ -27,8 +27,8 @@ func startWorker(t *testing.T, s *fakeServer, o WorkOptions, putsOff bool,
 ) *testWorker {
 	nc := s.connect(func(m *nats.Msg) (string, bool) {
 		switch {
-		case strings.Contains(m.Subject, ".CONSUMER.INFO."):
-			return fmt.Sprintf(`{"config":{"metadata":{"weir.retry_after":"1s"}},"jobs":{"uncounted_naks":%t}}`, putsOff), true
+		case strings.Contains(m.Subject, ".OPEN."):
+			return fmt.Sprintf(`{"queue":{"puts_off":%t,"tells_cancels":true}}`, putsOff), true
 		case strings.Contains(m.Subject, ".MSG.NEXT."), m.Reply == "":
 			return "", false
 		}
@@ -123,7 +123,7 @@ func TestWorkerThatHasGivenUpTakesNoJob(t *testing.T) {
 	})
 }
 
-// A result ends its job. If it arrived after the worker had given up, no record would follow it.
+// The result of a tracked job is in a request whose id the queue remembers only for two minutes.
 func TestResultOutlastsALongOutageOnlyWithoutARecord(t *testing.T) {
 	for header, arrives := range map[string]bool{"": true, headerTrack + ": true\r\n": false} {
 		withServer(t, func(t *testing.T, s *fakeServer) {
@@ -136,8 +136,52 @@ func TestResultOutlastsALongOutageOnlyWithoutARecord(t *testing.T) {
 			time.Sleep(3 * patience)
 			s.setDown(false)
 			time.Sleep(patience)
-			isResult := func(m *nats.Msg) bool { return m.Subject == "results.number" }
+			isResult := func(m *nats.Msg) bool { return m.Subject == "results.number" || strings.Contains(m.Subject, ".END.") }
 			equal(t, "the result has arrived", slices.ContainsFunc(s.messages(), isResult), arrives)
 		})
 	}
+}
+
+func TestJobInDoubtBeginsOnlyIfTheQueueHasIt(t *testing.T) {
+	for answer, want := range map[string][]uint64{`{"gone":[2]}`: {1, 3}, `{}`: {1, 3, 2}} {
+		withServer(t, func(t *testing.T, s *fakeServer) {
+			release, began := make(chan struct{}), make(chan uint64, 3)
+			handle := func(_ context.Context, job *Job[int]) error {
+				began <- job.Seq
+				<-release
+				return nil
+			}
+			w := startWorker(t, s, WorkOptions{Prefetch: 2, Cancellable: true}, true, handle, staySilent)
+			for seq := 1; seq <= 3; seq++ {
+				w.deliver(seq, "number", "")
+			}
+			synctest.Wait()
+			advisory := New(nil, Config{}).cancelSubject()
+			s.deliver(advisory, advisory, "", `{"stream_seq":2}`)
+			sent := s.messages()
+			asked := sent[slices.IndexFunc(sent, func(m *nats.Msg) bool { return strings.Contains(m.Subject, ".ALIVE.") })]
+			equal(t, "the request", string(asked.Data), `{"seqs":[2]}`)
+			close(release)
+			synctest.Wait()
+			s.deliver(asked.Reply, asked.Reply, "", answer)
+			synctest.Wait()
+			var got []uint64
+			for len(began) > 0 {
+				got = append(got, <-began)
+			}
+			equal(t, "the jobs that have begun", got, want)
+		})
+	}
+}
+
+func TestLostOutputIsReportedAndTheJobIsDone(t *testing.T) {
+	withServer(t, func(t *testing.T, s *fakeServer) {
+		reports := make(chan error, 2)
+		o := WorkOptions{OnError: func(err error, _ *Job[[]byte]) { reports <- err }}
+		w := startWorker(t, s, o, true, func(context.Context, *Job[int]) error { return nil },
+			func(*nats.Msg) (string, bool) { return `{"changed":1,"lost":"no room"}`, true })
+		w.deliver(1, "number", headerTrack+": true\r\n")
+		fails(t, "the report", <-reports, "is done, but its output is lost: no room")
+		equal(t, "further answers", len(w.answers(1)), 0)
+	})
 }

@@ -1,0 +1,114 @@
+package jobs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+)
+
+// ErrNoJob is in the error of a call about a job that the queue does not know. A job that is not
+// tracked is forgotten when it is done or cancelled.
+var ErrNoJob = errors.New("the queue has no such job")
+
+// Get returns the job with a ref, or [ErrNoJob].
+func (q *Queue) Get(ctx context.Context, ref string) (JobInfo, error) {
+	for {
+		a, err := q.ask(ctx, "READ.GET", fields{"ref": ref})
+		if err != nil {
+			return JobInfo{}, err
+		}
+		if a.Job == nil {
+			return JobInfo{}, fmt.Errorf("%.200s: %w", ref, ErrNoJob)
+		}
+		isWhole, err := q.complete(ctx, a.Job)
+		if isWhole || err != nil {
+			return a.Job.JobInfo, err
+		}
+	}
+}
+
+// complete reads the parts that an answer has omitted. It reports false if the job has moved or
+// left meanwhile.
+func (q *Queue) complete(ctx context.Context, job *described) (bool, error) {
+	for _, part := range job.Omitted {
+		a, err := q.ask(ctx, "READ.GET", fields{"ref": job.Ref, "seq": job.Seq, "part": part})
+		if a.Job == nil {
+			return false, err
+		}
+		switch part {
+		case "data":
+			job.Data = a.Job.Data
+		case "output":
+			job.Output = a.Job.Output
+		case "progress":
+			job.Progress = a.Job.Progress
+		case "headers":
+			job.Headers = a.Job.Headers
+		}
+	}
+	if job.Headers == nil {
+		job.Headers = Headers{}
+	}
+	return true, nil
+}
+
+// Counts has the number of jobs in each state.
+type Counts struct {
+	Waiting  int  `json:"waiting"`
+	Delayed  int  `json:"delayed"` // without the repeats
+	Running  int  `json:"running"` // with those that workers have taken ahead
+	Retrying int  `json:"retrying"`
+	GivenUp  int  `json:"givenUp"` // have failed for good, and wait for room in the dead letters
+	Dead     int  `json:"dead"`
+	Ended    int  `json:"ended"` // tracked jobs that are done or cancelled, and still known
+	Paused   bool `json:"paused"`
+}
+
+// Count counts the jobs by their states. It may see a job twice that is just leaving the queue.
+func (q *Queue) Count(ctx context.Context) (Counts, error) {
+	a, err := q.ask(ctx, "READ.COUNT", nil)
+	counts := a.Counts.Counts
+	counts.GivenUp = a.Counts.GivenUp
+	return counts, err
+}
+
+// ListOptions choose the jobs of List.
+type ListOptions struct {
+	Tenant, Kind string // all by default
+	Limit        int    // the size of a page, 100 by default and at most 1,000
+	From         string // the Next of the page before
+}
+
+// Page is a part of a list of jobs.
+type Page struct {
+	Jobs []JobInfo `json:"jobs"`
+	Next string    `json:"next,omitempty"` // empty on the last page
+}
+
+// List returns a page of the jobs that are Waiting, Delayed, Running, Retrying, GivenUp, Dead or
+// Ended, in the order in which they were stored. A page of large jobs has fewer than its limit.
+func (q *Queue) List(ctx context.Context, state State, o ListOptions) (Page, error) {
+	jobs, next, err := q.page(ctx, fields{"state": state, "tenant": o.Tenant, "kind": o.Kind, "limit": o.Limit, "from": o.From})
+	if err != nil {
+		return Page{}, err
+	}
+	page := Page{Jobs: make([]JobInfo, len(jobs)), Next: next}
+	for i, job := range jobs {
+		page.Jobs[i] = job.JobInfo
+	}
+	return page, nil
+}
+
+func (q *Queue) page(ctx context.Context, query fields) (jobs []*described, next string, _ error) {
+	a, err := q.ask(ctx, "READ.LIST", query)
+	for _, job := range a.Jobs {
+		isWhole, err := q.complete(ctx, job)
+		if err != nil {
+			return nil, "", err
+		}
+		if isWhole {
+			jobs = append(jobs, job)
+		}
+	}
+	return jobs, a.Next, err
+}
