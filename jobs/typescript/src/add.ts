@@ -1,12 +1,8 @@
-import { nuid } from "@nats-io/nats-core";
-import { codes } from "./answer.js";
-import { names, setHeaders } from "./headers.js";
-import { type Named, normalPriority } from "./named.js";
+import { type Entry, Line } from "./bundle.js";
 import { asOptions, checkOption } from "./options.js";
 import { Ref } from "./ref.js";
-import type { Message, QueueConfig, Requests } from "./requests.js";
-import { last, refOfStored, type Stored, trackedStream } from "./stored.js";
-import { checkSubject, token } from "./subjects.js";
+import type { Requests } from "./requests.js";
+import { token, tokensOf } from "./subjects.js";
 
 /** The options that a job and a repeated job have in common. */
 export interface CommonOptions {
@@ -81,9 +77,6 @@ export interface Adding {
 /** Runs around each add, and around each job of addMany. next stores the job. */
 export type AddHook = (job: Adding, next: () => Promise<Added>) => Promise<Added>;
 
-const maxId = 200;
-const expected = [codes.subjectTaken];
-
 export function refOfOptions(kind: string, { tenant, key, jobId }: AddOptions): Ref {
   checkOption("tenant", tenant, "text");
   checkOption("key", key, "text");
@@ -93,99 +86,82 @@ export function refOfOptions(kind: string, { tenant, key, jobId }: AddOptions): 
   return new Ref(tenant ? token(tenant) : "default", token(kind), keyToken, id);
 }
 
-interface Place {
-  config: Pick<Required<QueueConfig>, "stream" | "subject" | "later">;
-  named?: Named;
-}
-
-/** Returns the headers that a job and a repeated job have in common. */
-export function headerOf({ config, named }: Place, options: CommonOptions, track = false) {
-  const { attempts, headers } = options;
-  const priority = options.priority || (named && normalPriority);
-  checkOption("priority", options.priority, "text");
+/** Checks the types of the options that a job and a repeated job have in common. */
+export function commonOf({ priority, attempts, headers }: CommonOptions) {
+  checkOption("priority", priority, "text");
   checkOption("attempts", attempts, "a whole number from 0");
   checkOption("headers", headers, "an object");
-  // The subjects of a named queue already say which stream has them.
-  const header: Record<string, string> = named ? {} : { "Nats-Expected-Stream": config.stream };
-  if (priority) {
-    if (!/^[\w-]+$/.test(priority)) throw new Error("a priority has only letters, digits, - and _");
-    named?.checkJob(priority, attempts ?? 0);
-    header[names.priority] = priority;
-  }
-  if (attempts) header[names.attempts] = String(attempts);
-  if (track || named?.track) header[names.track] = "true";
-  if (headers) setHeaders(header, headers);
-  return header;
+  return { priority, attempts, headers };
 }
 
-/** Returns the message of a job, and its ref without a sequence. */
-export function messageOf(q: Place, kind: string, data: unknown, options: AddOptions) {
-  const { delay, track } = asOptions(options);
-  let { at } = options;
-  const payload = JSON.stringify(data ?? null);
-  const { tenant, kind: kindToken, key, id: chosen } = refOfOptions(kind, options);
+/** Returns the line of options in a bundle, which is empty for a plain job. */
+function lineOf(options: AddOptions): string {
+  const { key, jobId, delay, at, track } = options;
+  checkOption("key", key, "text");
+  checkOption("jobId", jobId, "text");
   checkOption("delay", delay, "a finite number");
   checkOption("at", at, "a valid Date");
   checkOption("track", track, "true or false");
-  if (delay && at) throw new Error("a job has either a delay or a time");
-  if (delay && delay > 0) at = new Date(Date.now() + delay);
-  if (chosen.length > maxId) throw new Error(`an id has at most ${maxId} bytes when it is escaped`);
-  // The filters of an operator's queue may count on plain jobs sharing the subject of their kind.
-  const shared = !q.named && !key && !chosen && !track;
-  const ref = new Ref(tenant, kindToken, key, chosen || nuid.next(), shared ? 0 : undefined);
-  const header = headerOf(q, options, track);
-  header[names.msgId] = chosen ? `${tenant}.${kindToken}.${chosen}` : ref.id;
-  if (chosen || at) header[names.id] = ref.id; // a schedule's job does not get its Nats-Msg-Id
-  if (chosen || key) header[names.expectedSeq] = "0";
-  let subject = ref.subject(q.config.subject);
-  checkSubject(subject);
-  if (at) {
-    header[names.schedule] = `@at ${at.toISOString()}`;
-    header[names.target] = subject;
-    subject = ref.laterSubject(q.config.later);
-  }
-  return { ref, m: { subject, header, data: payload, stored: true, expected } satisfies Message };
+  if (key || jobId) token(`${key} ${jobId}`); // throws for half of a character
+  const own = { key, id: jobId, delay: delay && Math.ceil(delay), at, track };
+  const line = JSON.stringify({ ...own, ...commonOf(options) });
+  return line === "{}" ? "" : line;
 }
 
-export async function add(
+function entryOf(
   q: Requests,
   kind: string,
-  data: unknown,
-  options: AddOptions,
-): Promise<Added> {
-  const { ref, m } = messageOf(q, kind, data, options);
-  const { config } = q;
-  if (options.track && !q.named && !(await trackedStream(q))) {
-    throw new Error(`a tracked job needs a stream with the subjects ${config.tracked}.>`);
-  }
-  if (ref.key) {
-    // The publish checks only its own subject for the key, because a wildcard would make the
-    // server search all subjects. A job moves from later to now, so this order cannot miss it.
-    const holders = [ref.laterSubject(config.later)];
-    if (m.header[names.schedule]) holders.push(ref.subject(config.subject));
-    for (const subject of holders) {
-      const held = await last(q, subject);
-      if (held && !held.done) return duplicateOf(q, held);
-    }
-  }
-  // A finished job stays on its subject until the queue's archive has it, so the second try expects
-  // that job, and the third that it has left. If all are refused, another job has taken the key.
-  for (let tries = 0; tries < 3; tries++) {
-    const { error, seq = 0, duplicate, resent } = await q.send(m);
-    const hasTakenId = error ? !ref.key : duplicate && options.jobId && !resent;
-    if (hasTakenId) return { seq: 0, duplicate: true, ref: ref.toString() };
-    if (!error) {
-      const bySeq = ref.shared && !m.header[names.id];
-      const name = bySeq ? new Ref(ref.tenant, ref.kind, "", ref.id, seq) : ref;
-      return { seq, duplicate: false, ref: name.toString() };
-    }
-    const held = await last(q, m.subject);
-    if (held && !held.done) return duplicateOf(q, held);
-    m.header[names.expectedSeq] = String(held?.seq ?? 0);
-  }
-  return { seq: 0, duplicate: true, ref: new Ref(ref.tenant, ref.kind, ref.key, "").toString() };
+  { data, options }: Item<unknown>,
+  settle: Entry["settle"],
+): Entry {
+  const line = options === undefined ? "" : lineOf(asOptions(options));
+  const subject = q.jobAPI("USE.ADD") + tokensOf(options?.tenant, kind);
+  return { subject, options: line, data: JSON.stringify(data) ?? "null", settle };
 }
 
-function duplicateOf(q: Requests, held: Stored): Added {
-  return { seq: 0, duplicate: true, ref: refOfStored(q, held).toString() };
+/** Gives a job to the line of a batch, or else to that of its tenant and kind. */
+export function add(q: Requests, kind: string, item: Item<unknown>, batch?: Line): Promise<Added> {
+  return new Promise((succeed, fail) => {
+    const entry = entryOf(q, kind, item, (outcome) =>
+      outcome.status === "fulfilled" ? succeed(outcome.value) : fail(outcome.reason),
+    );
+    (batch ?? Line.shared(q, entry.subject)).put(entry);
+  });
+}
+
+/** Takes no promise for each job, which would cost more than all else. */
+export function addMany(q: Requests, kind: string, items: readonly Item<unknown>[]) {
+  return new Promise<PromiseSettledResult<Added>[]>((end) => {
+    const outcomes = new Array<PromiseSettledResult<Added>>(items.length);
+    const batch = new Line(q);
+    let open = items.length;
+    if (open === 0) end(outcomes);
+    items.forEach((item, i) => {
+      const settle: Entry["settle"] = (outcome) => {
+        outcomes[i] = outcome;
+        if (--open === 0) end(outcomes);
+      };
+      try {
+        batch.put(entryOf(q, kind, item, settle));
+      } catch (reason) {
+        settle({ status: "rejected", reason });
+      }
+    });
+  });
+}
+
+export async function addWithHook(
+  q: Requests,
+  hook: AddHook,
+  kind: string,
+  { data, options = {} }: Item<unknown>,
+  batch?: Line,
+): Promise<Added> {
+  const { tenant, key, headers } = asOptions(options);
+  checkOption("headers", headers, "an object");
+  const names = { tenant: tenant || "default", kind, key: key ?? "" };
+  const job: Adding = { ...names, data, headers: { ...headers } };
+  return hook(job, () =>
+    add(q, kind, { data, options: { ...options, headers: job.headers } }, batch),
+  );
 }

@@ -6,7 +6,7 @@ import type { KindOptions, RunningJob } from "./job.js";
 import { isTracked, Ref } from "./ref.js";
 import { split, textOf } from "./subjects.js";
 
-export type Delivery = Pick<Msg, "subject" | "reply" | "json" | "string"> & {
+export type Delivery = Pick<Msg, "subject" | "reply" | "json"> & {
   headers?: HeaderReader;
 };
 
@@ -45,6 +45,8 @@ export class Attempt {
   began?: number;
   deadline = Infinity;
   finished = false;
+  /** Counts the advisories about a cancel that the server has not confirmed or denied yet. */
+  hints = 0;
   /** "In progress" would replace the delay of the retry with the ack wait. */
   nakked = false;
   private readonly view: View;

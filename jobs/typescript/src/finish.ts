@@ -1,17 +1,12 @@
 import { nuid } from "@nats-io/nats-core";
-import { codes, RefusedError } from "./answer.js";
+import { codeOf, codes } from "./answer.js";
 import type { Attempt } from "./attempt.js";
-import { hasRate, pausesRetries, waitsAside } from "./consumer.js";
-import { Expiry } from "./expiry.js";
 import { answerOf, misfitDelay, MisfitError, misfitPause, PermanentError } from "./failure.js";
 import { misfitDelayWithRate, PutOffError, putOffIn, reasonOf, RetryError } from "./failure.js";
 import { names } from "./headers.js";
 import type { RunningJob } from "./job.js";
-import { normalPriority } from "./named.js";
 import type { Pulls } from "./pulls.js";
-import { endMessage, publishProgress } from "./record.js";
-import type { Message, Requests } from "./requests.js";
-import { parseOrNothing } from "./stored.js";
+import { firstWait, type Message, plainMessage, type Requests } from "./requests.js";
 import { checkSubject, covers } from "./subjects.js";
 
 /** Wraps what a handler has thrown, which can be any value. */
@@ -36,7 +31,7 @@ export function encode(a: Attempt) {
   const result = write("result", () => {
     if (!a.result) return undefined;
     checkSubject(a.result.subject);
-    return { subject: a.result.subject, data: JSON.stringify(a.result.value ?? null) };
+    return { subject: a.result.subject, data: JSON.stringify(a.result.value) ?? "null" };
   });
   return { result, output };
 }
@@ -46,7 +41,6 @@ export class Answers {
   /** The troubles that were reported in this minute. */
   private readonly reported = new Set<string>();
   private forgotten = 0;
-  private readonly expiry: Expiry;
   /** The ack subjects of short jobs that are done. */
   private readonly acks: string[] = [];
   private ackTimer?: ReturnType<typeof setTimeout>;
@@ -55,9 +49,7 @@ export class Answers {
     private readonly q: Requests,
     private readonly pulls: Pulls,
     private readonly report: (error: Error, job: RunningJob) => void,
-  ) {
-    this.expiry = new Expiry(q);
-  }
+  ) {}
 
   /**
    * Acknowledges a short job without a confirmation. Up to mayWait acks wait for those of the next
@@ -83,7 +75,7 @@ export class Answers {
   async answer(a: Attempt, failure?: Failure): Promise<void> {
     if (!failure && (a.result || a.tracked)) {
       try {
-        return await this.storeWithAck(a);
+        return await (a.tracked ? this.end(a) : this.storeResult(a));
       } catch (error) {
         failure = { error };
       }
@@ -92,21 +84,22 @@ export class Answers {
       let data = "+ACK";
       if (failure) {
         a.nakked = true;
-        const { error } = await this.reportFailure(a, failure.error);
+        const { error } = this.reportFailure(a, failure.error);
         data = answerOf(a.judge(error), error);
-        if (this.pulls.online) publishProgress(this.q, a);
+        await this.sendProgress(a);
       }
-      await this.q.sendNow({ subject: a.reply, data });
+      await this.q.sendNow(plainMessage(a.reply, data));
     } catch (cause) {
       this.reportAbout(a, "may run again", cause);
     }
   }
 
   /** Tells onError of an error, and returns the one that decides about the job. */
-  private async reportFailure(a: Attempt, error: unknown): Promise<Failure> {
-    const { putsOff, attempts } = this.pulls.consumer;
+  private reportFailure(a: Attempt, error: unknown): Failure {
+    const { puts_off: putsOff } = this.pulls.info;
+    const attempts = this.pulls.info.attempts || Infinity;
     const { subject } = a.job;
-    if (error instanceof MisfitError) return { error: await this.reportMisfit(a, error) };
+    if (error instanceof MisfitError) return { error: this.reportMisfit(a, error) };
     if (putOffIn(error)) {
       const text = `${subject} is put off, and uses an attempt: ${countedNaks}`;
       if (!putsOff) this.reportRarely("put off", text, a);
@@ -120,29 +113,20 @@ export class Answers {
     return { error };
   }
 
-  private async reportMisfit(a: Attempt, error: MisfitError): Promise<Error> {
-    const { consumer } = this.pulls;
+  private reportMisfit(a: Attempt, error: MisfitError): Error {
+    const { info } = this.pulls;
     const { message, misfit } = error;
-    if (a.age < misfit.maxAge && waitsAside(consumer) && (await this.keepsForADay(a))) {
+    if (a.age < misfit.maxAge && info.waits_aside && !a.header.get("Nats-TTL")) {
       const text = `${a.job.subject} is put off until it is ${misfit.inText} old: ${message}`;
       this.reportRarely(`kind ${a.job.kind}`, text, a);
-      const delay = hasRate(consumer) ? misfitDelayWithRate(a.age) : misfitDelay(a.age);
+      const delay = info.has_rate ? misfitDelayWithRate(a.age) : misfitDelay(a.age);
       // Jobs that are due together would all go to the idle worker again.
       return new PutOffError(delay * (1 - Math.random() / 2), message);
     }
     const failure = misfit.permanent ? new PermanentError(message, { cause: error }) : error;
     this.reportAbout(a, "has failed", failure);
-    if (misfit.permanent || pausesRetries(consumer)) return failure;
+    if (misfit.permanent || info.pauses_retries) return failure;
     return new RetryError(misfitPause(a.job.attempt), message);
-  }
-
-  private async keepsForADay(a: Attempt): Promise<boolean> {
-    if (this.q.named) return true;
-    const keeps = await this.expiry.keepsForADay((error) => {
-      const what = "cannot wait for a newer worker: the stream's max_age is unknown";
-      this.reportRarely("max_age", `${a.job.subject} ${what}: ${reasonOf(error)}`, a);
-    });
-    return keeps && !a.header.get("Nats-TTL");
   }
 
   private reportAbout({ job }: Attempt, what: string, cause: unknown): void {
@@ -161,67 +145,56 @@ export class Answers {
     this.report(new Error(text), a.job);
   }
 
-  /**
-   * Stores the result of a job or the record of its end, which also acknowledges it. If the job has
-   * both, the record follows the result.
-   */
-  private async storeWithAck(a: Attempt): Promise<void> {
+  /** Stores a job's progress if it has a new one. It tries once, so a value can be lost. */
+  sendProgress(a: Attempt): Promise<unknown> | undefined {
+    if (!a.progressIsNew || !this.pulls.online) return undefined;
+    a.progressIsNew = false;
+    a.progressSent = performance.now();
+    const body = `{${namesOf(a)},"progress":${a.progress}}`;
+    const m = this.q.message(this.q.jobAPI("USE.PROGRESS"), body);
+    return this.q.try(m, firstWait).catch(() => undefined);
+  }
+
+  /** Acknowledges a tracked job, and stores its output and its result in the same step. */
+  private async end(a: Attempt): Promise<void> {
     const { result, output } = encode(a);
-    const record = a.tracked ? this.recordOf(a, output) : undefined;
-    if (record && !result) {
-      record.header[names.ack] = a.reply;
-      return this.storeRecord(record);
-    }
+    let fields = `"id":"${nuid.next()}",${namesOf(a)}`;
+    if (output) fields += `,"output":${output}`;
+    if (result) fields += `,"result":${result.data}`;
+    const subject = this.q.jobAPI("USE.END");
+    const progress = a.progress ? `,"progress":${a.progress}` : "";
+    let m = this.q.message(subject, `{${fields}${progress}}`);
+    const roomForHeaders = 8 << 10;
+    const fits = m.data.length + roomForHeaders <= (this.q.nc.info?.max_payload ?? Infinity);
+    if (!fits) m = this.q.message(subject, `{${fields}}`);
+    if (result) m.header = { ...m.header, [names.result]: result.subject };
+    const answer = await this.store(result ? `result on ${result.subject}` : "output", m);
+    if (answer?.lost) this.reportAbout(a, "is done, but its output is lost", answer.lost);
+  }
+
+  /** Stores the result of a job that is not tracked, which also acknowledges it. */
+  private async storeResult(a: Attempt): Promise<void> {
+    const { result } = encode(a);
     if (!result) return;
+    const { subject, data } = result;
     const header: Record<string, string> = { [names.ack]: a.reply, [names.msgId]: nuid.next() };
-    if (covers("queue.*.jobs.>", result.subject)) {
-      header[names.priority] = normalPriority; // or the follow-up would come last
-      const isOwn = covers(`${this.q.config.subject}.>`, result.subject);
-      if (isOwn && this.q.named?.track) header[names.track] = "true";
-    }
-    const { error } = await this.store("result", { ...result, header });
-    if (error || !record) return;
-    await this.storeRecord(record).catch((cause: unknown) =>
-      this.reportAbout(a, "is done, but its output is lost", cause),
-    );
+    if (covers("queue.*.jobs.>", subject)) header[names.priority] = "normal"; // or it comes last
+    const isOwn = covers(`${this.q.config.subject}.>`, subject);
+    if (isOwn && this.pulls.info.track) header[names.track] = "true";
+    await this.store(`result on ${subject}`, plainMessage(subject, data, header));
   }
 
-  private recordOf(a: Attempt, output = "") {
-    const record = endMessage(this.q, a.ref, {
-      seq: a.job.seq,
-      state: "done",
-      attempts: a.job.attempt,
-      data: parseOrNothing(a.m.string()), // the handler may have changed its copy
-      progress: parseOrNothing(a.progress ?? ""),
-      output: parseOrNothing(output),
-    });
-    const roomForHeaders = 1 << 10;
-    const limit = (this.q.nc.info?.max_payload ?? Infinity) - roomForHeaders;
-    const mayBeLarge = record.data.length * 3 > limit;
-    if (mayBeLarge && new TextEncoder().encode(record.data).length > limit) {
-      throw new PermanentError("cannot store the output: max_payload size exceeded");
-    }
-    return record;
-  }
-
-  /**
-   * First expects no record. A cancel writes its own after it has deleted the job, so the ack of
-   * the second try is refused then. Any other record is that of an earlier job.
-   */
-  private async storeRecord(record: Message): Promise<void> {
-    const header = { ...record.header, [names.expectedSeq]: "0" };
-    const { error } = await this.store("output", { ...record, header }, codes.subjectTaken);
-    if (error?.err_code === codes.subjectTaken) await this.store("output", record);
-  }
-
-  /** The answer has an error if a cancel or another attempt has ended the job. */
-  private async store(what: string, m: Message, ...more: number[]) {
+  /** Returns nothing if a cancel or another attempt has ended the job. */
+  private async store(what: string, m: Message) {
     try {
-      return await this.q.sendNow({ ...m, stored: true, expected: [codes.notPending, ...more] });
+      return await this.q.sendNow(m);
     } catch (cause) {
-      const isRefused = cause instanceof RefusedError && cause.code === codes.tooLarge;
-      const Kind = isRefused || reasonOf(cause).includes("max_payload") ? PermanentError : Error;
+      if (codeOf(cause) === codes.notPending) return undefined;
+      const Kind = codeOf(cause) === codes.tooLarge ? PermanentError : Error;
       throw new Kind(`cannot store the ${what}: ${reasonOf(cause)}`, { cause });
     }
   }
 }
+
+/** Returns the fields of a request that name a job. Refs have no character that JSON escapes. */
+const namesOf = (a: Attempt) => `"ref":"${a.ref.toString()}","seq":${a.job.seq}`;

@@ -1,16 +1,15 @@
 // Adds, runs and administers the jobs of Weir's queues, on a connection of the stock NATS client.
 // The Go library in the folder above has the same design, and conformance/jobs tests both.
 export type { Added, AddHook, Adding, AddOptions, Item } from "./add.js";
+export { JobRunningError } from "./admin.js";
 export type { ClearDeadOptions, ClearOptions } from "./admin.js";
-export type { Counts } from "./count.js";
+export type { OpenOptions, Settings } from "./declare.js";
 export { JobCancelledError, PermanentError, PutOffError, RetryError } from "./failure.js";
 export type { End } from "./failure.js";
 export type { JobInfo, State } from "./info.js";
 export type { Handlers, Job, JobHandlers, KindOptions, RunningJob } from "./job.js";
-export type { ListedState, ListOptions, Page } from "./list.js";
-export type { OpenOptions, Settings } from "./named.js";
 export { Queue } from "./queue.js";
-export { JobRunningError } from "./remove.js";
+export type { Counts, ListedState, ListOptions, Page } from "./read.js";
 export type { RemoveOptions, Repeat, RepeatOptions } from "./repeat.js";
 export { UnknownOutcomeError } from "./requests.js";
 export type { QueueConfig } from "./requests.js";

@@ -1,10 +1,4 @@
-import type { Letter, PendingJob } from "./answer.js";
-import { names, usersHeaders } from "./headers.js";
-import { parseRecord, readRecord } from "./record.js";
-import { isTracked, Ref } from "./ref.js";
-import type { Requests } from "./requests.js";
-import { jobSubject, parseOrNothing, read, type Stored } from "./stored.js";
-import { split, textOf } from "./subjects.js";
+import type { Described } from "./answer.js";
 
 /**
  * Says where a job is.
@@ -59,100 +53,38 @@ export interface JobInfo {
   output?: unknown;
 }
 
-/** A job with the place of its message. */
-export interface Found {
-  info: JobInfo;
-  ref: Ref;
-  stream: string;
-  at: number;
-  /** The server's time of that message, with all its digits. */
-  time: string;
-}
-
-/** Returns the job of a message in the queue, with what the consumer knows if it was delivered. */
-export function describe(q: Requests, m: Stored, pending?: PendingJob): Found {
-  const found = newFound(q, q.config.stream, m, jobSubject(m), m.seq);
-  const { info } = found;
-  if (m.header.get(names.schedule)) {
-    info.state = "delayed";
-    info.due = m.nextRun;
-  }
-  if (!pending) return found;
-  const ended = pending.attempts?.at(-1)?.ended;
-  info.state = stateOf(pending);
-  info.attempts = pending.deliveries;
-  if (info.state === "retrying" && pending.due) info.due = new Date(pending.due);
-  if (ended) info.reason = ended.replace(/^.*?: /, "");
-  return found;
-}
-
-export function stateOf({ state }: PendingJob): State {
-  if (state === "in_flight") return "running";
-  return state === "given_up" ? state : "retrying";
-}
-
-function newFound(q: Requests, stream: string, m: Stored, subject: string, seq: number): Found {
-  const ref = Ref.of(subject, q.config.subject, m.header, seq);
-  const [tenant, kind, last] = split(subject, q.config.subject);
-  const info: JobInfo = {
-    ref: ref.toString(),
-    state: "waiting",
-    tenant: textOf(tenant),
-    kind: textOf(kind),
-    key: textOf(ref.shared ? last : ref.key),
-    id: textOf(ref.id),
-    seq,
-    data: parseOrNothing(m.text),
-    headers: usersHeaders(m.header),
-    priority: m.header.get(names.priority) || undefined,
-    attempts: 0,
-    time: new Date(m.time),
-    tracked: isTracked(m.header, ref),
-  };
-  return { info, ref, stream, at: m.seq, time: m.time };
-}
-
-/** Returns the job of a dead letter, unless the letter has left. */
-export async function readDead(q: Requests, stream: string, letter: Letter) {
-  const m = await read(q, stream, { seq: letter.seq });
-  if (!m) return undefined;
-  const found = newFound(q, stream, m, letter.subject, letter.stream_seq);
-  found.info.state = "dead";
-  found.info.attempts = letter.deliveries;
-  found.info.reason = letter.reason;
-  return found;
-}
-
-/** Returns the job of the record of its end. */
-export function describeEnded(stream: string, m: Stored): Found {
-  const { ref: name, seq, state, attempts = 0, data, progress, output } = parseRecord(m);
-  const ref = Ref.parse(name);
-  if (!ref || !state) throw new Error(`${m.subject} is not the record of a job`);
-  const info: JobInfo = {
-    ref: name,
+export function infoOf(job: Described): JobInfo {
+  const {
+    ref,
     state,
-    tenant: textOf(ref.tenant),
-    kind: textOf(ref.kind),
-    key: textOf(ref.key),
-    id: textOf(ref.id),
+    tenant = "",
+    kind = "",
+    key = "",
+    id = "",
+    seq = 0,
+    data,
+    headers = {},
+  } = job;
+  const { attempts = 0, tracked = false } = job;
+  const time = new Date(job.time);
+  const info: JobInfo = {
+    ref,
+    state,
+    tenant,
+    kind,
+    key,
+    id,
     seq,
     data,
-    headers: {},
+    headers,
     attempts,
-    time: new Date(m.time),
-    tracked: true,
-    progress,
-    output,
+    time,
+    tracked,
   };
-  return { info, ref, stream, at: m.seq, time: m.time };
-}
-
-/** Returns the info of a job, with the progress of a tracked job that has begun. */
-export async function withProgress(q: Requests, { info, ref }: Found): Promise<JobInfo> {
-  const hasEnded = info.state === "done" || info.state === "cancelled";
-  if (!info.tracked || info.attempts === 0 || hasEnded) return info;
-  const stored = await readRecord(q, ref, "progress");
-  const record = stored && parseRecord(stored.m);
-  // With another sequence, the record is that of an earlier job with this ref.
-  return record?.seq === info.seq ? { ...info, progress: record.progress } : info;
+  if (job.priority) info.priority = job.priority;
+  if (job.reason) info.reason = job.reason;
+  if (job.due) info.due = new Date(job.due);
+  if ("progress" in job) info.progress = job.progress;
+  if ("output" in job) info.output = job.output;
+  return info;
 }

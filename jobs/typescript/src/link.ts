@@ -1,10 +1,11 @@
 import type { Msg, NatsConnection, Status, Subscription } from "@nats-io/nats-core";
+import type { Line } from "./bundle.js";
 
 // This bounds the open requests of a queue. More would only wait in buffers, until they time
 // out and are sent again.
 const maxOpen = 256;
-// A request counts once more for each time that it has this many characters.
-const sizePerPlace = 32 << 10;
+// A request counts once more for each time that it has this many bytes.
+const sizePerPlace = 8 << 10;
 
 interface Waiting {
   places: number;
@@ -12,8 +13,8 @@ interface Waiting {
   next?: Waiting;
 }
 
-/** Gets the job's sequence in a message, or 0. A refused subscription gives an error instead. */
-export type Listener = (seq: number, error?: Error) => void;
+/** Gets the job's sequence in a message, or 0. */
+export type Listener = (seq: number) => void;
 
 /**
  * What all objects of one queue on one connection share. Each queue has its own, so that one
@@ -23,8 +24,12 @@ export class Link {
   private static readonly all = new WeakMap<NatsConnection, Map<string, Link>>();
   /** When the last answer came. */
   answered = 0;
-  /** Ends with the last search of dead letters. One at a time lets other scans get their turns. */
-  scanning: Promise<unknown> = Promise.resolve();
+  /** A server has answered, if only that it is busy. */
+  isHeard = false;
+  /** Of the requests that wait for their answers. */
+  bytes = 0;
+  /** The lines of add that have jobs. */
+  readonly lines = new Map<string, Line>();
   private free = maxOpen;
   private first?: Waiting;
   private last?: Waiting;
@@ -40,7 +45,7 @@ export class Link {
     return link;
   }
 
-  static placesFor(data = ""): number {
+  static placesFor(data: Uint8Array): number {
     return Math.min(1 + Math.floor(data.length / sizePerPlace), maxOpen);
   }
 
@@ -88,7 +93,7 @@ export class Link {
       const tell = new Set<Listener>();
       const callback = (error: Error | null, m: Msg) => {
         const seq = error ? 0 : seqOf(m);
-        tell.forEach((listener) => listener(seq, error ?? undefined));
+        tell.forEach((listener) => listener(seq));
       };
       shared = { sub: this.nc.subscribe(subject, { callback }), tell };
       this.listeners.set(subject, shared);
@@ -105,7 +110,7 @@ export class Link {
 
 function seqOf(m: Msg): number {
   try {
-    return m.subject.startsWith("$JS.") ? m.json<{ stream_seq: number }>().stream_seq : 0;
+    return m.json<{ stream_seq: number }>().stream_seq;
   } catch {
     return 0;
   }

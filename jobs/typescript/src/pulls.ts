@@ -1,6 +1,6 @@
 import { createInbox, type Msg, type Status, type Subscription } from "@nats-io/nats-core";
-import { type Consumer, readConsumer } from "./consumer.js";
-import { denied, firstWait, isDenial, type Requests } from "./requests.js";
+import type { QueueInfo } from "./answer.js";
+import { denied, isDenial, type Requests, succeeds } from "./requests.js";
 
 // A worker asks for this many more jobs if the server keeps to the worker's limit. That saves a
 // pull for each job.
@@ -54,10 +54,10 @@ export class Pulls {
   constructor(
     private readonly q: Requests,
     private readonly worker: Puller,
-    public consumer: Consumer,
+    public info: QueueInfo,
   ) {
-    this.round = Math.min(1000, consumer.ackWait / 3);
-    this.setConsumer(consumer);
+    this.round = Math.min(1000, (info.ack_wait || Infinity) / 3);
+    this.setInfo(info);
     // The client has no public way to read the connection's prefix of inboxes.
     const { options: own } = q.nc as { options?: { inboxPrefix?: string } };
     this.sub = q.nc.subscribe(createInbox(own?.inboxPrefix), {
@@ -81,9 +81,9 @@ export class Pulls {
     this.ahead = 0;
   }
 
-  private setConsumer(consumer: Consumer): void {
-    this.consumer = consumer;
-    this.ahead = consumer.perWorker > 0 && consumer.perWorker <= this.capacity ? pullAhead : 0;
+  private setInfo(info: QueueInfo): void {
+    this.info = info;
+    this.ahead = info.per_worker && info.per_worker <= this.capacity ? pullAhead : 0;
   }
 
   private noteStatus(status?: Status): void {
@@ -110,12 +110,12 @@ export class Pulls {
     if (this.gotJobs && now - this.consumerRead >= rereadEvery) void this.followConsumer();
   }
 
-  /** Learns of changed attempts and limits, and of a finished upgrade. */
+  /** Learns of changed attempts and limits. */
   private async followConsumer(): Promise<void> {
     this.gotJobs = false;
     this.consumerRead = Infinity;
     try {
-      this.setConsumer(await readConsumer(this.q));
+      this.setInfo((await this.q.ask("USE.OPEN")).queue ?? {});
     } catch {
       // The rounds report a missing server or consumer.
     }
@@ -150,10 +150,10 @@ export class Pulls {
   }
 
   private pull(): void {
-    const batch = Math.min(this.wanted, this.consumer.maxBatch);
+    const batch = Math.min(this.wanted, this.info.max_batch || Infinity);
     if (batch === 0 || this.stopping || !this.online) return;
     const expires = Math.ceil(Math.max(this.roundEnd - performance.now(), 1)) * 1e6;
-    const [subject, reply] = [this.q.consumerAPI("MSG.NEXT"), this.sub.getSubject()];
+    const [subject, reply] = [this.q.pullSubject, this.sub.getSubject()];
     this.q.nc.publish(subject, JSON.stringify({ batch, expires }), { reply });
     this.asked += batch;
     this.pulled += batch;
@@ -190,8 +190,7 @@ export class Pulls {
 
   reportDenial(error: Error): void {
     const { q } = this;
-    const own = [q.consumerAPI("MSG.NEXT"), "$JS.ACK.", this.sub.getSubject()];
-    own.push(q.advisory("MSG_TERMINATED"), `${q.config.tracked}.`);
+    const own = [q.pullSubject, "$JS.ACK.", this.sub.getSubject(), q.jobAPI("USE.PROGRESS")];
     if (isDenial(error) && own.some((prefix) => error.message.includes(`"${prefix}`))) {
       this.reportOnce(denied(error));
     }
@@ -219,18 +218,5 @@ export class Pulls {
   end(): void {
     clearInterval(this.timer);
     this.stopWatching();
-  }
-}
-
-/** Bounds a call that waits for ever without a server. */
-export async function succeeds(call: () => Promise<void>, wait = firstWait): Promise<boolean> {
-  let timer;
-  const late = new Promise<boolean>((end) => (timer = setTimeout(end, wait, false)));
-  try {
-    return await Promise.race([call().then(() => true), late]);
-  } catch {
-    return false;
-  } finally {
-    clearTimeout(timer);
   }
 }

@@ -1,21 +1,20 @@
 import type { NatsConnection } from "@nats-io/nats-core";
-import type { Added, AddHook, Adding, AddOptions, Item } from "./add.js";
-import { add, refOfOptions } from "./add.js";
+import type { Added, AddHook, AddOptions, Item } from "./add.js";
+import { add, addMany, addWithHook, refOfOptions } from "./add.js";
 import type { ClearDeadOptions, ClearOptions } from "./admin.js";
-import { clear, clearDead, retry, retryAll } from "./admin.js";
-import { count, type Counts } from "./count.js";
-import { declare, open } from "./declare.js";
-import { get } from "./get.js";
+import { clear, remove, retry, retryAll } from "./admin.js";
+import { Line } from "./bundle.js";
+import { declare, named, type OpenOptions, type Settings } from "./declare.js";
 import type { JobInfo } from "./info.js";
 import type { JobHandlers } from "./job.js";
-import { list, type ListedState, type ListOptions, type Page } from "./list.js";
-import { Named, type OpenOptions, type Settings } from "./named.js";
-import { asOptions, checkOption } from "./options.js";
-import { remove } from "./remove.js";
+import { asOptions } from "./options.js";
+import type { Counts, ListedState, ListOptions, Page } from "./read.js";
+import { count, get, list } from "./read.js";
+import { checkRef } from "./ref.js";
 import type { RemoveOptions, Repeat, RepeatOptions } from "./repeat.js";
-import { listRepeats, removeSchedule, repeat } from "./repeat.js";
+import { listRepeats, repeat } from "./repeat.js";
 import { type QueueConfig, Requests } from "./requests.js";
-import { token, tokensOf } from "./subjects.js";
+import { checkSubject, token, tokensOf } from "./subjects.js";
 import { wait, type WaitOptions } from "./wait.js";
 import { startWorker, type Worker, type WorkOptions } from "./work.js";
 
@@ -46,26 +45,24 @@ export class Queue<Jobs extends object = Record<string, unknown>> {
     name: string,
     settings: Settings = {},
   ): Promise<Queue<Jobs>> {
-    const named = new Named(name);
-    const queue = new Queue<Jobs>(nc, { ...named.config, api: asOptions(settings).api });
-    queue.requests.named = named;
-    await declare(queue.requests, named, settings);
+    const queue = new Queue<Jobs>(nc);
+    queue.requests = named(nc, name, asOptions(settings).api);
+    await declare(queue.requests, name, settings);
     return queue;
   }
 
   /**
-   * Returns a named queue that another program has declared, and changes nothing. It reads the
-   * queue's settings once, and fails if the queue does not exist.
+   * Returns a named queue that another program has declared, and changes nothing. It fails if
+   * the queue does not exist.
    */
   static async open<Jobs extends object = Record<string, unknown>>(
     nc: NatsConnection,
     name: string,
     options: OpenOptions = {},
   ): Promise<Queue<Jobs>> {
-    const named = new Named(name);
-    const queue = new Queue<Jobs>(nc, { ...named.config, api: asOptions(options).api });
-    queue.requests.named = named;
-    await open(queue.requests, named);
+    const queue = new Queue<Jobs>(nc);
+    queue.requests = named(nc, name, asOptions(options).api);
+    await queue.requests.ask("USE.OPEN");
     return queue;
   }
 
@@ -78,19 +75,18 @@ export class Queue<Jobs extends object = Record<string, unknown>> {
     return queue;
   }
 
-  /** Stores a job. If no server answers, it tries again for 30 seconds, and stores the job once. */
-  add<K extends keyof Jobs & string>(
-    kind: K,
-    data: Jobs[K],
-    options: AddOptions = {},
-  ): Promise<Added> {
-    if (this.hook) return addWithHook(this.requests, this.hook, kind, data, options);
-    return add(this.requests, kind, data, options);
+  /**
+   * Stores a job. If no server answers, it tries again for 30 seconds, and stores the job once.
+   * Adds that are made in the same turn share a request.
+   */
+  add<K extends keyof Jobs & string>(kind: K, data: Jobs[K], options?: AddOptions): Promise<Added> {
+    if (this.hook) return addWithHook(this.requests, this.hook, kind, { data, options });
+    return add(this.requests, kind, { data, options });
   }
 
   /**
    * Adds jobs, and returns an outcome for each. It is not atomic, and does not fail for a job that
-   * fails, so look at each outcome. Jobs without keys keep their order unless a request has to be
+   * fails, so look at each outcome. The jobs keep their order unless a request has to be
    * repeated, or a hook waits before it calls next.
    */
   async addMany<K extends keyof Jobs & string>(
@@ -99,7 +95,10 @@ export class Queue<Jobs extends object = Record<string, unknown>> {
   ): Promise<PromiseSettledResult<Added>[]> {
     const isItem = (item: unknown) => typeof item === "object" && item !== null && "data" in item;
     if (!items.every(isItem)) throw new TypeError("each item has to be an object with data");
-    return Promise.allSettled(items.map(({ data, options }) => this.add(kind, data, options)));
+    const { requests: q, hook } = this;
+    if (!hook) return addMany(q, kind, items);
+    const batch = new Line(q);
+    return Promise.allSettled(items.map((item) => addWithHook(q, hook, kind, item, batch)));
   }
 
   /**
@@ -123,21 +122,20 @@ export class Queue<Jobs extends object = Record<string, unknown>> {
 
   /** Ends a repeated job, and says whether there was one. Jobs that it has added still run. */
   async removeRepeat(name: string, options: RemoveOptions = {}): Promise<boolean> {
-    return removeSchedule(this.requests, tokensOf(asOptions(options).tenant, name));
+    const { tenant } = asOptions(options);
+    checkSubject(this.requests.config.later + tokensOf(tenant, name));
+    return remove(this.requests, "ADMIN.REMOVE", name, { tenant, repeat: name });
   }
 
-  /**
-   * Removes the job with a key if it is not due yet, and says whether there was one. It needs the
-   * right to purge the queue, which remove does not. Use that for a tracked job, because
-   * removeDelayed does not tell the callers of wait.
-   */
+  /** Removes the job with a key if it is not due yet, and says whether there was one. */
   async removeDelayed(
     kind: keyof Jobs & string,
     key: string,
     options: RemoveOptions = {},
   ): Promise<boolean> {
-    const tokens = `${tokensOf(asOptions(options).tenant, kind)}.${token(key)}`;
-    return removeSchedule(this.requests, tokens);
+    const ref = `${tokensOf(asOptions(options).tenant, kind).slice(1)}.${token(key)}`;
+    checkSubject(ref);
+    return remove(this.requests, "ADMIN.REMOVE", ref, { ref, state: "delayed" });
   }
 
   /**
@@ -186,14 +184,14 @@ export class Queue<Jobs extends object = Record<string, unknown>> {
     return wait(this.requests, ref, options) as Promise<Output>;
   }
 
-  /** Counts the jobs by their states. It is no snapshot: jobs move while it counts. */
+  /** Counts the jobs by their states. It may see a job twice that is just leaving the queue. */
   count(): Promise<Counts> {
     return count(this.requests);
   }
 
   /**
-   * Returns a page of the jobs in a state, in the order in which they were stored. It is no
-   * snapshot: jobs move while it reads.
+   * Returns a page of the jobs in a state, in the order in which they were stored. A page of large
+   * jobs has fewer than its limit.
    */
   list(state: ListedState, options: ListOptions = {}): Promise<Page> {
     return list(this.requests, state, options);
@@ -204,16 +202,16 @@ export class Queue<Jobs extends object = Record<string, unknown>> {
    * it or will get it. A running job stays, and the call fails with a JobRunningError. It also
    * deletes a dead job, and the record of a tracked job that has ended.
    */
-  remove(ref: string): Promise<boolean> {
-    return remove(this.requests, ref, false);
+  async remove(ref: string): Promise<boolean> {
+    return remove(this.requests, "ADMIN.REMOVE", ref, { ref: checkRef(ref) });
   }
 
   /**
    * Deletes an unfinished job even if it runs, and says whether there was one. The job's signal is
    * aborted with a JobCancelledError, and its result and output are not stored.
    */
-  cancel(ref: string): Promise<boolean> {
-    return remove(this.requests, ref, true);
+  async cancel(ref: string): Promise<boolean> {
+    return remove(this.requests, "ADMIN.CANCEL", ref, { ref: checkRef(ref) });
   }
 
   /**
@@ -242,7 +240,7 @@ export class Queue<Jobs extends object = Record<string, unknown>> {
 
   /** Deletes the dead jobs, and counts them. */
   clearDead(options: ClearDeadOptions): Promise<number> {
-    return clearDead(this.requests, options);
+    return clear(this.requests, options, "dead");
   }
 
   /**
@@ -250,26 +248,11 @@ export class Queue<Jobs extends object = Record<string, unknown>> {
    * jobs can still be added.
    */
   async pause(): Promise<void> {
-    const forEver = { pause_until: "2200-01-01T00:00:00Z" };
-    await this.requests.ask(this.requests.consumerAPI("PAUSE"), forEver);
+    await this.requests.ask("ADMIN.PAUSE", { paused: true });
   }
 
   /** Ends a pause. */
   async resume(): Promise<void> {
-    await this.requests.ask(this.requests.consumerAPI("PAUSE"));
+    await this.requests.ask("ADMIN.PAUSE");
   }
-}
-
-async function addWithHook(
-  q: Requests,
-  hook: AddHook,
-  kind: string,
-  data: unknown,
-  options: AddOptions,
-): Promise<Added> {
-  const { tenant, key, headers } = asOptions(options);
-  checkOption("headers", headers, "an object");
-  const names = { tenant: tenant || "default", kind, key: key ?? "" };
-  const job: Adding = { ...names, data, headers: { ...headers } };
-  return hook(job, () => add(q, kind, data, { ...options, headers: job.headers }));
 }

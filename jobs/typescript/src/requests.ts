@@ -1,8 +1,8 @@
-import { headers, type Msg, type NatsConnection } from "@nats-io/nats-core";
-import { adviceFor, type Answer, codes, isFull, type Refusal, RefusedError } from "./answer.js";
+import { headers, type NatsConnection } from "@nats-io/nats-core";
+import { type Answer, codeOf, codes, RefusedError } from "./answer.js";
+import { reasonOf } from "./failure.js";
 import { names } from "./headers.js";
 import { Link } from "./link.js";
-import type { Named } from "./named.js";
 import { checkOption } from "./options.js";
 import { checkSubject } from "./subjects.js";
 
@@ -22,29 +22,47 @@ export interface QueueConfig {
   tracked?: string;
 }
 
-// This bounds the repeats of a request. It is well within the two minutes for which a stream
-// remembers the id of a message by default. All times are in milliseconds.
+// This bounds the repeats of a request. It is well within the two minutes for which a queue
+// remembers the id of a request. All times are in milliseconds.
 const patience = 30_000;
 export const firstWait = 2000; // for the first answer
 const laterWait = 5000; // for the answer to a repeat
-const slowWait = 20_000;
+export const slowWait = 20_000;
 const pause = 100;
+// Beside these waits, a request and those before it may take as long as on a line of 1 Mbit/s.
+const timePerByte = 0.008;
+// A queue may never have answered for so long, before its servers are in doubt.
+const doubtAfter = 6000;
+
+const tooOld =
+  "the library needs Weir 0.11.0 or later on all servers, and neither an older one nor nats-server answers";
+const nobody =
+  "no JetStream gets the request: it needs Weir 0.11.0 or later, and behind a leaf node " +
+  "a domain for the queue's JetStream, whose prefix such as $JS.hub.API is the queue's option api";
 
 // A restart of a server can cause these errors.
-const passing = [codes.unavailable, codes.busy, codes.ackTimeout, codes.cancelLater];
+const passing = [codes.unavailable, codes.busy, codes.ackTimeout];
+
+const encoder = new TextEncoder();
 
 /** A request that is safe to repeat. */
 export interface Message {
   subject: string;
-  data?: string;
+  data: Uint8Array;
   header?: Record<string, string>;
-  /** A stream should have the subject. */
-  stored?: boolean;
-  /** The server may need slowWait, and would count less for a repeat. */
-  slow?: boolean;
-  /** The codes of errors that are answers like any other. */
-  expected?: number[];
+  /** For each answer, if the server takes longer than usual. */
+  wait?: number;
+  /** It outlasts any outage of a queue that has answered before. */
+  isEndless?: boolean;
+  /** Its caller has left, so it is not repeated. */
+  isOver?: boolean;
 }
+
+export const plainMessage = (
+  subject: string,
+  data: string,
+  header?: Message["header"],
+): Message => ({ subject, data: encoder.encode(data), header });
 
 // Errors are told apart by their names, because a program can have two copies of the client.
 const named = <N extends string>(error: unknown, name: N): error is Error & { name: N } =>
@@ -65,16 +83,25 @@ function unanswered({ subject }: Message, cause?: Error): Error {
   return new UnknownOutcomeError(text, { cause });
 }
 
+/** Puts a text before an error, whose outcome stays unknown if it was. */
+export function within(text: string, cause: unknown): Error {
+  const Kind = cause instanceof UnknownOutcomeError ? UnknownOutcomeError : Error;
+  return new Kind(`${text}: ${cause instanceof Error ? cause.message : reasonOf(cause)}`, {
+    cause,
+  });
+}
+
 /** Sends the requests of one queue until they are answered. */
 export class Requests {
   readonly config: Required<QueueConfig>;
-  /** Is missing for an operator's queue. */
-  named?: Named;
+  /** The prefixes of an operator's queue. Is empty for a named one. */
+  readonly layout: string;
   private shared?: Link;
 
   constructor(
     readonly nc: NatsConnection,
     config: QueueConfig,
+    readonly isNamed = false,
   ) {
     for (const name of ["stream", "consumer", "subject", "later", "api", "tracked"] as const) {
       checkOption(name, config[name], "text");
@@ -87,136 +114,150 @@ export class Requests {
       api: config.api || "$JS.API",
       tracked: config.tracked || "tracked",
     };
+    const { subject, later, tracked } = this.config;
+    this.layout = isNamed ? "" : `${subject} ${later} ${tracked}`;
   }
 
   get link(): Link {
     return (this.shared ??= Link.of(this.nc, `${this.config.api} ${this.config.stream}`));
   }
 
-  consumerAPI(verb: string): string {
-    return `${this.config.api}.CONSUMER.${verb}.${this.config.stream}.${this.config.consumer}`;
+  /** Returns the subject of a request about jobs, such as "USE.OPEN". */
+  jobAPI(verb: string): string {
+    return `${this.config.api}.JOB.${verb}.${this.config.stream}.${this.config.consumer}`;
   }
 
-  /** Returns the subject on which the server reports an event of the queue's consumer. */
-  advisory(event: string): string {
-    return `$JS.EVENT.ADVISORY.CONSUMER.${event}.${this.config.stream}.${this.config.consumer}`;
+  get pullSubject(): string {
+    return `${this.config.api}.CONSUMER.MSG.NEXT.${this.config.stream}.${this.config.consumer}`;
   }
 
-  refused(refusal: Refusal): Error {
-    return new RefusedError(refusal, adviceFor(refusal, this.config, this.named));
+  /** The subject of the advisory about a job that has left the queue unfinished. */
+  get cancelSubject(): string {
+    const { stream, consumer } = this.config;
+    return `$JS.EVENT.ADVISORY.CONSUMER.MSG_TERMINATED.${stream}.${consumer}`;
   }
 
-  /** Sends a request of JetStream's API about a stream. */
-  api(verb: string, stream: string, body?: object, ...expected: number[]): Promise<Answer> {
-    return this.ask(`${this.config.api}.${verb}.${stream}`, body, ...expected);
+  /** Returns a request about the queue's jobs. */
+  message(subject: string, data: string): Message {
+    return plainMessage(subject, data, this.isNamed ? undefined : { [names.layout]: this.layout });
   }
 
-  ask(subject: string, body?: object, ...expected: number[]): Promise<Answer> {
-    return this.send({ subject, data: JSON.stringify(body), expected });
+  request(verb: string, body?: object): Message {
+    return this.message(this.jobAPI(verb), JSON.stringify(body) ?? "");
+  }
+
+  ask(verb: string, body?: object): Promise<Answer> {
+    return this.send(this.request(verb, body));
+  }
+
+  /** Waits until the queue has room for another request, and sends it. */
+  async send(m: Message): Promise<Answer> {
+    const [began, places] = [Date.now(), Link.placesFor(m.data)];
+    await this.link.take(places);
+    return this.sendAdmitted(m, began, places);
   }
 
   /**
-   * Waits until the queue has room for another request, and sends it. The wait counts for its
+   * Sends a request that has taken its places, and releases them. The wait for them counts for its
    * patience only while no request is answered.
    */
-  send(m: Message): Promise<Answer> {
-    const places = Link.placesFor(m.data);
-    const waiting = this.link.take(places);
-    return waiting ? this.sendAfter(waiting, m, places) : this.sendNow(m, patience, places);
-  }
-
-  private async sendAfter(waiting: Promise<unknown>, m: Message, places = 0): Promise<Answer> {
-    const began = Date.now();
-    await waiting;
-    const left = Math.max(began, this.link.answered) + patience - Date.now();
-    if (left >= 0) return this.sendNow(m, left, places);
-    this.link.release(places);
-    throw unanswered(m, new Error("no server answers the requests before it"));
-  }
-
-  /** Sends a request when the queue's earlier scans have ended. */
-  scan(m: Message): Promise<Answer> {
-    const answer = this.sendAfter(this.link.scanning, m);
-    this.link.scanning = answer.catch(() => undefined); // its caller gets the error
-    return answer;
-  }
-
-  /**
-   * Does not wait for room, so that a worker's answers never wait behind adds. It releases the
-   * places itself, because another async function around it would slow each add.
-   */
-  async sendNow(m: Message, repeatFor = patience, places = 0): Promise<Answer> {
-    const end = Date.now() + repeatFor;
-    let mayLackStream = m.stored;
-    let resent = false;
+  async sendAdmitted(m: Message, began: number, places: number): Promise<Answer> {
     try {
-      checkSubject(m.subject);
-      for (let wait = firstWait; ; wait = laterWait) {
-        let answer: Answer | undefined;
-        let failure: Error | undefined;
-        try {
-          answer = answerOf(await this.try(m, m.slow ? slowWait : wait));
-        } catch (error) {
-          failure = passingFailure(m, error);
-        }
-        if (answer) {
-          const { error } = answer;
-          if (!error || !passing.includes(error.err_code)) return this.accept(m, answer, resent);
-          failure = this.refused(error);
-        }
-        const isUnheard = named(failure?.cause, "NoResponders");
-        resent ||= !isUnheard;
-        if (mayLackStream && isUnheard) {
-          mayLackStream = false; // one look is enough
-          if (await this.lacksStream(m.subject)) {
-            const advice = "create the stream, or add that to its subjects";
-            throw new Error(`no stream has the subject ${m.subject}: ${advice}`);
-          }
-        }
-        if (Date.now() > end) throw unanswered(m, failure);
-        await new Promise((resume) => setTimeout(resume, pause));
-      }
+      const left = Math.max(began, this.link.answered) + patience - Date.now();
+      if (left < 0) throw unanswered(m, new Error("no server answers the requests before it"));
+      return await this.sendNow(m, left);
     } finally {
       this.link.release(places);
     }
   }
 
-  private accept(m: Message, answer: Answer, resent: boolean): Answer {
-    const { error } = answer;
-    this.link.answered = Date.now();
-    if (error?.err_code === codes.cancelUncertain) throw unanswered(m, this.refused(error));
-    if (error && isFull(error) && m.header?.[names.ack]) {
-      throw new RefusedError(error, `the stream of ${m.subject} is full`); // it may be any stream
+  /** Does not wait for room, so that a worker's answers never wait behind adds. */
+  async sendNow(m: Message, repeatFor = patience): Promise<Answer> {
+    const { link, nc } = this;
+    const end = Date.now() + repeatFor;
+    let [onlineSince, server] = [Date.now(), nc.info];
+    let mayLackStream = Boolean(m.header?.[names.ack]);
+    checkSubject(m.subject);
+    this.checkSize(m);
+    for (let wait = firstWait; ; wait = laterWait) {
+      let failure: Error;
+      try {
+        return await this.try(m, m.wait ?? wait);
+      } catch (error) {
+        failure = passingFailure(m, error);
+      }
+      if (nc.info?.client_id !== server?.client_id) [onlineSince, server] = [Date.now(), nc.info];
+      if (mayLackStream && isUnheard(failure)) {
+        mayLackStream = false; // one look is enough
+        await this.checkStream(m.subject);
+      }
+      if (!link.isHeard && Date.now() - onlineSince > doubtAfter) await this.checkServers(m);
+      const isOverdue = Date.now() > end && !(m.isEndless && link.isHeard);
+      if (isOverdue || m.isOver) throw unanswered(m, failure);
+      await new Promise((resume) => setTimeout(resume, pause));
     }
-    if (error && !m.expected?.includes(error.err_code)) throw this.refused(error);
-    if (resent) answer.resent = true;
-    return answer;
   }
 
-  private try(m: Message, timeout: number): Promise<Msg> {
+  /** Gives the client's refusal of a large message the code that a stream would give it. */
+  private checkSize({ data, header = {} }: Message): void {
+    let size = data.length;
+    for (const name in header) size += `NATS/1.0\r\n${name}: ${header[name]}\r\n\r\n`.length;
+    if (size > (this.nc.info?.max_payload ?? Infinity)) {
+      throw new RefusedError({
+        err_code: codes.tooLarge,
+        description: "max_payload size exceeded",
+      });
+    }
+  }
+
+  /** Sends a request once. */
+  async try(m: Message, wait: number): Promise<Answer> {
+    const { link } = this;
     const header = m.header && headers();
     // Each name comes once, and set would first search for it.
     for (const name in m.header) header?.append(name, m.header[name] ?? "");
-    return this.nc.request(m.subject, m.data, { timeout, headers: header });
+    link.bytes += m.data.length;
+    try {
+      const timeout = Math.round(wait + link.bytes * timePerByte);
+      const reply = await this.nc.request(m.subject, m.data, { timeout, headers: header });
+      link.isHeard = true;
+      const answer = reply.data.length > 0 ? reply.json<Answer>() : {}; // that to an ack is empty
+      if (!passing.includes(answer.error?.err_code ?? 0)) link.answered = Date.now();
+      if (answer.error) throw new RefusedError(answer.error);
+      return answer;
+    } finally {
+      link.bytes -= m.data.length;
+    }
+  }
+
+  /** Throws if the connection works, and yet the simplest request about jobs gets no answer. */
+  private async checkServers(m: Message): Promise<void> {
+    if (!(await succeeds(() => this.nc.flush()))) return;
+    try {
+      await this.try(this.request("USE.OPEN"), firstWait);
+    } catch (error) {
+      if (this.link.isHeard) return;
+      if (isUnheard(error)) throw unanswered(m, new Error(nobody));
+      if (named(error, "TimeoutError")) throw unanswered(m, new Error(tooOld));
+    }
   }
 
   /** Tells a missing stream from one that has no leader at the moment. */
-  private lacksStream(subject: string): Promise<boolean> {
-    const query = { subject: `${this.config.api}.STREAM.NAMES`, data: JSON.stringify({ subject }) };
-    return this.try(query, firstWait)
-      .then(answerOf)
-      .then(
-        (answer) => !answer.error && !answer.streams?.length,
-        () => false,
-      );
+  private async checkStream(subject: string): Promise<void> {
+    const query = plainMessage(`${this.config.api}.STREAM.NAMES`, JSON.stringify({ subject }));
+    const answer = await this.try(query, firstWait).catch(() => undefined);
+    if (answer && !answer.streams?.length) {
+      const advice = "create the stream, or add that to its subjects";
+      throw new Error(`no stream has the subject ${subject}: ${advice}`);
+    }
   }
 }
 
-/** The answer to an ack is empty. */
-const answerOf = (reply: Msg): Answer => (reply.data.length > 0 ? reply.json<Answer>() : {});
+const isUnheard = (error: unknown) => error instanceof Error && named(error.cause, "NoResponders");
 
-/** Returns an error of the client if a repeat may cure it, and throws all others. */
+/** Returns an error if a repeat may cure it, and throws all others. */
 function passingFailure(m: Message, error: unknown): Error {
+  if (passing.includes(codeOf(error))) return error as Error;
   if (named(error, "ClosedConnectionError")) throw unanswered(m, error);
   if (!named(error, "TimeoutError") && !named(error, "RequestError")) throw error;
   if (isDenial(error.cause)) {
@@ -224,4 +265,17 @@ function passingFailure(m: Message, error: unknown): Error {
     throw wasSent ? unanswered(m, denied(error.cause)) : denied(error.cause);
   }
   return error;
+}
+
+/** Bounds a call that waits for ever without a server. */
+export async function succeeds(call: () => Promise<void>, wait = firstWait): Promise<boolean> {
+  let timer;
+  const late = new Promise<boolean>((end) => (timer = setTimeout(end, wait, false)));
+  try {
+    return await Promise.race([call().then(() => true), late]);
+  } catch {
+    return false;
+  } finally {
+    clearTimeout(timer);
+  }
 }

@@ -1,15 +1,14 @@
 import type { Msg } from "@nats-io/nats-core";
+import type { QueueInfo } from "./answer.js";
 import { Attempt, type Host, stopped } from "./attempt.js";
-import { followCancels } from "./cancels.js";
-import type { Consumer } from "./consumer.js";
+import { Cancels } from "./cancels.js";
 import { JobCancelledError, MisfitError, PermanentError, PutOffError } from "./failure.js";
 import { unknownKind } from "./failure.js";
 import { Answers, countedNaks, type Failure } from "./finish.js";
 import type { RunningJob } from "./job.js";
 import { checkOption } from "./options.js";
-import { lostAfter, type Puller, Pulls, succeeds } from "./pulls.js";
-import { publishProgress } from "./record.js";
-import { firstWait, type Requests } from "./requests.js";
+import { lostAfter, type Puller, Pulls } from "./pulls.js";
+import { firstWait, type Requests, succeeds } from "./requests.js";
 import type { Handler, StopOptions, Worker, WorkOptions } from "./work.js";
 
 export const defaultTimeout = 3600_000;
@@ -35,7 +34,7 @@ export class Runner implements Worker, Puller, Host {
   private readonly timeout: number;
   private readonly pulls: Pulls;
   private readonly answers: Answers;
-  private readonly stopListening?: () => void;
+  private readonly cancels?: Cancels;
   private limitTimer?: ReturnType<typeof setTimeout>;
   private limitTimerEnd = Infinity;
   private stopTimer?: ReturnType<typeof setTimeout>;
@@ -51,23 +50,23 @@ export class Runner implements Worker, Puller, Host {
     private readonly q: Requests,
     private readonly handlers: Map<string, Handler>,
     private readonly options: WorkOptions,
-    consumer: Consumer,
+    info: QueueInfo,
   ) {
-    this.concurrency = options.concurrency || consumer.perWorker || 1;
+    this.concurrency = options.concurrency || info.per_worker || 1;
     this.prefetch = options.prefetch ?? 0;
     this.timeout = options.timeout || defaultTimeout;
     this.prefix = q.config.subject;
-    this.isNamed = Boolean(q.named);
-    this.pulls = new Pulls(q, this, consumer);
+    this.isNamed = q.isNamed;
+    this.pulls = new Pulls(q, this, info);
     this.answers = new Answers(q, this.pulls, (error, job) => this.report(error, job));
-    if (options.cancellable || q.named) {
-      this.stopListening = followCancels(q, this, (error) => this.pulls.reportDenial(error));
+    if (options.cancellable || q.isNamed) {
+      this.cancels = new Cancels(q, this, Boolean(info.tells_cancels));
     }
     this.pulls.beginRound();
   }
 
   get ceiling(): number {
-    return this.pulls.consumer.attempts;
+    return this.pulls.info.attempts || Infinity;
   }
 
   get isStopping(): boolean {
@@ -86,16 +85,16 @@ export class Runner implements Worker, Puller, Host {
   }
 
   sendProgress(a: Attempt): void {
-    if (this.pulls.online) publishProgress(this.q, a);
+    void this.answers.sendProgress(a);
   }
 
   beginRound(late: number): void {
-    const { online, consumer } = this.pulls;
-    if (late > consumer.ackWait && this.held.size > 0) {
+    const { online, info } = this.pulls;
+    if (late > (info.ack_wait || Infinity) && this.held.size > 0) {
       const text = `the program was blocked for ${Math.round(late / 1000)}s`;
       this.report(new Error(`${text}, which is longer than the ack wait, so jobs may run twice`));
     }
-    if (online && !this.isStopping && consumer.putsOff && this.surplus > 0) {
+    if (online && !this.isStopping && info.puts_off && this.surplus > 0) {
       // The pull that has brought them has ended.
       this.handBack(this.surplus, new PutOffError(0, "the worker has no room"));
     }
@@ -121,7 +120,7 @@ export class Runner implements Worker, Puller, Host {
   }
 
   /** Begins no job while a round is overdue, so that handlers that block do not add up. */
-  private startBacklog(): void {
+  startBacklog(): void {
     // Other workers get the jobs that were taken ahead, and this one could not answer them.
     if (this.prefetch > 0 && this.q.nc.isClosed()) {
       for (const a of this.backlog.splice(0)) this.held.delete(a);
@@ -129,7 +128,9 @@ export class Runner implements Worker, Puller, Host {
     if (this.flushing || (this.isStopping && !this.beginsJobsInStop)) return;
     while (this.backlog.length > 0 && this.held.size - this.backlog.length < this.concurrency) {
       const now = performance.now();
-      const next = now > this.pulls.roundEnd ? undefined : this.backlog.shift();
+      const first = this.backlog.findIndex((a) => a.hints === 0); // others are in doubt
+      if (now > this.pulls.roundEnd || first < 0) return;
+      const next = first === 0 ? this.backlog.shift() : this.backlog.splice(first, 1)[0];
       if (!next) return;
       void this.run(next, now);
       if (this.isStopping && !this.beginsJobsInStop) return; // the handler has called stop
@@ -198,15 +199,13 @@ export class Runner implements Worker, Puller, Host {
     a.abort(error);
   }
 
-  /** Ends the job with a sequence, which the server no longer has. */
-  cancel(seq: number): void {
-    for (const a of this.held) {
-      if (a.job.seq !== seq || a.finished || !seq) continue;
-      a.finished = true;
-      if (a.began === undefined) this.backlog.splice(this.backlog.indexOf(a), 1);
-      a.abort(new JobCancelledError("the job was cancelled"));
-      this.release(a);
-    }
+  /** Ends a job that the server no longer has. */
+  cancel(a: Attempt): void {
+    if (a.finished || !this.held.has(a)) return;
+    a.finished = true;
+    if (a.began === undefined) this.backlog.splice(this.backlog.indexOf(a), 1);
+    a.abort(new JobCancelledError("the job was cancelled"));
+    this.release(a);
   }
 
   /** Answers a job, unless that was done, and gives its place to the next one. */
@@ -244,7 +243,7 @@ export class Runner implements Worker, Puller, Host {
     checkOption("stopTimeout", timeout, "a time from 0");
     if (timeout !== undefined && this.stopState !== "ended") {
       this.stopTimer ??= setTimeout(() => this.passDeadline(), Math.min(timeout, longestTimer));
-      if (!this.pulls.consumer.putsOff) {
+      if (!this.pulls.info.puts_off) {
         const text = "the stop runs the jobs that have not begun, and those that its deadline ends";
         this.report(new Error(`${text} use an attempt: ${countedNaks}`));
       }
@@ -263,7 +262,7 @@ export class Runner implements Worker, Puller, Host {
 
   private get returnsJobs(): boolean {
     const wantsTo = this.stopTimer !== undefined || this.prefetch > 0;
-    return this.overdue || (wantsTo && this.pulls.consumer.putsOff);
+    return this.overdue || (wantsTo && Boolean(this.pulls.info.puts_off));
   }
 
   private returnBacklog(): void {
@@ -289,7 +288,7 @@ export class Runner implements Worker, Puller, Host {
     clearTimeout(this.stopTimer);
     this.answers.sendAcks();
     this.pulls.end();
-    this.stopListening?.();
+    this.cancels?.stop();
     if (!inTime || !(await succeeds(() => this.q.nc.flush()))) {
       throw new Error("no server answers, so the last jobs may run again");
     }

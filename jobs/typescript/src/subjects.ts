@@ -19,13 +19,7 @@ export function textOf(token: string): string {
 /** Says whether a token has only characters that token writes. */
 export const isEscaped = (token: string) => /^[\w%-]*$/.test(token);
 
-/** Returns a token that matches a text, or all texts without one. */
-export const tokenOrAny = (text?: string) => (text ? token(text) : "*");
-
-/**
- * Returns what follows the queue's prefix in the subject of a kind, or of a repeated job. A delayed
- * job has one more token, so it never has the subject of a repeated one.
- */
+/** Returns the end of the subject of a tenant's kind. */
 export function tokensOf(tenant: string | undefined, name: string): string {
   checkOption("tenant", tenant, "text");
   return `.${token(tenant || "default")}.${token(name)}`;

@@ -1,11 +1,11 @@
-import { type AddOptions, messageOf } from "./add.js";
+import { nuid } from "@nats-io/nats-core";
+import { type AddOptions, commonOf, refOfOptions } from "./add.js";
 import { Attempt } from "./attempt.js";
 import { type End, misfitDelay, MisfitError } from "./failure.js";
 import { encode } from "./finish.js";
-import { readerOf } from "./headers.js";
+import { names, readerOf } from "./headers.js";
 import type { KindOptions, RunningJob } from "./job.js";
 import { defaultTimeout, timeLimit } from "./runner.js";
-import { parseOrNothing } from "./stored.js";
 import { checkKindOptions } from "./work.js";
 
 /** Describes the job of tryJob, and the limits of its kind. It has 5 attempts by default. */
@@ -70,19 +70,25 @@ export async function tryJob<T>(
   }
 }
 
+const parseOrNothing = (json: string): unknown => (json ? JSON.parse(json) : undefined);
+
 function attemptOf(data: unknown, options: TryOptions): Attempt {
-  const config = { stream: "JOBS", subject: "jobs", later: "later" };
-  const job = { ...options, attempts: options.attempts || 5, track: true };
-  const { m } = messageOf({ config }, options.kind || "job", data, job);
+  const { tenant, kind, key, id: chosen } = refOfOptions(options.kind || "job", options);
+  const id = chosen || nuid.next();
+  const own = {
+    [names.id]: id,
+    [names.track]: "true",
+    [names.attempts]: `${options.attempts || 5}`,
+  };
+  const payload = JSON.stringify(data) ?? "null";
   const delivery = {
-    subject: m.subject,
+    subject: `jobs.${tenant}.${kind}.${key || `~${id}`}`,
     reply: `$JS.ACK.JOBS.workers.${options.attempt || 1}.1.1.0.0`,
-    headers: readerOf(Object.entries(m.header)),
-    json: <T>() => JSON.parse(m.data) as T,
-    string: () => m.data,
+    headers: readerOf(Object.entries({ ...commonOf(options).headers, ...own })),
+    json: <T>() => JSON.parse(payload) as T,
   };
   const a = new Attempt(delivery, {
-    prefix: config.subject,
+    prefix: "jobs",
     isNamed: false,
     ceiling: Infinity,
     isStopping: Boolean(options.stopping),

@@ -1,8 +1,8 @@
-import { type Consumer, filtersWithoutKeys, readConsumer } from "./consumer.js";
+import type { QueueInfo } from "./answer.js";
 import { countedNaks } from "./finish.js";
 import type { KindOptions, RunningJob } from "./job.js";
 import { checkOptions } from "./options.js";
-import { firstWait, type Requests, UnknownOutcomeError } from "./requests.js";
+import type { Requests } from "./requests.js";
 import { Runner } from "./runner.js";
 
 /** The options of work. */
@@ -32,10 +32,7 @@ export interface WorkOptions<Jobs = Record<string, unknown>> {
   hook?: (job: RunningJob, next: () => Promise<void>) => unknown;
   /** Limits for some kinds. Those of the empty kind count for the jobs that its handler gets. */
   byKind?: { [K in keyof Jobs | ""]?: KindOptions };
-  /**
-   * Aborts the signal of a job that is cancelled, which needs the right to subscribe to advisories
-   * and to read jobs. In a named queue, that is always so.
-   */
+  /** Aborts the signal of a job that is cancelled. In a named queue, that is always so. */
   cancellable?: boolean;
 }
 
@@ -115,35 +112,20 @@ export async function startWorker(q: Requests, object: object, o: WorkOptions): 
       handlers.set(kind, { run: other.run, options: checkKindOptions(options) });
     }
   }
-  const consumer = await readConsumer(q);
-  if (!consumer.isForJobs) await checkServer(q);
-  if (o.prefetch && !concurrency && consumer.perWorker) {
+  const { queue: info = {} } = await q.ask("USE.OPEN");
+  if (o.prefetch && !concurrency && info.per_worker) {
     const why = "weir.worker_in_flight counts the jobs of both";
     throw new Error(`set concurrency beside prefetch, because ${why}`);
   }
-  const runner = new Runner(q, handlers, o, consumer);
-  for (const text of troublesOf(q, consumer, runner, handlers)) runner.report(new Error(text));
+  const runner = new Runner(q, handlers, o, info);
+  for (const text of troublesOf(q, info, runner, handlers)) runner.report(new Error(text));
   return runner;
-}
-
-/** Sends a request that only Weir answers. */
-async function checkServer(q: Requests): Promise<void> {
-  const subject = q.consumerAPI("PENDING");
-  try {
-    await q.sendNow({ subject, data: '{"limit":1}' }, 2 * firstWait);
-  } catch (cause) {
-    if (!(cause instanceof UnknownOutcomeError)) throw cause;
-    const why = "nats-server would ignore the delays of retries, and store results more than once";
-    throw new Error(`a worker needs Weir, and this server does not answer ${subject}: ${why}`, {
-      cause,
-    });
-  }
 }
 
 /** Yields the settings of the consumer that keep a worker from doing as it is told. */
 function* troublesOf(
   { config }: Requests,
-  { perWorker, filters, attempts, putsOff }: Consumer,
+  { per_worker: perWorker = 0, warnings = [], attempts, puts_off: putsOff }: QueueInfo,
   { concurrency, prefetch }: Runner,
   handlers: Map<string, Handler>,
 ): Generator<string> {
@@ -155,12 +137,9 @@ function* troublesOf(
     const when = "once all its workers set their concurrency";
     yield `only ${perWorker - concurrency} jobs are taken ahead: ${raise}, ${when}`;
   }
-  for (const filter of filtersWithoutKeys(filters, config.subject)) {
-    const advice = `add the filter ${filter}.*`;
-    yield `${consumer} gets no jobs with a key or an id from its filter ${filter}: ${advice}`;
-  }
+  yield* warnings;
   for (const [kind, { options }] of handlers) {
-    if ((options.attempts ?? 0) > attempts) {
+    if (attempts && (options.attempts ?? 0) > attempts) {
       yield `the kind "${kind}" gets only the ${attempts} attempts of its queue: raise those`;
     }
   }

@@ -2,9 +2,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { codes } from "../src/answer.js";
 import { type Added, Queue, UnknownOutcomeError } from "../src/index.js";
-import { FakeConnection } from "./connection.js";
+import { FakeConnection, type Sent } from "./connection.js";
 
 const numbers = (length: number) => Array.from({ length }, (_, data) => ({ data }));
+
+const dataOf = (bundle: Sent) => bundle.data.split("\n").filter((_, i) => i > 0 && i % 2 === 0);
 
 const manyAdds: Record<string, (c: FakeConnection) => Promise<PromiseSettledResult<Added>[]>> = {
   "waiting adds": ({ nc }) =>
@@ -14,7 +16,10 @@ const manyAdds: Record<string, (c: FakeConnection) => Promise<PromiseSettledResu
 
 for (const [name, add] of Object.entries(manyAdds)) {
   test(`without any answer, ${name} fail together after one patience`, async (t) => {
-    const c = new FakeConnection(t, () => undefined);
+    const c = new FakeConnection(t, ({ subject }) =>
+      subject.includes(".COUNT.") ? {} : undefined,
+    );
+    await new Queue(c.nc).count();
     const adding = add(c);
     const took = await c.timeOf(adding);
     assert.ok(took >= 30_000 && took <= 40_000, `it took ${took} ms`);
@@ -22,34 +27,43 @@ for (const [name, add] of Object.entries(manyAdds)) {
       (outcome) => outcome.status === "rejected" && outcome.reason instanceof UnknownOutcomeError,
     );
     assert.equal(unknown.length, 3000);
-    assert.equal(new Set(c.sent.map((m) => m.data)).size, 256);
   });
 }
 
-test("addMany keeps the order, and has an outcome for each job", async (t) => {
-  const error = { err_code: codes.tooLarge, description: "too large" };
-  const c = new FakeConnection(t, ({ data }) => (data === "500" ? { error } : { seq: +data }));
-  const outcomes = await new Queue(c.nc).addMany("number", numbers(1000));
-  assert.deepEqual(
-    c.sent.map((m) => ({ data: Number(m.data) })),
-    numbers(1000),
-  );
-  assert.deepEqual(
-    outcomes.map((o) => (o.status === "fulfilled" ? o.value.seq : o.reason.message)),
-    numbers(1000).map(({ data }) => (data === 500 ? "too large (error 10054)" : data)),
-  );
-});
+for (const [name, add] of Object.entries(manyAdds)) {
+  test(`${name} share bundles, keep their order, and have an outcome each`, async (t) => {
+    const error = { err_code: codes.tooLarge, description: "too large" };
+    const outcomeOf = (data: string) => (data === "500" ? { error } : { seq: +data });
+    const c = new FakeConnection(t, (m) => ({ added: dataOf(m).map(outcomeOf) }));
+    const outcomes = await add(c);
+    assert.equal(c.sent.length, 3);
+    assert.deepEqual(
+      c.sent.flatMap(dataOf),
+      numbers(3000).map(({ data }) => `${data}`),
+    );
+    assert.deepEqual(
+      outcomes.map((o) => (o.status === "fulfilled" ? o.value.seq : o.reason.message)),
+      numbers(3000).map(({ data }) => (data === 500 ? "too large (error 10054)" : data)),
+    );
+  });
+}
 
-test("an add that meets its own first try is no duplicate", async (t) => {
-  const answers = [undefined, { seq: 7, duplicate: true }];
-  const c = new FakeConnection(t, () => answers.shift());
-  const adding = new Queue(c.nc).add("number", 1, { jobId: "id" });
+test("a large batch on a thin line is sent once", async (t) => {
+  let busyUntil = 0;
+  const c = new FakeConnection(t, (m) => {
+    busyUntil = Math.max(busyUntil, Date.now()) + m.data.length * 0.002; // 4 Mbit/s
+    const answer = { added: dataOf(m).map(() => ({ seq: 1 })) };
+    return new Promise((resume) => setTimeout(() => resume(answer), busyUntil + 200 - Date.now()));
+  });
+  const items = numbers(1200).map(() => ({ data: "x".repeat(20_000) }));
+  const adding = new Queue(c.nc).addMany("text", items);
   await c.timeOf(adding);
-  assert.deepEqual(await adding, { seq: 7, duplicate: false, ref: "default.number.~id" });
+  assert.ok((await adding).every((outcome) => outcome.status === "fulfilled"));
+  assert.equal(c.sent.flatMap(dataOf).length, items.length);
 });
 
-test("repeat refuses servers that would not skip", async (t) => {
-  const queue = new Queue(new FakeConnection(t, () => ({ config: {}, jobs: {} })).nc);
-  const options = { every: 1000, skipUnfinished: true };
-  await assert.rejects(queue.repeat("n", "number", 1, options), /cannot skip unfinished runs/);
+test("a server that never answers is named soon", async (t) => {
+  const c = new FakeConnection(t, () => undefined);
+  const took = await c.timeOf(assert.rejects(new Queue(c.nc).add("n", 1), /needs Weir 0.11.0/));
+  assert.ok(took < 10_000, `it took ${took} ms`);
 });

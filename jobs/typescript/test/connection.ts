@@ -29,7 +29,7 @@ export class FakeConnection {
   /** A request times out if answer returns nothing. */
   constructor(
     private readonly t: TestContext,
-    private readonly answer: (request: Sent) => object | undefined,
+    private readonly answer: (request: Sent) => object | Promise<object> | undefined,
   ) {
     t.mock.timers.enable({ apis: ["setTimeout", "setInterval", "Date"], now: Date.UTC(2030, 0) });
     t.mock.method(performance, "now", () => Date.now());
@@ -54,11 +54,12 @@ export class FakeConnection {
     this.callbacks.get(inbox)?.(null, messageOf(m));
   }
 
-  async request(subject: string, data = "", { timeout }: RequestOptions): Promise<Msg> {
+  async request(subject: string, bytes: Uint8Array, { timeout }: RequestOptions): Promise<Msg> {
+    const data = Buffer.from(bytes).toString();
     this.sent.push({ subject, data });
-    const answer = this.answer({ subject, data });
+    const late = new Promise<undefined>((resume) => setTimeout(() => resume(undefined), timeout));
+    const answer = await Promise.race([this.answer({ subject, data }) ?? late, late]);
     if (answer) return messageOf({ subject, data: JSON.stringify(answer) });
-    await new Promise((resume) => setTimeout(resume, timeout));
     throw new TimeoutError();
   }
 

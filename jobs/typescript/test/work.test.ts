@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
+import { setImmediate } from "node:timers/promises";
 import { headers } from "@nats-io/nats-core";
 import { type JobHandlers, Queue, type RunningJob } from "../src/index.js";
 import { FakeConnection } from "./connection.js";
@@ -10,15 +11,13 @@ type Delivery = {
   kind: string;
   data: string;
   age?: number;
-  options?: object;
-  countsNaks?: boolean;
+  queue?: object;
 };
 
 /** Gives a worker one job, and returns its answers and its reports. */
 async function workOn(t: TestContext, handlers: JobHandlers<Jobs>, job: Delivery) {
-  const { kind, data, age = 0, options, countsNaks } = job;
-  const info = { config: { metadata: options }, jobs: { uncounted_naks: !countsNaks } };
-  const c = new FakeConnection(t, ({ subject }) => (subject.includes(".INFO.") ? info : {}));
+  const { kind, data, age = 0, queue } = job;
+  const c = new FakeConnection(t, ({ subject }) => (subject.includes(".OPEN.") ? { queue } : {}));
   t.mock.method(Math, "random", () => 0);
   const reports: string[] = [];
   const worker = await new Queue<Jobs>(c.nc).work(handlers, {
@@ -81,25 +80,46 @@ for (const kind of ["constructor", "toString", "sum"]) {
   });
 }
 
-const afterResult: [string, object | undefined, string[]][] = [
-  ["is stored", {}, ["result", "end"]],
-  ["comes after a cancel", { error: { err_code: 60001 } }, ["result"]],
-  ["gets no answer", undefined, ["result"]],
-];
+function deliver(c: FakeConnection, seq: number, header: Record<string, string> = {}): void {
+  const inbox = c.sent.find((m) => m.subject.includes(".MSG.NEXT."))?.reply ?? "";
+  const reply = `$JS.ACK.JOBS.workers.1.${seq}.${seq}.${Date.now()}000000.0`;
+  const job = { subject: "jobs.default.number.~a", data: "1", reply, headers: headers() };
+  for (const [name, value] of Object.entries(header)) job.headers.set(name, value);
+  c.deliver(inbox, job);
+}
 
-for (const [name, answer, stored] of afterResult) {
-  test(`the record of a job whose result ${name}`, async (t) => {
-    const c = new FakeConnection(t, (m) => (m.subject === "my.result" ? answer : { jobs: {} }));
-    const handlers = { number: (job: RunningJob<unknown>) => job.setResult("my.result", 2) };
-    const worker = await new Queue(c.nc).work(handlers, { onError: () => undefined });
-    const inbox = c.sent.find((m) => m.subject.includes(".MSG.NEXT."))?.reply ?? "";
-    const reply = `$JS.ACK.JOBS.workers.1.7.7.${Date.now()}000000.0`;
-    const job = { subject: "jobs.default.number.~a", data: "1", reply, headers: headers() };
-    job.headers.set("Weir-Job-Id", "a");
-    job.headers.set("Weir-Job-Track", "true");
-    c.deliver(inbox, job);
+test("a lost output is reported, and the job is done", async (t) => {
+  const c = new FakeConnection(t, () => ({ queue: {}, changed: 1, lost: "no room" }));
+  const reports: string[] = [];
+  const onError = (error: Error) => reports.push(error.message);
+  const worker = await new Queue(c.nc).work({ number: () => 2 }, { onError });
+  deliver(c, 7, { "Weir-Job-Id": "a", "Weir-Job-Track": "true" });
+  await c.timeOf(worker.stop());
+  assert.deepEqual(reports, ["jobs.default.number.~a is done, but its output is lost: no room"]);
+  assert.ok(!c.sent.some((m) => m.data.startsWith("-NAK")));
+});
+
+for (const [gone, want] of [
+  [[2], [1, 3]],
+  [[], [1, 3, 2]],
+]) {
+  test(`a job in doubt begins only if the queue has it: ${want}`, async (t) => {
+    let confirm: (answer: object) => void = () => assert.fail("the worker has not asked");
+    const c = new FakeConnection(t, ({ subject }) =>
+      subject.includes(".ALIVE.")
+        ? new Promise<object>((resume) => (confirm = resume))
+        : { queue: { puts_off: true, tells_cancels: true } },
+    );
+    const began: number[] = [];
+    const handlers = { number: (job: RunningJob) => began.push(job.seq) };
+    const worker = await new Queue(c.nc).work(handlers, { prefetch: 2, cancellable: true });
+    for (const seq of [1, 2, 3]) deliver(c, seq);
+    const subject = "$JS.EVENT.ADVISORY.CONSUMER.MSG_TERMINATED.JOBS.workers";
+    c.deliver(subject, { subject, data: '{"stream_seq":2}' });
+    await setImmediate();
+    confirm({ gone });
+    await setImmediate();
     await c.timeOf(worker.stop());
-    const sent = c.sent.flatMap((m) => /(?<=\.)(result|end)$/.exec(m.subject)?.[0] ?? []);
-    assert.deepEqual([...new Set(sent)], stored);
+    assert.deepEqual(began, want);
   });
 }
