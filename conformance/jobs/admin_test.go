@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"weir/conformance/internal/trial"
 	"weir/jobs"
@@ -139,8 +138,6 @@ func countAndList(s *scene) {
 func removeAndRetry(s *scene) {
 	p := s.start()
 	all := p.inEachState()
-	deletes := trial.Must(s.nc.SubscribeSync("$JS.API.STREAM.MSG.DELETE." + s.stream))
-	s.nc.Flush()
 	for state, refs := range all {
 		job := with{"ref": refs[0]}
 		if state == "running" {
@@ -150,14 +147,10 @@ func removeAndRetry(s *scene) {
 		p.returns("removeJob", job, true)
 		p.returns("removeJob", job, false)
 	}
-	bodies := ""
-	for range 3 {
-		bodies += string(trial.Must(deletes.NextMsgWithContext(s.ctx)).Data)
-	}
-	s.equal("deletes that the server refuses once a worker has the job", strings.Count(bodies, `"cancel"`), 2)
 	p.awaitCounts(jobs.Counts{Waiting: 2, Delayed: 2, Running: 3, Retrying: 2, Dead: 2, Ended: 2})
 
 	p.returns("retry", with{"ref": all["waiting"][1]}, false)
+	p.returns("retry", with{"ref": all["delayed"][1]}, false)
 	p.returns("retry", with{"ref": all["dead"][1]}, true)
 	p.awaitState(all["dead"][1], jobs.Waiting)
 	p.returns("retry", with{"ref": all["retrying"][1]}, true)

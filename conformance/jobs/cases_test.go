@@ -64,7 +64,7 @@ var cases = []jobCase{
 }
 
 func TestCases(t *testing.T) {
-	for _, c := range slices.Concat(productionCases, misfitCases, cases, namedCases, adminCases, trackedCases) {
+	for _, c := range slices.Concat(productionCases, misfitCases, cases, namedCases, adminCases, trackedCases, decisionCases) {
 		for _, lang := range languages {
 			t.Run(c.name+"/"+lang.name, func(t *testing.T) {
 				t.Parallel()
@@ -168,7 +168,7 @@ func keyBesideArchive(s *scene) {
 func addWithoutAnswer(s *scene) {
 	p := s.start()
 	p.call("add", with{"kind": "first"})
-	copies := trial.Must(s.nc.SubscribeSync("jobs.default.mail"))
+	copies := trial.Must(s.nc.SubscribeSync("$JS.API.JOB.USE.ADD.JOBS.workers.default.mail"))
 	s.nc.Flush()
 	s.cluster.Nodes[0].Pause()
 	id := p.send("add", nil)
@@ -463,8 +463,8 @@ func otherNames(s *scene) {
 
 func missingQueue(s *scene) {
 	p := s.start().work(nil)
-	p.refused("add", with{"queue": with{"subject": "mails"}}, "no stream has the subject mails.default.mail", "create the stream")
-	p.refused("add", with{"queue": with{"stream": "MAILS"}}, "the stream MAILS needs the subjects jobs.>")
+	p.refused("add", with{"queue": with{"subject": "mails"}}, "the stream JOBS needs the subjects mails.>")
+	p.refused("add", with{"queue": with{"stream": "MAILS"}}, "create the stream MAILS")
 	p.refused("work", with{"queue": with{"stream": "MAILS"}}, "create the stream MAILS")
 	p.refused("work", with{"queue": with{"consumer": "senders"}}, "create the consumer senders")
 	p.refused("add", with{"delay": 1000}, "set allow_msg_schedules: true in the stream JOBS")
@@ -495,15 +495,15 @@ func onlyWeir(s *scene) {
 	p := s.start().work(plain)
 	p.call("add", plain)
 	p.await(1, "done")
-	s.startAt(s.lang, "admin", other.URLs()).refused("work", plain, "a worker needs Weir")
+	s.startAt(s.lang, "admin", other.URLs()).refused("work", plain, "needs Weir 0.11.0")
 }
 
 // users has the permissions that the reference lists in the user least.
 const users = `authorization { users: [
 	{ user: admin, password: secret }
 	{ user: least, password: secret, permissions: { subscribe: "own.>", publish: [
-		"jobs.>", "later.>", "results.>", "$JS.ACK.>", "$JS.API.STREAM.MSG.GET.JOBS", "$JS.API.STREAM.PURGE.JOBS"
-		"$JS.API.CONSUMER.INFO.JOBS.workers", "$JS.API.CONSUMER.MSG.NEXT.JOBS.workers" ] } }
+		"jobs.>", "later.>", "results.>", "$JS.ACK.>", "$JS.API.JOB.*.*.JOBS.>"
+		"$JS.API.CONSUMER.MSG.NEXT.JOBS.workers" ] } }
 	{ user: nothing, password: secret, permissions: { publish: { deny: ">" } } }
 	{ user: deaf, password: secret, permissions: { subscribe: { deny: ">" } } }
 	{ user: noPull, password: secret, permissions: { publish: { deny: "$JS.API.CONSUMER.MSG.>" } } }
@@ -520,8 +520,8 @@ func permissions(s *scene) {
 	p.stop()
 
 	p = s.startAs(s.lang, "nothing")
-	s.equal("an unknown outcome", p.refused("add", nil, "jobs.default.mail", advice).Unknown, false)
-	p.refused("work", nil, "$JS.API.CONSUMER.INFO.JOBS.workers", advice)
+	s.equal("an unknown outcome", p.refused("add", nil, "$JS.API.JOB.USE.ADD.JOBS.workers.default.mail", advice).Unknown, false)
+	p.refused("work", nil, "$JS.API.JOB.USE.OPEN.JOBS.workers", advice)
 	deaf := s.startAs(s.lang, "deaf").refused("add", nil, "Subscription to", advice) // is stored
 	s.equal("an unknown outcome", deaf.Unknown, true)
 	s.contains(s.startAs(s.lang, "noPull").work(nil).await(1, "error")[0].Error, "CONSUMER.MSG.NEXT", advice)

@@ -83,7 +83,9 @@ func changedDeclaration(s *scene) {
 	}
 	s.nc.Flush()
 	for pending, _, _ := writes.Pending(); pending > 0; pending-- {
-		s.contains(trial.Must(writes.NextMsgWithContext(s.ctx)).Subject, ".INFO.")
+		if subject := trial.Must(writes.NextMsgWithContext(s.ctx)).Subject; !strings.Contains(subject, ".DECLARE.") {
+			s.contains(subject, ".INFO.")
+		}
 	}
 	producer := s.startAs(s.lang, "admin")
 	producer.call("open", with{"name": "mail"})
@@ -174,27 +176,24 @@ func followUpIntoFullQueue(s *scene) {
 	full.call("declare", with{"name": "sms", "settings": with{"maxJobs": 1}})
 	full.call("add", nil)
 	p.call("add", with{"data": with{"result": full.call("subject", nil).Subject}})
-	s.contains(p.work(nil).await(1, "error")[0].Error, "the stream of queue.sms.jobs.default.mail is full")
+	s.contains(p.work(nil).await(1, "error")[0].Error, "cannot store the result on queue.sms.jobs.default.mail", "maximum messages")
 }
 
 const declarers = `authorization { users: [
 	{ user: admin, password: secret }
-	{ user: reader, password: secret, permissions: { subscribe: "own.>", publish: [ "$JS.API.*.INFO.>", "queue.mail.jobs.>",
-		"$JS.API.STREAM.MSG.GET.*", "$JS.API.CONSUMER.PENDING.>", "$JS.API.CONSUMER.MSG.NEXT.>" ] } }
+	{ user: reader, password: secret, permissions: { subscribe: "own.>", publish: [ "$JS.API.JOB.USE.*.QUEUE_mail.>",
+		"queue.mail.jobs.acme.>", "$JS.API.CONSUMER.MSG.NEXT.>", "$JS.ACK.>" ] } }
 ] }`
 
 func declareWithoutRights(s *scene) {
 	const advice = "allow that subject in the user's permissions"
 	p := s.startAs(s.lang, "reader")
-	p.refused("declare", with{"name": "mail"}, "$JS.API.STREAM.CREATE.QUEUE_mail", advice)
+	p.refused("declare", with{"name": "mail"}, "$JS.API.JOB.ADMIN.DECLARE.QUEUE_mail.workers", advice)
 	s.start()
-	p.call("declare", with{"name": "mail"})
-	p.refused("declare", with{"name": "mail", "settings": with{"attempts": 9}}, "$JS.API.CONSUMER.CREATE.QUEUE_mail.workers", advice)
-	ref := p.add(with{"track": true})
-	p.refused("pause", nil, "$JS.API.CONSUMER.PAUSE.QUEUE_mail.workers", advice)
-	p.refused("cancel", with{"ref": ref}, "$JS.API.STREAM.MSG.DELETE.QUEUE_mail", advice)
-	p.refused("wait", with{"ref": ref}, "Subscription to", advice)
-	p.call("removeJob", with{"ref": "no ref"})
-	s.start().call("clear", allTenants)
-	p.work(nil).awaitError("MSG_TERMINATED.QUEUE_mail.workers")
+	p.call("open", with{"name": "mail"})
+	ref := p.add(with{"track": true, "tenant": "acme"})
+	p.refused("add", nil, "queue.mail.jobs.default.mail")
+	p.refused("pause", nil, "$JS.API.JOB.ADMIN.PAUSE.QUEUE_mail.workers", advice)
+	p.refused("cancel", with{"ref": ref}, "$JS.API.JOB.ADMIN.CANCEL.QUEUE_mail.workers", advice)
+	p.refused("wait", with{"ref": ref}, "$JS.API.JOB.READ.WAIT.QUEUE_mail.workers", advice)
 }

@@ -64,7 +64,7 @@ func silentServer(s *scene) {
 
 func burst(s *scene) {
 	const n = 60_000
-	copies := trial.Must(s.nc.SubscribeSync("jobs.default.mail"))
+	copies := trial.Must(s.nc.SubscribeSync("$JS.API.JOB.USE.ADD.>"))
 	s.equal("the limits", copies.SetPendingLimits(-1, -1), nil)
 	s.nc.Flush()
 	s.start().returns("burst", with{"count": n}, 0)
@@ -79,14 +79,14 @@ func burstToSilentQueue(s *scene) {
 	silent := trial.Must(s.nc.SubscribeSync("silent.>"))
 	s.nc.Flush()
 	p := s.start()
-	p.send("burst", with{"count": 600, "queue": with{"stream": "SILENT", "subject": "silent"}})
+	for range 300 {
+		p.send("count", with{"queue": with{"stream": "SILENT", "api": "silent"}})
+	}
 	for range 256 {
 		trial.Must(silent.NextMsgWithContext(s.ctx))
 	}
-	began := time.Now()
-	if took := p.call("add", nil).at.Sub(began); took > 20*time.Second {
-		s.Errorf("an add to another queue has waited %v for the burst to give up", took)
-	}
+	p.call("add", nil)
+	s.equal("the calls that have ended before an add to another queue", len(p.seen("answer"))-1, 0)
 }
 
 // addsDuringReconnects wants no error for a job that is stored.
@@ -268,7 +268,7 @@ func addMany(s *scene) {
 	s.equal("in order", slices.IsSortedFunc(outcomes[4:], func(a, b event) int { return int(a.Seq) - int(b.Seq) }), true)
 	s.awaitCount("JOBS", 1003)
 	for _, e := range value[[]event](p, "addMany", with{"items": items[5:9], "queue": with{"subject": "nowhere"}}) {
-		s.contains(e.Error, "no stream has the subject")
+		s.contains(e.Error, "needs the subjects nowhere.>")
 	}
 }
 

@@ -133,7 +133,8 @@ func TestLeastRightsAreNeeded(t *testing.T) {
 						trial.Must(r.js.Publish(r.ctx, "queue.mail.jobs.default.task", []byte(`"hang"`))) // comes last
 					}
 					e := r.start(role, fmt.Sprint(name, i))
-					e.awaitOutput(`"` + strings.TrimSuffix(m[1], ">"))
+					start, _, _ := strings.Cut(strings.TrimSuffix(m[1], ">"), "*")
+					e.awaitOutput(start)
 				})
 			}
 		}

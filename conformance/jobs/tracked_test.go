@@ -16,7 +16,6 @@ var trackedCases = slices.Concat(
 		{"waiting sends nothing", named, waitingIsQuiet},
 		{"waiting through a kill", setup{servers: 3, named: true}, waitThroughKill},
 		{"a cancel whose news is lost", setup{named: true, extra: declarers}, lostCancel},
-		{"a wait for a job that runs", named, waitAfterTheNews},
 		{"records expire", named, recordsExpire},
 		{"tracking without a stream", setup{changes: []string{`"tracked.>"`, `"other.>"`}}, trackingWithoutStream},
 	},
@@ -77,14 +76,11 @@ func endsOfAWait(s *scene) {
 	p.refused("wait", with{"ref": p.add(with{"delay": 3600_000})}, "add the job with the option")
 	p.returns("removeJob", with{"ref": ref}, true)
 	s.equal("a removed job", p.answer(removed).Class, "cancelled")
-	scans := trial.Must(s.nc.SubscribeSync("$JS.API.STREAM.MSG.GET." + s.dead))
-	s.nc.Flush()
 	p.work(nil)
 	for id, reason := range map[int]string{failed: "no such user", exhausted: "down"} {
 		s.equal("a dead job", p.answer(id).Class, "failed")
 		s.contains(p.answer(id).Error, reason)
 	}
-	s.contains(string(trial.Must(scans.NextMsgWithContext(s.ctx)).Data), "start_time") // and not all letters
 	_, cleared := waitFor(with{"delay": 3600_000})
 	p.call("clear", allTenants)
 	s.equal("a cleared job", p.answer(cleared).Class, "no job")
@@ -127,7 +123,7 @@ func cancelRunning(s *scene) {
 	s.equal("errors", len(deaf.seen("error")), 0)
 }
 
-// lostCancel has a worker that gets no advisories, as if it were reconnecting.
+// lostCancel has a worker that gets no advisories, because it lacks the right.
 func lostCancel(s *scene) {
 	admin, p := s.start(), s.startAs(s.lang, "reader")
 	p.call("open", with{"name": "mail"})
@@ -137,38 +133,22 @@ func lostCancel(s *scene) {
 	s.contains(p.await(1, "cancelled")[0].Error, "the job was cancelled")
 	admin.call("add", nil)
 	p.await(1, "done")
+	s.equal("the reports", p.seen("error"), []event{})
 }
 
-// waitingIsQuiet counts the requests of a wait, whose looks come after 1, 5 and 21 seconds.
+// waitingIsQuiet counts the requests of a wait, which the server answers after 20 seconds.
 func waitingIsQuiet(s *scene) {
 	p := s.start()
 	ref := p.add(with{"track": true, "data": with{"output": 1}})
-	looks := trial.Must(s.nc.SubscribeSync("$JS.API.CONSUMER.PENDING.>"))
+	looks := trial.Must(s.nc.SubscribeSync("$JS.API.>"))
 	s.nc.Flush()
 	id := p.send("wait", with{"ref": ref})
 	s.hold(10 * time.Second)
-	if n, _, _ := looks.Pending(); n < 1 || n > 4 {
+	if n, _, _ := looks.Pending(); n != 1 {
 		s.Errorf("it has looked %d times", n)
 	}
 	p.work(nil)
 	s.equal("the output", string(p.succeeded(id).Value), 1)
-}
-
-// waitAfterTheNews waits for a running job, whose record may have passed just before the wait and
-// be stored just after its first look. So it has to look again soon.
-func waitAfterTheNews(s *scene) {
-	p := s.start().work(nil)
-	ref := p.add(with{"track": true, "data": with{"wait": true}})
-	p.await(1, "started")
-	looks := trial.Must(s.nc.SubscribeSync("$JS.API.CONSUMER.PENDING.>"))
-	s.nc.Flush()
-	p.send("wait", with{"ref": ref})
-	soon, cancel := context.WithTimeout(s.ctx, 20*time.Second) // otherwise the fifth comes after 85
-	defer cancel()
-	for range 5 {
-		_, err := looks.NextMsgWithContext(soon)
-		s.equal("a look", err, nil)
-	}
 }
 
 func waitThroughKill(s *scene) {
