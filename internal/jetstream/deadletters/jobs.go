@@ -83,11 +83,13 @@ type returnOptions struct {
 }
 
 // addTo adds the headers by which the queue decides about a job that returns. A declared queue is
-// known by its name, so that its keys hold for every request that sends letters back.
+// known by its name, and a library's job in an operator's queue by its id, so that keys hold for
+// every request that sends letters back.
 func (o returnOptions) addTo(header []byte, from, literal string) []byte {
 	layout := o.layout
-	if declared, _ := api.LayoutOf(from, nil); layout.Jobs == "" && declared.Name != "" {
-		layout = declared
+	_, isOfLibrary := wire.GetHeader(header, "Weir-Job-Id")
+	if usual, _ := api.LayoutOf(from, nil); layout.Jobs == "" && (usual.Name != "" || isOfLibrary) {
+		layout = usual
 	}
 	if twin := layout.Twin(literal); twin != "" && layout.Jobs != "" {
 		header = wire.SetHeader(header, groupstate.TwinHeader, twin)

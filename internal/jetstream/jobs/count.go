@@ -7,7 +7,6 @@ import (
 
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
-	"weir/internal/protocol/subject"
 	"weir/internal/state/groupstate"
 )
 
@@ -33,23 +32,12 @@ func Count(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 }
 
 func (q *Queue) countUnfinished() (*api.QueueCounts, error) {
-	hasLayout := q.hasLayout()
-	run, err := q.replica.CountJobs(q.Consumer, !hasLayout)
+	run, err := q.replica.CountJobs(q.Consumer, false)
 	if run == nil || err != nil {
 		return nil, cmp.Or(err, error(apierr.JSClusterNotAvailErr))
 	}
-	counts := &api.QueueCounts{
-		Waiting: run.Waiting, Delayed: uint64(run.Delayed), MoreDelayed: run.MoreDelayed, Running: uint64(run.Running),
-		Retrying: uint64(run.Retrying), AbandonedCount: run.AbandonedCount,
-	}
-	store := q.replica.Store().Reader()
-	var schedules uint64
-	if hasLayout {
-		var noDelayed, noRepeats error
-		counts.Delayed, noDelayed = store.NumPending(0, subject.NewFilter(q.Layout.Later+".*.*.>"))
-		counts.Repeats, noRepeats = store.NumPending(0, subject.NewFilter(q.Layout.Later+".*.*"))
-		schedules, err = counts.Delayed+counts.Repeats, cmp.Or(noDelayed, noRepeats)
-	}
+	counts := &api.QueueCounts{Waiting: run.Waiting, Running: uint64(run.Running), Retrying: uint64(run.Retrying), AbandonedCount: run.AbandonedCount}
+	err = q.countSchedules(counts)
 	q.replica.View(func(m *groupstate.Machine) {
 		if c := m.ConsumerByID(q.consumerID); c != nil {
 			counts.GivenUp = uint64(c.NumDead())
@@ -57,8 +45,8 @@ func (q *Queue) countUnfinished() (*api.QueueCounts, error) {
 		}
 	})
 	// A consumer that takes turns counts a removed job as waiting until its turn comes.
-	stored := store.State().Msgs
-	counts.Waiting = min(counts.Waiting, stored-min(stored, schedules+counts.Running+counts.Retrying+counts.GivenUp))
+	stored := q.replica.Store().Reader().State().Msgs
+	counts.Waiting = min(counts.Waiting, stored-min(stored, counts.Delayed+counts.Repeats+counts.Running+counts.Retrying+counts.GivenUp))
 	return counts, err
 }
 

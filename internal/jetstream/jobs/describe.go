@@ -125,6 +125,10 @@ func (q *Queue) describeOne(m *msg.Message, s groupstate.Standing) *found {
 		_, reason, _ := strings.Cut(a.Ended, ": ")
 		f.Reason = cmp.Or(reason, a.Ended)
 	}
+	if s.State == api.JobDelayed {
+		f.Schedule = headerOf(m.Header, headerSchedule)
+		f.ScheduleSubject = m.Subject
+	}
 	if s.State == api.JobDelayed && repeats(m) {
 		q.describeRepeat(f)
 	}

@@ -3,6 +3,7 @@ package jobs
 import (
 	"context"
 	"errors"
+	"time"
 
 	"weir/internal/base"
 	"weir/internal/jetstream/deadletters"
@@ -38,10 +39,20 @@ func (q *Queue) findDead(ctx context.Context, w wanted) (*api.Job, error) {
 	query := q.letterQuery()
 	query.Job = &w
 	p, err := q.errands.readLetters.ask(ctx, q.Service, q.letters().group, query)
-	if len(p.Jobs) == 0 {
+	if len(p.Jobs) == 0 || (w.Ref == "" && q.isOfEarlierStream(p.Jobs[0])) {
 		return nil, err
 	}
 	return p.Jobs[0], nil
+}
+
+// isOfEarlierStream reports whether a dead job belongs to a deleted stream with the queue's name,
+// in which its sequence meant another job. A restore renews the time of creation, too, but leaves
+// messages that are older than their stream.
+func (q *Queue) isOfEarlierStream(dead *api.Job) bool {
+	created := timeOf(q.replica.Assignment().Created)
+	isOlder := func(t time.Time) bool { return !t.IsZero() && t.Before(created) }
+	state := q.replica.Store().Reader().State()
+	return isOlder(dead.Time) && !isOlder(timeOf(state.FirstTime)) && !isOlder(timeOf(state.LastTime))
 }
 
 func (s *Service) readLetters(ctx context.Context, st *replica.Stream, query letterQuery) (p page, err error) {

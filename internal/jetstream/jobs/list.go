@@ -110,7 +110,7 @@ func List(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 	case api.JobWaiting:
 		err = l.scan(ctx, l.dueFilter())
 	case api.JobDelayed, api.JobRepeats:
-		err = l.scan(ctx, l.laterFilter())
+		err = l.schedules(ctx)
 	case api.JobRunning, api.JobRetrying, api.JobGivenUp:
 		err = l.delivered(ctx)
 	case api.JobDead:
@@ -149,22 +149,6 @@ func (l *lister) dueFilter() subject.Filter {
 		return subject.NewFilter(prefix+l.Tenant, prefix+l.Tenant+".>")
 	}
 	return subject.NewFilter(l.config.Filters()...)
-}
-
-// hasLayout reports whether the stream's schedules are where the layout says.
-func (q *Queue) hasLayout() bool {
-	cfg := q.replica.AppliedConfig()
-	return takes(&cfg, q.Layout.Later+".t.k.id") && takes(&cfg, q.Layout.Jobs+".t.k.id")
-}
-
-func (l *lister) laterFilter() subject.Filter {
-	switch {
-	case !l.hasLayout():
-		return subject.Filter{}
-	case l.state == api.JobRepeats:
-		return subject.NewFilter(l.Layout.Later + "." + cmp.Or(l.Tenant, "*") + ".*")
-	}
-	return subject.NewFilter(l.Layout.Later + "." + l.tokens() + ".>")
 }
 
 // isListed reports whether a message may belong to the list, whatever its consumer knows of it.

@@ -220,3 +220,31 @@ func (s *Service) noteStuck(l lane, why error) {
 		s.Logger.Warnf("JetStream queue %s > %s: results or records of finished jobs wait in the queue: %v", l.queue.Account(), l.queue.Name(), why)
 	}
 }
+
+// Backlog describes the results, or the records, that have long been in a queue's outbox.
+type Backlog struct {
+	Results bool
+	Entries int
+	// These are of the oldest entry. Stream is empty if none takes its subject.
+	Since           time.Time
+	Subject, Stream string
+	Why             error // nil until a try has failed
+}
+
+// Backlogs returns what has been in the outbox of a queue since before a time. The replica must
+// lead.
+func (s *Service) Backlogs(st *replica.Stream, before time.Time) (list []Backlog) {
+	for _, l := range []lane{{st, true}, {st, false}} {
+		entries := outgoingOf(st, func(o *groupstate.Outgoing) bool { return l.has(o) && o.Time < before.UnixNano() })
+		if len(entries) == 0 {
+			continue
+		}
+		b := Backlog{Results: l.results, Entries: len(entries), Since: timeOf(entries[0].Time), Subject: entries[0].Subject}
+		_, b.Stream = s.Node.Meta().FindTaking(st.Account(), b.Subject)
+		s.mu.Lock()
+		b.Why = s.stuck[l]
+		s.mu.Unlock()
+		list = append(list, b)
+	}
+	return list
+}

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"weir/internal/protocol/api"
 	"weir/internal/protocol/wire"
 	"weir/internal/state/stream"
 )
@@ -24,6 +25,9 @@ func headerOf(block []byte, name string) string {
 	value, _ := wire.GetHeader(block, name)
 	return string(value)
 }
+
+// StreamOf returns the stream of the declared queue with a name.
+func StreamOf(name string) string { return api.QueueStreamPrefix + token(name) }
 
 // token escapes a text as in URLs, so that it is one token of a subject and no wildcard.
 func token(text string) string {

@@ -34,8 +34,8 @@ func (q *Queue) remove(ctx context.Context, cancels bool) (*api.JobResponse, err
 	if err != nil {
 		return nil, err
 	}
-	if req.State != "" && req.State != api.JobDelayed {
-		return nil, invalid("only the state delayed can be demanded of a job")
+	if req.State != "" && req.State != api.JobDelayed && req.State != api.JobUnfinished {
+		return nil, invalid("only the states delayed and unfinished can be demanded of a job")
 	}
 	for round := range maxRounds {
 		id := "remove " + req.ID + strconv.Itoa(round)
@@ -75,7 +75,7 @@ func (q *Queue) removeOnce(ctx context.Context, id string, req *api.JobRequest, 
 	switch {
 	case err != nil:
 		return outcome{}, err
-	case f == nil || (req.State != "" && f.State != req.State):
+	case f == nil || (req.State == api.JobDelayed && f.State != req.State):
 		return q.decide(ctx, id, outcome{}, nil)
 	case f.message == nil:
 		return q.planRemoval(ctx, id, f.Job)

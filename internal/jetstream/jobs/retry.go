@@ -43,8 +43,7 @@ func (q *Queue) retryOne(ctx context.Context, id string, req *api.JobRequest) (o
 	case err != nil || plan.Seq == 0:
 		return plan, err
 	case plan.Group == 0:
-		_, err := q.endRests(ctx, plan.Seq)
-		return outcome{Changed: 1}, err
+		return q.endRest(ctx, plan.Seq)
 	}
 	id += " letter"
 	_, err = q.errands.moveLetters.ask(ctx, q.Service, plan.Group, letterMove{letterQuery: q.letterQuery(), Return: plan.Seq, Request: id})
@@ -87,6 +86,19 @@ func (q *Queue) planRetry(ctx context.Context, id string, req *api.JobRequest) (
 		return outcome{}, err
 	}
 	return q.decide(ctx, id, plan, change)
+}
+
+// endRest makes one job due. That is true, too, of a job that is due already, as after an earlier
+// try. A job that has no attempt left keeps waiting.
+func (q *Queue) endRest(ctx context.Context, seq uint64) (outcome, error) {
+	if n, err := q.endRests(ctx, seq); n > 0 || err != nil {
+		return outcome{Changed: n}, err
+	}
+	f, err := q.findInQueue(ctx, &wanted{Seq: seq})
+	if f != nil && f.State == api.JobRetrying && f.Due.After(q.Clock.Now()) {
+		return outcome{}, err
+	}
+	return outcome{Changed: 1}, err
 }
 
 // endRests makes a job that is retrying due, or all of them if seq is 0, and counts them.

@@ -3,6 +3,7 @@ package jsapi
 import (
 	"strings"
 	"sync"
+	"time"
 
 	"weir/internal/base"
 	"weir/internal/jetstream/jobs"
@@ -176,3 +177,8 @@ func (j *jobCalls) release(key jobCallers, size int) {
 
 // OutboxFilled moves what a queue has decided for other streams.
 func (s *Service) OutboxFilled(st *replica.Stream) { s.jobs.Move(st) }
+
+// OutboxBacklogs returns what a queue has decided for other streams before a time, and still has.
+func (s *Service) OutboxBacklogs(st *replica.Stream, before time.Time) []jobs.Backlog {
+	return s.jobs.Backlogs(st, before)
+}

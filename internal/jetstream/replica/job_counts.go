@@ -88,6 +88,19 @@ func (s *Stream) appliedImage() (*msgstore.Snapshot, error) {
 	return s.store.Snapshot()
 }
 
+// Schedules returns the sequences of the first schedules that are yet to fire.
+func (s *Stream) Schedules(most int) ([]uint64, error) {
+	if !s.AppliedConfig().AllowMsgSchedules {
+		return nil, nil
+	}
+	image, err := s.appliedImage()
+	if err != nil {
+		return nil, err
+	}
+	defer image.Close()
+	return stream.Planned(image.ScanKeys, most)
+}
+
 // Only the message of a schedule has its target. These bound what one count reads.
 const (
 	mostSchedules     = 1000

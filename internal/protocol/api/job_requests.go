@@ -26,6 +26,8 @@ const (
 	// JobEnded selects the jobs that are done or cancelled, and JobRepeats the repeats.
 	JobEnded   JobState = "ended"
 	JobRepeats JobState = "repeats"
+	// JobUnfinished selects a job that is still in its queue.
+	JobUnfinished JobState = "unfinished"
 )
 
 // JobRequest is the body of all requests but those to add, repeat and declare.
@@ -141,6 +143,10 @@ type Job struct {
 	Due      time.Time         `json:"due,omitzero"`
 	Tracked  bool              `json:"tracked,omitempty"`
 	Repeat   *RepeatTimes      `json:"repeat,omitempty"`
+	// Schedule is the Nats-Schedule of a delayed job or a repeat, which is stored on
+	// ScheduleSubject.
+	Schedule        string `json:"schedule,omitempty"`
+	ScheduleSubject string `json:"schedule_subject,omitempty"`
 	// Stream and StreamSeq say where a dead letter or a record is stored.
 	Stream    string `json:"stream,omitempty"`
 	StreamSeq uint64 `json:"stream_seq,omitempty"`
@@ -163,7 +169,7 @@ type QueueCounts struct {
 	Ended    uint64 `json:"ended"`
 	Repeats  uint64 `json:"repeats"`
 	Paused   bool   `json:"paused"`
-	// MoreDelayed is as in JobCounts, for a stream whose schedules do not follow the layout.
+	// MoreDelayed means that schedules which follow no layout were too many to read.
 	MoreDelayed bool `json:"more_delayed,omitempty"`
 	AbandonedCount
 }
