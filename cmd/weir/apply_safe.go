@@ -1,14 +1,17 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math"
 	"slices"
 
+	"weir/internal/base"
 	"weir/internal/jetstream/configured"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/subject"
+	"weir/internal/state/stream"
 )
 
 // checkSafe returns an error unless all changes of a plan are known to be harmless.
@@ -41,24 +44,30 @@ func (s *session) listSubjects(stream, pattern string, except []string, visit fu
 	}
 	return s.eachPageOfSubjects(stream, pattern, func(cfg *api.StreamConfig, subjects []string) error {
 		for some := range slices.Chunk(slices.DeleteFunc(subjects, isExcepted), requestsAtOnce) {
-			targets := map[string]string{}
+			targets, errs := make([]string, len(some)), make([]error, len(some))
 			if cfg.AllowMsgSchedules {
-				err := s.readSchedules(stream, some, func(d *delayedJob) error {
-					targets[d.StoredOn] = d.Subject
-					return nil
-				})
-				if err != nil {
-					return err
-				}
+				base.Parallel(len(some), len(some), func(i int) { targets[i], errs[i] = s.scheduleTarget(stream, some[i]) })
 			}
-			for _, stored := range some {
-				if err := visit(stored, targets[stored]); err != nil {
+			if err := cmp.Or(errs...); err != nil {
+				return err
+			}
+			for i, stored := range some {
+				if err := visit(stored, targets[i]); err != nil {
 					return err
 				}
 			}
 		}
 		return nil
 	})
+}
+
+// scheduleTarget returns the target of the schedule on a subject, or "" if there is none.
+func (s *session) scheduleTarget(name, literal string) (string, error) {
+	m, err := s.message(name, api.StreamMsgGetRequest{LastFor: literal})
+	if m == nil || !stream.IsSchedule(m.Header) {
+		return "", err
+	}
+	return stream.ScheduleTarget(m.Header), nil
 }
 
 // eachPageOfSubjects visits the subjects of a stream that have messages and match a pattern, in

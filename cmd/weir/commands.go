@@ -31,7 +31,7 @@ func commands() []command {
 		{"apply", "apply [flags]", "create and change streams as a file says", applyUsage, (*e).apply},
 		{"alarms", "alarms STREAM", "say how long messages may wait, or that they may be lost", alarmsUsage, (*e).alarms},
 		{"jobs", "jobs [COMMAND]", "show queues; list, retry and cancel jobs", jobsUsage, (*e).jobs},
-		{name: "jobs list"}, {name: "jobs show"}, {name: "jobs retry"}, {name: "jobs cancel"},
+		{name: "jobs list"}, {name: "jobs show"}, {name: "jobs retry"}, {name: "jobs cancel"}, {name: "jobs remove"},
 		{"letters", "letters COMMAND", "list, send back and discard dead letters", lettersUsage, (*e).letters},
 		{name: "letters list"}, {name: "letters show"}, {name: "letters send-back"}, {name: "letters discard"},
 		{"replay", "replay STREAM", "publish a stream's messages again", replayUsage, (*e).replay},

@@ -190,7 +190,7 @@ func TestCancelNeedsTheRightToDelete(t *testing.T) {
 		s := &site{t: t, Reloaded: servertest.StartReloaded(t, `jetstream { streams { A { consumers { c {} } }, B { deny_delete: true, consumers { c {} } } } }
 			authorization { users: [{user: app, password: pw, permissions { publish { deny: "$JS.API.STREAM.MSG.DELETE.A" } }}] }`)}
 		s.app = s.User("app")
-		for stream, want := range map[string]string{"A": "Permissions Violation", "B": "The stream refuses"} {
+		for stream, want := range map[string]string{"A": "no permission to publish to $JS.API.STREAM.MSG.DELETE.A", "B": "message delete not permitted"} {
 			s.publish(stream, 1, "job")
 			newDesk(t).want("jobs cancel "+stream+" c 1 -f --user app --password pw -s "+s.ClientURL(), 1, want)
 			s.has(stream, words{"job": 1})

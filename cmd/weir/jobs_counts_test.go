@@ -45,10 +45,10 @@ func TestCountsOfRandomQueues(t *testing.T) {
 					waiting -= n
 				case 3:
 					target := random.IntN(3) // the last is not for the consumer
-					header := nats.Header{"Nats-Schedule": {"@every 24h"}, "Nats-Schedule-Target": {fmt.Sprint(jobs.name, ".", target)}}
+					header := nats.Header{"Nats-Schedule": {[]string{"@every 24h", "@at 2099-01-31T08:00:00Z"}[step%2]}, "Nats-Schedule-Target": {fmt.Sprint(jobs.name, ".", target)}}
 					_, err := s.js.PublishMsg(t.Context(), &nats.Msg{Subject: fmt.Sprint(jobs.name, ".later", step), Header: header})
 					s.check(err)
-					delayed += 1 - target/2
+					delayed += (1 - target/2) * (step % 2) // a repeat is no delayed job
 				case 4:
 					jobs.move()
 				default:

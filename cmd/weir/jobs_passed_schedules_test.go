@@ -19,7 +19,7 @@ func TestListsOfAQueueWhoseFilterMatchesSchedules(t *testing.T) {
 		s.check(err)
 		jobs.send(1)
 		s.play([]commandStep{
-			{"jobs", "", 0, "JOBS c 2 1 0 0 "},
+			{"jobs", "", 0, "JOBS c 2 0 0 0 "},
 			{"jobs list JOBS c --state waiting", "", 0, `ADDED 1 JOBS.0 \S+ 3 JOBS.0 \S+$`},
 			{"jobs list JOBS c --state delayed", "", 0, "REPEATS 2 JOBS.1 "},
 		})

@@ -22,7 +22,7 @@ func TestPutOffJobIsShownAndLate(t *testing.T) {
 		s.check(err)
 		time.Sleep(2 * time.Minute)
 		jobs.send(1)
-		s.weir("", 0, `JOBS c 1 1 0 0 - \d+ m?s`, "jobs")
+		s.weir("", 0, `JOBS c 1 0 0 0 - \d+ m?s`, "jobs")
 		jobs.take(c, 1, func(m jetstream.Msg) error {
 			_, err := s.js.Conn().Request(m.Reply(), []byte(`-NAK {"delay": "1h", "count": false, "reason": "busy"}`), time.Second)
 			return err
@@ -30,7 +30,7 @@ func TestPutOffJobIsShownAndLate(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		s.wantNoProblem("JOBS") // the schedule is older than the deadline
 		s.play([]commandStep{
-			{"jobs", "", 0, "JOBS c 0 1 0 1 "},
+			{"jobs", "", 0, "JOBS c 0 0 0 1 "},
 			{"jobs list JOBS c", "", 0, "2 JOBS.0 retrying 1 .* put_off: busy$"},
 			{"jobs show JOBS c 1", "", 0, "State delayed: "},
 		})

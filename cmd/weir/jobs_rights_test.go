@@ -18,7 +18,8 @@ func TestJobsOfUsersWhoMayAskOnlyAboutTheQueue(t *testing.T) {
 			authorization { users: [
 				{user: app, password: pw}
 				{user: lists, password: pw, permissions { publish { deny: ["$JS.API.STREAM.INFO.LOG"] } }}
-				{user: queue, password: pw, permissions { publish: ["$JS.API.STREAM.NAMES", "$JS.API.*.*.JOBS", "$JS.API.*.*.JOBS.c"] }}
+				{user: queue, password: pw, permissions { publish: ["$JS.API.STREAM.NAMES", "$JS.API.*.*.JOBS", "$JS.API.*.*.JOBS.c", "$JS.API.JOB.*.*.JOBS.c"] }}
+				{user: general, password: pw, permissions { publish: ["$JS.API.STREAM.>", "$JS.API.CONSUMER.>"] }}
 			] }`)}
 		s.app = s.User("app")
 		s.publish("JOBS", 2, "job")
@@ -28,8 +29,10 @@ func TestJobsOfUsersWhoMayAskOnlyAboutTheQueue(t *testing.T) {
 			want    []string
 		}{
 			{"jobs --user lists", 0, []string{"JOBS", "OTHER", "DEAD in DEAD"}},
-			{"jobs --user queue", 0, []string{"JOBS", "?", "may not ask about the queues of DEAD, LOG, OTHER"}},
-			{"jobs --json --user queue", 0, []string{`"waiting":2`, `"dead_unknown":true`}},
+			{"jobs --user queue", 0, []string{"JOBS", "may not ask about the queues of DEAD, LOG, OTHER", "$JS.API.JOB.READ.>"}},
+			{"jobs --json --user queue", 0, []string{`"waiting":2`, `"dead":0`}},
+			{"jobs --user general", 1, []string{"permission to publish to $JS.API.JOB.READ.*.JOBS.c"}},
+			{"jobs retry JOBS c --user general", 1, []string{"permission to publish to $JS.API.JOB.ADMIN.*.JOBS.c"}},
 			{"jobs list JOBS --user queue", 0, []string{"JOBS"}},
 			{"jobs list JOBS c --user queue", 0, []string{"2 more jobs wait"}},
 			{"jobs retry JOBS c --user queue", 0, []string{"0 jobs"}},

@@ -2,8 +2,8 @@ package main
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
-	"time"
 
 	"weir/internal/base"
 	"weir/internal/protocol/api"
@@ -36,22 +36,141 @@ var jobStates = map[api.PendingState]string{
 	"ended":             "The consumer is done with it, and there is no dead letter. Servers keep no record of whether it was acknowledged, given up (at max_deliver or by a worker), skipped, deleted or sent back.",
 }
 
+// get returns the command's job, or an error if the queue knows none.
+func (c *jobsCommand) get() (*api.Job, error) {
+	answer, err := c.askJobs("READ.GET", c.job)
+	if err == nil && answer.Job == nil {
+		err = fmt.Errorf("the queue does not know job %s. It forgets a job that has ended, unless that is tracked", c.jobName())
+	}
+	return answer.Job, err
+}
+
+// fate describes the command's job in the terms of a consumer.
 func (c *jobsCommand) fate() (*jobFate, error) {
+	fate := &jobFate{PendingMessage: api.PendingMessage{Seq: c.job.Seq}}
+	if c.job.Ref != "" {
+		job, err := c.get()
+		if err != nil {
+			return nil, err
+		}
+		fate.Seq = job.Seq
+	}
 	var page api.ConsumerPendingResponse
-	if err := c.askConsumer("PENDING", api.ConsumerPendingRequest{From: c.seq, Limit: 1, Trace: true}, &page); err != nil {
+	if err := c.askConsumer("PENDING", api.ConsumerPendingRequest{From: fate.Seq, Limit: 1}, &page); err != nil {
 		return nil, err
 	}
-	fate := &jobFate{PendingMessage: api.PendingMessage{Seq: c.seq}}
-	if len(page.Messages) > 0 && page.Messages[0].Seq == c.seq {
+	if len(page.Messages) > 0 && page.Messages[0].Seq == fate.Seq {
 		fate.PendingMessage = page.Messages[0]
-	} else if err := c.trace(fate, page.Undelivered); err != nil {
+	} else if err := c.describeUndelivered(fate); err != nil {
 		return nil, err
 	}
-	fate.Meaning = cmp.Or(fate.Meaning, jobStates[fate.State])
+	fate.Meaning = jobStates[fate.State]
 	return fate, nil
 }
 
+// describeUndelivered completes the fate of a job that is not pending.
+func (c *jobsCommand) describeUndelivered(fate *jobFate) error {
+	answer, err := c.askJobs("READ.GET", api.JobRequest{Ref: c.job.Ref, Seq: fate.Seq})
+	if err != nil {
+		return err
+	}
+	q, err := c.queue(c.stream, c.consumer)
+	if err != nil {
+		return err
+	}
+	job := answer.Job
+	if job == nil {
+		return q.describeUnknown(fate)
+	}
+	fate.Subject = job.Subject
+	switch {
+	case job.State == api.JobDead:
+		fate.State, fate.Deliveries, fate.Attempts = "dead_letter", uint64(job.Attempts), job.Failures
+		fate.LetterStream, fate.LetterSeq = job.Stream, job.StreamSeq
+	case !q.takes(job.Subject):
+		fate.State = "filtered"
+	case job.State == api.JobDelayed:
+		d := delayedOf(job)
+		fate.State, fate.Due, fate.jobSchedule = jobDelayed, d.Due, d.jobSchedule
+	default:
+		fate.State = cmp.Or(pendingStates[job.State], "ended")
+	}
+	return nil
+}
+
+// pendingStates has the states of unfinished jobs that were not pending a moment ago.
+var pendingStates = map[api.JobState]api.PendingState{
+	api.JobWaiting: jobWaiting, api.JobRunning: api.PendingInFlight, api.JobRetrying: api.PendingRetry, api.JobGivenUp: api.PendingAbandoned,
+}
+
+// describeUnknown completes the fate of a sequence at which the queue has no job.
+func (q *queue) describeUnknown(fate *jobFate) error {
+	var stream api.StreamInfo
+	stored, err := q.message(q.Stream, api.StreamMsgGetRequest{Seq: fate.Seq})
+	if err := cmp.Or(err, q.ask("STREAM.INFO."+q.Stream, struct{}{}, &stream)); err != nil {
+		return err
+	}
+	if fate.Seq > stream.State.LastSeq {
+		return fmt.Errorf("the stream ends at sequence %d", stream.State.LastSeq)
+	}
+	fate.State = "ended"
+	if stored != nil {
+		fate.Subject = stored.Subject
+	}
+	if stored != nil && !q.takes(stored.Subject) {
+		fate.State = "filtered"
+	}
+	return nil
+}
+
+// showByRef describes a job as the libraries do.
+func (c *jobsCommand) showByRef() error {
+	job, err := c.get()
+	if err != nil {
+		return err
+	}
+	for _, name := range job.Omitted {
+		answer, err := c.askJobs("READ.GET", api.JobRequest{Ref: job.Ref, Seq: job.Seq, Part: name})
+		if err == nil && answer.Job != nil {
+			err = json.Unmarshal(base.JSON(answer.Job), job) // it has no other field
+		}
+		if err != nil {
+			return err
+		}
+	}
+	job.Omitted = nil
+	if c.json {
+		return printLine(c.stdout, job)
+	}
+	t := newTable(c.stdout)
+	row := func(title, text string) {
+		if text != "" {
+			t.row(title, text)
+		}
+	}
+	row("Ref", job.Ref)
+	t.row("Job", job.Seq)
+	row("Subject", job.Subject)
+	row("State", string(job.State))
+	row("Why", c.whyItWaits(pendingStates[job.State]))
+	row("Worker", workerName(job.Worker))
+	if !job.Due.IsZero() {
+		t.row("Due", &job.Due)
+	}
+	if job.State == api.JobDead {
+		t.row("Dead letter", fmt.Sprint(job.Stream, " ", job.StreamSeq))
+	}
+	t.attempts(job.Failures)
+	row("Data", startOf(job.Data))
+	row("Progress", startOf(job.Progress))
+	row("Output", startOf(job.Output))
+	return t.Flush()
+}
+
 func (c *jobsCommand) show() error {
+	if c.job.Ref != "" {
+		return c.showByRef()
+	}
 	fate, err := c.fate()
 	if err != nil {
 		return err
@@ -63,7 +182,7 @@ func (c *jobsCommand) show() error {
 	t.row("Job", fate.Seq)
 	t.row("Subject", fate.Subject)
 	t.row("State", stateOf(fate.State)+": "+fate.Meaning)
-	if why := c.whyItWaits(fate); why != "" {
+	if why := c.whyItWaits(fate.State); why != "" {
 		t.row("Why", why)
 	}
 	if fate.Client != nil {
@@ -92,8 +211,7 @@ func (c *jobsCommand) show() error {
 
 // payload returns the start of a job's payload, or "" if it is gone or the user may not read it.
 func (c *jobsCommand) payload(fate *jobFate) string {
-	const shown = 400
-	stream, seq := c.stream, c.seq
+	stream, seq := c.stream, fate.Seq
 	if fate.State == "dead_letter" {
 		stream, seq = fate.LetterStream, fate.LetterSeq
 	}
@@ -101,7 +219,11 @@ func (c *jobsCommand) payload(fate *jobFate) string {
 	if !c.askIfAllowed(c.login.apiSubject("STREAM.MSG.GET."+stream), api.StreamMsgGetRequest{Seq: seq}, &stored) || stored.Message == nil {
 		return ""
 	}
-	data := stored.Message.Data
+	return startOf(stored.Message.Data)
+}
+
+func startOf(data []byte) string {
+	const shown = 400
 	start := fmt.Sprintf("%.*s", shown, data) // counts whole characters
 	if len(start) < len(data) {
 		return fmt.Sprintf("%s... (%s in all)", visibleWord(start), base.Size(int64(len(data))))
@@ -110,10 +232,10 @@ func (c *jobsCommand) payload(fate *jobFate) string {
 }
 
 // whyItWaits says why a job that could run now does not, or returns "".
-func (c *jobsCommand) whyItWaits(fate *jobFate) string {
+func (c *jobsCommand) whyItWaits(state api.PendingState) string {
 	const busy = "All workers are busy."
 	var info api.ConsumerInfo
-	if fate.State != jobWaiting && fate.State != api.PendingDue {
+	if state != jobWaiting && state != api.PendingDue {
 		return ""
 	}
 	if !c.askIfAllowed(c.login.apiSubject("CONSUMER.INFO."+c.stream+"."+c.consumer), struct{}{}, &info) || info.Config == nil {
@@ -129,72 +251,9 @@ func (c *jobsCommand) whyItWaits(fate *jobFate) string {
 	case info.NumWaiting > 0 || info.PushBound:
 		return ""
 	}
-	var page api.ConsumerPendingResponse
-	if c.askConsumer("PENDING", api.ConsumerPendingRequest{Limit: 1, Count: true}, &page) == nil && page.Counts != nil && page.Counts.Running > 0 {
+	var n api.JobResponse
+	if c.askIfAllowed(c.login.apiSubject("JOB.READ.COUNT."+c.stream+"."+c.consumer), struct{}{}, &n) && n.Counts != nil && n.Counts.Running > 0 {
 		return busy
 	}
 	return "No worker asks for a job."
-}
-
-// trace finds the fate of a job that is not pending.
-func (c *jobsCommand) trace(fate *jobFate, undelivered bool) error {
-	var stream api.StreamInfo
-	stored, err := c.message(c.stream, api.StreamMsgGetRequest{Seq: c.seq})
-	if err != nil {
-		return err
-	}
-	q, err := c.queue(c.stream, c.consumer)
-	if err := cmp.Or(err, c.ask("STREAM.INFO."+c.stream, struct{}{}, &stream)); err != nil {
-		return err
-	}
-	if stored != nil {
-		fate.Subject = stored.Subject
-	}
-	switch d := asDelayed(stored); {
-	case c.seq > stream.State.LastSeq:
-		return fmt.Errorf("the stream ends at sequence %d", stream.State.LastSeq)
-	case undelivered:
-		fate.State = jobWaiting
-		return nil
-	case d != nil && stream.Config.AllowMsgSchedules && q.takes(d.Subject):
-		fate.State, fate.Subject, fate.Due, fate.jobSchedule = jobDelayed, d.Subject, d.Due, d.jobSchedule
-		return nil
-	case stored != nil && !q.takes(fate.Subject):
-		fate.State = "filtered"
-		return nil
-	case stored != nil && stream.Config.Retention == api.WorkQueueRetention:
-		fate.State = "abandoned"
-	default:
-		fate.State = "ended"
-	}
-	return q.findLetter(fate, &stream, stored)
-}
-
-// findLetter looks for the latest letter of a job. stored is the job's message, or nil.
-func (q *queue) findLetter(fate *jobFate, stream *api.StreamInfo, stored *api.StoredMsg) error {
-	store, err := q.letterStream()
-	if err != nil || store == "" {
-		return err
-	}
-	var l api.Letter
-	req := api.LettersRequest{Filter: q.letterSubject(), Letters: &api.LetterSelection{Stream: q.Stream, Consumer: q.Name, Seq: fate.Seq}}
-	err = q.eachPageOfLetters(store, &req, func(page []api.Letter) error {
-		if len(page) > 0 {
-			l = page[len(page)-1]
-		}
-		return nil
-	})
-	if err != nil || l.Seq == 0 || stored != nil && l.Time.Before(stored.Time) && l.Time.Before(stream.Created) {
-		return err
-	}
-	fate.LetterStream, fate.LetterSeq = store, l.Seq
-	// A letter from before the stream's creation is of an earlier stream with that name, unless a
-	// restore has renewed that time. Only a message that is older than its stream shows a restore.
-	isOlder := func(t time.Time) bool { return t.Unix() > 0 && t.Before(stream.Created) }
-	if isOlder(l.Time) && !isOlder(stream.State.FirstTime) && !isOlder(stream.State.LastTime) {
-		fate.Meaning = "The consumer is done with it. A dead letter has its sequence, but is older than the stream: it is this job's only if the stream was restored."
-		return nil
-	}
-	fate.State, fate.Meaning, fate.Subject, fate.Deliveries, fate.Attempts = "dead_letter", "", l.Subject, l.Deliveries, l.Attempts
-	return nil
 }

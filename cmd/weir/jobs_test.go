@@ -24,7 +24,8 @@ func TestQueueByState(t *testing.T) {
 			{"letters list DEAD", "", 0, "REASON$"}, // although it has a queue with letters of its own
 		})
 		jobs.send(10)
-		for name, schedule := range map[string]string{"once": "@at 2099-01-31T08:00:00Z", "often": "@every 24h"} {
+		for _, later := range [][2]string{{"once", "@at 2099-01-31T08:00:00Z"}, {"often", "@every 24h"}} {
+			name, schedule := later[0], later[1]
 			_, err := s.js.PublishMsg(t.Context(), &nats.Msg{Subject: "JOBS." + name, Header: nats.Header{"Nats-Schedule": {schedule}, "Nats-Schedule-Target": {"JOBS.1"}}})
 			s.check(err)
 		}
@@ -33,8 +34,8 @@ func TestQueueByState(t *testing.T) {
 		jobs.take(c, 1, nil)
 		time.Sleep(30 * time.Second)
 		s.play([]commandStep{
-			{"jobs", "", 0, `OLDEST LETTERS DEAD c 1 .* JOBS c 6 2 1 2 1 3\d s DEAD.jobs in DEAD$`},
-			{"jobs list JOBS --json", "", 0, `^{"stream":"JOBS","consumer":"c","waiting":6,"delayed":2,"running":1,"retrying":2,"dead":1,`},
+			{"jobs", "", 0, `OLDEST LETTERS DEAD c 1 .* JOBS c 6 1 1 2 1 3\d s DEAD.jobs in DEAD$`},
+			{"jobs list JOBS --json", "", 0, `^{"stream":"JOBS","consumer":"c","waiting":6,"delayed":1,"running":1,"retrying":2,"dead":1,`},
 			{"jobs list JOBS c", "", 0, "4 JOBS.1 running .* 6 more jobs wait"},
 			{"jobs list JOBS c --state waiting --limit 2", "", 0, `ADDED 5 JOBS.0 \S+ 6 JOBS.1 \S+ These are the first 2`},
 			{"jobs list JOBS c --state waiting --subject *.1 --json", "", 0, `^{"seq":6,\S* {"seq":8,\S* {"seq":10,\S*$`},
@@ -53,7 +54,7 @@ func TestQueueByState(t *testing.T) {
 			{"jobs cancel JOBS c 11 -f", "", 0, "Cancelled 1 job"},
 		})
 		s.wantNoProblem("JOBS")
-		s.weir("", 0, "JOBS c 5 1 1 1 1 ", "jobs")
+		s.weir("", 0, "JOBS c 5 0 1 1 1 ", "jobs")
 	})
 }
 
@@ -99,7 +100,8 @@ func TestLetterOfARestoredStream(t *testing.T) {
 		d.want(show, 0, "dead: ")
 		site.must("STREAM.DELETE.JOBS", "")
 		work(jetstream.Msg.Ack)
-		d.want(show, 0, "ended: ", "only if the stream was restored")
+		d.want(show, 0, "ended: ")
+		d.want(strings.Replace(show, "show", "retry", 1), 1, "is not waiting for a retry")
 	})
 }
 
@@ -136,7 +138,7 @@ func TestCancelSparesWorkers(t *testing.T) {
 		jobs.take(c, 1, nil)
 		jobs.take(c, 1, func(m jetstream.Msg) error { return m.NakWithDelay(time.Hour) })
 		jobs.take(c, 1, s.nak("busy"))
-		s.weir("", 1, "A worker of consumer c got it", "jobs", "cancel", "JOBS", "idle", "1", "-f")
+		s.weir("", 1, "A worker got it", "jobs", "cancel", "JOBS", "idle", "1", "-f")
 		time.Sleep(2 * time.Minute)
 		s.play([]commandStep{
 			{"jobs show JOBS c 1", "", 0, "retrying: It is delivered again"},

@@ -10,6 +10,7 @@ import (
 	"weir/internal/base"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/subject"
+	"weir/internal/protocol/wire"
 	"weir/internal/state/stream"
 )
 
@@ -226,7 +227,8 @@ func (c *replayCommand) isOutdated(schedule *api.StoredMsg) (bool, error) {
 	if err != nil || last == nil || last.Sequence != schedule.Sequence {
 		return true, err
 	}
-	if d := asDelayed(schedule); d.Due != nil && d.Due.Before(clock.Now()) {
+	pattern, _ := wire.GetHeader(schedule.Header, "Nats-Schedule")
+	if due, err := time.Parse("@at "+time.RFC3339, string(pattern)); err == nil && due.Before(clock.Now()) {
 		return c.hasRun(schedule)
 	}
 	return false, nil

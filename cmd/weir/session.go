@@ -135,14 +135,24 @@ const requestTimeout = 30 * time.Second
 // errOlderServers is the error of a request with a field that the servers do not know.
 var errOlderServers = errors.New("the servers are too old for this command: upgrade them, or use the program of their release")
 
+// These are the errors of a request without an answer.
+var (
+	errNoAnswer    = errors.New("the servers do not answer")
+	errNoJetStream = errors.New("JetStream does not answer: log in as a user of the stream's account")
+)
+
 // ask sends a request to the JetStream API. answer may be nil.
 func (s *session) ask(request string, body, answer any) error {
+	return s.askWith(nil, request, body, answer)
+}
+
+func (s *session) askWith(header nats.Header, request string, body, answer any) error {
 	subject := s.login.apiSubject(request)
-	ctx, cancel := context.WithTimeoutCause(s.refusals.contextFor(s.ctx, subject), requestTimeout, errors.New("the servers do not answer"))
+	ctx, cancel := context.WithTimeoutCause(s.refusals.contextFor(s.ctx, subject), requestTimeout, errNoAnswer)
 	defer cancel()
-	m, err := s.nc.RequestWithContext(ctx, subject, base.JSON(body))
+	m, err := s.nc.RequestMsgWithContext(ctx, &nats.Msg{Subject: subject, Header: header, Data: base.JSON(body)})
 	if errors.Is(err, nats.ErrNoResponders) {
-		return errors.New("JetStream does not answer: log in as a user of the stream's account")
+		return errNoJetStream
 	} else if err != nil {
 		return cmp.Or(context.Cause(ctx), err)
 	}
