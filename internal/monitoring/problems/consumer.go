@@ -355,7 +355,7 @@ func (c *Consumer) describe(now time.Time) (what, cause, action string) {
 		return "is late", cause, action
 	case LettersWaiting:
 		return "cannot store " + counted(c.DeadLetters.Waiting, "dead letter", "dead letters"),
-			fmt.Sprintf("%s The dead letters count as ack pending until they are stored.", sentence(c.DeadLetters.Error)),
+			sentence(c.DeadLetters.Error) + " " + c.effectOfWaitingLetters(),
 			adviceForLetters(c.DeadLetters.Cause) + " The consumer tries again by itself."
 	case GivingUp:
 		fate := "No dead letters keep them: let the application set weir.dead_letter."

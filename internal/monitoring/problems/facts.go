@@ -135,6 +135,7 @@ type Stream struct {
 	BadOption string
 	Unclaimed *Unclaimed // nil if it has no such messages
 	Future    Future
+	Outbox    []Outbox
 }
 
 // Future is what a clock that was ahead has left in a stream; see replica.Future.

@@ -34,6 +34,7 @@ func (fd *Finder) Find(f *Facts, now time.Time) Report {
 	for i := range f.Streams {
 		s.stream(&f.Streams[i])
 		s.future(&f.Streams[i])
+		s.outbox(&f.Streams[i])
 	}
 	for i := range f.Configured {
 		s.configured(&f.Configured[i])

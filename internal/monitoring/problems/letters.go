@@ -23,6 +23,14 @@ func adviceForLetters(cause error) string {
 	return "Check that the dead-letter stream has a leader and accepts messages."
 }
 
+// effectOfWaitingLetters says what it means for other messages that dead letters are not stored.
+func (c *Consumer) effectOfWaitingLetters() string {
+	if c.Jobs != nil && c.Jobs.Retries != nil {
+		return "These jobs stay in the queue until their letters are stored, and take no place of max_ack_pending."
+	}
+	return "The dead letters count as ack pending until they are stored."
+}
+
 // lettersProblem describes a consumer that stores many dead letters, but finishes most messages.
 func (c *Consumer) lettersProblem() Problem {
 	return c.problem(NewLetters, Warning, c.lettersSince, "has "+counted(c.newLetters, "new dead letter", "new dead letters"), "They go to "+c.DeadLetter+"."+c.frequentReason(),

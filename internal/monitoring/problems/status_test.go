@@ -62,7 +62,7 @@ func TestWhatFactsMean(t *testing.T) {
 		{"full disks", []Facts{{DiskFull: "x"}, withStreams(Facts{DiskFull: "x"}, Stream{Refusals: []Refusal{{apierr.JSStreamStoreFailedF("disk"), 1, noon}}})},
 			"critical: The disks of n1 and n2 are full", ""},
 		{"little room", one(Facts{DiskFree: 9 << 30, DiskSize: 100 << 30}), "warning: The disk of n1 is nearly full", "9 GiB of 100 GiB"},
-		{"two certificates", one(Facts{Certificates: []ExpiringCertificate{{false, "soon"}, {true, "expired"}}}), "critical: A certificate of n1 is not valid", "Expired."},
+		{"two certificates", one(Facts{Certificates: []ExpiringCertificate{{Warning: "soon"}, {Invalid: true, Warning: "expired"}}}), "critical: A certificate of n1 is not valid", "Expired."},
 		{"one server without an account", []Facts{{}, withoutA, {}}, "warning: 1 stream cannot be used on n2", "Only if no server should have them"},
 		{"two of them", []Facts{withoutA, withoutA, {}}, "warning: Streams cannot be used on n1 and n2, for lack of their account", "also where clients still use them"},
 		{"and a failure in another account", one(withStreams(withoutA, Stream{Account: "B", Name: "T", Failed: "x"})),

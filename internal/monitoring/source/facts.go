@@ -198,6 +198,9 @@ func (s *server) streamFacts(f *problems.Facts) {
 			x.ConsumerOption, x.UnknownOption = ignoredOptions(a.Config)
 			x.BadOption, x.Unclaimed, x.Gaps = fault, unclaimed(st, s.Clock.Now(), searchUntil), originGaps(st, alarms)
 			x.Future = problems.Future(st.Future(searchUntil))
+			for _, b := range s.API.OutboxBacklogs(st, s.Clock.Now().Add(-problems.OutboxTime)) {
+				x.Outbox = append(x.Outbox, problems.Outbox(b))
+			}
 			if b := s.Backup(st); b != nil {
 				x.Backup, x.BackupLoss, x.Unsaved, x.BackupUnread = b.Error, b.Loss, b.Unsaved, b.Unread
 			}
@@ -205,7 +208,7 @@ func (s *server) streamFacts(f *problems.Facts) {
 			x.Leaderless, x.Loss, x.Broken = true, s.Node.Loss(a), s.Node.Broken(a)
 		}
 		hasText := x.Backup+x.BackupLoss+x.ConsumerOption+x.UnknownOption+x.BadOption != ""
-		if x.Leaderless || x.Used > 0 || hasText || x.Unclaimed != nil || x.Future != (problems.Future{}) || len(x.Origins)+len(x.Gaps)+len(x.Refusals) > 0 {
+		if x.Leaderless || x.Used > 0 || hasText || x.Unclaimed != nil || x.Future != (problems.Future{}) || len(x.Origins)+len(x.Gaps)+len(x.Outbox)+len(x.Refusals) > 0 {
 			f.Streams = append(f.Streams, x)
 		}
 	}
