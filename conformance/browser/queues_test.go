@@ -193,8 +193,9 @@ func TestDeclaredNames(t *testing.T) {
 	const send jobs.Kind[int] = "send"
 	trial.Must(jobs.Declare(t.Context(), nc, hostileName, jobs.Settings{}))
 	queue := trial.Must(jobs.Declare(t.Context(), nc, "Büro: e.mail", jobs.Settings{}))
+	var ref string
 	for _, delay := range []time.Duration{0, 0, 0, time.Hour} {
-		trial.Must(send.Add(t.Context(), queue, 1, jobs.AddOptions{Delay: delay, Track: true}))
+		ref = trial.Must(send.Add(t.Context(), queue, 1, jobs.AddOptions{Delay: delay, Track: true})).Ref
 	}
 	if err := send.Repeat(t.Context(), queue, "weekly", 1, jobs.RepeatOptions{Every: 168 * time.Hour}); err != nil {
 		t.Fatal(err)
@@ -208,7 +209,7 @@ func TestDeclaredNames(t *testing.T) {
 	p.wantOnlyText(1280)
 	p.do("filter", typeInto("main input[type=search]", "o: E.m"))
 	p.until("one row is left", `document.querySelectorAll(".queues tbody tr").length === 1`)
-	for column, want := range map[string]string{"Queue": "Büro: e.mail", "Waiting": "2", "Delayed": "2", "Dead": "1"} {
+	for column, want := range map[string]string{"Queue": "Büro: e.mail", "Waiting": "2", "Delayed": "1", "Dead": "1"} {
 		p.wait(".queues td[data-title="+column+"]", want)
 	}
 	p.do("open the queue", click(".queues td[data-title=Queue] a"))
@@ -216,6 +217,8 @@ func TestDeclaredNames(t *testing.T) {
 	p.visit("#/streams/APP/"+url.PathEscape(stream)+"?tab=schedules", stream)
 	p.waitForSchedules(2)
 	p.wait("table[aria-label=Schedules] tbody tr:first-child", "weekly")
+	p.visit("#/find?text="+url.PathEscape("Büro: e.mail "+ref), "e.mail")
+	p.wait("table[aria-label=Jobs]", "delayed")
 }
 
 // TestRetriesAreNotGreen looks at queues whose jobs all wait for their retries, with and without
@@ -276,7 +279,7 @@ func TestRatesOfQueues(t *testing.T) {
 // TestQueuesThatCannotBeCounted checks that the page shows no zero for what it does not know.
 func TestQueuesThatCannotBeCounted(t *testing.T) {
 	c := startCluster(t, 3, strings.Replace(accounts, "{ user: reader,", `{ user: limited, password: pw, permissions: { publish: {
-		deny: ["$JS.API.CONSUMER.LIST.QUEUE_secret", "$JS.API.CONSUMER.PENDING.QUEUE_emails.*", "$JS.API.STREAM.NAMES"] } } }, { user: reader,`, 1))
+		deny: ["$JS.API.CONSUMER.LIST.QUEUE_secret", "$JS.API.JOB.READ.COUNT.QUEUE_emails.*", "$JS.API.STREAM.NAMES"] } } }, { user: reader,`, 1))
 	_, js := connect(t, c.Nodes[0], "app")
 	makeStream(t, js, jetstream.StreamConfig{Name: "DEAD", Subjects: []string{"dead.>"}, Replicas: 3}, 0)
 	for name, replicas := range map[string]int{"emails": 3, "secret": 3, "single": 1} {
@@ -302,7 +305,8 @@ func TestQueuesThatCannotBeCounted(t *testing.T) {
 	p.wait(queueCell("QUEUE_emails", "State"), "not known")
 	p.wait(queueCell("QUEUE_emails", "Retrying"), "?")
 	p.wait(queueCell("QUEUE_single", "Waiting"), "2")
-	p.wait(queueCell("QUEUE_single", "Dead"), "?")
+	p.wait(queueCell("QUEUE_emails", "Dead"), "?")
+	p.wait(queueCell("QUEUE_single", "Dead"), "0")
 	p.shoot("queues-limited")
 
 	c.Nodes[at].Kill()

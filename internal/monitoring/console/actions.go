@@ -26,10 +26,10 @@ var actionsAPI = []string{
 	"CONSUMER.LEADER.STEPDOWN.*.*",
 	"CONSUMER.PAUSE.*.*",
 	"CONSUMER.RESET.*.*",
-	"CONSUMER.RETRY.*.*",
 	"CONSUMER.UNPIN.*.*",
 	"CONSUMER.DELETE.*.*",
 	"CONSUMER.CREATE.*.*", // also updates consumers
+	"JOB.ADMIN.RETRY.*.*",
 }
 
 var errReadOnly = failure{http.StatusForbidden, "This console is read-only. To change something, set console { actions: true } in the configuration."}

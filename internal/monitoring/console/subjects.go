@@ -50,6 +50,8 @@ var readableAPI = []string{
 	"CONSUMER.LIST.*",
 	"CONSUMER.INFO.*.*",
 	"CONSUMER.PENDING.*.*",
+	"JOB.READ.COUNT.*.*",
+	"JOB.READ.GET.*.*",
 }
 
 // mayRead reports whether a subject is listed as a request that changes nothing.

@@ -1,11 +1,10 @@
-// Queues: which consumers are queues, and their jobs by state. The rules are those of weir jobs
-// (cmd/weir/jobs_queues.go), and a test in the browser compares the two.
+// Queues: which consumers are queues, and their jobs as the server counts them. weir jobs chooses
+// the same consumers (cmd/weir/jobs_queues.go), and a test in the browser compares the two.
 import { ask } from "../lib/api.js";
 import { inTurns } from "../lib/turns.js";
 import { fromEach, loginOf } from "./ask.js";
 import { consumers } from "./consumers.js";
 import { statusOf } from "./consumerstate.js";
-import { storeOf } from "./letters.js";
 import { streams } from "./streams.js";
 
 // isQueue reports whether a consumer outlasts its clients, and its ack means that a job is done.
@@ -35,7 +34,7 @@ const mostStreams = 1000, mostConsumers = 300;
 //   name     its consumer; a row without one has an error, or jobs that no consumer's filter matches
 //   status   the consumer as consumers() describes it
 //   counts   its jobs by state
-//   letters  { subject, store, number }; number is undefined if the letters cannot be counted
+//   letters  the subject of its dead letters
 //   error    why the counts are lacking
 export async function queues(session, text) {
   const logins = session.logins.filter((l) => l === loginOf(session, l.account));
@@ -47,10 +46,11 @@ export async function queues(session, text) {
 async function queuesOfAccount(session, login, text) {
   const all = await matchingStreams(session, login, text);
   const candidates = all.list.filter(mayHaveQueues), chosen = firstStreams(candidates);
-  const statuses = await statusesOf(session, login, chosen), countLetters = letterCounter(login);
+  const statuses = await statusesOf(session, login, chosen);
   const describe = async (s, info) => ({
     name: info.name, status: statuses.find((c) => c.stream === s.name && c.name === info.name) ?? statusOf(login.account, info),
-    ...await countJobs(login, s, info), letters: await countLetters(info.config.metadata?.["weir.dead_letter"]),
+    letters: info.config.metadata?.["weir.dead_letter"],
+    ...await countsOf(login, s.name, info.name).then((counts) => ({ counts }), (error) => ({ error })),
   });
   const rows = await inTurns(chosen, async (s) => {
     const found = await rowsOf(login, s, describe).catch((error) => [{ error }]);
@@ -114,31 +114,23 @@ async function rowsOf(login, s, describe) {
 
 const noJobs = { waiting: 0, delayed: 0, running: 0, retrying: 0 };
 
-// countJobs returns { counts } or { error }. An empty stream needs no request.
-async function countJobs(login, s, info) {
-  if (Number(s.state.messages) + Number(info.num_pending) + info.num_ack_pending === 0) return { counts: noJobs };
-  try {
-    const { counts } = await ask(login, `$JS.API.CONSUMER.PENDING.${s.name}.${info.name}`, { limit: 1, count: true });
-    return counts ? { counts } : { error: new Error("Its server is too old to count jobs.") };
-  } catch (error) {
-    return { error };
-  }
-}
+// countsOf asks for the jobs of a queue by state.
+export const countsOf = async (login, stream, name) => (await ask(login, `$JS.API.JOB.READ.COUNT.${stream}.${name}`, {})).counts;
 
-// letterCounter returns a function that counts the dead letters on a subject, once for all queues
-// that share it. The function returns undefined if no stream stores the letters.
-function letterCounter(login) {
-  const asked = new Map();
-  const count = async (subject) => {
-    const store = await storeOf(login, subject);
-    if (!store) return undefined;
-    const { state } = await ask(login, `$JS.API.STREAM.INFO.${store}`, { subjects_filter: subject });
-    return { subject, store, number: state.subjects?.[subject] ?? 0 };
-  };
-  return (subject) => {
-    if (subject && !asked.has(subject)) asked.set(subject, count(subject).catch(() => ({ subject })));
-    return asked.get(subject);
-  };
+// findJob returns the jobs that a text such as "mail acme.send.~4fG" names by a declared queue and
+// a ref, one for each account that has it.
+export async function findJob(session, text) {
+  const [, name, ref] = /^(.+) +([\w%-]*\.[\w%-]*\.[\w%~-]+)$/.exec(text.trim()) ?? [];
+  if (!ref) return [];
+  const stream = `QUEUE_${encodeURIComponent(name).replace(/[.!~*'()]/g, (c) => `%${c.charCodeAt(0).toString(16).toUpperCase()}`)}`;
+  const found = await Promise.all(session.logins.filter((l) => !l.system && l === loginOf(session, l.account)).map(async (login) => {
+    const { job } = await ask(login, `$JS.API.JOB.READ.GET.${stream}.workers`, { ref }).catch((error) => {
+      if (error.status === 404) return {};
+      throw error;
+    });
+    return job ? [{ ...job, account: login.account, queue: stream }] : [];
+  }));
+  return found.flat();
 }
 
 // addedRate is how many jobs a second arrive: those that end, and those by which the backlog grows.

@@ -11,9 +11,10 @@ import { consumer } from "../data/consumers.js";
 import { numRetries, outlook, why } from "../data/consumerstate.js";
 import { options } from "../data/options.js";
 import { otherProblemsOf } from "../data/problems.js";
+import { countsOf } from "../data/queues.js";
 import { trends } from "../data/trends.js";
 import { ConsumerState } from "./consumers.js";
-import { Backlogs, Counts, Due, Pending, jobCounts } from "./jobs.js";
+import { Backlogs, Counts, Due, Pending } from "./jobs.js";
 import { Losses } from "./losses.js";
 import { Problems } from "./problems.js";
 import { Holders, Repair } from "./repair.js";
@@ -35,7 +36,8 @@ export function Consumer({ session, account, stream, name }) {
   const live = useSurvey(session, (s) => consumer(s, account, stream, name), [account, stream, name]);
   const hour = useSurvey(session, (s) => trends(s, { acc: account, stream }), [account, stream], 10000);
   const isQueue = Boolean(live.data?.info) && live.data.info.config.ack_policy !== "none" && live.data.status.state !== "no_leader";
-  const counts = useLive(async () => isQueue ? jobCounts(session, loginOf(session, account), live.data.status) : null, [session, account, stream, name, isQueue, live.data?.status.dead_letter]).data;
+  const counted = useLive(async () => isQueue ? countsOf(loginOf(session, account), stream, name) : null, [session, account, stream, name, isQueue]);
+  const counts = counted.error ? undefined : counted.data;
   const title = html`<h1><${Link} to=${["streams", account, stream]} /> / <${Name} of=${name} /></h1>`;
   if (!live.data) return html`${title}<${Waiting} live=${live} />`;
   const { status: c, info } = live.data;
@@ -47,7 +49,8 @@ export function Consumer({ session, account, stream, name }) {
     ${c.problem ? html`<${Problems} of=${[c.problem]}>${culprit && html`<a href=${to("messages", account, stream, { seq: culprit })}>Show the message</a>`}<//>` : !counts?.abandoned && html`<p class="why">${why(c, metadata, counts?.running)}</p>`}
     <${Problems} of=${otherProblemsOf(c)} />
     <${Pace} of=${c} />
-    ${counts && html`<${Counts} of=${counts} />`}
+    ${counts && html`<${Counts} of=${counts} hasLetters=${Boolean(c.dead_letter)} />`}
+    ${counted.error && html`<p class="soft">Its jobs cannot be counted. <${Name} of=${counted.error.message} most=${300} /></p>`}
     <${Losses} of=${c} />
     <${Backlogs} of=${c.jobs} />
     ${login && c.num_ack_pending + numRetries(c) > 0 && html`<${Pending} key=${JSON.stringify([c.account, c.stream, c.name])} session=${session} login=${login} of=${c} />`}

@@ -8,25 +8,16 @@ import { useLive } from "../lib/live.js";
 import { Ago, Card, Name, Panel, Tag } from "../lib/parts.js";
 import { Table } from "../lib/table.js";
 import { count, due, plural, time, visible } from "../lib/text.js";
-import { lettersOf } from "../data/letters.js";
 import { Attempts, endingOf } from "./attempts.js";
 
 // Due says when something is due.
 export const Due = ({ at }) => html`<span title=${time(at)}>${due(at)}</span>`;
 
-// jobCounts asks the server for a consumer's jobs by state. It returns null if the user may not ask,
-// or the server is too old.
-export async function jobCounts(session, login, c) {
-  const [page, letters] = await Promise.allSettled([
-    ask(login, `$JS.API.CONSUMER.PENDING.${c.stream}.${c.name}`, { limit: 1, count: true }), c.dead_letter && lettersOf(session, c),
-  ]);
-  return page.value?.counts ? { ...page.value.counts, dead: letters.value?.number } : null;
-}
-
 // Counts has the columns of weir jobs.
-export const Counts = ({ of: n }) => html`<div class="cards counts">${[
+export const Counts = ({ of: n, hasLetters }) => html`<div class="cards counts">${[
   ["Waiting", count(n.waiting)], ["Delayed", `${count(n.delayed)}${n.more_delayed ? "+" : ""}`], ["Running", count(n.running)], ["Retrying", count(n.retrying)],
-  ["Dead", n.dead === undefined ? undefined : count(n.dead)],
+  ["Dead", hasLetters ? count(n.dead) : undefined],
+  ...n.given_up > 0 ? [["Given up", count(n.given_up)]] : [],
   ...n.abandoned ? [["Abandoned", `${count(n.abandoned)}${n.more_abandoned ? "+" : ""}`]] : [],
 ].map(([title, value]) => html`<${Card} title=${title} value=${value} />`)}</div>`;
 
@@ -57,10 +48,12 @@ const pendingStates = {
   given_up: { name: "given up", level: "bad" },
 };
 
+const requestID = () => crypto.getRandomValues(new Uint32Array(4)).reduce((id, n) => id + n.toString(16).padStart(8, "0"), "");
+
 // Retry ends the wait for the retry of the message seq, or of all messages.
 export const Retry = ({ session, login, of, seq, done }) => html`<${Change} session=${session} login=${login} done=${done} title=${seq ? "Retry now" : "Retry all now"}
   question=${seq ? `Message ${count(seq)} goes to the next free client. Its attempts so far still count.` : "All messages that wait for a retry go to the next free clients. Their attempts so far still count."}
-  request=${() => ({ subject: `$JS.API.CONSUMER.RETRY.${of.stream}.${of.name}`, body: seq ? { seq } : {} })} />`;
+  request=${() => ({ subject: `$JS.API.JOB.ADMIN.RETRY.${of.stream}.${of.name}`, body: { id: requestID(), ...seq ? { seq } : { state: "retrying" } } })} />`;
 
 // Pending lists the messages that were delivered and are not finished, page by page. The address
 // has the sequence at which the page begins.

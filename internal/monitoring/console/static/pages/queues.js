@@ -61,7 +61,8 @@ function columns(list, hasAccounts) {
     { title: "State", beside: true, value: (q) => ranks[q.state.level], show: (q) => html`<span title=${q.state.cause}><${Tag} is=${q.state.level}>${q.state.name}<//></span>` },
     hasAccounts && { title: "Account", minor: true, value: (q) => q.account, show: (q) => html`<${Name} of=${q.account} most=${20} />` },
     jobs("Waiting", "waiting"), jobs("Delayed", "delayed"), jobs("Running", "running"), jobs("Retrying", "retrying"),
-    { title: "Dead", number: true, value: (q) => q.letters?.number ?? -1, show: (q) => html`<${Dead} of=${q} />` },
+    { title: "Dead", number: true, value: (q) => q.letters ? q.counts?.dead ?? -1 : -1, show: (q) => html`<${Dead} of=${q} />` },
+    list.some((q) => q.counts?.given_up > 0) && jobs("Given up", "given_up"),
     list.some((q) => q.counts?.abandoned > 0) && jobs("Abandoned", "abandoned"),
     { title: "Oldest", number: true, value: (q) => q.status?.oldest_age ?? 0, show: (q) => html`<${Oldest} of=${q} />` },
     { ...speed("Added", addedRate), minor: true }, { ...speed("Done", (r) => r.acked), minor: true }, { ...speed("Retried", (r) => r.redelivered), minor: true },
@@ -80,12 +81,11 @@ const NotKnown = ({ because }) => html`<span title=${visible(because)}>?</span>`
 
 const None = () => html`<span class="soft">–</span>`;
 
-function Dead({ of: { account, stream, name, letters, status, error } }) {
-  if (error && !status) return html`<${NotKnown} because=${error.message} />`;
+function Dead({ of: { account, stream, name, letters, counts, status, error } }) {
+  if (error && (letters || !status)) return html`<${NotKnown} because=${error.message} />`;
   if (!letters) return html`<${None} />`;
-  if (letters.number === undefined) return html`<${NotKnown} because="The letters on ${letters.subject} cannot be counted." />`;
-  const where = visible(`All letters on ${letters.subject} in ${letters.store}`);
-  return letters.number > 0 ? html`<a href=${to("letters", account, stream, name)} title=${where}>${count(letters.number)}</a>` : html`<span class="soft" title=${where}>0</span>`;
+  const where = visible(`Its letters on ${letters}`);
+  return counts.dead > 0 ? html`<a href=${to("letters", account, stream, name)} title=${where}>${count(counts.dead)}</a>` : html`<span class="soft" title=${where}>0</span>`;
 }
 
 function Oldest({ of: { status, counts } }) {
