@@ -21,7 +21,7 @@ Usage:
     weir jobs [flags]                              all queues, with their jobs by state
     weir jobs list QUEUE [flags]                   unfinished and dead jobs, with their refs
     weir jobs show QUEUE REF [flags]               what has become of one job
-    weir jobs retry QUEUE [REF] [flags]            run one job now, or all that are retrying
+    weir jobs retry QUEUE [REF] [flags]            retry a failed or dead job, or all failed ones
     weir jobs cancel QUEUE REF [flags]             end an unfinished job, also if it runs
     weir jobs remove QUEUE REF [flags]             delete a job that no worker has, also a dead one
 
@@ -143,6 +143,7 @@ func (c *jobsCommand) jobName() string {
 func (c *jobsCommand) retry() error {
 	req := c.job
 	isOne := req.Ref != "" || req.Seq != 0
+	req.OnlyFailed = isOne
 	switch {
 	case c.choice.state == "dead":
 		req.State = api.JobDead
@@ -156,7 +157,7 @@ func (c *jobsCommand) retry() error {
 		case err != nil:
 			return stoppedAfter(retried, err)
 		case isOne && retried == 0:
-			return fmt.Errorf("job %s is not waiting for a retry, and is neither delayed nor dead; see weir jobs show", c.jobName())
+			return fmt.Errorf("job %s is not waiting for a retry, and is not dead; see weir jobs show", c.jobName())
 		case answer.Next == "":
 			return c.printResult("%s will be retried now.", "retried", retried, "job")
 		}

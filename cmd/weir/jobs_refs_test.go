@@ -68,10 +68,10 @@ func TestJobsByNameAndRef(t *testing.T) {
 			{"jobs show e.mail " + waiting, "", 0, "State cancelled"},
 			{"jobs remove e.mail " + waiting + " -f --json", "", 0, `"removed":1`},
 			{"jobs list e.mail --state ended", "", 0, "FAILURE " + running + " cancelled .* " + refs[3] + " cancelled [^~]*$"},
-			{"jobs retry e.mail " + delayed, "", 0, "1 job will be retried"},
+			{"jobs retry e.mail " + delayed, "", 1, "is not waiting for a retry"},
 			{"jobs retry e.mail", "", 0, "1 job will be retried"},
 			{"jobs retry e.mail --state dead", "", 0, "1 job will be retried"},
-			{"jobs", "", 0, "workers 3 0 0 1 0 "},
+			{"jobs", "", 0, "workers 2 1 0 1 0 "},
 		})
 		// A cancel that comes too late must not take the job's record for the job.
 		if late := s.askJobs("ADMIN.REMOVE."+queue, fmt.Sprintf(`{"id":%q,"ref":%q,"state":"unfinished"}`, rand.Text(), running)); late.Changed != 0 {

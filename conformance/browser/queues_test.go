@@ -217,7 +217,7 @@ func TestDeclaredNames(t *testing.T) {
 	p.visit("#/streams/APP/"+url.PathEscape(stream)+"?tab=schedules", stream)
 	p.waitForSchedules(2)
 	p.wait("table[aria-label=Schedules] tbody tr:first-child", "weekly")
-	p.visit("#/find?text="+url.PathEscape("Büro: e.mail "+ref), "e.mail")
+	p.visit("#/find?text="+url.PathEscape("Büro: e.mail "+ref), "Find")
 	p.wait("table[aria-label=Jobs]", "delayed")
 }
 
