@@ -158,7 +158,7 @@ func (q *Queue) sendUntil(ctx context.Context, r request, end time.Time) (answer
 // checkServers returns an error if the connection works, and yet the simplest request about jobs
 // gets no answer.
 func (q *Queue) checkServers(ctx context.Context) error {
-	if q.nc.FlushTimeout(firstWait) != nil {
+	if ctx.Err() != nil || q.nc.FlushTimeout(firstWait) != nil {
 		return nil
 	}
 	_, err := q.try(ctx, request{Msg: q.message(q.jobAPI("USE.OPEN"), nil)}, firstWait)
