@@ -118,7 +118,9 @@ func TestLetterStaysWhileItsKeyIsDelayed(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		s := startClusterShop(t)
 		c := s.operatorsQueue("jobs.>")
-		s.addJob("JOBS.c", "send", `{"key":"k"}`)
+		// A job that is published, and not added by a request, does not name its twin.
+		_, err := s.js.PublishMsg(t.Context(), &nats.Msg{Subject: "jobs.acme.send.k", Header: nats.Header{"Weir-Job-Id": {"first"}}})
+		s.check(err)
 		scene{s, "JOBS"}.take(c, 1, jetstream.Msg.Term)
 		time.Sleep(time.Second)
 		s.addJob("JOBS.c", "send", `{"key":"k","delay":3600000}`)
