@@ -24,6 +24,20 @@ const noConnection = math.MaxUint64
 // ServeReceipts sets the receiver of receipts.
 func (r *Router) ServeReceipts(to Receipts) { r.receipts.Store(&to) }
 
+// withoutReceiptHeader returns a message as the member of a queue group gets it.
+func withoutReceiptHeader(m *Msg) *Msg {
+	if len(m.Header) == 0 || !bytes.HasPrefix(m.Reply, []byte(api.AckPrefix)) {
+		return m
+	}
+	header := wire.DelHeader(m.Header, ReceiptHeader)
+	if len(header) == len(m.Header) {
+		return m
+	}
+	plain := *m
+	plain.Header = header
+	return &plain
+}
+
 // giveReceipt reports that the member s of a queue group has got m, if m asks for that.
 func (r *Router) giveReceipt(s *Sub, from *Source, m *Msg) {
 	member := s

@@ -43,6 +43,24 @@ func TestDefaultWorkersWorkOnce(t *testing.T) {
 			q.worker("a", 0).handle(work)
 		}},
 		{"deliver group", jetstream.ConsumerConfig{DeliverSubject: "pushed", DeliverGroup: "g"}, twoPulling},
+		{name: "two on one connection", start: func(q *jobQueue, work func(delivery)) {
+			w := q.worker("a", 0).handle(func(d delivery) {
+				time.Sleep(100 * time.Millisecond)
+				work(d)
+			})
+			w.handle(work)
+		}},
+		{"unequal members", jetstream.ConsumerConfig{DeliverSubject: "pushed", DeliverGroup: "g"}, func(q *jobQueue, work func(delivery)) {
+			q.worker("a", 0).handle(work)
+			q.worker("b", 1).handle(func(d delivery) {
+				if len(d.Headers()) > 0 {
+					q.t.Errorf("a member has got the headers %v", d.Headers())
+				}
+				time.Sleep(200 * time.Millisecond)
+				work(d)
+			})
+			time.Sleep(moment)
+		}},
 		{"ack all", jetstream.ConsumerConfig{AckPolicy: jetstream.AckAllPolicy}, twoPulling},
 	} {
 		virtualtest.Case(t, c.name, func(t *testing.T) {
@@ -108,4 +126,29 @@ func TestDefaultWorkerLosesMessages(t *testing.T) {
 			})
 		}
 	})
+}
+
+// TestMemberOfGroupLosesMessages checks that the answers of one member of a deliver group do not
+// keep the messages of another one that has ended.
+func TestMemberOfGroupLosesMessages(t *testing.T) {
+	for _, far := range farWorkers[:2] {
+		virtualtest.Case(t, far.name, func(t *testing.T) {
+			q, connect := far.start(t)
+			q.create(jetstream.ConsumerConfig{DeliverSubject: "pushed", DeliverGroup: "g", AckWait: 3 * time.Second}, "")
+			dying := connect().consume()
+			connect().handle(func(d delivery) {
+				time.Sleep(300 * time.Millisecond)
+				_ = d.Ack() // the test may have ended
+			})
+			time.Sleep(moment)
+			q.add("a*200")
+			held := dying.await(200, moment)
+			dying.Close()
+			// The deliveries may go to the slow member again, so only the consumer can count them.
+			time.Sleep(3*time.Second + moment)
+			if n := q.info().NumRedelivered; n < len(held) {
+				t.Errorf("%d of %d messages have come again", n, len(held))
+			}
+		})
+	}
 }

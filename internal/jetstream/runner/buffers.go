@@ -28,9 +28,9 @@ import (
 //
 // A consumer without an order gives the same time, but only to the messages of a known worker. Its
 // messages may run in parallel, and a long one must not keep another that hangs or was skipped. So
-// only the answers count that are for the latest delivery that the worker has reached. A message's
-// ack wait then ends one ack wait after the worker has come to it, or has last answered. A job
-// queue gives no time at all to a job that the worker has begun or passed.
+// only the answers count that are for the latest delivery that its subscription has reached. A
+// message's ack wait then ends one ack wait after the worker has come to it, or has last answered.
+// A job queue gives no time at all to a job that the worker has begun or passed.
 
 // buffers has a buffer for each client with pending messages. It is nil without an order by key.
 type buffers struct {
@@ -135,17 +135,13 @@ func (b *buffers) move(from, to *buffer) {
 // back in its buffer. p is the state of the message.
 func (r *Runner) noteAnswer(a *Ack, p *pendingMsg) {
 	if x := p.worker(); x != nil && a.Deliveries == uint64(p.deliveries) {
-		if p.delivery >= x.reached {
-			x.reached = p.delivery
-			// A note of this turn already covers later deliveries, and a busy worker has many acks
-			// in one.
-			if len(x.front) == 0 || x.front[len(x.front)-1].last != r.elapsed {
-				x.front.note(p.delivery, r.cfg, r.elapsed)
-			}
-		}
 		if x.answeredAt != r.elapsed {
-			x.answeredAt = r.elapsed
 			r.workers.silent.Delete(x.key)
+		}
+		r.noteProgress(&x.progress, p.delivery)
+		if s := p.to.subscription; s != nil {
+			s.isBatch = false
+			r.noteProgress(&s.progress, p.delivery)
 		}
 	}
 	if r.buffers == nil {
@@ -210,12 +206,14 @@ func (r *Runner) timeInBuffer(p pendingMsg) time.Duration {
 	if to.buffer != nil {
 		return max(to.buffer.answers.left(p.delivery, wait, r.elapsed), r.buffers.unknown.answers.left(p.delivery, wait, r.elapsed))
 	}
-	switch x := to.worker; {
-	case x == nil:
+	if to.worker == nil || to.worker.endedAt != 0 || r.isWholeGroup(to.worker) {
+		return 0
+	}
+	switch before, delivery := to.progressBefore(p.delivery); {
 	case !r.isJobQueue:
-		return x.front.left(p.delivery, wait, r.elapsed)
-	case x.endedAt == 0 && x.reached > 0 && p.delivery > x.reached:
-		return wait - (r.elapsed - x.answeredAt)
+		return before.front.left(delivery, wait, r.elapsed)
+	case before.reached > 0 && delivery > before.reached:
+		return wait - (r.elapsed - before.answeredAt)
 	}
 	return 0
 }

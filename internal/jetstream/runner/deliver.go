@@ -314,7 +314,7 @@ func (r *Runner) put(w *request, reply []byte, m *msg.Message, size int, gated b
 	var to []byte
 	if w == nil {
 		to = r.pushing.to
-		if r.jobs.WatchesClients || (r.acksAll() && r.cfg.DeliverGroup != "") {
+		if r.pushing.asksForReceipt() {
 			hdr = wire.SetHeader(hdr, router.ReceiptHeader, r.cfg.DeliverGroup)
 		}
 	} else {

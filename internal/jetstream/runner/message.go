@@ -66,6 +66,8 @@ type recipient struct {
 	client Client
 	worker *worker // nil without Runner.workers, or if the worker is not known
 	buffer *buffer // nil without Runner.buffers
+	// subscription is nil for a push consumer, and if it is not known.
+	subscription *subscription
 	// since is the consumer sequence with which the message came from another reader to this one,
 	// or 0. Only the ack policy all sets it.
 	since uint64
@@ -128,6 +130,11 @@ func (r *Runner) recipientOf(w *request) *recipient {
 		return last
 	}
 	to := recipient{client: w.client, worker: r.workers.of(w), buffer: r.buffers.of(w)}
+	if w.recipient != nil {
+		to.subscription = w.recipient.subscription
+	} else if to.worker != nil {
+		to.subscription = to.worker.subscriptionOf(w, r.state.Delivered.Consumer)
+	}
 	if w.recipient == nil || *w.recipient != to {
 		w.recipient = new(to)
 	}

@@ -73,6 +73,9 @@ type pushState struct {
 	// the messages that earlier runners have delivered, or nil.
 	subscribers *recipient
 	earlier     *worker
+	// receiptsLeft is for how many receipts it may ask until the elapsed time receiptsUntil.
+	receiptsLeft  int
+	receiptsUntil time.Duration
 }
 
 func (s *pushState) isBound() bool { return s != nil && s.bound }

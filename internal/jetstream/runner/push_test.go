@@ -107,7 +107,7 @@ func TestPushQueueGroup(t *testing.T) {
 		w.want()
 		w.set(func() { w.noGroup["d g"] = false })
 		w.sched.InterestChanged("d")
-		w.want("0 d s 1.1.1.T.0 1")
+		w.want("0 d s 1.1.1.T.0 NATS/1.0|Weir-Receipt: g||1")
 		if !w.run.Status().PushBound {
 			t.Error("not bound")
 		}

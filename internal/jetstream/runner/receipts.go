@@ -6,8 +6,12 @@ import "fmt"
 // router.ReceiptHeader.
 var ReceiptWord = []byte("+GOT")
 
-// unwatchedReceipt is the format of a receipt for a worker that is not watched, with its workerKey.
-const unwatchedReceipt = "+GOT %d %d %q"
+// A runner's receipt has the workerKey, which counts if the worker is not watched. The inbox of the
+// subscription and subscription.isBatch follow, if they are known.
+const (
+	workerReceipt       = "+GOT %d %d %q"
+	subscriptionReceipt = " %q %t"
+)
 
 // maxReceipt bounds the payload of a receipt, in bytes.
 const maxReceipt = 8 << 10
@@ -27,9 +31,10 @@ func (r *Runner) receipts() (acks []*Ack) {
 		if len(acks) == maxPlainReceipts && !r.judgesWorkers() {
 			break
 		}
-		a := &Ack{Stream: seq, Consumer: p.delivery, Deliveries: uint64(p.deliveries), Payload: ReceiptWord, From: x.conn}
-		if x.conn == nil {
-			a.Payload = fmt.Appendf(nil, unwatchedReceipt, x.key.Node, x.key.ID, x.key.inbox)
+		a := &Ack{Stream: seq, Consumer: p.delivery, Deliveries: uint64(p.deliveries), From: x.conn}
+		a.Payload = fmt.Appendf(nil, workerReceipt, x.key.Node, x.key.ID, x.key.inbox)
+		if s := p.to.subscription; s != nil {
+			a.Payload = fmt.Appendf(a.Payload, subscriptionReceipt, s.inbox, s.isBatch)
 		}
 		acks = append(acks, a)
 	}
@@ -44,14 +49,24 @@ func (r *Runner) takeReceipt(a *Ack) {
 	if r.workers == nil || p.state != inFlight && p.state != onHold || uint64(p.deliveries) != a.Deliveries || isKnown {
 		return
 	}
-	next, key := p, workerKey{unwatched: true}
+	next := p
 	if a.Consumer >= p.consumer && !p.wasPutOff {
 		next.delivery = min(a.Consumer, p.delivery) // adopt has only an upper bound
 	}
+	key, inbox, isBatch, fields := workerKey{unwatched: true}, "", false, 0
+	if len(a.Payload) > len(ReceiptWord) { // the number of fields tells what a receipt lacks
+		text := string(a.Payload[:min(len(a.Payload), maxReceipt)])
+		fields, _ = fmt.Sscanf(text, workerReceipt+subscriptionReceipt, &key.Node, &key.ID, &key.inbox, &inbox, &isBatch)
+	}
 	if a.From != nil {
 		r.claim(a, &next)
-	} else if _, err := fmt.Sscanf(string(a.Payload[:min(len(a.Payload), maxReceipt)]), unwatchedReceipt, &key.Node, &key.ID, &key.inbox); err == nil {
+	} else if fields >= 3 {
 		next = next.with(r.workers.unwatched(key))
+	}
+	if x := next.worker(); x != p.worker() && x != nil && inbox != "" {
+		s, isNew := x.subscription(inbox, next.delivery)
+		s.isBatch = isBatch && (isNew || s.isBatch)
+		next.to.subscription = s // with has made this recipient
 	}
 	r.change(a.Stream, p, next)
 }

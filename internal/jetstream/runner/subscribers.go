@@ -1,5 +1,10 @@
 package runner
 
+import (
+	"strings"
+	"time"
+)
+
 // A push consumer does not know which connection gets a delivery, unless it asks for receipts. So
 // the subscribers of its deliver subject count as one worker. With the ack policy all, another
 // worker takes their place whenever the router says that a subscription has begun or ended.
@@ -38,6 +43,35 @@ func (s *pushState) changeSubscribers(haveLeft bool) {
 	s.subscribers = r.subscribersRecipient(x.key.subscribers + 1)
 }
 
+// isWholeGroup reports whether a worker stands for any members of a deliver group. An answer of one
+// says nothing of the messages of the others.
+func (r *Runner) isWholeGroup(x *worker) bool {
+	return x != nil && x.key.subscribers != 0 && r.cfg.DeliverGroup != ""
+}
+
+// receiptWindow is the time in which a deliver group asks for maxPlainReceipts receipts, if it
+// needs them only for its ack waits. A faster group empties its buffers in time.
+const receiptWindow = 5 * time.Second
+
+// asksForReceipt is called for each delivery. It reports whether the server of the receiver is to
+// say which connection that is.
+func (s *pushState) asksForReceipt() bool {
+	switch r := s.r; {
+	case r.jobs.WatchesClients:
+		return true
+	case r.cfg.DeliverGroup == "" || r.workers == nil:
+		return false
+	case r.acksAll():
+		return true
+	case r.elapsed >= s.receiptsUntil && r.buffers == nil && !strings.HasPrefix(r.cfg.DeliverSubject, mqttSubjects):
+		s.receiptsLeft, s.receiptsUntil = maxPlainReceipts, r.elapsed+receiptWindow
+	case s.receiptsLeft == 0:
+		return false
+	}
+	s.receiptsLeft--
+	return true
+}
+
 // isFormerSubscribers reports whether a worker stands for earlier subscribers of a deliver subject.
 func (r *Runner) isFormerSubscribers(x *worker) bool {
 	return x.key.subscribers != 0 && (r.pushing == nil || !isOneReader(x, r.pushing.subscribers.worker))
@@ -45,8 +79,7 @@ func (r *Runner) isFormerSubscribers(x *worker) bool {
 
 // hasOtherSubscribers reports whether the subscribers may have changed since a message's delivery.
 func (s *pushState) hasOtherSubscribers(p *pendingMsg) bool {
-	x, _ := p.lastWorker()
-	return s.r.resubscribed.Load() || !isOneReader(x, s.subscribers.worker)
+	return s.r.resubscribed.Load() || !isOneReader(p.last().worker, s.subscribers.worker)
 }
 
 // hasSameSubscribers returns Handover.SameSubscribers.

@@ -69,13 +69,9 @@ type worker struct {
 	seqs     []uint64 // of its messages; entries may be stale or repeated
 	endedAt  int64    // when its connection ended, unix ns; 0 if that is not known to have happened
 	alone    int      // how many of its messages are last attempts that run alone
-	// reached is the highest consumer sequence that it has answered, and answeredAt the elapsed
-	// time of its last answer.
-	reached    uint64
-	answeredAt time.Duration
-	front      answerLog // the answers that were for the delivery reached
-	silentIn   uint64    // the last turn in which one of its ack waits has ended
-	covered    coverage
+	silentIn uint64   // the last turn in which one of its ack waits has ended
+	progress
+	subscriptions []*subscription // the latest ones; the last has pulled last
 }
 
 // newWorkers returns nil if the messages of a consumer have no ack wait.
@@ -107,7 +103,8 @@ func (r *Runner) judgesWorkers() bool { return r.state.Options.HasJobs() || r.se
 
 // with returns the message as one that a worker has, or an unknown client if x is nil.
 func (p pendingMsg) with(x *worker) pendingMsg {
-	p.to = &recipient{worker: x, buffer: p.recipient().buffer, since: p.recipient().since}
+	was := p.recipient()
+	p.to = &recipient{worker: x, subscription: was.subscription, buffer: was.buffer, since: was.since}
 	if x != nil {
 		p.to.client = x.key.Client
 	}
@@ -266,7 +263,7 @@ func (r *Runner) hear(x *worker, n News) {
 		r.stopFollowing(x)
 		return
 	}
-	x.endedAt, x.front = r.wall.UnixNano(), nil
+	x.endedAt = r.wall.UnixNano()
 	if r.acksAll() {
 		r.repeatMessagesOf(x)
 	}
