@@ -2,9 +2,11 @@ package endtoend
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"weir/internal/base/basetest"
@@ -86,6 +88,40 @@ func TestGetFromSuspendedLeader(t *testing.T) {
 		want(reader, "4")
 		if took := time.Since(began); took > moment {
 			t.Errorf("a get from an idle leader took %v", took)
+		}
+	})
+}
+
+// A replica that has missed a confirmed value does not answer with the old one while it is alone.
+func TestGetFromLoneReplica(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		q := startJobs(t)
+		kv, err := q.JS.CreateKeyValue(q.Ctx, jetstream.KeyValueConfig{Bucket: "b", Replicas: 3})
+		q.must(err)
+		_, err = kv.PutString(q.Ctx, "k", "old")
+		q.must(err)
+		nc, err := virtualtest.Connect(t, q.Servers[2].ClientURL(), nats.UserInfo("app", "pw"), nats.MaxReconnects(-1))
+		q.must(err)
+		js, err := jetstream.New(nc)
+		q.must(err)
+		reader, err := js.KeyValue(q.Ctx, "b")
+		q.must(err)
+		time.Sleep(time.Second)
+		q.Kill(2)
+		q.Until("the new value is confirmed", func() bool {
+			_, err := kv.PutString(context.Background(), "k", "new")
+			return err == nil
+		})
+		q.Kill(0)
+		q.Kill(1)
+		q.Start(2)
+		time.Sleep(30 * time.Second)
+		if !nc.IsConnected() {
+			t.Fatal("the reader has not reached the lone server")
+		}
+		entry, err := reader.Get(context.Background(), "k")
+		if err == nil || errors.Is(err, jetstream.ErrKeyNotFound) {
+			t.Errorf("the lone replica answers %v, %v", entry, err)
 		}
 	})
 }

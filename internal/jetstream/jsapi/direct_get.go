@@ -17,10 +17,10 @@ import (
 
 // directGet answers $JS.API.DIRECT.GET.<stream> with raw messages, whose headers give their
 // position, or with a status. The stream's leader answers, because it is never behind. If it may
-// have been replaced, it first asks a majority. If there has been no leader for a while, any
-// replica answers. The leader of a mirror in another cluster may answer, too, from the mirror's
-// messages: see Node.DirectReader. A stream that has neither allow_direct nor such a mirror gives
-// no answer, like a stream that does not exist.
+// have been replaced, it first asks a majority. No other replica answers, because it may
+// lack confirmed writes. The leader of a mirror in another cluster may answer, too, from the
+// mirror's messages: see Node.DirectReader. A stream that has neither allow_direct nor such a
+// mirror gives no answer, like a stream that does not exist.
 func (c *call) directGet() *apierr.Error {
 	st, err := c.directStream()
 	if st == nil {

@@ -21,7 +21,6 @@ import (
 	"weir/internal/jetstream/replica"
 	"weir/internal/links/cluster"
 	"weir/internal/protocol/api"
-	"weir/internal/raft/rafthost"
 	"weir/internal/raft/raftlog"
 	"weir/internal/router"
 	"weir/internal/state/meta"
@@ -165,8 +164,6 @@ func JSON(t testing.TB, v any) []byte {
 }
 
 func NewMemFS() vfs.FS { return vfs.NewMem() }
-
-func NoLeader() *rafthost.LeaderInfo { return new(rafthost.LeaderInfo) }
 
 // LogKnows reports whether the server's file log has a record of a replica.
 func (h *Server) LogKnows(group base.GroupID, id base.ReplicaID) bool {

@@ -3,8 +3,6 @@ package replica
 import (
 	"context"
 	"sync"
-	"sync/atomic"
-	"time"
 
 	"weir/internal/base"
 	"weir/internal/jetstream/ingest"
@@ -21,10 +19,7 @@ import (
 // Most tests of this package need whole nodes, and so are in package replica_test. This file lets
 // them reach into a replica.
 
-const (
-	HandOffChunk = handOffChunk
-	LeaderWait   = leaderWait
-)
+const HandOffChunk = handOffChunk
 
 var (
 	MethodReappoint  = methodReappoint
@@ -34,21 +29,19 @@ var (
 	MethodUsage      = methodUsage
 )
 
-func (s *Stream) Applying() *sync.Mutex                      { return &s.applying }
-func (s *Stream) Mu() *sync.RWMutex                          { return &s.mu }
-func (s *Stream) Env() *Services                             { return s.env }
-func (s *Stream) Ingest() *ingest.Ingest                     { return s.ingest }
-func (s *Stream) Lead() *atomic.Pointer[rafthost.LeaderInfo] { return &s.lead }
-func (s *Stream) LeadSince() *atomic.Pointer[time.Time]      { return &s.leadSince }
-func (s *Stream) Learners() []base.Replica                   { return s.members.Load().learners }
-func (s *Stream) Proposals() *rafthost.Proposals             { return s.proposals }
-func (s *Stream) ReconcilerTurns() *base.Coalescer           { return &s.reconciler.turns }
-func (s *Stream) RunnersMu() *sync.RWMutex                   { return &s.runners.mu }
-func (s *Stream) HasRunners() bool                           { return s.runners.any() }
-func (s *Stream) TimesStale() uint64                         { return s.runners.staleness.stale.Load() }
-func (s *Stream) Usage() *quota.Stream                       { return s.usage }
-func (env *Services) Pauses() *peers.Pauses                  { return &env.pauses }
-func (c *ChangedGroups) Mu() *sync.Mutex                     { return &c.mu }
+func (s *Stream) Applying() *sync.Mutex            { return &s.applying }
+func (s *Stream) Mu() *sync.RWMutex                { return &s.mu }
+func (s *Stream) Env() *Services                   { return s.env }
+func (s *Stream) Ingest() *ingest.Ingest           { return s.ingest }
+func (s *Stream) Learners() []base.Replica         { return s.members.Load().learners }
+func (s *Stream) Proposals() *rafthost.Proposals   { return s.proposals }
+func (s *Stream) ReconcilerTurns() *base.Coalescer { return &s.reconciler.turns }
+func (s *Stream) RunnersMu() *sync.RWMutex         { return &s.runners.mu }
+func (s *Stream) HasRunners() bool                 { return s.runners.any() }
+func (s *Stream) TimesStale() uint64               { return s.runners.staleness.stale.Load() }
+func (s *Stream) Usage() *quota.Stream             { return s.usage }
+func (env *Services) Pauses() *peers.Pauses        { return &env.pauses }
+func (c *ChangedGroups) Mu() *sync.Mutex           { return &c.mu }
 
 func (s *Stream) DropConsumer(id runner.Identity)               { s.dropConsumer(id) }
 func (s *Stream) NewSpool(ctx context.Context) *Spool           { return s.newSpool(ctx) }

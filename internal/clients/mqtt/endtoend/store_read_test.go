@@ -17,7 +17,7 @@ import (
 	"weir/internal/host/virtual/virtualtest"
 )
 
-// While a stream has no leader, any replica answers direct gets, and it may lack the newest
+// On earlier releases, a replica without a leader answers direct gets, and it may lack the newest
 // messages. Such an answer must not lose a client's session or a message that it has published with
 // QoS 2, and must not leave its will stored.
 func TestReplicaIsBehind(t *testing.T) {
