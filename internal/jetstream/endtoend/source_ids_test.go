@@ -75,3 +75,35 @@ func TestRestoredStreamTellsCopiedIDsFromItsOwn(t *testing.T) {
 		}
 	})
 }
+
+func TestEachRepublishingStreamHasItsOwnIDs(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		r := servertest.StartAPICluster(t, 3)
+		create := func(name, to, shared string) {
+			cfg := jetstream.StreamConfig{Name: name, Subjects: []string{name + ".>"}, Metadata: map[string]string{"weir.shared_ids": shared}}
+			if to != "" {
+				cfg.RePublish = &jetstream.RePublish{Source: name + ".>", Destination: to + ".>"}
+			}
+			if _, err := r.JS.CreateStream(r.Ctx, cfg); err != nil {
+				t.Fatal(err)
+			}
+		}
+		create("SHARED", "", "true")
+		create("WORLD", "SHARED", "false")
+		create("EUROPE", "WORLD", "false")
+		create("BERLIN", "EUROPE", "false")
+		create("PARIS", "EUROPE", "false")
+		time.Sleep(time.Second)
+		for _, name := range []string{"BERLIN", "PARIS", "PARIS", "EUROPE", "EUROPE"} {
+			if _, err := r.JS.Publish(r.Ctx, name+".sales", nil, jetstream.WithMsgID("1")); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(time.Second)
+		for name, want := range map[string]uint64{"EUROPE": 3, "WORLD": 3, "SHARED": 1} {
+			if got := r.Info(name).State.Msgs; got != want {
+				t.Errorf("%s has %d messages, want %d", name, got, want)
+			}
+		}
+	})
+}

@@ -75,7 +75,7 @@ func (b *bench) ProposeSoon()                    {}
 func (b *bench) Spacing() time.Duration          { return b.spacing }
 func (b *bench) TendSoon()                       {}
 
-func (b *bench) HasMessageID(_, _ string) bool { return false }
+func (b *bench) HasMessageID([]byte, string) bool { return false }
 
 func (b *bench) CheckStorage(int, []byte, int) *apierr.Error { return nil }
 

@@ -9,7 +9,6 @@ import (
 	"weir/internal/base"
 	"weir/internal/jetstream/leaderchange"
 	"weir/internal/protocol/apierr"
-	"weir/internal/protocol/wire"
 	"weir/internal/raft/rafthost"
 	"weir/internal/router"
 	"weir/internal/state/groupstate"
@@ -31,8 +30,6 @@ const (
 	// again after the loss of a leader.
 	minDuplicateWindow = 5 * time.Second
 )
-
-const headerMsgID = "Nats-Msg-Id"
 
 // notKnown is the error for a message that may or may not be stored.
 var notKnown = apierr.JSClusterNotAvailErr
@@ -376,8 +373,7 @@ func (in *Ingest) has(list []*router.Msg) []bool {
 	in.mu.Unlock()
 	has := make([]bool, len(list))
 	for i, m := range list {
-		id, ok := wire.GetHeader(m.Header, headerMsgID)
-		has[i] = taken[string(m.Reply)] || ok && in.replica.HasMessageID(string(id), string(m.Subject))
+		has[i] = taken[string(m.Reply)] || len(m.Header) > 0 && in.replica.HasMessageID(m.Header, string(m.Subject))
 	}
 	return has
 }

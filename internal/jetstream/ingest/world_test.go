@@ -308,10 +308,10 @@ func (n *node) Reserve(bytes int)            { n.reserved += bytes }
 func (n *node) Spacing() time.Duration       { return 0 }
 func (n *node) ProposeSoon()                 { n.due = true }
 func (n *node) TendSoon()                    {}
-func (n *node) HasMessageID(id, _ string) bool {
+func (n *node) HasMessageID(header []byte, _ string) bool {
 	for _, e := range n.w.log[:n.applied] {
 		for _, p := range e.out {
-			if n.w.ids["NATS/1.0\r\nNats-Msg-Id: "+id+"\r\n\r\n"] == p.Seq {
+			if n.w.ids[string(header)] == p.Seq {
 				return true
 			}
 		}

@@ -9,6 +9,7 @@ import (
 	"weir/internal/protocol/api"
 	"weir/internal/raft/rafthost"
 	"weir/internal/state/groupstate"
+	"weir/internal/state/stream"
 )
 
 func (set *Set) newIngests() *ingest.Node {
@@ -77,9 +78,9 @@ func (s ingestReplica) AppliedConfig() api.StreamConfig {
 	return cfg
 }
 
-func (s ingestReplica) HasMessageID(id, subject string) (has bool) {
+func (s ingestReplica) HasMessageID(header []byte, subject string) (has bool) {
 	s.View(func(m *groupstate.Machine) {
-		has = m.Stream().HasMessageID(id, subject, s.env.Clocks.Stamping().Now().UnixNano())
+		_, has = m.Stream().UsedID(&stream.Pub{Subject: subject, Header: header}, s.env.Clocks.Stamping().Now().UnixNano())
 	})
 	return has
 }

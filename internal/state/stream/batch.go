@@ -108,8 +108,9 @@ func (s *Stream) checkInBatch(b *batchCheck, m *msg.Message) *apierr.Error {
 		return e
 	}
 	if d.msgID != "" && s.cfg.Duplicates > 0 {
-		_, seen := s.usedID(d.msgID, m.Subject, m.Time)
-		id := s.idOf(d.msgID, m.Subject)
+		scoped := s.scopedID(d, s.SafeChanges)
+		_, seen := s.usedID(scoped, m.Subject, m.Time)
+		id := s.idOf(scoped, m.Subject)
 		if _, again := b.ids[id]; seen || again {
 			return apierr.JSAtomicPublishContainsDuplicateMessageErr
 		}

@@ -86,13 +86,6 @@ func (m *messageIDs) used(id string, now int64) (uint64, bool) {
 	return e.seq, e.seq != 0 && !m.windowOver(e.time, now)
 }
 
-// HasMessageID reports whether a message with an id would be a duplicate now, if it were published
-// to a subject.
-func (s *Stream) HasMessageID(id, published string, now int64) bool {
-	_, used := s.usedID(id, s.subjectOf(published), now)
-	return used
-}
-
 // add records the ID of a message whose sequence is above all others.
 func (m *messageIDs) add(id string, seq uint64, used int64) {
 	m.list.add(id, dedupeEntry{seq, used})
@@ -135,5 +128,9 @@ func (s *Stream) UsedID(p *Pub, now int64) (uint64, bool) {
 	if len(id) == 0 {
 		return 0, false
 	}
-	return s.usedID(string(id), s.subjectOf(p.Subject), now)
+	d := directives{msgID: string(id)}
+	if rawValue(p.Header, headerLastSequence) != nil {
+		d.parse(p.Header, s.ExactHeaders)
+	}
+	return s.usedID(s.scopedID(&d, s.SafeChanges), s.subjectOf(p.Subject), now)
 }

@@ -26,7 +26,7 @@ func (s *Stream) Loading() bool { return s.loading }
 // only afterwards.
 type LoadRules struct {
 	SundayLast   bool // as in parseCron
-	IDsOfOrigins bool // the ids of copied messages count as with Stream.SafeChanges
+	IDsOfOrigins bool // the ids of other streams count as with Stream.SafeChanges
 }
 
 // Load stores a message from a backup at now (Unix nanoseconds), with its original sequence and
@@ -55,7 +55,7 @@ func (s *Stream) Load(now int64, m *msg.Message, rules LoadRules) {
 // loadDirectives restores the state that derives from a message's headers: its ID, its source
 // position and its TTL.
 func (s *Stream) loadDirectives(now int64, d *directives, m *msg.Message, rules LoadRules) {
-	s.noteID(now, d.msgID, m, rules.IDsOfOrigins && d.streamSource != "")
+	s.noteID(now, d, m, d.streamSource != "", rules.IDsOfOrigins)
 	s.origins.loadPosition(d.streamSource)
 	if ttl, ok := parseTTL(d.ttl); ok && (s.cfg.AllowMsgTTL || s.cfg.SubjectDeleteMarkerTTL > 0) {
 		s.ttls.add(m.Seq, m.Time, ttl)

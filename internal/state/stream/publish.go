@@ -145,7 +145,7 @@ func (s *Stream) keep(now int64, d *directives, m *msg.Message) (result Publishe
 	if s.cfg.RePublish != nil {
 		result.Previous, _ = s.store.LastFor(m.Subject)
 	}
-	s.noteID(now, d.msgID, m, d.copied && s.SafeChanges)
+	s.noteID(now, d, m, d.copied, s.SafeChanges)
 	if d.rollup == rollupSubject && subject.HasWildcard(m.Subject) {
 		result.Replaces = []Replaced{{strings.Clone(m.Subject), m.Seq}}
 	}

@@ -28,13 +28,23 @@ func (s *Stream) hasIDOfOrigin(d *directives) bool {
 
 func (s *Stream) sharesIDs() bool { return s.cfg.Metadata[SharedIDsOption] == "true" }
 
+// scopedID returns the id of a message, with the streams that have republished it. Publishers can
+// send the same headers, so such ids are still compared within their origin. applies is
+// Stream.SafeChanges. The two line breaks keep the result apart from the names that idOf makes.
+func (s *Stream) scopedID(d *directives, applies bool) string {
+	if d.msgID == "" || !d.isRepublished || !applies || s.sharesIDs() {
+		return d.msgID
+	}
+	return d.msgID + "\r\n" + d.republishers + "\r\n"
+}
+
 // noteID records the id of a message that is being stored at now (Unix nanoseconds). The id of an
 // origin must not stop the stream's own publishers. A stream without any keeps it, because it may
-// take the origin's place, as a promoted mirror does.
-func (s *Stream) noteID(now int64, id string, m *msg.Message, isOfOrigin bool) {
-	if isOfOrigin && len(s.cfg.Subjects) > 0 && !s.sharesIDs() {
-		s.ids.setLast(id)
+// take the origin's place, as a promoted mirror does. applies is Stream.SafeChanges.
+func (s *Stream) noteID(now int64, d *directives, m *msg.Message, isCopied, applies bool) {
+	if isCopied && applies && len(s.cfg.Subjects) > 0 && !s.sharesIDs() {
+		s.ids.setLast(d.msgID)
 		return
 	}
-	s.ids.note(now, id, s.idOf(id, m.Subject), m)
+	s.ids.note(now, d.msgID, s.idOf(s.scopedID(d, applies), m.Subject), m)
 }
