@@ -57,8 +57,9 @@ func (s *Server) storeOf(cfg *config.Config) (storeFS, error) {
 			s.log.Warnf("%s may hold streams, but this user cannot use it. To use them in place of those in %s, "+
 				"make it writable for user %d (chown -R), and start with --store_dir %[1]s", home, dir, os.Getuid())
 		}
-		if other := storedir.Overlooked(fs, dir); other != "" {
-			s.log.Noticef("nats-server has streams in %s. To take them over into a new store, start with --store_dir %[1]s", other)
+		for _, other := range storedir.Overlooked(fs, dir) {
+			s.log.Warnf("%s has data of Weir or nats-server that this server does not use. "+
+				"To use it in place of that in %s, start with --store_dir %[1]s", other, dir)
 		}
 	}
 	s.chosenStore = chosenStore{js.StoreDir, dir}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"math"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -24,9 +25,15 @@ type takeovers struct {
 	conflict atomic.Pointer[conflict]
 }
 
-// oldStore is where nats-server has its streams, beside Weir's store.
+// oldStore is where nats-server has its streams, beside Weir's store. The further stores of
+// freeStore have a number, which this name gets, too. So only one server takes the streams over.
 func (at storeFS) oldStore(cfg *config.Config) *natsstore.Store {
-	return natsstore.Open(at.fs, filepath.Join(filepath.Dir(at.dir), natsstore.Dir), cfg.JetStream.Encryption)
+	_, number, isFurther := strings.Cut(filepath.Base(at.dir), "-")
+	name := natsstore.Dir
+	if isFurther {
+		name += "-" + number
+	}
+	return natsstore.Open(at.fs, filepath.Join(filepath.Dir(at.dir), name), cfg.JetStream.Encryption)
 }
 
 // newService creates the service that takes over the streams that nats-server has left beside the

@@ -121,15 +121,22 @@ func IsTemporary(fs vfs.FS, dir string, js *config.JetStream) bool {
 	return !isTest && !js.InMemory && readMounts(fs).Of(dir).Temporary
 }
 
-// Overlooked returns the store_dir that has nats-server's default directory, if that holds streams
-// and the store in dir is not beside it. On a host these may be leftovers of any user's tests, so
-// they are not taken over unasked.
-func Overlooked(fs vfs.FS, dir string) string {
-	old := filepath.Join(homeOfNATS(), natsstore.Dir)
-	if accounts, _ := natsstore.Open(fs, old, config.Encryption{}).Accounts(); len(accounts) > 0 && old != oldDir(dir) {
-		return homeOfNATS()
+// Overlooked returns the values of store_dir for the temporary places that have a store or streams
+// of nats-server, other than the place of the store in dir.
+func Overlooked(fs vfs.FS, dir string) (homes []string) {
+	for _, place := range []string{temporaryPlace(), placeBesideNATS()} {
+		hasData := isStore(fs, place) || hasReadableStreams(fs, oldDir(place))
+		if hasData && filepath.Dir(place) != filepath.Dir(dir) {
+			homes = append(homes, filepath.Dir(place))
+		}
 	}
-	return ""
+	return homes
+}
+
+// hasReadableStreams is hasStreams without the directories of other users.
+func hasReadableStreams(fs vfs.FS, old string) bool {
+	_, err := natsstore.Open(fs, old, config.Encryption{}).Accounts()
+	return err == nil && hasStreams(fs, old)
 }
 
 // homeOfNATS is the store_dir of a nats-server that was given none.
