@@ -20,7 +20,8 @@ import (
 var copies = []jetstream.StreamConfig{
 	{Name: "MIRROR", Mirror: &jetstream.StreamSource{Name: "WORK"}},
 	{Name: "SOURCE", Sources: []*jetstream.StreamSource{{Name: "WORK"}}},
-	{Name: "QUEUE", Sources: []*jetstream.StreamSource{{Name: "WORK"}}, Retention: jetstream.WorkQueuePolicy},
+	{Name: "QUEUE", Sources: []*jetstream.StreamSource{{Name: "WORK"}}, Retention: jetstream.WorkQueuePolicy,
+		Metadata: map[string]string{"weir.may_skip": "true"}},
 	{Name: "DRAIN", Sources: []*jetstream.StreamSource{{Name: "QUEUE"}}},
 }
 

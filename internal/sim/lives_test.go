@@ -105,6 +105,9 @@ func (r *relapse) addPair(storage api.Storage, replicas int, mirror bool) {
 	p := &copyPair{origin: plainStream(name, name, max(replicas, 1)), copy: plainStream("C"+name, "", 1), prefix: apiPrefix}
 	p.origin.Storage = storage
 	p.origin.Retention = []api.Retention{api.LimitsRetention, api.WorkQueueRetention, api.InterestRetention}[r.rand.IntN(3)]
+	if p.origin.Retention == api.WorkQueueRetention { // so that its copy empties it
+		p.origin.Metadata = map[string]string{"weir.may_skip": "true"}
+	}
 	p.copy.Subjects, p.copy.Placement = nil, &api.Placement{Tags: []string{"copies"}}
 	src := &api.StreamSource{Name: name}
 	if replicas == onLeaf {

@@ -1,17 +1,19 @@
 package endtoend
 
 import (
+	"strconv"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"weir/internal/base/basetest"
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/server"
 	"weir/internal/server/servertest"
 )
 
-func TestMirrorAtTheHubEmptiesTheQueueOfAnEdge(t *testing.T) {
+// TestCopiesOfAQueueWithoutWorkers checks which copies leave a job for the queue's first consumer.
+func TestCopiesOfAQueueWithoutWorkers(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		c := &servertest.Cluster{T: t, Servers: make([]*server.Server, 2), Configs: []string{`
 			server_name: hub, listen: "127.0.0.1:4222", jetstream { store_dir: "/data", domain: hub }
@@ -23,18 +25,48 @@ func TestMirrorAtTheHubEmptiesTheQueueOfAnEdge(t *testing.T) {
 		c.StartAll()
 		_, hub := c.Connect(0)
 		_, edge := c.Connect(1)
-		queue, err := edge.CreateStream(t.Context(), jetstream.StreamConfig{Name: "SALES", Retention: jetstream.WorkQueuePolicy})
-		if err == nil {
-			_, err = hub.CreateStream(t.Context(), jetstream.StreamConfig{Name: "ALL", Mirror: &jetstream.StreamSource{Name: "SALES", Domain: "edge"}})
+		const limits, queue = jetstream.LimitsPolicy, jetstream.WorkQueuePolicy
+		for _, row := range []struct {
+			name                     string
+			isFar, isMirror, maySkip bool
+			retention                jetstream.RetentionPolicy
+			left                     uint64
+		}{
+			{name: "SOURCE", retention: limits, left: 1},
+			{name: "FAR_SOURCE", isFar: true, retention: limits, left: 1},
+			{name: "FAR_MIRROR", isFar: true, isMirror: true, retention: limits, left: 1},
+			{name: "EMPTIED", isFar: true, isMirror: true, maySkip: true, retention: limits},
+			{name: "MOVED", retention: queue},
+			{name: "MOVED_FAR", isFar: true, retention: queue},
+		} {
+			virtualtest.Step(t, row.name, func() {
+				must := func(_ any, err error) {
+					t.Helper()
+					if err != nil {
+						t.Fatal(err)
+					}
+				}
+				metadata := map[string]string{"weir.may_skip": strconv.FormatBool(row.maySkip)}
+				jobs, err := edge.CreateStream(t.Context(), jetstream.StreamConfig{Name: row.name, Retention: queue, Metadata: metadata})
+				must(nil, err)
+				at, origin := edge, &jetstream.StreamSource{Name: row.name}
+				if row.isFar {
+					at, origin.Domain = hub, "edge"
+				}
+				cfg := jetstream.StreamConfig{Name: row.name + "_COPY", Retention: row.retention, Sources: []*jetstream.StreamSource{origin}}
+				if row.isMirror {
+					cfg.Mirror, cfg.Sources = origin, nil
+				}
+				must(at.CreateStream(t.Context(), cfg))
+				servertest.Publish(t.Context(), t, edge, row.name)
+				servertest.UntilCopied(t.Context(), t, at, cfg.Name, 1)
+				time.Sleep(10 * time.Second)
+				worker, err := jobs.CreateConsumer(t.Context(), jetstream.ConsumerConfig{Durable: "w"})
+				must(nil, err)
+				if got := worker.CachedInfo().NumPending; got != row.left {
+					t.Errorf("the first consumer has %d jobs, want %d", got, row.left)
+				}
+			})
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		servertest.Publish(t.Context(), t, edge, "SALES")
-		servertest.UntilCopied(t.Context(), t, hub, "ALL", 1)
-		basetest.Until(t, "the queue is empty", func() bool {
-			info, err := queue.Info(t.Context())
-			return err == nil && info.State.Msgs == 0
-		})
 	})
 }

@@ -26,7 +26,7 @@ import (
 // consumer that allows two pending messages.
 var copies = []struct{ subject, body string }{
 	{"STREAM.CREATE.O", `{"name":"O","subjects":["o.>"],"num_replicas":3,"storage":"file"}`},
-	{"STREAM.CREATE.Q", `{"name":"Q","subjects":["q.>"],"retention":"workqueue","num_replicas":3,"storage":"file"}`},
+	{"STREAM.CREATE.Q", `{"name":"Q","subjects":["q.>"],"retention":"workqueue","metadata":{"weir.may_skip":"true"},"num_replicas":3,"storage":"file"}`},
 	{"STREAM.CREATE.I", `{"name":"I","subjects":["i.>"],"retention":"interest","num_replicas":3,"storage":"file"}`},
 	{"STREAM.CREATE.D", `{"name":"D","subjects":["d.>"],"retention":"workqueue","num_replicas":3,"storage":"file"}`},
 	{"CONSUMER.CREATE.D.own", `{"stream_name":"D","config":{"name":"own","durable_name":"own","ack_policy":"flow_control","deliver_subject":"own.d",

@@ -14,7 +14,7 @@ import (
 // archive, the job must wait for a worker. If the queue exists only to be copied, as at an edge,
 // the job must leave. From SafeChangeLevel on, the job waits in these cases:
 //
-//   - The copy is a mirror in the queue's own account and domain.
+//   - The copy says that it is an archive; see api.ArchiveMetadata.
 //   - The copy shares subjects with a worker, or with a filter that a worker has given up.
 //
 // With the alarm weir.may_skip on the queue, no job waits.
