@@ -144,10 +144,24 @@ func TestMemberOfGroupLosesMessages(t *testing.T) {
 			q.add("a*200")
 			held := dying.await(200, moment)
 			dying.Close()
-			// The deliveries may go to the slow member again, so only the consumer can count them.
+			replacement := connect().consume()
+			missing := map[uint64]bool{}
+			for _, d := range held {
+				missing[d.seq] = true
+			}
 			time.Sleep(3*time.Second + moment)
 			if n := q.info().NumRedelivered; n < len(held) {
 				t.Errorf("%d of %d messages have come again", n, len(held))
+			}
+			// Those that go to the slow member do not wait behind its buffer.
+			for end := time.Now().Add(16 * time.Second); time.Now().Before(end); {
+				for _, d := range replacement.await(1, time.Second) {
+					q.ack(d)
+					delete(missing, d.seq)
+				}
+			}
+			if len(missing) > len(held)/5 {
+				t.Errorf("%d of %d messages have not reached the free member", len(missing), len(held))
 			}
 		})
 	}

@@ -167,6 +167,9 @@ func (r *Runner) deliverOne(w *request, now time.Time) outcome {
 	}
 	gated := r.mustGate(m.Seq, again)
 	r.noteDelivery(m, was, w, gated)
+	if w == nil && r.pushing.asksForReceipt(&was) {
+		m.Header = wire.SetHeader(m.Header, router.ReceiptHeader, r.cfg.DeliverGroup)
+	}
 	r.put(w, reply, m, size, gated)
 	r.active = now
 	r.pace.sent(r, m, size, now, again)
@@ -314,9 +317,6 @@ func (r *Runner) put(w *request, reply []byte, m *msg.Message, size int, gated b
 	var to []byte
 	if w == nil {
 		to = r.pushing.to
-		if r.pushing.asksForReceipt() {
-			hdr = wire.SetHeader(hdr, router.ReceiptHeader, r.cfg.DeliverGroup)
-		}
 	} else {
 		to = w.to
 		if w.pinned && r.pin.isOn() {

@@ -53,9 +53,9 @@ func (r *Runner) isWholeGroup(x *worker) bool {
 // needs them only for its ack waits. A faster group empties its buffers in time.
 const receiptWindow = 5 * time.Second
 
-// asksForReceipt is called for each delivery. It reports whether the server of the receiver is to
-// say which connection that is.
-func (s *pushState) asksForReceipt() bool {
+// asksForReceipt is called for each delivery, with the message's state before. It reports whether
+// the server of the receiver is to say which connection that is.
+func (s *pushState) asksForReceipt(was *pendingMsg) bool {
 	switch r := s.r; {
 	case r.jobs.WatchesClients:
 		return true
@@ -63,6 +63,10 @@ func (s *pushState) asksForReceipt() bool {
 		return false
 	case r.acksAll():
 		return true
+	case was.ending == unanswered:
+		// Members are chosen at random. The message has waited already, and must not be kept at the
+		// end of a long buffer while another member is free.
+		return false
 	case r.elapsed >= s.receiptsUntil && r.buffers == nil && !strings.HasPrefix(r.cfg.DeliverSubject, mqttSubjects):
 		s.receiptsLeft, s.receiptsUntil = maxPlainReceipts, r.elapsed+receiptWindow
 	case s.receiptsLeft == 0:
