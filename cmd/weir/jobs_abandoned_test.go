@@ -305,7 +305,11 @@ func skipsWhileCopyIsBehind(s scene) {
 
 // source creates a stream that copies the scene's stream, and waits until it reads it.
 func (s scene) source(name, filter string) {
-	_, err := s.js.CreateStream(s.t.Context(), streamConfig{Name: s.name + "_" + name, Sources: []*jetstream.StreamSource{{Name: s.name, FilterSubject: filter}}})
+	cfg := streamConfig{Name: s.name + "_" + name, Sources: []*jetstream.StreamSource{{Name: s.name, FilterSubject: filter}}}
+	if name == "HUB" { // it moves the jobs, and any other is an archive
+		cfg.Retention = jetstream.WorkQueuePolicy
+	}
+	_, err := s.js.CreateStream(s.t.Context(), cfg)
 	s.check(err)
 	time.Sleep(100 * time.Millisecond)
 }
