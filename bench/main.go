@@ -6,6 +6,7 @@
 //	page        these rows and the cells of consuming, written to performance.md and README.md
 //	consuming   what consumers do, in 46 cells, on three servers and on one
 //	queues      the manual's job queue beside BullMQ, RabbitMQ and a queue in PostgreSQL
+//	calls       get, count, list, cancel and retry in a queue with a million jobs
 //	idle        what named queues without jobs cost a cluster, with their workers
 //	neighbours  small publishers beside others that move much data
 //	waiting     publishers that wait for each ack, beside the least that this costs
@@ -61,6 +62,7 @@ func (o *options) addServers(flags *flag.FlagSet) {
 }
 
 var commands = map[string]func(context.Context) error{
+	"calls":      runCalls,
 	"consuming":  runConsuming,
 	"failover":   runFailover,
 	"fleets":     runFleets,
