@@ -47,7 +47,7 @@ func TestApplicationOfTheManual(t *testing.T) {
 	}
 }
 
-// TestApplicationOfTheReadme runs the program that buildTypeScript has taken from the README.
+// TestApplicationOfTheReadme runs the program that newTypeScript takes from the README.
 func TestApplicationOfTheReadme(t *testing.T) {
 	t.Parallel()
 	s := newBareScene(t, typeScript, procs.Spec{Nodes: 1})

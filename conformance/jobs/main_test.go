@@ -33,10 +33,28 @@ type language struct {
 }
 
 var (
-	golang     = language{"Go", "go", sync.OnceValues(buildGo)}
-	typeScript = language{"TypeScript", "npm", sync.OnceValues(buildTypeScript)}
+	golang     = newGo("Go", sync.OnceValues(thisTree))
+	typeScript = newTypeScript("TypeScript", sync.OnceValues(thisTree))
 	languages  = []language{golang, typeScript}
+
+	lastTree     = sync.OnceValues(treeOfLastRelease)
+	oldLanguages = []language{newGo("the last release's Go", lastTree), newTypeScript("the last release's TypeScript", lastTree)}
 )
+
+// tree is a checkout, and the directory for its programs.
+type tree struct{ checkout, built string }
+
+func thisTree() (tree, error) {
+	checkout, err := filepath.Abs(trial.Root)
+	return tree{checkout, built}, err
+}
+
+// treeOfLastRelease has hidden folders, which TypeScript's compiler leaves out.
+func treeOfLastRelease() (tree, error) {
+	t := tree{filepath.Join(built, ".last-checkout"), filepath.Join(built, ".last")}
+	return t, shell(context.Background(), built, `mkdir -p .last .last-checkout
+		git -C "$CHECKOUT" archive `+trial.LastRelease+` | tar -x -C .last-checkout`)
+}
 
 func (l language) driver(t testing.TB) []string {
 	t.Helper()
@@ -60,21 +78,33 @@ func shell(ctx context.Context, dir, script string, env ...string) error {
 	return nil
 }
 
-func buildGo() ([]string, error) {
-	return []string{filepath.Join(built, "driver")}, shell(context.Background(), ".", `go build -o "$BUILT" ./driver`)
+// newLanguage returns a language whose driver a script builds in the tree's directory.
+func newLanguage(name, needs string, find func() (tree, error), script string, command ...string) language {
+	return language{name, needs, sync.OnceValues(func() ([]string, error) {
+		t, err := find()
+		if err != nil {
+			return nil, err
+		}
+		command[len(command)-1] = filepath.Join(t.built, command[len(command)-1])
+		return command, shell(context.Background(), t.built, script, "CHECKOUT="+t.checkout, "BUILT="+t.built)
+	})}
 }
 
-// buildTypeScript installs the built package as a user does. It checks the driver and the manual's
+func newGo(name string, find func() (tree, error)) language {
+	return newLanguage(name, "go", find, `go build -C "$CHECKOUT/conformance" -trimpath -o "$BUILT" ./jobs/driver`, "driver")
+}
+
+// newTypeScript installs the built package as a user does. It checks the driver and the manual's
 // programs against the package's types.
-func buildTypeScript() ([]string, error) {
-	return []string{"node", filepath.Join(built, "driver.js")}, shell(context.Background(), built, `
-		go run -C "$CHECKOUT/packaging" . -npm -out "$BUILT/dist"
+func newTypeScript(name string, find func() (tree, error)) language {
+	return newLanguage(name, "npm", find, `
+		go run -C "$CHECKOUT/packaging" -trimpath . -npm -out "$BUILT/dist"
 		cp "$CHECKOUT"/conformance/jobs/typescript/*.* "$CHECKOUT"/docs/examples/*.ts .
 		sed -n '/^import { connect/,/^console.log/p' "$CHECKOUT/README.md" > readme.ts
 		export npm_config_prefer_offline=true npm_config_ignore_scripts=true npm_config_audit=false
 		npm ci
 		npm install ./dist/weir-jobs-*.tgz
-		npm exec --no -- tsc`)
+		npm exec --no -- tsc`, "node", "driver.js")
 }
 
 func read(name string) string {

@@ -185,6 +185,8 @@ type program struct {
 	mu     sync.Mutex
 	calls  int
 	events []event
+	// waiting has the calls of ask that lack their answers.
+	waiting map[int]chan event
 }
 
 func (s *scene) start() *program {
@@ -201,7 +203,7 @@ func (s *scene) startAs(lang language, user string) *program {
 
 func (s *scene) startAt(lang language, user, urls string) *program {
 	command := lang.driver(s.T)
-	p := &program{scene: s, cmd: exec.CommandContext(s.ctx, command[0], command[1:]...)}
+	p := &program{scene: s, waiting: map[int]chan event{}, cmd: exec.CommandContext(s.ctx, command[0], command[1:]...)}
 	p.cmd.Env = slices.Concat(os.Environ(), s.env, []string{"NATS_URL=" + urls, "NATS_USER=" + user})
 	p.cmd.Stderr, p.in = s.Output(), trial.Must(p.cmd.StdinPipe())
 	out := json.NewDecoder(trial.Must(p.cmd.StdoutPipe()))
@@ -214,6 +216,10 @@ func (s *scene) startAt(lang language, user, urls string) *program {
 			e.at = time.Now()
 			p.mu.Lock()
 			p.events = append(p.events, e)
+			if answered := p.waiting[e.ID]; answered != nil && e.Type == "answer" {
+				answered <- e
+				delete(p.waiting, e.ID)
+			}
 			p.mu.Unlock()
 		}
 	})
@@ -228,10 +234,25 @@ func (s *scene) startAt(lang language, user, urls string) *program {
 }
 
 // send begins a call, and returns its id.
-func (p *program) send(call string, options with) int {
+func (p *program) send(call string, options with) int { return p.sendFor(nil, call, options) }
+
+// ask returns the answer to a call as soon as it comes. Any goroutine may call it.
+func (p *program) ask(call string, options with) event {
+	answered := make(chan event, 1)
+	p.sendFor(answered, call, options)
+	select {
+	case e := <-answered:
+		return e
+	case <-p.ctx.Done():
+		return event{Error: call + " has not returned"}
+	}
+}
+
+func (p *program) sendFor(answered chan event, call string, options with) int {
 	p.mu.Lock()
 	p.calls++
 	id := p.calls
+	p.waiting[id] = answered
 	p.mu.Unlock()
 	command := with{"id": id, "call": call, "kind": "mail", "kinds": []string{"mail"}}
 	for key, value := range options {

@@ -31,7 +31,7 @@ func buildGoTracer() ([]string, error) {
 	return []string{filepath.Join(built, "tracer")}, shell(context.Background(), built, script)
 }
 
-// buildTypeScriptTracer needs the package that buildTypeScript has built. Its folder is hidden, so
+// buildTypeScriptTracer needs the package that newTypeScript builds. Its folder is hidden, so
 // that the compiler leaves it out of that build.
 func buildTypeScriptTracer() ([]string, error) {
 	return []string{"node", filepath.Join(built, ".trace", "main.js")}, shell(context.Background(), built, `

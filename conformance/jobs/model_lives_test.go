@@ -1,0 +1,236 @@
+package jobs
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"weir/conformance/internal/nemesis"
+	"weir/jobs"
+)
+
+// life is what the programs of a model have done to one job, and what they were told.
+type life struct {
+	name, ref              string // the name is its key, its id and its output
+	isTracked, dies, isFar bool
+	isKnown                bool    // no call had an unknown outcome
+	stops                  []event // the answers true of cancel and remove, with the call as Type
+	isRetried              bool
+	waited                 *event
+}
+
+// live adds a job, and aims up to three calls at about the moment of its run.
+func (m *model) live(dice *rand.Rand, name string, waits *sync.WaitGroup) {
+	l := &life{name: name, isTracked: dice.IntN(2) == 0, dies: dice.IntN(4) == 0}
+	delay := pick(dice, 0, 0, 0, 50, hour)
+	l.isFar = delay == hour
+	data := with{"sleep": dice.IntN(30), "output": name, "result": "results.", "permanent": l.dies}
+	if !l.dies && dice.IntN(3) == 0 {
+		data["fail"], data["attempts"] = "once", 1
+	}
+	options := with{"key": name, "jobId": name, "track": l.isTracked, "delay": delay, "data": data}
+	added, isKnown := m.together(call{pick(dice, m.all...), "add", options})
+	if !isKnown {
+		return
+	}
+	l.ref = added[0].Ref
+	job := with{"ref": l.ref}
+	if waiter := pick(dice, m.current...); l.isTracked && !l.isFar {
+		waits.Go(func() { l.waited = new(waiter.ask("wait", job)) })
+	}
+	time.Sleep(time.Duration(dice.IntN(40)) * time.Millisecond)
+	var calls []call
+	for range dice.IntN(4) {
+		calls = append(calls, call{pick(dice, m.current...), pick(dice, "cancel", "removeJob", "retry"), job})
+	}
+	answers, isKnown := m.together(calls...)
+	l.isKnown = isKnown
+	for i, e := range answers {
+		e.Type = calls[i].name
+		switch {
+		case isTrue(e) && e.Type == "retry":
+			l.isRetried = true
+		case isTrue(e):
+			l.stops = append(l.stops, e)
+		}
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.lives = append(m.lives, l)
+}
+
+// ending is what is left when the queue has come to rest, by the names of the jobs.
+type ending struct {
+	states  map[string][]jobs.State
+	outputs map[string]string
+	results map[string]uint64
+	starts  map[string][]event
+	// ranInOld has the jobs that a worker of the last release has begun.
+	ranInOld map[string]bool
+}
+
+// settle waits until only jobs are left that are due in an hour.
+func (m *model) settle() ending {
+	p := m.current[0]
+	end := ending{map[string][]jobs.State{}, map[string]string{}, map[string]uint64{}, map[string][]event{}, map[string]bool{}}
+	m.eventually("the queue is at rest", func(context.Context) error {
+		for _, state := range []string{"delayed", "waiting", "running", "retrying", "given_up", "waiting", "running"} {
+			for _, job := range m.listAll(p, state) {
+				if time.Until(job.Due) < 30*time.Minute {
+					return fmt.Errorf("%s is %s", job.Ref, job.State)
+				}
+			}
+		}
+		return nil
+	})
+	for _, state := range []string{"delayed", "dead", "ended"} {
+		for _, job := range m.listAll(p, state) {
+			end.states[job.Key] = append(end.states[job.Key], job.State)
+			end.outputs[job.Key] = string(job.Output)
+		}
+	}
+	m.eventually("the results can be read, and none is on its way", func(ctx context.Context) error {
+		results, err := m.js.Stream(ctx, "RESULTS")
+		if err != nil {
+			return err
+		}
+		info, err := results.Info(ctx, jetstream.WithSubjectFilter(">"))
+		if err != nil {
+			return err
+		}
+		for subject, n := range info.State.Subjects {
+			end.results[strings.TrimPrefix(subject, "results.")] = n
+		}
+		for name, states := range end.states {
+			if slices.Contains(states, jobs.Done) && end.results[name] == 0 && m.isLife(name) {
+				return fmt.Errorf("%s is done without its result", name)
+			}
+		}
+		return nil
+	})
+	for _, worker := range m.all {
+		for _, e := range worker.seen("started") {
+			end.starts[e.Key] = append(end.starts[e.Key], e)
+			end.ranInOld[e.Key] = end.ranInOld[e.Key] || !slices.Contains(m.current, worker)
+		}
+	}
+	return end
+}
+
+func (m *model) isLife(name string) bool {
+	return slices.ContainsFunc(m.lives, func(l *life) bool { return l.name == name })
+}
+
+func (m *model) listAll(p *program, state string) (all []jobs.JobInfo) {
+	for from := ""; ; {
+		var page jobs.Page
+		e := p.ask("list", with{"state": state, "limit": 1000, "from": from})
+		if err := json.Unmarshal(e.Value, &page); err != nil || e.Error != "" {
+			m.Fatalf("list %s: %s %v", state, e.Error, err)
+		}
+		all = append(all, page.Jobs...)
+		if from = page.Next; from == "" {
+			return all
+		}
+	}
+}
+
+// judge compares what the programs were told about a job with what is left of it.
+func (m *model) judge(l *life, end ending, healed time.Time) {
+	states, results, starts := end.states[l.name], end.results[l.name], end.starts[l.name]
+	fail := func(fault string) {
+		m.Errorf("%s %s: %+v has the states %v, %d results, %d starts, and the wait %+v", l.name, fault, *l, states, results, len(starts), l.waited)
+	}
+	if results > 1 || (l.dies && results > 0) {
+		fail("has too many results")
+	}
+	if !l.isKnown {
+		return
+	}
+	var want []jobs.State
+	isCancelled := slices.ContainsFunc(l.stops, func(e event) bool { return e.Type == "cancel" })
+	isRemoved := slices.ContainsFunc(l.stops, func(e event) bool { return e.Type == "removeJob" })
+	// A remove also takes a dead job, or the record of an ended one.
+	mayHaveEnded := isRemoved && !isCancelled && (l.isTracked || l.dies) && len(starts) > 0
+	switch {
+	case len(l.stops) > 0:
+		m.count("stopped")
+		if l.isTracked && (!isRemoved || len(states) > 0) {
+			want = []jobs.State{jobs.Cancelled}
+		}
+		if results > 0 && !mayHaveEnded {
+			fail("was stopped, and has a result")
+		}
+		if len(l.stops) > 1 && !l.isTracked && !l.dies {
+			fail("was stopped twice")
+		}
+		// A frozen server can hold a delivery that was on its way.
+		if len(starts) > 0 && slices.ContainsFunc(starts, func(e event) bool { return e.at.Sub(l.stops[0].at) > 2*nemesis.LongestPause }) {
+			fail("has begun after it was stopped")
+		}
+		if !isCancelled && !mayHaveEnded && slices.ContainsFunc(starts, func(e event) bool { return e.at.Sub(l.stops[0].at) > time.Second }) {
+			fail("has begun after it was removed")
+		}
+	case l.isFar && !l.isRetried:
+		want = []jobs.State{jobs.Delayed}
+	case l.dies:
+		m.count("dead")
+		want = []jobs.State{jobs.Dead}
+	default:
+		m.count("done")
+		if l.isTracked {
+			want = []jobs.State{jobs.Done}
+		}
+		if results != 1 || (l.isTracked && end.outputs[l.name] != fmt.Sprintf("%q", l.name)) {
+			fail("lacks its result or its output")
+		}
+	}
+	if !slices.Equal(states, want) {
+		fail(fmt.Sprintf("should be %v", want))
+	}
+	if l.waited != nil {
+		m.count("waits")
+		if fault := l.faultOfWait(isRemoved, end.lastStart(l.name, healed)); fault != "" {
+			fail(fault)
+		}
+	}
+}
+
+// lastStart returns the time of a job's last start, or another time if that is later.
+func (end ending) lastStart(name string, other time.Time) time.Time {
+	for _, e := range end.starts[name] {
+		if e.at.After(other) {
+			other = e.at
+		}
+	}
+	return other
+}
+
+func (l *life) faultOfWait(isRemoved bool, couldEnd time.Time) string {
+	isDone := l.waited.Error == "" && string(l.waited.Value) == fmt.Sprintf("%q", l.name)
+	var isRight bool
+	switch class := l.waited.Class; {
+	case isRemoved: // before the job's end or after it
+		isRight = class == "cancelled" || class == "no job" || (class == "failed" && l.dies) || (isDone && !l.dies)
+	case len(l.stops) > 0:
+		isRight = class == "cancelled" || (class == "failed" && l.dies && l.isRetried)
+	case l.dies:
+		isRight = class == "failed"
+	default:
+		isRight = isDone
+	}
+	switch {
+	case !isRight:
+		return "has given its waiter another outcome"
+	case l.waited.at.Sub(couldEnd) > 30*time.Second:
+		return "has let its waiter wait too long"
+	}
+	return ""
+}
