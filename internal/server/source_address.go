@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/netip"
+	"slices"
 
 	"weir/internal/base"
 )
@@ -41,16 +42,21 @@ func (n peerNetwork) Dial(ctx context.Context, address string) (net.Conn, error)
 	}
 	from, to := listener.AddrPort().Addr().Unmap(), target.Addr().Unmap()
 	canReach := from.IsGlobalUnicast() && to.IsGlobalUnicast() && from.Is4() == to.Is4()
-	if !canReach || n.advertisesAnother(from) {
+	if !canReach || n.advertisesAnother(ctx, from) {
 		return n.Network.Dial(ctx, address)
 	}
 	return n.Network.DialFrom(ctx, from, address)
 }
 
-func (n peerNetwork) advertisesAnother(listener netip.Addr) bool {
+// advertisesAnother reports whether peers are given an address that does not lead to the listener.
+func (n peerNetwork) advertisesAnother(ctx context.Context, listener netip.Addr) bool {
 	host := n.advertised()
+	if host == "" {
+		return false
+	}
 	if before, _, err := net.SplitHostPort(host); err == nil {
 		host = before
 	}
-	return host != "" && host != listener.String()
+	addresses, err := n.LookupHost(ctx, host)
+	return err != nil || !slices.Contains(addresses, listener.String())
 }

@@ -417,7 +417,8 @@ func TestSystemChoosesTheSourceWhereNoPeerChecksIt(t *testing.T) {
 		isChosen  bool
 	}{
 		"no logins":                     {false, "", true},
-		"another address is advertised": {true, `, advertise: "a:6222"`, true},
+		"another address is advertised": {true, `, advertise: "192.0.2.1:6222"`, true},
+		"its name is advertised":        {true, `, advertise: "a:6222"`, false},
 		"the listener's is advertised":  {true, `, advertise: "10.0.0.2:6222"`, false},
 	} {
 		virtualtest.Case(t, name, func(t *testing.T) {
