@@ -40,11 +40,14 @@ func (r *Router) Authorize(acc *account.Account, by Sender, m *Msg) *Implied {
 		if i.field == api.NameField && !by.Relays() {
 			i.field = api.ClientsNameField
 		}
+		if i.field == api.SourcingField && by.Relays() {
+			return true
+		}
 		if i.Use == Overheard || i.Use == Captured {
 			return r.mayCapture(acc, p, i)
 		}
-		if i.exporter != nil && i.Use != Undenied && !importsAsIs(acc, i.exporter, i.Subject) {
-			return p.CanPublishAll(">", ">") || (i.Use != Included && r.manages(acc, p, i))
+		if !r.rulesCount(acc, p, i) {
+			return false
 		}
 		switch i.Use {
 		case Requested, Included, Ordered, OrderedElsewhere:
@@ -78,21 +81,28 @@ func (r *Router) Authorize(acc *account.Account, by Sender, m *Msg) *Implied {
 }
 
 // mayCapture reports whether a user may have a stream store the messages of an implied subject.
-// Rules for subscribing say nothing about the subjects of an exporter.
+// No rule for subscribing allows the subjects of an exporter.
 func (r *Router) mayCapture(acc *account.Account, p *account.Permissions, i *Implied) bool {
 	reads := i.exporter == nil && p.CanSubscribe(i.Subject, "") && !p.Filters(i.Subject, "")
 	if reads || i.field == api.InboxesField {
 		return reads
 	}
-	return !p.DeniesSome(i.Subject, "") && (i.isOwn || r.manages(acc, p, i))
+	return !p.DeniesSome(i.Subject, "") && r.manages(acc, p, i)
 }
 
-// importsAsIs reports whether the subjects of a pattern lead to the same subjects of an exporter.
-// Only then do the rules of an importer's user name those.
-func importsAsIs(importer, exporter *account.Account, pattern string) bool {
-	return slices.ContainsFunc(importer.ServiceImports(), func(im *account.ServiceImport) bool {
-		return im.From.Name() == exporter.Name() && im.Mapping.From() == im.Mapping.To() && subject.Subset(pattern, im.Mapping.To())
+// rulesCount reports whether a user's rules for publishing can allow an implied subject. They name
+// an exporter's subject only if it is imported as it is. Otherwise the user has to be free of
+// rules, or an administrator.
+func (r *Router) rulesCount(acc *account.Account, p *account.Permissions, i *Implied) bool {
+	needsNoRule := i.Use == Undenied || i.Use == Heard
+	if i.exporter == nil || needsNoRule || p.CanPublishAll(">", ">") {
+		return true
+	}
+	isImportedAsIs := slices.ContainsFunc(acc.ServiceImports(), func(im *account.ServiceImport) bool {
+		to := im.Mapping.To()
+		return im.From.Name() == i.exporter.Name() && im.Mapping.From() == to && subject.Subset(i.Subject, to)
 	})
+	return isImportedAsIs || (i.Use != Included && r.manages(acc, p, i))
 }
 
 // republishes reports whether a stream that republishes to a pattern may reach the subjects of a
@@ -193,9 +203,9 @@ func (r *Router) authorizeImport(importer, exporter *account.Account, m *Msg) *I
 		case Destination, Republished, Copied:
 			return i.hasAny(imports) || manages()
 		case Overheard, Captured: // a service import gives no right to read
-			return i.isOwn || manages()
+			return manages()
 		}
-		return i.hasAny(imports)
+		return i.field == api.SourcingField || i.hasAny(imports)
 	})
 }
 

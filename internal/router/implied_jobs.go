@@ -60,10 +60,6 @@ func (r *Router) impliedByJobs(list []Implied, acc *account.Account, prefix, req
 		}
 	default:
 		add(own, api.WriteRecordsField, layout.Tracked+".>")
-		if verb == "DECLARE" && layout.Name != "" {
-			all := "queue." + layout.Name + ".>"
-			list = append(list, Implied{Subject: all, Use: Captured, field: api.SubjectsField, api: prefix, isOwn: true})
-		}
 		if layout.Name == "" {
 			records, _ := r.streamAt(place{acc, layout.Tracked + ".t.k.~.~id.end"})
 			if records == "" || isStream(records) {

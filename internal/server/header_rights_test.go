@@ -55,7 +55,7 @@ accounts {
 	E {
 		users: [
 			{user: guest, password: pw, permissions: {publish: ["a.STREAM.CREATE.MINE", "keys.>", "out.>"]}}
-			{user: host, password: pw}
+			{user: host, password: pw, permissions: {publish: {deny: "out.x.y"}}}
 		]
 		imports: [{service: {account: A, subject: "$JS.API.>"}, to: "a.>"}, {service: {account: A, subject: "out.>"}}]
 	}
@@ -308,9 +308,9 @@ func TestImportersRepublishOnlyToWhatTheyImport(t *testing.T) {
 		for _, c := range []struct {
 			user, dest string
 			isRefused  bool
-		}{{"importer", "keys.globex.key", true}, {"importer", "jobs.acme.x", false}, {"guest", "keys.globex.key", true}, {"guest", "out.x", false}} {
+		}{{"importer", "keys.globex.key", true}, {"importer", "jobs.acme.x", false}, {"guest", "keys.globex.key", true}, {"guest", "out.x", false}, {"host", "{{wildcard(1)}}.x.y", true}} {
 			mustAPI(t, x.app, "STREAM.CREATE.MINE", `{"name":"MINE","subjects":["mine"]}`)
-			got := x.errorOf(c.user, "STREAM.CREATE.MINE", `{"name":"MINE","subjects":["mine"],"republish":{"src":"mine","dest":"`+c.dest+`"}}`)
+			got := x.errorOf(c.user, "STREAM.CREATE.MINE", `{"name":"MINE","subjects":["mine"],"republish":{"src":"*","dest":"`+c.dest+`"}}`)
 			if strings.HasPrefix(got, "republish: no permission") != c.isRefused {
 				t.Errorf("%s with %s gets %q", c.user, c.dest, got)
 			}
@@ -349,10 +349,9 @@ func TestStreamKeepsItsSubjectsAndBucketsHaveTheirOwn(t *testing.T) {
 		mustAPI(t, blind, "STREAM.CREATE.KV_prices", `{"name":"KV_prices","subjects":["$KV.prices.>"]}`)
 		mustAPI(t, blind, "STREAM.CREATE.OBJ_files", `{"name":"OBJ_files","subjects":["$O.files.C.>","$O.files.M.>"]}`)
 		mustAPI(t, blind, "STREAM.CREATE.DEAD_mail", `{"name":"DEAD_mail","subjects":["queue.mail.dead"]}`)
-		for user, stream := range map[string]string{"unseeing": `"KV_pay","subjects":["$KV.pay.>"]`, "blind": `"KV_pay","subjects":["queue.pay.dead"]`} {
-			if got := x.errorOf(user, "STREAM.CREATE.KV_pay", `{"name":`+stream+`}`); !strings.Contains(got, "subjects: no permission") {
-				t.Errorf("%s gets %q", user, got)
-			}
+		mustAPI(t, x.connect("unseeing"), "STREAM.CREATE.KV_pay", `{"name":"KV_pay","subjects":["$KV.pay.>"]}`)
+		if got := x.errorOf("blind", "STREAM.CREATE.DEAD_pay", `{"name":"DEAD_pay","subjects":["queue.pay.>"]}`); !strings.Contains(got, "subjects: no permission") {
+			t.Errorf("further subjects get %q", got)
 		}
 	})
 }
@@ -390,7 +389,7 @@ func TestClientTakesOverNoConsumerOfACopy(t *testing.T) {
 			names = list.Consumers
 			return err == nil && len(names) == 2
 		})
-		for _, name := range names {
+		for _, name := range append(names, "namesake") {
 			body := fmt.Sprintf(`{"stream_name":"FEED","config":{"name":%q,"filter_subject":"feed.none","direct":true,"sourcing":true,"ack_policy":"none",%s}}`, name, push)
 			if got := x.errorOf("blind", "CONSUMER.CREATE.FEED", body); got == "" {
 				t.Errorf("the client has changed %s", name)

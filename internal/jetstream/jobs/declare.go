@@ -146,9 +146,6 @@ func (d *declaration) declareStream(ctx context.Context, name string, replicas i
 		if err := d.may(api.CreateStream, name); err != nil {
 			return nil, err
 		}
-		if d.isMarked(api.SubjectsField) {
-			return nil, apierr.WeirUnread(api.SubjectsField, "queue."+d.Layout.Name+".>")
-		}
 		err = d.ask(ctx, api.CreateStream+"."+name, &cfg, &info)
 		if errors.Is(err, apierr.JSStreamNameExistErr) { // another instance was first, with other settings
 			err = d.ask(ctx, "STREAM.INFO."+name, nil, &info)

@@ -44,6 +44,8 @@ func (c *consumerCreation) checkDestinations() *apierr.Error {
 	switch letters := asked.Metadata[api.DeadLetterField]; {
 	case mayOnlyCreate && (c.req.Action == api.ActionUpdate || asked.Sourcing):
 		return apierr.WeirForbidden(api.NameField, api.Prefix+"CONSUMER.CREATE."+c.st.Name()+"."+has.Name)
+	case c.isForbidden(api.SourcingField):
+		return apierr.WeirForbidden(api.SourcingField, api.Prefix+"CONSUMER.DELETE."+c.st.Name()+".*")
 	case c.isForbidden(api.DeliverField) && asked.DeliverSubject != has.DeliverSubject:
 		return apierr.WeirForbidden(api.DeliverField, asked.DeliverSubject)
 	case c.isForbidden(api.DeadLetterField) && letters != has.Metadata[api.DeadLetterField]:

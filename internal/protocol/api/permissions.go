@@ -42,6 +42,7 @@ const ForbiddenHeader = "Weir-Forbidden"
 // The values of ForbiddenHeader for a consumer or a backup. Those for a stream are of ReachField.
 const (
 	NameField       = "name"
+	SourcingField   = "sourcing"
 	FileField       = "restore from a file"
 	DeliverField    = "deliver_subject"
 	DeadLetterField = "weir.dead_letter"
@@ -97,6 +98,17 @@ func NamedInBody(request string, body []byte) string {
 	return stream + "." + req.Config.Name
 }
 
+// SourcedStream returns the stream of a request, named without its prefix, for the consumer of a
+// mirror or source. It returns "" for other requests.
+func SourcedStream(request string, body []byte) string {
+	var req ConsumerCreateRequest
+	creates := strings.HasPrefix(request, "CONSUMER.CREATE.") || strings.HasPrefix(request, "CONSUMER.DURABLE.CREATE.")
+	if !creates || json.Unmarshal(body, &req) != nil || !req.Config.Sourcing {
+		return ""
+	}
+	return req.Stream
+}
+
 // ConfigOf returns the configuration in a request, named without its prefix, that creates, updates
 // or restores a stream. It returns nil for other requests, and for a body that the API refuses
 // because it cannot be decoded.
@@ -123,9 +135,6 @@ type Reach struct {
 	// SubjectsField that is the permission to subscribe, and otherwise to publish.
 	Subjects []string
 	Origin   string // the stream of this JetStream that a mirror or source copies
-	// IsOwn says that the stream's name stands for the subjects, so only a deny rule withholds
-	// them.
-	IsOwn bool
 }
 
 // The values of Reach.Field.
@@ -170,7 +179,9 @@ func (c *StreamConfig) Reaches(prefix string) (list []Reach) {
 		subjects = []string{c.Name}
 	}
 	for _, pattern := range subjects {
-		list = append(list, Reach{Field: SubjectsField, Subjects: []string{pattern}, IsOwn: c.isOwnSubject(pattern)})
+		if !c.isOwnSubject(pattern) {
+			list = append(list, Reach{Field: SubjectsField, Subjects: []string{pattern}})
+		}
 	}
 	if r := c.RePublish; r != nil { // without a destination, messages keep their subjects
 		to := subject.DestinationFilter(cmp.Or(r.Destination, r.Source, ">"))
@@ -189,16 +200,21 @@ func (c *StreamConfig) Reaches(prefix string) (list []Reach) {
 }
 
 // ownSubjects has how the names of the streams of buckets, object stores and declared queues begin,
-// and what stands before the rest of the name in their subjects.
-var ownSubjects = map[string]string{
-	"KV_": "$KV.", "OBJ_": "$O.", QueueStreamPrefix: "queue.", DeadStreamPrefix: "queue.", TrackedStreamPrefix: "queue.",
+// and their subjects. NAME stands for the rest of the stream's name.
+var ownSubjects = map[string][]string{
+	"KV_":               {"$KV.NAME.>"},
+	"OBJ_":              {"$O.NAME.>"},
+	QueueStreamPrefix:   {"queue.NAME.jobs.>", "queue.NAME.later.>"},
+	DeadStreamPrefix:    {"queue.NAME.dead"},
+	TrackedStreamPrefix: {"queue.NAME.tracked.>"},
 }
 
 // isOwnSubject reports whether a pattern is within the subjects that the stream's name stands for.
 func (c *StreamConfig) isOwnSubject(pattern string) bool {
 	kind, name, _ := strings.Cut(c.Name, "_")
-	first, ok := ownSubjects[kind+"_"]
-	return ok && strings.HasPrefix(pattern, first+name+".")
+	return slices.ContainsFunc(ownSubjects[kind+"_"], func(own string) bool {
+		return subject.Subset(pattern, strings.Replace(own, "NAME", name, 1))
+	})
 }
 
 // transforms returns all transforms that choose the subjects of stored messages.
