@@ -198,10 +198,12 @@ func (l *lister) skipDelivered(from uint64) uint64 {
 	return from
 }
 
-// delivered fills the page from the consumer's pending messages.
+// delivered fills the page from the consumer's pending messages. The index of subjects skips those
+// that are not chosen.
 func (l *lister) delivered(ctx context.Context) error {
 	store := l.replica.Store().Reader()
 	from := l.From
+	filter := l.dueFilter()
 	var seqs []uint64
 	return l.fill(ctx, func() (*msg.Message, error) {
 		for {
@@ -212,10 +214,14 @@ func (l *lister) delivered(ctx context.Context) error {
 				return nil, nil
 			}
 			m := new(msg.Message)
-			ok, err := store.Load(seqs[0], m, nil)
-			from, seqs = seqs[0]+1, seqs[1:]
-			if ok || err != nil {
-				return m, err
+			if ok, err := store.Next(seqs[0], filter, m, nil); !ok || err != nil {
+				return nil, err
+			}
+			passed, isPending := slices.BinarySearch(seqs, m.Seq)
+			from, seqs = m.Seq, seqs[passed:]
+			if isPending {
+				from, seqs = from+1, seqs[1:]
+				return m, nil
 			}
 		}
 	})
