@@ -88,6 +88,7 @@ func openStores(t *testing.T, name string) {
 	if hasSources(r) {
 		continueSources(r, want)
 	}
+	checkDecidedJobs(r)
 	checkLosses(r)
 	checkSchedules(r)
 	checkSafeQueue(r)
@@ -210,6 +211,7 @@ func writeStores(t *testing.T, name string) {
 	addSources(r)
 	addLosses(r)
 	addAlarms(r)
+	addDecidedJobs(r)
 	for _, consumer := range []string{"busy", "filtered", "fresh"} {
 		r.Consumer("UPGRADEALL", consumer, durable(consumer, ""))
 		r.Consumer("UPGRADECOPY", consumer, durable(consumer, ""))

@@ -1,0 +1,58 @@
+package endtoend
+
+import (
+	"bytes"
+	"strings"
+
+	"github.com/nats-io/nats.go"
+
+	"weir/internal/protocol/api"
+	"weir/internal/server/servertest"
+)
+
+const (
+	upgradeQueue = "QUEUE_upgrade.workers"
+	upgradeAdd   = "JOB.USE.ADD." + upgradeQueue + ".acme.mail"
+	// upgradeJobs is a bundle without its id.
+	upgradeJobs = "\n{\"key\":\"ended\"}\n1\n{\"key\":\"waits\"}\n2\n"
+)
+
+// addDecidedJobs adds a queue with the state of format 11: requests that it remembers, and a result
+// in its outbox.
+func addDecidedJobs(r *servertest.APICluster) {
+	r.Stream("UPGRADEOUT", 3, func(c *api.StreamConfig) { c.MaxMsgs, c.Discard = 1, api.DiscardNew })
+	r.Publish("UPGRADEOUT.full", 1)
+	r.Must(r.App, "JOB.ADMIN.DECLARE."+upgradeQueue, `{"track":true,"keep_tracked":3000000000000}`)
+	r.Must(r.App, upgradeAdd, "the-first-bundle-id"+upgradeJobs)
+	if _, err := r.App.Request("$JS.API.CONSUMER.MSG.NEXT."+upgradeQueue, nil, servertest.RequestTime); err != nil {
+		r.T.Fatal(err)
+	}
+	_, err := r.App.RequestMsg(&nats.Msg{
+		Subject: "$JS.API.JOB.USE.END." + upgradeQueue, Header: nats.Header{api.JobResultHeader: {"UPGRADEOUT.result"}},
+		Data: []byte(`{"id":"the-id-of-the-end","seq":1,"ref":"acme.mail.ended","output":"kept","result":3}`),
+	}, servertest.RequestTime)
+	if err != nil {
+		r.T.Fatal(err)
+	}
+}
+
+// checkDecidedJobs checks the queue of addDecidedJobs. Stores before format 11 have none.
+func checkDecidedJobs(r *servertest.APICluster) {
+	if !bytes.Contains(r.Must(r.App, "STREAM.NAMES", nil).Raw, []byte("UPGRADEOUT")) {
+		return
+	}
+	for _, name := range []string{"UPGRADEOUT", "QUEUE_upgrade", "TRACKED_upgrade", "DEAD_upgrade"} {
+		awaitStream(r, name)
+	}
+	for _, c := range []struct{ request, body, want string }{
+		{upgradeAdd, "the-first-bundle-id" + upgradeJobs, `"seq":1`},
+		{"JOB.READ.GET." + upgradeQueue, `{"ref":"acme.mail.ended"}`, `"output":"kept"`},
+		{upgradeAdd, "another-bundle-id" + upgradeJobs, `"duplicate":true`},
+	} {
+		if got := r.Must(r.App, c.request, c.body).Raw; !strings.Contains(string(got), c.want) {
+			r.T.Errorf("%s gets %s, want %s", c.request, got, c.want)
+		}
+	}
+	r.Must(r.App, "STREAM.PURGE.UPGRADEOUT", nil)
+	r.Until("the result has left the outbox", func() bool { return r.Info("UPGRADEOUT").State.LastSeq == 2 })
+}
