@@ -138,9 +138,7 @@ func TestCopiesGoOnAfterLinkWasDown(t *testing.T) {
 func TestWorkQueueOfOtherDomain(t *testing.T) {
 	eachPairing(t, func(d *domains) {
 		ctx, edge, hub := d.ctx, d.client(d.leaf, ""), d.client(d.hub, "")
-		if _, err := edge.CreateStream(ctx, jetstream.StreamConfig{
-			Name: "Q", Subjects: []string{"q"}, Retention: jetstream.WorkQueuePolicy, Metadata: map[string]string{"weir.may_skip": "true"},
-		}); err != nil {
+		if _, err := edge.CreateStream(ctx, jetstream.StreamConfig{Name: "Q", Subjects: []string{"q"}, Retention: jetstream.WorkQueuePolicy}); err != nil {
 			d.t.Fatal(err)
 		}
 		if _, err := hub.CreateStream(ctx, jetstream.StreamConfig{

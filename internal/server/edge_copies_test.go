@@ -46,7 +46,7 @@ func TestMirrorOfAnEdgeIn1970(t *testing.T) {
 		c.Start(1)
 		_, hub := c.Connect(0)
 		_, edge := c.Connect(1)
-		createOutbox(t, edge)
+		createAsUser(t, edge, "SALES", jetstream.WorkQueuePolicy)
 		servertest.Publish(t.Context(), t, edge, "SALES")
 		_, err := hub.CreateStream(t.Context(), jetstream.StreamConfig{Name: "COPY", MaxAge: time.Hour, Mirror: &jetstream.StreamSource{Name: "SALES", Domain: "edge"}})
 		if err != nil {
@@ -83,7 +83,7 @@ func TestDeclaredCopiesOfAnExternalQueue(t *testing.T) {
 			hub, _ := jetstream.New(servertest.Connect(t, s.Server, ""))
 			edge, _ := jetstream.New(servertest.Connect(t, startLeaf(t, "edge", s.Server, "", "jetstream { domain: edge }"), ""))
 			createAsUser(t, hub, "TAKEN", jetstream.LimitsPolicy)
-			createOutbox(t, edge)
+			createAsUser(t, edge, "SALES", jetstream.WorkQueuePolicy)
 			for range 100 {
 				servertest.Publish(t.Context(), t, edge, "SALES")
 			}
@@ -101,14 +101,5 @@ func TestDeclaredCopiesOfAnExternalQueue(t *testing.T) {
 			}
 			wantMessages(t, edge, "SALES", 0)
 		})
-	}
-}
-
-// createOutbox creates the work queue SALES, which its copies empty.
-func createOutbox(t *testing.T, js jetstream.JetStream) {
-	t.Helper()
-	cfg := jetstream.StreamConfig{Name: "SALES", Retention: jetstream.WorkQueuePolicy, Metadata: map[string]string{"weir.may_skip": "true"}}
-	if _, err := js.CreateStream(t.Context(), cfg); err != nil {
-		t.Fatal(err)
 	}
 }

@@ -61,7 +61,7 @@ func TestCopiesWithLeastPermissions(t *testing.T) {
 				if here == "edge" {
 					copying, origin = origin, copying
 				}
-				mustAPI(t, origin, "STREAM.CREATE.SALES", `{"name":"SALES","retention":"workqueue","metadata":{"weir.may_skip":"true"}}`)
+				mustAPI(t, origin, "STREAM.CREATE.SALES", `{"name":"SALES","retention":"workqueue"}`)
 				for range 3 {
 					request(t, origin, "SALES", "sold")
 				}

@@ -262,7 +262,7 @@ func TestFlowControlReachesNoOtherEdge(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		s := planSites(t, 1, "", "east", "west").start()
 		hub, east, west := s.client("hub", 0), s.client("east", 0), s.client("west", 0)
-		const queue = `{"name":"SALES","subjects":[%q],"retention":"workqueue","metadata":{"weir.may_skip":"true"}}`
+		const queue = `{"name":"SALES","subjects":[%q],"retention":"workqueue"}`
 		mustAPI(t, east, "STREAM.CREATE.SALES", fmt.Sprintf(queue, "east"))
 		mustAPI(t, west, "STREAM.CREATE.SALES", fmt.Sprintf(queue, "west"))
 		mustAPI(t, hub, "STREAM.CREATE.ALL", `{"name":"ALL","sources":[

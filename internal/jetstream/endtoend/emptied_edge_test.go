@@ -33,9 +33,9 @@ func TestCopiesOfAQueueWithoutWorkers(t *testing.T) {
 			left                     uint64
 		}{
 			{name: "SOURCE", retention: limits, left: 1},
-			{name: "FAR_SOURCE", isFar: true, retention: limits, left: 1},
-			{name: "FAR_MIRROR", isFar: true, isMirror: true, retention: limits, left: 1},
-			{name: "EMPTIED", isFar: true, isMirror: true, maySkip: true, retention: limits},
+			{name: "FAR_SOURCE", isFar: true, retention: limits},
+			{name: "FAR_MIRROR", isFar: true, isMirror: true, retention: limits},
+			{name: "EMPTIED", isMirror: true, maySkip: true, retention: limits},
 			{name: "MOVED", retention: queue},
 			{name: "MOVED_FAR", isFar: true, retention: queue},
 		} {

@@ -11,9 +11,9 @@ const (
 	SourceConsumerPrefix = "JS_SRC_"
 )
 
-// ArchiveMetadata marks the consumer of a copy that is an archive: one with the retention limits,
-// or a mirror in its origin's account and domain. A work queue keeps its jobs for a worker although
-// an archive has copied them.
+// ArchiveMetadata marks the consumer of an archive: a mirror, or a source of a stream with the
+// retention limits, in its origin's account and domain. A work queue keeps its jobs for a worker
+// although an archive has copied them.
 const ArchiveMetadata = "_nats.copy.archive"
 
 // scopeTokens returns how many tokens stand between the prefix and the stream's name in the subject
