@@ -75,7 +75,8 @@ func runCalls(ctx context.Context) error {
 		return err
 	}
 	defer cleanUp()
-	if f.setting, err = o.setting(ctx); err != nil {
+	f.setting, err = o.setting(ctx)
+	if err != nil {
 		return err
 	}
 	for _, s := range callStates {

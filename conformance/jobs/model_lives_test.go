@@ -42,7 +42,8 @@ func (m *model) live(dice *rand.Rand, name string, waits *sync.WaitGroup) {
 	}
 	l.ref = added[0].Ref
 	job := with{"ref": l.ref}
-	if waiter := pick(dice, m.current...); l.isTracked && !l.isFar {
+	waiter := pick(dice, m.current...)
+	if l.isTracked && !l.isFar {
 		waits.Go(func() { l.waited = new(waiter.ask("wait", job)) })
 	}
 	time.Sleep(time.Duration(dice.IntN(40)) * time.Millisecond)
