@@ -68,6 +68,10 @@ func (a *applier) addJobs() error {
 
 func (a *applier) addJob(now int64, j *NewJob) stream.Published {
 	if j.Unique {
+		// The id comes before the key, which a later job may have by now.
+		if seq, used := a.stream.UsedID(&j.Pub, now); used {
+			return stream.Published{Seq: seq, Duplicate: true}
+		}
 		if seq := a.holder(j.Subject, j.Twin); seq != 0 {
 			return stream.Published{Seq: seq, Duplicate: true}
 		}
