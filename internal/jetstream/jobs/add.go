@@ -122,7 +122,7 @@ func (b *bundle) add(options, data []byte) (ref, error) {
 	if err != nil {
 		return r, err
 	}
-	job := groupstate.NewJob{Unique: o.Key != "" || o.ID != ""}
+	job := groupstate.NewJob{Unique: o.Key != "" || o.ID != "", RandomID: o.ID == ""}
 	job.Subject, job.Data = r.subject(b.Layout.Jobs), data
 	if err := b.checkJob(r, job.Subject, &o, !due.IsZero()); err != nil {
 		return r, err
@@ -137,10 +137,10 @@ func (b *bundle) add(options, data []byte) (ref, error) {
 	switch {
 	case o.ID != "":
 		h = appendLine(appendLine(h, headerID, r.id), headerMsgID, r.tenant+"."+r.kind+"."+r.id)
-	case r.shared && due.IsZero(): // its ref has its sequence
+	case o.Key == "" && due.IsZero():
 		h = appendLine(h, headerMsgID, r.id)
-	default:
-		h = appendLine(h, headerID, r.id)
+	default: // a schedule passes no Nats-Msg-Id on, and headerID marks a key for deadletters
+		h = appendLine(appendLine(h, headerID, r.id), headerMsgID, r.id)
 	}
 	if o.Key != "" && !b.isDeclared() {
 		h = appendLine(h, groupstate.TwinHeader, job.Twin)

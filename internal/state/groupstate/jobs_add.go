@@ -25,6 +25,9 @@ type NewJob struct {
 	// job's subject when it is due if it is delayed, and the other way round.
 	Unique bool
 	Twin   string
+	// RandomID keeps the job's Nats-Msg-Id out of the duplicate window. The request's id does that
+	// work for all its jobs.
+	RandomID bool
 	// Record, unless empty, is a subject on which an earlier job may have left its record. The
 	// outbox gets an order to delete that.
 	Record string
@@ -36,15 +39,29 @@ func (c *AddJobs) append(dst []byte) []byte {
 	return append(base.AppendBlock(binary.AppendVarint(dst, c.Time), c.Request), c.Body...)
 }
 
+// These are the flags in the first byte of a job.
+const (
+	jobUnique = 1 << iota
+	jobRandomID
+)
+
 // AppendJob adds a job to the body of an AddJobs.
 func AppendJob(dst []byte, j *NewJob) []byte {
-	dst = base.AppendBlock(base.AppendBlock(base.AppendBool(dst, j.Unique), j.Twin), j.Record)
+	var flags byte
+	if j.Unique {
+		flags |= jobUnique
+	}
+	if j.RandomID {
+		flags |= jobRandomID
+	}
+	dst = base.AppendBlock(base.AppendBlock(append(dst, flags), j.Twin), j.Record)
 	return AppendMessage(dst, j.Subject, j.Header, j.Data)
 }
 
 // decodeJobHead reads what AppendJob wrote before the message.
 func decodeJobHead(r *base.Decoder) NewJob {
-	return NewJob{Unique: r.Byte() == 1, Twin: base.View(r.Block()), Record: base.View(r.Block())}
+	flags := r.Byte()
+	return NewJob{Unique: flags&jobUnique != 0, RandomID: flags&jobRandomID != 0, Twin: base.View(r.Block()), Record: base.View(r.Block())}
 }
 
 func (a *applier) addJobs() error {
@@ -76,7 +93,12 @@ func (a *applier) addJob(now int64, j *NewJob) stream.Published {
 			return stream.Published{Seq: seq, Duplicate: true}
 		}
 	}
-	result := a.stream.Publish(now, &j.Pub, &a.message)
+	var result stream.Published
+	if j.RandomID {
+		result = a.stream.PublishIgnoringID(now, &j.Pub, &a.message)
+	} else {
+		result = a.stream.Publish(now, &j.Pub, &a.message)
+	}
 	if !result.Stored {
 		return result
 	}

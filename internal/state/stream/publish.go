@@ -65,6 +65,12 @@ func (s *Stream) PublishFollowUp(now int64, p *Pub, stored *msg.Message) Publish
 	return s.publish(now, p, stored, followUp)
 }
 
+// PublishIgnoringID is Publish for a message whose Nats-Msg-Id is only for its readers. The
+// duplicate window neither checks nor keeps it.
+func (s *Stream) PublishIgnoringID(now int64, p *Pub, stored *msg.Message) Published {
+	return s.publish(now, p, stored, ignoringID)
+}
+
 // publishKind is how a message comes to a stream.
 type publishKind byte
 
@@ -75,6 +81,7 @@ const (
 	letter                  // see PublishLetter
 	returned                // see PublishReturned
 	followUp                // see PublishFollowUp
+	ignoringID              // see PublishIgnoringID
 )
 
 // publish implements Publish for every publishKind.
@@ -90,6 +97,8 @@ func (s *Stream) publish(now int64, p *Pub, stored *msg.Message, how publishKind
 		d.forCopy(&s.cfg)
 	case inFastBatch:
 		d.hasBatchHeaders = false
+	case ignoringID:
+		d.msgID = ""
 	case letter, returned:
 		d.forMoved(&s.cfg, how)
 	}
