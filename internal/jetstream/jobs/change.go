@@ -48,6 +48,9 @@ var errMoved = errors.New("the job has moved on")
 // decide lets the queue's log decide a request. It returns the outcome that the log remembers,
 // which is that of an earlier try if there was one.
 func (q *Queue) decide(ctx context.Context, id string, o outcome, change *groupstate.ChangeJob) (outcome, error) {
+	if q.hasOldFormat() {
+		return decideAlone(o, change)
+	}
 	if change == nil {
 		change = new(groupstate.ChangeJob)
 	}
@@ -69,7 +72,8 @@ func (q *Queue) decide(ctx context.Context, id string, o outcome, change *groups
 	return outcomeOf(reply.Outcome), nil
 }
 
-// outcomeOf reads an outcome. That of a dead letter which has returned is empty.
+// outcomeOf reads an outcome. That of a dead letter which has returned is empty, as is that of
+// an ordinary delete.
 func outcomeOf(remembered []byte) (o outcome) {
 	if len(remembered) == 0 {
 		return outcome{Changed: 1}

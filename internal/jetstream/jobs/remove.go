@@ -77,11 +77,16 @@ func (q *Queue) removeOnce(ctx context.Context, id string, req *api.JobRequest, 
 		return outcome{}, err
 	case f == nil || (req.State == api.JobDelayed && f.State != req.State):
 		return q.decide(ctx, id, outcome{}, nil)
+	case f.message == nil && q.hasOldFormat():
+		return outcome{}, ErrNeedsUpgrade
 	case f.message == nil:
 		return q.planRemoval(ctx, id, f.Job)
 	}
 	if err := q.may(api.DeleteMessage, q.Stream); err != nil {
 		return outcome{}, err
+	}
+	if q.hasOldFormat() {
+		return q.removeByDelete(ctx, f)
 	}
 	o := outcome{Changed: 1}
 	change := &groupstate.ChangeJob{Consumer: f.standing.Consumer, Seq: f.Seq}
@@ -139,7 +144,13 @@ func (q *Queue) withdraw(ctx context.Context, id string, o outcome, f *found, ch
 	change.Time = at.UnixNano()
 	change.Request = id
 	change.Outcome = base.JSON(o)
-	reply, refused := q.replica.WithdrawJob(api.JobToCancel{Consumer: f.standing.ConsumerName, Seq: f.Seq}, change)
+	return q.withhold(ctx, id, f, change)
+}
+
+// withhold applies a command that deletes a job, unless a worker has the job.
+func (q *Queue) withhold(ctx context.Context, id string, f *found, removal groupstate.Command) (outcome, error) {
+	job := api.JobToCancel{Consumer: cmp.Or(f.standing.ConsumerName, q.Consumer), Seq: f.Seq}
+	reply, refused := q.replica.WithdrawJob(job, removal)
 	switch {
 	case reply.Late:
 		return outcome{}, errMoved
@@ -147,8 +158,6 @@ func (q *Queue) withdraw(ctx context.Context, id string, o outcome, f *found, ch
 		return outcomeOf(reply.Outcome), nil
 	case errors.Is(refused, apierr.WeirCancelLater("")):
 		return outcome{}, errMoved
-	case reply.Err != nil:
-		return outcome{}, reply.Err
 	case !errors.Is(refused, apierr.WeirNotCancelled("")):
 		return outcome{}, refused
 	}
@@ -157,6 +166,9 @@ func (q *Queue) withdraw(ctx context.Context, id string, o outcome, f *found, ch
 	}
 	if still, err := q.describeByLog(f.message); len(still) == 0 {
 		return outcome{}, cmp.Or(err, errMoved)
+	}
+	if reply.Err != nil {
+		return outcome{}, reply.Err
 	}
 	return q.decide(ctx, id, outcome{Running: true}, nil)
 }

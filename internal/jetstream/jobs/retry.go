@@ -46,7 +46,11 @@ func (q *Queue) retryOne(ctx context.Context, id string, req *api.JobRequest) (o
 		return q.endRest(ctx, plan.Seq)
 	}
 	id += " letter"
-	_, err = q.errands.moveLetters.ask(ctx, q.Service, plan.Group, letterMove{letterQuery: q.letterQuery(), Return: plan.Seq, Request: id})
+	move := letterMove{letterQuery: q.letterQuery(), Return: plan.Seq}
+	if !q.hasOldFormat() { // an older log would store the id as a header of the job
+		move.Request = id
+	}
+	_, err = q.errands.moveLetters.ask(ctx, q.Service, plan.Group, move)
 	isGone := errors.Is(err, apierr.JSNoMessageFoundErr) || errors.Is(err, apierr.WeirAckLost(""))
 	if err == nil {
 		return outcome{Changed: 1}, nil

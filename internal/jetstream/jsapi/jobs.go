@@ -29,7 +29,7 @@ func jobTable() []*endpoint {
 		{subject: "JOB.READ.LIST.*.*", by: jsroute.ConsumerRunner, repeat: jsroute.Harmless, handle: serveJobs(jobs.List)},
 		{subject: "JOB.ADMIN.DECLARE.*.*", by: jsroute.AnyNode, writes: true, handle: (*call).declareQueue},
 		{subject: "JOB.ADMIN.CANCEL.*.*", by: jsroute.StreamLeader, writes: true, handle: serveJobs(jobs.Cancel)},
-		{subject: "JOB.ADMIN.REMOVE.*.*", by: jsroute.StreamLeader, writes: true, handle: serveJobs(jobs.Remove)},
+		{subject: removeJob, by: jsroute.StreamLeader, writes: true, handle: serveJobs(jobs.Remove)},
 		{subject: "JOB.ADMIN.RETRY.*.*", by: jsroute.ConsumerRunner, writes: true, handle: serveJobs(jobs.Retry)},
 		{subject: "JOB.ADMIN.CLEAR.*.*", by: jsroute.StreamLeader, writes: true, handle: serveJobs(jobs.Clear)},
 		{subject: "JOB.ADMIN.PAUSE.*.*", by: jsroute.StreamLeader, writes: true, handle: serveJobs(jobs.Pause)},
@@ -43,21 +43,22 @@ func jobTable() []*endpoint {
 
 const (
 	waitForJob  = "JOB.READ.WAIT.*.*"
+	removeJob   = "JOB.ADMIN.REMOVE.*.*"
 	jobResponse = "io.weir.jetstream.api.v1.job_response"
 )
 
 // checkJobFormat refuses a request about jobs that the cluster cannot answer yet. to is the node
 // that would get it, or 0. compat(0.10.0): such a node ignores these requests, and before format 11
-// the log cannot decide a change.
+// the log cannot decide a change. A retry and a removal then do without; see jobs/old_format.go.
 func (c *call) checkJobFormat(to base.NodeID) *apierr.Error {
 	if c.endpoint.response != jobResponse || c.node == nil || c.node.Meta().Format() >= groupstate.SafeChangeLevel {
 		return nil
 	}
-	onlyReads := c.endpoint.by == jsroute.ConsumerRunner && !c.endpoint.writes
-	if onlyReads && (to == 0 || base.FormatOf(max(c.node.Protocol(to), base.OldestProtocol)) >= groupstate.SafeChangeLevel) {
+	needsNoFormat := c.endpoint.by == jsroute.ConsumerRunner || c.endpoint.subject == removeJob
+	if needsNoFormat && (to == 0 || base.FormatOf(max(c.node.Protocol(to), base.OldestProtocol)) >= groupstate.SafeChangeLevel) {
 		return nil
 	}
-	return apierr.WeirNeedsUpgrade("requests about jobs need Weir 0.11.0 on all servers, and then weir upgrade finish")
+	return jobs.ErrNeedsUpgrade
 }
 
 func (c *call) jobRequest(st *replica.Stream) *jobs.Request {
