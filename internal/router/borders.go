@@ -105,13 +105,18 @@ func (in *Inbound) IsClaimedBy(account []byte, border api.Stamp, ack string) boo
 // ToBorder prepares a message for a link to another JetStream. It returns m, a copy, or nil for an
 // ack that stays. leadsOn says whether deliveries with a stamp may have come over the link.
 func (r *Router) ToBorder(account string, border api.Stamp, leadsOn bool, m *Msg) *Msg {
+	ackStays := false
 	m = mapAckHeaders(m, func(ack string) string {
 		if across := r.ackAcross(r.named(account), border, leadsOn, ack); across != "" {
 			return across
 		}
+		ackStays = true
 		return "from another JetStream"
 	})
 	subj := Unmarked(m.Route())
+	if ackStays && r.isAnsweredHere(account, base.View(subj)) {
+		m.Reply = nil // m is a copy. A stream beyond could only refuse it, and might answer first
+	}
 	if isAck(subj) {
 		return withAck(m, r.ackAcross(r.named(account), border, leadsOn, base.View(subj)))
 	}
@@ -121,6 +126,15 @@ func (r *Router) ToBorder(account string, border api.Stamp, leadsOn bool, m *Msg
 		}
 		return api.NoStamp
 	})
+}
+
+// isAnsweredHere reports whether a stream of this JetStream answers a publish to a subject.
+func (r *Router) isAnsweredHere(account, subj string) bool {
+	if r.streams == nil {
+		return false
+	}
+	cfg, _ := r.streams.Storing(account, subj)
+	return cfg != nil && !cfg.NoAck
 }
 
 // withAck returns an ack with the subject that ackAcross has returned, or nil if it stays.
