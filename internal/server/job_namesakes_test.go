@@ -28,7 +28,8 @@ func TestNamesakeDoesNotAnswerAFollowUp(t *testing.T) {
 			})
 			q.add("")
 			job := q.pull()
-			// answers publishes a result, and returns the code of each answer, which is 0 for success.
+			// answers publishes a result, and returns the code of each answer, which is 0 for
+			// success.
 			answers := func(subject string) (codes []int) {
 				inbox, err := q.nc.SubscribeSync(nats.NewInbox())
 				if err == nil {

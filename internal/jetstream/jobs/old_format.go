@@ -17,7 +17,8 @@ var ErrNeedsUpgrade = apierr.WeirNeedsUpgrade("requests about jobs need Weir 0.1
 
 func (s *Service) hasOldFormat() bool { return s.Node.Meta().Format() < groupstate.SafeChangeLevel }
 
-// decideAlone stands in for Queue.decide. A plan holds without the log, and a change cannot be made.
+// decideAlone stands in for Queue.decide. A plan holds without the log, and a change cannot be
+// made.
 func decideAlone(o outcome, change *groupstate.ChangeJob) (outcome, error) {
 	if change != nil {
 		return outcome{}, ErrNeedsUpgrade
