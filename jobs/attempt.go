@@ -32,8 +32,10 @@ type attempt struct {
 
 	// The worker's lock guards these.
 	abort     context.CancelCauseFunc // nil unless the handler runs, and can be aborted
+	confirmed time.Time               // when the server last showed that it has the job, unless the worker hears
+	hasBegun  bool
 	answering bool
-	hints     int  // advisories about a cancel that the server has not confirmed or denied yet
+	hints     int  // signs of a cancel that the server has not confirmed or denied yet
 	nakked    bool // "in progress" would replace the delay of the retry with the ack wait
 
 	mu            sync.Mutex

@@ -6,14 +6,44 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
+
+	"github.com/nats-io/nats.go"
 )
 
 const (
 	// lookEvery is how often a worker asks whether the queue still has its long jobs.
 	lookEvery = 5 * time.Second
 	mostSeqs  = 10_000 // in one such request
+	// sureFor is how long a delivery or a confirmation lets a job begin, in a worker that hears no
+	// advisories.
+	sureFor = 100 * time.Millisecond
 )
+
+// wantsAdvisories reports whether the worker has a use for advisories, and gets them. An import
+// from another account brings none.
+func (w *worker) wantsAdvisories() bool {
+	return (w.Cancellable || w.Prefetch > 0) && w.info.TellsCancels && strings.HasPrefix(w.config.API, "$JS.")
+}
+
+// isStaleLocked reports whether a job may have been cancelled without the worker's knowledge.
+func (w *worker) isStaleLocked(a *attempt) bool {
+	return !w.hears && a.seq != 0 && time.Since(a.confirmed) > sureFor
+}
+
+// mindsCancelLocked reports whether the worker would do anything about a cancel of the job.
+func (w *worker) mindsCancelLocked(a *attempt) bool {
+	return a.seq != 0 && !a.answering && (w.Cancellable || !a.hasBegun)
+}
+
+// askSoon wakes followCancels.
+func (w *worker) askSoon() {
+	select {
+	case w.hinted <- struct{}{}:
+	default:
+	}
+}
 
 // hint notes an advisory about a job. It may be about a queue with the same name behind a leaf
 // node, so the job only does not begin until the server has said more.
@@ -21,19 +51,36 @@ func (w *worker) hint(seq uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for a := range w.held {
-		if a.seq != seq || a.answering || seq == 0 {
-			continue
-		}
-		a.hints++
-		select {
-		case w.hinted <- struct{}{}:
-		default:
+		if a.seq == seq && w.mindsCancelLocked(a) {
+			a.hints++
+			w.askSoon()
 		}
 	}
 }
 
-// followCancels asks about each job with a hint. It also asks about those that the worker has had
-// for long, because an advisory can be lost, or the worker may lack the right to it.
+// followConnection gives all jobs a hint when the connection is lost or back, because the
+// advisories in between are lost.
+func (w *worker) followConnection(ctx context.Context, changes <-chan nats.Status) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-changes:
+		}
+		w.mu.Lock()
+		for a := range w.held {
+			if w.mindsCancelLocked(a) {
+				a.hints++
+			}
+		}
+		w.mu.Unlock()
+		w.askSoon()
+	}
+}
+
+// followCancels asks about each job with a hint, and about the whole backlog if its next job is
+// stale. It also asks about those that the worker has had for long, because an advisory can be
+// lost.
 func (w *worker) followCancels(ctx context.Context) {
 	ticker := time.NewTicker(lookEvery)
 	defer ticker.Stop()
@@ -52,7 +99,12 @@ func (w *worker) followCancels(ctx context.Context) {
 		}
 		hints := w.doubted(long)
 		for some := range slices.Chunk(slices.Collect(maps.Keys(hints)), mostSeqs) {
-			w.settleDoubts(some, hints, w.findGone(ctx, some))
+			gone, isSilent := w.findGone(ctx, some)
+			if isSilent && w.stop.Err() == nil && !w.nc.IsClosed() { // a stop must not wait for ever
+				w.askSoon()
+				break
+			}
+			w.settleDoubts(some, hints, gone)
 		}
 	}
 }
@@ -62,8 +114,11 @@ func (w *worker) doubted(long map[*attempt]bool) map[*attempt]int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	hints := map[*attempt]int{}
+	next := w.nextLocked()
+	isStale := next >= 0 && w.isStaleLocked(w.backlog[next])
 	for a := range w.held {
-		if (a.hints > 0 || long[a]) && !a.answering && a.seq != 0 {
+		isDoubted := a.hints > 0 || long[a] || (isStale && !a.hasBegun)
+		if isDoubted && w.mindsCancelLocked(a) {
 			hints[a] = a.hints
 		}
 	}
@@ -71,22 +126,24 @@ func (w *worker) doubted(long map[*attempt]bool) map[*attempt]int {
 }
 
 // findGone returns the sequences of the jobs that have left the queue.
-func (w *worker) findGone(ctx context.Context, jobs []*attempt) []uint64 {
+func (w *worker) findGone(ctx context.Context, jobs []*attempt) (gone []uint64, isSilent bool) {
 	seqs := make([]uint64, len(jobs))
 	for i, a := range jobs {
 		seqs[i] = a.seq
 	}
 	r, _ := w.request("USE.ALIVE", fields{"seqs": seqs}) // numbers cannot fail
 	a, err := w.sendNow(ctx, r)
-	if err != nil && !errors.Is(err, ErrUnknownOutcome) { // the rounds report silent servers
+	isSilent = errors.Is(err, ErrUnknownOutcome)
+	if err != nil && !isSilent { // the rounds report silent servers
 		w.reportRarely("cancels", fmt.Errorf("the worker may miss a cancel: %w", err), jobs[0])
 	}
-	return a.Gone
+	return a.Gone, isSilent
 }
 
 // settleDoubts ends the jobs that are gone, and lets the others begin.
 func (w *worker) settleDoubts(jobs []*attempt, hints map[*attempt]int, gone []uint64) {
 	slices.Sort(gone)
+	now := time.Now()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, a := range jobs {
@@ -94,8 +151,9 @@ func (w *worker) settleDoubts(jobs []*attempt, hints map[*attempt]int, gone []ui
 		switch {
 		case !isGone:
 			a.hints -= hints[a]
-		case !w.held[a] || a.answering:
-		case a.abort != nil:
+			a.confirmed = now
+		case !w.held[a] || !w.mindsCancelLocked(a):
+		case a.hasBegun:
 			a.abort(ErrCancelled)
 		default:
 			w.backlog = slices.DeleteFunc(w.backlog, func(other *attempt) bool { return other == a })

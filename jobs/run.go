@@ -22,9 +22,22 @@ func (e timeLimitError) Error() string {
 
 func (e timeLimitError) Unwrap() error { return context.DeadlineExceeded }
 
+// mayBeginLocked reports whether the next job may begin. If it lacks only the server's
+// confirmation, the worker asks for that.
 func (w *worker) mayBeginLocked() bool {
 	hasRoom := len(w.held)-len(w.backlog) < w.Concurrency
-	return !w.paused && hasRoom && w.nextLocked() >= 0 && !w.returnsJobsLocked()
+	if w.paused || !hasRoom {
+		return false
+	}
+	next := w.nextLocked()
+	if next < 0 || w.returnsJobsLocked() {
+		return false
+	}
+	isStale := w.isStaleLocked(w.backlog[next])
+	if isStale {
+		w.askSoon()
+	}
+	return !isStale
 }
 
 // nextLocked returns the place of the first job in the backlog that is not in doubt, or -1.
@@ -57,6 +70,7 @@ func (w *worker) serve() {
 			a, ctx, ceiling := w.backlog[next], w.ctx, w.info.Attempts
 			copy(w.backlog[1:], w.backlog[:next])
 			w.backlog = w.backlog[1:]
+			a.hasBegun = true
 			if w.Cancellable || w.StopTimeout > 0 {
 				ctx, a.abort = context.WithCancelCause(ctx)
 			}

@@ -52,7 +52,8 @@ type worker struct {
 	inbox       string
 	round       time.Duration
 	putProgress func(*attempt)
-	hinted      chan struct{}  // gets a value when a job has got a hint
+	hears       bool           // it listens to the advisories about cancels
+	hinted      chan struct{}  // gets a value when there is a job to ask about
 	jobs        sync.WaitGroup // counts held
 	idle        chan bool      // goroutines wait here for their next job
 	settled     chan struct{}  // gets a value when the worker stops and has no open pull
@@ -83,7 +84,10 @@ func (q *Queue) Work(ctx context.Context, o WorkOptions, handlers ...Handler) er
 	if err != nil {
 		return err
 	}
-	if w.Cancellable && w.info.TellsCancels {
+	changes := q.nc.StatusChanged(nats.RECONNECTING, nats.CONNECTED)
+	defer q.nc.RemoveStatusListener(changes)
+	w.hears = w.wantsAdvisories()
+	if w.hears {
 		stop, err := q.link.listen(q.nc, q.cancelSubject(), w.hint)
 		if err != nil {
 			return err
@@ -104,9 +108,8 @@ func (q *Queue) Work(ctx context.Context, o WorkOptions, handlers ...Handler) er
 	var background sync.WaitGroup
 	background.Go(func() { w.runRounds(working) })
 	background.Go(func() { w.followConsumer(working) })
-	if w.Cancellable {
-		background.Go(func() { w.followCancels(working) })
-	}
+	background.Go(func() { w.followCancels(working) })
+	background.Go(func() { w.followConnection(working, changes) })
 	if !sub.IsValid() { // the connection has closed before the handler was set
 		lost()
 	}

@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -106,6 +107,9 @@ func (p *program) inEachState() map[string][]string {
 		{"waiting", jobs.Waiting, with{"data": with{"n": 1}}},
 		{"delayed", jobs.Delayed, with{"delay": 3600_000}},
 	} {
+		if c.state == jobs.Waiting {
+			p.awaitNoPull(len(refs) * 3)
+		}
 		for _, job := range []with{{"tenant": "a"}, {"tenant": "a", "kind": "sms", "key": c.name}, {"tenant": "b"}} {
 			maps.Copy(job, c.job)
 			ref := p.add(job)
@@ -116,6 +120,19 @@ func (p *program) inEachState() map[string][]string {
 	p.call("repeat", with{"name": "n", "tenant": "a", "every": 3600_000})
 	p.awaitCounts(jobs.Counts{Waiting: 3, Delayed: 3, Running: 3, Retrying: 3, Dead: 3, Ended: 3})
 	return refs
+}
+
+// awaitNoPull waits until a worker that is full after so many starts can get no further job. A pull
+// that has crossed its last job stays open for a round, and would bring one that it hands back.
+func (p *program) awaitNoPull(starts int) {
+	p.await(starts, "started")
+	p.call("count", nil) // follows the last pull on its connection
+	p.eventually("no pull is open", func(context.Context) error {
+		if n := p.consumer().NumWaiting; n > 0 {
+			return fmt.Errorf("there are %d", n)
+		}
+		return nil
+	})
 }
 
 func countAndList(s *scene) {

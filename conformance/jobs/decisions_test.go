@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/conformance/internal/nemesis"
 	"weir/conformance/internal/trial"
 	"weir/conformance/procs"
 	"weir/jobs"
@@ -17,6 +18,9 @@ var decisionCases = slices.Concat(
 	onBoth("a key is added delayed and at once", oneKeyOneJob),
 	[]jobCase{
 		{"a cancel meets the end of its job", named, cancelMeetsTheEnd},
+		{"a cancel of jobs ahead without advisories", setup{named: true, extra: declarers}, cancelAhead("reader", false)},
+		{"a cancel of jobs ahead in an operator's queue", setup{}, cancelAhead("admin", false)},
+		{"a cancel of jobs ahead while the worker is away", named, cancelAhead("admin", true)},
 		{"a call is one request", named, oneRequestEach},
 		{"large jobs and outputs", named, largeJobs},
 		{"an advisory about another job", named, falseAdvisory},
@@ -72,6 +76,35 @@ func cancelMeetsTheEnd(s *scene) {
 	worker.stop()
 	admin.awaitCounts(jobs.Counts{Dead: states[jobs.Dead], Ended: n - states[jobs.Dead]})
 	s.awaitCount("QUEUE_next", uint64(states[jobs.Done]))
+}
+
+// cancelAhead cancels jobs that a worker has taken ahead, and then gives it room for them.
+func cancelAhead(user string, isAway bool) func(*scene) {
+	return func(s *scene) {
+		admin := s.start()
+		line := nemesis.StartLine(s.T, strings.TrimPrefix(s.cluster.URLs(), "nats://"))
+		p := s.startAt(s.lang, user, "nats://"+line.Addr().String())
+		if s.named {
+			p.call("open", with{"name": "mail"})
+		}
+		admin.add(with{"key": "first", "data": with{"wait": true}})
+		cancelled := []string{admin.add(with{"key": "plain"}), admin.add(with{"key": "tracked", "track": true})}
+		last := admin.add(with{"key": "last"})
+		p.work(with{"concurrency": 1, "prefetch": 3}).await(1, "started")
+		admin.awaitState(last, jobs.Running)
+		if isAway {
+			p.call("count", nil) // its answer follows the deliveries
+			line.Block()
+		}
+		for _, ref := range cancelled {
+			admin.returns("cancel", with{"ref": ref}, true)
+		}
+		s.hold(300 * time.Millisecond) // beyond the time for which a delivery lets a job begin
+		p.call("release", nil)
+		line.Mend()
+		s.equal("the second job that begins", p.await(2, "started")[1].Key, "last")
+		s.equal("the errors", p.seen("error"), []event{})
+	}
 }
 
 func oneRequestEach(s *scene) {

@@ -125,6 +125,9 @@ func TestLeastRightsAreNeeded(t *testing.T) {
 	inEachLanguage(t, func(t *testing.T, lang language) {
 		for name, role := range map[string]string{"ADDER": "add", "WORKER": "work"} {
 			for i, m := range quotedSubject.FindAllStringSubmatch(block(t, referencePage, name), -1) {
+				if strings.Contains(m[1], ".ADVISORY.") { // a worker then asks, as cancelAhead shows
+					continue
+				}
 				t.Run(role+" without "+m[1], func(t *testing.T) {
 					r := tour{newBareScene(t, lang, procs.Spec{Nodes: 1, Extra: rightsOfTheReference(t)}), "named"}
 					r.run("declare", "OWNER")

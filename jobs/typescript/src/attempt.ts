@@ -45,7 +45,9 @@ export class Attempt {
   began?: number;
   deadline = Infinity;
   finished = false;
-  /** Counts the advisories about a cancel that the server has not confirmed or denied yet. */
+  /** When the server last showed that it has the job, unless the worker hears advisories. */
+  confirmed = 0;
+  /** Counts the signs of a cancel that the server has not confirmed or denied yet. */
   hints = 0;
   /** "In progress" would replace the delay of the retry with the ack wait. */
   nakked = false;

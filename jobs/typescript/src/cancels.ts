@@ -5,10 +5,17 @@ import { type Message, type Requests, UnknownOutcomeError } from "./requests.js"
 // This often, a worker asks whether the queue still has its long jobs.
 const lookEvery = 5000;
 const mostSeqs = 10_000; // in one such request
+// A delivery or a confirmation lets a job begin for this many milliseconds, in a worker that hears
+// no advisories.
+const sureFor = 100;
 
 /** What the cancels need of their worker. */
 interface Cancellable {
   readonly held: ReadonlySet<Attempt>;
+  readonly prefetch: number;
+  /** A cancel aborts a handler. */
+  readonly isCancellable: boolean;
+  readonly isStopping: boolean;
   cancel(a: Attempt): void;
   startBacklog(): void;
   report(error: Error): void;
@@ -17,12 +24,15 @@ interface Cancellable {
 /**
  * Tells a worker of cancelled jobs. An advisory may be about a queue with the same name behind a
  * leaf node, so its job only does not begin until the server has said more. It also asks about the
- * jobs that the worker has had for long, because an advisory can be lost or denied.
+ * jobs that the worker has had for long, because an advisory can be lost.
  */
 export class Cancels {
+  /** The worker listens to the advisories. */
+  readonly hears: boolean;
   private readonly stops: (() => void)[];
   private earlier = new Set<Attempt>();
-  private long = new Set<Attempt>();
+  /** The jobs to ask about although they have no hint. */
+  private readonly due = new Set<Attempt>();
   private asking?: Message;
   private isRunning = false;
   private isStopped = false;
@@ -34,13 +44,32 @@ export class Cancels {
     mayListen: boolean,
   ) {
     const timer = setInterval(() => {
-      this.long = this.earlier;
+      for (const a of this.earlier) this.due.add(a);
       this.earlier = new Set(worker.held);
       void this.run();
     }, lookEvery);
-    const stopWatching = q.link.watch((status) => status ?? clearInterval(timer));
+    const stopWatching = q.link.watch((status) => {
+      if (!status) clearInterval(timer);
+      // The advisories between these two are lost.
+      if (status?.type === "disconnect" || status?.type === "reconnect") this.hint(() => true);
+    });
     this.stops = [() => clearInterval(timer), stopWatching];
-    if (mayListen) this.stops.push(q.link.listen(q.cancelSubject, (seq) => this.hint(seq)));
+    const isImported = !q.config.api.startsWith("$JS."); // an import brings no advisories
+    this.hears = mayListen && !isImported && (worker.isCancellable || worker.prefetch > 0);
+    if (!this.hears) return;
+    this.stops.push(q.link.listen(q.cancelSubject, (seq) => this.hint((a) => a.job.seq === seq)));
+  }
+
+  /** Says whether a job may have been cancelled without the worker's knowledge. */
+  isStale(a: Attempt, now: number): boolean {
+    return !this.hears && now - a.confirmed > sureFor && a.job.seq > 0;
+  }
+
+  /** Asks about jobs, unless a request is open. Its answer makes the worker look again. */
+  confirm(jobs: Attempt[]): void {
+    if (this.asking) return;
+    for (const a of jobs) this.due.add(a);
+    void this.run();
   }
 
   stop(): void {
@@ -49,48 +78,60 @@ export class Cancels {
     this.stops.forEach((stop) => stop());
   }
 
-  private hint(seq: number): void {
-    for (const a of this.worker.held) {
-      if (!seq || a.finished || a.job.seq !== seq) continue;
-      a.hints++;
-      void this.run();
-    }
+  /** Says whether the worker would do anything about a cancel of the job. */
+  private minds(a: Attempt): boolean {
+    return !a.finished && (this.worker.isCancellable || a.began === undefined) && a.job.seq > 0;
+  }
+
+  private hint(isMeant: (a: Attempt) => boolean): void {
+    const jobs = [...this.worker.held].filter((a) => isMeant(a) && this.minds(a));
+    for (const a of jobs) a.hints++;
+    if (jobs.length > 0) void this.run();
   }
 
   private async run(): Promise<void> {
     if (this.isRunning) return;
     this.isRunning = true;
-    const isDoubted = (a: Attempt) => (a.hints > 0 || this.long.has(a)) && !a.finished;
+    const isDoubted = (a: Attempt) => (a.hints > 0 || this.due.has(a)) && this.minds(a);
     while (!this.isStopped) {
-      const doubted = [...this.worker.held].filter((a) => isDoubted(a) && a.job.seq > 0);
+      const doubted = [...this.worker.held].filter(isDoubted);
       if (doubted.length === 0) break;
       const hints = new Map(doubted.slice(0, mostSeqs).map((a) => [a, a.hints]));
       const gone = await this.findGone([...hints.keys()].map((a) => a.job.seq));
+      if (!gone) continue;
+      const now = performance.now();
       for (const [a, settled] of hints) {
-        this.long.delete(a);
+        this.due.delete(a);
+        a.confirmed = now;
         // A cancel frees a place, which another job that is gone must not take.
         a.hints += gone.has(a.job.seq) ? 1 : -settled;
       }
-      for (const a of hints.keys()) if (gone.has(a.job.seq)) this.worker.cancel(a);
+      for (const a of hints.keys()) if (gone.has(a.job.seq) && this.minds(a)) this.worker.cancel(a);
       this.worker.startBacklog();
     }
+    this.due.clear();
     this.isRunning = false;
   }
 
-  /** Returns those sequences whose jobs have left the queue. */
-  private async findGone(seqs: number[]): Promise<Set<number>> {
+  /** Returns those sequences whose jobs have left the queue, or nothing if it has to ask again. */
+  private async findGone(seqs: number[]): Promise<Set<number> | undefined> {
     try {
       this.asking = this.q.request("USE.ALIVE", { seqs });
       return new Set((await this.q.sendNow(this.asking)).gone);
     } catch (cause) {
-      // The rounds report silent servers.
-      if (!this.hasReported && !(cause instanceof UnknownOutcomeError)) {
+      // The rounds report silent servers. A stop must not wait for them for ever.
+      const isSilent = cause instanceof UnknownOutcomeError;
+      const isEnding = this.worker.isStopping || this.q.nc.isClosed() || this.q.nc.isDraining();
+      if (isSilent && !isEnding) return undefined;
+      if (!this.hasReported && !isSilent) {
         this.hasReported = true;
         this.worker.report(
           new Error(`the worker may miss a cancel: ${reasonOf(cause)}`, { cause }),
         );
       }
       return new Set();
+    } finally {
+      this.asking = undefined;
     }
   }
 }

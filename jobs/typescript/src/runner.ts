@@ -25,6 +25,7 @@ export class Runner implements Worker, Puller, Host {
   readonly prefetch: number;
   readonly prefix: string;
   readonly isNamed: boolean;
+  readonly isCancellable: boolean;
   /** The jobs that run, or are in backlog. */
   readonly held = new Set<Attempt>();
   /** The jobs that have not begun. */
@@ -34,7 +35,7 @@ export class Runner implements Worker, Puller, Host {
   private readonly timeout: number;
   private readonly pulls: Pulls;
   private readonly answers: Answers;
-  private readonly cancels?: Cancels;
+  private readonly cancels: Cancels;
   private limitTimer?: ReturnType<typeof setTimeout>;
   private limitTimerEnd = Infinity;
   private stopTimer?: ReturnType<typeof setTimeout>;
@@ -59,9 +60,8 @@ export class Runner implements Worker, Puller, Host {
     this.isNamed = q.isNamed;
     this.pulls = new Pulls(q, this, info);
     this.answers = new Answers(q, this.pulls, (error, job) => this.report(error, job));
-    if (options.cancellable || q.isNamed) {
-      this.cancels = new Cancels(q, this, Boolean(info.tells_cancels));
-    }
+    this.isCancellable = options.cancellable || q.isNamed;
+    this.cancels = new Cancels(q, this, Boolean(info.tells_cancels));
     this.pulls.beginRound();
   }
 
@@ -113,6 +113,7 @@ export class Runner implements Worker, Puller, Host {
 
   receive(m: Msg): void {
     const a = new Attempt(m, this);
+    if (!this.cancels.hears) a.confirmed = performance.now();
     this.held.add(a);
     this.backlog.push(a);
     if (this.surplus > 0) this.pulls.distrustLimit();
@@ -129,9 +130,11 @@ export class Runner implements Worker, Puller, Host {
     while (this.backlog.length > 0 && this.held.size - this.backlog.length < this.concurrency) {
       const now = performance.now();
       const first = this.backlog.findIndex((a) => a.hints === 0); // others are in doubt
-      if (now > this.pulls.roundEnd || first < 0) return;
-      const next = first === 0 ? this.backlog.shift() : this.backlog.splice(first, 1)[0];
-      if (!next) return;
+      const next = this.backlog[first];
+      if (now > this.pulls.roundEnd || !next) return;
+      if (this.cancels.isStale(next, now)) return this.cancels.confirm(this.backlog);
+      if (first === 0) this.backlog.shift();
+      else this.backlog.splice(first, 1);
       void this.run(next, now);
       if (this.isStopping && !this.beginsJobsInStop) return; // the handler has called stop
     }
@@ -288,7 +291,7 @@ export class Runner implements Worker, Puller, Host {
     clearTimeout(this.stopTimer);
     this.answers.sendAcks();
     this.pulls.end();
-    this.cancels?.stop();
+    this.cancels.stop();
     if (!inTime || !(await succeeds(() => this.q.nc.flush()))) {
       throw new Error("no server answers, so the last jobs may run again");
     }
