@@ -146,6 +146,9 @@ func (f *forwarding) send(subs *accountSubs, from *Source, m *Msg) int {
 		if p.peer.kind == KindRoute && len(p.queues) > 0 {
 			p.queues = from.nameEntry(p.queues)
 		}
+		if p.peer.kind != KindRoute && len(p.queues) > 0 { // no receipt comes from there
+			out = withoutReceiptHeader(m)
+		}
 		if from.trace != nil {
 			out = from.trace.forward(p.peer, out)
 		}

@@ -174,62 +174,45 @@ func TestAckAllOfFarWorkers(t *testing.T) {
 	}
 }
 
-// TestAckAllAfterStop checks that the acks of a second Consume do not cover the buffer of the first
-// one on the same connection.
-func TestAckAllAfterStop(t *testing.T) {
-	for _, far := range farWorkers {
-		virtualtest.Case(t, far.name, func(t *testing.T) {
-			q, connect := far.start(t)
-			for i, acked := range []int{0, 10, 0, 10} {
-				virtualtest.Step(t, fmt.Sprint(i), func() {
-					q.recreate(ackingAll, "")
-					q.add("a*1000")
-					w := connect()
-					messages, err := w.pulls.Messages()
-					q.must(err)
-					for n := range 11 {
-						m, err := messages.Next()
-						q.must(err)
-						if n < acked {
-							q.ack(received(m))
-						}
-					}
-					time.Sleep(moment)
-					messages.Stop()
-					if i >= 2 {
-						plannedMove.happen(q)
-					}
-					time.Sleep(moment)
-					w.consume()
-					processed := map[uint64]bool{}
-					for len(processed) < 1000-acked {
-						list := w.await(1, time.Minute)
-						if len(list) == 0 {
-							t.Fatalf("%d of 1000 messages were processed", acked+len(processed))
-						}
-						processed[list[0].seq] = true
-						q.must(list[0].Ack())
-					}
-					w.Close()
-				})
-			}
-		})
-	}
-}
-
-// TestAckAllAfterAbandonedBatch checks that the rest of a batch comes again at once, if a worker
-// acknowledges a part of it and then a message of the next one.
-func TestAckAllAfterAbandonedBatch(t *testing.T) {
+// TestAckAllCoversEarlierBatches checks that no batch of a connection comes again, whatever its
+// pull looks like, and wherever the acks fall.
+func TestAckAllCoversEarlierBatches(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		q := startJobs(t)
 		q.create(ackingAll, "")
-		q.add("a*6")
+		q.add("a*60")
 		w := q.worker("w", 0)
-		q.ack(w.take("a1 a2 a3 a4")[1])
-		q.ack(w.take("a5 a6")[1])
-		w.take("a3#2")
-		q.ack(w.take("a4#2")...)
+		n := 0
+		for range 6 {
+			batch, err := w.pulls.Fetch(10, jetstream.FetchMaxWait(10*time.Second))
+			q.must(err)
+			for m := range batch.Messages() {
+				n++
+				if n%15 == 0 {
+					q.ack(received(m))
+				}
+			}
+		}
 		q.counts(0, 0, 0)
+	})
+}
+
+// The header that asks for a receipt must not make a delivery too large for a link.
+func TestLargestMessageReachesAFarDeliverGroup(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		q, connect := farWorkers[1].start(t)
+		cfg := ackingAllPushed()
+		cfg.DeliverGroup = "g"
+		q.create(cfg, "")
+		w := connect().consume()
+		time.Sleep(moment)
+		q.add("a")
+		first := w.await(1, moment)
+		_, err := q.JS.Publish(q.Ctx, first[0].Subject(), make([]byte, q.App.MaxPayload()))
+		q.must(err)
+		if got := w.await(1, moment); len(got) != 1 {
+			t.Errorf("received %v", got)
+		}
 	})
 }
 

@@ -140,7 +140,6 @@ func (r *Runner) noteAnswer(a *Ack, p *pendingMsg) {
 		}
 		r.noteProgress(&x.progress, p.delivery)
 		if s := p.to.subscription; s != nil {
-			s.isBatch = false
 			r.noteProgress(&s.progress, p.delivery)
 		}
 	}

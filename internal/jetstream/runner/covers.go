@@ -1,9 +1,6 @@
 package runner
 
-import (
-	"cmp"
-	"strings"
-)
+import "strings"
 
 // # What an ack covers under the ack policy all
 //
@@ -22,25 +19,22 @@ import (
 //   - all clients that the runner does not know, such as those of a runner that has failed.
 //
 // The members of a deliver group that have sent no receipt, as behind a leaf node, cannot be told
-// apart. Their acks cover only their own messages.
-//
-// Within a reader, an ack covers the messages of its own subscription, and of those that were
-// plain batches. Any other may have been stopped with messages in its buffer.
+// apart. Their acks cover only their own messages. The subscriptions of a connection are one
+// reader, because a stopped Consume looks like a Fetch whose messages the application still has.
 //
 // Taking one client for two readers only repeats messages, so the runner does that when in doubt.
 
 // readers is what a runner knows of its readers besides their workers.
 type readers struct {
 	// last has got all deliveries from the consumer sequence since on. It is nil if it is unknown.
-	last  *recipient
+	last  *worker
 	since uint64
 	// changes counts the pending messages that have come to another worker.
 	changes uint64
 }
 
-// coverage spares the acks of a subscription or worker the search among the messages of others.
-// They cover no further message up to the stream sequence upTo, as long as readers.changes equals
-// changes.
+// coverage spares a worker's acks the search among the messages of other readers. No message up to
+// the stream sequence upTo is with the worker's reader, as long as readers.changes equals changes.
 type coverage struct{ upTo, changes uint64 }
 
 // programTokenLen is the length of the part of a unique token that a stock client chooses at random
@@ -64,33 +58,27 @@ func (k workerKey) reader() workerKey {
 // isOneReader reports whether two workers are the same reader. nil stands for the unknown one.
 func isOneReader(a, b *worker) bool { return a == b || (a != nil && b != nil && a.reader == b.reader) }
 
-// unknownClient is the recipient of which nothing is known.
-var unknownClient = new(recipient)
-
-// last returns the recipient of the message's last delivery, also if that delivery has failed.
-func (p *pendingMsg) last() *recipient { return cmp.Or(p.to, unknownClient) }
-
-// isSame reports whether two recipients are one subscription of one reader.
-func (to *recipient) isSame(other *recipient) bool {
-	return isOneReader(to.worker, other.worker) && isOneSubscription(to.subscription, other.subscription)
-}
-
-// covers reports whether the acks of a recipient cover the earlier deliveries to another one.
-func (to *recipient) covers(other *recipient) bool {
-	return to.isSame(other) || (isOneReader(to.worker, other.worker) && other.subscription.isBatch)
+// lastWorker returns the worker of the message's last delivery, also if that delivery has failed,
+// and recipient.since.
+func (p *pendingMsg) lastWorker() (x *worker, since uint64) {
+	if p.to == nil {
+		return nil, 0
+	}
+	return p.to.worker, p.to.since
 }
 
 // noteDelivery is called with the states of a message before and after a delivery.
 func (rs *readers) noteDelivery(was, p *pendingMsg) {
-	if !p.last().isSame(cmp.Or(rs.last, unknownClient)) {
+	x, _ := p.lastWorker()
+	if !isOneReader(x, rs.last) {
 		rs.since = p.delivery
 	}
-	rs.last = p.to
+	rs.last = x
 	if was.state == notPending {
 		return
 	}
-	since := was.last().since
-	if !p.last().isSame(was.last()) {
+	before, since := was.lastWorker()
+	if !isOneReader(x, before) {
 		since = p.delivery
 	}
 	if since != 0 {
@@ -100,29 +88,29 @@ func (rs *readers) noteDelivery(was, p *pendingMsg) {
 	}
 }
 
-// senderOf returns the recipient of the delivery of an ack. ok is false if that cannot be told, as
-// for an earlier delivery of a message that another reader has now.
-func (r *Runner) senderOf(a *Ack) (sender *recipient, ok bool) {
-	sender, since := cmp.Or(r.readers.last, unknownClient), r.readers.since
-	if p, isPending := r.pending.get(a.Stream); isPending {
-		sender, since = p.last(), p.last().since
+// senderOf returns a worker of the reader that has got the delivery of an ack. ok is false if that
+// cannot be told, as for an earlier delivery of a message that another reader has now.
+func (r *Runner) senderOf(a *Ack) (x *worker, ok bool) {
+	p, isPending := r.pending.get(a.Stream)
+	x, since := p.lastWorker()
+	if !isPending {
+		x, since = r.readers.last, r.readers.since
 	}
-	return sender, a.Consumer >= since && !r.isWholeGroup(sender.worker)
+	return x, a.Consumer >= since && !r.isWholeGroup(x)
 }
 
-// isCovered reports whether an ack from sender covers an earlier message.
-func (p *pendingMsg) isCovered(a *Ack, sender *recipient) bool {
-	return sender.covers(p.last()) && a.Consumer >= p.last().since
+// isCovered reports whether an ack from the reader of sender covers an earlier message.
+func (p *pendingMsg) isCovered(a *Ack, sender *worker) bool {
+	x, since := p.lastWorker()
+	return isOneReader(x, sender) && a.Consumer >= since
 }
 
 // ackOnlyOwn handles an ack that does not cover all pending messages before its own. It reports
 // false, and does nothing, for an ack that does.
 func (r *Runner) ackOnlyOwn(a *Ack) bool {
 	sender, isKnown := r.senderOf(a)
-	x := sender.worker
-	hasAll := x != nil && x.messages == r.pending.len() && len(x.subscriptions) <= 1
-	if isKnown && hasAll && r.pending.redelivered == 0 {
-		return false // the only subscription needs no search
+	if isKnown && sender != nil && sender.messages == r.pending.len() && r.pending.redelivered == 0 {
+		return false // the only worker needs no search
 	}
 	for seq, p := range r.pending.all() {
 		if seq >= a.Stream {
@@ -141,38 +129,30 @@ func (r *Runner) ackOnlyOwn(a *Ack) bool {
 }
 
 // ackEarlier ends the messages before that of an ack which it covers. It repeats those of readers
-// that may be the sender under another name, or may have ended, and those of the sender's ended
-// subscriptions. The sender believes that they are finished, so their ack waits would only hold up
-// the ack floor.
-func (r *Runner) ackEarlier(a *Ack, sender *recipient) {
-	covered := new(coverage)
-	if sender.subscription != nil {
-		covered = &sender.subscription.covered
-	} else if sender.worker != nil {
-		covered = &sender.worker.covered
-	}
+// that may be the sender under another name, or may have ended. The sender believes that they are
+// finished, so their ack waits would only hold up the ack floor.
+func (r *Runner) ackEarlier(a *Ack, sender *worker) {
 	searched, leavesOwn := coverage{changes: r.readers.changes}, false
-	if covered.changes == searched.changes {
-		searched = *covered
+	if sender != nil && sender.covered.changes == searched.changes {
+		searched = sender.covered
 	}
 	for _, seq := range r.pending.after(searched.upTo) {
 		if seq >= a.Stream {
 			break
 		}
 		p, isPending := r.pending.get(seq)
-		switch to := p.last(); {
+		switch x, _ := p.lastWorker(); {
 		case !isPending:
 		case p.isCovered(a, sender):
 			r.finish(seq, p)
-		case sender.covers(to):
+		case isOneReader(x, sender):
 			leavesOwn = true
-		case to.worker == nil || r.isFormerSubscribers(to.worker),
-			isOneReader(to.worker, sender.worker) && r.hasEnded(to.subscription):
+		case x == nil || r.isFormerSubscribers(x):
 			r.endAckWait(seq, p, a.Stream-seq)
 		}
 	}
-	if !leavesOwn {
-		*covered = coverage{max(searched.upTo, a.Stream), searched.changes}
+	if sender != nil && !leavesOwn {
+		sender.covered = coverage{max(searched.upTo, a.Stream), searched.changes}
 	}
 }
 

@@ -7,10 +7,10 @@ import "fmt"
 var ReceiptWord = []byte("+GOT")
 
 // A runner's receipt has the workerKey, which counts if the worker is not watched. The inbox of the
-// subscription and subscription.isBatch follow, if they are known.
+// subscription follows, if it is known.
 const (
 	workerReceipt       = "+GOT %d %d %q"
-	subscriptionReceipt = " %q %t"
+	subscriptionReceipt = " %q"
 )
 
 // maxReceipt bounds the payload of a receipt, in bytes.
@@ -34,7 +34,7 @@ func (r *Runner) receipts() (acks []*Ack) {
 		a := &Ack{Stream: seq, Consumer: p.delivery, Deliveries: uint64(p.deliveries), From: x.conn}
 		a.Payload = fmt.Appendf(nil, workerReceipt, x.key.Node, x.key.ID, x.key.inbox)
 		if s := p.to.subscription; s != nil {
-			a.Payload = fmt.Appendf(a.Payload, subscriptionReceipt, s.inbox, s.isBatch)
+			a.Payload = fmt.Appendf(a.Payload, subscriptionReceipt, s.inbox)
 		}
 		acks = append(acks, a)
 	}
@@ -53,10 +53,10 @@ func (r *Runner) takeReceipt(a *Ack) {
 	if a.Consumer >= p.consumer && !p.wasPutOff {
 		next.delivery = min(a.Consumer, p.delivery) // adopt has only an upper bound
 	}
-	key, inbox, isBatch, fields := workerKey{unwatched: true}, "", false, 0
+	key, inbox, fields := workerKey{unwatched: true}, "", 0
 	if len(a.Payload) > len(ReceiptWord) { // the number of fields tells what a receipt lacks
 		text := string(a.Payload[:min(len(a.Payload), maxReceipt)])
-		fields, _ = fmt.Sscanf(text, workerReceipt+subscriptionReceipt, &key.Node, &key.ID, &key.inbox, &inbox, &isBatch)
+		fields, _ = fmt.Sscanf(text, workerReceipt+subscriptionReceipt, &key.Node, &key.ID, &key.inbox, &inbox)
 	}
 	if a.From != nil {
 		r.claim(a, &next)
@@ -64,9 +64,7 @@ func (r *Runner) takeReceipt(a *Ack) {
 		next = next.with(r.workers.unwatched(key))
 	}
 	if x := next.worker(); x != p.worker() && x != nil && inbox != "" {
-		s, isNew := x.subscription(inbox, next.delivery)
-		s.isBatch = isBatch && (isNew || s.isBatch)
-		next.to.subscription = s // with has made this recipient
+		next.to.subscription = x.subscription(inbox, next.delivery) // with has made this recipient
 	}
 	r.change(a.Stream, p, next)
 }

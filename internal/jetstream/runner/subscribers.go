@@ -83,7 +83,8 @@ func (r *Runner) isFormerSubscribers(x *worker) bool {
 
 // hasOtherSubscribers reports whether the subscribers may have changed since a message's delivery.
 func (s *pushState) hasOtherSubscribers(p *pendingMsg) bool {
-	return s.r.resubscribed.Load() || !isOneReader(p.last().worker, s.subscribers.worker)
+	x, _ := p.lastWorker()
+	return s.r.resubscribed.Load() || !isOneReader(x, s.subscribers.worker)
 }
 
 // hasSameSubscribers returns Handover.SameSubscribers.

@@ -6,17 +6,12 @@ import (
 )
 
 // A client keeps the messages that it has pulled in the buffer of a subscription. One connection
-// may have several, which advance at different speeds. And a client drops the buffer of one that
-// it stops, while the connection goes on.
+// may have several, which advance at different speeds.
 
 // subscription stands for the pulls of a worker that have the same lastingInbox.
 type subscription struct {
 	inbox string
-	reply string // of its latest pull; empty if an earlier runner has served that
 	first uint64 // the consumer sequence of its first delivery
-	// isBatch means that it looks like one call of Fetch, which hands all its messages to the
-	// application: it has had one pull, which did not fetch ahead, and has answered no message.
-	isBatch bool
 	progress
 }
 
@@ -27,27 +22,18 @@ type progress struct {
 	reached    uint64
 	answeredAt time.Duration
 	front      answerLog // the answers that were for the delivery reached
-	covered    coverage
 }
 
 // maxSubscriptions bounds the subscriptions that a worker remembers. Each Fetch may have a new one.
 const maxSubscriptions = 32
 
-// fetchesAhead reports whether a pull looks like the first one of Consume or Messages. Stock
-// clients ask for two heartbeats in the time of such a pull.
-func (w *request) fetchesAhead() bool {
-	return w.batch > 1 && w.heartbeat > 0 && 2*w.heartbeat >= w.expires.Sub(w.came)
-}
-
 // subscriptionOf returns the subscription of a pull that gets its first message as a delivery.
 func (x *worker) subscriptionOf(w *request, delivery uint64) *subscription {
-	s, isNew := x.subscription(lastingInbox(w.reply, w.inbox), delivery)
-	s.reply, s.isBatch = w.reply, isNew && !w.fetchesAhead()
-	return s
+	return x.subscription(lastingInbox(w.reply, w.inbox), delivery)
 }
 
 // subscription finds or creates the subscription that has a delivery.
-func (x *worker) subscription(inbox string, delivery uint64) (s *subscription, isNew bool) {
+func (x *worker) subscription(inbox string, delivery uint64) (s *subscription) {
 	list := x.subscriptions
 	i := slices.IndexFunc(list, func(s *subscription) bool { return s.inbox == inbox })
 	if i >= 0 {
@@ -60,17 +46,7 @@ func (x *worker) subscription(inbox string, delivery uint64) (s *subscription, i
 		list = slices.Delete(list, 0, 1)
 	}
 	s.first, x.subscriptions = min(s.first, delivery), append(list, s)
-	return s, i < 0
-}
-
-// isOneSubscription reports whether two subscriptions are the same, or one is not known.
-func isOneSubscription(a, b *subscription) bool {
-	return a == b || a == nil || b == nil || a.inbox == b.inbox
-}
-
-// hasEnded reports whether a subscription is known to be gone.
-func (r *Runner) hasEnded(s *subscription) bool {
-	return s != nil && s.reply != "" && !r.env.HasInterest(s.reply)
+	return s
 }
 
 // noteProgress records an answer to a delivery.

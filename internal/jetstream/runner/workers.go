@@ -70,6 +70,7 @@ type worker struct {
 	endedAt  int64    // when its connection ended, unix ns; 0 if that is not known to have happened
 	alone    int      // how many of its messages are last attempts that run alone
 	silentIn uint64   // the last turn in which one of its ack waits has ended
+	covered  coverage
 	progress
 	subscriptions []*subscription // the latest ones; the last has pulled last
 }
