@@ -7,6 +7,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"weir/internal/host/virtual/virtualtest"
+	"weir/internal/protocol/api"
 	"weir/internal/server/servertest"
 )
 
@@ -104,6 +105,22 @@ func TestEachRepublishingStreamHasItsOwnIDs(t *testing.T) {
 			if got := r.Info(name).State.Msgs; got != want {
 				t.Errorf("%s has %d messages, want %d", name, got, want)
 			}
+		}
+	})
+}
+
+func TestIDEndsACircleOfRepublishes(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		r := servertest.StartAPICluster(t, 1)
+		for name, to := range map[string]string{"A": "B", "B": "A"} {
+			r.Stream(name, 1, func(c *api.StreamConfig) { c.RePublish = &api.RePublish{Source: name + ".>", Destination: to + ".>"} })
+		}
+		if _, err := r.JS.Publish(r.Ctx, "A.x", nil, jetstream.WithMsgID("1")); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		if a, b := r.Info("A").State.Msgs, r.Info("B").State.Msgs; a != 1 || b != 1 {
+			t.Errorf("the streams have %d and %d messages", a, b)
 		}
 	})
 }

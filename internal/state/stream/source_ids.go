@@ -28,14 +28,15 @@ func (s *Stream) hasIDOfOrigin(d *directives) bool {
 
 func (s *Stream) sharesIDs() bool { return s.cfg.Metadata[SharedIDsOption] == "true" }
 
-// scopedID returns the id of a message, with the streams that have republished it. Publishers can
-// send the same headers, so such ids are still compared within their origin. applies is
+// scopedID returns the id of a message, with the stream that has first republished it. Publishers
+// can send the same headers, so such ids are still compared within their origin. applies is
 // Stream.SafeChanges. The two line breaks keep the result apart from the names that idOf makes.
 func (s *Stream) scopedID(d *directives, applies bool) string {
-	if d.msgID == "" || !d.isRepublished || !applies || s.sharesIDs() {
+	isOfAnother := d.isRepublished && d.republisher != s.cfg.Name
+	if d.msgID == "" || !isOfAnother || !applies || s.sharesIDs() {
 		return d.msgID
 	}
-	return d.msgID + "\r\n" + d.republishers + "\r\n"
+	return d.msgID + "\r\n" + d.republisher + "\r\n"
 }
 
 // noteID records the id of a message that is being stored at now (Unix nanoseconds). The id of an
