@@ -4,7 +4,6 @@ import (
 	"errors"
 	"math"
 	"path/filepath"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -25,15 +24,9 @@ type takeovers struct {
 	conflict atomic.Pointer[conflict]
 }
 
-// oldStore is where nats-server has its streams, beside Weir's store. The further stores of
-// freeStore have a number, which this name gets, too. So only one server takes the streams over.
+// oldStore is where nats-server has its streams, beside Weir's store.
 func (at storeFS) oldStore(cfg *config.Config) *natsstore.Store {
-	_, number, isFurther := strings.Cut(filepath.Base(at.dir), "-")
-	name := natsstore.Dir
-	if isFurther {
-		name += "-" + number
-	}
-	return natsstore.Open(at.fs, filepath.Join(filepath.Dir(at.dir), name), cfg.JetStream.Encryption)
+	return natsstore.Open(at.fs, filepath.Join(filepath.Dir(at.dir), natsstore.Dir), cfg.JetStream.Encryption)
 }
 
 // newService creates the service that takes over the streams that nats-server has left beside the

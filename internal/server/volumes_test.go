@@ -3,14 +3,11 @@
 package server_test
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-	"github.com/nats-io/nats.go/jetstream"
 
 	"weir/internal/base/basetest"
 	"weir/internal/config"
@@ -18,7 +15,6 @@ import (
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/server"
 	"weir/internal/server/servertest"
-	"weir/internal/store/storedir"
 )
 
 // mountLine returns a line of /proc/self/mountinfo.
@@ -53,12 +49,11 @@ func TestVolumesAndTheStore(t *testing.T) {
 		"a read-only volume":           {withDir, docker + mountLine("/", "/data/jetstream", "ro"), "/data", "", "Keep /data/jetstream, because"},
 		"a test in a container":        {`jetstream { store_dir: /tmp/t }`, docker, "/tmp/t", "", "You can delete"},
 		"a path with a space":          {`jetstream { store_dir: "/my data" }`, docker + mountLine("/", `/my\040data`, "rw"), "/my data", "", "You can delete"},
-		"a volume on its default":      {`jetstream: enabled`, host + mountLine("/", "/tmp/nats/jetstream", "rw"), "/tmp/nats", "", "/tmp/nats/weir, which is not on it. Mount a second volume on /tmp/nats"},
-		"or above, in a container":     {`jetstream: enabled`, docker + mountLine("/", "/tmp/nats", "rw"), "/tmp/nats", "", "You can delete /tmp/nats/jetstream."},
+		"a volume on its default":      {`jetstream: enabled`, host + mountLine("/", "/tmp/nats/jetstream", "rw"), "/tmp/nats", "", "/var/tmp/state/weir, which is not on it. Start with --store_dir /tmp/nats"},
+		"or above, in a container":     {`jetstream: enabled`, docker + mountLine("/", "/tmp/nats", "rw"), "/tmp/nats", "", "with the container. Start with --store_dir /tmp/nats"},
 		"nats-server in the old place": {`jetstream: enabled`, host, "/tmp/weir", "", "of that directory to /var/tmp/state"},
 		"a volume on the old place":    {`jetstream: enabled`, docker + mountLine("/", "/tmp", "rw"), "/other", "", "stores its data in /tmp/weir/weir"},
-		"a store that hides another":   {`jetstream: enabled`, host, "/tmp/nats", "/var/tmp/state/weir/" + storedir.RaftDir, "start with --store_dir /tmp/nats"},
-		"the default of nats-server":   {`jetstream: enabled`, host, "/tmp/nats", "", "You can delete /tmp/nats/jetstream."},
+		"the default of nats-server":   {`jetstream: enabled`, host, "/tmp/nats", "", "start with --store_dir /tmp/nats"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			virtualtest.Run(t, func(t *testing.T) {
@@ -90,28 +85,4 @@ func TestVolumesAndTheStore(t *testing.T) {
 			})
 		})
 	}
-}
-
-// TestTakeoverWithoutStoreDir checks that the first server without a store_dir takes over what a
-// nats-server without one has left, and that a second server beside it does not.
-func TestTakeoverWithoutStoreDir(t *testing.T) {
-	temporary := t.TempDir()
-	for name, dir := range map[string]string{"HOME": t.TempDir(), "TMPDIR": temporary, "STATE_DIRECTORY": "", "XDG_STATE_HOME": ""} {
-		t.Setenv(name, dir)
-	}
-	virtualtest.Run(t, func(t *testing.T) {
-		first, second := &successor{t: t, dir: temporary + "/nats"}, &successor{t: t}
-		first.unpack("unfinished")
-		first.startWith("jetstream: enabled")
-		first.until("JetStream has taken over all streams of nats-server. ")
-		first.Shutdown()
-		first.startWith("jetstream: enabled")
-		first.consumer("WORKS", "worker")
-
-		second.startWith("jetstream: enabled")
-		time.Sleep(time.Minute)
-		if _, err := second.js.Stream(t.Context(), "WORKS"); !errors.Is(err, jetstream.ErrStreamNotFound) {
-			t.Errorf("the second server answers %v for a stream of the first", err)
-		}
-	})
 }

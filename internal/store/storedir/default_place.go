@@ -25,9 +25,6 @@ func findOnHost(fs vfs.FS) (string, error) {
 	if isStore(fs, temporary) || hasStreams(fs, oldDir(temporary)) {
 		return temporary, nil
 	}
-	if beside := placeBesideNATS(); !hostfs.CannotCreate(beside) && (isStore(fs, beside) || hasReadableStreams(fs, oldDir(beside))) {
-		return beside, nil
-	}
 	mounts := readMounts(fs)
 	i := slices.IndexFunc(lasting, func(dir string) bool { return !hostfs.CannotCreate(dir) })
 	switch {
@@ -73,9 +70,6 @@ func homeOfUser() string {
 // temporaryPlace is where releases up to 0.10.0 stored without a store_dir.
 func temporaryPlace() string { return filepath.Join(os.TempDir(), "weir", storeName) }
 
-// placeBesideNATS is where a store takes over the streams of a nats-server without a store_dir.
-func placeBesideNATS() string { return filepath.Join(homeOfNATS(), storeName) }
-
 // IsShared reports whether other servers without a store_dir may choose dir, too. In the image they
 // share only the temporary directory.
 func IsShared(dir string) bool { return config.ImageStoreDir() == "" || dir == temporaryPlace() }
@@ -83,8 +77,7 @@ func IsShared(dir string) bool { return config.ImageStoreDir() == "" || dir == t
 // LastingPlace returns the directory to which the store in dir should be moved, because a reboot
 // may delete it. It returns "" if there is no such danger, or no better place.
 func LastingPlace(fs vfs.FS, dir string) string {
-	isTemporary := dir == temporaryPlace() || dir == placeBesideNATS()
-	if lasting := lastingPlaces(); isTemporary && len(lasting) > 0 && !readMounts(fs).InContainer {
+	if lasting := lastingPlaces(); dir == temporaryPlace() && len(lasting) > 0 && !readMounts(fs).InContainer {
 		return lasting[0]
 	}
 	return ""

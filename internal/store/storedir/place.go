@@ -122,9 +122,10 @@ func IsTemporary(fs vfs.FS, dir string, js *config.JetStream) bool {
 }
 
 // Overlooked returns the values of store_dir for the temporary places that have a store or streams
-// of nats-server, other than the place of the store in dir.
+// of nats-server, other than the place of the store in dir. A nats-server may still use its own, so
+// that is not taken over unasked.
 func Overlooked(fs vfs.FS, dir string) (homes []string) {
-	for _, place := range []string{temporaryPlace(), placeBesideNATS()} {
+	for _, place := range []string{temporaryPlace(), filepath.Join(homeOfNATS(), storeName)} {
 		hasData := isStore(fs, place) || hasReadableStreams(fs, oldDir(place))
 		if hasData && filepath.Dir(place) != filepath.Dir(dir) {
 			homes = append(homes, filepath.Dir(place))
