@@ -87,7 +87,7 @@ func (r *Router) mayCapture(acc *account.Account, p *account.Permissions, i *Imp
 	if reads || i.field == api.InboxesField {
 		return reads
 	}
-	return !p.DeniesSome(i.Subject, "") && r.manages(acc, p, i)
+	return !p.DeniesSome(i.Subject, "") && (i.isOwn || r.manages(acc, p, i))
 }
 
 // rulesCount reports whether a user's rules for publishing can allow an implied subject. They name
@@ -203,7 +203,7 @@ func (r *Router) authorizeImport(importer, exporter *account.Account, m *Msg) *I
 		case Destination, Republished, Copied:
 			return i.hasAny(imports) || manages()
 		case Overheard, Captured: // a service import gives no right to read
-			return manages()
+			return i.isOwn || manages()
 		}
 		return i.field == api.SourcingField || i.hasAny(imports)
 	})

@@ -17,7 +17,7 @@ import (
 // only becomes a mark, which package jetstream/jobs reads.
 
 // impliedByJobs adds what a request, named without its prefix, may reach in acc.
-func (r *Router) impliedByJobs(list []Implied, acc *account.Account, prefix, request string, header []byte) []Implied {
+func (r *Router) impliedByJobs(list []Implied, acc *account.Account, prefix, request string, m *Msg) []Implied {
 	rest, ok := strings.CutPrefix(request, "JOB.")
 	if !ok {
 		return list
@@ -27,7 +27,7 @@ func (r *Router) impliedByJobs(list []Implied, acc *account.Account, prefix, req
 		return list
 	}
 	role, verb, stream, consumer := tokens[0], tokens[1], tokens[2], tokens[3]
-	layout, ok := api.LayoutOf(stream, header)
+	layout, ok := api.LayoutOf(stream, m.Header)
 	if !ok {
 		return list // the request is refused
 	}
@@ -37,6 +37,16 @@ func (r *Router) impliedByJobs(list []Implied, acc *account.Account, prefix, req
 	}
 	add := func(use Use, field, pattern string) {
 		list = append(list, Implied{Subject: pattern, Use: use, field: field})
+	}
+	addRecords := func() {
+		add(own, api.WriteRecordsField, layout.Tracked+".>")
+		if names := api.NamesInRef(m.Payload); names != "" {
+			add(own, api.WriteNamedRecordsField, layout.Tracked+"."+names+".>")
+		}
+	}
+	if verb == "DECLARE" && layout.Name != "" {
+		all := "queue." + layout.Name + ".>"
+		list = append(list, Implied{Subject: all, Use: Captured, field: api.SubjectsField, api: prefix, isOwn: true})
 	}
 	if verb == "OPEN" || verb == "DECLARE" {
 		add(Heard, api.CancelsField, "$JS.EVENT.ADVISORY.CONSUMER.MSG_TERMINATED."+stream+"."+consumer)
@@ -51,15 +61,16 @@ func (r *Router) impliedByJobs(list []Implied, acc *account.Account, prefix, req
 		}
 		add(Included, api.OwnSubjectField, layout.Jobs+names+".*")
 		add(own, api.LaterField, layout.Later+names+".*")
+		add(own, api.WriteRecordsField, layout.Tracked+names+".>")
 	case role == "USE":
 		add(Included, api.WorkField, prefix+"CONSUMER.MSG.NEXT."+stream+"."+consumer)
 		add(Undenied, api.WorkField, api.AckPrefix+stream+"."+consumer+".>")
-		add(own, api.WriteRecordsField, layout.Tracked+".>")
-		if result, _ := wire.GetHeader(header, api.JobResultHeader); subject.ValidLiteral(string(result)) {
+		addRecords()
+		if result, _ := wire.GetHeader(m.Header, api.JobResultHeader); subject.ValidLiteral(string(result)) {
 			add(Included, api.ResultField, string(result))
 		}
 	default:
-		add(own, api.WriteRecordsField, layout.Tracked+".>")
+		addRecords()
 		if layout.Name == "" {
 			records, _ := r.streamAt(place{acc, layout.Tracked + ".t.k.~.~id.end"})
 			if records == "" || isStream(records) {

@@ -448,7 +448,6 @@ func TestRequestsAboutJobsGiveNoOtherRights(t *testing.T) {
 		careful := as("careful")
 		for who, options := range map[*jobClient]string{
 			globex: "", as("worker"): "", careful: `{"delay":1000}`,
-			globex.withHeader(api.JobLayoutHeader, "queue.mail.jobs.globex queue.mail.later.acme tracked"): `{"delay":1000}`,
 		} {
 			if got := who.bundle(router.NewID(), "1", options)[0]; got.Error == nil || got.Error.ErrCode != forbidden.ErrCode {
 				t.Errorf("an add with %q and %v gets %+v", options, who.header, got)
@@ -467,6 +466,18 @@ func TestRequestsAboutJobsGiveNoOtherRights(t *testing.T) {
 		careful.declare(api.QueueSettings{Track: true})
 		if got := careful.send("ADMIN.DECLARE", "", []byte(`{"max_jobs":1}`)).Error; got == nil || got.ErrCode != forbidden.ErrCode {
 			t.Errorf("a changed declaration gets %v", got)
+		}
+
+		// Without its mark, the queue is an operator's, whose prefixes the sender names.
+		app := as("app").nc
+		var info struct{ Config json.RawMessage }
+		if err := json.Unmarshal(mustAPI(t, app, "STREAM.INFO.QUEUE_mail", ""), &info); err != nil {
+			t.Fatal(err)
+		}
+		mustAPI(t, app, "STREAM.UPDATE.QUEUE_mail", strings.Replace(string(info.Config), "jobs.queue", "note", 1))
+		shifted := globex.withHeader(api.JobLayoutHeader, "queue.mail.jobs.globex queue.mail.later.acme tracked")
+		if got := shifted.bundle(router.NewID(), "1", `{"delay":1000}`)[0]; got.Error == nil || got.Error.ErrCode != forbidden.ErrCode {
+			t.Errorf("an add with other prefixes gets %+v", got)
 		}
 		worker := as("worker")
 		worker.withHeader(api.JobResultHeader, "queue.mail.jobs.acme.next").refused("USE.END", job, forbidden)

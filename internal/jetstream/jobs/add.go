@@ -151,6 +151,9 @@ func (b *bundle) add(options, data []byte) (ref, error) {
 	}
 	if o.ID != "" && (o.Track || b.tracksAll()) {
 		job.Record = r.recordSubject(b.Layout.Tracked, recordEnd)
+		if err := b.needs(api.WriteRecordsField, job.Record); err != nil {
+			return r, err
+		}
 	}
 	b.header = append(h, "\r\n"...)
 	job.Header = b.header
@@ -278,8 +281,8 @@ func appendUsersHeaders(h []byte, headers map[string]string) ([]byte, error) {
 
 func (b *bundle) propose(answer func([]byte, *apierr.Error)) error {
 	if b.tracked.group != 0 || b.tracksAll() {
-		if b.isOutboxFull() && b.whyStuck(false) == nil {
-			return apierr.JSStreamTooManyRequests
+		if err := b.checkOutboxSize(); err != nil {
+			return err
 		}
 	}
 	command := &groupstate.AddJobs{Time: b.now.UnixNano(), Request: "add " + b.id, Body: b.body}

@@ -81,7 +81,7 @@ func (d *declaration) setDefaults() error {
 	return nil
 }
 
-func (d *declaration) deadSubject() string { return "queue." + d.Layout.Name + ".dead" }
+func (n names) deadSubject() string { return "queue." + n.Layout.Name + ".dead" }
 
 func (d *declaration) declare(ctx context.Context) (*api.QueueInfo, error) {
 	maxBytes := cmp.Or(d.MaxBytes, -1)
@@ -92,7 +92,7 @@ func (d *declaration) declare(ctx context.Context) (*api.QueueInfo, error) {
 		c.Discard = api.DiscardNew
 		c.MaxMsgs, c.MaxBytes = d.MaxJobs, maxBytes
 		c.Duplicates = time.Duration(d.DuplicateWindow) * time.Millisecond
-		c.Metadata = withValues(c.Metadata, map[string]string{"jobs.queue": textOf(d.Layout.Name), "weir.tenant_by": "subject:4"})
+		c.Metadata = withValues(c.Metadata, map[string]string{queueKey: textOf(d.Layout.Name), "weir.tenant_by": "subject:4"})
 	})
 	if err != nil {
 		return nil, err
@@ -145,6 +145,9 @@ func (d *declaration) declareStream(ctx context.Context, name string, replicas i
 		set(&cfg)
 		if err := d.may(api.CreateStream, name); err != nil {
 			return nil, err
+		}
+		if d.isMarked(api.SubjectsField) {
+			return nil, apierr.WeirUnread(api.SubjectsField, "queue."+d.Layout.Name+".>")
 		}
 		err = d.ask(ctx, api.CreateStream+"."+name, &cfg, &info)
 		if errors.Is(err, apierr.JSStreamNameExistErr) { // another instance was first, with other settings

@@ -27,6 +27,11 @@ type letterQuery struct {
 	choice
 }
 
+// ownsSubject reports whether all messages on the subject are the queue's letters.
+func (query *letterQuery) ownsSubject() bool {
+	return query.Layout.Name != "" && query.Consumer == api.QueueConsumer && query.On == query.deadSubject()
+}
+
 func (q *Queue) letterQuery() letterQuery {
 	query := letterQuery{names: q.names}
 	if q.options != nil {
@@ -91,7 +96,7 @@ func (n names) describeLetter(st *replica.Stream, m *msg.Message) (*api.Job, ref
 func (s *Service) countLetters(ctx context.Context, st *replica.Stream, query *letterQuery) (uint64, error) {
 	store := st.Store().Reader()
 	n, err := store.NumPending(0, subject.NewFilter(query.On))
-	if err != nil || n == 0 || query.Layout.Name != "" { // a declared queue has the subject to itself
+	if err != nil || n == 0 || query.ownsSubject() {
 		return n, err
 	}
 	index, err := s.indexes.of(ctx, s, st, query)
@@ -177,7 +182,7 @@ func (s *Service) moveLetters(ctx context.Context, st *replica.Stream, move lett
 			return p, errOr(err, apierr.JSNoMessageFoundErr)
 		}
 		return p, errOr(nil, st.Letters().ReturnEach([]msg.Message{m}, move.Layout, move.Request)[m.Seq])
-	case move.Clear && move.Layout.Name != "" && move.Tenant+move.Kind+move.Subject == "":
+	case move.Clear && move.ownsSubject() && move.Tenant+move.Kind+move.Subject == "":
 		d, err := decisionOf(st.Propose(ctx, &groupstate.Purge{Filter: move.On, UpTo: move.UpTo}))
 		return page{Count: uint64(d.Deleted)}, err
 	case move.Clear:

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -17,8 +18,10 @@ import (
 )
 
 const (
-	// maxOutbox bounds the bytes in the outbox of a queue, which every replica keeps in memory.
-	maxOutbox = 16 << 20
+	// maxOutbox bounds the bytes in the outbox of a queue, which every replica keeps in memory. A
+	// stream that refuses its entries gets no more from maxStuck on, so the others keep their room.
+	maxOutbox = 32 << 20
+	maxStuck  = 16 << 20
 	// maxMoved and maxMovedBytes bound the entries that move to one stream together.
 	maxMoved      = 500
 	maxMovedBytes = 1 << 20
@@ -52,19 +55,38 @@ func outgoingOf(st *replica.Stream, chooses func(*groupstate.Outgoing) bool) (li
 	return list
 }
 
-func (q *Queue) isOutboxFull() (full bool) {
-	q.replica.View(func(m *groupstate.Machine) {
-		_, size := m.Outbox()
-		full = size >= maxOutbox
-	})
-	return full
+func (q *Queue) outboxSize() (size int) {
+	q.replica.View(func(m *groupstate.Machine) { _, size = m.Outbox() })
+	return size
 }
 
-// whyStuck returns why the queue's results or its records cannot leave the outbox, or nil.
-func (q *Queue) whyStuck(results bool) error {
+// checkOutboxSize returns an error that asks for a repeat while the outbox is full.
+func (q *Queue) checkOutboxSize() error {
+	if q.outboxSize() >= maxOutbox {
+		return apierr.JSStreamTooManyRequests
+	}
+	return nil
+}
+
+// refusals is the last reason why entries have stayed in a round, with all streams that had one.
+type refusals struct {
+	error
+	streams []target
+}
+
+func (r refusals) Unwrap() error { return r.error }
+
+// whyNoRoom returns why the outbox takes no further result, or record, for a stream, or nil.
+func (q *Queue) whyNoRoom(results bool, to target) error {
+	if q.outboxSize() < maxStuck {
+		return nil
+	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.stuck[lane{q.replica, results}]
+	if r, ok := errors.AsType[refusals](q.stuck[lane{q.replica, results}]); ok && slices.Contains(r.streams, to) {
+		return r
+	}
+	return nil
 }
 
 // awaitRecords waits a moment for the records that are in the outbox now, and returns those that
@@ -133,6 +155,7 @@ func (s *Service) moveRound(l lane, entries []*groupstate.Outgoing) (moved int, 
 			x.bytes += o.Size()
 		}
 	}
+	var refusing []target
 	for to, x := range loads {
 		send := s.sendRecords
 		if l.results {
@@ -144,7 +167,8 @@ func (s *Service) moveRound(l lane, entries []*groupstate.Outgoing) (moved int, 
 		}
 		moved += n
 		if err != nil {
-			failed = err
+			refusing = append(refusing, to)
+			failed = refusals{err, refusing}
 		}
 	}
 	return moved, failed

@@ -46,6 +46,12 @@ func (s *Service) open(r *Request) (*Queue, *apierr.Error) {
 	if r.Replica == nil {
 		return q, nil
 	}
+	// Other prefixes would move the tenant's token, and with it what the sender's rights mean.
+	own, _ := api.LayoutOf(r.Stream, nil)
+	own.Name = layout.Name
+	if layout != own && r.Replica.AppliedConfig().Metadata[queueKey] != "" {
+		return nil, invalid("the stream %s is a declared queue, and has no other prefixes", r.Stream)
+	}
 	r.Replica.View(func(m *groupstate.Machine) {
 		if c := m.Consumer(r.Consumer); c != nil {
 			q.consumerID, q.config, q.options = c.ID, c.Config, c.Options
@@ -64,6 +70,9 @@ func (q *Queue) needsConsumer() error {
 }
 
 func (q *Queue) isDeclared() bool { return q.Layout.Name != "" }
+
+// queueKey is in the metadata of the stream of a declared queue.
+const queueKey = "jobs.queue"
 
 // trackKey is in the metadata of the consumer of a declared queue whose jobs are all tracked.
 const trackKey = "jobs.track"

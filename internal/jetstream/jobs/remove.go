@@ -92,7 +92,7 @@ func (q *Queue) removeOnce(ctx context.Context, id string, req *api.JobRequest, 
 	change := &groupstate.ChangeJob{Consumer: f.standing.Consumer, Seq: f.Seq}
 	if f.Tracked && f.Repeat == nil {
 		o.Lost, err = q.checkOutbox()
-		if err = cmp.Or(q.mayWriteRecords(), err); err != nil {
+		if err = cmp.Or(q.mayWriteRecords(f.ref), err); err != nil {
 			return outcome{}, err
 		}
 		if o.Lost == "" {
@@ -179,7 +179,8 @@ func (q *Queue) planRemoval(ctx context.Context, id string, job *api.Job) (outco
 	from := q.letters()
 	if job.State != api.JobDead {
 		from = q.records()
-		if err := q.mayWriteRecords(); err != nil {
+		r, _ := parseRef(job.Ref) // without names, only the right to all records counts
+		if err := q.mayWriteRecords(r); err != nil {
 			return outcome{}, err
 		}
 	}

@@ -70,7 +70,14 @@ func (q *Queue) readWork() (*api.JobRequest, error) {
 	return req, cmp.Or(err, q.needs(api.WorkField, api.NextPrefix+q.Stream+"."+q.Consumer))
 }
 
-func (q *Queue) mayWriteRecords() error { return q.needs(api.WriteRecordsField, q.Layout.Tracked+".>") }
+// mayWriteRecords checks the right to the records of a job's tenant and kind.
+func (q *Queue) mayWriteRecords(r ref) error {
+	names := r.tenant + "." + r.kind
+	if api.NamesInRef(q.request.Body) == names && !q.isMarked(api.WriteNamedRecordsField) {
+		return nil
+	}
+	return q.needs(api.WriteRecordsField, q.Layout.Tracked+"."+names+".>")
+}
 
 // End answers USE.END. One entry acknowledges the job, and stores its result and its record.
 // Nothing has changed if a cancel or another attempt has ended the job first.
@@ -134,7 +141,7 @@ func (q *Queue) addResults(change *groupstate.ChangeJob, f *found, req *api.JobR
 	if !f.Tracked {
 		return "", nil
 	}
-	if err := q.mayWriteRecords(); err != nil {
+	if err := q.mayWriteRecords(f.ref); err != nil {
 		return "", err
 	}
 	lost, err := q.checkOutbox()
@@ -146,19 +153,14 @@ func (q *Queue) addResults(change *groupstate.ChangeJob, f *found, req *api.JobR
 
 // checkOutbox returns why a record cannot be kept, or an error if there will soon be room for it.
 func (q *Queue) checkOutbox() (lost string, _ error) {
-	if q.records().group == 0 {
+	to := q.records()
+	if to.group == 0 {
 		return fmt.Sprintf("no stream has the subjects %s.>", q.Layout.Tracked), nil
 	}
-	if !q.isOutboxFull() {
-		return "", nil
-	}
-	if why := q.whyStuck(false); why != nil {
+	if why := q.whyNoRoom(false, to); why != nil {
 		return why.Error(), nil
 	}
-	if q.whyStuck(true) != nil && len(q.outgoing(lane{}.has)) < maxMoved { // results fill it
-		return "", nil
-	}
-	return "", apierr.JSStreamTooManyRequests
+	return "", q.checkOutboxSize()
 }
 
 func (q *Queue) addResult(change *groupstate.ChangeJob, literal string, req *api.JobRequest) error {
@@ -182,12 +184,11 @@ func (q *Queue) addResult(change *groupstate.ChangeJob, literal string, req *api
 		change.Next = &result
 	case to.group == 0:
 		return invalid("no stream has the subject %s: create the stream, or add that to its subjects", literal)
-	case q.isOutboxFull() && q.whyStuck(true) != nil:
-		return invalid("earlier results cannot be stored: %v", q.whyStuck(true))
-	case q.isOutboxFull() && q.whyStuck(false) == nil:
-		return apierr.JSStreamTooManyRequests
 	default:
-		if err := q.checkSize(to, &result); err != nil {
+		if why := q.whyNoRoom(true, to); why != nil {
+			return invalid("earlier results cannot be stored: %v", why)
+		}
+		if err := cmp.Or(q.checkOutboxSize(), q.checkSize(to, &result)); err != nil {
 			return err
 		}
 		change.Send = append(change.Send, groupstate.Outgoing{Kind: groupstate.Result, Job: change.Seq, Time: q.Clock.Now().UnixNano(), Pub: result})
@@ -211,10 +212,10 @@ func (q *Queue) checkSize(to target, result *stream.Pub) error {
 // Progress answers USE.PROGRESS. The queue's log does not decide about it, so a value can be lost.
 func Progress(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 	req, err := q.readWork()
-	if err = cmp.Or(err, q.mayWriteRecords()); err != nil {
+	r, ok := parseRef(req.Ref)
+	if err = cmp.Or(err, q.mayWriteRecords(r)); err != nil {
 		return nil, err
 	}
-	r, ok := parseRef(req.Ref)
 	if !ok || !r.hasNames() || r.suffix() == "" || !json.Valid(req.Progress) {
 		return nil, invalid("progress needs a value and the ref of one job, not %s", strconv.Quote(req.Ref[:min(len(req.Ref), 100)]))
 	}

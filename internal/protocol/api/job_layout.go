@@ -1,6 +1,7 @@
 package api
 
 import (
+	"bytes"
 	"strings"
 
 	"weir/internal/protocol/subject"
@@ -59,6 +60,19 @@ func (l JobLayout) Twin(literal string) string {
 	return l.Later + "." + rest
 }
 
+// NamesInRef returns "TENANT.KIND" of the first ref in the body of a request, or "". It does not
+// decode the body, so whoever acts on the request has to compare the result with the job.
+func NamesInRef(body []byte) string {
+	const longest = 4 << 10
+	_, rest, _ := bytes.Cut(body[:min(len(body), longest)], []byte(`"ref":`))
+	ref, _, _ := bytes.Cut(bytes.TrimLeft(rest, `" `), []byte(`"`))
+	tokens := strings.SplitN(string(ref), ".", 3)
+	if len(tokens) < 3 || !subject.ValidLiteral(tokens[0]+"."+tokens[1]) {
+		return ""
+	}
+	return tokens[0] + "." + tokens[1]
+}
+
 // These are the values of ForbiddenHeader in a request about jobs. Further values are the requests
 // that a deny rule covers, as "STREAM.PURGE.NAME" or "STREAM.PURGE.*"; see JobEquivalents.
 const (
@@ -69,7 +83,9 @@ const (
 	CancelsField       = "cancels"
 	ResultField        = "result"
 	WriteRecordsField  = "record"
-	ReadRecordsField   = "records"
+	// WriteNamedRecordsField is for the records of the tenant and the kind of NamesInRef.
+	WriteNamedRecordsField = "record of the ref"
+	ReadRecordsField       = "records"
 )
 
 // These are the requests whose work a request about jobs can do. A deny rule for one of them holds

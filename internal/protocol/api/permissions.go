@@ -135,6 +135,8 @@ type Reach struct {
 	// SubjectsField that is the permission to subscribe, and otherwise to publish.
 	Subjects []string
 	Origin   string // the stream of this JetStream that a mirror or source copies
+	// IsOwn marks the subjects of a declared queue, which only a deny rule withholds.
+	IsOwn bool
 }
 
 // The values of Reach.Field.
@@ -179,8 +181,10 @@ func (c *StreamConfig) Reaches(prefix string) (list []Reach) {
 		subjects = []string{c.Name}
 	}
 	for _, pattern := range subjects {
-		if !c.isOwnSubject(pattern) {
-			list = append(list, Reach{Field: SubjectsField, Subjects: []string{pattern}})
+		// Rules deny the subjects of buckets to links, whose requests name a domain instead.
+		isOwn := c.isOwnSubject(pattern)
+		if isOfBucket := isOwn && pattern[0] == '$'; !isOfBucket {
+			list = append(list, Reach{Field: SubjectsField, Subjects: []string{pattern}, IsOwn: isOwn})
 		}
 	}
 	if r := c.RePublish; r != nil { // without a destination, messages keep their subjects
