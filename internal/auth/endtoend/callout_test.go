@@ -130,7 +130,7 @@ func TestLoginsAreForTheServiceOnly(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		js, err := curious.JetStream(nats.MaxWait(basetest.Patience))
+		js, err := service.JetStream(nats.MaxWait(basetest.Patience))
 		if err != nil {
 			t.Fatal(err)
 		}
