@@ -182,8 +182,8 @@ func (k *keeper) Problems() (list []error) {
 	return append(list, waiting...)
 }
 
-// save writes a replica into a backup, unless it has no messages. It adds to h what it learns of
-// the replica.
+// save writes a replica into a backup, unless it has neither messages nor an outbox. It adds to h
+// what it learns of the replica.
 func (k *keeper) save(h *heldReplica) error {
 	stored, err := k.open(*h)
 	if err == nil {
@@ -199,7 +199,7 @@ func (k *keeper) save(h *heldReplica) error {
 	defer b.Close()
 	folder := backup.Folder{Account: h.account, Config: b.Config, State: b.State}
 	h.stream, h.bytes = folder.Account+" > "+b.Config.Name, b.State.Bytes
-	if b.State.Msgs == 0 {
+	if b.State.Msgs == 0 && len(b.Outbox) == 0 {
 		k.Logger.Warnf("JetStream stream %s: the replica here has a history that the other servers lack. It has no messages, and is deleted", h.stream)
 		return nil
 	}

@@ -29,6 +29,7 @@ func (s *Stream) TakeBackup() (*Backup, error) {
 		b.State = StreamState(image.State())
 		b.State.Consumers = m.NumListed()
 		b.Copied, b.Former = m.Stream().Copied(), m.Stream().FormerOrigins()
+		b.Outbox = outboxOf(m)
 	})
 	b.Alarms, b.Config.Alarms = b.Config.Alarms, nil
 	return b, nil

@@ -7,6 +7,7 @@ import (
 	"weir/internal/base"
 	"weir/internal/protocol/api"
 	"weir/internal/state/consumer"
+	"weir/internal/state/groupstate"
 	"weir/internal/store/backup"
 	"weir/internal/store/msgstore"
 	"weir/internal/store/natsfile"
@@ -20,6 +21,7 @@ type Backup struct {
 	State  api.StreamState
 	Copied []string          // see stream.Stream.Copied
 	Former map[string]uint64 // see stream.Stream.FormerOrigins
+	Outbox []*groupstate.Outgoing
 	Time   time.Time
 	Image  *msgstore.Snapshot
 }
@@ -53,7 +55,7 @@ func (b *Backup) begin(out *backup.Writer, withConsumers bool) error {
 			return err
 		}
 	}
-	state := backup.State{StreamState: b.State, Copied: b.Copied, Former: b.Former, Alarms: b.Alarms}
+	state := backup.State{StreamState: b.State, Copied: b.Copied, Former: b.Former, Alarms: b.Alarms, Outbox: b.archivedOutbox()}
 	state.Consumers = len(list)
 	if err := out.State(&state); err != nil {
 		return err

@@ -97,6 +97,7 @@ func (s *Stored) Backup(now time.Time) (*Backup, error) {
 	stream := s.Machine.Stream()
 	b := &Backup{Image: image, Time: now, Config: *stream.Config(), State: StreamState(image.State()), Copied: stream.Copied(), Former: stream.FormerOrigins()}
 	b.State.Consumers = s.Machine.NumListed()
+	b.Outbox = outboxOf(s.Machine)
 	b.Alarms, b.Config.Alarms = b.Config.Alarms, nil
 	return b, nil
 }

@@ -59,6 +59,7 @@ const (
 	KindLoadIDsOfOrigins  Kind = 41
 	KindAddJobs           Kind = 42
 	KindChangeJob         Kind = 43
+	KindLoadOutbox        Kind = 44
 )
 
 // Origin says who proposed a command, so that its result reaches the waiting client. Seq numbers

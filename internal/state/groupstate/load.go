@@ -5,6 +5,7 @@ import (
 
 	"weir/internal/base"
 	"weir/internal/protocol/apierr"
+	"weir/internal/protocol/subject"
 	"weir/internal/state/consumer"
 	"weir/internal/state/msg"
 	"weir/internal/state/stream"
@@ -13,7 +14,8 @@ import (
 // loads reports whether a kind of command is for a stream that is being filled from a backup.
 func loads(k Kind) bool {
 	ofMessages := k == KindLoad || k == KindLoadSundayLast || k == KindLoadIDsOfOrigins
-	return ofMessages || k == KindLoadConsumer || k == KindLoadPending || k == KindLoadOps || k == KindLoadEnd
+	ofConsumers := k == KindLoadConsumer || k == KindLoadPending || k == KindLoadOps
+	return ofMessages || ofConsumers || k == KindLoadOutbox || k == KindLoadEnd
 }
 
 // loadBy returns the handler of a kind of Load.
@@ -113,6 +115,32 @@ func (a *applier) loadOps(cmd *LoadOps) error {
 	a.touch(c)
 	a.reply(Reply{Consumer: c})
 	return c.ResumeOps(cmd.Ops)
+}
+
+// LoadOutbox restores entries of the outbox from a backup. It needs the format of SafeChangeLevel.
+// The log itself gets that level only after the load.
+type LoadOutbox struct {
+	Body []byte // encoded by AppendOutgoing
+}
+
+func (*LoadOutbox) kind() Kind { return KindLoadOutbox }
+
+func (c *LoadOutbox) append(dst []byte) []byte { return append(dst, c.Body...) }
+
+// AppendOutgoing appends an entry without its number and its holder. Backups store this form.
+func AppendOutgoing(dst []byte, o *Outgoing) []byte { return o.append(dst) }
+
+func (a *applier) loadOutgoing() error {
+	r := base.Decoder{Rest: a.body.Rest} // it comes from an archive, so damage must not stop the replica
+	a.body.Rest = nil
+	for len(r.Rest) > 0 {
+		o := decodeOutgoing(&r)
+		if r.Bad || o.Kind > Result || !subject.ValidLiteral(o.Subject) {
+			return a.reply(Reply{Err: apierr.JSStreamRestoreErrF("an entry does not decode")})
+		}
+		a.putOutgoing(o)
+	}
+	return a.reply(Reply{})
 }
 
 // loadEnd opens the stream for normal use. Pending messages that were not in the backup stop being

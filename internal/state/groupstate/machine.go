@@ -280,6 +280,7 @@ var appliers = [...]func(*applier) error{
 	KindConsumerAlarms:    document((*applier).consumerAlarms),
 	KindAddJobs:           (*applier).addJobs,
 	KindChangeJob:         (*applier).changeJob,
+	KindLoadOutbox:        (*applier).loadOutgoing,
 }
 
 // document applies a command whose body is JSON.

@@ -26,9 +26,11 @@ func CopyConfig(from *api.StreamConfig, bytes uint64, name, description string) 
 	}
 }
 
-// OnlyMessages turns the state into that of a copy, which has no consumers, origins or alarms.
+// OnlyMessages turns the state into that of a copy, which has no consumers, origins, alarms or
+// outbox.
 func (s *State) OnlyMessages() {
-	s.Consumers, s.Copied, s.Former, s.Alarms = 0, nil, stream.OnlyTenants(s.Former), nil
+	*s = State{StreamState: s.StreamState, Former: stream.OnlyTenants(s.Former)}
+	s.Consumers = 0
 }
 
 // WriteCopy reads an archive that a Writer wrote, and writes the archive of its copy.

@@ -24,12 +24,21 @@ const (
 // State is the stream's state. Copied says how far each source was copied, in the form of the start
 // of a Nats-Stream-Source header: the origin, a sequence, and the filters and destinations. Former
 // says how far other origins were copied, by stream.OriginKey. Alarms are those beside the stream's
-// metadata. Only Weir writes these three fields, and nats-server ignores them.
+// metadata. Only Weir writes these fields and Outbox, and nats-server ignores them.
 type State struct {
 	api.StreamState
 	Copied []string          `json:"copied,omitempty"`
 	Former map[string]uint64 `json:"former,omitempty"`
 	Alarms *api.Alarms       `json:"weir_alarms,omitempty"`
+	Outbox *Outbox           `json:"weir_outbox,omitempty"`
+}
+
+// Outbox has the results and records of finished jobs that had not reached their streams.
+type Outbox struct {
+	// Stream is the name of the queue. A stream with another name must not send them.
+	Stream string `json:"stream"`
+	// Parts are the bodies of groupstate.LoadOutbox commands.
+	Parts [][]byte `json:"outgoing"`
 }
 
 // Consumer is a consumer's entry.

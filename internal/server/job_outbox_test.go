@@ -1,0 +1,145 @@
+package server_test
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"weir/internal/base"
+	"weir/internal/base/basetest"
+	"weir/internal/host/virtual/virtualtest"
+	"weir/internal/protocol/api"
+	"weir/internal/server/servertest"
+)
+
+// stickResults ends tracked jobs whose results and records find no room, and returns their refs.
+func (c *jobClient) stickResults(n, size int) (refs []string) {
+	c.t.Helper()
+	mustAPI(c.t, c.nc, "STREAM.CREATE.OUT", `{"name":"OUT","subjects":["out"],"max_msgs":1,"discard":"new"}`)
+	request(c.t, c.nc, "out", "fills it")
+	mustAPI(c.t, c.nc, "STREAM.DELETE.TRACKED_mail", "")
+	mustAPI(c.t, c.nc, "STREAM.CREATE.TRACKED_mail", `{"name":"TRACKED_mail","subjects":["queue.mail.tracked.>"],"max_msgs":1,"discard":"new"}`)
+	request(c.t, c.nc, "queue.mail.tracked.other", "fills it")
+	result := base.JSON(strings.Repeat("x", size))
+	for i := range n {
+		ref := c.add(`{"track":true}`)
+		c.pull()
+		c.withHeader(api.JobResultHeader, "out").changes("USE.END", api.JobRequest{Ref: ref, Output: base.JSON(i), Result: result}, 1)
+		refs = append(refs, ref)
+	}
+	return refs
+}
+
+// makeRoom undoes the limits of stickResults, and lets the outboxes move all that they have.
+func (c *jobClient) makeRoom() {
+	c.t.Helper()
+	mustAPI(c.t, c.nc, "STREAM.UPDATE.OUT", `{"name":"OUT","subjects":["out"]}`)
+	mustAPI(c.t, c.nc, "STREAM.UPDATE.TRACKED_mail", `{"name":"TRACKED_mail","subjects":["queue.mail.tracked.>"]}`)
+	time.Sleep(10 * time.Second)
+}
+
+func (c *jobClient) expectOutputs(refs []string) {
+	c.t.Helper()
+	untilMessages(c.t, c.nc, "OUT", 1+len(refs))
+	untilMessages(c.t, c.nc, "TRACKED_mail", 1+len(refs))
+	for i, ref := range refs {
+		if job := c.must("READ.GET", api.JobRequest{Ref: ref}).Job; job == nil || string(job.Output) != strconv.Itoa(i) {
+			c.t.Fatalf("job %d is %+v", i, job)
+		}
+	}
+}
+
+// snapshotFile is what nats stream backup keeps.
+type snapshotFile struct {
+	api.StreamRestoreRequest
+	archive []byte
+}
+
+func takeSnapshot(t *testing.T, nc *nats.Conn, stream string) (file snapshotFile) {
+	t.Helper()
+	chunks := servertest.Subscribe(t, nc, nats.NewInbox(), "")
+	head := mustAPI(t, nc, "STREAM.SNAPSHOT."+stream, fmt.Sprintf(`{"deliver_subject":%q}`, chunks.Subject))
+	if err := json.Unmarshal(head, &file.StreamRestoreRequest); err != nil {
+		t.Fatal(err)
+	}
+	for {
+		m, err := chunks.NextMsg(basetest.Patience)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(m.Data) == 0 {
+			return file
+		}
+		file.archive = append(file.archive, m.Data...)
+		if m.Reply != "" {
+			published(t, nc, &nats.Msg{Subject: m.Reply})
+		}
+	}
+}
+
+func (f snapshotFile) restore(t *testing.T, nc *nats.Conn) {
+	t.Helper()
+	to := servertest.Pick(t, mustAPI(t, nc, "STREAM.RESTORE."+f.Config.Name, string(base.JSON(f.StreamRestoreRequest))), "deliver_subject")
+	for chunk := range slices.Chunk(f.archive, 64<<10) {
+		request(t, nc, to, string(chunk))
+	}
+	if answer := request(t, nc, to, "").Data; bytes.Contains(answer, []byte(`"error"`)) {
+		t.Fatalf("the restore ends with %s", answer)
+	}
+}
+
+func TestSnapshotHasTheResultsThatWait(t *testing.T) {
+	test := func(t *testing.T, q *jobClient, n, size int) {
+		refs := q.stickResults(n, size)
+		file := takeSnapshot(t, q.nc, q.stream)
+		mustAPI(t, q.nc, "STREAM.DELETE."+q.stream, "")
+		file.restore(t, q.nc)
+		q.makeRoom()
+		q.expectOutputs(refs)
+	}
+	virtualtest.Case(t, "cluster", func(t *testing.T) {
+		nc, _ := servertest.StartCluster(t, 3).Connect(0)
+		test(t, mailQueue(t, nc).declare(api.QueueSettings{}), 5, 10)
+	})
+	virtualtest.Case(t, "full outbox", func(t *testing.T) { test(t, loneQueue(t, "", api.QueueSettings{}), 17, 1_000_000) })
+}
+
+func TestCopyOfAQueueSendsNoResults(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		q := loneQueue(t, "", api.QueueSettings{})
+		q.stickResults(2, 10)
+		file := takeSnapshot(t, q.nc, q.stream)
+		mustAPI(t, q.nc, "STREAM.DELETE."+q.stream, "")
+		file.Config.Name = "COPY"
+		file.restore(t, q.nc)
+		q.makeRoom()
+		q.expectOutputs(nil)
+	})
+}
+
+func TestBucketHasTheResultsThatWait(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		server := servertest.Start(t, fmt.Sprintf(`jetstream: enabled, backups { to: %q, every: "1s" }`, t.TempDir()))
+		q := mailQueue(t, servertest.Connect(t, server, "")).declare(api.QueueSettings{})
+		refs := q.stickResults(5, 10)
+		began := time.Now()
+		basetest.Until(t, "the backup", func() bool {
+			body := fmt.Sprintf(`{"streams":[%q],"waited":%d}`, q.stream, time.Since(began))
+			return servertest.Pick(t, mustAPI(t, q.nc, "BACKUPS.SAVE", body), "saved") == "1"
+		})
+		mustAPI(t, q.nc, "STREAM.DELETE."+q.stream, "")
+		restoreAnswers(t, q.nc, `{"streams":["QUEUE_mail"],"as":"COPY"}`)
+		untilMessages(t, q.nc, "COPY", 0)
+		q.makeRoom()
+		q.expectOutputs(nil)
+		restoreAnswers(t, q.nc, `{"streams":["QUEUE_mail"]}`)
+		q.expectOutputs(refs)
+	})
+}
