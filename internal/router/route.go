@@ -94,7 +94,7 @@ func (r *Router) deliverInternal(s *Sub, from *Source, m *Msg) bool {
 	switch {
 	case s.local && (from.kind == KindCopy || from.kind == KindRoute || from.kind == KindGateway):
 		return false
-	case s.stores && from.unstored:
+	case s.stores && from.passesStreams(m):
 		return false
 	case s.of != nil:
 		return r.deliverShadow(s, from, m)

@@ -90,7 +90,7 @@ type Source struct {
 	kind     Kind
 	may      Command // the highest kind of command that the message may be
 	noEcho   bool
-	unstored bool   // no stream gets the message; see signed_replies.go
+	unstored bool   // no stream gets the message; see signed_replies.go and unstored.go
 	within   string // if set, the message's subject has to match this pattern
 	// returned is set if peer has sent the message back. It says how the message had entered the
 	// cluster.

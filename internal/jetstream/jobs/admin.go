@@ -45,6 +45,9 @@ func Clear(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 	}
 	o, err := q.decide(ctx, id, outcome{Changed: delayed + due}, nil)
 	q.awaitRunners(ctx)
+	if o.Changed > 0 {
+		q.tellCleared()
+	}
 	return &api.JobResponse{Changed: o.Changed}, err
 }
 

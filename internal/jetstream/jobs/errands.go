@@ -25,7 +25,7 @@ type errands struct {
 func (e *errands) handle(s *Service) {
 	e.propose.handle(s, 100, proposeForOther)
 	e.readRecords.handle(s, 101, readRecords)
-	e.keepRecords.handle(s, 102, keepRecords)
+	e.keepRecords.handle(s, 102, s.keepRecords)
 	e.readLetters.handle(s, 103, s.readLetters)
 	e.moveLetters.handle(s, 104, s.moveLetters)
 }

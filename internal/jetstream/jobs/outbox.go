@@ -5,14 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"weir/internal/base"
 	"weir/internal/jetstream/ackpublish"
 	"weir/internal/jetstream/replica"
 	"weir/internal/protocol/apierr"
-	"weir/internal/router"
 	"weir/internal/state/consumer"
 	"weir/internal/state/groupstate"
 )
@@ -183,7 +181,6 @@ func (s *Service) sendRecords(from *replica.Stream, to target, entries []*groups
 			continue
 		}
 		sent = append(sent, entries[i].Number)
-		s.tellSubscribers(from, entries[i])
 	}
 	if len(sent) > 0 {
 		if _, err := propose(s.Context, from, &groupstate.ChangeJob{Sent: sent}); err != nil {
@@ -194,17 +191,6 @@ func (s *Service) sendRecords(from *replica.Stream, to target, entries []*groups
 		failed = fmt.Errorf("stream %s: %w", to.name, failed)
 	}
 	return len(sent), failed
-}
-
-// tellSubscribers publishes a stored record for the clients that wait for it by a subscription to
-// the job or its key. The stream takes it for a duplicate.
-func (s *Service) tellSubscribers(from *replica.Stream, o *groupstate.Outgoing) {
-	acc := from.Owner()
-	ofJob := strings.TrimSuffix(o.Subject, "."+recordEnd)
-	ofKey := ofJob[:strings.LastIndexByte(ofJob, '.')] + ".*." + recordEnd
-	if o.Kind == groupstate.Record && (s.Router.IsSubscribed(acc, o.Subject) || s.Router.IsSubscribed(acc, ofKey)) {
-		s.Router.Publish(acc, router.Internal, &router.Msg{Subject: []byte(o.Subject), Header: o.Header, Payload: o.Data})
-	}
 }
 
 func (s *Service) sendResults(from *replica.Stream, to target, entries []*groupstate.Outgoing) (moved int, failed error) {

@@ -217,7 +217,7 @@ func lastMatching(store msgstore.Reader, pattern string) (*msg.Message, error) {
 
 // keepRecords stores and forgets records on the leader of their stream, and returns for each entry
 // why the stream has refused it, or nil. Only the last entry of a subject counts.
-func keepRecords(ctx context.Context, st *replica.Stream, entries []*groupstate.Outgoing) ([]*apierr.Error, error) {
+func (s *Service) keepRecords(ctx context.Context, st *replica.Stream, entries []*groupstate.Outgoing) ([]*apierr.Error, error) {
 	last := make(map[string]int, len(entries))
 	for i, o := range entries {
 		last[o.Subject] = i
@@ -257,6 +257,9 @@ func keepRecords(ctx context.Context, st *replica.Stream, entries []*groupstate.
 	}
 	for i, o := range entries {
 		refused[i] = refused[last[o.Subject]]
+		if refused[i] == nil && o.Kind == groupstate.Record {
+			s.tellSubscribers(st, o.Subject, o.Data)
+		}
 	}
 	return refused, nil
 }
