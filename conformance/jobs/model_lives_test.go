@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -20,10 +21,12 @@ import (
 type life struct {
 	name, ref              string // the name is its key, its id and its output
 	isTracked, dies, isFar bool
+	followsUp              bool    // its result is a job in its own queue, with its name as the kind
 	isKnown                bool    // no call had an unknown outcome
 	stops                  []event // the answers true of cancel and remove, with the call as Type
 	isRetried              bool
-	waited                 *event
+	waited, got            *event // got is the answer to a get after all other calls
+	waiter, getter         *program
 }
 
 // live adds a job, and aims up to three calls at about the moment of its run.
@@ -32,6 +35,13 @@ func (m *model) live(dice *rand.Rand, name string, waits *sync.WaitGroup) {
 	delay := pick(dice, 0, 0, 0, 50, hour)
 	l.isFar = delay == hour
 	data := with{"sleep": dice.IntN(30), "output": name, "result": "results.", "permanent": l.dies}
+	l.followsUp = dice.IntN(3) == 0
+	if l.followsUp {
+		data["result"] = "queue.mail.jobs.default."
+	}
+	if dice.IntN(25) == 0 { // the jobs that a worker has taken ahead wait behind it
+		data["sleep"] = 1500
+	}
 	if !l.dies && dice.IntN(3) == 0 {
 		data["fail"], data["attempts"] = "once", 1
 	}
@@ -42,9 +52,13 @@ func (m *model) live(dice *rand.Rand, name string, waits *sync.WaitGroup) {
 	}
 	l.ref = added[0].Ref
 	job := with{"ref": l.ref}
-	waiter := pick(dice, m.current...)
+	l.waiter, l.getter = pick(dice, m.all...), pick(dice, m.all...)
 	if l.isTracked && !l.isFar {
-		waits.Go(func() { l.waited = new(waiter.ask("wait", job)) })
+		options := with{"ref": l.ref}
+		if m.isOld(l.waiter) { // after lost news, it may look again only minutes later
+			options["timeout"] = 6000
+		}
+		waits.Go(func() { l.waited = new(l.waiter.ask("wait", options)) })
 	}
 	time.Sleep(time.Duration(dice.IntN(40)) * time.Millisecond)
 	var calls []call
@@ -62,6 +76,7 @@ func (m *model) live(dice *rand.Rand, name string, waits *sync.WaitGroup) {
 			l.stops = append(l.stops, e)
 		}
 	}
+	waits.Go(func() { l.got = new(l.getter.ask("get", job)) })
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.lives = append(m.lives, l)
@@ -71,16 +86,14 @@ func (m *model) live(dice *rand.Rand, name string, waits *sync.WaitGroup) {
 type ending struct {
 	states  map[string][]jobs.State
 	outputs map[string]string
-	results map[string]uint64
+	results map[string]uint64 // with the follow-ups
 	starts  map[string][]event
-	// ranInOld has the jobs that a worker of the last release has begun.
-	ranInOld map[string]bool
 }
 
 // settle waits until only jobs are left that are due in an hour.
 func (m *model) settle() ending {
 	p := m.current[0]
-	end := ending{map[string][]jobs.State{}, map[string]string{}, map[string]uint64{}, map[string][]event{}, map[string]bool{}}
+	end := ending{map[string][]jobs.State{}, map[string]string{}, map[string]uint64{}, map[string][]event{}}
 	m.eventually("the queue is at rest", func(context.Context) error {
 		for _, state := range []string{"delayed", "waiting", "running", "retrying", "given_up", "waiting", "running"} {
 			for _, job := range m.listAll(p, state) {
@@ -109,6 +122,9 @@ func (m *model) settle() ending {
 		for subject, n := range info.State.Subjects {
 			end.results[strings.TrimPrefix(subject, "results.")] = n
 		}
+		for name, seqs := range m.followUps() {
+			end.results[name] = uint64(len(seqs))
+		}
 		for name, states := range end.states {
 			if slices.Contains(states, jobs.Done) && end.results[name] == 0 && m.isLife(name) {
 				return fmt.Errorf("%s is done without its result", name)
@@ -119,10 +135,26 @@ func (m *model) settle() ending {
 	for _, worker := range m.all {
 		for _, e := range worker.seen("started") {
 			end.starts[e.Key] = append(end.starts[e.Key], e)
-			end.ranInOld[e.Key] = end.ranInOld[e.Key] || !slices.Contains(m.current, worker)
 		}
 	}
 	return end
+}
+
+// followUps returns the sequences of the follow-ups that have begun, by the names of their parents.
+func (m *model) followUps() map[string]map[uint64]bool {
+	seqs := map[string]map[uint64]bool{}
+	for _, worker := range m.all {
+		for _, e := range worker.seen("started") {
+			if e.Kind == "mail" {
+				continue
+			}
+			if seqs[e.Kind] == nil {
+				seqs[e.Kind] = map[uint64]bool{}
+			}
+			seqs[e.Kind][e.Seq] = true
+		}
+	}
+	return seqs
 }
 
 func (m *model) isLife(name string) bool {
@@ -132,7 +164,7 @@ func (m *model) isLife(name string) bool {
 func (m *model) listAll(p *program, state string) (all []jobs.JobInfo) {
 	for from := ""; ; {
 		var page jobs.Page
-		e := p.ask("list", with{"state": state, "limit": 1000, "from": from})
+		e := p.ask("list", with{"state": state, "kind": "", "limit": 1000, "from": from})
 		if err := json.Unmarshal(e.Value, &page); err != nil || e.Error != "" {
 			m.Fatalf("list %s: %s %v", state, e.Error, err)
 		}
@@ -176,6 +208,13 @@ func (m *model) judge(l *life, end ending, healed time.Time) {
 		if len(starts) > 0 && slices.ContainsFunc(starts, func(e event) bool { return e.at.Sub(l.stops[0].at) > 2*nemesis.LongestPause }) {
 			fail("has begun after it was stopped")
 		}
+		stopped := l.stops[0].at
+		if !m.hadFault(stopped, stopped.Add(time.Second)) {
+			m.count("stops without a fault")
+		}
+		if slices.ContainsFunc(starts, func(e event) bool { return e.at.Sub(stopped) > time.Second && !m.hadFault(stopped, e.at) }) {
+			fail("has begun after it was stopped, without a fault in between")
+		}
 		if !isCancelled && !mayHaveEnded && slices.ContainsFunc(starts, func(e event) bool { return e.at.Sub(l.stops[0].at) > time.Second }) {
 			fail("has begun after it was removed")
 		}
@@ -186,6 +225,9 @@ func (m *model) judge(l *life, end ending, healed time.Time) {
 		want = []jobs.State{jobs.Dead}
 	default:
 		m.count("done")
+		if l.followsUp {
+			m.count("follow-ups")
+		}
 		if l.isTracked {
 			want = []jobs.State{jobs.Done}
 		}
@@ -196,12 +238,83 @@ func (m *model) judge(l *life, end ending, healed time.Time) {
 	if !slices.Equal(states, want) {
 		fail(fmt.Sprintf("should be %v", want))
 	}
-	if l.waited != nil {
-		m.count("waits")
+	if m.isAnswer(l.getter, l.got, "gets") {
+		if fault := l.faultOfGet(m.isOld(l.getter)); fault != "" {
+			fail(fmt.Sprintf("%s (%s%s)", fault, l.got.Value, l.got.Error))
+		}
+	}
+	if m.isAnswer(l.waiter, l.waited, "waits") {
 		if fault := l.faultOfWait(isRemoved, end.lastStart(l.name, healed)); fault != "" {
 			fail(fault)
 		}
 	}
+}
+
+// isAnswer reports whether a read has an outcome to judge, and counts it. The last release passes
+// the errors of an outage to its caller. A get of either may have an unknown outcome.
+func (m *model) isAnswer(by *program, e *event, what string) bool {
+	switch {
+	case e == nil || (e.Unknown && what == "gets"):
+		return false
+	case !m.isOld(by):
+		m.count(what)
+	case e.Class == "timeout" || (e.Error != "" && e.Class == ""):
+		m.count("old reads without an answer")
+		return false
+	default:
+		m.count("old " + what)
+	}
+	return true
+}
+
+// faultOfGet judges a get of a job that may still be moving. The last release looks into one stream
+// after the other, and can miss a job whose record or letter is on its way.
+func (l *life) faultOfGet(isOld bool) string {
+	var job jobs.JobInfo
+	if err := json.Unmarshal(l.got.Value, &job); err != nil || l.got.Error != "" {
+		return "cannot be read"
+	}
+	isStopped := len(l.stops) > 0
+	isKept := !isStopped && (l.isTracked || l.dies || (l.isFar && !l.isRetried))
+	isUnfinished := slices.Contains([]jobs.State{jobs.Waiting, jobs.Delayed, jobs.Running, jobs.Retrying}, job.State)
+	switch {
+	case job.State == "" && isKept && !isOld:
+		return "was not found"
+	case job.State != "" && job.Ref != l.ref:
+		return "was mistaken for another"
+	case isStopped && isUnfinished:
+		return "was unfinished after it was stopped"
+	case job.State == jobs.Cancelled && !isStopped, job.State == jobs.Dead && !l.dies:
+		return "was in a state that it cannot reach"
+	case job.State == jobs.Done && (l.dies || string(job.Output) != fmt.Sprintf("%q", l.name)):
+		return "was done without its output"
+	}
+	return ""
+}
+
+// getWithOldLibraries compares what those say of some jobs at rest with the lists of this release.
+func (m *model) getWithOldLibraries(end ending) {
+	const most = 100
+	old := m.all[len(m.current):]
+	var asking sync.WaitGroup
+	step := 1 + len(m.lives)/most
+	for i := 0; i < len(m.lives); i += step {
+		l, p := m.lives[i], old[i/step%len(old)]
+		if !l.isKnown {
+			continue
+		}
+		asking.Go(func() {
+			var job jobs.JobInfo
+			e := p.ask("get", with{"ref": l.ref})
+			err := json.Unmarshal(e.Value, &job)
+			got, want := job.State, cmp.Or(end.states[l.name]...)
+			if err != nil || got != want || string(job.Output) != end.outputs[l.name] {
+				m.Errorf("%s is %q, but the last release gets %s %s", l.name, want, e.Value, e.Error)
+			}
+			m.count("old gets at rest")
+		})
+	}
+	asking.Wait()
 }
 
 // lastStart returns the time of a job's last start, or another time if that is later.

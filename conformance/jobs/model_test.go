@@ -21,11 +21,13 @@ import (
 )
 
 // model makes random calls with both libraries, of this release and of the last, while servers are
-// killed and frozen. Programs of the last release add and run jobs. Their other calls take several
-// requests, and so promise less.
+// killed and frozen. Programs of the last release add, run, get and await jobs. Their other calls
+// take several requests, and so promise less.
 type model struct {
 	*scene
 	all, current []*program
+	faults       *nemesis.Faults
+	stepDowns    []time.Time
 
 	mu     sync.Mutex
 	lives  []*life
@@ -42,13 +44,16 @@ func TestModel(t *testing.T) {
 		lang.driver(t)
 	}
 	asked := os.Getenv("WEIR_MODEL_TIME")
-	length := trial.Must(time.ParseDuration(cmp.Or(asked, "20s")))
+	length := trial.Must(time.ParseDuration(cmp.Or(asked, "16s")))
 	t.Run("cluster", func(t *testing.T) { runModel(t, length) })
 	if asked != "" {
 		t.Run("leaf node", func(t *testing.T) { runModel(t, length, 0) })
 		t.Run("far line", func(t *testing.T) { runModel(t, length, 150*time.Millisecond) })
 	}
 }
+
+// calm is how long the load runs before the first fault.
+const calm = 4 * time.Second
 
 // runModel connects the programs to a leaf node if it gets the delay of its line.
 func runModel(t *testing.T, length time.Duration, delay ...time.Duration) {
@@ -57,7 +62,8 @@ func runModel(t *testing.T, length time.Duration, delay ...time.Duration) {
 	t.Cleanup(cancel)
 	m := &model{scene: &scene{T: t, ctx: ctx}, counts: map[string]int{}}
 	m.startPrograms(m.startServers(delay))
-	faults := nemesis.New(t, m.cluster, func(*rand.Rand) {
+	m.faults = nemesis.New(t, m.cluster, func(*rand.Rand) {
+		m.stepDowns = append(m.stepDowns, time.Now())
 		trial.Ask(ctx, m.nc, "$JS.API.STREAM.LEADER.STEPDOWN.QUEUE_mail", "")
 	})
 
@@ -65,7 +71,7 @@ func runModel(t *testing.T, length time.Duration, delay ...time.Duration) {
 	var load, waits sync.WaitGroup
 	defer func() { endLoad(); load.Wait(); cancel(); waits.Wait() }()
 	for i := range 12 {
-		dice := rand.New(rand.NewPCG(faults.Seed, uint64(1+i)))
+		dice := rand.New(rand.NewPCG(m.faults.Seed, uint64(1+i)))
 		load.Go(func() {
 			for n := 0; loading.Err() == nil; n++ {
 				name := fmt.Sprintf("j%dn%d", i, n)
@@ -78,8 +84,9 @@ func runModel(t *testing.T, length time.Duration, delay ...time.Duration) {
 			}
 		})
 	}
-	faults.Run(ctx, length)
-	faults.Heal(ctx)
+	m.hold(calm)
+	m.faults.Run(ctx, length)
+	m.faults.Heal(ctx)
 	healed := time.Now()
 	endLoad()
 	load.Wait()
@@ -88,12 +95,25 @@ func runModel(t *testing.T, length time.Duration, delay ...time.Duration) {
 	for _, l := range m.lives {
 		m.judge(l, end, healed)
 	}
+	m.getWithOldLibraries(end)
 	t.Logf("checked: %v", m.counts)
-	for _, what := range []string{"done", "dead", "stopped", "waits", "keys"} {
+	for _, what := range []string{"done", "dead", "stopped", "waits", "keys", "follow-ups", "gets", "old gets", "old waits", "stops without a fault"} {
 		if m.counts[what] == 0 {
 			t.Errorf("the round has checked no %s", what)
 		}
 	}
+}
+
+// hadFault reports whether the servers had a fault between two times, or were recovering from one.
+func (m *model) hadFault(from, to time.Time) bool {
+	const recovery = 2 * time.Second
+	span := nemesis.Span{From: from.Add(-recovery), To: to}
+	var names []string
+	for _, n := range m.cluster.Nodes {
+		names = append(names, n.Name)
+	}
+	isWithin := func(t time.Time) bool { return t.After(span.From) && t.Before(span.To) }
+	return m.faults.Presence.There(names, span) < len(names) || slices.ContainsFunc(m.stepDowns, isWithin)
 }
 
 // startServers returns the addresses for the programs.
@@ -120,7 +140,7 @@ func (m *model) startServers(delay []time.Duration) (urls string) {
 
 func (m *model) startPrograms(urls string) {
 	settings := with{"api": "$JS.hub.API", "attempts": 100, "retryAfter": []int{100}}
-	for _, lang := range slices.Concat(languages, oldLanguages) {
+	start := func(lang language, options with) {
 		p := m.startAt(lang, "admin", urls)
 		m.eventually(lang.name+" declares the queue", func(context.Context) error {
 			if e := p.ask("declare", with{"name": "mail", "settings": settings}); e.Error != "" {
@@ -128,10 +148,20 @@ func (m *model) startPrograms(urls string) {
 			}
 			return nil
 		})
-		m.all = append(m.all, p.work(with{"concurrency": 4}))
+		options["kinds"] = []string{"mail", ""} // each follow-up has a kind of its own
+		m.all = append(m.all, p.work(options))
 	}
-	m.current = m.all[:len(languages)]
+	for _, lang := range languages {
+		start(lang, with{"concurrency": 4})
+		start(lang, with{"concurrency": 1, "prefetch": 8})
+	}
+	m.current = m.all
+	for _, lang := range oldLanguages {
+		start(lang, with{"concurrency": 4})
+	}
 }
+
+func (m *model) isOld(p *program) bool { return !slices.Contains(m.current, p) }
 
 func (m *model) count(what string) {
 	m.mu.Lock()
@@ -163,7 +193,7 @@ func (m *model) together(calls ...call) (answers []event, isKnown bool) {
 		}
 		isKnown = false
 		m.count("unknown outcomes")
-		if !e.Unknown && slices.Contains(m.current, calls[i].by) {
+		if !e.Unknown && !m.isOld(calls[i].by) {
 			m.Errorf("%s %v: %s", calls[i].name, calls[i].options, e.Error)
 		}
 	}
@@ -203,7 +233,7 @@ func (m *model) contendForKey(dice *rand.Rand, key string) {
 		return
 	}
 	job := with{"ref": added[0].Ref}
-	cancels, isKnown := m.together(call{m.current[0], "cancel", job}, call{m.current[1], "cancel", job})
+	cancels, isKnown := m.together(call{pick(dice, m.current...), "cancel", job}, call{pick(dice, m.current...), "cancel", job})
 	if !isKnown {
 		return
 	}
