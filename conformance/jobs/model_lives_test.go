@@ -88,12 +88,14 @@ type ending struct {
 	outputs map[string]string
 	results map[string]uint64 // with the follow-ups
 	starts  map[string][]event
+	// ranInOld has the jobs that a worker of the last release has begun.
+	ranInOld map[string]bool
 }
 
 // settle waits until only jobs are left that are due in an hour.
 func (m *model) settle() ending {
 	p := m.current[0]
-	end := ending{map[string][]jobs.State{}, map[string]string{}, map[string]uint64{}, map[string][]event{}}
+	end := ending{map[string][]jobs.State{}, map[string]string{}, map[string]uint64{}, map[string][]event{}, map[string]bool{}}
 	m.eventually("the queue is at rest", func(context.Context) error {
 		for _, state := range []string{"delayed", "waiting", "running", "retrying", "given_up", "waiting", "running"} {
 			for _, job := range m.listAll(p, state) {
@@ -135,6 +137,7 @@ func (m *model) settle() ending {
 	for _, worker := range m.all {
 		for _, e := range worker.seen("started") {
 			end.starts[e.Key] = append(end.starts[e.Key], e)
+			end.ranInOld[e.Key] = end.ranInOld[e.Key] || m.isOld(worker)
 		}
 	}
 	return end
@@ -179,7 +182,8 @@ func (m *model) listAll(p *program, state string) (all []jobs.JobInfo) {
 func (m *model) judge(l *life, end ending, healed time.Time) {
 	states, results, starts := end.states[l.name], end.results[l.name], end.starts[l.name]
 	fail := func(fault string) {
-		m.Errorf("%s %s: %+v has the states %v, %d results, %d starts, and the wait %+v", l.name, fault, *l, states, results, len(starts), l.waited)
+		m.Errorf("%s %s: %+v has the states %v, %d results, %d starts, old worker %t, and the wait %+v",
+			l.name, fault, *l, states, results, len(starts), end.ranInOld[l.name], l.waited)
 	}
 	if results > 1 || (l.dies && results > 0) {
 		fail("has too many results")
@@ -239,7 +243,11 @@ func (m *model) judge(l *life, end ending, healed time.Time) {
 		fail(fmt.Sprintf("should be %v", want))
 	}
 	if m.isAnswer(l.getter, l.got, "gets") {
-		if fault := l.faultOfGet(m.isOld(l.getter)); fault != "" {
+		// A worker of the last release ends a job with its result, and stores the record
+		// afterwards. Its get looks into one stream after the other, and misses a record that is on
+		// its way.
+		mayMiss := (end.ranInOld[l.name] && !l.dies) || m.isOld(l.getter)
+		if fault := l.faultOfGet(mayMiss); fault != "" {
 			fail(fmt.Sprintf("%s (%s%s)", fault, l.got.Value, l.got.Error))
 		}
 	}
@@ -267,9 +275,8 @@ func (m *model) isAnswer(by *program, e *event, what string) bool {
 	return true
 }
 
-// faultOfGet judges a get of a job that may still be moving. The last release looks into one stream
-// after the other, and can miss a job whose record or letter is on its way.
-func (l *life) faultOfGet(isOld bool) string {
+// faultOfGet judges a get of a job that may still be moving.
+func (l *life) faultOfGet(mayMiss bool) string {
 	var job jobs.JobInfo
 	if err := json.Unmarshal(l.got.Value, &job); err != nil || l.got.Error != "" {
 		return "cannot be read"
@@ -278,7 +285,7 @@ func (l *life) faultOfGet(isOld bool) string {
 	isKept := !isStopped && (l.isTracked || l.dies || (l.isFar && !l.isRetried))
 	isUnfinished := slices.Contains([]jobs.State{jobs.Waiting, jobs.Delayed, jobs.Running, jobs.Retrying}, job.State)
 	switch {
-	case job.State == "" && isKept && !isOld:
+	case job.State == "" && isKept && !mayMiss:
 		return "was not found"
 	case job.State != "" && job.Ref != l.ref:
 		return "was mistaken for another"

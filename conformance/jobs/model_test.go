@@ -67,6 +67,10 @@ func runModel(t *testing.T, length time.Duration, delay ...time.Duration) {
 		trial.Ask(ctx, m.nc, "$JS.API.STREAM.LEADER.STEPDOWN.QUEUE_mail", "")
 	})
 
+	if length < time.Minute {
+		m.shortenAckWait()
+	}
+	m.occupyWorkers()
 	loading, endLoad := context.WithCancel(ctx)
 	var load, waits sync.WaitGroup
 	defer func() { endLoad(); load.Wait(); cancel(); waits.Wait() }()
@@ -159,6 +163,34 @@ func (m *model) startPrograms(urls string) {
 	for _, lang := range oldLanguages {
 		start(lang, with{"concurrency": 4})
 	}
+}
+
+// shortenAckWait keeps a round short in which a server has taken deliveries or acks with it.
+func (m *model) shortenAckWait() {
+	m.eventually("the ack wait is shorter", func(ctx context.Context) error {
+		c, err := m.js.Consumer(ctx, "QUEUE_mail", "workers")
+		if err != nil {
+			return err
+		}
+		config := c.CachedInfo().Config
+		config.AckWait = nemesis.LongestPause + 2*time.Second
+		_, err = m.js.UpdateConsumer(ctx, "QUEUE_mail", config)
+		return err
+	})
+}
+
+// occupyWorkers gives the workers long jobs that end before the first fault. The jobs that they
+// take ahead meanwhile are cancelled long before their turn.
+func (m *model) occupyWorkers() {
+	m.eventually("all workers pull", func(ctx context.Context) error {
+		c, err := m.js.Consumer(ctx, "QUEUE_mail", "workers")
+		if err == nil && c.CachedInfo().NumWaiting < len(m.all) {
+			err = fmt.Errorf("%d do", c.CachedInfo().NumWaiting)
+		}
+		return err
+	})
+	long := with{"data": with{"sleep": (calm - time.Second).Milliseconds()}}
+	m.current[0].call("addMany", with{"items": slices.Repeat([]with{long}, len(m.all))})
 }
 
 func (m *model) isOld(p *program) bool { return !slices.Contains(m.current, p) }
