@@ -48,7 +48,7 @@ func TestPurgeWithKeepFreesAFullDisk(t *testing.T) {
 		for !c.purgeStep(200) {
 			c.save(0, 0)
 		}
-		for range 3 {
+		for range 30 { // each pause lets one compaction through, and their order varies
 			time.Sleep(longPause)
 			c.save(0, 0)
 			synctest.Wait()
