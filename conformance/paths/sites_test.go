@@ -109,10 +109,12 @@ func (s *site) accounts() string {
 	}
 	return fmt.Sprintf(`accounts {
 		A { jetstream: enabled, users: [%s]
-			exports: [{service: "$JS.API.>", response: stream}, {service: "$JS.ACK.>", response: stream}, {service: "app.>"}, {stream: %[3]q}] }
+			exports: [{service: "$JS.API.>", response: stream}, {service: "$JS.ACK.>", response: stream}, {service: "app.>"}, {stream: %[3]q}
+				{stream: "app.limited"}, {stream: "app.retired"}] }
 		B { jetstream: enabled, users: [%[2]s]
 			imports: [{service: {account: A, subject: "$JS.API.>"}, to: "imported.>"}, {service: {account: A, subject: "$JS.ACK.>"}}
-				{service: {account: A, subject: "app.>"}}, {stream: {account: A, subject: %[3]q}}] } }
+				{service: {account: A, subject: "app.>"}}, {stream: {account: A, subject: %[3]q}}
+				{stream: {account: A, subject: "app.limited"}}, {stream: {account: A, subject: "app.retired"}}] } }
 		`, own, users, inboxes[0])
 }
 

@@ -81,13 +81,22 @@ func (r *Router) Authorize(acc *account.Account, by Sender, m *Msg) *Implied {
 }
 
 // mayCapture reports whether a user may have a stream store the messages of an implied subject.
-// No rule for subscribing allows the subjects of an exporter.
+// A rule for subscribing allows the subjects of an exporter only if they are imported as they are.
 func (r *Router) mayCapture(acc *account.Account, p *account.Permissions, i *Implied) bool {
-	reads := i.exporter == nil && p.CanSubscribe(i.Subject, "") && !p.Filters(i.Subject, "")
+	arrives := i.exporter == nil || receivesAsIs(acc, i.exporter, i.Subject)
+	reads := arrives && p.CanSubscribe(i.Subject, "") && !p.Filters(i.Subject, "")
 	if reads || i.field == api.InboxesField {
 		return reads
 	}
 	return !p.DeniesSome(i.Subject, "") && (i.isOwn || r.manages(acc, p, i))
+}
+
+// receivesAsIs reports whether an account imports a pattern as a stream, without renaming it.
+func receivesAsIs(importer, exporter *account.Account, pattern string) bool {
+	return slices.ContainsFunc(importer.StreamImports(), func(im *account.StreamImport) bool {
+		to := im.Mapping.To()
+		return im.From.Name() == exporter.Name() && im.Mapping.From() == to && subject.Subset(pattern, to)
+	})
 }
 
 // rulesCount reports whether a user's rules for publishing can allow an implied subject. They name
@@ -203,7 +212,7 @@ func (r *Router) authorizeImport(importer, exporter *account.Account, m *Msg) *I
 		case Destination, Republished, Copied:
 			return i.hasAny(imports) || manages()
 		case Overheard, Captured: // a service import gives no right to read
-			return i.isOwn || manages()
+			return i.isOwn || receivesAsIs(importer, exporter, i.Subject) || manages()
 		}
 		return i.field == api.SourcingField || i.hasAny(imports)
 	})

@@ -40,7 +40,7 @@ accounts {
 			{user: unseeing, password: pw, permissions: {subscribe: {deny: ["calls.boss", "$KV.pay.>"]}}}
 			{user: restorer, password: pw, permissions: {publish: "$JS.API.STREAM.RESTORE.*"}}
 		]
-		exports: [{service: ">"}]
+		exports: [{service: ">"}, {stream: seen}]
 		imports: [{stream: {account: D, subject: "jobs.d.>"}}]
 	}
 	D { users: [{user: exporter, password: pw}], exports: [{stream: "jobs.d.>"}] }
@@ -57,7 +57,7 @@ accounts {
 			{user: guest, password: pw, permissions: {publish: ["a.STREAM.CREATE.MINE", "keys.>", "out.>"]}}
 			{user: host, password: pw, permissions: {publish: {deny: "out.x.y"}}}
 		]
-		imports: [{service: {account: A, subject: "$JS.API.>"}, to: "a.>"}, {service: {account: A, subject: "out.>"}}]
+		imports: [{service: {account: A, subject: "$JS.API.>"}, to: "a.>"}, {service: {account: A, subject: "out.>"}}, {stream: {account: A, subject: seen}}]
 	}
 	C {
 		users: [{user: renamed, password: pw, permissions: {publish: {allow: "a.>", deny: "a.jobs.globex.>"}}}]
@@ -267,6 +267,7 @@ func TestStreamsReachOnlyWhatTheirAuthorsMay(t *testing.T) {
 			{"owner", "CREATE", `"subjects":["mine"],"republish":{"dest":"out.>"},"subject_transform":{"src":"mine","dest":"mine.stored"}`, ""},
 			{"owner", "CREATE", `"mirror":{"name":"JOBS","filter_subject":"jobs.acme.>"}`, ""},
 			{"host", "CREATE", `"subjects":["logins"]`, ""},
+			{"guest", "CREATE", `"subjects":["seen"]`, ""},
 			{"owner", "CREATE", byConsumer + `"_INBOX.copy"}}]`, ""},
 			{"owner", "CREATE", `"sources":[{` + byPrefix + `"copies"}}]`, ""},
 			{"ops", "CREATE", `"subjects":["mine.*"],"republish":{"src":"mine.*","dest":"done.{{wildcard(1)}}"}`, ""},
