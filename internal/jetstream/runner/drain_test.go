@@ -44,7 +44,7 @@ func TestPullsArePassedOn(t *testing.T) {
 					t.Errorf("passed on %s, want %s", rest, c.want)
 				}
 				if c.want == "" {
-					w.want(`1000 $JS.ACK.S.C.1.1.1.0.0  +GOT 0 0 "in" "in" true`, "1000 in  NATS/1.0 408 Request Timeout|Nats-Pending-Messages: 4|Nats-Pending-Bytes: 0|")
+					w.want(`1000 $JS.ACK.S.C.1.1.1.0.0  +GOT 0 0 "in" "in"`, "1000 in  NATS/1.0 408 Request Timeout|Nats-Pending-Messages: 4|Nats-Pending-Bytes: 0|")
 				}
 			})
 		})
@@ -92,7 +92,7 @@ func TestPullAfterCut(t *testing.T) {
 		w.publish("s", "1")
 		w.after(returnGrace)
 		w.run.Close(CloseLeadership)
-		w.want("500 in s 1.1.1.T.0 1", `500 $JS.ACK.S.C.1.1.1.0.0  +GOT 0 0 "in" "in" true`,
+		w.want("500 in s 1.1.1.T.0 1", `500 $JS.ACK.S.C.1.1.1.0.0  +GOT 0 0 "in" "in"`,
 			"500 in  NATS/1.0 408 Request Timeout|Nats-Pending-Messages: 1|Nats-Pending-Bytes: 0|")
 	})
 }
