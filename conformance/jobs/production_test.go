@@ -300,15 +300,17 @@ func limitsByKind(s *scene) {
 	p.awaitError("jobs.default.mail gets only the 5 attempts")
 	p.awaitError("sms has failed: the time limit")
 
-	// A job whose only attempt has killed its worker does not run again.
-	ref := p.add(with{"data": with{"hang": true}, "attempts": 1})
+	// A crash does not end a job at its own limit, but the next failure of its handler does.
+	ref := p.add(with{"data": with{"wait": true, "fail": "its own fault"}, "attempts": 1})
 	p.await(12, "started")
 	next := s.start().work(nil)
+	next.call("release", nil)
 	s.equal("the kill", p.cmd.Process.Kill(), nil)
 	next.awaitState(ref, jobs.Retrying)
 	next.returns("retry", with{"ref": ref}, true)
-	s.contains(next.awaitState(ref, jobs.Dead).Reason, "attempt 1 was the last")
-	s.equal("its runs", len(next.seen("started")), 0)
+	s.contains(next.awaitState(ref, jobs.Dead).Reason, "its own fault")
+	run := next.await(1, "started")[0]
+	s.equal("the run after the crash", []any{run.Attempt, run.LastAttempt}, []any{2, true})
 }
 
 func repeatsThatSkip(s *scene) {

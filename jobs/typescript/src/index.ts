@@ -18,4 +18,4 @@ export { tryJob } from "./try.js";
 export type { Outcome, TryOptions } from "./try.js";
 export { JobFailedError, NoJobError } from "./wait.js";
 export type { WaitOptions } from "./wait.js";
-export type { StopOptions, Worker, WorkOptions } from "./work.js";
+export type { StopOptions, Worker, WorkOptions } from "./worker_options.js";

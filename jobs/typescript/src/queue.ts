@@ -16,7 +16,8 @@ import { listRepeats, repeat } from "./repeat.js";
 import { type QueueConfig, Requests } from "./requests.js";
 import { checkSubject, token, tokensOf } from "./subjects.js";
 import { wait, type WaitOptions } from "./wait.js";
-import { startWorker, type Worker, type WorkOptions } from "./work.js";
+import { startWorker } from "./worker.js";
+import type { Worker, WorkOptions } from "./worker_options.js";
 
 /** Keeps the compiler from inferring K from the handlers, so that it notices a missing one. */
 type Stated<K> = [K][K extends unknown ? 0 : never];

@@ -1,12 +1,12 @@
 import { nuid } from "@nats-io/nats-core";
 import { type AddOptions, commonOf, refOfOptions } from "./add.js";
-import { Attempt } from "./attempt.js";
 import { type End, misfitDelay, MisfitError } from "./failure.js";
-import { encode } from "./finish.js";
 import { names, readerOf } from "./headers.js";
 import type { KindOptions, RunningJob } from "./job.js";
-import { defaultTimeout, timeLimit } from "./runner.js";
-import { checkKindOptions } from "./work.js";
+import { Attempt } from "./worker_attempt.js";
+import { encode } from "./worker_finish.js";
+import { checkKindOptions } from "./worker_options.js";
+import { defaultTimeout, timeLimit } from "./worker_run.js";
 
 /** Describes the job of tryJob, and the limits of its kind. It has 5 attempts by default. */
 export interface TryOptions

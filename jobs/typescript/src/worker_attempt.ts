@@ -81,11 +81,6 @@ export class Attempt {
     return Number(tokens[(tokens.length === 9 ? 4 : 6) + index] ?? 0);
   }
 
-  /** Says quickly that this is no retry, as is true of most jobs. */
-  get isFirst(): boolean {
-    return /\.1\.\d+\.\d+\.\d+\.\d+$/.test(this.reply);
-  }
-
   get header(): HeaderReader {
     return this.m.headers ?? noHeaders;
   }

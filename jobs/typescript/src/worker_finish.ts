@@ -1,13 +1,13 @@
 import { nuid } from "@nats-io/nats-core";
 import { codeOf, codes } from "./answer.js";
-import type { Attempt } from "./attempt.js";
 import { answerOf, misfitDelay, MisfitError, misfitPause, PermanentError } from "./failure.js";
 import { misfitDelayWithRate, PutOffError, putOffIn, reasonOf, RetryError } from "./failure.js";
 import { names } from "./headers.js";
 import type { RunningJob } from "./job.js";
-import type { Pulls } from "./pulls.js";
 import { firstWait, type Message, plainMessage, type Requests } from "./requests.js";
 import { checkSubject, covers } from "./subjects.js";
+import type { Attempt } from "./worker_attempt.js";
+import type { Pulls } from "./worker_pull.js";
 
 /** Wraps what a handler has thrown, which can be any value. */
 export interface Failure {

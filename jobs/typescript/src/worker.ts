@@ -1,74 +1,9 @@
 import type { QueueInfo } from "./answer.js";
-import { countedNaks } from "./finish.js";
-import type { KindOptions, RunningJob } from "./job.js";
 import { checkOptions } from "./options.js";
 import type { Requests } from "./requests.js";
-import { Runner } from "./runner.js";
-
-/** The options of work. */
-export interface WorkOptions<Jobs = Record<string, unknown>> {
-  /**
-   * How many jobs run at once. The default is the consumer's weir.worker_in_flight, or else 1, as
-   * in every named queue.
-   */
-  concurrency?: number;
-  /**
-   * The time limit of an attempt in milliseconds, by default an hour. The attempt then fails, and
-   * no longer counts as running, even if its handler ignores the job's signal.
-   */
-  timeout?: number;
-  /**
-   * Is told of failed jobs and of trouble with the queue, with the job if the error concerns one.
-   * By default, console.error prints the errors.
-   */
-  onError?: (error: Error, job?: RunningJob) => void;
-  /**
-   * How many jobs the worker takes ahead of those that run, which makes short jobs much faster. A
-   * stop returns them without using an attempt, but a crash costs each of them one. Other workers
-   * and urgent jobs cannot overtake them.
-   */
-  prefetch?: number;
-  /** Runs around each handler, which next calls. It has to wait for next, or return it. */
-  hook?: (job: RunningJob, next: () => Promise<void>) => unknown;
-  /** Limits for some kinds. Those of the empty kind count for the jobs that its handler gets. */
-  byKind?: { [K in keyof Jobs | ""]?: KindOptions };
-  /** Aborts the signal of a job that is cancelled. In a named queue, that is always so. */
-  cancellable?: boolean;
-}
-
-/** The options of stop. */
-export interface StopOptions {
-  /**
-   * Gives the stop a deadline, in milliseconds. No job begins after the stop, and those that still
-   * run at the deadline are aborted. They all return to the queue without using an attempt.
-   */
-  stopTimeout?: number;
-}
-
-/** Runs jobs until it is stopped, or its connection is closed. */
-export interface Worker {
-  /**
-   * Asks for no more jobs, and finishes those that the worker has or gets within about a second.
-   * The options stopTimeout and prefetch change that. It fails if no server answers.
-   */
-  stop(options?: StopOptions): Promise<void>;
-}
-
-/** The handler of a kind, with its limits. */
-export interface Handler {
-  run: (job: RunningJob) => unknown;
-  options: KindOptions;
-}
-
-export function checkKindOptions(options: KindOptions): KindOptions {
-  checkOptions(options, {
-    attempts: "a whole number from 0",
-    retryAfter: "a list of times",
-    timeout: "a time from 0",
-    check: "a function",
-  });
-  return options;
-}
+import { countedNaks } from "./worker_finish.js";
+import { checkKindOptions, type Handler, type Worker, type WorkOptions } from "./worker_options.js";
+import { Runner } from "./worker_run.js";
 
 /** Returns the functions of an object, with the methods of its classes. */
 export function functionsOf(object: object): Map<string, Handler["run"]> {

@@ -1,6 +1,6 @@
-import type { Attempt } from "./attempt.js";
 import { reasonOf } from "./failure.js";
 import { type Message, type Requests, UnknownOutcomeError } from "./requests.js";
+import type { Attempt } from "./worker_attempt.js";
 
 // This often, a worker asks whether the queue still has its long jobs.
 const lookEvery = 5000;

@@ -1,15 +1,14 @@
 import type { Msg } from "@nats-io/nats-core";
 import type { QueueInfo } from "./answer.js";
-import { Attempt, type Host, stopped } from "./attempt.js";
-import { Cancels } from "./cancels.js";
-import { JobCancelledError, MisfitError, PermanentError, PutOffError } from "./failure.js";
-import { unknownKind } from "./failure.js";
-import { Answers, countedNaks, type Failure } from "./finish.js";
+import { JobCancelledError, MisfitError, PutOffError, unknownKind } from "./failure.js";
 import type { RunningJob } from "./job.js";
 import { checkOption } from "./options.js";
-import { lostAfter, type Puller, Pulls } from "./pulls.js";
 import { firstWait, type Requests, succeeds } from "./requests.js";
-import type { Handler, StopOptions, Worker, WorkOptions } from "./work.js";
+import { Attempt, type Host, stopped } from "./worker_attempt.js";
+import { Cancels } from "./worker_cancel.js";
+import { Answers, countedNaks, type Failure } from "./worker_finish.js";
+import type { Handler, StopOptions, Worker, WorkOptions } from "./worker_options.js";
+import { lostAfter, type Puller, Pulls } from "./worker_pull.js";
 
 export const defaultTimeout = 3600_000;
 // From this many milliseconds, a job is worth waiting until its ack has arrived.
@@ -150,7 +149,6 @@ export class Runner implements Worker, Puller, Host {
     let failure: Failure | undefined;
     try {
       if (!handler) throw this.noHandler(job);
-      if (!a.isFirst) this.checkAttempts(a);
       a.parse();
       const { hook } = this.options;
       if (hook) await hook(job, async () => void (a.output = await handler.run(job)));
@@ -167,12 +165,6 @@ export class Runner implements Worker, Puller, Host {
     const text = `this worker has no handler for the kind "${kind}"`;
     const advice = `the subject does not begin with "${prefix}", so set the queue's option subject`;
     return new MisfitError(subject.startsWith(prefix) ? text : `${text}: ${advice}`, unknownKind);
-  }
-
-  private checkAttempts({ attempts, job }: Attempt): void {
-    if (attempts > 0 && job.attempt > attempts) {
-      throw new PermanentError(`attempt ${attempts} was the last, and its worker has not answered`);
-    }
   }
 
   /** Fails the jobs whose time is up. One timer serves the limit that comes next. */

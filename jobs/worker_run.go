@@ -118,9 +118,6 @@ func (w *worker) run(ctx context.Context, a *attempt, ceiling int) {
 
 func (w *worker) call(ctx context.Context, handler Handler, a *attempt) error {
 	own := a.options.Attempts
-	if own > 0 && a.number > own {
-		return Permanent(fmt.Errorf("attempt %d was the last, and its worker has not answered", own))
-	}
 	if a.ceiling > 0 && own > a.ceiling && own != handler.options.Attempts {
 		w.reportRarely("attempts", fmt.Errorf("%s gets only the %d attempts of its queue: raise those", a.Subject, a.ceiling), a)
 	}
