@@ -92,12 +92,19 @@ func changedDeclaration(s *scene) {
 	s.equal("tracked", p.awaitState(producer.add(with{"priority": "now"}), jobs.Waiting).Tracked, true)
 	producer.refused("add", with{"attempts": 8}, "allows 7 attempts")
 
-	// A release without these settings keeps the jobs, and what the operator has set.
+	p.call("declare", with{"name": "mail"})
+	p.call("declare", with{"name": "mail", "settings": with{"attempts": 6, "reset": []string{"tenantRate"}}})
+	s.equal("the settings", summary(), "6 1500ms,60s 200/s  50 5 100 1048576 now,normal 1h0m0s 10m0s 1\n")
+	s.equal("tracked", s.consumer().Config.Metadata["jobs.track"], true)
+
+	// A release that resets these settings keeps the jobs, and what the operator has set.
 	p.call("add", nil)
 	p.call("pause", nil)
 	alarm := `{"stream_name": "QUEUE_mail", "set_alarms": {"weir.max_wait": "2h"}}`
 	s.contains(trial.Ask(s.ctx, s.nc, "$JS.API.CONSUMER.CREATE.QUEUE_mail.workers", alarm), "2h")
-	p.call("declare", with{"name": "mail", "settings": with{"maxJobs": 1}})
+	p.call("declare", with{"name": "mail", "settings": with{"maxJobs": 1, "reset": strings.Fields(
+		"attempts retryAfter rate maxRunning tenantMaxRunning maxBytes priorities track keepTracked duplicateWindow")}})
+	s.equal("tracked", s.consumer().Config.Metadata["jobs.track"], "")
 	s.equal("the settings", summary(), "5 1s,30s,600s   1000  1 -1 high,normal,low 24h0m0s 2m0s 1\n")
 	s.contains(trial.Ask(s.ctx, s.nc, "$JS.API.CONSUMER.INFO.QUEUE_mail.workers", ""), "2h")
 	p.awaitCounts(jobs.Counts{Waiting: 2, Paused: true})
@@ -106,9 +113,12 @@ func changedDeclaration(s *scene) {
 
 	for text, settings := range map[string]with{
 		"weir.rate": {"rate": "fast"}, `include "normal"`: {"priorities": []string{"a"}}, "at least a minute": {"duplicateWindow": 1000}, "replicas": {"replicas": 3},
+		"cannot be reset": {"reset": []string{"speed"}}, "is also reset": {"rate": "1/s", "reset": []string{"rate"}},
 	} {
 		p.refused("declare", with{"name": "mail", "settings": settings}, `cannot declare the queue "mail"`, text)
+		p.refused("declare", with{"name": "new", "settings": settings}, text)
 	}
+	s.contains(trial.Ask(s.ctx, s.nc, "$JS.API.STREAM.INFO.QUEUE_new", ""), "stream not found")
 }
 
 // queueNames also shows that named queues work beside queue.conf.

@@ -8,9 +8,7 @@ import (
 	"maps"
 	"reflect"
 	"slices"
-	"strconv"
 	"strings"
-	"time"
 
 	"weir/internal/base"
 	"weir/internal/protocol/api"
@@ -23,7 +21,8 @@ const maxName = 200
 
 // Declare answers ADMIN.DECLARE. It creates the parts of a queue that are missing and updates those
 // that differ, by the requests that a client would send. The consumer comes last, so a queue that
-// has one is complete, and a repeat completes any other.
+// has one is complete, and a repeat completes any other. What the request leaves out stays as it
+// is.
 func Declare(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 	d := &declaration{Queue: q}
 	if name := q.Layout.Name; name == "" || len(name) > maxName || !isEscaped(name) || q.Consumer != api.QueueConsumer {
@@ -32,7 +31,7 @@ func Declare(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 	if err := decode(q.request.Body, &d.QueueSettings); err != nil {
 		return nil, err
 	}
-	if err := d.setDefaults(); err != nil {
+	if err := checkSettings(&d.QueueSettings); err != nil {
 		return nil, err
 	}
 	var err error
@@ -51,196 +50,186 @@ type declaration struct {
 	requester *router.Requester
 }
 
-func (d *declaration) setDefaults() error {
-	s := &d.QueueSettings
-	s.Attempts = cmp.Or(s.Attempts, 5)
-	s.MaxRunning = cmp.Or(s.MaxRunning, 1000)
-	s.MaxJobs = cmp.Or(s.MaxJobs, 1_000_000)
-	s.KeepTracked = cmp.Or(s.KeepTracked, (24 * time.Hour).Milliseconds())
-	s.DuplicateWindow = cmp.Or(s.DuplicateWindow, (2 * time.Minute).Milliseconds())
-	if len(s.RetryAfter) == 0 {
-		s.RetryAfter = []int64{1000, 30_000, 600_000}
-	}
-	if len(s.Priorities) == 0 {
-		s.Priorities = []string{"high", normalPriority, "low"}
-	}
-	const longest = 100 * 365 * 24 * time.Hour
-	isOdd := func(name string) bool { return name == "" || token(name) != name }
-	switch {
-	case min(s.Attempts, s.MaxRunning, s.TenantMaxRunning, s.Replicas) < 0, min(s.MaxJobs, s.MaxBytes, slices.Min(s.RetryAfter)) < 0:
-		return invalid("no setting can be negative")
-	case s.KeepTracked < time.Second.Milliseconds():
-		return invalid("tracked jobs are kept for at least a second")
-	case s.DuplicateWindow < time.Minute.Milliseconds():
-		return invalid("the duplicate window is at least a minute, so that it outlasts the repeats of a request")
-	case max(s.KeepTracked, s.DuplicateWindow) > longest.Milliseconds():
-		return invalid("no time can be longer than 100 years")
-	case !slices.Contains(s.Priorities, normalPriority) || slices.ContainsFunc(s.Priorities, isOdd):
-		return invalid(`priorities have only letters, digits, - and _, and include "normal"`)
-	}
-	return nil
-}
-
 func (n names) deadSubject() string { return "queue." + n.Layout.Name + ".dead" }
 
+// declare begins again if another instance has created a part first, which can happen once for each
+// of the four parts.
 func (d *declaration) declare(ctx context.Context) (*api.QueueInfo, error) {
-	maxBytes := cmp.Or(d.MaxBytes, -1)
-	queue, err := d.declareStream(ctx, d.Stream, d.Replicas, func(c *api.StreamConfig) {
-		c.Subjects = []string{d.Layout.Jobs + ".>", d.Layout.Later + ".>"}
-		c.Retention = api.WorkQueueRetention
-		c.AllowMsgSchedules = true
-		c.Discard = api.DiscardNew
-		c.MaxMsgs, c.MaxBytes = d.MaxJobs, maxBytes
-		c.Duplicates = time.Duration(d.DuplicateWindow) * time.Millisecond
-		c.Metadata = withValues(c.Metadata, map[string]string{queueKey: textOf(d.Layout.Name), "weir.tenant_by": "subject:4"})
-	})
-	if err != nil {
-		return nil, err
-	}
-	_, err = d.declareStream(ctx, api.DeadStreamPrefix+d.Layout.Name, queue.Replicas, func(c *api.StreamConfig) {
-		c.Subjects = []string{d.deadSubject()}
-		c.Discard = api.DiscardNew
-		c.MaxMsgs, c.MaxBytes = d.MaxJobs, maxBytes
-	})
-	if err != nil {
-		return nil, err
-	}
-	_, err = d.declareStream(ctx, api.TrackedStreamPrefix+d.Layout.Name, queue.Replicas, func(c *api.StreamConfig) {
-		c.Subjects = []string{d.Layout.Tracked + ".>"}
-		c.MaxMsgsPer, c.MaxBytes = 1, maxBytes
-		c.MaxAge = time.Duration(d.KeepTracked) * time.Millisecond
-		c.Duplicates = min(c.MaxAge, time.Minute)
-	})
-	if err != nil {
-		return nil, err
-	}
-	if err := d.declareConsumer(ctx); err != nil {
-		return nil, err
-	}
-	return d.info(queue), nil
-}
-
-// withValues returns a copy of metadata with some values. An empty one removes its key, which for
-// an option of Weir an update has to say.
-func withValues(metadata, values map[string]string) map[string]string {
-	metadata = maps.Clone(metadata)
-	for key, value := range values {
-		_, has := metadata[key]
-		if value != "" || (has && strings.HasPrefix(key, consumer.OptionPrefix)) {
-			base.Put(&metadata, key, value)
-		} else {
-			delete(metadata, key)
+	for left := 4; ; left-- {
+		info, err := d.try(ctx)
+		isOvertaken := errors.Is(err, apierr.JSStreamNameExistErr) || errors.Is(err, apierr.JSConsumerAlreadyExists)
+		if !isOvertaken || left == 0 {
+			return info, err
 		}
 	}
-	return metadata
 }
 
-// declareStream gives a stream the settings that set writes. All others stay as they are. A new
-// stream gets the replicas that are passed, or the server's default for 0.
-func (d *declaration) declareStream(ctx context.Context, name string, replicas int, set func(*api.StreamConfig)) (*api.StreamConfig, error) {
-	var info api.StreamInfo
-	err := d.ask(ctx, "STREAM.INFO."+name, nil, &info)
-	if errors.Is(err, apierr.JSStreamNotFoundErr) {
-		cfg := api.StreamConfig{Name: name, Replicas: replicas}
-		set(&cfg)
-		if err := d.may(api.CreateStream, name); err != nil {
+func (d *declaration) try(ctx context.Context) (*api.QueueInfo, error) {
+	old, err := d.readConfigs(ctx)
+	if err != nil {
+		return nil, err
+	}
+	next := d.plan(old)
+	if err := d.check(old, next); err != nil {
+		return nil, err
+	}
+	for i, cfg := range next.streams() {
+		was := old.streams()[i]
+		if was.Name == "" {
+			cfg.Replicas = next.queue.Replicas
+		}
+		if err := d.writeStream(ctx, was, cfg); err != nil {
 			return nil, err
 		}
-		if d.isMarked(api.SubjectsField) {
-			return nil, apierr.WeirUnread(api.SubjectsField, "queue."+d.Layout.Name+".>")
-		}
-		err = d.ask(ctx, api.CreateStream+"."+name, &cfg, &info)
-		if errors.Is(err, apierr.JSStreamNameExistErr) { // another instance was first, with other settings
-			err = d.ask(ctx, "STREAM.INFO."+name, nil, &info)
-		}
 	}
-	if err != nil {
+	if err := d.writeConsumer(ctx, &old.consumer, &next.consumer); err != nil {
 		return nil, err
 	}
-	cfg := info.Config
-	set(&cfg)
-	cfg.Replicas = cmp.Or(d.Replicas, cfg.Replicas)
-	switch {
-	case !slices.Contains(info.Config.Subjects, cfg.Subjects[0]):
-		return nil, invalid("a stream %s exists for other subjects: choose another name", name)
-	case reflect.DeepEqual(cfg, info.Config):
-		return &cfg, nil
-	}
-	if err := d.may(api.UpdateStream, name); err != nil {
-		return nil, err
-	}
-	return &cfg, d.ask(ctx, api.UpdateStream+"."+name, &cfg, &info)
-}
-
-func (d *declaration) setConsumer(c *api.ConsumerConfig) {
-	c.Durable = d.Consumer
-	c.AckPolicy = api.AckExplicit
-	c.FilterSubject = d.Layout.Jobs + ".>"
-	c.MaxDeliver, c.MaxAckPending = d.Attempts, d.MaxRunning
-	values := map[string]string{
-		consumer.DeadLetterOption: d.deadSubject(), "weir.retry_after": d.waits(), "weir.ack_wait_after_disconnect": "5s",
-		"weir.fair_by": "subject:4", "weir.rate": d.Rate, "weir.tenant_rate": d.TenantRate, "weir.tenant_in_flight": "",
-		// Priorities cannot be added later, so each queue has them from its start.
-		"weir.priority_by": "header:" + headerPriority, "weir.priorities": strings.Join(d.Priorities, ","),
-		trackKey: "",
-	}
-	if d.TenantMaxRunning > 0 {
-		values["weir.tenant_in_flight"] = strconv.Itoa(d.TenantMaxRunning)
-	}
-	if d.Track {
-		values[trackKey] = "true"
-	}
-	c.Metadata = withValues(c.Metadata, values)
-}
-
-// waits spells the waits as queues have always stored them, so that a declaration changes none.
-func (d *declaration) waits() string {
-	var texts []string
-	for _, ms := range d.RetryAfter {
-		text := strconv.FormatInt(max(ms, 1), 10) + "ms"
-		if ms > 0 && ms%1000 == 0 {
-			text = strconv.FormatInt(ms/1000, 10) + "s"
-		}
-		texts = append(texts, text)
-	}
-	return strings.Join(texts, ",")
-}
-
-// declareConsumer also gives the Queue the consumer's settings.
-func (d *declaration) declareConsumer(ctx context.Context) error {
-	var info api.ConsumerInfo
-	names := d.Stream + "." + d.Consumer
-	write := func(action string, cfg api.ConsumerConfig) error {
-		if err := d.mayOfConsumer(api.CreateConsumer); err != nil {
-			return err
-		}
-		info = api.ConsumerInfo{}
-		return d.ask(ctx, api.CreateConsumer+"."+names, &api.ConsumerCreateRequest{Stream: d.Stream, Action: action, Config: cfg}, &info)
-	}
-	err := d.ask(ctx, api.InfoOfConsumer+"."+names, nil, &info)
-	if errors.Is(err, apierr.JSConsumerNotFoundErr) {
-		var cfg api.ConsumerConfig
-		d.setConsumer(&cfg)
-		err = write(api.ActionCreate, cfg)
-		if errors.Is(err, apierr.JSConsumerAlreadyExists) { // another instance was first, with other settings
-			err = d.ask(ctx, api.InfoOfConsumer+"."+names, nil, &info)
-		}
-	}
-	if err != nil {
-		return err
-	}
-	cfg := *info.Config
-	d.setConsumer(&cfg)
-	if !reflect.DeepEqual(cfg, *info.Config) {
-		if err := write(api.ActionUpdate, cfg); err != nil {
-			return err
-		}
-	}
-	d.config = info.Config
+	d.config = &next.consumer
 	maps.DeleteFunc(d.config.Metadata, func(key, _ string) bool { return strings.HasPrefix(key, consumer.StatusPrefix) })
 	options, refused := consumer.ParseOptions(d.config)
 	d.options = options
-	return errOr(nil, refused)
+	return d.info(&next.queue), errOr(nil, refused)
+}
+
+func (c *configs) streams() []*api.StreamConfig {
+	return []*api.StreamConfig{&c.queue, &c.dead, &c.tracked}
+}
+
+// streamNames has the order of configs.streams.
+func (d *declaration) streamNames() []string {
+	return []string{d.Stream, api.DeadStreamPrefix + d.Layout.Name, api.TrackedStreamPrefix + d.Layout.Name}
+}
+
+// readConfigs returns what the queue has. The config of a missing part is zero.
+func (d *declaration) readConfigs(ctx context.Context) (*configs, error) {
+	c := new(configs)
+	for i, name := range d.streamNames() {
+		var info api.StreamInfo
+		err := d.ask(ctx, "STREAM.INFO."+name, nil, &info)
+		if err != nil && !errors.Is(err, apierr.JSStreamNotFoundErr) {
+			return nil, err
+		}
+		*c.streams()[i] = info.Config
+	}
+	if c.queue.Name == "" {
+		return c, nil
+	}
+	info := api.ConsumerInfo{Config: &c.consumer}
+	err := d.ask(ctx, api.InfoOfConsumer+"."+d.Stream+"."+d.Consumer, nil, &info)
+	if errors.Is(err, apierr.JSConsumerNotFoundErr) {
+		return c, nil
+	}
+	return c, err
+}
+
+// plan returns what the queue is to have. A missing part begins with the defaults, and with the
+// limits that it shares with the queue's stream.
+func (d *declaration) plan(old *configs) *configs {
+	c := defaultConfigs()
+	if old.queue.Name != "" {
+		c.change(&api.QueueSettings{MaxJobs: old.queue.MaxMsgs, MaxBytes: old.queue.MaxBytes})
+	}
+	for i, cfg := range c.streams() {
+		if was := old.streams()[i]; was.Name != "" {
+			*cfg = *was
+			cfg.Metadata = maps.Clone(was.Metadata)
+		}
+		cfg.Name = d.streamNames()[i]
+		cfg.Replicas = cmp.Or(d.Replicas, cfg.Replicas)
+	}
+	if old.consumer.Name != "" {
+		c.consumer = old.consumer
+		c.consumer.Metadata = maps.Clone(old.consumer.Metadata)
+	}
+	d.shape(c)
+	c.change(&d.QueueSettings)
+	return c
+}
+
+// shape writes what all declared queues have in common.
+func (d *declaration) shape(c *configs) {
+	c.queue.Subjects = []string{d.Layout.Jobs + ".>", d.Layout.Later + ".>"}
+	c.queue.Retention = api.WorkQueueRetention
+	c.queue.AllowMsgSchedules = true
+	c.queue.Discard = api.DiscardNew
+	base.Put(&c.queue.Metadata, queueKey, textOf(d.Layout.Name))
+	base.Put(&c.queue.Metadata, "weir.tenant_by", "subject:4")
+
+	c.dead.Subjects = []string{d.deadSubject()}
+	c.dead.Discard = api.DiscardNew
+
+	c.tracked.Subjects = []string{d.Layout.Tracked + ".>"}
+	c.tracked.MaxMsgsPer = 1
+
+	c.consumer.Durable = d.Consumer
+	c.consumer.AckPolicy = api.AckExplicit
+	c.consumer.FilterSubject = d.Layout.Jobs + ".>"
+	c.setOption(consumer.DeadLetterOption, d.deadSubject())
+	c.setOption("weir.ack_wait_after_disconnect", "5s")
+	c.setOption("weir.fair_by", "subject:4")
+	// Priorities cannot be added later, so each queue has them from its start.
+	c.setOption("weir.priority_by", "header:"+headerPriority)
+}
+
+// check refuses a declaration before it has written anything.
+func (d *declaration) check(old, next *configs) error {
+	for i, cfg := range next.streams() {
+		if err := d.checkStream(old.streams()[i], cfg); err != nil {
+			return err
+		}
+	}
+	if reflect.DeepEqual(old.consumer, next.consumer) {
+		return nil
+	}
+	options := next.consumer
+	options.Metadata = maps.Clone(options.Metadata)
+	maps.DeleteFunc(options.Metadata, func(key, value string) bool { return value == "" || strings.HasPrefix(key, consumer.StatusPrefix) })
+	_, refused := consumer.ParseOptions(&options)
+	return errOr(d.mayOfConsumer(api.CreateConsumer), refused)
+}
+
+func (d *declaration) checkStream(old, next *api.StreamConfig) error {
+	isNew := old.Name == ""
+	switch {
+	case isNew && d.isMarked(api.SubjectsField):
+		return apierr.WeirUnread(api.SubjectsField, "queue."+d.Layout.Name+".>")
+	case isNew:
+		return d.may(api.CreateStream, next.Name)
+	case !slices.Contains(old.Subjects, next.Subjects[0]):
+		return invalid("a stream %s exists for other subjects: choose another name", next.Name)
+	case reflect.DeepEqual(old, next):
+		return nil
+	}
+	return d.may(api.UpdateStream, next.Name)
+}
+
+// writeStream creates or updates a stream, and leaves in next what the server has stored.
+func (d *declaration) writeStream(ctx context.Context, old, next *api.StreamConfig) error {
+	if reflect.DeepEqual(old, next) {
+		return nil
+	}
+	request := api.UpdateStream
+	if old.Name == "" {
+		request = api.CreateStream
+	}
+	var info api.StreamInfo
+	err := d.ask(ctx, request+"."+next.Name, next, &info)
+	*next = info.Config
+	return err
+}
+
+// writeConsumer is writeStream for the consumer.
+func (d *declaration) writeConsumer(ctx context.Context, old, next *api.ConsumerConfig) error {
+	if reflect.DeepEqual(old, next) {
+		return nil
+	}
+	request := &api.ConsumerCreateRequest{Stream: d.Stream, Action: api.ActionUpdate, Config: *next}
+	if old.Name == "" {
+		request.Action = api.ActionCreate
+	}
+	*next = api.ConsumerConfig{}
+	return d.ask(ctx, api.CreateConsumer+"."+d.Stream+"."+d.Consumer, request, &api.ConsumerInfo{Config: next})
 }
 
 // ask sends a request to the API in the name of the client. body may be nil.

@@ -194,8 +194,8 @@ type QueueInfo struct {
 	Warnings      []string `json:"warnings,omitempty"`
 }
 
-// QueueSettings is the body of a declaration. A zero value means the default, except that a queue
-// keeps its replicas.
+// QueueSettings is the body of a declaration. A queue keeps a setting whose value is zero, and a
+// new queue gets the default.
 type QueueSettings struct {
 	Attempts         int      `json:"attempts,omitempty"`
 	RetryAfter       []int64  `json:"retry_after,omitempty"`
@@ -210,4 +210,6 @@ type QueueSettings struct {
 	KeepTracked      int64    `json:"keep_tracked,omitempty"`
 	DuplicateWindow  int64    `json:"duplicate_window,omitempty"`
 	Replicas         int      `json:"replicas,omitempty"`
+	// Reset names the settings that return to their defaults.
+	Reset []string `json:"reset,omitempty"`
 }

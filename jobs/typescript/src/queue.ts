@@ -38,8 +38,8 @@ export class Queue<Jobs extends object = Record<string, unknown>> {
   /**
    * Returns the queue with a name. It creates the queue if that is missing, and gives it the
    * settings. Each instance of a program can call it at its start, because an unchanged declaration
-   * writes nothing. The last declaration counts, and a setting that it leaves out returns to its
-   * default. No declaration deletes a job, or ends an operator's pause or alarms.
+   * writes nothing. The last declaration of a setting counts, and one that it leaves out stays as
+   * it is. No declaration deletes a job, or ends an operator's pause or alarms.
    */
   static async declare<Jobs extends object = Record<string, unknown>>(
     nc: NatsConnection,
