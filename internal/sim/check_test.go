@@ -162,6 +162,9 @@ func (c *checker) lookAtStream(n *node, s *replica.Stream, where string) {
 // withinLimit looks for messages of which more deliveries are committed than allowed.
 func (c *checker) withinLimit(x *consumer.Consumer, where string) {
 	limit := x.Config.MaxDeliver
+	if x.SendsLetters() && x.Options.DeadLetter == crashingLetters {
+		limit = mostRuns
+	}
 	x.AscendPending(0, func(p consumer.Pending) bool {
 		if limit > 0 && int(p.Deliveries) > limit {
 			c.world.fail("%s: consumer %s has %d deliveries of message %d, %d are allowed", where, x.Name, p.Deliveries, p.Seq, limit)

@@ -72,7 +72,7 @@ func (q *Queue) needsConsumer() error {
 func (q *Queue) isDeclared() bool { return q.Layout.Name != "" }
 
 // queueKey is in the metadata of the stream of a declared queue.
-const queueKey = "jobs.queue"
+const queueKey = api.QueueKey
 
 // trackKey is in the metadata of the consumer of a declared queue whose jobs are all tracked.
 const trackKey = "jobs.track"

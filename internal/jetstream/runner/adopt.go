@@ -38,8 +38,8 @@ type State struct {
 	Options  *consumer.Options
 	Position uint64
 	Waiting  []consumer.WaitingKey
-	// Endings says how the last attempt but one has ended, for the messages that have come so far.
-	Endings map[uint64]string
+	// Endings has the latest failed attempt of each message that has at most one attempt left.
+	Endings map[uint64]consumer.Attempt
 	// RemovesAcked means that the stream has no message that the consumer has acknowledged.
 	// Refiltered and Abandoned are as in consumer.Consumer. See recount for all three.
 	RemovesAcked bool
@@ -84,10 +84,10 @@ func StateOf(c *consumer.Consumer) State {
 		by, _ := c.HolderOf(p.Seq)
 		_, dead := c.DeadOf(p.Seq)
 		st.Pending = append(st.Pending, PendingMsg{Pending: p, Holder: by, Dead: dead})
-		if limit := c.Config.MaxDeliver; limit > 1 && int(p.Deliveries)+1 >= limit {
+		if limit := c.Config.MaxDeliver; limit > 0 && int(p.Deliveries)+1 >= limit {
 			list := slices.DeleteFunc(c.AttemptsOf(p.Seq), consumer.Attempt.IsPutOff)
-			if len(list) > 0 && int(list[len(list)-1].Delivery)+1 == limit {
-				base.Put(&st.Endings, p.Seq, list[len(list)-1].Ended)
+			if len(list) > 0 && int(list[len(list)-1].Delivery)+1 >= limit {
+				base.Put(&st.Endings, p.Seq, list[len(list)-1])
 			}
 		}
 		return true
@@ -125,7 +125,8 @@ func (r *Runner) adopt(st *State) {
 		if stored.Resting || sendingOf(stored.Time) != wasSent {
 			p.sent = 0
 		}
-		p.alone = r.mustRunAlone(uint32(r.cfg.MaxDeliver-1), st.Endings[stored.Seq])
+		failed := st.Endings[stored.Seq]
+		p.alone = r.mustRunAlone(failed.Delivery, failed.Ended)
 		switch {
 		case stored.Dead:
 			p.state, r.hasLetters = givenUp, true

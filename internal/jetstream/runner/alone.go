@@ -6,7 +6,8 @@ import "time"
 //
 // A job that kills its worker, or makes it hang, also fails the jobs beside it. They are retried
 // together, and would be given up together. So if the last attempt but one got no answer, the last
-// one goes to a worker that has no other job, and that gets none meanwhile.
+// one goes to a worker that has no other job, and that gets none meanwhile. In a declared queue, a
+// spare run (spare.go) counts as a last attempt.
 //
 // No worker of a busy pool is ever idle, so one at a time is emptied: it gets no jobs until it has
 // finished those that it has. If it only reports progress for a whole ack wait, it gets the last
@@ -29,6 +30,13 @@ const aloneSearch = 256
 // mustRunAlone reports whether a message's next delivery runs alone, after one has ended in some
 // way. Without a limit for workers, ack waits also end for hundreds of jobs that were only fetched.
 func (r *Runner) mustRunAlone(failed uint32, how string) bool {
+	switch isLimited := r.cfg.MaxDeliver > 0; {
+	case !r.hasSpareRuns():
+	case failed < sharedRuns:
+		return false
+	case isLimited && int(failed) >= r.cfg.MaxDeliver:
+		return how == endedByDisconnect || how == endedByAckWait
+	}
 	unanswered := how == endedByDisconnect || how == endedByAckWait && r.jobs.WorkerInFlight > 0
 	return unanswered && r.isJobQueue && r.pushing == nil && int(failed)+1 == r.cfg.MaxDeliver
 }

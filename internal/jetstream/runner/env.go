@@ -30,6 +30,8 @@ type Env struct {
 	SafeQueue, HasSchedules atomic.Bool
 	// HidesSchedules is groupstate.Machine.HidesSchedules.
 	HidesSchedules atomic.Bool
+	// DeclaredQueue means that the stream has api.QueueKey in its metadata.
+	DeclaredQueue atomic.Bool
 	// TenantsUpTo is stream.Stream.TenantsUpTo.
 	TenantsUpTo atomic.Uint64
 	// SchedulesUpTo is the last sequence that is known to be a schedule in the filter of a worker.

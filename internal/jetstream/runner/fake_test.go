@@ -219,6 +219,8 @@ type world struct {
 	applied  func(c *consumer.Consumer)
 	tune     func(r *Runner) // lowers the limits of each new runner
 
+	isDeclared bool // the next runner belongs to a declared queue
+
 	mark    router.Mark
 	flushes int // flushes of the receiver of all deliveries
 
@@ -287,7 +289,10 @@ func (w *world) appoint() *Runner {
 }
 
 func (w *world) env() *Env {
-	return &Env{Clock: &w.clock, Log: base.NopLogger{}, Store: quickStore{&w.store}, SlowStore: &w.store, Clients: w, Group: w}
+	env := &Env{Clock: &w.clock, Log: base.NopLogger{}, Store: quickStore{&w.store}, SlowStore: &w.store, Clients: w, Group: w}
+	env.DeclaredQueue.Store(w.isDeclared)
+	env.SafeQueue.Store(w.isDeclared)
+	return env
 }
 
 func (w *world) Publish(subj, reply string, hdr, payload []byte) {

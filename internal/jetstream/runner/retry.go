@@ -18,19 +18,15 @@ const (
 // retries reports whether the consumer has weir.retry_after.
 func (r *Runner) retries() bool { return len(r.jobs.RetryAfter) > 0 }
 
-// isLastDelivery reports whether a message has reached max_deliver.
-func (r *Runner) isLastDelivery(p pendingMsg) bool {
-	return r.cfg.MaxDeliver > 0 && int(r.usedDeliveries(p)) >= r.cfg.MaxDeliver
-}
-
 // fail ends a delivery that was not acknowledged, and lets the message wait for its retry. delay is
 // the time that the client has asked for, or 0.
 func (r *Runner) fail(seq uint64, p pendingMsg, how string, delay time.Duration) {
 	r.recordAttempt(seq, p, how)
 	now := r.wall.UnixNano()
 	until := base.After(now, delay)
+	isLast := r.isLastFailure(p, how)
 	switch {
-	case r.isLastDelivery(p) && r.state.Options != nil:
+	case isLast && r.state.Options != nil:
 		until = now // no retry follows. A plain consumer waits for the delay, as on nats-server.
 	case delay > 0 && r.isJobQueue:
 		until = ownTime(until)
@@ -50,7 +46,7 @@ func (r *Runner) fail(seq uint64, p pendingMsg, how string, delay time.Duration)
 	switch {
 	case until > now:
 		r.change(seq, p, next.in(resting, until))
-	case r.isLastDelivery(p):
+	case isLast:
 		r.exceed(seq, p)
 	default:
 		r.change(seq, p, next.asDue())
@@ -97,7 +93,7 @@ const maxPendingForAttempts = 10_000
 
 // recordAttempt replicates how a delivery has ended. A plain consumer keeps only naks with reasons.
 func (r *Runner) recordAttempt(seq uint64, p pendingMsg, how string) {
-	if r.sendsLetters() && (r.isLastDelivery(p) || strings.HasPrefix(how, reasonTerminated)) {
+	if r.sendsLetters() && (r.isLastFailure(p, how) || strings.HasPrefix(how, reasonTerminated)) {
 		r.rememberGivingUp().noteReason(how)
 	}
 	isShown := strings.HasPrefix(how, endedByNak+":") || r.isJobQueue && r.pending.len() <= maxPendingForAttempts

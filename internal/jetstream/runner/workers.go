@@ -279,7 +279,8 @@ func (r *Runner) hear(x *worker, n News) {
 		next := p
 		if p.state == inFlight {
 			next = r.inFlightUntil(p, p.deadline)
-			next.deadline -= int64(len(seqs) - i) // the nanoseconds keep their order
+			next.deadline -= int64(len(seqs) - i)  // the nanoseconds keep their order
+			next.alone = p.alone && len(seqs) == 1 // it may have been delivered beside long jobs
 		}
 		next.to = withoutBuffer
 		r.change(seq, p, next)

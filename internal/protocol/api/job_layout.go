@@ -25,6 +25,9 @@ const (
 	QueueConsumer       = "workers"
 )
 
+// QueueKey is in the metadata of the stream of a declared queue.
+const QueueKey = "jobs.queue"
+
 // JobLayout says how the subjects of a queue begin: those of its jobs, of its schedules, and of the
 // records of tracked jobs.
 type JobLayout struct {
