@@ -1,6 +1,7 @@
 package outbox
 
 import (
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -108,12 +109,84 @@ func TestRefusedJobsStay(t *testing.T) {
 		r := s.startRelay()
 		s.await(countRows, "102")
 		s.wantJobs(want...)
-		if log := read(r.log); !regexp.MustCompile(`outbox of mail: row \d+ stays: .*empty`).MatchString(log) {
+		if log := read(r.log); !regexp.MustCompile(`outbox of mail: row [\da-f-]{36} stays: .*empty`).MatchString(log) {
 			s.Errorf("the log names no row with its reason: %s", log)
 		}
 		s.sql(`UPDATE outbox SET data = '"mended"' WHERE kind = 'large'`)
 		s.await(countRows, "101")
 		s.wantJobs(append(want, `default.large "mended"`)...)
+	})
+}
+
+// TestManyRefusedRows has more refused rows than a relay tries before the first are due again.
+func TestManyRefusedRows(t *testing.T) {
+	inEachLanguage(t, 1, func(s *scene) {
+		s.sql(`INSERT INTO outbox (queue, kind, data) SELECT 'mail', '', '0' FROM generate_series(1, 4500)`)
+		want := s.insert(1)
+		s.startRelay()
+		s.await(countRows, "4500")
+		s.wantJobs(want...)
+	})
+}
+
+// TestNumbersAreNotRounded checks that a number is stored with its value, or its row stays.
+func TestNumbersAreNotRounded(t *testing.T) {
+	inEachLanguage(t, 1, func(s *scene) {
+		const exact = `["1876543210987654321","\"1876543210987654321",9007199254740991,-0.1,1e+30,0]`
+		large := []string{`{"id":1876543210987654321}`, `["\\",-9007199254740993]`, `0.12345678901234567890123`, `1e400`}
+		for _, data := range append(large, exact, "1.50") {
+			s.sql(`INSERT INTO outbox (queue, kind, data) VALUES ('mail', 'n', '` + data + `')`)
+		}
+		r := s.startRelay()
+		if s.example[0] != "node" {
+			s.await(countRows, "0")
+			s.wantJobs(jobsOfKind("n", append(large, exact, "1.50"))...)
+			return
+		}
+		s.await(countRows, "4")
+		s.wantJobs(jobsOfKind("n", []string{exact, "1.5"})...)
+		if log := read(r.log); !strings.Contains(log, "JavaScript would round the number") {
+			s.Errorf("the log does not say why rows stay: %s", log)
+		}
+	})
+}
+
+func jobsOfKind(kind string, data []string) (jobs []string) {
+	for _, each := range data {
+		jobs = append(jobs, "default."+kind+" "+each)
+	}
+	return jobs
+}
+
+// TestFailover promotes a standby that lacks the rows whose jobs a relay is adding. The standby
+// gives their numbers to new rows, which must not be deleted in their place.
+func TestFailover(t *testing.T) {
+	inEachLanguage(t, 1, func(s *scene) {
+		standby := s.db.startStandby(s.ctx)
+		s.startRelay()
+		s.insert(1)
+		s.await(countRows, "0")
+		s.await("SELECT replay_lsn >= pg_current_wal_flush_lsn() FROM pg_stat_replication", "t")
+		standby.crash()
+
+		s.cluster.Nodes[0].Pause()
+		s.insert(80)
+		s.await(countRows+" WHERE due > now()", "80")
+		s.db.crash()
+		standby.takeOver(s.ctx, s.db)
+		s.db = standby
+		s.sql(`INSERT INTO outbox (queue, kind, data) SELECT 'mail', 'new', '0' FROM generate_series(1, 20)`)
+		if reused := s.sql(countRows + " WHERE seq <= 81"); reused != "20" {
+			s.Fatalf("%s new rows have the numbers of lost ones, want 20", reused)
+		}
+		s.cluster.Nodes[0].Resume()
+
+		s.await(countRows, "0")
+		trial.Eventually(s.ctx, s.T, "finish the jobs", s.work)
+		added := slices.DeleteFunc(slices.Collect(maps.Values(s.done)), func(job string) bool { return job != "default.new 0" })
+		if len(added) != 20 {
+			s.Errorf("20 rows were committed after the failover, and have %d jobs", len(added))
+		}
 	})
 }
 

@@ -24,7 +24,7 @@ type scene struct {
 	*testing.T
 	ctx     context.Context
 	example []string
-	db      database
+	db      *database
 	cluster *procs.Cluster
 	js      jetstream.JetStream
 	done    map[uint64]string // the finished jobs by their sequences
@@ -67,7 +67,7 @@ const countRows = "SELECT count(*) FROM outbox"
 
 func (s *scene) command(args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(s.ctx, s.example[0], slices.Concat(s.example[1:], args)...)
-	cmd.Env = append(os.Environ(), "DATABASE_URL="+s.db.url, "NATS_URL="+s.cluster.URLs())
+	cmd.Env = append(os.Environ(), "DATABASE_URL="+s.db.url(), "NATS_URL="+s.cluster.URLs())
 	cmd.SysProcAttr = procs.ChildAttributes()
 	return cmd
 }

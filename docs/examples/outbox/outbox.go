@@ -32,14 +32,20 @@ func AddInTx(ctx context.Context, tx pgx.Tx, job Job) error {
 	return err
 }
 
-// take reserves the oldest rows for ten seconds. If they still exist then, any relay takes them
-// again. So neither a relay that hangs nor a job that is refused delays other rows.
+// take reserves the first rows for ten seconds. If they still exist then, any relay takes them
+// again. So a relay that hangs delays no other rows.
 const take = `
 	UPDATE outbox SET due = now() + interval '10 seconds'
 	WHERE queue = $1 AND seq = ANY (ARRAY(
 		SELECT seq FROM outbox WHERE queue = $1 AND due <= now()
 		ORDER BY seq LIMIT 100 FOR UPDATE SKIP LOCKED))
 	RETURNING seq, id::text, tenant, kind, data::text`
+
+// settle deletes the rows whose jobs are stored, and moves the others behind all rows that wait. It
+// checks ids, because a standby that is promoted can give the same numbers to other rows.
+const settle = `
+	WITH stored AS (DELETE FROM outbox WHERE queue = $1 AND seq = ANY ($2) AND id = ANY ($3))
+	UPDATE outbox SET seq = DEFAULT WHERE queue = $1 AND seq = ANY ($2) AND id = ANY ($4)`
 
 type row struct {
 	Seq                    int64
@@ -64,7 +70,7 @@ func Relay(ctx context.Context, db *pgxpool.Pool, name string, queue *jobs.Queue
 }
 
 // move adds the jobs of some rows, and deletes the rows whose jobs are stored.
-func move(ctx context.Context, db *pgxpool.Pool, name string, queue *jobs.Queue) (int64, error) {
+func move(ctx context.Context, db *pgxpool.Pool, name string, queue *jobs.Queue) (int, error) {
 	// Without a deadline, a connection that hangs would stop the relay.
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
@@ -86,15 +92,18 @@ func move(ctx context.Context, db *pgxpool.Pool, name string, queue *jobs.Queue)
 		})
 	}
 	adding.Wait()
-	var stored []int64
+	var seqs []int64
+	var stored, failed []string
 	var failure error // only the last one, because a full queue refuses all rows
 	for i, r := range rows {
+		seqs = append(seqs, r.Seq)
 		if errs[i] == nil {
-			stored = append(stored, r.Seq)
+			stored = append(stored, r.ID)
 		} else {
-			failure = fmt.Errorf("row %d stays: %w", r.Seq, errs[i])
+			failed = append(failed, r.ID)
+			failure = fmt.Errorf("row %s stays: %w", r.ID, errs[i])
 		}
 	}
-	deleted, err := db.Exec(ctx, `DELETE FROM outbox WHERE queue = $1 AND seq = ANY ($2)`, name, stored)
-	return deleted.RowsAffected(), errors.Join(failure, err)
+	_, err = db.Exec(ctx, settle, name, seqs, stored, failed)
+	return len(stored), errors.Join(failure, err)
 }
