@@ -199,7 +199,7 @@ func (r *Runner) adapt(m *msg.Message) {
 // loadDue reads a message that is due for redelivery. If the stream has deleted the message, the
 // runner stops waiting for its ack.
 func (r *Runner) loadDue(seq uint64, p pendingMsg, m *msg.Message) outcome {
-	if r.isLastDelivery(p) { // max_deliver was lowered since the message became due
+	if r.hasNoRetry(seq, p) { // max_deliver was lowered since the message became due
 		r.exceed(seq, p)
 		return moved
 	}

@@ -100,7 +100,7 @@ func (r *Runner) expireAckWaits() {
 
 // makeDue lets a message wait for a client, unless it has reached max_deliver.
 func (r *Runner) makeDue(seq uint64, p pendingMsg) {
-	if r.isLastDelivery(p) {
+	if r.hasNoRetry(seq, p) {
 		r.exceed(seq, p)
 	} else {
 		r.change(seq, p, p.asDue())

@@ -116,7 +116,7 @@ func (r *Runner) failedAt(seq uint64, p pendingMsg) int64 {
 // returns how many retries it has brought forward.
 func (r *Runner) endRestAt(seq uint64, at int64) int {
 	p, _ := r.pending.get(seq)
-	if !p.isDelayed() || at >= p.deadline || r.isLastDelivery(p) {
+	if !p.isDelayed() || at >= p.deadline || r.hasNoRetry(seq, p) {
 		return 0
 	}
 	r.recordRest(seq, p, at)

@@ -86,7 +86,26 @@ func endRun(w *world, c *fakeConnection, a Ack, end string) {
 	}
 }
 
-// A job that should run alone is delivered beside a long one in the end. A crash then proves nothing.
+// With fewer attempts, a job that has failed so often is dead, and one that was lost runs again.
+func TestFewerAttemptsKeepSpareRun(t *testing.T) {
+	bubble(t, declaredQueue(5), func(w *world) {
+		w.isDeclared = true
+		w.takeOver()
+		w.publish("s", "fails", "lost")
+		c, taken := takeJobs(w, 0)
+		endRun(w, c, taken[0], "nak")
+		endRun(w, c, taken[1], "crash")
+		w.after(200 * time.Millisecond)
+		w.set(func() { w.state.Config = new(declaredQueue(1)) })
+		w.takeOver()
+		if _, taken = takeJobs(w, 1); len(taken) != 1 || taken[0].Stream != 2 {
+			t.Errorf("the next worker gets %+v, want the lost job", taken)
+		}
+	})
+}
+
+// A job that should run alone is delivered beside a long one in the end. A crash then proves
+// nothing.
 func TestCrashBesideLongJob(t *testing.T) {
 	bubble(t, declaredQueue(1), func(w *world) {
 		w.isDeclared = true
