@@ -299,10 +299,23 @@ func readNak(arg []byte) (delay time.Duration, reason string, counts bool) {
 		return 0, "", true
 	}
 	reason, _ = body.Reason.(string)
-	if json.Unmarshal(body.Delay, &delay) != nil {
-		delay, _ = time.ParseDuration(string(bytes.Trim(body.Delay, `"`)))
+	return max(readDelay(body.Delay), 0), reason, body.Count != false
+}
+
+// readDelay reads nanoseconds or a text. JavaScript writes a large number with an exponent, and one
+// that is too large for a duration means the longest.
+func readDelay(value []byte) (delay time.Duration) {
+	var nanoseconds float64
+	switch {
+	case json.Unmarshal(value, &delay) == nil:
+	case json.Unmarshal(value, &nanoseconds) != nil:
+		delay, _ = time.ParseDuration(string(bytes.Trim(value, `"`)))
+	case nanoseconds >= math.MaxInt64:
+		delay = math.MaxInt64
+	case nanoseconds > 0:
+		delay = time.Duration(nanoseconds)
 	}
-	return max(delay, 0), reason, body.Count != false
+	return delay
 }
 
 func (r *Runner) progress(a *Ack) {

@@ -308,6 +308,17 @@ func TestNakBeforeAllTimes(t *testing.T) {
 	})
 }
 
+// TestNakAfterAllTimes checks that a delay beyond the longest duration does not count as none.
+func TestNakAfterAllTimes(t *testing.T) {
+	bubble(t, explicit(), func(w *world) {
+		w.publish("s", "1")
+		w.pull("a", "2")
+		w.ack(1, 1, 1, `-NAK {"delay":9.007199254740991e+21}`, "")
+		w.after(time.Minute)
+		w.want("0 a s 1.1.1.T.0 1")
+	})
+}
+
 func TestMaxAckPending(t *testing.T) {
 	cfg := explicit()
 	cfg.MaxAckPending, cfg.AckWait = 2, time.Second
