@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
-	"fmt"
-	"strings"
 	"time"
 )
 
@@ -63,7 +61,8 @@ const (
 
 // judge returns what an error means for the job. A delay of 0 leaves a retry's wait to the queue.
 func (a *attempt) judge(err error) (End, time.Duration) {
-	f, waits := failureOf(err), a.options.RetryAfter
+	f := failureOf(err)
+	waits := a.options.RetryAfter
 	switch {
 	case err == nil:
 		return EndDone, 0
@@ -77,13 +76,9 @@ func (a *attempt) judge(err error) (End, time.Duration) {
 	return EndRetry, f.delay
 }
 
-// maxReason is as much as the server keeps.
-const maxReason = 512
-
 // failed returns the answer that tells the server of an error.
 func (a *attempt) failed(err error) []byte {
-	reason := fmt.Sprint(err) // survives an error whose method panics
-	reason = strings.ToValidUTF8(reason[:min(len(reason), maxReason)], "")
+	reason := reasonOf(err)
 	end, delay := a.judge(err)
 	if end == EndGivenUp {
 		return []byte("+TERM " + reason)

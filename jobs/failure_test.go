@@ -59,7 +59,7 @@ func TestOddFailures(t *testing.T) {
 		"no reason":           {Permanent(nil), told{"+TERM", "the handler gave no reason", 0, true}},
 		"a retry at once":     {RetryAfter(0, errors.New("x")), told{"-NAK", "x", 1, true}},
 		"a nil pointer":       {(*refusal)(nil), told{"-NAK", "<nil>", 0, true}},
-		"a character too far": {errors.New("x" + strings.Repeat("ö", 300)), told{"-NAK", "x" + strings.Repeat("ö", 255), 0, true}},
+		"a character too far": {errors.New("x" + strings.Repeat("ö", 300)), told{"-NAK", "x" + strings.Repeat("ö", 126) + " ... " + strings.Repeat("ö", 126), 0, true}},
 	} {
 		equal(t, name, toldBy(t, new(attempt).failed(row.err)), row.want)
 	}

@@ -36,6 +36,7 @@ type JobInfo struct {
 	Headers  Headers         `json:"headers"`            // empty once it is done or cancelled
 	Attempts int             `json:"attempts"`           // how many have begun
 	Reason   string          `json:"reason,omitempty"`   // of its last failure
+	Stack    string          `json:"stack,omitempty"`    // the top of the stack of that failure
 	Time     time.Time       `json:"time"`               // when it was stored in the queue, or has left it
 	Due      time.Time       `json:"due,omitzero"`       // when a delayed or retrying job is due
 	Tracked  bool            `json:"tracked"`            // it has progress and output

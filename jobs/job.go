@@ -27,8 +27,11 @@ func newJob[T any](a *attempt) *Job[T] {
 	}
 }
 
-// rawJob returns the job of an attempt, with its payload as the data.
+// rawJob returns the job of an attempt, with its payload as the data, or nil for nil.
 func rawJob(a *attempt) *Job[[]byte] {
+	if a == nil {
+		return nil
+	}
 	job := newJob[[]byte](a)
 	job.Data = a.Data
 	return job
@@ -84,8 +87,8 @@ func (j *Job[T]) SetProgress(value any) error {
 	a.progress, a.progressIsNew = data, true
 	isDue := time.Since(a.progressSent) >= time.Second
 	a.mu.Unlock()
-	if isDue && a.sendProgress != nil {
-		a.sendProgress(a)
+	if a.worker != nil {
+		a.worker.noteProgress(a, len(data), isDue)
 	}
 	return nil
 }

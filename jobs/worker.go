@@ -29,7 +29,8 @@ type WorkOptions struct {
 	StopTimeout time.Duration
 	// Prefetch is how many jobs the worker takes ahead of those that run, which makes short jobs
 	// much faster. A stop returns them without using an attempt, but a crash costs each of them
-	// one. Other workers and urgent jobs cannot overtake them.
+	// one. Other workers and urgent jobs cannot overtake them. In a queue with a rate, no jobs are
+	// taken ahead.
 	Prefetch int
 	// Hook runs around each handler, which next calls. The job has its payload as Data.
 	Hook func(ctx context.Context, job *Job[[]byte], next func(context.Context) error) error
@@ -45,18 +46,17 @@ const defaultTimeout = time.Hour
 type worker struct {
 	*Queue
 	WorkOptions
-	stop        context.Context // ends when the worker is told to stop
-	ctx         context.Context // has the caller's values, and never ends
-	answers     context.Context // ends when a stop has waited long enough for confirmations
-	handlers    map[string]Handler
-	inbox       string
-	round       time.Duration
-	putProgress func(*attempt)
-	hears       bool           // it listens to the advisories about cancels
-	hinted      chan struct{}  // gets a value when there is a job to ask about
-	jobs        sync.WaitGroup // counts held
-	idle        chan bool      // goroutines wait here for their next job
-	settled     chan struct{}  // gets a value when the worker stops and has no open pull
+	stop     context.Context // ends when the worker is told to stop
+	ctx      context.Context // has the caller's values, and never ends
+	answers  context.Context // ends when a stop has waited long enough for confirmations
+	handlers map[string]Handler
+	inbox    string
+	round    time.Duration
+	hears    bool           // it listens to the advisories about cancels
+	hinted   chan struct{}  // gets a value when there is a job to ask about
+	jobs     sync.WaitGroup // counts held
+	idle     chan bool      // goroutines wait here for their next job
+	settled  chan struct{}  // gets a value when the worker stops and has no open pull
 
 	mu   sync.Mutex
 	info *queueInfo
@@ -142,7 +142,6 @@ func (q *Queue) newWorker(ctx context.Context, o WorkOptions, handlers []Handler
 		handlers: map[string]Handler{}, held: map[*attempt]bool{}, reported: map[string]bool{},
 		idle: make(chan bool), settled: make(chan struct{}, 1), hinted: make(chan struct{}, 1),
 	}
-	w.putProgress = w.publishProgress
 	for _, h := range handlers {
 		w.handlers[h.kind] = h
 		if err := h.check(); err != nil {
@@ -176,10 +175,11 @@ func (w *worker) checkConsumer(c *queueInfo) {
 	report := func(format string, args ...any) { w.OnError(fmt.Errorf(format, args...), nil) }
 	name := w.config.Consumer
 	switch {
-	case c.PerWorker == 0:
-	case c.PerWorker < w.Concurrency:
+	case c.PerWorker > 0 && c.PerWorker < w.Concurrency:
 		report("only %d jobs run at once: raise weir.worker_in_flight of the consumer %s", c.PerWorker, name)
-	case c.PerWorker < w.capacity():
+	case w.Prefetch > 0 && c.HasRate:
+		report("the worker takes no jobs ahead, because its queue has a rate: leave out Prefetch")
+	case c.PerWorker > 0 && c.PerWorker < w.Concurrency+w.Prefetch:
 		report("only %d jobs are taken ahead: raise weir.worker_in_flight of the consumer %s, "+
 			"once all its workers set their concurrency", c.PerWorker-w.Concurrency, name)
 	}
@@ -198,7 +198,7 @@ func (w *worker) checkConsumer(c *queueInfo) {
 
 var errCounted = errors.New("this consumer cannot put jobs off: set weir.retry_after on it")
 
-// reportRarely reports a trouble once a minute, however many jobs have it.
+// reportRarely reports a trouble once a minute, however many jobs have it. a may be nil.
 func (w *worker) reportRarely(trouble string, err error, a *attempt) {
 	const mostTroubles = 100
 	w.mu.Lock()

@@ -20,10 +20,10 @@ type attempt struct {
 	stored            time.Time // zero in that case
 	tracked           bool
 
-	options      KindOptions // with the job's own attempts in place of the kind's
-	ceiling      int         // the consumer's attempts; below 1 without a limit
-	stopping     <-chan struct{}
-	sendProgress func(*attempt)
+	options  KindOptions // with the job's own attempts in place of the kind's
+	ceiling  int         // the consumer's attempts; below 1 without a limit
+	stopping <-chan struct{}
+	worker   *worker // nil in Try
 
 	// The handler's goroutine has these.
 	began  time.Time

@@ -67,9 +67,7 @@ func (w *worker) answer(a *attempt, result *nats.Msg, output json.RawMessage, er
 	body := []byte("+ACK")
 	if err != nil {
 		body = a.failed(w.reportFailure(a, err))
-		if m := w.progressMessage(a); m != nil {
-			_, _ = w.try(w.answers, request{Msg: m}, firstWait) // a value can be lost
-		}
+		w.storeProgress(a)
 		w.mu.Lock()
 		a.nakked = true
 		w.mu.Unlock()
@@ -117,8 +115,9 @@ func (w *worker) reportMisfit(a *attempt, c *queueInfo, err error) error {
 
 // end acknowledges a tracked job, and stores its output and its result in the same step.
 func (w *worker) end(a *attempt, result *nats.Msg, output json.RawMessage) error {
-	const roomForNames = 8 << 10
-	body, size, what := fields{"id": newID(), "ref": a.ref.String(), "seq": a.seq}, len(output), "output"
+	body := fields{"id": newID(), "ref": a.ref.String(), "seq": a.seq}
+	size := len(output)
+	what := "output"
 	if output != nil {
 		body["output"] = output
 	}
@@ -127,8 +126,10 @@ func (w *worker) end(a *attempt, result *nats.Msg, output json.RawMessage) error
 		size += len(result.Data)
 		what = "result on " + result.Subject
 	}
-	if progress := a.lastProgress(); progress != nil && int64(size+len(progress)+roomForNames) <= w.nc.MaxPayload() {
+	if progress := a.lastProgress(); progress != nil && w.fits(size+len(progress)) {
 		body["progress"] = progress
+	} else {
+		w.storeProgress(a)
 	}
 	r, _ := w.request("USE.END", body) // its values are JSON already
 	if result != nil {
@@ -160,11 +161,33 @@ func (w *worker) storeResult(a *attempt, result *nats.Msg) error {
 	return storeError("result on "+result.Subject, err)
 }
 
+// fits reports whether values of a size fit into one request, beside the names of their job.
+func (w *worker) fits(size int) bool {
+	const roomForNames = 8 << 10
+	return int64(size+roomForNames) <= w.nc.MaxPayload()
+}
+
+// noteProgress is told of each new progress, in the handler's goroutine.
+func (w *worker) noteProgress(a *attempt, size int, isDue bool) {
+	if !w.fits(size) {
+		w.reportRarely("progress", fmt.Errorf("%s continues, but its progress is not stored: it is too large", a.Subject), a)
+	} else if isDue {
+		w.publishProgress(a)
+	}
+}
+
+// storeProgress tries once, and waits for the answer.
+func (w *worker) storeProgress(a *attempt) {
+	if m := w.progressMessage(a); m != nil {
+		_, _ = w.try(w.answers, request{Msg: m}, firstWait) // a value can be lost
+	}
+}
+
 // progressMessage returns the request that stores a job's progress, or nil if it has no new one.
 func (w *worker) progressMessage(a *attempt) *nats.Msg {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if !a.progressIsNew || !w.nc.IsConnected() {
+	if !a.progressIsNew || !w.nc.IsConnected() || !w.fits(len(a.progress)) {
 		return nil
 	}
 	a.progressIsNew, a.progressSent = false, time.Now()
@@ -176,7 +199,7 @@ func (w *worker) progressMessage(a *attempt) *nats.Msg {
 func (w *worker) publishProgress(a *attempt) {
 	if m := w.progressMessage(a); m != nil {
 		m.Reply = w.inbox + ".progress"
-		_ = w.nc.PublishMsg(m) // the value may be too large, and the next may fit
+		_ = w.nc.PublishMsg(m) // the next value replaces one that is lost
 	}
 }
 

@@ -3,6 +3,7 @@ package jobs
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strconv"
 	"time"
@@ -32,15 +33,24 @@ type pulls struct {
 	status   string        // the last unusual answer to a pull, which is reported once
 }
 
-// capacity is how many jobs the worker wants to have.
-func (w *worker) capacity() int { return w.Concurrency + w.Prefetch }
+// prefetchLocked is how many jobs the worker takes ahead. The server's rate limits deliveries, so
+// jobs that wait here could begin all at once.
+func (w *worker) prefetchLocked() int {
+	if w.info.HasRate {
+		return 0
+	}
+	return w.Prefetch
+}
+
+// capacityLocked is how many jobs the worker wants to have.
+func (w *worker) capacityLocked() int { return w.Concurrency + w.prefetchLocked() }
 
 // surplusLocked returns how many jobs the worker has beyond its capacity.
-func (w *worker) surplusLocked() int { return len(w.held) - w.answering - w.capacity() }
+func (w *worker) surplusLocked() int { return len(w.held) - w.answering - w.capacityLocked() }
 
 func (w *worker) setConsumerLocked(c *queueInfo) {
 	w.info, w.ahead = c, 0
-	if c.PerWorker > 0 && c.PerWorker <= w.capacity() {
+	if c.PerWorker > 0 && c.PerWorker <= w.capacityLocked() {
 		w.ahead = pullAhead
 	}
 }
@@ -76,14 +86,15 @@ func sleep(ctx context.Context, d time.Duration) bool {
 
 // runRounds keeps the jobs alive and pulls, until ctx ends.
 func (w *worker) runRounds(ctx context.Context) {
-	denial, forgotten := "", time.Now()
-	own := []string{w.pullSubject(), "$JS.ACK.", w.inbox, w.jobAPI("USE.PROGRESS")}
+	forgotten := time.Now()
+	last := w.nc.LastError()
 	for w.beginRound(); sleep(ctx, w.round); w.beginRound() {
+		// The client does not say whose message was refused, so this reports those of others, too.
 		err := w.nc.LastError()
-		if isDenial(err, own...) && err.Error() != denial {
-			denial = err.Error()
-			w.OnError(denied(err), nil)
+		if err != last && errors.Is(err, nats.ErrPermissionViolation) {
+			w.reportRarely(err.Error(), denied(err), nil)
 		}
+		last = err
 		w.mu.Lock()
 		wasSilent := w.silent >= silentAfter
 		if !w.stopping && (w.pulled > 0 || !w.nc.IsConnected()) {
@@ -127,11 +138,14 @@ func (w *worker) beginRound() {
 }
 
 func (w *worker) pullLocked() {
-	free, worthAPull := w.capacity()+w.ahead-len(w.held)-w.asked, cmp.Or(w.ahead, w.Prefetch)/2
-	if free <= worthAPull || w.stopping || len(w.held) > w.capacity() || !w.nc.IsConnected() {
+	free := w.capacityLocked() + w.ahead - len(w.held) - w.asked
+	tooFew := cmp.Or(w.ahead, w.prefetchLocked()) / 2 // jobs that are not worth a pull
+	hasRoom := free > tooFew && len(w.held) <= w.capacityLocked()
+	if !hasRoom || w.stopping || !w.nc.IsConnected() {
 		return
 	}
-	batch, expires := min(free, cmp.Or(w.info.MaxBatch, free)), max(time.Until(w.roundEnd), time.Millisecond)
+	batch := min(free, cmp.Or(w.info.MaxBatch, free))
+	expires := max(time.Until(w.roundEnd), time.Millisecond)
 	pull := fmt.Appendf(nil, `{"batch":%d,"expires":%d}`, batch, expires)
 	_ = w.nc.PublishRequest(w.pullSubject(), w.inbox, pull) // the next round repeats it
 	w.asked += batch
@@ -145,7 +159,8 @@ func (w *worker) receive(m *nats.Msg) {
 		return
 	}
 	a := w.newAttempt(m)
-	a.stopping, a.sendProgress = w.stop.Done(), w.putProgress
+	a.stopping = w.stop.Done()
+	a.worker = w
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.ended { // a stop has given up on a silent server, and the job's ack wait returns it

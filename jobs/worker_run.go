@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"time"
@@ -100,7 +99,7 @@ func (w *worker) run(ctx context.Context, a *attempt, ceiling int) {
 	err := errors.New("the handler has ended its goroutine")
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
+			err = newPanicError(p)
 		}
 		if ctx.Err() == nil && inTime() {
 			w.finish(a, result, output, err)

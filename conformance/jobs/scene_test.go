@@ -163,7 +163,7 @@ func (s *scene) contains(text string, parts ...string) {
 type with = map[string]any
 
 type event struct {
-	Type, Error                 string
+	Type, Error, Data           string
 	Tenant, Kind, Key, Subject  string
 	ID, Attempt, Running        int
 	Seq                         uint64

@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
+	"math"
 	"strings"
 	"time"
 
@@ -20,7 +22,9 @@ type script struct {
 	Yield                  bool  // wait for a stop, and put the job off
 	Progress               []any
 	Output                 any
-	Large                  bool // the result and the output are larger than a message
+	Large                  bool   // the result and the output are larger than a message
+	ProgressSize           int    // set a progress with so many bytes
+	Odd                    string // fail as oddFailure says
 }
 
 func (d *driver) work(q *jobs.Queue, c command) error {
@@ -38,6 +42,7 @@ func (d *driver) work(q *jobs.Queue, c command) error {
 		e := event{"type": "error", "error": err.Error()}
 		if job != nil {
 			e["tenant"], e["seq"], e["attempt"] = job.Tenant, job.Seq, job.Attempt
+			e["data"] = string(job.Data)
 		}
 		d.say(e)
 	}
@@ -59,6 +64,9 @@ func (d *driver) handle(ctx context.Context, job *jobs.Job[script]) error {
 	})
 	defer d.running.Add(-1)
 	s := job.Data
+	if s.ProgressSize > 0 {
+		s.Progress = []any{strings.Repeat("x", s.ProgressSize)}
+	}
 	for _, value := range s.Progress {
 		if err := job.SetProgress(value); err != nil {
 			return err
@@ -95,6 +103,8 @@ func (d *driver) misbehave(ctx context.Context, job *jobs.Job[script]) error {
 	switch {
 	case s.PutOff > 0 && d.putOff.Add(1) <= s.PutOff:
 		return jobs.PutOff(100*time.Millisecond, errors.New("not yet"))
+	case s.Odd != "":
+		return oddFailure(s.Odd)
 	case s.Yield:
 		<-job.Stopping()
 		return jobs.PutOff(0, nil)
@@ -110,4 +120,28 @@ func (d *driver) misbehave(ctx context.Context, job *jobs.Job[script]) error {
 		return jobs.RetryAfter(ms(s.RetryAfter), reason)
 	}
 	return reason
+}
+
+// queryError leaves its cause out of its text.
+type queryError struct{ cause error }
+
+func (e queryError) Error() string { return "query failed" }
+func (e queryError) Unwrap() error { return e.cause }
+
+func oddFailure(name string) error {
+	switch name {
+	case "cause":
+		return queryError{errors.New("deadlock")}
+	case "several":
+		return errors.Join(errors.New("no route"), errors.New("refused"))
+	case "object":
+		panic(struct{ Status, Body any }{402, "declined"})
+	case "long":
+		return fmt.Errorf("SELECT %s: %w", strings.Repeat("ö", 1000), errors.New("deadlock"))
+	case "put off for ever":
+		return jobs.PutOff(math.MaxInt64, nil)
+	case "retry never":
+		return jobs.RetryAfter(math.MaxInt64, nil)
+	}
+	return []error{}[len(name)] // a bug
 }

@@ -67,7 +67,8 @@ async function work(queue: Queue, c: Command) {
   const limits = c.kinds.map((kind) => [kind, { check: isScript, ...c.byKind?.[kind] }] as const);
   const onError = (error: Error, job?: weir.Job) => {
     const { tenant, seq, attempt } = job ?? {};
-    say({ type: "error", error: error.message, tenant, seq, attempt });
+    const data = typeof job?.data === "string" ? job.data : JSON.stringify(job?.data);
+    say({ type: "error", error: error.message, tenant, seq, attempt, data });
   };
   const hook = async ({ headers }: weir.RunningJob, next: () => Promise<void>) => {
     let value = false;

@@ -21,6 +21,8 @@ export interface Script {
   progress?: unknown[];
   output?: unknown;
   large?: boolean;
+  progressSize?: number;
+  odd?: string;
 }
 
 export const say = (event: object) => console.log(JSON.stringify(event));
@@ -38,6 +40,7 @@ export async function handle(original: RunningJob<Script>) {
   const names = { tenant, kind, key, subject, seq, jobId, ref };
   say({ type: "started", ...names, attempt, headers, lastAttempt, running: ++running });
   for (const value of s.progress ?? []) job.setProgress(value);
+  if (s.progressSize) job.setProgress("x".repeat(s.progressSize));
   if (s.block) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, s.block);
   if (s.sleep) await sleep(s.sleep);
   if (s.wait) await released;
@@ -51,6 +54,7 @@ export async function handle(original: RunningJob<Script>) {
 
 async function misbehave(job: RunningJob, s: Script) {
   if (s.putOff && ++putOff <= s.putOff) throw new PutOffError(100, "not yet");
+  if (s.odd) throw oddFailure(s.odd);
   if (s.yield) await sleep(3600_000, null, { signal: job.stopping });
   if (s.hang) {
     if (!job.signal.aborted) await once(job.signal, "abort");
@@ -61,4 +65,23 @@ async function misbehave(job: RunningJob, s: Script) {
   if (s.permanent) throw new PermanentError(s.fail);
   if (s.retryAfter) throw new RetryError(s.retryAfter, s.fail);
   if (s.fail) throw new Error(s.fail);
+}
+
+function oddFailure(name: string): unknown {
+  const cause = new Error("deadlock");
+  switch (name) {
+    case "cause":
+      return new Error("query failed", { cause });
+    case "several":
+      return new AggregateError([new Error("no route"), new Error("refused")]);
+    case "object":
+      return { status: 402, body: "declined" };
+    case "long":
+      return new Error(`SELECT ${"ö".repeat(1000)}`, { cause });
+    case "put off for ever":
+      return new PutOffError(Number.MAX_SAFE_INTEGER);
+    case "retry never":
+      return new RetryError(Infinity);
+  }
+  return new TypeError("a bug");
 }

@@ -95,6 +95,7 @@ func Summarize(m *msg.Message) api.Letter {
 		}
 	}
 	l.Reason = api.WorkersReason(ended)
+	_, l.Stack = api.CutStack(ended)
 	l.Group = api.ReasonGroup(l.Reason)
 	return l
 }

@@ -2,7 +2,6 @@ package jobs
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"strings"
@@ -122,8 +121,8 @@ func (q *Queue) describeOne(m *msg.Message, s groupstate.Standing) *found {
 	f.Attempts = s.Attempts
 	for _, a := range s.Failures {
 		f.Failures = append(f.Failures, api.Attempt{Delivery: a.Delivery, Time: timeOf(a.Time), Client: a.Client, Ended: a.Ended})
-		_, reason, _ := strings.Cut(a.Ended, ": ")
-		f.Reason = cmp.Or(reason, a.Ended)
+		f.Reason = api.WorkersReason(a.Ended)
+		_, f.Stack = api.CutStack(a.Ended)
 	}
 	if s.State == api.JobDelayed {
 		f.Schedule = headerOf(m.Header, headerSchedule)

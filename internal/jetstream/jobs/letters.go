@@ -88,6 +88,7 @@ func (n names) describeLetter(st *replica.Stream, m *msg.Message) (*api.Job, ref
 	job.State = api.JobDead
 	job.Attempts = int(letter.Deliveries)
 	job.Reason = letter.Reason
+	job.Stack = letter.Stack
 	job.Failures = letter.Attempts
 	job.Stream, job.StreamSeq = st.Name(), m.Seq
 	return job, r

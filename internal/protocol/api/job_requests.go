@@ -137,6 +137,7 @@ type Job struct {
 	Headers  map[string]string `json:"headers,omitempty"`
 	Attempts int               `json:"attempts,omitempty"`
 	Reason   string            `json:"reason,omitempty"`
+	Stack    string            `json:"stack,omitempty"`
 	Failures []Attempt         `json:"failures,omitempty"`
 	Worker   *PendingClient    `json:"worker,omitempty"`
 	Time     time.Time         `json:"time,omitzero"`

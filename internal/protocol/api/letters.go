@@ -49,10 +49,11 @@ type Letter struct {
 
 	Time time.Time `json:"time"`
 	// Cause is the header Weir-Dead-Reason. Reason is what a worker last said, or else Cause. Group
-	// is the ReasonGroup of that.
+	// is the ReasonGroup of that, and Stack what the worker has sent with it.
 	Cause      string    `json:"cause"`
 	Reason     string    `json:"reason"`
 	Group      string    `json:"group"`
+	Stack      string    `json:"stack,omitempty"`
 	Deliveries uint64    `json:"deliveries"`
 	Returns    uint64    `json:"returns,omitempty"`
 	Attempts   []Attempt `json:"attempts,omitempty"`
@@ -60,8 +61,17 @@ type Letter struct {
 	Preview    []byte    `json:"preview,omitempty"` // the start of the payload
 }
 
-// WorkersReason returns the worker's own words in Attempt.Ended, or all of it if it has none.
+// CutStack separates a worker's reason from the top of the stack that may follow it. Only the
+// description of one job shows the stack, so that lists and warnings stay short.
+func CutStack(text string) (reason, stack string) {
+	reason, stack, _ = strings.Cut(text, " | stack: ")
+	return reason, stack
+}
+
+// WorkersReason returns the worker's own words in Attempt.Ended, or all of it if it has none. It
+// leaves out their stack.
 func WorkersReason(ended string) string {
+	ended, _ = CutStack(ended)
 	_, words, _ := strings.Cut(ended, ": ")
 	return cmp.Or(words, ended)
 }

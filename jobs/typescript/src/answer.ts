@@ -45,6 +45,7 @@ export interface Described {
   priority?: string;
   attempts?: number;
   reason?: string;
+  stack?: string;
   due?: string;
   tracked?: boolean;
   data?: unknown;

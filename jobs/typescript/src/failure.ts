@@ -1,3 +1,7 @@
+import { mark, markOf, propertyOf, reasonOf, reasonWithStack } from "./reason.js";
+
+export { reasonOf };
+
 /** A failure that no retry can cure, so the job is given up at once. */
 export class PermanentError extends Error {
   override name = "PermanentError";
@@ -36,19 +40,6 @@ export class PutOffError extends Error {
   }
 }
 
-/** A handler can throw any value, also a proxy that refuses to be read. */
-function propertyOf(error: unknown, key: PropertyKey): unknown {
-  try {
-    return Reflect.get(Object(error) as object, key);
-  } catch {
-    return undefined;
-  }
-}
-
-// A program may load this package twice, as tsx does for import and require. Its handlers then
-// throw classes that instanceof does not know. So these errors have a mark that both loads share.
-const mark = Symbol.for("weir-jobs.error");
-const markOf = (error: unknown) => propertyOf(error, mark);
 Object.defineProperty(PermanentError.prototype, mark, { value: "permanent" });
 Object.defineProperty(RetryError.prototype, mark, { value: "retry" });
 Object.defineProperty(PutOffError.prototype, mark, { value: "put_off" });
@@ -107,16 +98,6 @@ export function misfitPause(attempt: number): number {
   return Math.min(Math.floor(attempt / 5) || 1, 60) * 1000;
 }
 
-/** Returns as much of an error's text as the server keeps. A handler can throw any value. */
-export function reasonOf(error: unknown): string {
-  try {
-    if (markOf(error) && !(error as Error).message) return "the handler gave no reason";
-    return String((error instanceof Error && error.message) || error).slice(0, 512);
-  } catch {
-    return "an error without a text";
-  }
-}
-
 /** Finds a PutOffError also in the AbortError into which Node's functions wrap a reason. */
 export function putOffIn(error: unknown): PutOffError | undefined {
   const inner = propertyOf(error, "name") === "AbortError" ? propertyOf(error, "cause") : error;
@@ -132,6 +113,17 @@ export interface Verdict {
   delay: number;
 }
 
+// A server takes a delay of over 292 years for none.
+const longestDelay = 100 * 365 * 24 * 3600_000;
+
+/** Returns the delay that an error asks for, unless that is no number. */
+function delayOf(error: unknown): number | undefined {
+  const delay = propertyOf(error, "delay");
+  return typeof delay === "number" && !Number.isNaN(delay) ? delay : undefined;
+}
+
+const bounded = (delay: number, least: number) => Math.min(Math.max(delay, least), longestDelay);
+
 /** Returns what an error in an attempt means for a job with its own limits. */
 export function judge(
   error: unknown,
@@ -140,21 +132,18 @@ export function judge(
   waits: number[] = [],
 ): Verdict {
   const putOff = putOffIn(error);
-  if (putOff) {
-    const delay = Number.isFinite(putOff.delay) ? Math.max(putOff.delay, 0) : 1000;
-    return { end: "put_off", delay };
-  }
+  if (putOff) return { end: "put_off", delay: bounded(delayOf(putOff) ?? 1000, 0) };
   const isLast = attempts > 0 && attempt >= attempts;
   if (markOf(error) === "permanent" || isLast) return { end: "given_up", delay: 0 };
-  const asked = markOf(error) === "retry" ? (error as RetryError).delay : NaN;
-  const isOwn = Number.isFinite(asked);
-  const delay = isOwn ? asked : waits[Math.min(Math.max(attempt, 1), waits.length) - 1];
-  return { end: "retry", delay: delay === undefined ? 0 : Math.max(delay, 1) };
+  const asked = markOf(error) === "retry" ? delayOf(error) : undefined;
+  const delay = asked ?? waits[Math.min(Math.max(attempt, 1), waits.length) - 1];
+  return { end: "retry", delay: delay === undefined ? 0 : bounded(delay, 1) };
 }
 
-/** Returns the answer that tells the server of an error. */
-export function answerOf({ end, delay }: Verdict, error: unknown): string {
-  const reason = reasonOf(putOffIn(error) ?? error);
+/** Returns the answer that tells the server of an error. Only a handler's has a stack. */
+export function answerOf({ end, delay }: Verdict, error: unknown, isHandlers = false): string {
+  const hasStack = isHandlers && end !== "put_off";
+  const reason = hasStack ? reasonWithStack(error) : reasonOf(putOffIn(error) ?? error);
   if (end === "given_up") return `+TERM ${reason}`;
   const wait = delay > 0 ? `${Math.ceil(delay)}ms` : undefined;
   const count = end === "put_off" ? false : undefined;

@@ -41,6 +41,8 @@ export interface JobInfo {
   attempts: number;
   /** Of its last failure. */
   reason?: string;
+  /** The top of the stack of that failure. */
+  stack?: string;
   /** When it was stored in the queue, or has left it. */
   time: Date;
   /** When a delayed or retrying job is due. */
@@ -83,6 +85,7 @@ export function infoOf(job: Described): JobInfo {
   };
   if (job.priority) info.priority = job.priority;
   if (job.reason) info.reason = job.reason;
+  if (job.stack) info.stack = job.stack;
   if (job.due) info.due = new Date(job.due);
   if ("progress" in job) info.progress = job.progress;
   if ("output" in job) info.output = job.output;

@@ -47,9 +47,9 @@ export type Job<T = unknown> = RunningJob<T>;
 
 /**
  * A function for each kind of job, in an object or as the methods of one. If it throws, the job is
- * tried again as the queue says, and the error's message is the reason. What it returns is the
- * output of a tracked job. The handler of the empty kind gets the jobs without another. Only with
- * that handler can a kind be left out.
+ * tried again as the queue says, and the error with its causes is the reason. What it returns is
+ * the output of a tracked job. The handler of the empty kind gets the jobs without another. Only
+ * with that handler can a kind be left out.
  */
 export type JobHandlers<Jobs> =
   (Partial<EachKind<Jobs>> & OtherKinds<Jobs>) | (EachKind<Jobs> & Partial<OtherKinds<Jobs>>);

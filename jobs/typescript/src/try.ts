@@ -85,7 +85,7 @@ function attemptOf(data: unknown, options: TryOptions): Attempt {
     subject: `jobs.${tenant}.${kind}.${key || `~${id}`}`,
     reply: `$JS.ACK.JOBS.workers.${options.attempt || 1}.1.1.0.0`,
     headers: readerOf(Object.entries({ ...commonOf(options).headers, ...own })),
-    json: <T>() => JSON.parse(payload) as T,
+    string: () => payload,
   };
   const a = new Attempt(delivery, {
     prefix: "jobs",

@@ -60,14 +60,17 @@ export async function startWorker(q: Requests, object: object, o: WorkOptions): 
 /** Yields the settings of the consumer that keep a worker from doing as it is told. */
 function* troublesOf(
   { config }: Requests,
-  { per_worker: perWorker = 0, warnings = [], attempts, puts_off: putsOff }: QueueInfo,
+  info: QueueInfo,
   { concurrency, prefetch }: Runner,
   handlers: Map<string, Handler>,
 ): Generator<string> {
+  const { per_worker: perWorker = 0, warnings = [], attempts, puts_off: putsOff } = info;
   const consumer = `the consumer ${config.consumer}`;
   const raise = `raise weir.worker_in_flight of ${consumer}`;
   if (perWorker > 0 && perWorker < concurrency) {
     yield `only ${perWorker} jobs run at once: ${raise}`;
+  } else if (prefetch && info.has_rate) {
+    yield "the worker takes no jobs ahead, because its queue has a rate: leave out prefetch";
   } else if (perWorker > 0 && perWorker < concurrency + prefetch) {
     const when = "once all its workers set their concurrency";
     yield `only ${perWorker - concurrency} jobs are taken ahead: ${raise}, ${when}`;

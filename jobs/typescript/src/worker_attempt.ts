@@ -6,7 +6,7 @@ import type { KindOptions, RunningJob } from "./job.js";
 import { isTracked, Ref } from "./ref.js";
 import { split, textOf } from "./subjects.js";
 
-export type Delivery = Pick<Msg, "subject" | "reply" | "json"> & {
+export type Delivery = Pick<Msg, "subject" | "reply" | "string"> & {
   headers?: HeaderReader;
 };
 
@@ -53,6 +53,7 @@ export class Attempt {
   nakked = false;
   private readonly view: View;
   private readonly hasOwnSubject: boolean;
+  private hasData = false;
   private name?: Ref;
   private aborter?: AbortController;
   private stopper?: AbortController;
@@ -127,16 +128,32 @@ export class Attempt {
     return judge(error, this.job.attempt, this.attempts, this.options.retryAfter);
   }
 
-  /** Reads the data, and throws if the handler should not get it. */
-  parse(): void {
-    const { view } = this;
+  /** Returns the job for onError, with its data also if it has not begun. */
+  get reported(): RunningJob {
     try {
-      view.data = this.m.json();
+      if (!this.hasData) this.readData();
+    } catch {
+      // The data is then the payload's text.
+    }
+    return this.job;
+  }
+
+  private readData(): void {
+    const text = this.m.string();
+    this.hasData = true;
+    try {
+      this.view.data = JSON.parse(text);
     } catch (cause) {
+      this.view.data = text;
       throw new PermanentError(`unreadable payload: ${reasonOf(cause)}`, { cause });
     }
+  }
+
+  /** Reads the data, and throws if the handler should not get it. */
+  parse(): void {
+    this.readData();
     try {
-      if (this.options.check?.(view.data) === false) throw new Error("it fails the check");
+      if (this.options.check?.(this.view.data) === false) throw new Error("it fails the check");
     } catch (cause) {
       throw new MisfitError(`unreadable payload: ${reasonOf(cause)}`, otherType, { cause });
     }

@@ -12,6 +12,8 @@ import type { Pulls } from "./worker_pull.js";
 /** Wraps what a handler has thrown, which can be any value. */
 export interface Failure {
   error: unknown;
+  /** The handler or its hook has thrown it, and not the library. */
+  isHandlers?: boolean;
 }
 
 export const countedNaks = "this consumer cannot put jobs off: set weir.retry_after on it";
@@ -85,7 +87,7 @@ export class Answers {
       if (failure) {
         a.nakked = true;
         const { error } = this.reportFailure(a, failure.error);
-        data = answerOf(a.judge(error), error);
+        data = answerOf(a.judge(error), error, failure.isHandlers);
         await this.sendProgress(a);
       }
       await this.q.sendNow(plainMessage(a.reply, data));
@@ -129,8 +131,8 @@ export class Answers {
     return new RetryError(misfitPause(a.job.attempt), message);
   }
 
-  private reportAbout({ job }: Attempt, what: string, cause: unknown): void {
-    this.report(new Error(`${job.subject} ${what}: ${reasonOf(cause)}`, { cause }), job);
+  private reportAbout(a: Attempt, what: string, cause: unknown): void {
+    this.report(new Error(`${a.job.subject} ${what}: ${reasonOf(cause)}`, { cause }), a.reported);
   }
 
   /** Reports a trouble once a minute, however many jobs have it. */
@@ -142,7 +144,7 @@ export class Answers {
     }
     if (this.reported.has(trouble) || this.reported.size >= mostTroubles) return;
     this.reported.add(trouble);
-    this.report(new Error(text), a.job);
+    this.report(new Error(text), a.reported);
   }
 
   /** Stores a job's progress if it has a new one. It tries once, so a value can be lost. */
@@ -152,7 +154,14 @@ export class Answers {
     a.progressSent = performance.now();
     const body = `{${namesOf(a)},"progress":${a.progress}}`;
     const m = this.q.message(this.q.jobAPI("USE.PROGRESS"), body);
-    return this.q.try(m, firstWait).catch(() => undefined);
+    if (this.fits(m)) return this.q.try(m, firstWait).catch(() => undefined);
+    const text = `${a.job.subject} continues, but its progress is not stored: it is too large`;
+    return void this.reportRarely("progress", text, a);
+  }
+
+  private fits(m: Message): boolean {
+    const roomForHeaders = 8 << 10;
+    return m.data.length + roomForHeaders <= (this.q.nc.info?.max_payload ?? Infinity);
   }
 
   /** Acknowledges a tracked job, and stores its output and its result in the same step. */
@@ -164,9 +173,10 @@ export class Answers {
     const subject = this.q.jobAPI("USE.END");
     const progress = a.progress ? `,"progress":${a.progress}` : "";
     let m = this.q.message(subject, `{${fields}${progress}}`);
-    const roomForHeaders = 8 << 10;
-    const fits = m.data.length + roomForHeaders <= (this.q.nc.info?.max_payload ?? Infinity);
-    if (!fits) m = this.q.message(subject, `{${fields}}`);
+    if (progress && !this.fits(m)) {
+      await this.sendProgress(a);
+      m = this.q.message(subject, `{${fields}}`);
+    }
     if (result) m.header = { ...m.header, [names.result]: result.subject };
     const answer = await this.store(result ? `result on ${result.subject}` : "output", m);
     if (answer?.lost) this.reportAbout(a, "is done, but its output is lost", answer.lost);

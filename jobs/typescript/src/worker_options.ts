@@ -15,13 +15,14 @@ export interface WorkOptions<Jobs = Record<string, unknown>> {
   timeout?: number;
   /**
    * Is told of failed jobs and of trouble with the queue, with the job if the error concerns one.
-   * By default, console.error prints the errors.
+   * That job has its data, or the text of a payload that is no JSON. By default, console.error
+   * prints the errors.
    */
   onError?: (error: Error, job?: RunningJob) => void;
   /**
    * How many jobs the worker takes ahead of those that run, which makes short jobs much faster. A
    * stop returns them without using an attempt, but a crash costs each of them one. Other workers
-   * and urgent jobs cannot overtake them.
+   * and urgent jobs cannot overtake them. In a queue with a rate, no jobs are taken ahead.
    */
   prefetch?: number;
   /** Runs around each handler, which next calls. It has to wait for next, or return it. */

@@ -1,4 +1,5 @@
-import { createInbox, type Msg, type Status, type Subscription } from "@nats-io/nats-core";
+import type { Msg, PermissionViolationError, Status, Subscription } from "@nats-io/nats-core";
+import { createInbox } from "@nats-io/nats-core";
 import type { QueueInfo } from "./answer.js";
 import { denied, isDenial, type Requests, succeeds } from "./requests.js";
 
@@ -71,9 +72,14 @@ export class Pulls {
     return this.connected && !this.q.nc.isClosed() && !this.q.nc.isDraining();
   }
 
+  /** The server's rate limits deliveries, so jobs that wait here could begin all at once. */
+  private get prefetch(): number {
+    return this.info.has_rate ? 0 : this.worker.prefetch;
+  }
+
   /** How many jobs the worker wants to have. */
   get capacity(): number {
-    return this.worker.concurrency + this.worker.prefetch;
+    return this.worker.concurrency + this.prefetch;
   }
 
   /** The worker has got more jobs than it wants, so the consumer's limit may have been raised. */
@@ -133,9 +139,9 @@ export class Pulls {
 
   /** How many jobs to ask for now. */
   private get wanted(): number {
-    const { held, prefetch } = this.worker;
+    const { held } = this.worker;
     const free = this.capacity + this.ahead - held.size - this.asked;
-    const worthAPull = Math.floor((this.ahead || prefetch) / 2);
+    const worthAPull = Math.floor((this.ahead || this.prefetch) / 2);
     return free > worthAPull && held.size <= this.capacity ? free : 0;
   }
 
@@ -153,8 +159,8 @@ export class Pulls {
     const batch = Math.min(this.wanted, this.info.max_batch || Infinity);
     if (batch === 0 || this.stopping || !this.online) return;
     const expires = Math.ceil(Math.max(this.roundEnd - performance.now(), 1)) * 1e6;
-    const [subject, reply] = [this.q.pullSubject, this.sub.getSubject()];
-    this.q.nc.publish(subject, JSON.stringify({ batch, expires }), { reply });
+    const reply = this.sub.getSubject();
+    this.q.nc.publish(this.q.pullSubject, JSON.stringify({ batch, expires }), { reply });
     this.asked += batch;
     this.pulled += batch;
     this.open += batch;
@@ -176,7 +182,7 @@ export class Pulls {
   }
 
   private receiveStatus(header: Msg["headers"]): void {
-    const [code, description] = [header?.code, header?.description];
+    const { code, description } = header ?? {};
     this.settle(Number(header?.get("Nats-Pending-Messages")) || 0);
     if (code === 408 || description === "Leadership Change" || description === "Server Shutdown") {
       this.trouble = "";
@@ -191,9 +197,9 @@ export class Pulls {
   reportDenial(error: Error): void {
     const { q } = this;
     const own = [q.pullSubject, "$JS.ACK.", this.sub.getSubject(), q.jobAPI("USE.PROGRESS")];
-    if (isDenial(error) && own.some((prefix) => error.message.includes(`"${prefix}`))) {
-      this.reportOnce(denied(error));
-    }
+    if (!isDenial(error)) return;
+    const { subject } = error as PermissionViolationError;
+    if (own.some((prefix) => subject.startsWith(prefix))) this.reportOnce(denied(error));
   }
 
   private reportOnce(error: Error): void {

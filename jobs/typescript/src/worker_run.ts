@@ -147,14 +147,16 @@ export class Runner implements Worker, Puller, Host {
     a.deadline = now + (a.options.timeout || this.timeout);
     this.checkLimitsAt(a.deadline, now);
     let failure: Failure | undefined;
+    let isHandlers = false;
     try {
       if (!handler) throw this.noHandler(job);
       a.parse();
+      isHandlers = true;
       const { hook } = this.options;
       if (hook) await hook(job, async () => void (a.output = await handler.run(job)));
       else a.output = await handler.run(job);
     } catch (error) {
-      failure = { error };
+      failure = { error, isHandlers };
       await Promise.resolve(); // so that a backlog of such jobs cannot fill the stack
     }
     this.finish(a, failure);

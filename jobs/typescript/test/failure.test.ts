@@ -39,7 +39,10 @@ test("an odd delay is one that the server takes", () => {
   assert.equal(answer(new RetryError(0, "x")), '-NAK {"reason":"x","delay":"1ms"}');
   assert.equal(answer(new RetryError(1.5, "x")), '-NAK {"reason":"x","delay":"2ms"}');
   assert.equal(answer(new RetryError(NaN, "x")), '-NAK {"reason":"x"}');
-  assert.deepEqual(judge(new PutOffError(Infinity), 1), { end: "put_off", delay: 1000 });
+  assert.deepEqual(judge(new PutOffError(NaN), 1), { end: "put_off", delay: 1000 });
+  const century = 3_153_600_000_000;
+  assert.deepEqual(judge(new PutOffError(Infinity), 1), { end: "put_off", delay: century });
+  assert.deepEqual(judge(new Error(), 1, 0, [1e30]), { end: "retry", delay: century });
 });
 
 test("a job is put off also through the AbortError of Node's functions", async () => {
@@ -49,13 +52,26 @@ test("a job is put off also through the AbortError of Node's functions", async (
 });
 
 test("any value that is thrown has a reason", () => {
+  const circle = new Error("again");
+  circle.cause = circle;
   const reasons: [unknown, string][] = [
     [undefined, "undefined"],
     ["text", "text"],
     [new TypeError(), "TypeError"],
     [new PermanentError(), "the handler gave no reason"],
     [Object.create(null), "an error without a text"],
-    [new Error("x".repeat(600)), "x".repeat(512)],
+    [new Error("x".repeat(600)), `${"x".repeat(253)} ... ${"x".repeat(253)}`],
+    [new Error("ö".repeat(300)), `${"ö".repeat(126)} ... ${"ö".repeat(126)}`],
+    [null, "null"],
+    [{ status: 402, message: "card declined" }, "card declined"],
+    [{ status: 402n }, "an error without a text"],
+    [new PermanentError(undefined, { cause: new Error("deadlock") }), "deadlock"],
+    [new Error("failed: deadlock", { cause: new Error("deadlock") }), "failed: deadlock"],
+    [
+      new Error("fetch failed", { cause: new AggregateError(["a1", "a2"], "all") }),
+      "fetch failed: all: a1: a2",
+    ],
+    [circle, "again"],
   ];
   for (const [error, reason] of reasons) assert.equal(reasonOf(error), reason);
 });
@@ -65,7 +81,7 @@ test("a thrown value that refuses to be read fails its attempt", () => {
   const revoked = Proxy.revocable({}, {});
   revoked.revoke();
   for (const error of [strict, revoked.proxy, Object.create(strict) as unknown]) {
-    assert.match(answerOf(judge(error, 1), error), /^-NAK /);
+    assert.match(answerOf(judge(error, 1), error, true), /^-NAK /);
   }
 });
 
