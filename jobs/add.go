@@ -15,21 +15,22 @@ type AddOptions struct {
 	Tenant string        // such as a customer; "default" by default
 	Delay  time.Duration // the job runs after this time
 	At     time.Time     // or at this time
-	// JobID makes it safe to repeat the call. Within the queue's duplicate window, Add adds no
-	// second job with the same tenant, kind and id, even if the first is done.
-	JobID    string
-	Priority string       // one of the queue's priorities; "normal" by default
-	Attempts int          // the most attempts of this job, up to those of the queue
-	Track    bool         // keep the job's progress and output, so that Wait can be called
-	Headers  HeaderSource // such as jobs.Headers{"locale": "de"}
+	// IdempotencyKey makes it safe to repeat the call. Within the queue's duplicate window, Add
+	// adds no second job with the same tenant, kind and IdempotencyKey, even if the first is done
+	// or removed.
+	IdempotencyKey string
+	Priority       string       // one of the queue's priorities; "normal" by default
+	Attempts       int          // the most attempts of this job, up to those of the queue
+	Track          bool         // keep the job's progress and output, so that Wait can be called
+	Headers        HeaderSource // such as jobs.Headers{"locale": "de"}
 }
 
 // Added is the outcome of Add.
 type Added struct {
 	Seq       uint64 // the number by which weir jobs knows the job now; 0 for a duplicate
-	Duplicate bool   // the key or the id was taken, so nothing was added
+	Duplicate bool   // the Key or the IdempotencyKey was taken, so nothing was added
 	// Ref names the job until its end, for calls such as Get, Wait and Cancel. For a duplicate, it
-	// names the earlier job, unless that has the same JobID and another Key.
+	// names the earlier job, unless that has the same IdempotencyKey and another Key.
 	Ref string
 }
 
@@ -90,13 +91,14 @@ func (q *Queue) addSubject(verb, tenant, kind string) string {
 
 // encode returns the line of options in a bundle, which is empty for a plain job.
 func (o *AddOptions) encode() ([]byte, error) {
-	hasNames := o.Key != "" || o.JobID != ""
+	hasNames := o.Key != "" || o.IdempotencyKey != ""
 	hasTime := o.Delay != 0 || !o.At.IsZero()
 	hasLimits := o.Priority != "" || o.Attempts != 0
 	if !hasNames && !hasTime && !hasLimits && !o.Track && o.Headers == nil {
 		return nil, nil
 	}
-	key, id := Token(o.Key), Token(o.JobID) // JSON cannot carry all bytes
+	key := Token(o.Key) // JSON cannot carry all bytes
+	id := Token(o.IdempotencyKey)
 	return json.Marshal(struct {
 		Key      string    `json:"key,omitempty"`
 		ID       string    `json:"id,omitempty"`
@@ -107,7 +109,7 @@ func (o *AddOptions) encode() ([]byte, error) {
 		Attempts int       `json:"attempts,omitempty"`
 		Track    bool      `json:"track,omitempty"`
 		Headers  Headers   `json:"headers,omitempty"`
-	}{key, id, key != o.Key || id != o.JobID, millisOf(o.Delay), o.At.UTC(), o.Priority, o.Attempts, o.Track, copyHeaders(o.Headers)})
+	}{key, id, key != o.Key || id != o.IdempotencyKey, millisOf(o.Delay), o.At.UTC(), o.Priority, o.Attempts, o.Track, copyHeaders(o.Headers)})
 }
 
 // millisOf rounds away from 0, which in a request means that an option is not set.

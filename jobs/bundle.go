@@ -96,14 +96,18 @@ func (l *line) await(e *entry) (Added, error) {
 	if e.bundle.callers == 0 {
 		e.bundle.cancel()
 	}
-	return Added{}, unanswered(e.subject, e.ctx.Err())
+	why := e.ctx.Err()
+	if denial := l.link.denial.Load(); denial != nil {
+		why = fmt.Errorf("%w, after %w", why, *denial)
+	}
+	return Added{}, unanswered(e.subject, why)
 }
 
 func (l *line) run() {
 	runtime.Gosched() // callers that one answer has woken add their next jobs meanwhile
 	for b := l.cut(); b != nil; b = l.cut() {
 		r := request{Msg: l.message(b.entries[0].subject, b.body())}
-		places, end, err := l.link.admit(b.ctx, r.Msg, b.entries[0].began)
+		places, end, err := l.link.admit(b.ctx, r, b.entries[0].began)
 		if err = cmp.Or(l.whyEnded(), err); err != nil {
 			l.link.free(places)
 			b.settle(answer{}, err)

@@ -30,7 +30,7 @@ var (
 func Example() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	nc, err := nats.Connect(nats.DefaultURL, nats.MaxReconnects(-1), nats.PingInterval(5*time.Second))
+	nc, err := jobs.Connect(ctx, nats.DefaultURL)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -54,7 +54,7 @@ func Example() {
 
 // With an id, a call whose outcome is unknown can be repeated.
 func ExampleKind_Add() {
-	data, o := Email{To: "ada@example.com"}, jobs.AddOptions{JobID: "order-17", Delay: time.Hour}
+	data, o := Email{To: "ada@example.com"}, jobs.AddOptions{IdempotencyKey: "order-17", Delay: time.Hour}
 	added, err := email.Add(ctx, mail, data, o)
 	if errors.Is(err, jobs.ErrUnknownOutcome) {
 		added, err = email.Add(ctx, mail, data, o)
@@ -91,7 +91,7 @@ func ExampleKind_Repeat() {
 // A program can name a job with a key or an id without having added it.
 func ExampleKind_Ref() {
 	fmt.Println(email.Ref(jobs.AddOptions{Tenant: "example.com", Key: "welcome"}))
-	fmt.Println(email.Ref(jobs.AddOptions{JobID: "order-17"}))
+	fmt.Println(email.Ref(jobs.AddOptions{IdempotencyKey: "order-17"}))
 	// Output:
 	// example%2Ecom.email.welcome
 	// default.email.~order-17
@@ -112,7 +112,7 @@ func ExampleQueue_Wait() {
 }
 
 func ExampleQueue_Cancel() {
-	found, err := mail.Cancel(ctx, email.Ref(jobs.AddOptions{JobID: "order-17"}))
+	found, err := mail.Cancel(ctx, email.Ref(jobs.AddOptions{IdempotencyKey: "order-17"}))
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -13,7 +13,7 @@ type Job[T any] struct {
 	Seq               uint64 // the number by which weir jobs knows the job
 	Attempt           int    // counted from 1
 	LastAttempt       bool   // if this attempt fails, the job is given up
-	ID                string // the JobID, or a random one; empty for the job of a repeat
+	ID                string // the IdempotencyKey, or a random one; empty for the job of a repeat
 	Ref               string // as Add has returned it
 
 	attempt *attempt // nil in a job that a test has made by hand

@@ -19,6 +19,9 @@ const (
 	maxOpen = 256
 	// A request counts once more for each time that it has bytesPerPlace.
 	bytesPerPlace = 8 << 10
+	// It also counts for its largest answer. That keeps all answers within 16 MB, and so below what
+	// a server buffers before it ends the connection.
+	answerPerPlace = 64 << 10
 )
 
 // link is what all values of one queue on one connection share. Each queue has its own, so that one
@@ -26,14 +29,17 @@ const (
 type link struct {
 	taking   chan struct{} // held while a request takes its places
 	places   chan struct{}
-	answered atomic.Int64 // when the last answer came, as the time since epoch
-	isHeard  atomic.Bool  // a server has answered, if only that it is busy
-	tries    atomic.Int64 // numbers the tries in the order in which they are sent
-	reached  atomic.Int64 // the number of the last one that was answered
+	answered atomic.Int64          // when the last answer came, as the time since epoch
+	isHeard  atomic.Bool           // a server has answered, if only that it is busy
+	denial   atomic.Pointer[error] // a missing permission that was reported since the last answer
+	tries    atomic.Int64          // numbers the tries in the order in which they are sent
+	reached  atomic.Int64          // the number of the last one that was answered
 
 	mu        sync.Mutex
 	listeners map[string]*listeners // by subject
-	lines     map[lineKey]*line     // those of Add that have jobs
+
+	linesMu sync.Mutex        // is never held during a call of the client, which may block
+	lines   map[lineKey]*line // those of Add that have jobs
 }
 
 var (
@@ -66,13 +72,13 @@ type lineKey struct{ subject, layout string }
 // putShared gives a job to the line of its tenant and kind, and returns that.
 func (l *link) putShared(q *Queue, e *entry) *line {
 	key := lineKey{e.subject, q.layout}
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	l.linesMu.Lock()
+	defer l.linesMu.Unlock()
 	shared := l.lines[key]
 	if shared == nil {
 		shared = &line{Queue: q, onEmpty: func() {
-			l.mu.Lock()
-			defer l.mu.Unlock()
+			l.linesMu.Lock()
+			defer l.linesMu.Unlock()
 			delete(l.lines, key) // if it has got another job meanwhile, it still sends that
 		}}
 		l.lines[key] = shared
@@ -84,21 +90,21 @@ func (l *link) putShared(q *Queue, e *entry) *line {
 // admit waits until the queue has room for another request. It returns the places to free, also
 // with an error, and when the request's patience ends. The wait counts for that only while no
 // request is answered.
-func (l *link) admit(ctx context.Context, m *nats.Msg, began time.Time) (places int, end time.Time, err error) {
-	places, err = l.take(ctx, len(m.Data))
+func (l *link) admit(ctx context.Context, r request, began time.Time) (places int, end time.Time, err error) {
+	places, err = l.take(ctx, min(1+len(r.Data)/bytesPerPlace+r.answerBytes/answerPerPlace, maxOpen))
 	end = l.silentSince(began).Add(patience)
 	if err == nil && time.Now().After(end) {
 		err = errors.New("no server answers the requests before it")
 	}
 	if err != nil {
-		err = unanswered(m.Subject, err)
+		err = unanswered(r.Subject, err)
 	}
 	return places, end, err
 }
 
-// take waits until a request of a size may be sent, and returns the number of places to free.
-func (l *link) take(ctx context.Context, size int) (taken int, _ error) {
-	if size < bytesPerPlace {
+// take waits until a request has its places, and returns the number of those to free.
+func (l *link) take(ctx context.Context, places int) (taken int, _ error) {
+	if places == 1 {
 		select {
 		case l.places <- struct{}{}: // not while others wait, because they get each free place
 			return 1, nil
@@ -111,7 +117,7 @@ func (l *link) take(ctx context.Context, size int) (taken int, _ error) {
 	case <-ctx.Done():
 		return 0, ctx.Err()
 	}
-	for ; taken < min(1+size/bytesPerPlace, maxOpen); taken++ {
+	for ; taken < places; taken++ {
 		select {
 		case l.places <- struct{}{}:
 		case <-ctx.Done():
@@ -154,7 +160,8 @@ func (l *link) listen(nc *nats.Conn, subject string, tell func(seq uint64)) (sto
 		if err != nil {
 			return nil, err
 		}
-		all.sub, l.listeners[subject] = sub, all
+		all.sub = sub
+		l.listeners[subject] = all
 	}
 	all.tell[&tell] = true
 	return func() {

@@ -10,10 +10,13 @@ import (
 // tracked is forgotten when it is done or cancelled.
 var ErrNoJob = errors.New("the queue has no such job")
 
+// pageBytes is the most that the answer about a job or a page has.
+const pageBytes = 256 << 10
+
 // Get returns the job with a ref, or [ErrNoJob].
 func (q *Queue) Get(ctx context.Context, ref string) (JobInfo, error) {
 	for {
-		a, err := q.ask(ctx, "READ.GET", fields{"ref": ref})
+		a, err := q.read(ctx, "READ.GET", fields{"ref": ref}, pageBytes)
 		if err != nil {
 			return JobInfo{}, err
 		}
@@ -31,7 +34,11 @@ func (q *Queue) Get(ctx context.Context, ref string) (JobInfo, error) {
 // left meanwhile.
 func (q *Queue) complete(ctx context.Context, job *described) (bool, error) {
 	for _, part := range job.Omitted {
-		a, err := q.ask(ctx, "READ.GET", fields{"ref": job.Ref, "seq": job.Seq, "part": part})
+		partBytes, err := withDeadline(ctx, func() (int64, error) { return q.nc.MaxPayload(), nil })
+		if err != nil {
+			return false, err
+		}
+		a, err := q.read(ctx, "READ.GET", fields{"ref": job.Ref, "seq": job.Seq, "part": part}, int(partBytes))
 		if a.Job == nil {
 			return false, err
 		}
@@ -100,7 +107,7 @@ func (q *Queue) List(ctx context.Context, state State, o ListOptions) (Page, err
 }
 
 func (q *Queue) page(ctx context.Context, query fields) (jobs []*described, next string, _ error) {
-	a, err := q.ask(ctx, "READ.LIST", query)
+	a, err := q.read(ctx, "READ.LIST", query, pageBytes)
 	for _, job := range a.Jobs {
 		isWhole, err := q.complete(ctx, job)
 		if err != nil {

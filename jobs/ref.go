@@ -22,14 +22,14 @@ type ref struct {
 	seq                   uint64
 }
 
-// Ref returns the ref of the job that has the Tenant and the Key or JobID of the options. A job
-// that was added with both is found by its key.
+// Ref returns the ref of the job that has the Tenant and the Key or IdempotencyKey of the options.
+// A job that was added with both is found by its key.
 func (k Kind[T]) Ref(o AddOptions) string {
 	return newRef(string(k), o).String()
 }
 
 func newRef(kind string, o AddOptions) ref {
-	return ref{tenant: Token(cmp.Or(o.Tenant, defaultTenant)), kind: Token(kind), key: Token(o.Key), id: Token(o.JobID)}
+	return ref{tenant: Token(cmp.Or(o.Tenant, defaultTenant)), kind: Token(kind), key: Token(o.Key), id: Token(o.IdempotencyKey)}
 }
 
 // newID returns the id of a request. It begins with the time, which keeps the jobs of bundles

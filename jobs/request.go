@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -46,9 +45,10 @@ type fields = map[string]any
 // request is a message that is safe to repeat.
 type request struct {
 	*nats.Msg
-	wait      time.Duration // for each answer, if the server takes longer than usual
-	isEndless bool          // it outlasts any outage of a queue that has answered before
-	late      bool          // the client may keep it through an outage, as it names its delivery
+	wait        time.Duration // for each answer, if the server takes longer than usual
+	isEndless   bool          // it outlasts any outage of a queue that has answered before
+	late        bool          // the client may keep it through an outage, as it names its delivery
+	answerBytes int           // the most that its answer has, if that can be much
 	// first sends the first try, if that is not an ordinary request of the client.
 	first func(context.Context, *nats.Msg) (*nats.Msg, error)
 }
@@ -85,10 +85,16 @@ func checkText(name string) error {
 }
 
 func (q *Queue) ask(ctx context.Context, verb string, body fields) (answer, error) {
+	return q.read(ctx, verb, body, 0)
+}
+
+// read is ask for a request whose answer can have many bytes.
+func (q *Queue) read(ctx context.Context, verb string, body fields, answerBytes int) (answer, error) {
 	r, err := q.request(verb, body)
 	if err != nil {
 		return answer{}, err
 	}
+	r.answerBytes = answerBytes
 	return q.send(ctx, r)
 }
 
@@ -100,12 +106,14 @@ func (q *Queue) change(ctx context.Context, verb string, body fields) (answer, e
 
 // send waits until the queue has room for another request, and sends it.
 func (q *Queue) send(ctx context.Context, r request) (answer, error) {
-	places, end, err := q.link.admit(ctx, r.Msg, time.Now())
-	defer q.link.free(places)
-	if err != nil {
-		return answer{}, err
-	}
-	return q.sendUntil(ctx, r, end)
+	return callUntil(ctx, r.Subject, func() (answer, error) {
+		places, end, err := q.link.admit(ctx, r, time.Now())
+		defer q.link.free(places)
+		if err != nil {
+			return answer{}, err
+		}
+		return q.sendUntil(ctx, r, end)
+	})
 }
 
 // sendNow does not wait for room, so that a worker's answers never wait behind adds.
@@ -113,12 +121,25 @@ func (q *Queue) sendNow(ctx context.Context, r request) (answer, error) {
 	return q.sendUntil(ctx, r, time.Now().Add(patience))
 }
 
+// callUntil is withDeadline for a request on a subject, which may still be sent after it.
+func callUntil(ctx context.Context, subject string, send func() (answer, error)) (answer, error) {
+	a, err := withDeadline(ctx, send)
+	if _, hasLeft := err.(errLeft); hasLeft {
+		err = unanswered(subject, err)
+	}
+	return a, err
+}
+
 // sendUntil sends a request until it gets an answer.
 func (q *Queue) sendUntil(ctx context.Context, r request, end time.Time) (answer, error) {
 	if err := checkSubject(r.Subject); err != nil {
 		return answer{}, err
 	}
-	onlineSince, reconnects, isFirstLook := time.Now(), q.nc.Stats().Reconnects, true
+	onlineSince := time.Now()
+	reconnects := q.nc.Stats().Reconnects
+	isFirstLook := true
+	quietSince := time.Now() // since then, all tries have timed out on one connection
+	earlier := q.nc.LastError()
 	for wait := firstWait; ; wait = laterWait {
 		a, err := q.try(ctx, r, cmp.Or(r.wait, wait))
 		if errors.Is(err, context.Canceled) || errors.Is(err, nats.ErrConnectionClosed) {
@@ -131,7 +152,21 @@ func (q *Queue) sendUntil(ctx context.Context, r request, end time.Time) (answer
 			r.first = nil
 		}
 		if now := q.nc.Stats().Reconnects; err == errOffline || now != reconnects {
-			onlineSince, reconnects = time.Now(), now
+			onlineSince = time.Now()
+			reconnects = now
+		}
+		// The client tells of a missing permission only by the connection's last error, whose
+		// subject is in no field. So it may be that of another call, and the outcome is unknown.
+		last := q.nc.LastError()
+		if !errors.Is(err, context.DeadlineExceeded) || onlineSince.After(quietSince) {
+			quietSince = time.Now()
+			earlier = last
+		}
+		if last != earlier && isDenial(last) {
+			q.link.denial.Store(new(denied(last)))
+			if time.Since(quietSince) > doubtAfter {
+				return a, unanswered(r.Subject, errors.Join(denied(last), ctx.Err()))
+			}
 		}
 		isUnheard := errors.Is(err, nats.ErrNoResponders)
 		if isUnheard && isFirstLook && r.Header.Get(headerAck) != "" {
@@ -147,7 +182,7 @@ func (q *Queue) sendUntil(ctx context.Context, r request, end time.Time) (answer
 		}
 		isOverdue := time.Now().After(end) && !(r.isEndless && q.link.isHeard.Load())
 		if isOverdue || !sleep(ctx, pause) {
-			if last := q.nc.LastError(); isDenial(last, q.inboxes(), q.config.API+".JOB.") {
+			if isDenial(last) {
 				err = fmt.Errorf("%w, after %w", err, denied(last))
 			}
 			return a, unanswered(r.Subject, errors.Join(err, ctx.Err()))
@@ -162,10 +197,13 @@ func (q *Queue) checkServers(ctx context.Context) error {
 		return nil
 	}
 	_, err := q.try(ctx, request{Msg: q.message(q.jobAPI("USE.OPEN"), nil)}, firstWait)
+	last := q.nc.LastError()
 	switch {
 	case q.link.isHeard.Load() || ctx.Err() != nil:
 	case errors.Is(err, nats.ErrNoResponders):
 		return errNobody
+	case isDenial(last):
+		return denied(last)
 	case errors.Is(err, context.DeadlineExceeded):
 		return errTooOld
 	}
@@ -186,8 +224,8 @@ func (q *Queue) try(ctx context.Context, r request, wait time.Duration) (a answe
 	ctx, end := context.WithCancelCause(caller)
 	defer end(nil)
 	t := &openTry{
-		Queue: q, m: r.Msg, number: q.link.tries.Add(1), began: time.Now(), wait: wait + time.Duration(len(r.Data))*timePerByte,
-		earlier: q.nc.LastError(), reconnects: q.nc.Stats().Reconnects,
+		Queue: q, number: q.link.tries.Add(1), began: time.Now(), wait: wait + time.Duration(len(r.Data))*timePerByte,
+		reconnects: q.nc.Stats().Reconnects,
 	}
 	defer time.AfterFunc(firstWait, func() { end(t.watch(ctx)) }).Stop()
 	if r.first == nil {
@@ -201,6 +239,7 @@ func (q *Queue) try(ctx context.Context, r request, wait time.Duration) (a answe
 		return a, err
 	}
 	q.link.isHeard.Store(true)
+	q.link.denial.Store(nil)
 	if len(reply.Data) > 0 { // the answer to an ack is empty
 		if err := json.Unmarshal(reply.Data, &a); err != nil {
 			return a, fmt.Errorf("the answer on %s is not from JetStream: %w", r.Subject, err)
@@ -219,11 +258,9 @@ func (q *Queue) try(ctx context.Context, r request, wait time.Duration) (a answe
 // openTry is a request that waits for its answer.
 type openTry struct {
 	*Queue
-	m          *nats.Msg
 	number     int64
 	began      time.Time
 	wait       time.Duration
-	earlier    error // the connection's last error before it
 	reconnects uint64
 }
 
@@ -234,19 +271,11 @@ func (t *openTry) watch(ctx context.Context) error {
 		if t.link.reached.Load() < t.number {
 			since = t.link.silentSince(since)
 		}
-		// The client tells of a missing permission only through the connection's last error.
-		var err error
-		last := t.nc.LastError()
-		switch {
-		case last != t.earlier && isDenial(last, t.m.Subject+`"`, t.m.Header.Get(headerAck)):
-			err = denied(last)
-		case last != t.earlier && isDenial(last, t.inboxes()):
-			err = unanswered(t.m.Subject, denied(last))
-		case time.Since(since) >= t.wait || t.nc.Stats().Reconnects != t.reconnects:
-			err = context.DeadlineExceeded
+		if time.Since(since) >= t.wait || t.nc.Stats().Reconnects != t.reconnects {
+			return context.DeadlineExceeded
 		}
-		if err != nil || !sleep(ctx, 250*time.Millisecond) {
-			return err
+		if !sleep(ctx, 250*time.Millisecond) {
+			return nil
 		}
 	}
 }
@@ -261,7 +290,7 @@ func mayPass(err error) bool {
 		return true
 	}
 	isOffline := err == errOffline || errors.Is(err, nats.ErrDisconnected) || errors.Is(err, nats.ErrReconnectBufExceeded)
-	return isOffline || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, nats.ErrNoResponders)
+	return isOffline || isOfSocket(err) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, nats.ErrNoResponders)
 }
 
 // lacksStream tells a missing stream from one that has no leader at the moment.
@@ -271,24 +300,7 @@ func (q *Queue) lacksStream(ctx context.Context, subject string) bool {
 	return err == nil && len(a.Streams) == 0
 }
 
-// inboxes returns how the subjects of the connection's answers begin.
-func (q *Queue) inboxes() string {
-	inbox := q.nc.NewInbox()
-	return inbox[:strings.LastIndexByte(inbox, '.')+1]
-}
-
-// isDenial reports whether err is a missing permission for a subject with one of the prefixes.
-func isDenial(err error, prefixes ...string) bool {
-	if !errors.Is(err, nats.ErrPermissionViolation) {
-		return false
-	}
-	for _, prefix := range prefixes {
-		if prefix != "" && strings.Contains(err.Error(), `"`+prefix) {
-			return true
-		}
-	}
-	return false
-}
+func isDenial(err error) bool { return errors.Is(err, nats.ErrPermissionViolation) }
 
 func denied(err error) error {
 	return fmt.Errorf("%w: allow that subject in the user's permissions", err)

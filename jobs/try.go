@@ -12,11 +12,11 @@ import (
 
 // TryOptions describe the job of Try. The zero value is the first attempt of a plain job.
 type TryOptions struct {
-	Tenant, Key, JobID string       // as in AddOptions
-	Headers            HeaderSource // as in AddOptions
-	Attempt            int          // counted from 1
-	Attempts           int          // the most attempts; by default those of the handler, or else 5
-	Stopping           bool         // the worker has begun to stop
+	Tenant, Key, IdempotencyKey string       // as in AddOptions
+	Headers                     HeaderSource // as in AddOptions
+	Attempt                     int          // counted from 1
+	Attempts                    int          // the most attempts; by default those of the handler, or else 5
+	Stopping                    bool         // the worker has begun to stop
 }
 
 // Outcome is what a worker would make of an attempt.
@@ -61,7 +61,7 @@ func (h Handler) Try(ctx context.Context, data any, o TryOptions) Outcome {
 
 // delivery returns the message of a tracked job, as a worker would get it.
 func (o TryOptions) delivery(kind string, data any) (m *nats.Msg, err error) {
-	id := cmp.Or(Token(o.JobID), newID())
+	id := cmp.Or(Token(o.IdempotencyKey), newID())
 	m = nats.NewMsg("jobs" + tokens(o.Tenant, kind) + "." + cmp.Or(Token(o.Key), "~"+id))
 	for name, value := range copyHeaders(o.Headers) {
 		m.Header.Set(name, value)

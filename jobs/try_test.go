@@ -44,7 +44,7 @@ func TestTryHasEachOutcome(t *testing.T) {
 
 func TestTryDescribesTheJob(t *testing.T) {
 	var got *Job[int]
-	o := TryOptions{Tenant: "a.b", Key: "c d", JobID: "e*", Headers: Headers{"locale": "de"}, Attempt: 2, Attempts: 2, Stopping: true}
+	o := TryOptions{Tenant: "a.b", Key: "c d", IdempotencyKey: "e*", Headers: Headers{"locale": "de"}, Attempt: 2, Attempts: 2, Stopping: true}
 	check(t, number.Handle(func(_ context.Context, job *Job[int]) error {
 		got = job
 		return nil

@@ -26,6 +26,8 @@ const renewAfter = 25 * time.Second
 func (q *Queue) Wait(ctx context.Context, ref string, output any) error {
 	job, err := q.awaitEnd(ctx, ref)
 	switch {
+	case isDenial(err):
+		return err
 	case err != nil:
 		return cmp.Or(ctx.Err(), err)
 	case job == nil:
@@ -41,7 +43,8 @@ func (q *Queue) Wait(ctx context.Context, ref string, output any) error {
 }
 
 // awaitEnd returns the job when it has ended, or nil if the queue does not know it. Its requests
-// take no place among those of the queue, because they are open for long.
+// take no place among those of the queue, because they are open for long and their
+// answers are small.
 func (q *Queue) awaitEnd(ctx context.Context, ref string) (*described, error) {
 	for query := (fields{"ref": ref}); ; {
 		r, err := q.request("READ.WAIT", query)
@@ -50,7 +53,7 @@ func (q *Queue) awaitEnd(ctx context.Context, ref string) (*described, error) {
 		}
 		r.wait = renewAfter
 		r.isEndless = true
-		a, err := q.sendNow(ctx, r)
+		a, err := callUntil(ctx, r.Subject, func() (answer, error) { return q.sendNow(ctx, r) })
 		job := a.Job
 		if job == nil {
 			return nil, err

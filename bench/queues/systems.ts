@@ -41,9 +41,7 @@ async function weirAhead(port: number): Promise<Queue> {
     add: (job) => queue.add("job", job),
     async addMany(jobs, delay) {
       const items = jobs.map((data) => ({ data, options: { delay } }));
-      for (const outcome of await queue.addMany("job", items)) {
-        if (outcome.status === "rejected") throw outcome.reason;
-      }
+      await queue.addMany("job", items);
     },
     work: async (concurrency, run) =>
       (await open()).work({ job: (job) => run(job.data) }, { concurrency, prefetch: 300 }),

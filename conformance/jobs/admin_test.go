@@ -39,7 +39,7 @@ func refsLast(s *scene) {
 	}
 	var refs []string
 	for _, delay := range []int{0, 3000} {
-		for _, job := range []with{{}, {"key": fmt.Sprint("k.", delay)}, {"jobId": fmt.Sprint("~", delay)}, {"track": true}} {
+		for _, job := range []with{{}, {"key": fmt.Sprint("k.", delay)}, {"idempotencyKey": fmt.Sprint("~", delay)}, {"track": true}} {
 			maps.Copy(job, with{"delay": delay, "tenant": "a b", "data": with{"wait": true, "fail": "no", "permanent": true}})
 			refs = append(refs, p.add(job))
 		}

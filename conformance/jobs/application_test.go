@@ -52,7 +52,7 @@ func TestApplicationOfTheReadme(t *testing.T) {
 	t.Parallel()
 	s := newBareScene(t, typeScript, procs.Spec{Nodes: 1})
 	source := string(trial.Must(os.ReadFile(filepath.Join(built, "readme.js"))))
-	source = strings.Replace(source, "connect({", "connect({ servers: process.env.NATS_URL,", 1)
+	source = strings.Replace(source, "connect()", "connect({ servers: process.env.NATS_URL })", 1)
 	program := filepath.Join(built, "readme-with-port.js")
 	if err := os.WriteFile(program, []byte(source), 0o600); err != nil {
 		t.Fatal(err)

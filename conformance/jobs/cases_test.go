@@ -64,7 +64,7 @@ var cases = []jobCase{
 }
 
 func TestCases(t *testing.T) {
-	for _, c := range slices.Concat(productionCases, workerCases, misfitCases, cases, namedCases, adminCases, trackedCases, decisionCases) {
+	for _, c := range slices.Concat(productionCases, workerCases, misfitCases, cases, namedCases, adminCases, trackedCases, decisionCases, refusalCases) {
 		for _, lang := range languages {
 			t.Run(c.name+"/"+lang.name, func(t *testing.T) {
 				t.Parallel()
@@ -91,7 +91,7 @@ func TestOptionsOfOtherTypes(t *testing.T) {
 	for _, call := range []string{"add", "remove", "removeDelayed"} {
 		p.refused(call, with{"name": "n", "options": "b"}, "the options have to be an object")
 	}
-	p.refused("declare", with{"name": "n", "settings": with{"concurrency": 5}}, `has no setting "concurrency"`)
+	p.refused("declare", with{"name": "n", "settings": with{"concurrency": 5}}, "has no option concurrency")
 	p.refused("add", with{"delay": "NaN"}, "the option delay has to be a finite number")
 	p.refused("add", with{"queue": with{"stream": 0}}, "the option stream has to be text")
 	s.awaitCount("JOBS", 0)
@@ -520,7 +520,10 @@ func permissions(s *scene) {
 	p.stop()
 
 	p = s.startAs(s.lang, "nothing")
-	s.equal("an unknown outcome", p.refused("add", nil, "$JS.API.JOB.USE.ADD.JOBS.workers.default.mail", advice).Unknown, false)
+	// Go's client does not say which request a denial is about.
+	isGo := s.lang.name == golang.name
+	s.equal("an unknown outcome", p.refused("add", nil, "$JS.API.JOB.USE.ADD.JOBS.workers.default.mail", advice).Unknown, isGo)
+	p.refused("add", with{"timeout": 3000}, advice)
 	p.refused("work", nil, "$JS.API.JOB.USE.OPEN.JOBS.workers", advice)
 	deaf := s.startAs(s.lang, "deaf").refused("add", nil, "Subscription to", advice) // is stored
 	s.equal("an unknown outcome", deaf.Unknown, true)
@@ -534,8 +537,8 @@ func otherLanguage(s *scene) {
 	job := with{"key": "ü. *", "tenant": "a b", "data": with{"result": "results."}}
 	other.call("add", job)
 	s.equal("a duplicate", p.call("add", job).Duplicate, true)
-	other.call("repeat", with{"name": "n", "every": 3600_500, "data": json.RawMessage(`{"a": "<ü>", "b": [1.5]}`)})
-	p.call("repeat", with{"name": "n", "every": 3600_500, "data": json.RawMessage(`{"b": [1.5], "a": "<ü>"}`)})
+	other.call("repeat", with{"name": "n", "every": 3601_000, "data": json.RawMessage(`{"a": "<ü>", "b": [1.5]}`)})
+	p.call("repeat", with{"name": "n", "every": 3601_000, "data": json.RawMessage(`{"b": [1.5], "a": "<ü>"}`)})
 	s.equal("the schedule's sequence", s.last("JOBS", "later.default.n").Sequence, 2)
 
 	e := p.work(with{"kinds": []string{"mail", ""}}).await(1, "started")[0]

@@ -45,7 +45,8 @@ func (m *model) live(dice *rand.Rand, name string, waits *sync.WaitGroup) {
 	if !l.dies && dice.IntN(3) == 0 {
 		data["fail"], data["attempts"] = "once", 1
 	}
-	options := with{"key": name, "jobId": name, "track": l.isTracked, "delay": delay, "data": data}
+	// The drivers of the last release know the idempotencyKey by its old name.
+	options := with{"key": name, "idempotencyKey": name, "jobId": name, "track": l.isTracked, "delay": delay, "data": data}
 	added, isKnown := m.together(call{pick(dice, m.all...), "add", options})
 	if !isKnown {
 		return

@@ -203,7 +203,7 @@ func declareWithoutRights(s *scene) {
 	p.call("open", with{"name": "mail"})
 	ref := p.add(with{"track": true, "tenant": "acme"})
 	p.refused("add", nil, "queue.mail.jobs.default.mail")
-	p.refused("pause", nil, "$JS.API.JOB.ADMIN.PAUSE.QUEUE_mail.workers", advice)
-	p.refused("cancel", with{"ref": ref}, "$JS.API.JOB.ADMIN.CANCEL.QUEUE_mail.workers", advice)
-	p.refused("wait", with{"ref": ref}, "$JS.API.JOB.READ.WAIT.QUEUE_mail.workers", advice)
+	p.refused("pause", with{"timeout": 1000}, "$JS.API.JOB.ADMIN.PAUSE.QUEUE_mail.workers", advice)
+	p.refused("cancel", with{"ref": ref, "timeout": 1000}, "$JS.API.JOB.ADMIN.CANCEL.QUEUE_mail.workers", advice)
+	p.refused("wait", with{"ref": ref, "timeout": 1000}, "$JS.API.JOB.READ.WAIT.QUEUE_mail.workers", advice)
 }

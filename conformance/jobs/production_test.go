@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -211,7 +212,7 @@ func putOff(s *scene) {
 
 func chosenID(s *scene) {
 	p := s.start().work(nil)
-	job := with{"jobId": "order 17.ü"}
+	job := with{"idempotencyKey": "order 17.ü"}
 	first := p.call("add", job)
 	s.equal("the id and the key", []string{p.await(1, "done")[0].Key, p.seen("started")[0].JobID}, []string{"", "order 17.ü"})
 	s.awaitCount("JOBS", 0)
@@ -219,17 +220,17 @@ func chosenID(s *scene) {
 	s.equal("the second add", []any{first.Duplicate, again.Duplicate, again.Ref}, []any{false, true, first.Ref})
 	s.equal("the ref of the id", p.call("ref", job).Ref, first.Ref)
 	for _, other := range []with{{"tenant": "acme"}, {"kind": "sms"}} {
-		other["jobId"], other["delay"] = job["jobId"], 3600_000
+		other["idempotencyKey"], other["delay"] = job["idempotencyKey"], 3600_000
 		s.equal("a duplicate", []bool{p.call("add", other).Duplicate, p.call("add", other).Duplicate}, []bool{false, true})
 	}
 
-	ref := p.add(with{"jobId": "late", "key": "k", "delay": 50, "data": with{"fail": "no"}})
+	ref := p.add(with{"idempotencyKey": "late", "key": "k", "delay": 50, "data": with{"fail": "no"}})
 	s.equal("the id of the dead job", p.awaitState(ref, jobs.Dead).ID, "late")
 	s.equal("the header", s.last("DEAD", "dead.jobs").Header.Get("Weir-Job-Id"), "late")
 	for _, e := range p.seen("started")[1:] {
 		s.equal("the names", []string{e.JobID, e.Key, e.Ref}, []string{"late", "k", ref})
 	}
-	p.refused("add", with{"jobId": strings.Repeat("i", 201)}, "at most 200 bytes")
+	p.refused("add", with{"idempotencyKey": strings.Repeat("i", 201)}, "at most 200 bytes")
 }
 
 func headersAndHooks(s *scene) {
@@ -255,19 +256,23 @@ func headersAndHooks(s *scene) {
 }
 
 func addMany(s *scene) {
-	items := []with{{"key": "k"}, {"jobId": "i"}, {"jobId": "i"}, {"at": 1, "delay": 1}, {"delay": 3600_000}}
+	items := []with{{"key": "k"}, {"idempotencyKey": "i"}, {"idempotencyKey": "i"}, {"at": 1, "delay": 1}, {"delay": 3600_000}}
 	for range 1000 {
 		items = append(items, with{})
 	}
 	p := s.start()
 	p.call("add", with{"key": "k"})
-	outcomes := value[[]event](p, "addMany", with{"items": items})
+	failing := func(options with, text string) (outcomes []event) {
+		s.equal("reading the outcomes", json.Unmarshal(p.refused("addMany", options, text).Value, &outcomes), nil)
+		return outcomes
+	}
+	outcomes := failing(with{"items": items}, "1 of 1005 jobs have failed")
 	s.equal("the duplicates", []bool{outcomes[0].Duplicate, outcomes[1].Duplicate, outcomes[2].Duplicate}, []bool{true, false, true})
 	s.contains(outcomes[3].Error, "either a delay or a time")
 	s.equal("the delayed job", p.awaitState(outcomes[4].Ref, jobs.Delayed).Seq, outcomes[4].Seq)
 	s.equal("in order", slices.IsSortedFunc(outcomes[4:], func(a, b event) int { return int(a.Seq) - int(b.Seq) }), true)
 	s.awaitCount("JOBS", 1003)
-	for _, e := range value[[]event](p, "addMany", with{"items": items[5:9], "queue": with{"subject": "nowhere"}}) {
+	for _, e := range failing(with{"items": items[5:9], "queue": with{"subject": "nowhere"}}, "4 of 4") {
 		s.contains(e.Error, "needs the subjects nowhere.>")
 	}
 }

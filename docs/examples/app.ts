@@ -1,5 +1,5 @@
-import { connect } from "@nats-io/transport-node";
 import { type JobHandlers, Queue } from "weir-jobs";
+import { connect } from "weir-jobs/node";
 import { cleanUp, type Email, makeInvoice, sendEmail } from "./business.js";
 
 type Jobs = { email: Email; invoice: number; cleanup: null };
@@ -9,9 +9,7 @@ const handlers: JobHandlers<Jobs> = {
   cleanup: () => cleanUp(),
 };
 
-const servers = process.env.NATS_URL?.split(",");
-const timers = { pingInterval: 5000, timeout: 2000 };
-const nc = await connect({ servers, maxReconnectAttempts: -1, ...timers });
+const nc = await connect({ servers: process.env.NATS_URL?.split(",") });
 const queue = await Queue.declare<Jobs>(nc, "shop");
 const worker = await queue.work(handlers, { concurrency: 10 });
 process.once("SIGTERM", () => worker.stop().finally(() => nc.close()));

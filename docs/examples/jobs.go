@@ -42,8 +42,7 @@ func main() {
 	defer stop()
 	host, _ := os.Hostname()
 	name := fmt.Sprintf("worker-%s-%d", host, os.Getpid())
-	nc, err := nats.Connect(os.Getenv("NATS_URL"), nats.Name(name),
-		nats.MaxReconnects(-1), nats.PingInterval(5*time.Second))
+	nc, err := jobs.Connect(ctx, os.Getenv("NATS_URL"), nats.Name(name))
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -3,8 +3,8 @@
 import { hostname } from "node:os";
 import { unescape } from "node:querystring";
 import { setTimeout as sleep } from "node:timers/promises";
-import { connect } from "@nats-io/transport-node";
 import { Queue } from "weir-jobs";
+import { connect } from "weir-jobs/node";
 
 // work does one job. This example takes some seconds, and fails if the job says so.
 async function work({ subject, data, signal }) {
@@ -19,8 +19,7 @@ const inURL = /([^/,:\s]+)(?::([^/,]*))?@/g;
 const [, user, pass] = inURL.exec(process.env.NATS_URL ?? "")?.map((s) => s && unescape(s)) ?? [];
 const login = pass === undefined ? { token: user } : { user, pass };
 const servers = process.env.NATS_URL?.replace(inURL, "").split(",");
-const timers = { pingInterval: 5000, timeout: 2000 };
-const nc = await connect({ servers, ...login, name, maxReconnectAttempts: -1, ...timers });
+const nc = await connect({ servers, ...login, name });
 
 const worker = await new Queue(nc).work({ "": work }); // for jobs of any kind
 for (const signal of ["SIGTERM", "SIGINT"]) {

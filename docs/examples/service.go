@@ -29,8 +29,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/nats-io/nats.go"
-
 	"weir/jobs"
 )
 
@@ -57,7 +55,7 @@ func main() {
 func run() error {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	defer stop()
-	nc, err := nats.Connect(os.Getenv("NATS_URL"), nats.MaxReconnects(-1), nats.PingInterval(5*time.Second))
+	nc, err := jobs.Connect(ctx, os.Getenv("NATS_URL"))
 	if err != nil {
 		return err
 	}
@@ -158,7 +156,7 @@ func (s service) addMail(r *http.Request) (any, error) {
 	if to == "" || !idSyntax.MatchString(id) {
 		return nil, fmt.Errorf("to or id %w", errInvalid)
 	}
-	added, err := send.Add(r.Context(), s.mail, Email{to}, jobs.AddOptions{JobID: id})
+	added, err := send.Add(r.Context(), s.mail, Email{to}, jobs.AddOptions{IdempotencyKey: id})
 	return object{"ref": added.Ref}, err
 }
 

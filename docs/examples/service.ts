@@ -11,15 +11,13 @@
 import { once } from "node:events";
 import { createServer, type IncomingMessage } from "node:http";
 import { setTimeout as sleep } from "node:timers/promises";
-import { connect } from "@nats-io/transport-node";
 import { JobFailedError, PermanentError, Queue } from "weir-jobs";
 import type { RunningJob } from "weir-jobs";
+import { connect } from "weir-jobs/node";
 
 type Email = { to: string };
 
-const servers = process.env.NATS_URL?.split(",");
-const timers = { pingInterval: 5000, timeout: 2000 };
-const nc = await connect({ servers, maxReconnectAttempts: -1, ...timers });
+const nc = await connect({ servers: process.env.NATS_URL?.split(",") });
 
 const mail = await Queue.declare<{ send: Email }>(nc, "mail", {
   attempts: 8,
@@ -75,8 +73,12 @@ async function answer(request: IncomingMessage): Promise<[number, unknown]> {
 
   switch (`${request.method} ${url.pathname}`) {
     case "POST /mails": {
-      const jobId = text("id", /^[\w-]{1,100}$/);
-      const { ref } = await mail.add("send", { to: text("to") }, { jobId });
+      const idempotencyKey = text("id", /^[\w-]{1,100}$/);
+      const { ref } = await mail.add(
+        "send",
+        { to: text("to") },
+        { idempotencyKey },
+      );
       return [202, { ref }];
     }
     case "POST /quotes": {

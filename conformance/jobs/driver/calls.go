@@ -14,23 +14,23 @@ import (
 
 // command has the options of all calls. Its times are in milliseconds.
 type command struct {
-	ID                              int
-	Call, Kind, Name, Key, Tenant   string
-	Cron, Zone, JobID, Priority     string
-	Ref, From                       string
-	State                           jobs.State
-	Data                            json.RawMessage
-	Headers                         jobs.Headers
-	Kinds                           []string
-	Queue                           jobs.Config
-	Items                           []command
-	Delay, At, Every, Timeout       int64
-	StopTimeout                     int64
-	Concurrency, Prefetch           int
-	Attempts, Limit, Count          int
-	Track, SkipUnfinished, Repeats  bool
-	Cancellable, Hooked, AllTenants bool
-	ByKind                          map[string]struct {
+	ID                                   int
+	Call, Kind, Name, Key, Tenant        string
+	Cron, Zone, IdempotencyKey, Priority string
+	Ref, From                            string
+	State                                jobs.State
+	Data                                 json.RawMessage
+	Headers                              jobs.Headers
+	Kinds                                []string
+	Queue                                jobs.Config
+	Items                                []command
+	Delay, At, Every, Timeout            int64
+	StopTimeout                          int64
+	Concurrency, Prefetch                int
+	Attempts, Limit, Count               int
+	Track, SkipUnfinished, Repeats       bool
+	Cancellable, Hooked, AllTenants      bool
+	ByKind                               map[string]struct {
 		Attempts   int
 		RetryAfter []int64
 		Timeout    int64
@@ -44,7 +44,7 @@ type command struct {
 
 func (c command) addOptions() jobs.AddOptions {
 	o := jobs.AddOptions{
-		Key: c.Key, Tenant: c.Tenant, Delay: ms(c.Delay), JobID: c.JobID, Priority: c.Priority,
+		Key: c.Key, Tenant: c.Tenant, Delay: ms(c.Delay), IdempotencyKey: c.IdempotencyKey, Priority: c.Priority,
 		Attempts: c.Attempts, Track: c.Track, Headers: c.Headers,
 	}
 	if c.At != 0 {
@@ -71,6 +71,11 @@ func (d *driver) queue(c command) *jobs.Queue {
 // call puts its results into e.
 func (d *driver) call(c command, e event) (err error) {
 	ctx, q, kind := context.Background(), d.queue(c), jobs.Kind[json.RawMessage](c.Kind)
+	if c.Timeout > 0 { // the call work does not take this context
+		var cancel func()
+		ctx, cancel = context.WithTimeout(ctx, ms(c.Timeout))
+		defer cancel()
+	}
 	switch c.Call {
 	case "declare", "open":
 		return d.declare(ctx, c)
@@ -79,7 +84,7 @@ func (d *driver) call(c command, e event) (err error) {
 		e["seq"], e["duplicate"], e["ref"] = added.Seq, added.Duplicate, added.Ref
 		return err
 	case "addMany":
-		e["value"] = addMany(ctx, q, kind, c.Items)
+		e["value"], err = addMany(ctx, q, kind, c.Items)
 	case "burst":
 		e["value"] = burst(ctx, q, kind, c.Count)
 	case "repeat":
@@ -105,6 +110,10 @@ func (d *driver) call(c command, e event) (err error) {
 		close(d.released)
 	case "reconnect":
 		return d.nc.ForceReconnect()
+	case "reconnects":
+		e["value"] = d.nc.Stats().Reconnects
+	case "waitMany":
+		e["value"] = waitMany(ctx, q, c)
 	case "close":
 		d.nc.Close()
 	default:
@@ -137,8 +146,6 @@ func administer(ctx context.Context, q *jobs.Queue, c command) (any, error) {
 		}
 		return info, err
 	case "wait":
-		ctx, cancel := context.WithTimeout(ctx, cmp.Or(ms(c.Timeout), time.Hour))
-		defer cancel()
 		var output json.RawMessage
 		err := q.Wait(ctx, c.Ref, &output)
 		return output, err
@@ -166,12 +173,12 @@ func administer(ctx context.Context, q *jobs.Queue, c command) (any, error) {
 	return nil, errors.New("no such call: " + c.Call)
 }
 
-func addMany(ctx context.Context, q *jobs.Queue, kind jobs.Kind[json.RawMessage], commands []command) (events []event) {
+func addMany(ctx context.Context, q *jobs.Queue, kind jobs.Kind[json.RawMessage], commands []command) (events []event, _ error) {
 	var items []jobs.Item[json.RawMessage]
 	for _, c := range commands {
 		items = append(items, jobs.Item[json.RawMessage]{Data: c.Data, Options: c.addOptions()})
 	}
-	outcomes, _ := kind.AddMany(ctx, q, items) // each has its own error
+	outcomes, err := kind.AddMany(ctx, q, items)
 	for _, o := range outcomes {
 		e := event{"seq": o.Seq, "duplicate": o.Duplicate, "ref": o.Ref}
 		if o.Err != nil {
@@ -179,7 +186,7 @@ func addMany(ctx context.Context, q *jobs.Queue, kind jobs.Kind[json.RawMessage]
 		}
 		events = append(events, e)
 	}
-	return events
+	return events, err
 }
 
 // burst adds jobs all at once, and counts those that have failed.
@@ -195,6 +202,22 @@ func burst(ctx context.Context, q *jobs.Queue, kind jobs.Kind[json.RawMessage], 
 	}
 	adding.Wait()
 	return failed.Load()
+}
+
+// waitMany waits for a job many times at once, and sums up the lengths of the outputs.
+func waitMany(ctx context.Context, q *jobs.Queue, c command) int64 {
+	var waiting sync.WaitGroup
+	var sum atomic.Int64
+	for range c.Count {
+		waiting.Go(func() {
+			var output string
+			if q.Wait(ctx, c.Ref, &output) == nil {
+				sum.Add(int64(len(output)))
+			}
+		})
+	}
+	waiting.Wait()
+	return sum.Load()
 }
 
 func listRepeats(ctx context.Context, q *jobs.Queue) ([]jobs.Repeat, error) {

@@ -37,18 +37,12 @@ var classes = map[string]error{
 }
 
 func main() {
-	options := []nats.Option{
-		nats.UserInfo(os.Getenv("NATS_USER"), "secret"), nats.CustomInboxPrefix("own"),
-		nats.MaxReconnects(-1), nats.ReconnectWait(100 * time.Millisecond), nats.DontRandomize(),
-	}
-	if os.Getenv("PINGS") != "" {
-		options = append(options, nats.PingInterval(5*time.Second))
-	}
-	nc, err := nats.Connect(os.Getenv("NATS_URL"), options...)
+	nc, err := connect()
+	d := &driver{nc: nc, released: make(chan struct{})}
 	if err != nil {
+		d.say(event{"type": "unconnected", "error": err.Error()})
 		log.Fatal(err)
 	}
-	d := &driver{nc: nc, released: make(chan struct{})}
 	d.working, d.stop = context.WithCancel(context.Background())
 	for in := json.NewDecoder(os.Stdin); in.More(); {
 		var c command
@@ -57,6 +51,19 @@ func main() {
 		}
 		go d.answer(c)
 	}
+}
+
+func connect() (*nats.Conn, error) {
+	options := []nats.Option{nats.UserInfo(os.Getenv("NATS_USER"), "secret"), nats.CustomInboxPrefix("own"), nats.DontRandomize()}
+	if os.Getenv("CONNECT") != "" {
+		options = append(options, nats.ReconnectWait(10*time.Millisecond), nats.ReconnectJitter(0, 0))
+		return jobs.Connect(context.Background(), os.Getenv("NATS_URL"), options...)
+	}
+	options = append(options, nats.MaxReconnects(-1), nats.ReconnectWait(100*time.Millisecond))
+	if os.Getenv("PINGS") != "" {
+		options = append(options, nats.PingInterval(5*time.Second))
+	}
+	return nats.Connect(os.Getenv("NATS_URL"), options...)
 }
 
 func (d *driver) answer(c command) {

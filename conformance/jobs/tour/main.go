@@ -65,7 +65,7 @@ func run(ctx context.Context, job *jobs.Job[string]) error {
 func add(ctx context.Context, q *jobs.Queue) {
 	must(task.Add(ctx, q, "low", jobs.AddOptions{Priority: "low"}))
 	must(task.Add(ctx, q, "high", jobs.AddOptions{Priority: "high", Key: "k", Track: true}))
-	must(task.AddMany(ctx, q, []jobs.Item[string]{{Data: "normal", Options: jobs.AddOptions{Priority: "normal", JobID: "i"}}}))
+	must(task.AddMany(ctx, q, []jobs.Item[string]{{Data: "normal", Options: jobs.AddOptions{Priority: "normal", IdempotencyKey: "i"}}}))
 	must(task.Add(ctx, q, "later", jobs.AddOptions{Key: "later", Delay: time.Hour}))
 	check(task.Repeat(ctx, q, "hourly", "hourly", jobs.RepeatOptions{Every: time.Hour, SkipUnfinished: true}))
 }

@@ -3,6 +3,7 @@ import { once } from "node:events";
 import { createInterface } from "node:readline";
 import { connect } from "@nats-io/transport-node";
 import * as weir from "weir-jobs";
+import { connect as connectForJobs } from "weir-jobs/node";
 import { handle, isScript, releasing, say, type Script } from "./handler.js";
 
 interface Command
@@ -18,7 +19,8 @@ interface Command
   options?: object;
   kind: string;
   name: string;
-  data: Script;
+  data?: Script;
+  oddData?: string;
   kinds: string[];
   queue?: weir.QueueConfig;
   settings?: weir.Settings;
@@ -34,16 +36,25 @@ interface Command
 type Jobs = Record<string, Script>;
 type Queue = weir.Queue<Jobs>;
 
-const nc = await connect({
+const login = {
   servers: process.env.NATS_URL?.split(","),
   user: process.env.NATS_USER,
   pass: "secret",
-  maxReconnectAttempts: -1,
-  reconnectTimeWait: 100,
   noRandomize: true,
   inboxPrefix: "own",
-  ...(process.env.PINGS ? { pingInterval: 5000, timeout: 2000 } : {}),
+};
+const pings = process.env.PINGS ? { pingInterval: 5000, timeout: 2000 } : {};
+const connecting = process.env.CONNECT
+  ? connectForJobs({ ...login, reconnectTimeWait: 10, reconnectJitter: 0 })
+  : connect({ ...login, ...pings, maxReconnectAttempts: -1, reconnectTimeWait: 100 });
+const nc = await connecting.catch((error: Error) => {
+  say({ type: "unconnected", error: error.message });
+  process.exit(1);
 });
+let reconnects = 0;
+void (async () => {
+  for await (const { type } of nc.status()) if (type === "reconnect") reconnects++;
+})();
 const stopping = new AbortController();
 const stopped = once(stopping.signal, "abort");
 let named: Queue | undefined;
@@ -60,7 +71,30 @@ function queueOf(c: Command): Queue {
   return queue;
 }
 
-const addOptions = (c: Command) => c.options ?? { ...c, at: c.at ? new Date(c.at) : undefined };
+/** Returns the options of a call: those fields of its command that have one of the names. */
+function optionsOf(c: Command, names: string): object {
+  const own = Object.entries(c).filter(([name]) => names.split(" ").includes(name));
+  return c.options ?? Object.fromEntries(own);
+}
+
+const common = "tenant priority attempts headers";
+const addOptions = (c: Command) =>
+  optionsOf(
+    Object.assign({}, c, c.at && { at: new Date(c.at) }),
+    `${common} key idempotencyKey delay at track`,
+  );
+
+/** The data that a command cannot carry. */
+const oddData: Record<string, unknown> = {
+  Map: { list: [new Map([[1, 2]])] },
+  Set: new Set([1]),
+  ArrayBuffer: { file: new ArrayBuffer(4) },
+  Uint8Array: { file: new Uint8Array(4) },
+  Error: { error: new Error("lost") },
+  Infinity: { sum: Infinity },
+  undefined: undefined,
+};
+const dataOf = (c: Command) => (c.oddData ? oddData[c.oddData] : (c.data ?? null)) as Script;
 
 async function work(queue: Queue, c: Command) {
   const handlers = Object.fromEntries(c.kinds.map((kind) => [kind, handle]));
@@ -80,7 +114,8 @@ async function work(queue: Queue, c: Command) {
     }
   };
   const byKind = Object.fromEntries(limits);
-  const options = { ...c, onError, byKind, hook: c.hooked ? hook : undefined };
+  const own = optionsOf(c, "concurrency timeout prefetch cancellable");
+  const options = { ...own, onError, byKind, hook: c.hooked ? hook : undefined };
   const worker = await queue.work(handlers, options);
   await Promise.race([stopped, nc.closed()]);
   return worker.stop({ stopTimeout: c.stopTimeout });
@@ -92,17 +127,22 @@ async function call(c: Command): Promise<unknown> {
     case "declare":
       return void (named = await weir.Queue.declare<Jobs>(nc, c.name, c.settings ?? {}));
     case "open":
-      return void (named = await weir.Queue.open<Jobs>(nc, c.name));
+      return void (named = await weir.Queue.open<Jobs>(nc, c.name, c.options));
     case "add":
-      return queue.add(c.kind, c.data, addOptions(c));
+      return queue.add(c.kind, dataOf(c), addOptions(c));
     case "repeat":
-      return queue.repeat(c.name, c.kind, c.data, c);
+      return queue.repeat(
+        c.name,
+        c.kind,
+        dataOf(c),
+        optionsOf(c, `${common} every cron zone skipUnfinished`),
+      );
     case "remove":
-      return { removed: await queue.removeRepeat(c.name, c.options ?? c) };
+      return { removed: await queue.removeRepeat(c.name, optionsOf(c, "tenant")) };
     case "removeDelayed":
-      return { removed: await queue.removeDelayed(c.kind, c.key ?? "", c.options ?? c) };
+      return { removed: await queue.removeDelayed(c.kind, c.key ?? "", optionsOf(c, "tenant")) };
     case "ref":
-      return { ref: queue.ref(c.kind, c) };
+      return { ref: queue.ref(c.kind, optionsOf(c, "tenant key idempotencyKey")) };
     case "subject":
       return { subject: queue.subject(c.kind, c.tenant) };
     case "work":
@@ -122,16 +162,24 @@ async function call(c: Command): Promise<unknown> {
 async function callForValue(queue: Queue, c: Command): Promise<unknown> {
   switch (c.call) {
     case "addMany": {
-      const items = c.items.map((item) => ({ data: item.data, options: addOptions(item) }));
-      const outcomes = await queue.addMany(c.kind, items);
-      return outcomes.map((o) => (o.status === "fulfilled" ? o.value : { error: `${o.reason}` }));
+      const items = c.items.map((item) => ({ data: dataOf(item), options: addOptions(item) }));
+      return eventsOf(await queue.addMany(c.kind, items));
     }
     case "burst": {
       const adds = Array.from({ length: c.count }, () => queue.add(c.kind, {}));
       return (await Promise.allSettled(adds)).filter((o) => o.status === "rejected").length;
     }
     case "wait":
-      return queue.wait(c.ref, { signal: c.timeout ? AbortSignal.timeout(c.timeout) : undefined });
+      return queue.wait(
+        c.ref,
+        c.options ?? { signal: c.timeout ? AbortSignal.timeout(c.timeout) : undefined },
+      );
+    case "waitMany": {
+      const waits = Array.from({ length: c.count }, () => queue.wait<string>(c.ref));
+      return (await Promise.all(waits)).reduce((sum, output) => sum + output.length, 0);
+    }
+    case "reconnects":
+      return reconnects;
     case "removeJob":
       return queue.remove(c.ref);
     case "get":
@@ -139,12 +187,12 @@ async function callForValue(queue: Queue, c: Command): Promise<unknown> {
     case "retry":
       return queue[c.call](c.ref);
     case "list":
-      return queue.list(c.state, c);
+      return queue.list(c.state, optionsOf(c, "tenant kind limit from"));
     case "retryAll":
       return queue.retryAll(c.state);
     case "clear":
     case "clearDead":
-      return queue[c.call](c);
+      return queue[c.call](optionsOf(c, "tenant allTenants repeats"));
     case "repeats":
     case "count":
     case "pause":
@@ -153,6 +201,9 @@ async function callForValue(queue: Queue, c: Command): Promise<unknown> {
   }
   throw new Error(`no such call: ${c.call}`);
 }
+
+const eventsOf = (outcomes: PromiseSettledResult<weir.Added>[]) =>
+  outcomes.map((o) => (o.status === "fulfilled" ? o.value : { error: `${o.reason}` }));
 
 /** Returns the class of an error that a program can tell apart. */
 function classOf(error: Error): string | undefined {
@@ -174,6 +225,7 @@ for await (const line of createInterface(process.stdin)) {
         error: error.message,
         unknown: error instanceof weir.UnknownOutcomeError,
         class: classOf(error),
+        value: error instanceof weir.AddManyError ? eventsOf(error.outcomes) : undefined,
       }),
   );
 }

@@ -36,9 +36,8 @@ async function task(job: RunningJob<string>) {
 async function add() {
   await q.add("task", "low", { priority: "low" });
   await q.add("task", "high", { priority: "high", key: "k", track: true });
-  const options = { priority: "normal", jobId: "i" };
-  const [outcome] = await q.addMany("task", [{ data: "normal", options }]);
-  if (outcome.status === "rejected") throw outcome.reason;
+  const options = { priority: "normal", idempotencyKey: "i" };
+  await q.addMany("task", [{ data: "normal", options }]);
   await q.add("task", "later", { key: "later", delay: 3600_000 });
   await q.repeat("hourly", "task", "hourly", { every: 3600_000, skipUnfinished: true });
 }

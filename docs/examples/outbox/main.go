@@ -19,8 +19,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
-	"github.com/nats-io/nats.go"
-
 	"weir/jobs"
 )
 
@@ -59,7 +57,7 @@ func order(ctx context.Context, db *pgxpool.Pool, customer, item string) error {
 }
 
 func relay(ctx context.Context, db *pgxpool.Pool) error {
-	nc, err := nats.Connect(os.Getenv("NATS_URL"), nats.MaxReconnects(-1), nats.PingInterval(5*time.Second))
+	nc, err := jobs.Connect(ctx, os.Getenv("NATS_URL"))
 	if err != nil {
 		return err
 	}

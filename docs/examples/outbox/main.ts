@@ -6,9 +6,9 @@
 // It needs outbox.sql, and this table:
 //
 //   CREATE TABLE orders (customer text, item text, PRIMARY KEY (customer, item));
-import { connect } from "@nats-io/transport-node";
 import pg from "pg";
 import { Queue } from "weir-jobs";
+import { connect } from "weir-jobs/node";
 import { addInTx, relay } from "./outbox.js";
 
 const db = new pg.Pool({
@@ -39,9 +39,7 @@ async function order(customer: string, item: string): Promise<void> {
 async function runRelay(): Promise<void> {
   const stop = new AbortController();
   process.once("SIGTERM", () => stop.abort());
-  const servers = process.env.NATS_URL?.split(",");
-  const timers = { pingInterval: 5000, timeout: 2000 };
-  const nc = await connect({ servers, maxReconnectAttempts: -1, ...timers });
+  const nc = await connect({ servers: process.env.NATS_URL?.split(",") });
   const queue = await Queue.declare(nc, "mail", { duplicateWindow: 600_000 });
   await relay(db, "mail", queue, stop.signal);
   await nc.close();

@@ -87,7 +87,7 @@ func move(ctx context.Context, db *pgxpool.Pool, name string, queue *jobs.Queue)
 	for i, r := range rows {
 		adding.Go(func() {
 			// The id makes a second add of this row a duplicate, which is no error.
-			options := jobs.AddOptions{JobID: r.ID, Tenant: r.Tenant}
+			options := jobs.AddOptions{IdempotencyKey: r.ID, Tenant: r.Tenant}
 			_, errs[i] = jobs.Kind[json.RawMessage](r.Kind).Add(ctx, queue, []byte(r.Data), options)
 		})
 	}

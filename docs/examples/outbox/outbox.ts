@@ -70,7 +70,10 @@ async function move(db: Pool, name: string, queue: Queue): Promise<number> {
     rows.map(async ({ id, tenant, kind, data }) => {
       try {
         // The id makes a second add of this row a duplicate, which is no error.
-        await queue.add(kind, parseExactly(data), { jobId: id, tenant });
+        await queue.add(kind, parseExactly(data), {
+          idempotencyKey: id,
+          tenant,
+        });
         stored.push(id);
       } catch (error) {
         failed.push(id);
@@ -89,7 +92,9 @@ const stringOrNumber = /"[^"\\]*(?:\\.[^"\\]*)*"|(-?\d[\d.e+-]*)/gi;
 function parseExactly(json: string): unknown {
   for (const [, number] of json.matchAll(stringOrNumber)) {
     if (number && digitsOf(number) !== digitsOf(String(Number(number)))) {
-      throw new Error(`JavaScript would round the number ${number}: write it as text`);
+      throw new Error(
+        `JavaScript would round the number ${number}: write it as text`,
+      );
     }
   }
   return JSON.parse(json);

@@ -1,11 +1,11 @@
 // This program carries a trace of OpenTelemetry from the adder of a job to its
 // handler. "add" adds a job, and "work" runs jobs. Both print their spans.
 import { once } from "node:events";
-import { connect } from "@nats-io/transport-node";
 import { context, propagation, ROOT_CONTEXT, trace } from "@opentelemetry/api";
 import { type Span, SpanKind, SpanStatusCode } from "@opentelemetry/api";
 import * as sdk from "@opentelemetry/sdk-trace-node";
 import { type AddHook, Queue, type RunningJob } from "weir-jobs";
+import { connect } from "weir-jobs/node";
 
 const exporter = new sdk.ConsoleSpanExporter(); // put your exporter here
 const spanProcessors = [new sdk.BatchSpanProcessor(exporter)];
@@ -54,9 +54,7 @@ const command = process.argv[2];
 if (command !== "add" && command !== "work") {
   throw new Error("usage: main.ts add | main.ts work");
 }
-const servers = process.env.NATS_URL?.split(",");
-const timers = { pingInterval: 5000, timeout: 2000 };
-const nc = await connect({ servers, maxReconnectAttempts: -1, ...timers });
+const nc = await connect({ servers: process.env.NATS_URL?.split(",") });
 const queue = await Queue.declare<{ email: string }>(nc, "mail");
 if (command === "add") {
   await queue.withAddHook(traceAdd).add("email", "ada@example.com");

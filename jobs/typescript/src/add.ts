@@ -1,5 +1,7 @@
-import { type Entry, Line } from "./bundle.js";
-import { asOptions, checkOption } from "./options.js";
+import { type Added, type Entry, Line } from "./bundle.js";
+import { reasonOf } from "./failure.js";
+import { jsonOf } from "./json.js";
+import { checkOptions, type OptionTypes } from "./options.js";
 import { Ref } from "./ref.js";
 import type { Requests } from "./requests.js";
 import { token, tokensOf } from "./subjects.js";
@@ -32,24 +34,28 @@ export interface AddOptions extends CommonOptions {
   at?: Date;
   /**
    * Makes it safe to repeat the call. Within the queue's duplicate window, add adds no second job
-   * with the same tenant, kind and id, even if the first is done.
+   * with the same tenant, kind and idempotencyKey, even if the first is done or removed.
    */
-  jobId?: string;
+  idempotencyKey?: string;
   /** Keeps the job's progress and output, so that wait can be called. */
   track?: boolean;
 }
 
-/** The outcome of add. */
-export interface Added {
-  /** The number by which weir jobs knows the job now; 0 for a duplicate. */
-  seq: number;
-  /** The key or the id was taken, so nothing was added. */
-  duplicate: boolean;
-  /**
-   * Names the job until its end, for calls such as get, wait and cancel. For a duplicate, it names
-   * the earlier job, unless that has the same jobId and another key.
-   */
-  ref: string;
+/** addMany fails with this if a job was not stored, or may not have been. The others are stored. */
+export class AddManyError extends Error {
+  override name = "AddManyError";
+  /** Has for each item what add would have returned or thrown. */
+  readonly outcomes: PromiseSettledResult<Added>[];
+
+  constructor(outcomes: PromiseSettledResult<Added>[]) {
+    const failed = outcomes.filter((outcome) => outcome.status === "rejected");
+    const cause: unknown = failed[0]?.reason;
+    const first = cause instanceof Error ? cause.message : reasonOf(cause);
+    super(`${failed.length} of ${outcomes.length} jobs have failed, the first with: ${first}`, {
+      cause,
+    });
+    this.outcomes = outcomes;
+  }
 }
 
 /** One job for addMany. */
@@ -77,34 +83,41 @@ export interface Adding {
 /** Runs around each add, and around each job of addMany. next stores the job. */
 export type AddHook = (job: Adding, next: () => Promise<Added>) => Promise<Added>;
 
-export function refOfOptions(kind: string, { tenant, key, jobId }: AddOptions): Ref {
-  checkOption("tenant", tenant, "text");
-  checkOption("key", key, "text");
-  checkOption("jobId", jobId, "text");
-  const keyToken = key ? token(key) : "";
-  const id = jobId ? token(jobId) : "";
-  return new Ref(tenant ? token(tenant) : "default", token(kind), keyToken, id);
-}
+/** The options that name a job. */
+export type RefOptions = Pick<AddOptions, "tenant" | "key" | "idempotencyKey">;
 
-/** Checks the types of the options that a job and a repeated job have in common. */
-export function commonOf({ priority, attempts, headers }: CommonOptions) {
-  checkOption("priority", priority, "text");
-  checkOption("attempts", attempts, "a whole number from 0");
-  checkOption("headers", headers, "an object");
-  return { priority, attempts, headers };
+export const refTypes = { tenant: "text", key: "text", idempotencyKey: "text" } as const;
+
+export const commonTypes: OptionTypes<CommonOptions> = {
+  tenant: "text",
+  priority: 'the name of a priority, such as "high"',
+  attempts: "a whole number from 1",
+  headers: "an object",
+};
+
+const addTypes: OptionTypes<AddOptions> = {
+  ...commonTypes,
+  ...refTypes,
+  delay: "a finite number",
+  at: "a valid Date",
+  track: "true or false",
+};
+
+const itemTypes: OptionTypes<Item<unknown>> = { data: "anything", options: "an object" };
+
+export function refOfOptions(kind: string, { tenant, key, idempotencyKey }: RefOptions): Ref {
+  const keyToken = key ? token(key) : "";
+  const id = idempotencyKey ? token(idempotencyKey) : "";
+  return new Ref(tenant ? token(tenant) : "default", token(kind), keyToken, id);
 }
 
 /** Returns the line of options in a bundle, which is empty for a plain job. */
 function lineOf(options: AddOptions): string {
-  const { key, jobId, delay, at, track } = options;
-  checkOption("key", key, "text");
-  checkOption("jobId", jobId, "text");
-  checkOption("delay", delay, "a finite number");
-  checkOption("at", at, "a valid Date");
-  checkOption("track", track, "true or false");
-  if (key || jobId) token(`${key} ${jobId}`); // throws for half of a character
-  const own = { key, id: jobId, delay: delay && Math.ceil(delay), at, track };
-  const line = JSON.stringify({ ...own, ...commonOf(options) });
+  checkOptions(options, addTypes);
+  const { key, idempotencyKey: id, at, track, priority, attempts, headers } = options;
+  if (key || id) token(`${key} ${id}`); // throws for half of a character
+  const delay = options.delay && Math.ceil(options.delay);
+  const line = JSON.stringify({ key, id, delay, at, track, priority, attempts, headers });
   return line === "{}" ? "" : line;
 }
 
@@ -114,9 +127,9 @@ function entryOf(
   { data, options }: Item<unknown>,
   settle: Entry["settle"],
 ): Entry {
-  const line = options === undefined ? "" : lineOf(asOptions(options));
+  const line = options === undefined ? "" : lineOf(options);
   const subject = q.jobAPI("USE.ADD") + tokensOf(options?.tenant, kind);
-  return { subject, options: line, data: JSON.stringify(data) ?? "null", settle };
+  return { subject, options: line, data: jsonOf(data), settle };
 }
 
 /** Gives a job to the line of a batch, or else to that of its tenant and kind. */
@@ -129,11 +142,30 @@ export function add(q: Requests, kind: string, item: Item<unknown>, batch?: Line
   });
 }
 
+export async function addMany(
+  q: Requests,
+  hook: AddHook | undefined,
+  kind: string,
+  items: readonly Item<unknown>[],
+): Promise<PromiseFulfilledResult<Added>[]> {
+  if (!Array.isArray(items)) throw new TypeError("addMany takes a kind and a list of items");
+  for (const item of items) {
+    const hasData = typeof item === "object" && item !== null && "data" in item;
+    if (!hasData) throw new TypeError("each item has to be an object with data");
+    checkOptions<Item<unknown>>(item, itemTypes);
+  }
+  const batch = new Line(q);
+  const outcomes = await (hook
+    ? Promise.allSettled(items.map((item) => addWithHook(q, hook, kind, item, batch)))
+    : addPlain(q, kind, items, batch));
+  if (outcomes.every((outcome) => outcome.status === "fulfilled")) return outcomes;
+  throw new AddManyError(outcomes);
+}
+
 /** Takes no promise for each job, which would cost more than all else. */
-export function addMany(q: Requests, kind: string, items: readonly Item<unknown>[]) {
+function addPlain(q: Requests, kind: string, items: readonly Item<unknown>[], batch: Line) {
   return new Promise<PromiseSettledResult<Added>[]>((end) => {
     const outcomes = new Array<PromiseSettledResult<Added>>(items.length);
-    const batch = new Line(q);
     let open = items.length;
     if (open === 0) end(outcomes);
     items.forEach((item, i) => {
@@ -157,8 +189,7 @@ export async function addWithHook(
   { data, options = {} }: Item<unknown>,
   batch?: Line,
 ): Promise<Added> {
-  const { tenant, key, headers } = asOptions(options);
-  checkOption("headers", headers, "an object");
+  const { tenant, key, headers } = checkOptions(options, addTypes);
   const names = { tenant: tenant || "default", kind, key: key ?? "" };
   const job: Adding = { ...names, data, headers: { ...headers } };
   return hook(job, () =>

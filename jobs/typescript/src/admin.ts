@@ -68,14 +68,11 @@ export async function retryAll(q: Requests, state: string): Promise<number> {
 
 /** Deletes the unfinished jobs, or those in a state. */
 export async function clear(q: Requests, options: ClearOptions = {}, state?: "dead") {
-  checkOptions(options, { tenant: "text", allTenants: "true or false", repeats: "true or false" });
-  const { tenant, allTenants } = options;
-  const body = {
-    tenant,
-    all_tenants: allTenants,
-    repeats: state ? undefined : options.repeats,
-    state,
-  };
+  const types = { tenant: "text", allTenants: "true or false" } as const;
+  if (state) checkOptions<ClearDeadOptions>(options, types);
+  else checkOptions(options, { ...types, repeats: "true or false" });
+  const { tenant, allTenants, repeats } = options;
+  const body = { tenant, all_tenants: allTenants, repeats, state };
   let cleared = 0;
   for await (const changed of changeAll(q, "ADMIN.CLEAR", body)) cleared += changed;
   return cleared;

@@ -1,4 +1,4 @@
-import type { State } from "./info.js";
+import type { Described } from "./info.js";
 
 /** The codes of the server's errors that the library acts on. */
 export const codes = {
@@ -29,37 +29,6 @@ export interface QueueInfo {
   pauses_retries?: boolean;
   tells_cancels?: boolean;
   warnings?: string[];
-}
-
-/** A job or a repeat in the server's answer. */
-export interface Described {
-  ref: string;
-  state: State;
-  seq: number;
-  time: string;
-  tenant?: string;
-  kind?: string;
-  key?: string;
-  id?: string;
-  headers?: Record<string, string>;
-  priority?: string;
-  attempts?: number;
-  reason?: string;
-  stack?: string;
-  due?: string;
-  tracked?: boolean;
-  data?: unknown;
-  progress?: unknown;
-  output?: unknown;
-  /** The fields that have not fitted. */
-  omitted?: string[];
-  repeat?: {
-    name: string;
-    every?: number;
-    cron?: string;
-    zone?: string;
-    skip_unfinished?: boolean;
-  };
 }
 
 type Counted = "waiting" | "delayed" | "running" | "retrying" | "given_up" | "dead" | "ended";

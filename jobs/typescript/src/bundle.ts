@@ -1,5 +1,4 @@
 import { nuid } from "@nats-io/nats-core";
-import type { Added } from "./add.js";
 import { RefusedError } from "./answer.js";
 import { Link } from "./link.js";
 import type { Message, Requests } from "./requests.js";
@@ -7,6 +6,19 @@ import type { Message, Requests } from "./requests.js";
 const maxBundle = 1000;
 // This bounds a bundle of several jobs, so that answers keep coming on a thin line.
 const bundleSize = 256 << 10;
+
+/** The outcome of add. */
+export interface Added {
+  /** The number by which weir jobs knows the job now; 0 for a duplicate. */
+  seq: number;
+  /** The key or the idempotencyKey was taken, so nothing was added. */
+  duplicate: boolean;
+  /**
+   * Names the job until its end, for calls such as get, wait and cancel. For a duplicate, it names
+   * the earlier job, unless that has the same idempotencyKey and another key.
+   */
+  ref: string;
+}
 
 /** A job on its way into the queue. */
 export interface Entry {
@@ -24,6 +36,8 @@ const sizeOf = (e: Entry) => e.data.length + 3 * e.options.length + e.subject.le
  * calls of add with one tenant and kind share another.
  */
 export class Line {
+  /** The lines of add that have jobs. */
+  private static readonly all = new WeakMap<Link, Map<string, Line>>();
   private waiting: Entry[] = [];
   /** The place of the first job in waiting that is in no bundle yet. */
   private next = 0;
@@ -34,10 +48,13 @@ export class Line {
   ) {}
 
   static shared(q: Requests, subject: string): Line {
-    const { lines } = q.link;
+    const lines = Line.all.get(q.link) ?? new Map<string, Line>();
     const key = q.layout ? `${subject} ${q.layout}` : subject;
     let line = lines.get(key);
-    if (!line) lines.set(key, (line = new Line(q, () => lines.delete(key))));
+    if (!line) {
+      line = new Line(q, () => lines.delete(key));
+      Line.all.set(q.link, lines.set(key, line));
+    }
     return line;
   }
 
@@ -50,7 +67,10 @@ export class Line {
     let began = Date.now();
     let known = this.waiting.length; // these jobs have waited since began
     while (this.next < this.waiting.length) {
-      if (this.next >= known) [began, known] = [Date.now(), this.waiting.length];
+      if (this.next >= known) {
+        began = Date.now();
+        known = this.waiting.length;
+      }
       const entries = this.cut();
       const lines = entries.map(({ options, data }) => `${options}\n${data}\n`);
       const m = this.q.message(entries[0]?.subject ?? "", `${nuid.next()}\n${lines.join("")}`);
@@ -59,9 +79,11 @@ export class Line {
       void this.send(entries, m, began, places);
       if (this.next < this.waiting.length / 2) continue;
       known -= this.next; // so that a line that is never empty does not grow
-      [this.waiting, this.next] = [this.waiting.slice(this.next), 0];
+      this.waiting = this.waiting.slice(this.next);
+      this.next = 0;
     }
-    [this.waiting, this.next] = [[], 0];
+    this.waiting = [];
+    this.next = 0;
     this.onEmpty?.();
   }
 

@@ -1,8 +1,10 @@
 // Adds, runs and administers the jobs of Weir's queues, on a connection of the stock NATS client.
 // The Go library in the folder above has the same design, and conformance/jobs tests both.
-export type { Added, AddHook, Adding, AddOptions, Item } from "./add.js";
+export { AddManyError } from "./add.js";
+export type { AddHook, Adding, AddOptions, Item } from "./add.js";
 export { JobRunningError } from "./admin.js";
 export type { ClearDeadOptions, ClearOptions } from "./admin.js";
+export type { Added } from "./bundle.js";
 export type { OpenOptions, Settings } from "./declare.js";
 export { JobCancelledError, PermanentError, PutOffError, RetryError } from "./failure.js";
 export type { End } from "./failure.js";

@@ -1,5 +1,3 @@
-import type { Described } from "./answer.js";
-
 /**
  * Says where a job is.
  *
@@ -53,6 +51,37 @@ export interface JobInfo {
   progress?: unknown;
   /** What its handler has returned. */
   output?: unknown;
+}
+
+/** A job or a repeat in the server's answer. */
+export interface Described {
+  ref: string;
+  state: State;
+  seq: number;
+  time: string;
+  tenant?: string;
+  kind?: string;
+  key?: string;
+  id?: string;
+  headers?: Record<string, string>;
+  priority?: string;
+  attempts?: number;
+  reason?: string;
+  stack?: string;
+  due?: string;
+  tracked?: boolean;
+  data?: unknown;
+  progress?: unknown;
+  output?: unknown;
+  /** The fields that have not fitted. */
+  omitted?: string[];
+  repeat?: {
+    name: string;
+    every?: number;
+    cron?: string;
+    zone?: string;
+    skip_unfinished?: boolean;
+  };
 }
 
 export function infoOf(job: Described): JobInfo {

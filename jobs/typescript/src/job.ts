@@ -22,7 +22,7 @@ export interface RunningJob<T = unknown> {
    * parts of the subject that come from users.
    */
   setResult(subject: string, value: unknown): void;
-  /** The jobId, or a random one; empty for the job of a repeat. */
+  /** The idempotencyKey, or a random one; empty for the job of a repeat. */
   readonly id: string;
   /** As add has returned it. */
   readonly ref: string;

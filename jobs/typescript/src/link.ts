@@ -1,16 +1,23 @@
 import type { Msg, NatsConnection, Status, Subscription } from "@nats-io/nats-core";
-import type { Line } from "./bundle.js";
 
 // This bounds the open requests of a queue. More would only wait in buffers, until they time
 // out and are sent again.
 const maxOpen = 256;
 // A request counts once more for each time that it has this many bytes.
 const sizePerPlace = 8 << 10;
+// It also counts for its largest answer. That keeps all answers within 16 MB, and so below what a
+// server buffers before it ends the connection.
+const answerPerPlace = 64 << 10;
 
 interface Waiting {
   places: number;
   resume: () => void;
   next?: Waiting;
+}
+
+/** The connection has changed since a request was sent. */
+export class LostError extends Error {
+  override message = "the client has reconnected";
 }
 
 /** Gets the job's sequence in a message, or 0. */
@@ -28,15 +35,15 @@ export class Link {
   isHeard = false;
   /** Of the requests that wait for their answers. */
   bytes = 0;
-  /** The lines of add that have jobs. */
-  readonly lines = new Map<string, Line>();
   private free = maxOpen;
   private first?: Waiting;
   private last?: Waiting;
-  private watchers?: Set<(status?: Status) => void>;
+  private readonly watchers = new Set<(status?: Status) => void>();
   private readonly listeners = new Map<string, { sub: Subscription; tell: Set<Listener> }>();
 
-  private constructor(private readonly nc: NatsConnection) {}
+  private constructor(private readonly nc: NatsConnection) {
+    void this.follow();
+  }
 
   static of(nc: NatsConnection, queue: string): Link {
     const links = Link.all.get(nc) ?? new Map<string, Link>();
@@ -45,8 +52,9 @@ export class Link {
     return link;
   }
 
-  static placesFor(data: Uint8Array): number {
-    return Math.min(1 + Math.floor(data.length / sizePerPlace), maxOpen);
+  static placesFor(data: Uint8Array, answerSize = 0): number {
+    const places = 1 + Math.floor(data.length / sizePerPlace + answerSize / answerPerPlace);
+    return Math.min(places, maxOpen);
   }
 
   /** Takes places for a request. It returns a promise if the request has to wait for them. */
@@ -73,14 +81,33 @@ export class Link {
 
   /** Tells of each status of the connection, and of its end without one. It returns its stop. */
   watch(tell: (status?: Status) => void): () => void {
-    if (!this.watchers) void this.follow((this.watchers = new Set()));
     this.watchers.add(tell);
-    return () => this.watchers?.delete(tell);
+    return () => this.watchers.delete(tell);
   }
 
-  private async follow(watchers: Set<(status?: Status) => void>): Promise<void> {
-    for await (const status of this.nc.status()) watchers.forEach((tell) => tell(status));
-    watchers.forEach((tell) => tell());
+  /** Fails at a reconnect, after which no answer can come, and the request can be repeated. */
+  untilReconnect(answer: Promise<Msg>): Promise<Msg> {
+    return new Promise((succeed, fail) => {
+      const stop = this.watch((status) => status?.type === "reconnect" && fail(new LostError()));
+      answer.then(
+        (m) => {
+          stop();
+          succeed(m);
+        },
+        (error: unknown) => {
+          stop();
+          fail(error);
+        },
+      );
+    });
+  }
+
+  private async follow(): Promise<void> {
+    for await (const status of this.nc.status()) {
+      if (status.type === "staleConnection") dropSocket(this.nc);
+      this.watchers.forEach((tell) => tell(status));
+    }
+    this.watchers.forEach((tell) => tell());
   }
 
   /**
@@ -106,6 +133,15 @@ export class Link {
       if (!this.nc.isClosed()) sub.unsubscribe();
     };
   }
+}
+
+/**
+ * The client notices a silent server, but closes its socket only after the last write. With a full
+ * socket, that takes the kernel 15 minutes. No public call cuts it short.
+ */
+function dropSocket(nc: NatsConnection): void {
+  const inner = nc as { protocol?: { transport?: { socket?: { destroy?: () => void } } } };
+  inner.protocol?.transport?.socket?.destroy?.();
 }
 
 function seqOf(m: Msg): number {

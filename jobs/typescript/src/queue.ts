@@ -1,13 +1,13 @@
 import type { NatsConnection } from "@nats-io/nats-core";
-import type { Added, AddHook, AddOptions, Item } from "./add.js";
-import { add, addMany, addWithHook, refOfOptions } from "./add.js";
+import type { AddHook, AddOptions, Item, RefOptions } from "./add.js";
+import { add, addMany, addWithHook, refOfOptions, refTypes } from "./add.js";
 import type { ClearDeadOptions, ClearOptions } from "./admin.js";
 import { clear, remove, retry, retryAll } from "./admin.js";
-import { Line } from "./bundle.js";
-import { declare, named, type OpenOptions, type Settings } from "./declare.js";
+import type { Added } from "./bundle.js";
+import { declare, open, type OpenOptions, type Settings } from "./declare.js";
 import type { JobInfo } from "./info.js";
 import type { JobHandlers } from "./job.js";
-import { asOptions } from "./options.js";
+import { checkOptions } from "./options.js";
 import type { Counts, ListedState, ListOptions, Page } from "./read.js";
 import { count, get, list } from "./read.js";
 import { checkRef } from "./ref.js";
@@ -47,8 +47,7 @@ export class Queue<Jobs extends object = Record<string, unknown>> {
     settings: Settings = {},
   ): Promise<Queue<Jobs>> {
     const queue = new Queue<Jobs>(nc);
-    queue.requests = named(nc, name, asOptions(settings).api);
-    await declare(queue.requests, name, settings);
+    queue.requests = await declare(nc, name, settings);
     return queue;
   }
 
@@ -62,15 +61,15 @@ export class Queue<Jobs extends object = Record<string, unknown>> {
     options: OpenOptions = {},
   ): Promise<Queue<Jobs>> {
     const queue = new Queue<Jobs>(nc);
-    queue.requests = named(nc, name, asOptions(options).api);
-    await queue.requests.ask("USE.OPEN");
+    queue.requests = await open(nc, name, options);
     return queue;
   }
 
   /** Returns the same queue with a hook, which runs inside any earlier one. repeat calls none. */
   withAddHook(hook: AddHook): Queue<Jobs> {
     if (typeof hook !== "function") throw new TypeError("a hook has to be a function");
-    const [queue, outer] = [new Queue<Jobs>(this.requests.nc), this.hook];
+    const queue = new Queue<Jobs>(this.requests.nc);
+    const outer = this.hook;
     queue.requests = this.requests;
     queue.hook = outer ? (job, next) => outer(job, () => hook(job, next)) : hook;
     return queue;
@@ -86,20 +85,15 @@ export class Queue<Jobs extends object = Record<string, unknown>> {
   }
 
   /**
-   * Adds jobs, and returns an outcome for each. It is not atomic, and does not fail for a job that
-   * fails, so look at each outcome. The jobs keep their order unless a request has to be
-   * repeated, or a hook waits before it calls next.
+   * Adds jobs, and returns an outcome for each. It is not atomic: if a job fails, the others are
+   * stored, and an AddManyError has the outcomes. The jobs keep their order unless a request has to
+   * be repeated, or a hook waits before it calls next.
    */
-  async addMany<K extends keyof Jobs & string>(
+  addMany<K extends keyof Jobs & string>(
     kind: K,
     items: readonly Item<Jobs[K]>[],
-  ): Promise<PromiseSettledResult<Added>[]> {
-    const isItem = (item: unknown) => typeof item === "object" && item !== null && "data" in item;
-    if (!items.every(isItem)) throw new TypeError("each item has to be an object with data");
-    const { requests: q, hook } = this;
-    if (!hook) return addMany(q, kind, items);
-    const batch = new Line(q);
-    return Promise.allSettled(items.map((item) => addWithHook(q, hook, kind, item, batch)));
+  ): Promise<PromiseFulfilledResult<Added>[]> {
+    return addMany(this.requests, this.hook, kind, items);
   }
 
   /**
@@ -123,7 +117,7 @@ export class Queue<Jobs extends object = Record<string, unknown>> {
 
   /** Ends a repeated job, and says whether there was one. Jobs that it has added still run. */
   async removeRepeat(name: string, options: RemoveOptions = {}): Promise<boolean> {
-    const { tenant } = asOptions(options);
+    const { tenant } = checkOptions(options, { tenant: "text" });
     checkSubject(this.requests.config.later + tokensOf(tenant, name));
     return remove(this.requests, "ADMIN.REMOVE", name, { tenant, repeat: name });
   }
@@ -134,7 +128,8 @@ export class Queue<Jobs extends object = Record<string, unknown>> {
     key: string,
     options: RemoveOptions = {},
   ): Promise<boolean> {
-    const ref = `${tokensOf(asOptions(options).tenant, kind).slice(1)}.${token(key)}`;
+    const { tenant } = checkOptions(options, { tenant: "text" });
+    const ref = `${tokensOf(tenant, kind).slice(1)}.${token(key)}`;
     checkSubject(ref);
     return remove(this.requests, "ADMIN.REMOVE", ref, { ref, state: "delayed" });
   }
@@ -152,15 +147,15 @@ export class Queue<Jobs extends object = Record<string, unknown>> {
   work(handlers: JobHandlers<Jobs>, options?: WorkOptions): Promise<Worker>;
   /** Starts a worker. */
   async work(handlers: object, options: object = {}): Promise<Worker> {
-    return startWorker(this.requests, handlers, asOptions(options));
+    return startWorker(this.requests, handlers, options);
   }
 
   /**
-   * Returns the ref of the job with a key or an id. A job that was added with both is found by its
-   * key.
+   * Returns the ref of the job with a key or an idempotencyKey. A job that was added with both is
+   * found by its key.
    */
-  ref(kind: keyof Jobs & string, options: Pick<AddOptions, "tenant" | "key" | "jobId">): string {
-    return refOfOptions(kind, asOptions(options)).toString();
+  ref(kind: keyof Jobs & string, options: RefOptions): string {
+    return refOfOptions(kind, checkOptions(options, refTypes)).toString();
   }
 
   /** Returns the subject of a kind's jobs. With it, setResult adds a follow-up exactly once. */

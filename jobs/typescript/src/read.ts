@@ -1,8 +1,10 @@
-import type { Described } from "./answer.js";
-import { infoOf, type JobInfo } from "./info.js";
+import { type Described, infoOf, type JobInfo } from "./info.js";
 import { checkOptions } from "./options.js";
 import { checkRef } from "./ref.js";
 import type { Requests } from "./requests.js";
+
+// The most that the answer about a job or a page has.
+const pageSize = 256 << 10;
 
 /** The number of jobs in each state. */
 export interface Counts {
@@ -50,7 +52,7 @@ export interface Page {
 
 export async function get(q: Requests, ref: string): Promise<JobInfo | undefined> {
   for (;;) {
-    const { job } = await q.ask("READ.GET", { ref: checkRef(ref) });
+    const { job } = await q.ask("READ.GET", { ref: checkRef(ref) }, pageSize);
     if (!job) return undefined;
     if (await complete(q, job)) return infoOf(job);
   }
@@ -58,8 +60,9 @@ export async function get(q: Requests, ref: string): Promise<JobInfo | undefined
 
 /** Reads the parts that an answer has omitted. It says false if the job has moved or left. */
 export async function complete(q: Requests, job: Described, parts = job.omitted ?? []) {
+  const partSize = q.nc.info?.max_payload ?? 1 << 20;
   for (const part of parts) {
-    const { job: more } = await q.ask("READ.GET", { ref: job.ref, seq: job.seq, part });
+    const { job: more } = await q.ask("READ.GET", { ref: job.ref, seq: job.seq, part }, partSize);
     if (!more) return false;
     Object.assign(job, more);
   }
@@ -77,7 +80,7 @@ export async function list(q: Requests, state: ListedState, options: ListOptions
   checkOptions(options, {
     tenant: "text",
     kind: "text",
-    limit: "a whole number from 0",
+    limit: "a whole number from 1",
     from: "text",
   });
   const { tenant, kind, limit, from } = options;
@@ -86,7 +89,7 @@ export async function list(q: Requests, state: ListedState, options: ListOptions
 }
 
 export async function page(q: Requests, query: object) {
-  const { jobs: listed = [], next } = await q.ask("READ.LIST", query);
+  const { jobs: listed = [], next } = await q.ask("READ.LIST", query, pageSize);
   const jobs: Described[] = [];
   for (const job of listed) {
     if (!job.omitted || (await complete(q, job))) jobs.push(job);

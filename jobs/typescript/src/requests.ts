@@ -1,9 +1,9 @@
-import { headers, type NatsConnection } from "@nats-io/nats-core";
+import { headers, type NatsConnection, type PermissionViolationError } from "@nats-io/nats-core";
 import { type Answer, codeOf, codes, RefusedError } from "./answer.js";
 import { reasonOf } from "./failure.js";
 import { names } from "./headers.js";
-import { Link } from "./link.js";
-import { checkOption } from "./options.js";
+import { Link, LostError } from "./link.js";
+import { checkOptions } from "./options.js";
 import { checkSubject } from "./subjects.js";
 
 /** Names the parts of a queue that an operator has created. The defaults fit queue.conf. */
@@ -52,6 +52,8 @@ export interface Message {
   header?: Record<string, string>;
   /** For each answer, if the server takes longer than usual. */
   wait?: number;
+  /** The most that its answer has, if that can be much. */
+  answerSize?: number;
   /** It outlasts any outage of a queue that has answered before. */
   isEndless?: boolean;
   /** Its caller has left, so it is not repeated. */
@@ -68,7 +70,8 @@ export const plainMessage = (
 const named = <N extends string>(error: unknown, name: N): error is Error & { name: N } =>
   error instanceof Error && error.name === name;
 
-export const isDenial = (error: unknown) => named(error, "PermissionViolationError");
+export const isDenial = (error: unknown): error is PermissionViolationError =>
+  named(error, "PermissionViolationError");
 
 export const denied = (cause: Error) =>
   new Error(`${cause.message}: allow that subject in the user's permissions`, { cause });
@@ -91,6 +94,17 @@ export function within(text: string, cause: unknown): Error {
   });
 }
 
+function checkConnection(nc: NatsConnection | undefined): void {
+  const cure = 'use connect of "weir-jobs/node"';
+  if (typeof nc?.request !== "function") {
+    throw new TypeError(`a queue needs a connection first: ${cure}, and Queue.declare(nc, name)`);
+  }
+  // Only that client has the method. Its errors have other names, so no request would be repeated.
+  if ("jetstream" in nc) {
+    throw new TypeError(`a connection of the package nats 2 does not work: ${cure}`);
+  }
+}
+
 /** Sends the requests of one queue until they are answered. */
 export class Requests {
   readonly config: Required<QueueConfig>;
@@ -103,9 +117,15 @@ export class Requests {
     config: QueueConfig,
     readonly isNamed = false,
   ) {
-    for (const name of ["stream", "consumer", "subject", "later", "api", "tracked"] as const) {
-      checkOption(name, config[name], "text");
-    }
+    checkConnection(nc);
+    checkOptions(config, {
+      stream: "text",
+      consumer: "text",
+      subject: "text",
+      later: "text",
+      api: "text",
+      tracked: "text",
+    });
     this.config = {
       stream: config.stream || "JOBS",
       consumer: config.consumer || "workers",
@@ -146,13 +166,14 @@ export class Requests {
     return this.message(this.jobAPI(verb), JSON.stringify(body) ?? "");
   }
 
-  ask(verb: string, body?: object): Promise<Answer> {
-    return this.send(this.request(verb, body));
+  ask(verb: string, body?: object, answerSize?: number): Promise<Answer> {
+    return this.send({ ...this.request(verb, body), answerSize });
   }
 
   /** Waits until the queue has room for another request, and sends it. */
   async send(m: Message): Promise<Answer> {
-    const [began, places] = [Date.now(), Link.placesFor(m.data)];
+    const began = Date.now();
+    const places = Link.placesFor(m.data, m.answerSize);
     await this.link.take(places);
     return this.sendAdmitted(m, began, places);
   }
@@ -175,7 +196,8 @@ export class Requests {
   async sendNow(m: Message, repeatFor = patience): Promise<Answer> {
     const { link, nc } = this;
     const end = Date.now() + repeatFor;
-    let [onlineSince, server] = [Date.now(), nc.info];
+    let onlineSince = Date.now();
+    let server = nc.info;
     let mayLackStream = Boolean(m.header?.[names.ack]);
     checkSubject(m.subject);
     this.checkSize(m);
@@ -186,7 +208,10 @@ export class Requests {
       } catch (error) {
         failure = passingFailure(m, error);
       }
-      if (nc.info?.client_id !== server?.client_id) [onlineSince, server] = [Date.now(), nc.info];
+      if (nc.info?.client_id !== server?.client_id) {
+        onlineSince = Date.now();
+        server = nc.info;
+      }
       if (mayLackStream && isUnheard(failure)) {
         mayLackStream = false; // one look is enough
         await this.checkStream(m.subject);
@@ -219,7 +244,9 @@ export class Requests {
     link.bytes += m.data.length;
     try {
       const timeout = Math.round(wait + link.bytes * timePerByte);
-      const reply = await this.nc.request(m.subject, m.data, { timeout, headers: header });
+      const reply = await link.untilReconnect(
+        this.nc.request(m.subject, m.data, { timeout, headers: header }),
+      );
       link.isHeard = true;
       const answer = reply.data.length > 0 ? reply.json<Answer>() : {}; // that to an ack is empty
       if (!passing.includes(answer.error?.err_code ?? 0)) link.answered = Date.now();
@@ -257,11 +284,11 @@ const isUnheard = (error: unknown) => error instanceof Error && named(error.caus
 
 /** Returns an error if a repeat may cure it, and throws all others. */
 function passingFailure(m: Message, error: unknown): Error {
-  if (passing.includes(codeOf(error))) return error as Error;
+  if (error instanceof LostError || passing.includes(codeOf(error))) return error as Error;
   if (named(error, "ClosedConnectionError")) throw unanswered(m, error);
   if (!named(error, "TimeoutError") && !named(error, "RequestError")) throw error;
   if (isDenial(error.cause)) {
-    const wasSent = error.cause.message.includes("Subscription to");
+    const wasSent = error.cause.operation === "subscription";
     throw wasSent ? unanswered(m, denied(error.cause)) : denied(error.cause);
   }
   return error;

@@ -1,16 +1,18 @@
 import { nuid } from "@nats-io/nats-core";
-import { type AddOptions, commonOf, refOfOptions } from "./add.js";
+import { type AddOptions, refOfOptions, refTypes } from "./add.js";
 import { type End, misfitDelay, MisfitError } from "./failure.js";
 import { names, readerOf } from "./headers.js";
 import type { KindOptions, RunningJob } from "./job.js";
+import { jsonOf } from "./json.js";
+import { checkOptions, type OptionTypes } from "./options.js";
 import { Attempt } from "./worker_attempt.js";
 import { encode } from "./worker_finish.js";
-import { checkKindOptions } from "./worker_options.js";
+import { kindTypes } from "./worker_options.js";
 import { defaultTimeout, timeLimit } from "./worker_run.js";
 
 /** Describes the job of tryJob, and the limits of its kind. It has 5 attempts by default. */
 export interface TryOptions
-  extends KindOptions, Pick<AddOptions, "tenant" | "key" | "jobId" | "headers"> {
+  extends KindOptions, Pick<AddOptions, "tenant" | "key" | "idempotencyKey" | "headers"> {
   /** "job" by default. */
   kind?: string;
   /** Counted from 1. */
@@ -18,6 +20,15 @@ export interface TryOptions
   /** The worker has begun to stop. */
   stopping?: boolean;
 }
+
+const tryTypes: OptionTypes<TryOptions> = {
+  ...kindTypes,
+  ...refTypes,
+  headers: "an object",
+  kind: "text",
+  attempt: "a whole number from 1",
+  stopping: "true or false",
+};
 
 /** What a worker would make of an attempt. */
 export interface Outcome {
@@ -44,7 +55,7 @@ export async function tryJob<T>(
   data: T,
   options: TryOptions = {},
 ): Promise<Outcome> {
-  const a = attemptOf(data, checkKindOptions(options));
+  const a = attemptOf(data, checkOptions(options, tryTypes));
   const limit = options.timeout || defaultTimeout;
   const timer = setTimeout(() => a.abort(timeLimit(limit)), Math.min(limit, 2 ** 31 - 1));
   const late = new Promise((_, fail) =>
@@ -80,11 +91,11 @@ function attemptOf(data: unknown, options: TryOptions): Attempt {
     [names.track]: "true",
     [names.attempts]: `${options.attempts || 5}`,
   };
-  const payload = JSON.stringify(data) ?? "null";
+  const payload = jsonOf(data);
   const delivery = {
     subject: `jobs.${tenant}.${kind}.${key || `~${id}`}`,
     reply: `$JS.ACK.JOBS.workers.${options.attempt || 1}.1.1.0.0`,
-    headers: readerOf(Object.entries({ ...commonOf(options).headers, ...own })),
+    headers: readerOf(Object.entries({ ...options.headers, ...own })),
     string: () => payload,
   };
   const a = new Attempt(delivery, {

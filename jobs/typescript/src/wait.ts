@@ -1,5 +1,6 @@
-import type { Answer, Described } from "./answer.js";
+import type { Answer } from "./answer.js";
 import { JobCancelledError } from "./failure.js";
+import type { Described } from "./info.js";
 import { checkOptions } from "./options.js";
 import { complete } from "./read.js";
 import { checkRef } from "./ref.js";
@@ -25,7 +26,7 @@ export class NoJobError extends Error {
 const renewAfter = 25_000;
 
 export async function wait(q: Requests, ref: string, options: WaitOptions): Promise<unknown> {
-  checkOptions(options, { signal: "an object" });
+  checkOptions(options, { signal: "an AbortSignal" });
   const job = await awaitEnd(q, checkRef(ref), options.signal);
   if (!job) {
     const why = "it was cleared, was not tracked, or has ended too long ago";
@@ -51,20 +52,18 @@ async function awaitEnd(q: Requests, ref: string, signal?: AbortSignal) {
 }
 
 /**
- * Returns nothing at an abort, and at a reconnect, which has lost the answer. The request takes no
- * place among those of the queue, because it is open for long.
+ * Returns nothing at an abort. The request takes no place among those of the queue, because it is
+ * open for long, and its answer is small.
  */
 async function askOnce(q: Requests, query: object, signal?: AbortSignal) {
   const m = { ...q.request("READ.WAIT", query), wait: renewAfter, isEndless: true, isOver: false };
   let leave: () => void = () => undefined;
   const left = new Promise<undefined>((resume) => (leave = () => resume(undefined)));
-  const stopWatching = q.link.watch((status) => status?.type === "reconnect" && leave());
   signal?.addEventListener("abort", leave);
   try {
     return await Promise.race<Answer | undefined>([q.sendNow(m), left]);
   } finally {
     m.isOver = true;
-    stopWatching();
     signal?.removeEventListener("abort", leave);
   }
 }

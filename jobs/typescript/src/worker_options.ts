@@ -1,5 +1,5 @@
 import type { KindOptions, RunningJob } from "./job.js";
-import { checkOptions } from "./options.js";
+import { checkOptions, type OptionTypes } from "./options.js";
 
 /** The options of work. */
 export interface WorkOptions<Jobs = Record<string, unknown>> {
@@ -57,12 +57,11 @@ export interface Handler {
   options: KindOptions;
 }
 
-export function checkKindOptions(options: KindOptions): KindOptions {
-  checkOptions(options, {
-    attempts: "a whole number from 0",
-    retryAfter: "a list of times",
-    timeout: "a time from 0",
-    check: "a function",
-  });
-  return options;
-}
+export const kindTypes: OptionTypes<KindOptions> = {
+  attempts: "a whole number from 1",
+  retryAfter: "a list of times",
+  timeout: "a time above 0",
+  check: "a function",
+};
+
+export const checkKindOptions = (options: KindOptions) => checkOptions(options, kindTypes);

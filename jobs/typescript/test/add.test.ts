@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { codes } from "../src/answer.js";
-import { type Added, Queue, UnknownOutcomeError } from "../src/index.js";
+import { type Added, type AddManyError, Queue, UnknownOutcomeError } from "../src/index.js";
 import { FakeConnection, type Sent } from "./connection.js";
 
 const numbers = (length: number) => Array.from({ length }, (_, data) => ({ data }));
@@ -11,7 +11,8 @@ const dataOf = (bundle: Sent) => bundle.data.split("\n").filter((_, i) => i > 0 
 const manyAdds: Record<string, (c: FakeConnection) => Promise<PromiseSettledResult<Added>[]>> = {
   "waiting adds": ({ nc }) =>
     Promise.allSettled(numbers(3000).map(({ data }) => new Queue(nc).add("number", data))),
-  "the jobs of addMany": ({ nc }) => new Queue(nc).addMany("number", numbers(3000)),
+  "the jobs of addMany": ({ nc }) =>
+    new Queue(nc).addMany("number", numbers(3000)).catch((error: AddManyError) => error.outcomes),
 };
 
 for (const [name, add] of Object.entries(manyAdds)) {

@@ -66,7 +66,12 @@ test("a copy of the job has all that the options describe", async () => {
     const { signal, stopping, ...copy } = { ...job };
     return { ...copy, aborted: [signal.aborted, stopping.aborted] };
   };
-  const { output } = await tryJob(handler, 9, { ...names, jobId: "e*", attempt: 2, attempts: 2 });
+  const { output } = await tryJob(handler, 9, {
+    ...names,
+    idempotencyKey: "e*",
+    attempt: 2,
+    attempts: 2,
+  });
   assert.deepEqual(output, {
     ...names,
     data: 9,
