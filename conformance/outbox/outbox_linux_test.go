@@ -179,6 +179,8 @@ func TestFailover(t *testing.T) {
 		if reused := s.sql(countRows + " WHERE seq <= 81"); reused != "20" {
 			s.Fatalf("%s new rows have the numbers of lost ones, want 20", reused)
 		}
+		// pgx replaces a dead connection only after a second without use. Before, the delete fails.
+		s.await("SELECT clock_timestamp() > pg_postmaster_start_time() + interval '1.5 seconds'", "t")
 		s.cluster.Nodes[0].Resume()
 
 		s.await(countRows, "0")
