@@ -34,6 +34,8 @@ export class Attempt {
   readonly job: View;
   readonly kind: string;
   readonly reply: string;
+  /** Its index in Held. */
+  place = 0;
   options = noOptions;
   result?: { subject: string; value: unknown };
   output?: unknown;

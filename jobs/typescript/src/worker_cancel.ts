@@ -11,7 +11,7 @@ const sureFor = 100;
 
 /** What the cancels need of their worker. */
 interface Cancellable {
-  readonly held: ReadonlySet<Attempt>;
+  readonly held: Iterable<Attempt>;
   readonly prefetch: number;
   /** A cancel aborts a handler. */
   readonly isCancellable: boolean;

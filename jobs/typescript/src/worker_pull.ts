@@ -17,7 +17,7 @@ export const lostAfter = 1000;
 export interface Puller {
   readonly concurrency: number;
   readonly prefetch: number;
-  readonly held: ReadonlySet<unknown>;
+  readonly held: { readonly size: number };
   receive(m: Msg): void;
   /** Is called before each round's pull. The round begins so many milliseconds late. */
   beginRound(late: number): void;

@@ -7,6 +7,7 @@ import { firstWait, type Requests, succeeds } from "./requests.js";
 import { Attempt, type Host, stopped } from "./worker_attempt.js";
 import { Cancels } from "./worker_cancel.js";
 import { Answers, countedNaks, type Failure } from "./worker_finish.js";
+import { Held } from "./worker_held.js";
 import type { Handler, StopOptions, Worker, WorkOptions } from "./worker_options.js";
 import { lostAfter, type Puller, Pulls } from "./worker_pull.js";
 
@@ -26,7 +27,7 @@ export class Runner implements Worker, Puller, Host {
   readonly isNamed: boolean;
   readonly isCancellable: boolean;
   /** The jobs that run, or are in backlog. */
-  readonly held = new Set<Attempt>();
+  readonly held = new Held();
   /** The jobs that have not begun. */
   private readonly backlog: Attempt[] = [];
   /** How many of the held jobs have ended. */
