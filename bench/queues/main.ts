@@ -14,6 +14,8 @@ const times = (length: number, run: () => Promise<unknown>) =>
   Promise.all(Array.from({ length }, run));
 
 let done = 0;
+/** When the last job of a backlog has run. A short run must not count the time after it. */
+let ended: number | undefined;
 
 /** Returns how fast done grows in a second. It ends early when done reaches most. */
 async function rate(most = Infinity): Promise<number> {
@@ -25,7 +27,7 @@ async function rate(most = Infinity): Promise<number> {
   const [began, before] = [performance.now(), done];
   if (before > most / 2) throw new Error("the backlog is too short for this machine");
   await wait(length, most);
-  return (1000 * (done - before)) / (performance.now() - began);
+  return (1000 * (done - before)) / ((ended ?? performance.now()) - began);
 }
 
 async function fill(count: number, delay?: number): Promise<number> {
@@ -45,7 +47,10 @@ function add(clients: number): Promise<number> {
 
 async function run(workers: number, atOnce: number, backlog: number): Promise<number> {
   await fill(backlog);
-  await times(workers, () => queue.work(atOnce, () => done++));
+  const count = () => {
+    if (++done === backlog) ended = performance.now();
+  };
+  await times(workers, () => queue.work(atOnce, count));
   return rate(backlog);
 }
 
