@@ -139,7 +139,9 @@ func (w *worker) beginRound() {
 
 func (w *worker) pullLocked() {
 	free := w.capacityLocked() + w.ahead - len(w.held) - w.asked
-	tooFew := cmp.Or(w.ahead, w.prefetchLocked()) / 2 // jobs that are not worth a pull
+	// So few jobs are not worth a pull. With a third of those that are taken ahead, two pulls are
+	// on their way while the jobs of another run.
+	tooFew := cmp.Or(w.ahead/2, w.prefetchLocked()/3)
 	hasRoom := free > tooFew && len(w.held) <= w.capacityLocked()
 	if !hasRoom || w.stopping || !w.nc.IsConnected() {
 		return

@@ -1,7 +1,7 @@
 import type { Attempt } from "./worker_attempt.js";
 
 /**
- * The jobs that a worker has, in no order. A Set would make a short job a third slower: each of its
+ * The jobs that a worker has, in no order. A Set would make a short job much slower: each of its
  * outgrown tables points to the next, so that finished jobs survive until a full collection.
  */
 export class Held {

@@ -141,18 +141,20 @@ export class Pulls {
   private get wanted(): number {
     const { held } = this.worker;
     const free = this.capacity + this.ahead - held.size - this.asked;
-    const worthAPull = Math.floor((this.ahead || this.prefetch) / 2);
-    return free > worthAPull && held.size <= this.capacity ? free : 0;
+    // With a third, two pulls are on their way while the jobs of another run.
+    const tooFew = this.ahead ? this.ahead / 2 : Math.floor(this.prefetch / 3);
+    return free > tooFew && held.size <= this.capacity ? free : 0;
   }
 
-  /** Jobs that end together share one pull. */
-  pullSoon(): void {
-    if (this.queued || this.wanted === 0) return;
+  /** Jobs that end together share one pull. It says whether one is about to leave. */
+  pullSoon(): boolean {
+    if (this.queued || this.wanted === 0) return this.queued;
     this.queued = true;
     void Promise.resolve().then(() => {
       this.queued = false;
       this.pull();
     });
+    return true;
   }
 
   private pull(): void {
