@@ -29,6 +29,12 @@ func TestUnknownOptions(t *testing.T) {
 	}
 	p.refused("count", with{"queue": odd}, "has no option odd")
 	p.refused("work", with{"byKind": with{"mail": odd}}, "has no option odd")
+	p.refused("work", with{"byKind": with{"sms": with{}}}, `"sms", for which there is no handler`)
+	p.refused("work", with{"concurrency": 0}, "the option concurrency has to be")
+	p.refused("work", with{"timeout": 0}, "the option timeout has to be")
+	p.refused("work", with{"options": with{"limiter": 1}}, "has no option limiter", "rate")
+	p.call("stop", nil) // so that the next worker stops at once
+	p.refused("work", with{"stopOptions": with{"force": true}}, "has no option force", "stopTimeout")
 	p.refused("addMany", with{"items": []with{{"options": odd}}}, "has no option odd")
 	for name, advice := range map[string]string{"jobId": "use key", "runAt": "option at", "tz": "zone", "backoff": "retryAfter", "limiter": "rate"} {
 		p.refused("add", with{"options": with{name: 1}}, "has no option "+name, advice)

@@ -30,6 +30,7 @@ interface Command
   items: Command[];
   count: number;
   stopTimeout?: number;
+  stopOptions?: object;
   hooked?: boolean;
 }
 
@@ -98,7 +99,9 @@ const dataOf = (c: Command) => (c.oddData ? oddData[c.oddData] : (c.data ?? null
 
 async function work(queue: Queue, c: Command) {
   const handlers = Object.fromEntries(c.kinds.map((kind) => [kind, handle]));
-  const limits = c.kinds.map((kind) => [kind, { check: isScript, ...c.byKind?.[kind] }] as const);
+  const limits = [...c.kinds, ...Object.keys(c.byKind ?? {})].map(
+    (kind) => [kind, { check: isScript, ...c.byKind?.[kind] }] as const,
+  );
   const onError = (error: Error, job?: weir.Job) => {
     const { tenant, seq, attempt } = job ?? {};
     const data = typeof job?.data === "string" ? job.data : JSON.stringify(job?.data);
@@ -118,7 +121,7 @@ async function work(queue: Queue, c: Command) {
   const options = { ...own, onError, byKind, hook: c.hooked ? hook : undefined };
   const worker = await queue.work(handlers, options);
   await Promise.race([stopped, nc.closed()]);
-  return worker.stop({ stopTimeout: c.stopTimeout });
+  return worker.stop(c.stopOptions ?? { stopTimeout: c.stopTimeout });
 }
 
 async function call(c: Command): Promise<unknown> {

@@ -1,7 +1,7 @@
 import { type Added, type Entry, Line } from "./bundle.js";
-import { reasonOf } from "./failure.js";
 import { jsonOf } from "./json.js";
 import { checkOptions, type OptionTypes } from "./options.js";
+import { reasonOf } from "./reason.js";
 import { Ref } from "./ref.js";
 import type { Requests } from "./requests.js";
 import { token, tokensOf } from "./subjects.js";

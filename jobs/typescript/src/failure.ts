@@ -1,7 +1,5 @@
 import { mark, markOf, propertyOf, reasonOf, reasonWithStack } from "./reason.js";
 
-export { reasonOf };
-
 /** A failure that no retry can cure, so the job is given up at once. */
 export class PermanentError extends Error {
   override name = "PermanentError";

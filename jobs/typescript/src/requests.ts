@@ -1,9 +1,9 @@
 import { headers, type NatsConnection, type PermissionViolationError } from "@nats-io/nats-core";
 import { type Answer, codeOf, codes, RefusedError } from "./answer.js";
-import { reasonOf } from "./failure.js";
 import { names } from "./headers.js";
 import { Link, LostError } from "./link.js";
 import { checkOptions } from "./options.js";
+import { reasonOf } from "./reason.js";
 import { checkSubject } from "./subjects.js";
 
 /** Names the parts of a queue that an operator has created. The defaults fit queue.conf. */

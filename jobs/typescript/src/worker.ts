@@ -2,7 +2,8 @@ import type { QueueInfo } from "./answer.js";
 import { checkOptions } from "./options.js";
 import type { Requests } from "./requests.js";
 import { countedNaks } from "./worker_finish.js";
-import { checkKindOptions, type Handler, type Worker, type WorkOptions } from "./worker_options.js";
+import type { Handler, Worker, WorkOptions } from "./worker_options.js";
+import { kindTypes, workTypes } from "./worker_options.js";
 import { Runner } from "./worker_run.js";
 
 /** Returns the functions of an object, with the methods of its classes. */
@@ -21,34 +22,28 @@ export function functionsOf(object: object): Map<string, Handler["run"]> {
   return functions;
 }
 
-export async function startWorker(q: Requests, object: object, o: WorkOptions): Promise<Worker> {
-  const { concurrency = 0, timeout = 0 } = o;
-  checkOptions(o, {
-    concurrency: "a finite number",
-    timeout: "a finite number",
-    onError: "a function",
-    prefetch: "a whole number from 0",
-    hook: "a function",
-    byKind: "an object",
-    cancellable: "true or false",
-  });
-  const byKind = new Map(Object.entries(o.byKind ?? {}));
+/** Returns the handler of each kind, with its limits. */
+function handlersOf(object: object, byKind: NonNullable<WorkOptions["byKind"]>) {
+  // The methods of a function, such as call, would count as kinds.
+  const functions = typeof object === "object" && object ? functionsOf(object) : undefined;
+  if (!functions?.size) {
+    throw new TypeError("a worker needs handlers: an object with a function for each kind");
+  }
   const handlers = new Map<string, Handler>();
-  for (const [kind, run] of functionsOf(object)) {
-    handlers.set(kind, { run, options: checkKindOptions(byKind.get(kind) ?? {}) });
+  for (const [kind, run] of functions) handlers.set(kind, { run, options: {} });
+  for (const [kind, options] of Object.entries(byKind)) {
+    const run = functions.get(kind) ?? functions.get("");
+    if (!run) throw new TypeError(`byKind has the kind "${kind}", for which there is no handler`);
+    handlers.set(kind, { run, options: checkOptions(options ?? {}, kindTypes) });
   }
-  const inRange = Number.isInteger(concurrency) && concurrency >= 0 && timeout >= 0;
-  if (handlers.size === 0 || !inRange) {
-    throw new Error("a worker needs handlers, a whole concurrency and no negative options");
-  }
-  const other = handlers.get("");
-  for (const [kind, options = {}] of byKind) {
-    if (other && !handlers.has(kind)) {
-      handlers.set(kind, { run: other.run, options: checkKindOptions(options) });
-    }
-  }
+  return handlers;
+}
+
+export async function startWorker(q: Requests, object: object, o: WorkOptions): Promise<Worker> {
+  checkOptions(o, workTypes);
+  const handlers = handlersOf(object, o.byKind ?? {});
   const { queue: info = {} } = await q.ask("USE.OPEN");
-  if (o.prefetch && !concurrency && info.per_worker) {
+  if (o.prefetch && !o.concurrency && info.per_worker) {
     const why = "weir.worker_in_flight counts the jobs of both";
     throw new Error(`set concurrency beside prefetch, because ${why}`);
   }

@@ -1,8 +1,9 @@
 import type { Msg } from "@nats-io/nats-core";
-import { judge, MisfitError, otherType, PermanentError, PutOffError, reasonOf } from "./failure.js";
+import { judge, MisfitError, otherType, PermanentError, PutOffError } from "./failure.js";
 import type { Verdict } from "./failure.js";
 import { type HeaderReader, names, noHeaders, usersHeaders } from "./headers.js";
 import type { KindOptions, RunningJob } from "./job.js";
+import { reasonOf } from "./reason.js";
 import { isTracked, Ref } from "./ref.js";
 import { split, textOf } from "./subjects.js";
 
@@ -23,6 +24,27 @@ export interface Host {
 }
 
 export const stopped = () => new PutOffError(0, "the worker has stopped");
+
+const carriageReturn = 13;
+const lineFeed = 10;
+const trackName = new TextEncoder().encode(names.track);
+
+/**
+ * Looks for the header of a tracked job in the bytes of a message, because the client takes a sixth
+ * of a short job's time to parse the headers. It has no public way to read these bytes.
+ */
+function mayHaveTrackHeader(m: Delivery): boolean {
+  const { _rdata: bytes } = m as { _rdata?: Uint8Array };
+  if (!bytes) return true;
+  for (let i = 0; i < bytes.length; i++) {
+    if (bytes[i] !== lineFeed) continue;
+    if (bytes[i + 1] === carriageReturn) return false; // the headers have ended
+    let same = 0;
+    while (same < trackName.length && bytes[i + 1 + same] === trackName[same]) same++;
+    if (same === trackName.length) return true;
+  }
+  return false;
+}
 
 const noOptions: KindOptions = {};
 
@@ -94,7 +116,8 @@ export class Attempt {
 
   get tracked(): boolean {
     const mayBe = this.hasOwnSubject || this.host.isNamed;
-    return mayBe && this.header.get(names.track) !== "" && isTracked(this.header, this.ref);
+    if (!mayBe || !mayHaveTrackHeader(this.m)) return false;
+    return this.header.get(names.track) !== "" && isTracked(this.header, this.ref);
   }
 
   /** In milliseconds. It is huge if the ack subject is hidden. */

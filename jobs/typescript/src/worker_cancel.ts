@@ -1,4 +1,4 @@
-import { reasonOf } from "./failure.js";
+import { reasonOf } from "./reason.js";
 import { type Message, type Requests, UnknownOutcomeError } from "./requests.js";
 import type { Attempt } from "./worker_attempt.js";
 

@@ -1,9 +1,10 @@
 import { nuid } from "@nats-io/nats-core";
 import { codeOf, codes } from "./answer.js";
 import { answerOf, misfitDelay, MisfitError, misfitPause, PermanentError } from "./failure.js";
-import { misfitDelayWithRate, PutOffError, putOffIn, reasonOf, RetryError } from "./failure.js";
+import { misfitDelayWithRate, PutOffError, putOffIn, RetryError } from "./failure.js";
 import { names } from "./headers.js";
 import type { RunningJob } from "./job.js";
+import { reasonOf } from "./reason.js";
 import { firstWait, type Message, plainMessage, type Requests } from "./requests.js";
 import { checkSubject, covers } from "./subjects.js";
 import type { Attempt } from "./worker_attempt.js";

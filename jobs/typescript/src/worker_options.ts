@@ -1,5 +1,5 @@
 import type { KindOptions, RunningJob } from "./job.js";
-import { checkOptions, type OptionTypes } from "./options.js";
+import type { OptionTypes } from "./options.js";
 
 /** The options of work. */
 export interface WorkOptions<Jobs = Record<string, unknown>> {
@@ -64,4 +64,14 @@ export const kindTypes: OptionTypes<KindOptions> = {
   check: "a function",
 };
 
-export const checkKindOptions = (options: KindOptions) => checkOptions(options, kindTypes);
+export const workTypes: OptionTypes<WorkOptions> = {
+  concurrency: "a whole number from 1",
+  timeout: "a time above 0",
+  onError: "a function",
+  prefetch: "a whole number from 0",
+  hook: "a function",
+  byKind: "an object",
+  cancellable: "true or false",
+};
+
+export const stopTypes: OptionTypes<StopOptions> = { stopTimeout: "a time from 0" };

@@ -2,13 +2,14 @@ import type { Msg } from "@nats-io/nats-core";
 import type { QueueInfo } from "./answer.js";
 import { JobCancelledError, MisfitError, PutOffError, unknownKind } from "./failure.js";
 import type { RunningJob } from "./job.js";
-import { checkOption } from "./options.js";
+import { checkOptions } from "./options.js";
 import { firstWait, type Requests, succeeds } from "./requests.js";
 import { Attempt, type Host, stopped } from "./worker_attempt.js";
 import { Cancels } from "./worker_cancel.js";
 import { Answers, countedNaks, type Failure } from "./worker_finish.js";
 import { Held } from "./worker_held.js";
 import type { Handler, StopOptions, Worker, WorkOptions } from "./worker_options.js";
+import { stopTypes } from "./worker_options.js";
 import { lostAfter, type Puller, Pulls } from "./worker_pull.js";
 
 export const defaultTimeout = 3600_000;
@@ -213,7 +214,10 @@ export class Runner implements Worker, Puller, Host {
     const isPlain = !failure && !a.result && !a.tracked;
     if (isPlain && performance.now() - (a.began ?? 0) < confirmFrom && this.pulls.online) {
       // This takes no promises, which cost as much as the job.
-      this.answers.ack(a, Math.min(this.backlog.length, this.prefetch / 4));
+      this.held.delete(a);
+      const sharesAWrite = this.pulls.pullSoon();
+      const isLast = this.backlog.length === 0;
+      this.answers.ack(a, sharesAWrite || isLast ? 0 : this.prefetch / 3);
       return this.release(a);
     }
     this.answering++;
@@ -237,8 +241,7 @@ export class Runner implements Worker, Puller, Host {
   }
 
   async stop(options?: StopOptions): Promise<void> {
-    const timeout = options?.stopTimeout ?? undefined;
-    checkOption("stopTimeout", timeout, "a time from 0");
+    const timeout = checkOptions(options ?? {}, stopTypes).stopTimeout ?? undefined;
     if (timeout !== undefined && this.stopState !== "ended") {
       this.stopTimer ??= setTimeout(() => this.passDeadline(), Math.min(timeout, longestTimer));
       if (!this.pulls.info.puts_off) {

@@ -1,8 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { answerOf, judge, misfitDelay, misfitPause, reasonOf } from "../src/failure.js";
+import { answerOf, judge, misfitDelay, misfitPause } from "../src/failure.js";
 import { type End, PermanentError, PutOffError, RetryError } from "../src/index.js";
+import { reasonOf } from "../src/reason.js";
 import { table } from "./table.js";
 
 interface Row {

@@ -10,8 +10,8 @@ function importsOf(file: string): string[] {
   return own.map((name) => name.replace(/^\.\/(.*)\.js$/, "$1.ts"));
 }
 
-test("no file of the worker imports itself through others", () => {
-  for (const file of readdirSync("src").filter((name) => name.startsWith("worker"))) {
+test("no file imports itself through others", () => {
+  for (const file of readdirSync("src")) {
     const paths = new Map(importsOf(file).map((name) => [name, `${file} > ${name}`]));
     for (const [name, path] of paths) {
       assert.notEqual(name, file, path);

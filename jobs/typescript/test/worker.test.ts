@@ -99,6 +99,11 @@ test("a lost output is reported, and the job is done", async (t) => {
   assert.ok(!c.sent.some((m) => m.data.startsWith("-NAK")));
 });
 
+test("one function is refused in place of handlers", async (t) => {
+  const queue = new Queue(new FakeConnection(t, () => ({ queue: {} })).nc);
+  await assert.rejects(queue.work((() => 1) as never), /a function for each kind/);
+});
+
 for (const [gone, want] of [
   [[2], [1, 3]],
   [[], [1, 3, 2]],
