@@ -100,7 +100,7 @@ func newTypeScript(name string, find func() (tree, error)) language {
 	return newLanguage(name, "npm", find, `
 		go run -C "$CHECKOUT/packaging" -trimpath . -npm -out "$BUILT/dist"
 		cp "$CHECKOUT"/conformance/jobs/typescript/*.* "$CHECKOUT"/docs/examples/*.ts .
-		sed -n '/^import { Queue/,/^console.log/p' "$CHECKOUT/README.md" > readme.ts
+		sed -n '/^import { /,/^console.log/p' "$CHECKOUT/README.md" > readme.ts
 		export npm_config_prefer_offline=true npm_config_ignore_scripts=true npm_config_audit=false
 		npm ci
 		npm install ./dist/weir-jobs-*.tgz
