@@ -1,6 +1,9 @@
 package router
 
 import (
+	"encoding/json"
+	"maps"
+	"slices"
 	"strings"
 
 	"weir/internal/auth/account"
@@ -51,7 +54,14 @@ func (r *Router) impliedByJobs(list []Implied, acc *account.Account, prefix, req
 	if verb == "OPEN" || verb == "DECLARE" {
 		add(Heard, api.CancelsField, "$JS.EVENT.ADVISORY.CONSUMER.MSG_TERMINATED."+stream+"."+consumer)
 	}
+	for _, place := range placesOf(verb, layout, m) {
+		list = impliedByPlace(list, prefix, place)
+	}
+	if verb == "DEAD" || verb == "CHILDREN" {
+		list = append(list, Implied{Subject: stream, Use: Equivalents, api: prefix})
+	}
 	switch {
+	case verb == "FLOW":
 	case len(tokens) == 6:
 		names := "." + tokens[4] + "." + tokens[5]
 		add(Included, api.SharedSubjectField, layout.Jobs+names)
@@ -72,15 +82,55 @@ func (r *Router) impliedByJobs(list []Implied, acc *account.Account, prefix, req
 	default:
 		addRecords()
 		if layout.Name == "" {
-			records, _ := r.streamAt(place{acc, layout.Tracked + ".t.k.~.~id.end"})
-			if records == "" || isStream(records) {
-				records = "*"
-			}
-			add(Included, api.ReadRecordsField, prefix+api.GetMessage+"."+records)
+			add(Included, api.ReadRecordsField, prefix+api.GetMessage+"."+r.recordsOf(acc, layout))
 		}
 		list = append(list, Implied{Subject: stream, Use: Equivalents, api: prefix})
 	}
 	return list
+}
+
+// recordsOf returns the stream with the records of a queue, or a wildcard if its name is not known.
+func (r *Router) recordsOf(acc *account.Account, layout api.JobLayout) string {
+	records, _ := r.streamAt(place{acc, layout.Tracked + ".t.k.~.~id.end"})
+	if records == "" || isStream(records) {
+		return "*"
+	}
+	return records
+}
+
+// impliedByPlace adds what a request would need that adds a job by itself.
+func impliedByPlace(list []Implied, prefix string, p api.JobPlace) []Implied {
+	request, job := p.Needs()
+	queue := "queue." + p.Queue
+	names := "." + p.Tenant + "." + p.Kind
+	return append(list,
+		Implied{Subject: prefix + request, Use: Included, field: request},
+		Implied{Subject: job, Use: Included, field: job},
+		Implied{Subject: queue + ".later" + names + ".*", Use: Undenied, field: job},
+		Implied{Subject: queue + ".tracked" + names + ".>", Use: Undenied, field: job},
+	)
+}
+
+// placesOf returns where a flow or a follow-up adds jobs. A request that is invalid is refused
+// later.
+func placesOf(verb string, layout api.JobLayout, m *Msg) []api.JobPlace {
+	if verb == "END" {
+		text, _ := wire.GetHeader(m.Header, api.JobFollowUpHeader)
+		if place, ok := api.ParseJobPlace(string(text)); ok {
+			return []api.JobPlace{place}
+		}
+	}
+	var flow api.FlowRequest
+	if verb != "FLOW" || json.Unmarshal(m.Payload, &flow) != nil {
+		return nil
+	}
+	places := map[api.JobPlace]bool{}
+	for _, job := range flow.Flatten(layout.Name) {
+		if job.Place.IsValid() {
+			places[job.Place] = true
+		}
+	}
+	return slices.Collect(maps.Keys(places))
 }
 
 // markEquivalents marks the requests about a queue's streams that a deny rule covers. The server of

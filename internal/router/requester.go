@@ -60,8 +60,8 @@ func (in *Inbox) first(ctx context.Context) (*Msg, error) {
 // Inbox is a reply subject of a Requester, for a caller that sends several requests or expects
 // several answers.
 type Inbox struct {
-	// Answers has the header and the payload of each answer. Answers for which it has no room are
-	// dropped.
+	// Answers has the reply subject, the header and the payload of each answer. Answers for which
+	// it has no room are dropped.
 	Answers chan *Msg
 
 	of    *Requester
@@ -102,7 +102,7 @@ func (q *Requester) answered(_ *Sub, _ Source, m *Msg) {
 
 func (in *Inbox) add(m *Msg) {
 	select {
-	case in.Answers <- &Msg{Header: bytes.Clone(m.Header), Payload: bytes.Clone(m.Payload)}:
+	case in.Answers <- &Msg{Reply: bytes.Clone(m.Reply), Header: bytes.Clone(m.Header), Payload: bytes.Clone(m.Payload)}:
 	default:
 	}
 }

@@ -126,7 +126,9 @@ func (c *jobClient) refused(verb string, req api.JobRequest, want *apierr.Error)
 
 func (c *jobClient) counts(want api.QueueCounts) {
 	c.t.Helper()
-	if got := c.must("READ.COUNT", api.JobRequest{}).Counts; *got != want {
+	got := c.must("READ.COUNT", api.JobRequest{}).Counts
+	got.TotalDone, got.TotalDead = 0, 0 // TestTotals checks them
+	if *got != want {
 		c.t.Fatalf("counts are %+v, want %+v", *got, want)
 	}
 }

@@ -3,11 +3,13 @@ package deadletters
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"weir/internal/jetstream/ackpublish"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
+	"weir/internal/protocol/wire"
 	"weir/internal/router"
 	"weir/internal/state/groupstate"
 	"weir/internal/state/msg"
@@ -51,6 +53,9 @@ func (l *Letters) store(consumer, seq uint64) error {
 		return nil // the message is gone, and the consumer is told so separately
 	}
 	letter.subject = m.Subject
+	if _, has := wire.GetHeader(m.Header, api.JobAddedHeader); !has && strings.HasPrefix(l.env.Stream, api.QueueStreamPrefix) {
+		m.Header = wire.AppendHeader(m.Header, api.JobAddedHeader, time.Unix(0, m.Time).UTC().Format(time.RFC3339Nano))
+	}
 	group, name := l.env.Taking(to)
 	// Command subjects are refused, because the stream with the MQTT sessions takes some of them.
 	if group == 0 || router.CommandOf(to) == router.Request {

@@ -3,16 +3,16 @@ package jobs
 import (
 	"cmp"
 	"context"
+	"slices"
+	"strconv"
 	"time"
 
 	"weir/internal/protocol/api"
 	"weir/internal/state/groupstate"
 )
 
-const defaultTenant = "default"
-
-// Clear answers ADMIN.CLEAR. It deletes the unfinished jobs of a tenant or of all, or a page of the
-// dead ones.
+// Clear answers ADMIN.CLEAR. It deletes the unfinished jobs of a tenant or of all. With a state, it
+// deletes only those, and perhaps only a page of them.
 func Clear(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 	req, err := q.readChange()
 	id := "clear " + req.ID
@@ -23,32 +23,87 @@ func Clear(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 		return nil, invalid("name either a tenant or all tenants")
 	case req.State == api.JobDead:
 		return q.moveDead(ctx, id, req, true)
-	case req.State != "" || req.Kind != "" || req.Subject != "":
-		return nil, invalid("a clear takes all unfinished jobs of its tenants, or the dead ones")
+	case req.Kind != "" || req.Subject != "":
+		return nil, invalid("a clear takes the jobs of all kinds")
 	}
 	if err := q.may(api.PurgeStream, q.Stream); err != nil {
 		return nil, err
 	}
-	tenant := cmp.Or(token(req.Tenant), "*")
-	later := q.Layout.Later + "." + tenant + ".*.>"
-	if req.Repeats {
-		later = q.Layout.Later + "." + tenant + ".>"
+	tenant := "." + cmp.Or(token(req.Tenant), "*")
+	parents := []string{q.flowPrefix(parkedParents) + tenant + ".>"}
+	delayed := []string{q.Layout.Later + tenant + ".*.>"}
+	repeats := []string{q.Layout.Later + tenant + ".*"}
+	due := []string{q.Layout.Jobs + tenant + ".>", q.Layout.Jobs + tenant}
+	var steps [][]string
+	switch req.State {
+	case "":
+		// Jobs only move on to the last of these, so this order leaves none behind.
+		steps = [][]string{slices.Concat(parents, delayed), due}
+	case api.JobWaitingForChildren:
+		steps = [][]string{parents}
+	case api.JobDelayed:
+		steps = [][]string{delayed}
+	case api.JobRepeats:
+		steps = [][]string{repeats}
+	case api.JobWaiting, api.JobRunning, api.JobRetrying, api.JobGivenUp:
+		return q.clearPage(ctx, id, req)
+	default:
+		return nil, invalid("cannot clear the state %.40q: choose waiting, delayed, waiting_for_children, running, retrying, given_up or dead", req.State)
 	}
-	// Jobs move from later to now, so this order leaves none behind.
-	delayed, err := q.purge(ctx, id+" later", later)
-	if err != nil {
-		return nil, err
+	if req.Repeats && req.State != api.JobRepeats {
+		steps[0] = slices.Concat(steps[0], repeats)
 	}
-	due, err := q.purge(ctx, id+" now", q.Layout.Jobs+"."+tenant+".>", q.Layout.Jobs+"."+tenant)
-	if err != nil {
-		return nil, err
+	var o outcome
+	for i, filters := range steps {
+		purged, err := q.purge(ctx, id+" step "+strconv.Itoa(i), filters...)
+		if err != nil {
+			return nil, err
+		}
+		o.Changed += purged
 	}
-	o, err := q.decide(ctx, id, outcome{Changed: delayed + due}, nil)
+	o, err = q.decide(ctx, id, o, nil)
+	q.afterClear(ctx, o.Changed)
+	return &api.JobResponse{Changed: o.Changed}, err
+}
+
+func (q *Queue) afterClear(ctx context.Context, cleared int) {
 	q.awaitRunners(ctx)
-	if o.Changed > 0 {
+	if cleared > 0 {
 		q.tellCleared()
 	}
-	return &api.JobResponse{Changed: o.Changed}, err
+}
+
+// clearPage deletes a page of the jobs in a state that no subject shows. A job that a worker has
+// got meanwhile stays, unless the state is running.
+func (q *Queue) clearPage(ctx context.Context, id string, req *api.JobRequest) (*api.JobResponse, error) {
+	l := &lister{Queue: q, state: req.State}
+	if err := cmp.Or(l.choose(req), q.current(ctx)); err != nil {
+		return nil, err
+	}
+	l.Limit = maxPage
+	l.Room = maxStuck
+	if l.UpTo == 0 { // a job that is added after the request is not meant
+		end, err := q.decide(ctx, id+" last", outcome{Seq: q.replica.Store().Reader().State().LastSeq}, nil)
+		if err != nil {
+			return nil, err
+		}
+		l.UpTo = end.Seq
+	}
+	if err := l.list(ctx); err != nil {
+		return nil, err
+	}
+	change := &groupstate.ChangeJob{Consumer: q.consumerID, SparesRunning: req.State == api.JobWaiting || req.State == api.JobRetrying}
+	for _, job := range l.page.Jobs {
+		if job.Seq <= l.UpTo {
+			change.Delete = append(change.Delete, job.Seq)
+		}
+	}
+	if l.page.Next > l.UpTo {
+		l.page.Next = 0
+	}
+	d, err := propose(ctx, q.replica, change)
+	q.afterClear(ctx, d.Deleted)
+	return &api.JobResponse{Changed: d.Deleted, Next: cursor(l.page.Next, l.UpTo)}, err
 }
 
 // purge deletes the messages that filters match, and counts them. The log remembers where the
@@ -81,7 +136,12 @@ func Pause(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 		return nil, err
 	}
 	command := &groupstate.ConsumerPause{Name: q.Consumer}
-	if req.Paused {
+	switch {
+	case req.Until.After(forEver) || (!req.Paused && !req.Until.IsZero()):
+		return nil, invalid("only a pause has an end, which is before the year %d", forEver.Year())
+	case !req.Until.IsZero():
+		command.Until = &req.Until
+	case req.Paused:
 		command.Until = &forEver
 	}
 	if _, err := decisionOf(q.replica.Propose(ctx, command)); err != nil {

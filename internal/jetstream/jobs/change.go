@@ -39,6 +39,8 @@ type outcome struct {
 	Group base.GroupID `json:"group,omitempty"`
 	Seq   uint64       `json:"seq,omitempty"`
 	Lost  string       `json:"lost,omitempty"`
+	// Notes go into the outbox of that message's stream when it is deleted.
+	Notes []groupstate.Outgoing `json:"notes,omitempty"`
 }
 
 // errMoved means that a job does not meet the condition of a change, so that it has to be read

@@ -3,32 +3,109 @@ package jobs
 import (
 	"cmp"
 	"context"
+	"maps"
+	"slices"
 	"sync"
 
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
+	"weir/internal/protocol/subject"
+	"weir/internal/state/consumer"
 	"weir/internal/state/groupstate"
+	"weir/internal/state/msg"
 )
 
 // Count answers READ.COUNT, on the node of the consumer's runner. It is no snapshot of the three
 // streams: a job that moves from one to another may be counted in both.
 func Count(ctx context.Context, q *Queue) (*api.JobResponse, error) {
-	if err := cmp.Or(q.needsConsumer(), q.mayOfConsumer(api.InfoOfConsumer)); err != nil {
+	req, err := q.read()
+	var of choice
+	if err = cmp.Or(err, of.choose(&api.JobRequest{Tenant: req.Tenant}), q.mayOfConsumer(api.InfoOfConsumer)); err != nil {
 		return nil, err
+	}
+	if req.Kind != "" || req.Subject != "" {
+		return nil, invalid("a count takes only a tenant")
 	}
 	if err := q.current(ctx); err != nil {
 		return nil, err
 	}
-	counts, err := q.countUnfinished()
+	var counts *api.QueueCounts
+	if of.Tenant == "" {
+		counts, err = q.countUnfinished()
+	} else {
+		counts, err = q.countOfTenant(ctx, of.Tenant)
+	}
 	if err != nil {
 		return nil, err
 	}
+	q.addPause(counts)
 	var noDead, noEnded error
 	var both sync.WaitGroup
-	both.Go(func() { counts.Dead, noDead = q.countDead(ctx) })
-	counts.Ended, noEnded = q.countEnded(ctx)
+	both.Go(func() { counts.Dead, noDead = q.countDead(ctx, of) })
+	counts.Ended, noEnded = q.countEnded(ctx, of)
 	both.Wait()
 	return &api.JobResponse{Counts: counts}, cmp.Or(noDead, noEnded)
+}
+
+func (q *Queue) addPause(counts *api.QueueCounts) {
+	q.replica.View(func(m *groupstate.Machine) {
+		c := m.ConsumerByID(q.consumerID)
+		counts.Paused = c != nil && c.Paused(q.Clock.Now())
+		if counts.Paused && c.Config.PauseUntil.Before(forEver) {
+			counts.PausedUntil = *c.Config.PauseUntil
+		}
+	})
+}
+
+// countOfTenant reads each job of the queue that was delivered, so it costs more than a count of
+// all.
+func (q *Queue) countOfTenant(ctx context.Context, tenant string) (*api.QueueCounts, error) {
+	counts := new(api.QueueCounts)
+	states := map[uint64]*uint64{}
+	q.replica.View(func(m *groupstate.Machine) {
+		c := m.ConsumerByID(q.consumerID)
+		if c == nil {
+			return
+		}
+		c.AscendPending(0, func(p consumer.Pending) bool {
+			switch _, isGivenUp := c.DeadOf(p.Seq); {
+			case isGivenUp:
+				states[p.Seq] = &counts.GivenUp
+			case p.Resting:
+				states[p.Seq] = &counts.Retrying
+			default:
+				states[p.Seq] = &counts.Running
+			}
+			return true
+		})
+	})
+	store := q.replica.Store().Reader()
+	due := subject.NewFilter(q.Layout.Jobs+"."+tenant, q.Layout.Jobs+"."+tenant+".>")
+	var m msg.Message
+	buf := make([]byte, 4<<10)
+	for _, seq := range slices.Sorted(maps.Keys(states)) {
+		ok, err := store.Load(seq, &m, buf)
+		if err != nil || ctx.Err() != nil {
+			return nil, cmp.Or(err, ctx.Err())
+		}
+		if ok && due.Match(m.Subject) {
+			*states[seq]++
+		}
+	}
+	stored, noDue := store.NumPending(0, due)
+	counts.Waiting = stored - min(stored, counts.Running+counts.Retrying+counts.GivenUp)
+	var noDelayed, noRepeats, noParents error
+	counts.Delayed, noDelayed = q.countLater("." + tenant + ".*.>")
+	counts.Repeats, noRepeats = q.countLater("." + tenant + ".*")
+	counts.WaitingForChildren, noParents = q.countParents("." + tenant + ".>")
+	return counts, cmp.Or(noDue, noDelayed, noRepeats, noParents)
+}
+
+func (q *Queue) countParents(tokens string) (uint64, error) {
+	if !q.isDeclared() {
+		return 0, nil
+	}
+	return q.replica.Store().Reader().NumPending(0, subject.NewFilter(q.flowPrefix(parkedParents)+tokens))
 }
 
 func (q *Queue) countUnfinished() (*api.QueueCounts, error) {
@@ -37,11 +114,13 @@ func (q *Queue) countUnfinished() (*api.QueueCounts, error) {
 		return nil, cmp.Or(err, error(apierr.JSClusterNotAvailErr))
 	}
 	counts := &api.QueueCounts{Waiting: run.Waiting, Running: uint64(run.Running), Retrying: uint64(run.Retrying), AbandonedCount: run.AbandonedCount}
-	err = q.countSchedules(counts)
+	counts.WaitingForChildren, err = q.countParents(".>")
+	err = cmp.Or(err, q.countSchedules(counts))
 	q.replica.View(func(m *groupstate.Machine) {
 		if c := m.ConsumerByID(q.consumerID); c != nil {
 			counts.GivenUp = uint64(c.NumDead())
-			counts.Paused = c.Paused(q.Clock.Now())
+			counts.TotalDone = c.Totals.Done
+			counts.TotalDead = c.Totals.Dead
 		}
 	})
 	// A consumer that takes turns counts a removed job as waiting until its turn comes.
@@ -50,18 +129,20 @@ func (q *Queue) countUnfinished() (*api.QueueCounts, error) {
 	return counts, err
 }
 
-func (q *Queue) countDead(ctx context.Context) (uint64, error) {
+func (q *Queue) countDead(ctx context.Context, of choice) (uint64, error) {
 	query := q.letterQuery()
+	query.choice = of
 	query.Count = true
 	p, err := q.errands.readLetters.ask(ctx, q.Service, q.letters().group, query)
 	return p.Count, err
 }
 
-func (q *Queue) countEnded(ctx context.Context) (uint64, error) {
+func (q *Queue) countEnded(ctx context.Context, of choice) (uint64, error) {
+	filter := q.endsFilter(&of)
 	waiting := q.awaitRecords(ctx)
-	p, err := q.errands.readRecords.ask(ctx, q.Service, q.records().group, recordQuery{Filter: q.endsFilter(new(choice)), Count: true})
+	p, err := q.errands.readRecords.ask(ctx, q.Service, q.records().group, recordQuery{Filter: filter, Count: true})
 	for _, o := range waiting {
-		if o.Kind == groupstate.Record {
+		if o.Kind == groupstate.Record && subject.Match(o.Subject, filter) {
 			p.Count++
 		}
 	}

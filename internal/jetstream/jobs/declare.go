@@ -3,7 +3,6 @@ package jobs
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"maps"
 	"reflect"
@@ -13,7 +12,6 @@ import (
 	"weir/internal/base"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
-	"weir/internal/router"
 	"weir/internal/state/consumer"
 )
 
@@ -35,11 +33,11 @@ func Declare(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 		return nil, err
 	}
 	var err error
-	d.requester, err = q.Router.NewRequester(q.request.Account, "")
+	d.agent, err = q.newAgent()
 	if err != nil {
 		return nil, err
 	}
-	defer d.requester.Close()
+	defer d.Close()
 	info, err := d.declare(ctx)
 	return &api.JobResponse{Queue: info}, adviseDeclaring(err)
 }
@@ -47,7 +45,7 @@ func Declare(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 type declaration struct {
 	*Queue
 	api.QueueSettings
-	requester *router.Requester
+	*agent
 }
 
 func (n names) deadSubject() string { return "queue." + n.Layout.Name + ".dead" }
@@ -144,6 +142,9 @@ func (d *declaration) plan(old *configs) *configs {
 	}
 	d.shape(c)
 	c.change(&d.QueueSettings)
+	if c.isOrdered() {
+		delete(c.consumer.Metadata, "weir.priorities")
+	}
 	return c
 }
 
@@ -167,13 +168,26 @@ func (d *declaration) shape(c *configs) {
 	c.consumer.FilterSubject = d.Layout.Jobs + ".>"
 	c.setOption(consumer.DeadLetterOption, d.deadSubject())
 	c.setOption("weir.ack_wait_after_disconnect", "5s")
+	if d.Ordered || c.isOrdered() {
+		c.setOption(consumer.OrderByOption, orderOption)
+		return
+	}
 	c.setOption("weir.fair_by", "subject:4")
 	// Priorities cannot be added later, so each queue has them from its start.
 	c.setOption("weir.priority_by", "header:"+headerPriority)
 }
 
+func (c *configs) isOrdered() bool { return c.consumer.Metadata[consumer.OrderByOption] != "" }
+
 // check refuses a declaration before it has written anything.
 func (d *declaration) check(old, next *configs) error {
+	takesTurns := len(d.Priorities) > 0 || d.TenantRate != "" || d.TenantMaxRunning > 0
+	switch {
+	case next.isOrdered() && old.consumer.Name != "" && !old.isOrdered():
+		return invalid("only a new queue can be ordered: choose another name")
+	case next.isOrdered() && takesTurns:
+		return invalid("an ordered queue has no priorities, and no rate or most running jobs for each tenant")
+	}
 	for i, cfg := range next.streams() {
 		if err := d.checkStream(old.streams()[i], cfg); err != nil {
 			return err
@@ -230,29 +244,6 @@ func (d *declaration) writeConsumer(ctx context.Context, old, next *api.Consumer
 	}
 	*next = api.ConsumerConfig{}
 	return d.ask(ctx, api.CreateConsumer+"."+d.Stream+"."+d.Consumer, request, &api.ConsumerInfo{Config: next})
-}
-
-// ask sends a request to the API in the name of the client. body may be nil.
-func (d *declaration) ask(ctx context.Context, request string, body, answer any) error {
-	m := &router.Msg{Subject: []byte(api.Prefix + request)}
-	if body != nil {
-		m.Payload = base.JSON(body)
-	}
-	client := &router.ClientInfo{Account: d.request.Account.Name()}
-	if c := d.request.Client; c != nil {
-		client.User, client.Name, client.Host, client.Kind = c.User, c.Name, c.Host, c.Kind
-	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	reply, err := d.requester.Request(ctx, router.RequestingAs(client), m)
-	if err != nil {
-		return err
-	}
-	var failed api.Response
-	if err := json.Unmarshal(reply.Payload, &failed); err != nil || failed.Error != nil {
-		return errOr(err, failed.Error)
-	}
-	return json.Unmarshal(reply.Payload, answer)
 }
 
 func adviseDeclaring(err error) error {

@@ -46,9 +46,23 @@ func (n names) newJob(m *msg.Message, subject string, seq uint64) (*api.Job, ref
 	job := &api.Job{
 		Ref: r.String(), Tenant: textOf(tenant), Kind: textOf(kind), Key: textOf(key), ID: textOf(r.id), Seq: seq, Subject: subject,
 		Priority: headerOf(m.Header, headerPriority), Time: timeOf(m.Time), Tracked: isTracked(m.Header, r), Data: jsonOrNil(m.Data),
-		Headers: usersHeaders(m.Header),
+		Headers: usersHeaders(m.Header), Added: timeIn(m.Header, api.JobAddedHeader), Parent: parentOf(m.Header),
+		Family: headerOf(m.Header, headerChildren), NumChildren: familyOf(m.Header).size, Replaceable: headerOf(m.Header, stream.ScheduleAfterHeader) != "",
 	}
+	if job.Added.IsZero() {
+		job.Added = job.Time
+	}
+	_, group, _ := strings.Cut(headerOf(m.Header, headerGroup), ".")
+	job.Group = textOf(group)
 	return job, r
+}
+
+// timeIn returns the time in a header, or zero.
+func timeIn(header []byte, name string) (t time.Time) {
+	if text := headerOf(header, name); text != "" {
+		t, _ = time.Parse(time.RFC3339, text)
+	}
+	return t
 }
 
 // usersHeaders returns the first value of each header that is not the server's, or nil.
@@ -82,7 +96,7 @@ func (q *Queue) describeByLog(messages ...*msg.Message) (list []*found, _ error)
 		}
 	})
 	for i, m := range messages {
-		if standings[i].State != "" {
+		if standings[i].State != "" && !q.isNote(m.Subject) {
 			list = append(list, q.describeOne(m, standings[i]))
 		}
 	}
@@ -124,6 +138,11 @@ func (q *Queue) describeOne(m *msg.Message, s groupstate.Standing) *found {
 		f.Reason = api.WorkersReason(a.Ended)
 		_, f.Stack = api.CutStack(a.Ended)
 	}
+	if s.State == api.JobDelayed && strings.HasPrefix(m.Subject, q.flowPrefix(parkedParents)+".") {
+		f.State = api.JobWaitingForChildren
+		f.Due = time.Time{}
+		return f
+	}
 	if s.State == api.JobDelayed {
 		f.Schedule = headerOf(m.Header, headerSchedule)
 		f.ScheduleSubject = m.Subject
@@ -140,6 +159,7 @@ func (q *Queue) describeRepeat(f *found) {
 	f.Repeat = &api.RepeatTimes{
 		Name: textOf(name), Cron: headerOf(header, headerSchedule), Zone: headerOf(header, stream.ScheduleZoneHeader),
 		SkipUnfinished: headerOf(header, headerSkip) != "",
+		Start:          timeIn(header, stream.ScheduleStartHeader), End: timeIn(header, stream.ScheduleEndHeader),
 	}
 	if interval, ok := strings.CutPrefix(f.Repeat.Cron, "@every "); ok {
 		every, _ := time.ParseDuration(interval) // the stream has accepted it
@@ -147,8 +167,12 @@ func (q *Queue) describeRepeat(f *found) {
 	}
 	// The stream plans the first run in a time zone a moment after it has stored the repeat.
 	zone, err := time.LoadLocation(f.Repeat.Zone)
-	if z := stream.RepeatOf(header, f.Time); f.Due.IsZero() && z != nil && err == nil {
-		f.Due = timeOf(z.Next(f.Time, zone).Due)
+	from := f.Time
+	if f.Repeat.Start.After(from) {
+		from = f.Repeat.Start.Add(-time.Nanosecond)
+	}
+	if z := stream.RepeatOf(header, from); f.Due.IsZero() && z != nil && err == nil {
+		f.Due = timeOf(z.Next(from, zone).Due)
 	}
 }
 
@@ -167,6 +191,7 @@ var parts = []struct {
 	{"data", func(to, from *api.Job) { to.Data, from.Data = from.Data, nil }},
 	{"output", func(to, from *api.Job) { to.Output, from.Output = from.Output, nil }},
 	{"progress", func(to, from *api.Job) { to.Progress, from.Progress = from.Progress, nil }},
+	{"children", func(to, from *api.Job) { to.Children, from.Children = from.Children, nil }},
 	{"headers", func(to, from *api.Job) { to.Headers, from.Headers = from.Headers, nil }},
 	{"failures", func(to, from *api.Job) { to.Failures, from.Failures = from.Failures, nil }},
 }

@@ -19,6 +19,10 @@ type errands struct {
 	keepRecords errand[[]*groupstate.Outgoing, []*apierr.Error]
 	readLetters errand[letterQuery, page]
 	moveLetters errand[letterMove, page]
+	keepNotes   errand[[]*groupstate.Outgoing, struct{}]
+	lookFor     errand[[]string, []note]
+	sending     errand[struct{}, []string]
+	readQueue   errand[struct{}, *queueView]
 }
 
 // handle registers the errands. Their numbers are wire format.
@@ -28,6 +32,10 @@ func (e *errands) handle(s *Service) {
 	e.keepRecords.handle(s, 102, s.keepRecords)
 	e.readLetters.handle(s, 103, s.readLetters)
 	e.moveLetters.handle(s, 104, s.moveLetters)
+	e.keepNotes.handle(s, 105, s.keepNotes)
+	e.lookFor.handle(s, 106, s.lookFor)
+	e.sending.handle(s, 107, flowsInOutbox)
+	e.readQueue.handle(s, 108, s.readQueue)
 }
 
 type errand[Q, A any] struct {

@@ -21,8 +21,13 @@ func (q *Queue) explain(err error) *apierr.Error {
 	case errors.Is(err, rafthost.ErrTooLarge):
 		return invalid("the request is too large")
 	}
-	q.Logger.Debugf("JetStream queue %s > %s: %v", q.request.Account.Name(), q.Stream, err)
+	q.Logger.Debugf("JetStream queue %s > %s: %v", q.account, q.Stream, err)
 	return apierr.JSClusterNotAvailErr
+}
+
+// isPassing reports whether the client gets an error after which it repeats its request.
+func isPassing(err error) bool {
+	return apierr.From(err) == nil || errors.Is(err, apierr.JSStreamTooManyRequests) || errors.Is(err, apierr.JSClusterNotAvailErr)
 }
 
 // Advise adds to the error of a request that has not reached its queue what the user has to change.

@@ -15,6 +15,10 @@ func Get(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 		return nil, err
 	}
 	job, err := q.get(ctx, wanted{Ref: req.Ref, Seq: req.Seq})
+	wantsChildren := req.Part == "" || req.Part == "children"
+	if job != nil && err == nil && job.NumChildren > 0 && wantsChildren {
+		job.Children, err = q.describeChildren(ctx, job)
+	}
 	switch {
 	case job == nil || err != nil:
 	case req.Part != "":
@@ -114,6 +118,10 @@ func (q *Queue) findStored(ctx context.Context, w *wanted, describe func(...*msg
 	// A job moves from later to now, so this order cannot miss it.
 	ok, err := store.LoadLast(w.ref.laterSubject(q.Layout.Later), m, nil)
 	f, err := look(m, ok, err)
+	if f == nil && err == nil && w.ref.key == "" && !w.IsDue {
+		ok, err = store.LoadLast(w.ref.subject(q.flowPrefix(parkedParents)), m, nil)
+		f, err = look(m, ok, err)
+	}
 	filter := subject.NewFilter(w.ref.subject(q.Layout.Jobs))
 	for from := uint64(1); f == nil && err == nil && ctx.Err() == nil; from = m.Seq + 1 {
 		if ok, err = store.Next(from, filter, m, nil); !ok {

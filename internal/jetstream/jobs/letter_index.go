@@ -6,6 +6,7 @@ import (
 	"hash/maphash"
 	"iter"
 	"slices"
+	"sort"
 	"sync"
 	"time"
 
@@ -67,8 +68,13 @@ func (x letterIndex) candidates(w *wanted) iter.Seq[uint64] {
 func (x letterIndex) chosen(c *choice, from uint64) iter.Seq[uint64] {
 	tenant, kind := hashOf(c.Tenant), hashOf(c.Kind)
 	first, _ := slices.BinarySearchFunc(x.own, from, func(l indexed, seq uint64) int { return cmp.Compare(l.seq, seq) })
+	letters := slices.All(x.own[first:])
+	if c.NewestFirst {
+		end := sort.Search(len(x.own), func(i int) bool { return x.own[i].seq > c.From })
+		letters = slices.Backward(x.own[:end])
+	}
 	return func(yield func(uint64) bool) {
-		for _, l := range x.own[first:] {
+		for _, l := range letters {
 			if c.UpTo != 0 && l.seq > c.UpTo {
 				return
 			}

@@ -67,6 +67,8 @@ func (s *Service) readLetters(ctx context.Context, st *replica.Stream, query let
 	switch {
 	case query.Last:
 		p.Count = st.Store().Reader().State().LastSeq
+	case query.Count && query.Tenant != "":
+		p.Count, err = s.countLettersOfTenant(ctx, st, &query)
 	case query.Count:
 		p.Count, err = s.countLetters(ctx, st, &query)
 	case query.Job != nil:
@@ -78,7 +80,7 @@ func (s *Service) readLetters(ctx context.Context, st *replica.Stream, query let
 }
 
 // describeLetter returns the job of a dead letter of the queue, or nil for another message.
-func (n names) describeLetter(st *replica.Stream, m *msg.Message) (*api.Job, ref) {
+func (n names) describeLetter(stream string, m *msg.Message) (*api.Job, ref) {
 	from, ok := deadletters.SourceOf(m.Header)
 	if !ok || from.Stream != n.Stream || from.Consumer != n.Consumer {
 		return nil, ref{}
@@ -90,7 +92,7 @@ func (n names) describeLetter(st *replica.Stream, m *msg.Message) (*api.Job, ref
 	job.Reason = letter.Reason
 	job.Stack = letter.Stack
 	job.Failures = letter.Attempts
-	job.Stream, job.StreamSeq = st.Name(), m.Seq
+	job.Stream, job.StreamSeq = stream, m.Seq
 	return job, r
 }
 
@@ -107,6 +109,26 @@ func (s *Service) countLetters(ctx context.Context, st *replica.Stream, query *l
 		}
 	}
 	return n, err
+}
+
+func (s *Service) countLettersOfTenant(ctx context.Context, st *replica.Stream, query *letterQuery) (n uint64, _ error) {
+	index, err := s.indexes.of(ctx, s, st, query)
+	if err != nil {
+		return 0, err
+	}
+	store := st.Store().Reader()
+	var m msg.Message
+	buf := make([]byte, 4<<10)
+	for seq := range index.chosen(&query.choice, store.State().FirstSeq) {
+		ok, err := store.Load(seq, &m, buf)
+		if err != nil || ctx.Err() != nil {
+			return 0, errors.Join(err, ctx.Err())
+		}
+		if from, _ := deadletters.SourceOf(m.Header); ok && query.chooses(from.Subject, query.Layout.Jobs) {
+			n++
+		}
+	}
+	return n, nil
 }
 
 func (s *Service) findLetter(ctx context.Context, st *replica.Stream, query *letterQuery) ([]*api.Job, error) {
@@ -127,7 +149,7 @@ func (s *Service) findLetter(ctx context.Context, st *replica.Stream, query *let
 		if !ok {
 			continue
 		}
-		if job, r := query.describeLetter(st, m); job != nil && w.is(r, job.Seq) {
+		if job, r := query.describeLetter(st.Name(), m); job != nil && w.is(r, job.Seq) {
 			return []*api.Job{job}, nil
 		}
 	}
@@ -150,7 +172,7 @@ func (s *Service) eachLetter(ctx context.Context, st *replica.Stream, query *let
 		if !ok {
 			continue
 		}
-		if job, _ := query.describeLetter(st, m); job != nil && query.chooses(job.Subject, query.Layout.Jobs) && !visit(m, job) {
+		if job, _ := query.describeLetter(st.Name(), m); job != nil && query.chooses(job.Subject, query.Layout.Jobs) && !visit(m, job) {
 			break
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -64,6 +65,7 @@ func cursor(next, upTo uint64) string {
 // choice selects jobs. Tenant and Kind are tokens, and empty for all.
 type choice struct {
 	Tenant, Kind, Subject string
+	NewestFirst           bool // From is then the highest sequence
 	span
 }
 
@@ -74,7 +76,13 @@ func (c *choice) choose(req *api.JobRequest) error {
 	var badFrom, badUpTo error
 	c.From, badFrom = strconv.ParseUint(cmp.Or(from, "1"), 10, 64)
 	c.UpTo, badUpTo = strconv.ParseUint(cmp.Or(upTo, "0"), 10, 64)
+	c.NewestFirst = req.NewestFirst
+	if c.NewestFirst && from == "" {
+		c.From = math.MaxUint64
+	}
 	switch {
+	case c.NewestFirst && (req.State != api.JobDead || req.ID != ""):
+		return invalid("only a list of dead jobs can begin with the newest")
 	case badFrom != nil || badUpTo != nil || c.Limit < 0 || c.Limit > maxPage:
 		return invalid("a page has up to 1,000 jobs, and begins at the next of another, not at %.20q", req.From)
 	case len(c.Tenant)+len(c.Kind)+len(c.Subject) > maxSubject:
@@ -106,24 +114,29 @@ func List(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 	if err := q.current(ctx); err != nil {
 		return nil, err
 	}
-	switch req.State {
-	case api.JobWaiting:
-		err = l.scan(ctx, l.dueFilter())
-	case api.JobDelayed, api.JobRepeats:
-		err = l.schedules(ctx)
-	case api.JobRunning, api.JobRetrying, api.JobGivenUp:
-		err = l.delivered(ctx)
-	case api.JobDead:
-		err = l.dead(ctx)
-	case api.JobEnded:
-		err = l.ended(ctx)
-	default:
-		err = invalid("cannot list the state %.40q: choose waiting, delayed, running, retrying, given_up, dead or ended", req.State)
-	}
+	err = l.list(ctx)
 	if err == nil {
 		err = l.complete(ctx)
 	}
 	return &api.JobResponse{Jobs: l.page.Jobs, Next: cursor(l.page.Next, 0)}, err
+}
+
+func (l *lister) list(ctx context.Context) error {
+	switch l.state {
+	case api.JobWaiting:
+		return l.scan(ctx, l.dueFilter())
+	case api.JobDelayed, api.JobRepeats:
+		return l.schedules(ctx)
+	case api.JobWaitingForChildren:
+		return l.scan(ctx, subject.NewFilter(l.flowPrefix(parkedParents)+"."+l.tokens()+".*"))
+	case api.JobRunning, api.JobRetrying, api.JobGivenUp:
+		return l.delivered(ctx)
+	case api.JobDead:
+		return l.dead(ctx)
+	case api.JobEnded:
+		return l.ended(ctx)
+	}
+	return invalid("cannot list the state %.40q: choose waiting, delayed, waiting_for_children, running, retrying, given_up, dead or ended", l.state)
 }
 
 // lister fills one page.
@@ -153,7 +166,7 @@ func (l *lister) dueFilter() subject.Filter {
 
 // isListed reports whether a message may belong to the list, whatever its consumer knows of it.
 func (l *lister) isListed(m *msg.Message, own subject.Filter) bool {
-	wantsSchedules := l.state == api.JobDelayed || l.state == api.JobRepeats
+	wantsSchedules := l.state == api.JobDelayed || l.state == api.JobRepeats || l.state == api.JobWaitingForChildren
 	hasShape := stream.IsSchedule(m.Header) == wantsSchedules && repeats(m) == (l.state == api.JobRepeats)
 	literal := jobSubject(m)
 	return hasShape && own.Match(literal) && l.chooses(literal, l.Layout.Jobs)

@@ -27,14 +27,33 @@ const (
 	refusedPause = 250 * time.Millisecond
 )
 
-// lane is the records or the results in the outbox of a queue. Each has its own mover, so that a
-// full stream for results holds up no record.
+// lane is the records, the results or the notes in the outbox of a queue. Each has its own mover,
+// so that a full stream for results holds up no record.
 type lane struct {
-	queue   *replica.Stream
-	results bool
+	queue *replica.Stream
+	kind  laneKind
 }
 
-func (l lane) has(o *groupstate.Outgoing) bool { return l.results == (o.Kind == groupstate.Result) }
+type laneKind byte
+
+const (
+	recordLane laneKind = iota
+	resultLane          // with the jobs for other queues
+	noteLane
+	numLanes
+)
+
+func laneOf(o *groupstate.Outgoing) laneKind {
+	switch o.Kind {
+	case groupstate.Record, groupstate.Forget:
+		return recordLane
+	case groupstate.Note:
+		return noteLane
+	}
+	return resultLane
+}
+
+func (k laneKind) has(o *groupstate.Outgoing) bool { return laneOf(o) == k }
 
 // outgoing returns the entries of the queue's outbox that a function chooses.
 func (q *Queue) outgoing(chooses func(*groupstate.Outgoing) bool) []*groupstate.Outgoing {
@@ -74,14 +93,14 @@ type refusals struct {
 
 func (r refusals) Unwrap() error { return r.error }
 
-// whyNoRoom returns why the outbox takes no further result, or record, for a stream, or nil.
-func (q *Queue) whyNoRoom(results bool, to target) error {
+// whyNoRoom returns why the outbox takes no further entry of a lane for a stream, or nil.
+func (q *Queue) whyNoRoom(kind laneKind, to target) error {
 	if q.outboxSize() < maxStuck {
 		return nil
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if r, ok := errors.AsType[refusals](q.stuck[lane{q.replica, results}]); ok && slices.Contains(r.streams, to) {
+	if r, ok := errors.AsType[refusals](q.stuck[lane{q.replica, kind}]); ok && slices.Contains(r.streams, to) {
 		return r
 	}
 	return nil
@@ -92,10 +111,10 @@ func (q *Queue) whyNoRoom(results bool, to target) error {
 func (q *Queue) awaitRecords(ctx context.Context) []*groupstate.Outgoing {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	left := q.outgoing(lane{}.has)
+	left := q.outgoing(recordLane.has)
 	for len(left) > 0 && base.Sleep(q.Clock, 2*time.Millisecond, ctx.Done()) {
 		last := left[len(left)-1].Number
-		left = q.outgoing(func(o *groupstate.Outgoing) bool { return lane{}.has(o) && o.Number <= last })
+		left = q.outgoing(func(o *groupstate.Outgoing) bool { return recordLane.has(o) && o.Number <= last })
 	}
 	return left
 }
@@ -103,28 +122,46 @@ func (q *Queue) awaitRecords(ctx context.Context) []*groupstate.Outgoing {
 // Move moves the entries of a queue's outbox to their streams, for as long as the replica leads. It
 // does not block.
 func (s *Service) Move(st *replica.Stream) {
-	var has [2]bool
+	var has [numLanes]bool
 	st.View(func(m *groupstate.Machine) {
 		entries, _ := m.Outbox()
 		for _, o := range entries {
-			has[0] = has[0] || o.Kind != groupstate.Result
-			has[1] = has[1] || o.Kind == groupstate.Result
+			has[laneOf(o)] = true
 		}
 	})
-	for i, l := range []lane{{st, false}, {st, true}} {
-		if has[i] {
+	for kind := range numLanes {
+		l := lane{st, kind}
+		if has[kind] {
 			s.movers.Run(s.Spawn, l, func() { s.move(l) })
 		}
 	}
 }
 
+// movable returns the entries of a lane that may move now. One that a publish holds returns with a
+// new call of Move if that publish fails. isWaiting means that others wait for such an entry.
+func (l lane) movable() (entries []*groupstate.Outgoing, isWaiting bool) {
+	parking := map[string]bool{} // the flows whose parents have not all arrived
+	entries = outgoingOf(l.queue, func(o *groupstate.Outgoing) bool {
+		if o.Kind == groupstate.Parked {
+			parking[string(o.Header)] = true
+		}
+		waits := o.Kind == groupstate.Job && parking[string(o.Header)]
+		isWaiting = isWaiting || (waits && l.kind == resultLane)
+		return l.kind.has(o) && !waits && o.By == consumer.Holder{}
+	})
+	return entries, isWaiting
+}
+
 func (s *Service) move(l lane) {
 	defer s.noteStuck(l, nil)
 	for s.Context.Err() == nil && l.queue.Ready() && s.Node.ByGroup(l.queue.GroupID()) == l.queue {
-		// A result that a publish holds returns with a new call of Move if that publish fails.
-		entries := outgoingOf(l.queue, func(o *groupstate.Outgoing) bool { return l.has(o) && o.By == consumer.Holder{} })
-		if len(entries) == 0 {
+		entries, isWaiting := l.movable()
+		if len(entries) == 0 && !isWaiting {
 			return
+		}
+		if len(entries) == 0 {
+			base.Sleep(s.Clock, 2*time.Millisecond, s.Context.Done())
+			continue
 		}
 		moved, err := s.moveRound(l, entries)
 		s.noteStuck(l, err)
@@ -155,12 +192,9 @@ func (s *Service) moveRound(l lane, entries []*groupstate.Outgoing) (moved int, 
 	}
 	var refusing []target
 	for to, x := range loads {
-		send := s.sendRecords
-		if l.results {
-			send = s.sendResults
-		}
+		send := [...]func(*replica.Stream, target, []*groupstate.Outgoing) (int, error){s.sendRecords, s.sendResults, s.sendNotes}[l.kind]
 		n, err := 0, fmt.Errorf("no stream takes the subject %s", x.entries[0].Subject)
-		if to.group != 0 {
+		if to.group != 0 || l.kind == noteLane {
 			n, err = send(l.queue, to, x.entries)
 		}
 		moved += n
@@ -193,13 +227,33 @@ func (s *Service) sendRecords(from *replica.Stream, to target, entries []*groups
 	return len(sent), failed
 }
 
+// sendNotes drops the notes for a queue that does not exist. Should it be restored, its watch finds
+// the records of the children.
+func (s *Service) sendNotes(from *replica.Stream, to target, entries []*groupstate.Outgoing) (moved int, _ error) {
+	if _, err := s.errands.keepNotes.ask(s.Context, s, to.group, entries); err != nil {
+		return 0, fmt.Errorf("stream %s: %w", to.name, err)
+	}
+	change := new(groupstate.ChangeJob)
+	for _, o := range entries {
+		change.Sent = append(change.Sent, o.Number)
+	}
+	if _, err := propose(s.Context, from, change); err != nil {
+		return 0, nil // the next leader sends them again
+	}
+	return len(entries), nil
+}
+
 func (s *Service) sendResults(from *replica.Stream, to target, entries []*groupstate.Outgoing) (moved int, failed error) {
 	var list []*ackpublish.Publish
 	for _, o := range entries {
-		list = append(list, &ackpublish.Publish{
+		p := &ackpublish.Publish{
 			Moves: &groupstate.Delivery{Group: from.GroupID(), Consumer: groupstate.FromOutbox, Seq: o.Number},
 			Body:  groupstate.AppendMessage(nil, o.Subject, o.Header, o.Data),
-		})
+		}
+		if o.Kind != groupstate.Result {
+			p.Manner = groupstate.SentJob
+		}
+		list = append(list, p)
 	}
 	results, failed := s.Node.AckPublishes().StoreAll(s.Context, to.group, list)
 	for _, p := range results {
@@ -244,12 +298,12 @@ type Backlog struct {
 // Backlogs returns what has been in the outbox of a queue since before a time. The replica must
 // lead.
 func (s *Service) Backlogs(st *replica.Stream, before time.Time) (list []Backlog) {
-	for _, l := range []lane{{st, true}, {st, false}} {
-		entries := outgoingOf(st, func(o *groupstate.Outgoing) bool { return l.has(o) && o.Time < before.UnixNano() })
+	for _, l := range []lane{{st, resultLane}, {st, noteLane}, {st, recordLane}} {
+		entries := outgoingOf(st, func(o *groupstate.Outgoing) bool { return l.kind.has(o) && o.Time < before.UnixNano() })
 		if len(entries) == 0 {
 			continue
 		}
-		b := Backlog{Results: l.results, Entries: len(entries), Since: timeOf(entries[0].Time), Subject: entries[0].Subject}
+		b := Backlog{Results: l.kind != recordLane, Entries: len(entries), Since: timeOf(entries[0].Time), Subject: entries[0].Subject}
 		_, b.Stream = s.Node.Meta().FindTaking(st.Account(), b.Subject)
 		s.mu.Lock()
 		b.Why = s.stuck[l]

@@ -27,8 +27,9 @@ type names struct {
 type Queue struct {
 	*Service
 	names
-	request *Request
-	replica *replica.Stream
+	account string
+	request *Request        // is empty for the server's own work
+	replica *replica.Stream // is nil for a declaration, and for another queue that gets jobs
 
 	// These are read when the request begins. The state machine replaces them, and never changes
 	// them.
@@ -42,7 +43,7 @@ func (s *Service) open(r *Request) (*Queue, *apierr.Error) {
 	if !ok {
 		return nil, invalid("the header %s needs three subjects without wildcards", api.JobLayoutHeader)
 	}
-	q := &Queue{Service: s, names: names{r.Stream, r.Consumer, layout}, request: r, replica: r.Replica}
+	q := &Queue{Service: s, names: names{r.Stream, r.Consumer, layout}, account: r.Account.Name(), request: r, replica: r.Replica}
 	if r.Replica == nil {
 		return q, nil
 	}
@@ -52,12 +53,31 @@ func (s *Service) open(r *Request) (*Queue, *apierr.Error) {
 	if layout != own && r.Replica.AppliedConfig().Metadata[queueKey] != "" {
 		return nil, invalid("the stream %s is a declared queue, and has no other prefixes", r.Stream)
 	}
-	r.Replica.View(func(m *groupstate.Machine) {
-		if c := m.Consumer(r.Consumer); c != nil {
-			q.consumerID, q.config, q.options = c.ID, c.Config, c.Options
+	q.readConsumer()
+	return q, nil
+}
+
+// declaredNames returns the names of the declared queue in a stream.
+func declaredNames(stream string) names {
+	layout, _ := api.LayoutOf(stream, nil) // only a header can be invalid
+	return names{stream, api.QueueConsumer, layout}
+}
+
+// own returns the declared queue of a replica, for work that no client has asked for.
+func (s *Service) own(st *replica.Stream) *Queue {
+	q := &Queue{Service: s, names: declaredNames(st.Name()), account: st.Account(), request: new(Request), replica: st}
+	q.readConsumer()
+	return q
+}
+
+func (q *Queue) readConsumer() {
+	q.replica.View(func(m *groupstate.Machine) {
+		if c := m.Consumer(q.Consumer); c != nil {
+			q.consumerID = c.ID
+			q.config = c.Config
+			q.options = c.Options
 		}
 	})
-	return q, nil
 }
 
 // needsConsumer refuses a request about a queue without its consumer. Jobs can still be added to
@@ -79,6 +99,13 @@ const trackKey = "jobs.track"
 
 func (q *Queue) tracksAll() bool { return q.config != nil && q.config.Metadata[trackKey] != "" }
 
+// orderOption is the value of weir.order_by in an ordered queue.
+const orderOption = "header:" + headerGroup
+
+func (q *Queue) isOrdered() bool {
+	return q.options.InOrder() && q.config.Metadata[consumer.OrderByOption] == orderOption
+}
+
 // target is another stream that belongs to a queue. Its group is 0 if there is none.
 type target struct {
 	group base.GroupID
@@ -86,8 +113,16 @@ type target struct {
 }
 
 func (q *Queue) taking(literal string) (t target) {
-	t.group, t.name = q.Node.Meta().FindTaking(q.request.Account.Name(), literal)
+	t.group, t.name = q.Node.Meta().FindTaking(q.account, literal)
 	return t
+}
+
+// declared returns the stream of a declared queue by its name.
+func (q *Queue) declared(stream string) target {
+	if to := q.taking(declaredNames(stream).Layout.Jobs + ".t.k"); to.name == stream {
+		return to
+	}
+	return target{}
 }
 
 func (q *Queue) records() target { return q.taking(q.Layout.Tracked + ".t.k.~.~id." + recordEnd) }
@@ -143,6 +178,14 @@ func decode(body []byte, doc any) error {
 		return apierr.JSInvalidJSONErr(err)
 	}
 	return nil
+}
+
+// decodeWhole is decode for a body that may have nothing after its document.
+func decodeWhole(body []byte, doc any) error {
+	if !json.Valid(body) {
+		return invalid("the body is not one document of JSON")
+	}
+	return decode(body, doc)
 }
 
 // read decodes the body of a request that needs the queue's consumer.

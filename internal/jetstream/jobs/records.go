@@ -84,7 +84,7 @@ func (q *Queue) findEnded(ctx context.Context, w wanted) (job *api.Job, _ error)
 	}
 	pattern := w.ref.recordSubject(q.Layout.Tracked, recordEnd)
 	outgoing := q.outgoing(func(o *groupstate.Outgoing) bool {
-		return o.Kind != groupstate.Result && subject.Match(o.Subject, pattern)
+		return recordLane.has(o) && subject.Match(o.Subject, pattern)
 	})
 	for _, o := range outgoing {
 		if o.Kind == groupstate.Record {

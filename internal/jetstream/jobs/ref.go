@@ -18,6 +18,7 @@ const (
 	headerAttempts = "Weir-Job-Attempts"
 	headerPriority = "Weir-Job-Priority"
 	headerTrack    = "Weir-Job-Track"
+	headerGroup    = "Weir-Job-Group" // TENANT.GROUP
 	headerMsgID    = "Nats-Msg-Id"
 )
 
@@ -29,38 +30,9 @@ func headerOf(block []byte, name string) string {
 // StreamOf returns the stream of the declared queue with a name.
 func StreamOf(name string) string { return api.QueueStreamPrefix + token(name) }
 
-// token escapes a text as in URLs, so that it is one token of a subject and no wildcard.
-func token(text string) string {
-	if !strings.ContainsFunc(text, needsEscape) {
-		return text
-	}
-	const digits = "0123456789ABCDEF"
-	escaped := make([]byte, 0, 3*len(text))
-	for _, c := range []byte(text) {
-		if needsEscape(rune(c)) {
-			escaped = append(escaped, '%', digits[c>>4], digits[c&15])
-		} else {
-			escaped = append(escaped, c)
-		}
-	}
-	return string(escaped)
-}
+func token(text string) string { return api.JobToken(text) }
 
-func needsEscape(c rune) bool {
-	isLetter := ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z')
-	isDigit := '0' <= c && c <= '9'
-	return !isLetter && !isDigit && c != '-' && c != '_'
-}
-
-// isEscaped reports whether a text has only characters that token writes.
-func isEscaped(text string) bool {
-	for i := range len(text) {
-		if text[i] != '%' && needsEscape(rune(text[i])) {
-			return false
-		}
-	}
-	return true
-}
+func isEscaped(text string) bool { return api.IsJobToken(text) }
 
 // textOf returns the text of a token. Another program may have published it without escaping.
 func textOf(escaped string) string {
@@ -193,6 +165,8 @@ type wanted struct {
 	Seq uint64
 	// OrLater also selects the job if it has a higher sequence by now.
 	OrLater bool
+	// IsDue saves the look among the parents that wait.
+	IsDue bool
 
 	ref ref
 }
@@ -218,3 +192,6 @@ func (w *wanted) is(job ref, seq uint64) bool {
 	hasSeq := w.Seq == 0 || seq == w.Seq || (w.OrLater && w.Ref != "" && seq > w.Seq)
 	return hasSeq && (w.Ref == "" || w.ref.names(job))
 }
+
+// namesOnlyKey reports whether a ref names whichever job has a key.
+func namesOnlyKey(text string) bool { return text != "" && !strings.Contains(text, "~") }

@@ -99,6 +99,9 @@ func (q *Queue) removeOnce(ctx context.Context, id string, req *api.JobRequest, 
 			change.Send = append(change.Send, q.recordOf(f.Job, f.ref, record{State: api.JobCancelled}))
 		}
 	}
+	if err := q.endInFlow(change, f, note{State: api.JobCancelled}); err != nil {
+		return outcome{}, err
+	}
 	isWithoutWorker := f.State == api.JobGivenUp || f.standing.Consumer == 0
 	switch {
 	case cancels || isWithoutWorker:
@@ -120,7 +123,7 @@ func (q *Queue) findToRemove(ctx context.Context, req *api.JobRequest, cancels b
 	switch {
 	case req.Repeat != "":
 		m := new(msg.Message)
-		ok, err := q.replica.Store().Reader().LoadLast(q.repeatSubject(token(cmp.Or(req.Tenant, defaultTenant)), req.Repeat), m, nil)
+		ok, err := q.replica.Store().Reader().LoadLast(q.repeatSubject(token(cmp.Or(req.Tenant, api.DefaultTenant)), req.Repeat), m, nil)
 		if !ok || err != nil {
 			return nil, err
 		}
@@ -190,13 +193,17 @@ func (q *Queue) planRemoval(ctx context.Context, id string, job *api.Job) (outco
 	if job.StreamSeq == 0 { // its record is about to leave the outbox
 		return outcome{}, errMoved
 	}
-	return q.decide(ctx, id, outcome{Group: from.group, Seq: job.StreamSeq}, nil)
+	plan := outcome{Group: from.group, Seq: job.StreamSeq}
+	if job.State == api.JobDead {
+		plan.Notes = q.noteFor(job, note{State: api.JobCancelled})
+	}
+	return q.decide(ctx, id, plan, nil)
 }
 
 // removeElsewhere deletes the message of a plan. Its stream's log decides between this and a retry.
 func (q *Queue) removeElsewhere(ctx context.Context, id string, plan outcome) (outcome, error) {
 	q.awaitRecords(ctx) // a record that is sent again would come back
-	change := &groupstate.ChangeJob{Request: id, Seq: plan.Seq, Outcome: base.JSON(outcome{Changed: 1})}
+	change := &groupstate.ChangeJob{Request: id, Seq: plan.Seq, Send: plan.Notes, Outcome: base.JSON(outcome{Changed: 1})}
 	moved, err := q.errands.moveLetters.ask(ctx, q.Service, plan.Group, letterMove{Delete: change})
 	return outcome{Changed: int(moved.Count)}, err
 }

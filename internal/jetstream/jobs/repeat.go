@@ -45,7 +45,7 @@ func Repeat(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 		return nil, err
 	}
 	for round := range maxRounds {
-		changed, err := q.storeRepeat(ctx, "repeat "+req.ID+strconv.Itoa(round), *schedule)
+		changed, err := q.storeRepeat(ctx, "repeat "+req.ID+strconv.Itoa(round), *schedule, &req)
 		if !errors.Is(err, apierr.JSStreamWrongLastSequenceErrF(0)) {
 			return &api.JobResponse{Changed: changed}, err
 		}
@@ -55,7 +55,7 @@ func Repeat(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 
 // storeRepeat replaces only the schedule that it has read, so that of many instances that declare
 // the same at once, one writes.
-func (q *Queue) storeRepeat(ctx context.Context, id string, schedule stream.Pub) (changed int, _ error) {
+func (q *Queue) storeRepeat(ctx context.Context, id string, schedule stream.Pub, req *api.RepeatRequest) (changed int, _ error) {
 	if err := q.committed(ctx); err != nil {
 		return 0, err
 	}
@@ -68,7 +68,13 @@ func (q *Queue) storeRepeat(ctx context.Context, id string, schedule stream.Pub)
 	if err != nil {
 		return 0, err
 	}
+	if !ok && !hasRunLeft(req, schedule.Header, at) { // each start of a program declares it again
+		return 0, nil
+	}
 	schedule.Header = wire.AppendHeader(slices.Clone(schedule.Header), headerExpected, strconv.FormatUint(held.Seq, 10))
+	if !ok && req.AtOnce {
+		schedule.Header = wire.AppendHeader(schedule.Header, stream.ScheduleAtOnceHeader, "true")
+	}
 	body := groupstate.AppendJob(nil, &groupstate.NewJob{Pub: schedule})
 	if refused := q.checkRoom(len(body)); refused != nil {
 		return 0, refused
@@ -82,6 +88,16 @@ func (q *Queue) storeRepeat(ctx context.Context, id string, schedule stream.Pub)
 	return 1, err
 }
 
+// hasRunLeft reports whether a repeat that is stored now runs before its end.
+func hasRunLeft(req *api.RepeatRequest, header []byte, now time.Time) bool {
+	repeat := stream.RepeatOf(header, now)
+	zone, err := time.LoadLocation(req.Zone)
+	if req.End.IsZero() || req.Start.After(now) || repeat == nil || err != nil {
+		return true
+	}
+	return !timeOf(repeat.Next(now, zone).Due).After(req.End)
+}
+
 func (q *Queue) scheduleOf(req *api.RepeatRequest) (*stream.Pub, error) {
 	literal := q.repeatSubject(q.request.Tenant, req.Name)
 	target := q.Layout.Jobs + "." + q.request.Tenant + "." + q.request.Kind
@@ -91,6 +107,10 @@ func (q *Queue) scheduleOf(req *api.RepeatRequest) (*stream.Pub, error) {
 		return nil, invalid("a repeat needs a name and data")
 	case len(literal) > maxSubject || len(target) > maxSubject:
 		return nil, invalid("the subject %.40s... has over %d bytes: use a shorter key or name", literal, maxSubject)
+	case !req.End.IsZero() && req.End.Before(req.Start):
+		return nil, invalid("a repeat cannot end before its start")
+	case req.AtOnce && !req.Start.IsZero():
+		return nil, invalid("a repeat either runs at once or has a start")
 	case !takes(&cfg, literal):
 		return nil, apierr.JSStreamNotMatchErr
 	}
@@ -98,10 +118,16 @@ func (q *Queue) scheduleOf(req *api.RepeatRequest) (*stream.Pub, error) {
 	if err = cmp.Or(err, q.needs(api.SharedSubjectField, target), q.needs(api.LaterField, literal)); err != nil {
 		return nil, err
 	}
-	h, err := q.appendOptions(nil, &api.JobOptions{Priority: req.Priority, Attempts: req.Attempts, Headers: req.Headers})
+	h, err := q.appendOptions(nil, q.request.Tenant, &api.JobOptions{Group: req.Group, Priority: req.Priority, Attempts: req.Attempts, Headers: req.Headers})
 	h = appendLine(appendLine(h, headerSchedule, pattern), headerTarget, target)
 	if req.Zone != "" {
 		h = appendLine(h, stream.ScheduleZoneHeader, req.Zone)
+	}
+	if !req.Start.IsZero() {
+		h = appendLine(h, stream.ScheduleStartHeader, spellTime(req.Start))
+	}
+	if !req.End.IsZero() {
+		h = appendLine(h, stream.ScheduleEndHeader, spellTime(req.End))
 	}
 	if req.SkipUnfinished {
 		h = appendLine(h, headerSkip, "unfinished")
@@ -130,7 +156,10 @@ func patternOf(t *api.RepeatTimes) (string, error) {
 
 // isSameRepeat compares the data as values, because languages write the same JSON differently.
 func isSameRepeat(held *msg.Message, next *stream.Pub) bool {
-	for _, name := range []string{headerSchedule, headerTarget, stream.ScheduleZoneHeader, headerSkip, headerPriority, headerAttempts, headerTrack} {
+	for _, name := range []string{
+		headerSchedule, headerTarget, stream.ScheduleZoneHeader, stream.ScheduleStartHeader, stream.ScheduleEndHeader, headerSkip,
+		headerPriority, headerAttempts, headerTrack, headerGroup,
+	} {
 		if headerOf(held.Header, name) != headerOf(next.Header, name) {
 			return false
 		}

@@ -7,6 +7,7 @@ import (
 
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
+	"weir/internal/protocol/wire"
 	"weir/internal/state/groupstate"
 	"weir/internal/state/stream"
 )
@@ -82,14 +83,33 @@ func (q *Queue) planRetry(ctx context.Context, id string, req *api.JobRequest) (
 		letters := q.letters()
 		plan, err = outcome{Group: letters.group, Seq: f.StreamSeq}, q.may(api.ReturnMessage, letters.name)
 	case f.State == api.JobDelayed && f.Repeat == nil && !req.OnlyFailed:
-		job := stream.JobOf(f.message)
-		plan.Changed, err = 1, q.mayOfConsumer(api.RetryConsumer)
-		change = &groupstate.ChangeJob{Seq: f.Seq, Next: &job}
+		plan.Changed = 1
+		err = q.mayOfConsumer(api.RetryConsumer)
+		change = q.runNow(f)
+	case f.State == api.JobWaitingForChildren:
+		var isHopeless bool
+		isHopeless, err = q.canNeverRun(ctx, f.message)
+		if isHopeless {
+			plan.Changed = 1
+			err = cmp.Or(err, q.mayOfConsumer(api.RetryConsumer))
+			change = q.runNow(f)
+		}
 	}
 	if err != nil {
 		return outcome{}, err
 	}
 	return q.decide(ctx, id, plan, change)
+}
+
+// runNow returns the change that makes a job due which is a schedule.
+func (q *Queue) runNow(f *found) *groupstate.ChangeJob {
+	next := stream.JobOf(f.message)
+	if f.Replaceable { // it stays a schedule, because a job with its key may run
+		next.Subject = f.message.Subject
+		next.Header = wire.AppendHeader(next.Header, headerSchedule, "@at "+spellTime(f.Time))
+		next.Header = wire.AppendHeader(next.Header, headerTarget, f.Subject)
+	}
+	return &groupstate.ChangeJob{Seq: f.Seq, Next: &groupstate.NewJob{Pub: next}}
 }
 
 // endRest makes one job due. That is true, too, of a job that is due already, as after an earlier

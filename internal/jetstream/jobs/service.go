@@ -36,11 +36,14 @@ type Service struct {
 	Config
 	errands errands
 	movers  base.Coalescers[lane]
+	watches base.Coalescers[*replica.Stream]
 	indexes letterIndexes
 
 	mu sync.Mutex
 	// stuck has the reason why the entries of a lane cannot move.
 	stuck map[lane]error
+	// stuckFlows has what the last round of each watch has found.
+	stuckFlows map[*replica.Stream][]StuckParents
 }
 
 // New returns a Service, and registers its handlers for calls from other nodes.

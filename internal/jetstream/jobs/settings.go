@@ -51,6 +51,12 @@ var settings = map[string]func(*api.QueueSettings, *configs){
 		c.tracked.MaxAge = cmp.Or(time.Duration(s.KeepTracked)*time.Millisecond, 24*time.Hour)
 		c.tracked.Duplicates = min(c.tracked.MaxAge, time.Minute)
 	},
+	"keep_dead": func(s *api.QueueSettings, c *configs) {
+		c.dead.MaxAge = time.Duration(s.KeepDead) * time.Millisecond
+		if c.dead.MaxAge > 0 {
+			c.dead.Duplicates = min(c.dead.MaxAge, time.Minute)
+		}
+	},
 	"duplicate_window": func(s *api.QueueSettings, c *configs) {
 		c.queue.Duplicates = cmp.Or(time.Duration(s.DuplicateWindow)*time.Millisecond, 2*time.Minute)
 	},
@@ -84,7 +90,7 @@ func (c *configs) change(s *api.QueueSettings) {
 func checkSettings(s *api.QueueSettings) error {
 	const longest = 100 * 365 * 24 * time.Hour
 	numbers := append([]int64{
-		int64(s.Attempts), int64(s.MaxRunning), int64(s.TenantMaxRunning), int64(s.Replicas), s.MaxJobs, s.MaxBytes, s.KeepTracked, s.DuplicateWindow,
+		int64(s.Attempts), int64(s.MaxRunning), int64(s.TenantMaxRunning), int64(s.Replicas), s.MaxJobs, s.MaxBytes, s.KeepTracked, s.KeepDead, s.DuplicateWindow,
 	}, s.RetryAfter...)
 	isBelow := func(ms int64, least time.Duration) bool { return ms != 0 && ms < least.Milliseconds() }
 	isOdd := func(name string) bool { return name == "" || token(name) != name }
@@ -92,11 +98,11 @@ func checkSettings(s *api.QueueSettings) error {
 	switch {
 	case slices.Min(numbers) < 0:
 		return invalid("no setting can be negative")
-	case isBelow(s.KeepTracked, time.Second):
-		return invalid("tracked jobs are kept for at least a second")
+	case isBelow(s.KeepTracked, time.Second) || isBelow(s.KeepDead, time.Second):
+		return invalid("tracked and dead jobs are kept for at least a second")
 	case isBelow(s.DuplicateWindow, time.Minute):
 		return invalid("the duplicate window is at least a minute, so that it outlasts the repeats of a request")
-	case max(s.KeepTracked, s.DuplicateWindow) > longest.Milliseconds():
+	case max(s.KeepTracked, s.KeepDead, s.DuplicateWindow) > longest.Milliseconds():
 		return invalid("no time can be longer than 100 years")
 	case lacksNormal || slices.ContainsFunc(s.Priorities, isOdd):
 		return invalid(`priorities have only letters, digits, - and _, and include "normal"`)

@@ -42,6 +42,9 @@ func Wait(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 			return nil, invalid("cannot wait for %s: add the job with the option track", job.Ref)
 		}
 		isBetween := job == nil || job.State == api.JobGivenUp
+		if job != nil && !hasLeft && job.Replaceable && namesOnlyKey(w.Ref) {
+			job.Ref = w.Ref // so that the wait follows the job that takes its place
+		}
 		if hasLeft || (isBetween && unsettled >= settleTime) || (!isBetween && waiting.Err() != nil) {
 			if job != nil {
 				fit(job, q.room())

@@ -39,6 +39,7 @@ func (q *Queue) info(cfg *api.StreamConfig) *api.QueueInfo {
 	if o := q.options; o.HasJobs() {
 		info.PutsOff = true
 		info.PerWorker = o.WorkerInFlight
+		info.Ordered = o.InOrder()
 		info.HasRate = o.Rate.Interval > 0 || o.TenantRate.Interval > 0
 		// Without retries, a job that is put off counts for max_ack_pending. With an order, the
 		// jobs of its key wait for it.
@@ -90,7 +91,7 @@ func End(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 		return nil, invalid("the consumer %s does not have ack policy explicit", q.Consumer)
 	}
 	id := "end " + req.ID
-	w := wanted{Ref: req.Ref, Seq: req.Seq}
+	w := wanted{Ref: req.Ref, Seq: req.Seq, IsDue: true}
 	isCurrent := false
 	o, err := q.insist(ctx, func(ctx context.Context) (outcome, error) {
 		f, err := q.findDelivered(w)
@@ -106,7 +107,7 @@ func End(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 			return outcome{}, errMoved
 		}
 		change := &groupstate.ChangeJob{Consumer: q.consumerID, Seq: f.Seq, End: groupstate.Acknowledged}
-		lost, err := q.addResults(change, f, req)
+		lost, err := q.addResults(ctx, change, f, req)
 		if err != nil {
 			return outcome{}, err
 		}
@@ -132,11 +133,19 @@ func (q *Queue) findDelivered(w wanted) (f *found, err error) {
 
 // addResults adds the result and the record of a job to the change that ends it. A record that has
 // no place must not make the job run again, so lost then says why.
-func (q *Queue) addResults(change *groupstate.ChangeJob, f *found, req *api.JobRequest) (lost string, _ error) {
-	if literal := headerOf(q.request.Header, api.JobResultHeader); literal != "" {
-		if err := q.addResult(change, literal, req); err != nil {
-			return "", err
-		}
+func (q *Queue) addResults(ctx context.Context, change *groupstate.ChangeJob, f *found, req *api.JobRequest) (lost string, err error) {
+	literal := headerOf(q.request.Header, api.JobResultHeader)
+	place := headerOf(q.request.Header, api.JobFollowUpHeader)
+	switch {
+	case literal != "" && place != "":
+		err = invalid("a job has either a result or a follow-up")
+	case literal != "":
+		err = q.addResult(change, literal, req)
+	case place != "":
+		err = q.addFollowUp(ctx, change, place, req)
+	}
+	if err = cmp.Or(err, q.endInFlow(change, f, note{State: api.JobDone, Output: req.Output})); err != nil {
+		return "", err
 	}
 	if !f.Tracked {
 		return "", nil
@@ -144,7 +153,7 @@ func (q *Queue) addResults(change *groupstate.ChangeJob, f *found, req *api.JobR
 	if err := q.mayWriteRecords(f.ref); err != nil {
 		return "", err
 	}
-	lost, err := q.checkOutbox()
+	lost, err = q.checkOutbox()
 	if lost == "" && err == nil {
 		change.Send = append(change.Send, q.recordOf(f.Job, f.ref, record{State: api.JobDone, Progress: req.Progress, Output: req.Output}))
 	}
@@ -157,7 +166,7 @@ func (q *Queue) checkOutbox() (lost string, _ error) {
 	if to.group == 0 {
 		return fmt.Sprintf("no stream has the subjects %s.>", q.Layout.Tracked), nil
 	}
-	if why := q.whyNoRoom(false, to); why != nil {
+	if why := q.whyNoRoom(recordLane, to); why != nil {
 		return why.Error(), nil
 	}
 	return "", q.checkOutboxSize()
@@ -181,19 +190,48 @@ func (q *Queue) addResult(change *groupstate.ChangeJob, literal string, req *api
 	result := stream.Pub{Subject: literal, Header: header, Data: req.Result}
 	switch to := q.taking(literal); {
 	case to.group == q.replica.GroupID():
-		change.Next = &result
+		change.Next = &groupstate.NewJob{Pub: result}
 	case to.group == 0:
 		return invalid("no stream has the subject %s: create the stream, or add that to its subjects", literal)
 	default:
-		if why := q.whyNoRoom(true, to); why != nil {
-			return invalid("earlier results cannot be stored: %v", why)
-		}
-		if err := cmp.Or(q.checkOutboxSize(), q.checkSize(to, &result)); err != nil {
-			return err
-		}
-		change.Send = append(change.Send, groupstate.Outgoing{Kind: groupstate.Result, Job: change.Seq, Time: q.Clock.Now().UnixNano(), Pub: result})
+		return q.sendResult(change, to, &result, groupstate.Outgoing{Kind: groupstate.Result, Pub: result})
 	}
 	return nil
+}
+
+// addFollowUp adds a job with options, in the same way as any other.
+func (q *Queue) addFollowUp(ctx context.Context, change *groupstate.ChangeJob, text string, req *api.JobRequest) error {
+	place, _ := api.ParseJobPlace(text) // mayAdd refuses a bad one
+	if err := q.mayAdd(place); err != nil {
+		return err
+	}
+	if len(req.Result) == 0 {
+		return invalid("a follow-up needs data")
+	}
+	b, err := q.builderFor(ctx, place.Queue)
+	if err != nil {
+		return err
+	}
+	job, _, err := b.build(&draft{tenant: place.Tenant, kind: place.Kind, randomID: req.ID, JobOptions: *cmp.Or(req.FollowUp, new(api.JobOptions)), data: req.Result})
+	switch {
+	case err != nil:
+		return err
+	case b.Stream == q.Stream:
+		change.Next = &job
+		return nil
+	}
+	return q.sendResult(change, q.declared(b.Stream), &job.Pub, b.outgoing(groupstate.Job, "", &job))
+}
+
+// sendResult adds the entry of the outbox that brings a message to another stream.
+func (q *Queue) sendResult(change *groupstate.ChangeJob, to target, result *stream.Pub, entry groupstate.Outgoing) error {
+	if why := q.whyNoRoom(resultLane, to); why != nil {
+		return invalid("earlier results cannot be stored: %v", why)
+	}
+	entry.Job = change.Seq
+	entry.Time = q.Clock.Now().UnixNano()
+	change.Send = append(change.Send, entry)
+	return cmp.Or(q.checkOutboxSize(), q.checkSize(to, result))
 }
 
 // checkSize refuses a result that its stream would never take.

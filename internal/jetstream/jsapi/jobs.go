@@ -19,6 +19,10 @@ func jobTable() []*endpoint {
 	list := []*endpoint{
 		{subject: "JOB.USE.ADD.*.*.*.*", by: jsroute.StreamLeader, writes: true, handle: (*call).addJobs},
 		{subject: "JOB.USE.REPEAT.*.*.*.*", by: jsroute.StreamLeader, writes: true, handle: serveJobs(jobs.Repeat)},
+		{subject: "JOB.USE.FLOW.*.*", by: jsroute.StreamLeader, writes: true, handle: serveJobs(jobs.Flow)},
+		{subject: "JOB.USE.CHILDREN.*.*", by: jsroute.StreamLeader, repeat: jsroute.Harmless, handle: serveJobs(jobs.Children)},
+		{subject: takeDeadJob, by: jsroute.StreamLeader, writes: true, handle: serveJobs(jobs.TakeDead)},
+		{subject: "JOB.USE.HANDLED.*.*", by: jsroute.StreamLeader, writes: true, handle: serveJobs(jobs.Handled)},
 		{subject: "JOB.USE.OPEN.*.*", by: jsroute.StreamLeader, repeat: jsroute.Harmless, handle: serveJobs(jobs.Open)},
 		{subject: "JOB.USE.END.*.*", by: jsroute.StreamLeader, writes: true, handle: serveJobs(jobs.End)},
 		{subject: "JOB.USE.PROGRESS.*.*", by: jsroute.StreamLeader, writes: true, handle: serveJobs(jobs.Progress)},
@@ -43,6 +47,7 @@ func jobTable() []*endpoint {
 
 const (
 	waitForJob  = "JOB.READ.WAIT.*.*"
+	takeDeadJob = "JOB.USE.DEAD.*.*"
 	removeJob   = "JOB.ADMIN.REMOVE.*.*"
 	jobResponse = "io.weir.jetstream.api.v1.job_response"
 )
@@ -121,7 +126,7 @@ func (c *call) declareQueue() *apierr.Error {
 // spawnJobs gives a request a goroutine of its own. It spends its time waiting for other nodes, so
 // a pool of workers would answer only as many in a round trip as it has workers.
 func (c *call) spawnJobs(r *jobs.Request, verb jobs.Verb) *apierr.Error {
-	key := jobCallers{c.Account, c.endpoint.subject == waitForJob}
+	key := jobCallers{c.Account, c.endpoint.subject == waitForJob || c.endpoint.subject == takeDeadJob}
 	size := len(c.Header) + len(c.Body) + jobCallSize
 	if !c.svc.jobCalls.admit(key, size) {
 		return apierr.JSStreamTooManyRequests
@@ -176,8 +181,14 @@ func (j *jobCalls) release(key jobCallers, size int) {
 	}
 }
 
-// OutboxFilled moves what a queue has decided for other streams.
-func (s *Service) OutboxFilled(st *replica.Stream) { s.jobs.Move(st) }
+// OutboxFilled moves what a queue has decided for other streams, and watches its flows.
+func (s *Service) OutboxFilled(st *replica.Stream) {
+	s.jobs.Move(st)
+	s.jobs.WatchFlows(st)
+}
+
+// StuckFlows returns the parents of a queue that cannot run without help.
+func (s *Service) StuckFlows(st *replica.Stream) []jobs.StuckParents { return s.jobs.StuckFlows(st) }
 
 // OutboxBacklogs returns what a queue has decided for other streams before a time, and still has.
 func (s *Service) OutboxBacklogs(st *replica.Stream, before time.Time) []jobs.Backlog {

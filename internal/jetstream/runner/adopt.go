@@ -49,6 +49,8 @@ type State struct {
 	Taken []uint64
 	// LastUsed is when the consumer was last used, as far as the group knows.
 	LastUsed time.Time
+	// LastDelivered is in Unix nanoseconds.
+	LastDelivered int64
 }
 
 // Pin is the pinned client of a consumer's priority group; the zero value is none.
@@ -71,8 +73,9 @@ func StateOf(c *consumer.Consumer) State {
 	st := State{
 		Delivered: c.Delivered, AckFloor: c.AckFloor, Pending: make([]PendingMsg, 0, c.NumPending()),
 		Ticket: c.Ticket, LastPerSubject: c.LastPerSubject, GivenBefore: c.GivenBefore, Reserved: c.Reserved,
-		LastUsed: time.Unix(0, max(c.LastDelivered, c.LastAcked, c.Created.UnixNano())),
-		Options:  c.Options, Position: c.Position(), Waiting: c.WaitingKeys(), Refiltered: c.Refiltered,
+		LastDelivered: c.LastDelivered,
+		LastUsed:      time.Unix(0, max(c.LastDelivered, c.LastAcked, c.Created.UnixNano())),
+		Options:       c.Options, Position: c.Position(), Waiting: c.WaitingKeys(), Refiltered: c.Refiltered,
 	}
 	if c.Options.TakesTurns() && c.Refiltered > c.AckFloor.Stream {
 		st.Abandoned = c.AllAbandoned()

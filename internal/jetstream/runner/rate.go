@@ -105,3 +105,13 @@ func (r *Runner) rateWake() time.Time {
 	}
 	return r.now.Add(max(at-r.elapsed, minInterval))
 }
+
+// resumeRate pays for the last delivery of an earlier runner, at a time in Unix nanoseconds. A slow
+// rate would otherwise allow one more at each move or restart.
+func (r *Runner) resumeRate(last int64) {
+	interval := r.jobs.Rate.Interval
+	since := max(r.now.Sub(time.Unix(0, last)), 0)
+	if last > consumer.MaybeSent && since < interval {
+		r.rate.full = r.elapsed + interval - since
+	}
+}

@@ -241,6 +241,7 @@ func New(env *Env, sched *Scheduler, id Identity, cfg *api.ConsumerConfig, st St
 		r.resumeSkip(st.Position)
 	}
 	r.setOptions(st.Options)
+	r.resumeRate(st.LastDelivered)
 	r.hasLetters = r.sendsLetters()
 	r.active, r.unusedSince = st.LastUsed, r.now
 	if r.active.After(r.now) { // a clock is wrong, and its correction must not use up the threshold

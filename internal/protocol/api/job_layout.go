@@ -15,6 +15,8 @@ const (
 	JobLayoutHeader = "Weir-Job-Layout"
 	// JobResultHeader has the subject of JobRequest.Result.
 	JobResultHeader = "Weir-Job-Result"
+	// JobFollowUpHeader has the JobPlace of a follow-up, with dots between its texts.
+	JobFollowUpHeader = "Weir-Job-Follow-Up"
 )
 
 // A queue with the name NAME, which is escaped, has these streams and this consumer.
@@ -23,7 +25,15 @@ const (
 	DeadStreamPrefix    = "DEAD_"
 	TrackedStreamPrefix = "TRACKED_"
 	QueueConsumer       = "workers"
+	// DeadConsumer is on the stream of the dead letters once a worker has a handler for them.
+	DeadConsumer = "dead-handlers"
 )
+
+// DefaultTenant is that of a job which was added without one.
+const DefaultTenant = "default"
+
+// JobAddedHeader has the time at which a job was added, unless that is the time of its message.
+const JobAddedHeader = "Weir-Job-Added"
 
 // QueueKey is in the metadata of the stream of a declared queue.
 const QueueKey = "jobs.queue"

@@ -23,6 +23,12 @@ const (
 	JobDead      JobState = "dead"
 	JobDone      JobState = "done"
 	JobCancelled JobState = "cancelled"
+	// JobWaitingForChildren is a parent in a flow.
+	JobWaitingForChildren JobState = "waiting_for_children"
+	// JobGone is a child that has left its queue without an outcome, and JobUnknown one whose queue
+	// does not answer.
+	JobGone    JobState = "gone"
+	JobUnknown JobState = "unknown"
 	// JobEnded selects the jobs that are done or cancelled, and JobRepeats the repeats.
 	JobEnded   JobState = "ended"
 	JobRepeats JobState = "repeats"
@@ -51,14 +57,22 @@ type JobRequest struct {
 	Repeats    bool     `json:"repeats,omitempty"`
 	From       string   `json:"from,omitempty"`
 	Limit      int      `json:"limit,omitempty"`
+	// NewestFirst is the order of a list of dead jobs.
+	NewestFirst bool `json:"newest_first,omitempty"`
 
 	// These are for workers.
 	Output   json.RawMessage `json:"output,omitempty"`
 	Progress json.RawMessage `json:"progress,omitempty"`
 	Result   json.RawMessage `json:"result,omitempty"`
 	Seqs     []uint64        `json:"seqs,omitempty"`
+	// FollowUp has the options of the job that JobFollowUpHeader names. Result is its data.
+	FollowUp *JobOptions `json:"follow_up,omitempty"`
+	// Start and Lease are for the handlers of dead jobs.
+	Start bool   `json:"start,omitempty"`
+	Lease string `json:"lease,omitempty"`
 
-	Paused bool `json:"paused,omitempty"`
+	Paused bool      `json:"paused,omitempty"`
+	Until  time.Time `json:"until,omitzero"`
 	// OnlyFailed makes RETRY spare a job that is delayed.
 	OnlyFailed bool `json:"only_failed,omitempty"`
 }
@@ -74,6 +88,10 @@ type JobResponse struct {
 	Jobs   []*Job       `json:"jobs,omitempty"`
 	Counts *QueueCounts `json:"counts,omitempty"`
 	Gone   []uint64     `json:"gone,omitempty"`
+	// Children has a page of a parent's children, with their outputs.
+	Children []*JobChild `json:"children,omitempty"`
+	// Lease names the call of a handler for the dead job in Job.
+	Lease string `json:"lease,omitempty"`
 	// Changed counts the jobs or repeats that the request has changed.
 	Changed int `json:"changed,omitempty"`
 	// Next is JobRequest.From for the rest.
@@ -92,7 +110,10 @@ type JobOptions struct {
 	Attempts int               `json:"attempts,omitempty"`
 	Track    bool              `json:"track,omitempty"`
 	Headers  map[string]string `json:"headers,omitempty"`
-	// Escaped means that Key and ID are escaped as in URLs, because JSON cannot carry all bytes.
+	Group    string            `json:"group,omitempty"`
+	Replace  bool              `json:"replace,omitempty"`
+	// Escaped means that Key, ID and Group are escaped as in URLs, because JSON cannot carry all
+	// bytes.
 	Escaped bool `json:"escaped,omitempty"`
 }
 
@@ -102,21 +123,27 @@ type AddedJob struct {
 	Seq       uint64        `json:"seq,omitempty"`
 	Duplicate bool          `json:"duplicate,omitempty"`
 	Error     *apierr.Error `json:"error,omitempty"`
+	Children  []AddedJob    `json:"children,omitempty"` // in a flow
 }
 
 // RepeatTimes says when a repeat runs.
 type RepeatTimes struct {
-	Name           string `json:"name"`
-	Every          int64  `json:"every,omitempty"`
-	Cron           string `json:"cron,omitempty"`
-	Zone           string `json:"zone,omitempty"`
-	SkipUnfinished bool   `json:"skip_unfinished,omitempty"`
+	Name           string    `json:"name"`
+	Every          int64     `json:"every,omitempty"`
+	Cron           string    `json:"cron,omitempty"`
+	Zone           string    `json:"zone,omitempty"`
+	SkipUnfinished bool      `json:"skip_unfinished,omitempty"`
+	Start          time.Time `json:"start,omitzero"`
+	End            time.Time `json:"end,omitzero"`
 }
 
 // RepeatRequest declares a repeat.
 type RepeatRequest struct {
 	ID string `json:"id"`
 	RepeatTimes
+	// AtOnce gives a repeat that is new a run now.
+	AtOnce   bool              `json:"at_once,omitempty"`
+	Group    string            `json:"group,omitempty"`
 	Data     json.RawMessage   `json:"data"`
 	Priority string            `json:"priority,omitempty"`
 	Attempts int               `json:"attempts,omitempty"`
@@ -144,6 +171,16 @@ type Job struct {
 	Due      time.Time         `json:"due,omitzero"`
 	Tracked  bool              `json:"tracked,omitempty"`
 	Repeat   *RepeatTimes      `json:"repeat,omitempty"`
+	Group    string            `json:"group,omitempty"`
+	Added    time.Time         `json:"added,omitzero"`
+	// Replaceable means that the job was added with JobOptions.Replace.
+	Replaceable bool       `json:"replaceable,omitempty"`
+	Parent      *JobParent `json:"parent,omitempty"`
+	// NumChildren counts those of a parent that has not ended. Only GET lists them.
+	NumChildren int         `json:"num_children,omitempty"`
+	Children    []*JobChild `json:"children,omitempty"`
+	// Family is how the server finds them.
+	Family string `json:"family,omitempty"`
 	// Schedule is the Nats-Schedule of a delayed job or a repeat, which is stored on
 	// ScheduleSubject.
 	Schedule        string `json:"schedule,omitempty"`
@@ -170,6 +207,12 @@ type QueueCounts struct {
 	Ended    uint64 `json:"ended"`
 	Repeats  uint64 `json:"repeats"`
 	Paused   bool   `json:"paused"`
+	// PausedUntil is zero for a pause without an end.
+	PausedUntil        time.Time `json:"paused_until,omitzero"`
+	WaitingForChildren uint64    `json:"waiting_for_children"`
+	// TotalDone and TotalDead count since the queue was created. A count of a tenant lacks them.
+	TotalDone uint64 `json:"total_done,omitempty"`
+	TotalDead uint64 `json:"total_dead,omitempty"`
 	// MoreDelayed means that schedules which follow no layout were too many to read.
 	MoreDelayed bool `json:"more_delayed,omitempty"`
 	AbandonedCount
@@ -184,6 +227,7 @@ type QueueInfo struct {
 	PerWorker int  `json:"per_worker,omitempty"`
 	Track     bool `json:"track,omitempty"`
 	HasRate   bool `json:"has_rate,omitempty"`
+	Ordered   bool `json:"ordered,omitempty"`
 	// PutsOff means that a nak can put a job off without using an attempt.
 	PutsOff bool `json:"puts_off,omitempty"`
 	// WaitsAside means that a job which is put off holds up no other, and lasts for two days.
@@ -211,6 +255,9 @@ type QueueSettings struct {
 	KeepTracked      int64    `json:"keep_tracked,omitempty"`
 	DuplicateWindow  int64    `json:"duplicate_window,omitempty"`
 	Replicas         int      `json:"replicas,omitempty"`
+	KeepDead         int64    `json:"keep_dead,omitempty"`
+	// Ordered is fixed when the queue is created.
+	Ordered bool `json:"ordered,omitempty"`
 	// Reset names the settings that return to their defaults.
 	Reset []string `json:"reset,omitempty"`
 }

@@ -64,6 +64,8 @@ type Consumer struct {
 	CountsLosses bool
 	// CountsLateAcks is the same for groupstate.FineLossesLevel.
 	CountsLateAcks bool
+	// CountsJobs is the same for Totals, and groupstate.SafeChangeLevel.
+	CountsJobs bool
 
 	stream Stream // set during Apply
 	now    int64
@@ -104,6 +106,7 @@ type state struct {
 	Epoch         uint64
 	Ticket        uint64 // number of the last delta applied in Epoch
 	Pin           *Pin   // nil if no client is pinned
+	Totals        Totals
 }
 
 // Pin says which client of a priority group gets the messages (ADR-42).
@@ -357,13 +360,20 @@ func (a *opApplier) redeliver(time int64, consumerSeq, seq uint64, deliveries ui
 	}
 }
 
-func (a *opApplier) ack(seq uint64) {
+func (a *opApplier) ack(seq uint64) { a.finish(seq, &a.Totals.Done) }
+
+// finish ends a message for good, and adds it to a total.
+func (a *opApplier) finish(seq uint64, total *uint64) {
 	d, dead := (*Consumer)(a).DeadOf(seq)
 	_, held := (*Consumer)(a).HolderOf(seq)
 	switch {
 	case dead && (held || !d.Left):
 		a.stream.TooLate(seq)
 	case a.end(seq):
+		wasCancelled := (*Consumer)(a).InOrder() && !a.stream.Has(seq) // see blocksKey
+		if !wasCancelled {
+			a.addTo(total)
+		}
 		a.LastAcked = a.now
 		a.stream.Released(seq)
 	case a.forgetAbandoned(seq):
@@ -379,7 +389,7 @@ func (a *opApplier) term(seq uint64) {
 		return // the message was deleted, and stays lost
 	}
 	before := a.pending.n
-	a.ack(seq)
+	a.finish(seq, &a.Totals.Dead)
 	if a.pending.n < before {
 		(*Consumer)(a).count(Terminated, Tally{1, seq, a.now})
 	}
@@ -453,6 +463,7 @@ func (a *opApplier) exceeded(seq uint64) {
 		return
 	}
 	(*Consumer)(a).count(Exceeded, Tally{1, seq, a.now})
+	a.addTo(&a.Totals.Dead)
 	if a.stream.Keeps(seq) {
 		a.abandon(p)
 	}

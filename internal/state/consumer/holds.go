@@ -72,8 +72,12 @@ func (c *Consumer) Settle(now int64, seq uint64, by Holder, stored bool, stream 
 	c.now, c.stream = now, stream
 	c.headerDirty = true
 	if stored {
+		total := &c.Totals.Done
+		if _, isLetter := c.DeadOf(seq); isLetter {
+			total = &c.Totals.Dead
+		}
 		a.dead.end(seq)
-		a.ack(seq)
+		a.finish(seq, total)
 		a.raiseFloorByKey(c.isFloorDue())
 		return true
 	}

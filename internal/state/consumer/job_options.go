@@ -1,8 +1,11 @@
 package consumer
 
 import (
+	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -35,6 +38,8 @@ type Jobs struct {
 // Rate limits how often messages are delivered. The zero value is no limit.
 type Rate struct {
 	Interval time.Duration // between two deliveries
+	// HasAnyPeriod means that its period is not s, m or h, which needs groupstate.SafeChangeLevel.
+	HasAnyPeriod bool
 }
 
 const (
@@ -128,14 +133,22 @@ func parseRetryTimes(value string) (list []time.Duration, fault string) {
 	return list, ""
 }
 
+var ratePeriod = regexp.MustCompile(`^([1-9]\d{0,5})?([smhd])$`)
+
 func parseRate(value string) (r Rate, fault string) {
-	count, unit, _ := strings.Cut(value, "/")
-	period := map[string]time.Duration{"s": time.Second, "m": time.Minute, "h": time.Hour}[unit]
+	count, text, _ := strings.Cut(value, "/")
 	n, fault := parseCount(count, maxRate)
-	if fault != "" || period == 0 {
-		return r, fmt.Sprintf("want a number from 1 to %d followed by /s, /m or /h, such as 200/s", maxRate)
+	var period time.Duration
+	parts := ratePeriod.FindStringSubmatch(text)
+	if parts != nil {
+		times, _ := strconv.Atoi(cmp.Or(parts[1], "1")) // it has only digits
+		unit := map[string]time.Duration{"s": time.Second, "m": time.Minute, "h": time.Hour, "d": 24 * time.Hour}[parts[2]]
+		period = min(time.Duration(times), maxRetryTime/unit+1) * unit
 	}
-	return Rate{Interval: (period + time.Duration(n) - 1) / time.Duration(n)}, ""
+	if fault != "" || period == 0 || period > maxRetryTime {
+		return r, fmt.Sprintf("want a number from 1 to %d and a period of up to a year, such as 200/s, 600/m, 1/15s or 5000/d", maxRate)
+	}
+	return Rate{Interval: (period + time.Duration(n) - 1) / time.Duration(n), HasAnyPeriod: parts[1] != "" || parts[2] == "d"}, ""
 }
 
 func parsePriorities(value string) (list []string, fault string) {

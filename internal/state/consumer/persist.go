@@ -39,6 +39,8 @@ const (
 	pinnedFormat = 2 // a state with a pin
 	// reservedFormat is added to either format if the state ends with Reserved.
 	reservedFormat = 2
+	// totalsFormat is added to any of these if Totals follow.
+	totalsFormat = 4
 )
 
 type definition struct {
@@ -155,6 +157,9 @@ func (s *state) encode() []byte {
 	if s.Reserved > 0 {
 		format += reservedFormat
 	}
+	if s.Totals != (Totals{}) {
+		format += totalsFormat
+	}
 	return s.append([]byte{format})
 }
 
@@ -172,12 +177,19 @@ func (s *state) append(dst []byte) []byte {
 	if s.Reserved > 0 {
 		dst = binary.AppendUvarint(dst, s.Reserved)
 	}
+	if s.Totals != (Totals{}) {
+		dst = binary.AppendUvarint(binary.AppendUvarint(dst, s.Totals.Done), s.Totals.Dead)
+	}
 	return dst
 }
 
 func decodeState(value []byte) (s state, ok bool) {
 	r := base.Decoder{Rest: value}
 	format := r.Byte()
+	hasTotals := format > totalsFormat
+	if hasTotals {
+		format -= totalsFormat
+	}
 	reserved := format > pinnedFormat
 	if reserved {
 		format -= reservedFormat
@@ -196,6 +208,9 @@ func decodeState(value []byte) (s state, ok bool) {
 	}
 	if reserved {
 		s.Reserved = r.Uvarint()
+	}
+	if hasTotals {
+		s.Totals = Totals{Done: r.Uvarint(), Dead: r.Uvarint()}
 	}
 	return s, r.Done()
 }

@@ -60,6 +60,8 @@ const (
 	// ReturnedToOne is Returned for a message with the header stream.ReturnedToHeader. It is
 	// refused unless that consumer would deliver it, because all others pass it by.
 	ReturnedToOne Manner = 4
+	// SentJob is an entry of an outbox whose data is a NewJob. It needs SafeChangeLevel.
+	SentJob Manner = 5
 )
 
 // Settle releases held deliveries with the outcome of their publishes.
@@ -174,6 +176,8 @@ func (a *applier) storeOf(c *StoreAndAck, pubs []stream.Pub) stream.Published {
 		}
 	case Batch:
 		return a.stream.PublishBatch(c.Time, pubs, &a.message, a.stored)
+	case SentJob:
+		return a.addSentJob(c.Time, pubs[0].Data)
 	case Letter:
 		publish = a.stream.PublishLetter
 	case Returned:

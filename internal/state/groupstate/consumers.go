@@ -94,6 +94,10 @@ func (a *applier) checkConsumer(asked api.ConsumerConfig, l consumer.Limits, ped
 	default:
 		o, refused = consumer.ParseOptionsWithoutJobs(&cfg)
 	}
+	hasAnyPeriod := o != nil && (o.Rate.HasAnyPeriod || o.TenantRate.HasAnyPeriod)
+	if refused == nil && hasAnyPeriod && a.level < SafeChangeLevel {
+		refused = apierr.WeirNeedsUpgrade("a rate with this period needs Weir 0.11.0 on all servers, and then weir upgrade finish")
+	}
 	return cfg, o, refused
 }
 

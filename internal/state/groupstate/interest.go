@@ -243,7 +243,7 @@ var everything = []string{">"}
 func (m *Machine) link(c *consumer.Consumer) {
 	m.byName[c.Name], m.byID[c.ID] = c, c
 	m.furthest = max(m.furthest, c.Delivered.Stream)
-	c.CountsLosses, c.CountsLateAcks = m.level >= LossesLevel, m.level >= FineLossesLevel
+	followLevel(c, m.level)
 	m.noteHolding(c)
 	m.linkFilters(c)
 }

@@ -56,13 +56,13 @@ func (a *applier) conclude(now int64, request string, outcome []byte) error {
 }
 
 // holder returns the sequence of the first of the subjects' last messages that is not a finished
-// job, or 0. An empty subject has none.
-func (m *Machine) holder(subjects ...string) uint64 {
+// job, or 0. An empty subject has none, and the job except counts as finished.
+func (m *Machine) holder(except uint64, subjects ...string) uint64 {
 	for _, literal := range subjects {
 		if literal == "" {
 			continue
 		}
-		if seq, ok := m.store.LastFor(literal); ok && !m.isDone(seq) {
+		if seq, ok := m.store.LastFor(literal); ok && seq != except && !m.isDone(seq) {
 			return seq
 		}
 	}

@@ -31,6 +31,14 @@ type NewJob struct {
 	// Record, unless empty, is a subject on which an earlier job may have left its record. The
 	// outbox gets an order to delete that.
 	Record string
+	// Replaces, unless 0, is the ID of the job's consumer. The job, which must be a schedule, then
+	// takes the place of those on its subject and on Twin, except one that a worker may have.
+	Replaces uint64
+	// With is stored, and Send is put into the outbox, if and only if the job is stored.
+	With []stream.Pub
+	Send []Outgoing
+	// Admitted lets the job and With exceed the limits of a work queue.
+	Admitted bool
 }
 
 func (*AddJobs) kind() Kind { return KindAddJobs }
@@ -43,25 +51,60 @@ func (c *AddJobs) append(dst []byte) []byte {
 const (
 	jobUnique = 1 << iota
 	jobRandomID
+	jobAdmitted
+	jobHasMore // Replaces, With and Send follow its message
 )
 
 // AppendJob adds a job to the body of an AddJobs.
 func AppendJob(dst []byte, j *NewJob) []byte {
+	hasMore := j.Replaces != 0 || len(j.With)+len(j.Send) > 0
 	var flags byte
-	if j.Unique {
-		flags |= jobUnique
-	}
-	if j.RandomID {
-		flags |= jobRandomID
+	for i, isSet := range [...]bool{j.Unique, j.RandomID, j.Admitted, hasMore} {
+		if isSet {
+			flags |= 1 << i
+		}
 	}
 	dst = base.AppendBlock(base.AppendBlock(append(dst, flags), j.Twin), j.Record)
-	return AppendMessage(dst, j.Subject, j.Header, j.Data)
+	dst = AppendMessage(dst, j.Subject, j.Header, j.Data)
+	if !hasMore {
+		return dst
+	}
+	dst = binary.AppendUvarint(binary.AppendUvarint(dst, j.Replaces), uint64(len(j.With)))
+	for _, p := range j.With {
+		dst = AppendMessage(dst, p.Subject, p.Header, p.Data)
+	}
+	dst = binary.AppendUvarint(dst, uint64(len(j.Send)))
+	for i := range j.Send {
+		dst = j.Send[i].append(dst)
+	}
+	return dst
 }
 
 // decodeJobHead reads what AppendJob wrote before the message.
-func decodeJobHead(r *base.Decoder) NewJob {
+func decodeJobHead(r *base.Decoder) (j NewJob, hasMore bool) {
 	flags := r.Byte()
-	return NewJob{Unique: flags&jobUnique != 0, RandomID: flags&jobRandomID != 0, Twin: base.View(r.Block()), Record: base.View(r.Block())}
+	j = NewJob{
+		Unique: flags&jobUnique != 0, RandomID: flags&jobRandomID != 0, Admitted: flags&jobAdmitted != 0,
+		Twin: base.View(r.Block()), Record: base.View(r.Block()),
+	}
+	return j, flags&jobHasMore != 0
+}
+
+// decodeJob reads what AppendJob wrote. The result points into r's buffer.
+func decodeJob(r *base.Decoder) NewJob {
+	j, hasMore := decodeJobHead(r)
+	j.Pub = decodePub(r)
+	if !hasMore {
+		return j
+	}
+	j.Replaces = r.Uvarint()
+	for n := r.Uvarint(); n > 0 && !r.Bad; n-- {
+		j.With = append(j.With, decodePub(r))
+	}
+	for n := r.Uvarint(); n > 0 && !r.Bad; n-- {
+		j.Send = append(j.Send, decodeOutgoing(r))
+	}
+	return j
 }
 
 func (a *applier) addJobs() error {
@@ -73,40 +116,96 @@ func (a *applier) addJobs() error {
 	}
 	var outcome addedList
 	for len(r.Rest) > 0 {
-		j := decodeJobHead(r)
-		j.Pub = decodePub(r)
+		j := decodeJob(r)
 		if r.Bad {
 			return nil
 		}
-		outcome.add(a.addJob(now, &j))
+		outcome.add(a.addJob(now, &j, 0))
 	}
 	return a.conclude(now, request, outcome.encoded)
 }
 
-func (a *applier) addJob(now int64, j *NewJob) stream.Published {
+// addJob stores a job. ending is a job that the same entry ends, so that its key is free, or 0.
+func (a *applier) addJob(now int64, j *NewJob, ending uint64) stream.Published {
 	if j.Unique {
 		// The id comes before the key, which a later job may have by now.
 		if seq, used := a.stream.UsedID(&j.Pub, now); used {
 			return stream.Published{Seq: seq, Duplicate: true}
 		}
-		if seq := a.holder(j.Subject, j.Twin); seq != 0 {
+		if seq := a.holder(ending, j.Subject, j.Twin); seq != 0 && j.Replaces == 0 {
 			return stream.Published{Seq: seq, Duplicate: true}
 		}
 	}
+	if len(j.With) > 0 {
+		if refused := a.stream.CheckAll(now, append([]stream.Pub{j.Pub}, j.With...), !j.Admitted); refused != nil {
+			return stream.Published{Err: refused}
+		}
+	}
+	replaced := a.replacedBy(j)
 	var result stream.Published
-	if j.RandomID {
+	switch {
+	case j.Admitted || replaced != 0:
+		result = a.stream.PublishFollowUp(now, &j.Pub, &a.message)
+	case j.RandomID:
 		result = a.stream.PublishIgnoringID(now, &j.Pub, &a.message)
-	} else {
+	default:
 		result = a.stream.Publish(now, &j.Pub, &a.message)
 	}
 	if !result.Stored {
 		return result
 	}
 	a.stored(result.Previous)
+	if replaced != 0 {
+		a.endJob(now, nil, replaced, Withdrawn)
+	}
 	if j.Record != "" {
 		a.putOutgoing(Outgoing{Kind: Forget, Job: result.Seq, Pub: stream.Pub{Subject: j.Record}})
 	}
+	for i := range j.With {
+		a.storeFollowUp(now, &j.With[i]) // CheckAll has accepted it
+		a.out.Outgoing = true
+	}
+	for _, o := range j.Send {
+		o.Job = result.Seq
+		a.putOutgoing(o)
+	}
 	return result
+}
+
+// replacedBy returns the job that is due and whose place another takes, or 0. One that is given up
+// stays, so that it gets its dead letter.
+func (m *Machine) replacedBy(j *NewJob) uint64 {
+	worker := m.byID[j.Replaces]
+	if j.Replaces == 0 || worker == nil {
+		return 0
+	}
+	seq := m.holder(0, j.Twin)
+	if _, isGivenUp := worker.DeadOf(seq); seq == 0 || isGivenUp || !m.mayEnd(worker, seq, Withdrawn) {
+		return 0
+	}
+	return seq
+}
+
+func (a *applier) storeFollowUp(now int64, p *stream.Pub) *apierr.Error {
+	result := a.stream.PublishFollowUp(now, p, &a.message)
+	if result.Stored {
+		a.stored(result.Previous)
+	}
+	return result.Err
+}
+
+// addSentJob stores the job that an entry of another queue's outbox has as its data. That may come
+// from an archive, so damage must not stop the replica.
+func (a *applier) addSentJob(now int64, data []byte) stream.Published {
+	r := base.Decoder{Rest: data}
+	j := decodeJob(&r)
+	switch {
+	case a.level < SafeChangeLevel:
+		return stream.Published{Err: apierr.JSClusterNotAvailErr} // the leader is about to raise the level
+	case !r.Done() || len(j.Send) > 0:
+		return stream.Published{Err: apierr.JSStreamStoreFailedF("the job does not decode")}
+	}
+	return a.addJob(now, &j, 0)
 }
 
 // addedList encodes the outcome of an AddJobs in about one byte for each job: a varint with the
@@ -180,7 +279,7 @@ func (a *applier) returnJob(now int64, p *stream.Pub, stored *msg.Message) strea
 	if _, known := a.jobs.requests.Outcome(string(request)); known {
 		return stream.Published{Err: apierr.WeirAckLost("its request was answered")}
 	}
-	if twin, ok := wire.GetHeader(p.Header, TwinHeader); ok && a.holder(p.Subject, string(twin)) != 0 {
+	if twin, ok := wire.GetHeader(p.Header, TwinHeader); ok && a.holder(0, p.Subject, string(twin)) != 0 {
 		return stream.Published{Err: apierr.WeirKeyTaken}
 	}
 	if len(request) == 0 {

@@ -1,10 +1,13 @@
 package groupstate
 
 import (
+	"cmp"
 	"encoding/binary"
+	"slices"
 
 	"weir/internal/base"
 	"weir/internal/protocol/api"
+	"weir/internal/protocol/apierr"
 	"weir/internal/state/consumer"
 	"weir/internal/state/stream"
 )
@@ -21,12 +24,24 @@ type ChangeJob struct {
 	Consumer uint64 // the consumer's ID
 	Seq      uint64 // the job; 0 for none
 	End      Ending
-	Next     *stream.Pub // a message for this stream; may be nil
+	Next     *NewJob // for this stream; may be nil. If it is a duplicate, all else still happens
 	Send     []Outgoing
 
 	// Delete lists further messages, which stay if a publish holds them. Reply.Purged counts those
 	// that are deleted. Sent lists entries of the outbox that have arrived.
 	Delete, Sent []uint64
+	// SparesRunning also leaves those of Delete that a worker of Consumer may have.
+	SparesRunning bool
+	// Swaps are independent of each other. If one is refused, the reply has Err although the rest
+	// of the command has happened.
+	Swaps []Swap
+}
+
+// Swap puts a message in the place of a schedule, unless that has fired or is deleted. It may
+// exceed the limits of a work queue.
+type Swap struct {
+	Seq uint64
+	stream.Pub
 }
 
 // Ending is the way in which a ChangeJob ends its job. No publish may hold the job. The values are
@@ -50,7 +65,11 @@ func (c *ChangeJob) append(dst []byte) []byte {
 	dst = append(binary.AppendUvarint(binary.AppendUvarint(dst, c.Consumer), c.Seq), byte(c.End))
 	dst = base.AppendBool(dst, c.Next != nil)
 	if c.Next != nil {
-		dst = AppendMessage(dst, c.Next.Subject, c.Next.Header, c.Next.Data)
+		dst = AppendJob(dst, c.Next)
+	}
+	dst = binary.AppendUvarint(base.AppendBool(dst, c.SparesRunning), uint64(len(c.Swaps)))
+	for _, s := range c.Swaps {
+		dst = AppendMessage(binary.AppendUvarint(dst, s.Seq), s.Subject, s.Header, s.Data)
 	}
 	for _, list := range [][]uint64{c.Delete, c.Sent} {
 		dst = binary.AppendUvarint(dst, uint64(len(list)))
@@ -70,7 +89,11 @@ func decodeChangeJob(r *base.Decoder) *ChangeJob {
 		Consumer: r.Uvarint(), Seq: r.Uvarint(), End: Ending(r.Byte()),
 	}
 	if r.Byte() == 1 {
-		c.Next = new(decodePub(r))
+		c.Next = new(decodeJob(r))
+	}
+	c.SparesRunning = r.Byte() == 1
+	for n := r.Uvarint(); n > 0 && !r.Bad; n-- {
+		c.Swaps = append(c.Swaps, Swap{Seq: r.Uvarint(), Pub: decodePub(r)})
 	}
 	for _, list := range []*[]uint64{&c.Delete, &c.Sent} {
 		for n := r.Uvarint(); n > 0 && !r.Bad; n-- {
@@ -100,12 +123,9 @@ func (a *applier) changeJob() error {
 		return a.reply(Reply{Late: true})
 	}
 	if c.Next != nil { // it comes first, because only it can be refused
-		result := a.stream.PublishFollowUp(c.Time, c.Next, &a.message)
-		if result.Err != nil {
+		c.Next.Admitted = true
+		if result := a.addJob(c.Time, c.Next, c.Seq); result.Err != nil {
 			return a.reply(Reply{Err: result.Err})
-		}
-		if result.Stored {
-			a.stored(result.Previous)
 		}
 	}
 	if c.Seq != 0 {
@@ -117,7 +137,13 @@ func (a *applier) changeJob() error {
 	for _, number := range c.Sent {
 		a.dropOutgoing(number)
 	}
+	if c.SparesRunning && worker != nil {
+		c.Delete = slices.DeleteFunc(c.Delete, func(seq uint64) bool { return mayRun(worker, seq) })
+	}
 	deleted := a.deleteUntaken(c.Delete)
+	if refused := a.swap(c.Time, c.Swaps); refused != nil {
+		return a.reply(Reply{Err: refused})
+	}
 	a.conclude(c.Time, c.Request, c.Outcome)
 	if a.mine {
 		a.out.Replies[len(a.out.Replies)-1].Purged = deleted
@@ -149,8 +175,7 @@ func (m *Machine) mayEnd(worker *consumer.Consumer, seq uint64, how Ending) bool
 
 func (a *applier) endJob(now int64, worker *consumer.Consumer, seq uint64, how Ending) {
 	if how != Acknowledged {
-		a.stream.Moved(seq)
-		a.out.Trimmed = true
+		a.deleteJob(seq)
 		a.out.Ended = append(a.out.Ended, EndedJob{Seq: seq})
 		return
 	}
@@ -163,10 +188,37 @@ func (a *applier) endJob(now int64, worker *consumer.Consumer, seq uint64, how E
 func (a *applier) deleteUntaken(seqs []uint64) (deleted uint64) {
 	for _, seq := range seqs {
 		if _, taken := a.taken[seq]; !taken && a.store.Has(seq) {
-			a.stream.Moved(seq)
-			a.out.Trimmed = true
+			a.deleteJob(seq)
 			deleted++
 		}
 	}
 	return deleted
+}
+
+// deleteJob tells the runners only of a message that they can have, which a schedule is not.
+func (a *applier) deleteJob(seq uint64) {
+	a.out.Trimmed = a.out.Trimmed || !a.stream.IsPlanned(seq)
+	a.stream.Moved(seq)
+}
+
+// mayRun reports whether the log knows of a worker or a publish that may have a job.
+func mayRun(worker *consumer.Consumer, seq uint64) bool {
+	_, isPending := worker.PendingOf(seq)
+	_, isHeld := worker.HolderOf(seq)
+	return isHeld || (isPending && !worker.IsHandedBack(seq))
+}
+
+func (a *applier) swap(now int64, swaps []Swap) (refused *apierr.Error) {
+	for i := range swaps {
+		s := &swaps[i]
+		if !a.stream.IsPlanned(s.Seq) {
+			continue
+		}
+		e := a.storeFollowUp(now, &s.Pub)
+		if e == nil {
+			a.endJob(now, nil, s.Seq, Deleted)
+		}
+		refused = cmp.Or(refused, e)
+	}
+	return refused
 }

@@ -39,6 +39,14 @@ const (
 	Forget
 	// Result is a message that must be stored once. A publish holds it meanwhile; see Take.
 	Result
+	// Job is a Result whose data is a NewJob, for the queue that takes its subject. It waits for
+	// the entries of the kind Parked that have the same header, unless that is empty.
+	Job
+	// Parked is a Job that does not wait.
+	Parked
+	// Note tells the queue that takes its subject of a job's end. It may arrive twice.
+	Note
+	numOutgoingKinds
 )
 
 // Outgoing is an entry of the outbox.

@@ -135,7 +135,7 @@ func (a *applier) loadOutgoing() error {
 	a.body.Rest = nil
 	for len(r.Rest) > 0 {
 		o := decodeOutgoing(&r)
-		if r.Bad || o.Kind > Result || !subject.ValidLiteral(o.Subject) {
+		if r.Bad || o.Kind >= numOutgoingKinds || !subject.ValidLiteral(o.Subject) {
 			return a.reply(Reply{Err: apierr.JSStreamRestoreErrF("an entry does not decode")})
 		}
 		a.putOutgoing(o)
@@ -147,6 +147,7 @@ func (a *applier) loadOutgoing() error {
 // pending.
 func (a *applier) loadEnd(cmd *LoadEnd) error {
 	a.stream.EndLoad(cmd.Last, cmd.Time, cmd.Copied, cmd.Former)
+	a.out.Outgoing = true
 	if len(cmd.Former) > 0 {
 		a.raiseLevel(FormerLevel)
 	}

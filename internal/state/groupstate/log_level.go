@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"weir/internal/base"
+	"weir/internal/state/consumer"
 )
 
 // The level of a command, or of a field of a command, is the base.Format that introduced it. A
@@ -65,8 +66,14 @@ func (m *Machine) setLevel(to int) {
 	m.stream.SafeQueue = to >= SafeQueueLevel
 	m.stream.SafeChanges = to >= SafeChangeLevel
 	for _, c := range m.byID {
-		c.CountsLosses, c.CountsLateAcks = to >= LossesLevel, to >= FineLossesLevel
+		followLevel(c, to)
 	}
+}
+
+func followLevel(c *consumer.Consumer, level int) {
+	c.CountsLosses = level >= LossesLevel
+	c.CountsLateAcks = level >= FineLossesLevel
+	c.CountsJobs = level >= SafeChangeLevel
 }
 
 // Raise gives the following entries the rules of a level. It has no result.

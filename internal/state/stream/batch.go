@@ -12,6 +12,7 @@ type batchCheck struct {
 	count, bytes uint64
 	subjects     map[string]uint64 // messages by subject
 	ids          map[string]struct{}
+	needsNoRoom  bool
 }
 
 // PublishBatch stores either all messages of an atomic batch (ADR-50) or none. now is when the
@@ -28,15 +29,8 @@ func (s *Stream) PublishBatch(now int64, pubs []Pub, stored *msg.Message, each f
 		return Published{Err: apierr.JSAtomicPublishDisabledErr}
 	}
 	s.ids.forget(now, forgetMost*len(pubs))
-	b := batchCheck{subjects: map[string]uint64{}, ids: map[string]struct{}{}}
-	for i := range pubs {
-		if e := s.checkTaken(pubs[i].Subject); e != nil {
-			return Published{Err: e}
-		}
-		s.prepare(now, &pubs[i], stored)
-		if e := s.checkInBatch(&b, stored); e != nil {
-			return Published{Err: orForbidden(e, pubs[i].Header)}
-		}
+	if e := s.CheckAll(now, pubs, true); e != nil {
+		return Published{Err: e}
 	}
 	var last Published
 	for i := range pubs {
@@ -51,6 +45,23 @@ func (s *Stream) PublishBatch(now int64, pubs []Pub, stored *msg.Message, each f
 		last.Seq, last.Replaces = p.Seq, append(last.Replaces, p.Replaces...)
 	}
 	return last
+}
+
+// CheckAll returns why the stream would refuse one of several messages, or nil. Without needsRoom,
+// they may exceed the limits of a work queue, as those of PublishFollowUp do.
+func (s *Stream) CheckAll(now int64, pubs []Pub, needsRoom bool) *apierr.Error {
+	b := batchCheck{subjects: map[string]uint64{}, ids: map[string]struct{}{}, needsNoRoom: !needsRoom && s.isRefusingQueue()}
+	var m msg.Message
+	for i := range pubs {
+		if e := s.checkTaken(pubs[i].Subject); e != nil {
+			return e
+		}
+		s.prepare(now, &pubs[i], &m)
+		if e := s.checkInBatch(&b, &m); e != nil {
+			return orForbidden(e, pubs[i].Header)
+		}
+	}
+	return nil
 }
 
 // markLast adds the commit header to a batch's last message if it lacks one. That is the case when
@@ -193,7 +204,7 @@ func (s *Stream) checkRollupInBatch(b *batchCheck, d *directives, literal string
 // checkRoomInBatch applies the limits of a stream that discards new messages. Messages that would
 // be replaced do not count as free room.
 func (s *Stream) checkRoomInBatch(b *batchCheck, d *directives, literal string, size uint64) *apierr.Error {
-	if !s.discardsNew() {
+	if !s.discardsNew() || b.needsNoRoom {
 		return nil
 	}
 	state := s.store.State()

@@ -81,7 +81,7 @@ func (s *Stream) checkScheduling(d *directives, m *msg.Message) *apierr.Error {
 		return apierr.JSMessageSchedulesTimeZoneInvalidErr
 	}
 	if sched.pattern != "" {
-		if e := cmp.Or(s.checkSchedule(d, m), s.checkSkip(m.Header)); e != nil {
+		if e := cmp.Or(s.checkSchedule(d, m), s.checkSkip(m.Header), s.checkBounds(m.Header)); e != nil {
 			return e
 		}
 		if d.rollup == "" {
@@ -183,7 +183,13 @@ func (s *Stream) followSchedule(d *directives, m *msg.Message, stored bool) {
 			return
 		}
 		s.begin(sched, m.Time, m, s.SafeQueue)
-		s.schedules.bringForward(m.Seq, d.replacedDue)
+		switch {
+		case s.startsLater(m.Header, m.Time):
+		case s.SafeChanges && len(headerValue(m.Header, ScheduleAtOnceHeader)) > 0:
+			s.replan(&firing{seq: m.Seq}, m.Time)
+		default:
+			s.schedules.bringForward(m.Seq, d.replacedDue)
+		}
 		return
 	case sched.pattern == "" && sched.next == nextPurge:
 		seq, planned := s.schedules.lastPlanned(sched.scheduler)
@@ -198,6 +204,12 @@ func (s *Stream) followSchedule(d *directives, m *msg.Message, stored bool) {
 // begin plans the next message of the schedule that m holds, after now (Unix nanoseconds). Times
 // that were missed since m was stored are skipped, unless the schedule fires only once.
 func (s *Stream) begin(d *scheduling, now int64, m *msg.Message, sundayLast bool) {
+	after := m.Time
+	startsLater := s.startsLater(m.Header, now)
+	if startsLater {
+		now = dueTime(s.boundOf(m.Header, ScheduleStartHeader)) - 1
+		after = now
+	}
 	if d.zoned() {
 		s.schedules.planZoned(m.Seq, &Zoned{Zone: strings.Clone(d.zone), Pattern: strings.Clone(d.pattern), since: now})
 		return
@@ -206,9 +218,12 @@ func (s *Stream) begin(d *scheduling, now int64, m *msg.Message, sundayLast bool
 	if !ok {
 		return // a backup may contain an invalid pattern
 	}
-	due, ok := table.nextBehind(time.Unix(0, m.Time).UTC(), time.Unix(0, now).UTC())
+	due, ok := table.nextBehind(time.Unix(0, after).UTC(), time.Unix(0, now).UTC())
 	if !ok {
 		return
+	}
+	if startsLater && table.cron == nil && !table.once() {
+		due = time.Unix(0, now+1)
 	}
 	s.schedules.plan(m.Seq, dueTime(due))
 }

@@ -73,9 +73,19 @@ func (s *Stream) fire(f *firing, visit func(*msg.Message, uint64)) {
 		s.schedules.unplan(f.seq)
 		return
 	}
+	if s.hasEndedBy(held.Header, f.due) {
+		s.remove(f.seq, false)
+		return
+	}
 	next, more := s.nextTime(f, &table)
+	isRepeat := more
+	more = more && !s.hasEndedBy(held.Header, dueTime(next))
 	made := s.makeScheduled(&d, &held, next, more)
 	made.Time = f.now
+	if again := s.waitForTarget(f, &table, &held, &made); again != 0 {
+		s.replan(f, again)
+		return
+	}
 	due := int64(0)
 	if more {
 		due = dueTime(next)
@@ -83,7 +93,7 @@ func (s *Stream) fire(f *firing, visit func(*msg.Message, uint64)) {
 	// A wait for room ends with the next run at the latest, because the two runs merge.
 	retry := earlier(due, f.now+int64(roomPause))
 	out := directives{ttl: d.schedule.ttl, rollup: d.schedule.rollup}
-	skips := s.SafeQueue && more && skipsUnfinished(held.Header)
+	skips := s.SafeQueue && isRepeat && skipsUnfinished(held.Header)
 	tracksJob := skips || (more && s.isRefusingQueue())
 	if tracksJob && lastJob == 0 {
 		lastJob = s.findLastJob(held.Subject, made.Subject)
@@ -91,6 +101,7 @@ func (s *Stream) fire(f *firing, visit func(*msg.Message, uint64)) {
 	switch {
 	case skips && lastJob != 0 && s.Unfinished(lastJob):
 		s.replan(f, due)
+		s.removeUnless(more, f.seq)
 	case s.cfg.AwaitsInterest() && s.checkRoom(&d, &made) != nil:
 		s.replan(f, f.now+int64(roomPause))
 	case s.isRefusingQueue() && s.waitsForRoom(&out, &made, lastJob):
@@ -99,12 +110,17 @@ func (s *Stream) fire(f *firing, visit func(*msg.Message, uint64)) {
 		// Replan before storing the message, which may push out the schedule itself.
 		s.replan(f, due)
 		lastJob = s.storeScheduled(&out, &held, &made, visit)
-		if !more {
-			s.remove(f.seq, false)
-		}
+		s.removeUnless(more, f.seq)
 	}
 	if tracksJob && lastJob != 0 {
 		s.schedules.noteLastJob(f.seq, lastJob)
+	}
+}
+
+// removeUnless removes a schedule that has no further run.
+func (s *Stream) removeUnless(more bool, seq uint64) {
+	if !more {
+		s.remove(seq, false)
 	}
 }
 
