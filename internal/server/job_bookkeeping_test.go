@@ -158,3 +158,15 @@ func TestAddReachesOnlyItsOwnQueue(t *testing.T) {
 		edge.counts(api.QueueCounts{Waiting: 1})
 	})
 }
+
+func TestOutputAboveTheBytesOfItsQueueIsReported(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		q := loneQueue(t, "", api.QueueSettings{Track: true, MaxBytes: 10_000})
+		ref := q.add("")
+		q.pull()
+		got := q.must("USE.END", api.JobRequest{Ref: ref, Output: []byte(strings.Repeat("1", 10_000))})
+		if got.Changed != 1 || !strings.Contains(got.Lost, "10000 bytes") {
+			t.Errorf("the end gets %+v", got)
+		}
+	})
+}

@@ -117,6 +117,14 @@ func (q *Queue) taking(literal string) (t target) {
 	return t
 }
 
+// configOf returns the configuration of a stream, or one without limits if it has just been deleted.
+func (q *Queue) configOf(t target) *api.StreamConfig {
+	if a := q.Node.Meta().AssignmentByGroup(t.group); a != nil && a.Config != nil {
+		return a.Config
+	}
+	return &api.StreamConfig{MaxMsgSize: -1}
+}
+
 // declared returns the stream of a declared queue by its name.
 func (q *Queue) declared(stream string) target {
 	if to := q.taking(declaredNames(stream).Layout.Jobs + ".t.k"); to.name == stream {

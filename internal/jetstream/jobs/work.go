@@ -153,11 +153,15 @@ func (q *Queue) addResults(ctx context.Context, change *groupstate.ChangeJob, f 
 	if err := q.mayWriteRecords(f.ref); err != nil {
 		return "", err
 	}
-	lost, err = q.checkOutbox()
-	if lost == "" && err == nil {
-		change.Send = append(change.Send, q.recordOf(f.Job, f.ref, record{State: api.JobDone, Progress: req.Progress, Output: req.Output}))
+	if lost, err = q.checkOutbox(); lost != "" || err != nil {
+		return lost, err
 	}
-	return lost, err
+	end := q.recordOf(f.Job, f.ref, record{State: api.JobDone, Progress: req.Progress, Output: req.Output})
+	if cfg := q.configOf(q.records()); cfg.MaxBytes > 0 && int64(end.Size()) > cfg.MaxBytes {
+		return fmt.Sprintf("it is larger than the %d bytes of the stream %s", cfg.MaxBytes, cfg.Name), nil
+	}
+	change.Send = append(change.Send, end)
+	return "", nil
 }
 
 // checkOutbox returns why a record cannot be kept, or an error if there will soon be room for it.
@@ -236,12 +240,10 @@ func (q *Queue) sendResult(change *groupstate.ChangeJob, to target, result *stre
 
 // checkSize refuses a result that its stream would never take.
 func (q *Queue) checkSize(to target, result *stream.Pub) error {
-	a := q.Node.Meta().AssignmentByGroup(to.group)
-	switch {
-	case a == nil || a.Config == nil:
-	case a.Config.Sealed:
+	switch cfg := q.configOf(to); {
+	case cfg.Sealed:
 		return apierr.JSStreamSealedErr
-	case a.Config.MaxMsgSize >= 0 && len(result.Header)+len(result.Data) > int(a.Config.MaxMsgSize):
+	case cfg.MaxMsgSize >= 0 && len(result.Header)+len(result.Data) > int(cfg.MaxMsgSize):
 		return apierr.JSStreamMessageExceedsMaximumErr
 	}
 	return nil
