@@ -3,15 +3,19 @@ package jobs
 import (
 	"strings"
 	"testing"
+
+	"weir/jobs"
 )
 
 var refusalCases = []jobCase{
 	{"values that would be changed", named, changedValues},
 	{"the longest keys of tracked jobs", named, longestKeys},
+	{"many waits for large outputs", setup{named: true, extra: "max_pending: 8MB"}, manyLargeOutputs},
 }
 
 func changedValues(s *scene) {
 	p := s.start()
+	p.refused("repeat", with{"name": "n", "every": 1400}, "whole seconds")
 	p.refused("add", with{"attempts": -1}, "attempts")
 	p.refused("add", with{"priority": "1"}, "only high, normal, low")
 	p.refused("declare", with{"name": "mail", "settings": with{"keepTracked": 10}}, "at least a second")
@@ -67,4 +71,15 @@ func longestKeys(s *scene) {
 	}
 	s.equal("some are accepted", accepted > 0, true)
 	s.equal("the errors", p.seen("error"), []event{})
+}
+
+// manyLargeOutputs has one output that fits into an answer about its job, and one that does not.
+func manyLargeOutputs(s *scene) {
+	p := s.start().work(nil)
+	for size, count := range map[int]int{200_000: 120, 400_000: 60} {
+		ref := p.add(with{"track": true, "data": with{"output": strings.Repeat("x", size)}})
+		p.awaitState(ref, jobs.Done)
+		p.returns("waitMany", with{"ref": ref, "count": count}, count*size)
+	}
+	p.returns("reconnects", nil, 0)
 }

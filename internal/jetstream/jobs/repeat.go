@@ -144,10 +144,12 @@ func patternOf(t *api.RepeatTimes) (string, error) {
 		return "", invalid("a repeated job has either an interval or a cron expression")
 	case t.Every != 0 && (t.Every < 1000 || t.Zone != ""):
 		return "", invalid("an interval is at least a second, and has no time zone")
+	case t.Every%1000 != 0:
+		return "", invalid("an interval has whole seconds, and not %d ms", t.Every)
 	case unknownZone != nil:
 		return "", apierr.JSMessageSchedulesTimeZoneInvalidErr
 	case t.Every != 0:
-		return "@every " + strconv.FormatFloat(float64(t.Every)/1000, 'f', -1, 64) + "s", nil
+		return "@every " + strconv.FormatInt(t.Every/1000, 10) + "s", nil
 	case len(fields) == 5:
 		return "0 " + strings.Join(fields, " "), nil
 	}

@@ -18,6 +18,9 @@ const (
 	// settleTime is how long a job may be between two places: until its dead letter is stored, or
 	// until a stock client that has acknowledged it has stored its record.
 	settleTime = 2 * time.Second
+	// waitBytes is the room in the answer. A client cannot pace these answers as it can its reads,
+	// and thousands of large ones at once would end its connection.
+	waitBytes = 4 << 10
 )
 
 // Wait answers READ.WAIT when the job has ended, or else after longestWait. The answer has no job
@@ -47,7 +50,7 @@ func Wait(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 		}
 		if hasLeft || (isBetween && unsettled >= settleTime) || (!isBetween && waiting.Err() != nil) {
 			if job != nil {
-				fit(job, q.room())
+				fit(job, min(waitBytes, q.room()))
 			}
 			return &api.JobResponse{Job: job}, nil
 		}

@@ -68,3 +68,16 @@ test("a server that never answers is named soon", async (t) => {
   const took = await c.timeOf(assert.rejects(new Queue(c.nc).add("n", 1), /needs Weir 0.11.0/));
   assert.ok(took < 10_000, `it took ${took} ms`);
 });
+
+test("a queue refuses a connection of nats 2, and a name in place of a connection", (t) => {
+  const old = Object.assign(new FakeConnection(t, () => ({})).nc, { jetstream: () => ({}) });
+  assert.throws(() => new Queue(old), /nats 2 does not work: use connect/);
+  assert.throws(() => new Queue("mail" as never), /needs a connection first/);
+});
+
+test("addMany refuses the items of BullMQ before it sends any", async (t) => {
+  const c = new FakeConnection(t, () => ({}));
+  const items = [{ data: 1 }, { data: 2, opts: { delay: 5 } }];
+  await assert.rejects(new Queue(c.nc).addMany("a", items), /no option opts: use options/);
+  assert.deepEqual(c.sent, []);
+});
