@@ -48,6 +48,7 @@ type worker struct {
 	WorkOptions
 	stop     context.Context // ends when the worker is told to stop
 	ctx      context.Context // has the caller's values, and never ends
+	over     context.Context // has them, too, and has ended
 	answers  context.Context // ends when a stop has waited long enough for confirmations
 	handlers map[string]Handler
 	inbox    string
@@ -142,6 +143,9 @@ func (q *Queue) newWorker(ctx context.Context, o WorkOptions, handlers []Handler
 		handlers: map[string]Handler{}, held: map[*attempt]bool{}, reported: map[string]bool{},
 		idle: make(chan bool), settled: make(chan struct{}, 1), hinted: make(chan struct{}, 1),
 	}
+	over, end := context.WithCancel(w.ctx)
+	end()
+	w.over = over
 	for _, h := range handlers {
 		w.handlers[h.kind] = h
 		if err := h.check(); err != nil {

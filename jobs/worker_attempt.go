@@ -1,7 +1,6 @@
 package jobs
 
 import (
-	"context"
 	"encoding/json"
 	"strconv"
 	"sync"
@@ -31,8 +30,8 @@ type attempt struct {
 	output any
 
 	// The worker's lock guards these.
-	abort     context.CancelCauseFunc // nil unless the handler runs, and can be aborted
-	confirmed time.Time               // when the server last showed that it has the job, unless the worker hears
+	ctx       jobContext // is set when the job begins
+	confirmed time.Time  // when the server last showed that it has the job, unless the worker hears
 	hasBegun  bool
 	answering bool
 	hints     int  // signs of a cancel that the server has not confirmed or denied yet

@@ -154,7 +154,7 @@ func (w *worker) settleDoubts(jobs []*attempt, hints map[*attempt]int, gone []ui
 			a.confirmed = now
 		case !w.held[a] || !w.mindsCancelLocked(a):
 		case a.hasBegun:
-			a.abort(ErrCancelled)
+			a.ctx.abort(ErrCancelled)
 		default:
 			w.backlog = slices.DeleteFunc(w.backlog, func(other *attempt) bool { return other == a })
 			w.releaseLocked(a)

@@ -120,6 +120,11 @@ func (w *worker) beginRound() {
 	if !w.stopping {
 		w.open, w.pulled = min(w.open, w.pulled), 0 // older pulls were lost
 	}
+	for a := range w.held {
+		if a.hasBegun {
+			a.ctx.start() // so that its time limit holds even if its handler never uses the context
+		}
+	}
 	if !w.nc.IsConnected() {
 		return
 	}

@@ -13,13 +13,15 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
+var errExited = errors.New("the handler has ended its goroutine")
+
 type timeLimitError time.Duration
 
 func (e timeLimitError) Error() string {
 	return fmt.Sprintf("the time limit of %v has passed", time.Duration(e))
 }
 
-func (e timeLimitError) Unwrap() error { return context.DeadlineExceeded }
+func (e timeLimitError) Is(target error) bool { return target == context.DeadlineExceeded }
 
 // mayBeginLocked reports whether the next job may begin. If it lacks only the server's
 // confirmation, the worker asks for that.
@@ -66,50 +68,54 @@ func (w *worker) serve() {
 		w.waking = false
 		for w.mayBeginLocked() {
 			next := w.nextLocked()
-			a, ctx, ceiling := w.backlog[next], w.ctx, w.info.Attempts
+			a := w.backlog[next]
 			copy(w.backlog[1:], w.backlog[:next])
 			w.backlog = w.backlog[1:]
-			a.hasBegun = true
-			if w.Cancellable || w.StopTimeout > 0 {
-				ctx, a.abort = context.WithCancelCause(ctx)
-			}
+			handler := w.beginLocked(a)
 			w.wakeLocked()
 			w.mu.Unlock()
-			w.run(ctx, a, ceiling)
+			w.run(a, handler)
 			w.mu.Lock()
 		}
 		w.mu.Unlock()
 	}
 }
 
-// run does a job. Either the handler or the end of its context finishes it, whichever comes first.
-func (w *worker) run(ctx context.Context, a *attempt, ceiling int) {
+// beginLocked sets a job's limits, and returns its handler. That is zero if there is none.
+func (w *worker) beginLocked(a *attempt) Handler {
 	handler, ok := w.handlers[a.kind]
 	if !ok {
-		handler, ok = w.handlers[""]
+		handler = w.handlers[""]
 	}
+	a.hasBegun = true
 	a.began = time.Now()
-	a.setLimits(handler.options, ceiling)
+	a.setLimits(handler.options, w.info.Attempts)
 	limit := cmp.Or(a.options.Timeout, w.Timeout)
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	inTime := context.AfterFunc(ctx, func() { w.interrupt(a, context.Cause(ctx), limit) })
+	a.ctx = jobContext{worker: w, attempt: a, limit: limit, deadline: a.began.Add(limit)}
+	if limit <= 2*w.round {
+		a.ctx.start()
+	}
+	return handler
+}
+
+// run does a job. Either the handler or the end of its context finishes it, whichever comes first.
+func (w *worker) run(a *attempt, handler Handler) {
 	var result *nats.Msg
 	var output json.RawMessage
-	err := errors.New("the handler has ended its goroutine")
+	err := errExited
 	defer func() {
 		if p := recover(); p != nil {
 			err = newPanicError(p)
 		}
-		if ctx.Err() == nil && inTime() {
+		if a.ctx.close() {
 			w.finish(a, result, output, err)
 		}
 	}()
-	if !ok {
+	if handler.run == nil {
 		err = w.noHandler(a)
 		return
 	}
-	err = w.call(ctx, handler, a)
+	err = w.call(&a.ctx, handler, a)
 	if err == nil {
 		result, output, err = a.encode()
 	}

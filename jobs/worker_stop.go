@@ -91,8 +91,8 @@ func (w *worker) keepDeadline(ctx context.Context, giveUp func()) {
 	w.mu.Lock()
 	w.overdue = true
 	for a := range w.held {
-		if a.abort != nil {
-			a.abort(ErrStopped)
+		if a.hasBegun {
+			a.ctx.abort(ErrStopped)
 		}
 	}
 	if !w.paused {

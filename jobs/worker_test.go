@@ -185,3 +185,32 @@ func TestLostOutputIsReportedAndTheJobIsDone(t *testing.T) {
 		equal(t, "further answers", len(w.answers(1)), 0)
 	})
 }
+
+func TestTimeLimitHoldsForAHandlerThatIgnoresItsContext(t *testing.T) {
+	withServer(t, func(t *testing.T, s *fakeServer) {
+		release := make(chan struct{})
+		defer close(release)
+		w := startWorker(t, s, WorkOptions{Timeout: 10500 * time.Millisecond}, true, untilReleased(release, false), confirm)
+		w.deliver(1, "number", "")
+		time.Sleep(10499 * time.Millisecond)
+		equal(t, "the answers before the limit", len(w.answers(1)), 0)
+		time.Sleep(2 * time.Millisecond)
+		equal(t, "the answers", w.answers(1), []string{`-NAK {"reason":"the time limit of 10.5s has passed"}`})
+	})
+}
+
+func TestContextEndsWithAHandlerThatHasNotUsedIt(t *testing.T) {
+	withServer(t, func(t *testing.T, s *fakeServer) {
+		kept := make(chan context.Context, 1)
+		keep := func(ctx context.Context, _ *Job[int]) error {
+			kept <- ctx
+			return nil
+		}
+		w := startWorker(t, s, WorkOptions{}, true, keep, confirm)
+		w.deliver(1, "number", "")
+		ctx := <-kept
+		check(t, w.stop())
+		equal(t, "its error", ctx.Err(), context.Canceled)
+		equal(t, "the answers", w.answers(1), []string{"+ACK"})
+	})
+}
