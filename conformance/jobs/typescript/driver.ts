@@ -44,9 +44,14 @@ const login = {
   noRandomize: true,
   inboxPrefix: "own",
 };
+// The client rewrites this option, which a second attempt must not see.
+const byPort = login.servers?.length === 1 && {
+  servers: undefined,
+  port: Number(new URL(login.servers[0]).port),
+};
 const pings = process.env.PINGS ? { pingInterval: 5000, timeout: 2000 } : {};
 const connecting = process.env.CONNECT
-  ? connectForJobs({ ...login, reconnectTimeWait: 10, reconnectJitter: 0 })
+  ? connectForJobs({ ...login, ...byPort, reconnectTimeWait: 10, reconnectJitter: 0 })
   : connect({ ...login, ...pings, maxReconnectAttempts: -1, reconnectTimeWait: 100 });
 const nc = await connecting.catch((error: Error) => {
   say({ type: "unconnected", error: error.message });

@@ -22,7 +22,7 @@ const types = Object.fromEntries(names.map((name) => [name, "anything"]));
  * Connects as the stock client does, with the settings that jobs need: the connection leaves a
  * silent server within 20 seconds, and never stops reconnecting. The options override those.
  *
- * While no server can be reached, it logs that once and waits, unless waitOnFirstConnect is false.
+ * While no server can be reached, it logs why and waits, unless waitOnFirstConnect is false.
  * It fails at once for other errors, such as a wrong password.
  */
 export async function connect(options: NodeConnectionOptions = {}): Promise<NatsConnection> {
@@ -30,12 +30,14 @@ export async function connect(options: NodeConnectionOptions = {}): Promise<Nats
   const given = Object.entries(options).filter(([, value]) => value !== undefined);
   // The client's own wait would go on in silence after any error.
   const all = { ...settings, ...Object.fromEntries(given), waitOnFirstConnect: false };
-  for (let isFirst = true; ; isFirst = false) {
+  for (let logged: string | undefined; ;) {
     try {
-      return await connectOnce(all);
+      return await connectOnce({ ...all }); // it changes its options
     } catch (error) {
       if (options.waitOnFirstConnect === false || !isUnreachable(error as Failure)) throw error;
-      if (isFirst) console.error(`jobs: waiting for a server: ${(error as Failure).message}`);
+      const { message } = error as Failure;
+      if (message !== logged) console.error(`jobs: waiting for a server: ${message}`);
+      logged = message;
     }
     await new Promise((resume) => setTimeout(resume, 1000));
   }
