@@ -489,3 +489,17 @@ func TestRequestsAboutJobsGiveNoOtherRights(t *testing.T) {
 		owner.counts(api.QueueCounts{Dead: 1, Ended: 1})
 	})
 }
+
+// The libraries repeat a request after error 10008, and give up after 60011.
+func TestNewClusterNeedsNoUpgrade(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		c := servertest.StartCluster(t, 3)
+		c.Shutdown()
+		c.LoseStore(0)
+		c.Start(0)
+		got := mailQueue(t, c.ConnectAs(0, "")).send("ADMIN.DECLARE", "", nil).Error
+		if got == nil || got.ErrCode != apierr.JSClusterNotAvailErr.ErrCode {
+			t.Errorf("a server that waits for its cluster answers %v", got)
+		}
+	})
+}

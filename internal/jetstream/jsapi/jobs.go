@@ -63,6 +63,9 @@ func (c *call) checkJobFormat(to base.NodeID) *apierr.Error {
 	if needsNoFormat && (to == 0 || base.FormatOf(max(c.node.Protocol(to), base.OldestProtocol)) >= groupstate.SafeChangeLevel) {
 		return nil
 	}
+	if !c.node.Meta().IsUpgrading() { // it has just started, and does not know the format yet
+		return apierr.JSClusterNotAvailErr
+	}
 	return jobs.ErrNeedsUpgrade
 }
 
