@@ -253,7 +253,10 @@ func (m *model) judge(l *life, end ending, healed time.Time) {
 		}
 	}
 	if m.isAnswer(l.waiter, l.waited, "waits") {
-		if fault := l.faultOfWait(isRemoved, end.lastStart(l.name, healed)); fault != "" {
+		// A fault can come between the result and the record of a worker of the last release.
+		began := end.lastStart(l.name, time.Time{})
+		missedRecord := end.ranInOld[l.name] && l.waited.Class == "no job" && m.hadFault(began, l.waited.at)
+		if fault := l.faultOfWait(isRemoved, end.lastStart(l.name, healed)); fault != "" && !missedRecord {
 			fail(fault)
 		}
 	}

@@ -32,6 +32,16 @@ type model struct {
 	mu     sync.Mutex
 	lives  []*life
 	counts map[string]int // of what was checked
+	found  []string
+}
+
+// Errorf also keeps the fault, so that the end of the output has it after the servers' logs.
+func (m *model) Errorf(format string, args ...any) {
+	m.Helper()
+	m.T.Errorf(format, args...)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.found = append(m.found, fmt.Sprintf(format, args...))
 }
 
 // TestModel checks what the manual says of calls that meet. WEIR_MODEL_TIME sets the time of the
@@ -61,6 +71,11 @@ func runModel(t *testing.T, length time.Duration, delay ...time.Duration) {
 	ctx, cancel := context.WithTimeout(t.Context(), length+2*nemesis.SettleTime)
 	t.Cleanup(cancel)
 	m := &model{scene: &scene{T: t, ctx: ctx}, counts: map[string]int{}}
+	t.Cleanup(func() {
+		for _, fault := range m.found[:min(len(m.found), 5)] {
+			t.Log(fault)
+		}
+	})
 	m.startPrograms(m.startServers(delay))
 	m.faults = nemesis.New(t, m.cluster, func(*rand.Rand) {
 		m.stepDowns = append(m.stepDowns, time.Now())
@@ -103,7 +118,7 @@ func runModel(t *testing.T, length time.Duration, delay ...time.Duration) {
 	t.Logf("checked: %v", m.counts)
 	for _, what := range []string{"done", "dead", "stopped", "waits", "keys", "follow-ups", "gets", "old gets", "old waits", "stops without a fault"} {
 		if m.counts[what] == 0 {
-			t.Errorf("the round has checked no %s", what)
+			m.Errorf("the round has checked no %s", what)
 		}
 	}
 }
