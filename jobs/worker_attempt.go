@@ -31,7 +31,7 @@ type attempt struct {
 
 	// The worker's lock guards these.
 	ctx       jobContext // is set when the job begins
-	confirmed time.Time  // when the server last showed that it has the job, unless the worker hears
+	confirmed time.Time  // when the server last showed that it has the job
 	hasBegun  bool
 	answering bool
 	hints     int  // signs of a cancel that the server has not confirmed or denied yet

@@ -16,9 +16,10 @@ const (
 	// lookEvery is how often a worker asks whether the queue still has its long jobs.
 	lookEvery = 5 * time.Second
 	mostSeqs  = 10_000 // in one such request
-	// sureFor is how long a delivery or a confirmation lets a job begin, in a worker that hears no
-	// advisories.
-	sureFor = 100 * time.Millisecond
+	// sureFor is how long a delivery or a confirmation lets a job begin. A worker that hears the
+	// advisories needs that only because one can be lost.
+	sureFor        = 100 * time.Millisecond
+	sureForHearing = time.Second
 )
 
 // wantsAdvisories reports whether the worker has a use for advisories, and gets them. An import
@@ -27,9 +28,17 @@ func (w *worker) wantsAdvisories() bool {
 	return (w.Cancellable || w.Prefetch > 0) && w.info.TellsCancels && strings.HasPrefix(w.config.API, "$JS.")
 }
 
-// isStaleLocked reports whether a job may have been cancelled without the worker's knowledge.
-func (w *worker) isStaleLocked(a *attempt) bool {
-	return !w.hears && a.seq != 0 && time.Since(a.confirmed) > sureFor
+// doubtLocked reports whether a job is due for a confirmation, and whether it has to wait for that.
+// A worker that hears advisories asks early, so that its jobs need not wait.
+func (w *worker) doubtLocked(a *attempt) (isDue, isStale bool) {
+	age := time.Since(a.confirmed)
+	switch {
+	case a.seq == 0:
+		return false, false
+	case w.hears:
+		return age > sureForHearing/2, age > sureForHearing
+	}
+	return age > sureFor, age > sureFor
 }
 
 // mindsCancelLocked reports whether the worker would do anything about a cancel of the job.
@@ -79,8 +88,8 @@ func (w *worker) followConnection(ctx context.Context, changes <-chan nats.Statu
 }
 
 // followCancels asks about each job with a hint, and about the whole backlog if its next job is
-// stale. It also asks about those that the worker has had for long, because an advisory can be
-// lost.
+// due for that. It also asks about those that the worker has had for long, because an advisory can
+// be lost.
 func (w *worker) followCancels(ctx context.Context) {
 	ticker := time.NewTicker(lookEvery)
 	defer ticker.Stop()
@@ -115,9 +124,12 @@ func (w *worker) doubted(long map[*attempt]bool) map[*attempt]int {
 	defer w.mu.Unlock()
 	hints := map[*attempt]int{}
 	next := w.nextLocked()
-	isStale := next >= 0 && w.isStaleLocked(w.backlog[next])
+	isDue := false
+	if next >= 0 {
+		isDue, _ = w.doubtLocked(w.backlog[next])
+	}
 	for a := range w.held {
-		isDoubted := a.hints > 0 || long[a] || (isStale && !a.hasBegun)
+		isDoubted := a.hints > 0 || long[a] || (isDue && !a.hasBegun)
 		if isDoubted && w.mindsCancelLocked(a) {
 			hints[a] = a.hints
 		}

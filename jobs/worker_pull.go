@@ -173,9 +173,7 @@ func (w *worker) receive(m *nats.Msg) {
 	if w.ended { // a stop has given up on a silent server, and the job's ack wait returns it
 		return
 	}
-	if !w.hears {
-		a.confirmed = time.Now()
-	}
+	a.confirmed = time.Now()
 	w.jobs.Add(1)
 	w.held[a] = true
 	w.asked, w.silent, w.gotJobs = max(w.asked-1, 0), 0, true

@@ -34,8 +34,8 @@ func (w *worker) mayBeginLocked() bool {
 	if next < 0 || w.returnsJobsLocked() {
 		return false
 	}
-	isStale := w.isStaleLocked(w.backlog[next])
-	if isStale {
+	isDue, isStale := w.doubtLocked(w.backlog[next])
+	if isDue {
 		w.askSoon()
 	}
 	return !isStale

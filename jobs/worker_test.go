@@ -214,3 +214,24 @@ func TestContextEndsWithAHandlerThatHasNotUsedIt(t *testing.T) {
 		equal(t, "the answers", w.answers(1), []string{"+ACK"})
 	})
 }
+
+// A server that fails can take an advisory with it.
+func TestCancelledJobDoesNotBeginWithoutItsAdvisory(t *testing.T) {
+	withServer(t, func(t *testing.T, s *fakeServer) {
+		release := make(chan struct{})
+		secondIsGone := func(m *nats.Msg) (string, bool) {
+			if strings.Contains(m.Subject, ".ALIVE.") {
+				return `{"gone":[2]}`, true
+			}
+			return confirm(m)
+		}
+		w := startWorker(t, s, WorkOptions{Prefetch: 2}, true, untilReleased(release, false), secondIsGone)
+		for seq := range 3 {
+			w.deliver(1+seq, "number", "")
+		}
+		time.Sleep(1500 * time.Millisecond)
+		close(release)
+		time.Sleep(time.Second)
+		equal(t, "the answers to the jobs", strings.Join(w.answers(2), ",")+"|"+strings.Join(w.answers(3), ","), "|+ACK")
+	})
+}

@@ -117,7 +117,8 @@ func (q *Queue) taking(literal string) (t target) {
 	return t
 }
 
-// configOf returns the configuration of a stream, or one without limits if it has just been deleted.
+// configOf returns the configuration of a stream, or one without limits if it has just been
+// deleted.
 func (q *Queue) configOf(t target) *api.StreamConfig {
 	if a := q.Node.Meta().AssignmentByGroup(t.group); a != nil && a.Config != nil {
 		return a.Config

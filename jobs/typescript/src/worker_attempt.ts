@@ -69,7 +69,7 @@ export class Attempt {
   began?: number;
   deadline = Infinity;
   finished = false;
-  /** When the server last showed that it has the job, unless the worker hears advisories. */
+  /** When the server last showed that it has the job. */
   confirmed = 0;
   /** Counts the signs of a cancel that the server has not confirmed or denied yet. */
   hints = 0;

@@ -5,9 +5,10 @@ import type { Attempt } from "./worker_attempt.js";
 // This often, a worker asks whether the queue still has its long jobs.
 const lookEvery = 5000;
 const mostSeqs = 10_000; // in one such request
-// A delivery or a confirmation lets a job begin for this many milliseconds, in a worker that hears
-// no advisories.
+// A delivery or a confirmation lets a job begin for this many milliseconds. A worker that hears the
+// advisories needs that only because one can be lost.
 const sureFor = 100;
+const sureForHearing = 1000;
 
 /** What the cancels need of their worker. */
 interface Cancellable {
@@ -28,7 +29,7 @@ interface Cancellable {
  */
 export class Cancels {
   /** The worker listens to the advisories. */
-  readonly hears: boolean;
+  private readonly hears: boolean;
   private readonly stops: (() => void)[];
   private earlier = new Set<Attempt>();
   /** The jobs to ask about although they have no hint. */
@@ -60,16 +61,19 @@ export class Cancels {
     this.stops.push(q.link.listen(q.cancelSubject, (seq) => this.hint((a) => a.job.seq === seq)));
   }
 
-  /** Says whether a job may have been cancelled without the worker's knowledge. */
-  isStale(a: Attempt, now: number): boolean {
-    return !this.hears && now - a.confirmed > sureFor && a.job.seq > 0;
-  }
-
-  /** Asks about jobs, unless a request is open. Its answer makes the worker look again. */
-  confirm(jobs: Attempt[]): void {
-    if (this.asking) return;
-    for (const a of jobs) this.due.add(a);
-    void this.run();
+  /**
+   * Says whether the next job may begin, and asks about the whole backlog if that job is due for a
+   * confirmation. A worker that hears advisories asks early, so that its jobs need not wait. The
+   * answer makes the worker look again.
+   */
+  allows(next: Attempt, backlog: Attempt[], now: number): boolean {
+    const age = now - next.confirmed;
+    if (age <= (this.hears ? sureForHearing / 2 : sureFor) || next.job.seq === 0) return true;
+    if (!this.asking) {
+      for (const a of backlog) this.due.add(a);
+      void this.run();
+    }
+    return this.hears && age <= sureForHearing;
   }
 
   stop(): void {

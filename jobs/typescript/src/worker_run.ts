@@ -114,7 +114,7 @@ export class Runner implements Worker, Puller, Host {
 
   receive(m: Msg): void {
     const a = new Attempt(m, this);
-    if (!this.cancels.hears) a.confirmed = performance.now();
+    a.confirmed = performance.now();
     this.held.add(a);
     this.backlog.push(a);
     if (this.surplus > 0) this.pulls.distrustLimit();
@@ -133,7 +133,7 @@ export class Runner implements Worker, Puller, Host {
       const first = this.backlog.findIndex((a) => a.hints === 0); // others are in doubt
       const next = this.backlog[first];
       if (now > this.pulls.roundEnd || !next) return;
-      if (this.cancels.isStale(next, now)) return this.cancels.confirm(this.backlog);
+      if (!this.cancels.allows(next, this.backlog, now)) return;
       if (first === 0) this.backlog.shift();
       else this.backlog.splice(first, 1);
       void this.run(next, now);
