@@ -84,7 +84,7 @@ func TestJobsEndWhileTheStoreIsFull(t *testing.T) {
 		}
 		q.counts(api.QueueCounts{Ended: uint64(len(refs))})
 		for _, ref := range refs {
-			if job := q.must("READ.WAIT", api.JobRequest{Ref: ref}).Job; string(job.Output) != data {
+			if job := q.must("READ.GET", api.JobRequest{Ref: ref}).Job; string(job.Output) != data {
 				t.Errorf("%s is %s, with %d bytes of output", ref, job.State, len(job.Output))
 			}
 		}

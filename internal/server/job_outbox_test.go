@@ -143,3 +143,52 @@ func TestBucketHasTheResultsThatWait(t *testing.T) {
 		q.expectOutputs(refs)
 	})
 }
+
+// It takes seconds to find out that a stream is silent, and results keep coming meanwhile.
+func TestStuckResultsStopNoOtherJob(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		c := servertest.StartCluster(t, 3)
+		nc, _ := c.Connect(0)
+		mailQueue(t, nc).declare(api.QueueSettings{Track: true})
+		leader := servertest.Pick(t, mustAPI(t, nc, "STREAM.INFO.QUEUE_mail", ""), "cluster", "leader")
+		var home string
+		for i := 0; home == "" || home == leader; i++ {
+			if i > 0 {
+				mustAPI(t, nc, "STREAM.DELETE.OUT", "")
+			}
+			home = servertest.Pick(t, mustAPI(t, nc, "STREAM.CREATE.OUT", `{"name":"OUT","subjects":["out"],"num_replicas":1}`), "cluster", "leader")
+		}
+		nc, _ = c.Connect(int(leader[1] - '1'))
+		q := mailQueue(t, nc)
+		var refs []string
+		for range 40 {
+			refs = append(refs, q.add(""))
+			q.pull()
+		}
+		c.Host(int(home[1] - '1')).LosePower()
+		for _, ref := range refs {
+			q.withHeader(api.JobResultHeader, "out").try("USE.END", api.JobRequest{Ref: ref, Result: base.JSON(strings.Repeat("x", 1_000_000))})
+		}
+		ref := q.add("")
+		q.changes("ADMIN.CANCEL", api.JobRequest{Ref: ref}, 1)
+		q.expect(ref, api.JobCancelled)
+	})
+}
+
+func TestImporterIsToldWhetherItHearsCancels(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		const service = `{service: {account: A, subject: "$JS.API.>"}, to: "$JS.A.API.>"}`
+		s := servertest.Start(t, `jetstream: enabled, accounts {
+			A { jetstream: enabled, users: [{user: app, password: pw}], exports: [{service: "$JS.API.>"}, {stream: "$JS.EVENT.>"}] }
+			B { users: [{user: deaf, password: pw}], imports: [`+service+`] }
+			C { users: [{user: hears, password: pw}], imports: [`+service+`, {stream: {account: A, subject: "$JS.EVENT.>"}}] }
+		}`)
+		mailQueue(t, servertest.Connect(t, s, "app")).declare(api.QueueSettings{})
+		for user, want := range map[string]bool{"deaf": false, "hears": true} {
+			answer := request(t, servertest.Connect(t, s, user), "$JS.A.API.JOB.USE.OPEN.QUEUE_mail.workers", "").Data
+			if !bytes.Contains(answer, []byte("ack_wait")) || bytes.Contains(answer, []byte("tells_cancels")) != want {
+				t.Errorf("%s gets %s", user, answer)
+			}
+		}
+	})
+}

@@ -117,10 +117,9 @@ func pendingSeq(needed bool) uint64 {
 }
 
 func (b *bundle) propose(answer func([]byte, *apierr.Error)) error {
-	if b.tracked.group != 0 || b.tracksAll() {
-		if err := b.checkOutboxSize(); err != nil {
-			return err
-		}
+	// A tracked job with a chosen id puts a small entry into the outbox.
+	if (b.tracked.group != 0 || b.tracksAll()) && b.outboxSize() >= maxOutbox {
+		return apierr.JSStreamTooManyRequests
 	}
 	command := &groupstate.AddJobs{Time: b.now.UnixNano(), Request: "add " + b.id, Body: b.body}
 	noRoom := b.checkRoom(len(b.body))

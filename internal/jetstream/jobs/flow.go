@@ -132,7 +132,7 @@ func (f *flow) plan(ctx context.Context) ([]byte, error) {
 		root.Send = s.appendOutgoing(root.Send, groupstate.Job, f.id, s.leaves)
 	}
 	body := groupstate.AppendJob(nil, &root)
-	return body, errOr(f.checkOutboxSize(), f.checkRoom(len(body)))
+	return body, errOr(nil, f.checkRoom(len(body)))
 }
 
 // divide gives each queue its share, and returns the root.
@@ -190,8 +190,8 @@ func (f *flow) shareOf(ctx context.Context, queue string) (*share, error) {
 // good.
 func (f *flow) checkRoomOf(s *share) error {
 	to := f.declared(s.Stream)
-	if why := f.whyNoRoom(resultLane, to); why != nil {
-		return invalid("earlier jobs cannot be stored: %v", why)
+	if err := f.checkResultLane(to); err != nil {
+		return err
 	}
 	msgs, size := s.state.Msgs, s.state.Bytes
 	for _, p := range slices.Concat(s.parked, s.leaves) {

@@ -140,7 +140,7 @@ func (q *Queue) loadNote(which, id, parent string) (*note, *msg.Message, error) 
 func (q *Queue) endInFlow(change *groupstate.ChangeJob, f *found, end note) error {
 	if f.Parent != nil {
 		// The parent's watch reads the job's record if the outbox has no room for the note.
-		if q.whyNoRoom(noteLane, q.declared(StreamOf(f.Parent.Queue))) == nil {
+		if cmp.Or(q.outboxRoom(noteLane, q.declared(StreamOf(f.Parent.Queue)))) == nil {
 			change.Send = append(change.Send, q.noteFor(f.Job, end)...)
 		}
 	}

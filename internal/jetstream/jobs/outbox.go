@@ -16,10 +16,13 @@ import (
 )
 
 const (
-	// maxOutbox bounds the bytes in the outbox of a queue, which every replica keeps in memory. A
-	// stream that refuses its entries gets no more from maxStuck on, so the others keep their room.
-	maxOutbox = 32 << 20
+	// maxStuck bounds the bytes in the outbox of a queue that are for one stream, so that a stream
+	// which takes none holds up no other. maxOutbox bounds all, which every replica keeps in
+	// memory.
 	maxStuck  = 16 << 20
+	maxOutbox = 16 * maxStuck
+	// sizesLast is how long the bytes for each stream are not counted again.
+	sizesLast = 100 * time.Millisecond
 	// maxMoved and maxMovedBytes bound the entries that move to one stream together.
 	maxMoved      = 500
 	maxMovedBytes = 1 << 20
@@ -77,12 +80,28 @@ func (q *Queue) outboxSize() (size int) {
 	return size
 }
 
-// checkOutboxSize returns an error that asks for a repeat while the outbox is full.
-func (q *Queue) checkOutboxSize() error {
-	if q.outboxSize() >= maxOutbox {
-		return apierr.JSStreamTooManyRequests
+// outboxSizes has the bytes of an outbox for each stream.
+type outboxSizes struct {
+	of      map[target]int
+	counted time.Duration
+}
+
+func (q *Queue) outboxSizeFor(to target) int {
+	q.mu.Lock()
+	sizes, ok := q.sizes[q.replica]
+	q.mu.Unlock()
+	if ok && q.Clock.Elapsed()-sizes.counted < sizesLast {
+		return sizes.of[to]
 	}
-	return nil
+	sizes = outboxSizes{of: map[target]int{}}
+	for _, o := range q.outgoing(func(*groupstate.Outgoing) bool { return true }) {
+		sizes.of[q.taking(o.Subject)] += o.Size()
+	}
+	sizes.counted = q.Clock.Elapsed()
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	base.Put(&q.sizes, q.replica, sizes)
+	return sizes.of[to]
 }
 
 // refusals is the last reason why entries have stayed in a round, with all streams that had one.
@@ -93,17 +112,19 @@ type refusals struct {
 
 func (r refusals) Unwrap() error { return r.error }
 
-// whyNoRoom returns why the outbox takes no further entry of a lane for a stream, or nil.
-func (q *Queue) whyNoRoom(kind laneKind, to target) error {
-	if q.outboxSize() < maxStuck {
-		return nil
+// outboxRoom says whether the outbox takes another entry of a lane for a stream. If not, either
+// stuck has the reason why that stream takes none, or busy asks the client for a repeat.
+func (q *Queue) outboxRoom(kind laneKind, to target) (stuck, busy error) {
+	size := q.outboxSize()
+	if size < maxStuck || (size < maxOutbox && q.outboxSizeFor(to) < maxStuck) {
+		return nil, nil
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if r, ok := errors.AsType[refusals](q.stuck[lane{q.replica, kind}]); ok && slices.Contains(r.streams, to) {
-		return r
+		return r, nil
 	}
-	return nil
+	return nil, apierr.JSStreamTooManyRequests
 }
 
 // awaitRecords waits a moment for the records that are in the outbox now, and returns those that
@@ -278,6 +299,7 @@ func (s *Service) noteStuck(l lane, why error) {
 	base.Put(&s.stuck, l, why)
 	if why == nil {
 		delete(s.stuck, l)
+		delete(s.sizes, l.queue)
 	}
 	s.mu.Unlock()
 	if isNew && s.Context.Err() == nil {

@@ -51,7 +51,7 @@ func (s *Service) open(r *Request) (*Queue, *apierr.Error) {
 	own, _ := api.LayoutOf(r.Stream, nil)
 	own.Name = layout.Name
 	if layout != own && r.Replica.AppliedConfig().Metadata[queueKey] != "" {
-		return nil, invalid("the stream %s is a declared queue, and has no other prefixes", r.Stream)
+		return nil, invalid("the stream %s is a declared queue: open it by its name, or with the prefixes %s, %s and %s", r.Stream, own.Jobs, own.Later, own.Tracked)
 	}
 	q.readConsumer()
 	return q, nil

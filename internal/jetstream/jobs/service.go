@@ -42,6 +42,8 @@ type Service struct {
 	mu sync.Mutex
 	// stuck has the reason why the entries of a lane cannot move.
 	stuck map[lane]error
+	// sizes has only outboxes with more than maxStuck.
+	sizes map[*replica.Stream]outboxSizes
 	// stuckFlows has what the last round of each watch has found.
 	stuckFlows map[*replica.Stream][]StuckParents
 }

@@ -170,10 +170,20 @@ func (q *Queue) checkOutbox() (lost string, _ error) {
 	if to.group == 0 {
 		return fmt.Sprintf("no stream has the subjects %s.>", q.Layout.Tracked), nil
 	}
-	if why := q.whyNoRoom(recordLane, to); why != nil {
-		return why.Error(), nil
+	stuck, busy := q.outboxRoom(recordLane, to)
+	if stuck != nil {
+		return stuck.Error(), nil
 	}
-	return "", q.checkOutboxSize()
+	return "", busy
+}
+
+// checkResultLane refuses a result or a job for which the outbox has no room.
+func (q *Queue) checkResultLane(to target) error {
+	stuck, busy := q.outboxRoom(resultLane, to)
+	if stuck != nil {
+		return invalid("earlier results cannot be stored: %v", stuck)
+	}
+	return busy
 }
 
 func (q *Queue) addResult(change *groupstate.ChangeJob, literal string, req *api.JobRequest) error {
@@ -229,13 +239,10 @@ func (q *Queue) addFollowUp(ctx context.Context, change *groupstate.ChangeJob, t
 
 // sendResult adds the entry of the outbox that brings a message to another stream.
 func (q *Queue) sendResult(change *groupstate.ChangeJob, to target, result *stream.Pub, entry groupstate.Outgoing) error {
-	if why := q.whyNoRoom(resultLane, to); why != nil {
-		return invalid("earlier results cannot be stored: %v", why)
-	}
 	entry.Job = change.Seq
 	entry.Time = q.Clock.Now().UnixNano()
 	change.Send = append(change.Send, entry)
-	return cmp.Or(q.checkOutboxSize(), q.checkSize(to, result))
+	return cmp.Or(q.checkResultLane(to), q.checkSize(to, result))
 }
 
 // checkSize refuses a result that its stream would never take.
