@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -22,23 +21,23 @@ const (
 	sureForHearing = time.Second
 )
 
-// wantsAdvisories reports whether the worker has a use for advisories, and gets them. An import
-// from another account brings none.
+// wantsAdvisories reports whether the worker has a use for advisories, and gets them.
 func (w *worker) wantsAdvisories() bool {
-	return (w.Cancellable || w.Prefetch > 0) && w.info.TellsCancels && strings.HasPrefix(w.config.API, "$JS.")
+	return (w.Cancellable || w.Prefetch > 0) && w.info.TellsCancels
 }
 
 // doubtLocked reports whether a job is due for a confirmation, and whether it has to wait for that.
-// A worker that hears advisories asks early, so that its jobs need not wait.
+// It is due early, so that it mostly need not wait.
 func (w *worker) doubtLocked(a *attempt) (isDue, isStale bool) {
-	age := time.Since(a.confirmed)
-	switch {
-	case a.seq == 0:
+	if a.seq == 0 {
 		return false, false
-	case w.hears:
-		return age > sureForHearing/2, age > sureForHearing
 	}
-	return age > sureFor, age > sureFor
+	limit := sureFor
+	if w.hears {
+		limit = sureForHearing
+	}
+	age := time.Since(a.confirmed)
+	return age > limit/2, age > limit
 }
 
 // mindsCancelLocked reports whether the worker would do anything about a cancel of the job.

@@ -203,8 +203,10 @@ func (r *Router) authorizeImport(importer, exporter *account.Account, m *Msg) *I
 			return slices.ContainsFunc(i.managing(), func(request string) bool { return imports(request + "*") })
 		}
 		switch i.Use {
-		case Requested, Renamed, UnderDomain, Undenied, Heard, Equivalents: // the export names the very request
+		case Requested, Renamed, UnderDomain, Undenied, Equivalents: // the export names the very request
 			return true
+		case Heard:
+			return receivesAsIs(importer, exporter, i.Subject)
 		case Acknowledged: // withoutRights has made the stream refuse the message with an error
 			return true
 		case Traced:

@@ -55,25 +55,25 @@ export class Cancels {
       if (status?.type === "disconnect" || status?.type === "reconnect") this.hint(() => true);
     });
     this.stops = [() => clearInterval(timer), stopWatching];
-    const isImported = !q.config.api.startsWith("$JS."); // an import brings no advisories
-    this.hears = mayListen && !isImported && (worker.isCancellable || worker.prefetch > 0);
+    this.hears = mayListen && (worker.isCancellable || worker.prefetch > 0);
     if (!this.hears) return;
     this.stops.push(q.link.listen(q.cancelSubject, (seq) => this.hint((a) => a.job.seq === seq)));
   }
 
   /**
    * Says whether the next job may begin, and asks about the whole backlog if that job is due for a
-   * confirmation. A worker that hears advisories asks early, so that its jobs need not wait. The
-   * answer makes the worker look again.
+   * confirmation. It is due early, so that it mostly need not wait. The answer makes the worker look
+   * again.
    */
   allows(next: Attempt, backlog: Attempt[], now: number): boolean {
     const age = now - next.confirmed;
-    if (age <= (this.hears ? sureForHearing / 2 : sureFor) || next.job.seq === 0) return true;
+    const limit = this.hears ? sureForHearing : sureFor;
+    if (age <= limit / 2 || next.job.seq === 0) return true;
     if (!this.asking) {
       for (const a of backlog) this.due.add(a);
       void this.run();
     }
-    return this.hears && age <= sureForHearing;
+    return age <= limit;
   }
 
   stop(): void {
