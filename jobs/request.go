@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 	"unicode/utf8"
 
@@ -69,11 +71,27 @@ func (q *Queue) request(verb string, body fields) (request, error) {
 			return request{}, err
 		}
 	}
-	data, err := json.Marshal(body)
-	if body == nil {
-		data = nil
-	}
+	data, err := encodeBody(body)
 	return request{Msg: q.message(q.jobAPI(verb), data)}, err
+}
+
+// encodeBody writes the ref first, where the server looks for it when it checks rights.
+func encodeBody(body fields) ([]byte, error) {
+	ref, hasRef := body["ref"]
+	switch {
+	case body == nil:
+		return nil, nil
+	case !hasRef || len(body) == 1:
+		return json.Marshal(body)
+	}
+	rest := maps.Clone(body)
+	delete(rest, "ref")
+	head, badRef := json.Marshal(fields{"ref": ref})
+	tail, badRest := json.Marshal(rest)
+	if err := cmp.Or(badRef, badRest); err != nil {
+		return nil, err
+	}
+	return slices.Concat(head[:len(head)-1], []byte(","), tail[1:]), nil
 }
 
 // checkText refuses a name that JSON would change into another.

@@ -103,3 +103,10 @@ func TestAckOutlastsALongOutage(t *testing.T) {
 		check(t, <-ended)
 	})
 }
+
+// The server checks a user's rights for records by the first ref in the body.
+func TestRefComesBeforeTheOutput(t *testing.T) {
+	body, err := encodeBody(fields{"id": "i", "output": fields{"ref": "INV-7"}, "ref": "acme.mail.~1"})
+	check(t, err)
+	equal(t, "the body", string(body), `{"ref":"acme.mail.~1","id":"i","output":{"ref":"INV-7"}}`)
+}
