@@ -182,7 +182,7 @@ func (all *certificates) addAuthorities(use string, block *config.TLS) {
 }
 
 // isRotated reports whether a tool has replaced an authority with a later one. Tools such as SPIRE
-// give each another name, so the sign is a lifetime that nobody would renew by hand.
+// give each another name, so the sign is a lifetime that no operator would renew by hand.
 func isRotated(ca *x509.Certificate, inFile []*x509.Certificate) bool {
 	isLater := func(next *x509.Certificate) bool {
 		return next.NotBefore.After(ca.NotBefore) && next.NotAfter.After(ca.NotAfter)

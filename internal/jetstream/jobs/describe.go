@@ -119,7 +119,8 @@ func (q *Queue) describe(ctx context.Context, messages ...*msg.Message) ([]*foun
 		case w.State == api.PendingInFlight:
 			f.Worker = w.Client
 		case w.State == api.PendingRetry && w.Due != nil:
-			f.State, f.Due = api.JobRetrying, *w.Due
+			f.State = api.JobRetrying
+			f.Due = *w.Due
 		case w.State == api.PendingDue:
 			f.State = api.JobRetrying
 		}

@@ -16,7 +16,8 @@ func Get(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 	}
 	job, err := q.get(ctx, wanted{Ref: req.Ref, Seq: req.Seq})
 	wantsChildren := req.Part == "" || req.Part == "children"
-	if job != nil && err == nil && job.NumChildren > 0 && wantsChildren {
+	isParent := job != nil && job.NumChildren > 0
+	if isParent && wantsChildren && err == nil {
 		job.Children, err = q.describeChildren(ctx, job)
 	}
 	switch {
@@ -118,7 +119,8 @@ func (q *Queue) findStored(ctx context.Context, w *wanted, describe func(...*msg
 	// A job moves from later to now, so this order cannot miss it.
 	ok, err := store.LoadLast(w.ref.laterSubject(q.Layout.Later), m, nil)
 	f, err := look(m, ok, err)
-	if f == nil && err == nil && w.ref.key == "" && !w.IsDue {
+	mayBeParked := w.ref.key == "" && !w.IsDue
+	if f == nil && err == nil && mayBeParked {
 		ok, err = store.LoadLast(w.ref.subject(q.flowPrefix(parkedParents)), m, nil)
 		f, err = look(m, ok, err)
 	}

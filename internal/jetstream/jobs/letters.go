@@ -92,7 +92,8 @@ func (n names) describeLetter(stream string, m *msg.Message) (*api.Job, ref) {
 	job.Reason = letter.Reason
 	job.Stack = letter.Stack
 	job.Failures = letter.Attempts
-	job.Stream, job.StreamSeq = stream, m.Seq
+	job.Stream = stream
+	job.StreamSeq = m.Seq
 	return job, r
 }
 

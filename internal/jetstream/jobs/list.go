@@ -70,7 +70,9 @@ type choice struct {
 }
 
 func (c *choice) choose(req *api.JobRequest) error {
-	c.Tenant, c.Kind, c.Subject = token(req.Tenant), token(req.Kind), req.Subject
+	c.Tenant = token(req.Tenant)
+	c.Kind = token(req.Kind)
+	c.Subject = req.Subject
 	c.Limit = cmp.Or(req.Limit, usualPage)
 	from, upTo, _ := strings.Cut(req.From, "-")
 	var badFrom, badUpTo error
@@ -231,9 +233,11 @@ func (l *lister) delivered(ctx context.Context) error {
 				return nil, err
 			}
 			passed, isPending := slices.BinarySearch(seqs, m.Seq)
-			from, seqs = m.Seq, seqs[passed:]
+			from = m.Seq
+			seqs = seqs[passed:]
 			if isPending {
-				from, seqs = from+1, seqs[1:]
+				from++
+				seqs = seqs[1:]
 				return m, nil
 			}
 		}
@@ -292,7 +296,8 @@ func (l *lister) fill(ctx context.Context, next func() (*msg.Message, error)) er
 		if isLast || err != nil {
 			return err
 		}
-		batch, size = nil, 0
+		batch = nil
+		size = 0
 	}
 	return ctx.Err()
 }

@@ -42,7 +42,9 @@ const maxRecordedData = 64 << 10
 
 // recordOf returns the entry of the outbox for the end of a job.
 func (q *Queue) recordOf(job *api.Job, r ref, end record) groupstate.Outgoing {
-	end.Ref, end.Seq, end.Attempts = job.Ref, job.Seq, job.Attempts
+	end.Ref = job.Ref
+	end.Seq = job.Seq
+	end.Attempts = job.Attempts
 	// A mirror behind a link can copy only what fits into a message.
 	fits := len(job.Data)+len(end.Output)+len(end.Progress)+4*maxSubject <= q.MaxPayload()
 	if len(job.Data) <= maxRecordedData && fits {
@@ -115,7 +117,8 @@ func (q *Queue) addProgress(ctx context.Context, jobs ...*api.Job) error {
 	query := recordQuery{names: q.names}
 	for _, job := range jobs {
 		r, ok := parseRef(job.Ref)
-		if ok && job.Tracked && job.Attempts > 0 && job.State != api.JobDone && job.Progress == nil {
+		mayHaveProgress := job.Tracked && job.Attempts > 0 && job.State != api.JobDone
+		if ok && mayHaveProgress && job.Progress == nil {
 			lacking = append(lacking, job)
 			query.Last = append(query.Last, r.recordSubject(q.Layout.Tracked, recordProgress))
 		}

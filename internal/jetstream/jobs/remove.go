@@ -19,7 +19,7 @@ func (q *Queue) readChange() (*api.JobRequest, error) {
 	return req, cmp.Or(err, checkRequestID(req.ID))
 }
 
-// Cancel answers ADMIN.CANCEL. It deletes an unfinished job, whoever has it.
+// Cancel answers ADMIN.CANCEL. It deletes an unfinished job, even one that runs.
 func Cancel(ctx context.Context, q *Queue) (*api.JobResponse, error) { return q.remove(ctx, true) }
 
 // Remove answers ADMIN.REMOVE. It deletes a job that no worker has, a dead job, the record of an

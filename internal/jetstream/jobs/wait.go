@@ -45,17 +45,23 @@ func Wait(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 			return nil, invalid("cannot wait for %s: add the job with the option track", job.Ref)
 		}
 		isBetween := job == nil || job.State == api.JobGivenUp
-		if job != nil && !hasLeft && job.Replaceable && namesOnlyKey(w.Ref) {
+		mayBeReplaced := job != nil && !hasLeft && job.Replaceable
+		if mayBeReplaced && namesOnlyKey(w.Ref) {
 			job.Ref = w.Ref // so that the wait follows the job that takes its place
 		}
-		if hasLeft || (isBetween && unsettled >= settleTime) || (!isBetween && waiting.Err() != nil) {
+		isOver := waiting.Err() != nil
+		if isBetween {
+			isOver = unsettled >= settleTime
+		}
+		if hasLeft || isOver {
 			if job != nil {
 				fit(job, min(waitBytes, q.room()))
 			}
 			return &api.JobResponse{Job: job}, nil
 		}
-		if job != nil {
-			w.Ref, w.Seq = job.Ref, job.Seq // and not the next job with its key
+		if job != nil { // and not the next job with its key
+			w.Ref = job.Ref
+			w.Seq = job.Seq
 		}
 		if !isBetween {
 			unsettled = 0

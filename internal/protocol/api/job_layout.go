@@ -74,7 +74,7 @@ func (l JobLayout) Twin(literal string) string {
 }
 
 // NamesInRef returns "TENANT.KIND" of the first ref in the body of a request, or "". It does not
-// decode the body, so whoever acts on the request has to compare the result with the job.
+// decode the body, so the request's handler has to compare the result with the job.
 func NamesInRef(body []byte) string {
 	const longest = 4 << 10
 	_, rest, _ := bytes.Cut(body[:min(len(body), longest)], []byte(`"ref":`))

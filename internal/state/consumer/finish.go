@@ -15,8 +15,8 @@ func (c *Consumer) Finish(now int64, seq uint64, stream Stream) {
 	a.raiseFloorByKey(c.isFloorDue())
 }
 
-// CommitsDeliveries reports whether the replicated state knows who has a message: each delivery is
-// committed before it is sent, and each failure is recorded.
+// CommitsDeliveries reports whether the replicated state knows if a worker has a message: each
+// delivery is committed before it is sent, and each failure is recorded.
 func (c *Consumer) CommitsDeliveries() bool { return c.Options.Retries() && !c.Options.InOrder() }
 
 // IsHandedBack reports whether a worker has answered the last delivery of a pending message with a

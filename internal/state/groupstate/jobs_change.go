@@ -49,7 +49,7 @@ type Swap struct {
 type Ending byte
 
 const (
-	// Deleted deletes a job, whoever has it.
+	// Deleted deletes a job, even one that runs.
 	Deleted Ending = iota
 	// Withdrawn deletes a job that is undelivered or handed back. It needs
 	// consumer.Consumer.CommitsDeliveries.
