@@ -6,19 +6,25 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"math"
 	"net"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
 )
 
 const (
-	// pingInterval makes the client leave a silent server within 12 seconds.
+	// A server that works answers pings at this interval, unless its answers wait behind other
+	// bytes. So it counts as silent after silentLooks looks, a second apart, without a sign of
+	// life.
 	pingInterval = 4 * time.Second
-	// A server counts as silent if it does not take a piece of a write within stallAfter.
-	stallAfter = 4 * time.Second
-	pieceBytes = 64 << 10
+	silentLooks  = 10
+	pieceBytes   = 64 << 10
+	// A write that has taken this long has waited for the server to take earlier bytes.
+	blockedWrite = 100 * time.Millisecond
 )
 
 // Connect is [nats.Connect] with the settings that jobs need: the connection leaves a silent server
@@ -28,8 +34,10 @@ const (
 // While no server can be reached, Connect logs that once and waits until ctx ends. It fails at once
 // for other errors, such as a wrong password. The end of ctx does not close the connection.
 func Connect(ctx context.Context, url string, options ...nats.Option) (*nats.Conn, error) {
-	settings := []nats.Option{nats.MaxReconnects(-1), nats.IgnoreAuthErrorAbort(), nats.PingInterval(pingInterval)}
-	options = slices.Concat(settings, options, []nats.Option{watchWrites})
+	settings := []nats.Option{
+		nats.MaxReconnects(-1), nats.IgnoreAuthErrorAbort(), nats.PingInterval(pingInterval), nats.MaxPingsOutstanding(math.MaxInt32),
+	}
+	options = slices.Concat(settings, options, []nats.Option{watchSockets})
 	for isFirst := true; ; isFirst = false {
 		nc, err := withDeadline(ctx, func() (*nats.Conn, error) {
 			nc, err := nats.Connect(url, options...)
@@ -59,9 +67,9 @@ func isOfSocket(err error) bool {
 	return ok && slices.Contains([]string{"dial", "read", "write"}, failed.Op)
 }
 
-// watchWrites wraps whichever dialer the other options have chosen.
-func watchWrites(o *nats.Options) error {
-	d := watchingDialer{o.CustomDialer}
+// watchSockets wraps whichever dialer the other options have chosen.
+func watchSockets(o *nats.Options) error {
+	d := watchingDialer{o.CustomDialer, max(silentLooks, int(silentLooks*o.PingInterval/pingInterval))}
 	switch {
 	case o.CustomDialer != nil:
 	case o.Dialer != nil:
@@ -73,14 +81,19 @@ func watchWrites(o *nats.Options) error {
 	return nil
 }
 
-type watchingDialer struct{ nats.CustomDialer }
+type watchingDialer struct {
+	nats.CustomDialer
+	looks int
+}
 
 func (d watchingDialer) Dial(network, address string) (net.Conn, error) {
 	conn, err := d.CustomDialer.Dial(network, address)
 	if err != nil {
 		return nil, err
 	}
-	return watchedConn{conn}, nil
+	c := &watchedConn{Conn: conn, closed: make(chan struct{})}
+	go c.watch(d.looks)
+	return c, nil
 }
 
 // SkipTLSHandshake is an optional method of the client's dialers.
@@ -89,19 +102,54 @@ func (d watchingDialer) SkipTLSHandshake() bool {
 	return ok && inner.SkipTLSHandshake()
 }
 
-// watchedConn closes itself when a write stalls. The client writes while it holds its lock, so with
-// a full socket it cannot notice that its pings are unanswered. Its own FlusherTimeout bounds a
-// whole write, which on a thin line would end a connection that works.
-type watchedConn struct{ net.Conn }
+// watchedConn closes itself when its server is silent. The client's own count of pings cannot do
+// that: it stands still while a write to a full socket holds the client's lock, and on a thin line
+// it runs out while deliveries arrive.
+type watchedConn struct {
+	net.Conn
+	isAlive atomic.Bool // since the last look
+	closed  chan struct{}
+	closing sync.Once
+}
 
-func (c watchedConn) Write(data []byte) (written int, _ error) {
+// watch counts looks and not time, so that a pause of this program is no silence.
+func (c *watchedConn) watch(looks int) {
+	ticker := time.NewTicker(time.Second)
+	defer ticker.Stop()
+	for quiet := 0; quiet < looks; quiet++ {
+		select {
+		case <-c.closed:
+			return
+		case <-ticker.C:
+		}
+		if c.isAlive.Swap(false) {
+			quiet = -1
+		}
+	}
+	_ = c.Close() // the client's reader then reconnects
+}
+
+func (c *watchedConn) Close() error {
+	c.closing.Do(func() { close(c.closed) })
+	return c.Conn.Close()
+}
+
+func (c *watchedConn) Read(data []byte) (int, error) {
+	n, err := c.Conn.Read(data)
+	c.isAlive.Store(true)
+	return n, err
+}
+
+func (c *watchedConn) Write(data []byte) (written int, _ error) {
 	for piece := range slices.Chunk(data, pieceBytes) {
-		_ = c.SetWriteDeadline(time.Now().Add(stallAfter)) // if it is closed, the write fails too
+		began := time.Now()
 		n, err := c.Conn.Write(piece)
 		written += n
 		if err != nil {
-			_ = c.Close() // the client's reader then reconnects
 			return written, err
+		}
+		if time.Since(began) > blockedWrite {
+			c.isAlive.Store(true)
 		}
 	}
 	return written, nil

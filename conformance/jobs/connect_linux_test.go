@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -21,6 +22,7 @@ type gate struct {
 	isSilent atomic.Bool // it reads and forwards nothing, and closes nothing
 	isShut   atomic.Bool // it closes each connection at once, and counts those
 	refused  atomic.Int64
+	isThin   atomic.Bool // it carries 100 KB a second
 }
 
 func (s *scene) newGate() *gate {
@@ -67,6 +69,9 @@ func (g *gate) forward(ctx context.Context, to io.WriteCloser, from io.Reader) {
 		if err != nil || g.isShut.Load() {
 			return
 		}
+		if g.isThin.Load() {
+			time.Sleep(time.Duration(n) * 10 * time.Microsecond)
+		}
 		to.Write(buffer[:n])
 	}
 }
@@ -100,6 +105,20 @@ func TestSilentServerOfBusyAdder(t *testing.T) {
 			p.succeeded(id)
 		}
 		s.awaitCount("JOBS", uint64(1+len(adds)))
+	})
+}
+
+// The answers to pings wait behind the deliveries for 15 seconds.
+func TestThinLineIsNotSilent(t *testing.T) {
+	inEachLanguage(t, func(t *testing.T, lang language) {
+		const jobs = 75
+		s := newScene(t, lang, named)
+		g := s.newGate()
+		s.start().call("addMany", with{"items": slices.Repeat([]with{{"data": with{"text": kilobytes}}}, jobs)})
+		p := s.startConnected("admin", g.url)
+		p.call("open", with{"name": "mail"})
+		g.isThin.Store(true)
+		p.work(with{"concurrency": jobs}).firstAttempts(jobs)
 	})
 }
 

@@ -104,7 +104,7 @@ export class Link {
 
   private async follow(): Promise<void> {
     for await (const status of this.nc.status()) {
-      if (status.type === "staleConnection") dropSocket(this.nc);
+      if (status.type === "staleConnection") socketOf(this.nc)?.destroy?.();
       this.watchers.forEach((tell) => tell(status));
     }
     this.watchers.forEach((tell) => tell());
@@ -136,12 +136,12 @@ export class Link {
 }
 
 /**
- * The client notices a silent server, but closes its socket only after the last write. With a full
- * socket, that takes the kernel 15 minutes. No public call cuts it short.
+ * The client closes its socket only after the last write. If the server is silent and the socket is
+ * full, that takes the kernel 15 minutes. No public call cuts it short, or counts all bytes.
  */
-function dropSocket(nc: NatsConnection): void {
-  const inner = nc as { protocol?: { transport?: { socket?: { destroy?: () => void } } } };
-  inner.protocol?.transport?.socket?.destroy?.();
+export function socketOf(nc: NatsConnection) {
+  type Socket = { destroy?: () => void; bytesRead?: number };
+  return (nc as { protocol?: { transport?: { socket?: Socket } } }).protocol?.transport?.socket;
 }
 
 function seqOf(m: Msg): number {

@@ -2,14 +2,18 @@
 // with another transport can still load the rest.
 import type { NatsConnection } from "@nats-io/nats-core";
 import { connect as connectOnce, type NodeConnectionOptions } from "@nats-io/transport-node";
+import { socketOf } from "./link.js";
 import { checkOptions, type OptionTypes } from "./options.js";
 
 const settings: NodeConnectionOptions = {
   maxReconnectAttempts: -1,
   ignoreAuthErrorAbort: true,
-  pingInterval: 4000, // so the client leaves a silent server within 12 seconds
-  timeout: 2000, // because it may then dial that server again
+  timeout: 4000, // because the client may dial a silent server again
 };
+
+// A server counts as silent after this many looks, a second apart, without a sign of life.
+const silentLooks = 10;
+const looksPerPing = 3;
 
 // The client checks the values of its options, and would ignore other names.
 const names = `authenticator debug ignoreAuthErrorAbort ignoreClusterUpdates inboxPrefix maxPingOut
@@ -32,7 +36,7 @@ export async function connect(options: NodeConnectionOptions = {}): Promise<Nats
   const all = { ...settings, ...Object.fromEntries(given), waitOnFirstConnect: false };
   for (let logged: string | undefined; ;) {
     try {
-      return await connectOnce({ ...all }); // it changes its options
+      return watched(await connectOnce({ ...all })); // it changes its options
     } catch (error) {
       if (options.waitOnFirstConnect === false || !isUnreachable(error as Failure)) throw error;
       const { message } = error as Failure;
@@ -41,6 +45,24 @@ export async function connect(options: NodeConnectionOptions = {}): Promise<Nats
     }
     await new Promise((resume) => setTimeout(resume, 1000));
   }
+}
+
+/**
+ * Makes a connection leave a silent server. The client's own count of pings would run out on a thin
+ * line, where their answers wait behind deliveries.
+ */
+function watched(nc: NatsConnection): NatsConnection {
+  let quiet = 0;
+  let last = "";
+  const timer = setInterval(() => {
+    const signs = `${nc.info?.server_id} ${nc.info?.client_id} ${socketOf(nc)?.bytesRead}`;
+    quiet = signs === last ? quiet + 1 : 0;
+    last = signs;
+    if (quiet === looksPerPing) nc.flush().catch(() => undefined); // only its bytes count
+    if (quiet === silentLooks) socketOf(nc)?.destroy?.();
+  }, 1000);
+  void nc.closed().then(() => clearInterval(timer));
+  return nc;
 }
 
 type Failure = Error & { code?: string; syscall?: string; cause?: Failure };
