@@ -1,5 +1,6 @@
 /** Returns a job's data as JSON. It refuses a value that would arrive as another. */
 export function jsonOf(data: unknown): string {
+  if (data === undefined) return "null"; // of a kind without data
   const json = JSON.stringify(data); // first, because it refuses a circle
   checkValue(data);
   return json ?? refuse("nothing that JSON can carry");
@@ -9,6 +10,7 @@ function checkValue(value: unknown): void {
   if (value === undefined) refuse("undefined", "pass null");
   if (typeof value === "number" && !Number.isFinite(value)) refuse(`${value}`);
   if (typeof value === "function" || typeof value === "symbol") refuse(`a ${typeof value}`);
+  if (value instanceof Date && Number.isNaN(value.getTime())) refuse("an invalid Date");
   if (typeof value !== "object" || value === null || "toJSON" in value) return;
   if (Array.isArray(value)) {
     for (const entry of value) checkValue(entry);
@@ -17,7 +19,7 @@ function checkValue(value: unknown): void {
   const fields = Object.values(value);
   // Such as a Map, a Set, an ArrayBuffer or a Promise.
   const isOpaque = Symbol.toStringTag in value && fields.length === 0;
-  if (isOpaque || ArrayBuffer.isView(value) || value instanceof Error) {
+  if (isOpaque || ArrayBuffer.isView(value) || value instanceof Error || value instanceof RegExp) {
     refuse(Object.prototype.toString.call(value));
   }
   for (const field of fields) {
