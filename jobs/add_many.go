@@ -21,8 +21,8 @@ type ItemOutcome struct {
 
 // AddMany adds jobs much faster than a loop of Add, and returns an outcome for each. It is not
 // atomic: the error says how many have failed, and the others are stored. The jobs keep their order
-// unless a request has to be repeated. So a job's hook begins when that of the job before it has
-// called next.
+// unless a request has to be repeated, and in an ordered queue also then. So a job's hook begins
+// when that of the job before it has called next. It refuses a job with children.
 func (k Kind[T]) AddMany(ctx context.Context, q *Queue, items []Item[T]) ([]ItemOutcome, error) {
 	outcomes := make([]ItemOutcome, len(items))
 	l := &line{Queue: q, isBatch: true}
@@ -70,10 +70,11 @@ func (k Kind[T]) addHooked(ctx context.Context, l *line, items []Item[T], outcom
 			if outcome.Err != nil {
 				return
 			}
-			outcome.Added, outcome.Err = l.add(ctx, string(k), item.Data, item.Options, func(e *entry) *line {
+			outcome.Added, outcome.Err = l.add(ctx, string(k), item.Data, item.Options, func(ctx context.Context, payload []byte, o AddOptions) (Added, error) {
+				e := newEntry(ctx, l.addSubject("USE.ADD", o.Tenant, string(k)), payload, o)
 				l.put(e)
 				pass()
-				return l
+				return l.await(e)
 			})
 		})
 		<-isInLine

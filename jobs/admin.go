@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"time"
 )
 
 // ErrRunning is in the error of Remove if a worker has the job.
@@ -58,10 +60,11 @@ func (q *Queue) remove(ctx context.Context, verb, name string, body fields) (boo
 	return a.Changed > 0, err
 }
 
-// Retry ends the wait of a job that is retrying, or gives a dead job all its attempts again. It
-// reports whether the job was in one of these states. It fails if another job has taken its key.
+// Retry ends the wait of a job that is delayed or retrying, or gives a dead job all its attempts
+// again. It also runs a parent whose missing children are all gone. It reports whether it has done
+// one of these, and fails if another job has taken the key of a dead one.
 func (q *Queue) Retry(ctx context.Context, ref string) (bool, error) {
-	a, err := q.change(ctx, "ADMIN.RETRY", fields{"ref": ref, "only_failed": true})
+	a, err := q.change(ctx, "ADMIN.RETRY", fields{"ref": ref})
 	return a.Changed > 0, err
 }
 
@@ -99,16 +102,39 @@ func (q *Queue) changeAll(ctx context.Context, verb string, body fields) (change
 
 // ClearOptions are the options of Clear. Set either Tenant or AllTenants.
 type ClearOptions struct {
-	Tenant     string // the tenant whose jobs go, which may be "default"
-	AllTenants bool   // or all
-	Repeats    bool   // end the repeats, too
+	Tenant     string  // the tenant whose jobs go, which may be "default"
+	AllTenants bool    // or all
+	Repeats    bool    // end the repeats, too
+	States     []State // only the jobs in these, which may include Dead; all unfinished ones if it is nil
 }
 
 // Clear deletes all unfinished jobs, and counts them. That cancels those that run. Dead jobs stay,
 // and so do the repeats unless the options say otherwise. Tracked jobs are forgotten.
 func (q *Queue) Clear(ctx context.Context, o ClearOptions) (cleared int, _ error) {
-	return q.changeAll(ctx, "ADMIN.CLEAR", fields{"tenant": o.Tenant, "all_tenants": o.AllTenants, "repeats": o.Repeats})
+	if o.States == nil {
+		return q.changeAll(ctx, "ADMIN.CLEAR", fields{"tenant": o.Tenant, "all_tenants": o.AllTenants, "repeats": o.Repeats})
+	}
+	if len(o.States) == 0 || slices.Contains(o.States, "") { // that would mean all
+		return 0, errors.New("States is empty or has an empty state: name some, or leave it nil")
+	}
+	states := slices.Clone(o.States)
+	if o.Repeats {
+		states = append(states, "repeats")
+	}
+	// An unknown state comes first, so the server refuses it before anything is deleted.
+	slices.SortFunc(states, func(a, b State) int { return slices.Index(course, a) - slices.Index(course, b) })
+	for _, state := range states {
+		n, err := q.changeAll(ctx, "ADMIN.CLEAR", fields{"tenant": o.Tenant, "all_tenants": o.AllTenants, "state": state})
+		cleared += n
+		if err != nil {
+			return cleared, err
+		}
+	}
+	return cleared, nil
 }
+
+// course has the states in the order in which jobs move on.
+var course = []State{"repeats", WaitingForChildren, Delayed, Waiting, Running, Retrying, GivenUp, Dead}
 
 // ClearDeadOptions are the options of ClearDead. Set either Tenant or AllTenants.
 type ClearDeadOptions struct {
@@ -121,10 +147,19 @@ func (q *Queue) ClearDead(ctx context.Context, o ClearDeadOptions) (cleared int,
 	return q.changeAll(ctx, "ADMIN.CLEAR", fields{"tenant": o.Tenant, "all_tenants": o.AllTenants, "state": Dead})
 }
 
+// PauseOptions are the options of Pause.
+type PauseOptions struct {
+	Until time.Time // the pause ends by itself then
+}
+
 // Pause keeps all workers from getting jobs until Resume is called. Those that they have still run,
 // and jobs can still be added.
-func (q *Queue) Pause(ctx context.Context) error {
-	_, err := q.ask(ctx, "ADMIN.PAUSE", fields{"paused": true})
+func (q *Queue) Pause(ctx context.Context, options ...PauseOptions) error {
+	o, err := oneOf(options)
+	if err != nil {
+		return err
+	}
+	_, err = q.ask(ctx, "ADMIN.PAUSE", fields{"paused": true, "until": o.Until.UTC()})
 	return err
 }
 

@@ -115,7 +115,7 @@ func (l *line) run() {
 		}
 		sent := make(chan struct{})
 		pass := sync.OnceFunc(func() { close(sent) })
-		if l.isBatch {
+		if l.isBatch && !l.isOrdered { // there, a bundle waits for the answer to the one before it
 			r.first = func(ctx context.Context, m *nats.Msg) (*nats.Msg, error) { return l.requestThen(ctx, m, pass) }
 		}
 		go func() { // it ends with the bundle's context

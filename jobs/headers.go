@@ -14,6 +14,9 @@ const (
 	headerAttempts = "Weir-Job-Attempts"
 	headerPriority = "Weir-Job-Priority"
 	headerTrack    = "Weir-Job-Track"
+	headerGroup    = "Weir-Job-Group" // TENANT.GROUP
+	headerAdded    = "Weir-Job-Added" // of a job that has entered the queue later
+	headerChildren = "Weir-Job-Children"
 )
 
 // These are the server's headers that several parts of the package use.
@@ -21,6 +24,7 @@ const (
 	headerMsgID    = "Nats-Msg-Id"
 	headerTenantID = "Weir-Msg-Id" // headerMsgID of a job that comes from a stream with tenants
 	headerAck      = "Weir-Ack"
+	headerFollowUp = "Weir-Job-Follow-Up"
 )
 
 // Headers are texts that travel beside a job's data, such as the context of a trace. Names keep

@@ -18,6 +18,12 @@ const (
 	Dead      State = "dead"      // has failed for good, and can be retried
 	Done      State = "done"      // is tracked, and has succeeded
 	Cancelled State = "cancelled" // is tracked, and was cancelled or removed
+	// WaitingForChildren is the state of a parent until its children have ended.
+	WaitingForChildren State = "waiting_for_children"
+	// Gone is the state of a child that has left its queue without an outcome, as by Clear.
+	Gone State = "gone"
+	// Unknown is the state of a child whose queue does not answer.
+	Unknown State = "unknown"
 	// Ended is no state of its own. With it, List returns the jobs that are Done or Cancelled.
 	Ended State = "ended"
 )
@@ -42,15 +48,26 @@ type JobInfo struct {
 	Tracked  bool            `json:"tracked"`            // it has progress and output
 	Progress json.RawMessage `json:"progress,omitempty"` // the last value of SetProgress
 	Output   json.RawMessage `json:"output,omitempty"`   // the value of SetOutput
+	Group    string          `json:"group,omitempty"`
+	AddedAt  time.Time       `json:"addedAt"`
+	Parent   *Parent         `json:"parent,omitempty"`   // of a child in a flow
+	Children []ChildInfo     `json:"children,omitempty"` // of a parent that has not ended; only from Get
 }
 
 // described is a job or a repeat in the server's answer.
 type described struct {
 	JobInfo
 	Omitted []string // the fields that have not fitted
+	Added   time.Time
 	Repeat  struct {
 		Name, Cron, Zone string
 		Every            int64
 		SkipUnfinished   bool `json:"skip_unfinished"`
+		Start, End       time.Time
 	}
+}
+
+func (d *described) info() JobInfo {
+	d.AddedAt = d.Added
+	return d.JobInfo
 }

@@ -2,6 +2,7 @@ package jobs
 
 import (
 	"encoding/json"
+	"strings"
 	"time"
 )
 
@@ -9,21 +10,25 @@ import (
 type Job[T any] struct {
 	Data              T
 	Subject           string
-	Tenant, Kind, Key string // the tokens of the subject, as text; empty if it lacks them
-	Seq               uint64 // the number by which weir jobs knows the job
-	Attempt           int    // counted from 1
-	LastAttempt       bool   // if this attempt fails, the job is given up
-	ID                string // the IdempotencyKey, or a random one; empty for the job of a repeat
-	Ref               string // as Add has returned it
+	Tenant, Kind, Key string    // the tokens of the subject, as text; empty if it lacks them
+	Seq               uint64    // the number by which weir jobs knows the job
+	Attempt           int       // counted from 1
+	LastAttempt       bool      // if this attempt fails, the job is given up
+	ID                string    // the IdempotencyKey, or a random one; empty for the job of a repeat
+	Ref               string    // as Add has returned it
+	Group             string    // empty without one
+	AddedAt           time.Time // when Add has stored it, or a repeat has made it
 
 	attempt *attempt // nil in a job that a test has made by hand
 }
 
 // newJob returns the job of an attempt, without its data.
 func newJob[T any](a *attempt) *Job[T] {
+	_, group, _ := strings.Cut(a.Header.Get(headerGroup), ".")
 	return &Job[T]{
 		Subject: a.Subject, Tenant: a.tenant, Kind: a.kind, Key: a.key, Seq: a.seq,
-		Attempt: a.number, LastAttempt: a.isLast(), ID: textOf(a.ref.id), Ref: a.ref.String(), attempt: a,
+		Attempt: a.number, LastAttempt: a.isLast(), ID: textOf(a.ref.id), Ref: a.ref.String(),
+		Group: textOf(group), AddedAt: a.addedAt(), attempt: a,
 	}
 }
 

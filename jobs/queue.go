@@ -30,6 +30,10 @@ type Queue struct {
 	config Config
 	layout string   // the prefixes of an operator's queue; empty for a named one
 	hook   *AddHook // nil without one
+
+	// Only a named queue has these.
+	name      string
+	isOrdered bool
 }
 
 // New returns a queue that an operator has created, as with queue.conf. It sends nothing, and never
@@ -53,7 +57,7 @@ func New(nc *nats.Conn, config Config) *Queue {
 type Kind[T any] string
 
 // Subject returns the subject of a tenant's jobs of this kind. With it, [Job.SetResult] adds a
-// follow-up exactly once. The empty tenant is "default".
+// follow-up to an operator's queue. The empty tenant is "default".
 func (k Kind[T]) Subject(q *Queue, tenant string) string {
 	return q.config.Subject + tokens(tenant, string(k))
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 )
 
 // ErrNoJob is in the error of a call about a job that the queue does not know. A job that is not
@@ -25,7 +26,7 @@ func (q *Queue) Get(ctx context.Context, ref string) (JobInfo, error) {
 		}
 		isWhole, err := q.complete(ctx, a.Job)
 		if isWhole || err != nil {
-			return a.Job.JobInfo, err
+			return a.Job.info(), err
 		}
 	}
 }
@@ -49,6 +50,8 @@ func (q *Queue) complete(ctx context.Context, job *described) (bool, error) {
 			job.Output = a.Job.Output
 		case "progress":
 			job.Progress = a.Job.Progress
+		case "children":
+			job.Children = a.Job.Children
 		case "headers":
 			job.Headers = a.Job.Headers
 		}
@@ -69,13 +72,43 @@ type Counts struct {
 	Dead     int  `json:"dead"`
 	Ended    int  `json:"ended"` // tracked jobs that are done or cancelled, and still known
 	Paused   bool `json:"paused"`
+
+	WaitingForChildren int       `json:"waitingForChildren"`
+	PausedUntil        time.Time `json:"pausedUntil,omitzero"` // zero for a pause without an end
+	// The totals count since the queue was created, and are 0 in the count of a tenant.
+	TotalDone int `json:"totalDone"`
+	TotalDead int `json:"totalDead"`
+}
+
+// CountOptions are the options of Count.
+type CountOptions struct {
+	Tenant string // all by default
+}
+
+// oneOf returns the options of a call that can also be made without any.
+func oneOf[T any](options []T) (o T, _ error) {
+	if len(options) > 1 {
+		return o, fmt.Errorf("pass only one %T", o)
+	}
+	if len(options) == 1 {
+		o = options[0]
+	}
+	return o, nil
 }
 
 // Count counts the jobs by their states. It may see a job twice that is just leaving the queue.
-func (q *Queue) Count(ctx context.Context) (Counts, error) {
-	a, err := q.ask(ctx, "READ.COUNT", nil)
+func (q *Queue) Count(ctx context.Context, options ...CountOptions) (Counts, error) {
+	o, err := oneOf(options)
+	if err != nil {
+		return Counts{}, err
+	}
+	a, err := q.ask(ctx, "READ.COUNT", fields{"tenant": o.Tenant})
 	counts := a.Counts.Counts
 	counts.GivenUp = a.Counts.GivenUp
+	counts.WaitingForChildren = a.Counts.WaitingForChildren
+	counts.PausedUntil = a.Counts.PausedUntil
+	counts.TotalDone = a.Counts.TotalDone
+	counts.TotalDead = a.Counts.TotalDead
 	return counts, err
 }
 
@@ -84,6 +117,7 @@ type ListOptions struct {
 	Tenant, Kind string // all by default
 	Limit        int    // the size of a page, 100 by default and at most 1,000
 	From         string // the Next of the page before
+	NewestFirst  bool   // only for dead jobs
 }
 
 // Page is a part of a list of jobs.
@@ -92,16 +126,18 @@ type Page struct {
 	Next string    `json:"next,omitempty"` // empty on the last page
 }
 
-// List returns a page of the jobs that are Waiting, Delayed, Running, Retrying, GivenUp, Dead or
-// Ended, in the order in which they were stored. A page of large jobs has fewer than its limit.
+// List returns a page of the jobs in a state, or of those that are Ended, in the order in which
+// they were stored. A page of large jobs has fewer than its limit.
 func (q *Queue) List(ctx context.Context, state State, o ListOptions) (Page, error) {
-	jobs, next, err := q.page(ctx, fields{"state": state, "tenant": o.Tenant, "kind": o.Kind, "limit": o.Limit, "from": o.From})
+	jobs, next, err := q.page(ctx, fields{
+		"state": state, "tenant": o.Tenant, "kind": o.Kind, "limit": o.Limit, "from": o.From, "newest_first": o.NewestFirst,
+	})
 	if err != nil {
 		return Page{}, err
 	}
 	page := Page{Jobs: make([]JobInfo, len(jobs)), Next: next}
 	for i, job := range jobs {
-		page.Jobs[i] = job.JobInfo
+		page.Jobs[i] = job.info()
 	}
 	return page, nil
 }

@@ -14,6 +14,8 @@ import (
 type TryOptions struct {
 	Tenant, Key, IdempotencyKey string       // as in AddOptions
 	Headers                     HeaderSource // as in AddOptions
+	Group                       string       // as in AddOptions
+	Children                    []ChildInfo  // what Job.Children returns
 	Attempt                     int          // counted from 1
 	Attempts                    int          // the most attempts; by default those of the handler, or else 5
 	Stopping                    bool         // the worker has begun to stop
@@ -29,6 +31,7 @@ type Outcome struct {
 	Output        json.RawMessage // the value of SetOutput, if the job is done
 	ResultSubject string          // the subject of SetResult, if the job is done
 	Result        json.RawMessage // and its value
+	FollowUp      *FollowUp       // if the job is done and has one, whose queue may be nil in a test
 }
 
 // Try runs the handler without a server, for tests. The data goes through JSON, as that of a real
@@ -42,6 +45,8 @@ func (h Handler) Try(ctx context.Context, data any, o TryOptions) Outcome {
 	q := &Queue{config: Config{Subject: "jobs"}}
 	a := q.newAttempt(m)
 	a.seq, a.number = 1, cmp.Or(o.Attempt, 1)
+	a.stored = time.Now()
+	a.triedChildren = o.Children
 	a.setLimits(h.options, 0)
 	a.options.Attempts = cmp.Or(a.options.Attempts, 5)
 	if o.Stopping {
@@ -67,6 +72,7 @@ func (o TryOptions) delivery(kind string, data any) (m *nats.Msg, err error) {
 		m.Header.Set(name, value)
 	}
 	m.Header.Set(headerID, id)
+	m.Header.Set(headerGroup, tokens(o.Tenant, o.Group)[1:])
 	m.Header.Set(headerTrack, "true")
 	m.Header.Set(headerAttempts, strconv.Itoa(o.Attempts))
 	m.Data, err = json.Marshal(data)
@@ -78,6 +84,9 @@ func (a *attempt) outcome(err error) Outcome {
 	var result *nats.Msg
 	if err == nil {
 		result, outcome.Output, outcome.Err = a.encode()
+	}
+	if outcome.Err == nil {
+		outcome.FollowUp = a.followUp
 	}
 	if result != nil {
 		outcome.ResultSubject, outcome.Result = result.Subject, result.Data

@@ -17,6 +17,13 @@ type WorkOptions struct {
 	// Concurrency is how many jobs run at once. The default is the consumer's
 	// weir.worker_in_flight, or else 1, as in every named queue.
 	Concurrency int
+	// SetConcurrency changes Concurrency while the worker runs, to each value that it receives. If
+	// that is lower, the jobs that run still finish.
+	SetConcurrency <-chan int
+	// OnDead gets each dead job of a named queue, in one of the workers that have it, and one at a
+	// time. If it returns an error or panics, it is called again later. Timeout and StopTimeout
+	// count for it, too. With OnDead, a worker needs no handlers.
+	OnDead func(ctx context.Context, job JobInfo) error
 	// Timeout is the time limit of an attempt, by default an hour. The attempt then fails, and no
 	// longer counts as running, even if its handler ignores the end of its context.
 	Timeout time.Duration
@@ -59,7 +66,11 @@ type worker struct {
 	idle     chan bool      // goroutines wait here for their next job
 	settled  chan struct{}  // gets a value when the worker stops and has no open pull
 
-	mu   sync.Mutex
+	keepsOrder    bool            // its consumer is ordered, which never changes
+	untilDeadline context.Context // ends at the deadline of a stop
+	passDeadline  context.CancelCauseFunc
+
+	mu   sync.Mutex // also guards Concurrency
 	info *queueInfo
 	pulls
 	held      map[*attempt]bool // jobs that run, or are in backlog
@@ -111,6 +122,12 @@ func (q *Queue) Work(ctx context.Context, o WorkOptions, handlers ...Handler) er
 	background.Go(func() { w.followConsumer(working) })
 	background.Go(func() { w.followCancels(working) })
 	background.Go(func() { w.followConnection(working, changes) })
+	background.Go(func() { w.followConcurrency(working) })
+	polling, endPolls := context.WithCancel(ctx)
+	var handlingDead sync.WaitGroup
+	if w.OnDead != nil {
+		handlingDead.Go(func() { w.followDead(polling) })
+	}
 	if !sub.IsValid() { // the connection has closed before the handler was set
 		lost()
 	}
@@ -118,10 +135,12 @@ func (q *Queue) Work(ctx context.Context, o WorkOptions, handlers ...Handler) er
 	case <-ctx.Done():
 	case <-drained: // with the connection
 	}
+	endPolls()
 	if w.StopTimeout > 0 {
 		background.Go(func() { w.keepDeadline(working, giveUp) })
 	}
 	w.drain(sub, drained)
+	handlingDead.Wait()
 	done()
 	background.Wait()
 	err = answers.Err()
@@ -146,6 +165,7 @@ func (q *Queue) newWorker(ctx context.Context, o WorkOptions, handlers []Handler
 	over, end := context.WithCancel(w.ctx)
 	end()
 	w.over = over
+	w.untilDeadline, w.passDeadline = context.WithCancelCause(w.ctx)
 	for _, h := range handlers {
 		w.handlers[h.kind] = h
 		if err := h.check(); err != nil {
@@ -153,8 +173,9 @@ func (q *Queue) newWorker(ctx context.Context, o WorkOptions, handlers []Handler
 		}
 	}
 	hasNegative := o.Concurrency < 0 || o.Prefetch < 0 || o.Timeout < 0 || o.StopTimeout < 0
-	if len(handlers) == 0 || len(w.handlers) < len(handlers) || hasNegative {
-		return nil, errors.New("a worker needs handlers of different kinds, and no negative options")
+	isIdle := len(handlers) == 0 && o.OnDead == nil
+	if isIdle || len(w.handlers) < len(handlers) || hasNegative {
+		return nil, errors.New("a worker needs handlers of different kinds or OnDead, and no negative options")
 	}
 	c, err := q.readInfo(ctx)
 	if err != nil {
@@ -163,6 +184,12 @@ func (q *Queue) newWorker(ctx context.Context, o WorkOptions, handlers []Handler
 	if o.Prefetch > 0 && o.Concurrency == 0 && c.PerWorker > 0 {
 		return nil, errors.New("set Concurrency beside Prefetch, because weir.worker_in_flight counts the jobs of both")
 	}
+	if o.OnDead != nil {
+		if _, err := q.ask(ctx, "USE.DEAD", fields{"start": true}); err != nil {
+			return nil, err
+		}
+	}
+	w.keepsOrder = c.Ordered
 	w.Concurrency, w.Timeout = cmp.Or(o.Concurrency, c.PerWorker, 1), cmp.Or(o.Timeout, defaultTimeout)
 	w.Cancellable = o.Cancellable || q.isNamed()
 	w.round = min(time.Second, cmp.Or(time.Duration(c.AckWait)*time.Millisecond/3, time.Second))
@@ -180,7 +207,7 @@ func (w *worker) checkConsumer(c *queueInfo) {
 	name := w.config.Consumer
 	switch {
 	case c.PerWorker > 0 && c.PerWorker < w.Concurrency:
-		report("only %d jobs run at once: raise weir.worker_in_flight of the consumer %s", c.PerWorker, name)
+		report(tooFewInFlight, c.PerWorker, name)
 	case w.Prefetch > 0 && c.HasRate:
 		report("the worker takes no jobs ahead, because its queue has a rate: leave out Prefetch")
 	case c.PerWorker > 0 && c.PerWorker < w.Concurrency+w.Prefetch:
@@ -199,6 +226,8 @@ func (w *worker) checkConsumer(c *queueInfo) {
 		report("a stop will run the jobs that have not begun, and those that its deadline ends use an attempt: %w", errCounted)
 	}
 }
+
+const tooFewInFlight = "only %d jobs run at once: raise weir.worker_in_flight of the consumer %s"
 
 var errCounted = errors.New("this consumer cannot put jobs off: set weir.retry_after on it")
 

@@ -19,15 +19,17 @@ type attempt struct {
 	stored            time.Time // zero in that case
 	tracked           bool
 
-	options  KindOptions // with the job's own attempts in place of the kind's
-	ceiling  int         // the consumer's attempts; below 1 without a limit
-	stopping <-chan struct{}
-	worker   *worker // nil in Try
+	options       KindOptions // with the job's own attempts in place of the kind's
+	ceiling       int         // the consumer's attempts; below 1 without a limit
+	stopping      <-chan struct{}
+	worker        *worker     // nil in Try
+	triedChildren []ChildInfo // only in Try
 
 	// The handler's goroutine has these.
-	began  time.Time
-	result *result
-	output any
+	began    time.Time
+	result   *result
+	output   any
+	followUp *FollowUp
 
 	// The worker's lock guards these.
 	ctx       jobContext // is set when the job begins
@@ -68,6 +70,18 @@ func (q *Queue) namesOf(subject string, r ref) (tenant, kind, key string) {
 	}
 	return textOf(tenant), textOf(kind), textOf(key)
 }
+
+func (a *attempt) addedAt() time.Time {
+	text := a.Header.Get(headerAdded)
+	if text == "" {
+		return a.stored
+	}
+	added, _ := time.Parse(time.RFC3339, text) // zero if another program has written nonsense
+	return added
+}
+
+// endsByRequest reports whether an ack is not enough for the job, once its handler has succeeded.
+func (a *attempt) endsByRequest() bool { return a.tracked || a.followUp != nil }
 
 // setLimits takes the limits of the job's kind, unless the job has its own.
 func (a *attempt) setLimits(options KindOptions, ceiling int) {

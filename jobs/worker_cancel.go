@@ -168,6 +168,7 @@ func (w *worker) settleDoubts(jobs []*attempt, hints map[*attempt]int, gone []ui
 			a.ctx.abort(ErrCancelled)
 		default:
 			w.backlog = slices.DeleteFunc(w.backlog, func(other *attempt) bool { return other == a })
+			w.freeGroup(a)
 			w.releaseLocked(a)
 		}
 	}

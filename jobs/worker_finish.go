@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"time"
 
@@ -15,7 +16,7 @@ const confirmFrom = 100 * time.Millisecond
 
 // finish answers a job, and gives its place to the next one.
 func (w *worker) finish(a *attempt, result *nats.Msg, output json.RawMessage, err error) {
-	isPlain := err == nil && result == nil && !a.tracked
+	isPlain := err == nil && result == nil && !a.endsByRequest()
 	w.mu.Lock()
 	if isPlain && time.Since(a.began) < confirmFrom && w.nc.IsConnected() && w.nc.Publish(a.Reply, []byte("+ACK")) == nil {
 		w.releaseLocked(a)
@@ -54,8 +55,8 @@ func (w *worker) releaseLocked(a *attempt) {
 }
 
 func (w *worker) answer(a *attempt, result *nats.Msg, output json.RawMessage, err error) error {
-	if err == nil && (result != nil || a.tracked) {
-		if a.tracked {
+	if err == nil && (result != nil || a.endsByRequest()) {
+		if a.endsByRequest() {
 			err = w.end(a, result, output)
 		} else {
 			err = w.storeResult(a, result)
@@ -113,7 +114,7 @@ func (w *worker) reportMisfit(a *attempt, c *queueInfo, err error) error {
 	return RetryAfter(misfitPause(a.number), err)
 }
 
-// end acknowledges a tracked job, and stores its output and its result in the same step.
+// end acknowledges a job, and stores its output and its result or follow-up in the same step.
 func (w *worker) end(a *attempt, result *nats.Msg, output json.RawMessage) error {
 	body := fields{"id": newID(), "ref": a.ref.String(), "seq": a.seq}
 	size := len(output)
@@ -121,24 +122,35 @@ func (w *worker) end(a *attempt, result *nats.Msg, output json.RawMessage) error
 	if output != nil {
 		body["output"] = output
 	}
+	header := nats.Header{}
 	if result != nil {
 		body["result"] = json.RawMessage(result.Data)
 		size += len(result.Data)
 		what = "result on " + result.Subject
+		header.Set("Weir-Job-Result", result.Subject)
+	}
+	if f := a.followUp; f != nil {
+		body["result"] = f.Data
+		body["follow_up"] = f.Options.sent()
+		size += len(f.Data)
+		what = "follow-up"
+		header.Set(headerFollowUp, f.place())
 	}
 	if progress := a.lastProgress(); progress != nil && w.fits(size+len(progress)) {
 		body["progress"] = progress
 	} else {
 		w.storeProgress(a)
 	}
-	r, _ := w.request("USE.END", body) // its values are JSON already
-	if result != nil {
-		if r.Header == nil {
-			r.Header = nats.Header{}
-		}
-		r.Header.Set("Weir-Job-Result", result.Subject)
+	r, err := w.request("USE.END", body)
+	if err != nil {
+		return Permanent(storeError(what, err))
 	}
+	maps.Copy(header, r.Header)
+	r.Header = header
 	ended, err := w.sendNow(w.answers, r)
+	if err == nil && ended.Changed == 0 {
+		w.freeGroup(a)
+	}
 	if ended.Lost != "" {
 		w.report(a, "is done, but its output is lost", errors.New(ended.Lost))
 	}
@@ -158,7 +170,17 @@ func (w *worker) storeResult(a *attempt, result *nats.Msg) error {
 		result.Header.Set(headerTrack, "true")
 	}
 	_, err := w.sendNow(w.answers, request{Msg: result, late: true})
+	if code(err) == codeNotPending {
+		w.freeGroup(a)
+	}
 	return storeError("result on "+result.Subject, err)
+}
+
+// freeGroup tells an ordered queue that no handler has a cancelled job any more.
+func (w *worker) freeGroup(a *attempt) {
+	if w.keepsOrder {
+		_ = w.nc.Publish(a.Reply, []byte("+TERM")) // otherwise its group waits for the ack wait
+	}
 }
 
 // fits reports whether values of a size fit into one request, beside the names of their job.

@@ -74,6 +74,39 @@ func (w *worker) followConsumer(ctx context.Context) {
 	}
 }
 
+// followConcurrency takes the values of SetConcurrency.
+func (w *worker) followConcurrency(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case n, isOpen := <-w.SetConcurrency:
+			if !isOpen {
+				return
+			}
+			if err := w.setConcurrency(n); err != nil {
+				w.OnError(err, nil)
+			}
+		}
+	}
+}
+
+func (w *worker) setConcurrency(n int) error {
+	if n < 1 {
+		return fmt.Errorf("the concurrency stays as it is, because %d is below 1", n)
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.Concurrency = n
+	w.setConsumerLocked(w.info)
+	w.wakeLocked()
+	w.pullLocked()
+	if most := w.info.PerWorker; most > 0 && most < n {
+		return fmt.Errorf(tooFewInFlight, most, w.config.Consumer)
+	}
+	return nil
+}
+
 // sleep reports whether the time has passed before ctx has ended.
 func sleep(ctx context.Context, d time.Duration) bool {
 	select {
@@ -148,7 +181,8 @@ func (w *worker) pullLocked() {
 	// on their way while the jobs of another run.
 	tooFew := cmp.Or(w.ahead/2, w.prefetchLocked()/3)
 	hasRoom := free > tooFew && len(w.held) <= w.capacityLocked()
-	if !hasRoom || w.stopping || !w.nc.IsConnected() {
+	wantsJobs := !w.stopping && len(w.handlers) > 0
+	if !hasRoom || !wantsJobs || !w.nc.IsConnected() {
 		return
 	}
 	batch := min(free, cmp.Or(w.info.MaxBatch, free))

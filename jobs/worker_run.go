@@ -109,6 +109,8 @@ func (w *worker) run(a *attempt, handler Handler) {
 		}
 		if a.ctx.close() {
 			w.finish(a, result, output, err)
+		} else if context.Cause(a.ctx.real) == ErrCancelled {
+			w.freeGroup(a)
 		}
 	}()
 	if handler.run == nil {
@@ -164,6 +166,9 @@ func (a *attempt) encode() (result *nats.Msg, output json.RawMessage, err error)
 	}
 	if a.result == nil {
 		return nil, output, nil
+	}
+	if a.followUp != nil {
+		return nil, nil, Permanent(errOneResult)
 	}
 	data, err := json.Marshal(a.result.value)
 	if err := errors.Join(err, checkSubject(a.result.subject)); err != nil {

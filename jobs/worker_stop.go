@@ -90,6 +90,7 @@ func (w *worker) keepDeadline(ctx context.Context, giveUp func()) {
 	}
 	w.mu.Lock()
 	w.overdue = true
+	w.passDeadline(ErrStopped)
 	for a := range w.held {
 		if a.hasBegun {
 			a.ctx.abort(ErrStopped)

@@ -64,7 +64,7 @@ var cases = []jobCase{
 }
 
 func TestCases(t *testing.T) {
-	for _, c := range slices.Concat(productionCases, workerCases, misfitCases, cases, namedCases, adminCases, trackedCases, decisionCases, refusalCases) {
+	for _, c := range slices.Concat(productionCases, workerCases, misfitCases, cases, namedCases, adminCases, featureCases, trackedCases, decisionCases, refusalCases) {
 		for _, lang := range languages {
 			t.Run(c.name+"/"+lang.name, func(t *testing.T) {
 				t.Parallel()

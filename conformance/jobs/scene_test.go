@@ -170,6 +170,9 @@ type event struct {
 	Duplicate, Removed, Unknown bool
 	Ref, JobID, Class           string
 	Headers                     map[string]string
+	Group                       string
+	AddedAt                     time.Time
+	Children                    []jobs.Added
 	LastAttempt                 bool
 	Value                       json.RawMessage
 	at                          time.Time
@@ -360,10 +363,14 @@ func (p *program) awaitState(ref string, state jobs.State) (job jobs.JobInfo) {
 	return job
 }
 
+// awaitCounts does not look at the totals.
 func (p *program) awaitCounts(want jobs.Counts) {
 	p.Helper()
 	p.eventually(fmt.Sprintf("the counts are %+v", want), func(context.Context) error {
-		if got := value[jobs.Counts](p, "count", nil); got != want {
+		got := value[jobs.Counts](p, "count", nil)
+		got.TotalDone = 0
+		got.TotalDead = 0
+		if got != want {
 			return fmt.Errorf("they are %+v", got)
 		}
 		return nil

@@ -2,10 +2,12 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"weir/jobs"
@@ -25,6 +27,9 @@ type script struct {
 	Large                  bool   // the result and the output are larger than a message
 	ProgressSize           int    // set a progress with so many bytes
 	Odd                    string // fail as oddFailure says
+	Parent                 bool   // tell of the job's children
+	Linger                 int64  // wait for a cancel, and return so much later
+	FollowUps              []command
 }
 
 func (d *driver) work(q *jobs.Queue, c command) error {
@@ -36,7 +41,19 @@ func (d *driver) work(q *jobs.Queue, c command) error {
 	}
 	o := jobs.WorkOptions{
 		Concurrency: c.Concurrency, Timeout: ms(c.Timeout), StopTimeout: ms(c.StopTimeout), Prefetch: c.Prefetch,
-		Cancellable: c.Cancellable,
+		Cancellable: c.Cancellable, SetConcurrency: d.concurrency,
+	}
+	if c.OnDead != nil {
+		var calls atomic.Int64
+		o.OnDead = func(_ context.Context, job jobs.JobInfo) error {
+			d.say(event{"type": "dead", "ref": job.Ref, "value": job})
+			time.Sleep(ms(c.OnDead.Sleep))
+			if calls.Add(1) <= c.OnDead.Failures {
+				return errors.New("the database is down")
+			}
+			d.say(event{"type": "handled", "ref": job.Ref})
+			return nil
+		}
 	}
 	o.OnError = func(err error, job *jobs.Job[[]byte]) {
 		e := event{"type": "error", "error": err.Error()}
@@ -61,6 +78,7 @@ func (d *driver) handle(ctx context.Context, job *jobs.Job[script]) error {
 		"type": "started", "tenant": job.Tenant, "kind": job.Kind, "key": job.Key, "subject": job.Subject,
 		"seq": job.Seq, "attempt": job.Attempt, "running": d.running.Add(1),
 		"jobId": job.ID, "ref": job.Ref, "headers": job.Headers(), "lastAttempt": job.LastAttempt,
+		"group": job.Group, "addedAt": job.AddedAt,
 	})
 	defer d.running.Add(-1)
 	s := job.Data
@@ -75,6 +93,9 @@ func (d *driver) handle(ctx context.Context, job *jobs.Job[script]) error {
 	time.Sleep(ms(s.Sleep))
 	if s.Wait {
 		<-d.released
+	}
+	if err := d.meetOthers(ctx, job); err != nil {
+		return err
 	}
 	var value any = map[string]int{"attempt": job.Attempt}
 	if s.Large {
@@ -94,6 +115,23 @@ func (d *driver) handle(ctx context.Context, job *jobs.Job[script]) error {
 	return nil
 }
 
+// meetOthers reads the job's children, and names its follow-ups.
+func (d *driver) meetOthers(ctx context.Context, job *jobs.Job[script]) error {
+	if job.Data.Parent {
+		children, err := job.Children(ctx)
+		if err != nil {
+			return err
+		}
+		d.say(event{"type": "children", "ref": job.Ref, "value": children})
+	}
+	for _, c := range job.Data.FollowUps {
+		if err := jobs.Kind[json.RawMessage](c.Kind).FollowUp(job, d.queue(c), c.Data, d.addOptions(c)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (d *driver) misbehave(ctx context.Context, job *jobs.Job[script]) error {
 	s := job.Data
 	var reason error
@@ -108,6 +146,9 @@ func (d *driver) misbehave(ctx context.Context, job *jobs.Job[script]) error {
 	case s.Yield:
 		<-job.Stopping()
 		return jobs.PutOff(0, nil)
+	case s.Linger > 0:
+		<-ctx.Done()
+		time.Sleep(ms(s.Linger))
 	case s.Hang:
 		<-ctx.Done()
 		d.say(event{"type": "cancelled", "error": context.Cause(ctx).Error()})

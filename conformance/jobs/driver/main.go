@@ -20,14 +20,16 @@ import (
 type event map[string]any
 
 type driver struct {
-	nc       *nats.Conn
-	working  context.Context
-	stop     func()
-	released chan struct{}
-	running  atomic.Int64
-	putOff   atomic.Int64 // how often handlers have put a job off
-	named    atomic.Pointer[jobs.Queue]
-	mu       sync.Mutex
+	nc          *nats.Conn
+	working     context.Context
+	stop        func()
+	released    chan struct{}
+	running     atomic.Int64
+	putOff      atomic.Int64 // how often handlers have put a job off
+	named       atomic.Pointer[jobs.Queue]
+	byName      sync.Map // all named queues
+	concurrency chan int
+	mu          sync.Mutex
 }
 
 // classes are the errors that a program can tell apart.
@@ -38,7 +40,7 @@ var classes = map[string]error{
 
 func main() {
 	nc, err := connect()
-	d := &driver{nc: nc, released: make(chan struct{})}
+	d := &driver{nc: nc, released: make(chan struct{}), concurrency: make(chan int)}
 	if err != nil {
 		d.say(event{"type": "unconnected", "error": err.Error()})
 		log.Fatal(err)
@@ -88,6 +90,13 @@ func (d *driver) say(e event) {
 }
 
 func ms(n int64) time.Duration { return time.Duration(n) * time.Millisecond }
+
+func timeOf(millis int64) time.Time {
+	if millis == 0 {
+		return time.Time{}
+	}
+	return time.UnixMilli(millis)
+}
 
 func allMS(list []int64) (times []time.Duration) {
 	for _, n := range list {

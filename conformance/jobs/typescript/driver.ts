@@ -1,16 +1,17 @@
 // Calls the TypeScript library for the cases of the folder above, as ../driver does with Go's.
 import { once } from "node:events";
 import { createInterface } from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "@nats-io/transport-node";
 import * as weir from "weir-jobs";
 import { connect as connectForJobs } from "weir-jobs/node";
-import { handle, isScript, releasing, say, type Script } from "./handler.js";
+import { byName, handle, isScript, releasing, say, type Script } from "./handler.js";
 
 interface Command
   extends
-    Omit<weir.AddOptions, "at">,
-    weir.RepeatOptions,
-    weir.WorkOptions,
+    Omit<weir.AddOptions, "at" | "children">,
+    Omit<weir.RepeatOptions, "start" | "end">,
+    Omit<weir.WorkOptions, "onDead">,
     weir.ListOptions,
     weir.ClearOptions {
   id: number;
@@ -32,6 +33,10 @@ interface Command
   stopTimeout?: number;
   stopOptions?: object;
   hooked?: boolean;
+  on?: string;
+  children?: Command[];
+  onDead?: { failures?: number; sleep?: number };
+  backoff: weir.BackoffOptions;
 }
 
 type Jobs = Record<string, Script>;
@@ -64,10 +69,11 @@ void (async () => {
 const stopping = new AbortController();
 const stopped = once(stopping.signal, "abort");
 let named: Queue | undefined;
+let worker: weir.Worker | undefined;
 
 /** Returns the named queue that was last declared or opened, or else an operator's. */
 function queueOf(c: Command): Queue {
-  let queue = named ?? new weir.Queue<Jobs>(nc, c.queue);
+  let queue = byName.get(c.on) ?? named ?? new weir.Queue<Jobs>(nc, c.queue);
   for (const name of c.hooked ? ["outer", "inner"] : []) {
     queue = queue.withAddHook((job, next) => {
       job.headers.hooks = `${job.headers.hooks ?? ""}${name}/${job.tenant}/${job.kind};`;
@@ -80,15 +86,17 @@ function queueOf(c: Command): Queue {
 /** Returns the options of a call: those fields of its command that have one of the names. */
 function optionsOf(c: Command, names: string): object {
   const own = Object.entries(c).filter(([name]) => names.split(" ").includes(name));
-  return c.options ?? Object.fromEntries(own);
+  const convert = ([name, value]: [string, unknown]) => {
+    if (["at", "until", "start", "end"].includes(name) && value) value = new Date(value as number);
+    return [name, name === "children" ? c.children?.map(childOf) : value] as const;
+  };
+  return c.options ?? Object.fromEntries(own.map(convert));
 }
 
-const common = "tenant priority attempts headers";
+const common = "tenant priority attempts headers group";
 const addOptions = (c: Command) =>
-  optionsOf(
-    Object.assign({}, c, c.at && { at: new Date(c.at) }),
-    `${common} key idempotencyKey delay at track`,
-  );
+  optionsOf(c, `${common} key idempotencyKey delay at track replace children optional`);
+const childOf = (c: Command): weir.Child => queueOf(c).child(c.kind, dataOf(c), addOptions(c));
 
 /** The data that a command cannot carry. */
 const oddData: Record<string, unknown> = {
@@ -121,21 +129,31 @@ async function work(queue: Queue, c: Command) {
       say({ type: "hooked", headers, value });
     }
   };
+  let calls = 0;
+  const onDead = async (job: weir.DeadJob<Jobs>) => {
+    say({ type: "dead", ref: job.ref, value: job });
+    await sleep(c.onDead?.sleep ?? 0);
+    if (++calls <= (c.onDead?.failures ?? 0)) throw new Error("the database is down");
+    say({ type: "handled", ref: job.ref });
+  };
   const byKind = Object.fromEntries(limits);
   const own = optionsOf(c, "concurrency timeout prefetch cancellable");
   const options = { ...own, onError, byKind, hook: c.hooked ? hook : undefined };
-  const worker = await queue.work(handlers, options);
+  const started = await queue.work(handlers, { ...options, onDead: c.onDead && onDead });
+  worker = started;
   await Promise.race([stopped, nc.closed()]);
-  return worker.stop(c.stopOptions ?? { stopTimeout: c.stopTimeout });
+  return started.stop(c.stopOptions ?? { stopTimeout: c.stopTimeout });
 }
 
 async function call(c: Command): Promise<unknown> {
   const queue = queueOf(c);
   switch (c.call) {
     case "declare":
-      return void (named = await weir.Queue.declare<Jobs>(nc, c.name, c.settings ?? {}));
+      named = await weir.Queue.declare<Jobs>(nc, c.name, c.settings ?? {});
+      return void byName.set(c.name, named);
     case "open":
-      return void (named = await weir.Queue.open<Jobs>(nc, c.name, c.options));
+      named = await weir.Queue.open<Jobs>(nc, c.name, c.options);
+      return void byName.set(c.name, named);
     case "add":
       return queue.add(c.kind, dataOf(c), addOptions(c));
     case "repeat":
@@ -143,7 +161,7 @@ async function call(c: Command): Promise<unknown> {
         c.name,
         c.kind,
         dataOf(c),
-        optionsOf(c, `${common} every cron zone skipUnfinished`),
+        optionsOf(c, `${common} every cron zone skipUnfinished start end atOnce`),
       );
     case "remove":
       return { removed: await queue.removeRepeat(c.name, optionsOf(c, "tenant")) };
@@ -155,6 +173,8 @@ async function call(c: Command): Promise<unknown> {
       return { subject: queue.subject(c.kind, c.tenant) };
     case "work":
       return work(queue, c);
+    case "setConcurrency":
+      return worker?.setConcurrency(c.concurrency ?? 0);
     case "stop":
       return stopping.abort();
     case "release":
@@ -195,15 +215,19 @@ async function callForValue(queue: Queue, c: Command): Promise<unknown> {
     case "retry":
       return queue[c.call](c.ref);
     case "list":
-      return queue.list(c.state, optionsOf(c, "tenant kind limit from"));
+      return queue.list(c.state, optionsOf(c, "tenant kind limit from newestFirst"));
     case "retryAll":
       return queue.retryAll(c.state);
     case "clear":
     case "clearDead":
-      return queue[c.call](optionsOf(c, "tenant allTenants repeats"));
-    case "repeats":
+      return queue[c.call](optionsOf(c, "tenant allTenants repeats states"));
     case "count":
+      return queue.count(optionsOf(c, "tenant"));
     case "pause":
+      return queue.pause(optionsOf(c, "until"));
+    case "backoff":
+      return weir.backoff(c.backoff);
+    case "repeats":
     case "resume":
       return queue[c.call]();
   }

@@ -1,7 +1,14 @@
 // The handler of driver.ts.
 import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
-import { PermanentError, PutOffError, RetryError, type RunningJob, token } from "weir-jobs";
+import {
+  PermanentError,
+  PutOffError,
+  type Queue,
+  RetryError,
+  type RunningJob,
+  token,
+} from "weir-jobs";
 
 /** The data of a job, which says what its handler does. ../driver/handler.go explains it. */
 export interface Script {
@@ -23,11 +30,16 @@ export interface Script {
   large?: boolean;
   progressSize?: number;
   odd?: string;
+  parent?: boolean;
+  linger?: number;
+  followUps?: { on: string; kind: string; data: Script }[];
 }
 
 export const say = (event: object) => console.log(JSON.stringify(event));
 export const releasing = new AbortController();
 const released = once(releasing.signal, "abort");
+/** All named queues. */
+export const byName = new Map<string | undefined, Queue<Record<string, Script>>>();
 let running = 0;
 let putOff = 0;
 
@@ -37,7 +49,17 @@ export async function handle(original: RunningJob<Script>) {
   const job = { ...original }; // as middleware does
   const { tenant, kind, key, subject, seq, attempt, id: jobId, ref, headers, lastAttempt } = job;
   const s = job.data ?? {};
-  const names = { tenant, kind, key, subject, seq, jobId, ref };
+  const names = {
+    tenant,
+    kind,
+    key,
+    subject,
+    seq,
+    jobId,
+    ref,
+    group: job.group,
+    addedAt: job.addedAt,
+  };
   say({ type: "started", ...names, attempt, headers, lastAttempt, running: ++running });
   for (const value of s.progress ?? []) job.setProgress(value);
   if (s.progressSize) job.setProgress("x".repeat(s.progressSize));
@@ -45,6 +67,11 @@ export async function handle(original: RunningJob<Script>) {
   if (s.sleep) await sleep(s.sleep);
   if (s.wait) await released;
   running--;
+  if (s.parent) say({ type: "children", ref, value: await job.children() });
+  for (const { on, kind, data, ...options } of s.followUps ?? []) {
+    const queue = byName.get(on);
+    if (queue) job.followUp(queue, kind, data, options);
+  }
   const large = s.large ? "x".repeat(2 << 20) : undefined;
   if (s.result) job.setResult(s.result + token(key), large ?? { attempt });
   if (!s.attempts || attempt <= s.attempts) await misbehave(job, s);
@@ -56,6 +83,10 @@ async function misbehave(job: RunningJob, s: Script) {
   if (s.putOff && ++putOff <= s.putOff) throw new PutOffError(100, "not yet");
   if (s.odd) throw oddFailure(s.odd);
   if (s.yield) await sleep(3600_000, null, { signal: job.stopping });
+  if (s.linger) {
+    if (!job.signal.aborted) await once(job.signal, "abort");
+    await sleep(s.linger);
+  }
   if (s.hang) {
     if (!job.signal.aborted) await once(job.signal, "abort");
     say({ type: "cancelled", error: (job.signal.reason as Error).message });

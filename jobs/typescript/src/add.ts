@@ -1,4 +1,6 @@
+import { addTypes, onlyAddTakesChildren, sentOptions } from "./add_options.js";
 import { type Added, type Entry, Line } from "./bundle.js";
+import { addFlow, type Child } from "./flow.js";
 import { jsonOf } from "./json.js";
 import { checkOptions, type OptionTypes } from "./options.js";
 import { reasonOf } from "./reason.js";
@@ -19,6 +21,8 @@ export interface CommonOptions {
    * may not begin with "Nats-" or "Weir-".
    */
   headers?: Record<string, string>;
+  /** Needs an ordered queue. The jobs of a tenant's group run one after the other. */
+  group?: string;
 }
 
 /** The options of add. Without them, a job runs now. */
@@ -39,6 +43,16 @@ export interface AddOptions extends CommonOptions {
   idempotencyKey?: string;
   /** Keeps the job's progress and output, so that wait can be called. */
   track?: boolean;
+  /**
+   * Needs a key. The job takes the place of one with that key that no worker has, with its own data
+   * and time. If that job runs, this one runs afterwards.
+   */
+  replace?: boolean;
+  /**
+   * Make the job the root of a flow, which is stored whole or not at all. It runs once they have
+   * ended. All jobs of a flow are tracked, and none has a key.
+   */
+  children?: readonly Child[];
 }
 
 /** addMany fails with this if a job was not stored, or may not have been. The others are stored. */
@@ -62,7 +76,7 @@ export class AddManyError extends Error {
 export interface Item<T> {
   /** As in add. */
   data: T;
-  /** As in add. */
+  /** As in add. addMany refuses children. */
   options?: AddOptions;
 }
 
@@ -80,28 +94,14 @@ export interface Adding {
   headers: Record<string, string>;
 }
 
-/** Runs around each add, and around each job of addMany. next stores the job. */
+/**
+ * Runs around each add, and around each job of addMany. next stores the job. Of a flow, it sees the
+ * root, and the headers that it sets go to all jobs.
+ */
 export type AddHook = (job: Adding, next: () => Promise<Added>) => Promise<Added>;
 
 /** The options that name a job. */
 export type RefOptions = Pick<AddOptions, "tenant" | "key" | "idempotencyKey">;
-
-export const refTypes = { tenant: "text", key: "text", idempotencyKey: "text" } as const;
-
-export const commonTypes: OptionTypes<CommonOptions> = {
-  tenant: "text",
-  priority: 'the name of a priority, such as "high"',
-  attempts: "a whole number from 1",
-  headers: "an object",
-};
-
-const addTypes: OptionTypes<AddOptions> = {
-  ...commonTypes,
-  ...refTypes,
-  delay: "a finite number",
-  at: "a valid Date",
-  track: "true or false",
-};
 
 const itemTypes: OptionTypes<Item<unknown>> = { data: "anything", options: "an object" };
 
@@ -113,11 +113,8 @@ export function refOfOptions(kind: string, { tenant, key, idempotencyKey }: RefO
 
 /** Returns the line of options in a bundle, which is empty for a plain job. */
 function lineOf(options: AddOptions): string {
-  checkOptions(options, addTypes);
-  const { key, idempotencyKey: id, at, track, priority, attempts, headers } = options;
-  if (key || id) token(`${key} ${id}`); // throws for half of a character
-  const delay = options.delay && Math.ceil(options.delay);
-  const line = JSON.stringify({ key, id, delay, at, track, priority, attempts, headers });
+  if (checkOptions(options, addTypes).children) throw onlyAddTakesChildren();
+  const line = JSON.stringify(sentOptions(options));
   return line === "{}" ? "" : line;
 }
 
@@ -134,6 +131,7 @@ function entryOf(
 
 /** Gives a job to the line of a batch, or else to that of its tenant and kind. */
 export function add(q: Requests, kind: string, item: Item<unknown>, batch?: Line): Promise<Added> {
+  if (item.options?.children && !batch) return addFlow(q, kind, item.data, item.options);
   return new Promise((succeed, fail) => {
     const entry = entryOf(q, kind, item, (outcome) =>
       outcome.status === "fulfilled" ? succeed(outcome.value) : fail(outcome.reason),
@@ -192,7 +190,10 @@ export async function addWithHook(
   const { tenant, key, headers } = checkOptions(options, addTypes);
   const names = { tenant: tenant || "default", kind, key: key ?? "" };
   const job: Adding = { ...names, data, headers: { ...headers } };
-  return hook(job, () =>
-    add(q, kind, { data, options: { ...options, headers: job.headers } }, batch),
-  );
+  return hook(job, () => {
+    const hooked = { ...options, headers: job.headers };
+    if (!options.children || batch) return add(q, kind, { data, options: hooked }, batch);
+    const set = Object.entries(job.headers).filter(([name, value]) => headers?.[name] !== value);
+    return addFlow(q, kind, data, hooked, Object.fromEntries(set));
+  });
 }

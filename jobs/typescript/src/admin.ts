@@ -1,6 +1,7 @@
 import { nuid } from "@nats-io/nats-core";
 import { codeOf, codes } from "./answer.js";
 import { checkOptions } from "./options.js";
+import type { ListedState } from "./read.js";
 import { reasonOf } from "./reason.js";
 import { checkRef } from "./ref.js";
 import { type Requests, slowWait, UnknownOutcomeError, within } from "./requests.js";
@@ -17,6 +18,14 @@ export interface ClearDeadOptions {
 export interface ClearOptions extends ClearDeadOptions {
   /** Ends the repeats, too. */
   repeats?: boolean;
+  /** Only the jobs in these states go. By default, all unfinished ones do. */
+  states?: readonly Exclude<ListedState, "ended">[];
+}
+
+/** The options of pause. */
+export interface PauseOptions {
+  /** The pause ends by itself then. */
+  until?: Date;
 }
 
 /** remove fails with this if a worker has the job. */
@@ -40,7 +49,7 @@ export async function remove(q: Requests, verb: string, name: string, body: obje
 }
 
 export async function retry(q: Requests, ref: string): Promise<boolean> {
-  const body = { id: nuid.next(), ref: checkRef(ref), only_failed: true };
+  const body = { id: nuid.next(), ref: checkRef(ref) };
   return Boolean((await q.ask("ADMIN.RETRY", body)).changed);
 }
 
@@ -66,14 +75,33 @@ export async function retryAll(q: Requests, state: string): Promise<number> {
   }
 }
 
-/** Deletes the unfinished jobs, or those in a state. */
-export async function clear(q: Requests, options: ClearOptions = {}, state?: "dead") {
-  const types = { tenant: "text", allTenants: "true or false" } as const;
-  if (state) checkOptions<ClearDeadOptions>(options, types);
-  else checkOptions(options, { ...types, repeats: "true or false" });
-  const { tenant, allTenants, repeats } = options;
-  const body = { tenant, all_tenants: allTenants, repeats, state };
+// The states in the order in which jobs move on.
+const course = "repeats waiting_for_children delayed waiting running retrying given_up dead".split(
+  " ",
+);
+
+const tenantTypes = { tenant: "text", allTenants: "true or false" } as const;
+
+export async function clear(q: Requests, options: ClearOptions = {}): Promise<number> {
+  checkOptions(options, { ...tenantTypes, repeats: "true or false", states: "a list of texts" });
+  const { tenant, allTenants, repeats, states } = options;
   let cleared = 0;
-  for await (const changed of changeAll(q, "ADMIN.CLEAR", body)) cleared += changed;
+  for (const step of states ? stepsOf(states, repeats) : [{ repeats }]) {
+    const body = { tenant, all_tenants: allTenants, ...step };
+    for await (const changed of changeAll(q, "ADMIN.CLEAR", body)) cleared += changed;
+  }
   return cleared;
+}
+
+/** An unknown state comes first, so the server refuses it before anything is deleted. */
+function stepsOf(states: readonly string[], repeats?: boolean): object[] {
+  if (states.length === 0 || states.includes("")) {
+    throw new TypeError("states is empty or has an empty state: name some, or leave it out");
+  }
+  const all = repeats ? [...states, "repeats"] : [...states];
+  return all.sort((a, b) => course.indexOf(a) - course.indexOf(b)).map((state) => ({ state }));
+}
+
+export async function clearDead(q: Requests, options: ClearDeadOptions = {}): Promise<number> {
+  return clear(q, { ...checkOptions(options, tenantTypes), states: ["dead"] });
 }

@@ -1,4 +1,5 @@
-import type { Described } from "./info.js";
+import type { ChildInfo, Described } from "./info.js";
+import type { ListedState } from "./read.js";
 
 /** The codes of the server's errors that the library acts on. */
 export const codes = {
@@ -23,6 +24,7 @@ export interface QueueInfo {
   max_batch?: number;
   per_worker?: number;
   track?: boolean;
+  ordered?: boolean;
   has_rate?: boolean;
   puts_off?: boolean;
   waits_aside?: boolean;
@@ -31,16 +33,26 @@ export interface QueueInfo {
   warnings?: string[];
 }
 
-type Counted = "waiting" | "delayed" | "running" | "retrying" | "given_up" | "dead" | "ended";
+type Counted = ListedState | "total_done" | "total_dead";
+
+export interface AddedJob {
+  ref?: string;
+  seq?: number;
+  duplicate?: boolean;
+  error?: Refusal;
+  children?: AddedJob[];
+}
 
 /** The fields that the library reads from any of the server's answers. */
 export interface Answer {
   error?: Refusal;
   queue?: QueueInfo;
-  added?: { ref?: string; seq?: number; duplicate?: boolean; error?: Refusal }[];
+  added?: AddedJob[];
   job?: Described;
   jobs?: Described[];
-  counts?: Partial<Record<Counted, number>> & { paused?: boolean };
+  counts?: Partial<Record<Counted, number>> & { paused?: boolean; paused_until?: string };
+  children?: ChildInfo[];
+  lease?: string;
   gone?: number[];
   streams?: string[] | null;
   changed?: number;

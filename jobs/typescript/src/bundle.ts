@@ -9,7 +9,7 @@ const bundleSize = 256 << 10;
 
 /** The outcome of add. */
 export interface Added {
-  /** The number by which weir jobs knows the job now; 0 for a duplicate. */
+  /** The number by which weir jobs knows the job now; 0 for a duplicate or in a flow. */
   seq: number;
   /** The key or the idempotencyKey was taken, so nothing was added. */
   duplicate: boolean;
@@ -18,6 +18,8 @@ export interface Added {
    * the earlier job, unless that has the same idempotencyKey and another key.
    */
   ref: string;
+  /** Has an outcome for each child of a parent, unless its flow is a duplicate. */
+  children?: Added[];
 }
 
 /** A job on its way into the queue. */
@@ -33,7 +35,8 @@ const sizeOf = (e: Entry) => e.data.length + 3 * e.options.length + e.subject.le
 
 /**
  * Cuts the jobs that wait into bundles, and sends those in their order. Each addMany has a line. All
- * calls of add with one tenant and kind share another.
+ * calls of add with one tenant and kind share another. In an ordered queue, the kinds of a tenant
+ * share one, and a bundle waits for the answer to the one before it, which may have to be repeated.
  */
 export class Line {
   /** The lines of add that have jobs. */
@@ -49,6 +52,7 @@ export class Line {
 
   static shared(q: Requests, subject: string): Line {
     const lines = Line.all.get(q.link) ?? new Map<string, Line>();
+    if (q.isOrdered) subject = subject.slice(0, subject.lastIndexOf("."));
     const key = q.layout ? `${subject} ${q.layout}` : subject;
     let line = lines.get(key);
     if (!line) {
@@ -76,7 +80,8 @@ export class Line {
       const m = this.q.message(entries[0]?.subject ?? "", `${nuid.next()}\n${lines.join("")}`);
       const places = Link.placesFor(m.data);
       await this.q.link.take(places);
-      void this.send(entries, m, began, places);
+      const sending = this.send(entries, m, began, places);
+      if (this.q.isOrdered) await sending;
       if (this.next < this.waiting.length / 2) continue;
       known -= this.next; // so that a line that is never empty does not grow
       this.waiting = this.waiting.slice(this.next);

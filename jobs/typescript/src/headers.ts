@@ -4,6 +4,10 @@ export const names = {
   attempts: "Weir-Job-Attempts",
   priority: "Weir-Job-Priority",
   track: "Weir-Job-Track",
+  group: "Weir-Job-Group", // TENANT.GROUP
+  added: "Weir-Job-Added", // of a job that has entered the queue later
+  children: "Weir-Job-Children",
+  followUp: "Weir-Job-Follow-Up",
   ack: "Weir-Ack",
   layout: "Weir-Job-Layout",
   result: "Weir-Job-Result",

@@ -3,6 +3,7 @@
  *
  * - waiting: was not delivered yet
  * - delayed: is not due yet
+ * - waiting_for_children: is a parent whose children have not all ended
  * - running: is with a worker
  * - retrying: has failed or was put off, and will be delivered again
  * - given_up: will not run again, and has no dead letter, or none yet
@@ -11,7 +12,36 @@
  * - cancelled: is tracked, and was cancelled or removed
  */
 export type State =
-  "waiting" | "delayed" | "running" | "retrying" | "given_up" | "dead" | "done" | "cancelled";
+  | "waiting"
+  | "delayed"
+  | "waiting_for_children"
+  | "running"
+  | "retrying"
+  | "given_up"
+  | "dead"
+  | "done"
+  | "cancelled";
+
+/** Describes a child to its parent. */
+export interface ChildInfo<Output = unknown> {
+  /** The name of its queue. */
+  queue: string;
+  /** As add has returned it. */
+  ref: string;
+  /** As its handler sees it. */
+  tenant: string;
+  /** As its handler sees it. */
+  kind: string;
+  /**
+   * It is "gone" if it has left its queue without an outcome, as by clear, and "unknown" if its
+   * queue does not answer.
+   */
+  state: State | "gone" | "unknown";
+  /** Why it is dead. */
+  reason?: string;
+  /** What its handler has returned. Only the handler of its parent gets it. */
+  output?: Output;
+}
 
 /** Describes a job. */
 export interface JobInfo {
@@ -51,6 +81,14 @@ export interface JobInfo {
   progress?: unknown;
   /** What its handler has returned. */
   output?: unknown;
+  /** Is missing without one. */
+  group?: string;
+  /** As its handler sees it. */
+  addedAt: Date;
+  /** The job that waits for this one, and the name of its queue. */
+  parent?: { queue: string; ref: string };
+  /** Those of a parent that has not ended. Only get has them. */
+  children?: ChildInfo[];
 }
 
 /** A job or a repeat in the server's answer. */
@@ -73,6 +111,10 @@ export interface Described {
   data?: unknown;
   progress?: unknown;
   output?: unknown;
+  group?: string;
+  added?: string;
+  parent?: JobInfo["parent"];
+  children?: ChildInfo[];
   /** The fields that have not fitted. */
   omitted?: string[];
   repeat?: {
@@ -81,6 +123,8 @@ export interface Described {
     cron?: string;
     zone?: string;
     skip_unfinished?: boolean;
+    start?: string;
+    end?: string;
   };
 }
 
@@ -110,8 +154,12 @@ export function infoOf(job: Described): JobInfo {
     headers,
     attempts,
     time,
+    addedAt: new Date(job.added ?? job.time),
     tracked,
   };
+  if (job.group) info.group = job.group;
+  if (job.parent) info.parent = job.parent;
+  if (job.children) info.children = job.children;
   if (job.priority) info.priority = job.priority;
   if (job.reason) info.reason = job.reason;
   if (job.stack) info.stack = job.stack;

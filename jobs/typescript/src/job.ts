@@ -1,3 +1,7 @@
+import type { FollowUpOptions } from "./follow_up.js";
+import type { ChildInfo } from "./info.js";
+import type { Queue } from "./queue.js";
+
 /** One attempt to run a job, as its handler gets it. */
 export interface RunningJob<T = unknown> {
   /** The parsed JSON. Only the option check of its kind tests that it has the type T. */
@@ -40,6 +44,25 @@ export interface RunningJob<T = unknown> {
    * at most one value a second. It has no effect on a job that is not tracked.
    */
   setProgress(value: unknown): void;
+  /** Is empty without one. */
+  readonly group: string;
+  /** When add has stored the job, or a repeat has made it. */
+  readonly addedAt: Date;
+  /**
+   * Returns the job's children with their outputs, in the order in which they were given to add. A
+   * child that was cancelled has ended, too, so look at each state. Nothing checks the type Output.
+   */
+  children<Output = unknown>(): Promise<ChildInfo<Output>[]>;
+  /**
+   * Names a job for a declared queue. If the handler returns, the server adds it in the step that
+   * finishes this job, and so exactly once. It passes no hook. A job has one follow-up or one result.
+   */
+  followUp<Jobs extends object, K extends keyof Jobs & string>(
+    queue: Queue<Jobs>,
+    kind: K,
+    data: Jobs[K],
+    options?: FollowUpOptions,
+  ): void;
 }
 
 /** Another name of RunningJob. */

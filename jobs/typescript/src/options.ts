@@ -17,6 +17,7 @@ const types = {
   "a whole number from 1": (value: unknown) => isCount(value) && value !== 0,
   "a time from 0": isTime,
   "a time above 0": (value: unknown) => isTime(value) && value !== 0,
+  "a list": Array.isArray,
   "a list of times": (value: unknown) => isList(value, isTime),
   "a list of texts": (value: unknown) => isList(value, isText),
   "true or false": (value: unknown) => typeof value === "boolean",

@@ -1,14 +1,16 @@
 import type { NatsConnection } from "@nats-io/nats-core";
 import type { AddHook, AddOptions, Item, RefOptions } from "./add.js";
-import { add, addMany, addWithHook, refOfOptions, refTypes } from "./add.js";
-import type { ClearDeadOptions, ClearOptions } from "./admin.js";
-import { clear, remove, retry, retryAll } from "./admin.js";
+import { add, addMany, addWithHook, refOfOptions } from "./add.js";
+import { refTypes } from "./add_options.js";
+import type { ClearDeadOptions, ClearOptions, PauseOptions } from "./admin.js";
+import { clear, clearDead, remove, retry, retryAll } from "./admin.js";
 import type { Added } from "./bundle.js";
 import { declare, open, type OpenOptions, type Settings } from "./declare.js";
+import { Child, type ChildOptions } from "./flow.js";
 import type { JobInfo } from "./info.js";
 import type { JobHandlers } from "./job.js";
 import { checkOptions } from "./options.js";
-import type { Counts, ListedState, ListOptions, Page } from "./read.js";
+import type { CountOptions, Counts, ListedState, ListOptions, Page } from "./read.js";
 import { count, get, list } from "./read.js";
 import { checkRef } from "./ref.js";
 import type { RemoveOptions, Repeat, RepeatOptions } from "./repeat.js";
@@ -85,9 +87,17 @@ export class Queue<Jobs extends object = Record<string, unknown>> {
   }
 
   /**
+   * Describes a job of this queue for the option children of add, and sends nothing. The parent can
+   * be in any declared queue.
+   */
+  child<K extends keyof Jobs & string>(kind: K, data: Jobs[K], options: ChildOptions = {}): Child {
+    return new Child(this.requests, kind, data, options);
+  }
+
+  /**
    * Adds jobs, and returns an outcome for each. It is not atomic: if a job fails, the others are
-   * stored, and an AddManyError has the outcomes. The jobs keep their order unless a request has to
-   * be repeated, or a hook waits before it calls next.
+   * stored, and an AddManyError has the outcomes. The jobs keep their order unless a hook waits
+   * before it calls next, or a request has to be repeated in a queue that is not ordered.
    */
   addMany<K extends keyof Jobs & string>(
     kind: K,
@@ -145,6 +155,11 @@ export class Queue<Jobs extends object = Record<string, unknown>> {
   ): Promise<Worker>;
   /** The same, for code that is generic in Jobs. */
   work(handlers: JobHandlers<Jobs>, options?: WorkOptions): Promise<Worker>;
+  /** Starts a worker that only handles dead jobs. */
+  work(
+    handlers: Record<string, never>,
+    options: WorkOptions<Jobs> & Required<Pick<WorkOptions<Jobs>, "onDead">>,
+  ): Promise<Worker>;
   /** Starts a worker. */
   async work(handlers: object, options: object = {}): Promise<Worker> {
     return startWorker(this.requests, handlers, options);
@@ -158,7 +173,7 @@ export class Queue<Jobs extends object = Record<string, unknown>> {
     return refOfOptions(kind, checkOptions(options, refTypes)).toString();
   }
 
-  /** Returns the subject of a kind's jobs. With it, setResult adds a follow-up exactly once. */
+  /** Returns the subject of a kind's jobs. With it, setResult adds to an operator's queue. */
   subject(kind: keyof Jobs & string, tenant?: string): string {
     return this.requests.config.subject + tokensOf(tenant, kind);
   }
@@ -181,8 +196,8 @@ export class Queue<Jobs extends object = Record<string, unknown>> {
   }
 
   /** Counts the jobs by their states. It may see a job twice that is just leaving the queue. */
-  count(): Promise<Counts> {
-    return count(this.requests);
+  count(options: CountOptions = {}): Promise<Counts> {
+    return count(this.requests, options);
   }
 
   /**
@@ -211,8 +226,9 @@ export class Queue<Jobs extends object = Record<string, unknown>> {
   }
 
   /**
-   * Ends the wait of a job that is retrying, or gives a dead job all its attempts again. It says
-   * whether the job was in one of these states. It fails if another job has taken its key.
+   * Ends the wait of a job that is delayed or retrying, or gives a dead job all its attempts again.
+   * It also runs a parent whose missing children are all gone. It says whether it has done one of
+   * these, and fails if another job has taken the key of a dead one.
    */
   retry(ref: string): Promise<boolean> {
     return retry(this.requests, ref);
@@ -236,15 +252,16 @@ export class Queue<Jobs extends object = Record<string, unknown>> {
 
   /** Deletes the dead jobs, and counts them. */
   clearDead(options: ClearDeadOptions): Promise<number> {
-    return clear(this.requests, options, "dead");
+    return clearDead(this.requests, options);
   }
 
   /**
    * Keeps all workers from getting jobs until resume is called. Those that they have still run, and
    * jobs can still be added.
    */
-  async pause(): Promise<void> {
-    await this.requests.ask("ADMIN.PAUSE", { paused: true });
+  async pause(options: PauseOptions = {}): Promise<void> {
+    const { until } = checkOptions(options, { until: "a valid Date" });
+    await this.requests.ask("ADMIN.PAUSE", { paused: true, until });
   }
 
   /** Ends a pause. */

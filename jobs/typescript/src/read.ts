@@ -1,4 +1,4 @@
-import { type Described, infoOf, type JobInfo } from "./info.js";
+import { type ChildInfo, type Described, infoOf, type JobInfo, type State } from "./info.js";
 import { checkOptions } from "./options.js";
 import { checkRef } from "./ref.js";
 import type { Requests } from "./requests.js";
@@ -12,6 +12,8 @@ export interface Counts {
   waiting: number;
   /** Jobs that are not due yet, without the repeats. */
   delayed: number;
+  /** Parents whose children have not all ended. */
+  waitingForChildren: number;
   /** Jobs that workers have, with those that they have taken ahead. */
   running: number;
   /** Jobs that have failed or were put off, and will be delivered again. */
@@ -24,11 +26,22 @@ export interface Counts {
   ended: number;
   /** Workers get no jobs. */
   paused: boolean;
+  /** Is missing for a pause without an end. */
+  pausedUntil?: Date;
+  /** Jobs that were done since the queue was created. It is 0 in the count of a tenant. */
+  totalDone: number;
+  /** As totalDone, for the jobs that have died. */
+  totalDead: number;
+}
+
+/** The options of count. */
+export interface CountOptions {
+  /** All tenants by default. */
+  tenant?: string;
 }
 
 /** The states that list takes. "ended" stands for the tracked jobs that are done or cancelled. */
-export type ListedState =
-  "waiting" | "delayed" | "running" | "retrying" | "given_up" | "dead" | "ended";
+export type ListedState = Exclude<State, "done" | "cancelled"> | "ended";
 
 /** Chooses the jobs of list. */
 export interface ListOptions {
@@ -40,6 +53,8 @@ export interface ListOptions {
   limit?: number;
   /** The next of the page before. */
   from?: string;
+  /** Only for dead jobs. */
+  newestFirst?: boolean;
 }
 
 /** A part of a list of jobs. */
@@ -69,11 +84,28 @@ export async function complete(q: Requests, job: Described, parts = job.omitted 
   return true;
 }
 
-export async function count(q: Requests): Promise<Counts> {
-  const { counts = {} } = await q.ask("READ.COUNT");
+/** Returns the children of a parent that a worker has. */
+export async function children(q: Requests, ref: string, seq: number): Promise<ChildInfo[]> {
+  const all: ChildInfo[] = [];
+  let from: string | undefined;
+  do {
+    const { children = [], next } = await q.ask("USE.CHILDREN", { ref, seq, from }, pageSize);
+    all.push(...children);
+    from = next;
+  } while (from);
+  return all;
+}
+
+export async function count(q: Requests, options: CountOptions): Promise<Counts> {
+  const { tenant } = checkOptions(options, { tenant: "text" });
+  const { counts = {} } = await q.ask("READ.COUNT", { tenant });
   const { waiting = 0, delayed = 0, running = 0, retrying = 0, given_up: givenUp = 0 } = counts;
   const { dead = 0, ended = 0, paused = false } = counts;
-  return { waiting, delayed, running, retrying, givenUp, dead, ended, paused };
+  const { waiting_for_children: waitingForChildren = 0, paused_until: until } = counts;
+  const { total_done: totalDone = 0, total_dead: totalDead = 0 } = counts;
+  const states = { waiting, delayed, waitingForChildren, running, retrying, givenUp, dead, ended };
+  const pause = until ? { paused, pausedUntil: new Date(until) } : { paused };
+  return { ...states, ...pause, totalDone, totalDead };
 }
 
 export async function list(q: Requests, state: ListedState, options: ListOptions): Promise<Page> {
@@ -82,9 +114,17 @@ export async function list(q: Requests, state: ListedState, options: ListOptions
     kind: "text",
     limit: "a whole number from 1",
     from: "text",
+    newestFirst: "true or false",
   });
-  const { tenant, kind, limit, from } = options;
-  const { jobs, next } = await page(q, { state, tenant, kind, limit, from });
+  const { tenant, kind, limit, from, newestFirst } = options;
+  const { jobs, next } = await page(q, {
+    state,
+    tenant,
+    kind,
+    limit,
+    from,
+    newest_first: newestFirst,
+  });
   return next ? { jobs: jobs.map(infoOf), next } : { jobs: jobs.map(infoOf) };
 }
 

@@ -110,13 +110,18 @@ export class Requests {
   readonly config: Required<QueueConfig>;
   /** The prefixes of an operator's queue. Is empty for a named one. */
   readonly layout: string;
+  /** Is known only of a named queue. */
+  isOrdered = false;
+  readonly isNamed: boolean;
   private shared?: Link;
 
   constructor(
     readonly nc: NatsConnection,
     config: QueueConfig,
-    readonly isNamed = false,
+    /** Is empty for an operator's queue. */
+    readonly name = "",
   ) {
+    this.isNamed = name !== "";
     checkConnection(nc);
     checkOptions(config, {
       stream: "text",
@@ -135,11 +140,17 @@ export class Requests {
       tracked: config.tracked || "tracked",
     };
     const { subject, later, tracked } = this.config;
-    this.layout = isNamed ? "" : `${subject} ${later} ${tracked}`;
+    this.layout = this.isNamed ? "" : `${subject} ${later} ${tracked}`;
   }
 
   get link(): Link {
     return (this.shared ??= Link.of(this.nc, `${this.config.api} ${this.config.stream}`));
+  }
+
+  /** Refuses a queue that a request to this one cannot name. */
+  checkReaches(other: Requests | undefined): asserts other {
+    if (other?.isNamed && other.config.api === this.config.api) return;
+    throw new TypeError("a child or a follow-up needs a declared queue in the same JetStream");
   }
 
   /** Returns the subject of a request about jobs, such as "USE.OPEN". */

@@ -1,10 +1,14 @@
 import { nuid } from "@nats-io/nats-core";
-import { type AddOptions, refOfOptions, refTypes } from "./add.js";
+import { type AddOptions, refOfOptions } from "./add.js";
+import { refTypes } from "./add_options.js";
 import { type End, misfitDelay, MisfitError } from "./failure.js";
+import type { FollowUp } from "./follow_up.js";
 import { names, readerOf } from "./headers.js";
+import type { ChildInfo } from "./info.js";
 import type { KindOptions, RunningJob } from "./job.js";
 import { jsonOf } from "./json.js";
 import { checkOptions, type OptionTypes } from "./options.js";
+import { token } from "./subjects.js";
 import { Attempt } from "./worker_attempt.js";
 import { encode } from "./worker_finish.js";
 import { kindTypes } from "./worker_options.js";
@@ -12,19 +16,23 @@ import { defaultTimeout, timeLimit } from "./worker_run.js";
 
 /** Describes the job of tryJob, and the limits of its kind. It has 5 attempts by default. */
 export interface TryOptions
-  extends KindOptions, Pick<AddOptions, "tenant" | "key" | "idempotencyKey" | "headers"> {
+  extends KindOptions, Pick<AddOptions, "tenant" | "key" | "idempotencyKey" | "headers" | "group"> {
   /** "job" by default. */
   kind?: string;
   /** Counted from 1. */
   attempt?: number;
   /** The worker has begun to stop. */
   stopping?: boolean;
+  /** What job.children returns. A child is done by default. */
+  children?: readonly Partial<ChildInfo>[];
 }
 
 const tryTypes: OptionTypes<TryOptions> = {
   ...kindTypes,
   ...refTypes,
   headers: "an object",
+  group: "text",
+  children: "a list",
   kind: "text",
   attempt: "a whole number from 1",
   stopping: "true or false",
@@ -44,6 +52,8 @@ export interface Outcome {
   output?: unknown;
   /** The arguments of setResult, if the job is done. */
   result?: { subject: string; value: unknown };
+  /** The arguments of followUp, if the job is done. Its queue can be any value in a test. */
+  followUp?: FollowUp;
 }
 
 /**
@@ -72,6 +82,7 @@ export async function tryJob<T>(
       progress: progress(),
       output: parseOrNothing(output),
       result: result && { subject: result.subject, value: parseOrNothing(result.data) },
+      ...(a.followUp && { followUp: a.followUp }),
     };
   } catch (error) {
     if (error instanceof MisfitError) return { end: "put_off", delay: misfitDelay(0), error };
@@ -83,12 +94,16 @@ export async function tryJob<T>(
 
 const parseOrNothing = (json: string): unknown => (json ? JSON.parse(json) : undefined);
 
+const blank: ChildInfo = { queue: "", ref: "", tenant: "default", kind: "job", state: "done" };
+
 function attemptOf(data: unknown, options: TryOptions): Attempt {
   const { tenant, kind, key, id: chosen } = refOfOptions(options.kind || "job", options);
   const id = chosen || nuid.next();
   const own = {
     [names.id]: id,
     [names.track]: "true",
+    [names.group]: `${tenant}.${token(options.group ?? "")}`,
+    [names.added]: new Date().toISOString(),
     [names.attempts]: `${options.attempts || 5}`,
   };
   const payload = jsonOf(data);
@@ -104,6 +119,7 @@ function attemptOf(data: unknown, options: TryOptions): Attempt {
     ceiling: Infinity,
     isStopping: Boolean(options.stopping),
     sendProgress: () => undefined,
+    childrenOf: async () => (options.children ?? []).map((child) => ({ ...blank, ...child })),
   });
   a.options = options;
   return a;

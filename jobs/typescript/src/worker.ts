@@ -4,7 +4,7 @@ import type { Requests } from "./requests.js";
 import { countedNaks } from "./worker_finish.js";
 import type { Handler, Worker, WorkOptions } from "./worker_options.js";
 import { kindTypes, workTypes } from "./worker_options.js";
-import { Runner } from "./worker_run.js";
+import { Runner, tooFewInFlight } from "./worker_run.js";
 
 /** Returns the functions of an object, with the methods of its classes. */
 export function functionsOf(object: object): Map<string, Handler["run"]> {
@@ -23,15 +23,15 @@ export function functionsOf(object: object): Map<string, Handler["run"]> {
 }
 
 /** Returns the handler of each kind, with its limits. */
-function handlersOf(object: object, byKind: NonNullable<WorkOptions["byKind"]>) {
+function handlersOf(object: object, { byKind, onDead }: WorkOptions) {
   // The methods of a function, such as call, would count as kinds.
   const functions = typeof object === "object" && object ? functionsOf(object) : undefined;
-  if (!functions?.size) {
+  if (!functions || (functions.size === 0 && !onDead)) {
     throw new TypeError("a worker needs handlers: an object with a function for each kind");
   }
   const handlers = new Map<string, Handler>();
   for (const [kind, run] of functions) handlers.set(kind, { run, options: {} });
-  for (const [kind, options] of Object.entries(byKind)) {
+  for (const [kind, options] of Object.entries(byKind ?? {})) {
     const run = functions.get(kind) ?? functions.get("");
     if (!run) throw new TypeError(`byKind has the kind "${kind}", for which there is no handler`);
     handlers.set(kind, { run, options: checkOptions(options ?? {}, kindTypes) });
@@ -41,12 +41,13 @@ function handlersOf(object: object, byKind: NonNullable<WorkOptions["byKind"]>) 
 
 export async function startWorker(q: Requests, object: object, o: WorkOptions): Promise<Worker> {
   checkOptions(o, workTypes);
-  const handlers = handlersOf(object, o.byKind ?? {});
+  const handlers = handlersOf(object, o);
   const { queue: info = {} } = await q.ask("USE.OPEN");
   if (o.prefetch && !o.concurrency && info.per_worker) {
     const why = "weir.worker_in_flight counts the jobs of both";
     throw new Error(`set concurrency beside prefetch, because ${why}`);
   }
+  if (o.onDead) await q.ask("USE.DEAD", { start: true });
   const runner = new Runner(q, handlers, o, info);
   for (const text of troublesOf(q, info, runner, handlers)) runner.report(new Error(text));
   return runner;
@@ -63,7 +64,7 @@ function* troublesOf(
   const consumer = `the consumer ${config.consumer}`;
   const raise = `raise weir.worker_in_flight of ${consumer}`;
   if (perWorker > 0 && perWorker < concurrency) {
-    yield `only ${perWorker} jobs run at once: ${raise}`;
+    yield tooFewInFlight(perWorker, config.consumer);
   } else if (prefetch && info.has_rate) {
     yield "the worker takes no jobs ahead, because its queue has a rate: leave out prefetch";
   } else if (perWorker > 0 && perWorker < concurrency + prefetch) {

@@ -1,7 +1,9 @@
 import type { Msg } from "@nats-io/nats-core";
 import { judge, MisfitError, otherType, PermanentError, PutOffError } from "./failure.js";
 import type { Verdict } from "./failure.js";
+import { checked, type FollowUp, type FollowUpOptions, oneResult } from "./follow_up.js";
 import { type HeaderReader, names, noHeaders, usersHeaders } from "./headers.js";
+import type { ChildInfo } from "./info.js";
 import type { KindOptions, RunningJob } from "./job.js";
 import { reasonOf } from "./reason.js";
 import { isTracked, Ref } from "./ref.js";
@@ -21,6 +23,7 @@ export interface Host {
   readonly ceiling: number;
   readonly isStopping: boolean;
   sendProgress(attempt: Attempt): void;
+  childrenOf(attempt: Attempt): Promise<ChildInfo[]>;
 }
 
 export const stopped = () => new PutOffError(0, "the worker has stopped");
@@ -60,6 +63,7 @@ export class Attempt {
   place = 0;
   options = noOptions;
   result?: { subject: string; value: unknown };
+  followUp?: FollowUp;
   output?: unknown;
   /** As JSON. */
   progress?: string;
@@ -69,6 +73,7 @@ export class Attempt {
   began?: number;
   deadline = Infinity;
   finished = false;
+  isCancelled = false;
   /** When the server last showed that it has the job. */
   confirmed = 0;
   /** Counts the signs of a cancel that the server has not confirmed or denied yet. */
@@ -118,6 +123,11 @@ export class Attempt {
     const mayBe = this.hasOwnSubject || this.host.isNamed;
     if (!mayBe || !mayHaveTrackHeader(this.m)) return false;
     return this.header.get(names.track) !== "" && isTracked(this.header, this.ref);
+  }
+
+  /** An ack is not enough for the job, once its handler has succeeded. */
+  get endsByRequest(): boolean {
+    return this.followUp !== undefined || this.tracked;
   }
 
   /** In milliseconds. It is huge if the ack subject is hidden. */
@@ -225,6 +235,26 @@ class View implements RunningJob {
 
   get headers(): Record<string, string> {
     return usersHeaders(this.#of.header);
+  }
+
+  get group(): string {
+    return textOf(this.#of.header.get(names.group).split(".")[1] ?? "");
+  }
+
+  get addedAt(): Date {
+    return new Date(this.#of.header.get(names.added) || this.#of.number(3) / 1e6);
+  }
+
+  // These two are getters, because functions of its own would slow each job down.
+  get children(): RunningJob["children"] {
+    return <Output>() => this.#of.host.childrenOf(this.#of) as Promise<ChildInfo<Output>[]>;
+  }
+
+  get followUp(): RunningJob["followUp"] {
+    return (queue, kind, data, options: FollowUpOptions = {}) => {
+      if (this.#of.followUp) throw new Error(oneResult);
+      this.#of.followUp = checked({ queue, kind, data, options }, this.tenant);
+    };
   }
 
   get lastAttempt(): boolean {

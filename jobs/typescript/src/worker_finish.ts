@@ -1,12 +1,14 @@
 import { nuid } from "@nats-io/nats-core";
+import { sentOptions } from "./add_options.js";
 import { codeOf, codes } from "./answer.js";
 import { answerOf, misfitDelay, MisfitError, misfitPause, PermanentError } from "./failure.js";
 import { misfitDelayWithRate, PutOffError, putOffIn, RetryError } from "./failure.js";
+import { type FollowUp, oneResult } from "./follow_up.js";
 import { names } from "./headers.js";
 import type { RunningJob } from "./job.js";
 import { reasonOf } from "./reason.js";
 import { firstWait, type Message, plainMessage, type Requests } from "./requests.js";
-import { checkSubject, covers } from "./subjects.js";
+import { checkSubject, covers, token, tokensOf } from "./subjects.js";
 import type { Attempt } from "./worker_attempt.js";
 import type { Pulls } from "./worker_pull.js";
 
@@ -33,6 +35,7 @@ export function encode(a: Attempt) {
   const output = write("output", () => (a.tracked ? JSON.stringify(a.output) : undefined));
   const result = write("result", () => {
     if (!a.result) return undefined;
+    if (a.followUp) throw new Error(oneResult);
     checkSubject(a.result.subject);
     return { subject: a.result.subject, data: JSON.stringify(a.result.value) ?? "null" };
   });
@@ -76,9 +79,9 @@ export class Answers {
 
   /** Waits for the server's confirmation, and never fails. */
   async answer(a: Attempt, failure?: Failure): Promise<void> {
-    if (!failure && (a.result || a.tracked)) {
+    if (!failure && (a.result || a.endsByRequest)) {
       try {
-        return await (a.tracked ? this.end(a) : this.storeResult(a));
+        return await (a.endsByRequest ? this.end(a) : this.storeResult(a));
       } catch (error) {
         failure = { error };
       }
@@ -165,12 +168,30 @@ export class Answers {
     return m.data.length + roomForHeaders <= (this.q.nc.info?.max_payload ?? Infinity);
   }
 
-  /** Acknowledges a tracked job, and stores its output and its result in the same step. */
+  /** Tells an ordered queue that no handler has a cancelled job, or its group would wait. */
+  freeGroup(a: Attempt): void {
+    if (this.pulls.info.ordered && this.pulls.online) this.q.nc.publish(a.reply, "+TERM");
+  }
+
+  /** Returns the value of the header that names a follow-up. */
+  private placeOf({ queue, kind, options }: FollowUp): string {
+    // The class of the queue may be that of another copy of the package.
+    const to = (queue as { requests?: Requests } | undefined)?.requests;
+    this.q.checkReaches(to);
+    return token(to.name) + tokensOf(options.tenant, kind);
+  }
+
+  /** Acknowledges a job, and stores its output and its result or follow-up in the same step. */
   private async end(a: Attempt): Promise<void> {
     const { result, output } = encode(a);
     let fields = `"id":"${nuid.next()}",${namesOf(a)}`;
     if (output) fields += `,"output":${output}`;
     if (result) fields += `,"result":${result.data}`;
+    const { followUp } = a;
+    if (followUp) {
+      fields += `,"result":${JSON.stringify(followUp.data)}`;
+      fields += `,"follow_up":${JSON.stringify(sentOptions(followUp.options))}`;
+    }
     const subject = this.q.jobAPI("USE.END");
     const progress = a.progress ? `,"progress":${a.progress}` : "";
     let m = this.q.message(subject, `{${fields}${progress}}`);
@@ -179,7 +200,10 @@ export class Answers {
       m = this.q.message(subject, `{${fields}}`);
     }
     if (result) m.header = { ...m.header, [names.result]: result.subject };
-    const answer = await this.store(result ? `result on ${result.subject}` : "output", m);
+    if (followUp) m.header = { ...m.header, [names.followUp]: this.placeOf(followUp) };
+    const what = result ? `result on ${result.subject}` : followUp ? "follow-up" : "output";
+    const answer = await this.store(what, m);
+    if (!answer?.changed) this.freeGroup(a);
     if (answer?.lost) this.reportAbout(a, "is done, but its output is lost", answer.lost);
   }
 
@@ -192,7 +216,8 @@ export class Answers {
     if (covers("queue.*.jobs.>", subject)) header[names.priority] = "normal"; // or it comes last
     const isOwn = covers(`${this.q.config.subject}.>`, subject);
     if (isOwn && this.pulls.info.track) header[names.track] = "true";
-    await this.store(`result on ${subject}`, plainMessage(subject, data, header));
+    const stored = await this.store(`result on ${subject}`, plainMessage(subject, data, header));
+    if (!stored) this.freeGroup(a);
   }
 
   /** Returns nothing if a cancel or another attempt has ended the job. */

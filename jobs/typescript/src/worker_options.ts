@@ -1,5 +1,10 @@
+import type { JobInfo } from "./info.js";
 import type { KindOptions, RunningJob } from "./job.js";
 import type { OptionTypes } from "./options.js";
+
+/** A dead job of one of the kinds. Nothing checks its kind, or the type of its data. */
+export type DeadJob<Jobs = Record<string, unknown>> = JobInfo &
+  { [K in keyof Jobs]-?: { kind: K; data: Jobs[K] } }[keyof Jobs];
 
 /** The options of work. */
 export interface WorkOptions<Jobs = Record<string, unknown>> {
@@ -19,6 +24,12 @@ export interface WorkOptions<Jobs = Record<string, unknown>> {
    * prints the errors.
    */
   onError?: (error: Error, job?: RunningJob) => void;
+  /**
+   * Gets each dead job of a named queue, in one of the workers that have it, and one at a time. If
+   * it throws, it is called again later. timeout and stopTimeout count for it, too. With onDead, a
+   * worker needs no handlers.
+   */
+  onDead?: (job: DeadJob<Jobs>) => unknown;
   /**
    * How many jobs the worker takes ahead of those that run, which makes short jobs much faster. A
    * stop returns them without using an attempt, but a crash costs each of them one. Other workers
@@ -49,6 +60,8 @@ export interface Worker {
    * The options stopTimeout and prefetch change that. It fails if no server answers.
    */
   stop(options?: StopOptions): Promise<void>;
+  /** Changes how many jobs run at once. If that is fewer, those that run still finish. */
+  setConcurrency(concurrency: number): void;
 }
 
 /** The handler of a kind, with its limits. */
@@ -68,6 +81,7 @@ export const workTypes: OptionTypes<WorkOptions> = {
   concurrency: "a whole number from 1",
   timeout: "a time above 0",
   onError: "a function",
+  onDead: "a function",
   prefetch: "a whole number from 0",
   hook: "a function",
   byKind: "an object",

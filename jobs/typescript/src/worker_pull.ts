@@ -17,6 +17,7 @@ export const lostAfter = 1000;
 export interface Puller {
   readonly concurrency: number;
   readonly prefetch: number;
+  readonly hasHandlers: boolean;
   readonly held: { readonly size: number };
   receive(m: Msg): void;
   /** Is called before each round's pull. The round begins so many milliseconds late. */
@@ -87,7 +88,8 @@ export class Pulls {
     this.ahead = 0;
   }
 
-  private setInfo(info: QueueInfo): void {
+  /** Also takes note of a changed concurrency. */
+  setInfo(info: QueueInfo): void {
     this.info = info;
     this.ahead = info.per_worker && info.per_worker <= this.capacity ? pullAhead : 0;
   }
@@ -139,7 +141,8 @@ export class Pulls {
 
   /** How many jobs to ask for now. */
   private get wanted(): number {
-    const { held } = this.worker;
+    const { held, hasHandlers } = this.worker;
+    if (!hasHandlers) return 0;
     const free = this.capacity + this.ahead - held.size - this.asked;
     // With a third, two pulls are on their way while the jobs of another run.
     const tooFew = this.ahead ? this.ahead / 2 : Math.floor(this.prefetch / 3);

@@ -1,11 +1,15 @@
 import type { Msg } from "@nats-io/nats-core";
 import type { QueueInfo } from "./answer.js";
 import { JobCancelledError, MisfitError, PutOffError, unknownKind } from "./failure.js";
+import { names } from "./headers.js";
+import type { ChildInfo } from "./info.js";
 import type { RunningJob } from "./job.js";
-import { checkOptions } from "./options.js";
+import { checkOption, checkOptions } from "./options.js";
+import { children } from "./read.js";
 import { firstWait, type Requests, succeeds } from "./requests.js";
 import { Attempt, type Host, stopped } from "./worker_attempt.js";
 import { Cancels } from "./worker_cancel.js";
+import { DeadJobs } from "./worker_dead.js";
 import { Answers, countedNaks, type Failure } from "./worker_finish.js";
 import { Held } from "./worker_held.js";
 import type { Handler, StopOptions, Worker, WorkOptions } from "./worker_options.js";
@@ -20,9 +24,13 @@ const longestTimer = 2 ** 31 - 1;
 export const timeLimit = (limit: number) =>
   new Error(`the time limit of ${limit / 1000}s has passed`);
 
+export const tooFewInFlight = (most: number, consumer: string) =>
+  `only ${most} jobs run at once: raise weir.worker_in_flight of the consumer ${consumer}`;
+
 /** Gives the jobs of one worker their places, runs them, and ends them. */
 export class Runner implements Worker, Puller, Host {
-  readonly concurrency: number;
+  concurrency: number;
+  readonly hasHandlers: boolean;
   readonly prefetch: number;
   readonly prefix: string;
   readonly isNamed: boolean;
@@ -37,6 +45,7 @@ export class Runner implements Worker, Puller, Host {
   private readonly pulls: Pulls;
   private readonly answers: Answers;
   private readonly cancels: Cancels;
+  private readonly dead?: DeadJobs;
   private limitTimer?: ReturnType<typeof setTimeout>;
   private limitTimerEnd = Infinity;
   private stopTimer?: ReturnType<typeof setTimeout>;
@@ -57,6 +66,7 @@ export class Runner implements Worker, Puller, Host {
     this.concurrency = options.concurrency || info.per_worker || 1;
     this.prefetch = options.prefetch ?? 0;
     this.timeout = options.timeout || defaultTimeout;
+    this.hasHandlers = handlers.size > 0;
     this.prefix = q.config.subject;
     this.isNamed = q.isNamed;
     this.pulls = new Pulls(q, this, info);
@@ -64,6 +74,29 @@ export class Runner implements Worker, Puller, Host {
     this.isCancellable = options.cancellable || q.isNamed;
     this.cancels = new Cancels(q, this, Boolean(info.tells_cancels));
     this.pulls.beginRound();
+    if (!options.onDead) return;
+    this.dead = new DeadJobs(q, {
+      onDead: options.onDead,
+      report: (error) => this.report(error),
+      timeout: Math.min(this.timeout, longestTimer),
+      timeLimit: () => timeLimit(this.timeout),
+    });
+  }
+
+  setConcurrency(concurrency: number): void {
+    checkOption("concurrency", concurrency ?? 0, "a whole number from 1");
+    const { info } = this.pulls;
+    if (info.per_worker && info.per_worker < concurrency) {
+      this.report(new Error(tooFewInFlight(info.per_worker, this.q.config.consumer)));
+    }
+    this.concurrency = concurrency;
+    this.pulls.setInfo(info);
+    this.startBacklog();
+    this.pulls.pullSoon();
+  }
+
+  async childrenOf({ header, job }: Attempt): Promise<ChildInfo[]> {
+    return header.get(names.children) ? children(this.q, job.ref, job.seq) : [];
   }
 
   get ceiling(): number {
@@ -161,6 +194,7 @@ export class Runner implements Worker, Puller, Host {
       failure = { error, isHandlers };
       await Promise.resolve(); // so that a backlog of such jobs cannot fill the stack
     }
+    if (a.isCancelled) this.answers.freeGroup(a);
     this.finish(a, failure);
   }
 
@@ -202,7 +236,11 @@ export class Runner implements Worker, Puller, Host {
   cancel(a: Attempt): void {
     if (a.finished || !this.held.has(a)) return;
     a.finished = true;
-    if (a.began === undefined) this.backlog.splice(this.backlog.indexOf(a), 1);
+    a.isCancelled = true;
+    if (a.began === undefined) {
+      this.backlog.splice(this.backlog.indexOf(a), 1);
+      this.answers.freeGroup(a);
+    }
     a.abort(new JobCancelledError("the job was cancelled"));
     this.release(a);
   }
@@ -211,7 +249,7 @@ export class Runner implements Worker, Puller, Host {
   private finish(a: Attempt, failure?: Failure): void {
     if (a.finished) return;
     a.finished = true;
-    const isPlain = !failure && !a.result && !a.tracked;
+    const isPlain = !failure && !a.result && !a.endsByRequest;
     if (isPlain && performance.now() - (a.began ?? 0) < confirmFrom && this.pulls.online) {
       // This takes no promises, which cost as much as the job.
       this.held.delete(a);
@@ -273,6 +311,7 @@ export class Runner implements Worker, Puller, Host {
   /** Aborts the jobs, and then bounds the wait for open pulls and for confirmations. */
   private passDeadline(): void {
     this.overdue = true;
+    this.dead?.abort(stopped());
     for (const a of this.held) {
       if (a.began !== undefined && !a.finished) this.interrupt(a, stopped());
     }
@@ -283,7 +322,8 @@ export class Runner implements Worker, Puller, Host {
   private async drain(): Promise<void> {
     this.stopState = "ending pulls";
     const gaveUp = new Promise<false>((giveUp) => (this.giveUp = giveUp));
-    const inTime = await Promise.race([this.endJobs().then(() => true), gaveUp]);
+    const ended = Promise.all([this.endJobs(), this.dead?.stop()]);
+    const inTime = await Promise.race([ended.then(() => true), gaveUp]);
     this.stopState = "ended";
     clearTimeout(this.limitTimer);
     clearTimeout(this.stopTimer);
