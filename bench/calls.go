@@ -24,6 +24,7 @@ type callFigures struct {
 	setting
 	Jobs  int
 	Table []string
+	Flows []string
 }
 
 var callsSection = regexp.MustCompile(`(?ms)^## Calls about jobs\n.*?^## `)
@@ -61,7 +62,7 @@ func runCalls(ctx context.Context) error {
 	flags.StringVar(&o.weir, "weir", "", "Weir's program; built from ../cmd/weir if empty")
 	flags.StringVar(&o.dir, "dir", "", "directory for the servers' data; a temporary one if empty")
 	flags.IntVar(&f.Jobs, "jobs", 1_000_000, "jobs in the queue, in whole thousands")
-	states := flags.String("states", "", "the states to measure, with commas; all if empty")
+	states := flags.String("states", "", "the states to measure, or flows, with commas; all if empty")
 	root := flags.String("root", "", "the `directory` whose docs get the table; it is printed if empty")
 	if err := flags.Parse(os.Args[2:]); err != nil {
 		return err
@@ -79,8 +80,9 @@ func runCalls(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	isChosen := func(name string) bool { return *states == "" || slices.Contains(strings.Split(*states, ","), name) }
 	for _, s := range callStates {
-		if *states != "" && !slices.Contains(strings.Split(*states, ","), string(s.state)) {
+		if !isChosen(string(s.state)) {
 			continue
 		}
 		row, err := o.measureCalls(ctx, s, f.Jobs)
@@ -90,23 +92,29 @@ func runCalls(ctx context.Context) error {
 		fmt.Fprintln(os.Stderr, row)
 		f.Table = append(f.Table, row)
 	}
+	for _, load := range flowLoads {
+		if !isChosen("flows") {
+			break
+		}
+		row, err := o.measureFlows(ctx, load)
+		if err != nil {
+			return fmt.Errorf("%s: %w", load.name, err)
+		}
+		fmt.Fprintln(os.Stderr, row)
+		f.Flows = append(f.Flows, row)
+	}
 	return writeSection(*root, callsSection, "calls", f)
 }
 
 // measureCalls fills a queue, restarts its server, and returns a row of the table.
 func (o *options) measureCalls(ctx context.Context, s callState, count int) (string, error) {
-	dir, err := os.MkdirTemp(o.dir, "calls-")
+	cluster, remove, err := o.singleServer()
 	if err != nil {
 		return "", err
 	}
-	defer os.RemoveAll(dir)
-	cluster, err := procs.New(procs.Spec{Bin: o.weir, Dir: dir, Nodes: 1})
-	if err != nil {
-		return "", err
-	}
-	defer cluster.Kill()
+	defer remove()
 	var refs []string
-	err = withQueue(ctx, cluster, count, func(q *jobs.Queue) (err error) {
+	err = withQueue(ctx, cluster, count, func(_ *nats.Conn, q *jobs.Queue) (err error) {
 		if refs, err = s.fill(ctx, q, count); err != nil {
 			return err
 		}
@@ -116,7 +124,7 @@ func (o *options) measureCalls(ctx context.Context, s callState, count int) (str
 		return "", err
 	}
 	row := "| " + string(s.state) + " |"
-	err = withQueue(ctx, cluster, count, func(q *jobs.Queue) error {
+	err = withQueue(ctx, cluster, count, func(_ *nats.Conn, q *jobs.Queue) error {
 		for _, call := range s.calls(ctx, q, count) {
 			var times []float64
 			for _, ref := range refs[:1+callRepeats] {
@@ -134,8 +142,21 @@ func (o *options) measureCalls(ctx context.Context, s callState, count int) (str
 	return row, err
 }
 
+// singleServer returns a server that has not started, and what ends it and deletes its data.
+func (o *options) singleServer() (_ *procs.Cluster, remove func(), _ error) {
+	dir, err := os.MkdirTemp(o.dir, "calls-")
+	if err != nil {
+		return nil, nil, err
+	}
+	cluster, err := procs.New(procs.Spec{Bin: o.weir, Dir: dir, Nodes: 1})
+	if err != nil {
+		return nil, nil, errors.Join(err, os.RemoveAll(dir))
+	}
+	return cluster, func() { cluster.Kill(); os.RemoveAll(dir) }, nil
+}
+
 // withQueue starts the server, and declares the queue there.
-func withQueue(ctx context.Context, cluster *procs.Cluster, count int, use func(*jobs.Queue) error) error {
+func withQueue(ctx context.Context, cluster *procs.Cluster, count int, use func(*nats.Conn, *jobs.Queue) error) error {
 	if err := cluster.Start(ctx); err != nil {
 		return err
 	}
@@ -148,7 +169,7 @@ func withQueue(ctx context.Context, cluster *procs.Cluster, count int, use func(
 	if err != nil {
 		return err
 	}
-	return use(q)
+	return use(nc, q)
 }
 
 // fill adds the jobs, and returns refs from all over the queue, the newest first.

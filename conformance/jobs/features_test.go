@@ -3,6 +3,7 @@ package jobs
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -152,8 +153,8 @@ func flowOfTwoQueues(s *scene) {
 	children := p.awaitState(root.Ref, jobs.WaitingForChildren).Children
 	s.equal("the children", []any{children[0].Queue, children[0].State, children[1].Ref}, []any{"video", jobs.Waiting, root.Children[1].Ref})
 	leaf := value[jobs.JobInfo](p, "get", with{"on": "video", "ref": root.Children[1].Children[0].Ref})
-	s.equal("a leaf", []any{leaf.Tenant, leaf.Parent, leaf.Headers}, []any{
-		"b", &jobs.Parent{Queue: "mail", Ref: children[1].Ref}, jobs.Headers{"hooks": "outer/a.b/mail;inner/a.b/mail;"},
+	s.equal("a leaf", []any{leaf.Tenant, *leaf.Parent, leaf.Headers}, []any{
+		"b", jobs.Parent{Queue: "mail", Ref: children[1].Ref}, jobs.Headers{"hooks": "outer/a.b/mail;inner/a.b/mail;"},
 	})
 	waiting := p.send("wait", with{"ref": root.Ref})
 	p.work(with{"on": "video"})
@@ -171,21 +172,23 @@ func flowWithFailures(s *scene) {
 	p := s.withTwoQueues().work(nil).work(with{"on": "video"})
 	optional := video(dies)
 	optional["optional"] = true
-	root := p.call("add", with{"data": parent, "children": []with{optional, video(dies)}})
-	needed := with{"on": "video", "ref": root.Children[1].Ref}
-	p.refused("wait", needed, "no such user")
-	s.eventually("both are dead", func(context.Context) error {
-		if n := value[jobs.Counts](p, "count", with{"on": "video"}).Dead; n != 2 {
-			return fmt.Errorf("%d are", n)
+	cleared := video(dies)
+	cleared["tenant"] = "b"
+	root := p.call("add", with{"data": parent, "children": []with{optional, cleared, video(dies)}})
+	p.awaitCount("DEAD_video", 3)
+	p.awaitCount("QUEUE_video", 0)
+	p.returns("removeJob", with{"on": "video", "ref": root.Children[2].Ref}, true)
+	p.returns("retry", with{"ref": root.Ref}, false)
+	p.awaitState(root.Ref, jobs.WaitingForChildren)
+	p.returns("clearDead", with{"on": "video", "tenant": "b"}, 1)
+	s.eventually("a retry runs the parent, once it has heard of the other two", func(context.Context) error {
+		if !value[bool](p, "retry", with{"ref": root.Ref}) {
+			return errors.New("it has said false")
 		}
 		return nil
 	})
-	p.returns("retry", with{"ref": root.Ref}, false)
-	p.awaitState(root.Ref, jobs.WaitingForChildren)
-	p.returns("removeJob", needed, true)
-	p.returns("retry", with{"ref": root.Ref}, true)
 	got := decoded[[]jobs.ChildInfo](s, p.await(1, "children")[0])
-	s.equal("the children", []any{got[0].State, got[0].Reason, got[1].State}, []any{jobs.Dead, "no such user", jobs.Gone})
+	s.equal("the children", []any{got[0].State, got[0].Reason, got[1].State, got[2].State}, []any{jobs.Dead, "no such user", jobs.Gone, jobs.Cancelled})
 
 	root = p.call("add", with{"data": parent, "children": []with{video(with{"wait": true, "output": 3})}})
 	p.returns("cancel", with{"ref": root.Ref}, true)
