@@ -25,8 +25,8 @@ type AddOptions struct {
 	Attempts       int          // the most attempts of this job, up to those of the queue
 	Track          bool         // keep the job's progress and output, so that Wait can be called
 	Headers        HeaderSource // such as jobs.Headers{"locale": "de"}
-	// Replace needs a Key. The job takes the place of one with that key that no worker has, with its
-	// own data and time. If that job runs, this one runs afterwards.
+	// Replace needs a Key. The job takes the place of one with that key that no worker has, with
+	// its own data and time. If that job runs, this one runs afterwards.
 	Replace bool
 	// Group needs an ordered queue. The jobs of a tenant's group run one after the other.
 	Group string

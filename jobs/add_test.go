@@ -265,3 +265,25 @@ func orderOfJobs(s *fakeServer) (order string) {
 	}
 	return order
 }
+
+func TestOrderedQueueKeepsTheOrderOfARepeatedBundle(t *testing.T) {
+	withServer(t, func(t *testing.T, s *fakeServer) {
+		var firsts []string
+		nc := s.connect(func(m *nats.Msg) (string, bool) {
+			if strings.Contains(m.Subject, ".OPEN.") {
+				return `{"queue":{"ordered":true}}`, true
+			}
+			if firsts = append(firsts, dataOf(m)[0]); len(firsts) == 1 {
+				return staySilent(m)
+			}
+			return confirm(m)
+		})
+		q, err := Open(t.Context(), nc, "ledger", OpenOptions{})
+		check(t, err)
+		items := make([]Item[int], maxBundle+1)
+		items[maxBundle].Data = 1
+		_, err = number.AddMany(t.Context(), q, items)
+		check(t, err)
+		equal(t, "the bundles", fmt.Sprint(firsts), "[0 0 1]")
+	})
+}

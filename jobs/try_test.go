@@ -51,7 +51,7 @@ func TestTryDescribesTheJob(t *testing.T) {
 	}).Try(t.Context(), 9, o).Err)
 	equal(t, "the job", *got, Job[int]{
 		Data: 9, Subject: "jobs.a%2Eb.number.c%20d", Tenant: "a.b", Kind: "number", Key: "c d", Seq: 1,
-		Attempt: 2, LastAttempt: true, ID: "e*", Ref: "a%2Eb.number.c%20d~e%2A", attempt: got.attempt,
+		Attempt: 2, LastAttempt: true, ID: "e*", Ref: "a%2Eb.number.c%20d~e%2A", AddedAt: got.AddedAt, attempt: got.attempt,
 	})
 	equal(t, "the headers", got.Headers(), Headers{"locale": "de"})
 	select {
@@ -82,4 +82,15 @@ func TestTryFailsAsAWorkerWould(t *testing.T) {
 			equal(t, text, got.End, row.end)
 		})
 	}
+}
+
+func TestTryHasChildrenAndAFollowUp(t *testing.T) {
+	got := number.Handle(func(ctx context.Context, job *Job[int]) error {
+		children, err := job.Children(ctx)
+		job.SetOutput([]any{children[0].Output, job.Group})
+		return errors.Join(err, number.FollowUp(job, nil, 2, AddOptions{Key: "k"}))
+	}).Try(t.Context(), 1, TryOptions{Tenant: "a", Group: "g.h", Children: []ChildInfo{{Output: []byte("7")}}})
+	equal(t, "the output", string(got.Output), `[7,"g.h"]`)
+	f := got.FollowUp
+	equal(t, "the follow-up", fmt.Sprintf("%s %s %s %s", f.Kind, f.Data, f.Options.Tenant, f.Options.Key), "number 2 a k")
 }

@@ -167,7 +167,7 @@ func removeAndRetry(s *scene) {
 	p.awaitCounts(jobs.Counts{Waiting: 2, Delayed: 2, Running: 3, Retrying: 2, Dead: 2, Ended: 2})
 
 	p.returns("retry", with{"ref": all["waiting"][1]}, false)
-	p.returns("retry", with{"ref": all["delayed"][1]}, false)
+	p.returns("retry", with{"ref": all["delayed"][1]}, true)
 	p.returns("retry", with{"ref": all["dead"][1]}, true)
 	p.awaitState(all["dead"][1], jobs.Waiting)
 	p.returns("retry", with{"ref": all["retrying"][1]}, true)
@@ -180,8 +180,8 @@ func removeAndRetry(s *scene) {
 	for _, ref := range all["running"] {
 		p.returns("cancel", with{"ref": ref}, true)
 	}
-	p.awaitCounts(jobs.Counts{Delayed: 2, Dead: 2, Ended: 2})
-	s.equal("the jobs that were done", len(p.await(7, "done")), 7)
+	p.awaitCounts(jobs.Counts{Delayed: 1, Dead: 2, Ended: 2})
+	s.equal("the jobs that were done", len(p.await(8, "done")), 8)
 }
 
 // callsAtOnce leaves older messages in both streams, because the server then has another error for

@@ -28,7 +28,7 @@ func TestUnknownOptions(t *testing.T) {
 	s := newScene(t, typeScript, setup{})
 	p := s.start()
 	odd := with{"odd": 1}
-	for _, call := range strings.Fields("open add repeat remove removeDelayed ref wait list clear clearDead work") {
+	for _, call := range strings.Fields("open add repeat remove removeDelayed ref wait list count pause clear clearDead work") {
 		p.refused(call, with{"name": "n", "options": odd}, "has no option odd: it has only")
 	}
 	p.refused("count", with{"queue": odd}, "has no option odd")

@@ -36,3 +36,21 @@ export function start<J extends object>(q: Queue<J>, h: Handlers<J>, options: Wo
 const running: JobHandlers<{ a: number }> = { a: (job) => job.setProgress(job.data) };
 await some.work(running);
 await some.work({ a: (job) => job.setProgress(job.data.toFixed()) });
+
+declare const video: Queue<{ cut: { from: number } }>;
+await queue.add("a", 1, { children: [video.child("cut", { from: 1 }, { optional: true })] });
+// @ts-expect-error: the data of the kind cut is an object
+video.child("cut", 1);
+await some.work({ a: (job) => job.followUp(video, "cut", { from: 1 }, { delay: 5 }) });
+// @ts-expect-error: the data of the kind cut is an object
+await some.work({ a: (job) => job.followUp(video, "cut", 1) });
+// @ts-expect-error: that queue has no kind a
+await some.work({ a: (job) => job.followUp(video, "a", 1) });
+
+await queue.work(all, {
+  onDead: (job) => (job.kind === "a" ? job.data.toFixed() : job.data.trim()),
+});
+await queue.work({}, { onDead: (job) => job.kind === "a" && job.data.toFixed() });
+await untyped.work({}, { onDead: (job) => job.reason });
+// @ts-expect-error: a worker needs handlers or onDead
+await queue.work({}, {});

@@ -1,4 +1,4 @@
-import { addTypes, onlyAddTakesChildren, sentOptions } from "./add_options.js";
+import { addTypes, type JobOptions, onlyAddTakesChildren, sentOptions } from "./add_options.js";
 import { type Added, type Entry, Line } from "./bundle.js";
 import { addFlow, type Child } from "./flow.js";
 import { jsonOf } from "./json.js";
@@ -8,46 +8,8 @@ import { Ref } from "./ref.js";
 import type { Requests } from "./requests.js";
 import { token, tokensOf } from "./subjects.js";
 
-/** The options that a job and a repeated job have in common. */
-export interface CommonOptions {
-  /** Such as a customer; "default" by default. */
-  tenant?: string;
-  /** One of the queue's priorities; "normal" by default. */
-  priority?: string;
-  /** The most attempts of the job, up to those of the queue. */
-  attempts?: number;
-  /**
-   * Texts that travel beside the data, such as the context of a trace. Names keep their case, and
-   * may not begin with "Nats-" or "Weir-".
-   */
-  headers?: Record<string, string>;
-  /** Needs an ordered queue. The jobs of a tenant's group run one after the other. */
-  group?: string;
-}
-
 /** The options of add. Without them, a job runs now. */
-export interface AddOptions extends CommonOptions {
-  /**
-   * Makes the job unique. While the queue has a job with the same tenant, kind and key, add adds
-   * nothing and reports a duplicate.
-   */
-  key?: string;
-  /** The job runs after this many milliseconds. */
-  delay?: number;
-  /** The job runs at this time. */
-  at?: Date;
-  /**
-   * Makes it safe to repeat the call. Within the queue's duplicate window, add adds no second job
-   * with the same tenant, kind and idempotencyKey, even if the first is done or removed.
-   */
-  idempotencyKey?: string;
-  /** Keeps the job's progress and output, so that wait can be called. */
-  track?: boolean;
-  /**
-   * Needs a key. The job takes the place of one with that key that no worker has, with its own data
-   * and time. If that job runs, this one runs afterwards.
-   */
-  replace?: boolean;
+export interface AddOptions extends JobOptions {
   /**
    * Make the job the root of a flow, which is stored whole or not at all. It runs once they have
    * ended. All jobs of a flow are tracked, and none has a key.

@@ -1,7 +1,7 @@
 import { nuid } from "@nats-io/nats-core";
 import { codeOf, codes } from "./answer.js";
+import type { ListedState } from "./info.js";
 import { checkOptions } from "./options.js";
-import type { ListedState } from "./read.js";
 import { reasonOf } from "./reason.js";
 import { checkRef } from "./ref.js";
 import { type Requests, slowWait, UnknownOutcomeError, within } from "./requests.js";

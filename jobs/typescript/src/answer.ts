@@ -1,5 +1,4 @@
-import type { ChildInfo, Described } from "./info.js";
-import type { ListedState } from "./read.js";
+import type { ChildInfo, Described, ListedState } from "./info.js";
 
 /** The codes of the server's errors that the library acts on. */
 export const codes = {

@@ -1,6 +1,5 @@
 import { nuid } from "@nats-io/nats-core";
-import type { AddOptions } from "./add.js";
-import { addTypes, sentOptions } from "./add_options.js";
+import { addTypes, type JobOptions, sentOptions } from "./add_options.js";
 import type { AddedJob } from "./answer.js";
 import type { Added } from "./bundle.js";
 import { jsonOf } from "./json.js";
@@ -9,11 +8,13 @@ import type { Requests } from "./requests.js";
 
 /** The options of a child. Its tenant is that of its parent by default. */
 export interface ChildOptions extends Omit<
-  AddOptions,
+  JobOptions,
   "key" | "replace" | "idempotencyKey" | "track"
 > {
   /** Its parent runs even if this job is dead or gone. */
   optional?: boolean;
+  /** The jobs that it waits for itself. */
+  children?: readonly Child[];
 }
 
 /** A job that its parent waits for. The method child of its queue creates it. */
@@ -62,7 +63,7 @@ export async function addFlow(
   q: Requests,
   kind: string,
   data: unknown,
-  options: AddOptions,
+  options: JobOptions & Pick<ChildOptions, "children">,
   shared: Headers = {},
 ): Promise<Added> {
   const { tenant } = checkOptions(options, addTypes);

@@ -1,10 +1,9 @@
-import type { AddOptions } from "./add.js";
-import { addTypes, onlyAddTakesChildren } from "./add_options.js";
+import { addTypes, type JobOptions, onlyAddTakesChildren } from "./add_options.js";
 import { jsonOf } from "./json.js";
 import { checkOptions } from "./options.js";
 
 /** The options of followUp. Its tenant is that of the job before it by default. */
-export type FollowUpOptions = Omit<AddOptions, "children">;
+export type FollowUpOptions = JobOptions;
 
 /** The job that a handler has named with followUp. */
 export interface FollowUp {
@@ -23,7 +22,8 @@ export const oneResult =
 
 /** Checks a follow-up, and copies it so that later changes of its data do not count. */
 export function checked({ queue, kind, data, options }: FollowUp, tenant: string): FollowUp {
-  if (checkOptions<AddOptions>(options, addTypes).children) throw onlyAddTakesChildren();
+  if (checkOptions<JobOptions & { children?: unknown }>(options, addTypes).children)
+    throw onlyAddTakesChildren();
   if (typeof kind !== "string") throw new TypeError("followUp takes a queue, a kind and data");
   options = { ...options, tenant: options.tenant || tenant || "default" };
   return { queue, kind, data: JSON.parse(jsonOf(data)), options };

@@ -12,10 +12,10 @@ export { JobCancelledError, PermanentError, PutOffError, RetryError } from "./fa
 export type { End } from "./failure.js";
 export type { Child, ChildOptions } from "./flow.js";
 export type { FollowUp, FollowUpOptions } from "./follow_up.js";
-export type { ChildInfo, JobInfo, State } from "./info.js";
+export type { ChildInfo, JobInfo, ListedState, State } from "./info.js";
 export type { Handlers, Job, JobHandlers, KindOptions, RunningJob } from "./job.js";
 export { Queue } from "./queue.js";
-export type { CountOptions, Counts, ListedState, ListOptions, Page } from "./read.js";
+export type { CountOptions, Counts, ListOptions, Page } from "./read.js";
 export type { RemoveOptions, Repeat, RepeatOptions } from "./repeat.js";
 export { UnknownOutcomeError } from "./requests.js";
 export type { QueueConfig } from "./requests.js";

@@ -22,6 +22,9 @@ export type State =
   | "done"
   | "cancelled";
 
+/** The states that list takes. "ended" stands for the tracked jobs that are done or cancelled. */
+export type ListedState = Exclude<State, "done" | "cancelled"> | "ended";
+
 /** Describes a child to its parent. */
 export interface ChildInfo<Output = unknown> {
   /** The name of its queue. */

@@ -1,6 +1,10 @@
 import type { FollowUpOptions } from "./follow_up.js";
 import type { ChildInfo } from "./info.js";
-import type { Queue } from "./queue.js";
+
+/** A Queue, which this file cannot name because that needs the handlers. */
+interface QueueOf<Jobs> {
+  typeOfJobs?(jobs: Jobs): void;
+}
 
 /** One attempt to run a job, as its handler gets it. */
 export interface RunningJob<T = unknown> {
@@ -58,7 +62,7 @@ export interface RunningJob<T = unknown> {
    * finishes this job, and so exactly once. It passes no hook. A job has one follow-up or one result.
    */
   followUp<Jobs extends object, K extends keyof Jobs & string>(
-    queue: Queue<Jobs>,
+    queue: QueueOf<Jobs>,
     kind: K,
     data: Jobs[K],
     options?: FollowUpOptions,

@@ -7,10 +7,10 @@ import { clear, clearDead, remove, retry, retryAll } from "./admin.js";
 import type { Added } from "./bundle.js";
 import { declare, open, type OpenOptions, type Settings } from "./declare.js";
 import { Child, type ChildOptions } from "./flow.js";
-import type { JobInfo } from "./info.js";
+import type { JobInfo, ListedState } from "./info.js";
 import type { JobHandlers } from "./job.js";
 import { checkOptions } from "./options.js";
-import type { CountOptions, Counts, ListedState, ListOptions, Page } from "./read.js";
+import type { CountOptions, Counts, ListOptions, Page } from "./read.js";
 import { count, get, list } from "./read.js";
 import { checkRef } from "./ref.js";
 import type { RemoveOptions, Repeat, RepeatOptions } from "./repeat.js";
@@ -31,6 +31,8 @@ type Stated<K> = [K][K extends unknown ? 0 : never];
 export class Queue<Jobs extends object = Record<string, unknown>> {
   private requests: Requests;
   private hook?: AddHook;
+  /** Does not exist. It tells the compiler the kinds of the queue that job.followUp gets. */
+  typeOfJobs?(jobs: Jobs): void;
 
   /** Returns a queue that an operator has created, as with queue.conf. It sends nothing. */
   constructor(nc: NatsConnection, config: QueueConfig = {}) {

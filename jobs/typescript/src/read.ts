@@ -1,4 +1,4 @@
-import { type ChildInfo, type Described, infoOf, type JobInfo, type State } from "./info.js";
+import { type ChildInfo, type Described, infoOf, type JobInfo, type ListedState } from "./info.js";
 import { checkOptions } from "./options.js";
 import { checkRef } from "./ref.js";
 import type { Requests } from "./requests.js";
@@ -39,9 +39,6 @@ export interface CountOptions {
   /** All tenants by default. */
   tenant?: string;
 }
-
-/** The states that list takes. "ended" stands for the tracked jobs that are done or cancelled. */
-export type ListedState = Exclude<State, "done" | "cancelled"> | "ended";
 
 /** Chooses the jobs of list. */
 export interface ListOptions {

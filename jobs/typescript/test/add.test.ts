@@ -81,3 +81,14 @@ test("addMany refuses the items of BullMQ before it sends any", async (t) => {
   await assert.rejects(new Queue(c.nc).addMany("a", items), /no option opts: use options/);
   assert.deepEqual(c.sent, []);
 });
+
+test("in an ordered queue, adds keep their order through kinds and a repeated bundle", async (t) => {
+  const seen: string[] = [];
+  const c = new FakeConnection(t, (m) => {
+    if (m.subject.includes(".OPEN.")) return { queue: { ordered: true } };
+    return seen.push(dataOf(m).join()) === 1 ? undefined : { added: dataOf(m).map(() => ({})) };
+  });
+  const queue = await Queue.open(c.nc, "ledger");
+  await c.timeOf(Promise.all(["a", "b", "a"].map((kind, i) => queue.add(kind, i, { group: "g" }))));
+  assert.deepEqual(seen, ["0", "0", "1", "2"]);
+});

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { End, RunningJob, TryOptions } from "../src/index.js";
+import type { End, Queue, RunningJob, TryOptions } from "../src/index.js";
 import { PermanentError, PutOffError, RetryError, tryJob } from "../src/index.js";
 
 function leaveValues(job: RunningJob<number>) {
@@ -61,9 +61,16 @@ for (const [text, handler, options, end] of faults) {
 }
 
 test("a copy of the job has all that the options describe", async () => {
-  const names = { tenant: "a.b", kind: "number", key: "c d", headers: { locale: "de" } };
+  const names = {
+    tenant: "a.b",
+    kind: "number",
+    key: "c d",
+    group: "g",
+    headers: { locale: "de" },
+  };
   const handler = (job: RunningJob<number>) => {
-    const { signal, stopping, ...copy } = { ...job };
+    const { signal, stopping, addedAt, ...copy } = { ...job };
+    assert.ok(Math.abs(Date.now() - addedAt.getTime()) < 60_000);
     return { ...copy, aborted: [signal.aborted, stopping.aborted] };
   };
   const { output } = await tryJob(handler, 9, {
@@ -83,4 +90,15 @@ test("a copy of the job has all that the options describe", async () => {
     lastAttempt: true,
     aborted: [false, false],
   });
+});
+
+test("a job has the children that it is given, and names its follow-up", async () => {
+  const handler = async (job: RunningJob) => {
+    job.followUp({} as Queue, "receipt", 2, { key: "k" });
+    return [job.group, (await job.children()).map(({ state, output }) => [state, output])];
+  };
+  const got = await tryJob(handler, 1, { tenant: "a", group: "g.h", children: [{ output: 7 }] });
+  assert.deepEqual(got.output, ["g.h", [["done", 7]]]);
+  const options = { key: "k", tenant: "a" };
+  assert.deepEqual(got.followUp, { queue: {}, kind: "receipt", data: 2, options });
 });
