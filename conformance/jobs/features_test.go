@@ -121,7 +121,7 @@ func orderedQueue(s *scene) {
 		cancelled := time.Now()
 		p.returns("cancel", with{"ref": ref}, true)
 		took := p.await(runs+2, "started")[runs+1].at.Sub(cancelled)
-		if took < 300*time.Millisecond || took > 15*time.Second {
+		if took < 300*time.Millisecond || took > 4*time.Second {
 			s.Errorf("the next job of the group has begun %v after the cancel", took)
 		}
 	}

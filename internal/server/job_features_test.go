@@ -132,6 +132,29 @@ func TestOrderedQueue(t *testing.T) {
 	})
 }
 
+func TestWorkerOfAnOrderedQueueHearsOfACancel(t *testing.T) {
+	onEachServer(t, api.QueueSettings{Ordered: true}, func(t *testing.T, q *jobClient) {
+		advisories := servertest.Subscribe(t, q.nc, "$JS.EVENT.ADVISORY.CONSUMER.MSG_TERMINATED.>", "")
+		for _, verb := range []string{"ADMIN.CANCEL", "ADMIN.CLEAR"} {
+			added := q.addData("1", `{"group":"a"}`)
+			running := q.expectNext(time.Second, "1")
+			req := api.JobRequest{Ref: added.Ref}
+			if verb == "ADMIN.CLEAR" {
+				req = api.JobRequest{AllTenants: true}
+			}
+			q.changes(verb, req, 1)
+			m, err := advisories.NextMsg(time.Second)
+			if err != nil || !strings.Contains(string(m.Data), fmt.Sprintf(`"stream_seq":%d,`, added.Seq)) {
+				t.Fatalf("after %s, the advisory is %v %v", verb, m, err)
+			}
+			q.addData("2", `{"group":"a"}`)
+			q.expectNext(time.Second, "")
+			request(t, q.nc, running.Reply, "+ACK")
+			request(t, q.nc, q.expectNext(time.Second, "2").Reply, "+ACK")
+		}
+	})
+}
+
 func TestEachDeadJobReachesAHandler(t *testing.T) {
 	onEachServer(t, api.QueueSettings{KeepDead: 600_000}, func(t *testing.T, q *jobClient) {
 		ref := q.add("")

@@ -28,6 +28,7 @@ type applyResult struct {
 	changes       []consumerChange
 	wake          map[uint64]struct{} // consumers with new messages, by ID
 	lost          []groupstate.Lost   // pending messages that consumers here have lost
+	blocking      []groupstate.BlockingJob
 	settled       []groupstate.Settled
 	ended         []groupstate.EndedJob
 	owes, holders []base.GroupID // as in groupstate.Effects
@@ -177,6 +178,11 @@ func (s *Stream) collectEffects(e *groupstate.Effects, known bool) {
 	for _, l := range e.Lost {
 		if s.runsHere(l.Consumer) {
 			a.lost = append(a.lost, l)
+		}
+	}
+	for _, job := range e.Blocking {
+		if s.runsHere(job.Consumer) {
+			a.blocking = append(a.blocking, job)
 		}
 	}
 	for _, c := range e.Affected {

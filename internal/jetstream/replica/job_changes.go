@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/jetstream/runner"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
 	"weir/internal/state/groupstate"
@@ -93,6 +94,11 @@ func (s *Stream) reportLeft(a *applyResult) {
 			r.GivenUp(l.Seq)
 		default:
 			r.Gone(l.Seq)
+		}
+	}
+	for _, job := range a.blocking { // its runner still waits, so only its worker has to hear of it
+		if r := s.runners.get(job.Consumer.ID); r != nil {
+			s.env.Events.RunnerEvent(s, r.Identity(), runner.Deleted(job.Seq, job.ConsumerSeq, uint64(job.Deliveries)))
 		}
 	}
 	for _, job := range a.ended {

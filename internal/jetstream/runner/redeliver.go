@@ -151,7 +151,10 @@ func (r *Runner) lose(seq uint64, p pendingMsg) {
 }
 
 func (r *Runner) adviseDeleted(seq uint64, p pendingMsg) {
-	r.env.Advise(r.id, Event{
-		Kind: EventTerminated, Stream: seq, Consumer: p.consumer, Deliveries: uint64(p.deliveries), Reason: "Unacknowledged message was deleted",
-	})
+	r.env.Advise(r.id, Deleted(seq, p.consumer, uint64(p.deliveries)))
+}
+
+// Deleted returns the event of a message that has left the stream before it was acknowledged.
+func Deleted(seq, consumerSeq, deliveries uint64) Event {
+	return Event{Kind: EventTerminated, Stream: seq, Consumer: consumerSeq, Deliveries: deliveries, Reason: "Unacknowledged message was deleted"}
 }

@@ -217,6 +217,21 @@ func (c *Consumer) blocksKey(p *Pending) bool {
 	return c.InOrder() && !dead && !p.Resting
 }
 
+// BlockingJobs returns the jobs from first to last that would stay pending if they left the stream,
+// because a worker may still have them. It is empty unless the consumer has an order and retries.
+func (c *Consumer) BlockingJobs(first, last uint64) (jobs []Pending) {
+	if !c.InOrder() || !c.Options.Retries() {
+		return nil
+	}
+	c.pending.ascend(first, func(p Pending) bool {
+		if p.Seq <= last && c.blocksKey(&p) {
+			jobs = append(jobs, p)
+		}
+		return p.Seq < last
+	})
+	return jobs
+}
+
 // LostByPurge lists the pending messages that a purge of all messages below first will end, and
 // that the runner does not find by the stream's first sequence.
 func (c *Consumer) LostByPurge(first uint64) (lost []uint64) {

@@ -39,6 +39,8 @@ type Effects struct {
 	Affected []*consumer.Consumer
 	// Lost has the messages that were removed one by one while consumers waited for their acks.
 	Lost []Lost
+	// Blocking has the removed jobs that hold up their keys until their workers answer.
+	Blocking []BlockingJob
 	// Settled has the deliveries that were released by the outcome of their publish.
 	Settled []Settled
 	// Owes has the groups that are newly owed acknowledgements. Holders has the groups whose
@@ -70,6 +72,12 @@ func (e *Effects) Reset() {
 // EndedJob is a job that a ChangeJob has ended. AckedFor is the ID of the consumer for which it was
 // acknowledged, or 0 if it was deleted.
 type EndedJob struct{ Seq, AckedFor uint64 }
+
+// BlockingJob is a job that has left the stream, and that a consumer with an order still waits for.
+type BlockingJob struct {
+	Consumer *consumer.Consumer
+	consumer.Pending
+}
 
 // Lost is a message that a consumer need not wait for any longer, because it was removed.
 type Lost struct {

@@ -162,9 +162,16 @@ func (m *Machine) lose(c *consumer.Consumer, seq uint64) {
 	if e := &m.evicting.message; seq == e.Seq && c.Evicted(seq, e.Time) {
 		m.flushLater(c)
 	}
+	m.noteBlocking(c, seq, seq)
 	if c.Removed(seq) {
 		m.touch(c)
 		m.out.Lost = append(m.out.Lost, Lost{Consumer: c, Seq: seq})
+	}
+}
+
+func (m *Machine) noteBlocking(c *consumer.Consumer, first, last uint64) {
+	for _, p := range c.BlockingJobs(first, last) {
+		m.out.Blocking = append(m.out.Blocking, BlockingJob{c, p})
 	}
 }
 
@@ -220,6 +227,7 @@ func (m *Machine) purged(first uint64) {
 		for _, seq := range c.LostByPurge(first) {
 			m.out.Lost = append(m.out.Lost, Lost{Consumer: c, Seq: seq})
 		}
+		m.noteBlocking(c, 0, max(first, 1)-1)
 		if c.Purged(first) {
 			moved = append(moved, c)
 		}
