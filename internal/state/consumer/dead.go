@@ -176,6 +176,7 @@ func (a *opApplier) giveUp(seq uint64, d Dead) {
 	a.endRest(a.pending.touch(seq))
 	a.dead.set(seq, d)
 	a.dead.fresh = true
+	a.addTo(&a.Totals.Dead)
 }
 
 // flushDead writes the changed marks, and deletes the copies of messages that no longer wait.

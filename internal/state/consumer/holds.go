@@ -73,8 +73,10 @@ func (c *Consumer) Settle(now int64, seq uint64, by Holder, stored bool, stream 
 	c.headerDirty = true
 	if stored {
 		total := &c.Totals.Done
-		if _, isLetter := c.DeadOf(seq); isLetter {
+		if d, isLetter := c.DeadOf(seq); d.Left {
 			total = &c.Totals.Dead
+		} else if isLetter {
+			total = new(uint64) // giveUp has counted it
 		}
 		a.dead.end(seq)
 		a.finish(seq, total)
