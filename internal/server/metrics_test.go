@@ -16,6 +16,7 @@ import (
 
 	"weir/internal/base/basetest"
 	"weir/internal/host/virtual/virtualtest"
+	"weir/internal/protocol/api"
 	"weir/internal/server"
 	"weir/internal/server/servertest"
 )
@@ -163,6 +164,7 @@ func TestManualHasOwnMetrics(t *testing.T) {
 		r.Stream("MDOC", 3)
 		r.Consumer("MDOC", "c", `"durable_name":"c","ack_policy":"explicit"`)
 		r.Publish("MDOC.a", 1)
+		mailQueue(t, r.App).declare(api.QueueSettings{})
 		time.Sleep(time.Minute) // lets a checkpoint and other periodic work run
 		manual, err := os.ReadFile(page)
 		if err != nil {

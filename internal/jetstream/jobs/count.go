@@ -124,9 +124,10 @@ func (q *Queue) countUnfinished() (*api.QueueCounts, error) {
 		}
 	})
 	// A consumer that takes turns counts a removed job as waiting until its turn comes.
+	parked, noParked := q.countParked(parkedParents, parkedSlots, parkedNotes)
 	stored := q.replica.Store().Reader().State().Msgs
-	counts.Waiting = min(counts.Waiting, stored-min(stored, counts.Delayed+counts.Repeats+counts.Running+counts.Retrying+counts.GivenUp))
-	return counts, err
+	counts.Waiting = min(counts.Waiting, stored-min(stored, parked+counts.Delayed+counts.Repeats+counts.Running+counts.Retrying+counts.GivenUp))
+	return counts, cmp.Or(err, noParked)
 }
 
 func (q *Queue) countDead(ctx context.Context, of choice) (uint64, error) {

@@ -102,7 +102,7 @@ type note struct {
 }
 
 func parkedHeader(header []byte, target string) []byte {
-	return wire.AppendHeader(wire.AppendHeader(header, headerSchedule, "@at "+spellTime(forEver)), headerTarget, target)
+	return wire.AppendHeader(wire.AppendHeader(header, headerSchedule, api.ParkedSchedule), headerTarget, target)
 }
 
 func (n names) parkParent(job *groupstate.NewJob, r ref, children family) {

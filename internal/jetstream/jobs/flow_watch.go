@@ -21,8 +21,9 @@ import (
 // leader of a queue with flows looks for the children of its parents, round after round.
 const (
 	watchPause = 2 * time.Second
-	// watchShare is how many times the length of a round the pause after it lasts at least.
-	watchShare = 10
+	// pausePerMessage lengthens the pause in a queue with many parked messages. The time that a
+	// round has taken is no measure of its work, because it may have waited for other servers.
+	pausePerMessage = time.Millisecond
 	// lookTime is how long another queue may take to say where children are.
 	lookTime = 3 * time.Second
 )
@@ -32,8 +33,7 @@ type StuckParents struct {
 	State   api.JobState
 	Parents int
 	// These are of the first of them.
-	Parent, ChildQueue, Child string
-	Since                     time.Time // when that was added
+	Queue, Parent, ChildQueue, Child string
 }
 
 // StuckFlows returns what the watch of a queue has found. The replica must lead.
@@ -59,17 +59,17 @@ func (s *Service) watch(st *replica.Stream) {
 			return
 		}
 		r := &round{Queue: s.own(st), wasMissing: missing, missing: map[string]bool{}}
-		if parked, err := r.countParked(parkedParents, parkedSlots, parkedNotes); parked == 0 && err == nil {
+		parked, err := r.countParked(parkedParents, parkedSlots, parkedNotes)
+		if parked == 0 && err == nil {
 			return
 		}
-		began := s.Clock.Elapsed()
+		pause = max(watchPause, time.Duration(parked)*pausePerMessage)
 		if err := r.run(s.Context); err != nil {
 			s.Logger.Debugf("JetStream queue %s > %s: flows: %v", st.Account(), st.Name(), err)
 			continue
 		}
 		missing = r.missing
 		s.noteStuckFlows(st, r.stuck)
-		pause = max(watchPause, watchShare*(s.Clock.Elapsed()-began-r.waited))
 	}
 }
 
@@ -83,6 +83,9 @@ func (s *Service) noteStuckFlows(st *replica.Stream, list []StuckParents) {
 }
 
 func (q *Queue) countParked(which ...string) (sum uint64, _ error) {
+	if !q.isDeclared() {
+		return 0, nil
+	}
 	for _, token := range which {
 		n, err := q.replica.Store().Reader().NumPending(0, subject.NewFilter(q.flowPrefix(token)+".>"))
 		if err != nil {
@@ -97,18 +100,17 @@ func (q *Queue) countParked(which ...string) (sum uint64, _ error) {
 type round struct {
 	*Queue
 	// A child counts as gone if two rounds have missed it, because a worker of 0.10.0 stores its
-	// record a moment after its end.
+	// record a moment after its end. So does a parent, which one look can miss if it is retried and
+	// dies again meanwhile.
 	wasMissing, missing map[string]bool
 	stuck               []StuckParents
-	waited              time.Duration // for queues that have not answered
-	needed              uint64        // the slots and notes of the parents that wait
+	needed              uint64 // the slots and notes of the parents that wait
 }
 
 // waiting is a parked parent with its unfinished children.
 type waiting struct {
-	ref   string
-	added time.Time
-	open  []*note
+	ref  string
+	open []*note
 }
 
 func (r *round) run(ctx context.Context) error {
@@ -155,7 +157,7 @@ func (q *Queue) eachParked(ctx context.Context, which string, visit func(*msg.Me
 
 // readParent gives a child without a slot and a note an empty note, for which no queue is asked.
 func (q *Queue) readParent(m *msg.Message) (waiting, error) {
-	w := waiting{ref: q.refOf(jobSubject(m), m.Header, m.Seq).String(), added: timeOf(m.Time)}
+	w := waiting{ref: q.refOf(jobSubject(m), m.Header, m.Seq).String()}
 	children := familyOf(m.Header)
 	for i := range children.size {
 		slot, _, err := q.loadNote(parkedSlots, children.id(i), w.ref)
@@ -179,10 +181,7 @@ func (r *round) check(ctx context.Context, page []waiting) error {
 	for _, w := range page {
 		open = append(open, w.open...)
 	}
-	began := r.Clock.Elapsed()
-	if !r.locate(ctx, open) {
-		r.waited += r.Clock.Elapsed() - began
-	}
+	r.locate(ctx, open)
 	var ends []ending
 	for _, w := range page {
 		if len(w.open) == 0 { // a leader was lost between the last note and the release
@@ -193,7 +192,7 @@ func (r *round) check(ctx context.Context, page []waiting) error {
 			switch hasEnded, isStuck := r.judge(w.ref, n); {
 			case hasEnded:
 				ends = append(ends, ending{w.ref, *n})
-			case isStuck && (worst == nil || worst.State == api.JobDead):
+			case isStuck && (worst == nil || (worst.State == api.JobDead && n.State == api.JobGone)):
 				worst = n
 			}
 		}
@@ -224,7 +223,9 @@ func (r *round) addStuck(w waiting, child *note) {
 	i := slices.IndexFunc(r.stuck, func(s StuckParents) bool { return s.State == child.State })
 	if i < 0 {
 		i = len(r.stuck)
-		r.stuck = append(r.stuck, StuckParents{State: child.State, Parent: w.ref, ChildQueue: child.describe().Queue, Child: child.Ref, Since: w.added})
+		r.stuck = append(r.stuck, StuckParents{
+			State: child.State, Queue: textOf(r.Layout.Name), Parent: w.ref, ChildQueue: child.describe().Queue, Child: child.Ref,
+		})
 	}
 	r.stuck[i].Parents++
 }
@@ -353,7 +354,8 @@ func (r *round) deleteOrphans(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			hasLeft[parent.Ref] = f == nil || f.NumChildren == 0
+			r.missing[parent.Ref] = f == nil || f.NumChildren == 0
+			hasLeft[parent.Ref] = r.missing[parent.Ref] && r.wasMissing[parent.Ref]
 		}
 		if hasLeft[parent.Ref] && m.Seq <= upTo {
 			orphans = append(orphans, m.Seq)

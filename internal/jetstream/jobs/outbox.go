@@ -46,6 +46,8 @@ const (
 	numLanes
 )
 
+var laneNames = [numLanes]string{"records of finished jobs", "results or new jobs for other streams", "outcomes of children"}
+
 func laneOf(o *groupstate.Outgoing) laneKind {
 	switch o.Kind {
 	case groupstate.Record, groupstate.Forget:
@@ -303,13 +305,13 @@ func (s *Service) noteStuck(l lane, why error) {
 	}
 	s.mu.Unlock()
 	if isNew && s.Context.Err() == nil {
-		s.Logger.Warnf("JetStream queue %s > %s: results or records of finished jobs wait in the queue: %v", l.queue.Account(), l.queue.Name(), why)
+		s.Logger.Warnf("JetStream queue %s > %s: %s wait in the queue: %v", l.queue.Account(), l.queue.Name(), laneNames[l.kind], why)
 	}
 }
 
-// Backlog describes the results, or the records, that have long been in a queue's outbox.
+// Backlog describes the entries of one kind that have long been in a queue's outbox.
 type Backlog struct {
-	Results bool
+	Kind    groupstate.OutgoingKind // the first of a list in backlogKinds
 	Entries int
 	// These are of the oldest entry. Stream is empty if none takes its subject.
 	Since           time.Time
@@ -317,18 +319,23 @@ type Backlog struct {
 	Why             error // nil until a try has failed
 }
 
+// backlogKinds has the kinds that mean the same to an operator.
+var backlogKinds = [][]groupstate.OutgoingKind{
+	{groupstate.Result}, {groupstate.Job, groupstate.Parked}, {groupstate.Note}, {groupstate.Record, groupstate.Forget},
+}
+
 // Backlogs returns what has been in the outbox of a queue since before a time. The replica must
 // lead.
 func (s *Service) Backlogs(st *replica.Stream, before time.Time) (list []Backlog) {
-	for _, l := range []lane{{st, resultLane}, {st, noteLane}, {st, recordLane}} {
-		entries := outgoingOf(st, func(o *groupstate.Outgoing) bool { return l.kind.has(o) && o.Time < before.UnixNano() })
+	for _, kinds := range backlogKinds {
+		entries := outgoingOf(st, func(o *groupstate.Outgoing) bool { return slices.Contains(kinds, o.Kind) && o.Time < before.UnixNano() })
 		if len(entries) == 0 {
 			continue
 		}
-		b := Backlog{Results: l.kind != recordLane, Entries: len(entries), Since: timeOf(entries[0].Time), Subject: entries[0].Subject}
+		b := Backlog{Kind: kinds[0], Entries: len(entries), Since: timeOf(entries[0].Time), Subject: entries[0].Subject}
 		_, b.Stream = s.Node.Meta().FindTaking(st.Account(), b.Subject)
 		s.mu.Lock()
-		b.Why = s.stuck[l]
+		b.Why = s.stuck[lane{st, laneOf(entries[0])}]
 		s.mu.Unlock()
 		list = append(list, b)
 	}

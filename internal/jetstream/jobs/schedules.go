@@ -72,7 +72,7 @@ func (q *Queue) countSchedules(counts *api.QueueCounts) error {
 		switch {
 		case err != nil:
 			return err
-		case !ok || !own.Match(stream.ScheduleTarget(m.Header)):
+		case !ok, !own.Match(stream.ScheduleTarget(m.Header)), api.IsParked(m.Subject, m.Header):
 		case repeats(&m):
 			counts.Repeats++
 		default:

@@ -109,7 +109,7 @@ const (
 
 func (s *Stream) countDelayed(targets subject.Filter, counts *api.JobCounts) (err error) {
 	counts.MoreDelayed, err = s.visitSchedules(func(m *msg.Message, _ *msgstore.Snapshot) error {
-		if targets.Match(stream.ScheduleTarget(m.Header)) {
+		if targets.Match(stream.ScheduleTarget(m.Header)) && !api.IsParked(m.Subject, m.Header) {
 			counts.Delayed++
 		}
 		return nil

@@ -225,6 +225,9 @@ func ownStreamSeries(p *Page, s *Stream, work monitor.StreamConsumers) {
 	if s.Leads {
 		replicas(p, s, labels)
 	}
+	if s.Queue != nil {
+		queueSeries(p, s.Queue, labels)
+	}
 	if s.Backup != nil {
 		unsaved(p, s, labels)
 	}

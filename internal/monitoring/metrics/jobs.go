@@ -11,6 +11,19 @@ import (
 // maxBacklogName bounds the label with the name of a tenant or a priority.
 const maxBacklogName = 128
 
+// Queue has the totals of a declared queue.
+type Queue struct {
+	Name       string
+	Done, Dead uint64
+}
+
+func queueSeries(p *Page, q *Queue, labels Labels) {
+	const maxName = 200 // no declaration has a longer one
+	labels = labels.With("queue", cut(strings.ToValidUTF8(q.Name, "\uFFFD"), maxName))
+	p.Counter("weir_queue_jobs_done_total", "Jobs that workers have finished since the queue was declared.", labels, float64(q.Done))
+	p.Counter("weir_queue_jobs_dead_total", "Jobs that have died since the queue was declared. One that is retried can count again.", labels, float64(q.Dead))
+}
+
 // jobSeries adds the series of a consumer with options for jobs. Each option has only its own.
 func jobSeries(p *Page, c *api.ConsumerInfo, labels Labels) {
 	name, j := p.jetStream+"consumer_", c.Jobs

@@ -70,6 +70,8 @@ type Stream struct {
 	Redeliveries, GivenUp uint64
 	// Dropped counts the messages that the stream has dropped for lack of a consumer.
 	Dropped uint64
+	// Queue is set on the leader of the stream of a declared queue.
+	Queue *Queue
 }
 
 // Limits of one scrape.

@@ -28,13 +28,17 @@ func (p Problem) withCommand(command, flags string) Problem {
 		names += " " + ShellWord(p.Consumer)
 	}
 	switch {
-	case !utf8.ValidString(names), strings.ContainsFunc(names, func(r rune) bool { return !unicode.IsPrint(r) }):
+	case !isPrintable(names):
 	case strings.HasPrefix(p.Stream, "-"), strings.HasPrefix(p.Consumer, "-"):
 		p.Command = command + " " + flags + " -- " + names
 	default:
 		p.Command = command + " " + names + " " + flags
 	}
 	return p
+}
+
+func isPrintable(text string) bool {
+	return utf8.ValidString(text) && !strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) })
 }
 
 // unlessMaySkip adds the advice for losses that are intended.

@@ -136,6 +136,7 @@ type Stream struct {
 	Unclaimed *Unclaimed // nil if it has no such messages
 	Future    Future
 	Outbox    []Outbox
+	Parents   []StuckParents
 }
 
 // Future is what a clock that was ahead has left in a stream; see replica.Future.

@@ -35,6 +35,7 @@ func (fd *Finder) Find(f *Facts, now time.Time) Report {
 		s.stream(&f.Streams[i])
 		s.future(&f.Streams[i])
 		s.outbox(&f.Streams[i])
+		s.flows(&f.Streams[i])
 	}
 	for i := range f.Configured {
 		s.configured(&f.Configured[i])

@@ -11,10 +11,15 @@ const HiddenQuote = "(shown after a login)"
 var quote = regexp.MustCompile(`(?s)"(.*\.\.\.$|.*")`)
 
 // WithoutQuote returns the problem without the text of a client that it quotes: a worker's reason,
-// or the key or tenant of a message. Only the causes of consumers' problems have such texts, always
-// in quotation marks. That holds for the reports of older servers, too.
+// the key or tenant of a message, or a job's ref. Only the problems of consumers and flows have
+// such texts, and a cause has them in quotation marks. That holds for the reports of older servers,
+// too.
 func (p Problem) WithoutQuote() Problem {
-	if p.Consumer != "" {
+	isOfFlow := p.Kind == ChildrenDead || p.Kind == ChildrenGone
+	if isOfFlow {
+		p.Command = ""
+	}
+	if p.Consumer != "" || isOfFlow {
 		p.Cause = quote.ReplaceAllLiteralString(p.Cause, HiddenQuote)
 	}
 	return p

@@ -23,7 +23,7 @@ func (s *server) visitConsumers(visit func([]problems.Consumer)) {
 	}
 	var found []problems.Consumer // reused for each stream
 	for _, st := range s.Node.Streams() {
-		work := st.ConsumersAtWork()
+		work := slices.DeleteFunc(st.ConsumersAtWork(), func(w replica.ConsumerWork) bool { return api.IsDeadConsumer(st.Name(), w.Name) })
 		slices.SortFunc(work, func(a, b replica.ConsumerWork) int { return strings.Compare(a.Name, b.Name) })
 		found = found[:0]
 		leaderless := len(work) > 0 && st.LeaderNode() == 0

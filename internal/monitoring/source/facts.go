@@ -201,6 +201,9 @@ func (s *server) streamFacts(f *problems.Facts) {
 			for _, b := range s.API.OutboxBacklogs(st, s.Clock.Now().Add(-problems.OutboxTime)) {
 				x.Outbox = append(x.Outbox, problems.Outbox(b))
 			}
+			for _, p := range s.API.StuckFlows(st) {
+				x.Parents = append(x.Parents, problems.StuckParents(p))
+			}
 			if b := s.Backup(st); b != nil {
 				x.Backup, x.BackupLoss, x.Unsaved, x.BackupUnread = b.Error, b.Loss, b.Unsaved, b.Unread
 			}
@@ -208,7 +211,8 @@ func (s *server) streamFacts(f *problems.Facts) {
 			x.Leaderless, x.Loss, x.Broken = true, s.Node.Loss(a), s.Node.Broken(a)
 		}
 		hasText := x.Backup+x.BackupLoss+x.ConsumerOption+x.UnknownOption+x.BadOption != ""
-		if x.Leaderless || x.Used > 0 || hasText || x.Unclaimed != nil || x.Future != (problems.Future{}) || len(x.Origins)+len(x.Gaps)+len(x.Outbox)+len(x.Refusals) > 0 {
+		hasLists := len(x.Origins)+len(x.Gaps)+len(x.Outbox)+len(x.Parents)+len(x.Refusals) > 0
+		if x.Leaderless || x.Used > 0 || hasText || hasLists || x.Unclaimed != nil || x.Future != (problems.Future{}) {
 			f.Streams = append(f.Streams, x)
 		}
 	}

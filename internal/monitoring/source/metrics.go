@@ -99,6 +99,10 @@ func (s *server) addDetails(out *metrics.Stream, st *replica.Stream) {
 	out.Redeliveries, out.GivenUp = counts.Redeliveries.Load(), counts.GivenUp.Load()
 	st.View(func(m *groupstate.Machine) {
 		out.Dropped = m.Unclaimed().Dropped.N
+		name := m.Stream().Config().Metadata[api.QueueKey]
+		if c := m.Consumer(api.QueueConsumer); c != nil && name != "" && out.Leads {
+			out.Queue = &metrics.Queue{Name: name, Done: c.Totals.Done, Dead: c.Totals.Dead}
+		}
 		for c := range m.Consumers() {
 			if c.Config.Durable == "" || c.Config.Direct {
 				continue

@@ -4,10 +4,25 @@ import (
 	"cmp"
 	"encoding/json"
 	"strings"
+
+	"weir/internal/protocol/subject"
+	"weir/internal/protocol/wire"
 )
 
 // MaxFlow is the most jobs of one flow.
 const MaxFlow = 2000
+
+// ParkedSchedule is the Nats-Schedule of the messages in which a queue keeps the parents that wait,
+// and what they know of their children.
+const ParkedSchedule = "@at 2200-01-01T00:00:00Z"
+
+// IsParked reports whether a message is one of these, and so is no delayed job.
+func IsParked(literal string, header []byte) bool {
+	if pattern, _ := wire.GetHeader(header, "Nats-Schedule"); string(pattern) != ParkedSchedule {
+		return false
+	}
+	return subject.Match(literal, "queue.*.parents.>") || subject.Match(literal, "queue.*.slots.>") || subject.Match(literal, "queue.*.notes.>")
+}
 
 // FlowRequest adds a tree of jobs.
 type FlowRequest struct {

@@ -86,3 +86,9 @@ func ReasonGroup(reason string) string {
 	}
 	return strings.Join(words, " ")
 }
+
+// IsDeadConsumer reports whether a consumer carries the handlers for a queue's dead jobs. It is a
+// part of that queue, and is not listed or judged by itself.
+func IsDeadConsumer(stream, name string) bool {
+	return name == DeadConsumer && strings.HasPrefix(stream, DeadStreamPrefix)
+}
