@@ -37,6 +37,7 @@
 //	dying_test.go       dead letters
 //	jobs_test.go        retries, dead workers, limits, rates, tenants and priorities
 //	job_calls_test.go   adds, ends, cancels, removals and retries of jobs, and their repeats
+//	job_flows_test.go   flows in and across queues, jobs that replace others, and totals
 //	crashing_test.go    jobs that crash their workers, and the jobs beside them
 //	leaving_test.go     messages that are removed while their acks are pending
 //	lost_pulls_test.go  workers that react to statuses as the six stock clients do

@@ -5,18 +5,14 @@ import (
 	"encoding/json"
 	"fmt"
 	"strconv"
-	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"weir/internal/base"
 	"weir/internal/jetstream/replica"
 	"weir/internal/protocol/api"
-	"weir/internal/protocol/apierr"
 	"weir/internal/protocol/subject"
 	"weir/internal/protocol/wire"
-	"weir/internal/state/groupstate"
 	"weir/internal/state/msg"
 )
 
@@ -25,23 +21,13 @@ import (
 // workers have just taken or answered. All answers to a request must be equal, a key has one
 // unfinished job, and each job has one end with all that belongs to it.
 type jobCalls struct {
-	world                         *world
+	jobCaller
 	queue, letters, records, outs api.StreamConfig
-	isComplete                    bool
 
-	mu    sync.Mutex
-	calls []*jobCall
-	jobs  []*calledJob // by number, which is their data
-	todo  []taken
+	jobs []*calledJob // by number, which is their data
+	todo []taken
 	// recent has the numbers of the jobs that were last added, taken or answered.
 	recent []int
-}
-
-type jobCall struct {
-	verb         string
-	job          int
-	header, body []byte
-	answer       string // empty until it has one
 }
 
 type calledJob struct {
@@ -56,27 +42,12 @@ type calledJob struct {
 	ended, cancelled, removed int
 }
 
-type taken struct {
-	job           int
-	seq, delivery uint64
-	reply         string
-}
-
-const (
-	callKeys  = 4
-	callNames = "QUEUE_calls.workers"
-)
+const callKeys = 4
 
 func newJobCalls(w *world) side {
-	replicas := min(w.options.Nodes, 3)
-	c := &jobCalls{
-		world: w, queue: plainStream("QUEUE_calls", "queue.calls.jobs.>", replicas), letters: plainStream("DEAD_calls", "queue.calls.dead", replicas),
-		records: plainStream("TRACKED_calls", "queue.calls.tracked.>", replicas), outs: plainStream("OUTS", "outs", replicas),
-	}
-	c.queue.Subjects = append(c.queue.Subjects, "queue.calls.later.>")
-	c.queue.Retention = api.WorkQueueRetention
-	c.queue.AllowMsgSchedules = true
-	c.records.MaxMsgsPer = 1
+	c := &jobCalls{outs: plainStream("OUTS", "outs", min(w.options.Nodes, 3))}
+	c.jobCaller = jobCaller{world: w, ear: "calls", delivered: c.take, answered: c.note}
+	c.queue, c.letters, c.records = queueStreams(w, "calls")
 	c.outs.Duplicates = 100 * time.Millisecond // so that it hides no result that is sent twice
 	return c
 }
@@ -86,19 +57,12 @@ func (c *jobCalls) streams() []api.StreamConfig {
 }
 
 func (c *jobCalls) consumers() []api.ConsumerCreateRequest {
-	options := map[string]string{
-		"weir.dead_letter": "queue.calls.dead", "weir.retry_after": "200ms", "weir.priority_by": "header:Weir-Job-Priority", "weir.priorities": "normal",
-	}
-	options["weir.fair_by"] = "subject:4"
-	return []api.ConsumerCreateRequest{{Stream: c.queue.Name, Config: api.ConsumerConfig{
-		Name: "workers", Durable: "workers", AckPolicy: api.AckExplicit, AckWait: time.Second, FilterSubject: "queue.calls.jobs.>",
-		DeliverPolicy: api.DeliverAll, ReplayPolicy: api.ReplayInstant, Metadata: options,
-	}}}
+	return []api.ConsumerCreateRequest{queueConsumer("calls")}
 }
 
 // step makes several calls within one instant, so that they meet in the log.
 func (c *jobCalls) step(n *node) {
-	if !c.exists() {
+	if !c.exists(c.streams()) {
 		c.world.history.askNext(n, len(c.world.history.asks))
 		return
 	}
@@ -110,7 +74,7 @@ func (c *jobCalls) step(n *node) {
 		case p < 25:
 			c.add(n)
 		case p < 45:
-			c.pull(n, 1+c.world.rand.IntN(3))
+			c.pull(n, "calls", 1+c.world.rand.IntN(3))
 		case p < 67:
 			c.work(n)
 		case p < 87:
@@ -121,47 +85,6 @@ func (c *jobCalls) step(n *node) {
 			c.repeat(n)
 		}
 	}
-}
-
-// exists reports whether the queue is complete, as it is for a program that has declared it.
-func (c *jobCalls) exists() bool {
-	has := map[string]bool{}
-	for _, cfg := range c.streams() {
-		c.world.eachReplica(cfg.Name, func(_ *node, s *replica.Stream) {
-			if cfg.Name != c.queue.Name || s.HasConsumer("workers") {
-				has[cfg.Name] = true
-			}
-		})
-	}
-	c.isComplete = c.isComplete || len(has) == len(c.streams())
-	return c.isComplete
-}
-
-func (c *jobCalls) nextID() string { return fmt.Sprintf("request-%09d-", len(c.calls)) }
-
-func (c *jobCalls) call(n *node, call *jobCall) {
-	c.calls = append(c.calls, call)
-	c.send(n, len(c.calls)-1)
-}
-
-func (c *jobCalls) send(n *node, number int) {
-	call := c.calls[number]
-	request := "JOB." + call.verb + "." + callNames
-	if call.verb == "USE.ADD" {
-		request += ".acme.send"
-	}
-	n.say(apiPrefix+request, fmt.Sprintf("_INBOX.%s.calls.call.%d", n.name, number), call.header, call.body)
-}
-
-// repeat sends the requests again that have no answer, and counts them.
-func (c *jobCalls) repeat(n *node) (open int) {
-	for number, call := range c.calls {
-		if call.answer == "" {
-			open++
-			c.send(n, number)
-		}
-	}
-	return open
 }
 
 func (c *jobCalls) add(n *node) {
@@ -175,12 +98,7 @@ func (c *jobCalls) add(n *node) {
 	}
 	c.jobs = append(c.jobs, &calledJob{tracked: o.Track})
 	number := len(c.jobs) - 1
-	c.call(n, &jobCall{verb: "USE.ADD", job: number, body: fmt.Appendf(nil, "%s\n%s\n%d\n", c.nextID(), base.JSON(o), number)})
-}
-
-func (c *jobCalls) pull(n *node, batch int) {
-	n.say(apiPrefix+"CONSUMER.MSG.NEXT."+callNames, fmt.Sprintf("_INBOX.%s.calls.pull.0", n.name), nil,
-		fmt.Appendf(nil, `{"batch":%d,"expires":%d}`, batch, 500*time.Millisecond))
+	c.call(n, &jobCall{queue: "calls", verb: "USE.ADD", job: number, body: fmt.Appendf(nil, "%s\n%s\n%d\n", c.nextID(), base.JSON(o), number)})
 }
 
 // work ends, fails or forgets a job that a worker has taken. Every end has a result.
@@ -196,7 +114,7 @@ func (c *jobCalls) work(n *node) {
 	switch p := c.world.rand.IntN(100); {
 	case p < 45:
 		body := base.JSON(api.JobRequest{ID: c.nextID(), Seq: t.seq, Output: data, Result: data})
-		c.call(n, &jobCall{verb: "USE.END", job: t.job, header: wire.HeaderBlock(api.JobResultHeader, "outs"), body: body})
+		c.call(n, &jobCall{queue: "calls", verb: "USE.END", job: t.job, header: wire.HeaderBlock(api.JobResultHeader, "outs"), body: body})
 	case p < 72:
 		job.handedBack = job.handedBack || t.delivery == job.last
 		n.say(t.reply, "", nil, []byte("-NAK"))
@@ -216,60 +134,20 @@ func (c *jobCalls) administer(n *node) {
 	job := c.jobs[number]
 	verb := []string{"ADMIN.CANCEL", "ADMIN.RETRY", "ADMIN.REMOVE", "ADMIN.REMOVE"}[c.world.rand.IntN(4)]
 	if job.ref != "" && (verb != "ADMIN.REMOVE" || !job.tracked) {
-		c.call(n, &jobCall{verb: verb, job: number, body: base.JSON(api.JobRequest{ID: c.nextID(), Ref: job.ref})})
+		c.call(n, &jobCall{queue: "calls", verb: verb, job: number, body: base.JSON(api.JobRequest{ID: c.nextID(), Ref: job.ref})})
 	}
 }
 
-func (c *jobCalls) heard(_ *life, rest string, m *message) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	kind, text, _ := strings.Cut(rest, ".")
-	if _, _, isStatus := wire.Status(m.Header); isStatus {
-		return
-	}
-	if kind == "pull" {
-		c.take(m)
-		return
-	}
-	var answer api.JobResponse
-	number, err := strconv.Atoi(text)
-	if err != nil || json.Unmarshal(m.Payload, &answer) != nil {
-		c.world.fail("answer to %q: %q", rest, m.Payload)
-		return
-	}
-	call := c.calls[number]
-	if e := answer.Error; e != nil && (e.Code >= 500 || e.ErrCode == apierr.JSStreamTooManyRequests.ErrCode) {
-		return
-	}
-	if len(answer.Added) == 1 && answer.Added[0].Duplicate {
-		answer.Added[0].Ref = "" // it has less once the earlier job has left
-	}
-	switch text := string(base.JSON(answer)); call.answer {
-	case "":
-		call.answer = text
-		c.note(call, &answer)
-	case text:
-	default:
-		c.world.fail("%s of job %d is answered with %s and with %s", call.verb, call.job, call.answer, text)
-	}
-}
-
-func (c *jobCalls) take(m *message) {
-	number, _ := strconv.Atoi(string(m.Payload))
-	tokens := strings.Split(string(m.Reply), ".")
-	t := taken{job: number, reply: string(m.Reply)}
-	t.seq, _ = strconv.ParseUint(tokens[5], 10, 64)
-	t.delivery, _ = strconv.ParseUint(tokens[6], 10, 64)
-	if job := c.jobs[number]; t.delivery > job.last {
+func (c *jobCalls) take(t taken) {
+	if job := c.jobs[t.job]; t.delivery > job.last {
 		job.last, job.handedBack = t.delivery, false
 	}
 	c.todo = append(c.todo, t)
-	c.recent = append(c.recent, number)
+	c.recent = append(c.recent, t.job)
 }
 
 func (c *jobCalls) note(call *jobCall, answer *api.JobResponse) {
 	job := c.jobs[call.job]
-	c.world.logf("%s of job %d: %s", call.verb, call.job, call.answer)
 	switch {
 	case answer.Error != nil && answer.Error.Code != 409:
 		c.world.fail("%s of job %d: %v", call.verb, call.job, answer.Error)
@@ -299,7 +177,7 @@ func (c *jobCalls) checkKeys() {
 
 func (c *jobCalls) unsettled(n *node) (left string) {
 	c.mu.Lock()
-	c.pull(n, 20)
+	c.pull(n, "calls", 20)
 	for range len(c.todo) {
 		c.work(n)
 	}
@@ -307,19 +185,12 @@ func (c *jobCalls) unsettled(n *node) (left string) {
 		left = fmt.Sprintf("%d requests have no answer", open)
 	}
 	c.mu.Unlock()
-	for _, cfg := range c.streams() {
-		c.world.eachReplica(cfg.Name, func(n *node, s *replica.Stream) {
-			if msgs := s.Store().Reader().State().Msgs; msgs > 0 && cfg.Name == c.queue.Name {
-				left = cmp.Or(left, fmt.Sprintf("%d jobs on %s", msgs, n.name))
-			}
-			s.View(func(m *groupstate.Machine) {
-				if outbox, _ := m.Outbox(); len(outbox)+len(m.Held())+len(m.Creditors()) > 0 {
-					left = cmp.Or(left, fmt.Sprintf("%s on %s: %d in the outbox, held %v", cfg.Name, n.name, len(outbox), m.Held()))
-				}
-			})
-		})
-	}
-	return left
+	c.world.eachReplica(c.queue.Name, func(n *node, s *replica.Stream) {
+		if msgs := s.Store().Reader().State().Msgs; msgs > 0 {
+			left = cmp.Or(left, fmt.Sprintf("%d jobs on %s", msgs, n.name))
+		}
+	})
+	return cmp.Or(left, c.underWay(c.streams()))
 }
 
 func (c *jobCalls) check() {

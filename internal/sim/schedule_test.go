@@ -149,6 +149,8 @@ func (w *world) favouredSide() side {
 		return w.sides["dead"]
 	case o.JobCalls && w.chance(70):
 		return w.sides["calls"]
+	case o.Flows && w.chance(70):
+		return w.sides["flows"]
 	case o.Crashing && w.chance(70):
 		return w.sides["crash"]
 	case o.Leaving && w.chance(70):

@@ -65,6 +65,7 @@ func (w *world) drawSides() {
 	add(o.Acking || o.Seed%4 == 0, "bank", newBank)
 	add(o.Dying || o.Seed%4 == 1, "dead", newDying)
 	add(o.JobCalls, "calls", newJobCalls)
+	add(o.Flows, "flows", newJobFlows)
 	add(o.Crashing, "crash", newCrashing)
 	add(o.Leaving, "leave", newLeaving)
 	add(o.Rushing, "rush", newRush)

@@ -29,6 +29,7 @@ type Options struct {
 	Acking   bool // most steps publish results with the acks of their tasks
 	Dying    bool // most steps work on tasks that become dead letters
 	JobCalls bool // most steps send requests about jobs
+	Flows    bool // most steps add and run flows, and jobs that replace others
 	Crashing bool // most steps work on jobs that crash their workers
 	Leaving  bool // most steps work on messages that leave their stream
 	Rushing  bool // clients work fast on a consumer with max_deliver
