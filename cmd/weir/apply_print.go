@@ -10,6 +10,7 @@ import (
 	"weir/internal/base"
 	"weir/internal/config"
 	"weir/internal/jetstream/configured"
+	"weir/internal/protocol/api"
 )
 
 // undeclared names the streams that the file lacks, and such durable consumers of its streams.
@@ -23,7 +24,8 @@ func undeclared(streams []config.Stream, have configured.State) []string {
 		}
 		all := have.Streams[name].Consumers
 		for _, c := range slices.Sorted(maps.Keys(all)) {
-			if all[c].Durable != "" && !all[c].Sourcing && !slices.ContainsFunc(streams[i].Consumers, func(d config.Consumer) bool { return d.Config.Name == c }) {
+			isUsers := all[c].Durable != "" && !all[c].Sourcing && !api.IsDeadConsumer(name, c)
+			if isUsers && !slices.ContainsFunc(streams[i].Consumers, func(d config.Consumer) bool { return d.Config.Name == c }) {
 				names = append(names, name+" > "+c)
 			}
 		}

@@ -14,27 +14,28 @@ import (
 )
 
 const jobsUsage = `Shows, retries and cancels the jobs of queues. QUEUE is the name that an application has
-declared, and REF a job's ref. Any durable consumer is a queue, too: JOB is then a ref, or
-the job's sequence in its stream. Log in as a user of the stream's account.
+declared. Any durable consumer is a queue, too. JOB is a job's ref, or its sequence in its
+stream. Log in as a user of the stream's account.
 
 Usage:
     weir jobs [flags]                              all queues, with their jobs by state
     weir jobs list QUEUE [flags]                   unfinished and dead jobs, with their refs
-    weir jobs show QUEUE REF [flags]               what has become of one job
-    weir jobs retry QUEUE [REF] [flags]            retry a failed or dead job, or all failed ones
-    weir jobs cancel QUEUE REF [flags]             end an unfinished job, also if it runs
-    weir jobs remove QUEUE REF [flags]             delete a job that no worker has, also a dead one
+    weir jobs show QUEUE JOB [flags]               what has become of one job
+    weir jobs retry QUEUE [JOB] [flags]            run a failed, dead or delayed job, or all failed ones
+    weir jobs cancel QUEUE JOB [flags]             end an unfinished job, also if it runs
+    weir jobs remove QUEUE JOB [flags]             delete a job that no worker has, also a dead one
 
     weir jobs list STREAM [flags]                  the queues of one stream
     weir jobs list STREAM CONSUMER [flags]         jobs that were delivered and are not finished
     weir jobs show STREAM CONSUMER JOB [flags]     as above
-    weir jobs retry STREAM CONSUMER [JOB] [flags]  as above
+    weir jobs retry STREAM CONSUMER [JOB] [flags]  retry a failed or dead job, or all failed ones
     weir jobs cancel STREAM CONSUMER JOB [flags]   delete an unfinished job that no worker has
     weir jobs remove STREAM CONSUMER JOB [flags]   as above
 
 Flags:
-        --state STATE        list the jobs that are waiting, delayed, running, retrying, given_up,
-                             dead, ended or abandoned, or the repeats; retry all that are dead
+        --state STATE        list the jobs that are waiting, delayed, waiting_for_children,
+                             running, retrying, given_up, dead, ended or abandoned, or the
+                             repeats; retry all that are dead
         --tenant, --kind NAME   list only the jobs of this tenant, or of this kind
         --subject SUBJECT    list only the jobs of this subject; it may have wildcards
         --limit N            list at most N jobs (100 with QUEUE or --state; 0 means all)
@@ -93,15 +94,20 @@ func (c *jobsCommand) setPrefixes(list string) error {
 // isRef tells a ref from a sequence and from the name of a consumer, which have no dot.
 func isRef(word string) bool { return strings.Contains(word, ".") }
 
+func isSeq(word string) bool { return word != "" && strings.Trim(word, "0123456789") == "" }
+
+func mayNameStream(word string) bool { return !strings.ContainsAny(word, ".*> \t\r\n") }
+
 // readArguments finds the queue and the job, and returns the stream and the consumer among args.
 func (c *jobsCommand) readArguments(verb string, args []string) (names []string, err error) {
 	takesJob := verb != "" && verb != "list"
 	needsJob := takesJob && verb != "retry"
+	endsWithSeq := len(args) == 2 && isSeq(args[1]) && (needsJob || !mayNameStream(args[0]))
 	switch last := len(args) - 1; {
 	case takesJob && last > 0 && isRef(args[last]):
 		c.job.Ref = args[last]
 		args = args[:last]
-	case takesJob && last == 2:
+	case takesJob && (last == 2 || endsWithSeq):
 		c.job.Seq, err = parseSeq(args[last:])
 		args = args[:last]
 	case needsJob:
@@ -114,11 +120,15 @@ func (c *jobsCommand) readArguments(verb string, args []string) (names []string,
 		c.stream, c.consumer = args[0], args[1]
 		return args, err
 	case len(args) == 1:
-		c.name = args[0]
-		c.stream = jobs.StreamOf(c.name)
-		c.consumer = api.QueueConsumer
+		c.chooseQueue(args[0])
 	}
-	return nil, nil
+	return nil, err
+}
+
+func (c *jobsCommand) chooseQueue(name string) {
+	c.name = name
+	c.stream = jobs.StreamOf(name)
+	c.consumer = api.QueueConsumer
 }
 
 // checkChoice refuses flags that the command would ignore.
@@ -140,10 +150,36 @@ func (c *jobsCommand) jobName() string {
 	return fmt.Sprint(c.job.Seq)
 }
 
+// retry takes a word and a number for a stream and its consumer if these exist, and else for a
+// declared queue and a job.
 func (c *jobsCommand) retry() error {
+	isOpen := isSeq(c.consumer) && c.job.Ref == "" && c.job.Seq == 0 && c.choice == jobChoice{}
+	if !isOpen {
+		return c.retryChosen()
+	}
+	c.surviveRefusals()
+	asConsumer := c.retryChosen()
+	isMissing := errors.Is(asConsumer, apierr.JSStreamNotFoundErr) || errors.Is(asConsumer, apierr.JSConsumerNotFoundErr)
+	if !isMissing && !isRefusal(asConsumer) {
+		return asConsumer
+	}
+	seq, err := parseSeq([]string{c.consumer})
+	if err != nil {
+		return err
+	}
+	c.job.Seq = seq
+	c.chooseQueue(c.stream)
+	asQueue := c.retryChosen()
+	if errors.Is(asQueue, apierr.JSStreamNotFoundErr) || isRefusal(asQueue) {
+		return errors.Join(asConsumer, asQueue)
+	}
+	return asQueue
+}
+
+func (c *jobsCommand) retryChosen() error {
 	req := c.job
 	isOne := req.Ref != "" || req.Seq != 0
-	req.OnlyFailed = isOne
+	req.OnlyFailed = isOne && c.name == ""
 	switch {
 	case c.choice.state == "dead":
 		req.State = api.JobDead
@@ -157,12 +193,20 @@ func (c *jobsCommand) retry() error {
 		case err != nil:
 			return stoppedAfter(retried, err)
 		case isOne && retried == 0:
-			return fmt.Errorf("job %s is not waiting for a retry, and is not dead; see weir jobs show", c.jobName())
+			return c.whyNotRetried()
 		case answer.Next == "":
 			return c.printResult("%s will be retried now.", "retried", retried, "job")
 		}
 		req.From = answer.Next
 	}
+}
+
+func (c *jobsCommand) whyNotRetried() error {
+	c.surviveRefusals() // a user who may not read jobs gets the general answer
+	if job, err := c.getWhole(); err == nil && job.State == api.JobWaitingForChildren {
+		return fmt.Errorf("job %s stays. %s", c.jobName(), whyParentStays(job))
+	}
+	return fmt.Errorf("job %s is not waiting for a retry, and is not dead; see weir jobs show", c.jobName())
 }
 
 // cancel is the libraries' cancel for a declared queue. After STREAM CONSUMER it spares a job that
@@ -175,7 +219,7 @@ func (c *jobsCommand) cancel() error {
 	if err != nil {
 		return err
 	}
-	if !slices.Contains([]api.PendingState{jobWaiting, jobDelayed, api.PendingRetry, api.PendingDue}, fate.State) {
+	if !slices.Contains([]api.PendingState{jobWaiting, jobDelayed, jobParent, api.PendingRetry, api.PendingDue}, fate.State) {
 		return fmt.Errorf("job %s cannot be cancelled. %s", c.jobName(), fate.Meaning)
 	}
 	if fate.repeats() != "" && !(c.force && c.json) {

@@ -68,7 +68,7 @@ func TestJobsByNameAndRef(t *testing.T) {
 			{"jobs show e.mail " + waiting, "", 0, "State cancelled"},
 			{"jobs remove e.mail " + waiting + " -f --json", "", 0, `"removed":1`},
 			{"jobs list e.mail --state ended", "", 0, "FAILURE " + running + " cancelled .* " + refs[3] + " cancelled [^~]*$"},
-			{"jobs retry e.mail " + delayed, "", 1, "is not waiting for a retry"},
+			{"jobs retry QUEUE_e%2Email workers " + delayed, "", 1, "is not waiting for a retry"},
 			{"jobs retry e.mail", "", 0, "1 job will be retried"},
 			{"jobs retry e.mail --state dead", "", 0, "1 job will be retried"},
 			{"jobs", "", 0, "workers 2 1 0 1 0 "},

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"slices"
 
 	"weir/internal/base"
 	"weir/internal/protocol/api"
@@ -20,7 +21,7 @@ type jobFate struct {
 }
 
 // These are the states of jobs before their first delivery.
-const jobWaiting, jobDelayed api.PendingState = "waiting", "delayed"
+const jobWaiting, jobDelayed, jobParent api.PendingState = "waiting", "delayed", "waiting_for_children"
 
 // jobStates explains the states of a jobFate. Servers keep no record of a finished job.
 var jobStates = map[api.PendingState]string{
@@ -29,6 +30,7 @@ var jobStates = map[api.PendingState]string{
 	api.PendingDue:      "It is delivered again when a worker asks.",
 	api.PendingGivenUp:  "It was given up, and its dead letter is not stored yet.",
 	jobDelayed:          "It is a schedule, which adds the job when it is due.",
+	jobParent:           "It runs when its children have ended.",
 	jobWaiting:          "It waits for its first delivery.",
 	"dead_letter":       "It was given up, and has a dead letter.",
 	"filtered":          "The consumer's filter does not match it.",
@@ -101,6 +103,7 @@ func (c *jobsCommand) describeUndelivered(fate *jobFate) error {
 // pendingStates has the states of unfinished jobs that were not pending a moment ago.
 var pendingStates = map[api.JobState]api.PendingState{
 	api.JobWaiting: jobWaiting, api.JobRunning: api.PendingInFlight, api.JobRetrying: api.PendingRetry, api.JobGivenUp: api.PendingAbandoned,
+	api.JobWaitingForChildren: jobParent,
 }
 
 // describeUnknown completes the fate of a sequence at which the queue has no job.
@@ -123,11 +126,11 @@ func (q *queue) describeUnknown(fate *jobFate) error {
 	return nil
 }
 
-// showByRef describes a job as the libraries do.
-func (c *jobsCommand) showByRef() error {
+// getWhole is get with the parts that do not fit into one answer.
+func (c *jobsCommand) getWhole() (*api.Job, error) {
 	job, err := c.get()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	for _, name := range job.Omitted {
 		answer, err := c.askJobs("READ.GET", api.JobRequest{Ref: job.Ref, Seq: job.Seq, Part: name})
@@ -135,10 +138,19 @@ func (c *jobsCommand) showByRef() error {
 			err = json.Unmarshal(base.JSON(answer.Job), job) // it has no other field
 		}
 		if err != nil {
-			return err
+			return nil, err
 		}
 	}
 	job.Omitted = nil
+	return job, nil
+}
+
+// showByRef describes a job as the libraries do.
+func (c *jobsCommand) showByRef() error {
+	job, err := c.getWhole()
+	if err != nil {
+		return err
+	}
 	if c.json {
 		return printLine(c.stdout, job)
 	}
@@ -154,6 +166,13 @@ func (c *jobsCommand) showByRef() error {
 	row("State", string(job.State))
 	row("Why", c.whyItWaits(pendingStates[job.State]))
 	row("Worker", workerName(job.Worker))
+	row("Group", job.Group)
+	if job.Parent != nil {
+		row("Parent", job.Parent.Ref+" in "+job.Parent.Queue)
+	}
+	if !job.Added.IsZero() {
+		t.row("Added", &job.Added)
+	}
 	if !job.Due.IsZero() {
 		t.row("Due", &job.Due)
 	}
@@ -164,16 +183,44 @@ func (c *jobsCommand) showByRef() error {
 	row("Data", startOf(job.Data))
 	row("Progress", startOf(job.Progress))
 	row("Output", startOf(job.Output))
+	if err := t.Flush(); err != nil || len(job.Children) == 0 {
+		return err
+	}
+	fmt.Fprintln(c.stdout)
+	t = newTable(c.stdout)
+	t.row("CHILD", "QUEUE", "STATE", "LAST FAILURE")
+	for _, child := range job.Children {
+		t.row(child.Ref, child.Queue, string(child.State), child.Reason)
+	}
 	return t.Flush()
 }
 
+// whyParentStays names a child for which a parent waits, a dead one first, and what would help.
+func whyParentStays(parent *api.Job) string {
+	open := slices.DeleteFunc(slices.Clone(parent.Children), func(child *api.JobChild) bool {
+		return child.State == api.JobDone || child.State == api.JobCancelled || child.State == api.JobGone
+	})
+	if len(open) == 0 {
+		return "Its children have just ended. Look at it again with weir jobs show"
+	}
+	child := open[max(slices.IndexFunc(open, func(child *api.JobChild) bool { return child.State == api.JobDead }), 0)]
+	advice := "weir jobs show lists them all"
+	if child.State == api.JobDead {
+		advice = "Retry that child, or remove it"
+	}
+	return fmt.Sprintf("It runs when its children have ended, and %s in the queue %s is %s. %s", visibleWord(child.Ref), visibleWord(child.Queue), child.State, advice)
+}
+
 func (c *jobsCommand) show() error {
-	if c.job.Ref != "" {
+	if c.job.Ref != "" || c.name != "" {
 		return c.showByRef()
 	}
 	fate, err := c.fate()
 	if err != nil {
 		return err
+	}
+	if fate.State == jobParent {
+		return c.showByRef()
 	}
 	if c.json {
 		return printLine(c.stdout, fate)

@@ -275,6 +275,10 @@ func (c *replayCommand) printCounts() {
 			fmt.Fprintf(c.stdout, "Left out %s%s.\n", base.Counted(left.count, "schedule"), left.why)
 		}
 	}
+	if n.Parked > 0 {
+		fmt.Fprintf(c.stdout, "Left out %s of parents that waited for their children. Only a restore of the queue brings such parents back.\n",
+			base.Counted(n.Parked, "message"))
+	}
 	if len(n.InDoubt) > 0 {
 		fmt.Fprintf(c.stdout, "These sequences of %s were sent once and got no answer, so they may be missing: %v. --from-seq and --to-seq send them again.\n",
 			visibleWord(c.source), n.InDoubt)

@@ -89,6 +89,9 @@ func (c *replayCommand) choose(group []*api.StoredMsg) (wanted []*api.StoredMsg,
 // reasonToLeaveOut returns the count for a schedule that is not published, or nil.
 func (c *replayCommand) reasonToLeaveOut(schedule *api.StoredMsg) (*int, error) {
 	n := &c.state.Counts
+	if api.IsParked(schedule.Subject, schedule.Header) {
+		return &n.Parked, nil
+	}
 	if !c.schedules {
 		return &n.NotAsked, nil
 	}

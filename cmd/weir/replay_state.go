@@ -40,6 +40,7 @@ type replayState struct {
 type replayCounts struct {
 	Messages, Schedules          int
 	NotAsked, Existing, Outdated int
+	Parked                       int      // belong to the parents of flows
 	InDoubt                      []uint64 // see settleDoubts
 }
 

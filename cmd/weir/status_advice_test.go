@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -26,7 +27,7 @@ func (s *shop) weir(input string, status int, pattern string, args ...string) {
 	s.t.Helper()
 	var out bytes.Buffer
 	env := &environment{
-		stdin: strings.NewReader(input), stdout: &out, stderr: &out,
+		stdin: strings.NewReader(input), stdout: &out, stderr: &out, disk: vfs.Default,
 		natsOptions: []nats.Option{nats.SetCustomDialer(virtualtest.StockDialer(s.t)), nats.SkipHostLookup()},
 	}
 	got := env.run(slices.Insert(args, 1, "-s", s.cluster.Servers[0].ClientURL()))
