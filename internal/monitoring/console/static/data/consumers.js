@@ -52,7 +52,7 @@ const consumerOrders = {
 // consumer is one consumer: { status, info }. Only users of its account may have info.
 export async function consumer(session, account, stream, name) {
   const login = loginOf(session, account);
-  if (login?.domain) {
+  if (login?.domain || (login && isForDeadJobs(stream, name))) {
     const info = await ask(login, `$JS.API.CONSUMER.INFO.${stream}.${name}`);
     return { status: statusOf(account, info), info };
   }
@@ -64,3 +64,7 @@ export async function consumer(session, account, stream, name) {
   if (!status) throw new Error("No server that has answered runs this consumer. It may have been deleted, or a majority of the replicas of its stream may be offline.");
   return { status, info };
 }
+
+// isForDeadJobs reports whether a consumer carries the handlers for the dead jobs of another queue.
+// No server reports a state for it.
+export const isForDeadJobs = (stream, name) => name === "dead-handlers" && stream.startsWith("DEAD_");

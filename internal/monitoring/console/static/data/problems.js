@@ -86,6 +86,7 @@ const labels = {
   copy_stalled: "replica does not catch up", no_volume: "no volume", limits_too_high: "limits too high",
   move_blocked: "replicas cannot move",
   configured_missing: "missing", configured_differs: "differs from the file", takeover_skipped: "no takeover",
+  children_dead: "parents wait for dead children", children_gone: "parents can never run",
   new_letters: "new dead letters", messages_fail: "messages fail or are put off",
 };
 

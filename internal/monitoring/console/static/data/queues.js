@@ -3,12 +3,13 @@
 import { ask } from "../lib/api.js";
 import { inTurns } from "../lib/turns.js";
 import { fromEach, loginOf } from "./ask.js";
-import { consumers } from "./consumers.js";
+import { consumers, isForDeadJobs } from "./consumers.js";
 import { statusOf } from "./consumerstate.js";
 import { streams } from "./streams.js";
 
 // isQueue reports whether a consumer outlasts its clients, and its ack means that a job is done.
-const isQueue = ({ config: c }) => Boolean(c) && !["none", "flow_control"].includes(c.ack_policy) && !c.direct && !c.sourcing &&
+const isQueue = ({ config: c, stream_name: stream, name }) => Boolean(c) && !isForDeadJobs(stream, name) &&
+  !["none", "flow_control"].includes(c.ack_policy) && !c.direct && !c.sourcing &&
   Boolean(c.durable_name || !c.inactive_threshold);
 
 // queuesOf returns the infos of the queues among the first consumers of a stream.
@@ -117,6 +118,10 @@ const noJobs = { waiting: 0, delayed: 0, running: 0, retrying: 0 };
 // countsOf asks for the jobs of a queue by state.
 export const countsOf = async (login, stream, name) => (await ask(login, `$JS.API.JOB.READ.COUNT.${stream}.${name}`, {})).counts;
 
+// parentsOf asks for the first parents of a queue that wait for their children.
+export const parentsOf = async (login, stream, name, limit) =>
+  (await ask(login, `$JS.API.JOB.READ.LIST.${stream}.${name}`, { state: "waiting_for_children", limit })).jobs ?? [];
+
 // findJob returns the jobs that a text such as "mail acme.send.~4fG" names by a declared queue and
 // a ref, one for each account that has it.
 export async function findJob(session, text) {
@@ -124,11 +129,12 @@ export async function findJob(session, text) {
   if (!ref) return [];
   const stream = `QUEUE_${encodeURIComponent(name).replace(/[.!~*'()]/g, (c) => `%${c.charCodeAt(0).toString(16).toUpperCase()}`)}`;
   const found = await Promise.all(session.logins.filter((l) => !l.system && l === loginOf(session, l.account)).map(async (login) => {
-    const { job } = await ask(login, `$JS.API.JOB.READ.GET.${stream}.workers`, { ref }).catch((error) => {
+    const get = (part) => ask(login, `$JS.API.JOB.READ.GET.${stream}.workers`, { ref, part }).catch((error) => {
       if (error.status === 404) return {};
       throw error;
     });
-    return job ? [{ ...job, account: login.account, queue: stream }] : [];
+    const { job } = await get(), rest = job?.omitted?.includes("children") ? await get("children") : {};
+    return job ? [{ ...job, ...rest.job, account: login.account, queue: stream }] : [];
   }));
   return found.flat();
 }

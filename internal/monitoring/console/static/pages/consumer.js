@@ -7,13 +7,14 @@ import { Ago, Card, Facts, Link, Name, Panel, Problem, Waiting } from "../lib/pa
 import { useSurvey } from "../lib/survey.js";
 import { count, nanoseconds, plural, rate, time } from "../lib/text.js";
 import { loginOf } from "../data/ask.js";
-import { consumer } from "../data/consumers.js";
+import { consumer, isForDeadJobs } from "../data/consumers.js";
 import { numRetries, outlook, why } from "../data/consumerstate.js";
 import { options } from "../data/options.js";
 import { otherProblemsOf } from "../data/problems.js";
 import { countsOf } from "../data/queues.js";
 import { trends } from "../data/trends.js";
 import { ConsumerState } from "./consumers.js";
+import { Parents } from "./flows.js";
 import { Backlogs, Counts, Due, Pending } from "./jobs.js";
 import { Losses } from "./losses.js";
 import { Problems } from "./problems.js";
@@ -35,7 +36,7 @@ function Pace({ of: c }) {
 export function Consumer({ session, account, stream, name }) {
   const live = useSurvey(session, (s) => consumer(s, account, stream, name), [account, stream, name]);
   const hour = useSurvey(session, (s) => trends(s, { acc: account, stream }), [account, stream], 10000);
-  const isQueue = Boolean(live.data?.info) && live.data.info.config.ack_policy !== "none" && live.data.status.state !== "no_leader";
+  const isQueue = Boolean(live.data?.info) && !isForDeadJobs(stream, name) && live.data.info.config.ack_policy !== "none" && live.data.status.state !== "no_leader";
   const counted = useLive(async () => isQueue ? countsOf(loginOf(session, account), stream, name) : null, [session, account, stream, name, isQueue]);
   const counts = counted.error ? undefined : counted.data;
   const title = html`<h1><${Link} to=${["streams", account, stream]} /> / <${Name} of=${name} /></h1>`;
@@ -51,6 +52,7 @@ export function Consumer({ session, account, stream, name }) {
     <${Pace} of=${c} />
     ${counts && html`<${Counts} of=${counts} hasLetters=${Boolean(c.dead_letter)} />`}
     ${counted.error && html`<p class="soft">Its jobs cannot be counted. <${Name} of=${counted.error.message} most=${300} /></p>`}
+    ${counts?.waiting_for_children > 0 && html`<${Parents} ...${{ session, login, stream, name }} total=${counts.waiting_for_children} />`}
     <${Losses} of=${c} />
     <${Backlogs} of=${c.jobs} />
     ${login && c.num_ack_pending + numRetries(c) > 0 && html`<${Pending} key=${JSON.stringify([c.account, c.stream, c.name])} session=${session} login=${login} of=${c} />`}

@@ -1,7 +1,7 @@
 // Find: streams, consumers and clients that have a text in their names, and a job by its ref.
 import { html } from "../lib/html.js";
 import { to, useChoice } from "../lib/address.js";
-import { Link, Name, Nothing, Panel, Waiting } from "../lib/parts.js";
+import { Ago, Link, Name, Nothing, Panel, Waiting } from "../lib/parts.js";
 import { useSurvey } from "../lib/survey.js";
 import { Table } from "../lib/table.js";
 import { count } from "../lib/text.js";
@@ -10,6 +10,7 @@ import { consumers } from "../data/consumers.js";
 import { findJob } from "../data/queues.js";
 import { streams } from "../data/streams.js";
 import { ConsumerState } from "./consumers.js";
+import { Children, JobLink } from "./flows.js";
 import { StreamState } from "./streams.js";
 
 // mostFound is how many of each kind are listed.
@@ -39,10 +40,14 @@ export function Find({ session }) {
     ${unsearched.length === 0 && Object.values(lists).every((list) => list.length === 0) && html`<${Nothing} missing=${found.missing}>No stream, consumer or client has this in its name.<//>`}
     ${group("Jobs", lists.jobs.length, [
       { title: "Job", show: (j) => html`<a href=${to("messages", j.account, j.stream ?? j.queue, { seq: String(j.stream_seq ?? j.seq) })}><${Name} of=${j.ref} most=${60} /></a>` },
-      { title: "State", beside: true, show: (j) => html`<${Name} of=${j.state.replace("_", " ")} />` },
+      { title: "State", beside: true, show: (j) => html`<${Name} of=${j.state.replaceAll("_", " ")} />` },
       { title: "Queue", show: (j) => html`<${Link} to=${["streams", j.account, j.queue]} />` },
       { title: "Last failure", show: (j) => j.reason ? html`<${Name} of=${j.reason} most=${60} />` : "–" },
+      ...lists.jobs.some((j) => j.group) ? [{ title: "Group", show: (j) => html`<${Name} of=${j.group ?? "–"} most=${40} />` }] : [],
+      ...lists.jobs.some((j) => j.parent) ? [{ title: "Parent", show: (j) => j.parent ? html`<${JobLink} queue=${j.parent.queue} of=${j.parent.ref} />` : "–" }] : [],
+      { title: "Added", number: true, show: (j) => j.added ? html`<${Ago} at=${j.added} />` : "–" },
     ], (j) => j.account)}
+    ${lists.jobs.map((j) => j.children && html`<${Children} of=${j.children} />`)}
     ${group("Streams", inStreams.total, [
       { title: "Stream", show: (s) => html`<${Link} to=${["streams", s.account, s.name]} />` },
       { title: "State", beside: true, show: (s) => html`<${StreamState} of=${s} />` },

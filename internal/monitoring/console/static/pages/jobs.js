@@ -17,9 +17,11 @@ export const Due = ({ at }) => html`<span title=${time(at)}>${due(at)}</span>`;
 export const Counts = ({ of: n, hasLetters }) => html`<div class="cards counts">${[
   ["Waiting", count(n.waiting)], ["Delayed", `${count(n.delayed)}${n.more_delayed ? "+" : ""}`], ["Running", count(n.running)], ["Retrying", count(n.retrying)],
   ["Dead", hasLetters ? count(n.dead) : undefined],
+  ...n.waiting_for_children > 0 ? [["Waiting for children", count(n.waiting_for_children)]] : [],
   ...n.given_up > 0 ? [["Given up", count(n.given_up)]] : [],
   ...n.abandoned ? [["Abandoned", `${count(n.abandoned)}${n.more_abandoned ? "+" : ""}`]] : [],
-].map(([title, value]) => html`<${Card} title=${title} value=${value} />`)}</div>`;
+].map(([title, value]) => html`<${Card} title=${title} value=${value} />`)}</div>
+  ${(n.total_done || n.total_dead) && html`<p class="soft totals">Since the queue was created: ${count(n.total_done ?? 0)} done, ${count(n.total_dead ?? 0)} dead.</p>`}`;
 
 // Backlogs shows the undelivered messages of each priority, and of the largest tenants.
 export function Backlogs({ of: { priorities = [], tenants = [], tenants_waiting: waiting } = {} }) {

@@ -62,6 +62,7 @@ function columns(list, hasAccounts) {
     hasAccounts && { title: "Account", minor: true, value: (q) => q.account, show: (q) => html`<${Name} of=${q.account} most=${20} />` },
     jobs("Waiting", "waiting"), jobs("Delayed", "delayed"), jobs("Running", "running"), jobs("Retrying", "retrying"),
     { title: "Dead", number: true, value: (q) => q.letters ? q.counts?.dead ?? -1 : -1, show: (q) => html`<${Dead} of=${q} />` },
+    list.some((q) => q.counts?.waiting_for_children > 0) && jobs("For children", "waiting_for_children"),
     list.some((q) => q.counts?.given_up > 0) && jobs("Given up", "given_up"),
     list.some((q) => q.counts?.abandoned > 0) && jobs("Abandoned", "abandoned"),
     { title: "Oldest", number: true, value: (q) => q.status?.oldest_age ?? 0, show: (q) => html`<${Oldest} of=${q} />` },
