@@ -37,6 +37,7 @@ func TestParentShowsWhatItWaitsFor(t *testing.T) {
 	p.wait(".queues", "For children")
 	p.until("only the queue is listed", `document.querySelectorAll(".queues tbody tr").length === 1`)
 	p.visit("#/consumers/APP/DEAD_mail/dead-handlers", "dead-handlers")
+	p.wait("main", "Ack policy")
 	p.visit("#/consumers/APP/QUEUE_mail/workers", "workers")
 	p.wait(".totals", "0 done, 1 dead")
 	p.wait("main", "Parents that wait for their children")

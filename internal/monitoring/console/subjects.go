@@ -52,6 +52,7 @@ var readableAPI = []string{
 	"CONSUMER.PENDING.*.*",
 	"JOB.READ.COUNT.*.*",
 	"JOB.READ.GET.*.*",
+	"JOB.READ.LIST.*.*",
 }
 
 // mayRead reports whether a subject is listed as a request that changes nothing.
