@@ -33,7 +33,7 @@ func TestUnknownOptions(t *testing.T) {
 	}
 	p.refused("count", with{"queue": odd}, "has no option odd")
 	p.refused("work", with{"byKind": with{"mail": odd}}, "has no option odd")
-	p.refused("work", with{"byKind": with{"sms": with{}}}, `"sms", for which there is no handler`)
+	s.start().work(with{"byKind": with{"sms": with{}}}).awaitError(`"sms", for which there is no handler`)
 	p.refused("work", with{"concurrency": 0}, "the option concurrency has to be")
 	p.refused("work", with{"timeout": 0}, "the option timeout has to be")
 	p.refused("work", with{"options": with{"limiter": 1}}, "has no option limiter", "rate")

@@ -4,7 +4,7 @@ const rows: [names: string, advice: string][] = [
   // Jobs
   [
     "jobId id",
-    "use key, which is free again when its job has ended, as the jobId of BullMQ is, " +
+    "use key, which is free again when its job has ended, as with removeOnComplete in BullMQ, " +
       "or idempotencyKey, which is taken for the duplicate window",
   ],
   ["deduplication singletonKey jobKey", "use the option key of add"],

@@ -49,3 +49,8 @@ export function checkOptions<T extends object>(options: T, want: OptionTypes<NoI
   }
   return options;
 }
+
+/** Is for a call without options, which a program might take for one with a narrower effect. */
+export function refuseOptions(options: unknown, advice: string): void {
+  if (isObject(options)) throw new TypeError(`this call has no options: ${advice}`);
+}

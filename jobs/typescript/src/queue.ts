@@ -9,7 +9,7 @@ import { declare, open, type OpenOptions, type Settings } from "./declare.js";
 import { Child, type ChildOptions } from "./flow.js";
 import type { JobInfo, ListedState } from "./info.js";
 import type { JobHandlers } from "./job.js";
-import { checkOptions } from "./options.js";
+import { checkOptions, refuseOptions } from "./options.js";
 import type { CountOptions, Counts, ListOptions, Page } from "./read.js";
 import { count, get, list } from "./read.js";
 import { checkRef } from "./ref.js";
@@ -101,10 +101,12 @@ export class Queue<Jobs extends object = Record<string, unknown>> {
    * stored, and an AddManyError has the outcomes. The jobs keep their order unless a hook waits
    * before it calls next, or a request has to be repeated in a queue that is not ordered.
    */
-  addMany<K extends keyof Jobs & string>(
+  async addMany<K extends keyof Jobs & string>(
     kind: K,
     items: readonly Item<Jobs[K]>[],
+    options?: never,
   ): Promise<PromiseFulfilledResult<Added>[]> {
+    refuseOptions(options, "give each item its own");
     return addMany(this.requests, this.hook, kind, items);
   }
 
@@ -240,7 +242,8 @@ export class Queue<Jobs extends object = Record<string, unknown>> {
    * Does as retry with all jobs in a state, and counts them. Dead jobs whose keys are taken stay
    * where they are. So do those that cannot return for another reason, and the call then fails.
    */
-  retryAll(state: "retrying" | "dead"): Promise<number> {
+  async retryAll(state: "retrying" | "dead", options?: never): Promise<number> {
+    refuseOptions(options, "list the jobs that you mean, and retry each");
     return retryAll(this.requests, state);
   }
 
@@ -267,7 +270,8 @@ export class Queue<Jobs extends object = Record<string, unknown>> {
   }
 
   /** Ends a pause. */
-  async resume(): Promise<void> {
+  async resume(options?: never): Promise<void> {
+    refuseOptions(options, "it is for the whole queue");
     await this.requests.ask("ADMIN.PAUSE");
   }
 }

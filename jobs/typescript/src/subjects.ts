@@ -22,6 +22,7 @@ export const isEscaped = (token: string) => /^[\w%-]*$/.test(token);
 /** Returns the end of the subject of a tenant's kind. */
 export function tokensOf(tenant: string | undefined, name: string): string {
   checkOption("tenant", tenant, "text");
+  if (typeof name === "object") throw new TypeError("the kind or the name comes first, as a text");
   return `.${token(tenant || "default")}.${token(name)}`;
 }
 

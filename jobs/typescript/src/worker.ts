@@ -33,8 +33,8 @@ function handlersOf(object: object, { byKind, onDead }: WorkOptions) {
   for (const [kind, run] of functions) handlers.set(kind, { run, options: {} });
   for (const [kind, options] of Object.entries(byKind ?? {})) {
     const run = functions.get(kind) ?? functions.get("");
-    if (!run) throw new TypeError(`byKind has the kind "${kind}", for which there is no handler`);
-    handlers.set(kind, { run, options: checkOptions(options ?? {}, kindTypes) });
+    const checked = checkOptions(options ?? {}, kindTypes);
+    if (run) handlers.set(kind, { run, options: checked });
   }
   return handlers;
 }
@@ -49,7 +49,7 @@ export async function startWorker(q: Requests, object: object, o: WorkOptions): 
   }
   if (o.onDead) await q.ask("USE.DEAD", { start: true });
   const runner = new Runner(q, handlers, o, info);
-  for (const text of troublesOf(q, info, runner, handlers)) runner.report(new Error(text));
+  for (const text of troublesOf(q, info, runner, handlers, o)) runner.report(new Error(text));
   return runner;
 }
 
@@ -59,6 +59,7 @@ function* troublesOf(
   info: QueueInfo,
   { concurrency, prefetch }: Runner,
   handlers: Map<string, Handler>,
+  { byKind }: WorkOptions,
 ): Generator<string> {
   const { per_worker: perWorker = 0, warnings = [], attempts, puts_off: putsOff } = info;
   const consumer = `the consumer ${config.consumer}`;
@@ -72,6 +73,10 @@ function* troublesOf(
     yield `only ${perWorker - concurrency} jobs are taken ahead: ${raise}, ${when}`;
   }
   yield* warnings;
+  for (const kind of Object.keys(byKind ?? {})) {
+    // Workers for different kinds may share their options.
+    if (!handlers.has(kind)) yield `byKind has the kind "${kind}", for which there is no handler`;
+  }
   for (const [kind, { options }] of handlers) {
     if (attempts && (options.attempts ?? 0) > attempts) {
       yield `the kind "${kind}" gets only the ${attempts} attempts of its queue: raise those`;

@@ -92,3 +92,12 @@ test("in an ordered queue, adds keep their order through kinds and a repeated bu
   await c.timeOf(Promise.all(["a", "b", "a"].map((kind, i) => queue.add(kind, i, { group: "g" }))));
   assert.deepEqual(seen, ["0", "0", "1", "2"]);
 });
+
+test("a call refuses arguments that it would misread", async (t) => {
+  const queue = new Queue(new FakeConnection(t, () => ({})).nc);
+  const options = { tenant: "acme" } as never;
+  await assert.rejects(queue.addMany("number", [], options), /give each item its own/);
+  await assert.rejects(queue.retryAll("dead", options), /has no options/);
+  await assert.rejects(queue.resume(options), /has no options/);
+  await assert.rejects(queue.add(options, 1), /the kind or the name comes first/);
+});
