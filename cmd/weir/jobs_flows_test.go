@@ -54,7 +54,6 @@ func TestParentsThatNeedHelp(t *testing.T) {
 		s.declare("mail", "{}")
 		video := s.declare("video", "{}")
 		parent, first, second := s.addFlow()
-		s.askJobs("ADMIN.CANCEL.QUEUE_mail.workers", fmt.Sprintf(`{"id":%q,"ref":%q}`, rand.Text(), s.addJob("QUEUE_mail.workers", "send", "").Ref))
 		time.Sleep(time.Minute)
 		s.wantNoProblem("QUEUE_mail")
 		s.play([]commandStep{
@@ -232,5 +231,27 @@ func TestApplyDoesNotNameTheHandlersForDeadJobs(t *testing.T) {
 		s.must("JOB.USE.DEAD.QUEUE_mail.workers", `{"start":true}`)
 		file := s.declaring(`S {}, DEAD_mail { subjects: ["queue.mail.dead"] }`)
 		s.apply(nil, file+"--dry-run", 0, "the file lacks them: QUEUE_mail, TRACKED_mail.")
+	})
+}
+
+// A consumer still counts a cancelled job that it has passed over for another tenant.
+func TestCancelledJobsDoNotWaitBesideAParent(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startClusterShop(t)
+		mail := s.declare("mail", "{}")
+		s.declare("video", "{}")
+		var refs []string
+		for range 3 {
+			refs = append(refs, s.addJob("QUEUE_mail.workers", "send", "").Ref)
+		}
+		s.addFlow()
+		s.askJobs("USE.ADD.QUEUE_mail.workers.globex.send", rand.Text()+"\n\n1\n")
+		scene{s, "QUEUE_mail"}.take(mail, 2, nil)
+		for _, ref := range refs[1:] {
+			s.askJobs("ADMIN.CANCEL.QUEUE_mail.workers", fmt.Sprintf(`{"id":%q,"ref":%q}`, rand.Text(), ref))
+		}
+		if n := s.askJobs("READ.COUNT.QUEUE_mail.workers", "{}").Counts; n.Waiting != 0 || n.Running != 2 {
+			t.Errorf("the counts are %+v", n)
+		}
 	})
 }

@@ -38,9 +38,13 @@ func (s *search) outbox(st *Stream) {
 		effects = append(effects, effect)
 		actions = append(actions, action)
 	}
+	noun := "Queue"
+	if strings.HasPrefix(st.Name, api.DeadStreamPrefix) { // it tells parents of dead children that were removed
+		noun = "Stream"
+	}
 	s.add(Problem{
 		Kind: ResultsNotStored, Severity: Critical, Subject: Subject{Account: st.Account, Stream: st.Name}, Since: st.Outbox[0].Since,
-		Title:  fmt.Sprintf("Queue %s cannot store %s", st.Name, strings.Join(whats, " and ")),
+		Title:  fmt.Sprintf("%s %s cannot store %s", noun, st.Name, strings.Join(whats, " and ")),
 		Cause:  strings.Join(slices.Concat(slices.Compact(causes), []string{"They wait in the queue."}, effects), " "),
 		Action: strings.Join(slices.Compact(actions), " ") + " The queue tries again by itself.",
 	})
