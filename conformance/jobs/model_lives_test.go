@@ -99,7 +99,7 @@ func (m *model) settle() ending {
 	end := ending{map[string][]jobs.State{}, map[string]string{}, map[string]uint64{}, map[string][]event{}, map[string]bool{}}
 	m.eventually("the queue is at rest", func(context.Context) error {
 		for _, state := range []string{"delayed", "waiting", "running", "retrying", "given_up", "waiting", "running"} {
-			for _, job := range m.listAll(p, state) {
+			for _, job := range m.listAll(p, "mail", state) {
 				if time.Until(job.Due) < 30*time.Minute {
 					return fmt.Errorf("%s is %s", job.Ref, job.State)
 				}
@@ -108,7 +108,7 @@ func (m *model) settle() ending {
 		return nil
 	})
 	for _, state := range []string{"delayed", "dead", "ended"} {
-		for _, job := range m.listAll(p, state) {
+		for _, job := range m.listAll(p, "mail", state) {
 			end.states[job.Key] = append(end.states[job.Key], job.State)
 			end.outputs[job.Key] = string(job.Output)
 		}
@@ -165,10 +165,10 @@ func (m *model) isLife(name string) bool {
 	return slices.ContainsFunc(m.lives, func(l *life) bool { return l.name == name })
 }
 
-func (m *model) listAll(p *program, state string) (all []jobs.JobInfo) {
+func (m *model) listAll(p *program, queue, state string) (all []jobs.JobInfo) {
 	for from := ""; ; {
 		var page jobs.Page
-		e := p.ask("list", with{"state": state, "kind": "", "limit": 1000, "from": from})
+		e := p.ask("list", with{"on": queue, "state": state, "kind": "", "limit": 1000, "from": from})
 		if err := json.Unmarshal(e.Value, &page); err != nil || e.Error != "" {
 			m.Fatalf("list %s: %s %v", state, e.Error, err)
 		}

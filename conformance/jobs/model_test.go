@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -76,27 +77,37 @@ func runModel(t *testing.T, length time.Duration, delay ...time.Duration) {
 			t.Log(fault)
 		}
 	})
-	m.startPrograms(m.startServers(delay))
-	m.faults = nemesis.New(t, m.cluster, func(*rand.Rand) {
+	urls := m.startServers(delay)
+	m.startPrograms(urls)
+	features := m.startFeatures(urls)
+	m.faults = nemesis.New(t, m.cluster, func(dice *rand.Rand) {
 		m.stepDowns = append(m.stepDowns, time.Now())
 		trial.Ask(ctx, m.nc, "$JS.API.STREAM.LEADER.STEPDOWN.QUEUE_mail", "")
+		trial.Ask(ctx, m.nc, "$JS.API.STREAM.LEADER.STEPDOWN.QUEUE_"+pick(dice, featureQueues...), "")
 	})
 
 	if length < time.Minute {
-		m.shortenAckWait()
+		m.shortenAckWait("QUEUE_mail", "workers")
+		for _, queue := range featureQueues {
+			m.shortenAckWait("QUEUE_"+queue, "workers")
+			m.shortenAckWait("DEAD_"+queue, "dead-handlers")
+		}
 	}
 	m.occupyWorkers()
 	loading, endLoad := context.WithCancel(ctx)
 	var load, waits sync.WaitGroup
 	defer func() { endLoad(); load.Wait(); cancel(); waits.Wait() }()
-	for i := range 12 {
+	for i := range 15 {
 		dice := rand.New(rand.NewPCG(m.faults.Seed, uint64(1+i)))
 		load.Go(func() {
 			for n := 0; loading.Err() == nil; n++ {
 				name := fmt.Sprintf("j%dn%d", i, n)
-				if i%3 == 0 {
+				switch {
+				case i >= 12:
+					features.use(dice, name)
+				case i%3 == 0:
 					m.contendForKey(dice, name)
-				} else {
+				default:
 					m.live(dice, name, &waits)
 				}
 				time.Sleep(time.Duration(dice.IntN(100)) * time.Millisecond)
@@ -115,8 +126,12 @@ func runModel(t *testing.T, length time.Duration, delay ...time.Duration) {
 		m.judge(l, end, healed)
 	}
 	m.getWithOldLibraries(end)
+	features.judge()
 	t.Logf("checked: %v", m.counts)
-	for _, what := range []string{"done", "dead", "stopped", "waits", "keys", "follow-ups", "gets", "old gets", "old waits", "stops without a fault"} {
+	for _, what := range []string{
+		"done", "dead", "stopped", "waits", "keys", "follow-ups", "gets", "old gets", "old waits", "stops without a fault",
+		"parents", "jobs in order", "last adds", "handled dead jobs",
+	} {
 		if m.counts[what] == 0 {
 			m.Errorf("the round has checked no %s", what)
 		}
@@ -157,16 +172,20 @@ func (m *model) startServers(delay []time.Duration) (urls string) {
 	return procs.Run(m.ctx, m.T, procs.Spec{Bin: trial.Weir, Nodes: 1, NodeNames: "leaf", Core: true, Extra: extra}).URLs()
 }
 
+func (m *model) declare(p *program, queue string, settings with) {
+	maps.Copy(settings, with{"api": "$JS.hub.API", "attempts": 100, "retryAfter": []int{100}})
+	m.eventually("a program declares the queue "+queue, func(context.Context) error {
+		if e := p.ask("declare", with{"name": queue, "settings": settings}); e.Error != "" {
+			return fmt.Errorf("%s", e.Error)
+		}
+		return nil
+	})
+}
+
 func (m *model) startPrograms(urls string) {
-	settings := with{"api": "$JS.hub.API", "attempts": 100, "retryAfter": []int{100}}
 	start := func(lang language, options with) {
 		p := m.startAt(lang, "admin", urls)
-		m.eventually(lang.name+" declares the queue", func(context.Context) error {
-			if e := p.ask("declare", with{"name": "mail", "settings": settings}); e.Error != "" {
-				return fmt.Errorf("%s", e.Error)
-			}
-			return nil
-		})
+		m.declare(p, "mail", with{})
 		options["kinds"] = []string{"mail", ""} // each follow-up has a kind of its own
 		m.all = append(m.all, p.work(options))
 	}
@@ -181,15 +200,15 @@ func (m *model) startPrograms(urls string) {
 }
 
 // shortenAckWait keeps a round short in which a server has taken deliveries or acks with it.
-func (m *model) shortenAckWait() {
+func (m *model) shortenAckWait(stream, consumer string) {
 	m.eventually("the ack wait is shorter", func(ctx context.Context) error {
-		c, err := m.js.Consumer(ctx, "QUEUE_mail", "workers")
+		c, err := m.js.Consumer(ctx, stream, consumer)
 		if err != nil {
 			return err
 		}
 		config := c.CachedInfo().Config
 		config.AckWait = nemesis.LongestPause + 2*time.Second
-		_, err = m.js.UpdateConsumer(ctx, "QUEUE_mail", config)
+		_, err = m.js.UpdateConsumer(ctx, stream, config)
 		return err
 	})
 }

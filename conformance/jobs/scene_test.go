@@ -170,6 +170,7 @@ type event struct {
 	Duplicate, Removed, Unknown bool
 	Ref, JobID, Class           string
 	Headers                     map[string]string
+	Clock                       int64 // the driver's time, in milliseconds
 	Group                       string
 	AddedAt                     time.Time
 	Children                    []jobs.Added

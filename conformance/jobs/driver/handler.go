@@ -20,6 +20,7 @@ type script struct {
 	Permanent, Panic, Hang bool
 	Wait                   bool  // until the call release
 	Attempts               int   // fail only so many attempts
+	Until                  int64 // fail only until this time
 	PutOff                 int64 // put jobs off for 100 ms, until this program has done it so often
 	Yield                  bool  // wait for a stop, and put the job off
 	Progress               []any
@@ -46,12 +47,12 @@ func (d *driver) work(q *jobs.Queue, c command) error {
 	if c.OnDead != nil {
 		var calls atomic.Int64
 		o.OnDead = func(_ context.Context, job jobs.JobInfo) error {
-			d.say(event{"type": "dead", "ref": job.Ref, "value": job})
+			d.say(event{"type": "dead", "ref": job.Ref, "seq": job.Seq, "value": job})
 			time.Sleep(ms(c.OnDead.Sleep))
 			if calls.Add(1) <= c.OnDead.Failures {
 				return errors.New("the database is down")
 			}
-			d.say(event{"type": "handled", "ref": job.Ref})
+			d.say(event{"type": "handled", "ref": job.Ref, "seq": job.Seq})
 			return nil
 		}
 	}
@@ -106,7 +107,8 @@ func (d *driver) handle(ctx context.Context, job *jobs.Job[script]) error {
 		job.SetResult(s.Result+jobs.Token(job.Key), value)
 	}
 	job.SetOutput(s.Output)
-	if s.Attempts == 0 || job.Attempt <= s.Attempts {
+	isCured := (s.Attempts > 0 && job.Attempt > s.Attempts) || (s.Until > 0 && time.Now().UnixMilli() > s.Until)
+	if !isCured {
 		if err := d.misbehave(ctx, job); err != nil {
 			return err
 		}
@@ -156,6 +158,7 @@ func (d *driver) misbehave(ctx context.Context, job *jobs.Job[script]) error {
 	case s.Panic:
 		panic(s.Fail)
 	case s.Permanent:
+		d.say(event{"type": "dying", "ref": job.Ref, "seq": job.Seq})
 		return jobs.Permanent(reason)
 	case s.RetryAfter > 0:
 		return jobs.RetryAfter(ms(s.RetryAfter), reason)

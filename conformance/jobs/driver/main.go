@@ -84,6 +84,7 @@ func (d *driver) answer(c command) {
 func (d *driver) say(e event) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	e["clock"] = time.Now().UnixMilli()
 	if err := json.NewEncoder(os.Stdout).Encode(e); err != nil {
 		log.Fatal(err)
 	}

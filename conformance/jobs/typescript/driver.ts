@@ -131,10 +131,10 @@ async function work(queue: Queue, c: Command) {
   };
   let calls = 0;
   const onDead = async (job: weir.DeadJob<Jobs>) => {
-    say({ type: "dead", ref: job.ref, value: job });
+    say({ type: "dead", ref: job.ref, seq: job.seq, value: job });
     await sleep(c.onDead?.sleep ?? 0);
     if (++calls <= (c.onDead?.failures ?? 0)) throw new Error("the database is down");
-    say({ type: "handled", ref: job.ref });
+    say({ type: "handled", ref: job.ref, seq: job.seq });
   };
   const byKind = Object.fromEntries(limits);
   const own = optionsOf(c, "concurrency timeout prefetch cancellable");

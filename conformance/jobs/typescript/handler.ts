@@ -23,6 +23,7 @@ export interface Script {
   hang?: boolean;
   wait?: boolean;
   attempts?: number;
+  until?: number;
   putOff?: number;
   yield?: boolean;
   progress?: unknown[];
@@ -35,7 +36,7 @@ export interface Script {
   followUps?: { on: string; kind: string; data: Script }[];
 }
 
-export const say = (event: object) => console.log(JSON.stringify(event));
+export const say = (event: object) => console.log(JSON.stringify({ ...event, clock: Date.now() }));
 export const releasing = new AbortController();
 const released = once(releasing.signal, "abort");
 /** All named queues. */
@@ -74,7 +75,8 @@ export async function handle(original: RunningJob<Script>) {
   }
   const large = s.large ? "x".repeat(2 << 20) : undefined;
   if (s.result) job.setResult(s.result + token(key), large ?? { attempt });
-  if (!s.attempts || attempt <= s.attempts) await misbehave(job, s);
+  const isCured = (s.attempts && attempt > s.attempts) || (s.until && Date.now() > s.until);
+  if (!isCured) await misbehave(job, s);
   say({ type: "done", key, seq, attempt, ref });
   return large ?? s.output;
 }
@@ -93,7 +95,10 @@ async function misbehave(job: RunningJob, s: Script) {
     await new Promise(() => {});
   }
   if (s.panic) throw s.fail;
-  if (s.permanent) throw new PermanentError(s.fail);
+  if (s.permanent) {
+    say({ type: "dying", ref: job.ref, seq: job.seq });
+    throw new PermanentError(s.fail);
+  }
   if (s.retryAfter) throw new RetryError(s.retryAfter, s.fail);
   if (s.fail) throw new Error(s.fail);
 }
