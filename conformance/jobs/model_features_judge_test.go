@@ -66,7 +66,9 @@ func (f *features) listed(queue, state string) []jobs.JobInfo {
 // checkRest returns nil if no job is on its way, and each parent waits for a child that needs help.
 func (f *features) checkRest(ctx context.Context) error {
 	needsHelp := func(c jobs.ChildInfo) bool {
-		return c.State == jobs.Dead || c.State == jobs.Gone || c.State == jobs.WaitingForChildren
+		isMissing := c.State == jobs.Dead || c.State == jobs.Gone
+		isOptional := slices.ContainsFunc(f.flows, func(j *flowJob) bool { return j.ref == c.Ref && j.isOptional })
+		return (isMissing && !isOptional) || c.State == jobs.WaitingForChildren
 	}
 	parents := 0
 	for _, queue := range featureQueues {
