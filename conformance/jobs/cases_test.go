@@ -366,7 +366,11 @@ func limitOfConsumer(s *scene) {
 		for range 8 {
 			p.call("add", waits)
 		}
-		p.work(with{"concurrency": c.concurrency}).await(c.most, "started")
+		options := with{}
+		if c.concurrency > 0 {
+			options["concurrency"] = c.concurrency
+		}
+		p.work(options).await(c.most, "started")
 		s.equal("jobs at once", p.mostAtOnce(8), c.most)
 		if c.concurrency > c.most {
 			s.contains(p.await(1, "error")[0].Error, "raise weir.worker_in_flight")

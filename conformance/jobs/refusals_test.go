@@ -54,6 +54,11 @@ func TestUnknownOptions(t *testing.T) {
 		p.refused("repeat", with{"oddData": data, "name": "n", "every": 1000}, data, "JSON would change")
 	}
 	s.awaitCount("JOBS", 0)
+
+	p.call("declare", with{"name": "mail"})
+	none := with{"oddData": "none", "kind": "mail"}
+	p.call("add", with{"oddData": "none", "children": []with{none}})
+	p.call("repeat", with{"oddData": "none", "name": "n", "every": 1000})
 }
 
 // longestKeys expects each key to be refused at once, or its job to succeed.

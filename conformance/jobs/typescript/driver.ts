@@ -106,7 +106,8 @@ const oddData: Record<string, unknown> = {
   Uint8Array: { file: new Uint8Array(4) },
   Error: { error: new Error("lost") },
   Infinity: { sum: Infinity },
-  undefined: undefined,
+  undefined: [undefined],
+  none: undefined,
 };
 const dataOf = (c: Command) => (c.oddData ? oddData[c.oddData] : (c.data ?? null)) as Script;
 

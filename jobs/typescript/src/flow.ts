@@ -49,7 +49,7 @@ export class Child {
       const { tenant, optional, headers } = options;
       const below = Child.sent(root, options.children ?? [], shared);
       const own = sentOptions({ ...options, headers: { ...shared, ...headers } });
-      return { queue: q.name, tenant, kind, data, optional, ...own, children: below };
+      return { queue: q.name, tenant, kind, data: data ?? null, optional, ...own, children: below };
     });
   }
 }
@@ -69,7 +69,7 @@ export async function addFlow(
   const { tenant } = checkOptions(options, addTypes);
   jsonOf(data); // throws for data that JSON would change
   const children = Child.sent(q, options.children ?? [], shared);
-  const job = { tenant, kind, data, ...sentOptions(options), children };
+  const job = { tenant, kind, data: data ?? null, ...sentOptions(options), children };
   const { added: [root] = [] } = await q.ask("USE.FLOW", { id: nuid.next(), job });
   if (!root) throw new Error("the answer has no outcome for the flow");
   return { children: [], ...addedOf(root) };
