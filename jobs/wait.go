@@ -31,7 +31,7 @@ func (q *Queue) Wait(ctx context.Context, ref string, output any) error {
 	case err != nil:
 		return cmp.Or(ctx.Err(), err)
 	case job == nil:
-		return fmt.Errorf("%.200s: %w: it was cleared, was not tracked, or has ended too long ago", ref, ErrNoJob)
+		return fmt.Errorf("%.200s: %w: it was cleared or replaced, was not tracked, or has ended too long ago", ref, ErrNoJob)
 	case job.State == Cancelled:
 		return fmt.Errorf("%s: %w", ref, ErrCancelled)
 	case job.State != Done:

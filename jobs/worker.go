@@ -17,9 +17,9 @@ type WorkOptions struct {
 	// Concurrency is how many jobs run at once. The default is the consumer's
 	// weir.worker_in_flight, or else 1, as in every named queue.
 	Concurrency int
-	// SetConcurrency changes Concurrency while the worker runs, to each value that it receives. If
-	// that is lower, the jobs that run still finish.
-	SetConcurrency <-chan int
+	// ConcurrencyChanges changes Concurrency while the worker runs, to each value that it receives.
+	// If that is lower, the jobs that run still finish.
+	ConcurrencyChanges <-chan int
 	// OnDead gets each dead job of a named queue, in one of the workers that have it, and one at a
 	// time. If it returns an error or panics, it is called again later. Timeout and StopTimeout
 	// count for it, too. With OnDead, a worker needs no handlers.

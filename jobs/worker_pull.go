@@ -74,13 +74,13 @@ func (w *worker) followConsumer(ctx context.Context) {
 	}
 }
 
-// followConcurrency takes the values of SetConcurrency.
+// followConcurrency takes the values of ConcurrencyChanges.
 func (w *worker) followConcurrency(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case n, isOpen := <-w.SetConcurrency:
+		case n, isOpen := <-w.ConcurrencyChanges:
 			if !isOpen {
 				return
 			}

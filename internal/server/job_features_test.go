@@ -95,6 +95,48 @@ func TestLastAddWithAKeyWins(t *testing.T) {
 		q.addData("8", now)
 		q.expectNext(time.Second, "8")
 		q.counts(api.QueueCounts{Running: 1, Ended: 1})
+		q.addData("9", now)
+		q.changes("ADMIN.CANCEL", api.JobRequest{Ref: ref}, 1)
+		q.counts(api.QueueCounts{Ended: 3})
+
+		q.addData("10", now)
+		outdated := q.expectNext(time.Second, "10")
+		q.addData("11", now)
+		request(t, q.nc, outdated.Reply, "-NAK")
+		q.expectNext(time.Second, "11")
+	})
+}
+
+func TestBusyKeyStillRuns(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		q := loneQueue(t, "", slowRetries)
+		jobs := servertest.Subscribe(t, q.nc, nats.NewInbox(), "")
+		published(t, q.nc, &nats.Msg{Subject: api.NextPrefix + "QUEUE_mail.workers", Reply: jobs.Subject, Data: []byte("1")})
+		for range 50 {
+			q.addData("1", `{"key":"k","replace":true}`)
+			time.Sleep(20 * time.Millisecond)
+		}
+		if n, _, _ := jobs.Pending(); n != 1 {
+			t.Error("the job has not begun while its adds kept coming")
+		}
+	})
+}
+
+func TestFailingHandlersHoldUpNoDeadJob(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		q := loneQueue(t, "", slowRetries)
+		q.must("USE.DEAD", api.JobRequest{Start: true})
+		q.bundle(router.NewID(), "1", make([]string, 1000)...)
+		q.add("")
+		for range 1001 {
+			q.answer("+TERM")
+		}
+		time.Sleep(time.Minute)
+		for i := range 1001 {
+			if job := q.must("USE.DEAD", api.JobRequest{}).Job; job == nil {
+				t.Fatalf("the dead job %d reaches no handler", i)
+			}
+		}
 	})
 }
 
@@ -113,8 +155,11 @@ func TestOrderedQueue(t *testing.T) {
 		q.changes("ADMIN.REMOVE", api.JobRequest{Ref: refs[2]}, 1)
 		q.expectNext(time.Second, "")
 		q.changes("USE.END", api.JobRequest{Ref: refs[1]}, 1)
+		if job := q.must("READ.GET", api.JobRequest{Ref: refs[1]}).Job; job.Time.Sub(job.Added) < 10*time.Second || job.Added.IsZero() {
+			t.Errorf("the job that is done was added at %v, and has ended at %v", job.Added, job.Time)
+		}
 		q.expectNext(time.Second, "4")
-		if job := q.must("READ.GET", api.JobRequest{Ref: refs[0]}).Job; job.Group != "a" || job.State != api.JobDead {
+		if job := q.must("READ.GET", api.JobRequest{Ref: refs[0]}).Job; job.Group != "a" || !q.must("USE.OPEN", api.JobRequest{}).Queue.WaitsAside || job.State != api.JobDead {
 			t.Errorf("the first job is %+v", job)
 		}
 
@@ -260,6 +305,9 @@ func TestStartAndEndOfARepeat(t *testing.T) {
 			"[0 50]":    {AtOnce: true, RepeatTimes: api.RepeatTimes{Cron: "* * * * *", Zone: "Asia/Tokyo", End: at(100)}},
 			"[110 170]": {RepeatTimes: api.RepeatTimes{Cron: "* * * * *", Start: at(110), End: at(170)}},
 			"[170]":     {RepeatTimes: api.RepeatTimes{Cron: "* * * * *", Zone: "Asia/Tokyo", Start: at(111), End: at(200)}},
+			"[10 130]":  {RepeatTimes: api.RepeatTimes{Every: 120_000, Start: at(-230), End: at(200)}},
+			"[0 120]":   {RepeatTimes: api.RepeatTimes{Every: 120_000, Start: at(0), End: at(200)}},
+			"[0]":       {AtOnce: true, RepeatTimes: api.RepeatTimes{Every: 3_600_000, End: at(100)}},
 			"[]":        {RepeatTimes: api.RepeatTimes{Every: 40_000, End: at(30)}},
 		}
 		runs := map[string][]int{}
@@ -282,6 +330,19 @@ func TestStartAndEndOfARepeat(t *testing.T) {
 			}
 		}
 		q.counts(api.QueueCounts{})
+	})
+}
+
+func TestLateStartIsNoWrongClock(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		q := loneQueue(t, "", slowRetries)
+		times := api.RepeatTimes{Name: "n", Every: 60_000, Start: time.Now().Add(24 * time.Hour)}
+		q.send("USE.REPEAT", ".acme.send", base.JSON(api.RepeatRequest{ID: router.NewID(), RepeatTimes: times, Data: []byte("1")}))
+		q.counts(api.QueueCounts{Repeats: 1})
+		time.Sleep(5 * time.Minute)
+		if status := string(request(t, q.nc, "$SYS.REQ.ACCOUNT.PING.STATUSZ", "").Data); strings.Contains(status, "future") {
+			t.Error(status)
+		}
 	})
 }
 

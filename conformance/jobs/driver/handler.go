@@ -42,7 +42,7 @@ func (d *driver) work(q *jobs.Queue, c command) error {
 	}
 	o := jobs.WorkOptions{
 		Concurrency: c.Concurrency, Timeout: ms(c.Timeout), StopTimeout: ms(c.StopTimeout), Prefetch: c.Prefetch,
-		Cancellable: c.Cancellable, SetConcurrency: d.concurrency,
+		Cancellable: c.Cancellable, ConcurrencyChanges: d.concurrency,
 	}
 	if c.OnDead != nil {
 		var calls atomic.Int64

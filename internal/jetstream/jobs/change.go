@@ -39,6 +39,8 @@ type outcome struct {
 	Group base.GroupID `json:"group,omitempty"`
 	Seq   uint64       `json:"seq,omitempty"`
 	Lost  string       `json:"lost,omitempty"`
+	// Beside is a second job with the key of a cancel.
+	Beside uint64 `json:"beside,omitempty"`
 	// Notes go into the outbox of that message's stream when it is deleted.
 	Notes []groupstate.Outgoing `json:"notes,omitempty"`
 }

@@ -80,6 +80,7 @@ func (q *Queue) createDeadConsumer(ctx context.Context, a *agent) error {
 	request := &api.ConsumerCreateRequest{Stream: q.deadStream(), Action: api.ActionCreate, Config: api.ConsumerConfig{
 		Durable: api.DeadConsumer, Description: "The handlers for the dead jobs of a queue",
 		AckPolicy: api.AckExplicit, AckWait: deadLease, MaxWaiting: 100_000,
+		MaxAckPending: -1, // so that calls which keep failing hold up no others
 	}}
 	err := a.ask(ctx, api.CreateConsumer+"."+q.deadStream()+"."+api.DeadConsumer, request, new(api.ConsumerInfo))
 	if errors.Is(err, apierr.JSConsumerAlreadyExists) { // an operator has changed it

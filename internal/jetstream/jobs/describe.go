@@ -168,12 +168,11 @@ func (q *Queue) describeRepeat(f *found) {
 	}
 	// The stream plans the first run in a time zone a moment after it has stored the repeat.
 	zone, err := time.LoadLocation(f.Repeat.Zone)
-	from := f.Time
-	if f.Repeat.Start.After(from) {
-		from = f.Repeat.Start.Add(-time.Nanosecond)
+	if z := stream.RepeatOf(header, f.Time); f.Due.IsZero() && z != nil && err == nil {
+		f.Due = timeOf(z.Next(f.Time, zone).Due)
 	}
-	if z := stream.RepeatOf(header, from); f.Due.IsZero() && z != nil && err == nil {
-		f.Due = timeOf(z.Next(from, zone).Due)
+	if !f.Repeat.End.IsZero() && f.Due.After(f.Repeat.End) {
+		f.Due = time.Time{}
 	}
 }
 

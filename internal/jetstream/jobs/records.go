@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"math"
 	"slices"
+	"time"
 
 	"weir/internal/jetstream/replica"
 	"weir/internal/protocol/api"
@@ -32,6 +33,7 @@ type record struct {
 	Seq      uint64          `json:"seq"` // of the job in its queue
 	State    api.JobState    `json:"state,omitempty"`
 	Attempts int             `json:"attempts,omitempty"`
+	Added    time.Time       `json:"added,omitzero"`
 	Data     json.RawMessage `json:"data,omitempty"`
 	Progress json.RawMessage `json:"progress,omitempty"`
 	Output   json.RawMessage `json:"output,omitempty"`
@@ -45,6 +47,7 @@ func (q *Queue) recordOf(job *api.Job, r ref, end record) groupstate.Outgoing {
 	end.Ref = job.Ref
 	end.Seq = job.Seq
 	end.Attempts = job.Attempts
+	end.Added = job.Added
 	// A mirror behind a link can copy only what fits into a message.
 	fits := len(job.Data)+len(end.Output)+len(end.Progress)+4*maxSubject <= q.MaxPayload()
 	if len(job.Data) <= maxRecordedData && fits {
@@ -68,7 +71,7 @@ func (n names) describeRecord(m *msg.Message) *api.Job {
 	return &api.Job{
 		Ref: x.Ref, State: x.State, Tenant: textOf(r.tenant), Kind: textOf(r.kind), Key: textOf(r.key), ID: textOf(r.id), Seq: x.Seq,
 		Subject: r.subject(n.Layout.Jobs), Attempts: x.Attempts, Time: timeOf(m.Time), Tracked: true, StreamSeq: m.Seq,
-		Data: x.Data, Progress: x.Progress, Output: x.Output,
+		Added: x.Added, Data: x.Data, Progress: x.Progress, Output: x.Output,
 	}
 }
 

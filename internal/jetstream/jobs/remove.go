@@ -50,6 +50,10 @@ func (q *Queue) remove(ctx context.Context, cancels bool) (*api.JobResponse, err
 				continue
 			}
 		}
+		if err == nil && o.Beside != 0 {
+			beside := &api.JobRequest{Seq: o.Beside}
+			_, err = q.insist(ctx, func(ctx context.Context) (outcome, error) { return q.removeOnce(ctx, id+" beside", beside, true) })
+		}
 		switch {
 		case err != nil:
 			return nil, err
@@ -106,6 +110,12 @@ func (q *Queue) removeOnce(ctx context.Context, id string, req *api.JobRequest, 
 	if err := q.endInFlow(change, f, note{State: api.JobCancelled}); err != nil {
 		return outcome{}, err
 	}
+	if cancels && f.Replaceable && namesOnlyKey(req.Ref) {
+		o.Beside, err = q.jobBefore(f)
+		if err != nil {
+			return outcome{}, err
+		}
+	}
 	isWithoutWorker := f.State == api.JobGivenUp || f.standing.Consumer == 0
 	switch {
 	case cancels || isWithoutWorker:
@@ -117,6 +127,15 @@ func (q *Queue) removeOnce(ctx context.Context, id string, req *api.JobRequest, 
 		change.End = groupstate.Withdrawn
 	}
 	return q.decide(ctx, id, o, change)
+}
+
+// jobBefore returns the sequence of the job for whose end another with its key waits, or 0.
+func (q *Queue) jobBefore(f *found) (uint64, error) {
+	m, err := lastMatching(q.replica.Store().Reader(), f.Subject)
+	if m == nil || m.Seq >= f.Seq {
+		return 0, err
+	}
+	return m.Seq, nil
 }
 
 func (q *Queue) findToRemove(ctx context.Context, req *api.JobRequest, cancels bool) (*found, error) {

@@ -68,7 +68,7 @@ func (q *Queue) storeRepeat(ctx context.Context, id string, schedule stream.Pub,
 	if err != nil {
 		return 0, err
 	}
-	if !ok && !hasRunLeft(req, schedule.Header, at) { // each start of a program declares it again
+	if !ok && !req.End.IsZero() && req.End.Before(at) { // each start of a program declares it again
 		return 0, nil
 	}
 	schedule.Header = wire.AppendHeader(slices.Clone(schedule.Header), headerExpected, strconv.FormatUint(held.Seq, 10))
@@ -86,16 +86,6 @@ func (q *Queue) storeRepeat(ctx context.Context, id string, schedule stream.Pub,
 		}
 	}
 	return 1, err
-}
-
-// hasRunLeft reports whether a repeat that is stored now runs before its end.
-func hasRunLeft(req *api.RepeatRequest, header []byte, now time.Time) bool {
-	repeat := stream.RepeatOf(header, now)
-	zone, err := time.LoadLocation(req.Zone)
-	if req.End.IsZero() || req.Start.After(now) || repeat == nil || err != nil {
-		return true
-	}
-	return !timeOf(repeat.Next(now, zone).Due).After(req.End)
 }
 
 func (q *Queue) scheduleOf(req *api.RepeatRequest) (*stream.Pub, error) {

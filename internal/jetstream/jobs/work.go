@@ -42,8 +42,9 @@ func (q *Queue) info(cfg *api.StreamConfig) *api.QueueInfo {
 		info.Ordered = o.InOrder()
 		info.HasRate = o.Rate.Interval > 0 || o.TenantRate.Interval > 0
 		// Without retries, a job that is put off counts for max_ack_pending. With an order, the
-		// jobs of its key wait for it.
-		info.WaitsAside = o.Retries() && !o.InOrder() && (cfg.MaxAge == 0 || cfg.MaxAge >= misfitAge)
+		// jobs of its key wait for it, which only an ordered queue promises.
+		lasts := cfg.MaxAge == 0 || cfg.MaxAge >= misfitAge
+		info.WaitsAside = o.Retries() && lasts && (!o.InOrder() || q.isOrdered())
 		info.PausesRetries = o.Retries() && o.RetryAfter[len(o.RetryAfter)-1] > 0
 	}
 	return info

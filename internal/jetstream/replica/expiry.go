@@ -59,7 +59,10 @@ func (t *expiryTimer) Schedule() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	at, now := time.Unix(0, due), t.cluster.Now()
-	if due == 0 || t.ended || at.Equal(t.next) {
+	// A due time that keeps moving on, as that of a job which is replaced, must not restart the
+	// pause.
+	isArmed := !t.next.IsZero() && at.After(t.next) && at.Sub(now) < minExpiryPause
+	if due == 0 || t.ended || at.Equal(t.next) || isArmed {
 		return
 	}
 	wait := max(at.Sub(now), minExpiryPause, t.cluster.Wait())

@@ -5,8 +5,10 @@ import (
 	"encoding/json"
 
 	"weir/internal/base"
+	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
 	"weir/internal/protocol/wire"
+	"weir/internal/state/consumer"
 	"weir/internal/state/msg"
 	"weir/internal/state/stream"
 )
@@ -156,7 +158,7 @@ func (a *applier) addJob(now int64, j *NewJob, ending uint64) stream.Published {
 	}
 	a.stored(result.Previous)
 	if replaced != 0 {
-		a.endJob(now, nil, replaced, Withdrawn)
+		a.withdrawn(replaced)
 	}
 	if j.Record != "" {
 		a.putOutgoing(Outgoing{Kind: Forget, Job: result.Seq, Pub: stream.Pub{Subject: j.Record}})
@@ -172,18 +174,33 @@ func (a *applier) addJob(now int64, j *NewJob, ending uint64) stream.Published {
 	return result
 }
 
-// replacedBy returns the job that is due and whose place another takes, or 0. One that is given up
-// stays, so that it gets its dead letter.
+// replacedBy returns the job that is due and whose place another takes, or 0.
 func (m *Machine) replacedBy(j *NewJob) uint64 {
-	worker := m.byID[j.Replaces]
-	if j.Replaces == 0 || worker == nil {
+	if j.Replaces == 0 {
 		return 0
 	}
-	seq := m.holder(0, j.Twin)
-	if _, isGivenUp := worker.DeadOf(seq); seq == 0 || isGivenUp || !m.mayEnd(worker, seq, Withdrawn) {
-		return 0
+	if seq := m.holder(0, j.Twin); seq != 0 && m.mayReplace(m.byID[j.Replaces], seq) {
+		return seq
 	}
-	return seq
+	return 0
+}
+
+// mayReplace spares a job that is given up, so that it gets its dead letter. worker may be nil.
+func (m *Machine) mayReplace(worker *consumer.Consumer, seq uint64) bool {
+	if worker == nil {
+		return false
+	}
+	_, isGivenUp := worker.DeadOf(seq)
+	return !isGivenUp && m.mayEnd(worker, seq, Withdrawn)
+}
+
+// withdraw is stream.Stream.Withdraw.
+func (m *Machine) withdraw(seq uint64, literal string) bool {
+	if m.stream.Config().Retention != api.WorkQueueRetention || !m.mayReplace(m.ownerOf(literal), seq) {
+		return false
+	}
+	m.withdrawn(seq)
+	return true
 }
 
 func (a *applier) storeFollowUp(now int64, p *stream.Pub) *apierr.Error {

@@ -175,8 +175,7 @@ func (m *Machine) mayEnd(worker *consumer.Consumer, seq uint64, how Ending) bool
 
 func (a *applier) endJob(now int64, worker *consumer.Consumer, seq uint64, how Ending) {
 	if how != Acknowledged {
-		a.deleteJob(seq)
-		a.out.Ended = append(a.out.Ended, EndedJob{Seq: seq})
+		a.withdrawn(seq)
 		return
 	}
 	a.from = consumerStream{applier: a, c: worker}
@@ -195,10 +194,16 @@ func (a *applier) deleteUntaken(seqs []uint64) (deleted uint64) {
 	return deleted
 }
 
+// withdrawn deletes a job, and wakes the requests that wait for it.
+func (m *Machine) withdrawn(seq uint64) {
+	m.deleteJob(seq)
+	m.out.Ended = append(m.out.Ended, EndedJob{Seq: seq})
+}
+
 // deleteJob tells the runners only of a message that they can have, which a schedule is not.
-func (a *applier) deleteJob(seq uint64) {
-	a.out.Trimmed = a.out.Trimmed || !a.stream.IsPlanned(seq)
-	a.stream.Moved(seq)
+func (m *Machine) deleteJob(seq uint64) {
+	m.out.Trimmed = m.out.Trimmed || !m.stream.IsPlanned(seq)
+	m.stream.Moved(seq)
 }
 
 // mayRun reports whether the log knows of a worker or a publish that may have a job.
@@ -216,7 +221,7 @@ func (a *applier) swap(now int64, swaps []Swap) (refused *apierr.Error) {
 		}
 		e := a.storeFollowUp(now, &s.Pub)
 		if e == nil {
-			a.endJob(now, nil, s.Seq, Deleted)
+			a.withdrawn(s.Seq)
 		}
 		refused = cmp.Or(refused, e)
 	}

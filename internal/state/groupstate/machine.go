@@ -82,6 +82,7 @@ func New(store stream.Store, self base.ReplicaID) (*Machine, error) {
 	m.stream, m.exists = s, ok
 	s.Interested, s.Removed, s.Purged, s.Leaving = m.wanted, m.removed, m.purged, m.leaving
 	s.Dropped, s.Unfinished = m.dropped, m.isUnfinished
+	s.Withdraw = m.withdraw
 	s.ScheduleEnded = func(by, ended string) {
 		m.out.ScheduleEnded = EndedSchedule{By: strings.Clone(by), Subject: strings.Clone(ended)}
 	}

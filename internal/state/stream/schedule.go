@@ -184,7 +184,7 @@ func (s *Stream) followSchedule(d *directives, m *msg.Message, stored bool) {
 		}
 		s.begin(sched, m.Time, m, s.SafeQueue)
 		switch {
-		case s.startsLater(m.Header, m.Time):
+		case !s.boundOf(m.Header, ScheduleStartHeader).IsZero():
 		case s.SafeChanges && len(headerValue(m.Header, ScheduleAtOnceHeader)) > 0:
 			s.replan(&firing{seq: m.Seq}, m.Time)
 		default:
@@ -205,9 +205,9 @@ func (s *Stream) followSchedule(d *directives, m *msg.Message, stored bool) {
 // that were missed since m was stored are skipped, unless the schedule fires only once.
 func (s *Stream) begin(d *scheduling, now int64, m *msg.Message, sundayLast bool) {
 	after := m.Time
-	startsLater := s.startsLater(m.Header, now)
-	if startsLater {
-		now = dueTime(s.boundOf(m.Header, ScheduleStartHeader)) - 1
+	start := s.boundOf(m.Header, ScheduleStartHeader)
+	if !start.IsZero() && dueTime(start) > now {
+		now = dueTime(start) - 1
 		after = now
 	}
 	if d.zoned() {
@@ -222,8 +222,8 @@ func (s *Stream) begin(d *scheduling, now int64, m *msg.Message, sundayLast bool
 	if !ok {
 		return
 	}
-	if startsLater && table.cron == nil && !table.once() {
-		due = time.Unix(0, now+1)
+	if !start.IsZero() && table.every > 0 {
+		due = firstOfInterval(start, time.Unix(0, now), table.every)
 	}
-	s.schedules.plan(m.Seq, dueTime(due))
+	s.schedules.plan(m.Seq, s.beforeEnd(m.Header, dueTime(due)))
 }

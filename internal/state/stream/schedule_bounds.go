@@ -9,14 +9,15 @@ import (
 
 // These headers of a schedule count with Stream.SafeChanges. The times are in RFC 3339.
 const (
-	// ScheduleStartHeader has the time before which a repeat does not run. An interval runs then.
+	// ScheduleStartHeader has the time before which a repeat does not run. An interval counts from
+	// then.
 	ScheduleStartHeader = "Weir-Schedule-Start"
 	// ScheduleEndHeader has the time after which a repeat does not run.
 	ScheduleEndHeader = "Weir-Schedule-End"
 	// ScheduleAtOnceHeader, with any value, gives a repeat a run when it is published.
 	ScheduleAtOnceHeader = "Weir-Schedule-At-Once"
-	// ScheduleAfterHeader, with any value, makes a schedule that runs once wait for as long as its
-	// target has an unfinished job.
+	// ScheduleAfterHeader, with any value, makes a schedule that runs once wait for as long as a
+	// worker may have a job on its target. It takes the place of any other job there.
 	ScheduleAfterHeader = "Weir-Schedule-After-Target"
 )
 
@@ -25,7 +26,13 @@ func (s *Stream) boundOf(header []byte, name string) time.Time {
 	if !s.SafeChanges {
 		return time.Time{}
 	}
-	t, _ := time.Parse(time.RFC3339, string(headerValue(header, name))) // zero without the header
+	return timeInHeader(header, name)
+}
+
+func timeInHeader(header []byte, name string) (t time.Time) {
+	if text := headerValue(header, name); len(text) > 0 {
+		t, _ = time.Parse(time.RFC3339, string(text)) // checkBounds has refused any other text
+	}
 	return t
 }
 
@@ -42,10 +49,26 @@ func (s *Stream) checkBounds(header []byte) *apierr.Error {
 	return nil
 }
 
-// startsLater reports whether a repeat has a start after now (Unix nanoseconds).
-func (s *Stream) startsLater(header []byte, now int64) bool {
-	start := s.boundOf(header, ScheduleStartHeader)
-	return !start.IsZero() && dueTime(start) > now
+// lateStart is how long after its start an interval may be published, and still run at its start.
+const lateStart = 5 * time.Second
+
+// firstOfInterval returns the first time from now on that is a whole number of intervals after a
+// start.
+func firstOfInterval(start, now time.Time, every time.Duration) time.Time {
+	passed := now.Sub(start)
+	if passed <= lateStart {
+		return start
+	}
+	return now.Add((every - passed%every) % every)
+}
+
+// beforeEnd returns a due time (Unix nanoseconds), or the moment after the repeat's end if that is
+// earlier. So a repeat is stored until its end, and a program that declares it again finds it.
+func (s *Stream) beforeEnd(header []byte, due int64) int64 {
+	if s.hasEndedBy(header, due) {
+		return dueTime(s.boundOf(header, ScheduleEndHeader)) + 1
+	}
+	return due
 }
 
 // hasEndedBy reports whether a repeat has no run at a time (Unix nanoseconds) because of its end.
@@ -60,7 +83,7 @@ func (s *Stream) waitForTarget(f *firing, table *cronSchedule, held, made *msg.M
 	if !s.SafeChanges || !table.once() || len(headerValue(held.Header, ScheduleAfterHeader)) == 0 {
 		return 0
 	}
-	if seq, ok := s.store.LastFor(made.Subject); !ok || !s.Unfinished(seq) {
+	if seq, ok := s.store.LastFor(made.Subject); !ok || !s.Unfinished(seq) || s.Withdraw(seq, made.Subject) {
 		return 0
 	}
 	const shortest, longest = 50 * time.Millisecond, 5 * time.Second

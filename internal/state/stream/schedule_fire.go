@@ -54,18 +54,17 @@ func (s *Stream) fire(f *firing, visit func(*msg.Message, uint64)) {
 	if !ok || planned != f.due {
 		return // ended or replaced by the message of another schedule
 	}
-	if z := s.schedules.zoned[f.seq]; z != nil {
-		switch {
-		case f.zoned == nil:
-			return
-		case f.due == 0:
-			s.replan(f, f.zoned.Due)
-			return
-		}
+	isZoned := s.schedules.zoned[f.seq] != nil
+	if isZoned && f.zoned == nil {
+		return
 	}
 	var held msg.Message
 	found := s.store.Load(f.seq, &held)
 	base.Assert(found || s.store.Err() != nil, "message %d, which holds a schedule, is not stored", f.seq)
+	if isZoned && f.due == 0 {
+		s.replan(f, s.beforeEnd(held.Header, f.zoned.Due))
+		return
+	}
 	var d directives
 	d.parse(held.Header, s.ExactHeaders)
 	table, ok := parseCron(d.schedule.pattern, s.SafeQueue)
@@ -78,8 +77,6 @@ func (s *Stream) fire(f *firing, visit func(*msg.Message, uint64)) {
 		return
 	}
 	next, more := s.nextTime(f, &table)
-	isRepeat := more
-	more = more && !s.hasEndedBy(held.Header, dueTime(next))
 	made := s.makeScheduled(&d, &held, next, more)
 	made.Time = f.now
 	if again := s.waitForTarget(f, &table, &held, &made); again != 0 {
@@ -88,12 +85,12 @@ func (s *Stream) fire(f *firing, visit func(*msg.Message, uint64)) {
 	}
 	due := int64(0)
 	if more {
-		due = dueTime(next)
+		due = s.beforeEnd(held.Header, dueTime(next))
 	}
 	// A wait for room ends with the next run at the latest, because the two runs merge.
 	retry := earlier(due, f.now+int64(roomPause))
 	out := directives{ttl: d.schedule.ttl, rollup: d.schedule.rollup}
-	skips := s.SafeQueue && isRepeat && skipsUnfinished(held.Header)
+	skips := s.SafeQueue && more && skipsUnfinished(held.Header)
 	tracksJob := skips || (more && s.isRefusingQueue())
 	if tracksJob && lastJob == 0 {
 		lastJob = s.findLastJob(held.Subject, made.Subject)
@@ -101,7 +98,6 @@ func (s *Stream) fire(f *firing, visit func(*msg.Message, uint64)) {
 	switch {
 	case skips && lastJob != 0 && s.Unfinished(lastJob):
 		s.replan(f, due)
-		s.removeUnless(more, f.seq)
 	case s.cfg.AwaitsInterest() && s.checkRoom(&d, &made) != nil:
 		s.replan(f, f.now+int64(roomPause))
 	case s.isRefusingQueue() && s.waitsForRoom(&out, &made, lastJob):
@@ -110,17 +106,12 @@ func (s *Stream) fire(f *firing, visit func(*msg.Message, uint64)) {
 		// Replan before storing the message, which may push out the schedule itself.
 		s.replan(f, due)
 		lastJob = s.storeScheduled(&out, &held, &made, visit)
-		s.removeUnless(more, f.seq)
+		if !more {
+			s.remove(f.seq, false)
+		}
 	}
 	if tracksJob && lastJob != 0 {
 		s.schedules.noteLastJob(f.seq, lastJob)
-	}
-}
-
-// removeUnless removes a schedule that has no further run.
-func (s *Stream) removeUnless(more bool, seq uint64) {
-	if !more {
-		s.remove(seq, false)
 	}
 }
 

@@ -63,12 +63,16 @@ func (z *Zoned) Next(now time.Time, zone *time.Location) ZonedNext {
 	return next
 }
 
-// RepeatOf returns the repeat in a message's headers as if it had been stored at now, so that Next
-// computes its first run from then on. It returns nil for a schedule that runs only once.
+// RepeatOf returns the repeat in a message's headers as if it had been stored at now, or at its
+// start, so that Next computes its first run from then on. It returns nil for a schedule that runs
+// only once.
 func RepeatOf(header []byte, now time.Time) *Zoned {
 	pattern := string(headerValue(header, headerSchedule))
 	if table, ok := parseCron(pattern, true); !ok || table.once() {
 		return nil
+	}
+	if start := timeInHeader(header, ScheduleStartHeader); start.After(now) {
+		now = start.Add(-time.Nanosecond)
 	}
 	return &Zoned{Zone: string(headerValue(header, ScheduleZoneHeader)), Pattern: pattern, since: now.UnixNano()}
 }

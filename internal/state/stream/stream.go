@@ -93,6 +93,9 @@ type Stream struct {
 	Interested func(literal string, seq uint64) bool
 	// Unfinished reports whether a worker has yet to finish a job. It needs SafeQueue.
 	Unfinished func(seq uint64) bool
+	// Withdraw deletes an unfinished job with a subject unless a worker may have it, and reports
+	// whether it has.
+	Withdraw func(seq uint64, literal string) bool
 	// Dropped, unless nil, is called for a published message that no consumer wants.
 	Dropped func(m *msg.Message)
 

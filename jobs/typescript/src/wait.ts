@@ -29,7 +29,7 @@ export async function wait(q: Requests, ref: string, options: WaitOptions): Prom
   checkOptions(options, { signal: "an AbortSignal" });
   const job = await awaitEnd(q, checkRef(ref), options.signal);
   if (!job) {
-    const why = "it was cleared, was not tracked, or has ended too long ago";
+    const why = "it was cleared or replaced, was not tracked, or has ended too long ago";
     throw new NoJobError(`${ref.slice(0, 200)}: the queue has no such job: ${why}`);
   }
   if (job.state === "done") return job.output;
