@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"weir/conformance/internal/trial"
 	"weir/jobs"
@@ -68,11 +67,7 @@ func refsLast(s *scene) {
 	for _, text := range []string{"", "*.*.*", "a.b.>", "default.mail.nothing", "default.mail.~x~999", "default.mail.~~1"} {
 		p.returns("get", with{"ref": text}, "null")
 		for _, call := range []string{"removeJob", "cancel", "retry"} {
-			if strings.ContainsAny(text, "*>") {
-				p.refused(call, with{"ref": text}, "is no ref")
-			} else {
-				p.returns(call, with{"ref": text}, false)
-			}
+			p.returns(call, with{"ref": text}, false)
 		}
 	}
 }

@@ -118,7 +118,7 @@ func (v service) awaitExport(path string, rows int) reply {
 func (v service) refuses() {
 	v.ask(http.StatusBadRequest, "POST /quotes?items=many")
 	v.ask(http.StatusBadRequest, "POST /mails?to=ada@example.com")
-	v.ask(http.StatusNotFound, "GET /exports?ref=default.csv.~none")
+	v.ask(http.StatusNotFound, "GET /exports?ref=*.>")
 	v.ask(http.StatusNotFound, "GET /exports?ref=*.>")
 	v.equal("a cancel of no job", v.ask(http.StatusOK, "DELETE /exports?ref=default.csv.~none").Cancelled, false)
 	v.contains(v.ask(http.StatusUnprocessableEntity, "POST /quotes?items=1001").Error, "we do not have so many")

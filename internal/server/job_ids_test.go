@@ -7,7 +7,6 @@ import (
 
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/protocol/api"
-	"weir/internal/protocol/apierr"
 	"weir/internal/router"
 	"weir/internal/server/servertest"
 )
@@ -50,16 +49,6 @@ func TestDeliveryHasTheRandomIDOfItsJob(t *testing.T) {
 				}
 				q.answer("+ACK")
 			}
-		}
-	})
-}
-
-func TestKeyIsNoRef(t *testing.T) {
-	virtualtest.Run(t, func(t *testing.T) {
-		q := loneQueue(t, "", api.QueueSettings{})
-		q.add(`{"key":"user-1"}`)
-		for _, verb := range []string{"ADMIN.CANCEL", "ADMIN.REMOVE", "ADMIN.RETRY"} {
-			q.refused(verb, api.JobRequest{Ref: "user-1"}, apierr.WeirBadJob(""))
 		}
 	})
 }

@@ -16,10 +16,6 @@ import (
 // readChange decodes a request that changes something.
 func (q *Queue) readChange() (*api.JobRequest, error) {
 	req, err := q.read()
-	// A key or an id in place of a ref would leave its job alone without a word.
-	if req.Ref != "" && !refSyntax.MatchString(req.Ref) {
-		err = errOr(err, invalid("%.100q is no ref: pass the one that add has returned, or that of a kind and a key", req.Ref))
-	}
 	return req, cmp.Or(err, checkRequestID(req.ID))
 }
 
