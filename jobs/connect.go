@@ -69,6 +69,9 @@ func isOfSocket(err error) bool {
 
 // watchSockets wraps whichever dialer the other options have chosen.
 func watchSockets(o *nats.Options) error {
+	if o.PingInterval <= 0 { // an idle server would count as silent
+		return nil
+	}
 	d := watchingDialer{o.CustomDialer, max(silentLooks, int(silentLooks*o.PingInterval/pingInterval))}
 	switch {
 	case o.CustomDialer != nil:

@@ -140,7 +140,7 @@ export class Link {
  * full, that takes the kernel 15 minutes. No public call cuts it short, or counts all bytes.
  */
 export function socketOf(nc: NatsConnection) {
-  type Socket = { destroy?: () => void; bytesRead?: number };
+  type Socket = { destroy?: () => void; bytesRead?: number; _handle?: { writeQueueSize?: number } };
   return (nc as { protocol?: { transport?: { socket?: Socket } } }).protocol?.transport?.socket;
 }
 

@@ -36,7 +36,9 @@ export async function connect(options: NodeConnectionOptions = {}): Promise<Nats
   const all = { ...settings, ...Object.fromEntries(given), waitOnFirstConnect: false };
   for (let logged: string | undefined; ;) {
     try {
-      return watched(await connectOnce({ ...all })); // it changes its options
+      const nc = await connectOnce({ ...all }); // it changes its options
+      const countsPings = options.pingInterval !== undefined || options.maxPingOut !== undefined;
+      return countsPings ? nc : watched(nc);
     } catch (error) {
       if (options.waitOnFirstConnect === false || !isUnreachable(error as Failure)) throw error;
       const { message } = error as Failure;
@@ -54,12 +56,17 @@ export async function connect(options: NodeConnectionOptions = {}): Promise<Nats
 function watched(nc: NatsConnection): NatsConnection {
   let quiet = 0;
   let last = "";
+  let unsent = 0;
   const timer = setInterval(() => {
-    const signs = `${nc.info?.server_id} ${nc.info?.client_id} ${socketOf(nc)?.bytesRead}`;
-    quiet = signs === last ? quiet + 1 : 0;
+    const socket = socketOf(nc);
+    const signs = `${nc.info?.server_id} ${nc.info?.client_id} ${socket?.bytesRead}`;
+    const left = socket?._handle?.writeQueueSize ?? 0;
+    const takesBytes = left < unsent; // the ping waits behind them
+    quiet = signs === last && !takesBytes ? quiet + 1 : 0;
     last = signs;
+    unsent = left;
     if (quiet === looksPerPing) nc.flush().catch(() => undefined); // only its bytes count
-    if (quiet === silentLooks) socketOf(nc)?.destroy?.();
+    if (quiet === silentLooks) socket?.destroy?.();
   }, 1000);
   void nc.closed().then(() => clearInterval(timer));
   return nc;
