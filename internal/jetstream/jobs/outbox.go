@@ -22,7 +22,7 @@ const (
 	maxStuck  = 16 << 20
 	maxOutbox = 16 * maxStuck
 	// sizesLast is how long the bytes for each stream are not counted again.
-	sizesLast = 100 * time.Millisecond
+	sizesLast = time.Second
 	// maxMoved and maxMovedBytes bound the entries that move to one stream together.
 	maxMoved      = 500
 	maxMovedBytes = 1 << 20
@@ -82,28 +82,27 @@ func (q *Queue) outboxSize() (size int) {
 	return size
 }
 
-// outboxSizes has the bytes of an outbox for each stream.
-type outboxSizes struct {
-	of      map[target]int
-	counted time.Duration
-}
-
+// outboxSizeFor returns the bytes in the outbox that are for one stream.
 func (q *Queue) outboxSizeFor(to target) int {
 	q.mu.Lock()
-	sizes, ok := q.sizes[q.replica]
+	sizes, isKnown := q.sizes[q.replica]
 	q.mu.Unlock()
-	if ok && q.Clock.Elapsed()-sizes.counted < sizesLast {
-		return sizes.of[to]
+	if isKnown {
+		return sizes[to]
 	}
-	sizes = outboxSizes{of: map[target]int{}}
+	sizes = map[target]int{}
 	for _, o := range q.outgoing(func(*groupstate.Outgoing) bool { return true }) {
-		sizes.of[q.taking(o.Subject)] += o.Size()
+		sizes[q.taking(o.Subject)] += o.Size()
 	}
-	sizes.counted = q.Clock.Elapsed()
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	base.Put(&q.sizes, q.replica, sizes)
-	return sizes.of[to]
+	q.Clock.AfterFunc(sizesLast, func() {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		delete(q.sizes, q.replica)
+	})
+	return sizes[to]
 }
 
 // refusals is the last reason why entries have stayed in a round, with all streams that had one.
@@ -301,7 +300,6 @@ func (s *Service) noteStuck(l lane, why error) {
 	base.Put(&s.stuck, l, why)
 	if why == nil {
 		delete(s.stuck, l)
-		delete(s.sizes, l.queue)
 	}
 	s.mu.Unlock()
 	if isNew && s.Context.Err() == nil {

@@ -43,7 +43,7 @@ type Service struct {
 	// stuck has the reason why the entries of a lane cannot move.
 	stuck map[lane]error
 	// sizes has only outboxes with more than maxStuck.
-	sizes map[*replica.Stream]outboxSizes
+	sizes map[*replica.Stream]map[target]int
 	// stuckFlows has what the last round of each watch has found.
 	stuckFlows map[*replica.Stream][]StuckParents
 }
