@@ -36,7 +36,7 @@ func TestRefusedJobOptions(t *testing.T) {
 		}
 		for name, values := range map[string]string{
 			"retry_after": "soon 5 -1s 1s,,2s 1s, 9000h", "ack_wait_after_disconnect": "1 -1s 1s,2s", "retry": "1s",
-			"rate": "200 0/s -1/s 1.5/s 5/d /s 99999999999999999999/s", "tenant_rate": "0/m 5/", "worker_in_flight": "0 -1 many",
+			"rate": "200 0/s -1/s 1.5/s 5/w /s 99999999999999999999/s", "tenant_rate": "0/m 5/", "worker_in_flight": "0 -1 many",
 			"tenant_in_flight": "0 1e3", "fair_by": "tenant subject:0 header:", "priority_by": "subject:x", "priorities": ", a,,b a,a " + tooMany,
 		} {
 			for _, value := range strings.Fields(values) {
