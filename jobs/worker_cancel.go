@@ -12,13 +12,14 @@ import (
 )
 
 const (
-	// lookEvery is how often a worker asks whether the queue still has its long jobs.
-	lookEvery = 5 * time.Second
-	mostSeqs  = 10_000 // in one such request
-	// sureFor is how long a delivery or a confirmation lets a job begin. A worker that hears the
-	// advisories needs that only because one can be lost.
-	sureFor        = 100 * time.Millisecond
-	sureForHearing = time.Second
+	// lookEvery is how often a worker asks whether the queue still has the jobs that wait in it. At
+	// each looksForLong of these looks, it also asks about those that run.
+	lookEvery    = 400 * time.Millisecond
+	looksForLong = 12
+	mostSeqs     = 10_000 // in one such request
+	// sureFor is how long a delivery or a confirmation lets a job begin, in a worker that hears no
+	// advisories.
+	sureFor = 100 * time.Millisecond
 )
 
 // wantsAdvisories reports whether the worker has a use for advisories, and gets them.
@@ -29,15 +30,11 @@ func (w *worker) wantsAdvisories() bool {
 // doubtLocked reports whether a job is due for a confirmation, and whether it has to wait for that.
 // It is due early, so that it mostly need not wait.
 func (w *worker) doubtLocked(a *attempt) (isDue, isStale bool) {
-	if a.seq == 0 {
+	if w.hears || a.seq == 0 {
 		return false, false
 	}
-	limit := sureFor
-	if w.hears {
-		limit = sureForHearing
-	}
 	age := time.Since(a.confirmed)
-	return age > limit/2, age > limit
+	return age > sureFor/2, age > sureFor
 }
 
 // mindsCancelLocked reports whether the worker would do anything about a cancel of the job.
@@ -92,20 +89,17 @@ func (w *worker) followConnection(ctx context.Context, changes <-chan nats.Statu
 func (w *worker) followCancels(ctx context.Context) {
 	ticker := time.NewTicker(lookEvery)
 	defer ticker.Stop()
-	var earlier map[*attempt]bool
-	for {
-		var long map[*attempt]bool
+	for looks := 0; ; {
+		var old oldJobs
 		select {
 		case <-ctx.Done():
 			return
 		case <-w.hinted:
 		case <-ticker.C:
-			long = earlier
-			w.mu.Lock()
-			earlier = maps.Clone(w.held)
-			w.mu.Unlock()
+			looks++
+			old = oldJobs{waiting: true, running: looks%looksForLong == 0}
 		}
-		hints := w.doubted(long)
+		hints := w.doubted(old)
 		for some := range slices.Chunk(slices.Collect(maps.Keys(hints)), mostSeqs) {
 			gone, isSilent := w.findGone(ctx, some)
 			if isSilent && w.stop.Err() == nil && !w.nc.IsClosed() { // a stop must not wait for ever
@@ -117,8 +111,11 @@ func (w *worker) followCancels(ctx context.Context) {
 	}
 }
 
+// oldJobs says which jobs a look asks about, if they have had no confirmation for lookEvery.
+type oldJobs struct{ waiting, running bool }
+
 // doubted returns the jobs to ask about, with the number of their hints.
-func (w *worker) doubted(long map[*attempt]bool) map[*attempt]int {
+func (w *worker) doubted(old oldJobs) map[*attempt]int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	hints := map[*attempt]int{}
@@ -128,7 +125,9 @@ func (w *worker) doubted(long map[*attempt]bool) map[*attempt]int {
 		isDue, _ = w.doubtLocked(w.backlog[next])
 	}
 	for a := range w.held {
-		isDoubted := a.hints > 0 || long[a] || (isDue && !a.hasBegun)
+		isLookedAt := old.running || (old.waiting && !a.hasBegun)
+		isOld := isLookedAt && time.Since(a.confirmed) > lookEvery
+		isDoubted := a.hints > 0 || isOld || (isDue && !a.hasBegun)
 		if isDoubted && w.mindsCancelLocked(a) {
 			hints[a] = a.hints
 		}

@@ -52,5 +52,6 @@ export function checkOptions<T extends object>(options: T, want: OptionTypes<NoI
 
 /** Is for a call without options, which a program might take for one with a narrower effect. */
 export function refuseOptions(options: unknown, advice: string): void {
-  if (isObject(options)) throw new TypeError(`this call has no options: ${advice}`);
+  if (isObject(options) || isText(options))
+    throw new TypeError(`this call has no options: ${advice}`);
 }

@@ -2,13 +2,14 @@ import { reasonOf } from "./reason.js";
 import { type Message, type Requests, UnknownOutcomeError } from "./requests.js";
 import type { Attempt } from "./worker_attempt.js";
 
-// This often, a worker asks whether the queue still has its long jobs.
-const lookEvery = 5000;
+// This often, a worker asks whether the queue still has the jobs that wait in it. At each
+// looksForLong of these looks, it also asks about those that run.
+const lookEvery = 400;
+const looksForLong = 12;
 const mostSeqs = 10_000; // in one such request
-// A delivery or a confirmation lets a job begin for this many milliseconds. A worker that hears the
-// advisories needs that only because one can be lost.
+// A delivery or a confirmation lets a job begin for this many milliseconds, in a worker that hears
+// no advisories.
 const sureFor = 100;
-const sureForHearing = 1000;
 
 /** What the cancels need of their worker. */
 interface Cancellable {
@@ -31,7 +32,7 @@ export class Cancels {
   /** The worker listens to the advisories. */
   private readonly hears: boolean;
   private readonly stops: (() => void)[];
-  private earlier = new Set<Attempt>();
+  private looks = 0;
   /** The jobs to ask about although they have no hint. */
   private readonly due = new Set<Attempt>();
   private asking?: Message;
@@ -44,11 +45,7 @@ export class Cancels {
     private readonly worker: Cancellable,
     mayListen: boolean,
   ) {
-    const timer = setInterval(() => {
-      for (const a of this.earlier) this.due.add(a);
-      this.earlier = new Set(worker.held);
-      void this.run();
-    }, lookEvery);
+    const timer = setInterval(() => this.look(), lookEvery);
     const stopWatching = q.link.watch((status) => {
       if (!status) clearInterval(timer);
       // The advisories between these two are lost.
@@ -67,19 +64,27 @@ export class Cancels {
    */
   allows(next: Attempt, backlog: Attempt[], now: number): boolean {
     const age = now - next.confirmed;
-    const limit = this.hears ? sureForHearing : sureFor;
-    if (age <= limit / 2 || next.job.seq === 0) return true;
+    if (this.hears || age <= sureFor / 2 || next.job.seq === 0) return true;
     if (!this.asking) {
       for (const a of backlog) this.due.add(a);
       void this.run();
     }
-    return age <= limit;
+    return age <= sureFor;
   }
 
   stop(): void {
     this.isStopped = true;
     if (this.asking) this.asking.isOver = true;
     this.stops.forEach((stop) => stop());
+  }
+
+  private look(): void {
+    const takesRunning = ++this.looks % looksForLong === 0;
+    const old = performance.now() - lookEvery;
+    for (const a of this.worker.held) {
+      if (a.confirmed < old && (takesRunning || a.began === undefined)) this.due.add(a);
+    }
+    void this.run();
   }
 
   /** Says whether the worker would do anything about a cancel of the job. */
