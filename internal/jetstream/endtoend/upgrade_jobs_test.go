@@ -17,8 +17,8 @@ const (
 	upgradeJobs = "\n{\"key\":\"ended\"}\n1\n{\"key\":\"waits\"}\n2\n"
 )
 
-// addDecidedJobs adds a queue with the state of format 11: requests that it remembers, and a result
-// in its outbox.
+// addDecidedJobs adds a queue with the state of format 11: requests that it remembers, a result in
+// its outbox, totals and a flow.
 func addDecidedJobs(r *servertest.APICluster) {
 	r.Stream("UPGRADEOUT", 3, func(c *api.StreamConfig) { c.MaxMsgs, c.Discard = 1, api.DiscardNew })
 	r.Publish("UPGRADEOUT.full", 1)
@@ -34,6 +34,7 @@ func addDecidedJobs(r *servertest.APICluster) {
 	if err != nil {
 		r.T.Fatal(err)
 	}
+	r.Must(r.App, "JOB.USE.FLOW."+upgradeQueue, `{"id":"the-id-of-the-flow","job":{"kind":"sum","data":4,"children":[{"kind":"part","data":5}]}}`)
 }
 
 // checkDecidedJobs checks the queue of addDecidedJobs. Stores before format 11 have none.
@@ -48,11 +49,16 @@ func checkDecidedJobs(r *servertest.APICluster) {
 		{upgradeAdd, "the-first-bundle-id" + upgradeJobs, `"seq":1`},
 		{"JOB.READ.GET." + upgradeQueue, `{"ref":"acme.mail.ended"}`, `"output":"kept"`},
 		{upgradeAdd, "another-bundle-id" + upgradeJobs, `"duplicate":true`},
+		{"JOB.READ.COUNT." + upgradeQueue, "", `"waiting_for_children":1,"total_done":1`},
+		{"JOB.ADMIN.CANCEL." + upgradeQueue, `{"id":"the-id-of-the-cancel","ref":"default.part.~the-id-of-the-flow1"}`, `"changed":1`},
 	} {
 		if got := r.Must(r.App, c.request, c.body).Raw; !strings.Contains(string(got), c.want) {
 			r.T.Errorf("%s gets %s, want %s", c.request, got, c.want)
 		}
 	}
+	r.Until("the parent is due", func() bool {
+		return bytes.Contains(r.Must(r.App, "JOB.READ.GET."+upgradeQueue, `{"ref":"default.sum.~the-id-of-the-flow0"}`).Raw, []byte(`"state":"waiting"`))
+	})
 	r.Must(r.App, "STREAM.PURGE.UPGRADEOUT", nil)
 	r.Until("the result has left the outbox", func() bool { return r.Info("UPGRADEOUT").State.LastSeq == 2 })
 }
