@@ -7,6 +7,7 @@ import (
 	"iter"
 	"slices"
 	"sort"
+	"strings"
 	"sync"
 	"time"
 
@@ -120,7 +121,14 @@ func (x *letterIndex) add(m *msg.Message, n names) {
 		x.others = append(x.others, m.Seq)
 		return
 	}
-	r := n.refOf(from.Subject, m.Header, from.Seq)
+	// Most subjects end with the job's id, which saves reading the headers again. If the headers
+	// had another id, the job's ref would have its sequence, and be found by that.
+	tenant, kind, last := split(from.Subject, n.Layout.Jobs)
+	id, hasID := strings.CutPrefix(last, "~")
+	r := ref{tenant: tenant, kind: kind, id: id}
+	if !hasID || !isEscaped(tenant) || !isEscaped(kind) {
+		r = n.refOf(from.Subject, m.Header, from.Seq)
+	}
 	x.own = append(x.own, indexed{m.Seq, from.Seq, hashOf(r.tenant), hashOf(r.kind), hashOf(r.key), hashOf(r.id)})
 }
 
