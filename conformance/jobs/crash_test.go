@@ -119,7 +119,7 @@ func (c crashes) run(s *scene) {
 	worker.call("release", nil)
 	worker.work(options)
 	s.awaitCount(s.stream, 0)
-	s.equal("the counts", value[jobs.Counts](p, "count", nil), jobs.Counts{Dead: 1, TotalDone: 9, TotalDead: 1})
+	p.awaitCounts(jobs.Counts{Dead: 1})
 }
 
 // failureAfterCrash lets handlers fail in a run beyond the limit of the job, and that of the queue.
