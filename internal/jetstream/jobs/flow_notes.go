@@ -119,8 +119,12 @@ func (n names) slot(link string, parent ref, id string, child note) stream.Pub {
 }
 
 // parkedSeq returns the sequence of a child's slot or note, or 0.
-func (q *Queue) parkedSeq(which, id, parent string) (uint64, error) {
-	seq, _, err := q.replica.Store().Reader().LastMatching(subject.NewFilter(q.noteSubject(which, id, parent)), math.MaxUint64)
+func (q *Queue) parkedSeq(which, id, parent string) (seq uint64, err error) {
+	filter := subject.NewFilter(q.noteSubject(which, id, parent))
+	err = q.replica.Store().Reader().AllLast(filter, math.MaxUint64, func(_ string, last uint64) bool {
+		seq = last
+		return false
+	})
 	return seq, err
 }
 
