@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -22,6 +23,9 @@ type schedules struct {
 	store  *ApplyStore
 	active bool  // there is at least one schedule
 	next   int64 // the earliest due time, in Unix nanoseconds
+	// nextSeq is at most the lowest sequence that is due at next. The search for the next time
+	// begins there, and so does not pass each deleted key again if many schedules have one time.
+	nextSeq uint64
 	// shrank means that next may be too early until the end of the entry. One entry may end many
 	// schedules, so next is recomputed only once.
 	shrank bool
@@ -100,8 +104,11 @@ func zonedKey(dst []byte, seq uint64) []byte { return appendUint64(append(dst[:0
 // plan sets the due time (Unix nanoseconds) of a message's schedule. 0 means that the next Expire
 // supplies the time.
 func (p *schedules) plan(seq uint64, due int64) {
-	if !p.active || due < p.next {
-		p.active, p.next = true, due
+	isFirst := due < p.next || (due == p.next && seq < p.nextSeq)
+	if !p.active || isFirst {
+		p.active = true
+		p.next = due
+		p.nextSeq = seq
 	}
 	p.keyBuf = timedKey(p.keyBuf, keyPlan, due, seq)
 	p.store.Set(p.keyBuf, nil)
@@ -224,7 +231,7 @@ func (p *schedules) load() error {
 		return nil
 	})
 	if err == nil {
-		p.findNext(0)
+		p.findNext(timed{})
 	}
 	for seq, z := range p.zoned {
 		if err == nil {
@@ -234,10 +241,13 @@ func (p *schedules) load() error {
 	return err
 }
 
-// findNext finds the earliest due time. No schedule may be due before from (Unix nanoseconds).
-func (p *schedules) findNext(from int64) {
+// findNext finds the earliest due time. No schedule may come before from.
+func (p *schedules) findNext(from timed) {
+	first := append(listFrom(p.store, keyPlan, from, math.MaxInt64, 1), timed{})
 	p.shrank = false
-	p.next, p.active = nextDue(p.store, keyPlan, from)
+	p.active = len(first) > 1
+	p.next = first[0].at
+	p.nextSeq = first[0].seq
 }
 
 // IsPlanned reports whether a message is a schedule that is yet to fire. Only Apply may call it.

@@ -235,7 +235,7 @@ func (s *Stream) Flush() {
 	s.fast.flush(s.store)
 	s.ttls.flush()
 	if s.schedules.shrank {
-		s.schedules.findNext(s.schedules.next)
+		s.schedules.findNext(timed{s.schedules.next, s.schedules.nextSeq})
 	}
 	s.ids.flush()
 }

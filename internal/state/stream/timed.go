@@ -19,9 +19,14 @@ func timedKey(dst []byte, kind byte, at int64, seq uint64) []byte {
 }
 
 // listDue returns at most most keys of a kind with a time between from and upTo, earliest first.
-func listDue(store *ApplyStore, kind byte, from, upTo int64, most int) (list []timed) {
-	bad, begin := false, timedKey(nil, kind, from, 0)
-	if from == 0 {
+func listDue(store *ApplyStore, kind byte, from, upTo int64, most int) []timed {
+	return listFrom(store, kind, timed{at: from}, upTo, most)
+}
+
+// listFrom is listDue from a key on.
+func listFrom(store *ApplyStore, kind byte, from timed, upTo int64, most int) (list []timed) {
+	bad, begin := false, timedKey(nil, kind, from.at, from.seq)
+	if from.at == 0 {
 		begin = begin[:1] // a damaged key may be shorter
 	}
 	store.Fail(store.ScanKeysFrom([]byte{kind}, begin, func(key, _ []byte) bool {
