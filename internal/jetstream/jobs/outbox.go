@@ -10,6 +10,7 @@ import (
 	"weir/internal/base"
 	"weir/internal/jetstream/ackpublish"
 	"weir/internal/jetstream/replica"
+	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
 	"weir/internal/state/consumer"
 	"weir/internal/state/groupstate"
@@ -25,6 +26,7 @@ const (
 	sizesLast = time.Second
 	// maxMoved and maxMovedBytes bound the entries that move to one stream together.
 	maxMoved      = 500
+	maxRecords    = 4000 // in place of maxMoved, because records share their entries in the logs
 	maxMovedBytes = 1 << 20
 	// refusedPause is how long a stream that has refused entries gets no others.
 	refusedPause = 250 * time.Millisecond
@@ -91,8 +93,9 @@ func (q *Queue) outboxSizeFor(to target) int {
 		return sizes[to]
 	}
 	sizes = map[target]int{}
+	find := q.targetFinder(q.account)
 	for _, o := range q.outgoing(func(*groupstate.Outgoing) bool { return true }) {
-		sizes[q.taking(o.Subject)] += o.Size()
+		sizes[find(o.Subject)] += o.Size()
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -193,6 +196,24 @@ func (s *Service) move(l lane) {
 	}
 }
 
+// targetFinder returns a function that finds the stream for each of many subjects. It tries the
+// last one first, which is right because the subjects of an account's streams do not overlap.
+func (s *Service) targetFinder(account string) func(literal string) target {
+	var last target
+	var cfg *api.StreamConfig
+	return func(literal string) target {
+		if cfg != nil && takes(cfg, literal) {
+			return last
+		}
+		last.group, last.name = s.Node.Meta().FindTaking(account, literal)
+		cfg = nil
+		if a := s.Node.Meta().AssignmentByGroup(last.group); a != nil {
+			cfg = a.Config
+		}
+		return last
+	}
+}
+
 // moveRound moves the first entries for each stream, and returns the last reason why one has
 // stayed.
 func (s *Service) moveRound(l lane, entries []*groupstate.Outgoing) (moved int, failed error) {
@@ -201,13 +222,17 @@ func (s *Service) moveRound(l lane, entries []*groupstate.Outgoing) (moved int, 
 		bytes   int
 	}
 	loads := map[target]*load{}
+	most := maxMoved
+	if l.kind == recordLane {
+		most = maxRecords
+	}
+	find := s.targetFinder(l.queue.Account())
 	for _, o := range entries {
-		var to target
-		to.group, to.name = s.Node.Meta().FindTaking(l.queue.Account(), o.Subject)
+		to := find(o.Subject)
 		if loads[to] == nil {
 			loads[to] = new(load)
 		}
-		if x := loads[to]; len(x.entries) < maxMoved && x.bytes < maxMovedBytes {
+		if x := loads[to]; len(x.entries) < most && x.bytes < maxMovedBytes {
 			x.entries = append(x.entries, o)
 			x.bytes += o.Size()
 		}
