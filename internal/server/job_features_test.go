@@ -333,6 +333,18 @@ func TestStartAndEndOfARepeat(t *testing.T) {
 	})
 }
 
+func TestLaterEndAddsNoRun(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		q := loneQueue(t, "", slowRetries)
+		for _, left := range []time.Duration{time.Minute, 24 * time.Hour} {
+			times := api.RepeatTimes{Name: "n", Every: 3_600_000, End: time.Now().Add(left)}
+			q.send("USE.REPEAT", ".acme.send", base.JSON(api.RepeatRequest{ID: router.NewID(), RepeatTimes: times, Data: []byte("1")}))
+		}
+		q.counts(api.QueueCounts{Repeats: 1})
+		q.expectNext(2*time.Minute, "")
+	})
+}
+
 func TestLateStartIsNoWrongClock(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		q := loneQueue(t, "", slowRetries)
