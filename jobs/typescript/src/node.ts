@@ -24,7 +24,7 @@ const types = Object.fromEntries(names.map((name) => [name, "anything"]));
 
 /**
  * Connects as the stock client does, with the settings that jobs need: the connection leaves a
- * silent server within 20 seconds, and never stops reconnecting. The options override those.
+ * silent server within 20 seconds, and never stops reconnecting. Options can change the latter.
  *
  * While no server can be reached, it logs why and waits, unless waitOnFirstConnect is false.
  * It fails at once for other errors, such as a wrong password.
@@ -36,9 +36,7 @@ export async function connect(options: NodeConnectionOptions = {}): Promise<Nats
   const all = { ...settings, ...Object.fromEntries(given), waitOnFirstConnect: false };
   for (let logged: string | undefined; ;) {
     try {
-      const nc = await connectOnce({ ...all }); // it changes its options
-      const countsPings = options.pingInterval !== undefined || options.maxPingOut !== undefined;
-      return countsPings ? nc : watched(nc);
+      return watched(await connectOnce({ ...all })); // it changes its options
     } catch (error) {
       if (options.waitOnFirstConnect === false || !isUnreachable(error as Failure)) throw error;
       const { message } = error as Failure;
