@@ -108,9 +108,6 @@ func (l line) AllRates() string {
 // AllFigures is Figures with AllRates.
 func (l line) AllFigures() string { return l.AllRates() + strings.TrimPrefix(l.Figures(), l.Rates()) }
 
-// AllWaits is Waits for a table with the columns of AllRates.
-func (l line) AllWaits() string { return strings.Replace(l.Waits(), " | ", " |  | ", 1) }
-
 // Waits returns two cells of a table: the longest waits with nats-server and Weir.
 func (l line) Waits() string {
 	return fmt.Sprintf("%.2f s | %.2f s", l.peer.longest/1e6, l.weir.longest/1e6)

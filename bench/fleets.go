@@ -29,7 +29,7 @@ var fleets = []fleet{
 	{"edges", 100, (*fleetTrial).edges},
 }
 
-// runFleets is `bench fleets`: it prints a table of docs/reference/sizing.md. It needs Linux.
+// runFleets is `bench fleets`: it prints a table of measurements.md. It needs Linux.
 func runFleets(ctx context.Context) error {
 	var o options
 	flags := flag.NewFlagSet("bench fleets", flag.ExitOnError)

@@ -33,16 +33,11 @@ type page struct {
 	Consumers             string // how many the row "create" creates
 
 	Publishing, Others lines
-	Three, One         lines  // the cells of `bench consuming`
-	Latency            string // the section that `bench latency` has written
-	Lines              string // the same of `bench lines`
-	Queues             string // the same of `bench queues`
-	Idle               string // the same of `bench idle`
-	Events             string // the same of `bench store -events`
+	Three, One         lines // the cells of `bench consuming`
 }
 
-// runPage is `bench page`: it takes the figures of performance.md in one run, and writes that
-// page and the table in README.md.
+// runPage is `bench page`: it takes the common figures of performance.md in one run, and writes
+// their sections and the table in README.md.
 func runPage(ctx context.Context) error {
 	o := consuming{options: new(options), cells: cells(), size: 128}
 	flags := flag.NewFlagSet("bench page", flag.ExitOnError)
@@ -56,13 +51,8 @@ func runPage(ctx context.Context) error {
 	if flags.NArg() > 0 || o.scale <= 0 || o.rounds < 1 {
 		return errors.New("wrong usage; see -h")
 	}
-	readmeFile := filepath.Join(*root, "README.md")
-	readme, err := os.ReadFile(readmeFile)
-	if err != nil {
+	if err := writeReadme(*root); err != nil { // so that a wrong root does not cost the run
 		return err
-	}
-	if !readmeTable.Match(readme) {
-		return fmt.Errorf("%s has no table of figures", readmeFile)
 	}
 	cleanUp, err := o.prepare(ctx)
 	if err != nil {
@@ -73,44 +63,58 @@ func runPage(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	before, err := os.ReadFile(pageFile(*root))
-	if err != nil {
-		return err
-	}
-	p.Latency = strings.TrimSuffix(latencySection.FindString(string(before)), "## ")
-	p.Lines = strings.TrimSuffix(linesSection.FindString(string(before)), "## ")
-	p.Queues = strings.TrimSuffix(queuesSection.FindString(string(before)), "## ")
-	p.Idle = strings.TrimSuffix(idleSection.FindString(string(before)), "## ")
-	p.Events = strings.TrimSuffix(eventsSection.FindString(string(before)), "## ")
-	text, table, err := p.render()
-	if err != nil {
-		return err
-	}
-	return errors.Join(os.WriteFile(pageFile(*root), text, 0o644), replaceReadmeTable(*root, readmeTable, table))
+	return p.write(*root)
 }
 
-// replaceReadmeTable reads the README anew, because it may have been edited during the run.
-func replaceReadmeTable(root string, old *regexp.Regexp, table []byte) error {
-	name := filepath.Join(root, "README.md")
-	readme, err := os.ReadFile(name)
+// write replaces the page's head and the sections of this run. Those of other commands stay.
+func (p *page) write(root string) error {
+	var text strings.Builder
+	if err := pageTemplate.Execute(&text, p); err != nil {
+		return err
+	}
+	before, err := os.ReadFile(pageFile(root))
 	if err != nil {
 		return err
 	}
-	if !old.Match(readme) {
-		return fmt.Errorf("%s has no place for this table:\n%s", name, table)
+	sections := strings.Split(string(before), sectionMark)
+	for _, section := range strings.Split(text.String(), sectionMark) {
+		i := indexOfSection(sections, titleOf(section))
+		if i < 0 {
+			return fmt.Errorf("the page has no place for these figures:\n%s", &text)
+		}
+		sections[i] = section
 	}
-	return os.WriteFile(name, old.ReplaceAllLiteral(readme, table), 0o644)
+	if err := os.WriteFile(pageFile(root), []byte(strings.Join(sections, sectionMark)), 0o644); err != nil {
+		return err
+	}
+	return writeReadme(root)
+}
+
+const sectionMark = "\n## "
+
+func titleOf(section string) string {
+	title, _, _ := strings.Cut(strings.TrimPrefix(section, "## "), "\n")
+	return title
+}
+
+func indexOfSection(sections []string, title string) int {
+	return slices.IndexFunc(sections, func(section string) bool { return titleOf(section) == title })
 }
 
 func pageFile(root string) string { return filepath.Join(root, "docs", "reference", "performance.md") }
 
-// writeSection is replaceSection for the output of a template.
+// writeSection is replaceSection for the output of a template. It also writes the README's table,
+// if that quotes the section.
 func writeSection(root string, old *regexp.Regexp, name string, figures any) error {
 	var section bytes.Buffer
 	if err := pageTemplate.ExecuteTemplate(&section, name, figures); err != nil {
 		return err
 	}
-	return replaceSection(root, old, section.Bytes())
+	title := titleOf(section.String())
+	if err := replaceSection(root, old, section.Bytes()); err != nil || root == "" || !isQuoted(title) {
+		return err
+	}
+	return writeReadme(root)
 }
 
 // replaceSection replaces a section of the page, or prints it if root is empty. old also matches
@@ -129,66 +133,6 @@ func replaceSection(root string, old *regexp.Regexp, section []byte) error {
 		return os.WriteFile(pageFile(root), slices.Concat(text[:last], section, []byte("\n"), text[last:]), 0o644)
 	}
 	return os.WriteFile(pageFile(root), old.ReplaceAllLiteral(text, append(section, "\n## "...)), 0o644)
-}
-
-var readmeTable = regexp.MustCompile(`(?m)^\| three servers on one machine.*\n(\|.*\n)+`)
-
-// latencyPair matches a case in the section on latency: its title, and both programs' waits.
-var latencyPair = regexp.MustCompile(`\| (.+) \| nats-server((?: \| [\d.]+){4}) .*\n\| \| Weir((?: \| [\d.]+){4}) `)
-
-// WorstWait returns the README's row for the wait in the section on latency that has the worst
-// ratio for Weir.
-func (p *page) WorstWait() (row string, err error) {
-	const cells = " | %f | %f | %f | %f"
-	worst := 0.0
-	for _, m := range latencyPair.FindAllStringSubmatch(p.Latency, -1) {
-		var peer, weir [4]float64
-		_, err := fmt.Sscanf(m[2]+m[3], cells+cells, &peer[0], &peer[1], &peer[2], &peer[3], &weir[0], &weir[1], &weir[2], &weir[3])
-		if err != nil {
-			return "", err
-		}
-		for i, what := range []string{"median ack", "99 % of acks", "median delivery", "99 % of deliveries"} {
-			if ratio := weir[i] / peer[i]; ratio > worst {
-				worst, row = ratio, fmt.Sprintf("%s, %s | %.1f ms |  | %.1f ms", what, m[1], peer[i], weir[i])
-			}
-		}
-	}
-	return row, nil
-}
-
-// restartFigures matches the size of the large stream, and both programs' times to restart.
-var restartFigures = regexp.MustCompile(`(?s)a stream of (\S+) messages.*\| ` + restartRow + ` \| (\S+ s) \| (\S+ s) \|`)
-
-// Restart returns the README's row for the restart of a large stream.
-func (p *page) Restart() (string, error) {
-	m := restartFigures.FindStringSubmatch(p.Events)
-	if m == nil {
-		return "", errors.New("the page lacks the restart of a large stream")
-	}
-	return fmt.Sprintf("one server with %s messages: %s | %s |  | %s", m[1], restartRow, m[2], m[3]), nil
-}
-
-// WorstRate returns the row or cell with the lowest ratio.
-func (p *page) WorstRate() line {
-	alone := p.One.Worst()
-	alone.Title = "one server, " + alone.Title
-	return slices.Concat(p.Publishing, p.Three, lines{alone}).Worst()
-}
-
-// BestRate returns the row or cell with the highest ratio.
-func (p *page) BestRate() (line, error) {
-	create, err := p.Others.Named("create")
-	create.Title = "replicated consumers created"
-	alone := slices.MaxFunc(p.One, byRatio)
-	alone.Title = "one server, " + alone.Title
-	return slices.MaxFunc(slices.Concat(p.Publishing, p.Three, lines{alone, create}), byRatio), err
-}
-
-// render returns the page, and the table for the README.
-func (p *page) render() (text, table []byte, err error) {
-	var whole, readme bytes.Buffer
-	err = errors.Join(pageTemplate.Execute(&whole, p), pageTemplate.ExecuteTemplate(&readme, "readme", p))
-	return whole.Bytes(), readme.Bytes(), err
 }
 
 // The rounds of each published figure, and the lengths of the page's rows.

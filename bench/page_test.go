@@ -5,12 +5,44 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 )
+
+func readPage(t *testing.T, name string) string {
+	t.Helper()
+	text, err := os.ReadFile(name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// copyPages returns a directory with copies of the README and of performance.md.
+func copyPages(t *testing.T) (root string) {
+	t.Helper()
+	root = t.TempDir()
+	if err := os.MkdirAll(filepath.Dir(pageFile(root)), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	for to, from := range map[string]string{filepath.Join(root, "README.md"): "../README.md", pageFile(root): pageFile("..")} {
+		if err := os.WriteFile(to, []byte(readPage(t, from)), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return root
+}
+
+func expectTexts(t *testing.T, name string, wants ...string) {
+	t.Helper()
+	text := readPage(t, name)
+	for _, want := range wants {
+		if !strings.Contains(text, want) {
+			t.Errorf("%s lacks %q:\n%s", filepath.Base(name), want, text)
+		}
+	}
+}
 
 // TestPageRenders runs the template on made-up figures, so that a mistake in it does not show only
 // at the end of a long run.
@@ -30,54 +62,24 @@ func TestPageRenders(t *testing.T) {
 	}
 	p.One = slices.Clone(p.Three)
 	p.Three[0].weir.rate, p.One[0].weir.rate = 1e9, 200 // this cell is not a common one
-	before, err := os.ReadFile(pageFile(".."))
-	if err != nil {
+	root := copyPages(t)
+	if err := p.write(root); err != nil {
 		t.Fatal(err)
 	}
-	p.Latency = strings.TrimSuffix(latencySection.FindString(string(before)), "## ")
-	p.Events = strings.TrimSuffix(eventsSection.FindString(string(before)), "## ")
-	text, table, err := p.render()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, want := range []string{"| `Fetch` of 10 | 1,000 | 2,500 | 2.50 | 1,000 | 2,500 | 2.50 |\n", "the median ratio** | 1,000 | 2,500 | 2.50 |", "silent | 5.00 s | 0.30 s |\n",
-		"| 1,000 | 200 | 0.20 |\n", "window 500 | 1,000 | 300 | 2,500 | 2.50 | 20.0 | 8.0 |\n"} {
-		if !strings.Contains(string(text), want) {
-			t.Errorf("the page lacks %q:\n%s", want, text)
-		}
-	}
-	for _, want := range []string{"worst rate: one server, " + p.One[0].Title + ", per second | 1,000 | 300 | 200 |\n",
-		"46 workloads of consumers and buckets: " + p.Three.Median().Title + ", per second | 1,000 | 300 | 2,500 |\n",
-		"best rate: " + p.Three[0].Title + ", per second | 1,000 | 300 | 1,000,000,000 |\n"} {
-		if !strings.Contains(string(table), want) {
-			t.Errorf("the README's table lacks %q:\n%s", want, table)
-		}
-	}
-	readme, err := os.ReadFile("../README.md")
-	if want, err := p.WorstWait(); !strings.Contains(string(readme), "cloud disk: "+want+" |\n") || !strings.Contains(want, " ms") {
-		t.Errorf("the README does not quote the section on latency: %q, %v", want, err)
-	}
-	if want, err := p.Restart(); err != nil || !strings.Contains(string(readme), "| "+want+" |\n") {
-		t.Errorf("the README does not quote the restart of a large stream: %q, %v", want, err)
-	}
-	if err != nil || !readmeTable.Match(readme) || string(readmeTable.Find(table)) != string(table) {
-		t.Errorf("the README's table cannot be replaced by this one, and then again: %v\n%s", err, table)
-	}
-}
+	expectTexts(t, pageFile(root), "| `Fetch` of 10 | 1,000 | 2,500 | 2.50 | 1,000 | 2,500 | 2.50 |\n", "the median ratio** | 1,000 | 2,500 | 2.50 |",
+		"silent | 5.00 s | 0.30 s |\n", "| 1,000 | 200 | 0.20 |\n", "window 500 | 1,000 | 300 | 2,500 | 2.50 | 20.0 | 8.0 |\n")
+	expectTexts(t, filepath.Join(root, "README.md"), "500 at once | 2,500 | 300 |", "created a second | 2,500 | 1,000 |", "fails | 0.30 s | 5.00 s |")
 
-func TestWorstWaitIsThatOfTheMedians(t *testing.T) {
-	usual, outlier := latencies{ack: [2]float64{2, 20}, delivery: [2]float64{3, 30}}, latencies{ack: [2]float64{900, 900}}
-	slow := latencies{ack: [2]float64{4, 20}, delivery: [2]float64{3, 90}}
-	var section strings.Builder
-	if err := pageTemplate.ExecuteTemplate(&section, "latency", latencyFigures{Cases: []*latencyCase{
-		{Title: "calm", rounds: [2][]latencies{{usual, usual, usual}, {usual, outlier, usual}}},
-		{Title: "busy", rounds: [2][]latencies{{outlier, usual, usual}, {slow, slow, usual}}},
-	}}); err != nil {
-		t.Fatal(err)
+	before := strings.Split(readPage(t, pageFile("..")), sectionMark)
+	after := strings.Split(readPage(t, pageFile(root)), sectionMark)
+	if len(after) != len(before) {
+		t.Fatalf("the page had %d sections, and has %d", len(before), len(after))
 	}
-	p := page{Latency: section.String()}
-	if got, err := p.WorstWait(); got != "99 % of deliveries, busy | 30.0 ms |  | 90.0 ms" {
-		t.Errorf("got %q, %v", got, err)
+	measuredHere := []string{"# Performance", "Publishing", "Consuming", "Failures and many consumers"}
+	for i, section := range before {
+		if !slices.Contains(measuredHere, titleOf(section)) && after[i] != section {
+			t.Errorf("the section %q has changed:\n%s", titleOf(section), after[i])
+		}
 	}
 }
 
@@ -93,89 +95,60 @@ func TestMedianCell(t *testing.T) {
 	}
 }
 
-func TestReadmeQuotesTheQueues(t *testing.T) {
-	readme, readmeErr := os.ReadFile("../README.md")
-	page, pageErr := os.ReadFile(pageFile(".."))
-	if err := errors.Join(readmeErr, pageErr); err != nil {
+func TestReadmeQuotesThePage(t *testing.T) {
+	want, err := quotePage(readPage(t, pageFile("..")))
+	if got := readmeTable.FindString(readPage(t, "../README.md")); err != nil || got != want {
+		t.Errorf("the README's table should be this one: %v\n%s", err, want)
+	}
+}
+
+func TestReadmeQuotesTheMedianAck(t *testing.T) {
+	root := copyPages(t)
+	usual := latencies{ack: [2]float64{2, 20}, delivery: [2]float64{3, 30}}
+	slow := latencies{ack: [2]float64{4, 20}, delivery: [2]float64{5, 90}}
+	outlier := latencies{ack: [2]float64{900, 900}}
+	figures := latencyFigures{Cases: []*latencyCase{{Title: "1 stream", rounds: [2][]latencies{{usual, outlier, usual}, {slow, slow, usual}}}}}
+	if err := writeSection(root, latencySection, "latency", figures); err != nil {
 		t.Fatal(err)
 	}
-	rows := slices.Collect(strings.Lines(string(queuesTable.Find(readme))))
-	if len(rows) != 2+len(readmeQueueRows) {
-		t.Errorf("want a head and %d rows, got %q", len(readmeQueueRows), rows)
-	}
-	section := string(queuesSection.Find(page))
-	withoutLabel := strings.NewReplacer(bestRate, "", worstRate, "")
-	for _, row := range rows {
-		if !strings.Contains(section, withoutLabel.Replace(row)) {
-			t.Errorf("the page lacks %q", row)
-		}
-	}
-	rates := regexp.MustCompile(`(?m)^\| (?:added|run) a second.*\n`).FindAllString(section, -1)
-	slices.SortFunc(rates, func(a, b string) int { return cmp.Compare(queueRatio(t, a), queueRatio(t, b)) })
-	for label, row := range map[string]string{worstRate: rates[0], bestRate: rates[len(rates)-1]} {
-		if !slices.Contains(rows, "| "+label+strings.TrimPrefix(row, "| ")) {
-			t.Errorf("readmeQueueRows and the README need the label %q for %q", label, row)
-		}
-	}
+	expectTexts(t, filepath.Join(root, "README.md"), "cloud disk | 4.0 ms | 2.0 ms |")
 }
 
-// queueRatio divides the rate in Weir's first column by that of the fastest other system.
-func queueRatio(t *testing.T, row string) float64 {
-	t.Helper()
-	const weirColumns = 2
-	var rates []float64
-	for _, cell := range strings.Split(strings.Trim(row, "| \n"), " | ")[1:] {
-		rate, err := strconv.ParseFloat(strings.ReplaceAll(cell, ",", ""), 64)
-		if err != nil {
-			t.Fatal(err)
-		}
-		rates = append(rates, rate)
-	}
-	return rates[0] / slices.Max(rates[weirColumns:])
-}
-
-// TestJobSectionsAreReplaced writes made-up figures twice into a copy of the two pages.
+// TestJobSectionsAreReplaced writes made-up figures twice into a copy of the two pages. The README
+// must quote the declared queue, beside the fastest peer that syncs.
 func TestJobSectionsAreReplaced(t *testing.T) {
-	root := t.TempDir()
-	readme, page := filepath.Join(root, "README.md"), pageFile(root)
-	if err := os.MkdirAll(filepath.Dir(page), 0o755); err != nil {
-		t.Fatal(err)
-	}
-	read := func(name string) string {
-		text, err := os.ReadFile(name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return string(text)
-	}
-	for to, from := range map[string]string{readme: "../README.md", page: pageFile("..")} {
-		if err := os.WriteFile(to, []byte(read(from)), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
+	root := copyPages(t)
+	readme := filepath.Join(root, "README.md")
 	for _, figure := range []string{"first", "second"} {
-		queues := queueFigures{Table: []string{queuesCorner + " Weir |", "|---|---:|"}}
+		rates := map[string]string{"Weir": "9,000", declaredQueue: figure + " figure", "BullMQ, as usual": "8,000", "RabbitMQ, quorum queue": "7,000"}
+		head, syncs, cells := queuesCorner, "| syncs a job |", ""
+		for _, s := range queueSystems() {
+			head += " " + s.name + " |"
+			syncs += " " + s.syncs + " |"
+			cells += " " + cmp.Or(rates[s.name], "800") + " |"
+		}
+		queues := queueFigures{Table: []string{head, "|---|---:|", syncs}}
 		for _, row := range queueRows {
-			queues.Table = append(queues.Table, "| "+row.title+" | "+figure+" figure |")
+			queues.Table = append(queues.Table, "| "+row.title+" |"+cells)
 		}
 		idle := idleFigures{Table: []string{"| the queues alone | " + figure + " share |"}}
-		if err := errors.Join(queues.write(root), writeSection(root, idleSection, "idle", idle)); err != nil {
+		if err := errors.Join(writeSection(root, queuesSection, "queues", queues), writeSection(root, idleSection, "idle", idle)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for name, counts := range map[string]map[string]int{
-		readme: {"first figure": 0, "second figure": len(readmeQueueRows), "[job queues](docs/reference/": 1, "both ways.\n\n" + queuesCorner: 1},
-		page:   {"first figure": 0, "second figure": len(queueRows), "first share": 0, "second share |\n\n## ": 1},
+		readme:         {"first figure": 0, "| second figure | 7,000 | RabbitMQ, quorum queue |\n": 3},
+		pageFile(root): {"first figure": 0, "second figure": len(queueRows), "first share": 0, "second share |\n\n## ": 1},
 	} {
 		for text, want := range counts {
-			got := strings.Count(read(name), text)
+			got := strings.Count(readPage(t, name), text)
 			if got != want {
 				t.Errorf("%s has %q %d times, want %d", filepath.Base(name), text, got, want)
 			}
 		}
 	}
-	without := func(name string) string { return queuesInReadme.ReplaceAllString(read(name), "") }
+	without := func(name string) string { return readmeTable.ReplaceAllString(readPage(t, name), "") }
 	if without(readme) != without("../README.md") {
-		t.Errorf("the rest of the README has changed:\n%s", read(readme))
+		t.Errorf("the rest of the README has changed:\n%s", readPage(t, readme))
 	}
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"flag"
@@ -10,7 +9,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"time"
 )
@@ -36,18 +34,6 @@ var queueRows = []queueRow{
 	{title: "MiB with 500,000 delayed jobs", work: "fill 500000 86400000", memory: true, delayed: true},
 }
 
-// readmeQueueRows are the rows that the README quotes, from Weir's best to its worst. A label
-// compares Weir's first column with the fastest other system, and a test checks it.
-var readmeQueueRows = []struct{ label, title string }{
-	{bestRate, "run a second, 2 workers with 100 each"},
-	{"", "MiB with 500,000 waiting jobs"},
-	{"", "added a second, 16 at a time"},
-	{"", "added a second, one at a time"},
-	{worstRate, "run a second, one at a time"},
-}
-
-const bestRate, worstRate = "best rate: ", "worst rate: "
-
 // queueFigures is the data of the template "queues".
 type queueFigures struct {
 	setting
@@ -56,12 +42,7 @@ type queueFigures struct {
 
 const queuesCorner = "| jobs on one server |"
 
-var (
-	queuesSection = regexp.MustCompile(`(?ms)^## Other job queues\n.*?^## `)
-	queuesTable   = regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(queuesCorner) + `.*\n(\|.*\n)+`)
-	// queuesInReadme is that table with the paragraph before it.
-	queuesInReadme = regexp.MustCompile(`(?m)^(.+\n)+\n` + queuesTable.String())
-)
+var queuesSection = regexp.MustCompile(`(?ms)^## Other job queues\n.*?^## `)
 
 // runQueues is `bench queues`. It needs Linux and Node.js.
 func runQueues(ctx context.Context) error {
@@ -110,28 +91,7 @@ func runQueues(ctx context.Context) error {
 		}
 		all.Table = append(all.Table, text)
 	}
-	return all.write(*root)
-}
-
-// write replaces the section of the page and the README's paragraph and rows. It prints the section
-// if root is empty.
-func (all queueFigures) write(root string) error {
-	if err := writeSection(root, queuesSection, "queues", all); err != nil || root == "" {
-		return err
-	}
-	quoted := slices.Clone(all.Table[:2]) // the head
-	for _, row := range readmeQueueRows {
-		for _, text := range all.Table {
-			if strings.HasPrefix(text, "| "+row.title+" |") {
-				quoted = append(quoted, "| "+row.label+strings.TrimPrefix(text, "| "))
-			}
-		}
-	}
-	var text bytes.Buffer
-	if err := pageTemplate.ExecuteTemplate(&text, "queues in the readme", quoted); err != nil {
-		return err
-	}
-	return replaceReadmeTable(root, queuesInReadme, text.Bytes())
+	return writeSection(*root, queuesSection, "queues", all)
 }
 
 // compareQueues returns a row of the table. The systems take turns.

@@ -151,13 +151,13 @@ var manualQueue = regexp.MustCompile("(?s)```\nREPLICAS: 3(.*?weir.worker_in_fli
 
 // weir starts a server with the queue.conf of the manual.
 func (s *queueServer) weir() error {
-	page, err := os.ReadFile("../docs/jobs.md")
+	page, err := os.ReadFile("../docs/operators-queue.md")
 	if err != nil {
 		return err
 	}
 	m := manualQueue.FindSubmatch(page)
 	if m == nil {
-		return errors.New("docs/jobs.md lacks queue.conf")
+		return errors.New("docs/operators-queue.md lacks queue.conf")
 	}
 	text := fmt.Appendf(nil, "REPLICAS: 1%s%d%s", m[1], cmp.Or(s.row.atOnce, 4), m[2])
 	if err := os.WriteFile(filepath.Join(s.home, "queue.conf"), text, 0o600); err != nil {

@@ -2,7 +2,7 @@
 // NATS client. A job is a plain message with JSON, so programs without this package can take part.
 //
 // Begin with [Declare], [Kind.Add] and [Queue.Work]. docs/application.md has a whole application,
-// and docs/reference/job-requests.md says what it sends. The folder typescript has the same
+// and docs/developers/job-requests.md says what it sends. The folder typescript has the same
 // library for TypeScript, and conformance/jobs tests both with real servers.
 package jobs
 

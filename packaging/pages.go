@@ -14,7 +14,7 @@ var manualPages = []string{
 	"README.md", "SECURITY.md", "docs/*.*", "docs/reference/*", "docs/console/*", "docs/examples/*.*",
 	"docs/examples/outbox/main.*", "docs/examples/outbox/outbox.*", "docs/examples/trace/main.*",
 	"docs/developers/acks.md", "docs/developers/differences.md", "docs/developers/measurements.md",
-	"docs/developers/error-codes.md",
+	"docs/developers/error-codes.md", "docs/developers/*requests.md", "docs/developers/rare-cases/*",
 }
 
 const architecture = "docs/ARCHITECTURE.md" // a page for developers, which is not installed

@@ -9,7 +9,7 @@ import (
 
 // manualQueue returns the queue.conf of the manual.
 func manualQueue(t *testing.T) string {
-	page, err := os.ReadFile("../../docs/jobs.md")
+	page, err := os.ReadFile("../../docs/operators-queue.md")
 	if err != nil {
 		t.Fatal(err)
 	}

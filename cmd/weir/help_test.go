@@ -9,8 +9,8 @@ import (
 
 var updateManual = flag.Bool("update", false, "write the flags into docs/reference/flags.md")
 
-// The manual lists the same flags as the program's help, but those of a login only once. Run this
-// test with -update after a change.
+// The manual lists the same flags of a server and of a login as the program's help. Run this test
+// with -update after a change.
 func TestManualHasFlags(t *testing.T) {
 	const page = "../../docs/reference/flags.md"
 	text, err := os.ReadFile(page)
@@ -19,15 +19,7 @@ func TestManualHasFlags(t *testing.T) {
 	}
 	want, _, _ := strings.Cut(string(text), "## weir\n")
 	want += "## weir\n\n```\n" + usage() + "```\n\n"
-	for _, c := range commands() {
-		if c.run == nil {
-			c.name = "help " + c.name
-		}
-		if c.usage != "" {
-			want += "## weir " + c.name + "\n\n```\n" + strings.Replace(c.usage, loginUsage, "", 1) + "```\n\n"
-		}
-	}
-	want = strings.TrimSuffix(want, "\n")
+	want += "## weir help login\n\n```\n" + loginHelp(t) + "```\n"
 	if *updateManual {
 		err = os.WriteFile(page, []byte(want), 0o644)
 	} else if string(text) != want {
@@ -36,6 +28,14 @@ func TestManualHasFlags(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+}
+
+func loginHelp(t *testing.T) string {
+	h := newHarness()
+	if status := h.env.run([]string{"help", "login"}); status != 0 {
+		t.Fatalf("weir help login: status %d", status)
+	}
+	return h.stdout.String()
 }
 
 func TestHelpAndSuggestions(t *testing.T) {

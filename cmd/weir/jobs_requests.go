@@ -15,7 +15,7 @@ import (
 	"weir/internal/protocol/apierr"
 )
 
-// jobQueue sends the requests of docs/reference/job-requests.md about one queue.
+// jobQueue sends the requests of docs/developers/job-requests.md about one queue.
 type jobQueue struct {
 	*session
 	stream, consumer string

@@ -21,7 +21,7 @@ import (
 	"weir/jobs"
 )
 
-// manualsQueue is the queue.conf of docs/jobs.md, with retries that outlast a test.
+// manualsQueue is the queue.conf of the manual, with retries that outlast a test.
 const manualsQueue = `jetstream { streams {
   JOBS {
     subjects: [ "jobs.>", "later.>" ], retention: workqueue, allow_msg_schedules: true, max_bytes: 1GB, discard: new

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"weir/conformance/internal/trial"
 	"weir/conformance/procs"
@@ -45,6 +46,21 @@ func TestApplicationOfTheManual(t *testing.T) {
 			s.equal("the schedule's sequence", s.last("QUEUE_shop", nightly).Sequence, first.Sequence)
 		})
 	}
+}
+
+// TestShopWithALogin runs both programs of the path in TypeScript, with the variables of
+// clustering.md. conformance/manual runs those in Go.
+func TestShopWithALogin(t *testing.T) {
+	t.Parallel()
+	s := newBareScene(t, typeScript, procs.Spec{Nodes: 1, Extra: "authorization { user: admin, password: secret }"})
+	orders := trial.Must(s.js.CreateStream(s.ctx, jetstream.StreamConfig{Name: "ORDERS", Subjects: []string{"orders.>"}}))
+	trial.Must(orders.CreateConsumer(s.ctx, jetstream.ConsumerConfig{Durable: "billing"}))
+	login := []string{"NATS_USER=admin", "NATS_PASSWORD=secret"}
+	app := s.startExample([]string{"node", filepath.Join(built, "app.js")}, login...)
+	app.awaitOutput("invoice: ")
+	s.startExample([]string{"node", filepath.Join(built, "billing.js")}, login...)
+	trial.Must(s.js.Publish(s.ctx, "orders.eu", []byte("one pallet")))
+	app.awaitOutput("made the invoice for order 1\n")
 }
 
 // TestApplicationOfTheReadme runs the program that newTypeScript takes from the README.

@@ -148,7 +148,7 @@ func TestLeastRightsAreNeeded(t *testing.T) {
 // priorities and a consumer for one kind.
 func TestOperatorsQueueOfTheReference(t *testing.T) {
 	inEachLanguage(t, func(t *testing.T, lang language) {
-		_, conf, _ := strings.Cut(block(t, "jobs.md", "REPLICAS"), "jetstream {")
+		_, conf, _ := strings.Cut(block(t, "operators-queue.md", "REPLICAS"), "jetstream {")
 		conf = strings.NewReplacer(
 			"    DEAD {", block(t, referencePage, "TRACKED")+"DEAD {",
 			`filter_subject: "jobs.>",`, strings.ReplaceAll(twoFilters.FindString(read("docs/"+referencePage))+"\n", "video", "task"),

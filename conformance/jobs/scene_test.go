@@ -78,7 +78,7 @@ func newScene(t *testing.T, lang language, set setup) *scene {
 
 // queueConf returns what the manual's queue.conf has in its block jetstream, with changes.
 func queueConf(t *testing.T, changes []string) string {
-	_, conf, _ := strings.Cut(block(t, "jobs.md", "REPLICAS"), "jetstream {")
+	_, conf, _ := strings.Cut(block(t, "operators-queue.md", "REPLICAS"), "jetstream {")
 	conf = strings.TrimSuffix(conf, "}\n")
 	for pair := range slices.Chunk(slices.Concat([]string{"    DEAD {", beside + "DEAD {"}, changes), 2) {
 		if !strings.Contains(conf, pair[0]) {

@@ -1,6 +1,10 @@
 package manual
 
-import "weir/conformance/internal/trial"
+import (
+	"slices"
+
+	"weir/conformance/internal/trial"
+)
 
 // dev starts a cluster in the background and stores a message.
 const dev = `weir dev > dev.log 2>&1 &
@@ -56,8 +60,8 @@ until grep -q 'jobs.acme.report: done' said && nats stream get DEAD 1 > /dev/nul
 nats stream info KV_settings
 `
 
-// queueFile writes the queue.conf of jobs.md.
-const queueFile = "sed -n '/^REPLICAS: 3/,/^}$/p' $MANUAL/jobs.md > queue.conf\n"
+// queueFile writes the queue.conf of operators-queue.md.
+const queueFile = "sed -n '/^REPLICAS: 3/,/^}$/p' $MANUAL/operators-queue.md > queue.conf\n"
 
 // jobQueue creates the queue with the commands of queues.md. jobStreams leaves it to the worker in
 // Java or Python to create its consumer.
@@ -66,30 +70,14 @@ const (
 	jobQueue   = jobStreams + "grep '^    nats consumer add' $MANUAL/queues.md | sh -e\n"
 )
 
-// threeJobs adds the jobs of jobs.md: one succeeds, one is unreadable, and one fails.
-const threeJobs = "grep '^    nats pub jobs' $MANUAL/jobs.md | sh -e\n"
+// threeJobs adds the jobs of operators-queue.md: one succeeds, one is unreadable, and one fails.
+const threeJobs = "grep '^    nats pub jobs' $MANUAL/operators-queue.md | sh -e\n"
 
 // goWorker starts the complete worker in Go.
 const goWorker = `go build -C $MANUAL/../jobs -o $PWD/worker ../docs/examples/jobs.go
 ./worker &
 until grep -q ' is ready' said; do sleep 0.1; done
 `
-
-// pathServers starts the cluster of clustering.md. Each server also reads more.conf, and writes
-// its process id to HOST.pid.
-const pathServers = queueFile + `touch more.conf
-printf '%s_PASSWORD="secret"\n' APP ADMIN ROUTE > passwords.conf
-export APP_PASSWORD=secret ADMIN_PASSWORD=secret
-for i in 1 2 3; do
-	sed -n "/^server_name: n1/,/^system_account/{s/: n1/: n$i/;p}" $MANUAL/clustering.md > host$i.conf
-	echo "pidfile: host$i.pid, include more.conf" >> host$i.conf
-	serve host$i host$i.conf
-done
-well host1 host2 host3
-`
-
-// readersCluster is what a reader has after clustering.md: the servers, two contexts and a job.
-const readersCluster = pathServers + "grep '^    nats ' $MANUAL/clustering.md | sh -e\n"
 
 // fourthServer adds a spare server to pathServers.
 const fourthServer = `sed 's/: n1/: n4/; s/host1.pid/host4.pid/; s#routes: .*#routes: [ nats://host2:6222 ]#' host1.conf > host4.conf
@@ -118,7 +106,7 @@ until grep -q 'Server is ready' weir.log; do sleep 0.1; done
 
 // walks are the pages whose commands can be typed on one machine. TestEveryPageIsWalked names those
 // that are missing.
-var walks = append(recoveries(), []walk{
+var walks = slices.Concat(pathWalks, recoveries(), []walk{
 	{
 		page: "README.md", section: "Run it", before: production, answers: []string{"one pallet"},
 		// The commands that weir dev prints must work too.
@@ -148,8 +136,6 @@ nats --server weir1.example.com --user app --password "$APP_PASSWORD" stream add
 		names: []string{
 			"nats sub 'greetings.*'", "nats sub 'greetings.*' --count 1 &",
 			"nats pub greetings.world hello", "until grep -q '^hello' said; do nats pub greetings.world hello; done",
-			"--command date", "--command date &",
-			"nats request time ''", "until nats request time ''; do sleep 0.1; done",
 		},
 		after: "(cd $MANUAL/../conformance && go run $MANUAL/examples/first.go)\n",
 		skip:  "^go install", answers: []string{"one pallet", "blue", "stored as message 2"},
@@ -241,7 +227,7 @@ grep -E '^    nats (stream|consumer) add' $MANUAL/queues.md | sed 's/--replicas 
 	{page: "docs/queues.md", section: "A worker", library: python, before: dev + jobStreams + threeJobs, after: jobWorker("python3 $MANUAL/examples/jobs.py")},
 	{
 		// TestWorkerOfTheManual puts the same worker under load.
-		page: "docs/jobs.md",
+		page: "docs/operators-queue.md",
 		then: map[string]string{
 			"weir dev":             goWorker,
 			"nats pub jobs.globex": "until grep -q 'jobs.acme.report: done' said && nats stream get DEAD 1 > /dev/null 2>&1; do sleep 0.1; done\n",
@@ -255,16 +241,7 @@ grep -E '^    nats (stream|consumer) add' $MANUAL/queues.md | sed 's/--replicas 
 		page: "docs/queues.md", before: dev, then: map[string]string{"nats consumer add JOBS": goWorker},
 		names: []string{"--schedule-after 10m", "--schedule-after 2s"}, answers: []string{"jobs.initech.report: done", "Europe/Berlin  0 0 3 * * *"},
 	},
-	{
-		page: "docs/application.md", skip: "^go ", // conformance/jobs builds both programs as the page says
-		before: `weir dev > dev.log 2>&1 &
-go build -C $MANUAL/../jobs -o $PWD/app ../docs/examples/app.go ../docs/examples/business.go
-until grep -q 'Weir is running' dev.log; do sleep 0.1; done
-./app &
-until grep -q '^invoice: ' said; do sleep 0.1; done
-`,
-		after: "weir jobs\n", answers: []string{"sent to ada@example.com", "Total:42", "QUEUE_shop"},
-	},
+
 	{
 		page: "docs/archive.md", files: map[string]string{"server_tags": "tags.part"},
 		before: `for i in 1 2 3; do
@@ -290,7 +267,7 @@ until weir health http://127.0.0.1:8221; do sleep 0.1; done
 		answers: []string{"stored as message 1"},
 	},
 	// The lines of the usage texts are no commands.
-	{page: "docs/reference/flags.md", skip: `\[|^weir (version|help|scrub|dev|takeover|backups|alarms|jobs|letters|replay|completion (SHELL|fish))|^nats backup`, after: "nats stream ls\n"},
+	{page: "docs/reference/flags.md", skip: `\[|^weir (version|backups|alarms|letters|replay|completion)`, after: "nats stream ls\n"},
 	{
 		page: "docs/edge.md", before: "export SHOP_PASSWORD=one BERLIN_PASSWORD=two TILL_PASSWORD=three\n",
 		answers: []string{"two apples", "PRICES > apple"},
@@ -301,15 +278,7 @@ until weir health http://127.0.0.1:8221; do sleep 0.1; done
 		then: map[string]string{"mosquitto_sub": "while nats request home.ready '?' 2>&1 | grep -q 'No responders'; do sleep 0.1; done\n"},
 	},
 	{page: "docs/operator-mode.md", section: "Set it up", tools: []string{"nsc"}, answers: []string{"Account Information"}},
-	{
-		page: "docs/configuration.md", files: map[string]string{"server_name: n1\nhttp: 127.0.0.1:8222\njetstream": "weir.conf"},
-		before: "export APP_PASSWORD=one ADMIN_PASSWORD=two\n", inline: true, names: []string{"reload=PID", "reload=$!"},
-		then: map[string]string{
-			"weir -c":       "nats --user app --password one stream ls\n",
-			"weir --signal": "until grep Reloaded server*.log; do sleep 0.1; done\n",
-		},
-		skip: "^weir (status$|apply|-t$|-t -c queue)", // these belong to the walk that changes a stream
-	},
+
 	{
 		page: "docs/reference/config-files.md", inline: true, tools: []string{"curl", "jq"},
 		before:  packaged + "sed 's/^server_name.*/&; debug: true/' weir.conf > new.conf\n",
@@ -318,14 +287,21 @@ until weir health http://127.0.0.1:8221; do sleep 0.1; done
 		answers: []string{`"name":"weir1"`},
 	},
 	{
-		page: "docs/configuration.md", section: "Change a stream", variant: " on three servers", hosts: []string{"host1", "host2", "host3"},
-		before: readersCluster + "sed -i 's/100MB/200MB/; s/history: 5/history: 10/' queue.conf\nfor i in 1 2 3; do weir --signal reload=host$i.pid; done\ncp host1.conf weir.conf\n",
-		names:  []string{"weir apply", "echo y | nsenter --net=/run/netns/host1 weir apply"},
-		after:  "weir apply -c weir.conf\n", answers: []string{"0 to create, 2 to change.", "Nothing to change."},
+		page: "docs/apply.md", section: "Change a stream", variant: " on three servers", hosts: []string{"host1", "host2", "host3"},
+		before: readersCluster + queueFile + `sed -i 's/APP { jetstream: enabled,/APP { include queue.conf,/' host?.conf
+for i in 1 2 3; do weir --signal reload=host$i.pid; done
+until nats kv put settings colour blue && nats stream info DEAD && nats consumer info JOBS workers; do sleep 0.1; done
+sed -i 's/100MB/200MB/; s/history: 5/history: 10/' queue.conf
+for i in 1 2 3; do weir --signal reload=host$i.pid; done
+cp host1.conf weir.conf
+`,
+		names: []string{"weir apply", "echo y | nsenter --net=/run/netns/host1 weir apply"},
+		after: "weir apply -c weir.conf\n", answers: []string{"0 to create, 2 to change.", "Nothing to change."},
 	},
 	{
-		page: "docs/configuration.md", section: "Change a stream", names: []string{"weir apply", "echo y | weir apply"},
-		before: queueFile + `sed -i 's/^REPLICAS: 3/REPLICAS: 1/' queue.conf
+		page: "docs/apply.md", section: "Change a stream", names: []string{"weir apply", "echo y | weir apply"},
+		before: queueFile + `APP_PASSWORD=secret
+sed -i 's/^REPLICAS: 3/REPLICAS: 1/' queue.conf
 echo 'include queue.conf' > weir.conf
 weir -c weir.conf -sd store > weir.log 2>&1 &
 until nats kv put settings colour blue; do sleep 0.1; done
@@ -337,7 +313,7 @@ until weir status --server 127.0.0.1 | grep 'weir apply -c'; do sleep 0.1; done
 		answers: []string{"max_bytes: 100MB -> 200MB", "history: 5 -> 10", "0 to create, 2 to change.", "Nothing to change."},
 	},
 	{
-		page: "docs/configuration.md", section: "Change streams in a pipeline",
+		page: "docs/apply.md", section: "Change streams in a pipeline",
 		before: queueFile + `sed -i 's/^REPLICAS: 3/REPLICAS: 1/' queue.conf
 weir -js -sd store > weir.log 2>&1 &
 until nats stream ls; do sleep 0.1; done
@@ -345,7 +321,7 @@ until nats stream ls; do sleep 0.1; done
 		after: "weir apply -c queue.conf --exit-code\n", answers: []string{"Applied consumer JOBS > workers.", "Nothing to change."},
 	},
 	{
-		page: "docs/jobs.md", section: "A queue",
+		page: "docs/operators-queue.md", section: "A queue",
 		after: `sed -i 's/max_deliver: 5/max_deliver: 7/' queue.conf
 eval "$(grep 'weir --signal' server1.log)"
 until grep Reloaded server1.log; do sleep 0.1; done
@@ -354,11 +330,11 @@ eval "$(grep 'weir apply' server1.log) --force"
 		answers: []string{"Replicas: 3", "max_deliver: 5 -> 7", "Nothing to change."},
 	},
 	{
-		page: "docs/jobs.md", section: "A queue", variant: " on one server", before: "sed -i 's/^REPLICAS: 3/REPLICAS: 1/' queue.conf\n",
+		page: "docs/operators-queue.md", section: "A queue", variant: " on one server", before: "sed -i 's/^REPLICAS: 3/REPLICAS: 1/' queue.conf\n",
 		names: []string{"weir dev -c queue.conf", "weir -c queue.conf -sd store -m 8222"}, after: configuredQueue, answers: []string{"Replicas: 1"},
 	},
 	{
-		page: "docs/jobs.md", section: "A queue", library: javaScript, before: javaScripts,
+		page: "docs/operators-queue.md", section: "A queue", library: javaScript, before: javaScripts,
 		after: `sed -n '/^import { jetstream /,/^}$/{p;/^}$/q}' $MANUAL/queues.md > short.mjs
 node short.mjs &
 nats pub jobs.acme.report '{"seconds": 1}' --jetstream
@@ -366,7 +342,7 @@ until grep -q '^jobs.acme' said; do sleep 0.1; done
 `,
 	},
 	{
-		page: "docs/jobs.md", section: "A queue", variant: " on three servers", skip: "^weir|^nats", answers: []string{"Replicas: 3"},
+		page: "docs/operators-queue.md", section: "A queue", variant: " on three servers", skip: "^weir|^nats", answers: []string{"Replicas: 3"},
 		after: `for i in 1 2 3; do
 	echo "include queue.conf, store_dir: store$i, http: 822$i" > $i.conf
 	echo "server_name: n$i, port: $((4221 + i))
@@ -420,15 +396,7 @@ renew second
 		then:  map[string]string{"weir --signal": "until grep Reloaded host1.log; do sleep 0.1; done\n"},
 		after: "nats --server tls://host1:4222 --tlsca server.pem pub a b\n",
 	},
-	{
-		page: "docs/clustering.md", hosts: []string{"host1", "host2", "host3", "host4"}, inline: true,
-		files:  map[string]string{"#!/bin/sh": "replace.sh"}, // package healing runs the script
-		before: pathServers + fourthServer,
-		names:  []string{"nats server", "nats --context admin server", "SERVER", "n2"},
-		then:   map[string]string{"weir jobs": "export NATS_URL=nats://app:secret@host1:4222\n" + goWorker + "unset NATS_URL\n"},
-		skip:   "peer-remove|^weir -c", // the servers run already, and the fourth is removed at the end
-		after:  "nats --context admin server cluster peer-remove n4 --force\n", answers: []string{"jobs.acme.report: done"},
-	},
+
 	{
 		page: "docs/rearranging.md", hosts: []string{"host1", "host2", "host3", "host4"}, inline: true,
 		before: readersCluster + `nats stream add S --subjects 's.>' --replicas 3 --defaults
@@ -440,37 +408,7 @@ nats consumer add S C --pull --ack explicit --defaults
 		// The page shows some commands without the name of a stream, and no move is left to cancel.
 		skip: "peer-remove|^nats stream info$|cancel-move",
 	},
-	{
-		page: "docs/planning.md", inline: true, before: dev, after: "nats stream info ORDERS\n",
-	},
-	{
-		// TestRollingUpgrade does the same with an earlier release.
-		page: "docs/upgrading.md", inline: true, hosts: []string{"host1", "host2", "host3"}, before: readersCluster,
-		names: []string{"ldm=PID", "ldm=host1.pid"},
-		skip:  "^weir (status$|alarms)", // these are only names
-		then: map[string]string{"weir --signal": `wait $(cat host1.pid)
-grep 'lame duck' host1.log
-rm host1.log
-serve host1 host1.conf
-well host1 host2 host3
-`},
-		after: "nats stream get JOBS 1\n", answers: []string{"seconds"},
-	},
-	{
-		page: "docs/backups.md", hosts: []string{"host1", "host2", "host3", "new1"},
-		before: readersCluster + `mkdir bucket
-echo "backups { to: '$PWD/bucket' }" > more.conf
-for i in 1 2 3; do weir --signal reload=host$i.pid; done
-for i in 1 2 3; do until grep 'Backups go to' host$i.log; do sleep 0.1; done; done
-cp host1.conf weir.conf
-`,
-		then: map[string]string{"weir backups now": `sed 's/REPLICAS: 3/REPLICAS: 1/' queue.conf > single.conf
-sed '/^cluster/,/^}/d; /^pidfile/d; s/queue.conf/single.conf/' host1.conf > new1.conf
-echo "backups { to: '$PWD/bucket', read_only: true }" >> new1.conf
-serve new1 new1.conf
-`},
-		after: "nats --server nats://new1:4222 stream get JOBS 1\n", answers: []string{"JOBS restored: 1 message", "Stream Report"},
-	},
+
 	{
 		page: "docs/managing-backups.md", hosts: []string{"host1"}, files: map[string]string{"#!/bin/sh": "backup.sh"},
 		before: `mount -t tmpfs none /var/backups
@@ -498,13 +436,9 @@ wait
 weir scrub --data weir-data/n1
 `,
 	},
+
 	{
-		page: "docs/monitoring.md", inline: true, tools: []string{"curl"}, before: dev,
-		names: []string{"nats server", "nats --user sys --password sys server", "nats audit", "nats --user sys --password sys audit", "NAME", "n1", "KIND", "variables", "SUBJECT", "orders.eu", "gather", "gather --output archive.zip --no-server-profiles", "ARCHIVE", "archive.zip", "host1", "127.0.0.1"},
-		skip:  " watch | events | top ", // these need a terminal
-	},
-	{
-		page: "docs/reference/endpoints.md", inline: true, tools: []string{"curl"}, before: dev,
+		page: "docs/developers/requests.md", section: "List consumers", tools: []string{"curl"}, before: dev,
 		names: []string{"nats req", "nats --user sys --password sys req"},
 		after: "curl -sf 'http://127.0.0.1:8222/consumerz?state=stuck'\n",
 	},
@@ -627,6 +561,8 @@ nats --server nats://old:4222 pub orders.eu 'one pallet' --jetstream
 		hosts: []string{"old1", "old2", "old3", "new1", "new2", "new3"},
 		files: map[string]string{"jetstream { store_dir: \"/var/lib/nats\"": "old.part", "jetstream { store_dir: \"/var/lib/weir\"": "new.part", "mappings {": "mappings.part", "for server in": "ssh.sh"},
 		before: `cp $MANUAL/move-streams.sh .
+APP_PASSWORD=secret
+sed -i s/PASSWORD/secret/g new.part
 cat > reload.sh <<-'end'
 	cp moving/moved.conf .
 	for n in old1 old2 old3; do nats-server --signal reload=$(cat $n.pid); done
@@ -686,4 +622,4 @@ until grep -q 'Server is ready' weir.log; do sleep 0.1; done
 fails nats --user bob --password wrong pub bob.news hello
 `,
 	},
-}...)
+})

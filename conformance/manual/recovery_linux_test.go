@@ -115,7 +115,7 @@ weir backups now
 	},
 	{
 		section: "Bring back deleted messages", variant: ", the manual's queue", inline: true,
-		before: replicated + `awk '/^REPLICAS: 3/ { on = 1 } on && /^\x60/ { exit } on' $MANUAL/jobs.md > queue.conf
+		before: replicated + `awk '/^REPLICAS: 3/ { on = 1 } on && /^\x60/ { exit } on' $MANUAL/operators-queue.md > queue.conf
 weir apply -c queue.conf --safe
 nats pub jobs.acme '{}' --jetstream -H Nats-Msg-Id:1
 nats pub later.acme.nightly '{}' --schedule-cron '0 0 3 1 7 *' --schedule-dest jobs.acme

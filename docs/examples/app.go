@@ -13,13 +13,16 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/nats-io/nats.go"
+
 	"weir/jobs"
 )
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	defer stop()
-	nc, err := jobs.Connect(ctx, os.Getenv("NATS_URL"))
+	login := nats.UserInfo(os.Getenv("NATS_USER"), os.Getenv("NATS_PASSWORD"))
+	nc, err := jobs.Connect(ctx, os.Getenv("NATS_URL"), login)
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -9,7 +9,8 @@ const handlers: JobHandlers<Jobs> = {
   cleanup: () => cleanUp(),
 };
 
-const nc = await connect({ servers: process.env.NATS_URL?.split(",") });
+const { NATS_URL, NATS_USER: user, NATS_PASSWORD: pass } = process.env;
+const nc = await connect({ servers: NATS_URL?.split(","), user, pass });
 const queue = await Queue.declare<Jobs>(nc, "shop");
 const worker = await queue.work(handlers, { concurrency: 10 });
 process.once("SIGTERM", () => worker.stop().finally(() => nc.close()));

@@ -6,6 +6,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"strings"
 )
 
 type Email struct {
@@ -18,11 +19,15 @@ type Invoice struct {
 }
 
 func sendEmail(_ context.Context, email Email) error {
+	if !strings.Contains(email.To, "@") {
+		return fmt.Errorf("%s is no address", email.To)
+	}
 	fmt.Println("sent to", email.To)
 	return nil
 }
 
 func makeInvoice(_ context.Context, order int) (Invoice, error) {
+	fmt.Println("made the invoice for order", order)
 	return Invoice{Order: order, Total: 42}, nil
 }
 

@@ -47,12 +47,14 @@ func TestDocumented(t *testing.T) {
 	doc.checkRows(t)
 }
 
-var updateManual = flag.Bool("update", false, "write the other names of keys into docs/reference/options.md")
+const otherNamesPage = "../../docs/developers/rare-cases/configuration.md"
+
+var updateManual = flag.Bool("update", false, "write the other names of keys into "+otherNamesPage)
 
 // The last table of the page lists the aliases of the keys. Run this test with -update to rewrite
 // the table after a change.
 func TestOtherNamesAreDocumented(t *testing.T) {
-	text, err := os.ReadFile(optionsPage)
+	text, err := os.ReadFile(otherNamesPage)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,9 +84,9 @@ func TestOtherNamesAreDocumented(t *testing.T) {
 		want += fmt.Sprintf("| `%s` | %s |\n", strings.ReplaceAll(block, "|", `\|`), strings.Join(keys[block], ", "))
 	}
 	if *updateManual {
-		err = os.WriteFile(optionsPage, []byte(want), 0o644)
+		err = os.WriteFile(otherNamesPage, []byte(want), 0o644)
 	} else if string(text) != want {
-		t.Errorf("%s differs from options.csv: run go test ./internal/config -run TestOtherNamesAreDocumented -update", optionsPage)
+		t.Errorf("%s differs from options.csv: run go test ./internal/config -run TestOtherNamesAreDocumented -update", otherNamesPage)
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -60,6 +60,10 @@ func isPage(name string) bool {
 		return filepath.Base(name) == "README.md"
 	case "docs", "docs/reference":
 		return filepath.Base(name) != "ARCHITECTURE.md"
+	case "docs/developers":
+		return strings.HasSuffix(name, "requests.md")
+	case "docs/developers/rare-cases":
+		return true
 	}
 	return false
 }

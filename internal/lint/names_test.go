@@ -85,7 +85,7 @@ func TestDocsNameWhatExists(t *testing.T) {
 	}
 	names := 0
 	walk(t, func(name string) {
-		if !isAboutSource(name) {
+		if !isAboutSource(name) || isPage(name) {
 			return
 		}
 		text := readText(t, name)

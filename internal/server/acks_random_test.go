@@ -20,7 +20,7 @@ import (
 // TestAcksInAFleet lets workers on every site take jobs from every consumer that they can reach,
 // while servers restart, links break and permissions change. After each step, every consumer must
 // have finished exactly the messages that its own workers have acknowledged with permission, by the
-// rules of permissions.md. No site may hear acks that do not concern it.
+// rules of the manual. No site may hear acks that do not concern it.
 func TestAcksInAFleet(t *testing.T) {
 	basetest.Slow(t)
 	for seed := range uint64(basetest.Rounds(2)) {
@@ -158,7 +158,8 @@ func (e *site) mayPublish(subj string) bool {
 	return (e.allow == nil || matchesAny(subj, e.allow)) && !matchesAny(subj, e.deny)
 }
 
-// mayAcknowledge is the table in permissions.md. Sites without rules may do everything.
+// mayAcknowledge is the table in docs/developers/rare-cases/configuration.md. Sites without rules
+// may do everything.
 func (w *fleetRun) mayAcknowledge(e *site, q queue, knowsTimestamp bool) bool {
 	ack := "$JS.ACK.ORDERS." + q.consumer + ".1.1.1.1.1"
 	mayPull := q.owner == w.hub && e.mayPublish("$JS.hub.API.CONSUMER.MSG.NEXT.ORDERS."+q.consumer)

@@ -20,7 +20,7 @@ import (
 	"weir/internal/server/servertest"
 )
 
-// jobClient speaks the requests about jobs as docs/reference/job-requests.md describes them.
+// jobClient speaks the requests about jobs as docs/developers/job-requests.md describes them.
 type jobClient struct {
 	t                *testing.T
 	nc               *nats.Conn

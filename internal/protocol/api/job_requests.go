@@ -8,7 +8,7 @@ import (
 )
 
 // The documents of the requests $JS.API.JOB.ROLE.VERB.STREAM.CONSUMER, which only Weir has.
-// docs/reference/job-requests.md describes each field. Durations are in milliseconds.
+// docs/developers/job-requests.md describes each field. Durations are in milliseconds.
 
 // JobState says where a job is.
 type JobState string
