@@ -9,6 +9,8 @@ const nc = await connect({ servers: NATS_URL?.split(","), user, pass });
 const shop = await Queue.open<{ invoice: number }>(nc, "shop");
 const billing = await jetstream(nc).consumers.get("ORDERS", "billing");
 for await (const order of await billing.consume()) {
-  await shop.add("invoice", order.seq, { idempotencyKey: `order-${order.seq}` });
+  await shop.add("invoice", order.seq, {
+    idempotencyKey: `order-${order.seq}`,
+  });
   order.ack();
 }
