@@ -115,7 +115,7 @@ func (q *Queue) Clear(ctx context.Context, o ClearOptions) (cleared int, _ error
 		return q.changeAll(ctx, "ADMIN.CLEAR", fields{"tenant": o.Tenant, "all_tenants": o.AllTenants, "repeats": o.Repeats})
 	}
 	if len(o.States) == 0 || slices.Contains(o.States, "") { // that would mean all
-		return 0, errors.New("States is empty or has an empty state: name some, or leave it nil")
+		return 0, errors.New("the option States is empty or has an empty state: name some, or leave it nil")
 	}
 	states := slices.Clone(o.States)
 	if o.Repeats {
