@@ -46,7 +46,7 @@ func (w *lineWork) create(server int, cfg jetstream.StreamConfig) (s jetstream.S
 
 // fill publishes n messages of a size, which are cut from payload.
 func (w *lineWork) fill(server int, subject string, payload []byte, size, n int) error {
-	_, err := w.send(w.conns[server], batch{subject, payload, size, min(window, 4<<20/size)}, func(sent int) bool { return sent < n })
+	_, err := w.send(w.conns[server], batch{only(subject), payload, size, min(window, 4<<20/size)}, func(sent int) bool { return sent < n })
 	return err
 }
 

@@ -20,6 +20,7 @@
 //	failover    the wait for an ack after a leader is killed or goes silent
 //	scale       many replicated consumers on one stream
 //	streams     thousands of replicated streams
+//	subjects    publishes to streams at their limit that have many subjects
 //	store       a stream of ten million subjects, or a large one at its limit
 //	space       disk space and writes after a long history
 //	turns       several programs that take turns of a moment, by processor time
@@ -79,6 +80,7 @@ var commands = map[string]func(context.Context) error{
 	"space":      runSpace,
 	"store":      runStore,
 	"streams":    runStreams,
+	"subjects":   runSubjects,
 	"syncs":      runSyncs,
 	"turns":      runTurns,
 	"waiting":    runWaiting,

@@ -36,7 +36,7 @@ type bulk struct {
 
 // makeBulk creates the neighbour's stream, with keeps as its limit in bytes. Zero means no limit.
 func (o *neighbours) makeBulk(w *work, keeps int64) (*bulk, error) {
-	b := &bulk{work: w, messages: batch{bulkSubject, newPayload(differing * o.size), o.size, bulkWindow}}
+	b := &bulk{work: w, messages: batch{only(bulkSubject), newPayload(differing * o.size), o.size, bulkWindow}}
 	js, err := jetstream.New(w.conns[0])
 	if err != nil {
 		return nil, err

@@ -37,17 +37,19 @@ const windowBytes = 16 << 20
 // sendAsync publishes the row's messages for as long as more says so, asked every clockEvery
 // messages, and waits for all answers.
 func (w *work) sendAsync(nc *nats.Conn, more func(sent int) bool) (int, error) {
-	return w.send(nc, batch{streamSubject, w.payload, len(w.payload), min(window, windowBytes/len(w.payload))},
+	return w.send(nc, batch{only(streamSubject), w.payload, len(w.payload), min(window, windowBytes/len(w.payload))},
 		func(sent int) bool { return sent%clockEvery != 0 || more(sent) })
 }
 
 // batch describes messages that a client publishes without waiting for each ack.
 type batch struct {
-	subject string
-	payload []byte // each message takes the next size bytes of it, cyclically
+	subject func() string // of the next message
+	payload []byte        // each message takes the next size bytes of it, cyclically
 	size    int
 	window  int // most unanswered messages
 }
+
+func only(subject string) func() string { return func() string { return subject } }
 
 func (b *batch) data(n int) []byte {
 	at := n % (len(b.payload) / b.size) * b.size
@@ -64,7 +66,7 @@ func (w *work) send(nc *nats.Conn, b batch, more func(sent int) bool) (int, erro
 	}
 	n := 0
 	for ; w.ctx.Err() == nil && more(n); n++ {
-		if _, err := js.PublishAsync(b.subject, b.data(n), jetstream.WithStallWait(spareTime)); err != nil {
+		if _, err := js.PublishAsync(b.subject(), b.data(n), jetstream.WithStallWait(spareTime)); err != nil {
 			return 0, fmt.Errorf("publish message %d: %w", n+1, err)
 		}
 	}

@@ -55,19 +55,25 @@ func singleRows() []row {
 		},
 	}
 	for i := range rows {
-		r, run := &rows[i], rows[i].run
-		r.nodes, r.stream = 1, r.makes != nil
-		r.run = func(w *work) (figure, error) {
-			f, err := run(w)
-			if err != nil {
-				return f, err
-			}
-			peak, err := peakResidentOf(w.cluster.Nodes[0].PID())
-			f.peak = float64(peak)
-			return f, err
-		}
+		r := &rows[i]
+		r.nodes = 1
+		r.stream = r.makes != nil
+		r.run = withPeak(r.run)
 	}
 	return rows
+}
+
+// withPeak adds the first server's peak memory to the figure of a row.
+func withPeak(run func(*work) (figure, error)) func(*work) (figure, error) {
+	return func(w *work) (figure, error) {
+		f, err := run(w)
+		if err != nil {
+			return f, err
+		}
+		peak, err := peakResidentOf(w.cluster.Nodes[0].PID())
+		f.peak = float64(peak)
+		return f, err
+	}
 }
 
 // runSingle is `bench single`: work on one server that waits for no disk.
@@ -80,6 +86,12 @@ func runSingle(ctx context.Context) error {
 		return err
 	}
 	defer cleanUp()
+	fmt.Printf("%s. One server and the clients on one machine: %s.\n", time.Now().Format(time.DateOnly), machine())
+	return o.comparePeaks(ctx)
+}
+
+// comparePeaks prints a table of nats-server and each of Weir's programs, with their memory.
+func (o *options) comparePeaks(ctx context.Context) error {
 	var all []*contender
 	if o.peer != noPeer {
 		all = append(all, o.server("nats-server", o.peer, ""))
@@ -87,7 +99,6 @@ func runSingle(ctx context.Context) error {
 	for _, bin := range strings.Split(o.weir, ",") {
 		all = append(all, o.server(filepath.Base(bin), bin, ""))
 	}
-	fmt.Printf("%s. One server and the clients on one machine: %s.\n", time.Now().Format(time.DateOnly), machine())
 	fmt.Printf("Operations per second, their share of the first column's, the server's CPU for one, and its peak memory; median of %d rounds of %v in turn.\n\n", o.rounds, o.length)
 	printHead(all)
 	return o.compare(ctx, all, func(r row) {
