@@ -24,6 +24,12 @@ func (n storedReplicas) EndTail(id msgstore.StoreID) {
 	}
 }
 
+func (n storedReplicas) Settle(id msgstore.StoreID) {
+	if s := n.ByStore(id); s != nil {
+		s.Settle()
+	}
+}
+
 func (n storedReplicas) Damaged(id msgstore.StoreID, err error) {
 	if s := n.ByStore(id); s != nil {
 		s.ReportCorruption(err)

@@ -19,6 +19,8 @@ type Sizing struct {
 	RaftWorkers, ApplyWorkers, FlushWorkers int
 
 	ReadAheadSlots int
+	// OpenMessages is how many of the newest messages the subject index may have only in memory.
+	OpenMessages int
 	// These are bytes. ReadAhead is for all slots together, and MemTable is a part of IndexCache.
 	ReadAhead, IndexCache, MemTable, Tables int64
 }
@@ -53,6 +55,7 @@ func sizesFor(processors int, memory int64) Sizing {
 		FlushWorkers: max(processors/4, 2),
 
 		ReadAheadSlots: max(4*processors, 8),
+		OpenMessages:   int(min(limit/4096, 256<<10)),
 		ReadAhead:      limit / 32,
 		IndexCache:     index,
 		MemTable:       min(index/8, 32<<20),

@@ -23,6 +23,7 @@ func (s *Stores) CheckpointFiles() {
 		if s.isDue() {
 			s.Checkpoint()
 		}
+		s.settle(s.FileDB.Crowded())
 		if err := s.sweep(); err != nil {
 			s.cfg.Logger.Warnf("JetStream cannot note that erased messages have left the log, and repeats that at its next start: %v", err)
 		}
@@ -50,6 +51,7 @@ func (s *Stores) CheckpointMemory() {
 			s.MemLog.Trim(0)
 			s.tidy(s.MemDB)
 		}
+		s.settle(s.MemDB.Crowded())
 		if len(s.MemLog.Pressure()) == 0 {
 			pressed = time.Time{}
 			continue
@@ -63,10 +65,18 @@ func (s *Stores) CheckpointMemory() {
 	}
 }
 
-// tidy makes a database free the space of deleted messages in idle streams.
+// tidy makes a database free the memory of idle streams, and the space of their deleted messages.
 func (s *Stores) tidy(db *msgstore.DB) {
-	for _, id := range db.Tidy() {
+	ending, settling := db.Tidy()
+	for _, id := range ending {
 		s.cfg.Replicas.EndTail(id)
+	}
+	s.settle(settling)
+}
+
+func (s *Stores) settle(ids []msgstore.StoreID) {
+	for _, id := range ids {
+		s.cfg.Replicas.Settle(id)
 	}
 }
 

@@ -54,6 +54,8 @@ type Replicas interface {
 	Group(msgstore.StoreID) *rafthost.Group
 	// EndTail closes the last segment of an idle stream.
 	EndTail(msgstore.StoreID)
+	// Settle makes a stream write what its subject index has put off.
+	Settle(msgstore.StoreID)
 	// SaveMeta saves the meta group's state. It is the first step of a checkpoint.
 	SaveMeta() error
 	// Consumers returns the current consumers of a memory stream in order of creation, or false if
@@ -140,7 +142,7 @@ func (s *Stores) openFile() (err error) {
 	s.FileDB, err = msgstore.Open(msgstore.Options{
 		FS: fs, Dir: fs.PathJoin(dir, storedir.StreamsDir), Logger: s.cfg.Logger, BeforeSync: s.FileLog.SyncApplied, Damaged: s.cfg.Replicas.Damaged,
 		Payloads: s.payloads, LinkLeast: large, LogEnds: s.logEnds, SealEpoch: s.FileLog.SealEpoch, SweepsLog: true, CatchUpStep: s.cfg.CatchUpStep,
-		SegmentSize: s.sizes.messageFile, MemTableSize: s.sizes.memTable,
+		SegmentSize: s.sizes.messageFile, MemTableSize: s.sizes.memTable, Layout: s.Layout,
 	})
 	if err != nil {
 		return fmt.Errorf("open message store: %w", err)

@@ -164,10 +164,10 @@ func (s *Store) FirstFor(literal string) (uint64, bool, error) {
 		return 0, false, err
 	}
 	e, err := s.entry(literal)
-	if err != nil || s.live(e) == 0 {
+	if err != nil || e.live() == 0 {
 		return 0, false, err
 	}
-	seq, ok, err := s.applyView().firstOf(literal, e.total, e.open, e.from)
+	seq, ok, err := s.applyView().firstOf(literal, e.posted, e.listed, e.from)
 	if ok {
 		e.from = seq
 	}
@@ -179,7 +179,7 @@ func (s *Store) LastFor(literal string) (uint64, bool, error) {
 	if err := s.usable(); err != nil {
 		return 0, false, err
 	}
-	if e := s.area.subjects[literal]; e != nil && s.live(e) == 0 {
+	if e := s.area.subjects[literal]; e != nil && e.live() == 0 {
 		return 0, false, nil
 	}
 	return s.applyView().lastFor(literal, s.cur.state.LastSeq)
@@ -194,7 +194,7 @@ func (s *Store) CountFor(literal string) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	return s.live(e), nil
+	return e.live(), nil
 }
 
 // LastMatching is the last message up to a sequence whose subject the filter

@@ -186,14 +186,18 @@ func (s *crashSteps) purges() {
 // reset purges all messages. There are so many that the store resets itself in one step.
 func (s *crashSteps) reset() {
 	s.commits(2, int(s.db.resetFrom))
+	s.purgeAll()
+	s.commits(2, 10)
+	s.checkpoint()
+}
+
+func (s *crashSteps) purgeAll() {
 	n, done, err := s.s.Purge(s.m.last+1, 1)
 	s.must(err)
 	if !done || int(n) != len(s.m.msgs) {
 		s.t.Fatalf("%d of %d messages purged, done %v", n, len(s.m.msgs), done)
 	}
 	s.m.msgs = nil
-	s.commits(2, 10)
-	s.checkpoint()
 }
 
 // restore restores the snapshot. The following entries use indexes that no earlier entry had.

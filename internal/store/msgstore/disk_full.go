@@ -143,7 +143,8 @@ func (db *DB) CloseStore(group base.GroupID, replica base.ReplicaID) error {
 	err := s.close()
 	delete(db.open, id)
 	e := db.catalog[id]
-	e.life, e.lastFile = s.life+1, s.fileID.Load()
+	e.wasOpen = true
+	e.lastFile = s.fileID.Load()
 	db.catalog[id] = e
 	if errors.Is(err, ErrClosed) {
 		return nil

@@ -148,7 +148,7 @@ func (s *Store) redoErasures() error {
 	}
 	err = s.db.erase(todo)
 	for _, x := range todo {
-		if known[x.key.ID] == nil && s.life == 0 {
+		if known[x.key.ID] == nil && !s.isReopened {
 			err = errors.Join(err, s.db.files.Remove(x.key))
 		}
 	}

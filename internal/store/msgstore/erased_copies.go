@@ -1,7 +1,6 @@
 package msgstore
 
 import (
-	"maps"
 	"math"
 	"slices"
 	"sort"
@@ -79,9 +78,7 @@ func (db *DB) forgetErasures(all []erasure) error {
 }
 
 func (db *DB) openByNumber() map[uint32]*Store {
-	db.mu.Lock()
-	open := slices.Collect(maps.Values(db.open))
-	db.mu.Unlock()
+	open := db.openStores()
 	stores := make(map[uint32]*Store, len(open))
 	for _, s := range open {
 		s.mu.RLock()

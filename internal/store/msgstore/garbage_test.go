@@ -45,6 +45,7 @@ func TestCheckpointWithinCommit(t *testing.T) {
 	before = read(erased)
 	withoutCompactor(db, func() {
 		b := newBatch(db)
+		s.sortDeletes()
 		d.must(s.writeDeletes(b))
 		s.writeSegments(b)
 		_, err = db.Checkpoint()

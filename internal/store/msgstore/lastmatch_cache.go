@@ -133,10 +133,10 @@ func (v view) lastWalked(pattern string) (last uint64, steps int, err error) {
 		if err != nil || !ok {
 			return last, steps, errors.Join(err, w.close())
 		}
-		if !w.matches() || len(w.open) == 0 && w.total.last <= last {
+		if !w.matches() || len(w.listed) == 0 && w.total.last <= last {
 			continue
 		}
-		seq, ok, err := v.lastOf(w.name, w.total, w.open, v.last)
+		seq, ok, err := v.lastOf(w.name, w.total, w.listed, v.last)
 		if err != nil {
 			return 0, steps, errors.Join(err, w.close())
 		}

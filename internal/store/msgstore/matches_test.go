@@ -217,9 +217,9 @@ func (d *driver) checkRun(r Reader, from uint64, f subject.Filter, want []msg.Me
 
 // countIndexed is NumPending by the index alone.
 func (d *driver) countIndexed(from uint64, f subject.Filter) uint64 {
-	v, done, err := d.s.Reader().scanView(f)
+	v, err := d.s.Reader().view()
 	d.must(err)
-	found, err := v.searchIndex(from, f, math.MaxUint64, false)
-	d.must(errors.Join(err, done()))
+	found, err := v.scanIndex(from, f, math.MaxUint64)
+	d.must(err)
 	return found.Total
 }

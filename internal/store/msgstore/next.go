@@ -165,8 +165,8 @@ func (r Reader) firstMatching(f subject.Filter, from uint64) (first uint64, err 
 		return 0, err
 	}
 	defer r.s.mu.RUnlock()
-	err = v.subjects(f, func(subj string, total subjectTotal, open []uint64) (bool, error) {
-		seq, found, err := v.firstOf(subj, total, open, from)
+	err = v.subjects(f, func(subj string, total postedTotal, listed []uint64) (bool, error) {
+		seq, found, err := v.firstOf(subj, total, listed, from)
 		if found && (first == 0 || seq < first) {
 			first = seq
 		}
@@ -188,11 +188,11 @@ func (v view) lastNear(f subject.Filter, upTo uint64) (last uint64, ok, more boo
 // lastIndexed asks the index for the last message up to a sequence that the filter
 // matches.
 func (v view) lastIndexed(f subject.Filter, upTo uint64) (last uint64, ok bool, err error) {
-	err = v.subjects(f, func(subj string, total subjectTotal, open []uint64) (bool, error) {
-		if ok && len(open) == 0 && total.last <= last {
+	err = v.subjects(f, func(subj string, total postedTotal, listed []uint64) (bool, error) {
+		if ok && len(listed) == 0 && total.last <= last {
 			return true, nil
 		}
-		seq, found, err := v.lastOf(subj, total, open, upTo)
+		seq, found, err := v.lastOf(subj, total, listed, upTo)
 		if found && (!ok || seq > last) {
 			last, ok = seq, true
 		}

@@ -156,8 +156,8 @@ func (r Reader) AllLast(f subject.Filter, upTo uint64, visit func(subj string, s
 	if err != nil {
 		return err
 	}
-	err = v.subjects(f, func(subj string, total subjectTotal, open []uint64) (bool, error) {
-		seq, ok, err := v.lastOf(subj, total, open, min(upTo, v.last))
+	err = v.subjects(f, func(subj string, total postedTotal, listed []uint64) (bool, error) {
+		seq, ok, err := v.lastOf(subj, total, listed, min(upTo, v.last))
 		if err != nil || !ok {
 			return true, err
 		}
@@ -173,8 +173,8 @@ func (r Reader) Subjects(f subject.Filter, visit func(subj string, count uint64)
 	if err != nil {
 		return err
 	}
-	err = v.subjects(f, func(subj string, total subjectTotal, open []uint64) (bool, error) {
-		return visit(subj, total.count+uint64(len(open))), nil
+	err = v.subjects(f, func(subj string, total postedTotal, listed []uint64) (bool, error) {
+		return visit(subj, total.count+uint64(len(listed))), nil
 	})
 	return errors.Join(err, done())
 }

@@ -37,12 +37,14 @@ func (s *Store) switchTo(staged *Store) error {
 	}
 	err = s.db.discard(old, catalogKey(s.id), binary.BigEndian.AppendUint32(nil, staged.number))
 	if err == nil {
-		s.core, s.life, s.lookup.unflushed = staged.core, staged.life, staged.lookup.unflushed
+		s.core = staged.core
+		s.lookup.unflushed = staged.lookup.unflushed
 		s.selections.Clear()
 		s.staged = false
 		s.fileID.Store(max(s.fileID.Load(), staged.fileID.Load()))
 		s.common.Store(staged.common.Load())
 		s.areaLoaded.Store(true)
+		s.countAreaLocked()
 	}
 	s.mu.Unlock()
 	if err != nil {

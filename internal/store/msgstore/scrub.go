@@ -1,6 +1,7 @@
 package msgstore
 
 import (
+	"bytes"
 	"encoding/binary"
 
 	"weir/internal/base"
@@ -72,10 +73,9 @@ func (s *Store) scrubMessages(note func(error) error, progress func(n uint64)) (
 	return n, nil
 }
 
-// scrubIndex reads all keys of the store, and compares the totals of its subjects with its state.
+// scrubIndex compares the subjects of the store with its state.
 func (s *Store) scrubIndex() error {
-	prefix := binary.BigEndian.AppendUint32(nil, s.number)
-	if err := scan(s.db.p, prefix, func(_, _ []byte) (bool, error) { return true, nil }); err != nil {
+	if err := s.scrubTotals(); err != nil {
 		return err
 	}
 	st := s.Reader().State()
@@ -88,6 +88,28 @@ func (s *Store) scrubIndex() error {
 	if err == nil && (subjects != st.NumSubjects || msgs != st.Msgs) {
 		err = base.Corruptf("store %s: the index has %d messages of %d subjects, the state says %d of %d",
 			s.id, msgs, subjects, st.Msgs, st.NumSubjects)
+	}
+	return err
+}
+
+// scrubTotals reads all keys of the store. Its totals must stand for all messages that are not open.
+func (s *Store) scrubTotals() error {
+	if err := s.usable(); err != nil {
+		return err
+	}
+	totals := appendPrefix(nil, s.number, kindTotal)
+	sealed := uint64(0)
+	var room [maxListed]uint64
+	err := scan(s.db.p, binary.BigEndian.AppendUint32(nil, s.number), func(key, value []byte) (bool, error) {
+		if !bytes.HasPrefix(key, totals) {
+			return true, nil
+		}
+		posted, listed, err := decodeTotal(value, s.committed.state.FirstSeq, room[:0])
+		sealed += posted.count + uint64(len(listed))
+		return true, err
+	})
+	if err == nil && sealed != s.area.sealed {
+		err = base.Corruptf("store %s: the index has %d sealed messages, the segments say %d", s.id, sealed, s.area.sealed)
 	}
 	return err
 }

@@ -55,7 +55,7 @@ func TestScrub(t *testing.T) {
 	if msgs != 2*n-2 || len(damage) != 2 || !strings.Contains(damage[0], "message 3 ") || !strings.Contains(damage[1], fmt.Sprintf("message %d ", n)) {
 		t.Fatalf("%d messages are whole, %v", msgs, damage)
 	}
-	total := subjectTotal{count: 1, first: 1, last: 1}
+	total := postedTotal{count: 1, first: 1, last: 1}
 	if err := pebbleOf(db).Set(appendSubjectKey(nil, s.number, kindTotal, "other"), total.encode(nil), pebble.NoSync); err != nil {
 		t.Fatal(err)
 	}

@@ -34,23 +34,24 @@ func (s *Store) updatePrefix(subj string) {
 }
 
 // loadPrefix computes the common prefix when a store is opened. For the index, the alphabetically
-// first and last subjects are enough.
-func (s *Store) loadPrefix(area *openArea) error {
+// first and last subjects are enough. It also reports whether the index has any.
+func (s *Store) loadPrefix(area *openArea) (hasTotals bool, err error) {
 	for subj := range area.subjects {
 		s.updatePrefix(subj)
 	}
 	prefix := appendPrefix(nil, s.number, kindTotal)
 	it, err := newIter(s.db.p, &pebble.IterOptions{LowerBound: prefix, UpperBound: upperBound(prefix)})
 	if err != nil {
-		return indexError("read subjects", err)
+		return false, indexError("read subjects", err)
 	}
 	for _, find := range []func() bool{it.First, it.Last} {
 		if find() {
+			hasTotals = true
 			s.updatePrefix(string(it.Key()[len(prefix):]))
 		}
 	}
 	if err := errors.Join(it.Error(), it.Close()); err != nil {
-		return indexError("read subjects", err)
+		return false, indexError("read subjects", err)
 	}
-	return nil
+	return hasTotals, nil
 }

@@ -53,13 +53,13 @@ func (s *Store) shouldEndTail() bool {
 
 // EndTail completes the tail, so that it can be rewritten, or deleted if it has no live message.
 // The next message starts a new segment. EndTail belongs to the apply side. It does nothing while
-// there are uncommitted changes, because an entry may have failed half-way.
+// there are uncommitted changes.
 func (s *Store) EndTail() error {
 	if err := s.usable(); err != nil {
 		return err
 	}
 	g := s.tail
-	if g == nil || s.cur != s.committed || len(s.buf)+len(s.changedKeys) > 0 {
+	if g == nil || s.hasUncommitted() {
 		return nil
 	}
 	t, err := s.loadTable(g)

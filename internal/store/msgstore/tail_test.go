@@ -41,7 +41,8 @@ func TestCalmStoreIsSmall(t *testing.T) {
 				d.must(s.Commit(n + 1))
 			}
 			db.Tidy()
-			for _, id := range db.Tidy() {
+			ending, _ := db.Tidy()
+			for _, id := range ending {
 				if id == s.id {
 					d.must(s.EndTail())
 				}

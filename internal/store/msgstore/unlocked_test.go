@@ -22,6 +22,7 @@ func (w watchedIndex) NewIter(o *pebble.IterOptions) (*pebble.Iterator, error) {
 // The compactor can lock the store while the apply side searches the index.
 func TestSearchOfApplySideLeavesStoreUnlocked(t *testing.T) {
 	k := newKeyStore(t, 9000, 9000, 0)
+	k.forget()
 	v, err := k.s.applying()
 	k.must(err)
 	defer k.s.mu.RUnlock()

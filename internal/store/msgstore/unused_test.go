@@ -52,7 +52,8 @@ func (x *shared) refuseMost(r *sharedReplica, entries int) error {
 // restOnce does what an idle server does between two checkpoints, without the log's part.
 func restOnce(db *DB) (err error) {
 	withoutCompactor(db, func() {
-		for _, id := range db.Tidy() {
+		ending, _ := db.Tidy()
+		for _, id := range ending {
 			err = errors.Join(err, db.open[id].EndTail())
 		}
 		for _, s := range db.open {

@@ -102,7 +102,7 @@ func TestWalkLeaps(t *testing.T) {
 				want = append(want, n)
 			}
 		}
-		err := s.applyView().subjects(subject.NewFilter(pattern), func(n string, _ subjectTotal, _ []uint64) (bool, error) {
+		err := s.applyView().subjects(subject.NewFilter(pattern), func(n string, _ postedTotal, _ []uint64) (bool, error) {
 			got = append(got, n)
 			return true, nil
 		})

@@ -1,0 +1,94 @@
+package msgstore
+
+import (
+	"errors"
+	"math"
+	"slices"
+
+	"weir/internal/base"
+)
+
+// loadArea rebuilds the open area from the segments, once.
+func (s *Store) loadArea() error {
+	if s.areaLoaded.Load() {
+		return nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.areaLoaded.Load() {
+		return nil
+	}
+	if s.closed.Load() {
+		return ErrClosed
+	}
+	area := newOpenArea(s.committed.openBase)
+	v := s.readView()
+	for _, g := range s.segs[s.segmentFor(area.base):] {
+		if g.live() == 0 {
+			continue
+		}
+		if err := v.collect(area, g); err != nil {
+			return err
+		}
+	}
+	hasTotals, err := s.loadPrefix(area)
+	if err == nil && hasTotals {
+		err = s.loadTotals(area)
+	}
+	if err != nil {
+		return err
+	}
+	s.open.subjects = area.subjects
+	s.open.queue = area.queue
+	s.open.sealed = s.committed.state.Msgs
+	for _, e := range area.queue {
+		s.open.sealed -= uint64(len(e.open()))
+	}
+	s.countAreaLocked()
+	s.areaLoaded.Store(true)
+	return nil
+}
+
+// collect adds the messages of a segment to an area that is being rebuilt, all as open ones.
+func (v view) collect(area *openArea, g *segment) error {
+	t, err := v.s.loadTable(g)
+	if err != nil {
+		return err
+	}
+	pos := t.seek(g.base, max(area.base, v.first))
+	return v.s.walkHeads(g, int64(t.offs[pos]), func(_ int64, rec record) error {
+		pos++
+		if pos > t.len() || t.seq(g.base, pos-1) != rec.seq {
+			return base.Corruptf("record %d is not where it should be", rec.seq)
+		}
+		if t.isDead(pos - 1) {
+			return nil
+		}
+		e := area.subjects[rec.subject()]
+		if e == nil {
+			e = area.add(rec.subject(), postedTotal{}, nil)
+		}
+		e.listed = append(e.listed, rec.seq)
+		return nil
+	})
+}
+
+// loadTotals completes the entries of an area that is being rebuilt. A message is sealed exactly if
+// it is not above the last one of its subject's total.
+func (s *Store) loadTotals(area *openArea) (err error) {
+	sortEntries(area.queue)
+	withMemtables := lookup{unflushed: math.MaxUint32}
+	defer func() { err = errors.Join(err, withMemtables.close()) }()
+	for _, e := range area.queue {
+		posted, listed, err := withMemtables.total(s, e.subject)
+		if err != nil {
+			return err
+		}
+		total := entry{posted: posted, listed: listed, sealed: uint8(len(listed))}
+		isSealed := len(upTo(e.listed, total.lastSealed()))
+		e.posted = posted
+		e.listed = slices.Replace(e.listed, 0, isSealed, listed...)
+		e.sealed = total.sealed
+	}
+	return nil
+}

@@ -1,0 +1,150 @@
+package msgstore
+
+import "sync/atomic"
+
+// With many subjects, sealing each chunk would write keys for nearly every message, and delete them
+// later. So such a store seals late: when the open messages of all late stores have reached
+// Options.OpenMessages. Each subject is then written once, and a message that was deleted before
+// never gets a key. That one number bounds the memory of the open areas, and what a restart reads.
+//
+// A store that has become quiet is settled: it seals its complete chunks and frees its entries.
+
+// areaUse sums up the open areas of one store, or of all stores of a DB.
+type areaUse struct {
+	late  atomic.Int64 // open messages of late stores; see bytesPerOpen
+	spare atomic.Int64 // see Store.spareEntries
+}
+
+// bytesPerOpen bytes of a message count as one more open message, because a restart reads them.
+const bytesPerOpen = 512
+
+// roomPerOpen is the most bytes that sealing writes for what counts as one open message: a posting
+// and a total, each with the subject.
+const roomPerOpen = 2 * bytesPerOpen
+
+func (s *Store) hasManySubjects() bool { return len(s.area.queue) > s.db.lateFrom }
+
+// isLate reports whether the store puts sealing off.
+func (s *Store) isLate() bool {
+	st := &s.cur.state
+	// Sealing late saves no key if messages outlive the area, and each has a subject of its own.
+	savesNothing := st.NumSubjects > s.db.opts.OpenMessages && st.Msgs < 2*uint64(st.NumSubjects)
+	measuresRoom := s.staged || s.IsMerging() // see round_room.go
+	return s.hasManySubjects() && !savesNothing && !measuresRoom && !s.db.isShortOfRoom.Load()
+}
+
+// isSealDue reports whether the complete chunks should be sealed now.
+func (s *Store) isSealDue() bool {
+	if s.hasManySubjects() && s.cur.completeEnd() > s.committed.completeEnd() {
+		s.db.checkRoomToSeal()
+	}
+	return !s.isLate() || s.db.areas.late.Load() >= int64(s.db.opts.OpenMessages)
+}
+
+// checkRoomToSeal notes whether the disk could take all that stores may put off.
+func (db *DB) checkRoomToSeal() {
+	db.isShortOfRoom.Store(!db.hasRoom(0, db.toFlush()+roomPerOpen*int64(db.opts.OpenMessages)))
+}
+
+// spareEntries returns how many entries the store has beyond those that it keeps in any case, and
+// one for each open message. It is for committed changes.
+func (s *Store) spareEntries() int {
+	open := int(s.committed.state.Msgs - s.open.sealed)
+	return max(len(s.open.queue)-open-s.db.keptEntries, 0)
+}
+
+// countAreaLocked brings the store's part of DB.areas up to date. A store that is not in the
+// catalog has none.
+func (s *Store) countAreaLocked() {
+	var late, spare int64
+	if !s.closed.Load() && !s.staged {
+		late = s.lateMessages()
+		spare = int64(s.spareEntries())
+	}
+	s.db.areas.late.Add(late - s.areaUse.late.Swap(late))
+	s.db.areas.spare.Add(spare - s.areaUse.spare.Swap(spare))
+}
+
+// lateMessages returns what the store counts towards Options.OpenMessages: all sequences that a
+// restart may read, if a complete chunk is among them.
+func (s *Store) lateMessages() int64 {
+	m := &s.committed
+	isBehind := m.openBase < m.completeEnd()
+	if !isBehind || m.state.Msgs == 0 {
+		return 0
+	}
+	span := m.state.LastSeq + 1 - max(m.openBase, m.state.FirstSeq)
+	weight := 1 + m.state.Bytes/m.state.Msgs/bytesPerOpen
+	return int64(min(span, uint64(s.db.opts.OpenMessages)) * weight)
+}
+
+// isUnsettled reports whether Settle has work. The caller holds mu.
+func (s *Store) isUnsettled() bool {
+	return s.lateMessages() > 0 || s.areaUse.spare.Load() > 0
+}
+
+// isSettleDue reports whether the store is unsettled, and has got too few messages since the last
+// Tidy to gain from that.
+func (s *Store) isSettleDue() bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	isQuiet := s.committed.state.LastSeq-s.tidied.LastSeq < chunkSize
+	return isQuiet && s.isUnsettled()
+}
+
+// Crowded returns the stores for which the caller should call Settle without waiting for Tidy. That
+// is when the disk runs short, or when stores that no longer commit keep too many entries. Call it
+// every second.
+func (db *DB) Crowded() (settling []StoreID) {
+	isLate := db.areas.late.Load() > 0
+	if isLate {
+		db.checkRoomToSeal()
+	}
+	isCrowded := db.areas.spare.Load() > 2*int64(db.waitingMost)
+	if !isCrowded && !(isLate && db.isShortOfRoom.Load()) {
+		return nil
+	}
+	for _, s := range db.openStores() {
+		s.mu.RLock()
+		if s.isUnsettled() {
+			settling = append(settling, s.id)
+		}
+		s.mu.RUnlock()
+	}
+	return settling
+}
+
+// Settle does one step towards an open area of less than a chunk, without spare entries. more
+// reports whether it should be called again. It belongs to the apply side. It does nothing while
+// there are uncommitted changes. It leaves the disk's reserve alone, as an area may stay open.
+func (s *Store) Settle() (more bool, err error) {
+	if err := s.usable(); err != nil || s.hasUncommitted() {
+		return false, err
+	}
+	isBehind := s.area.base < s.cur.completeEnd()
+	if isBehind && s.db.hasRoom(0, s.db.toFlush()+s.settleRoom()) {
+		if err := s.endStep(s.cur.applied, stepOptions{settles: true}); err != nil {
+			return false, err
+		}
+		if s.area.sealing.to != 0 {
+			return true, nil
+		}
+	}
+	s.area.evictAll(s.db.flushes.ended(), &s.mu)
+	s.mu.Lock()
+	s.countAreaLocked()
+	s.mu.Unlock()
+	if s.db.opts.Memory && s.areaUse.spare.Load() > 0 {
+		return false, s.db.ensureFlush() // no checkpoint may come that frees them
+	}
+	return false, nil
+}
+
+// settleStep is how many keys a step of Settle writes.
+const settleStep = chunkSize
+
+// settleRoom estimates the bytes of one step of Settle, whose subjects are no longer than messages.
+func (s *Store) settleRoom() int64 {
+	st := &s.cur.state
+	return settleStep * int64(min(st.Bytes/max(st.Msgs, 1), roomPerOpen))
+}
