@@ -42,7 +42,8 @@ func (a *openArea) dropOutdatedNames() {
 	}
 }
 
-// sortCost is how many subjects can be compared with a prefix in the time that it takes to sort one.
+// sortCost is how many subjects can be compared with a prefix in the time that it takes to sort
+// one.
 const sortCost = 16
 
 // sortIfDue sorts the rest, for this search and later ones, if earlier searches have paid for that.

@@ -92,7 +92,8 @@ func (s *Store) scrubIndex() error {
 	return err
 }
 
-// scrubTotals reads all keys of the store. Its totals must stand for all messages that are not open.
+// scrubTotals reads all keys of the store. Its totals must stand for all messages that are not
+// open.
 func (s *Store) scrubTotals() error {
 	if err := s.usable(); err != nil {
 		return err

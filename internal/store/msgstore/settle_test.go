@@ -417,7 +417,8 @@ func TestScanSeesOneCommit(t *testing.T) {
 				d.delete()
 			}
 			d.entry()
-			if pieces++; pieces == 2 {
+			pieces++
+			if pieces == 2 {
 				d.forget()
 			}
 		}}, nil)
