@@ -95,12 +95,16 @@ func publishWithIDs(t *testing.T, js jetstream.JetStream, messages int) {
 		for range 1000 {
 			acks = append(acks, trial.Must(js.PublishAsync("S", []byte("an order of twenty b"), jetstream.WithMsgID(rand.Text()))))
 		}
-		for _, ack := range acks {
-			select {
-			case <-ack.Ok():
-			case err := <-ack.Err():
-				t.Fatal(err)
-			}
+		awaitAcks(t, acks)
+	}
+}
+
+func awaitAcks(t *testing.T, acks []jetstream.PubAckFuture) {
+	for _, ack := range acks {
+		select {
+		case <-ack.Ok():
+		case err := <-ack.Err():
+			t.Fatal(err)
 		}
 	}
 }

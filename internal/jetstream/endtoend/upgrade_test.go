@@ -89,6 +89,7 @@ func openStores(t *testing.T, name string) {
 		continueSources(r, want)
 	}
 	checkDecidedJobs(r)
+	checkListedSubjects(r)
 	checkLosses(r)
 	checkSchedules(r)
 	checkSafeQueue(r)
@@ -212,6 +213,7 @@ func writeStores(t *testing.T, name string) {
 	addLosses(r)
 	addAlarms(r)
 	addDecidedJobs(r)
+	addListedSubjects(r)
 	for _, consumer := range []string{"busy", "filtered", "fresh"} {
 		r.Consumer("UPGRADEALL", consumer, durable(consumer, ""))
 		r.Consumer("UPGRADECOPY", consumer, durable(consumer, ""))
