@@ -40,6 +40,7 @@ func (s *Store) loadArea() error {
 	}
 	s.open.subjects = area.subjects
 	s.open.queue = area.queue
+	s.open.born = area.born
 	s.open.sealed = s.committed.state.Msgs
 	for _, e := range area.queue {
 		s.open.sealed -= uint64(len(e.open()))

@@ -4,6 +4,9 @@ import (
 	"slices"
 	"sort"
 	"strings"
+
+	"weir/internal/protocol/subject"
+	"weir/internal/store/selection"
 )
 
 // Wildcards need the subjects of the open area in order. Keeping them so would cost each publish,
@@ -42,50 +45,95 @@ func (a *openArea) dropOutdatedNames() {
 	}
 }
 
-// sortCost is how many subjects can be compared with a prefix in the time that it takes to sort
-// one.
-const sortCost = 16
+// The costs of a subject in the queue. Their unit is the time to compare it with a prefix, and
+// namesPerCost of those make the unit of a search.
+const (
+	matchCost    = 3
+	sortCost     = 16
+	namesPerCost = 8
+)
 
-// sortIfDue sorts the rest, for this search and later ones, if earlier searches have paid for that.
-func (n *areaNames) sortIfDue() {
-	price := sortCost*len(n.rest) + len(n.sorted)/2
-	if len(n.rest) == 0 || n.area.searched.Load() < int64(price) {
-		return
+// find returns the subjects from from on that begin with the literal prefix of a pattern. With
+// mayFilter it may leave out those that the pattern does not match. search bears the cost.
+func (n *areaNames) find(pattern, from string, mayFilter bool, search *selection.Search) (nameCursor, error) {
+	if err := search.Spend(uint64(len(n.rest) / namesPerCost)); err != nil {
+		return nameCursor{}, err
 	}
-	n.area.searched.Store(0)
-	n.sorted = mergeNames(n.sorted, namesOf(n.rest, "", ""))
-	n.rest = nil
-	n.area.sorted.Store(&sortedNames{n.sorted, n.end})
-}
-
-// withPrefix returns the subjects from from on that have a prefix, in order. The caller must not
-// change the list.
-func (n areaNames) withPrefix(prefix, from string) []string {
-	n.sortIfDue()
-	unsorted := namesOf(n.rest, prefix, from)
-	n.area.searched.Add(int64(len(n.rest) + sortCost*len(unsorted)))
+	prefix := literalPrefix(pattern)
+	var few []string
+	matching := 0 // the cost of that
+	for _, e := range n.rest {
+		if !strings.HasPrefix(e.subject, prefix) || e.subject < from {
+			continue
+		}
+		matching += matchCost
+		if !mayFilter || subject.Match(e.subject, pattern) {
+			few = append(few, e.subject)
+		}
+	}
+	if err := search.Spend(uint64(matching / namesPerCost)); err != nil {
+		return nameCursor{}, err
+	}
+	price := sortCost*len(n.rest) + len(n.sorted)/2
+	paid := n.area.searched.Add(int64(len(n.rest) + matching + sortCost*len(few)))
+	if len(n.rest) > 0 && paid >= int64(price) {
+		n.sort()
+		few = nil
+	}
+	slices.Sort(few)
 	first, _ := slices.BinarySearch(n.sorted, max(prefix, from))
 	later := n.sorted[first:]
 	count := sort.Search(len(later), func(i int) bool { return !strings.HasPrefix(later[i], prefix) })
-	return mergeNames(later[:count], unsorted)
+	return nameCursor{later[:count], few}, nil
 }
 
-// namesOf returns the subjects of entries from from on that have a prefix, in order.
-func namesOf(entries []*entry, prefix, from string) (names []string) {
-	for _, e := range entries {
-		if strings.HasPrefix(e.subject, prefix) && e.subject >= from {
-			names = append(names, e.subject)
-		}
+// sort sorts the rest, also for later searches.
+func (n *areaNames) sort() {
+	names := make([]string, len(n.rest))
+	for i, e := range n.rest {
+		names[i] = e.subject
 	}
 	slices.Sort(names)
-	return names
+	n.sorted = mergeNames(n.sorted, names)
+	n.rest = nil
+	n.area.searched.Store(0)
+	n.area.sorted.Store(&sortedNames{n.sorted, n.end})
+}
+
+// nameCursor goes through two sorted lists of subjects as through one.
+type nameCursor [2][]string
+
+// first returns the lowest subject, or "" if there is none.
+func (c *nameCursor) first() (name string) {
+	for _, list := range c {
+		if len(list) > 0 && (name == "" || list[0] < name) {
+			name = list[0]
+		}
+	}
+	return name
+}
+
+// drop drops a subject if it is the first.
+func (c *nameCursor) drop(name string) {
+	for i, list := range c {
+		if len(list) > 0 && list[0] == name {
+			c[i] = list[1:]
+		}
+	}
+}
+
+// seek drops the subjects below to.
+func (c *nameCursor) seek(to string) {
+	for i, list := range c {
+		if len(list) > 0 && list[0] < to {
+			n, _ := slices.BinarySearch(list, to)
+			c[i] = list[n:]
+		}
+	}
 }
 
 // mergeNames merges two sorted lists. A name that is in both is taken once.
 func mergeNames(many, few []string) []string {
-	if len(few) == 0 {
-		return many
-	}
 	all := make([]string, 0, len(many)+len(few))
 	for _, name := range few {
 		i, found := slices.BinarySearch(many, name)

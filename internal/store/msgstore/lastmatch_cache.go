@@ -116,7 +116,7 @@ func (v view) lastSince(f subject.Filter, m *lastMatch) (last uint64, ok bool, e
 // A pattern with many subjects usually has a recent message. So if the walk turns out to be long,
 // more of the newest messages are read first.
 func (v view) lastWalked(pattern string) (last uint64, steps int, err error) {
-	w, err := v.walk(pattern, "")
+	w, err := v.walk(pattern, "", true)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -133,7 +133,13 @@ func (v view) lastWalked(pattern string) (last uint64, steps int, err error) {
 		if err != nil || !ok {
 			return last, steps, errors.Join(err, w.close())
 		}
-		if !w.matches() || len(w.listed) == 0 && w.total.last <= last {
+		if !w.matches() {
+			continue
+		}
+		if err := w.load(); err != nil {
+			return 0, steps, errors.Join(err, w.close())
+		}
+		if len(w.listed) == 0 && w.total.last <= last {
 			continue
 		}
 		seq, ok, err := v.lastOf(w.name, w.total, w.listed, v.last)

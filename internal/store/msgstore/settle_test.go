@@ -383,21 +383,15 @@ func TestBurstsOfManyStoresShareTheMemory(t *testing.T) {
 	}
 }
 
-// lockHook is a lock that calls before whenever it is taken.
-type lockHook struct{ before func() }
-
-func (l lockHook) Lock() { l.before() }
-func (lockHook) Unlock() {}
-
-// A scan copies a large area in pieces. Whatever is committed between them, it sees its own Commit.
+// Whatever is committed, sealed or evicted during a scan, it sees its own Commit.
 func TestScanSeesOneCommit(t *testing.T) {
 	t.Parallel()
 	for seed := range basetest.Rounds(2) {
 		db, s := openStore(t, vfs.NewMem())
-		d := &driver{t: t, rng: rand.New(rand.NewPCG(uint64(seed), 9)), s: s, m: newModel(), subjects: 2 * copyPiece}
+		d := &driver{t: t, rng: rand.New(rand.NewPCG(uint64(seed), 9)), s: s, m: newModel(), subjects: 1000}
 		for range 2 {
 			d.forget()
-			for range 3 * copyPiece {
+			for range chunkSize + 2000 {
 				d.appendAs(d.m.last+1, d.subject())
 			}
 			d.entry()
@@ -407,23 +401,21 @@ func TestScanSeesOneCommit(t *testing.T) {
 		for _, m := range d.m.matching(f) {
 			want[m.Subject] = append(want[m.Subject], m.Seq)
 		}
-		v := s.readView()
-		copying := v.area.beginCopy(f, v.last)
-		v.index = s.snapshotIndexLocked()
-		pieces := 0
-		var err error
-		v.area, err = copying.finish(lockHook{func() {
-			for range 300 {
-				d.delete()
+		v, done, err := s.Reader().scanView(f)
+		d.must(err)
+		visits := 0
+		d.must(v.subjects(f, func(subj string, total postedTotal, listed []uint64) (bool, error) {
+			visits++
+			if visits%200 == 1 {
+				for range 300 {
+					d.delete()
+					d.appendAs(d.m.last+1, d.subject())
+				}
+				d.entry()
 			}
-			d.entry()
-			pieces++
-			if pieces == 2 {
+			if visits%500 == 0 {
 				d.forget()
 			}
-		}}, nil)
-		d.must(err)
-		d.must(v.subjects(f, func(subj string, total postedTotal, listed []uint64) (bool, error) {
 			var got []uint64
 			err := v.ascend(subj, total, listed, 0, func(seq uint64) bool {
 				got = append(got, seq)
@@ -435,10 +427,10 @@ func TestScanSeesOneCommit(t *testing.T) {
 			delete(want, subj)
 			return true, err
 		}))
-		if len(want) > 0 || pieces < 3 {
-			t.Errorf("%d subjects are missing after %d pieces", len(want), pieces)
+		if len(want) > 0 || visits < 1000 {
+			t.Errorf("%d subjects are missing after %d", len(want), visits)
 		}
-		d.must(errors.Join(v.index.Close(), db.Close()))
+		d.must(errors.Join(done(), db.Close()))
 	}
 }
 
