@@ -61,9 +61,10 @@ func chooser(s api.LetterSelection) func(*msg.Message) bool {
 			return false
 		}
 		l := Summarize(m)
-		return cmp.Or(s.Consumer, l.Consumer) == l.Consumer && cmp.Or(s.Seq, l.StreamSeq) == l.StreamSeq &&
-			!l.Time.Before(s.Since) && (s.Until.IsZero() || l.Time.Before(s.Until)) &&
-			(hasReason(l.Reason) || hasReason(l.Group) || hasReason(l.Cause))
+		hasOrigin := cmp.Or(s.Consumer, l.Consumer) == l.Consumer && cmp.Or(s.Seq, l.StreamSeq) == l.StreamSeq
+		isInTime := !l.Time.Before(s.Since) && (s.Until.IsZero() || l.Time.Before(s.Until))
+		hasGroup := cmp.Or(s.Group, l.Group) == l.Group
+		return hasOrigin && isInTime && hasGroup && (hasReason(l.Reason) || hasReason(l.Group) || hasReason(l.Cause))
 	}
 }
 

@@ -20,20 +20,20 @@ import (
 func Count(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 	req, err := q.read()
 	var of choice
-	if err = cmp.Or(err, of.choose(&api.JobRequest{Tenant: req.Tenant}), q.mayOfConsumer(api.InfoOfConsumer)); err != nil {
+	if err = cmp.Or(err, of.choose(&api.JobRequest{Tenant: req.Tenant, Kind: req.Kind}), q.mayOfConsumer(api.InfoOfConsumer)); err != nil {
 		return nil, err
 	}
-	if req.Kind != "" || req.Subject != "" {
-		return nil, invalid("a count takes only a tenant")
+	if req.Subject != "" {
+		return nil, invalid("a count takes only a tenant and a kind")
 	}
 	if err := q.current(ctx); err != nil {
 		return nil, err
 	}
 	var counts *api.QueueCounts
-	if of.Tenant == "" {
-		counts, err = q.countUnfinished()
+	if !of.hasNames() {
+		counts, err = q.countUnfinished(ctx, req.WithoutAbandoned)
 	} else {
-		counts, err = q.countOfTenant(ctx, of.Tenant)
+		counts, err = q.countChosen(ctx, of)
 	}
 	if err != nil {
 		return nil, err
@@ -57,9 +57,9 @@ func (q *Queue) addPause(counts *api.QueueCounts) {
 	})
 }
 
-// countOfTenant reads each job of the queue that was delivered, so it costs more than a count of
-// all.
-func (q *Queue) countOfTenant(ctx context.Context, tenant string) (*api.QueueCounts, error) {
+// countChosen counts the jobs of a tenant, a kind, or both. It reads each job of the queue that was
+// delivered, so it costs more than a count of all.
+func (q *Queue) countChosen(ctx context.Context, of choice) (*api.QueueCounts, error) {
 	counts := new(api.QueueCounts)
 	states := map[uint64]*uint64{}
 	q.replica.View(func(m *groupstate.Machine) {
@@ -80,7 +80,7 @@ func (q *Queue) countOfTenant(ctx context.Context, tenant string) (*api.QueueCou
 		})
 	})
 	store := q.replica.Store().Reader()
-	due := subject.NewFilter(q.Layout.Jobs+"."+tenant, q.Layout.Jobs+"."+tenant+".>")
+	due := (&lister{Queue: q, choice: of}).dueFilter()
 	var m msg.Message
 	buf := make([]byte, 4<<10)
 	for _, seq := range slices.Sorted(maps.Keys(states)) {
@@ -95,10 +95,30 @@ func (q *Queue) countOfTenant(ctx context.Context, tenant string) (*api.QueueCou
 	stored, noDue := store.NumPending(0, due)
 	counts.Waiting = stored - min(stored, counts.Running+counts.Retrying+counts.GivenUp)
 	var noDelayed, noRepeats, noParents error
-	counts.Delayed, noDelayed = q.countLater("." + tenant + ".*.>")
-	counts.Repeats, noRepeats = q.countLater("." + tenant + ".*")
-	counts.WaitingForChildren, noParents = q.countParents("." + tenant + ".>")
+	counts.Delayed, noDelayed = q.countLater("." + of.tokens() + ".>")
+	counts.Repeats, noRepeats = q.countRepeats(ctx, of)
+	counts.WaitingForChildren, noParents = q.countParents("." + of.tokens() + ".>")
 	return counts, cmp.Or(noDue, noDelayed, noRepeats, noParents)
+}
+
+// countRepeats reads the repeats if a kind is chosen, because their subjects have none.
+func (q *Queue) countRepeats(ctx context.Context, of choice) (n uint64, _ error) {
+	tokens := "." + cmp.Or(of.Tenant, "*") + ".*"
+	if of.Kind == "" {
+		return q.countLater(tokens)
+	}
+	store := q.replica.Store().Reader()
+	filter := subject.NewFilter(q.Layout.Later + tokens)
+	var m msg.Message
+	for from := uint64(1); ctx.Err() == nil; from = m.Seq + 1 {
+		if ok, err := store.Next(from, filter, &m, nil); !ok || err != nil {
+			return n, err
+		}
+		if of.chooses(jobSubject(&m), q.Layout.Jobs) {
+			n++
+		}
+	}
+	return 0, ctx.Err()
 }
 
 func (q *Queue) countParents(tokens string) (uint64, error) {
@@ -108,8 +128,28 @@ func (q *Queue) countParents(tokens string) (uint64, error) {
 	return q.replica.Store().Reader().NumPending(0, subject.NewFilter(q.flowPrefix(parkedParents)+tokens))
 }
 
-func (q *Queue) countUnfinished() (*api.QueueCounts, error) {
-	run, err := q.replica.CountJobs(q.Consumer, false)
+// countDue counts the jobs that wait, run or are retried. It returns nil if the consumer does not
+// run on this node.
+func (q *Queue) countDue(ctx context.Context, withoutAbandoned bool) (*api.JobCounts, error) {
+	run := q.replica.Runner(q.Consumer)
+	mayHaveAbandoned := q.replica.AppliedConfig().Retention == api.WorkQueueRetention
+	if run == nil || !withoutAbandoned || !mayHaveAbandoned {
+		return q.replica.CountJobs(q.Consumer, false)
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	counts, ok := run.Count(ctx)
+	for _, work := range q.replica.ConsumersAtWork() {
+		if ok && work.Name == q.Consumer {
+			counts.Waiting = work.NumPending
+			return &counts, nil
+		}
+	}
+	return nil, nil
+}
+
+func (q *Queue) countUnfinished(ctx context.Context, withoutAbandoned bool) (*api.QueueCounts, error) {
+	run, err := q.countDue(ctx, withoutAbandoned)
 	if run == nil || err != nil {
 		return nil, cmp.Or(err, error(apierr.JSClusterNotAvailErr))
 	}

@@ -67,8 +67,8 @@ func (s *Service) readLetters(ctx context.Context, st *replica.Stream, query let
 	switch {
 	case query.Last:
 		p.Count = st.Store().Reader().State().LastSeq
-	case query.Count && query.Tenant != "":
-		p.Count, err = s.countLettersOfTenant(ctx, st, &query)
+	case query.Count && query.hasNames():
+		p.Count, err = s.countChosenLetters(ctx, st, &query)
 	case query.Count:
 		p.Count, err = s.countLetters(ctx, st, &query)
 	case query.Job != nil:
@@ -112,7 +112,7 @@ func (s *Service) countLetters(ctx context.Context, st *replica.Stream, query *l
 	return n, err
 }
 
-func (s *Service) countLettersOfTenant(ctx context.Context, st *replica.Stream, query *letterQuery) (n uint64, _ error) {
+func (s *Service) countChosenLetters(ctx context.Context, st *replica.Stream, query *letterQuery) (n uint64, _ error) {
 	index, err := s.indexes.of(ctx, s, st, query)
 	if err != nil {
 		return 0, err

@@ -102,6 +102,9 @@ func (c *choice) chooses(literal, prefix string) bool {
 	return hasNames && (c.Subject == "" || subject.Match(literal, c.Subject))
 }
 
+// hasNames reports whether a tenant or a kind is chosen.
+func (c *choice) hasNames() bool { return c.Tenant != "" || c.Kind != "" }
+
 // tokens returns those for the tenant and the kind in a filter.
 func (c *choice) tokens() string { return cmp.Or(c.Tenant, "*") + "." + cmp.Or(c.Kind, "*") }
 

@@ -2,7 +2,6 @@ package jobs
 
 import (
 	"cmp"
-	"net/url"
 	"regexp"
 	"strconv"
 	"strings"
@@ -34,14 +33,7 @@ func token(text string) string { return api.JobToken(text) }
 
 func isEscaped(text string) bool { return api.IsJobToken(text) }
 
-// textOf returns the text of a token. Another program may have published it without escaping.
-func textOf(escaped string) string {
-	text, err := url.PathUnescape(escaped)
-	if err != nil {
-		return escaped
-	}
-	return text
-}
+func textOf(escaped string) string { return api.JobText(escaped) }
 
 // split returns the tokens of a subject after a prefix. The last has all that remains.
 func split(subject, prefix string) (tenant, kind, rest string) {

@@ -46,6 +46,8 @@ type Service struct {
 	sizes map[*replica.Stream]map[target]int
 	// stuckFlows has what the last round of each watch has found.
 	stuckFlows map[*replica.Stream][]StuckParents
+	// looks has what the status has lately asked about the dead letters of each consumer.
+	looks map[consumerOf]*look
 }
 
 // New returns a Service, and registers its handlers for calls from other nodes.

@@ -197,3 +197,8 @@ func (s *Service) StuckFlows(st *replica.Stream) []jobs.StuckParents { return s.
 func (s *Service) OutboxBacklogs(st *replica.Stream, before time.Time) []jobs.Backlog {
 	return s.jobs.Backlogs(st, before)
 }
+
+// LettersLeft returns what is left of a consumer's dead letters; see jobs.Service.LettersLeft.
+func (s *Service) LettersLeft(st *replica.Stream, consumer string, givenUp uint64) *jobs.LettersLeft {
+	return s.jobs.LettersLeft(st, consumer, givenUp)
+}

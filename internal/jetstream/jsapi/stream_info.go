@@ -23,11 +23,16 @@ const (
 // the deleted sequences and the subjects with their counts if asked for.
 func (c *call) streamInfo() *apierr.Error {
 	var req api.StreamInfoRequest
-	st, wrong := c.replica(c.decodeOptional(&req))
+	wrong := c.decodeOptional(&req)
+	if wrong == nil && req.Match != nil && !isSelection(req.Match) {
+		wrong = apierr.JSBadRequestErr
+	}
+	st, wrong := c.replica(wrong)
 	if st == nil {
 		return wrong
 	}
-	if (req.DeletedDetails || req.Count || subject.HasWildcard(req.SubjectsFilter)) && c.movesToScanners() {
+	mayTakeLong := req.DeletedDetails || req.Count || req.Match != nil || subject.HasWildcard(req.SubjectsFilter)
+	if mayTakeLong && c.movesToScanners() {
 		return nil
 	}
 	info := c.svc.describe(st)
@@ -46,6 +51,10 @@ func (c *call) streamInfo() *apierr.Error {
 	if err == nil && req.Count {
 		doc.Format = st.Format()
 		doc.AbandonedCount, err = st.CountAbandoned("")
+	}
+	if err == nil && req.Match != nil {
+		doc.Matches = new(uint64)
+		*doc.Matches, err = countMatches(st.Store().Reader(), req.Match, c.svc.cfg.Clock.Now())
 	}
 	if err != nil {
 		return c.readFailed(st, err)

@@ -59,6 +59,8 @@ type JobRequest struct {
 	Limit      int      `json:"limit,omitempty"`
 	// NewestFirst is the order of a list of dead jobs.
 	NewestFirst bool `json:"newest_first,omitempty"`
+	// WithoutAbandoned spares COUNT the search for abandoned jobs, which may take a second.
+	WithoutAbandoned bool `json:"without_abandoned,omitempty"`
 
 	// These are for workers.
 	Output   json.RawMessage `json:"output,omitempty"`

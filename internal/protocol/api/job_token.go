@@ -1,6 +1,9 @@
 package api
 
-import "strings"
+import (
+	"net/url"
+	"strings"
+)
 
 // JobToken escapes a text as in URLs, so that it is one token of a subject and no wildcard.
 func JobToken(text string) string {
@@ -17,6 +20,25 @@ func JobToken(text string) string {
 		}
 	}
 	return string(escaped)
+}
+
+// JobText undoes JobToken. Another program may have published the token without escaping.
+func JobText(token string) string {
+	text, err := url.PathUnescape(token)
+	if err != nil {
+		return token
+	}
+	return text
+}
+
+// QueueName returns the name under which the queue in a stream was declared, or "" if the stream
+// does not have the name of such a queue.
+func QueueName(stream string) string {
+	token, isQueue := strings.CutPrefix(stream, QueueStreamPrefix)
+	if !isQueue {
+		return ""
+	}
+	return JobText(token)
 }
 
 func needsEscape(c rune) bool {

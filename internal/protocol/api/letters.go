@@ -14,6 +14,8 @@ type LetterSelection struct {
 	Subject  string `json:"subject,omitempty"` // may have wildcards
 	// Reason is a part of a letter's Reason, Group or Cause, in any letter case.
 	Reason string `json:"reason,omitempty"`
+	// Group is the whole of a letter's Group.
+	Group string `json:"group,omitempty"`
 	// The message was given up at or after Since, and before Until.
 	Since time.Time `json:"since,omitzero"`
 	Until time.Time `json:"until,omitzero"`

@@ -76,6 +76,20 @@ type StreamInfoRequest struct {
 	SubjectsFilter string `json:"subjects_filter,omitempty"`
 	// Count asks for the messages of a work queue that no consumer's filter matches.
 	Count bool `json:"count,omitempty"`
+	// Match asks how many messages a selection has.
+	Match *MessageSelection `json:"match,omitempty"`
+}
+
+// MessageSelection chooses stored messages. Each field that is set narrows it.
+type MessageSelection struct {
+	Subjects []string `json:"subjects,omitempty"` // may have wildcards
+	// The sequence is at least From, and below Before.
+	From   uint64 `json:"from_seq,omitempty"`
+	Before uint64 `json:"before_seq,omitempty"`
+	// OlderThan is an age by the server's clock.
+	OlderThan time.Duration `json:"older_than,omitempty"`
+	// BeyondPerSubject leaves out so many messages of each subject. It goes only with Subjects.
+	BeyondPerSubject uint64 `json:"beyond_per_subject,omitempty"`
 }
 
 // StreamInfoResponse describes a stream. Paged refers to the subjects in its state, and is zero if
@@ -88,6 +102,8 @@ type StreamInfoResponse struct {
 	// Format is that of the stream's log, if the request has Count. compat(0.10.0): weir apply
 	// --safe needs it to tell which rules hold.
 	Format int `json:"format,omitempty"`
+	// Matches answers the request's Match.
+	Matches *uint64 `json:"matches,omitempty"`
 }
 
 // StreamNamesRequest filters by overlap with a subject.
