@@ -76,7 +76,7 @@ func TestParentsThatNeedHelp(t *testing.T) {
 		scene{s, "QUEUE_video"}.take(video, 1, func(job jetstream.Msg) error { return job.TermWithReason("no codec") })
 		time.Sleep(25 * time.Second)
 		// A plain ack leaves no record, so the first child is gone.
-		p := s.wantProblem("QUEUE_mail", `^critical Queue QUEUE_mail has 1 parent that can never run.*shown after a login`)
+		p := s.wantProblem("QUEUE_mail", `^critical Queue mail has 1 parent that can never run.*shown after a login`)
 		if strings.Contains(p.Cause+p.Command, parent) {
 			t.Errorf("a ref is shown without a login: %+v", p)
 		}
@@ -95,7 +95,7 @@ func TestParentsThatNeedHelp(t *testing.T) {
 		_, first, second = s.addFlow()
 		scene{s, "QUEUE_video"}.take(video, 2, jetstream.Msg.Term)
 		time.Sleep(25 * time.Second)
-		s.wantProblem("QUEUE_mail", `^warning Queue QUEUE_mail has 1 parent that waits for a dead child`)
+		s.wantProblem("QUEUE_mail", `^warning Queue mail has 1 parent that waits for a dead child`)
 		s.wantQuote(first)
 		got := [...]float64{
 			s.gathered("weir_queue_jobs_done_total", "queue", "video"), s.gathered("weir_queue_jobs_dead_total", "queue", "video"),

@@ -33,7 +33,7 @@ func TestStatusNamesResultsThatFindNoRoom(t *testing.T) {
 		}, time.Minute)
 		s.check(err)
 		time.Sleep(25 * time.Second)
-		p := s.wantProblem("QUEUE_mail", "^critical Queue QUEUE_mail cannot store 1 result .* OUT refuses them: maximum messages")
+		p := s.wantProblem("QUEUE_mail", "^critical Queue mail cannot store 1 result .* OUT refuses them: maximum messages")
 		if !strings.HasPrefix(p.Action, "Make room in OUT") {
 			t.Errorf("the advice is %q", p.Action)
 		}

@@ -189,7 +189,7 @@ func (p *flowPlaces) whyParked(parent *flowJob) (worst api.JobState) {
 	return worst
 }
 
-var stuckTitle = regexp.MustCompile(`Queue QUEUE_(\w) has (\d+) parents? that (can never|waits? for)`)
+var stuckTitle = regexp.MustCompile(`Queue (\w) has (\d+) parents? that (can never|waits? for)`)
 
 // unreported compares the parents that need help with those that the status names.
 func unreported(n *node, stuck map[string]int) string {

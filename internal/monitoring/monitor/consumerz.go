@@ -34,7 +34,7 @@ type ListedConsumer struct {
 type ConsumerzOptions struct {
 	Account string         `json:"acc,omitempty" query:"acc"`
 	Stream  string         `json:"stream,omitempty" query:"stream"` // used together with Account
-	Name    string         `json:"name,omitempty" query:"name"`     // a part of the name, in any case
+	Name    string         `json:"name,omitempty" query:"name"`     // a part of the name or of its queue's, in any case
 	State   problems.State `json:"state,omitempty" query:"state"`   // or "stuck": any state that needs attention
 	Sort    string         `json:"sort,omitempty" query:"sort"`     // lag (the default), age, ack_pending, idle, lost, name
 	Limit   int            `json:"limit,omitempty" query:"limit"`
@@ -115,8 +115,10 @@ func (m *Monitor) Consumerz(opts ConsumerzOptions) (*Consumerz, error) {
 const stuck problems.State = "stuck"
 
 func (opts *ConsumerzOptions) suits(c *problems.Consumer) bool {
+	hasName := func(name string) bool { return strings.Contains(strings.ToLower(name), opts.Name) }
 	return (opts.Account == "" || opts.Account == c.Account) && (opts.Stream == "" || opts.Stream == c.Stream) &&
-		(!opts.DeadLetters || c.DeadLetter != "") && (opts.StreamNames == nil || slices.Contains(opts.StreamNames, c.Stream)) && (opts.Name == "" || strings.Contains(strings.ToLower(c.Name), opts.Name))
+		(!opts.DeadLetters || c.DeadLetter != "") && (opts.StreamNames == nil || slices.Contains(opts.StreamNames, c.Stream)) &&
+		(opts.Name == "" || hasName(c.Name) || hasName(c.Queue()))
 }
 
 func byName(a, b *problems.Consumer) int {

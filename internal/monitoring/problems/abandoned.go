@@ -27,7 +27,7 @@ func (a Abandoned) problem(u *Unclaimed, name Subject, now time.Time) Problem {
 	}
 	p := Problem{
 		Kind: MessagesAbandoned, Severity: Warning, Subject: name,
-		Title: "Consumer " + a.Consumer + " on " + name.Stream + " will not deliver " + atLeast + counted(a.Count, "message", "messages"),
+		Title: titledConsumer(name.Stream, a.Consumer) + " will not deliver " + atLeast + counted(a.Count, "message", "messages"),
 		Cause: "The oldest is on " + a.Subject + ", and has been in the work queue for " + Duration(waited) + ".",
 	}
 	if n := a.Count - a.GivenUp; n > 0 {

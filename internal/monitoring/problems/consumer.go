@@ -50,7 +50,7 @@ const (
 )
 
 // Consumer is the progress of a consumer that this server runs. The caller fills in the facts, and
-// Consumers.Judge the fields State, OldestAge, Rates and CatchUp.
+// Consumers.Judge the fields State, AwaitsClient, OldestAge, Rates and CatchUp.
 type Consumer struct {
 	Account        string `json:"account"`
 	Stream         string `json:"stream"`
@@ -64,6 +64,9 @@ type Consumer struct {
 	NumHeld        int    `json:"num_held,omitempty"` // deliveries that wait for a publish with Weir-Ack
 	NumWaiting     int    `json:"num_waiting"`        // waiting pull requests
 	PushBound      bool   `json:"push_bound,omitempty"`
+	// AwaitsClient means that an Active consumer has messages to deliver, and no sign of a client.
+	// That is no problem yet.
+	AwaitsClient bool `json:"awaits_client,omitempty"`
 	// LastUsed is when a client last pulled, got a message, acknowledged one or listened. After the
 	// consumer has moved to another server, it is the time of the last delivery or ack until the
 	// consumer is used again.
@@ -122,6 +125,9 @@ type Consumer struct {
 	// Failure is how the last attempt of the oldest message that has failed ended, or empty.
 	Failure string `json:"-"`
 	PutOff  PutOff `json:"-"`
+	// LettersLeft returns nil if that is not known. It may be nil itself. It costs a request, so it
+	// is called only while the dead letters would be a problem.
+	LettersLeft func() *LettersLeft `json:"-"`
 	// Plan is set together with Jobs.
 	Plan *JobPlan `json:"-"`
 	// Began is when this server began to run the consumer. Totals count from then on.
@@ -199,6 +205,48 @@ func (c *Consumer) hasClient(now time.Time) bool {
 	return c.NumWaiting > 0 || c.PushBound || now.Sub(c.LastUsed) < lonelyTime || c.isFresh(c.LastProgress, now)
 }
 
+// isLonely reports whether the consumer has had no client for a while. After a move, LastUsed lacks
+// the pulls that got no message.
+func (c *Consumer) isLonely(now time.Time) bool {
+	return !c.hasClient(now) && now.Sub(c.Began) >= lonelyTime
+}
+
+// lacksClient reports whether messages could be delivered, and no client has asked for a while.
+func (c *Consumer) lacksClient(now time.Time) bool {
+	maySleep := c.Session != "" || c.Watcher
+	return c.isLonely(now) && !maySleep && (c.NumPending > 0 || c.NumDue > 0)
+}
+
+// awaitsClient is the value of AwaitsClient, once the state is judged.
+func (c *Consumer) awaitsClient(now time.Time) bool {
+	hasWork := c.State == Active && (c.NumPending > 0 || c.NumDue > 0)
+	isAsked := c.NumWaiting > 0 || c.PushBound
+	wasUsedHere := c.LastUsed.After(later(c.Began, c.Created)) || c.NumAckPending > c.NumDue
+	return hasWork && !isAsked && (!wasUsedHere || c.isLonely(now))
+}
+
+// hidesLackOfClients reports whether the state names failures of clients that have left since.
+func (c *Consumer) hidesLackOfClients(now time.Time) bool {
+	namesFailure := c.State == GivingUp || c.State == LettersWaiting || c.State == AcksFull || c.State == Blocked || c.State == Redelivering
+	return namesFailure && c.MaxWait == 0 && c.lacksClient(now)
+}
+
+// unusedProblem describes the lack of clients, whatever the consumer's state is.
+func (c *Consumer) unusedProblem(now time.Time) Problem {
+	cause := counted(c.NumPending, "message is", "messages are") + " waiting."
+	if c.NumDue > 0 {
+		cause = counted(c.NumDue, "message", "messages") + " will be delivered again. " + cause
+	}
+	what := "has had no clients for "
+	action := "Start the program that reads it, or delete it if it is unused. If its messages may wait, say how long with weir.max_wait."
+	if c.Queue() != "" {
+		what = "has had no workers for "
+		action = "Start its workers. If its jobs may wait, say how long with weir.max_wait."
+	}
+	p := c.problem(ConsumerUnused, Warning, c.LastUsed, what+Duration(now.Sub(c.LastUsed)), cause+c.mostDelivered(), action)
+	return p.withAlarms(fmt.Sprintf("--max-wait %dd", (c.OldestAge+12*time.Hour)/(24*time.Hour)+1))
+}
+
 func (c *Consumer) workTime() time.Duration { return min(max(c.AckWait, leastWorkTime), mostWorkTime) }
 
 // judge returns the consumer's state, and since when it has been in it if the facts tell. h is its
@@ -220,8 +268,7 @@ func (c *Consumer) judge(now time.Time, h *history) (State, time.Time) {
 
 // judgeFlow is judge for a consumer without MaxWait.
 func (c *Consumer) judgeFlow(now time.Time, h *history) (State, time.Time) {
-	// After a move, LastUsed lacks the pulls that got no message.
-	lonely := !c.hasClient(now) && now.Sub(c.Began) >= lonelyTime
+	lonely := c.isLonely(now)
 	switch {
 	case c.Leaderless:
 		return NoLeader, time.Time{}
@@ -229,6 +276,8 @@ func (c *Consumer) judgeFlow(now time.Time, h *history) (State, time.Time) {
 		return Paused, time.Time{}
 	case c.DeadLetters != nil && c.DeadLetters.Error != "":
 		return LettersWaiting, time.Time{}
+	case c.DeadLetter != "" && c.lacksClient(now) && h.givesUp(c, now): // it has lost nothing, and gives up no more
+		return NoClient, c.LastUsed
 	case h.givesUp(c, now), c.gaveUpBeforeMove(now):
 		return GivingUp, time.Time{}
 	case c.Session != "" && !c.PushBound && c.backlog() > 0: // a device may sleep for long
@@ -297,6 +346,8 @@ func (c *Consumer) Problem(now time.Time) *Problem {
 	case c.Refused != "":
 		return new(c.problem(kind, Critical, c.since, "cannot deliver", sentence(c.Refused),
 			"Import that subject as a service, too, or copy the messages with a source. The consumer tries again by itself."))
+	case kind == ConsumerUnused:
+		return new(c.unusedProblem(now))
 	case kind != "":
 		severity := Critical
 		if c.isWarning(now) {
@@ -305,8 +356,6 @@ func (c *Consumer) Problem(now time.Time) *Problem {
 		what, cause, action := c.describe(now)
 		p := c.problem(kind, severity, c.since, what, cause, action)
 		switch {
-		case kind == ConsumerUnused:
-			p = p.withAlarms(fmt.Sprintf("--max-wait %dd", (c.OldestAge+12*time.Hour)/(24*time.Hour)+1))
 		case kind == MessagesGivenUp && c.DeadLetter != "":
 			p = p.withJobs("dead")
 		case c.limit == api.HeldByRetries, c.limit == api.HeldByTooManyRetries:
@@ -332,14 +381,14 @@ func (c *Consumer) Problem(now time.Time) *Problem {
 func (c *Consumer) problem(kind Kind, severity Severity, since time.Time, what, cause, action string) Problem {
 	return Problem{
 		Kind: kind, Severity: severity, Subject: Subject{Account: c.Account, Stream: c.Stream, Consumer: c.Name}, Since: since.UTC(),
-		Title: cmp.Or(c.Session, "Consumer "+c.Name+" on "+c.Stream) + " " + what, Cause: cause, Action: action,
+		Title: cmp.Or(c.Session, titledConsumer(c.Stream, c.Name)) + " " + what, Cause: cause, Action: action,
 	}
 }
 
 // isWarning reports whether the consumer's problem lets messages get through.
 func (c *Consumer) isWarning(now time.Time) bool {
 	switch c.State {
-	case NoClient, Active, FallingBehind: // only MaxWait tells a nightly batch or an import from a fault
+	case Active, FallingBehind: // only MaxWait tells an import from a fault
 		return true
 	case Redelivering: // one bad message does not stop the others
 		return c.isAtWork(now) || c.keepsToRate() || c.backlog() == 1
@@ -364,6 +413,9 @@ func (c *Consumer) describe(now time.Time) (what, cause, action string) {
 		} else if l := c.Lost; l != nil {
 			fate = "It has given up " + number(l.MaxDeliver+l.Terminated) + " so far." + newestGivenUp(max(l.ExceededSeq, l.TerminatedSeq)) + " " + fate
 		}
+		if c.isLonely(now) {
+			fate += " No client has asked for " + Duration(now.Sub(c.LastUsed)) + "."
+		}
 		return "gives up its messages", "Many messages reach max_deliver, or clients terminate them. " + fate, c.adviceForGivingUp()
 	case Blocked:
 		w := c.Order.Longest
@@ -387,13 +439,6 @@ func (c *Consumer) describe(now time.Time) (what, cause, action string) {
 	case Active:
 		cause, action = c.describeLimit()
 		return "has too many tenants", cause, action
-	case NoClient:
-		cause = counted(c.NumPending, "message is", "messages are") + " waiting."
-		if c.NumDue > 0 {
-			cause = counted(c.NumDue, "message", "messages") + " will be delivered again. " + cause
-		}
-		return "has had no clients for " + Duration(now.Sub(c.LastUsed)), cause + c.mostDelivered(),
-			"Start the program that reads it, or delete it if it is unused. If its messages may wait, say how long with weir.max_wait."
 	case AcksFull:
 		if c.limit == api.HeldByTooManyRetries {
 			cause, action = c.describeLimit()

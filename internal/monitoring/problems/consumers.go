@@ -120,9 +120,10 @@ func (cs *Consumers) Judge(c *Consumer) {
 	if c.since.IsZero() {
 		c.since = h.stateSince
 	}
-	if c.DeadLetter != "" && c.State != GivingUp && !c.MaySkip && h.givesUpSome(c, now) {
-		c.newLetters, c.lettersSince = c.Totals.givenUpSince(h.beforeGivingUp), h.givesUpSince
-		cs.found.add(cs.listed, NewLetters, c.Account, c.lettersProblem)
+	cs.judgeLetters(c, &h)
+	c.AwaitsClient = c.awaitsClient(now)
+	if c.hidesLackOfClients(now) {
+		cs.found.add(cs.listed, ConsumerUnused, c.Account, func() Problem { return c.unusedProblem(now) })
 	}
 	if !h.onlyFails(c, now) {
 		h.failsSince = time.Time{}
@@ -138,7 +139,9 @@ func (cs *Consumers) Judge(c *Consumer) {
 	if c.hasMistake() {
 		cs.found.add(cs.listed, ConsumerMistake, c.Account, c.mistakeProblem)
 	}
-	if c.hasClient(now) || c.newLetters > 0 || h.losses != nil || c.State.IsStuck() && c.State != NoClient || c.NumAckPending+c.Jobs.NumRetries() > 0 {
+	hasLetters := c.DeadLetter != "" && h.givesUpSome(c, now)
+	isStuck := c.State.IsStuck() && c.State != NoClient
+	if c.hasClient(now) || hasLetters || h.losses != nil || isStuck || c.NumAckPending+c.Jobs.NumRetries() > 0 {
 		h.rates(c, now)
 		if known == nil {
 			known = new(history)
@@ -157,6 +160,19 @@ func (cs *Consumers) Judge(c *Consumer) {
 	if c.isLosing(now) && !c.Leaderless {
 		c.State = Losing
 		cs.found.add(cs.listed, MessagesLost, c.Account, func() Problem { return c.lossProblem(now) })
+	}
+}
+
+// judgeLetters reports the new dead letters of a consumer whose state does not tell of them.
+func (cs *Consumers) judgeLetters(c *Consumer, h *history) {
+	mayWarn := c.DeadLetter != "" && c.State != GivingUp && !c.MaySkip
+	if !mayWarn || !h.givesUpSome(c, cs.now) {
+		return
+	}
+	c.newLetters = c.lettersStillStored(c.Totals.givenUpSince(h.beforeGivingUp), cs.now)
+	c.lettersSince = h.givesUpSince
+	if c.newLetters > 0 {
+		cs.found.add(cs.listed, NewLetters, c.Account, c.lettersProblem)
 	}
 }
 

@@ -209,3 +209,24 @@ func TestUnusedConsumersCostNoMemory(t *testing.T) {
 		t.Errorf("%d problems, omitted %v, %d histories", len(r.Problems), r.Omitted, len(cs.histories))
 	}
 }
+
+func TestConsumerAwaitsItsFirstClient(t *testing.T) {
+	for name, c := range map[string]struct {
+		is   Consumer
+		want bool
+	}{
+		"never used":               {Consumer{NumPending: 1, Created: noon, LastUsed: noon, Began: noon}, true},
+		"idle since a restart":     {Consumer{NumPending: 1, LastUsed: at(-900), Began: noon}, true},
+		"idle within its max_wait": {Consumer{NumPending: 1, LastUsed: at(-90), Began: at(-900), MaxWait: time.Hour}, true},
+		"between two fetches":      {Consumer{NumPending: 1, LastUsed: at(5), Began: noon}, false},
+		"busy across a restart":    {Consumer{NumPending: 1, NumAckPending: 1, LastUsed: at(-5), Began: noon}, false},
+		"without messages":         {Consumer{Created: noon, LastUsed: noon, Began: noon}, false},
+	} {
+		var cs Consumers
+		cs.Begin(at(10))
+		cs.Judge(&c.is)
+		if c.is.AwaitsClient != c.want {
+			t.Errorf("%s: %v", name, c.is.AwaitsClient)
+		}
+	}
+}

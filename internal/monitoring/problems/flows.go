@@ -20,14 +20,14 @@ func (s *search) flows(st *Stream) {
 	for _, x := range st.Parents {
 		p := Problem{
 			Kind: ChildrenGone, Severity: Critical, Subject: Subject{Account: st.Account, Stream: st.Name},
-			Title:  fmt.Sprintf("Queue %s has %s that can never run", st.Name, counted(x.Parents, "parent", "parents")),
+			Title:  fmt.Sprintf("%s has %s that can never run", titled("Queue", st.Name), counted(x.Parents, "parent", "parents")),
 			Cause:  "A child has left without an outcome, as after a clear, or when its dead letter has expired.",
 			Action: "Cancel the parent with weir jobs cancel. Or run it without that child with weir jobs retry, once its other children have ended.",
 		}
 		if x.State == api.JobDead {
 			p.Kind = ChildrenDead
 			p.Severity = Warning
-			p.Title = fmt.Sprintf("Queue %s has %s for a dead child", st.Name, counted(x.Parents, "parent that waits", "parents that wait"))
+			p.Title = fmt.Sprintf("%s has %s for a dead child", titled("Queue", st.Name), counted(x.Parents, "parent that waits", "parents that wait"))
 			p.Cause = "A parent runs only when its children have ended."
 			p.Action = "Correct the cause, and retry the child with weir jobs retry. Or remove the child with weir jobs remove, so that the parent runs without it."
 		}

@@ -185,5 +185,8 @@ func (c *Consumer) largestTenant() string {
 		return ""
 	}
 	t := c.Jobs.Tenants[0]
+	if c.Queue() != "" {
+		t.Name = api.JobText(t.Name)
+	}
 	return fmt.Sprintf(" Tenant %q has the largest backlog, %s.", t.Name, counted(t.Messages, "message", "messages"))
 }

@@ -3,6 +3,7 @@ package problems
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
@@ -29,6 +30,29 @@ func (c *Consumer) effectOfWaitingLetters() string {
 		return "These jobs stay in the queue until their letters are stored, and take no place of max_ack_pending."
 	}
 	return "The dead letters count as ack pending until they are stored."
+}
+
+// LettersLeft describes the dead letters of a consumer that are still stored; see jobs.LettersLeft.
+type LettersLeft struct {
+	Count  uint64
+	Newest time.Time
+}
+
+// lettersStillStored lowers a number of new dead letters by those that were sent back or discarded,
+// as far as that is known.
+func (c *Consumer) lettersStillStored(givenUp uint64, now time.Time) uint64 {
+	isStoring := c.DeadLetters != nil && c.DeadLetters.Waiting > 0
+	if c.LettersLeft == nil || isStoring {
+		return givenUp
+	}
+	left := c.LettersLeft()
+	switch {
+	case left == nil:
+		return givenUp
+	case now.Sub(left.Newest) >= givenUpTime:
+		return 0
+	}
+	return min(givenUp, left.Count)
 }
 
 // lettersProblem describes a consumer that stores many dead letters, but finishes most messages.

@@ -44,7 +44,7 @@ func (s *search) outbox(st *Stream) {
 	}
 	s.add(Problem{
 		Kind: ResultsNotStored, Severity: Critical, Subject: Subject{Account: st.Account, Stream: st.Name}, Since: st.Outbox[0].Since,
-		Title:  fmt.Sprintf("%s %s cannot store %s", noun, st.Name, strings.Join(whats, " and ")),
+		Title:  fmt.Sprintf("%s cannot store %s", titled(noun, st.Name), strings.Join(whats, " and ")),
 		Cause:  strings.Join(slices.Concat(slices.Compact(causes), []string{"They wait in the queue."}, effects), " "),
 		Action: strings.Join(slices.Compact(actions), " ") + " The queue tries again by itself.",
 	})

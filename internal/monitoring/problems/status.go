@@ -3,6 +3,7 @@ package problems
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -28,7 +29,7 @@ type Status struct {
 const OK = "ok"
 
 // Group is all problems of one kind. Cause and Action are empty if its problems have different
-// ones.
+// ones. So is a Cause that counts something of each problem.
 type Group struct {
 	Kind     Kind      `json:"kind"`
 	Severity Severity  `json:"severity"`
@@ -156,6 +157,9 @@ func distinct(all []Problem, reported []string) (list []Problem) {
 	return list
 }
 
+// countInCause finds a number that counts things, such as messages.
+var countInCause = regexp.MustCompile(`\b\d[\d,]* (message|job|key|tenant|dead letter|schedule)`)
+
 // fold makes one group for each kind of a sorted list.
 func fold(list []Problem, omitted map[Kind]int) []Group {
 	groups := []Group{}
@@ -184,6 +188,9 @@ func fold(list []Problem, omitted map[Kind]int) []Group {
 	for i := range groups {
 		if g := &groups[i]; g.Count > 1 {
 			rules, _ := g.Kind.rules()
+			if g.Problems[0].Stream != "" && countInCause.MatchString(g.Cause) {
+				g.Cause = "" // it would read as the sum of all
+			}
 			g.Title = strings.NewReplacer("%d", number(g.Count), "%s", g.servers()).Replace(rules.several)
 		}
 	}

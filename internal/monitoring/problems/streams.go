@@ -15,7 +15,7 @@ const leaderFirst = `Follow the advice under "The cluster has no leader".`
 // stream finds the problems of a stream.
 func (s *search) stream(st *Stream) {
 	add := func(kind Kind, severity Severity, what, cause, action string, change ...func(*Problem)) {
-		p := Problem{Kind: kind, Severity: severity, Subject: Subject{Account: st.Account, Stream: st.Name}, Title: "Stream " + st.Name + " " + what, Cause: cause, Action: action}
+		p := Problem{Kind: kind, Severity: severity, Subject: Subject{Account: st.Account, Stream: st.Name}, Title: titled("Stream", st.Name) + " " + what, Cause: cause, Action: action}
 		for _, f := range change {
 			f(&p)
 		}
@@ -92,7 +92,7 @@ func (s *search) future(st *Stream) {
 	}
 	p := Problem{
 		Kind: ClockWrong, Severity: Warning, Subject: Subject{Server: s.Server, Account: st.Account, Stream: st.Name},
-		Title: "Stream " + st.Name + " waits for a time in the future", Cause: "A clock was ahead, or is behind now.", Action: "Check the clocks first.",
+		Title: titled("Stream", st.Name) + " waits for a time in the future", Cause: "A clock was ahead, or is behind now.", Action: "Check the clocks first.",
 	}
 	if f.Repeats > 0 {
 		p.Cause += fmt.Sprintf(" %s runs: the one on %s is planned for %s UTC.",
@@ -145,7 +145,7 @@ func (s *search) refusal(st *Stream, r *Refusal) (p Problem, ok bool) {
 	if ago := s.now.Sub(r.Last); ago > refusedLong || ago > refusedTime && st.LastStored.After(r.Last) {
 		return p, false
 	}
-	p = Problem{Kind: PublishesRefused, Severity: Critical, Subject: Subject{Account: st.Account, Stream: st.Name}, Since: r.Last, Title: "Stream " + st.Name + " refuses messages"}
+	p = Problem{Kind: PublishesRefused, Severity: Critical, Subject: Subject{Account: st.Account, Stream: st.Name}, Since: r.Last, Title: titled("Stream", st.Name) + " refuses messages"}
 	switch text := r.Err.Description; {
 	case errors.Is(r.Err, apierr.JSAccountResourcesExceededErr):
 		p.Kind, p.Title = AccountFull, p.Title+": account "+st.Account+" is at its limit"

@@ -36,12 +36,19 @@ func (s *server) visitConsumers(visit func([]problems.Consumer)) {
 			if work[i].Config.Direct || work[i].Config.Sourcing {
 				addMirror(&c, st, work[i].Config)
 			}
+			if c.DeadLetter != "" && c.Totals.GivenUp > 0 {
+				c.LettersLeft = s.lettersLeft(st, c.Name, c.Totals.GivenUp)
+			}
 			c.OldestSeq, c.OldestTime = s.oldest.of(st, &work[i])
 			found = append(found, c)
 		}
 		visit(found)
 	}
 	s.oldest.endSurvey()
+}
+
+func (s *server) lettersLeft(st *replica.Stream, consumer string, givenUp uint64) func() *problems.LettersLeft {
+	return func() *problems.LettersLeft { return (*problems.LettersLeft)(s.API.LettersLeft(st, consumer, givenUp)) }
 }
 
 func consumerStatus(st *replica.Stream, w *replica.ConsumerWork) problems.Consumer {
