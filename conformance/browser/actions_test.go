@@ -16,11 +16,11 @@ func TestPurgeAsksForTheName(t *testing.T) {
 	p.wait(".confirm", "The console is read-only")
 	p.do("allow changes", click(".confirm button.main"))
 	p.wait(".top", "Changes until")
-	p.wait(".confirm", "The stream has 20 messages")
+	p.wait(".loss", "This deletes 20 messages of ORDERS")
 	if read[string](p, `String(document.querySelector(".confirm button[type=submit]").disabled)`) != "true" {
 		t.Error("the messages can be removed without typing the stream's name")
 	}
 	p.shoot("purge")
-	p.do("type the name", typeInto(".confirm label:last-of-type input", "ORDERS\r"))
+	p.do("type the name", typeInto(".typed input", "ORDERS\r"))
 	p.wait("main", "0 of 100")
 }

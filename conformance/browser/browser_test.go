@@ -68,7 +68,7 @@ func run(m *testing.M) int {
 }
 
 // needBrowser skips a test if there is no browser.
-func needBrowser(t *testing.T) {
+func needBrowser(t testing.TB) {
 	t.Helper()
 	if browser == nil {
 		t.Skip("no browser: install Debian's package chromium, or name one in CHROMIUM")
@@ -93,7 +93,7 @@ const waitLimit = 90 * time.Second
 // tab is one page in the browser. Its test fails if the page asks another host, logs an error, or
 // opens a dialog.
 type tab struct {
-	t    *testing.T
+	t    testing.TB
 	ctx  context.Context
 	base string // address of the console, with a slash at its end
 
@@ -103,14 +103,21 @@ type tab struct {
 }
 
 // open opens a console in a browser window without cookies.
-func open(t *testing.T, n *procs.Node, width int64) *tab {
+func open(t testing.TB, n *procs.Node, width int64) *tab {
+	t.Helper()
+	return openAt(t, fmt.Sprintf("http://127.0.0.1:%d/console/", n.Monitor), width)
+}
+
+// openAt is open for an address. The steps come before the page is loaded.
+func openAt(t testing.TB, address string, width int64, steps ...chromedp.Action[chromedp.Void]) *tab {
 	t.Helper()
 	ctx, cancel := chromedp.NewContext(browser, chromedp.WithNewBrowserContext())
 	t.Cleanup(cancel)
-	p := &tab{t: t, ctx: ctx, base: fmt.Sprintf("http://127.0.0.1:%d/console/", n.Monitor)}
+	p := &tab{t: t, ctx: ctx, base: address}
 	if err := chromedp.Listen(ctx, p.observe); err != nil {
 		t.Fatal(err)
 	}
+	p.do("prepare the window", steps...)
 	p.do("open the console", call(log.Enable, cdp.Empty{}), call(network.Enable, network.EnableParams{}), chromedp.EmulateViewport(width, 900),
 		chromedp.Navigate(p.base), chromedp.WaitVisible(chromedp.CSS("main h1")))
 	t.Cleanup(func() {
@@ -135,7 +142,8 @@ func (p *tab) observe(event any) {
 	fault := ""
 	switch e := event.(type) {
 	case *network.EventRequestWillBeSent:
-		if !strings.HasPrefix(e.Request.URL, strings.TrimSuffix(p.base, "console/")) {
+		isOwnIcon := strings.HasPrefix(e.Request.URL, "data:image/svg+xml") // the browser draws fields for times with one
+		if !isOwnIcon && !strings.HasPrefix(e.Request.URL, strings.TrimSuffix(p.base, "console/")) {
 			fault = "the page asks for " + e.Request.URL
 		}
 		if strings.HasSuffix(e.Request.URL, "/api/ask") && len(e.Request.PostDataEntries) == 1 {

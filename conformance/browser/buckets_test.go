@@ -42,13 +42,13 @@ func TestKeysAndObjects(t *testing.T) {
 	p.do("close", click(".confirm button.right"))
 	p.wait(".message pre", "9 to 5")
 	p.press("Delete")
-	p.do("delete", click(".confirm button.main"))
+	p.do("delete", click(".confirm button.danger"))
 	p.wait("td .tag", "deleted")
 	if _, err := bucket.Get(t.Context(), "shop.open"); !errors.Is(err, jetstream.ErrKeyNotFound) {
 		t.Errorf("the deleted key: %v", err)
 	}
 	p.press("Purge")
-	p.do("purge", click(".confirm button.main"))
+	p.do("purge", click(".confirm button.danger"))
 	p.wait("td .tag", "purged")
 
 	p.visit("#/objects/APP/files", "files")
@@ -66,6 +66,6 @@ func TestKeysAndObjects(t *testing.T) {
 		t.Errorf("the object is %q, %v", text, err)
 	}
 	p.press("Delete")
-	p.do("delete", click(".confirm button.main"))
+	p.do("delete", click(".confirm button.danger"))
 	p.wait("td .tag", "deleted")
 }

@@ -22,12 +22,12 @@ accounts {
 `
 
 // startCluster starts servers that end with the test. Without a browser the test is skipped.
-func startCluster(t *testing.T, nodes int, extra string) *procs.Cluster {
+func startCluster(t testing.TB, nodes int, extra string) *procs.Cluster {
 	t.Helper()
 	return startSpec(t, procs.Spec{Nodes: nodes, Extra: extra})
 }
 
-func startSpec(t *testing.T, spec procs.Spec) *procs.Cluster {
+func startSpec(t testing.TB, spec procs.Spec) *procs.Cluster {
 	t.Helper()
 	needBrowser(t)
 	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
@@ -36,7 +36,7 @@ func startSpec(t *testing.T, spec procs.Spec) *procs.Cluster {
 	return procs.Run(ctx, t, spec)
 }
 
-func connect(t *testing.T, n *procs.Node, user string) (*nats.Conn, jetstream.JetStream) {
+func connect(t testing.TB, n *procs.Node, user string) (*nats.Conn, jetstream.JetStream) {
 	t.Helper()
 	nc, err := nats.Connect(n.URL(), nats.UserInfo(user, "pw"), nats.Timeout(waitLimit))
 	if err != nil {

@@ -61,7 +61,7 @@ func TestSendADeadLetterBack(t *testing.T) {
 	p.until("one letter is left", `document.querySelectorAll("tbody tr").length === 1`)
 	p.press("Send all back")
 	p.do("send all back", click(".confirm button.main"))
-	p.wait("dialog [role=status]", "1 dead letter sent back")
+	p.wait(".outcome", "Sent back 1 dead letter.")
 	orders, err := js.Stream(t.Context(), "ORDERS")
 	if err != nil {
 		t.Fatal(err)
@@ -150,7 +150,7 @@ func TestPagesOfAFailingQueue(t *testing.T) {
 		p.do("allow changes", click(".confirm button.main"))
 		p.wait(".confirm", "match the filters")
 		p.do("send them back", click(".confirm button.main"))
-		p.wait("dialog [role=status]", "2 dead letters sent back")
+		p.wait(".outcome", "Sent back 2 dead letters.")
 	}
 }
 

@@ -28,6 +28,8 @@ var allPages = []visited{
 	{"#/consumers", "Consumers"},
 	{"#/consumers/APP/ORDERS/billing", "billing"},
 	{"#/queues", "Queues"},
+	{"#/queues/APP/ORDERS/billing", "ORDERS / billing"},
+	{"#/queues/APP/ORDERS/invoices?tab=dead", "ORDERS / invoices"},
 	{"#/letters", "Dead letters"},
 	{"#/letters/APP/ORDERS/invoices", "invoices"},
 	{"#/kv", "Key-value"},
@@ -45,6 +47,7 @@ var allPages = []visited{
 	{"#/clients?account=APP&columns=all", "Clients"},
 	{"#/backups", "Backups"},
 	{"#/events", "Events"},
+	{"#/no-such-page", "Not found"},
 }
 
 // pictureName turns the address of a page into a file name.

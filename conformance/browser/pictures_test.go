@@ -15,6 +15,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"weir/conformance/procs"
+	"weir/jobs"
 )
 
 const shop = `
@@ -100,6 +101,29 @@ func TestPicturesOfJobs(t *testing.T) {
 	p.do("allow changes", click(".confirm button.main"))
 	p.wait(".command", "nats consumer edit")
 	p.picture(filepath.Join(dir, "options.webp"))
+}
+
+// TestPicturesOfAQueue takes the pictures of a declared queue and of a job in docs/console.md.
+func TestPicturesOfAQueue(t *testing.T) {
+	dir := picturesDir(t)
+	a := startBilling(t, shop)
+	for i, tenant := range []string{"globex", "acme.com", "initech"} {
+		a.add(fmt.Sprint("invoice-", 1041+i), "gateway timeout after 30 s", jobs.AddOptions{Tenant: tenant})
+		a.add(fmt.Sprint("invoice-", 1051+i), "", jobs.AddOptions{Tenant: tenant, Delay: time.Hour})
+	}
+	ref := a.add("invoice-1044", "card declined", jobs.AddOptions{Tenant: "acme.com", Track: true})
+	a.add("invoice-1045", hangs, jobs.AddOptions{})
+	a.awaitCounts(func(n jobs.Counts) bool { return n.Dead == 4 && n.Running == 1 })
+	p := a.open(0, "app")
+	p.do("use a low window", chromedp.EmulateViewport(1280, 640))
+	p.visit(a.page("queues")+"?tab=dead", "billing.eu")
+	p.wait("table", "card declined")
+	p.wait(".tabs", "Dead 4")
+	p.wait(".why", "")
+	p.picture(filepath.Join(dir, "queue.webp"))
+	p.visit(a.page("jobs")+"/"+escape(ref), ref)
+	p.wait(".failures", "card declined")
+	p.picture(filepath.Join(dir, "job.webp"))
 }
 
 // picture writes a screenshot of the window to a file.

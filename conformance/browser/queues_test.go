@@ -182,7 +182,8 @@ func TestQueuesAreThoseOfWeirJobs(t *testing.T) {
 	p.do("filter", typeInto("main input[type=search]", "EMAIL"))
 	p.until("one row is left", `document.querySelectorAll(".queues tbody tr").length === 1`)
 	p.do("open its dead letters", click(queueCell("QUEUE_emails", "Dead")+" a"))
-	p.wait("main", "queue.emails.jobs.acme.send")
+	p.wait(".tabs [aria-current]", "Dead 1")
+	p.wait("table[aria-label=Jobs]", "send 0000")
 }
 
 // TestDeclaredNames finds the job library's queues by names that their streams have in an escaped
@@ -213,7 +214,7 @@ func TestDeclaredNames(t *testing.T) {
 		p.wait(".queues td[data-title="+column+"]", want)
 	}
 	p.do("open the queue", click(".queues td[data-title=Queue] a"))
-	p.wait("main h1", "workers")
+	p.wait("main h1", "Queues / Büro: e.mail")
 	p.visit("#/streams/APP/"+url.PathEscape(stream)+"?tab=schedules", stream)
 	p.waitForSchedules(2)
 	p.wait("table[aria-label=Schedules] tbody tr:first-child", "weekly")
@@ -361,6 +362,6 @@ func TestPicturesOfQueues(t *testing.T) {
 	p.do("use a low window", chromedp.EmulateViewport(1280, 520))
 	p.login("app")
 	p.visit("#/queues", "Queues")
-	p.wait(queueCell("QUEUE_exports", "State")+" .warn", "no clients")
+	p.wait(queueCell("QUEUE_exports", "State")+" .warn", "no workers")
 	p.picture(filepath.Join(dir, "queues.webp"))
 }

@@ -44,7 +44,7 @@ func TestRepairAConsumer(t *testing.T) {
 	p.press("Skip")
 	p.do("allow changes", click(".confirm button.main"))
 	p.wait(".confirm", "gives up message 1")
-	p.do("skip", click(".confirm button.main"))
+	p.do("skip", click(".confirm button.danger"))
 	p.until("wait for the end of the dialog", `!document.querySelector("dialog")`)
 	p.wait("main dd", "1 of 2")
 
@@ -70,4 +70,11 @@ func (p *tab) press(text string) {
 	read[bool](p, `(document.querySelectorAll("main details.more").forEach((d) => { d.open = d.textContent.includes("`+text+`…"); }), true)`)
 	read[bool](p, `(Array.from(document.querySelectorAll("main button")).find((b) => b.innerText === "`+text+`…").click(), true)`)
 	p.wait("dialog h2", text)
+	p.measured()
+}
+
+// measured waits until the open dialog has asked the server for all that it shows.
+func (p *tab) measured() {
+	p.t.Helper()
+	p.until("wait for the dialog's answers", `!document.querySelector("dialog [data-counting]") && !document.querySelector("dialog").innerText.includes("Loading…")`)
 }

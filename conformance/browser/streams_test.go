@@ -42,7 +42,9 @@ func TestCreateEditAndPurgeAStream(t *testing.T) {
 		}
 	}
 	p.press("Purge")
-	p.do("purge one subject", typeInto(".confirm [name=filter]", "sales.a"), typeInto(".confirm label:last-of-type input", "SALES\r"))
+	p.do("purge one subject", typeInto(".confirm [name=filter]", "sales.a"))
+	p.wait(".loss", "This deletes 2 messages")
+	p.do("confirm", typeInto(".typed input", "SALES\r"))
 	p.wait("main", "3 messages")
 	s, err := js.Stream(t.Context(), "SALES")
 	if err != nil {

@@ -27,7 +27,8 @@ func TestTabAsksForALoginWhenAnotherTabChangesTheUser(t *testing.T) {
 	first.do("freeze the page", click(".top button[aria-pressed]"))
 	first.press("Purge")
 	first.do("allow changes", click(".confirm button.main"))
-	first.do("type the name", typeInto(".confirm label:last-of-type input", "ORDERS"))
+	first.wait(".loss", "This deletes 3 messages")
+	first.do("type the name", typeInto(".typed input", "ORDERS"))
 
 	// The second tab shares the first one's cookies.
 	ctx, cancel := chromedp.NewContext(first.ctx)

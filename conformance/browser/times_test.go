@@ -103,7 +103,7 @@ func lookAgain(t *testing.T, n *procs.Node, user string, asked [][]byte, begin i
 // timeOf measures how long a page takes to receive all its data.
 func (p *tab) timeOf(address string) time.Duration {
 	p.t.Helper()
-	p.visit("#/elsewhere", "Log in")
+	p.visit("#/elsewhere", "Not found")
 	ms := read[float64](p, fmt.Sprintf(`new Promise((done) => {
 		const begin = performance.now(), before = document.querySelector("main h1");
 		location.hash = %q;

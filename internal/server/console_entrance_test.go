@@ -40,7 +40,7 @@ func TestConsoleWantsTheCertificateOfClients(t *testing.T) {
 			{"https", "verify: true", users, known, nobody, "401"},
 			{"https", "verify: true", users, known, named, "200"},
 			{"https", "verify: true", users, known, `{"user":"u","password":"x"}`, "401 does not know"},
-			{"https", "verify: true", users, known, `{"user":"out","password":"pw"}`, "401 allowed_connection_types"},
+			{"https", "verify: true", users, known, `{"user":"out","password":"pw"}`, "401 its log says why"},
 			{"https", "verify_and_map: true", mapped, known, nobody, "200 CN=known"},
 			{"https", "verify_and_map: true", mapped, other, nobody, "401"},
 			{"https", "verify_and_map: true", mapped, stranger, nobody, "401"},

@@ -53,9 +53,10 @@ func TestKeysOfABucket(t *testing.T) {
 		const ask = `{"login":1,"stream":"KV_settings","find":%q,"offset":%d,"limit":2}`
 		b.want("api/keys", fmt.Sprintf(ask, "shop", 0), "200", `"total":4`, `"name":"Shop.0"`, `"entries":2`, `"revision":2`, `"data":"djE="`, `"name":"Shop.1"`)
 		b.want("api/keys", fmt.Sprintf(ask, "", 3), "200", `"total":4`, `"name":"Shop.3"`, `"operation":"DEL"`)
+		b.want("api/keys", fmt.Sprintf(ask, "", 40), "200", `"offset":2`, `"name":"Shop.2"`)
 		b.want("api/keys", fmt.Sprintf(ask, "other", 0), "200", `"total":0`, `"keys":[]`)
 		b.want("api/keys", `{"login":1,"stream":"ORDERS","limit":2}`, "400")
-		b.want("api/keys", `{"login":1,"stream":"KV_none","limit":2}`, "502", "stream not found")
+		b.want("api/keys", `{"login":1,"stream":"KV_none","limit":2}`, "502", "stream not found", `"err_code":10059`)
 	})
 }
 

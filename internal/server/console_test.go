@@ -517,6 +517,11 @@ func TestActionsAreOffUnlessAllowed(t *testing.T) {
 		b := newBrowser(t, startConsole(t, consoleAccounts))
 		b.want("api/login", `{"user":"app","password":"pw"}`, "200")
 		b.want("api/action", `{"login":1,"subject":"$JS.API.STREAM.PURGE.S"}`, "403", "read-only")
+		for _, verb := range []string{"RETRY", "CANCEL", "REMOVE", "CLEAR", "PAUSE"} {
+			request := `{"login":1,"subject":"$JS.API.JOB.ADMIN.` + verb + `.QUEUE_mail.workers"}`
+			b.want("api/action", request, "403", "read-only")
+			b.want("api/ask", request, "403", "does not make requests")
+		}
 
 		s := startConsole(t, consoleAccounts+"console { actions: true }")
 		b = newBrowser(t, s)

@@ -30,6 +30,10 @@ var actionsAPI = []string{
 	"CONSUMER.DELETE.*.*",
 	"CONSUMER.CREATE.*.*", // also updates consumers
 	"JOB.ADMIN.RETRY.*.*",
+	"JOB.ADMIN.CANCEL.*.*",
+	"JOB.ADMIN.REMOVE.*.*",
+	"JOB.ADMIN.CLEAR.*.*",
+	"JOB.ADMIN.PAUSE.*.*",
 }
 
 var errReadOnly = failure{http.StatusForbidden, "This console is read-only. To change something, set console { actions: true } in the configuration."}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -116,13 +117,10 @@ func (l *login) api(ctx context.Context, to string, request map[string]any, doc 
 	if err := errors.Join(json.Unmarshal(answer, &refused), json.Unmarshal(answer, doc)); err != nil {
 		return err
 	}
-	switch e := refused.Error; {
-	case e == nil:
-		return nil
-	case e.Is(apierr.JSNoMessageFoundErr):
-		return e
+	if refused.Error != nil {
+		return refused.Error
 	}
-	return failure{http.StatusBadGateway, refused.Error.Description}
+	return nil
 }
 
 var errNotJSON = failure{http.StatusBadGateway, "The answer is not a JSON document."}
@@ -171,7 +169,7 @@ func explain(ctx context.Context, err error) error {
 	var denied refusal
 	switch cause := context.Cause(ctx); {
 	case errors.As(cause, &denied):
-		return failure{http.StatusForbidden, "The user may not ask this: " + denied.text}
+		return failure{http.StatusForbidden, "The user may not ask this: " + denied.lack()}
 	case errors.Is(err, context.DeadlineExceeded):
 		return failure{http.StatusGatewayTimeout, "No answer in time."}
 	case errors.Is(err, nats.ErrConnectionClosed):
@@ -185,6 +183,17 @@ type refusal struct{ text string }
 
 func (r refusal) Error() string { return r.text }
 
+// lack says which permission is missing.
+func (r refusal) lack() string {
+	if _, subject, ok := strings.Cut(r.text, "for Publish to "); ok {
+		return "it needs permission to publish to " + subject + "."
+	}
+	if _, subject, ok := strings.Cut(r.text, "for Subscription to "); ok {
+		return "it needs permission to subscribe to " + subject + "."
+	}
+	return r.text
+}
+
 // refusals passes the server's asynchronous permission errors to the requests that they concern.
 type refusals struct {
 	mu      sync.Mutex
@@ -192,14 +201,19 @@ type refusals struct {
 }
 
 type watched struct {
-	subject string
-	cancel  context.CancelCauseFunc
+	parts  []string // a refusal concerns the request if it has one of them
+	cancel context.CancelCauseFunc
 }
 
 // watch ends ctx when the server refuses a request on subject, or its inbox.
 func (r *refusals) watch(ctx context.Context, subject string) (context.Context, func()) {
+	return r.watchParts(ctx, strconv.Quote(subject))
+}
+
+// watchParts is watch for requests of which only parts of the subjects are known.
+func (r *refusals) watchParts(ctx context.Context, parts ...string) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	w := &watched{subject, cancel}
+	w := &watched{append(parts, `"`+nats.InboxPrefix), cancel}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	base.Put(&r.waiting, w, struct{}{})
@@ -219,7 +233,7 @@ func (r *refusals) tell(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for w := range r.waiting {
-		if strings.Contains(text, strconv.Quote(w.subject)) || strings.Contains(text, `"`+nats.InboxPrefix) {
+		if slices.ContainsFunc(w.parts, func(part string) bool { return strings.Contains(text, part) }) {
 			w.cancel(refusal{text})
 		}
 	}

@@ -19,7 +19,10 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/nats-io/nats.go/jetstream"
+
 	"weir/internal/base"
+	"weir/internal/protocol/apierr"
 )
 
 // Options are the settings of a console, and the functions that it needs from its server.
@@ -155,13 +158,7 @@ func (c *Console) apiUpTo(size int64, serve document) http.HandlerFunc {
 		}
 		status := http.StatusOK
 		if err != nil {
-			status = http.StatusBadGateway
-			if f, ok := errors.AsType[failure](err); ok {
-				status = f.status
-			}
-			doc = struct {
-				Error string `json:"error"`
-			}{err.Error()}
+			status, doc = describeError(err)
 		}
 		text, err := json.Marshal(doc)
 		base.Assert(err == nil, "encode %T: %v", doc, err)
@@ -169,6 +166,34 @@ func (c *Console) apiUpTo(size int64, serve document) http.HandlerFunc {
 		w.WriteHeader(status)
 		_, _ = w.Write(text) // the browser may be gone
 	}
+}
+
+// errorDocument is the answer to a request that has failed. Code is set if JetStream has refused.
+type errorDocument struct {
+	Error string `json:"error"`
+	Code  int    `json:"err_code,omitempty"`
+}
+
+// describeError returns the HTTP status and the document for an error.
+func describeError(err error) (int, errorDocument) {
+	if f, ok := errors.AsType[failure](err); ok {
+		return f.status, errorDocument{Error: f.text}
+	}
+	if e, ok := errors.AsType[*apierr.Error](err); ok {
+		return http.StatusBadGateway, errorDocument{e.Description, int(e.ErrCode)}
+	}
+	if e, ok := errors.AsType[*jetstream.APIError](err); ok {
+		return http.StatusBadGateway, errorDocument{e.Description, int(e.ErrorCode)}
+	}
+	return http.StatusBadGateway, errorDocument{Error: strings.TrimPrefix(err.Error(), "nats: ")}
+}
+
+// writeError answers a request for a file with an error.
+func writeError(w http.ResponseWriter, err error) {
+	status, doc := describeError(err)
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(status)
+	_, _ = w.Write(base.JSON(doc)) // the browser may be gone
 }
 
 // checkWay refuses requests that others on the network path could read. It also refuses unencrypted

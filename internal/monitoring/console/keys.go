@@ -21,10 +21,14 @@ type keysWanted struct {
 	Limit  int    `json:"limit"`
 }
 
-// foundKeys is a page of keys or objects. Total counts all whose names contain the text.
+// foundKeys is a page of keys or objects. Total counts all whose names contain the text, also the
+// deleted ones, unless the bucket has too many to list: then More is set. A page that would begin
+// past the end is the last one, and Offset says where it begins.
 type foundKeys struct {
-	Total int         `json:"total"`
-	Keys  []*keyEntry `json:"keys"`
+	Total  int         `json:"total"`
+	More   bool        `json:"more,omitempty"`
+	Offset int         `json:"offset"`
+	Keys   []*keyEntry `json:"keys"`
 }
 
 // keyEntry is a key with its newest value, or an object with its description.
@@ -50,7 +54,7 @@ func (c *Console) serveKeys(_ http.ResponseWriter, r *http.Request, q *keysWante
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), 2*patience)
 	defer cancel()
-	entries, err := s.subjects(ctx, q.Stream, prefix+">")
+	entries, all, err := s.subjects(ctx, q.Stream, prefix+">")
 	if err != nil {
 		return nil, err
 	}
@@ -61,8 +65,11 @@ func (c *Console) serveKeys(_ http.ResponseWriter, r *http.Request, q *keysWante
 		}
 	}
 	list := slices.SortedFunc(maps.Keys(names), func(a, b string) int { return cmp.Compare(names[a], names[b]) })
-	doc := &foundKeys{Total: len(list), Keys: []*keyEntry{}}
-	list = list[min(q.Offset, len(list)):min(q.Offset+q.Limit, len(list))]
+	doc := &foundKeys{Total: len(list), More: all > len(entries), Offset: q.Offset, Keys: []*keyEntry{}}
+	if q.Offset >= len(list) {
+		doc.Offset = max(len(list)-1, 0) / q.Limit * q.Limit
+	}
+	list = list[doc.Offset:min(doc.Offset+q.Limit, len(list))]
 	if len(list) == 0 {
 		return doc, nil
 	}
@@ -101,15 +108,16 @@ func keyName(prefix, to string) string {
 }
 
 // subjects returns the first 100,000 subjects of a stream that a filter matches, each with its
-// number of messages.
-func (s *streamReader) subjects(ctx context.Context, stream, filter string) (map[string]uint64, error) {
+// number of messages, and how many it matches in all.
+func (s *streamReader) subjects(ctx context.Context, stream, filter string) (map[string]uint64, int, error) {
 	var doc struct {
+		Total int `json:"total"`
 		State struct {
 			Subjects map[string]uint64 `json:"subjects"`
 		} `json:"state"`
 	}
 	err := s.login.api(ctx, s.login.inDomain(apiPrefix+"STREAM.INFO."+stream), map[string]any{"subjects_filter": filter}, &doc)
-	return doc.State.Subjects, err
+	return doc.State.Subjects, doc.Total, err
 }
 
 // newest reads the newest message of each subject, with one request.

@@ -120,8 +120,7 @@ func (c *Console) refused(r *http.Request, cred credentials) error {
 	if access := c.opts.Access(r.TLS); access.Closed || cred.isEmpty() && access.Notice != "" {
 		return failure{http.StatusUnauthorized, access.Notice}
 	}
-	return failure{http.StatusUnauthorized, "The server does not know this user with this password or key, or the user may not log in from within the server " +
-		"(allowed_connection_types)."}
+	return failure{http.StatusUnauthorized, "The server does not know this user with this password or key. If they are right, its log says why it refuses the login."}
 }
 
 // cannotConnect is the failure of a login that has another cause than wrong credentials.

@@ -88,7 +88,7 @@ func (c *Console) servePayload(w http.ResponseWriter, r *http.Request) {
 		err = failure{http.StatusNotFound, "The message was deleted."}
 	}
 	if err != nil {
-		http.Error(w, err.Error(), http.StatusNotFound)
+		writeError(w, err)
 		return
 	}
 	w.Header().Set("Content-Type", "application/octet-stream")

@@ -2,7 +2,6 @@ package console
 
 import (
 	"context"
-	"errors"
 	"io"
 	"mime"
 	"net"
@@ -33,17 +32,12 @@ func (c *Console) serveObject(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		err = c.object(w, r)
 	}
-	var f failure
-	switch {
-	case err == nil:
-	case errors.As(err, &f):
-		http.Error(w, f.text, f.status)
-	default:
-		http.Error(w, strings.TrimPrefix(err.Error(), "nats: "), http.StatusBadGateway)
+	if err != nil {
+		writeError(w, err)
 	}
 }
 
-func (c *Console) object(w http.ResponseWriter, r *http.Request) error {
+func (c *Console) object(w http.ResponseWriter, r *http.Request) (err error) {
 	q := r.URL.Query()
 	l, err := c.login(r, q.Get("login"))
 	if err != nil {
@@ -51,6 +45,14 @@ func (c *Console) object(w http.ResponseWriter, r *http.Request) error {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), transferTime)
 	defer cancel()
+	stream := ".OBJ_" + q.Get("store")
+	ctx, forget := l.refusals.watchParts(ctx, stream+".", stream+`"`, "$O."+q.Get("store")+".")
+	defer forget()
+	defer func() {
+		if err != nil {
+			err = explain(ctx, err)
+		}
+	}()
 	js, err := jetstream.New(l.nc, jetstream.WithDefaultTimeout(2*patience))
 	if l.domain != "" {
 		js, err = jetstream.NewWithDomain(l.nc, l.domain, jetstream.WithDefaultTimeout(2*patience))
@@ -62,7 +64,7 @@ func (c *Console) object(w http.ResponseWriter, r *http.Request) error {
 	defer done()
 	store, err := js.ObjectStore(known, q.Get("store"))
 	if err != nil {
-		return explain(known, err)
+		return err
 	}
 	name := q.Get("name")
 	browser := &patientBrowser{w, r.Body, http.NewResponseController(w), c.opts.Clock}

@@ -4,9 +4,11 @@ import { choose, to, useAddress } from "./lib/address.js";
 import { leaveWithPage, login, logout, onLoggedOut, session as readSession, whoIs } from "./lib/api.js";
 import { Switch } from "./lib/changes.js";
 import { clock, useClock, useLiveFor } from "./lib/live.js";
+import { announce, Outcome } from "./lib/outcome.js";
 import { Name, Problem, Waiting } from "./lib/parts.js";
 import { Missing } from "./lib/survey.js";
 import { count, duration, plural, setUTC, short, visible } from "./lib/text.js";
+import { nameOf, titleOfQueue } from "./data/names.js";
 import { troublesByPage } from "./data/problems.js";
 import { numberOfLetters, status as readStatus } from "./data/status.js";
 import { Account, Accounts } from "./pages/accounts.js";
@@ -18,11 +20,13 @@ import { Consumer } from "./pages/consumer.js";
 import { Consumers } from "./pages/consumers.js";
 import { Events } from "./pages/events.js";
 import { Find } from "./pages/find.js";
+import { Job } from "./pages/job.js";
 import { DeadLetters, Letters } from "./pages/letters.js";
 import { Login } from "./pages/login.js";
 import { Messages } from "./pages/messages.js";
 import { Objects } from "./pages/objects.js";
 import { Overview } from "./pages/overview.js";
+import { Queue } from "./pages/queue.js";
 import { Queues } from "./pages/queues.js";
 import { Restart } from "./pages/restart.js";
 import { Server } from "./pages/server.js";
@@ -32,14 +36,15 @@ import { Streams } from "./pages/streams.js";
 
 // pages maps the first part of an address to a page. names are what the other parts stand for: if
 // they are there, the page is that of one thing. Those that are part of another one are not in the
-// menu. Some need a login.
+// menu. Some need a login. label names the thing, if the last of these parts does not.
 const pages = {
   "": { title: "Overview", list: Overview },
   streams: { title: "Streams", login: true, list: Streams, one: Stream, names: ["account", "name"] },
   messages: { title: "Messages", login: true, part: "streams", one: Messages, names: ["account", "name"] },
-  consumers: { title: "Consumers", login: true, list: Consumers, one: Consumer, names: ["account", "stream", "name"] },
-  queues: { title: "Queues", login: true, list: Queues },
-  letters: { title: "Dead letters", login: true, list: DeadLetters, one: Letters, names: ["account", "stream", "name"] },
+  consumers: { title: "Consumers", login: true, list: Consumers, one: Consumer, names: ["account", "stream", "name"], label: nameOf },
+  queues: { title: "Queues", login: true, list: Queues, one: Queue, names: ["account", "stream", "name"], label: titleOfQueue },
+  jobs: { title: "Job", login: true, part: "queues", one: Job, names: ["account", "stream", "name", "job"] },
+  letters: { title: "Dead letters", login: true, list: DeadLetters, one: Letters, names: ["account", "stream", "name"], label: nameOf },
   kv: { title: "Key-value", login: true, list: Buckets, one: Bucket, names: ["account", "name"] },
   objects: { title: "Objects", login: true, list: Stores, one: Objects, names: ["account", "name"] },
   clients: { title: "Clients", login: true, list: Clients },
@@ -51,6 +56,13 @@ const pages = {
   find: { title: "Find", login: true, part: "none", list: Find },
   login: { title: "Log in", part: "none", list: Login },
 };
+
+const NotFound = () => html`<h1>Not found</h1><p>The console has no page with this address. Go to the <a href="#/">overview</a>.</p>`;
+
+function pageAt(at, session) {
+  if (!Object.hasOwn(pages, at)) return { title: "Not found" };
+  return pages[at].login && session.logins.length === 0 ? pages.login : pages[at];
+}
 
 // withoutNewLogins leaves out the logins that other tabs have made. A tab whose login has ended then
 // asks for one, and does not continue as another user.
@@ -90,9 +102,10 @@ function Frame({ session, changed }) {
   const { parts: [at, ...parts] } = useAddress();
   const path = [at, ...parts].join("/"), shown = useRef(path);
   const status = useLiveFor(session, readStatus, [], at === "" ? 5000 : 15000);
-  const page = pages[at] && (!pages[at].login || session.logins.length > 0) ? pages[at] : pages.login;
+  const page = pageAt(at, session);
   const names = page.names ?? [], isOne = page.one && names.length > 0 && parts[names.length - 1];
-  const name = isOne && visible(parts[names.length - 1]) + (page.part ? ` / ${page.title}` : "");
+  const about = Object.fromEntries(names.map((name, i) => [name, parts[i]]));
+  const name = isOne && visible(page.label?.(about) ?? parts[names.length - 1]) + (page.part ? ` / ${page.title}` : "");
   const title = [name || page.title, session.cluster || short(session.server), "Weir"].join(" · ");
   useEffect(() => { document.title = title; }, [title]);
   useEffect(() => {
@@ -101,11 +114,11 @@ function Frame({ session, changed }) {
     scrollTo(0, 0);
     if (at !== "find") document.querySelector("main").focus();
   }, [path]);
-  const Page = isOne ? page.one : page.list;
-  const about = Object.fromEntries(names.map((name, i) => [name, parts[i]]));
+  const Page = (isOne ? page.one : page.list) ?? NotFound;
   return html`<${Menu} session=${session} at=${pages[at]?.part ?? at} status=${status.data} changed=${changed} />
     <div><${Header} session=${session} />
-    <main id="main" tabindex="-1"><${Missing} />${Page ? html`<${Page} key=${path + whoIs(session)} session=${session} status=${status} changed=${changed} ...${about} />` : html`<h1>Not found</h1>`}</main></div>`;
+    <main id="main" tabindex="-1"><${Missing} /><${Page} key=${path + whoIs(session)} session=${session} status=${status} changed=${changed} ...${about} /></main>
+    <${Outcome} place=${path + whoIs(session)} /></div>`;
 }
 
 const Logo = () => html`<svg width="20" height="20" viewBox="0 0 20 20" aria-hidden="true"><path d="M1 6h6v8h12" /><path d="M1 11h2M11 18h8" /></svg>`;
@@ -129,7 +142,7 @@ function Menu({ session, at, status, changed }) {
     <div class="users">
       ${session.logins.map((l) => html`<div key=${l.login} class="login-name"><${Name} of=${l.user || "anonymous"} most=${24} /> in <${Name} of=${l.account} most=${24} />
         ${(session.needs_login || session.logins.length > 1) && html` · <button type="button" class="plain link" aria-label="Log out ${l.user}"
-          onClick=${async () => { await logout(l.login); changed(); }}>Log out</button>`}</div>`)}
+          onClick=${() => logout(l.login).then(changed, announce)}>Log out</button>`}</div>`)}
       ${session.logins.length > 0 && html`<a class="link" href="#/login">Log in as another user</a>`}
       <${UTC} /></div></nav>`;
 }
@@ -164,7 +177,7 @@ function FindBox() {
     else location.hash = to("find", { text });
   };
   return html`<form role="search" onSubmit=${(e) => e.preventDefault()}><input ref=${field} type="search" value=${at === "find" ? chosen.text : ""} spellcheck=${false}
-    placeholder="Find a stream, consumer or client   /" aria-label="Find a stream, consumer or client" onInput=${(e) => find(e.target.value)} /></form>`;
+    placeholder="Find a queue, job, tenant, stream or client   /" aria-label="Find a queue, job, tenant, stream or client" onInput=${(e) => find(e.target.value)} /></form>`;
 }
 
 // staleTime is the age from which on the numbers are not to be relied on.

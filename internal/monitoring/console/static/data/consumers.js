@@ -61,7 +61,10 @@ export async function consumer(session, account, stream, name) {
     login && ask(login, `$JS.API.CONSUMER.INFO.${stream}.${name}`),
   ]);
   const status = list.find((c) => c.name === name);
-  if (!status) throw new Error("No server that has answered runs this consumer. It may have been deleted, or a majority of the replicas of its stream may be offline.");
+  if (!status) {
+    const error = new Error("No server that has answered runs this consumer. It may have been deleted, or a majority of the replicas of its stream may be offline.");
+    throw Object.assign(error, { isGone: !info });
+  }
   return { status, info };
 }
 

@@ -1,5 +1,6 @@
 // What the states of a consumer mean, for people.
-import { clockTime, count, due, duration, nanoseconds, plural, rate, time, visible } from "../lib/text.js";
+import { count, due, duration, nanoseconds, plural, rate, time, visible } from "../lib/text.js";
+import { declaredName } from "./names.js";
 import { otherProblemsOf, labelOf, levelOf } from "./problems.js";
 
 // stateNames has the word for each state, and the colour that it usually has.
@@ -21,12 +22,25 @@ export const stateNames = {
 
 export const stalled = ["acks_full", "redelivering", "no_client"];
 
+const clientsOf = (c) => declaredName(c.stream, c.name) ? "workers" : "clients";
+
+// isPaused holds whatever the state is, which is "late" for a paused consumer, too.
+export const isPaused = (c) => Date.parse(c.pause_until) > Date.now();
+
+// endless is the end of a pause that only a request ends.
+export const endless = "2200-01-01T00:00:00Z";
+const isEndless = (until) => Date.parse(until) >= Date.parse(endless);
+export const untilWhen = (until) => isEndless(until) ? "until it is resumed" : `until ${time(until)}`;
+
+export const awaitsClient = (c) => c.state === "active" && Boolean(c.awaits_client);
+
 // stateOf is the name of a consumer's state, with how long or until when.
 export function stateOf(c) {
   if (c.problem && stateNames[c.state]?.level === "ok") return c.problem.kind === "messages_given_up" ? stateNames.giving_up.name : labelOf(c.problem);
   if (hasOtherProblem(c)) return labelOf(otherProblemsOf(c)[0]);
-  if (c.state === "no_client") return `no clients for ${duration(Date.now() - Date.parse(c.last_used))}`;
-  if (c.state === "paused") return `paused until ${clockTime(c.pause_until)}`;
+  if (c.state === "no_client") return `no ${clientsOf(c)} for ${duration(Date.now() - Date.parse(c.last_used))}`;
+  if (c.state === "paused") return isEndless(c.pause_until) ? "paused" : `paused, ends ${due(c.pause_until)}`;
+  if (awaitsClient(c)) return `waits for ${clientsOf(c)}`;
   if (c.state === "active" && keepsToRate(c)) return "keeps to its rate";
   if (hasOnlyRetries(c)) return waitsForRetries.name;
   return stateNames[c.state]?.name ?? c.state.replaceAll("_", " ");
@@ -37,7 +51,7 @@ export function stateOf(c) {
 export function levelOfState(c) {
   if (c.problem) return levelOf(c.problem);
   if (hasOtherProblem(c)) return levelOf(otherProblemsOf(c)[0]);
-  if (hasOnlyRetries(c)) return waitsForRetries.level;
+  if (hasOnlyRetries(c) || awaitsClient(c)) return "idle";
   const usual = stateNames[c.state]?.level;
   return usual === "ok" || c.state === "no_leader" || c.elsewhere ? usual : "idle";
 }
@@ -82,7 +96,7 @@ export function heldBack({ jobs, max_ack_pending: limit }, metadata = {}) {
     case "max_ack_pending":
       return `The consumer has as many running messages as it may (max_ack_pending: ${count(limit)}).`;
     case "retries":
-      return `Only retries are left to deliver.${retries?.next ? ` The next one is due ${Date.parse(retries.next) > Date.now() ? due(retries.next) : "now"}.` : ""}`;
+      return `Only retries are left to deliver.${retries?.next ? ` The next one is due ${due(retries.next)}.` : ""}`;
     case "too_many_retries":
       return "So many messages wait for retries that they fill max_ack_pending. The consumer delivers no new messages.";
     case "too_many_tenants":
@@ -110,6 +124,7 @@ export function statusOf(account, info) {
     : config.max_ack_pending > 0 && info.num_ack_pending - numDueRetries(info) >= config.max_ack_pending ? "acks_full"
       : info.num_pending > 0 && unattended ? "no_client"
         : info.num_pending > 0 || info.num_ack_pending + numRetries(info) > 0 ? "active" : "caught_up";
+  status.awaits_client = info.num_pending > 0 && !info.num_waiting && !info.push_bound && !delivered.last_active && !info.num_ack_pending;
   return status;
 }
 
@@ -117,6 +132,7 @@ export function statusOf(account, info) {
 // releases describe no problem.
 export function why(c, metadata, running = c.num_ack_pending - (c.num_due ?? 0)) {
   if (c.problem) return visible(c.problem.cause);
+  const isOfQueue = Boolean(declaredName(c.stream, c.name));
   switch (c.state) {
     case "no_leader":
       return "Its stream has no leader, so it delivers nothing. Start the servers that have the stream's replicas.";
@@ -128,10 +144,12 @@ export function why(c, metadata, running = c.num_ack_pending - (c.num_due ?? 0))
     case "redelivering":
       return delivered(c);
     case "paused":
-      return `The consumer delivers nothing until ${time(c.pause_until)}.`;
+      return `The ${isOfQueue ? "queue" : "consumer"} delivers nothing ${untilWhen(c.pause_until)}.`;
     case "active":
-      return heldBack(c, metadata) ?? allBusy(c, running) ?? (c.max_wait ? `No message has waited longer than the ${nanoseconds(c.max_wait)} that it may (weir.max_wait).` : "Clients are processing messages.");
+      if (awaitsClient(c)) return `${isOfQueue ? "Jobs" : "Messages"} are waiting, and no ${clientsOf(c)} have asked for them lately.`;
+      return heldBack(c, metadata) ?? allBusy(c, running) ?? (c.max_wait ? `No message has waited longer than the ${nanoseconds(c.max_wait)} that it may (weir.max_wait).` : isOfQueue ? "Workers are running jobs." : "Clients are processing messages.");
   }
+  if (isOfQueue) return "No job is due.";
   return c.lost ? "No messages are left to process." : "Clients have acknowledged all messages.";
 }
 
@@ -148,6 +166,7 @@ export function outlook(c) {
   if (state === "giving_up") return poor("Only by giving up messages");
   if (Number(pending) + unacked + numRetries(c) === 0) return good("It is up to date");
   if (obstacles[state]) return poor(obstacles[state]);
+  if (awaitsClient(c)) return open(obstacles.no_client);
   if (hasOnlyRetries(c)) return open("When its retries succeed");
   if (!rates) return open("Not measured yet");
   const work = rates.acked + rates.given_up;

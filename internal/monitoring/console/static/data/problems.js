@@ -2,6 +2,7 @@
 import { ask, monitoring } from "../lib/api.js";
 import { visible } from "../lib/text.js";
 import { systemLogin } from "./ask.js";
+import { declaredName, pageOfConsumer, workers } from "./names.js";
 
 // problems is the document of /statusz. Users of accounts get the problems of the servers and of
 // their accounts.
@@ -62,9 +63,12 @@ export const problemsOfServer = (name) => latest.filter((p) => p.server === name
 export const problemsOfStream = (account, name) => latest.filter((p) => p.account === account && p.stream === name && !p.consumer);
 export const problemsOfConsumers = (account, name) => latest.filter((p) => p.account === account && p.stream === name && p.consumer);
 
-// otherProblemsOf lists the problems of a consumer that its own status does not know.
+// otherProblemsOf lists the problems of a consumer beside the one in its own status. Those that
+// its state may hide count only while that has a problem, because the list may be older.
 export const otherProblemsOf = (c) => problemsOfConsumers(c.account, c.stream)
-  .filter((p) => p.consumer === c.name && ["configured_differs", "messages_abandoned"].includes(p.kind));
+  .filter((p) => p.consumer === c.name && (ofOthers.includes(p.kind) || (c.problem && mayBeHidden.includes(p.kind) && p.kind !== c.problem.kind)));
+
+const ofOthers = ["configured_differs", "messages_abandoned"], mayBeHidden = ["consumer_unused", "new_letters"];
 
 export const levelOf = (problem) => problem.severity === "critical" ? "bad" : "warn";
 
@@ -98,7 +102,8 @@ export function labelOf({ kind, severity }) {
 // pageOf is the parts of the address that says more about a problem.
 export function pageOf({ kind, server, account, stream, consumer }) {
   const isOfMirror = kind === "messages_lost" && /^JS_(MIRROR|SRC)_/.test(consumer); // no list has such a consumer
-  if (consumer && !isOfMirror) return ["consumers", account, stream, consumer];
+  if (consumer && !isOfMirror) return pageOfConsumer({ account, stream, name: consumer });
+  if (kind.startsWith("children") && declaredName(stream)) return ["queues", account, stream, workers, { tab: "waiting_for_children" }];
   if (kind.startsWith("backups")) return ["backups"];
   if (stream) return ["streams", account, stream];
   if (account) return ["accounts", account];
@@ -106,10 +111,11 @@ export function pageOf({ kind, server, account, stream, consumer }) {
 }
 
 // listOf is the parts of the address that lists the things of a group.
-export function listOf({ count, problems: [first] }) {
+export function listOf({ count, problems: all }) {
+  const [first] = all;
   if (count === 1) return pageOf(first);
   if (first.kind.startsWith("configured")) return pageOf(first); // no list chooses these
-  return pageOf(first)[0] === "consumers" ? ["consumers", { state: "stuck" }] : pageOf(first).slice(0, 1);
+  return all.some((p) => pageOf(p)[0] === "consumers") ? ["consumers", { state: "stuck" }] : pageOf(first).slice(0, 1);
 }
 
 // troublesByPage counts the things with problems for each page of the menu: { number, level }. A

@@ -5,6 +5,7 @@ import { inTurns } from "../lib/turns.js";
 import { fromEach, loginOf } from "./ask.js";
 import { consumers, isForDeadJobs } from "./consumers.js";
 import { statusOf } from "./consumerstate.js";
+import { declaredName, workers } from "./names.js";
 import { streams } from "./streams.js";
 
 // isQueue reports whether a consumer outlasts its clients, and its ack means that a job is done.
@@ -67,7 +68,8 @@ const titleOf = (s) => s.config?.metadata?.["jobs.queue"] || s.name;
 // declared name is escaped, so the page searches the declared names itself.
 async function matchingStreams(session, login, text) {
   const page = (options) => streams(session, { acc: login.account, sort: "consumers", limit: mostStreams, ...options });
-  const pages = await Promise.all([page({ name: text }), ...text ? [page({ prefix: "QUEUE_" })] : []]);
+  const pages = [await page({ name: text })];
+  if (text || pages[0].total > mostStreams) pages.push(await page({ prefix: "QUEUE_" }));
   const matches = (s) => [s.name, titleOf(s)].some((name) => name.toLowerCase().includes(text.toLowerCase()));
   const byName = new Map(pages.flatMap((p) => p.list).filter(matches).map((s) => [s.name, s]));
   return { list: [...byName.values()], isPart: pages.some((p) => p.total > mostStreams) };
@@ -118,25 +120,18 @@ const noJobs = { waiting: 0, delayed: 0, running: 0, retrying: 0 };
 // countsOf asks for the jobs of a queue by state.
 export const countsOf = async (login, stream, name) => (await ask(login, `$JS.API.JOB.READ.COUNT.${stream}.${name}`, {})).counts;
 
-// parentsOf asks for the first parents of a queue that wait for their children.
-export const parentsOf = async (login, stream, name, limit) =>
-  (await ask(login, `$JS.API.JOB.READ.LIST.${stream}.${name}`, { state: "waiting_for_children", limit })).jobs ?? [];
-
-// findJob returns the jobs that a text such as "mail acme.send.~4fG" names by a declared queue and
-// a ref, one for each account that has it.
-export async function findJob(session, text) {
-  const [, name, ref] = /^(.+) +([\w%-]*\.[\w%-]*\.[\w%~-]+)$/.exec(text.trim()) ?? [];
-  if (!ref) return [];
-  const stream = `QUEUE_${encodeURIComponent(name).replace(/[.!~*'()]/g, (c) => `%${c.charCodeAt(0).toString(16).toUpperCase()}`)}`;
-  const found = await Promise.all(session.logins.filter((l) => !l.system && l === loginOf(session, l.account)).map(async (login) => {
-    const get = (part) => ask(login, `$JS.API.JOB.READ.GET.${stream}.workers`, { ref, part }).catch((error) => {
-      if (error.status === 404) return {};
-      throw error;
-    });
-    const { job } = await get(), rest = job?.omitted?.includes("children") ? await get("children") : {};
-    return job ? [{ ...job, ...rest.job, account: login.account, queue: stream }] : [];
-  }));
-  return found.flat();
+// searchedQueues lists the queues that Find looks into: { list, isPart }. These are the declared
+// ones, and those of other work queues as far as the user may list them.
+export async function searchedQueues(session) {
+  const logins = session.logins.filter((l) => l === loginOf(session, l.account));
+  const parts = await fromEach(logins, async (login) => {
+    const all = await matchingStreams(session, login, ""), candidates = all.list.filter((s) => isWorkQueue(s) && mayHaveQueues(s) && !s.name.startsWith("DEAD_"));
+    const chosen = firstStreams(candidates);
+    const names = async (s) => declaredName(s.name) ? [workers] : (await queuesOf(login, s.name).catch(() => [])).map((info) => info.name);
+    const lists = await inTurns(chosen, async (s) => (await names(s)).map((name) => ({ account: login.account, stream: s.name, name, hasStopped: hasStopped(s) })));
+    return { list: lists.flat(), isPart: chosen.length < candidates.length };
+  });
+  return { list: parts.flatMap((p) => p.list), isPart: parts.some((p) => p.isPart) };
 }
 
 // addedRate is how many jobs a second arrive: those that end, and those by which the backlog grows.

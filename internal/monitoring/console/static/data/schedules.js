@@ -1,6 +1,6 @@
 // Schedules are found by their subjects, so that a queue's backlog is not read.
-import { ask } from "../lib/api.js";
-import { headersOf } from "../lib/payload.js";
+import { ask, codes } from "../lib/api.js";
+import { decode, headersOf } from "../lib/payload.js";
 import { pageSize } from "../lib/table.js";
 import { inTurns } from "../lib/turns.js";
 import { queuesOf } from "./queues.js";
@@ -57,10 +57,10 @@ export async function schedules(login, stream, subjects, from) {
 }
 
 async function scheduleOn(login, stream, subject) {
-  const { message } = await ask(login, `$JS.API.STREAM.MSG.GET.${stream}`, { last_by_subj: subject }).catch((error) => {
-    if (error.message === "no message found") return {}; // a delayed job has become due
+  const { message } = await ask(login, `$JS.API.STREAM.MSG.GET.${stream}`, { last_by_subj: subject }, { fresh: true }).catch((error) => {
+    if (error.code === codes.noMessage) return {}; // a delayed job has become due
     throw error;
   });
   const header = Object.fromEntries(message?.hdrs ? headersOf(message.hdrs) : []);
-  return header["Nats-Schedule"] && { subject, seq: message.seq, time: message.time, next_run: message.next_run, header };
+  return header["Nats-Schedule"] && { subject, seq: message.seq, time: message.time, next_run: message.next_run, header, data: message.data, size: decode(message.data).length };
 }

@@ -83,7 +83,7 @@ export function useSearch({ session, login, account, name }, query, tail) {
     turn.current++;
     setFound((f) => ({ ...f, busy: false }));
   };
-  return { ...found, up, more: () => run(found), stop, again: () => run({ list: [] }) };
+  return { ...found, up, more: () => run(found), stop, again: () => tail ? follow() : run({ list: [] }) };
 }
 
 // emptyText stands in place of the messages of a search that has found none. Only a search that has

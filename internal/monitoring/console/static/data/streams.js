@@ -62,7 +62,7 @@ export async function stream(session, account, name, options) {
   const login = loginOf(session, account);
   if (login) return { ...await ask(login, `$JS.API.STREAM.INFO.${name}`, undefined, options), account, name };
   const found = await listedStream(session, account, name);
-  if (!found) throw new Error("No server that has answered has this stream, or you are not logged in to its account.");
+  if (!found) throw Object.assign(new Error("No server that has answered has this stream, or you are not logged in to its account."), { isGone: true });
   return found;
 }
 

@@ -1,13 +1,14 @@
 // The command of the nats program that does the same as a form.
 import { html, useEffect, useRef, useState } from "./html.js";
-import { showTime } from "./config.js";
 import { write } from "./json.js";
+import { fieldsOf } from "./loss.js";
 import { visible } from "./text.js";
+import { showTime } from "./units.js";
 
 // quote writes an argument for a shell.
 export const quote = (text) => /^[\w./:-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 
-const argument = (f, value) => value === "workqueue" ? "work" : f.kind === "time" ? showTime(value) || "0s" : f.kind === "list" ? value.join(",") : String(value);
+const argument = (f, value) => value === "workqueue" ? "work" : f.kind === "time" ? showTime(value) || "0s" : f.kind === "subjects" ? value.join(",") : String(value);
 
 // flags are those of the fields whose values differ from others. A list with repeated: true has a
 // flag for each of its values.
@@ -23,7 +24,7 @@ export function Command({ make }) {
     const form = at.current.closest("form");
     const show = () => {
       try {
-        setText(make(Object.fromEntries(new FormData(form))));
+        setText(make(fieldsOf(form)));
       } catch (e) {
         setText(e.message);
       }

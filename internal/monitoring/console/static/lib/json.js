@@ -14,4 +14,4 @@ function exact(_key, value, context) {
 }
 
 // write is the way back: a BigInt becomes the number that it was.
-export const write = (doc) => JSON.stringify(doc, (_key, value) => typeof value === "bigint" ? JSON.rawJSON(value.toString()) : value);
+export const write = (doc, indent) => JSON.stringify(doc, (_key, value) => typeof value === "bigint" ? JSON.rawJSON(value.toString()) : value, indent);

@@ -31,34 +31,40 @@ export function useClock() {
 
 // useLive returns { data, before, error, again }: what question() resolved to last, the answer
 // before that one, with the times of both, what went wrong, and a function that asks at once. keys
-// are what the question depends on: when they change, the last answer stays until the next one.
+// are what the question depends on: when they change, the last answer stays until the next one. An
+// error with isGone drops it, because its subject no longer exists. every is the pause between two
+// questions, or a function that returns it for an answer.
 export function useLive(question, keys, every = interval) {
   const [state, setState] = useState({});
   const asking = useRef(() => {});
   const pause = useRef(every);
   pause.current = every;
   useEffect(() => {
-    let over = false, timer = 0, running = false;
+    let over = false, timer = 0, running = false, isOutdated = false;
     setState((s) => ({ data: s.data, at: s.at }));
     async function run() {
       clearTimeout(timer);
       if (running || over) return;
       running = true;
+      isOutdated = false;
       const begin = Date.now();
+      let data;
       try {
-        const data = await question();
+        data = await question();
         if (over) return;
         const at = Date.now();
         clock.answered = at;
         setState((s) => ({ data, at, before: s.data, beforeAt: s.at }));
       } catch (error) {
         if (over) return;
-        setState((s) => ({ ...s, error }));
+        setState((s) => error.isGone ? { error } : { ...s, error });
       }
       running = false;
       clock.tell();
       // What takes long is asked for less often.
-      if (!document.hidden && !clock.paused) timer = setTimeout(run, Math.max(pause.current, 5 * (Date.now() - begin)));
+      const wait = Math.max(typeof pause.current === "function" ? pause.current(data) : pause.current, 5 * (Date.now() - begin));
+      if (isOutdated) run();
+      else if (!document.hidden && !clock.paused) timer = setTimeout(run, wait);
     }
     const wake = () => {
       if (!document.hidden && !clock.paused) run();
@@ -71,7 +77,10 @@ export function useLive(question, keys, every = interval) {
         wake();
       }
     };
-    asking.current = run;
+    asking.current = () => {
+      isOutdated = true; // an answer that is under way may be older than the change
+      run();
+    };
     document.addEventListener("visibilitychange", wake);
     clock.listeners.add(changed);
     run();

@@ -1,7 +1,7 @@
 // Small parts that most pages are made of.
 import { html, useEffect, useRef } from "./html.js";
 import { to } from "./address.js";
-import { ago, count, short, time, visible } from "./text.js";
+import { ago, count, sentence, short, time, visible } from "./text.js";
 
 // Name shows a text that somebody else chose. It cannot change what stands around it.
 export const Name = ({ of, most = 80 }) => {
@@ -33,7 +33,7 @@ export const Tag = ({ is, children }) => html`<span class="tag ${is}">${children
 
 export const Ago = ({ at }) => html`<span class="ago" title=${time(at)}>${ago(at)}</span>`;
 
-export const Problem = ({ error }) => error && html`<p class="problem box" role="alert">${visible(error.message)}</p>`;
+export const Problem = ({ error }) => error && html`<p class="problem box" role="alert">${visible(sentence(error.message))}</p>`;
 
 // Waiting stands where something will be that was asked for.
 export const Waiting = ({ live }) => live?.error ? html`<${Problem} error=${live.error} />` : html`<p class="soft">Loading…</p>`;

@@ -1,5 +1,5 @@
 // Tables that are sorted, filtered and paged. What is chosen stands in the address.
-import { html, useMemo } from "./html.js";
+import { html, useMemo, useState } from "./html.js";
 import { choose, useAddress } from "./address.js";
 import { Nothing } from "./parts.js";
 import { count } from "./text.js";
@@ -16,7 +16,7 @@ export const pageOf = (chosen) => Math.max(1, Math.floor(Number(chosen.page)) ||
 export function Filter({ label, name = "find" }) {
   const { chosen } = useAddress();
   return html`<input type="search" aria-label=${label} placeholder=${label} size=${Math.max(20, label.length)} value=${chosen[name] ?? ""} spellcheck=${false}
-    onInput=${(e) => choose({ [name]: e.target.value, page: undefined })} />`;
+    onInput=${(e) => choose({ [name]: e.target.value, page: undefined, from: undefined })} />`;
 }
 
 // A column has a title, value(row), and optionally show(row). The largest of a column with number:
@@ -29,9 +29,10 @@ export function Filter({ label, name = "find" }) {
 //   spark   is a graph, which a phone leaves out
 //   beside  stands beside the first column on a phone, without its title
 //   bare    has a line of its own on a phone, without its title
+//   wraps   takes several lines rather than being cut
 const keyOf = (column) => column.key ?? column.title.toLowerCase().replaceAll(" ", "-");
 
-const classOf = (column) => ["number", "fill", "wide", "minor", "spark", "beside", "bare"].filter((name) => column[name]).join(" ") || undefined;
+const classOf = (column) => ["number", "fill", "wide", "minor", "spark", "beside", "bare", "wraps"].filter((name) => column[name]).join(" ") || undefined;
 
 // Table shows rows. text(row) is what the filter looks at. first is the key of the column that
 // sorts them unless somebody chose another one; a minus in front of it turns the order around.
@@ -103,3 +104,20 @@ const Pages = ({ page, pages, total, name }) => html`<nav class="row" aria-label
   <button type="button" disabled=${page === 1} onClick=${() => choose({ page: page - 1 })}>Previous</button>
   <span class="soft">${count((page - 1) * pageSize + 1)} to ${count(Math.min(total, page * pageSize))} of ${count(total)}</span>
   <button type="button" disabled=${page === pages} onClick=${() => choose({ page: page + 1 })}>Next</button></nav>`;
+
+// useCursor is for lists whose server says where the next page begins. The address has that place,
+// which must match a pattern. It returns { from, pager }, where pager is for a Pager.
+export function useCursor(pattern) {
+  const { chosen } = useAddress(), [earlier, setEarlier] = useState([]);
+  const from = pattern.test(chosen.from) ? chosen.from : "";
+  const turn = (pages, place) => {
+    setEarlier(pages);
+    choose({ from: String(place) });
+  };
+  return { from, pager: { from, earlier: from ? earlier : [], turn } };
+}
+
+export const Pager = ({ of: { from, earlier, turn }, name, next, note }) => Boolean(from || next) && html`<nav class="row" aria-label="Pages of ${name}">
+  <button type="button" disabled=${!from} onClick=${() => turn(earlier.slice(0, -1), earlier.at(-1) ?? "")}>${from && earlier.length === 0 ? "First" : "Previous"}</button>
+  ${note && html`<span class="soft">${note}</span>`}
+  <button type="button" disabled=${!next || String(next) === from} onClick=${() => turn([...earlier, from], next)}>Next</button></nav>`;

@@ -12,6 +12,12 @@ export const visibleLines = (text) => String(text).replace(hidden, (c) => c === 
 
 const escapeCharacter = (c) => "\\u" + c.charCodeAt(0).toString(16).padStart(4, "0");
 
+// sentence gives a text its capital and its full stop. A first word such as weir.rate stays.
+export function sentence(text) {
+  const line = String(text).trim().replace(/^[a-z]+(?= )/, (word) => word[0].toUpperCase() + word.slice(1));
+  return /[.?!]$/.test(line) ? line : `${line}.`;
+}
+
 // short cuts a long text in its middle, so that its end can be told apart, too. A server without a
 // name goes by its id, which is written as in the titles of problems.
 export function short(text, most = 80) {
@@ -67,11 +73,15 @@ export function ago(text) {
   return ms < 1000 ? "now" : `${duration(ms)} ago`;
 }
 
-// due says how long it is until a time, or for how long it has been over.
+// due says how long it is until a time, which has come once it is over.
 export function due(text) {
   const ms = Date.parse(text) - Date.now();
-  return ms >= 1000 ? `in ${duration(ms)}` : ago(text);
+  return ms >= 1000 ? `in ${duration(ms)}` : "now";
 }
+
+// untilDue is how long a list may wait before it asks again: until the first of its times, but at
+// least a second and at most longest.
+export const untilDue = (times = [], longest) => Math.max(1000, Math.min(longest, ...times.filter(Boolean).map((text) => Date.parse(text) - Date.now())));
 
 let utc = false;
 export const setUTC = (on) => { utc = on; };
@@ -80,9 +90,15 @@ const format = (date, options) => new Date(date).toLocaleString("en-GB", { timeZ
 
 export const time = (text) => isTime(text) ? format(text, { dateStyle: "medium", timeStyle: "medium" }) + (utc ? " UTC" : "") : "never";
 
-// localTime writes milliseconds since 1970 as fields for times have it, in the browser's time zone.
-export const localTime = (ms) => new Date(ms - new Date(ms).getTimezoneOffset() * 60000).toISOString().slice(0, 19);
+// Fields for times are in the time zone that the page shows. fieldTime writes milliseconds since
+// 1970 for such a field, and readFieldTime is the way back.
+export const fieldZone = () => utc ? "UTC" : "your time zone";
+export const fieldTime = (ms) => new Date(utc ? ms : ms - new Date(ms).getTimezoneOffset() * 60000).toISOString().slice(0, 19);
+export const readFieldTime = (text) => Date.parse(utc ? `${text}Z` : text);
 
-// clockTime is the time of day of milliseconds since 1970; exactTime has their fractions, too.
+// clockTime is the time of day of milliseconds since 1970; exactTime has the date and fractions.
 export const clockTime = (ms, seconds) => format(ms, { hour: "2-digit", minute: "2-digit", second: seconds === true ? "2-digit" : undefined });
-export const exactTime = (text) => format(text, { hour: "2-digit", minute: "2-digit", second: "2-digit", fractionalSecondDigits: 3 });
+export const exactTime = (text) => format(text, {
+  year: new Date(text).getFullYear() === new Date().getFullYear() ? undefined : "numeric", day: "numeric", month: "short",
+  hour: "2-digit", minute: "2-digit", second: "2-digit", fractionalSecondDigits: 3,
+});

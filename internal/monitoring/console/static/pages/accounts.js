@@ -9,7 +9,7 @@ import { accounts } from "../data/accounts.js";
 import { problemsOfAccount } from "../data/problems.js";
 import { streams } from "../data/streams.js";
 import { Problems, ProblemTag } from "./problems.js";
-import { Size, StreamState } from "./streams.js";
+import { messagesIn, Size, StreamState } from "./streams.js";
 
 const ofLimit = (most, show) => most >= 0 ? `of ${show(most)}` : "";
 const usage = (used, most, show) => used === undefined ? "–" : `${show(used)} ${ofLimit(most, show)}`;
@@ -97,7 +97,7 @@ function Streams({ session, account }) {
     ${!live.data ? html`<${Waiting} live=${live} />` : html`<${Table} name="Streams" rows=${live.data.list} total=${live.data.total} missing=${live.missing} ordered id=${(s) => s.name} columns=${[
       { title: "Stream", show: (s) => html`<${Link} to=${["streams", account, s.name]} />` },
       { title: "State", beside: true, show: (s) => html`<${StreamState} of=${s} />` },
-      { title: "Messages", number: true, value: (s) => s.state.messages },
+      { title: "Messages", number: true, show: messagesIn },
       { title: "Consumers", number: true, value: (s) => s.state.consumer_count },
       { title: "Size", number: true, show: (s) => html`<${Size} of=${s} />` },
     ]} />`}<//>`;

@@ -9,12 +9,14 @@ import { count, time, visible } from "../lib/text.js";
 const endings = new Map([["nak", "nak"], ["ack_wait", "ack wait ended"], ["disconnect", "client disconnected"]]);
 export const endingOf = ({ ended }) => endings.get(ended) ?? ended;
 
+// AttemptTable takes them as the server lists them.
+export const AttemptTable = ({ of }) => html`<${Table} name="Attempts" rows=${of.map((a, position) => ({ ...a, position }))} ordered whole id=${(a) => a.position} columns=${[
+  { title: "Delivery", show: (a) => count(a.delivery) },
+  { title: "Ended", show: (a) => visible(time(a.time)) },
+  { title: "Client", show: (a) => a.client ? html`<${Name} of=${a.client} most=${40} />` : html`<span class="soft">unknown</span>` },
+  { title: "How", show: (a) => html`<${Name} of=${endingOf(a)} most=${200} />` },
+]} />`;
+
 export const Attempts = ({ seq, attempts, close }) => html`<${Dialog} title="Attempts" close=${close}><form class="attempts" method="dialog">
-  <h2>The last attempts of message <${Name} of=${seq} /></h2>
-  <${Table} name="Attempts" rows=${attempts} ordered whole id=${(a) => a.position} columns=${[
-    { title: "Delivery", show: (a) => count(a.delivery) },
-    { title: "Ended", show: (a) => visible(time(a.at)) },
-    { title: "Client", show: (a) => a.client ? html`<${Name} of=${a.client} most=${40} />` : html`<span class="soft">unknown</span>` },
-    { title: "How", show: (a) => html`<${Name} of=${endingOf(a)} most=${200} />` },
-  ]} />
+  <h2>The last attempts of message <${Name} of=${seq} /></h2><${AttemptTable} of=${attempts} />
   <div class="row"><button type="submit" class="main right">Close</button></div></form><//>`;

@@ -10,6 +10,7 @@ import { bytes, count, duration, plural, visible } from "../lib/text.js";
 import { systemLogin } from "../data/ask.js";
 import { streams } from "../data/streams.js";
 import { Groups, Unknown } from "./problems.js";
+import { isOffline, messagesIn } from "./streams.js";
 
 export function Backups({ session, status }) {
   const [name] = useChoice("find");
@@ -23,7 +24,7 @@ export function Backups({ session, status }) {
   }
   const logins = systemLogin(session) ? [systemLogin(session)] : session.logins;
   return html`<div class="row"><h1>Backups</h1><span class="right row"><${Filter} label="Filter by stream" />
-      <${Change} session=${session} login=${logins[0]} title="Back up now" question="The servers save all streams that have changed." done=${live.again} run=${() => saveNow(logins)} /></span></div>
+      <${Change} session=${session} login=${logins[0]} title="Back up now" keepsOpen question="The servers save all streams that have changed." done=${live.again} run=${() => saveNow(logins)} /></span></div>
     <${Problem} error=${live.error} /><${Unknown} status=${status} />
     ${failing.length > 0 && html`<div class="panel"><${Groups} of=${failing} /></div>`}
     <${Panel}><${Table} name="Backups" rows=${list} total=${total} missing=${live.missing} ordered id=${(s) => JSON.stringify([s.account, s.name])} empty="Nothing matches the filter." columns=${[
@@ -32,8 +33,8 @@ export function Backups({ session, status }) {
       { title: "Account", minor: true, show: (s) => html`<${Name} of=${s.account} most=${30} />` },
       { title: "Newest backup", number: true, show: ({ backup }) => backup?.time ? html`<${Ago} at=${backup.time} />` : backup?.error ? "not known" : "–" },
       { title: "Unsaved for", number: true, show: ({ backup }) => backup?.unsaved_since ? duration(Math.max(1000, Date.now() - Date.parse(backup.unsaved_since))) : "–" },
-      { title: "Messages", minor: true, number: true, show: (s) => count(s.state.messages) },
-      { title: "Size", number: true, show: (s) => bytes(s.state.bytes) },
+      { title: "Messages", minor: true, number: true, show: messagesIn },
+      { title: "Size", number: true, show: (s) => isOffline(s) ? "?" : bytes(s.state.bytes) },
     ]} /><//>
     <${Panel} title="With the command line"><${Facts} of=${[
       ["List older backups", html`<code>weir backups list -c FILE STREAM</code>`],

@@ -1,17 +1,20 @@
 // One key-value bucket: its keys with their values, and a panel with the history of one.
 import { html, useState } from "../lib/html.js";
 import { choose, to, useAddress } from "../lib/address.js";
-import { keys, messages, publish } from "../lib/api.js";
-import { Change } from "../lib/changes.js";
+import { codes, keys, messages, publish, refusal } from "../lib/api.js";
+import { Destroy } from "../lib/changes.js";
 import { quote } from "../lib/command.js";
 import { useLive } from "../lib/live.js";
+import { Invalid } from "../lib/loss.js";
 import { Ago, Facts, Link, More, Name, Panel, Problem, Tag, Waiting } from "../lib/parts.js";
-import { asText, decode, encode, headersOf } from "../lib/payload.js";
-import { parse } from "../lib/json.js";
+import { asText, decode, encode } from "../lib/payload.js";
 import { Filter, pageOf, pageSize, Table } from "../lib/table.js";
 import { bytes, count, plural } from "../lib/text.js";
 import { loginOf } from "../data/ask.js";
+import { howMany, lastOn, lossOfBucket, operationOf } from "../data/keys.js";
+import { presentStream } from "../data/present.js";
 import { Payload, preview } from "./message.js";
+import { ackOf } from "./publish.js";
 import { DeleteStream } from "./streamform.js";
 
 const deleted = { DEL: "deleted", PURGE: "purged" };
@@ -20,15 +23,16 @@ export function Bucket({ session, account, name }) {
   const login = loginOf(session, account), stream = `KV_${name}`;
   const { chosen } = useAddress();
   const offset = (pageOf(chosen) - 1) * pageSize;
-  const live = useLive(async () => login && { offset, ...await keys(login, { stream, find: chosen.find, offset, limit: pageSize }) }, [login?.login, name, chosen.find, offset]);
+  const live = useLive(async () => login && keys(login, { stream, find: chosen.find, offset, limit: pageSize }), [login?.login, name, chosen.find, offset]);
   const title = html`<h1><a href="#/kv">Key-value</a> / <${Name} of=${name} /></h1>`;
   if (!login) return html`${title}<p><a href="#/login">Log in</a> as a user of the account <${Name} of=${account} /> to see its keys.</p>`;
   if (!live.data) return html`${title}<${Waiting} live=${live} />`;
   const { total, keys: list } = live.data, shown = list.find((k) => k.name === chosen.key);
-  return html`<div class="row">${title}<span class="soft">${plural(total, "key")}</span>
+  return html`<div class="row">${title}<span class="soft">${chosen.find && "Found "}${howMany(live.data, "key")}</span>
       <span class="right row"><${Filter} label="Filter by key" /><a class="button" href=${to("messages", account, stream, { tail: "on" })}>Watch</a>
         <${Put} session=${session} login=${login} bucket=${name} done=${live.again} />
-        ${session.actions && html`<${More}><${DeleteStream} title="Delete bucket" session=${session} login=${login} stream=${stream} what=${name} page="kv" command="nats kv del ${quote(name)} --force" question="This deletes the bucket with ${plural(total, "key")}." /><//>`}</span></div>
+        ${session.actions && html`<${More}><${DeleteStream} noun="bucket" session=${session} login=${login} stream=${stream} what=${name} page="kv" command="nats kv del ${quote(name)} --force"
+          measure=${() => lossOfBucket({ session, login, stream, name, noun: "key" })} /><//>`}</span></div>
     <${Problem} error=${live.error} />
     <div class=${shown ? "split" : undefined}><${Panel}><${Table} name="Keys" rows=${list} total=${total} offset=${live.data.offset} ordered id=${(k) => k.name} here=${(k) => k === shown}
       empty=${chosen.find ? "Nothing matches the filter." : "The bucket is empty."} columns=${[
@@ -43,32 +47,56 @@ export function Bucket({ session, account, name }) {
 
 function Key({ session, login, stream, bucket, of, done }) {
   const history = useLive(() => messages(login, { stream, subject: of.subject, before: BigInt(of.revision) + 1n, first: 1, limit: 64 }), [of.revision]);
-  const change = (title, header, question) => html`<${Change} session=${session} login=${login} title=${title} question=${question} done=${done}
-    run=${() => store(login, of.subject, header)} />`;
+  const change = (title, header, outcome) => html`<${Destroy} key=${title} ...${{ session, login, title, done }} what=${of.name}
+    measure=${() => lossOfKey({ session, login, bucket, key: of.name }, title)} run=${() => store(login, of.subject, header).then(() => `The key ${of.name} ${outcome}.`)} />`;
   return html`<section class="panel message" aria-label="Key ${of.name}">
     <div class="row"><h2 class="mono"><${Name} of=${of.name} /></h2><span class="right row">
       ${of.size === decode(of.data).length && html`<${Put} session=${session} login=${login} bucket=${bucket} of=${of} done=${done} />`}
-      ${!of.operation && change("Delete", { "KV-Operation": ["DEL"] }, "Clients see the key as deleted. Its history stays.")}
-      ${change("Purge", { "KV-Operation": ["PURGE"], "Nats-Rollup": ["sub"] }, "This deletes the key with its history.")}</span></div>
+      ${!of.operation && change("Delete", { "KV-Operation": ["DEL"] }, "was deleted")}
+      ${change("Purge", { "KV-Operation": ["PURGE"], "Nats-Rollup": ["sub"] }, "was deleted with its history")}</span></div>
     <${Facts} of=${[["Revision", count(of.revision)], ["Changed", html`<${Ago} at=${of.time} />`], ["Size", bytes(of.size)]]} />
     ${of.size > 0 && html`<${Payload} data=${decode(of.data)} cut=${of.size > decode(of.data).length} />`}
     <div class="row"><h2>History</h2></div>
     ${history.data ? html`<${Table} name="History" rows=${history.data.messages} ordered whole id=${(m) => String(m.seq)} columns=${[
       { title: "Revision", show: (m) => html`<${Link} to=${["messages", login.account, stream, { seq: String(m.seq) }]} of=${count(m.seq)} />` },
       { title: "Changed", beside: true, show: (m) => html`<${Ago} at=${m.time} />` },
-      { title: "Value", bare: true, fill: true, show: (m) => html`<span class="mono soft">${deleted[operation(m)] ?? preview(m)}</span>` },
+      { title: "Value", bare: true, fill: true, show: (m) => html`<span class="mono soft">${deleted[operationOf(m)] ?? preview(m)}</span>` },
     ]} />` : html`<${Waiting} live=${history} />`}</section>`;
 }
 
-const operation = (m) => m.hdrs && headersOf(m.hdrs).find(([name]) => name === "KV-Operation")?.[1];
+// lossOfKey measures a Put, a Delete or a Purge. The first two add a revision, for which the oldest
+// one leaves a full history.
+async function lossOfKey({ session, login, bucket, key }, verb) {
+  const stream = `KV_${bucket}`, subject = `$KV.${bucket}.${key}`;
+  const { config, state } = await presentStream(session, login, stream, { subjects_filter: subject });
+  const revisions = Number(state.subjects?.[subject] ?? 0), kept = Number(config.max_msgs_per_subject), last = await lastOn(login, stream, subject);
+  if (verb === "Purge") return { amount: revisions, text: `This deletes the key ${key} of ${bucket} for good, with the ${plural(revisions, "revision")} of its history.` };
+  if (!last || operationOf(last)) return verb === "Put" ? undefined : { isVoid: true, text: "The key has no value." };
+  return { amount: 1, text: [
+    `This ${verb === "Put" ? "replaces" : "deletes"} the value of the key ${key} of ${bucket}, which has ${bytes(decode(last.data).length)}.`,
+    kept === 1 ? "The value is gone for good, because the bucket keeps no history."
+      : `The value stays in the key's history${kept > 0 && revisions >= kept ? ", whose oldest revision is deleted" : ""}.`,
+  ] };
+}
 
-// Put stores a value. An edit is refused if another client changed the value meanwhile.
+function keyOf(typed) {
+  const key = typed.key.trim();
+  if (!/^[-/=\w]+(\.[-/=\w]+)*$/.test(key)) throw new Invalid("Clients take only keys of the letters A to Z, digits and - / _ =, with single dots between them.");
+  return key;
+}
+
+// Put stores a value. An edit is refused if another client changed the value meanwhile, so only a
+// value under a typed key can replace one that the user has not seen.
 function Put({ session, login, bucket, of, done }) {
   if (of && asText(decode(of.data)) === undefined) return null;
-  const run = ({ key, value, revision, crlf }) => store(login, `$KV.${bucket}.${of?.name ?? key.trim()}`,
-    revision ? { "Nats-Expected-Last-Subject-Sequence": [revision] } : {}, new TextEncoder().encode(crlf ? value.replace(/\r?\n/g, "\r\n") : value));
-  return html`<${Change} session=${session} login=${login} title=${of ? "Edit" : "Put"} main=${!of} done=${done} run=${run}>
-    ${!of && html`<label>Key <input name="key" required pattern="[\\-\\/_=.a-zA-Z0-9]+" title="Enter letters, digits and - / _ = ." spellcheck=${false} autocapitalize="none" /></label>`}
+  const run = async (typed) => {
+    const { value, revision, crlf } = typed, key = of?.name ?? keyOf(typed);
+    await store(login, `$KV.${bucket}.${key}`, revision ? { "Nats-Expected-Last-Subject-Sequence": [revision] } : {}, new TextEncoder().encode(crlf ? value.replace(/\r?\n/g, "\r\n") : value));
+    return `The key ${key} was stored.`;
+  };
+  return html`<${Destroy} ...${{ session, login, done, run }} title=${of ? "Edit" : "Put"} what=${of?.name} main=${!of} seldom
+    measure=${(typed) => of ? undefined : lossOfKey({ session, login, bucket, key: keyOf(typed) }, "Put")}>
+    ${!of && html`<label>Key <input name="key" required spellcheck=${false} autocapitalize="none" /></label>`}
     <${Value} of=${of} /><//>`;
 }
 
@@ -82,8 +110,8 @@ function Value({ of }) {
 }
 
 async function store(login, subject, header, data = new Uint8Array()) {
-  const { replies: [ack] } = await publish(login, { subject, header, data: encode(data) });
-  const { error } = ack ? parse(asText(decode(ack.data)) ?? "{}") : { error: { description: "The bucket does not answer." } };
-  if (error?.err_code === 10071) throw new Error("Another client has changed this key. Close the dialog to see its value.");
-  if (error) throw new Error(error.description);
+  const ack = (await publish(login, { subject, header, data: encode(data) })).replies.map(ackOf).find(Boolean);
+  if (!ack) throw new Error("It is not known whether the change was made, because the bucket has not answered.");
+  if (ack.error?.err_code === codes.wrongSequence) throw new Error("Another client has changed this key. Close the dialog to see its value.");
+  if (ack.error) throw refusal(ack.error);
 }

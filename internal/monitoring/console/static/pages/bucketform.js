@@ -7,9 +7,9 @@ import { ConfigFields, readConfig } from "../lib/config.js";
 import { Account, replicas, useAccount } from "./streamform.js";
 
 const common = [
-  { key: "name", label: "Name", kind: "name", required: true },
+  { key: "name", label: "Name", kind: "bucket", required: true },
   { key: "description", label: "Description", kind: "text", flag: "--description" },
-  { key: "num_replicas", label: "Replicas", kind: "number", flag: "--replicas", required: true },
+  { key: "num_replicas", label: "Replicas", kind: "number", flag: "--replicas", required: true, most: 5 },
   { key: "storage", label: "Storage", kind: ["file", "memory"], flag: "--storage" },
   { key: "max_age", label: "Max age", kind: "time", flag: "--ttl" },
   { key: "max_bytes", label: "Max size", kind: "size", flag: "--max-bucket-size" },
@@ -20,7 +20,7 @@ const settings = { retention: "limits", discard: "new", allow_direct: true, allo
 
 const bucket = {
   title: "Create bucket", page: "kv", command: "nats kv add",
-  fields: [...common, { key: "max_msgs_per_subject", label: "Values that a key keeps", kind: "number", flag: "--history", required: true }],
+  fields: [...common, { key: "max_msgs_per_subject", label: "Values that a key keeps", kind: "number", flag: "--history", required: true, most: 64 }],
   initial: { num_replicas: 1, storage: "file", max_age: 0, max_bytes: -1, max_msgs_per_subject: 1, deny_delete: true, ...settings },
   stream: (name) => ({ name: `KV_${name}`, subjects: [`$KV.${name}.>`] }),
 };
@@ -50,7 +50,7 @@ function Create({ session, kind: { title, page, command, fields, initial: plain,
     const config = readConfig(fields, initial, typed);
     return [command, quote(config.name || "NAME"), ...flags(fields, config, plain)].join(" ");
   };
-  return html`<${Change} session=${session} login=${login} main title=${title} request=${request} done=${() => { location.hash = to(page, login.account, created.current); }}>
+  return html`<${Change} session=${session} login=${login} main title=${title} outcome=${() => `${created.current} was created.`} request=${request} done=${() => { location.hash = to(page, login.account, created.current); }}>
     <${Account} logins=${logins} login=${login} choose=${choose} />
     <${ConfigFields} fields=${fields} config=${initial} /><${Command} make=${same} /><//>`;
 }

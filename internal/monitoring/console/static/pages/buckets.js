@@ -7,10 +7,10 @@ import { Filter, Table, useRows } from "../lib/table.js";
 import { count, nanoseconds } from "../lib/text.js";
 import { streams } from "../data/streams.js";
 import { CreateBucket, CreateStore } from "./bucketform.js";
-import { Size, StreamState } from "./streams.js";
+import { isOffline, Size, StreamState } from "./streams.js";
 
 export const Buckets = ({ session }) => html`<${List} session=${session} title="Key-value buckets" page="kv" prefix="KV_" create=${CreateBucket} columns=${[
-  { title: "Keys", number: true, show: (s) => count(s.state.num_subjects) },
+  { title: "Keys, with deleted ones", number: true, show: (s) => isOffline(s) ? "?" : count(s.state.num_subjects ?? 0) },
   { title: "History", minor: true, number: true, show: (s) => count(s.config.max_msgs_per_subject) },
   { title: "Max age", minor: true, number: true, show: (s) => s.config.max_age > 0 ? nanoseconds(s.config.max_age) : "no limit" },
 ]} />`;

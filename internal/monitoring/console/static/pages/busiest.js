@@ -5,9 +5,10 @@ import { Link, Panel } from "../lib/parts.js";
 import { Table } from "../lib/table.js";
 import { count, rate } from "../lib/text.js";
 import { consumers } from "../data/consumers.js";
+import { nameOf, pageOfConsumer } from "../data/names.js";
 import { streams } from "../data/streams.js";
 import { newest, trends } from "../data/trends.js";
-import { Size, StreamState } from "./streams.js";
+import { Size, StreamLink, StreamState } from "./streams.js";
 
 const mostLagging = 50, mostShown = 5;
 
@@ -25,11 +26,11 @@ export function BusiestStreams({ of: { trends: all, list }, all: number }) {
   const slowest = (s) => all.slowest.find((t) => t.account === s.account && t.stream === s.name && newest(t.series) >= 0.5);
   return html`<${Panel} title="Busiest streams" note=${html`<a href="#/streams">All ${number > 1 && count(number)} streams</a>`}>
     <${Table} name="Busiest streams" rows=${list} ordered id=${(s) => JSON.stringify([s.account, s.name])} columns=${[
-      { title: "Stream", show: (s) => html`<${Link} to=${["streams", s.account, s.name]} />` },
+      { title: "Stream", show: (s) => html`<${StreamLink} of=${s} />` },
       { title: "State", beside: true, show: (s) => html`<${StreamState} of=${s} />` },
       { title: "Last hour", spark: true, show: (s) => html`<${Spark} of=${series(s)} />` },
       { title: "In", number: true, show: (s) => rate(newest(series(s))) },
       { title: "Size", number: true, show: (s) => html`<${Size} of=${s} />` },
-      { title: "Slowest consumer", number: true, show: (s) => slowest(s) ? html`<${Link} to=${["consumers", s.account, s.name, slowest(s).name]} />: ${count(newest(slowest(s).series))}` : "–" },
+      { title: "Slowest consumer", number: true, show: (s) => slowest(s) ? html`<${Link} to=${pageOfConsumer(slowest(s))} of=${nameOf(slowest(s))} />: ${count(newest(slowest(s).series))}` : "–" },
     ]} /><//>`;
 }

@@ -31,7 +31,8 @@ const closed = [...common,
 ];
 
 const disconnect = (session, again) => ({ title: "Change", beside: true, show: (c) => html`<${Change} session=${session} login=${systemLogin(session)} title="Disconnect"
-  question="Most clients reconnect at once." done=${again} request=${() => ({ subject: `$SYS.REQ.SERVER.${c.serverID}.KICK`, body: { cid: c.cid } })} />` });
+  what=${c.name || `connection ${c.cid}`} question=${html`This closes the connection from <${Name} of=${c.ip} /> to <${Name} of=${c.server} />. Most clients reconnect at once.`} outcome="The client was disconnected."
+  done=${again} request=${() => ({ subject: `$SYS.REQ.SERVER.${c.serverID}.KICK`, body: { cid: c.cid } })} />` });
 
 export function Clients({ session }) {
   const [show, setShow] = useChoice("show", "connected");

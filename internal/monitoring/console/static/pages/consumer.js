@@ -3,18 +3,18 @@ import { html } from "../lib/html.js";
 import { to } from "../lib/address.js";
 import { Range, Trend } from "../lib/graph.js";
 import { useLive } from "../lib/live.js";
-import { Ago, Card, Facts, Link, Name, Panel, Problem, Waiting } from "../lib/parts.js";
+import { Ago, Card, Facts, Link, Name, Panel, Problem, Tag, Waiting } from "../lib/parts.js";
 import { useSurvey } from "../lib/survey.js";
 import { count, nanoseconds, plural, rate, time } from "../lib/text.js";
 import { loginOf } from "../data/ask.js";
 import { consumer, isForDeadJobs } from "../data/consumers.js";
 import { numRetries, outlook, why } from "../data/consumerstate.js";
+import { declaredName } from "../data/names.js";
 import { options } from "../data/options.js";
 import { otherProblemsOf } from "../data/problems.js";
 import { countsOf } from "../data/queues.js";
 import { trends } from "../data/trends.js";
 import { ConsumerState } from "./consumers.js";
-import { Parents } from "./flows.js";
 import { Backlogs, Counts, Due, Pending } from "./jobs.js";
 import { Losses } from "./losses.js";
 import { Problems } from "./problems.js";
@@ -39,22 +39,23 @@ export function Consumer({ session, account, stream, name }) {
   const isQueue = Boolean(live.data?.info) && !isForDeadJobs(stream, name) && live.data.info.config.ack_policy !== "none" && live.data.status.state !== "no_leader";
   const counted = useLive(async () => isQueue ? countsOf(loginOf(session, account), stream, name) : null, [session, account, stream, name, isQueue]);
   const counts = counted.error ? undefined : counted.data;
-  const title = html`<h1><${Link} to=${["streams", account, stream]} /> / <${Name} of=${name} /></h1>`;
+  const queue = declaredName(stream, name);
+  const title = queue ? html`<h1><${Link} to=${["queues", account, stream, name]} of=${queue} /> / Rates and settings</h1>`
+    : html`<h1><${Link} to=${["streams", account, stream]} /> / <${Name} of=${name} /></h1>`;
   if (!live.data) return html`${title}<${Waiting} live=${live} />`;
   const { status: c, info } = live.data;
   const login = loginOf(session, account), metadata = info?.config.metadata ?? {}, retries = c.jobs?.retries;
   const culprit = { redelivering: c.most_delivered?.seq, keys_blocked: c.order?.longest_waiting?.waits_for_seq }[c.state];
-  return html`<div class="row">${title}<${ConsumerState} of=${c} />
+  return html`<div class="row">${title}${live.error ? html`<${Tag} is="idle">not known<//>` : html`<${ConsumerState} of=${c} />`}
       <span class="right row"><${Repair} session=${session} login=${login} of=${c} info=${info} done=${live.again} /></span></div>
     <${Problem} error=${live.error} />
     ${c.problem ? html`<${Problems} of=${[c.problem]}>${culprit && html`<a href=${to("messages", account, stream, { seq: culprit })}>Show the message</a>`}<//>` : !counts?.abandoned && html`<p class="why">${why(c, metadata, counts?.running)}</p>`}
     <${Problems} of=${otherProblemsOf(c)} />
     <${Pace} of=${c} />
-    ${counts && html`<${Counts} of=${counts} hasLetters=${Boolean(c.dead_letter)} />`}
+    ${counts && html`<${Counts} of=${counts} queue=${c} hasLetters=${Boolean(c.dead_letter)} />`}
     ${counted.error && html`<p class="soft">Its jobs cannot be counted. <${Name} of=${counted.error.message} most=${300} /></p>`}
-    ${counts?.waiting_for_children > 0 && html`<${Parents} ...${{ session, login, stream, name }} total=${counts.waiting_for_children} />`}
     <${Losses} of=${c} />
-    <${Backlogs} of=${c.jobs} />
+    <${Backlogs} of=${c.jobs} isDeclared=${Boolean(queue)} />
     ${login && c.num_ack_pending + numRetries(c) > 0 && html`<${Pending} key=${JSON.stringify([c.account, c.stream, c.name])} session=${session} login=${login} of=${c} />`}
     ${c.num_ack_pending > 0 && html`<${Holders} session=${session} login=${login} of=${c} done=${live.again} />`}
     <div class="two tall"><${Panel} title="Progress"><${Facts} of=${[

@@ -1,12 +1,15 @@
 // Creating and editing a consumer, with the command that does the same.
 import { html, useRef } from "../lib/html.js";
 import { to } from "../lib/address.js";
-import { Change } from "../lib/changes.js";
+import { Change, Destroy } from "../lib/changes.js";
 import { Command, flags, quote } from "../lib/command.js";
-import { ConfigFields, readConfig } from "../lib/config.js";
+import { ConfigFields, readConfig, withChanges } from "../lib/config.js";
 import { write } from "../lib/json.js";
 import { Tag } from "../lib/parts.js";
+import { nameOf, nounOf } from "../data/names.js";
 import { chosenMetadata, optionGroups, options } from "../data/options.js";
+import { presentConsumer } from "../data/present.js";
+import { lossOfEdit } from "./consumerlosses.js";
 
 const editable = [
   { key: "description", label: "Description", kind: "text", flag: "--description" },
@@ -17,7 +20,7 @@ const editable = [
 
 const fields = [
   { key: "durable_name", label: "Name", kind: "name", required: true, hint: "billing" },
-  { key: "filter_subjects", label: "Subjects", kind: "list", flag: "--filter", repeated: true, hint: "all of the stream" },
+  { key: "filter_subjects", label: "Subjects", kind: "subjects", flag: "--filter", repeated: true, hint: "all of the stream" },
   { key: "deliver_policy", label: "Begin with messages", kind: ["all", "new", "last"], flag: "--deliver" },
   { key: "ack_policy", label: "Ack policy", kind: ["explicit", "all", "none"], flag: "--ack" },
   ...editable,
@@ -82,10 +85,17 @@ export function CreateConsumer({ session, login, stream }) {
     created.current = config.durable_name;
     return request(stream, config.durable_name, config, "create");
   };
-  return html`<${Change} session=${session} login=${login} title="Create consumer" request=${create} done=${() => { location.hash = to("consumers", login.account, stream, created.current); }}>
+  return html`<${Change} session=${session} login=${login} title="Create consumer" outcome="The consumer was created." request=${create} done=${() => { location.hash = to("consumers", login.account, stream, created.current); }}>
     <${Fields} of=${fields} config=${initial} /><${Command} make=${(typed) => command(stream, typed.durable_name.trim(), read(fields, initial, typed))} /><//>`;
 }
 
-export const EditConsumer = ({ session, login, stream, what, config, done }) => html`<${Change} session=${session} login=${login} title="Edit" what=${what} done=${done}
-  request=${(typed) => request(stream, what, read(editable, config, typed), "update")}>
-  <${Fields} of=${editable} config=${config} edited /><${Command} make=${(typed) => command(stream, what, read(editable, config, typed), config)} /><//>`;
+export function EditConsumer({ session, login, of, done }) {
+  const load = async () => {
+    const { config } = await presentConsumer(login, of);
+    return withMetadata(config, Object.entries(chosenMetadata(config)));
+  };
+  const update = async (typed, opened) => request(of.stream, of.name, withChanges(await load(), opened, read(editable, opened, typed)), "update");
+  return html`<${Destroy} ...${{ session, login, load, done }} title="Edit" what=${nameOf(of)} seldom request=${update} outcome="The ${nounOf(of)} ${nameOf(of)} was changed."
+    measure=${(typed, opened) => lossOfEdit({ session, login, of }, opened, read(editable, opened, typed))}
+    form=${(opened) => html`<${Fields} of=${editable} config=${opened} edited /><${Command} make=${(typed) => command(of.stream, of.name, read(editable, opened, typed), opened)} />`} />`;
+}

@@ -7,12 +7,16 @@ import { useSurvey } from "../lib/survey.js";
 import { Filter, Table, useRows } from "../lib/table.js";
 import { count, nanoseconds, rate } from "../lib/text.js";
 import { consumers } from "../data/consumers.js";
-import { levelOfState, stateNames, stateOf, why } from "../data/consumerstate.js";
+import { awaitsClient, levelOfState, stateNames, stateOf, why } from "../data/consumerstate.js";
+import { nameOf, nounOf, pageOfConsumer } from "../data/names.js";
 import { trends } from "../data/trends.js";
 import { Lost } from "./losses.js";
 import { Unknown } from "./problems.js";
 
 export const ConsumerState = ({ of }) => html`<span title=${why(of)}><${Tag} is=${levelOfState(of)}>${stateOf(of)}<//></span>`;
+
+// ConsumerLink names a consumer, or the declared queue that it belongs to. page is where it leads.
+export const ConsumerLink = ({ of, page = pageOfConsumer(of) }) => html`<${Link} to=${page} of=${nameOf(of)} />${nounOf(of) === "queue" && html` <span class="soft">queue</span>`}`;
 
 // levelOfAll is the colour of the count of a state: the gravest that its rows have.
 function levelOfAll(list, state) {
@@ -21,10 +25,11 @@ function levelOfAll(list, state) {
   return (usual === "ok" ? ["bad", "warn"] : ["bad", "warn", "idle"]).find((level) => levels.includes(level)) ?? usual;
 }
 
-// warned says how many rows of a healthy state show a problem in place of that state.
+// warned says how many rows of a healthy state show something else in place of that state.
 function warned(list, state) {
   const n = stateNames[state].level === "ok" ? list.filter((c) => c.state === state && c.problem).length : 0;
-  return n > 0 ? `, ${count(n)} with a problem` : "";
+  const unused = list.filter((c) => c.state === state && !c.problem && awaitsClient(c)).length;
+  return (n > 0 ? `, ${count(n)} with a problem` : "") + (unused > 0 ? `, ${count(unused)} without clients` : "");
 }
 
 // ConsumerList lists all consumers, or those of a stream, with a button to create one.
@@ -44,7 +49,7 @@ export function ConsumerList({ session, account, stream, create }) {
     ${!live.data ? html`<${Waiting} live=${live} />` : html`<${Problem} error=${live.error} />
     <${Panel}><${Table} name="Consumers" rows=${live.data.list} total=${live.data.total} missing=${live.missing} ordered first="lag" id=${(c) => JSON.stringify([c.account, c.stream, c.name])}
       empty=${name || state ? "No consumer matches the filter." : "There are no consumers."} columns=${[
-        { title: "Consumer", key: "name", value: (c) => c.name, show: (c) => html`<${Link} to=${["consumers", c.account, c.stream, c.name]} />` },
+        { title: "Consumer", key: "name", value: (c) => c.name, show: (c) => html`<${ConsumerLink} of=${c} />` },
         { title: "State", beside: true, show: (c) => html`<${ConsumerState} of=${c} />` },
         !stream && { title: "Stream", show: (c) => html`<${Link} to=${["streams", c.account, c.stream]} />` },
         { title: "Last hour", spark: true, show: (c) => html`<${Spark} of=${hour.data?.consumer(c.account, c.stream, c.name)} />` },

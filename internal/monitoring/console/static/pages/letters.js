@@ -2,18 +2,19 @@
 // to discard.
 import { html, useEffect, useState } from "../lib/html.js";
 import { choose, to, useChoice } from "../lib/address.js";
-import { act, ask } from "../lib/api.js";
-import { Change } from "../lib/changes.js";
+import { ask } from "../lib/api.js";
 import { useLive } from "../lib/live.js";
 import { Ago, Link, Name, Panel, Problem, Tag, Waiting } from "../lib/parts.js";
 import { useSurvey } from "../lib/survey.js";
 import { Filter, Table, useRows } from "../lib/table.js";
 import { count, plural, visible } from "../lib/text.js";
 import { loginOf } from "../data/ask.js";
-import { firstLetters, letters, pagesOf, storeOf } from "../data/letters.js";
+import { firstLetters, letters, storeOf } from "../data/letters.js";
+import { nameOf, pageOfConsumer } from "../data/names.js";
 import { numberOfLetters, recountLetters } from "../data/status.js";
 import { Attempts } from "./attempts.js";
-import { ConsumerState } from "./consumers.js";
+import { ConsumerLink, ConsumerState } from "./consumers.js";
+import { ChangeMatches, ChangeSelected } from "./letterchanges.js";
 import { preview } from "./message.js";
 
 export function DeadLetters({ session }) {
@@ -21,11 +22,11 @@ export function DeadLetters({ session }) {
   const limit = useRows();
   const live = useSurvey(session, (s) => letters(s, { name, limit }), [name, limit], 15000);
   if (!live.data) return html`<h1>Dead letters</h1><${Waiting} live=${live} />`;
-  return html`<div class="row"><h1>Dead letters</h1><span class="right"><${Filter} label="Filter by consumer" /></span></div>
+  return html`<div class="row"><h1>Dead letters</h1><span class="right"><${Filter} label="Filter by name" /></span></div>
     <${Problem} error=${live.error} />
     <${Panel}><${Table} name="Consumers with dead letters" rows=${live.data.list} total=${live.data.total} missing=${live.missing} ordered first="name" id=${(c) => JSON.stringify([c.account, c.stream, c.name])}
       empty=${name ? "Nothing matches the filter." : html`No consumer stores what it gives up. Set <code>weir.dead_letter</code> in its metadata.`} columns=${[
-        { title: "Consumer", show: (c) => html`<${Link} to=${["letters", c.account, c.stream, c.name]} />` },
+        { title: "Consumer", show: (c) => html`<${ConsumerLink} of=${c} page=${["letters", c.account, c.stream, c.name]} />` },
         { title: "Stream", show: (c) => html`<${Link} to=${["streams", c.account, c.stream]} />` },
         { title: "State", beside: true, show: (c) => html`<${ConsumerState} of=${c} />` },
         { title: "Letters", number: true, show: (c) => c.letters ? count(c.letters.number) : "–" },
@@ -37,7 +38,7 @@ export function DeadLetters({ session }) {
 export function Letters({ session, status, account, stream, name }) {
   const login = loginOf(session, account);
   const live = useLive(() => login && findLetters(session, login, stream, name), [session, account, stream, name], 60000);
-  const title = html`<h1><a href="#/letters">Dead letters</a> / <${Link} to=${["consumers", account, stream, name]} /></h1>`;
+  const title = html`<h1><a href="#/letters">Dead letters</a> / <${Link} to=${pageOfConsumer({ account, stream, name })} of=${nameOf({ stream, name })} /></h1>`;
   if (!login) return html`${title}<p><a href="#/login">Log in</a> as a user of the account <${Name} of=${account} /> to see its dead letters.</p>`;
   if (!live.data) return html`${title}<${Waiting} live=${live} />`;
   return html`<${List} ...${{ session, status, login, title, account, stream, name }} ...${live.data} />`;
@@ -59,21 +60,13 @@ const ages = [["", "Any time"], ["1", "Last hour"], ["24", "Last day"], ["168", 
 const Filters = ({ hours }) => html`<div class="row"><${Filter} label="Filter by reason" name="reason" /><${Filter} label="Filter by subject, with * or >" name="subject" />
   <select aria-label="Given up" value=${hours} onChange=${(e) => choose({ hours: e.target.value, page: undefined })}>${ages.map(([value, text]) => html`<option value=${value}>${text}</option>`)}</select></div>`;
 
-// Receivers asks which consumers receive the letters that are sent back.
-const Receivers = () => html`<div class="choices" role="radiogroup" aria-label="Send back">
-  <label><input type="radio" name="to" value="consumer" defaultChecked /><span>To the consumer that gave it up</span><small>Other consumers of the stream pass the message by.</small></label>
-  <label><input type="radio" name="to" value="all" /><span>To all consumers</span><small>Consumers that have processed the message receive it again, too.</small></label></div>`;
-
-// receivers is the part of a request that says what was chosen there.
-const receivers = (typed) => typed.to === "consumer" ? { to_consumer: true } : {};
-
 function List({ session, status, login, title, account, stream, name, subject, store, waiting }) {
-  const [reason] = useChoice("reason"), [original] = useChoice("subject"), [hours] = useChoice("hours");
+  const [reason] = useChoice("reason"), [original] = useChoice("subject"), [hours] = useChoice("hours"), [group] = useChoice("group");
   const [selected, setSelected] = useState(new Set()), [opened, setOpened] = useState(), [times, setTimes] = useState(1);
-  const isFiltered = Boolean(reason || original || hours);
-  const request = () => ({ filter: subject, letters: { stream, consumer: name, reason, subject: original.trim().replace(/\.$/, ".>"),
+  const isFiltered = Boolean(reason || group || original || hours);
+  const request = () => ({ filter: subject, letters: { stream, consumer: name, reason, group, subject: original.trim().replace(/\.$/, ".>"),
     ...hours && { since: new Date(Date.now() - hours * 3600e3).toISOString() } } });
-  const found = useLive(() => firstLetters(login, store, request(), times), [session, store, stream, name, reason, original, hours, times], 60000);
+  const found = useLive(() => firstLetters(login, store, request(), times), [session, store, stream, name, reason, group, original, hours, times], 60000);
   const list = found.data?.list ?? [], chosen = list.filter((m) => selected.has(m.seq));
   // An empty list does not stay empty while the menu counts new letters.
   useEffect(() => {
@@ -86,37 +79,21 @@ function List({ session, status, login, title, account, stream, name, subject, s
     recountLetters();
     status.again();
   };
-  const change = { session, login, done }, sendBack = `$JS.API.STREAM.MSG.RETURN.${store}`, some = plural(chosen.length, "dead letter");
-  const all = isFiltered ? "dead letters that match the filters" : "dead letters of this consumer";
-  const discard = (letters) => each(letters, (seq) => act(login, `$JS.API.STREAM.MSG.DELETE.${store}`, { seq, no_erase: true }));
-  const discardMatches = async () => {
-    for await (const page of pagesOf(login, store, request())) {
-      const problem = await discard(page.letters);
-      if (problem) return problem;
-    }
-    return undefined;
-  };
+  const change = { session, login, done, store, consumer: { account, stream, name } };
   return html`<div class="row">${title}<span class="soft">in <${Link} to=${["streams", account, store]} /></span>
-      <span class="right row"><${Change} ...${change} title="Send all back" run=${(typed) => sendAllBack(login, sendBack, { ...request(), ...receivers(typed) })}
-        question="All ${all} go back to their stream, also those that are not shown yet."><${Receivers} /><//>
-      ${isFiltered ? html`<${Change} ...${change} title="Discard all" typed=${name} run=${discardMatches} question="This deletes all ${all}, also those that are not shown yet." />`
-        : html`<${Change} ...${change} title="Discard all" typed=${name} request=${() => ({ subject: `$JS.API.STREAM.PURGE.${store}`, body: { filter: subject } })}
-        question=${html`This deletes all dead letters on <${Name} of=${subject} />, also those of other consumers.`} />`}</span></div>
+      <span class="right row"><${ChangeMatches} ...${change} request=${request} isFiltered=${isFiltered} /></span></div>
     <${Filters} hours=${hours} />
     <${Problem} error=${found.error} />
     ${waiting?.error && html`<${Problem} error=${{ message: `${plural(waiting.waiting, "dead letter is", "dead letters are")} not stored yet: ${waiting.error}` }} />`}
-    ${(list.length > 0 || reason) && html`<${Reasons} of=${list} here=${reason} whole=${found.data?.done} />`}
+    ${(list.length > 0 || group) && html`<${Reasons} of=${list} here=${group} whole=${found.data?.done} />`}
     <${Panel}>${session.actions && html`<div class="row selection" hidden=${list.length === 0}><label><input type="checkbox" checked=${list.length > 0 && chosen.length === list.length}
         onChange=${(e) => select(list, e.target.checked)} /> ${chosen.length > 0 ? `${count(chosen.length)} of ${count(list.length)} selected` : `Select all ${count(list.length)}`}</label>
-      <span class="right row"><${Change} ...${change} title="Send back" what=${some} disabled=${chosen.length === 0} question=${html`The messages go back to their stream, as new ones. ${jobsIn(chosen)}`}
-          run=${(typed) => each(chosen, (seq) => sendOneBack(login, sendBack, { seq, ...receivers(typed) }))}><${Receivers} /><//>
-        <${Change} ...${change} title="Discard" what=${some} disabled=${chosen.length === 0} danger question=${html`This deletes the dead letters. No client will process them. ${jobsIn(chosen)}`}
-          run=${() => discard(chosen)} /></span></div>`}
+      <span class="right row"><${ChangeSelected} ...${change} request=${request} chosen=${chosen} /></span></div>`}
     <${Table} name="Dead letters" rows=${list} ordered id=${(m) => String(m.seq)} empty=${!found.data ? "Searching…" : !found.data.done ? "There are none so far." : isFiltered ? "Nothing matches the filters." : "There are none."} columns=${[
       { title: "Letter", show: (m) => html`${session.actions && html`<input type="checkbox" aria-label="Select letter ${String(m.seq)}" checked=${selected.has(m.seq)}
           onChange=${(e) => select([m], e.target.checked)} /> `}<a href=${to("messages", account, store, { seq: String(m.seq) })}>Letter ${String(m.seq)}</a>` },
-      { title: "Job", number: true, show: (m) => String(m.stream_seq) },
-      { title: "Subject", beside: true, show: (m) => html`<span class="mono"><${Name} of=${m.subject} most=${40} /></span>` },
+      { title: "Job", number: true, minor: true, show: (m) => String(m.stream_seq) },
+      { title: "Subject", bare: true, wraps: true, show: (m) => html`<span class="mono"><${Name} of=${m.subject} most=${200} /></span>` },
       { title: "Reason", bare: true, show: (m) => html`<${Name} of=${m.reason} most=${60} />` },
       { title: "Deliveries", number: true, show: (m) => count(m.deliveries) },
       { title: "Attempts", number: true, show: (m) => m.attempts ? html`<button type="button" class="plain" onClick=${() => setOpened(m)}>Show ${m.attempts.length}</button>` : "–" },
@@ -125,12 +102,8 @@ function List({ session, status, login, title, account, stream, name, subject, s
       { title: "Payload", bare: true, wide: true, fill: true, show: (m) => html`<span class="mono soft">${preview({ data: m.preview, size: m.size })}</span>` },
     ]} />
     ${found.data?.done === false && html`<div class="row"><button type="button" onClick=${() => setTimes(times + 1)}>Read newer dead letters</button></div>`}<//>
-    ${opened && html`<${Attempts} seq=${String(opened.stream_seq)} attempts=${opened.attempts.map((a, position) => ({ ...a, position, at: a.time }))} close=${() => setOpened(undefined)} />`}`;
+    ${opened && html`<${Attempts} seq=${String(opened.stream_seq)} attempts=${opened.attempts} close=${() => setOpened(undefined)} />`}`;
 }
-
-// jobsIn says which jobs are in the first of some letters.
-const jobsIn = (letters) => html`${letters.slice(0, 3).map((m) => html`<br />Letter ${String(m.seq)}: job ${String(m.stream_seq)}, <${Name} of=${m.subject} most=${40} />, <${Name} of=${m.reason} most=${60} />`)}
-  ${letters.length > 3 && html`<br />and ${count(letters.length - 3)} more`}`;
 
 // mostReasons bounds the buttons for reasons, which may differ in each letter.
 const mostReasons = 8;
@@ -138,37 +111,7 @@ const mostReasons = 8;
 // Reasons has a button for each of the commonest reasons, which shows only its letters.
 function Reasons({ of, here, whole }) {
   const groups = [...Map.groupBy(of, (m) => m.group)].sort(([, a], [, b]) => b.length - a.length).slice(0, mostReasons);
-  const button = (reason, text, n) => html`<button key=${reason} type="button" aria-pressed=${here === reason} onClick=${() => choose({ reason, page: undefined })}><span class="reason">${text}</span> ${n > 0 && html`<${Tag} is="idle">${count(n)}<//>`}</button>`;
+  const button = (reason, text, n) => html`<button key=${reason} type="button" aria-pressed=${here === reason} onClick=${() => choose({ group: reason, page: undefined })}><span class="reason">${text}</span> ${n > 0 && html`<${Tag} is="idle">${count(n)}<//>`}</button>`;
   return html`<div class="row reasons" role="group" aria-label="Reasons">${button("", whole || here ? "All reasons" : "The oldest", here ? 0 : of.length)}
     ${groups.filter(([reason]) => reason).map(([reason, list]) => button(reason, html`<${Name} of=${reason} most=${40} />`, list.length))}</div>`;
-}
-
-// each makes a request for each letter, the oldest first, and stops at the first that fails.
-async function each(letters, request) {
-  for (const [n, { seq }] of letters.entries()) {
-    try {
-      await request(seq);
-    } catch (error) {
-      return html`<p class="problem">Stopped after ${count(n)} of ${plural(letters.length, "dead letter")}: ${visible(error.message)}</p>`;
-    }
-  }
-  return undefined;
-}
-
-async function sendOneBack(login, subject, request) {
-  const [failed] = (await act(login, subject, request)).failed ?? [];
-  if (failed) throw new Error(failed.error?.description ?? failed.error);
-}
-
-// sendAllBack repeats the request until no letter is left, and says what came of it.
-async function sendAllBack(login, subject, request) {
-  let returned = 0, next = {};
-  const failed = [];
-  do {
-    const answer = await act(login, subject, { ...request, ...next });
-    returned += answer.returned;
-    failed.push(...answer.failed ?? []);
-    next = answer.next_seq && { from_seq: answer.next_seq, up_to_seq: answer.up_to_seq };
-  } while (next);
-  return html`<p>${plural(returned, "dead letter")} sent back.</p>${failed.length > 0 && html`<p class="problem">${count(failed.length)} failed: ${visible(failed[0].error?.description ?? failed[0].error)}</p>`}`;
 }

@@ -29,7 +29,7 @@ export function Login({ session, changed }) {
     <p class="soft">Any user of the server can log in. A user of the system account sees all servers and all streams; a user of another account sees its streams and messages.
       You can log in as several users at once.</p>
     ${session.logins.length > 0 && html`<${Panel} title="Logged in">${session.logins.map((l) => html`<div class="row" key=${l.login}><span><${Name} of=${l.user || "anonymous"} /> in <${Name} of=${l.account} /></span>
-      ${session.needs_login && html`<button type="button" class="right" aria-label="Log out ${l.user}" onClick=${async () => { await logout(l.login); changed(); }}>Log out</button>`}</div>`)}<//>`}
+      ${session.needs_login && html`<button type="button" class="right" aria-label="Log out ${l.user}" onClick=${() => logout(l.login).then(changed, setError)}>Log out</button>`}</div>`)}<//>`}
     ${session.notice && html`<p>${session.notice}</p>`}
     <${Panel}><form class="login" onSubmit=${submit}>
       <label>User <input name="user" autocomplete="username" autocapitalize="none" spellcheck=${false} /></label>

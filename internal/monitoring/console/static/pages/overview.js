@@ -6,6 +6,7 @@ import { Ago, Card, Name, Panel, Problem, Waiting } from "../lib/parts.js";
 import { useMissing, useSurvey } from "../lib/survey.js";
 import { bytes, count, decimal, duration, plural } from "../lib/text.js";
 import { systemLogin } from "../data/ask.js";
+import { declaredName } from "../data/names.js";
 import { clientsOf, histories } from "../data/servers.js";
 import { numberOfLetters } from "../data/status.js";
 import { sum as sumOf } from "../data/trends.js";
@@ -45,8 +46,9 @@ function Verdict({ of: { groups, servers, unknown = [] }, streams, missing }) {
 // DeadLetters are no problem of the servers: they are stored, and wait for a person.
 function DeadLetters({ of }) {
   const [{ account, stream, name }] = of, oldest = of.map((c) => c.letters.oldest).filter(Boolean).sort()[0], number = plural(numberOfLetters(of), "dead letter");
-  return html`<p class="letters">${of.length === 1 ? html`<a href=${to("letters", account, stream, name)}>${number} of consumer <${Name} of=${name} /> on <${Name} of=${stream} /></a>`
-    : html`<a href="#/letters">${number} of ${plural(of.length, "consumer")}</a>`}<span class="soft">${oldest && html` · the oldest was given up <${Ago} at=${oldest} />`}</span></p>`;
+  return html`<p class="letters">${of.length === 1 ? html`<a href=${to("letters", account, stream, name)}>${number} of ${declaredName(stream, name)
+    ? html`queue <${Name} of=${declaredName(stream)} />` : html`consumer <${Name} of=${name} /> on <${Name} of=${stream} />`}</a>`
+    : html`<a href="#/letters">${number} of ${plural(of.length, of.every((c) => declaredName(c.stream, c.name)) ? "queue" : "consumer")}</a>`}<span class="soft">${oldest && html` · the oldest was given up <${Ago} at=${oldest} />`}</span></p>`;
 }
 
 const sum = (servers, of) => servers.reduce((n, s) => n + Number(of(s.varz) ?? 0), 0);

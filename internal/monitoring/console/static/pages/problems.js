@@ -3,6 +3,7 @@ import { html } from "../lib/html.js";
 import { to } from "../lib/address.js";
 import { Panel, Tag } from "../lib/parts.js";
 import { count, duration, short, time, visible, visibleLines } from "../lib/text.js";
+import { declaredName } from "../data/names.js";
 import { labelOf, levelOf, listOf, pageOf } from "../data/problems.js";
 
 const said = (text) => short(visible(text), 600);
@@ -26,7 +27,7 @@ const Detail = ({ of }) => html`${onlySilences(of) && html`<p class="soft">To si
 // Members lists the problems of a group on request, with what the group does not say of them.
 function Members({ of: g }) {
   if (g.cause && g.action && g.problems.every((p) => !p.stream && !p.detail)) return null; // the title names the servers
-  const first = g.problems.slice(0, 3).map((p) => short(visible(p.consumer || p.stream || p.server), 40)).join(", ");
+  const first = g.problems.slice(0, 3).map((p) => short(visible(declaredName(p.stream, p.consumer) || p.consumer || p.stream || p.server), 40)).join(", ");
   return html`<details><summary>${first}${g.count > 3 && ` and ${count(g.count - 3)} more`}</summary><ul>
     ${g.problems.map((p) => html`<li><p><a href=${to(...pageOf(p))}>${said(p.title)}</a>${!g.cause && html` <span class="soft">${said(p.cause)}</span>`}${!g.action && ` ${said(p.action)}`}</p><${Detail} of=${p} /></li>`)}
     ${g.count > g.problems.length && html`<li class="soft">and ${count(g.count - g.problems.length)} more</li>`}</ul></details>`;

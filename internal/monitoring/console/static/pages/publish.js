@@ -1,9 +1,13 @@
 // Publishing a message, and what comes back.
 import { html } from "../lib/html.js";
-import { publish } from "../lib/api.js";
-import { Change } from "../lib/changes.js";
+import { ask, publish, refusal } from "../lib/api.js";
+import { Destroy } from "../lib/changes.js";
+import { filterProblem } from "../lib/config.js";
+import { parse } from "../lib/json.js";
+import { Invalid } from "../lib/loss.js";
 import { asText, decode, encode } from "../lib/payload.js";
 import { count, plural, visible, visibleLines } from "../lib/text.js";
+import { countMessages } from "../data/present.js";
 
 // notAgain are headers with which a stream would refuse a message the second time.
 const notAgain = /^(Nats-Msg-Id|Nats-Expected-|Nats-Batch-)/i;
@@ -17,11 +21,12 @@ export function Publish({ session, login, of, main, subject = of?.subject, title
   const run = async (typed) => {
     const same = of && (payload === undefined || typed.payload === inForm(payload));
     const data = same ? of.data : new TextEncoder().encode(typed.payload);
-    const { replies } = await publish(login, { subject: typed.subject.trim(), header: headersOf(typed.headers), data: encode(data) });
-    done?.();
+    const { replies } = await publish(login, { subject: subjectOf(typed), header: headersOf(typed.headers), data: encode(data) });
+    const refused = replies.map(ackOf).find((ack) => ack?.error);
+    if (refused) throw refusal(refused.error);
     return html`<${Replies} of=${replies} />`;
   };
-  return html`<${Change} session=${session} login=${login} title=${title} main=${main} run=${run}>
+  return html`<${Destroy} ...${{ session, login, title, main, run, done }} keepsOpen seldom measure=${(typed) => lossOfRollup(session, login, typed)}>
     <label>Subject <input name="subject" required defaultValue=${subject} spellcheck=${false} autocapitalize="none" /></label>
     <label>Headers, one on each line <textarea name="headers" class="mono" rows="2" placeholder="Name: value" spellcheck=${false}
       defaultValue=${(of?.headers ?? []).filter(([name]) => !notAgain.test(name)).map(([name, value]) => `${name}: ${value}`).join("\n")}></textarea></label>
@@ -29,11 +34,27 @@ export function Publish({ session, login, of, main, subject = of?.subject, title
       : html`<label>Payload <textarea name="payload" class="mono" rows="8" spellcheck=${false} defaultValue=${payload}></textarea></label>`}<//>`;
 }
 
+// lossOfRollup measures what a message with the header Nats-Rollup replaces.
+async function lossOfRollup(session, login, typed) {
+  const rollup = Object.entries(headersOf(typed.headers)).find(([name]) => name.toLowerCase() === "nats-rollup")?.[1][0].toLowerCase();
+  if (!rollup) return undefined;
+  const subject = subjectOf(typed), [stream] = (await ask(login, "$JS.API.STREAM.NAMES", { subject })).streams ?? [];
+  const amount = stream ? await countMessages(session, login, stream, rollup === "sub" ? { subjects: [subject] } : {}) : 0;
+  return amount > 0 ? { amount, text: `With Nats-Rollup, this deletes ${plural(amount, "message")} of ${stream}, if that stream allows rollups.` } : undefined;
+}
+
+function subjectOf(typed) {
+  const subject = typed.subject.trim(), hasWildcard = subject.split(".").some((token) => token === "*" || token === ">");
+  const wrong = filterProblem(subject) || (hasWildcard && "The subject of a message cannot have the wildcards * and >.");
+  if (wrong) throw new Invalid(wrong);
+  return subject;
+}
+
 function headersOf(text) {
-  const headers = {};
+  const headers = Object.create(null);
   for (const line of text.split("\n").filter((l) => l.trim())) {
     const colon = line.indexOf(":");
-    if (colon < 1) throw new Error(`This is not a header: ${line}`);
+    if (colon < 1 || !/^[!-~]+$/.test(line.slice(0, colon).trim())) throw new Invalid(`“${line}” is not a header. Write a name without spaces, a colon, and the value.`);
     (headers[line.slice(0, colon).trim()] ??= []).push(line.slice(colon + 1).trim());
   }
   return headers;
@@ -43,17 +64,17 @@ function Replies({ of }) {
   if (of.length === 0) return html`<p>Published. No reply arrived within 2 seconds.</p>`;
   return of.map((reply) => {
     const text = asText(decode(reply.data)) ?? "(binary)";
-    const ack = stored(text);
+    const ack = ackOf(reply);
     return ack ? html`<p>Stored in ${visible(ack.stream)} as message ${count(ack.seq)}${ack.duplicate && ", as a duplicate"}.</p>`
       : html`<p>Reply:</p><pre tabindex="0">${visibleLines(text)}</pre>`;
   });
 }
 
-// stored reads the ack of a stream; undefined for another reply.
-function stored(text) {
+// ackOf reads the answer of a stream, which may have an error; undefined for another reply.
+export function ackOf(reply) {
   try {
-    const doc = JSON.parse(text);
-    return doc.stream && doc.seq ? doc : undefined;
+    const doc = parse(asText(decode(reply.data)));
+    return (doc.stream && doc.seq) || doc.error?.err_code ? doc : undefined;
   } catch {
     return undefined;
   }

@@ -5,7 +5,8 @@ import { Name, Names, Panel, Problem, Tag, Total, Waiting } from "../lib/parts.j
 import { useSurvey } from "../lib/survey.js";
 import { Filter, Table } from "../lib/table.js";
 import { count, nanoseconds, rate, visible } from "../lib/text.js";
-import { levelOfState, stateOf, waitsForRetries, why } from "../data/consumerstate.js";
+import { awaitsClient, levelOfState, stateOf, waitsForRetries, why } from "../data/consumerstate.js";
+import { declaredName } from "../data/names.js";
 import { labelOf, levelOf, problemsOfStream } from "../data/problems.js";
 import { addedRate, queues } from "../data/queues.js";
 import { Unknown } from "./problems.js";
@@ -36,7 +37,8 @@ function stateOfQueue({ account, stream, health, status, counts, error }) {
   const level = status ? levelOfState(status) : "idle", own = status && { name: stateOf(status), level, cause: why(status, undefined, counts?.running) };
   const problem = problemsOfStream(account, stream).find((p) => p.severity === "critical");
   if (problem && level !== "bad") return { name: labelOf(problem), level: levelOf(problem), cause: visible(problem.title) };
-  if (own && level !== "ok") return own;
+  const isUnremarkable = level === "ok" || (level === "idle" && status && awaitsClient(status));
+  if (own && !isUnremarkable) return own;
   if (error) return { name: "not known", level: "idle", cause: visible(error.message) };
   if (counts.abandoned > 0) return { name: status ? "messages abandoned" : "no consumer", level: "warn", cause: "No consumer will deliver the abandoned jobs." };
   if (counts.retrying > 0 && Number(counts.waiting) + counts.running === 0) return { ...waitsForRetries, cause: "Only retries are left to deliver." };
@@ -72,9 +74,9 @@ function columns(list, hasAccounts) {
 
 // QueueName adds the consumer only if the stream has several rows, because many queues have a
 // consumer of the same name.
-const QueueName = ({ of: q, shares }) => html`<a href=${q.name ? to("consumers", q.account, q.stream, q.name) : to("streams", q.account, q.stream)}
+const QueueName = ({ of: q, shares }) => html`<a href=${q.name ? to("queues", q.account, q.stream, q.name) : to("streams", q.account, q.stream)}
   title=${visible(`Stream ${q.stream}`)}><${Name} of=${q.title} most=${40} />${
-  shares && q.name && html` / <${Name} of=${q.name} most=${24} />`}</a>`;
+  shares && q.name && !declaredName(q.stream, q.name) && html` / <${Name} of=${q.name} most=${24} />`}</a>`;
 
 const Jobs = ({ of, more }) => html`<span class=${of > 0 ? undefined : "soft"}>${count(of)}${more && "+"}</span>`;
 
@@ -86,7 +88,7 @@ function Dead({ of: { account, stream, name, letters, counts, status, error } })
   if (error && (letters || !status)) return html`<${NotKnown} because=${error.message} />`;
   if (!letters) return html`<${None} />`;
   const where = visible(`Its letters on ${letters}`);
-  return counts.dead > 0 ? html`<a href=${to("letters", account, stream, name)} title=${where}>${count(counts.dead)}</a>` : html`<span class="soft" title=${where}>0</span>`;
+  return counts.dead > 0 ? html`<a href=${to("queues", account, stream, name, { tab: "dead" })} title=${where}>${count(counts.dead)}</a>` : html`<span class="soft" title=${where}>0</span>`;
 }
 
 function Oldest({ of: { status, counts } }) {

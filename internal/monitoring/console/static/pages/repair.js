@@ -1,16 +1,26 @@
 // What repairs a consumer, and who has its unacknowledged messages.
 import { html, useState } from "../lib/html.js";
 import { to } from "../lib/address.js";
-import { messages, publish } from "../lib/api.js";
-import { Change } from "../lib/changes.js";
-import { parse } from "../lib/json.js";
+import { act, messages, publish } from "../lib/api.js";
+import { Change, Destroy } from "../lib/changes.js";
+import { positive } from "../lib/config.js";
+import { Invalid } from "../lib/loss.js";
 import { Ago, Link, Name, Panel } from "../lib/parts.js";
 import { useSurvey } from "../lib/survey.js";
 import { Table } from "../lib/table.js";
-import { count, localTime } from "../lib/text.js";
+import { count, fieldTime, fieldZone, readFieldTime } from "../lib/text.js";
+import { endless, isPaused, untilWhen } from "../data/consumerstate.js";
 import { holders } from "../data/holders.js";
+import { changeJobs } from "../data/jobs.js";
+import { nameOf, nounOf } from "../data/names.js";
 import { EditConsumer } from "./consumerform.js";
-import { Retry } from "./jobs.js";
+import { lossOfDelete, lossOfReset, lossOfSkip } from "./consumerlosses.js";
+import { ChangeAll } from "./jobchanges.js";
+
+const subjectOf = (verb, of) => `$JS.API.CONSUMER.${verb}.${of.stream}.${of.name}`;
+
+// named begins a sentence about a consumer.
+const named = (of) => `The ${nounOf(of)} ${nameOf(of)}`;
 
 // Holders lists the clients with unacknowledged messages, and lets the oldest one be skipped.
 export function Holders({ session, login, of, done }) {
@@ -22,7 +32,7 @@ export function Holders({ session, login, of, done }) {
     { title: "Messages", number: true, show: (h) => count(h.messages) },
     { title: "Oldest", number: true, show: (h) => html`<a class="link" href=${to("messages", of.account, of.stream, { seq: h.oldest_seq })}>${count(h.oldest_seq)}</a>` },
     { title: "Delivered", number: true, show: (h) => html`<${Ago} at=${h.oldest_delivered} />` },
-    { title: "Change", beside: true, show: (h) => html`<${Skip} ...${{ session, login, of, done }} seq=${h.oldest_seq} />` },
+    { title: "Change", beside: true, show: (h) => html`<${Skip} key=${String(h.oldest_seq)} ...${{ session, login, of, done }} seq=${h.oldest_seq} />` },
   ]} /><//>`;
 }
 
@@ -31,39 +41,67 @@ function Client({ of: { client, cid } }) {
   return html`<span class="soft">${cid ? `disconnected (connection ${count(cid)})` : "unknown: delivered by push, or before the consumer moved"}</span>`;
 }
 
-const Skip = ({ session, login, of, seq, done }) => html`<${Change} session=${session} login=${login} title="Skip" done=${done}
-  question="The consumer gives up message ${count(seq)}: no client receives it again. The stream keeps it."
-  run=${async () => { await publish(login, { subject: `$JS.ACK.${of.stream}.${of.name}.1.${seq}.1.0.0`, data: btoa("+TERM") }); }} />`;
+function Skip({ session, login, of, seq, done }) {
+  const run = async () => {
+    const { replies } = await publish(login, { subject: `$JS.ACK.${of.stream}.${of.name}.1.${seq}.1.0.0`, data: btoa("+TERM") });
+    if (replies.length === 0) throw new Error("It is not known whether the message was skipped, because the consumer has not answered.");
+    return `Message ${count(seq)} was skipped.`;
+  };
+  return html`<${Destroy} ...${{ session, login, done, run }} title="Skip" what="message ${count(seq)}" measure=${() => lossOfSkip({ session, login, of }, seq)} />`;
+}
 
 // Repair has the buttons of a consumer's page.
 export function Repair({ session, login, of, info, done }) {
-  const common = { session, login, done, what: of.name }, subject = (verb) => `$JS.API.CONSUMER.${verb}.${of.stream}.${of.name}`;
+  const common = { session, login, done };
   const groups = info?.config.priority_policy === "pinned_client" ? info.config.priority_groups ?? [] : [];
-  return html`<${Reset} ...${common} of=${of} subject=${subject("RESET")} />
-    ${of.state === "paused"
-      ? html`<${Change} key="resume" ...${common} title="Resume" question="The consumer delivers messages again." request=${() => ({ subject: subject("PAUSE"), body: {} })} />`
-      : html`<${Change} key="pause" ...${common} title="Pause" question="The consumer delivers nothing until then. The stream keeps its messages."
-          request=${({ until }) => ({ subject: subject("PAUSE"), body: { pause_until: new Date(until).toISOString() } })}>
-          <label>Until <input type="datetime-local" name="until" step="1" required defaultValue=${localTime(Date.now() + 3600000)} /></label><//>`}
-    ${of.jobs?.retries?.waiting > 0 && html`<${Retry} ...${common} of=${of} />`}
-    ${groups.map((group) => html`<${Change} key=${group} ...${common} title="Unpin" question="The next client that asks becomes the pinned one." request=${() => ({ subject: subject("UNPIN"), body: { group } })} />`)}
-    ${info && html`<${EditConsumer} ...${common} stream=${of.stream} config=${info.config} />`}
-    <${Change} ...${common} title="Delete" typed=${of.name} question="This deletes the consumer and its position. The stream keeps its messages."
-      request=${() => ({ subject: subject("DELETE") })} done=${() => { location.hash = to("streams", of.account, of.stream); }} />`;
+  return html`<${Reset} ...${common} of=${of} /><${Pause} ...${common} of=${of} />
+    ${of.jobs?.retries?.waiting > 0 && html`<${ChangeAll} ...${common} queue=${of} state="retrying" filter=${{}} />`}
+    ${groups.map((group) => html`<${Change} key=${group} ...${common} title="Unpin" what="group ${group}" question="The next client that asks becomes the pinned one."
+      outcome="The group ${group} has no pinned client." request=${() => ({ subject: subjectOf("UNPIN", of), body: { group } })} />`)}
+    <${EditConsumer} ...${common} of=${of} />
+    <${Destroy} ...${common} title="Delete" what=${nounOf(of) === "queue" ? `the consumer of ${nameOf(of)}` : of.name} typed=${nameOf(of)} measure=${() => lossOfDelete({ session, login, of })}
+      outcome="The consumer was deleted." request=${() => ({ subject: subjectOf("DELETE", of) })} done=${() => { location.hash = to("streams", of.account, of.stream); }} />`;
+}
+
+// Pause is the button that pauses or resumes a consumer.
+export function Pause({ session, login, of, done }) {
+  const [ends, setEnds] = useState("never"), common = { session, login, done, what: nameOf(of) };
+  // The owner of a declared queue may have only the right to the requests about its jobs.
+  const set = (paused, until) => nounOf(of) === "queue" ? changeJobs(login, of, "PAUSE", { paused, until })
+    : act(login, subjectOf("PAUSE", of), paused ? { pause_until: until ?? endless } : {});
+  const resume = () => set(false).then(() => `${named(of)} was resumed.`);
+  const pause = async (typed) => {
+    const end = typed.until && readFieldTime(typed.until);
+    if (typed.until && !(end > Date.now() && end < Date.parse(endless))) throw new Invalid(`Enter a time in the future, in ${fieldZone()}.`);
+    const until = end && new Date(end).toISOString();
+    await set(true, until);
+    return `${named(of)} is paused ${untilWhen(until ?? endless)}.`;
+  };
+  if (isPaused(of)) return html`<${Change} key="resume" ...${common} title="Resume" question="It delivers messages again." run=${resume} />`;
+  return html`<${Change} key="pause" ...${common} title="Pause" question="It delivers nothing meanwhile. The stream keeps taking messages, and its limits still apply." run=${pause}>
+    <label>Until <select name="ends" value=${ends} onChange=${(e) => setEnds(e.target.value)}><option value="never">I resume it</option><option value="time">a time</option></select></label>
+    ${ends === "time" && html`<${TimeField} name="until" from=${3600000} />`}<//>`;
+}
+
+// TimeField begins with the time that is so many milliseconds from now.
+function TimeField({ name, from }) {
+  const [initial] = useState(() => fieldTime(Date.now() + from));
+  return html`<label>Time, in ${fieldZone()} <input name=${name} type="datetime-local" step="1" required defaultValue=${initial} /></label>`;
 }
 
 // Reset lets a consumer deliver from a message or a time on.
-function Reset({ session, login, what, of, subject, done }) {
+function Reset({ session, login, of, done }) {
   const [begin, setBegin] = useState("sequence");
-  const request = async ({ seq, time }) => {
-    if (begin === "sequence") return { subject, body: { seq: parse(seq) } };
-    const { messages: [first] } = await messages(login, { stream: of.stream, since: new Date(time).toISOString(), first: 1, last: 2n ** 63n, limit: 1 });
-    if (!first) throw new Error("The stream has no message since then.");
-    return { subject, body: { seq: first.seq } };
+  const start = async ({ seq, time }) => {
+    if (time === undefined) return positive(seq);
+    if (!time) throw new Invalid("Enter a time.");
+    const { messages: [first] } = await messages(login, { stream: of.stream, since: new Date(readFieldTime(time)).toISOString(), first: 1, last: 2n ** 63n, limit: 1 });
+    if (!first) throw new Invalid("The stream has no message since then.");
+    return first.seq;
   };
-  return html`<${Change} session=${session} login=${login} title="Reset" what=${what} done=${done} request=${request}
-    question="The consumer delivers again from there on. Clients receive messages that they have processed once more.">
-    <label>From <select value=${begin} onChange=${(e) => setBegin(e.target.value)}><option value="sequence">a sequence</option><option value="time">a time</option></select></label>
-    ${begin === "sequence" ? html`<label key="seq">Sequence <input name="seq" type="number" min="1" required defaultValue="1" /></label>`
-      : html`<label key="time">Time <input name="time" type="datetime-local" step="1" required defaultValue=${localTime(Date.now() - 3600000)} /></label>`}<//>`;
+  return html`<${Destroy} session=${session} login=${login} title="Reset" what=${nameOf(of)} typed=${nameOf(of)} seldom done=${done} question="It continues from there, backward or forward."
+    measure=${async (typed) => lossOfReset({ session, login, of }, await start(typed))} outcome=${(answer) => `${named(of)} continues at message ${count(answer.reset_seq)}.`}
+    request=${async (typed) => ({ subject: subjectOf("RESET", of), body: { seq: await start(typed) } })}>
+    <label>From <select name="begin" value=${begin} onChange=${(e) => setBegin(e.target.value)}><option value="sequence">a sequence</option><option value="time">a time</option></select></label>
+    ${begin === "sequence" ? html`<label key="seq">Sequence <input name="seq" type="number" min="1" required defaultValue="1" /></label>` : html`<${TimeField} name="time" from=${-3600000} />`}<//>`;
 }

@@ -1,13 +1,16 @@
 // What events say, in sentences.
 import { html, useErrorBoundary } from "../lib/html.js";
 import { Link, Name } from "../lib/parts.js";
-import { bytes, count, plural, time } from "../lib/text.js";
+import { bytes, count, plural } from "../lib/text.js";
+import { untilWhen } from "../data/consumerstate.js";
 import { wasDeleted } from "../data/events.js";
+import { declaredName } from "../data/names.js";
 
 const client = (c) => html`${c?.name ? html`<${Name} of=${c.name} />` : "A client"}${c?.user && html` (user <${Name} of=${c.user} />)`}${c?.host && html` at <${Name} of=${c.host} />`}`;
 const server = (name) => html`<${Link} to=${["servers", name]} />`;
 const stream = (e) => html`stream ${e.account ? html`<${Link} to=${["streams", e.account, e.stream]} />` : html`<${Name} of=${e.stream} />`}`;
-const consumer = (e) => html`consumer ${e.account ? html`<${Link} to=${["consumers", e.account, e.stream, e.consumer]} />` : html`<${Name} of=${e.consumer} />`} on <${Name} of=${e.stream} />`;
+const queue = (e) => html`queue ${e.account ? html`<${Link} to=${["queues", e.account, e.stream, e.consumer]} of=${declaredName(e.stream)} />` : html`<${Name} of=${declaredName(e.stream)} />`}`;
+const consumer = (e) => declaredName(e.stream, e.consumer) ? queue(e) : html`consumer ${e.account ? html`<${Link} to=${["consumers", e.account, e.stream, e.consumer]} />` : html`<${Name} of=${e.consumer} />`} on <${Name} of=${e.stream} />`;
 const done = { create: "created", delete: "deleted", modify: "edited" };
 const moved = { begun: "begins to move", done: "has moved", given_up: "could not move" };
 const moveReasons = { offline: "offline", full: "nearly full", excluded: "tagged !jetstream", uneven: "fuller than others" };
@@ -19,7 +22,7 @@ const sentences = {
   account_connections: (e) => html`Account <${Name} of=${e.acc} /> has ${plural(e.conns, "client")} on ${server(e.server.name)}.`,
   stream_action: (e) => html`The ${stream(e)} was ${done[e.action] ?? e.action}.`,
   consumer_action: (e) => html`The ${consumer(e)} was ${done[e.action] ?? e.action}.`,
-  consumer_pause: (e) => e.paused ? html`The ${consumer(e)} is paused until ${time(e.pause_until)}.` : html`The ${consumer(e)} was resumed.`,
+  consumer_pause: (e) => e.paused ? html`The ${consumer(e)} is paused ${untilWhen(e.pause_until)}.` : html`The ${consumer(e)} was resumed.`,
   consumer_group_pinned: (e) => html`The ${consumer(e)} pinned a client in group <${Name} of=${e.group} />.`,
   consumer_group_unpinned: (e) => html`The ${consumer(e)} unpinned its client in group <${Name} of=${e.group} />: <${Name} of=${e.reason} />.`,
   stream_leader_elected: (e) => html`${server(e.leader)} leads the ${stream(e)}.`,

@@ -9,6 +9,7 @@ import { useSurvey } from "../lib/survey.js";
 import { Filter, Table } from "../lib/table.js";
 import { bytes, count, duration, nanoseconds, plural, rate, short, time, visible } from "../lib/text.js";
 import { loginOf } from "../data/ask.js";
+import { declaredName, workers } from "../data/names.js";
 import { levelOfOffline, problemsOfStream } from "../data/problems.js";
 import { listedStream, stream, subjects } from "../data/streams.js";
 import { newest, trends } from "../data/trends.js";
@@ -18,7 +19,7 @@ import { Schedules } from "./schedules.js";
 import { Problems, Unknown } from "./problems.js";
 import { Publish } from "./publish.js";
 import { DeleteStream, EditStream, PurgeStream } from "./streamform.js";
-import { Size, StreamState } from "./streams.js";
+import { isOffline, Size, StreamState } from "./streams.js";
 
 export function Stream({ session, status, account, name }) {
   const live = useSurvey(session, (s) => stream(s, account, name), [account, name]);
@@ -30,22 +31,24 @@ export function Stream({ session, status, account, name }) {
   const { config, state, cluster } = shown;
   const login = loginOf(session, account);
   const replicas = cluster ? (cluster.leader ? 1 : 0) + (cluster.replicas?.length ?? 0) : 1;
+  const known = (n) => isOffline(shown) ? "?" : count(n), queue = declaredName(name);
   const tabs = [
-    { name: "consumers", title: `Consumers ${count(state.consumer_count)}`, href: to("streams", account, name) },
-    { name: "messages", title: `Messages ${count(state.messages)}`, href: to("messages", account, name) },
+    { name: "consumers", title: `Consumers ${known(state.consumer_count)}`, href: to("streams", account, name) },
+    { name: "messages", title: `Messages ${known(state.messages)}`, href: to("messages", account, name) },
     login && config.allow_msg_schedules && { name: "schedules", title: "Schedules", href: to("streams", account, name, { tab: "schedules" }) },
-    login && { name: "subjects", title: `Subjects ${count(state.num_subjects ?? 0)}`, href: to("streams", account, name, { tab: "subjects" }) },
+    login && { name: "subjects", title: `Subjects ${known(state.num_subjects ?? 0)}`, href: to("streams", account, name, { tab: "subjects" }) },
     { name: "replicas", title: `Replicas ${replicas}`, href: to("streams", account, name, { tab: "replicas" }) },
     { name: "configuration", title: "Configuration", href: to("streams", account, name, { tab: "configuration" }) },
   ].filter(Boolean);
-  return html`<div class="row"><h1><${Name} of=${name} /></h1><${StreamState} of=${shown} />
+  return html`<div class="row"><h1><${Name} of=${name} /></h1>${live.error && !stopped ? html`<${Tag} is="idle">not known<//>` : html`<${StreamState} of=${shown} />`}
       <span class="soft"><${Summary} config=${config} replicas=${replicas} cluster=${cluster} /></span>
-      <span class="right row"><${Actions} ...${{ session, login, name, state, config, cluster }} done=${live.again} /></span></div>
+      <span class="right row"><${Actions} ...${{ session, login, name, config, cluster }} done=${live.again} /></span></div>
+    ${queue && html`<p>This stream holds the jobs and repeats of the queue <${Link} to=${["queues", account, name, workers]} of=${queue} />.</p>`}
     ${config.description && html`<p class="soft"><${Name} of=${config.description} most=${1000} /></p>`}
     <${Problem} error=${!stopped && live.error} /><${Problems} of=${problemsOfStream(account, name)} />
     ${stopped && html`<${Unknown} status=${status} />`}
     <${Backup} of=${listed?.backup} />
-    <${LastHour} session=${session} stream=${shown} />
+    ${!isOffline(shown) && html`<${LastHour} session=${session} stream=${shown} />`}
     <${Tabs} of=${tabs} here=${tab} />
     ${{ subjects: () => html`<${Subjects} session=${session} account=${account} name=${name} />`, replicas: () => html`<${Replicas} of=${cluster} />`,
       schedules: () => login && html`<${Schedules} ...${{ session, login, account, config }} />`,
@@ -90,15 +93,16 @@ function Summary({ config, replicas, cluster }) {
 }
 
 // Actions has the rare and the destructive buttons behind another one.
-function Actions({ session, login, name, state, config, cluster, done }) {
+function Actions({ session, login, name, config, cluster, done }) {
   if (!login || !session.actions) return null;
   return html`<${Publish} session=${session} login=${login} subject=${(config.subjects ?? []).find((s) => !/[*>]/.test(s))} done=${done} />
-    <${EditStream} session=${session} login=${login} config=${config} done=${done} />
+    <${EditStream} session=${session} login=${login} name=${name} done=${done} />
     <${More}>
       ${cluster?.replicas?.length > 0 && html`<${Change} session=${session} login=${login} title="Transfer leadership" what="of ${name}" done=${done}
-        question="Another replica becomes the leader. Publishers wait for a moment at most." request=${() => ({ subject: `$JS.API.STREAM.LEADER.STEPDOWN.${name}` })} />`}
-      <${PurgeStream} session=${session} login=${login} name=${name} state=${state} done=${done} />
-      <${DeleteStream} session=${session} login=${login} stream=${name} question="This deletes the stream with ${plural(state.messages, "message")} and ${plural(state.consumer_count, "consumer")}." /><//>`;
+        question="Another replica becomes the leader. Publishers wait for a moment at most." outcome="The stream has a new leader."
+        request=${() => ({ subject: `$JS.API.STREAM.LEADER.STEPDOWN.${name}` })} />`}
+      <${PurgeStream} session=${session} login=${login} name=${name} done=${done} />
+      <${DeleteStream} session=${session} login=${login} stream=${name} /><//>`;
 }
 
 function Subjects({ session, account, name }) {

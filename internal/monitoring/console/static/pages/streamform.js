@@ -1,17 +1,21 @@
 // Creating, editing, purging and deleting a stream, with the command that does the same.
 import { html, useRef, useState } from "../lib/html.js";
 import { to } from "../lib/address.js";
-import { Change } from "../lib/changes.js";
+import { Change, Destroy } from "../lib/changes.js";
 import { Command, flags, quote } from "../lib/command.js";
-import { ConfigFields, readConfig } from "../lib/config.js";
-import { parse, write } from "../lib/json.js";
+import { ConfigFields, filterProblem, isSame, positive, readConfig, withChanges } from "../lib/config.js";
+import { write } from "../lib/json.js";
+import { Invalid } from "../lib/loss.js";
 import { plural, visible } from "../lib/text.js";
+import { declaredName } from "../data/names.js";
+import { presentStream } from "../data/present.js";
+import { lossOfDelete, lossOfEdit, lossOfPurge } from "./streamlosses.js";
 
 const fields = [
   { key: "name", label: "Name", kind: "name", fixed: true, required: true, hint: "ORDERS" },
-  { key: "subjects", label: "Subjects", kind: "list", flag: "--subjects", hint: "orders.>" },
+  { key: "subjects", label: "Subjects", kind: "subjects", flag: "--subjects", hint: "orders.>" },
   { key: "description", label: "Description", kind: "text", flag: "--description" },
-  { key: "num_replicas", label: "Replicas", kind: "number", flag: "--replicas", required: true },
+  { key: "num_replicas", label: "Replicas", kind: "number", flag: "--replicas", required: true, most: 5 },
   { key: "storage", label: "Storage", kind: ["file", "memory"], fixed: true, flag: "--storage" },
   { key: "retention", label: "Retention", kind: ["limits", "interest", "workqueue"], flag: "--retention" },
   { key: "discard", label: "When full, discard", kind: ["old", "new"], flag: "--discard" },
@@ -19,6 +23,7 @@ const fields = [
   { key: "max_bytes", label: "Max size", kind: "size", flag: "--max-bytes" },
   { key: "max_msgs", label: "Max messages", kind: "limit", flag: "--max-msgs" },
   { key: "max_msgs_per_subject", label: "Max messages for each subject", kind: "limit", flag: "--max-msgs-per-subject" },
+  { key: "duplicate_window", label: "Duplicate window, at most the max age", kind: "time", flag: "--dupe-window", hint: "2m" },
 ];
 
 // plain is what the nats program creates without flags.
@@ -62,26 +67,45 @@ export function CreateStream({ session, logins }) {
     created.current = body.name;
     return { subject: `$JS.API.STREAM.CREATE.${body.name}`, body };
   };
-  return html`<${Change} session=${session} login=${login} main title="Create stream" request=${request} done=${() => { location.hash = to("streams", login.account, created.current); }}>
+  return html`<${Change} session=${session} login=${login} main title="Create stream" outcome="The stream was created." request=${request} done=${() => { location.hash = to("streams", login.account, created.current); }}>
     <${Account} logins=${logins} login=${login} choose=${choose} />
     <${ConfigFields} fields=${fields} config=${initial} /><${Command} make=${(typed) => command(readConfig(fields, initial, typed))} /><//>`;
 }
 
-export const EditStream = ({ session, login, config, done }) => html`<${Change} session=${session} login=${login} title="Edit" what=${config.name} done=${done}
-  request=${(typed) => ({ subject: `$JS.API.STREAM.UPDATE.${config.name}`, body: readConfig(fields, config, typed) })}>
-  <${ConfigFields} fields=${fields} config=${config} edited /><${Command} make=${(typed) => command(readConfig(fields, config, typed), config)} /><//>`;
+// edited is the configuration of what was typed. A duplicate window that the user has left alone
+// follows a lower max age, because the server takes no longer one.
+function edited(opened, typed) {
+  const config = readConfig(fields, opened, typed);
+  const isTooLong = config.max_age > 0 && config.duplicate_window > config.max_age;
+  return isTooLong && isSame(config.duplicate_window, opened.duplicate_window) ? { ...config, duplicate_window: config.max_age } : config;
+}
 
-// DeleteStream is also for buckets and object stores, which are called what and listed on page.
-export const DeleteStream = ({ session, login, title = "Delete stream", stream, what = stream, page = "streams", question, command: same = `nats stream rm ${quote(stream)} --force` }) => html`<${Change}
-  session=${session} login=${login} title=${title} what=${what} typed=${what} question=${question}
+// inUsersWords is the name of a stream, or that of the declared queue in it.
+const inUsersWords = (stream) => declaredName(stream) ?? stream;
+
+export function EditStream({ session, login, name, done }) {
+  const load = async () => (await presentStream(session, login, name)).config;
+  const request = async (typed, opened) => ({ subject: `$JS.API.STREAM.UPDATE.${name}`, body: withChanges(await load(), opened, edited(opened, typed)) });
+  return html`<${Destroy} ...${{ session, login, load, request, done }} title="Edit" what=${inUsersWords(name)} typed=${inUsersWords(name)} seldom
+    measure=${(typed, opened) => lossOfEdit({ session, login, name }, opened, edited(opened, typed))} outcome=${(info) => `The stream ${name} was changed. It has ${plural(info.state.messages, "message")}.`}
+    form=${(opened) => html`<${ConfigFields} fields=${fields} config=${opened} edited /><${Command} make=${(typed) => command(edited(opened, typed), opened)} />`} />`;
+}
+
+// DeleteStream is also for buckets and object stores, which have another noun, are called what, and
+// are listed on page.
+export const DeleteStream = ({
+  session, login, stream, noun = "stream", what = inUsersWords(stream), page = "streams",
+  measure = () => lossOfDelete({ session, login, name: stream }), command: same = `nats stream rm ${quote(stream)} --force`,
+}) => html`<${Destroy} ...${{ session, login, what, measure }} title="Delete ${noun}" typed=${what} outcome="The ${noun} ${noun === "stream" ? stream : what} was deleted."
   request=${() => ({ subject: `$JS.API.STREAM.DELETE.${stream}` })} done=${() => { location.hash = to(page); }}><${Command} make=${() => same} /><//>`;
 
 // purged is the body of the request for what was typed: all messages, those of a subject, those
 // before a sequence, or all but the newest.
 function purged({ filter, which, number }) {
-  const body = filter.trim() ? { filter: filter.trim() } : {};
-  if (which === "before") body.seq = parse(number);
-  if (which === "but") body.keep = parse(number);
+  const body = filter.trim() ? { filter: filter.trim() } : {}, wrong = body.filter && filterProblem(body.filter);
+  if (wrong) throw new Invalid(wrong);
+  if (which === "before") body.seq = positive(number);
+  if (which === "but") body.keep = positive(number);
   return body;
 }
 
@@ -89,9 +113,10 @@ function purgeCommand(name, { filter, seq, keep }) {
   return ["nats stream purge", quote(name), filter && `--subject=${quote(filter)}`, seq && `--seq=${seq}`, keep && `--keep=${keep}`, "--force"].filter(Boolean).join(" ");
 }
 
-export function PurgeStream({ session, login, name, state, done }) {
+export function PurgeStream({ session, login, name, done }) {
   const [which, setWhich] = useState("all");
-  return html`<${Change} session=${session} login=${login} title="Purge" what=${name} typed=${name} done=${done} question="This deletes messages for good. The stream has ${plural(state.messages, "message")}."
+  return html`<${Destroy} session=${session} login=${login} title="Purge" what=${inUsersWords(name)} typed=${inUsersWords(name)} done=${done} question="This deletes messages for good."
+    measure=${(typed) => lossOfPurge({ session, login, name }, purged(typed))} outcome=${(answer) => `Deleted ${plural(answer.purged, "message")} of ${name}.`}
     request=${(typed) => ({ subject: `$JS.API.STREAM.PURGE.${name}`, body: purged(typed) })}>
     <label>Only of subject <input name="filter" placeholder="all subjects" spellcheck=${false} /></label>
     <label>Delete <select name="which" value=${which} onChange=${(e) => setWhich(e.target.value)}><option value="all">all messages</option>

@@ -7,6 +7,7 @@ import { useSurvey } from "../lib/survey.js";
 import { Filter, Table, useRows } from "../lib/table.js";
 import { bytes, count, plural, rate, visible } from "../lib/text.js";
 import { consumers } from "../data/consumers.js";
+import { declaredName } from "../data/names.js";
 import { problemsOfConsumers, problemsOfStream } from "../data/problems.js";
 import { healthOf, missingReplicas } from "../data/replicas.js";
 import { streams } from "../data/streams.js";
@@ -29,8 +30,18 @@ export function StreamState({ of }) {
   return html`<${Tag} is="ok">healthy<//>`;
 }
 
+// StreamLink names a stream, and the declared queue in it if that name is escaped in the stream's.
+export function StreamLink({ of: { account, name } }) {
+  const queue = declaredName(name);
+  return html`<${Link} to=${["streams", account, name]} />${queue && !name.endsWith(queue) && html` <span class="soft">queue <${Name} of=${queue} most=${40} /></span>`}`;
+}
+
+// No server that runs knows what an offline stream holds.
+export const isOffline = (stream) => healthOf(stream) === "offline";
+export const messagesIn = (stream) => isOffline(stream) ? "?" : count(stream.state.messages);
+
 // Size is what a stream holds, and its limit.
-export const Size = ({ of: { state, config } }) => html`${bytes(state.bytes)}${config?.max_bytes > 0 && ` of ${bytes(config.max_bytes)}`}`;
+export const Size = ({ of }) => html`${isOffline(of) ? "?" : bytes(of.state.bytes)}${of.config?.max_bytes > 0 && ` of ${bytes(of.config.max_bytes)}`}`;
 
 const key = (s) => JSON.stringify([s.account, s.name]);
 
@@ -61,12 +72,12 @@ export function Streams({ session, status }) {
     <${Problem} error=${live.error} /><${Unknown} status=${status} />
     <${Panel}><${Table} name="Streams" rows=${list} total=${total} missing=${live.missing} ordered id=${key} first="name"
       empty=${name ? "Nothing matches the filter." : html`There are no streams yet. Create one with <code>nats stream add</code>.`} columns=${[
-        { title: "Stream", key: "name", value: (s) => s.name, show: (s) => html`<${Link} to=${["streams", s.account, s.name]} />` },
+        { title: "Stream", key: "name", value: (s) => s.name, show: (s) => html`<${StreamLink} of=${s} />` },
         { title: "State", key: "health", beside: true, value: (s) => s.health, show: (s) => html`<${StreamState} of=${s} />` },
         accounts && { title: "Account", minor: true, show: (s) => html`<${Name} of=${s.account} most=${30} />` },
         { title: "Last hour", spark: true, show: (s) => html`<${Spark} of=${series(s)} />` },
         { title: "In", key: "rate", number: true, value: (s) => s.rate, show: (s) => series(s) ? rate(newest(series(s))) : "–" },
-        { title: "Messages", key: "messages", number: true, value: (s) => s.state.messages },
+        { title: "Messages", key: "messages", number: true, value: (s) => s.state.messages, show: messagesIn },
         { title: "Size", minor: true, key: "bytes", number: true, value: (s) => s.state.bytes, show: (s) => html`<${Size} of=${s} />` },
         { title: "Newest", key: "newest", number: true, wide: true, value: (s) => s.state.last_ts, show: (s) => html`<${Ago} at=${s.state.last_ts} />` },
         { title: "Consumers", key: "consumers", number: true, wide: true, value: (s) => s.state.consumer_count },

@@ -1,0 +1,29 @@
+// Declared queues go by the names that their applications gave them. Their streams have these names
+// in an escaped form.
+
+const prefix = "QUEUE_";
+export const workers = "workers";
+
+// unescaped is the text of a token. One that is not UTF-8 stays as it is.
+export function unescaped(token) {
+  try {
+    return decodeURIComponent(token);
+  } catch {
+    return token;
+  }
+}
+
+// declaredName is the name of the queue in a stream, or undefined if the stream or the consumer is
+// not that of a declared queue.
+export const declaredName = (stream, consumer = workers) => consumer === workers && stream?.startsWith(prefix) && unescaped(stream.slice(prefix.length)) || undefined;
+
+// streamOfQueue is the way back.
+export const streamOfQueue = (name) => prefix + encodeURIComponent(name).replace(/[.!~*'()]/g, (c) => `%${c.charCodeAt(0).toString(16).toUpperCase()}`);
+
+// These take a consumer: { account, stream, name }.
+export const nameOf = ({ stream, name }) => declaredName(stream, name) ?? name;
+export const nounOf = ({ stream, name }) => declaredName(stream, name) ? "queue" : "consumer";
+export const titleOfQueue = ({ stream, name }) => declaredName(stream, name) ?? `${stream} / ${name}`;
+
+// pageOfConsumer is the parts of the address of its page, or of its queue's.
+export const pageOfConsumer = ({ account, stream, name }) => [declaredName(stream, name) ? "queues" : "consumers", account, stream, name];
