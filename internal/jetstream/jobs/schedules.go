@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"sync"
 
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/subject"
@@ -50,8 +51,10 @@ func (q *Queue) countSchedules(counts *api.QueueCounts) error {
 	}
 	if bySubject {
 		var noDelayed, noRepeats error
-		counts.Delayed, noDelayed = q.countLater(".*.*.>")
+		var both sync.WaitGroup // the first count of each passes the subjects of all schedules
+		both.Go(func() { counts.Delayed, noDelayed = q.countLater(".*.*.>") })
 		counts.Repeats, noRepeats = q.countLater(".*.*")
+		both.Wait()
 		return cmp.Or(noDelayed, noRepeats)
 	}
 	seqs, err := q.replica.Schedules(mostSchedules + 1)
