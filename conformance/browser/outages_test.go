@@ -90,6 +90,7 @@ func TestRestrictedUser(t *testing.T) {
 	p.wait(".tabs", "Dead ?")
 	p.wait(".jobs", "card declined")
 	p.press("Remove all")
+	p.wait(".confirm > p", "All dead jobs are deleted")
 	p.wait(".loss", "It is not known how much this affects.")
 	p.confirm(`it needs permission to publish to "$JS.API.JOB.READ.COUNT.`, "billing.eu")
 	p.wait(".confirm [role=alert]", `it needs permission to publish to "$JS.API.JOB.ADMIN.CLEAR.`)

@@ -2,7 +2,7 @@
 // change applies, and the outcome says what it has done.
 import { html } from "../lib/html.js";
 import { Change, Destroy } from "../lib/changes.js";
-import { plural } from "../lib/text.js";
+import { plural, visible } from "../lib/text.js";
 import { changeAllJobs, changeJobs, countJobs, getJob, jobName } from "../data/jobs.js";
 import { declaredName, titleOfQueue } from "../data/names.js";
 
@@ -52,7 +52,8 @@ export function JobChanges({ session, login, queue, job, done }) {
 // such a request.
 export function ChangeAll({ session, login, queue, state, filter, done }) {
   const common = { session, login, done }, isDead = state === "dead";
-  const jobs = (n) => `${plural(n, `${inWords(state)} job`)}${filter.kind ? ` of the kind ${filter.kind}` : ""}${ofTenant(filter)}`;
+  const chosen = `${filter.kind ? ` of the kind ${filter.kind}` : ""}${ofTenant(filter)}`;
+  const jobs = (n) => `${plural(n, `${inWords(state)} job`)}${chosen}`, all = visible(`All ${inWords(state)} jobs${chosen}`);
   const measure = (verb) => async () => {
     const counts = await countJobs(login, queue, filter), amount = Number(counts[state]);
     if (amount === 0) return { isVoid: true, text: "There are no such jobs." };
@@ -65,9 +66,9 @@ export function ChangeAll({ session, login, queue, state, filter, done }) {
   const retry = async () => `Retried ${jobs(await changeAllJobs(login, queue, "RETRY", { state, ...filter }))}.${isDead ? " A job whose key another job has stays dead." : ""}`;
   const clear = async () => `Removed ${jobs(await changeAllJobs(login, queue, "CLEAR", { state, ...filter, all_tenants: !filter.tenant }))}.`;
   return html`${mayRetry && html`<${Destroy} key="retry" ...${common} title="Retry all" mild measure=${measure("runs")} run=${retry}
-      question=${isDead ? "The jobs return to their queue, and get all their attempts again." : "The jobs go to the next free workers. Their attempts so far still count."} />`}
+      question=${isDead ? `${all} return to their queue, and get all their attempts again.` : `${all} go to the next free workers. Their attempts so far still count.`} />`}
     ${mayClear && html`<${Destroy} key="clear" ...${common} title="Remove all" typed=${declaredName(queue.stream, queue.name) ?? queue.name} measure=${measure("deletes")} run=${clear}
-      question="The jobs are deleted for good, also those on other pages." />`}`;
+      question="${all} are deleted for good, also those on other pages." />`}`;
 }
 
 export function RemoveRepeat({ session, login, queue, of, done }) {
