@@ -340,6 +340,9 @@ func (n *Node) stop(ctx context.Context) error {
 	// The publishers of a standalone server that shuts down expect their connections to close, and
 	// no error.
 	n.Set.Stop(n.cfg.Cluster == "" && !n.turnedOff.Load())
+	if !atOnce {
+		n.stores.FileDB.SettleAll()
+	}
 	n.stores.Checkpoint()
 	n.stores.WriteSavedConsumers()
 	return n.stores.Close()

@@ -26,12 +26,34 @@ func (s *Store) hasManySubjects() bool { return len(s.area.queue) > s.db.lateFro
 
 // isLate reports whether the store puts sealing off.
 func (s *Store) isLate() bool {
-	st := &s.cur.state
-	// Sealing late saves no key if messages outlive the area, and each has a subject of its own.
-	savesNothing := st.NumSubjects > s.db.opts.OpenMessages && st.Msgs < 2*uint64(st.NumSubjects)
 	measuresRoom := s.staged || s.IsMerging() // see round_room.go
-	return s.hasManySubjects() && !savesNothing && !measuresRoom && !s.db.isShortOfRoom.Load()
+	return s.hasManySubjects() && !measuresRoom && !s.savesNothing() && !s.db.isShortOfRoom.Load()
 }
+
+// savesNothing reports whether sealing late would cost memory and save no key. That is so if most
+// messages have a subject of their own, and outlive the part of the window that others leave.
+func (s *Store) savesNothing() bool {
+	need := s.committed.leastWindow()
+	others := s.db.areas.late.Load() - s.areaUse.late.Load()
+	return need > 0 && need+others > int64(s.db.opts.OpenMessages)
+}
+
+// leastWindow returns how much of the window a store needs to gain from sealing late. It is 0 if
+// subjects have several messages, because one key then stands for them all.
+func (m *meta) leastWindow() int64 {
+	if m.state.Msgs >= 2*uint64(m.state.NumSubjects) {
+		return 0
+	}
+	return int64(m.state.Msgs) * m.openWeight()
+}
+
+// openWeight returns for how many open messages one of the store counts.
+func (m *meta) openWeight() int64 {
+	return int64(1 + m.state.Bytes/max(m.state.Msgs, 1)/bytesPerOpen)
+}
+
+// isBehind reports whether a complete chunk with messages may be open.
+func (m *meta) isBehind() bool { return m.openBase < m.completeEnd() && m.state.Msgs > 0 }
 
 // isSealDue reports whether the complete chunks should be sealed now.
 func (s *Store) isSealDue() bool {
@@ -66,21 +88,20 @@ func (s *Store) countAreaLocked() {
 }
 
 // lateMessages returns what the store counts towards Options.OpenMessages: all sequences that a
-// restart may read, if a complete chunk is among them.
+// restart may read. A store that needs a part of the window counts that from the start, so that two
+// which do not fit together do not both try.
 func (s *Store) lateMessages() int64 {
 	m := &s.committed
-	isBehind := m.openBase < m.completeEnd()
-	if !isBehind || m.state.Msgs == 0 {
+	if !m.isBehind() || s.savesNothing() {
 		return 0
 	}
 	span := m.state.LastSeq + 1 - max(m.openBase, m.state.FirstSeq)
-	weight := 1 + m.state.Bytes/m.state.Msgs/bytesPerOpen
-	return int64(min(span, uint64(s.db.opts.OpenMessages)) * weight)
+	return max(int64(min(span, uint64(s.db.opts.OpenMessages)))*m.openWeight(), m.leastWindow())
 }
 
 // isUnsettled reports whether Settle has work. The caller holds mu.
 func (s *Store) isUnsettled() bool {
-	return s.lateMessages() > 0 || s.areaUse.spare.Load() > 0
+	return s.committed.isBehind() || s.areaUse.spare.Load() > 0
 }
 
 // isSettleDue reports whether the store is unsettled, and has got too few messages since the last
@@ -118,7 +139,7 @@ func (db *DB) Crowded() (settling []StoreID) {
 // reports whether it should be called again. It belongs to the apply side. It does nothing while
 // there are uncommitted changes. It leaves the disk's reserve alone, as an area may stay open.
 func (s *Store) Settle() (more bool, err error) {
-	if err := s.usable(); err != nil || s.hasUncommitted() {
+	if err := s.usable(); err != nil || s.hasUncommitted() || s.IsMerging() {
 		return false, err
 	}
 	isBehind := s.area.base < s.cur.completeEnd()
@@ -138,6 +159,20 @@ func (s *Store) Settle() (more bool, err error) {
 		return false, s.db.ensureFlush() // no checkpoint may come that frees them
 	}
 	return false, nil
+}
+
+// SettleAll seals the complete chunks of all stores, whose apply sides must have stopped. The next
+// start is then quick, and need not read the subjects of so many messages, which may be damaged by
+// then. A store that fails stays as it is.
+func (db *DB) SettleAll() {
+	for _, s := range db.openStores() {
+		for more := s.committed.isBehind(); more; {
+			var err error
+			if more, err = s.Settle(); err != nil {
+				db.opts.Logger.Debugf("message store %s is not settled: %v", s.id, err)
+			}
+		}
+	}
 }
 
 // settleStep is how many keys a step of Settle writes.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -96,6 +97,7 @@ type eventStore struct {
 	*driver
 	each  uint64 // messages of a subject
 	limit uint64
+	data  []byte
 }
 
 func newEventStore(t *testing.T, db *DB, group int, each, limit uint64) eventStore {
@@ -103,7 +105,7 @@ func newEventStore(t *testing.T, db *DB, group int, each, limit uint64) eventSto
 	if err != nil {
 		t.Fatal(err)
 	}
-	return eventStore{&driver{t: t, s: s}, each, limit}
+	return eventStore{driver: &driver{t: t, s: s}, each: each, limit: limit}
 }
 
 // publish commits 100 messages at a time. A subject has its messages in different commits.
@@ -112,7 +114,7 @@ func (e eventStore) publish(n int) {
 	for i := range n {
 		seq := e.s.State().LastSeq + 1
 		entity := seq/(100*e.each)*100 + seq%100
-		e.must(e.s.Append(&msg.Message{Seq: seq, Subject: fmt.Sprintf("ev.%016x", entity*0x9e3779b97f4a7c15)}))
+		e.must(e.s.Append(&msg.Message{Seq: seq, Subject: fmt.Sprintf("ev.%016x", entity*0x9e3779b97f4a7c15), Data: e.data}))
 		if st := e.s.State(); st.Msgs > e.limit {
 			_, _, err := e.s.Delete(st.FirstSeq, false)
 			e.must(err)
@@ -148,6 +150,58 @@ func TestKeysOfAStreamAtItsLimit(t *testing.T) {
 			t.Errorf("%s: %.2f keys for a message, want %.2f", name, keys, c.keys)
 		}
 		e.must(e.s.scrubIndex())
+	}
+}
+
+// What a restart reads stays within the window, also for large messages.
+func TestLargeMessagesAreSealedSooner(t *testing.T) {
+	const window = 8 * chunkSize
+	e := newEventStore(t, lateDB(t, vfs.NewMem(), window), 1, 5, math.MaxUint64)
+	e.data = make([]byte, 3*bytesPerOpen)
+	e.publish(window/4 + chunkSize)
+	if e.s.area.base == 0 {
+		t.Errorf("%d bytes are open", e.s.State().Bytes)
+	}
+}
+
+// Of two streams whose subjects are all new, and which do not fit into the window together, one
+// writes no keys, and the other keeps no large area.
+func TestWindowGoesToOneOfTwoStreams(t *testing.T) {
+	const window, limit = 8 * chunkSize, 6 * chunkSize
+	db := lateDB(t, vfs.NewMem(), window)
+	both := []eventStore{newEventStore(t, db, 1, 1, limit), newEventStore(t, db, 2, 1, limit)}
+	for range 4 * window / 500 {
+		both[0].publish(500)
+		both[1].publish(500)
+	}
+	sealed := []uint64{both[0].s.area.sealed, both[1].s.area.sealed}
+	if slices.Min(sealed) > 0 || slices.Max(sealed) < limit-2*chunkSize {
+		t.Errorf("%v messages are sealed", sealed)
+	}
+}
+
+// An entry of the log that has failed half-way is never committed.
+func TestSettleLeavesUncommittedChanges(t *testing.T) {
+	e := newEventStore(t, lateDB(t, vfs.NewMem(), 8*chunkSize), 1, 1, math.MaxUint64)
+	e.publish(2 * chunkSize)
+	e.must(e.s.Append(&msg.Message{Seq: 2*chunkSize + 1, Subject: "half"}))
+	e.settle()
+	e.s.db.SettleAll()
+	if last := e.s.Reader().State().LastSeq; last != 2*chunkSize {
+		t.Errorf("message %d is committed", last)
+	}
+}
+
+// A store that is opened again after an error has lost the entries that waited for their flush.
+func TestReopenedStoreFindsUnflushedTotals(t *testing.T) {
+	db := lateDB(t, vfs.NewMem(), 8*chunkSize)
+	e := newEventStore(t, db, 1, 1, math.MaxUint64)
+	e.publish(chunkSize + 1)
+	e.settle()
+	first, _, err := e.s.Info(1)
+	e.must(errors.Join(err, db.CloseStore(1, 1)))
+	if n, err := newEventStore(t, db, 1, 1, 0).s.CountFor(first.Subject); n != 1 || err != nil {
+		t.Errorf("%d messages of the first subject: %v", n, err)
 	}
 }
 
@@ -296,7 +350,9 @@ func TestTotalsDecode(t *testing.T) {
 	}
 }
 
-func TestShortDiskSealsAtOnce(t *testing.T) {
+func TestShortDiskSealsAtOnce(t *testing.T) { synctest.Test(t, testShortDisk) }
+
+func testShortDisk(t *testing.T) {
 	const window = 8 * chunkSize
 	disk := new(tightDisk)
 	db := lateDB(t, disk.wrap(vfs.NewMem()), window)
@@ -315,7 +371,8 @@ func TestShortDiskSealsAtOnce(t *testing.T) {
 		t.Fatalf("with little room, the base is %d, and %v are to be settled", busy.s.area.base, crowded)
 	}
 	busy.must(db.Flush())
-	disk.leave(1)
+	synctest.Wait() // for compactions
+	disk.leave(uint64(idle.s.settleRoom()) / 2)
 	idle.settle()
 	if idle.s.area.sealed > 0 {
 		t.Fatal("settling has taken the last room")
