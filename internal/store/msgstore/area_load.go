@@ -120,7 +120,7 @@ func (s *Store) NeedWholeIndex() { s.needsWholeIndex.Store(true) }
 // it is not above the last one of its subject's total.
 func (s *Store) loadTotals(area *openArea) (err error) {
 	sortEntries(area.queue)
-	withMemtables := lookup{unflushed: math.MaxUint32}
+	withMemtables := lookup{unflushed: math.MaxUint64}
 	defer func() { err = errors.Join(err, withMemtables.close()) }()
 	for _, e := range area.queue {
 		posted, listed, err := withMemtables.total(s, e.subject)

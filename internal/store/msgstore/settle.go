@@ -121,7 +121,7 @@ func (db *DB) Crowded() (settling []StoreID) {
 	if isLate {
 		db.checkRoomToSeal()
 	}
-	isCrowded := db.areas.spare.Load() > 2*int64(db.waitingMost)
+	isCrowded := db.areas.spare.Load() > int64(db.opts.OpenMessages)
 	if !isCrowded && !(isLate && db.isShortOfRoom.Load()) {
 		return nil
 	}
@@ -151,13 +151,10 @@ func (s *Store) Settle() (more bool, err error) {
 			return true, nil
 		}
 	}
-	s.area.evictAll(s.db.flushes.ended(), &s.mu)
+	s.area.evictAll(&s.mu)
 	s.mu.Lock()
 	s.countAreaLocked()
 	s.mu.Unlock()
-	if s.db.opts.Memory && s.areaUse.spare.Load() > 0 {
-		return false, s.db.ensureFlush() // no checkpoint may come that frees them
-	}
 	return false, nil
 }
 

@@ -28,12 +28,11 @@ func (d *driver) settle() {
 	}
 }
 
-// forget leaves only the open subjects of the last chunk in memory.
+// forget leaves only the open subjects of the last chunk in memory, and the others in tables.
 func (d *driver) forget() {
 	d.t.Helper()
 	d.settle()
 	d.must(d.s.db.Flush())
-	d.settle()
 }
 
 // checkArea checks that the area and Pebble agree. The apply side's lookup, which skips the
@@ -192,7 +191,7 @@ func TestSettleLeavesUncommittedChanges(t *testing.T) {
 	}
 }
 
-// A store that is opened again after an error has lost the entries that waited for their flush.
+// A store that is opened again after an error has no use of its recent totals.
 func TestReopenedStoreFindsUnflushedTotals(t *testing.T) {
 	db := lateDB(t, vfs.NewMem(), 8*chunkSize)
 	e := newEventStore(t, db, 1, 1, math.MaxUint64)
@@ -205,12 +204,12 @@ func TestReopenedStoreFindsUnflushedTotals(t *testing.T) {
 	}
 }
 
-// An entry is dropped only when the index's tables say the same, whenever the index is flushed.
-func TestEntriesWaitForTheirFlush(t *testing.T) {
+// The apply side finds the total of a subject whose entry was dropped, whenever the index is
+// flushed.
+func TestLookupAfterEviction(t *testing.T) {
 	t.Parallel()
 	for seed := range basetest.Rounds(2) {
 		db, s := openStore(t, vfs.NewMem())
-		db.waitingMost = []int{math.MaxInt, 10}[seed%2]
 		d := &driver{t: t, rng: rand.New(rand.NewPCG(uint64(seed), 5)), s: s, m: newModel(), subjects: 60}
 		hasEvicted := false
 		for range 200 {
@@ -391,7 +390,7 @@ func testShortDisk(t *testing.T) {
 	}
 }
 
-// A hundred stores get bursts in turn. They share one window, and do not keep flushed entries.
+// A hundred stores get bursts in turn. They share one window, and do not keep sealed entries.
 func TestBurstsOfManyStoresShareTheMemory(t *testing.T) {
 	basetest.Long(t)
 	t.Parallel()
@@ -413,7 +412,7 @@ func TestBurstsOfManyStoresShareTheMemory(t *testing.T) {
 		for _, id := range db.Crowded() {
 			stores[id].settle()
 		}
-		most := window + 3*db.waitingMost + burst + len(stores)*(db.keptEntries+lastChunk)
+		most := 2*window + burst + len(stores)*(db.keptEntries+lastChunk)
 		if open := db.areas.late.Load(); entries() > most || open > window+burst {
 			t.Fatalf("%d stores have %d entries, and %d late messages", len(stores), entries(), open)
 		}

@@ -82,6 +82,7 @@ func (s *Store) writeTotal(b batch, e *entry) {
 		return
 	}
 	e.dirty = false
+	e.wasWritten = true
 	s.written = append(s.written, e)
 	s.key = appendSubjectKey(s.key[:0], s.number, kindTotal, e.subject)
 	switch {

@@ -79,7 +79,7 @@ func (s *Store) unindex(b batch) error {
 		// If an open message has replaced the subject's only sealed one, one write covers both
 		// changes. But a subject that is replaced again and again is cheaper while it stays open.
 		isReplaced := x.lastSealed() == 0 && len(x.listed) == 1
-		staysOpen := isLate && x.flush != 0
+		staysOpen := isLate && x.wasWritten
 		if isReplaced && !staysOpen {
 			s.sealEntry(b, x.entry, 1)
 		}
