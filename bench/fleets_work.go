@@ -23,7 +23,7 @@ type tenant struct {
 // newKey returns a key with its public part and its seed.
 func newKey(kind nkeys.PrefixByte) (key nkeys.KeyPair, public string, seed []byte) {
 	// These fail only for an unknown kind, or for a key without a seed.
-	key, _ = nkeys.CreatePair(kind)
+	key, _ = nkeys.CreatePair(kind, nkeys.AlgEd25519)
 	public, _ = key.PublicKey()
 	seed, _ = key.Seed()
 	return key, public, seed

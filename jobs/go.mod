@@ -1,8 +1,8 @@
 module weir/jobs
 
-go 1.26.0
+go 1.27.0
 
-require github.com/nats-io/nats.go v1.55.0
+require github.com/nats-io/nats.go v1.56.0
 
 require (
 	github.com/klauspost/compress v1.20.0 // indirect

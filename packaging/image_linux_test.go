@@ -181,7 +181,7 @@ func TestImageWarnsWithoutAVolume(t *testing.T) {
 	}
 }
 
-// British Columbia has kept its summer time since 2026, which Go 1.26 does not know.
+// British Columbia has kept its summer time since 2026, which older data of time zones lacks.
 func TestImageHasCurrentTimeZones(t *testing.T) {
 	c := builtImage(t).run(t, service{command: "-js"})
 	c.want("$JS.API.STREAM.CREATE.S", `{"name":"S","subjects":["later","job"],"allow_msg_schedules":true}`, `"created"`)

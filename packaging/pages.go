@@ -58,7 +58,7 @@ func (r *release) manual() (list []file, _ error) {
 // installedPage leaves out how to build and test Weir, as readers of installed pages have the
 // program.
 var installedPage = strings.NewReplacer(
-	"You need Go 1.26 and a clone. Start", "Start",
+	"You need Go 1.27 and a clone. Start", "Start",
 	" On two cores, the\nfirst build takes about two minutes:", "",
 	"go run ./cmd/weir dev\n", "weir dev\n",
 	"On two cores, the tests take about six minutes with their first build, and two after that.\n"+

@@ -23,7 +23,7 @@ jobs:
           cache-dependency-path: "**/go.sum"
       - uses: actions/setup-node@v6
         with:
-          node-version: 20
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none

@@ -44,7 +44,7 @@ jobs:
           cache-dependency-path: "**/go.sum"
       - uses: actions/setup-node@v6
         with:
-          node-version: 20
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
@@ -67,7 +67,7 @@ jobs:
       - uses: actions/checkout@v6
       - uses: actions/setup-go@v6
         with:
-          go-version: 1.26.x # the newest patch, as in release.yml
+          go-version: 1.27.x # the newest patch, as in release.yml
           check-latest: true
       - run: .ci/vulncheck
 

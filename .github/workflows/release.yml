@@ -23,12 +23,12 @@ jobs:
           fetch-depth: 0
       - uses: actions/setup-go@v6
         with:
-          go-version: 1.26.x
+          go-version: 1.27.x
           check-latest: true
           cache: false
       - uses: actions/setup-node@v6
         with:
-          node-version: 20
+          node-version: 26
       - run: .ci/vulncheck
       - run: packaging/release "$GITHUB_REF_NAME"
       - name: Draft the release, with the version's section of the changelog

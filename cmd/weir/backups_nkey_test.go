@@ -14,7 +14,7 @@ import (
 // The error about a seed that cannot be read names its file, and never has the seed.
 func TestBadSeedFileIsNamed(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
-		user, err := nkeys.CreateUser()
+		user, err := nkeys.CreateUser(nkeys.AlgEd25519)
 		if err != nil {
 			t.Fatal(err)
 		}

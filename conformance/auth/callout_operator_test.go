@@ -33,11 +33,11 @@ type delegation struct {
 
 func newDelegation() *delegation {
 	d := &delegation{
-		operator: trial.Must(nkeys.CreateOperator()), accounts: map[string]nkeys.KeyPair{}, signing: map[string]nkeys.KeyPair{},
-		scoped: trial.Must(nkeys.CreateAccount()), service: trial.Must(nkeys.CreateUser()), curve: trial.Must(nkeys.CreateCurveKeys()), stranger: trial.Must(nkeys.CreateAccount()),
+		operator: trial.Must(nkeys.CreateOperator(nkeys.AlgEd25519)), accounts: map[string]nkeys.KeyPair{}, signing: map[string]nkeys.KeyPair{},
+		scoped: trial.Must(nkeys.CreateAccount(nkeys.AlgEd25519)), service: trial.Must(nkeys.CreateUser(nkeys.AlgEd25519)), curve: trial.Must(nkeys.CreateCurveKeys(nkeys.AlgX25519)), stranger: trial.Must(nkeys.CreateAccount(nkeys.AlgEd25519)),
 	}
 	for _, name := range []string{"AUTH", "APP", "OTHER", "SYS"} {
-		d.accounts[name], d.signing[name] = trial.Must(nkeys.CreateAccount()), trial.Must(nkeys.CreateAccount())
+		d.accounts[name], d.signing[name] = trial.Must(nkeys.CreateAccount(nkeys.AlgEd25519)), trial.Must(nkeys.CreateAccount(nkeys.AlgEd25519))
 	}
 	return d
 }
@@ -84,7 +84,7 @@ func (d *delegation) connectService(t *testing.T, url string) *nats.Conn {
 // login connects with a sentinel token, which all clients share and which allows nothing. It
 // returns the client's user info, or the error.
 func (d *delegation) login(url, user string) string {
-	sentinel := jwt.NewUserClaims(creds.PublicKey(trial.Must(nkeys.CreateUser())))
+	sentinel := jwt.NewUserClaims(creds.PublicKey(trial.Must(nkeys.CreateUser(nkeys.AlgEd25519))))
 	sentinel.Name, sentinel.BearerToken = "sentinel", true
 	sentinel.Pub.Deny.Add(">")
 	sentinel.Sub.Deny.Add(">")

@@ -24,7 +24,7 @@ import (
 type calloutKeys struct{ issuer, stranger, curve nkeys.KeyPair }
 
 func newCalloutKeys() *calloutKeys {
-	return &calloutKeys{issuer: trial.Must(nkeys.CreateAccount()), stranger: trial.Must(nkeys.CreateAccount()), curve: trial.Must(nkeys.CreateCurveKeys())}
+	return &calloutKeys{issuer: trial.Must(nkeys.CreateAccount(nkeys.AlgEd25519)), stranger: trial.Must(nkeys.CreateAccount(nkeys.AlgEd25519)), curve: trial.Must(nkeys.CreateCurveKeys(nkeys.AlgX25519))}
 }
 
 // config is the same for every server: one account each for the service, its users and the system.
@@ -72,11 +72,11 @@ func (k *calloutKeys) calloutCases() map[string]func(*calloutAnswer) {
 		"refused":        func(a *calloutAnswer) { a.response.Error, a.user = "no thanks", nil },
 		"both":           func(a *calloutAnswer) { a.response.Error = "no thanks" },
 		"neither":        func(a *calloutAnswer) { a.user = nil },
-		"other user":     func(a *calloutAnswer) { a.response.Subject = creds.PublicKey(trial.Must(nkeys.CreateUser())) },
-		"other server":   func(a *calloutAnswer) { a.response.Audience = creds.PublicKey(trial.Must(nkeys.CreateServer())) },
+		"other user":     func(a *calloutAnswer) { a.response.Subject = creds.PublicKey(trial.Must(nkeys.CreateUser(nkeys.AlgEd25519))) },
+		"other server":   func(a *calloutAnswer) { a.response.Audience = creds.PublicKey(trial.Must(nkeys.CreateServer(nkeys.AlgEd25519))) },
 		"stranger":       func(a *calloutAnswer) { a.signs = k.stranger },
 		"user's signer":  func(a *calloutAnswer) { a.signsFor = k.stranger },
-		"user's subject": func(a *calloutAnswer) { a.user.Subject = creds.PublicKey(trial.Must(nkeys.CreateUser())) },
+		"user's subject": func(a *calloutAnswer) { a.user.Subject = creds.PublicKey(trial.Must(nkeys.CreateUser(nkeys.AlgEd25519))) },
 		"expired":        func(a *calloutAnswer) { a.user.Expires = time.Now().Add(-time.Hour).Unix() },
 		"not yet":        func(a *calloutAnswer) { a.user.NotBefore = time.Now().Add(time.Hour).Unix() },
 		"hours": func(a *calloutAnswer) {

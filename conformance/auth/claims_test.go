@@ -73,7 +73,7 @@ var claimsCases = map[string]claimsCase{
 	"subject denied":   {change: func(c *jwt.AccountClaims, _ string) { c.DefaultPermissions.Sub.Deny.Add("a") }},
 	"account expires":  {change: func(c *jwt.AccountClaims, _ string) { c.Expires = time.Now().Unix() + 1 }, ends: true},
 	"logins are left": {change: func(c *jwt.AccountClaims, _ string) {
-		c.Authorization.AuthUsers.Add(creds.PublicKey(trial.Must(nkeys.CreateUser())))
+		c.Authorization.AuthUsers.Add(creds.PublicKey(trial.Must(nkeys.CreateUser(nkeys.AlgEd25519))))
 	}},
 	"mapping":             {change: func(c *jwt.AccountClaims, _ string) { c.Mappings = jwt.Mapping{"a": {{Subject: "b"}}} }},
 	"template has a role": {signer: scopedKey, user: func(c *jwt.UserClaims) { c.SetScoped(true) }, change: describeScopes, ends: true},
@@ -103,7 +103,7 @@ type claimsUser struct {
 }
 
 func newClaimsUser(name string, c claimsCase) *claimsUser {
-	account, pair := trial.Must(nkeys.CreateAccount()), trial.Must(nkeys.CreateUser())
+	account, pair := trial.Must(nkeys.CreateAccount(nkeys.AlgEd25519)), trial.Must(nkeys.CreateUser(nkeys.AlgEd25519))
 	u := &claimsUser{claimsCase: c, name: name, claims: jwt.NewAccountClaims(creds.PublicKey(account)), key: creds.PublicKey(pair)}
 	u.claims.Name = name
 	if c.account != nil {
@@ -113,7 +113,7 @@ func newClaimsUser(name string, c claimsCase) *claimsUser {
 	user := jwt.NewUserClaims(u.key)
 	user.Name = "joe"
 	if c.signer != "" {
-		signer, user.IssuerAccount = trial.Must(nkeys.CreateAccount()), u.claims.Subject
+		signer, user.IssuerAccount = trial.Must(nkeys.CreateAccount(nkeys.AlgEd25519)), u.claims.Subject
 	}
 	switch c.signer {
 	case signingKey:
@@ -186,7 +186,7 @@ func (u *claimsUser) trial(url string, push func(*jwt.AccountClaims) string) str
 
 func claimsTrial(ctx context.Context, t *testing.T, program string) map[string]string {
 	t.Helper()
-	operator, system, admin := trial.Must(nkeys.CreateOperator()), trial.Must(nkeys.CreateAccount()), trial.Must(nkeys.CreateUser())
+	operator, system, admin := trial.Must(nkeys.CreateOperator(nkeys.AlgEd25519)), trial.Must(nkeys.CreateAccount(nkeys.AlgEd25519)), trial.Must(nkeys.CreateUser(nkeys.AlgEd25519))
 	claims := jwt.NewOperatorClaims(creds.PublicKey(operator))
 	claims.SystemAccount = creds.PublicKey(system)
 	config := &strings.Builder{}

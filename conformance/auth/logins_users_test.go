@@ -63,12 +63,12 @@ func newPeople(t *testing.T) *people {
 	for _, name := range []string{"cert.test", "both.test", "nobody.test"} {
 		p.certificates[name] = issue(name)
 	}
-	account, err := nkeys.CreateAccount()
+	account, err := nkeys.CreateAccount(nkeys.AlgEd25519)
 	if err != nil {
 		t.Fatal(err)
 	}
 	user := func() (key nkeys.KeyPair, public string) {
-		key, err := nkeys.CreateUser()
+		key, err := nkeys.CreateUser(nkeys.AlgEd25519)
 		if err == nil {
 			public, err = key.PublicKey()
 		}

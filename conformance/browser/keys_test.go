@@ -60,9 +60,9 @@ type key struct {
 	public, seed string
 }
 
-func newKey(t *testing.T, create func() (nkeys.KeyPair, error)) key {
+func newKey(t *testing.T, create func(nkeys.Alg) (nkeys.KeyPair, error)) key {
 	t.Helper()
-	pair, err := create()
+	pair, err := create(nkeys.AlgEd25519)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -20,7 +20,7 @@ import (
 // the server, the service stays away for several logins of each client.
 func startCallout(ctx context.Context, t *testing.T, bin string) site {
 	t.Helper()
-	issuer := trial.Must(nkeys.CreateAccount())
+	issuer := trial.Must(nkeys.CreateAccount(nkeys.AlgEd25519))
 	c := procs.Run(ctx, t, procs.Spec{Bin: bin, Nodes: 1, Extra: fmt.Sprintf(`
 accounts { AUTH { users: [ { user: auth, password: p } ] }, APP {} }
 authorization { auth_callout { issuer: %s, account: AUTH, auth_users: [ auth ] } }

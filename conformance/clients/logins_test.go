@@ -130,9 +130,9 @@ func (k *keys) write(t *testing.T, name string, text []byte) {
 	}
 }
 
-func newPair(t *testing.T, create func() (nkeys.KeyPair, error)) nkeys.KeyPair {
+func newPair(t *testing.T, create func(nkeys.Alg) (nkeys.KeyPair, error)) nkeys.KeyPair {
 	t.Helper()
-	pair, err := create()
+	pair, err := create(nkeys.AlgEd25519)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -128,7 +128,7 @@ func setOptionVariables(t *testing.T) {
 	t.Setenv("CERT", filepath.Join(dir, "localhost.pem"))
 	t.Setenv("KEY", filepath.Join(dir, "localhost.key"))
 
-	operator, account, user := trial.Must(nkeys.CreateOperator()), trial.Must(nkeys.CreateAccount()), trial.Must(nkeys.CreateUser())
+	operator, account, user := trial.Must(nkeys.CreateOperator(nkeys.AlgEd25519)), trial.Must(nkeys.CreateAccount(nkeys.AlgEd25519)), trial.Must(nkeys.CreateUser(nkeys.AlgEd25519))
 	claims := jwt.NewOperatorClaims(creds.PublicKey(operator))
 	claims.SystemAccount = creds.PublicKey(account)
 	t.Setenv("OPERATOR", trial.Must(claims.Encode(operator)))
@@ -139,7 +139,7 @@ func setOptionVariables(t *testing.T) {
 	t.Setenv("ACCOUNT", creds.PublicKey(account))
 	t.Setenv("USER_KEY", creds.PublicKey(user))
 	t.Setenv("SEED", string(trial.Must(user.Seed())))
-	t.Setenv("CURVE", creds.PublicKey(trial.Must(nkeys.CreateCurveKeys())))
+	t.Setenv("CURVE", creds.PublicKey(trial.Must(nkeys.CreateCurveKeys(nkeys.AlgX25519))))
 }
 
 // flagsOfNatsServer has a command line for each flag. The first flag of a line may have several

@@ -266,7 +266,7 @@ func (p *leafPair) leavesNoInterest(hub, leaf *nats.Conn) {
 
 // TestLeafNodeOptions links pairs with the options that both sides have to understand alike.
 func TestLeafNodeOptions(t *testing.T) {
-	user, err := nkeys.CreateUser()
+	user, err := nkeys.CreateUser(nkeys.AlgEd25519)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -116,7 +116,7 @@ func readerHas(t *testing.T) []string {
 		t.Fatal(err)
 	}
 	builds, modules, _ := strings.Cut(strings.TrimSpace(string(caches)), "\n")
-	issuer, err := nkeys.CreateAccount()
+	issuer, err := nkeys.CreateAccount(nkeys.AlgEd25519)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -212,7 +212,7 @@ func blockReaders() map[any]reader {
 func publicKey(valid func(string) bool, what syntax.Description) func(*decoder, *field) (string, bool) {
 	return func(d *decoder, f *field) (string, bool) {
 		key, ok := readString(d, f)
-		if ok && !valid(key) && isPostQuantum(key) {
+		if ok && isPostQuantum(key) {
 			d.fault(f, postQuantum)
 			return "", false
 		}

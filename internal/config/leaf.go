@@ -139,6 +139,10 @@ func leafAuthSchema() schema[LeafAuthorization] {
 	return schemaOf(blockLeafAuth, map[string]handler[LeafAuthorization]{
 		"nkey": func(d *decoder, f *field, a *LeafAuthorization) {
 			if key, ok := readString(d, f); ok {
+				if isPostQuantum(key) {
+					d.fault(f, postQuantum)
+					return
+				}
 				if !nkeys.IsValidPublicUserKey(key) {
 					d.faults.Addf(f.Value.Pos, "Not a valid public nkey for leafnode authorization")
 					return

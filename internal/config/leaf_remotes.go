@@ -76,9 +76,9 @@ func decodeLeafSeed(d *decoder, f *field, r *LeafRemote) {
 	if !ok {
 		return
 	}
-	if kp, err := nkeys.FromSeed([]byte(seed)); err != nil && isPostQuantum(seed) {
+	if isPostQuantum(seed) {
 		d.fault(f, postQuantum)
-	} else if err != nil {
+	} else if kp, err := nkeys.FromSeed([]byte(seed)); err != nil {
 		d.faults.Addf(f.Value.Pos, "Remote leafnode nkey is not a valid seed")
 	} else {
 		kp.Wipe()

@@ -44,8 +44,8 @@ func decodeOperators(d *decoder, f *field, c *Config) {
 	c.Operator.Trusted = nil
 	for _, text := range list {
 		o, err := readOperator(text)
-		if IsPostQuantumError(err) {
-			d.fault(f, "is signed with a key that "+postQuantum)
+		if errors.Is(err, ErrPostQuantum) {
+			d.fault(f, "has a key that "+postQuantum)
 			continue
 		}
 		if err != nil {
@@ -91,7 +91,7 @@ func readOperator(text string) (o TrustedOperator, err error) {
 		}
 		o.Token = strings.TrimSpace(o.Token)
 	}
-	o.Claims, err = jwt.DecodeOperatorClaims(o.Token)
+	o.Claims, err = DecodeToken(o.Token, jwt.DecodeOperatorClaims)
 	if err != nil {
 		return o, err
 	}
@@ -149,7 +149,7 @@ func readAccountKeys(d *decoder, f *field) ([]string, bool) {
 func readKeys(d *decoder, f *field, valid func(string) bool, fault string) ([]string, bool) {
 	keys, ok := readStrings(d, f)
 	for _, key := range keys {
-		if !valid(key) && isPostQuantum(key) {
+		if isPostQuantum(key) {
 			d.fault(f, postQuantum)
 			ok = false
 		} else if !valid(key) {
@@ -219,7 +219,7 @@ func (o *Operator) checkSentinel() error {
 	if !o.Enabled() {
 		return fmt.Errorf("default sentinel requires operators and accounts")
 	}
-	user, err := jwt.DecodeUserClaims(o.DefaultSentinel)
+	user, err := DecodeToken(o.DefaultSentinel, jwt.DecodeUserClaims)
 	if err != nil {
 		return fmt.Errorf("default sentinel JWT not valid")
 	}

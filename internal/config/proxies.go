@@ -22,6 +22,10 @@ func decodeProxies(d *decoder, f *field, c *Config) {
 		readBlocks(d, f, func(v *value) {
 			var proxy struct{ Key string }
 			schemaOf[struct{ Key string }]("proxies.trusted[]", nil).decode(d, v.Fields, &proxy)
+			if isPostQuantum(proxy.Key) {
+				d.fault(f, "has a key that "+postQuantum)
+				return
+			}
 			if !nkeys.IsValidPublicKey(proxy.Key) {
 				d.faults.Addf(v.Pos, "invalid proxy key %q; it must be a public nkey", proxy.Key)
 				return

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"errors"
 	"net/url"
 	"strings"
 	"time"
@@ -175,10 +176,10 @@ func readPreload(d *decoder, f *field) (map[string]string, bool) {
 		if !ok {
 			continue
 		}
-		claims, err := jwt.DecodeAccountClaims(token)
+		claims, err := DecodeToken(token, jwt.DecodeAccountClaims)
 		switch {
-		case IsPostQuantumError(err):
-			d.fault(account, "is signed with a key that "+postQuantum)
+		case errors.Is(err, ErrPostQuantum):
+			d.fault(account, "has a key that "+postQuantum)
 		case err != nil:
 			d.faults.Addf(account.Value.Pos, "invalid account JWT")
 		case claims.Subject != account.Key:

@@ -128,7 +128,7 @@ func TestMalformedTokensAreRefused(t *testing.T) {
 		system, a := o.SystemAccount(), o.Account("A")
 		s := servertest.StartReloaded(t, o.Config(system, a))
 		short := func(kind nkeys.PrefixByte) string {
-			key, err := nkeys.Encode(kind, []byte("short"))
+			key, err := nkeys.Encode(kind, nkeys.AlgEd25519, []byte("short"))
 			if err != nil {
 				t.Fatal(err)
 			}

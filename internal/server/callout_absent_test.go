@@ -19,7 +19,7 @@ import (
 
 // calloutConfig returns a configuration with auth callout, and the key that signs the answers.
 func calloutConfig(t *testing.T) (string, nkeys.KeyPair) {
-	issuer, err := nkeys.CreateAccount()
+	issuer, err := nkeys.CreateAccount(nkeys.AlgEd25519)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -53,8 +53,7 @@ func TestLongUserTokensLogIn(t *testing.T) {
 	})
 }
 
-// A token with a post-quantum signature is refused, because no library for Go 1.26 supports the
-// algorithm. The log gives that reason.
+// A token with a post-quantum signature is refused, and the log gives that reason.
 func TestPostQuantumUserToken(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		o := operatortest.NewOperator(t)

@@ -208,7 +208,7 @@ func TestOldTabDoesNotActAsTheNextUser(t *testing.T) {
 // and the browser returns only the signature.
 func TestKeysStayInTheBrowser(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
-		pair, err := nkeys.CreateUser()
+		pair, err := nkeys.CreateUser(nkeys.AlgEd25519)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -361,7 +361,7 @@ func (s *Server) unready() error {
 		return s.startErr
 	}
 	if c := s.takeovers.conflict.Load(); c != nil {
-		return takeover.Stalled{Cause: fmt.Errorf("JetStream waits: %w", c)}
+		return takeover.Stalled{Cause: fmt.Errorf("JetStream waits: %w", c.Conflict)}
 	}
 	js := s.js.Load()
 	if js.node == nil {

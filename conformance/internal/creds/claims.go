@@ -24,7 +24,7 @@ type Signer struct {
 // NewSigner creates a key.
 func NewSigner(t *testing.T, kind nkeys.PrefixByte) Signer {
 	t.Helper()
-	pair, err := nkeys.CreatePair(kind)
+	pair, err := nkeys.CreatePair(kind, nkeys.AlgEd25519)
 	if err != nil {
 		t.Fatal(err)
 	}

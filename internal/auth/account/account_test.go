@@ -89,7 +89,7 @@ func TestUsers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	kp, _ := nkeys.CreateUser()
+	kp, _ := nkeys.CreateUser(nkeys.AlgEd25519)
 	pub, _ := kp.PublicKey()
 	cfg := &config.Config{
 		SystemAccount: "SYS",

@@ -17,7 +17,7 @@ import (
 // When a reload sets proxy_required for a user, the user's clients that connected through a proxy
 // stay connected, and its other clients are disconnected.
 func TestRecheckJudgesClientsByTheirProxy(t *testing.T) {
-	pair, err := nkeys.CreateAccount()
+	pair, err := nkeys.CreateAccount(nkeys.AlgEd25519)
 	if err != nil {
 		t.Fatal(err)
 	}

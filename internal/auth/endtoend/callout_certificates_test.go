@@ -20,7 +20,7 @@ import (
 // certificate.
 func TestCalloutServiceSeesOptionalCertificates(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
-		issuer, err := nkeys.CreateAccount()
+		issuer, err := nkeys.CreateAccount(nkeys.AlgEd25519)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -51,12 +51,12 @@ func (a *Authority) Authenticate(ctx context.Context, c *account.Credentials) (*
 func (a *Authority) authenticate(ctx context.Context, c *account.Credentials) (*account.User, error) {
 	in := &Login{Credentials: c, Token: c.JWT}
 	var err error
-	in.Claims, err = jwt.DecodeUserClaims(c.JWT)
-	if config.IsPostQuantumError(err) {
-		return nil, refusal("The user JWT is signed with a post-quantum key, which this version does not support")
+	in.Claims, err = config.DecodeToken(c.JWT, jwt.DecodeUserClaims)
+	if errors.Is(err, config.ErrPostQuantum) {
+		return nil, refusal("The user JWT has a post-quantum key, which this version does not support")
 	} else if err != nil {
 		in.Token = a.operator.Load().DefaultSentinel
-		in.Claims, err = jwt.DecodeUserClaims(in.Token)
+		in.Claims, err = config.DecodeToken(in.Token, jwt.DecodeUserClaims)
 		if err != nil {
 			return nil, refusal("Authentication requires a user JWT")
 		}

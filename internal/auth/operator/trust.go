@@ -64,7 +64,7 @@ func (a *Authority) Verify(key, token string) error {
 }
 
 func (a *Authority) check(key, token string) (*jwt.AccountClaims, error) {
-	claims, err := jwt.DecodeAccountClaims(token)
+	claims, err := config.DecodeToken(token, jwt.DecodeAccountClaims)
 	if err != nil {
 		return nil, err
 	}
@@ -181,7 +181,7 @@ func (a *Authority) activated(importer string, im *jwt.Import, now time.Time) (u
 	if im.Token == "" || exporter == nil {
 		return until, false
 	}
-	token, err := jwt.DecodeActivationClaims(im.Token)
+	token, err := config.DecodeToken(im.Token, jwt.DecodeActivationClaims)
 	if err != nil || token.Subject != importer || token.ImportType != im.Type || inTime(&token.ClaimsData, now) != nil {
 		return until, false
 	}

@@ -16,7 +16,7 @@ import (
 
 func newKey(t testing.TB, prefix nkeys.PrefixByte) (nkeys.KeyPair, string) {
 	t.Helper()
-	pair, err := nkeys.CreatePair(prefix)
+	pair, err := nkeys.CreatePair(prefix, nkeys.AlgEd25519)
 	if err != nil {
 		t.Fatal(err)
 	}

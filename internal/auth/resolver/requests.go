@@ -126,7 +126,7 @@ func (r *Resolver) Pack(body []byte, send func(text string)) {
 
 // Delete deletes the accounts that an operator's request names.
 func (r *Resolver) Delete(token string) (message string, err error) {
-	request, err := jwt.DecodeGeneric(token)
+	request, err := config.DecodeToken(token, jwt.DecodeGeneric)
 	subject := ""
 	if err == nil {
 		subject = request.Subject

@@ -161,7 +161,7 @@ type claims struct {
 }
 
 func decode(token string) (*claims, error) {
-	c, err := jwt.DecodeAccountClaims(token)
+	c, err := config.DecodeToken(token, jwt.DecodeAccountClaims)
 	if err != nil {
 		return nil, err
 	}

@@ -20,7 +20,7 @@ func TestGoTestSeesAllParts(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	write("go.mod", "module splittest\ngo 1.26\n")
+	write("go.mod", "module splittest\ngo 1.27\n")
 	for _, name := range []string{"splittest.go", "testdata/parts_test.go"} {
 		text, err := os.ReadFile(name)
 		if err != nil {

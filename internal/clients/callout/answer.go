@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nkeys"
 
 	"weir/internal/auth/operator"
+	"weir/internal/config"
 )
 
 // asked holds the facts of a request that its answer must match.
@@ -39,7 +40,7 @@ func (k *Keys) open(answer []byte, q *asked) (string, error) {
 // readResponse checks an answer as far as that is possible without knowing who may sign it. An
 // answer that refuses the client is an error with the service's reason.
 func readResponse(token string, q *asked, now time.Time) (*jwt.AuthorizationResponseClaims, error) {
-	claims, err := jwt.DecodeAuthorizationResponseClaims(token)
+	claims, err := config.DecodeToken(token, jwt.DecodeAuthorizationResponseClaims)
 	if err != nil {
 		return nil, sentence(err)
 	}
@@ -60,7 +61,7 @@ func readResponse(token string, q *asked, now time.Time) (*jwt.AuthorizationResp
 // readUser checks the user of an answer as far as that is possible without knowing the
 // accounts.
 func readUser(token string, q *asked, now time.Time) (*jwt.UserClaims, error) {
-	claims, err := jwt.DecodeUserClaims(token)
+	claims, err := config.DecodeToken(token, jwt.DecodeUserClaims)
 	if err != nil {
 		return nil, sentence(err)
 	}

@@ -47,7 +47,7 @@ func (w *world) reason() string {
 }
 
 func newWorld(t *testing.T) *world {
-	w := &world{issuer: must(nkeys.CreateAccount()), stranger: must(nkeys.CreateAccount()), xkey: must(nkeys.CreateCurveKeys())}
+	w := &world{issuer: must(nkeys.CreateAccount(nkeys.AlgEd25519)), stranger: must(nkeys.CreateAccount(nkeys.AlgEd25519)), xkey: must(nkeys.CreateCurveKeys(nkeys.AlgX25519))}
 	cfg, err := config.Parse(`
 		accounts { AUTH { users: [ { user: auth, password: p } ] }, APP { users: [ { user: app, password: p } ] }, OTHER { users: [ { user: other, password: p } ] } }
 		authorization { auth_callout { issuer: `+publicKey(w.issuer)+`, account: AUTH, auth_users: [ auth ], xkey: `+publicKey(w.xkey)+` } }`, "")
@@ -69,7 +69,7 @@ func newWorld(t *testing.T) *world {
 		},
 	})
 	w.configured = NewConfigured(requester, accounts, func() *config.Config { return cfg })
-	w.asked = &asked{service: "AUTH", userKey: publicKey(must(nkeys.CreateUser())), server: keys.ID, xkey: publicKey(w.xkey)}
+	w.asked = &asked{service: "AUTH", userKey: publicKey(must(nkeys.CreateUser(nkeys.AlgEd25519))), server: keys.ID, xkey: publicKey(w.xkey)}
 	w.client = &account.Credentials{User: "joe", ConnectionType: "STANDARD", Client: account.ClientFacts{Host: "192.0.2.7"}}
 	return w
 }
@@ -97,7 +97,7 @@ func (a *answer) encode() []byte {
 
 func TestAnswersThatLetNobodyIn(t *testing.T) {
 	w := newWorld(t)
-	now, otherUser := time.Now(), publicKey(must(nkeys.CreateUser()))
+	now, otherUser := time.Now(), publicKey(must(nkeys.CreateUser(nkeys.AlgEd25519)))
 	clock := func(d time.Duration) string { return now.UTC().Add(d).Format(time.TimeOnly) }
 	for want, change := range map[string]func(*answer){
 		`Auth callout service returned an error: not you`:                            func(a *answer) { a.user, a.response.Error = nil, "not you" },
@@ -105,10 +105,10 @@ func TestAnswersThatLetNobodyIn(t *testing.T) {
 		`Authorization response had validation errors: Only Error or Jwt can be set`: func(a *answer) { a.response.Error = "x" },
 		`Authorization response had validation errors: claim is expired`:             func(a *answer) { a.response.Expires = now.Unix() - 9 },
 		`Auth callout violation: auth callout response is not for expected user`: func(a *answer) {
-			a.response.Subject = publicKey(must(nkeys.CreateUser()))
+			a.response.Subject = publicKey(must(nkeys.CreateUser(nkeys.AlgEd25519)))
 		},
 		`Auth callout violation: auth callout response is not for server`: func(a *answer) {
-			a.response.Audience = publicKey(must(nkeys.CreateServer()))
+			a.response.Audience = publicKey(must(nkeys.CreateServer(nkeys.AlgEd25519)))
 		},
 		`Auth callout signing key is unknown`: func(a *answer) { a.signs = w.stranger },
 		`Expected authorized user of "` + w.asked.userKey + `" but got "` + otherUser + `" on account "AUTH"`: func(a *answer) {
@@ -156,7 +156,7 @@ func TestAnswersThatAreNoToken(t *testing.T) {
 		{[]byte(stripped), "Claim failed V2 signature verification"},
 		{[]byte(good), ""},
 		{sealed(w.xkey), ""},
-		{sealed(must(nkeys.CreateCurveKeys())), `Error decrypting auth callout response on account "AUTH": nkeys: could not decrypt input`},
+		{sealed(must(nkeys.CreateCurveKeys(nkeys.AlgX25519))), `Error decrypting auth callout response on account "AUTH": nkeys: could not decrypt input`},
 	} {
 		_, err := w.configured.requester.read(w.asked, c.answer, w.client, w.configured.judge)
 		if got := errorText(err); got != c.want {

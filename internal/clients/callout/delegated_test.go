@@ -13,7 +13,7 @@ import (
 // TestAnotherAccountSigns checks that an answer is refused if the user's account has signed it
 // instead of the service's account, even though the service may place users in that account.
 func TestAnotherAccountSigns(t *testing.T) {
-	own, other := publicKey(must(nkeys.CreateAccount())), publicKey(must(nkeys.CreateAccount()))
+	own, other := publicKey(must(nkeys.CreateAccount(nkeys.AlgEd25519))), publicKey(must(nkeys.CreateAccount(nkeys.AlgEd25519)))
 	service := jwt.NewAccountClaims(own)
 	service.Authorization.AllowedAccounts.Add(jwt.AnyAccount)
 	r := &reply{response: jwt.NewAuthorizationResponseClaims(own), user: jwt.NewUserClaims(own)}

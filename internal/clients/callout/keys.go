@@ -17,11 +17,11 @@ type Keys struct {
 
 // NewKeys makes the keys of a server that starts.
 func NewKeys() (*Keys, error) {
-	signing, err := nkeys.CreateServer()
+	signing, err := nkeys.CreateServer(nkeys.AlgEd25519)
 	if err != nil {
 		return nil, fmt.Errorf("make the server's nkey: %w", err)
 	}
-	curve, err := nkeys.CreateCurveKeys()
+	curve, err := nkeys.CreateCurveKeys(nkeys.AlgX25519)
 	if err != nil {
 		return nil, fmt.Errorf("make the server's xkey: %w", err)
 	}

@@ -105,7 +105,7 @@ var (
 )
 
 func newUserKey() (string, error) {
-	pair, err := nkeys.CreateUser()
+	pair, err := nkeys.CreateUser(nkeys.AlgEd25519)
 	if err != nil {
 		return "", fmt.Errorf("make a user nkey: %w", err)
 	}

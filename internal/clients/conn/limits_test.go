@@ -121,7 +121,7 @@ func TestNoAuthUser(t *testing.T) {
 
 func TestNKey(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
-		kp := must[nkeys.KeyPair](t)(nkeys.CreateUser())
+		kp := must[nkeys.KeyPair](t)(nkeys.CreateUser(nkeys.AlgEd25519))
 		pub := must[string](t)(kp.PublicKey())
 		h := startServer(t, &config.Config{Accounts: []config.Account{{
 			Name: "A", Users: []config.User{{NKey: pub}},

@@ -139,7 +139,7 @@ func TestProxyHeaderComesBeforeTLS(t *testing.T) {
 
 func TestTrustedProxies(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
-		trusted, stranger := must[nkeys.KeyPair](t)(nkeys.CreateAccount()), must[nkeys.KeyPair](t)(nkeys.CreateAccount())
+		trusted, stranger := must[nkeys.KeyPair](t)(nkeys.CreateAccount(nkeys.AlgEd25519)), must[nkeys.KeyPair](t)(nkeys.CreateAccount(nkeys.AlgEd25519))
 		key := must[string](t)(trusted.PublicKey())
 		const users = `authorization { users: [ {user: edge, password: p, proxy_required: true}, {user: any, password: p} ] }`
 		accounts, err := config.Parse(users+"\nproxies { trusted: [ {key: "+key+"} ] }", "")

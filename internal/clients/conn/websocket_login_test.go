@@ -63,7 +63,7 @@ func TestWebSocketClientWithoutConnect(t *testing.T) {
 func TestWebSocketClientsShowKeysAndCertificates(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		ca := tlstest.NewCA(t, "ca")
-		key := must[nkeys.KeyPair](t)(nkeys.CreateUser())
+		key := must[nkeys.KeyPair](t)(nkeys.CreateUser(nkeys.AlgEd25519))
 		public := must[string](t)(key.PublicKey())
 		b := serverBlock(t, ca)
 		b.Verify, b.VerifyAndMap = true, true

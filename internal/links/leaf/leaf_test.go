@@ -493,8 +493,8 @@ func TestLeavesHearTheWeightOfQueueGroups(t *testing.T) {
 // A file of credentials may come from Windows. Its key signs the nonce of the first INFO.
 func TestCredentialsWithAnyLineEnds(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
-		account, _ := nkeys.CreateAccount()
-		user, _ := nkeys.CreateUser()
+		account, _ := nkeys.CreateAccount(nkeys.AlgEd25519)
+		user, _ := nkeys.CreateUser(nkeys.AlgEd25519)
 		public, _ := user.PublicKey()
 		seed, _ := user.Seed()
 		token, err := jwt.NewUserClaims(public).Encode(account)

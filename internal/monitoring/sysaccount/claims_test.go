@@ -115,7 +115,7 @@ func (h *claimsTest) start(text string) {
 func (h *claimsTest) newKey(name string) {
 	prefix := map[string]nkeys.PrefixByte{"O": nkeys.PrefixByteOperator, "A": nkeys.PrefixByteAccount}[name[:1]]
 	seed := sha256.Sum256([]byte(name)) // the same keys in every run: they are sorted in answers
-	pair, err := nkeys.FromRawSeed(prefix, seed[:])
+	pair, err := nkeys.FromRawSeed(prefix, nkeys.AlgEd25519, seed[:])
 	h.must(err)
 	public, err := pair.PublicKey()
 	h.must(err)

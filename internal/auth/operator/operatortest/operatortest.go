@@ -22,9 +22,9 @@ type Key struct {
 }
 
 // NewKey makes a key with one of nkeys' functions, such as nkeys.CreateAccount.
-func NewKey(t testing.TB, create func() (nkeys.KeyPair, error)) Key {
+func NewKey(t testing.TB, create func(nkeys.Alg) (nkeys.KeyPair, error)) Key {
 	t.Helper()
-	pair, err := create()
+	pair, err := create(nkeys.AlgEd25519)
 	if err != nil {
 		t.Fatal(err)
 	}
