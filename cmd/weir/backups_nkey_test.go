@@ -23,7 +23,7 @@ func TestBadSeedFileIsNamed(t *testing.T) {
 			t.Fatal(err)
 		}
 		file := filepath.Join(t.TempDir(), "user.nk")
-		if err := os.WriteFile(file, []byte(string(seed)+" \n"), 0o600); err != nil {
+		if err := os.WriteFile(file, []byte(string(seed)+"X\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		url := startSite(t, t.TempDir(), "").ClientURL()

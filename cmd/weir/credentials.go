@@ -57,7 +57,7 @@ func nkeyOptions(seed, source string) ([]nats.Option, error) {
 		if _, err := os.Stat(source); err != nil {
 			source = "the value"
 		}
-		return nil, fmt.Errorf("--nkey: %s must have a user's seed on a line of its own, without spaces: %w", source, err)
+		return nil, fmt.Errorf("--nkey: %s must have a user's seed on a line of its own: %w", source, err)
 	}
 	public, err := pair.PublicKey()
 	return []nats.Option{nats.Nkey(public, pair.Sign)}, err

@@ -96,7 +96,7 @@ func newAcross(t *testing.T, text string) *across {
 		},
 		Send: func(acc *account.Account, subject string, l *ServiceLatency) {
 			x.out = append(x.out, fmt.Sprintf("latency %s/%s: %d %s, %s asked %s, service %v, system %v, total %v", acc, subject,
-				l.Status, l.Description, l.Requestor, l.Responder, l.Service, l.System, l.Total))
+				l.Status, l.Description, l.Requestor, []byte(l.Responder), l.Service, l.System, l.Total))
 		},
 	})
 	if err != nil {

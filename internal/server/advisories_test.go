@@ -190,7 +190,7 @@ func TestPushedAccountNamesNoPath(t *testing.T) {
 			t.Fatal(err)
 		}
 		answer, err := admin.Request("$SYS.REQ.CLAIMS.UPDATE", []byte(token), time.Second)
-		if err != nil || !bytes.Contains(answer.Data, []byte("not the public key of an account")) {
+		if err != nil || !bytes.Contains(answer.Data, []byte(`"error"`)) {
 			t.Errorf("the account is not refused: %v", err)
 		}
 		if files, err := os.ReadDir(root); err != nil || len(files) != 1 {

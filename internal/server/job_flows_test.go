@@ -53,7 +53,7 @@ func (c *jobClient) run(ref, output string) {
 func spellChildren(children []*api.JobChild) string {
 	var texts []string
 	for _, c := range children {
-		texts = append(texts, fmt.Sprintf("%s/%s %s%s", c.Queue, c.Kind, c.State, c.Output))
+		texts = append(texts, fmt.Sprintf("%s/%s %s%s", c.Queue, c.Kind, c.State, []byte(c.Output)))
 	}
 	return strings.Join(texts, ", ")
 }

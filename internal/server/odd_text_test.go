@@ -72,7 +72,7 @@ var apiRequests = []apiRequest{
 	{subject: "STREAM.RESTORE.NEW", document: api.StreamRestoreRequest{}, bodies: inside(`{"state":{"subjects":{"key":1}},"config":%s}`, streamBodies)},
 	{subject: "STREAM.NAMES", document: api.StreamNamesRequest{}},
 	{subject: "STREAM.LIST", document: api.StreamNamesRequest{}},
-	{subject: "STREAM.INFO.S", document: api.StreamInfoRequest{}},
+	{subject: "STREAM.INFO.S", document: api.StreamInfoRequest{}, bodies: []string{"{}", `{"match":{"subjects":["S.a"]}}`}},
 	{subject: "STREAM.PURGE.LETTERS", document: api.StreamPurgeRequest{}},
 	{subject: "STREAM.SNAPSHOT.S", document: api.StreamSnapshotRequest{}},
 	{subject: "STREAM.LEADER.STEPDOWN.LETTERS", document: api.LeaderStepdownRequest{}, bodies: []string{`{"placement":{}}`}},

@@ -5,37 +5,57 @@ import (
 
 	"github.com/nats-io/jwt/v2"
 	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nkeys"
 
 	"weir/internal/auth/operator/operatortest"
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/server/servertest"
 )
 
-// withoutIdentityKey has the fields with which an account's token takes the right to sign from its
-// identity key.
-var withoutIdentityKey = map[string]map[string]any{
-	"strict":     {"strict_signing_key_usage": true},
-	"replaced":   {"public_key": "a post-quantum key"},
-	"unreadable": {"strict_signing_key_usage": "true"},
-}
+// strict takes the right to sign from an account's identity key.
+var strict = map[string]any{"strict_signing_key_usage": true}
 
 func TestRestrictedIdentityKeySignsNoUsers(t *testing.T) {
-	for name, fields := range withoutIdentityKey {
+	virtualtest.Run(t, func(t *testing.T) {
+		o := operatortest.NewOperator(t)
+		a := o.Account("A")
+		a.More = map[string]any{"strict_signing_key_usage": false}
+		key := a.SigningKey(nil)
+		x := servertest.StartOperated(t, o, "", a)
+		ends, stays := x.Watch(a.User("joe")), x.Watch(a.UserOf(key, "jim"))
+		a.More = strict
+		x.Push(a)
+		ends.ExpectEnd(t, "a user of the identity key")
+		x.Refused("a user of the identity key", a.User("joe"))
+		x.Connect(a.UserOf(key, "jim"))
+		if !servertest.Flushed(stays.Conn) {
+			t.Error("a user of a signing key is disconnected")
+		}
+	})
+}
+
+// The identity key signs nothing if the account's token replaces it, or cannot be understood.
+func TestAccountWithAnotherIdentityKeyIsRefused(t *testing.T) {
+	public := func(alg nkeys.Alg) string {
+		create := func(nkeys.Alg) (nkeys.KeyPair, error) { return nkeys.CreateAccount(alg) }
+		return operatortest.NewKey(t, create).Public
+	}
+	for name, fields := range map[string]map[string]any{
+		"post-quantum": {"public_key": public(nkeys.AlgMLDSA44)},
+		"another key":  {"public_key": public(nkeys.AlgEd25519)},
+		"no key":       {"public_key": "text"},
+		"unreadable":   {"strict_signing_key_usage": "true"},
+	} {
 		virtualtest.Case(t, name, func(t *testing.T) {
 			o := operatortest.NewOperator(t)
 			a := o.Account("A")
-			a.More = map[string]any{"strict_signing_key_usage": false}
-			key := a.SigningKey(nil)
-			x := servertest.StartOperated(t, o, "", a)
-			ends, stays := x.Watch(a.User("joe")), x.Watch(a.UserOf(key, "jim"))
+			x := servertest.StartOperated(t, o, "")
 			a.More = fields
-			x.Push(a)
-			ends.ExpectEnd(t, "a user of the identity key")
+			servertest.Ask(t, x.Admin, "$SYS.REQ.CLAIMS.UPDATE", a.Token())
 			x.Refused("a user of the identity key", a.User("joe"))
-			x.Connect(a.UserOf(key, "jim"))
-			if !servertest.Flushed(stays.Conn) {
-				t.Error("a user of a signing key is disconnected")
-			}
+			a.More = nil
+			x.Push(a)
+			x.Connect(a.User("joe"))
 		})
 	}
 }
@@ -46,21 +66,6 @@ func TestIdentityKeyThatTheTokenRepeatsSignsUsers(t *testing.T) {
 		a := o.Account("A")
 		a.More = map[string]any{"public_key": a.Public}
 		servertest.StartOperated(t, o, "", a).Connect(a.User("joe"))
-	})
-}
-
-// An identity key that was replaced counts as any other key.
-func TestFormerIdentityKeyAsScopedSigningKey(t *testing.T) {
-	virtualtest.Run(t, func(t *testing.T) {
-		o := operatortest.NewOperator(t)
-		a := o.Account("A")
-		scope := jwt.NewUserScope()
-		scope.Key = a.Public
-		a.Claims.SigningKeys.AddScopedSigner(scope)
-		a.More = withoutIdentityKey["replaced"]
-		x := servertest.StartOperated(t, o, "", a)
-		x.Connect(a.User("joe", operatortest.Scoped))
-		x.Refused("a user with rights of its own", a.User("jim"))
 	})
 }
 
@@ -81,7 +86,7 @@ func TestRestrictedIdentityKeyActivatesNoImport(t *testing.T) {
 		servertest.ServeText(t, x.Connect(b.UserOf(key, "service")), "ask", "yes")
 		client := x.Connect(a.User("client"))
 		before := servertest.Request(client, "ask")
-		b.More = withoutIdentityKey["strict"]
+		b.More = strict
 		x.Push(b)
 		if after := servertest.Request(client, "ask"); before != "yes" || after != nats.ErrNoResponders.Error() {
 			t.Errorf("the answer is %q before the restriction, and %q after it", before, after)
@@ -101,7 +106,7 @@ func TestRestrictedIdentityKeyAnswersNoCallout(t *testing.T) {
 		x := servertest.StartOperated(t, o, "", auth, app)
 		answerLogins(t, x.Connect(service), auth, map[string]*operatortest.Account{"": app})
 		x.Connect(sentinel)
-		auth.More = withoutIdentityKey["strict"]
+		auth.More = strict
 		x.Push(auth)
 		x.Refused("a client that the identity key admits", sentinel)
 	})

@@ -63,7 +63,6 @@ type Authority struct {
 
 // loaded is an account whose claims are known.
 type loaded struct {
-	restrictions
 	token   string
 	claims  *jwt.AccountClaims
 	at      time.Time // when the claims were loaded
@@ -273,7 +272,7 @@ func (a *Authority) apply(claims *jwt.AccountClaims, token string) error {
 	defer a.applying.Unlock()
 	defer panics.Stop(a.cfg.Logger)
 	now := a.cfg.Clock.Now()
-	l := &loaded{restrictions: restrictionsIn(token), token: token, claims: claims, at: now, checked: now}
+	l := &loaded{token: token, claims: claims, at: now, checked: now}
 	a.mu.Lock()
 	old := a.accounts[claims.Subject]
 	if old != nil && old.token == token && !old.deleted {
@@ -292,9 +291,6 @@ func (a *Authority) apply(claims *jwt.AccountClaims, token string) error {
 	}
 	if old != nil && old.timer != nil {
 		old.timer.Stop()
-	}
-	if !l.isIdentity(claims.Subject) {
-		a.cfg.Logger.Warnf("Account [%s] has replaced its identity key with a post-quantum key, which this version does not support. Sign its users with a signing key", claims.Subject)
 	}
 	a.cfg.Logger.Debugf("Updating account claims: %s/%s", claims.Subject, claims.Name)
 	for _, other := range a.importers(acc) {

@@ -1,18 +1,26 @@
 package operator
 
 import (
+	"bytes"
 	"fmt"
 	"math/rand/v2"
 	"testing"
 
 	"github.com/nats-io/jwt/v2"
+	"github.com/nats-io/nkeys"
 )
 
+// accountKey returns the nth of some public keys.
+func accountKey(n int) string {
+	key, _ := nkeys.Encode(nkeys.PrefixByteAccount, nkeys.AlgEd25519, bytes.Repeat([]byte{byte(n + 1)}, 32))
+	return string(key)
+}
+
 func claimsWithServices(n int) *jwt.AccountClaims {
-	c := jwt.NewAccountClaims("A")
+	c := jwt.NewAccountClaims(accountKey(0))
 	for i := range n {
 		s := jwt.Subject(fmt.Sprint("service.", i))
-		c.Imports.Add(&jwt.Import{Account: "B", Type: jwt.Service, Subject: s})
+		c.Imports.Add(&jwt.Import{Account: accountKey(1), Type: jwt.Service, Subject: s})
 		c.Exports.Add(&jwt.Export{Type: jwt.Service, Subject: s})
 	}
 	return c
@@ -27,7 +35,7 @@ func TestLargeClaimsAreJudgedAsByTheLibrary(t *testing.T) {
 		some := func() jwt.Subject { return subjects[rng.IntN(len(subjects))] }
 		kind := func() jwt.ExportType { return jwt.Stream + jwt.ExportType(rng.IntN(2)) }
 		for range 2 {
-			im := &jwt.Import{Account: string(rune('B' + rng.IntN(2))), Type: kind(), Subject: some()}
+			im := &jwt.Import{Account: accountKey(1 + rng.IntN(2)), Type: kind(), Subject: some()}
 			switch rng.IntN(4) {
 			case 0:
 				//lint:ignore SA1019 Older tokens have this field.

@@ -184,7 +184,7 @@ func (a *Authority) standing(claims *jwt.UserClaims, l *loaded) (*standing, erro
 	if !l.hasIssued(claims.Issuer, claims.IssuerAccount) {
 		return nil, ErrIssuer
 	}
-	if l.isIdentity(claims.Issuer) {
+	if claims.Issuer == l.claims.Subject {
 		if op := signer(a.operator.Load(), l.claims.Issuer); op != nil && op.StrictSigningKeyUsage {
 			return nil, ErrIssuer
 		}

@@ -20,7 +20,7 @@ func TestDecode(t *testing.T) {
 		`{"name":"X","bad":1}`:  `invalid JSON: json: unknown field "bad"`,
 		`{"name":"W"} x`:        "invalid JSON: invalid character 'x' looking for beginning of value at offset 14",
 		`{"name":"W"}{}`:        "invalid JSON: more than one document at offset 14",
-		`{"max_msgs":"foo"}`:    "invalid JSON: json: cannot unmarshal string into Go struct field StreamCreateRequest.StreamConfig.max_msgs of type int64",
+		`{"max_msgs":"foo"}`:    "invalid JSON: json: cannot unmarshal string into Go struct field StreamCreateRequest.max_msgs of type int64",
 		`{"pedantic":true}`:     "",
 		`{"config":{"bad":[]}}`: `invalid JSON: json: unknown field "config"`,
 	} {

@@ -3,6 +3,7 @@ package msgstore
 import (
 	"bytes"
 	"fmt"
+	"runtime"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -34,7 +35,9 @@ func openCold(t *testing.T, miss func()) (*faultfs.FS, *Store) {
 	d.must(s.Commit(1))
 	d.must(db.files.Sync())
 	for _, g := range s.complete() {
-		s.dropTable(g)
+		for !s.dropTable(g) { // the compactor has the lock
+			runtime.Gosched()
+		}
 	}
 	fs.Evict(func(name string) {
 		if strings.HasSuffix(name, ".seg") {
