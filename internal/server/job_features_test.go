@@ -393,6 +393,9 @@ func TestChosenStatesAndTenants(t *testing.T) {
 		clear.From = page.Next
 		q.changes("ADMIN.CLEAR", clear, 1001-page.Changed)
 		q.counts(api.QueueCounts{Waiting: 2, Delayed: 1, Running: 1, Retrying: 1, Dead: 3})
+		if q.try("ADMIN.RETRY", api.JobRequest{Tenant: "other", State: api.JobRetrying}).Error == nil {
+			t.Error("a retry for one tenant is taken for all")
+		}
 		q.changes("ADMIN.CLEAR", api.JobRequest{AllTenants: true, State: api.JobRetrying}, 1)
 		q.changes("ADMIN.CLEAR", api.JobRequest{AllTenants: true, State: api.JobDelayed}, 1)
 

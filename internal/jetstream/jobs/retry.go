@@ -26,6 +26,9 @@ func Retry(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 	case "":
 		o, err = q.retryOne(ctx, id, req)
 	case api.JobRetrying:
+		if req.Tenant != "" || req.Kind != "" {
+			return nil, invalid("the jobs that are retrying can only be retried all, not by tenant or kind")
+		}
 		o.Changed, err = q.endRests(ctx, 0)
 		if err == nil {
 			o, err = q.decide(ctx, id, o, nil)
