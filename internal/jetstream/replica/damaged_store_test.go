@@ -14,7 +14,6 @@ import (
 	"weir/internal/jetstream/nodetest"
 	"weir/internal/jetstream/replica"
 	"weir/internal/protocol/api"
-	"weir/internal/protocol/subject"
 	"weir/internal/router"
 	"weir/internal/state/meta"
 	"weir/internal/store/msgstore"
@@ -239,50 +238,33 @@ func TestDamageWhereSpaceIsGivenBack(t *testing.T) {
 }
 
 // After a crash, the subjects of the newest messages are read from their records. One of those is
-// damaged. A stream of one replica keeps all others, and another replica is filled again.
+// damaged. Its replica is filled again.
 func TestDamagedSubjectOfAnOpenMessage(t *testing.T) {
 	t.Parallel()
 	const n = 10_000 // more than a segment
-	for _, replicas := range []int{1, 3} {
-		synctest.Test(t, func(t *testing.T) {
-			c := nodetest.StartCluster(t, 3)
-			c.CreateStream(nodetest.StreamConfig("S", api.FileStorage, replicas), c.All[:replicas]...)
-			lead := c.Leader("S")
-			c.Until("the subscription", lead.Stream("S").TakesMessages)
-			h := c.All[0]
-			has := func(msgs uint64) func() bool {
-				return func() bool { return h.Stream("S") != nil && h.Stream("S").Store().Reader().State().Msgs == msgs }
+	synctest.Test(t, func(t *testing.T) {
+		c := nodetest.StartCluster(t, 3)
+		c.CreateStream(nodetest.StreamConfig("S", api.FileStorage, 3), c.All...)
+		lead := c.Leader("S")
+		c.Until("the subscription", lead.Stream("S").TakesMessages)
+		for i := 1; i <= n; i++ {
+			literal := fmt.Appendf(nil, "S.%d.%0500d", i, 0)
+			lead.Router.Publish(lead.Account, router.Internal, &router.Msg{Subject: literal, Payload: make([]byte, 400)})
+			if i%1000 == 0 {
+				c.UntilAll("S", uint64(i))
 			}
-			for i := 1; i <= n; i++ {
-				literal := fmt.Appendf(nil, "S.%d.%0500d", i, 0)
-				lead.Router.Publish(lead.Account, router.Internal, &router.Msg{Subject: literal, Payload: make([]byte, 400)})
-				if i%1000 == 0 {
-					c.Until("the messages are stored", has(uint64(i)))
-				}
-			}
-			old := h.Stream("S").Replica()
-			h.Node.Services().Stores.Checkpoint()
-			c.Kill(h)
-			flipIn(t, h.FS, h.FS.PathJoin("store", "streams", "segments"), []byte("S.200.0"))
-			c.Start(h)
-			c.UntilHealthy()
-			c.Publish("S")
-			c.Until("the stream takes a message", has(n+1))
-			want := uint64(n)
-			if replicas > 1 {
-				c.Until("another replica", func() bool { return has(n+1)() && h.Stream("S").Replica() != old })
-				want++
-			}
-			found := uint64(0)
-			err := h.Stream("S").Store().Reader().Subjects(subject.Filter{}, func(_ string, count uint64) bool {
-				found += count
-				return true
-			})
-			if found != want || err != nil {
-				t.Errorf("%d replicas: %d messages are found by their subjects, want %d: %v", replicas, found, want, err)
-			}
-		})
-	}
+		}
+		h := c.All[0]
+		old := h.Stream("S").Replica()
+		h.Node.Services().Stores.Checkpoint()
+		c.Kill(h)
+		flipIn(t, h.FS, h.FS.PathJoin("store", "streams", "segments"), []byte("S.200.0"))
+		c.Start(h)
+		c.UntilHealthy()
+		c.Publish("S")
+		c.Until("another replica", func() bool { s := h.Stream("S"); return s != nil && s.Replica() != old })
+		c.UntilAll("S", n+1)
+	})
 }
 
 // flipIn flips a bit of a text in the files below dir.

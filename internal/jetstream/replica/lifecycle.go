@@ -74,9 +74,6 @@ func newStream(env *Services, a *meta.Assignment, r base.Replica) (*Stream, erro
 	s.outbox, s.deltas = newDeltas(s, env.Clock)
 	s.expiry = &expiryTimer{replica: s, clock: env.Clock, cluster: env.Clocks}
 	store, err := env.Stores.DB(s.memory).Store(a.Group, r.ID)
-	if err == nil && len(a.Replicas) > 1 {
-		store.NeedWholeIndex()
-	}
 	if err == nil {
 		err = s.finishMerge(store)
 	}

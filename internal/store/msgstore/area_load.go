@@ -1,7 +1,6 @@
 package msgstore
 
 import (
-	"cmp"
 	"errors"
 	"math"
 	"slices"
@@ -9,7 +8,9 @@ import (
 	"weir/internal/base"
 )
 
-// loadArea rebuilds the open area from the segments, once.
+// loadArea rebuilds the open area from the segments, once. If they are damaged, no subject can be
+// trusted to have all its messages. Then it notes that in the area, and returns nil, so that
+// messages can still be read by their sequences.
 func (s *Store) loadArea() error {
 	if s.areaLoaded.Load() {
 		return nil
@@ -22,6 +23,17 @@ func (s *Store) loadArea() error {
 	if s.closed.Load() {
 		return ErrClosed
 	}
+	err := s.rebuildArea()
+	if base.IsCorrupt(err) {
+		s.open.damage = err
+	} else if err != nil {
+		return err
+	}
+	s.areaLoaded.Store(true)
+	return nil
+}
+
+func (s *Store) rebuildArea() error {
 	area := newOpenArea(s.committed.openBase)
 	v := s.readView()
 	for _, g := range s.segs[s.segmentFor(area.base):] {
@@ -47,7 +59,6 @@ func (s *Store) loadArea() error {
 		s.open.sealed -= uint64(len(e.open()))
 	}
 	s.countAreaLocked()
-	s.areaLoaded.Store(true)
 	return nil
 }
 
@@ -58,63 +69,22 @@ func (v view) collect(area *openArea, g *segment) error {
 		return err
 	}
 	pos := t.seek(g.base, max(area.base, v.first))
-	take := func(_ int64, rec record) error {
-		if pos >= t.len() || t.seq(g.base, pos) != rec.seq {
+	return v.s.walkHeads(g, int64(t.offs[pos]), func(_ int64, rec record) error {
+		pos++
+		if pos > t.len() || t.seq(g.base, pos-1) != rec.seq {
 			return base.Corruptf("record %d is not where it should be", rec.seq)
 		}
-		if !t.isDead(pos) {
-			area.collect(rec)
+		if t.isDead(pos - 1) {
+			return nil
 		}
-		pos++
+		e := area.subjects[rec.subject()]
+		if e == nil {
+			e = area.add(rec.subject(), postedTotal{}, nil)
+		}
+		e.listed = append(e.listed, rec.seq)
 		return nil
-	}
-	if err := v.s.walkHeads(g, int64(t.offs[pos]), take); !base.IsCorrupt(err) {
-		return err
-	}
-	return v.collectBesideDamage(area, g, t, pos)
+	})
 }
-
-// collect adds a message to an area that is being rebuilt.
-func (a *openArea) collect(rec record) {
-	e := a.subjects[rec.subject()]
-	if e == nil {
-		e = a.add(rec.subject(), postedTotal{}, nil)
-	}
-	e.listed = append(e.listed, rec.seq)
-}
-
-// collectBesideDamage reads the heads of a segment's live messages one by one, from a position on.
-// Unless the index must be whole, a message whose head is damaged stays out of it. Its subject is
-// lost, but it must not take the other messages with it.
-func (v view) collectBesideDamage(area *openArea, g *segment, t *table, from int) error {
-	h, err := v.open(g)
-	if err != nil {
-		return err
-	}
-	defer h.Release()
-	var damage error
-	lost := 0
-	for pos := t.nextLive(from); pos < t.len(); pos = t.nextLive(pos + 1) {
-		rec, err := v.s.readHead(h, placeAt(g, t, pos))
-		if err == nil {
-			area.collect(rec)
-			continue
-		}
-		if !base.IsCorrupt(err) || v.s.needsWholeIndex.Load() {
-			return err
-		}
-		damage = cmp.Or(damage, err)
-		lost++
-	}
-	if lost > 0 {
-		v.s.db.opts.Logger.Errorf("%v. %d damaged messages are not found by their subjects", damage, lost)
-	}
-	return nil
-}
-
-// NeedWholeIndex makes the store unusable if it cannot tell the subject of each message. That is
-// for a replica that must agree with others, and that they can fill again. Call it before any read.
-func (s *Store) NeedWholeIndex() { s.needsWholeIndex.Store(true) }
 
 // loadTotals completes the entries of an area that is being rebuilt. A message is sealed exactly if
 // it is not above the last one of its subject's total.

@@ -60,7 +60,7 @@ func (s *Store) scrubMessages(note func(error) error, progress func(n uint64)) (
 			continue
 		}
 		for pos := t.nextLive(0); pos < t.len(); pos = t.nextLive(pos + 1) {
-			_, err := s.Load(t.seq(g.base, pos), &m, buf)
+			err := s.scrubMessage(placeAt(g, t, pos), &m, buf)
 			if err == nil {
 				n++
 			} else if err = note(err); err != nil {
@@ -71,6 +71,20 @@ func (s *Store) scrubMessages(note func(error) error, progress func(n uint64)) (
 		progress(n)
 	}
 	return n, nil
+}
+
+// scrubMessage reads a message from its file. That needs no open area, which may be damaged.
+func (s *Store) scrubMessage(at recordPos, m *msg.Message, buf []byte) error {
+	h, err := view{s: s}.open(at.seg)
+	if err != nil {
+		return err
+	}
+	defer h.Release()
+	b := sized(buf, at.size)
+	if err := h.Read(b, at.off); err != nil {
+		return err
+	}
+	return s.decode(b, at, m)
 }
 
 // scrubIndex compares the subjects of the store with its state.

@@ -179,6 +179,38 @@ func TestWindowGoesToOneOfTwoStreams(t *testing.T) {
 	}
 }
 
+// A subject that cannot be read may be any. No answer depends on it, and the other messages can be
+// saved.
+func TestDamagedSubjectInTheOpenArea(t *testing.T) {
+	fs := vfs.NewMem()
+	db, s := openStore(t, fs)
+	d := &driver{t: t, s: s}
+	const n, damaged = 500, 20
+	for seq := uint64(1); seq <= n; seq++ {
+		d.must(s.Append(&msg.Message{Seq: seq, Subject: fmt.Sprint("s.", (seq+1)/2)}))
+	}
+	d.must(s.Commit(1))
+	at, _, err := s.readView().find(damaged)
+	d.must(errors.Join(err, s.writeTo(at.seg, "X", at.off+int64(at.size)-1), db.Close()))
+	db, s = openStore(t, fs)
+	defer db.Close()
+	var m msg.Message
+	_, lastErr := s.Reader().LoadLast("s.10", &m, nil)
+	_, _, lastsErr := s.Reader().Lasts(1, n, subject.NewFilter("s.*"), 10)
+	_, pendingErr := s.Reader().NumPending(1, subject.NewFilter("s.10"))
+	_, _, expectErr := s.LastFor("s.10")
+	for i, err := range []error{lastErr, lastsErr, pendingErr, expectErr, s.Append(&msg.Message{Seq: n + 1, Subject: "s"})} {
+		if !base.IsCorrupt(err) {
+			t.Errorf("call %d: %v", i, err)
+		}
+	}
+	for seq := uint64(1); seq <= n; seq++ {
+		if ok, err := s.Reader().Load(seq, &m, nil); ok != (seq != damaged) {
+			t.Fatalf("message %d: %v, %v", seq, ok, err)
+		}
+	}
+}
+
 // An entry of the log that has failed half-way is never committed.
 func TestSettleLeavesUncommittedChanges(t *testing.T) {
 	e := newEventStore(t, lateDB(t, vfs.NewMem(), 8*chunkSize), 1, 1, math.MaxUint64)
