@@ -85,7 +85,7 @@ func readOperator(text string) (o TrustedOperator, err error) {
 		if err != nil {
 			return o, err
 		}
-		o.Token, err = jwt.ParseDecoratedJWT(raw)
+		o.Token, err = nkeys.ParseDecoratedJWT(raw) // that of package jwt knows fewer banners
 		if err != nil {
 			return o, err
 		}
@@ -189,7 +189,9 @@ func (v *validator) operator() {
 	if !o.canSign() {
 		v.faultf(blockTop, "operator", "trusted operators produced no usable signing keys")
 	}
-	if c.SystemAccount != DefaultSystemAccount && !nkeys.IsValidPublicAccountKey(c.SystemAccount) {
+	if isPostQuantum(c.SystemAccount) {
+		v.faultf(blockTop, "system_account", "system_account %s", postQuantum)
+	} else if c.SystemAccount != DefaultSystemAccount && !nkeys.IsValidPublicAccountKey(c.SystemAccount) {
 		v.faultf(blockTop, "system_account", "system_account %q is not a public account nkey, as operators need", c.SystemAccount)
 	}
 	if c.NoAuthUser != "" {

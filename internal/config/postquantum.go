@@ -37,6 +37,9 @@ func DecodeToken[T jwt.Claims](token string, decode func(string) (T, error)) (T,
 		return none, ErrPostQuantum
 	}
 	claims, err := decode(token)
+	if errors.Is(err, jwt.ErrAlgorithmMismatch) { // an Ed25519 key has signed for one
+		return none, ErrPostQuantum
+	}
 	if err != nil {
 		return none, err
 	}

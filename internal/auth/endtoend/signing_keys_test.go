@@ -34,7 +34,7 @@ func TestRestrictedIdentityKeySignsNoUsers(t *testing.T) {
 	})
 }
 
-// The identity key signs nothing if the account's token replaces it, or cannot be understood.
+// A token that replaces the account's identity key, or restricts it unclearly, is not taken.
 func TestAccountWithAnotherIdentityKeyIsRefused(t *testing.T) {
 	public := func(alg nkeys.Alg) string {
 		create := func(nkeys.Alg) (nkeys.KeyPair, error) { return nkeys.CreateAccount(alg) }
@@ -49,13 +49,11 @@ func TestAccountWithAnotherIdentityKeyIsRefused(t *testing.T) {
 		virtualtest.Case(t, name, func(t *testing.T) {
 			o := operatortest.NewOperator(t)
 			a := o.Account("A")
-			x := servertest.StartOperated(t, o, "")
+			x := servertest.StartOperated(t, o, "", a)
 			a.More = fields
-			servertest.Ask(t, x.Admin, "$SYS.REQ.CLAIMS.UPDATE", a.Token())
-			x.Refused("a user of the identity key", a.User("joe"))
-			a.More = nil
-			x.Push(a)
-			x.Connect(a.User("joe"))
+			if code := servertest.Ask(t, x.Admin, "$SYS.REQ.ACCOUNT."+a.Public+".CLAIMS.UPDATE", a.Token(), "error", "code"); code != "500" {
+				t.Errorf("the push gets the error %s", code)
+			}
 		})
 	}
 }

@@ -26,7 +26,7 @@ func (d *dialling) logIn(c *connect) error {
 			return fmt.Errorf("credentials of the remote: %w", err)
 		}
 		defer clear(text)
-		c.JWT, err = jwt.ParseDecoratedJWT(text)
+		c.JWT, err = nkeys.ParseDecoratedJWT(text) // that of package jwt knows fewer banners
 		if err != nil {
 			return fmt.Errorf("credentials of the remote: %w", err)
 		}

@@ -490,7 +490,8 @@ func TestLeavesHearTheWeightOfQueueGroups(t *testing.T) {
 	})
 }
 
-// A file of credentials may come from Windows. Its key signs the nonce of the first INFO.
+// A file of credentials may come from Windows, and have other banners. Its key signs the nonce of
+// the first INFO.
 func TestCredentialsWithAnyLineEnds(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		account, _ := nkeys.CreateAccount(nkeys.AlgEd25519)
@@ -505,6 +506,7 @@ func TestCredentialsWithAnyLineEnds(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		text = bytes.ReplaceAll(text, []byte("NATS USER JWT"), []byte("USER CREDENTIALS"))
 		file := filepath.Join(t.TempDir(), "user.creds")
 		if err := os.WriteFile(file, bytes.ReplaceAll(text, []byte("\n"), []byte("\r\n")), 0o600); err != nil {
 			t.Fatal(err)
