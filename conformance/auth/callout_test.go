@@ -66,19 +66,25 @@ func (k *calloutKeys) calloutCases() map[string]func(*calloutAnswer) {
 		"service": func(a *calloutAnswer) { a.user.Audience = "AUTH" },
 		"global":  func(a *calloutAnswer) { a.user.Audience = "$G" },
 
-		"silent":         func(a *calloutAnswer) { a.silent = true },
-		"empty":          text(""),
-		"no token":       text("hello"),
-		"refused":        func(a *calloutAnswer) { a.response.Error, a.user = "no thanks", nil },
-		"both":           func(a *calloutAnswer) { a.response.Error = "no thanks" },
-		"neither":        func(a *calloutAnswer) { a.user = nil },
-		"other user":     func(a *calloutAnswer) { a.response.Subject = creds.PublicKey(trial.Must(nkeys.CreateUser(nkeys.AlgEd25519))) },
-		"other server":   func(a *calloutAnswer) { a.response.Audience = creds.PublicKey(trial.Must(nkeys.CreateServer(nkeys.AlgEd25519))) },
-		"stranger":       func(a *calloutAnswer) { a.signs = k.stranger },
-		"user's signer":  func(a *calloutAnswer) { a.signsFor = k.stranger },
-		"user's subject": func(a *calloutAnswer) { a.user.Subject = creds.PublicKey(trial.Must(nkeys.CreateUser(nkeys.AlgEd25519))) },
-		"expired":        func(a *calloutAnswer) { a.user.Expires = time.Now().Add(-time.Hour).Unix() },
-		"not yet":        func(a *calloutAnswer) { a.user.NotBefore = time.Now().Add(time.Hour).Unix() },
+		"silent":   func(a *calloutAnswer) { a.silent = true },
+		"empty":    text(""),
+		"no token": text("hello"),
+		"refused":  func(a *calloutAnswer) { a.response.Error, a.user = "no thanks", nil },
+		"both":     func(a *calloutAnswer) { a.response.Error = "no thanks" },
+		"neither":  func(a *calloutAnswer) { a.user = nil },
+		"other user": func(a *calloutAnswer) {
+			a.response.Subject = creds.PublicKey(trial.Must(nkeys.CreateUser(nkeys.AlgEd25519)))
+		},
+		"other server": func(a *calloutAnswer) {
+			a.response.Audience = creds.PublicKey(trial.Must(nkeys.CreateServer(nkeys.AlgEd25519)))
+		},
+		"stranger":      func(a *calloutAnswer) { a.signs = k.stranger },
+		"user's signer": func(a *calloutAnswer) { a.signsFor = k.stranger },
+		"user's subject": func(a *calloutAnswer) {
+			a.user.Subject = creds.PublicKey(trial.Must(nkeys.CreateUser(nkeys.AlgEd25519)))
+		},
+		"expired": func(a *calloutAnswer) { a.user.Expires = time.Now().Add(-time.Hour).Unix() },
+		"not yet": func(a *calloutAnswer) { a.user.NotBefore = time.Now().Add(time.Hour).Unix() },
 		"hours": func(a *calloutAnswer) {
 			from := time.Now().UTC().Add(2 * time.Hour)
 			a.user.Locale, a.user.Times = "UTC", []jwt.TimeRange{{Start: from.Format(time.TimeOnly), End: from.Add(time.Hour).Format(time.TimeOnly)}}
