@@ -117,7 +117,7 @@ func TestManualNamesWhatExists(t *testing.T) {
 		}
 		for _, m := range optionName.FindAllStringSubmatch(readText(t, name), -1) {
 			names++
-			if !strings.Contains(source, m[1]) && !ofCharts.MatchString(m[1]) {
+			if !strings.Contains(source, m[1]) && !notInSource.MatchString(m[1]) {
 				t.Errorf("%s: there is no %s", name, m[1])
 			}
 		}
@@ -127,8 +127,9 @@ func TestManualNamesWhatExists(t *testing.T) {
 	}
 }
 
-// ofCharts matches the metrics whose names are assembled at run time.
-var ofCharts = regexp.MustCompile(`^(gnatsd|jetstream|nats)_`)
+// notInSource matches the metrics whose names are assembled at run time, and a field of tokens that
+// a library reads.
+var notInSource = regexp.MustCompile(`^(gnatsd|jetstream|nats)_|^strict_signing_key_usage$`)
 
 // pageWidth is the longest line of a page in characters. Tables, links and examples may be wider.
 const pageWidth = 100
