@@ -257,6 +257,7 @@ func pack(t *testing.T, n *procs.Node, path string) {
 	var out bytes.Buffer
 	w := tar.NewWriter(&out)
 	err := errors.Join(w.AddFS(os.DirFS(n.StoreDir())), w.Close(), os.MkdirAll(filepath.Dir(path), 0o755))
+	//lint:ignore SA1019 Other programs and releases read this as S2.
 	if err = errors.Join(err, os.WriteFile(path+".tar.s2", s2.EncodeBest(nil, out.Bytes()), 0o644)); err != nil {
 		t.Fatal(err)
 	}

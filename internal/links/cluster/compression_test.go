@@ -148,6 +148,7 @@ func TestCompressionChangesOnOpenLinks(t *testing.T) {
 
 func TestMalformedCompressedFrames(t *testing.T) {
 	ping := appendPing(nil, framePing, 1)
+	//lint:ignore SA1019 Other programs and releases read this as S2.
 	compressed := func(frames []byte) []byte { return appendFrame(nil, frameCompressed, s2.Encode(nil, frames)) }
 	for want, frame := range map[string][]byte{
 		"larger than":        appendFrame(nil, frameCompressed, binary.AppendUvarint(nil, maxExpanded+1)),

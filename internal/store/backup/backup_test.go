@@ -50,6 +50,7 @@ func observed(t testing.TB) []byte {
 // tailSize is the length in bytes of the observed messages and the end marker.
 const tailSize = 21 + 39 + 16 + 19 + 5
 
+//lint:ignore SA1019 Other programs and releases read this as S2.
 func compress(data []byte) []byte { return s2.Encode(nil, data) }
 
 // framed returns data compressed as an S2 stream.

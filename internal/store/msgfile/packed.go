@@ -145,6 +145,7 @@ func (p *Packer) Write(b []byte) error {
 func (p *Packer) pack(frame []byte) {
 	n := len(p.buf)
 	p.buf = append(p.buf, make([]byte, s2.MaxEncodedLen(len(frame)))...)
+	//lint:ignore SA1019 Other programs and releases read this as S2.
 	p.buf = p.buf[:n+len(s2.EncodeBetter(p.buf[n:], frame))]
 	p.ends = append(p.ends, uint32(p.at+int64(len(p.buf))))
 }

@@ -71,6 +71,7 @@ func (b *Backup) encode() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	//lint:ignore SA1019 Other programs and releases read this as S2.
 	sections := [][]byte{s2.Encode(nil, doc), b.head, b.deleted.text}
 	out := make([]byte, headRoom, headRoom+3*binary.MaxVarintLen64+len(sections[0])+len(b.head)+len(b.deleted.text))
 	for _, s := range sections {

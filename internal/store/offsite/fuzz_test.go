@@ -24,6 +24,7 @@ func FuzzBackup(f *testing.F) {
 		head.Bytes(), []byte{2, 6})
 	f.Fuzz(func(t *testing.T, doc, head, deleted []byte) {
 		var lengths []byte
+		//lint:ignore SA1019 Other programs and releases read this as S2.
 		doc = s2.Encode(nil, doc)
 		for _, section := range [][]byte{doc, head, deleted} {
 			lengths = binary.AppendUvarint(lengths, uint64(len(section)))
