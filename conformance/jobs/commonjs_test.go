@@ -17,7 +17,7 @@ func TestPackageInCommonJS(t *testing.T) {
 	for name, script := range map[string]string{
 		// Without the flag, newer releases of Node.js would also load an ES module.
 		"tsc and require": `
-			npm exec --no -- tsc --module node16 --strict --types node --outDir out greet.ts
+			npm exec --no -- tsc --ignoreConfig --module node16 --strict --types node --outDir out greet.ts
 			node --no-experimental-require-module -e '
 				require("weir-jobs").tryJob(require("./out/greet.js").greet, "Ada")
 					.then(({ output }) => assert.equal(output, "Hello, Ada"))'`,
