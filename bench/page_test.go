@@ -127,7 +127,7 @@ func TestJobSectionsAreReplaced(t *testing.T) {
 			syncs += " " + s.syncs + " |"
 			cells += " " + cmp.Or(rates[s.name], "800") + " |"
 		}
-		queues := queueFigures{Table: []string{head, "|---|---:|", syncs}}
+		queues := tableFigures{Table: []string{head, "|---|---:|", syncs}}
 		for _, row := range queueRows {
 			queues.Table = append(queues.Table, "| "+row.title+" |"+cells)
 		}

@@ -20,11 +20,13 @@ type queueRow struct {
 	atOnce  int    // the jobs of a worker, which Weir's queue limits
 	memory  bool   // the figure is the server's memory after the work
 	delayed bool
+	keyed   bool
 }
 
 var queueRows = []queueRow{
 	{title: "added a second, one at a time", work: "add 1"},
 	{title: "added a second, 16 at a time", work: "add 16"},
+	{title: "added a second with keys, 16 at a time", work: "add 16 1", keyed: true},
 	{title: "added a second, 500 at a time", work: "fill 30000"},
 	{title: "run a second, one at a time", work: "run 1 1 20000", atOnce: 1},
 	{title: "run a second, 4 workers with 4 each", work: "run 4 4 40000"},
@@ -34,8 +36,8 @@ var queueRows = []queueRow{
 	{title: "MiB with 500,000 delayed jobs", work: "fill 500000 86400000", memory: true, delayed: true},
 }
 
-// queueFigures is the data of the template "queues".
-type queueFigures struct {
+// tableFigures is the data of a template with one table.
+type tableFigures struct {
 	setting
 	Table []string
 }
@@ -80,7 +82,7 @@ func runQueues(ctx context.Context) error {
 	for _, s := range systems {
 		head, syncs = head+" "+s.name+" |", syncs+" "+s.syncs+" |"
 	}
-	all := queueFigures{ran, []string{head, "|---|" + strings.Repeat("---:|", len(systems)), syncs}}
+	all := tableFigures{ran, []string{head, "|---|" + strings.Repeat("---:|", len(systems)), syncs}}
 	for _, row := range queueRows {
 		if !chosen.MatchString(row.title) {
 			continue
@@ -99,7 +101,7 @@ func (o *options) compareQueues(ctx context.Context, systems []queueSystem, row 
 	figures := make([][]float64, len(systems))
 	for range o.rounds {
 		for i, s := range systems {
-			if row.delayed && s.lacksDelays {
+			if (row.delayed || row.keyed) && s.isBroker {
 				continue
 			}
 			v, err := o.measureQueue(ctx, s, row)

@@ -23,7 +23,7 @@ type queueSystem struct {
 	client      string   // its name in queues/systems.ts
 	programs    []string // those that it needs in PATH
 	start       func(*queueServer) error
-	lacksDelays bool
+	isBroker    bool // it has neither delays nor keys
 }
 
 func queueSystems() []queueSystem {
@@ -33,7 +33,7 @@ func queueSystems() []queueSystem {
 		{name: "Weir, 300 jobs ahead", syncs: first, client: "weirAhead", start: (*queueServer).plainWeir},
 		{name: "BullMQ on Valkey", syncs: first, client: "bullmq", programs: []string{"valkey-server"}, start: valkey("always")},
 		{name: "BullMQ, as usual", syncs: "once a second", client: "bullmq", programs: []string{"valkey-server"}, start: valkey("everysec")},
-		{name: "RabbitMQ, quorum queue", syncs: first, client: "rabbitmq", programs: []string{"rabbitmq-server", "epmd"}, start: (*queueServer).rabbitMQ, lacksDelays: true},
+		{name: "RabbitMQ, quorum queue", syncs: first, client: "rabbitmq", programs: []string{"rabbitmq-server", "epmd"}, start: (*queueServer).rabbitMQ, isBroker: true},
 		{name: "Graphile Worker on PostgreSQL", syncs: first, client: "postgresql", programs: []string{"postgres", "initdb"}, start: (*queueServer).postgres},
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"regexp"
 	"strconv"
 	"time"
 
@@ -66,11 +67,33 @@ func runSubjects(ctx context.Context) error {
 	var o options
 	flags := flag.NewFlagSet("bench subjects", flag.ExitOnError)
 	o.addContenders(flags)
+	root := flags.String("root", "", "the `directory` whose docs get the table; without it, a table with memory is printed")
 	cleanUp, err := o.beginRows(ctx, flags, os.Args[2:], subjectRows(), 4, 3)
 	if err != nil {
 		return err
 	}
 	defer cleanUp()
+	if *root != "" {
+		return o.writeSubjects(ctx, *root)
+	}
 	fmt.Printf("%s. Three publishers with %d open messages of 256 B, on the servers' machine: %s.\n", time.Now().Format(time.DateOnly), window, machine())
 	return o.comparePeaks(ctx)
+}
+
+var subjectsSection = regexp.MustCompile(`(?ms)^## Many subjects\n.*?^## `)
+
+// writeSubjects measures the rows, and puts them into performance.md.
+func (o *options) writeSubjects(ctx context.Context, root string) error {
+	ran, err := o.setting(ctx)
+	if err != nil {
+		return err
+	}
+	var table []string
+	err = o.compareTwo(ctx, func(r row, peer, weir figure) {
+		table = append(table, fmt.Sprintf("| %s | %s | %s | %.2f |", r.title, thousands(peer.rate), thousands(weir.rate), weir.rate/peer.rate))
+	})
+	if err != nil {
+		return err
+	}
+	return writeSection(root, subjectsSection, "subjects", tableFigures{ran, table})
 }

@@ -37,10 +37,11 @@ async function fill(count: number, delay?: number): Promise<number> {
   return (1000 * count) / (performance.now() - began);
 }
 
-function add(clients: number): Promise<number> {
+/** With keyed, each job has a new key. */
+function add(clients: number, keyed = 0): Promise<number> {
   // A failure is not handled, and so ends the process.
   void times(clients, async () => {
-    for (; ; done++) await queue.add(newJob());
+    for (; ; done++) await queue.add(newJob(), keyed ? crypto.randomUUID() : undefined);
   });
   return rate();
 }

@@ -11,8 +11,8 @@ export interface Job {
 }
 
 export interface Queue {
-  /** Returns when the server has confirmed the job. */
-  add(job: Job): Promise<unknown>;
+  /** Returns when the server has confirmed the job. A key has one unfinished job. */
+  add(job: Job, key?: string): Promise<unknown>;
   /** Adds jobs in the library's fastest way. The delay is in milliseconds. */
   addMany(jobs: Job[], delay?: number): Promise<unknown>;
   /** Starts a worker with a connection of its own, which runs until the process ends. */
@@ -24,7 +24,7 @@ async function weir(port: number): Promise<Queue> {
     new WeirQueue<{ job: Job }>(await connect({ port, noAsyncTraces: true }));
   const queue = await open();
   return {
-    add: (job) => queue.add("job", job),
+    add: (job, key) => queue.add("job", job, { key }),
     addMany: (jobs, delay) => Promise.all(jobs.map((job) => queue.add("job", job, { delay }))),
     work: async (concurrency, run) =>
       (await open()).work({ job: (job) => run(job.data) }, { concurrency }),
@@ -38,7 +38,7 @@ async function weirAhead(port: number): Promise<Queue> {
     WeirQueue.declare<{ job: Job }>(await connect({ port, noAsyncTraces: true }), "jobs", settings);
   const queue = await open();
   return {
-    add: (job) => queue.add("job", job),
+    add: (job, key) => queue.add("job", job, { key }),
     async addMany(jobs, delay) {
       const items = jobs.map((data) => ({ data, options: { delay } }));
       await queue.addMany("job", items);
@@ -53,7 +53,7 @@ async function bullmq(port: number): Promise<Queue> {
   const defaultJobOptions = { attempts: 5, removeOnComplete: true };
   const queue = new bull.Queue<Job>("jobs", { connection, defaultJobOptions });
   return {
-    add: (job) => queue.add("job", job),
+    add: (job, jobId) => queue.add("job", job, { jobId }),
     addMany: (jobs, delay) =>
       queue.addBulk(jobs.map((data) => ({ name: "job", data, opts: { delay } }))),
     work: (concurrency, run) =>
@@ -104,7 +104,7 @@ async function postgresql(port: number): Promise<Queue> {
   const utils = await graphile.makeWorkerUtils(options);
   await utils.migrate();
   return {
-    add: (job) => utils.addJob("job", job, { maxAttempts: 5 }),
+    add: (job, jobKey) => utils.addJob("job", job, { maxAttempts: 5, jobKey }),
     addMany(jobs, delay) {
       const runAt = delay ? new Date(Date.now() + delay) : undefined;
       return utils.addJobs(
