@@ -61,11 +61,50 @@ func (q *Queue) addPause(counts *api.QueueCounts) {
 // delivered, so it costs more than a count of all.
 func (q *Queue) countChosen(ctx context.Context, of choice) (*api.QueueCounts, error) {
 	counts := new(api.QueueCounts)
+	var noDue, noParents error
+	if due, ok := q.ownDueFilter(of); ok {
+		noDue = q.countMatching(ctx, due, counts)
+	}
+	counts.WaitingForChildren, noParents = q.countParents("." + of.tokens() + ".>")
+	return counts, cmp.Or(noDue, noParents, q.countSchedules(ctx, of, counts))
+}
+
+// ownDueFilter matches the chosen jobs that are for the queue's consumer. It reports false if the
+// consumer's filters leave none.
+func (q *Queue) ownDueFilter(of choice) (subject.Filter, bool) {
+	chosen := (&lister{Queue: q, choice: of}).dueFilter()
+	filters := q.config.Filters()
+	if len(filters) == 0 {
+		return chosen, true
+	}
+	var both []string
+	for _, pattern := range chosen.Subjects() {
+		for _, own := range filters {
+			if common, ok := subject.Intersection(pattern, own); ok {
+				both = append(both, common)
+			}
+		}
+	}
+	return subject.NewFilter(both...), len(both) > 0
+}
+
+// countMatching counts the jobs that wait, run, are retried or were given up, among the messages
+// that a filter matches.
+func (q *Queue) countMatching(ctx context.Context, due subject.Filter, counts *api.QueueCounts) error {
 	states := map[uint64]*uint64{}
+	var from, position, abandoned uint64 // no job below from waits
 	q.replica.View(func(m *groupstate.Machine) {
 		c := m.ConsumerByID(q.consumerID)
 		if c == nil {
 			return
+		}
+		position = c.Position()
+		from = position + 1
+		if c.MayWait(position) { // it has passed over jobs, and comes back to them
+			from = c.FirstUnprocessed()
+			for _, seq := range c.AllAbandoned() {
+				states[seq] = &abandoned
+			}
 		}
 		c.AscendPending(0, func(p consumer.Pending) bool {
 			switch _, isGivenUp := c.DeadOf(p.Seq); {
@@ -80,25 +119,50 @@ func (q *Queue) countChosen(ctx context.Context, of choice) (*api.QueueCounts, e
 		})
 	})
 	store := q.replica.Store().Reader()
-	due := (&lister{Queue: q, choice: of}).dueFilter()
 	var m msg.Message
+	var delivered uint64 // of the messages from that sequence on
 	buf := make([]byte, 4<<10)
 	for _, seq := range slices.Sorted(maps.Keys(states)) {
 		ok, err := store.Load(seq, &m, buf)
 		if err != nil || ctx.Err() != nil {
-			return nil, cmp.Or(err, ctx.Err())
+			return cmp.Or(err, ctx.Err())
 		}
-		if ok && due.Match(m.Subject) {
-			*states[seq]++
+		if !ok || !due.Match(m.Subject) {
+			continue
+		}
+		*states[seq]++
+		if seq >= from {
+			delivered++
 		}
 	}
-	stored, noDue := store.NumPending(0, due)
-	counts.Waiting = stored - min(stored, counts.Running+counts.Retrying+counts.GivenUp)
-	var noDelayed, noRepeats, noParents error
-	counts.Delayed, noDelayed = q.countLater("." + of.tokens() + ".>")
-	counts.Repeats, noRepeats = q.countRepeats(ctx, of)
-	counts.WaitingForChildren, noParents = q.countParents("." + of.tokens() + ".>")
-	return counts, cmp.Or(noDue, noDelayed, noRepeats, noParents)
+	var noDelivered error
+	if keepsFinished := q.replica.AppliedConfig().Retention != api.WorkQueueRetention; keepsFinished {
+		delivered, noDelivered = q.countDelivered(ctx, due, from, position)
+	}
+	stored, noStored := store.NumPending(from, due)
+	counts.Waiting = stored - min(stored, delivered)
+	return cmp.Or(noDelivered, noStored)
+}
+
+// countDelivered reads the matching messages between two sequences, and counts those that no longer
+// wait. Only the key of a message tells whether it was finished or passed over.
+func (q *Queue) countDelivered(ctx context.Context, due subject.Filter, from, upTo uint64) (n uint64, _ error) {
+	store := q.replica.Store().Reader()
+	var m msg.Message
+	for ; from <= upTo && ctx.Err() == nil; from = m.Seq + 1 {
+		if ok, err := store.Next(from, due, &m, nil); !ok || err != nil || m.Seq > upTo {
+			return n, err
+		}
+		err := q.replica.Inspect(func(machine *groupstate.Machine) {
+			if machine.StandingOf(q.Consumer, m.Subject, m.Seq).State != api.JobWaiting {
+				n++
+			}
+		})
+		if err != nil {
+			return 0, err
+		}
+	}
+	return n, ctx.Err()
 }
 
 // countRepeats reads the repeats if a kind is chosen, because their subjects have none.
@@ -155,7 +219,7 @@ func (q *Queue) countUnfinished(ctx context.Context, withoutAbandoned bool) (*ap
 	}
 	counts := &api.QueueCounts{Waiting: run.Waiting, Running: uint64(run.Running), Retrying: uint64(run.Retrying), AbandonedCount: run.AbandonedCount}
 	counts.WaitingForChildren, err = q.countParents(".>")
-	err = cmp.Or(err, q.countSchedules(counts))
+	err = cmp.Or(err, q.countSchedules(ctx, choice{}, counts))
 	q.replica.View(func(m *groupstate.Machine) {
 		if c := m.ConsumerByID(q.consumerID); c != nil {
 			counts.GivenUp = uint64(c.NumDead())

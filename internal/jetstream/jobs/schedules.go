@@ -43,8 +43,8 @@ func (q *Queue) trustsLayout() (bool, error) {
 	return delayed > fewSchedules, err
 }
 
-// countSchedules counts the delayed jobs and the repeats.
-func (q *Queue) countSchedules(counts *api.QueueCounts) error {
+// countSchedules counts the chosen delayed jobs and repeats.
+func (q *Queue) countSchedules(ctx context.Context, of choice, counts *api.QueueCounts) error {
 	bySubject, err := q.trustsLayout()
 	if err != nil {
 		return err
@@ -52,8 +52,8 @@ func (q *Queue) countSchedules(counts *api.QueueCounts) error {
 	if bySubject {
 		var noDelayed, noRepeats error
 		var both sync.WaitGroup // the first count of each passes the subjects of all schedules
-		both.Go(func() { counts.Delayed, noDelayed = q.countLater(".*.*.>") })
-		counts.Repeats, noRepeats = q.countLater(".*.*")
+		both.Go(func() { counts.Delayed, noDelayed = q.countLater("." + of.tokens() + ".>") })
+		counts.Repeats, noRepeats = q.countRepeats(ctx, of)
 		both.Wait()
 		return cmp.Or(noDelayed, noRepeats)
 	}
@@ -76,6 +76,7 @@ func (q *Queue) countSchedules(counts *api.QueueCounts) error {
 		case err != nil:
 			return err
 		case !ok, !own.Match(stream.ScheduleTarget(m.Header)), api.IsParked(m.Subject, m.Header):
+		case !of.chooses(jobSubject(&m), q.Layout.Jobs):
 		case repeats(&m):
 			counts.Repeats++
 		default:
