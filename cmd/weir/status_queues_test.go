@@ -51,8 +51,7 @@ func TestMissingWorkersDoNotHideBehindFailures(t *testing.T) {
 		plain.send(6)
 		plain.take(plain.consumer(consumerConfig{}), 5, jetstream.Msg.Term)
 		time.Sleep(3 * time.Minute)
-		s.wantOnly(billingStream, `warning Queue billing\.eu has 5 new dead letters; warning Queue billing\.eu has had no workers for 3 min`)
-		// Messages that no dead letter keeps are lost, which stays critical.
+		s.wantOnly(billingStream, `critical Queue billing\.eu gives up its messages; warning Queue billing\.eu has had no workers for 3 min`)
 		s.wantOnly("PLAIN", `critical Consumer c on PLAIN gives up its messages; warning Consumer c on PLAIN has had no clients for 3 min`)
 	})
 }
@@ -76,6 +75,35 @@ func TestWarningEndsWithTheDeadLetters(t *testing.T) {
 		queue.take(workers, 4, jetstream.Msg.Ack)
 		time.Sleep(30 * time.Second)
 		s.wantOnly(billingStream, "")
+	})
+}
+
+func TestGivingUpEndsWithTheDeadLetters(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startClusterShop(t)
+		s.killJobs(6)
+		s.wantOnly(billingStream, `critical Queue billing\.eu gives up its messages`)
+		const command = "weir jobs list billing.eu --state dead"
+		if got := s.problems(0)[billingStream][0].Command; !strings.HasPrefix(got, command) {
+			t.Errorf("the command is %q, want %q", got, command)
+		}
+		s.askJobs("ADMIN.CLEAR."+billingStream+".workers", fmt.Sprintf(`{"id":%q,"state":"dead","all_tenants":true}`, rand.Text()))
+		time.Sleep(30 * time.Second)
+		s.wantOnly(billingStream, "")
+	})
+}
+
+func TestSeveralQueuesAreCalledQueues(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := startClusterShop(t)
+		for _, queue := range []string{"QUEUE_east.workers", "QUEUE_west.workers"} {
+			s.askJobs("ADMIN.DECLARE."+queue, "{}")
+			s.addJob(queue, "charge", "")
+		}
+		time.Sleep(2 * time.Minute)
+		if _, out := weirStatus(t, monitorURL(s.cluster.Servers[0])); !strings.Contains(out, "2 queues have no workers") {
+			t.Errorf("want queues and workers:\n%s", out)
+		}
 	})
 }
 

@@ -17,22 +17,35 @@ func (p *Problem) OnlySilences() bool { return strings.HasPrefix(p.Command, setA
 
 // withJobs adds the command that lists the consumer's jobs in a state, with their failures.
 func (p Problem) withJobs(state string) Problem {
+	if queue := p.queue(); queue != "" && isPrintable(queue) {
+		return p.withNames("weir jobs list", "--state "+state, queue)
+	}
 	return p.withCommand("weir jobs list", "--state "+state)
 }
 
-// withCommand adds a command with some flags, for the subject of the problem. It adds none for a
-// name that a terminal would not show as it is.
+// withCommand adds a command with some flags, for the subject of the problem.
 func (p Problem) withCommand(command, flags string) Problem {
-	names := ShellWord(p.Stream)
-	if p.Consumer != "" {
-		names += " " + ShellWord(p.Consumer)
+	if p.Consumer == "" {
+		return p.withNames(command, flags, p.Stream)
+	}
+	return p.withNames(command, flags, p.Stream, p.Consumer)
+}
+
+// withNames adds a command with flags and arguments. It adds none for a name that a terminal would
+// not show as it is.
+func (p Problem) withNames(command, flags string, args ...string) Problem {
+	names := ""
+	looksLikeFlag := false
+	for _, arg := range args {
+		names += " " + ShellWord(arg)
+		looksLikeFlag = looksLikeFlag || strings.HasPrefix(arg, "-")
 	}
 	switch {
 	case !isPrintable(names):
-	case strings.HasPrefix(p.Stream, "-"), strings.HasPrefix(p.Consumer, "-"):
-		p.Command = command + " " + flags + " -- " + names
+	case looksLikeFlag:
+		p.Command = command + " " + flags + " --" + names
 	default:
-		p.Command = command + " " + names + " " + flags
+		p.Command = command + names + " " + flags
 	}
 	return p
 }

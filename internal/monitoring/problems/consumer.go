@@ -276,8 +276,6 @@ func (c *Consumer) judgeFlow(now time.Time, h *history) (State, time.Time) {
 		return Paused, time.Time{}
 	case c.DeadLetters != nil && c.DeadLetters.Error != "":
 		return LettersWaiting, time.Time{}
-	case c.DeadLetter != "" && c.lacksClient(now) && h.givesUp(c, now): // it has lost nothing, and gives up no more
-		return NoClient, c.LastUsed
 	case h.givesUp(c, now), c.gaveUpBeforeMove(now):
 		return GivingUp, time.Time{}
 	case c.Session != "" && !c.PushBound && c.backlog() > 0: // a device may sleep for long

@@ -248,9 +248,15 @@ func (h *history) oldest() *mark {
 	return &h.marks[i]
 }
 
-// givesUp reports whether a consumer gives up too many of its messages: since the oldest mark, or
-// all of the last ones. If the messages are lost, the share since it began to give up counts, too.
+// givesUp reports whether a consumer gives up too many of its messages. That ends when their dead
+// letters are sent back or discarded.
 func (h *history) givesUp(c *Consumer, now time.Time) bool {
+	return h.gaveUpMany(c, now) && c.lettersStillStored(c.Totals.GivenUp, now) > 0
+}
+
+// gaveUpMany looks at the messages since the oldest mark, and at the last ones. If the messages are
+// lost, the share since the consumer began to give up counts, too.
+func (h *history) gaveUpMany(c *Consumer, now time.Time) bool {
 	switch {
 	case now.Sub(h.lastGivenUp) >= givenUpTime:
 		return false

@@ -1,13 +1,31 @@
 package problems
 
-import "weir/internal/protocol/api"
+import (
+	"slices"
+	"strings"
+
+	"weir/internal/protocol/api"
+)
 
 // Queue returns the name of the declared queue whose workers use the consumer, or "".
-func (c *Consumer) Queue() string {
-	if c.Name != api.QueueConsumer {
+func (c *Consumer) Queue() string { return Subject{Stream: c.Stream, Consumer: c.Name}.queue() }
+
+func (s Subject) queue() string {
+	if s.Consumer != api.QueueConsumer {
 		return ""
 	}
-	return api.QueueName(c.Stream)
+	return api.QueueName(s.Stream)
+}
+
+var wordsOfQueues = strings.NewReplacer("%d consumers", "%d queues", "no clients", "no workers")
+
+// inUsersWords changes the title of several consumers if all of them are those of declared queues.
+func (g *Group) inUsersWords(title string) string {
+	hasOthers := slices.ContainsFunc(g.Problems, func(p Problem) bool { return p.queue() == "" })
+	if hasOthers || g.Count > len(g.Problems) {
+		return title
+	}
+	return wordsOfQueues.Replace(title)
 }
 
 // titled names a stream at the start of a title: as a declared queue, or else with a noun. A name

@@ -191,7 +191,7 @@ func fold(list []Problem, omitted map[Kind]int) []Group {
 			if g.Problems[0].Stream != "" && countInCause.MatchString(g.Cause) {
 				g.Cause = "" // it would read as the sum of all
 			}
-			g.Title = strings.NewReplacer("%d", number(g.Count), "%s", g.servers()).Replace(rules.several)
+			g.Title = strings.NewReplacer("%d", number(g.Count), "%s", g.servers()).Replace(g.inUsersWords(rules.several))
 		}
 	}
 	return groups
