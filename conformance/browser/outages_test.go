@@ -1,6 +1,10 @@
 package browser
 
 import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -104,4 +108,34 @@ func TestRestrictedUser(t *testing.T) {
 	p.visit("#/objects/APP/files", "files")
 	p.do("download", click("td a[download]"))
 	p.wait(".outcome.problem", `The download has failed. The user may not ask this: it needs permission to publish to "$JS.API.DIRECT.GET.OBJ_files.`)
+}
+
+// TestUserWithTheRightsOfTheManual downloads an object of many chunks, and pauses a queue.
+func TestUserWithTheRightsOfTheManual(t *testing.T) {
+	manual := string(trial.Must(os.ReadFile(filepath.Join(trial.Root, "docs/reference/permissions.md"))))
+	_, list, _ := strings.Cut(manual, "A user with few permissions needs these:")
+	list, _, _ = strings.Cut(list, "\n#")
+	rights := strings.ReplaceAll(strings.Join(regexp.MustCompile("`\\$[^`]+`").FindAllString(list, -1), ", "), "`", `"`)
+	const user = `{ user: %s, password: pw, permissions: { subscribe: "_INBOX.>", publish: { allow: [%s], deny: [%s] } } }, `
+	users := fmt.Sprintf(user, "support", rights, "") + fmt.Sprintf(user, "limited", rights, `"$JS.FC.>"`)
+	a := startBilling(t, strings.Replace(changeable, "{ user: reader,", users+"{ user: reader,", 1))
+	const size = 8 << 20
+	store := trial.Must(a.js.CreateObjectStore(t.Context(), jetstream.ObjectStoreConfig{Bucket: "files"}))
+	trial.Must(store.PutString(t.Context(), "report.txt", strings.Repeat("x", size)))
+	download := func(p *tab) int {
+		p.visit("#/objects/APP/files", "files")
+		p.wait("td", "report.txt")
+		return read[int](p, `fetch(document.querySelector("td a[download]").href).then((answer) => answer.text()).then((text) => text.length, () => -1)`)
+	}
+	if got := download(a.open(0, "limited")); got != -1 {
+		t.Errorf("without flow control, the download does not fail, and has %d bytes", got)
+	}
+	p := a.open(0, "support")
+	if got := download(p); got != size {
+		t.Errorf("the download has %d bytes, want %d", got, size)
+	}
+	p.visit(a.page("queues"), "billing.eu")
+	p.press("Pause")
+	p.submit()
+	a.awaitCounts(func(n jobs.Counts) bool { return n.Paused })
 }

@@ -2,6 +2,7 @@ package console
 
 import (
 	"context"
+	"errors"
 	"io"
 	"mime"
 	"net"
@@ -87,16 +88,24 @@ func download(ctx context.Context, store jetstream.ObjectStore, name string, to 
 	if err != nil {
 		return err
 	}
-	defer found.Close()
 	info, err := found.Info()
 	if err != nil {
-		return err
+		return errors.Join(err, found.Close())
 	}
+	// The library waits for the next chunk until the deadline, even if ctx is cancelled, as it is
+	// when the server refuses the flow control. The pipe ends the answer at once.
+	chunks, feed := io.Pipe()
+	context.AfterFunc(ctx, func() { chunks.Close() })
+	go func() {
+		defer found.Close()
+		_, err := io.Copy(feed, found)
+		feed.CloseWithError(err)
+	}()
 	h := to.ResponseWriter.Header()
 	h.Set("Content-Type", "application/octet-stream")
 	h.Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": name[strings.LastIndexAny(name, `/\`)+1:]}))
 	h.Set("Content-Length", strconv.FormatUint(info.Size, 10))
-	_, _ = io.Copy(struct{ io.Writer }{to}, found) // the browser notices a short answer
+	_, _ = io.Copy(struct{ io.Writer }{to}, chunks) // the browser notices a short answer
 	return nil
 }
 
