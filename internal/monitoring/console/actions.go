@@ -33,7 +33,6 @@ var actionsAPI = []string{
 	"JOB.ADMIN.CANCEL.*.*",
 	"JOB.ADMIN.REMOVE.*.*",
 	"JOB.ADMIN.CLEAR.*.*",
-	"JOB.ADMIN.PAUSE.*.*",
 }
 
 var errReadOnly = failure{http.StatusForbidden, "This console is read-only. To change something, set console { actions: true } in the configuration."}

@@ -17,7 +17,18 @@ export function unescaped(token) {
 // not that of a declared queue.
 export const declaredName = (stream, consumer = workers) => consumer === workers && stream?.startsWith(prefix) && unescaped(stream.slice(prefix.length)) || undefined;
 
-// streamOfQueue is the way back.
+const sideStreams = { DEAD: "dead jobs", TRACKED: "records of tracked jobs" };
+
+// partOfQueue returns { queue, holds, isSide } for each of the three streams of a declared queue,
+// and otherwise undefined. Other streams have names such as DEAD_LETTERS, so the subjects decide.
+export function partOfQueue(stream, config) {
+  if (declaredName(stream)) return { queue: declaredName(stream), holds: "jobs and repeats", isSide: false };
+  const [, side, token] = stream.match(/^(DEAD|TRACKED)_(.+)/) ?? [];
+  const hasSubjects = side && config?.subjects?.some((subject) => subject.startsWith(`queue.${token}.`));
+  return hasSubjects ? { queue: unescaped(token), holds: sideStreams[side], isSide: true } : undefined;
+}
+
+// streamOfQueue is the way back from declaredName.
 export const streamOfQueue = (name) => prefix + encodeURIComponent(name).replace(/[.!~*'()]/g, (c) => `%${c.charCodeAt(0).toString(16).toUpperCase()}`);
 
 // These take a consumer: { account, stream, name }.

@@ -1,5 +1,5 @@
 // Streams and consumers as they are at this moment, for dialogs that change them.
-import { ask } from "../lib/api.js";
+import { ask, lacksField } from "../lib/api.js";
 import { survey } from "../lib/survey.js";
 import { healthOf, missingReplicas } from "./replicas.js";
 import { listedStream } from "./streams.js";
@@ -27,9 +27,19 @@ function whyStopped(stream) {
 
 // countMessages counts those of a stream that a selection matches; see api.MessageSelection.
 export async function countMessages(session, login, name, match) {
-  const { matches } = await presentStream(session, login, name, { match });
-  if (matches === undefined) throw new Error("The stream's server cannot count a part of its messages.");
+  const { matches } = await presentStream(session, login, name, { match }).catch((error) => {
+    if (lacksField(error, "match")) return {};
+    throw error;
+  });
+  if (matches === undefined) throw new Error("The stream's server runs an older release, which cannot count a part of its messages.");
   return Number(matches);
+}
+
+// isPending reports whether a consumer has delivered a message, and has neither finished it nor
+// given it up.
+export async function isPending(login, { stream, name }, seq) {
+  const { messages } = await ask(login, `$JS.API.CONSUMER.PENDING.${stream}.${name}`, { from_seq: seq, limit: 1 }, { fresh: true });
+  return messages.some((m) => m.seq === seq && m.state !== "given_up");
 }
 
 export const presentConsumer = (login, { stream, name }) => ask(login, `$JS.API.CONSUMER.INFO.${stream}.${name}`, undefined, { fresh: true });

@@ -28,6 +28,10 @@ export class Failure extends Error {
 // refusal is the Failure for the error in an answer of the server.
 export const refusal = ({ code: status, err_code: code, description }) => new Failure(status, refusals[code] ?? `The server refuses this: ${description}`, code);
 
+// lacksField reports whether a server has refused a field that its release does not have;
+// compat(0.10.0).
+export const lacksField = (error, name) => Boolean(error?.code) && error.message.includes(`unknown field "${name}"`);
+
 const noAnswer = () => new Failure(0, "This server does not answer. Open the console of another one.");
 
 // request is fetch with a Failure for each way in which it can go wrong. read(answer) returns the

@@ -5,7 +5,7 @@ import { count, plural } from "../lib/text.js";
 import { timeInWords } from "../lib/units.js";
 import { numRetries } from "../data/consumerstate.js";
 import { nameOf, nounOf } from "../data/names.js";
-import { countMessages, presentConsumer, presentStream } from "../data/present.js";
+import { countMessages, isPending, presentConsumer, presentStream } from "../data/present.js";
 
 // present returns { info, retention, delivered, unfinished, things }. things(n) counts messages, or
 // jobs if the consumer is that of a declared queue.
@@ -44,6 +44,7 @@ export async function lossOfReset(consumer, seq) {
 }
 
 export async function lossOfSkip(consumer, seq) {
+  if (!await isPending(consumer.login, consumer.of, seq)) return { isVoid: true, text: `Message ${count(seq)} was finished or given up meanwhile.` };
   const { info, retention } = await present(consumer), { of } = consumer, letters = info.config.metadata?.["weir.dead_letter"];
   const fate = letters ? `It becomes a dead letter on ${letters}, from where you can send it back.`
     : { limits: "The stream keeps it within its limits.", interest: "The stream deletes it, unless another consumer has to process it.", workqueue: "The stream deletes it." }[retention];

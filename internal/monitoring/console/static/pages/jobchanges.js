@@ -5,6 +5,7 @@ import { Change, Destroy } from "../lib/changes.js";
 import { plural, visible } from "../lib/text.js";
 import { changeAllJobs, changeJobs, countJobs, getJob, jobName } from "../data/jobs.js";
 import { declaredName, titleOfQueue } from "../data/names.js";
+import { warningOfParents } from "./flowlosses.js";
 
 const inWords = (state) => state.replaceAll("_", " ");
 
@@ -57,7 +58,8 @@ export function ChangeAll({ session, login, queue, state, filter, done }) {
   const measure = (verb) => async () => {
     const counts = await countJobs(login, queue, filter), amount = Number(counts[state]);
     if (amount === 0) return { isVoid: true, text: "There are no such jobs." };
-    return { amount, text: [`This ${verb} ${jobs(amount)} in the queue ${titleOfQueue(queue)}.`, state === "waiting" && forOthers(queue)] };
+    const parents = verb === "deletes" && await warningOfParents(login, queue, { state, ...filter });
+    return { amount, text: [`This ${verb} ${jobs(amount)} in the queue ${titleOfQueue(queue)}.`, state === "waiting" && forOthers(queue), parents] };
   };
   const mayRetry = isDead || (state === "retrying" && !filter.tenant && !filter.kind);
   // Only in a declared queue are all delayed jobs of the stream those that the server has counted.

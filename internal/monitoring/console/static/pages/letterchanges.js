@@ -4,10 +4,11 @@ import { html } from "../lib/html.js";
 import { act, refusal } from "../lib/api.js";
 import { Destroy } from "../lib/changes.js";
 import { count, plural, short } from "../lib/text.js";
-import { countJobs } from "../data/jobs.js";
+import { changeJobs, countJobs, getJob, jobName } from "../data/jobs.js";
 import { pagesOf } from "../data/letters.js";
-import { nameOf, nounOf } from "../data/names.js";
+import { nameOf, nounOf, unescaped } from "../data/names.js";
 import { countMessages, presentStream } from "../data/present.js";
+import { warningOfParents } from "./flowlosses.js";
 
 const letters = (n) => plural(n, "dead letter");
 
@@ -22,6 +23,11 @@ const Receivers = () => html`<div class="choices" role="radiogroup" aria-label="
 const receivers = (typed) => typed.to === "consumer" ? { to_consumer: true } : {};
 
 const nothing = { isVoid: true, text: "There are no such dead letters." };
+
+// withParents adds to the loss of a discard what that means for flows.
+async function withParents(login, consumer, loss) {
+  return loss.isVoid ? loss : { ...loss, text: [loss.text, await warningOfParents(login, consumer, { state: "dead" })].flat() };
+}
 
 // mostPages bounds what a dialog reads to count the letters that match a filter.
 const mostPages = 20;
@@ -63,11 +69,24 @@ export function ChangeMatches({ session, login, consumer, store, request, isFilt
   return html`<${Destroy} ...${common} title="Send all back" mild measure=${() => measureMatches("sends back")} run=${sendBack}
       question="The messages go back to their stream as new ones, also those that are not shown yet."><${Receivers} /><//>
     <${Destroy} ...${common} title="Discard all" typed=${nameOf(consumer)} question="No client will process these messages, also those that are not shown yet."
-      measure=${isFiltered ? () => measureMatches("deletes") : measureSubject} run=${isFiltered ? discardMatches : purge} />`;
+      measure=${async () => withParents(login, consumer, await (isFiltered ? measureMatches("deletes") : measureSubject()))} run=${isFiltered ? discardMatches : purge} />`;
 }
 
 // mostNamed is how many of the selected letters a dialog names.
 const mostNamed = 3;
+
+// jobOf returns the dead job of a declared queue that a letter is. It is undefined if the server
+// does not say, or if another job has the letter's sequence by now.
+async function jobOf(login, consumer, store, letter) {
+  const job = nounOf(consumer) === "queue" ? await getJob(login, consumer, { seq: letter.stream_seq }).catch(() => undefined) : undefined;
+  return job?.stream === store && job.stream_seq === letter.seq ? job : undefined;
+}
+
+function describe(consumer, letter, job) {
+  const subject = nounOf(consumer) === "queue" ? unescaped(letter.subject) : letter.subject;
+  const what = job?.tenant ? `job ${short(jobName(job), 60)} of the tenant ${short(job.tenant, 40)}` : `job ${letter.stream_seq}, ${short(subject, 60)}`;
+  return `Letter ${letter.seq}: ${what}, ${short(letter.reason, 60)}`;
+}
 
 // ChangeSelected has the buttons for the chosen letters, as far as they are still stored.
 export function ChangeSelected({ session, login, consumer, store, request, chosen, done }) {
@@ -76,18 +95,28 @@ export function ChangeSelected({ session, login, consumer, store, request, chose
     const seqs = new Set(chosen.map((m) => m.seq)), list = [];
     if (seqs.size === 0) return nothing;
     for await (const page of pagesOf(login, store, { ...request(), from_seq: chosen[0].seq, up_to_seq: chosen.at(-1).seq })) list.push(...page.letters.filter((m) => seqs.has(m.seq)));
-    return list.length === 0 ? nothing : { amount: list.length, list, text: [
+    const named = list.slice(0, mostNamed), jobs = await Promise.all(named.map((m) => jobOf(login, consumer, store, m)));
+    return list.length === 0 ? nothing : { amount: list.length, list, onlyJob: list.length === 1 && jobs[0], text: [
       `This ${verb} ${letters(list.length)} ${ofConsumer(consumer)}.`,
-      ...list.slice(0, mostNamed).map((m) => `Letter ${m.seq}: job ${m.stream_seq}, ${short(m.subject, 60)}, ${short(m.reason, 60)}`),
+      ...named.map((m, i) => describe(consumer, m, jobs[i])),
       list.length > mostNamed && `and ${count(list.length - mostNamed)} more`,
     ] };
   };
   const each = (verb, change) => (typed, _loaded, { list = chosen }) => inSteps(verb, done, async (step) => {
     for (const { seq } of list) await step(change(seq, typed));
   });
+  const measureDiscard = async () => {
+    const loss = await measure("deletes")();
+    return loss.onlyJob ? { ...loss, text: [...loss.text, loss.onlyJob.parent && "Its parent no longer waits for it."] } : withParents(login, consumer, loss);
+  };
+  // Only the request about the job tells the parent of a child.
+  const discardChosen = (typed, loaded, loss) => {
+    const remove = async () => (await changeJobs(login, consumer, "REMOVE", { ref: loss.onlyJob.ref, seq: loss.onlyJob.seq })).changed;
+    return each("Discarded", loss.onlyJob?.parent ? remove : (seq) => discard(login, store, seq))(typed, loaded, loss);
+  };
   const sendBack = async (seq, typed) => (await act(login, `$JS.API.STREAM.MSG.RETURN.${store}`, { seq, ...receivers(typed) })).returned;
   return html`<${Destroy} ...${common} title="Send back" mild question="The messages go back to their stream, as new ones." measure=${measure("sends back")} run=${each("Sent back", sendBack)}><${Receivers} /><//>
-    <${Destroy} ...${common} title="Discard" question="No client will process these messages." measure=${measure("deletes")} run=${each("Discarded", (seq) => discard(login, store, seq))} />`;
+    <${Destroy} ...${common} title="Discard" question="No client will process these messages." measure=${measureDiscard} run=${discardChosen} />`;
 }
 
 const discard = (login, store, seq) => act(login, `$JS.API.STREAM.MSG.DELETE.${store}`, { seq, no_erase: true }).then(() => 1);

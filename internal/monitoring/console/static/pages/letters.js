@@ -2,7 +2,7 @@
 // to discard.
 import { html, useEffect, useState } from "../lib/html.js";
 import { choose, to, useChoice } from "../lib/address.js";
-import { ask } from "../lib/api.js";
+import { ask, lacksField } from "../lib/api.js";
 import { useLive } from "../lib/live.js";
 import { Ago, Link, Name, Panel, Problem, Tag, Waiting } from "../lib/parts.js";
 import { useSurvey } from "../lib/survey.js";
@@ -64,7 +64,7 @@ function List({ session, status, login, title, account, stream, name, subject, s
   const [reason] = useChoice("reason"), [original] = useChoice("subject"), [hours] = useChoice("hours"), [group] = useChoice("group");
   const [selected, setSelected] = useState(new Set()), [opened, setOpened] = useState(), [times, setTimes] = useState(1);
   const isFiltered = Boolean(reason || group || original || hours);
-  const request = () => ({ filter: subject, letters: { stream, consumer: name, reason, group, subject: original.trim().replace(/\.$/, ".>"),
+  const request = () => ({ filter: subject, letters: { stream, consumer: name, reason, group: group || undefined, subject: original.trim().replace(/\.$/, ".>"),
     ...hours && { since: new Date(Date.now() - hours * 3600e3).toISOString() } } });
   const found = useLive(() => firstLetters(login, store, request(), times), [session, store, stream, name, reason, group, original, hours, times], 60000);
   const list = found.data?.list ?? [], chosen = list.filter((m) => selected.has(m.seq));
@@ -72,6 +72,10 @@ function List({ session, status, login, title, account, stream, name, subject, s
   useEffect(() => {
     if (found.data?.done && list.length === 0) found.again();
   }, [status.data && numberOfLetters(status.data.letters)]);
+  // An older server can only search for a part of the reason; compat(0.10.0).
+  useEffect(() => {
+    if (lacksField(found.error, "group")) choose({ reason: group, group: undefined });
+  }, [found.error]);
   const select = (letters, on) => setSelected(new Set(on ? [...selected, ...letters.map((m) => m.seq)] : [...selected].filter((seq) => !letters.some((m) => m.seq === seq))));
   const done = () => {
     setSelected(new Set());

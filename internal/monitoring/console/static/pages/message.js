@@ -10,6 +10,7 @@ import { bytes, count, time, visible, visibleLines } from "../lib/text.js";
 import { getJob } from "../data/jobs.js";
 import { declaredName, workers } from "../data/names.js";
 import { queuesOf } from "../data/queues.js";
+import { strandsParents } from "./flowlosses.js";
 import { JobLink, JobState } from "./job.js";
 import { Publish } from "./publish.js";
 
@@ -36,8 +37,12 @@ export function DeleteMessage({ session, login, stream, seq, title = "Delete", n
       if (error.code === codes.noMessage) return {};
       throw error;
     });
-    return message ? { amount: 1, text: `This deletes 1 ${noun} of ${stream} for good: ${message.subject}, ${bytes(decode(message.data).length)}, stored ${time(message.time)}.` }
-      : { isVoid: true, text: `The ${noun} has left the stream already.` };
+    if (!message) return { isVoid: true, text: `The ${noun} has left the stream already.` };
+    const isChild = Boolean(message.hdrs) && headersOf(message.hdrs).some(([name]) => name === "Weir-Job-Parent");
+    return { amount: 1, text: [
+      `This deletes 1 ${noun} of ${stream} for good: ${message.subject}, ${bytes(decode(message.data).length)}, stored ${time(message.time)}.`,
+      isChild && strandsParents,
+    ] };
   };
   return html`<${Destroy} ...${{ session, login, title, measure, done }} what="${noun} ${count(seq)}" outcome="The ${noun} ${count(seq)} of ${stream} was deleted."
     request=${() => ({ subject: `$JS.API.STREAM.MSG.DELETE.${stream}`, body: { seq } })} />`;

@@ -7,7 +7,7 @@ import { parse } from "../lib/json.js";
 import { Invalid } from "../lib/loss.js";
 import { asText, decode, encode } from "../lib/payload.js";
 import { count, plural, visible, visibleLines } from "../lib/text.js";
-import { countMessages } from "../data/present.js";
+import { presentStream } from "../data/present.js";
 
 // notAgain are headers with which a stream would refuse a message the second time.
 const notAgain = /^(Nats-Msg-Id|Nats-Expected-|Nats-Batch-)/i;
@@ -26,7 +26,7 @@ export function Publish({ session, login, of, main, subject = of?.subject, title
     if (refused) throw refusal(refused.error);
     return html`<${Replies} of=${replies} />`;
   };
-  return html`<${Destroy} ...${{ session, login, title, main, run, done }} keepsOpen seldom measure=${(typed) => lossOfRollup(session, login, typed)}>
+  return html`<${Destroy} ...${{ session, login, title, main, run, done }} keepsOpen seldom measure=${(typed) => lossOfPublish(session, login, typed, of?.data.length ?? 0)}>
     <label>Subject <input name="subject" required defaultValue=${subject} spellcheck=${false} autocapitalize="none" /></label>
     <label>Headers, one on each line <textarea name="headers" class="mono" rows="2" placeholder="Name: value" spellcheck=${false}
       defaultValue=${(of?.headers ?? []).filter(([name]) => !notAgain.test(name)).map(([name, value]) => `${name}: ${value}`).join("\n")}></textarea></label>
@@ -34,13 +34,26 @@ export function Publish({ session, login, of, main, subject = of?.subject, title
       : html`<label>Payload <textarea name="payload" class="mono" rows="8" spellcheck=${false} defaultValue=${payload}></textarea></label>`}<//>`;
 }
 
-// lossOfRollup measures what a message with the header Nats-Rollup replaces.
-async function lossOfRollup(session, login, typed) {
-  const rollup = Object.entries(headersOf(typed.headers)).find(([name]) => name.toLowerCase() === "nats-rollup")?.[1][0].toLowerCase();
-  if (!rollup) return undefined;
-  const subject = subjectOf(typed), [stream] = (await ask(login, "$JS.API.STREAM.NAMES", { subject })).streams ?? [];
-  const amount = stream ? await countMessages(session, login, stream, rollup === "sub" ? { subjects: [subject] } : {}) : 0;
-  return amount > 0 ? { amount, text: `With Nats-Rollup, this deletes ${plural(amount, "message")} of ${stream}, if that stream allows rollups.` } : undefined;
+// mostOverhead is more than a stream stores with a message beside its subject, headers and payload.
+const mostOverhead = 64;
+
+// lossOfPublish measures what a stream deletes for a new message: for its headers, or to keep its
+// limits. size is that of a payload which the form does not show.
+async function lossOfPublish(session, login, typed, size) {
+  const subject = subjectOf(typed), headers = Object.entries(headersOf(typed.headers));
+  const header = (wanted) => headers.find(([name]) => name.toLowerCase() === wanted)?.[1][0].toLowerCase();
+  const [stream] = (await ask(login, "$JS.API.STREAM.NAMES", { subject })).streams ?? [];
+  if (!stream) return undefined;
+  const { config, state } = await presentStream(session, login, stream, { subjects_filter: subject });
+  const onSubject = Number(Object.values(state.subjects ?? {})[0] ?? 0), rollup = header("nats-rollup");
+  const deletes = (amount, text) => amount > 0 ? { amount, text: text(plural(amount, "message")) } : undefined;
+  if (rollup) return deletes(rollup === "sub" ? onSubject : Number(state.messages), (n) => `With Nats-Rollup, this deletes ${n} of ${stream}, if that stream allows rollups.`);
+  if (header("nats-schedule") && config.allow_msg_schedules && onSubject > 0) return deletes(onSubject, (n) => `A schedule replaces its subject, so this deletes ${n} of ${stream}.`);
+  const isSubjectFull = config.max_msgs_per_subject > 0 && onSubject >= config.max_msgs_per_subject && !config.discard_new_per_subject;
+  if (isSubjectFull) return { amount: 1, text: `This replaces the ${onSubject === 1 ? "only" : "oldest"} message on ${subject} for good, because ${stream} keeps ${plural(config.max_msgs_per_subject, "message")} of each subject.` };
+  const needed = new Blob([subject, typed.headers, typed.payload ?? ""]).size + (typed.payload === undefined ? size : 0) + mostOverhead;
+  const isFull = (config.max_msgs > 0 && state.messages >= config.max_msgs) || (config.max_bytes > 0 && Number(state.bytes) + needed > config.max_bytes);
+  return isFull && config.discard === "old" && state.messages > 0 ? { amount: 1, text: `${stream} is full, so it deletes its oldest messages to make room.` } : undefined;
 }
 
 function subjectOf(typed) {

@@ -54,7 +54,7 @@ export function Queue({ session, account, stream, name }) {
 function Jobs({ session, login, queue, hasLetters }) {
   const [chosen] = useChoice("tab"), [tenant] = useChoice("tenant"), [kind] = useChoice("kind");
   const tab = tabs.find((t) => t.name === chosen) ?? tabs[0], filter = { tenant, kind };
-  const counted = useLive(async () => ({ ...await countJobs(login, queue, filter), tenant, kind }), [session, tenant, kind]);
+  const counted = useLive(async () => ({ ...await countJobs(login, queue, filter), tenant, kind }), [session, tab, tenant, kind]);
   const isCurrent = !counted.error && counted.data?.tenant === tenant && counted.data.kind === kind, counts = isCurrent ? counted.data : undefined;
   const number = (name) => counts ? `${count(counts[name])}${counts[`more_${name}`] ? "+" : ""}` : counted.error ? "?" : "";
   const shown = tabs.filter((t) => !t.isRare || t === tab || counts?.[t.name] > 0);

@@ -11,8 +11,8 @@ import { Table } from "../lib/table.js";
 import { count, fieldTime, fieldZone, readFieldTime } from "../lib/text.js";
 import { endless, isPaused, untilWhen } from "../data/consumerstate.js";
 import { holders } from "../data/holders.js";
-import { changeJobs } from "../data/jobs.js";
 import { nameOf, nounOf } from "../data/names.js";
+import { presentStream } from "../data/present.js";
 import { EditConsumer } from "./consumerform.js";
 import { lossOfDelete, lossOfReset, lossOfSkip } from "./consumerlosses.js";
 import { ChangeAll } from "./jobchanges.js";
@@ -42,10 +42,12 @@ function Client({ of: { client, cid } }) {
 }
 
 function Skip({ session, login, of, seq, done }) {
-  const run = async () => {
+  const run = async (_typed, _loaded, { isUnknown }) => {
     const { replies } = await publish(login, { subject: `$JS.ACK.${of.stream}.${of.name}.1.${seq}.1.0.0`, data: btoa("+TERM") });
     if (replies.length === 0) throw new Error("It is not known whether the message was skipped, because the consumer has not answered.");
-    return `Message ${count(seq)} was skipped.`;
+    // The consumer confirms with an empty reply, even if the message was finished before.
+    if (replies[0].size > 0) throw new Error("It is not known whether the message was skipped, because the answer is not that of a consumer.");
+    return `Message ${count(seq)} was skipped${isUnknown ? ", unless its client had finished it" : ""}.`;
   };
   return html`<${Destroy} ...${{ session, login, done, run }} title="Skip" what="message ${count(seq)}" measure=${() => lossOfSkip({ session, login, of }, seq)} />`;
 }
@@ -66,9 +68,7 @@ export function Repair({ session, login, of, info, done }) {
 // Pause is the button that pauses or resumes a consumer.
 export function Pause({ session, login, of, done }) {
   const [ends, setEnds] = useState("never"), common = { session, login, done, what: nameOf(of) };
-  // The owner of a declared queue may have only the right to the requests about its jobs.
-  const set = (paused, until) => nounOf(of) === "queue" ? changeJobs(login, of, "PAUSE", { paused, until })
-    : act(login, subjectOf("PAUSE", of), paused ? { pause_until: until ?? endless } : {});
+  const set = (paused, until) => act(login, subjectOf("PAUSE", of), paused ? { pause_until: until ?? endless } : {});
   const resume = () => set(false).then(() => `${named(of)} was resumed.`);
   const pause = async (typed) => {
     const end = typed.until && readFieldTime(typed.until);
@@ -92,8 +92,14 @@ function TimeField({ name, from }) {
 // Reset lets a consumer deliver from a message or a time on.
 function Reset({ session, login, of, done }) {
   const [begin, setBegin] = useState("sequence");
+  // A consumer that is reset past the end passes by the messages that are published until then.
+  const withinStream = async (seq) => {
+    const next = BigInt((await presentStream(session, login, of.stream)).state.last_seq) + 1n;
+    if (seq > next) throw new Invalid(`Enter at most ${count(next)}, the sequence of the stream's next message. A higher one would skip messages that are not published yet.`);
+    return seq;
+  };
   const start = async ({ seq, time }) => {
-    if (time === undefined) return positive(seq);
+    if (time === undefined) return withinStream(positive(seq));
     if (!time) throw new Invalid("Enter a time.");
     const { messages: [first] } = await messages(login, { stream: of.stream, since: new Date(readFieldTime(time)).toISOString(), first: 1, last: 2n ** 63n, limit: 1 });
     if (!first) throw new Invalid("The stream has no message since then.");

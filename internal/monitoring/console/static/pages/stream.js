@@ -9,7 +9,7 @@ import { useSurvey } from "../lib/survey.js";
 import { Filter, Table } from "../lib/table.js";
 import { bytes, count, duration, nanoseconds, plural, rate, short, time, visible } from "../lib/text.js";
 import { loginOf } from "../data/ask.js";
-import { declaredName, workers } from "../data/names.js";
+import { partOfQueue, streamOfQueue, workers } from "../data/names.js";
 import { levelOfOffline, problemsOfStream } from "../data/problems.js";
 import { listedStream, stream, subjects } from "../data/streams.js";
 import { newest, trends } from "../data/trends.js";
@@ -18,7 +18,7 @@ import { ConsumerList } from "./consumers.js";
 import { Schedules } from "./schedules.js";
 import { Problems, Unknown } from "./problems.js";
 import { Publish } from "./publish.js";
-import { DeleteStream, EditStream, PurgeStream } from "./streamform.js";
+import { DeleteStream, EditStream, inUsersWords, PurgeStream } from "./streamform.js";
 import { isOffline, Size, StreamState } from "./streams.js";
 
 export function Stream({ session, status, account, name }) {
@@ -31,7 +31,7 @@ export function Stream({ session, status, account, name }) {
   const { config, state, cluster } = shown;
   const login = loginOf(session, account);
   const replicas = cluster ? (cluster.leader ? 1 : 0) + (cluster.replicas?.length ?? 0) : 1;
-  const known = (n) => isOffline(shown) ? "?" : count(n), queue = declaredName(name);
+  const known = (n) => isOffline(shown) ? "?" : count(n), part = partOfQueue(name, config);
   const tabs = [
     { name: "consumers", title: `Consumers ${known(state.consumer_count)}`, href: to("streams", account, name) },
     { name: "messages", title: `Messages ${known(state.messages)}`, href: to("messages", account, name) },
@@ -43,7 +43,7 @@ export function Stream({ session, status, account, name }) {
   return html`<div class="row"><h1><${Name} of=${name} /></h1>${live.error && !stopped ? html`<${Tag} is="idle">not known<//>` : html`<${StreamState} of=${shown} />`}
       <span class="soft"><${Summary} config=${config} replicas=${replicas} cluster=${cluster} /></span>
       <span class="right row"><${Actions} ...${{ session, login, name, config, cluster }} done=${live.again} /></span></div>
-    ${queue && html`<p>This stream holds the jobs and repeats of the queue <${Link} to=${["queues", account, name, workers]} of=${queue} />.</p>`}
+    ${part && html`<p>This stream holds the ${part.holds} of the queue <${Link} to=${["queues", account, part.isSide ? streamOfQueue(part.queue) : name, workers]} of=${part.queue} />.</p>`}
     ${config.description && html`<p class="soft"><${Name} of=${config.description} most=${1000} /></p>`}
     <${Problem} error=${!stopped && live.error} /><${Problems} of=${problemsOfStream(account, name)} />
     ${stopped && html`<${Unknown} status=${status} />`}
@@ -96,13 +96,13 @@ function Summary({ config, replicas, cluster }) {
 function Actions({ session, login, name, config, cluster, done }) {
   if (!login || !session.actions) return null;
   return html`<${Publish} session=${session} login=${login} subject=${(config.subjects ?? []).find((s) => !/[*>]/.test(s))} done=${done} />
-    <${EditStream} session=${session} login=${login} name=${name} done=${done} />
+    <${EditStream} ...${{ session, login, name, config, done }} />
     <${More}>
       ${cluster?.replicas?.length > 0 && html`<${Change} session=${session} login=${login} title="Transfer leadership" what="of ${name}" done=${done}
         question="Another replica becomes the leader. Publishers wait for a moment at most." outcome="The stream has a new leader."
         request=${() => ({ subject: `$JS.API.STREAM.LEADER.STEPDOWN.${name}` })} />`}
-      <${PurgeStream} session=${session} login=${login} name=${name} done=${done} />
-      <${DeleteStream} session=${session} login=${login} stream=${name} /><//>`;
+      <${PurgeStream} ...${{ session, login, name, config, done }} />
+      <${DeleteStream} session=${session} login=${login} stream=${name} ...${inUsersWords(name, config)} /><//>`;
 }
 
 function Subjects({ session, account, name }) {

@@ -7,7 +7,7 @@ import { ConfigFields, filterProblem, isSame, positive, readConfig, withChanges 
 import { write } from "../lib/json.js";
 import { Invalid } from "../lib/loss.js";
 import { plural, visible } from "../lib/text.js";
-import { declaredName } from "../data/names.js";
+import { partOfQueue } from "../data/names.js";
 import { presentStream } from "../data/present.js";
 import { lossOfDelete, lossOfEdit, lossOfPurge } from "./streamlosses.js";
 
@@ -80,13 +80,17 @@ function edited(opened, typed) {
   return isTooLong && isSame(config.duplicate_window, opened.duplicate_window) ? { ...config, duplicate_window: config.max_age } : config;
 }
 
-// inUsersWords is the name of a stream, or that of the declared queue in it.
-const inUsersWords = (stream) => declaredName(stream) ?? stream;
+// inUsersWords returns what a dialog calls a stream, and the name to be typed. The streams of a
+// declared queue go by the queue's name.
+export function inUsersWords(stream, config) {
+  const { queue = stream, holds, isSide } = partOfQueue(stream, config) ?? {};
+  return { what: isSide ? `${queue} (${holds})` : queue, typed: queue };
+}
 
-export function EditStream({ session, login, name, done }) {
+export function EditStream({ session, login, name, config, done }) {
   const load = async () => (await presentStream(session, login, name)).config;
   const request = async (typed, opened) => ({ subject: `$JS.API.STREAM.UPDATE.${name}`, body: withChanges(await load(), opened, edited(opened, typed)) });
-  return html`<${Destroy} ...${{ session, login, load, request, done }} title="Edit" what=${inUsersWords(name)} typed=${inUsersWords(name)} seldom
+  return html`<${Destroy} ...${{ session, login, load, request, done }} title="Edit" ...${inUsersWords(name, config)} seldom
     measure=${(typed, opened) => lossOfEdit({ session, login, name }, opened, edited(opened, typed))} outcome=${(info) => `The stream ${name} was changed. It has ${plural(info.state.messages, "message")}.`}
     form=${(opened) => html`<${ConfigFields} fields=${fields} config=${opened} edited /><${Command} make=${(typed) => command(edited(opened, typed), opened)} />`} />`;
 }
@@ -94,9 +98,9 @@ export function EditStream({ session, login, name, done }) {
 // DeleteStream is also for buckets and object stores, which have another noun, are called what, and
 // are listed on page.
 export const DeleteStream = ({
-  session, login, stream, noun = "stream", what = inUsersWords(stream), page = "streams",
+  session, login, stream, noun = "stream", what, typed = what, page = "streams",
   measure = () => lossOfDelete({ session, login, name: stream }), command: same = `nats stream rm ${quote(stream)} --force`,
-}) => html`<${Destroy} ...${{ session, login, what, measure }} title="Delete ${noun}" typed=${what} outcome="The ${noun} ${noun === "stream" ? stream : what} was deleted."
+}) => html`<${Destroy} ...${{ session, login, what, typed, measure }} title="Delete ${noun}" outcome="The ${noun} ${noun === "stream" ? stream : what} was deleted."
   request=${() => ({ subject: `$JS.API.STREAM.DELETE.${stream}` })} done=${() => { location.hash = to(page); }}><${Command} make=${() => same} /><//>`;
 
 // purged is the body of the request for what was typed: all messages, those of a subject, those
@@ -113,9 +117,9 @@ function purgeCommand(name, { filter, seq, keep }) {
   return ["nats stream purge", quote(name), filter && `--subject=${quote(filter)}`, seq && `--seq=${seq}`, keep && `--keep=${keep}`, "--force"].filter(Boolean).join(" ");
 }
 
-export function PurgeStream({ session, login, name, done }) {
+export function PurgeStream({ session, login, name, config, done }) {
   const [which, setWhich] = useState("all");
-  return html`<${Destroy} session=${session} login=${login} title="Purge" what=${inUsersWords(name)} typed=${inUsersWords(name)} done=${done} question="This deletes messages for good."
+  return html`<${Destroy} session=${session} login=${login} title="Purge" ...${inUsersWords(name, config)} done=${done} question="This deletes messages for good."
     measure=${(typed) => lossOfPurge({ session, login, name }, purged(typed))} outcome=${(answer) => `Deleted ${plural(answer.purged, "message")} of ${name}.`}
     request=${(typed) => ({ subject: `$JS.API.STREAM.PURGE.${name}`, body: purged(typed) })}>
     <label>Only of subject <input name="filter" placeholder="all subjects" spellcheck=${false} /></label>

@@ -7,7 +7,7 @@ import { useSurvey } from "../lib/survey.js";
 import { Filter, Table, useRows } from "../lib/table.js";
 import { bytes, count, plural, rate, visible } from "../lib/text.js";
 import { consumers } from "../data/consumers.js";
-import { declaredName } from "../data/names.js";
+import { partOfQueue } from "../data/names.js";
 import { problemsOfConsumers, problemsOfStream } from "../data/problems.js";
 import { healthOf, missingReplicas } from "../data/replicas.js";
 import { streams } from "../data/streams.js";
@@ -30,10 +30,10 @@ export function StreamState({ of }) {
   return html`<${Tag} is="ok">healthy<//>`;
 }
 
-// StreamLink names a stream, and the declared queue in it if that name is escaped in the stream's.
-export function StreamLink({ of: { account, name } }) {
-  const queue = declaredName(name);
-  return html`<${Link} to=${["streams", account, name]} />${queue && !name.endsWith(queue) && html` <span class="soft">queue <${Name} of=${queue} most=${40} /></span>`}`;
+// StreamLink names a stream, and its declared queue unless the stream's name says the same.
+export function StreamLink({ of: { account, name, config } }) {
+  const { queue, holds, isSide } = partOfQueue(name, config) ?? {}, hasLabel = isSide || (queue && !name.endsWith(queue));
+  return html`<${Link} to=${["streams", account, name]} />${hasLabel && html` <span class="soft" title="It holds the ${holds} of this queue">queue <${Name} of=${queue} most=${40} /></span>`}`;
 }
 
 // No server that runs knows what an offline stream holds.
