@@ -88,7 +88,9 @@ func TestGivingUpEndsWithTheDeadLetters(t *testing.T) {
 			t.Errorf("the command is %q, want %q", got, command)
 		}
 		s.askJobs("ADMIN.CLEAR."+billingStream+".workers", fmt.Sprintf(`{"id":%q,"state":"dead","all_tenants":true}`, rand.Text()))
-		time.Sleep(30 * time.Second)
+		time.Sleep(10 * time.Second) // as if dead jobs expired at once
+		s.wantOnly(billingStream, `critical Queue billing\.eu gives up its messages`)
+		time.Sleep(80 * time.Second)
 		s.wantOnly(billingStream, "")
 	})
 }

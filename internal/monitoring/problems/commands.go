@@ -5,6 +5,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"weir/internal/protocol/api"
 )
 
 const setAlarms = "weir alarms"
@@ -17,7 +19,9 @@ func (p *Problem) OnlySilences() bool { return strings.HasPrefix(p.Command, setA
 
 // withJobs adds the command that lists the consumer's jobs in a state, with their failures.
 func (p Problem) withJobs(state string) Problem {
-	if queue := p.queue(); queue != "" && isPrintable(queue) {
+	queue := p.queue()
+	isFoundByName := queue != "" && p.Stream == api.QueueStreamPrefix+api.JobToken(queue)
+	if isFoundByName && isPrintable(queue) {
 		return p.withNames("weir jobs list", "--state "+state, queue)
 	}
 	return p.withCommand("weir jobs list", "--state "+state)

@@ -248,11 +248,19 @@ func (h *history) oldest() *mark {
 	return &h.marks[i]
 }
 
-// givesUp reports whether a consumer gives up too many of its messages. That ends when their dead
-// letters are sent back or discarded.
+// givesUp reports whether a consumer gives up too many of its messages. In a declared queue that
+// ends when its dead jobs are retried or removed. Other dead letters also leave when a reader takes
+// them, which says nothing about the cause.
 func (h *history) givesUp(c *Consumer, now time.Time) bool {
-	return h.gaveUpMany(c, now) && c.lettersStillStored(c.Totals.GivenUp, now) > 0
+	if !h.gaveUpMany(c, now) {
+		return false
+	}
+	wereHandled := c.Queue() != "" && now.Sub(h.lastGivenUp) >= calmAfterLetters && c.lettersStillStored(c.Totals.GivenUp, now) == 0
+	return !wereHandled
 }
+
+// calmAfterLetters is how long no job must have died, in case dead jobs expire at once.
+const calmAfterLetters = time.Minute
 
 // gaveUpMany looks at the messages since the oldest mark, and at the last ones. If the messages are
 // lost, the share since the consumer began to give up counts, too.
