@@ -74,12 +74,19 @@ func TestPublishThatDeletes(t *testing.T) {
 	trial.Must(bucket.PutString(t.Context(), "shop", "open"))
 	makeStream(t, a.js, jetstream.StreamConfig{Name: "LAST", MaxMsgs: 2}, 2)
 	makeStream(t, a.js, jetstream.StreamConfig{Name: "PLANS", AllowMsgSchedules: true}, 3)
+	makeStream(t, a.js, jetstream.StreamConfig{Name: "TIGHT", MaxMsgsPerSubject: 1, MaxBytes: 100}, 1)
+	moves := &jetstream.SubjectTransformConfig{Source: "MOVED.>", Destination: "moved.>"}
+	makeStream(t, a.js, jetstream.StreamConfig{Name: "MOVED", MaxMsgsPerSubject: 1, SubjectTransform: moves}, 1)
 	p := a.open(0, "app")
 	p.visit("#/messages/APP/KV_settings", "KV_settings")
 	p.press("Publish")
 	for _, c := range []struct{ subject, headers, loss string }{
 		{"LAST.new", "", "LAST is full, so it deletes its oldest messages"},
 		{"PLANS.new", "Nats-Schedule: @every 1h", "this deletes 3 messages of PLANS"},
+		{"TIGHT.new", "", "TIGHT is full"},
+		{"LAST.other", "Nats-Rollup: sub", "LAST is full"},
+		{"MOVED.new", "", "MOVED changes the subject, so it is not known"},
+		{"PLANS.other", "Nats-Schedule-Next: purge\nNats-Scheduler: PLANS.new", "This deletes the schedule on PLANS.new"},
 		{"$KV.settings.shop", "", "This replaces the only message on $KV.settings.shop for good"},
 	} {
 		p.fill(map[string]string{"subject": c.subject, "headers": c.headers})
@@ -92,7 +99,7 @@ func TestPublishThatDeletes(t *testing.T) {
 
 // TestRemovalOfChildren warns of parents that keep waiting, which are in another queue here.
 func TestRemovalOfChildren(t *testing.T) {
-	const strands = "The parent of a deleted child in a flow keeps waiting"
+	const strands = "If these are children in a flow, their parents keep waiting"
 	a := startBilling(t, changeable)
 	reports := trial.Must(jobs.Declare(t.Context(), a.nc, "reports", jobs.Settings{}))
 	for range 2 {
@@ -118,6 +125,10 @@ func TestRemovalOfChildren(t *testing.T) {
 	warns("Remove all")
 	p.visit("#/streams/APP/"+escape("DEAD_billing%2Eeu"), "DEAD_")
 	warns("Purge")
+	p.press("Edit")
+	p.fill(map[string]string{"max_age": "1s"})
+	p.wait(".loss", strands)
+	p.closeDialog()
 	p.visit("#/messages/APP/"+escape("DEAD_billing%2Eeu")+"?seq=1", "DEAD_")
 	warns("Delete")
 

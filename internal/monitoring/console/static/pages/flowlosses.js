@@ -2,7 +2,7 @@
 import { listJobs } from "../data/jobs.js";
 import { declaredName } from "../data/names.js";
 
-export const strandsParents = "The parent of a deleted child in a flow keeps waiting, until you run or cancel it. Only “Remove” on the child's own page releases its parent.";
+export const strandsParents = "If these are children in a flow, their parents keep waiting until you run or cancel them. A child that you remove or cancel on its own page releases its parent.";
 
 // warningOfParents returns that text, unless the server's list shows that the chosen jobs have no
 // parents. These may wait in other queues, so the queue's own count of parents does not tell.

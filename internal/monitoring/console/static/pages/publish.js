@@ -37,23 +37,34 @@ export function Publish({ session, login, of, main, subject = of?.subject, title
 // mostOverhead is more than a stream stores with a message beside its subject, headers and payload.
 const mostOverhead = 64;
 
-// lossOfPublish measures what a stream deletes for a new message: for its headers, or to keep its
+// lossOfPublish measures what a stream deletes for a new message: for its headers, and to keep its
 // limits. size is that of a payload which the form does not show.
 async function lossOfPublish(session, login, typed, size) {
   const subject = subjectOf(typed), headers = Object.entries(headersOf(typed.headers));
-  const header = (wanted) => headers.find(([name]) => name.toLowerCase() === wanted)?.[1][0].toLowerCase();
+  const header = (wanted) => headers.find(([name]) => name.toLowerCase() === wanted)?.[1][0];
   const [stream] = (await ask(login, "$JS.API.STREAM.NAMES", { subject })).streams ?? [];
   if (!stream) return undefined;
   const { config, state } = await presentStream(session, login, stream, { subjects_filter: subject });
-  const onSubject = Number(Object.values(state.subjects ?? {})[0] ?? 0), rollup = header("nats-rollup");
-  const deletes = (amount, text) => amount > 0 ? { amount, text: text(plural(amount, "message")) } : undefined;
-  if (rollup) return deletes(rollup === "sub" ? onSubject : Number(state.messages), (n) => `With Nats-Rollup, this deletes ${n} of ${stream}, if that stream allows rollups.`);
-  if (header("nats-schedule") && config.allow_msg_schedules && onSubject > 0) return deletes(onSubject, (n) => `A schedule replaces its subject, so this deletes ${n} of ${stream}.`);
-  const isSubjectFull = config.max_msgs_per_subject > 0 && onSubject >= config.max_msgs_per_subject && !config.discard_new_per_subject;
-  if (isSubjectFull) return { amount: 1, text: `This replaces the ${onSubject === 1 ? "only" : "oldest"} message on ${subject} for good, because ${stream} keeps ${plural(config.max_msgs_per_subject, "message")} of each subject.` };
+  const onSubject = Number(Object.values(state.subjects ?? {})[0] ?? 0), rollup = header("nats-rollup")?.toLowerCase();
+  const isSchedule = header("nats-schedule") && config.allow_msg_schedules;
+  const endsSchedule = header("nats-schedule-next")?.toLowerCase() === "purge" && header("nats-scheduler");
+  const hasSubjectLimit = config.max_msgs_per_subject > 0 && !config.discard_new_per_subject;
+  const deletes = (amount, text) => amount > 0 && { amount, text: text(plural(amount, "message")) };
+  let replaced;
+  if (rollup === "all") replaced = deletes(Number(state.messages), (n) => `With Nats-Rollup, this deletes ${n} of ${stream}, if that stream allows rollups.`);
+  else if (config.subject_transform && (rollup || isSchedule || hasSubjectLimit)) replaced = { amount: 1, text: `${stream} changes the subject, so it is not known which of its messages this replaces.` };
+  else if (rollup) replaced = deletes(onSubject, (n) => `With Nats-Rollup, this deletes ${n} of ${stream}, if that stream allows rollups.`);
+  else if (isSchedule) replaced = deletes(onSubject, (n) => `A schedule replaces its subject, so this deletes ${n} of ${stream}.`);
+  else if (hasSubjectLimit && onSubject >= config.max_msgs_per_subject) replaced = { amount: 1, text: `This replaces the ${onSubject === 1 ? "only" : "oldest"} message on ${subject} for good, because ${stream} keeps ${plural(config.max_msgs_per_subject, "message")} of each subject.` };
   const needed = new Blob([subject, typed.headers, typed.payload ?? ""]).size + (typed.payload === undefined ? size : 0) + mostOverhead;
-  const isFull = (config.max_msgs > 0 && state.messages >= config.max_msgs) || (config.max_bytes > 0 && Number(state.bytes) + needed > config.max_bytes);
-  return isFull && config.discard === "old" && state.messages > 0 ? { amount: 1, text: `${stream} is full, so it deletes its oldest messages to make room.` } : undefined;
+  const hasNoPlace = config.max_msgs > 0 && state.messages >= config.max_msgs && (!replaced || config.subject_transform);
+  const hasNoRoom = config.max_bytes > 0 && Number(state.bytes) + needed > config.max_bytes;
+  const losses = [
+    replaced,
+    endsSchedule && { amount: 1, text: `This deletes the schedule on ${endsSchedule}, if there is one.` },
+    (hasNoPlace || hasNoRoom) && config.discard === "old" && state.messages > 0 && { amount: 1, text: `${stream} is full, so it deletes its oldest messages to make room.` },
+  ].filter(Boolean);
+  return losses.length > 0 ? { amount: losses.reduce((sum, loss) => sum + loss.amount, 0), text: losses.map((loss) => loss.text) } : undefined;
 }
 
 function subjectOf(typed) {

@@ -42,9 +42,11 @@ const lasting = { sealed: "A sealed stream never takes or deletes a message agai
 // lossOfEdit takes the configuration with which the form was opened, and the one that it has now.
 export async function lossOfEdit(stream, opened, typed) {
   const losses = Object.keys(lasting).filter((key) => typed[key] && !opened[key]).map((key) => ({ amount: 1, text: lasting[key] }));
-  if (deleting.some((key) => !isSame(opened[key], typed[key]))) losses.push(...await deletedByEdit(stream, opened, typed));
+  const deleted = deleting.some((key) => !isSame(opened[key], typed[key])) ? await deletedByEdit(stream, opened, typed) : [];
+  const deletes = deleted.some((loss) => loss.amount > 0);
+  losses.push(...deleted);
   const amount = losses.reduce((sum, loss) => sum + loss.amount, 0);
-  return { amount, isHarmless: amount === 0, text: [...losses.map((loss) => loss.text), losses.length > 0 && queueIn(opened)] };
+  return { amount, isHarmless: amount === 0, text: [...losses.map((loss) => loss.text), losses.length > 0 && queueIn(opened), deletes && parentsOf(opened)] };
 }
 
 const lowers = (config, next, key) => next[key] > 0 && !(config[key] > 0 && config[key] <= next[key]);
