@@ -190,7 +190,7 @@ func TestPushedAccountNamesNoPath(t *testing.T) {
 			t.Fatal(err)
 		}
 		answer, err := admin.Request("$SYS.REQ.CLAIMS.UPDATE", []byte(token), time.Second)
-		if err != nil || !bytes.Contains(answer.Data, []byte(`"error"`)) {
+		if err != nil || !bytes.Contains(answer.Data, []byte("is not a valid account ID")) {
 			t.Errorf("the account is not refused: %v", err)
 		}
 		if files, err := os.ReadDir(root); err != nil || len(files) != 1 {
