@@ -2,13 +2,11 @@ package server_test
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/nats-io/nats.go"
 
-	"weir/internal/base/basetest"
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/protocol/api"
 	"weir/internal/router"
@@ -57,28 +55,6 @@ func countJobsOfOneConsumer(t *testing.T, retention, options string) {
 		q.answer("+ACK")
 	}
 	q.wantChosen(api.JobRequest{Kind: "mail"}, api.QueueCounts{Waiting: 6, Running: 1, Delayed: 1})
-}
-
-// The schedules of another tenant are more than one request reads.
-func TestDelayedJobsOfASmallTenantBesideALargeOne(t *testing.T) {
-	basetest.Long(t)
-	virtualtest.Run(t, func(t *testing.T) {
-		q := loneQueue(t, "", slowRetries)
-		q.stream = "JOBS"
-		q.consumer = "mail"
-		q.publish("$JS.API.STREAM.CREATE.JOBS", `{"name":"JOBS","subjects":["jobs.>","later.>"],"retention":"workqueue","allow_msg_schedules":true}`)
-		q.publish("$JS.API.CONSUMER.CREATE.JOBS.mail", `{"stream_name":"JOBS","config":{"durable_name":"mail","ack_policy":"explicit","filter_subject":"jobs.*.mail"}}`)
-		delay := func(tenant string, n int, data string) {
-			later := *q
-			later.header = nats.Header{"Nats-Schedule": {"@at " + time.Now().Add(time.Hour).Format(time.RFC3339)}, "Nats-Schedule-Target": {"jobs." + tenant + ".mail"}}
-			for i := range n {
-				later.publish(fmt.Sprintf("later.%s.mail.%d", tenant, i), data)
-			}
-		}
-		delay("large", 1100, strings.Repeat("1", 64<<10))
-		delay("small", 3, "1")
-		q.wantChosen(api.JobRequest{Tenant: "small"}, api.QueueCounts{Delayed: 3})
-	})
 }
 
 func TestSkippedJobsDoNotWaitForTheirTenant(t *testing.T) {

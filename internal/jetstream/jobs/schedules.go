@@ -3,7 +3,6 @@ package jobs
 import (
 	"cmp"
 	"context"
-	"math"
 	"slices"
 	"sync"
 
@@ -58,7 +57,7 @@ func (q *Queue) countSchedules(ctx context.Context, of choice, counts *api.Queue
 		both.Wait()
 		return cmp.Or(noDelayed, noRepeats)
 	}
-	seqs, err := q.schedulesToRead(of)
+	seqs, err := q.replica.Schedules(mostSchedules + 1)
 	if err != nil {
 		return err
 	}
@@ -76,7 +75,7 @@ func (q *Queue) countSchedules(ctx context.Context, of choice, counts *api.Queue
 		switch {
 		case err != nil:
 			return err
-		case !ok, !stream.IsSchedule(m.Header), !own.Match(stream.ScheduleTarget(m.Header)), api.IsParked(m.Subject, m.Header):
+		case !ok, !own.Match(stream.ScheduleTarget(m.Header)), api.IsParked(m.Subject, m.Header):
 		case !of.chooses(jobSubject(&m), q.Layout.Jobs):
 		case repeats(&m):
 			counts.Repeats++
@@ -85,26 +84,6 @@ func (q *Queue) countSchedules(ctx context.Context, of choice, counts *api.Queue
 		}
 	}
 	return nil
-}
-
-// schedulesToRead returns the sequences of the schedules that may be chosen, and one more than a
-// request reads if there are so many. If many have the layout's subjects, a tenant's are known by
-// those, so that other tenants do not use up the bounds.
-func (q *Queue) schedulesToRead(of choice) (seqs []uint64, _ error) {
-	inLayout, err := q.countLater(".*.*.>")
-	if err != nil {
-		return nil, err
-	}
-	if of.Tenant == "" || inLayout <= fewSchedules {
-		return q.replica.Schedules(mostSchedules + 1)
-	}
-	// A subject has one schedule.
-	ofTenant := subject.NewFilter(q.Layout.Later + "." + of.Tenant + ".>")
-	err = q.replica.Store().Reader().AllLast(ofTenant, math.MaxUint64, func(_ string, seq uint64) bool {
-		seqs = append(seqs, seq)
-		return len(seqs) <= mostSchedules
-	})
-	return seqs, err
 }
 
 // schedules fills the page with delayed jobs or repeats.
