@@ -75,6 +75,9 @@ type Counts struct {
 
 	WaitingForChildren int       `json:"waitingForChildren"`
 	PausedUntil        time.Time `json:"pausedUntil,omitzero"` // zero for a pause without an end
+	// MoreDelayed means that Delayed may be too low, because an operator's queue has more
+	// schedules than the server reads for a count.
+	MoreDelayed bool `json:"moreDelayed,omitempty"`
 	// The totals count since the queue was created, and are 0 in the count of a tenant.
 	TotalDone int `json:"totalDone"`
 	TotalDead int `json:"totalDead"`
@@ -107,6 +110,7 @@ func (q *Queue) Count(ctx context.Context, options ...CountOptions) (Counts, err
 	counts.GivenUp = a.Counts.GivenUp
 	counts.WaitingForChildren = a.Counts.WaitingForChildren
 	counts.PausedUntil = a.Counts.PausedUntil
+	counts.MoreDelayed = a.Counts.MoreDelayed
 	counts.TotalDone = a.Counts.TotalDone
 	counts.TotalDead = a.Counts.TotalDead
 	return counts, err

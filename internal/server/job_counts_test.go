@@ -2,11 +2,13 @@ package server_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/nats-io/nats.go"
 
+	"weir/internal/base/basetest"
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/protocol/api"
 	"weir/internal/router"
@@ -55,6 +57,70 @@ func countJobsOfOneConsumer(t *testing.T, retention, options string) {
 		q.answer("+ACK")
 	}
 	q.wantChosen(api.JobRequest{Kind: "mail"}, api.QueueCounts{Waiting: 6, Running: 1, Delayed: 1})
+}
+
+// operatorsQueue returns a queue that was not declared, whose consumer has a filter.
+func operatorsQueue(t *testing.T, filter string) *jobClient {
+	q := loneQueue(t, "", slowRetries)
+	q.stream = "JOBS"
+	q.consumer = "mail"
+	q.publish("$JS.API.STREAM.CREATE.JOBS", `{"name":"JOBS","subjects":["jobs.>","later.>"],"retention":"workqueue","allow_msg_schedules":true}`)
+	q.publish("$JS.API.CONSUMER.CREATE.JOBS.mail", `{"stream_name":"JOBS","config":{"durable_name":"mail","ack_policy":"explicit","filter_subject":"`+filter+`"}}`)
+	return q
+}
+
+// delay stores n delayed jobs of a tenant as a stock client does, on subjects with a prefix.
+func (c *jobClient) delay(prefix, tenant string, n int, data string) {
+	later := *c
+	later.header = nats.Header{"Nats-Schedule": {"@at " + time.Now().Add(time.Hour).Format(time.RFC3339)}, "Nats-Schedule-Target": {"jobs." + tenant + ".mail"}}
+	for i := range n {
+		later.publish(fmt.Sprint(prefix, ".", i), data)
+	}
+}
+
+// wantDelayed counts the delayed jobs of a tenant on all pages of their list.
+func (c *jobClient) wantDelayed(tenant string, want int) {
+	c.t.Helper()
+	got := 0
+	for req := (api.JobRequest{State: api.JobDelayed, Tenant: tenant}); ; {
+		page := c.must("READ.LIST", req)
+		got += len(page.Jobs)
+		if req.From = page.Next; req.From == "" {
+			break
+		}
+	}
+	if got != want {
+		c.t.Errorf("the list of the tenant %q has %d delayed jobs, want %d", tenant, got, want)
+	}
+}
+
+// The schedules of another tenant are more than one request reads.
+func TestDelayedJobsOfASmallTenantBesideALargeOne(t *testing.T) {
+	basetest.Long(t)
+	virtualtest.Run(t, func(t *testing.T) {
+		q := operatorsQueue(t, "jobs.*.mail")
+		q.delay("later.small.mail.early", "small", 1, "1")
+		q.delay("later.large.mail", "large", 1100, strings.Repeat("1", 64<<10))
+		q.delay("later.small.mail", "small", 3, "1")
+		q.publish("later.small.mail.0", "1") // ends that schedule
+		q.delay("later.elsewhere", "small", 2, "1")
+		q.wantChosen(api.JobRequest{Tenant: "small"}, api.QueueCounts{Delayed: 3, MoreDelayed: true})
+		q.wantDelayed("small", 5)
+	})
+}
+
+func TestSchedulesThatOnlyLookLikeTheLayout(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		q := operatorsQueue(t, "jobs.>")
+		q.delay("later.eu.reminders", "acme", 1100, "1")
+		q.delay("later.own", "zeta", 2, "1")
+		q.wantChosen(api.JobRequest{}, api.QueueCounts{Delayed: 1102})
+		q.wantChosen(api.JobRequest{Kind: "mail"}, api.QueueCounts{Delayed: 1102})
+		for tenant, n := range map[string]int{"acme": 1100, "zeta": 2, "eu": 0} {
+			q.wantChosen(api.JobRequest{Tenant: tenant}, api.QueueCounts{Delayed: uint64(n)})
+			q.wantDelayed(tenant, n)
+		}
+	})
 }
 
 func TestSkippedJobsDoNotWaitForTheirTenant(t *testing.T) {

@@ -49,7 +49,11 @@ export interface Answer {
   added?: AddedJob[];
   job?: Described;
   jobs?: Described[];
-  counts?: Partial<Record<Counted, number>> & { paused?: boolean; paused_until?: string };
+  counts?: Partial<Record<Counted, number>> & {
+    paused?: boolean;
+    paused_until?: string;
+    more_delayed?: boolean;
+  };
   children?: ChildInfo[];
   lease?: string;
   gone?: number[];

@@ -12,6 +12,8 @@ export interface Counts {
   waiting: number;
   /** Jobs that are not due yet, without the repeats. */
   delayed: number;
+  /** Set if delayed may be too low, because an operator's queue has too many schedules to read. */
+  moreDelayed?: true;
   /** Parents whose children have not all ended. */
   waitingForChildren: number;
   /** Jobs that workers have, with those that they have taken ahead. */
@@ -102,7 +104,8 @@ export async function count(q: Requests, options: CountOptions): Promise<Counts>
   const { total_done: totalDone = 0, total_dead: totalDead = 0 } = counts;
   const states = { waiting, delayed, waitingForChildren, running, retrying, givenUp, dead, ended };
   const pause = until ? { paused, pausedUntil: new Date(until) } : { paused };
-  return { ...states, ...pause, totalDone, totalDead };
+  const more = counts.more_delayed ? { moreDelayed: true as const } : {};
+  return { ...states, ...more, ...pause, totalDone, totalDead };
 }
 
 export async function list(q: Requests, state: ListedState, options: ListOptions): Promise<Page> {
