@@ -88,11 +88,40 @@ func TestGivingUpEndsWithTheDeadLetters(t *testing.T) {
 			t.Errorf("the command is %q, want %q", got, command)
 		}
 		s.askJobs("ADMIN.CLEAR."+billingStream+".workers", fmt.Sprintf(`{"id":%q,"state":"dead","all_tenants":true}`, rand.Text()))
-		time.Sleep(10 * time.Second) // as if dead jobs expired at once
-		s.wantOnly(billingStream, `critical Queue billing\.eu gives up its messages`)
-		time.Sleep(80 * time.Second)
+		time.Sleep(30 * time.Second)
 		s.wantOnly(billingStream, "")
 	})
+}
+
+// Dead jobs that expire were not handled, so the status is the same as if they were kept.
+func TestDeadJobsThatExpireStayInTheStatus(t *testing.T) {
+	for _, c := range []struct {
+		done int
+		want string
+	}{{0, `critical Queue billing\.eu gives up its messages`}, {20, `warning Queue billing\.eu has \d new dead letters`}} {
+		t.Run(fmt.Sprint(c.done, " done"), func(t *testing.T) {
+			virtualtest.Run(t, func(t *testing.T) {
+				s := startClusterShop(t)
+				s.askJobs("ADMIN.DECLARE."+billingStream+".workers", `{"keep_dead":5000}`)
+				workers, err := s.js.Consumer(t.Context(), billingStream, "workers")
+				s.check(err)
+				run := func(n int, end func(jetstream.Msg) error) {
+					for range n {
+						s.addJob(billingStream+".workers", "charge", "")
+						scene{s, billingStream}.take(workers, 1, end)
+					}
+				}
+				for _, dead := range []int{6, 1, 1} {
+					run(dead, jetstream.Msg.Term)
+					run(c.done, jetstream.Msg.Ack)
+					time.Sleep(2 * time.Minute)
+					s.wantOnly(billingStream, c.want)
+				}
+				time.Sleep(9 * time.Minute)
+				s.wantOnly(billingStream, "")
+			})
+		})
+	}
 }
 
 func TestSeveralQueuesAreCalledQueues(t *testing.T) {

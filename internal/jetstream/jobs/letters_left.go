@@ -13,6 +13,7 @@ import (
 type LettersLeft struct {
 	Count  uint64
 	Newest time.Time
+	MaxAge time.Duration // of their stream
 }
 
 type consumerOf struct {
@@ -93,7 +94,7 @@ func (q *Queue) readLettersLeft(ctx context.Context) *LettersLeft {
 	if err != nil {
 		return nil
 	}
-	left := &LettersLeft{Count: count}
+	left := &LettersLeft{Count: count, MaxAge: q.configOf(q.letters()).MaxAge}
 	if len(newest.page.Jobs) > 0 {
 		left.Newest = newest.page.Jobs[0].Time
 	}

@@ -255,12 +255,9 @@ func (h *history) givesUp(c *Consumer, now time.Time) bool {
 	if !h.gaveUpMany(c, now) {
 		return false
 	}
-	wereHandled := c.Queue() != "" && now.Sub(h.lastGivenUp) >= calmAfterLetters && c.lettersStillStored(c.Totals.GivenUp, now) == 0
+	wereHandled := c.Queue() != "" && c.lettersStillStored(c.Totals.GivenUp, now) == 0
 	return !wereHandled
 }
-
-// calmAfterLetters is how long no job must have died, in case dead jobs expire at once.
-const calmAfterLetters = time.Minute
 
 // gaveUpMany looks at the messages since the oldest mark, and at the last ones. If the messages are
 // lost, the share since the consumer began to give up counts, too.

@@ -36,6 +36,7 @@ func (c *Consumer) effectOfWaitingLetters() string {
 type LettersLeft struct {
 	Count  uint64
 	Newest time.Time
+	MaxAge time.Duration
 }
 
 // lettersStillStored lowers a number of new dead letters by those that were sent back or discarded,
@@ -48,6 +49,8 @@ func (c *Consumer) lettersStillStored(givenUp uint64, now time.Time) uint64 {
 	left := c.LettersLeft()
 	switch {
 	case left == nil:
+		return givenUp
+	case left.MaxAge > 0 && left.MaxAge < givenUpTime: // a missing letter may have expired unseen
 		return givenUp
 	case now.Sub(left.Newest) >= givenUpTime:
 		return 0
