@@ -123,6 +123,58 @@ func TestSchedulesThatOnlyLookLikeTheLayout(t *testing.T) {
 	})
 }
 
+func TestFailedJobOfAPlainConsumerIsRetrying(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		q := operatorsQueue(t, "jobs.>")
+		for range 3 {
+			q.publish("jobs.acme.mail", "1")
+		}
+		q.pull()
+		q.answer(`-NAK {"delay":"1h"}`)
+		q.answer("-NAK")
+		for _, req := range []api.JobRequest{{}, {Tenant: "acme"}, {Kind: "mail"}} {
+			q.wantChosen(req, api.QueueCounts{Running: 1, Retrying: 2})
+		}
+	})
+}
+
+// The consumer passes over the jobs of acme while a worker has the first, and then gets more kinds.
+func TestCountOfAnOrderedConsumerWithAWiderFilter(t *testing.T) {
+	for _, done := range []int{3, 8} {
+		virtualtest.Run(t, func(t *testing.T) {
+			q := loneQueue(t, "", slowRetries)
+			q.stream = "JOBS"
+			q.consumer = "mail"
+			q.publish("$JS.API.STREAM.CREATE.JOBS", `{"name":"JOBS","subjects":["jobs.>"]}`)
+			filter := func(subject string) {
+				q.publish("$JS.API.CONSUMER.CREATE.JOBS.mail", `{"stream_name":"JOBS","config":{"durable_name":"mail","ack_policy":"explicit",`+
+					`"filter_subject":"`+subject+`","metadata":{"weir.order_by":"subject:2"}}}`)
+			}
+			filter("jobs.*.mail")
+			for range 10 {
+				for _, names := range []string{"acme.mail", "acme.pdf", "zeta.mail", "zeta.pdf", "new.pdf"} {
+					q.publish("jobs."+names, "1")
+				}
+			}
+			held := q.pull()
+			for range done {
+				q.answer("+ACK")
+			}
+			filter("jobs.>")
+			var counted []uint64 // before each delivery, and after the last
+			for ; held != nil; held = q.next(time.Second) {
+				request(t, q.nc, held.Reply, "+ACK")
+				counted = append(counted, q.must("READ.COUNT", api.JobRequest{}).Counts.Waiting)
+			}
+			for i, n := range counted {
+				if left := len(counted) - 1 - i; n != uint64(left) {
+					t.Fatalf("%d jobs were counted before the last %d deliveries: %v", n, left, counted)
+				}
+			}
+		})
+	}
+}
+
 func TestSkippedJobsDoNotWaitForTheirTenant(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		q := loneQueue(t, "", slowRetries)

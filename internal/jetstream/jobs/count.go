@@ -120,6 +120,7 @@ func (q *Queue) countMatching(ctx context.Context, due subject.Filter, counts *a
 	})
 	store := q.replica.Store().Reader()
 	var m msg.Message
+	var running []uint64
 	var delivered uint64 // of the messages from that sequence on
 	buf := make([]byte, 4<<10)
 	for _, seq := range slices.Sorted(maps.Keys(states)) {
@@ -131,8 +132,20 @@ func (q *Queue) countMatching(ctx context.Context, due subject.Filter, counts *a
 			continue
 		}
 		*states[seq]++
+		if states[seq] == &counts.Running {
+			running = append(running, seq)
+		}
 		if seq >= from {
 			delivered++
+		}
+	}
+	// Only the runner knows the failures of a consumer without options for jobs.
+	for some := range slices.Chunk(running, maxPage) {
+		for _, w := range q.replica.Whereabouts(ctx, q.Consumer, some) {
+			if w.State == api.PendingRetry || w.State == api.PendingDue {
+				counts.Running--
+				counts.Retrying++
+			}
 		}
 	}
 	var noDelivered error
@@ -218,6 +231,13 @@ func (q *Queue) countUnfinished(ctx context.Context, withoutAbandoned bool) (*ap
 		return nil, cmp.Or(err, error(apierr.JSClusterNotAvailErr))
 	}
 	counts := &api.QueueCounts{Waiting: run.Waiting, Running: uint64(run.Running), Retrying: uint64(run.Retrying), AbandonedCount: run.AbandonedCount}
+	if q.hasCountsOfEarlierFilters() {
+		var read api.QueueCounts
+		if err := q.countMatching(ctx, subject.NewFilter(q.config.Filters()...), &read); err != nil {
+			return nil, err
+		}
+		counts.Waiting = read.Waiting
+	}
 	counts.WaitingForChildren, err = q.countParents(".>")
 	err = cmp.Or(err, q.countSchedules(ctx, choice{}, counts))
 	q.replica.View(func(m *groupstate.Machine) {
@@ -232,6 +252,22 @@ func (q *Queue) countUnfinished(ctx context.Context, withoutAbandoned bool) (*ap
 	stored := q.replica.Store().Reader().State().Msgs
 	counts.Waiting = min(counts.Waiting, stored-min(stored, parked+counts.Delayed+counts.Repeats+counts.Running+counts.Retrying+counts.GivenUp))
 	return counts, cmp.Or(err, noParked)
+}
+
+// hasCountsOfEarlierFilters reports whether an ordered consumer has counted the jobs that wait for
+// their keys before its filters changed, and a request can read those jobs instead. The consumer of
+// a work queue goes back, and so counts again by itself.
+func (q *Queue) hasCountsOfEarlierFilters() (has bool) {
+	if !q.options.InOrder() || q.replica.AppliedConfig().Retention == api.WorkQueueRetention {
+		return false
+	}
+	q.replica.View(func(m *groupstate.Machine) {
+		if c := m.ConsumerByID(q.consumerID); c != nil && c.MayWait(c.Position()) {
+			first := c.FirstUnprocessed()
+			has = first <= c.Refiltered && c.Position() < first+maxLookedAt
+		}
+	})
+	return has
 }
 
 func (q *Queue) countDead(ctx context.Context, of choice) (uint64, error) {
