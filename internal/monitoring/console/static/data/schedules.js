@@ -56,7 +56,8 @@ export async function schedules(login, stream, subjects, from) {
   return { list, next: next < subjects.length ? next : undefined };
 }
 
-async function scheduleOn(login, stream, subject) {
+// scheduleOn returns the schedule that is the last message of a subject, if that is one.
+export async function scheduleOn(login, stream, subject) {
   const { message } = await ask(login, `$JS.API.STREAM.MSG.GET.${stream}`, { last_by_subj: subject }, { fresh: true }).catch((error) => {
     if (error.code === codes.noMessage) return {}; // a delayed job has become due
     throw error;

@@ -1,13 +1,13 @@
 // Publishing a message, and what comes back.
 import { html } from "../lib/html.js";
-import { ask, publish, refusal } from "../lib/api.js";
+import { publish, refusal } from "../lib/api.js";
 import { Destroy } from "../lib/changes.js";
 import { filterProblem } from "../lib/config.js";
 import { parse } from "../lib/json.js";
 import { Invalid } from "../lib/loss.js";
 import { asText, decode, encode } from "../lib/payload.js";
 import { count, plural, visible, visibleLines } from "../lib/text.js";
-import { presentStream } from "../data/present.js";
+import { lossOfPublish } from "./publishlosses.js";
 
 // notAgain are headers with which a stream would refuse a message the second time.
 const notAgain = /^(Nats-Msg-Id|Nats-Expected-|Nats-Batch-)/i;
@@ -26,45 +26,15 @@ export function Publish({ session, login, of, main, subject = of?.subject, title
     if (refused) throw refusal(refused.error);
     return html`<${Replies} of=${replies} />`;
   };
-  return html`<${Destroy} ...${{ session, login, title, main, run, done }} keepsOpen seldom measure=${(typed) => lossOfPublish(session, login, typed, of?.data.length ?? 0)}>
+  const measure = (typed) => lossOfPublish(session, login, {
+    subject: subjectOf(typed), headers: headersOf(typed.headers), size: new Blob([typed.subject, typed.headers, typed.payload ?? of.data]).size,
+  });
+  return html`<${Destroy} ...${{ session, login, title, main, run, done }} keepsOpen seldom measure=${measure}>
     <label>Subject <input name="subject" required defaultValue=${subject} spellcheck=${false} autocapitalize="none" /></label>
     <label>Headers, one on each line <textarea name="headers" class="mono" rows="2" placeholder="Name: value" spellcheck=${false}
       defaultValue=${(of?.headers ?? []).filter(([name]) => !notAgain.test(name)).map(([name, value]) => `${name}: ${value}`).join("\n")}></textarea></label>
     ${payload === undefined ? html`<p class="soft">The payload of ${plural(of.data.length, "byte")} is not text and stays as it is.</p>`
       : html`<label>Payload <textarea name="payload" class="mono" rows="8" spellcheck=${false} defaultValue=${payload}></textarea></label>`}<//>`;
-}
-
-// mostOverhead is more than a stream stores with a message beside its subject, headers and payload.
-const mostOverhead = 64;
-
-// lossOfPublish measures what a stream deletes for a new message: for its headers, and to keep its
-// limits. size is that of a payload which the form does not show.
-async function lossOfPublish(session, login, typed, size) {
-  const subject = subjectOf(typed), headers = Object.entries(headersOf(typed.headers));
-  const header = (wanted) => headers.find(([name]) => name.toLowerCase() === wanted)?.[1][0];
-  const [stream] = (await ask(login, "$JS.API.STREAM.NAMES", { subject })).streams ?? [];
-  if (!stream) return undefined;
-  const { config, state } = await presentStream(session, login, stream, { subjects_filter: subject });
-  const onSubject = Number(Object.values(state.subjects ?? {})[0] ?? 0), rollup = header("nats-rollup")?.toLowerCase();
-  const isSchedule = header("nats-schedule") && config.allow_msg_schedules;
-  const endsSchedule = header("nats-schedule-next")?.toLowerCase() === "purge" && header("nats-scheduler");
-  const hasSubjectLimit = config.max_msgs_per_subject > 0 && !config.discard_new_per_subject;
-  const deletes = (amount, text) => amount > 0 && { amount, text: text(plural(amount, "message")) };
-  let replaced;
-  if (rollup === "all") replaced = deletes(Number(state.messages), (n) => `With Nats-Rollup, this deletes ${n} of ${stream}, if that stream allows rollups.`);
-  else if (config.subject_transform && (rollup || isSchedule || hasSubjectLimit)) replaced = { amount: 1, text: `${stream} changes the subject, so it is not known which of its messages this replaces.` };
-  else if (rollup) replaced = deletes(onSubject, (n) => `With Nats-Rollup, this deletes ${n} of ${stream}, if that stream allows rollups.`);
-  else if (isSchedule) replaced = deletes(onSubject, (n) => `A schedule replaces its subject, so this deletes ${n} of ${stream}.`);
-  else if (hasSubjectLimit && onSubject >= config.max_msgs_per_subject) replaced = { amount: 1, text: `This replaces the ${onSubject === 1 ? "only" : "oldest"} message on ${subject} for good, because ${stream} keeps ${plural(config.max_msgs_per_subject, "message")} of each subject.` };
-  const needed = new Blob([subject, typed.headers, typed.payload ?? ""]).size + (typed.payload === undefined ? size : 0) + mostOverhead;
-  const hasNoPlace = config.max_msgs > 0 && state.messages >= config.max_msgs && (!replaced || config.subject_transform);
-  const hasNoRoom = config.max_bytes > 0 && Number(state.bytes) + needed > config.max_bytes;
-  const losses = [
-    replaced,
-    endsSchedule && { amount: 1, text: `This deletes the schedule on ${endsSchedule}, if there is one.` },
-    (hasNoPlace || hasNoRoom) && config.discard === "old" && state.messages > 0 && { amount: 1, text: `${stream} is full, so it deletes its oldest messages to make room.` },
-  ].filter(Boolean);
-  return losses.length > 0 ? { amount: losses.reduce((sum, loss) => sum + loss.amount, 0), text: losses.map((loss) => loss.text) } : undefined;
 }
 
 function subjectOf(typed) {
