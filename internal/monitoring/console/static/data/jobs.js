@@ -14,6 +14,12 @@ const read = (login, queue, verb, request) => ask(login, subjectOf(`READ.${verb}
 // jobs is left to the status, because it is slow in a long queue.
 export const countJobs = async (login, queue, filter) => (await read(login, queue, "COUNT", { ...filter, without_abandoned: true })).counts;
 
+// hasMore reports whether a state may have more jobs than the server has counted. Repeats and delayed
+// jobs are counted together.
+export const hasMore = (counts, state) => Boolean(counts[`more_${state === "repeats" ? "delayed" : state}`]);
+
+export const countInWords = (counts, state) => `${count(counts[state])}${hasMore(counts, state) ? "+" : ""}`;
+
 // listJobs returns a page: { jobs, next }.
 export async function listJobs(login, queue, request) {
   const { jobs = [], next } = await read(login, queue, "LIST", request);

@@ -28,8 +28,23 @@ export function partOfQueue(stream, config) {
   return hasSubjects ? { queue: unescaped(token), holds: sideStreams[side], isSide: true } : undefined;
 }
 
+// tokenOf is the way back from unescaped.
+export const tokenOf = (text) => encodeURIComponent(text.toWellFormed()).replace(/[.!~*'()]/g, (c) => `%${c.charCodeAt(0).toString(16).toUpperCase()}`);
+
+// namesIn returns the tenant and the kind in the subject of a declared queue's job.
+export function namesIn(subject) {
+  const [tenant, kind] = subject.split(".").slice(3).map(unescaped);
+  return { tenant, kind };
+}
+
+// subjectsOfTenant matches the jobs of one tenant of a declared queue.
+export const subjectsOfTenant = (stream, tenant) => `queue.${stream.slice(prefix.length)}.jobs.${tokenOf(tenant)}.>`;
+
+// subjectsOfParents matches the jobs of a declared queue that wait for their children.
+export const subjectsOfParents = (stream) => `queue.${stream.slice(prefix.length)}.parents.>`;
+
 // streamOfQueue is the way back from declaredName.
-export const streamOfQueue = (name) => prefix + encodeURIComponent(name).replace(/[.!~*'()]/g, (c) => `%${c.charCodeAt(0).toString(16).toUpperCase()}`);
+export const streamOfQueue = (name) => prefix + tokenOf(name);
 
 // These take a consumer: { account, stream, name }.
 export const nameOf = ({ stream, name }) => declaredName(stream, name) ?? name;

@@ -6,7 +6,7 @@ import { timeInWords } from "../lib/units.js";
 import { numRetries } from "../data/consumerstate.js";
 import { nameOf, nounOf } from "../data/names.js";
 import { countMessages, isPending, presentConsumer, presentStream } from "../data/present.js";
-import { strandsParents } from "./flowlosses.js";
+import { warningOfAnyParents } from "./flowlosses.js";
 
 // present returns { info, retention, delivered, unfinished, things }. things(n) counts messages, or
 // jobs if the consumer is that of a declared queue.
@@ -40,7 +40,7 @@ export async function lossOfReset(consumer, seq) {
   const isExact = retention === "workqueue" || last === floor || skipped === 0 || delivered === await between(floor + 1n, last + 1n);
   return { amount: skipped, isHarmless: skipped === 0, text: [
     skipped > 0 ? `This skips ${isExact ? "" : "up to "}${things(skipped)} that the ${nounOf(of)} ${nameOf(of)} has not finished. ${fates[retention]}` : "This skips nothing.",
-    skipped > 0 && nounOf(of) === "queue" && strandsParents,
+    skipped > 0 && nounOf(of) === "queue" && await warningOfAnyParents(session, login),
     again > 0 && `It delivers up to ${things(again)} again. Those that clients have now, or have finished, run twice.`,
   ] };
 }

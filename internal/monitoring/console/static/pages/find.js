@@ -8,7 +8,7 @@ import { Table } from "../lib/table.js";
 import { count } from "../lib/text.js";
 import { clients } from "../data/clients.js";
 import { consumers } from "../data/consumers.js";
-import { searchQueues } from "../data/jobs.js";
+import { countInWords, searchQueues } from "../data/jobs.js";
 import { titleOfQueue } from "../data/names.js";
 import { searchedQueues } from "../data/queues.js";
 import { streams } from "../data/streams.js";
@@ -28,7 +28,9 @@ const typingPause = 300;
 const states = [["waiting", "Waiting"], ["delayed", "Delayed"], ["waiting_for_children", "For children"], ["running", "Running"], ["retrying", "Retrying"],
   ["given_up", "Given up"], ["dead", "Dead"], ["ended", "Ended"], ["repeats", "Repeats"]];
 
-// useQueues returns { queues, jobs, tenants, failures, isPart, isDone, error } for a text.
+const hasJobs = ({ counts }) => counts && states.some(([state]) => counts[state] > 0);
+
+// useQueues returns { queues, jobs, tenants, failures, uncounted, isPart, isDone, error } for a text.
 function useQueues(session, typed) {
   const text = typed.trim(), [settled, setSettled] = useState(text);
   useEffect(() => {
@@ -41,7 +43,8 @@ function useQueues(session, typed) {
   const isCurrent = settled === text && found.data?.asked === asked, answers = isCurrent ? found.data.list : [];
   return {
     queues: list.filter((q) => titleOfQueue(q).toLowerCase().includes(text.toLowerCase())),
-    jobs: answers.filter((a) => a.job), tenants: answers.filter((a) => a.counts && states.some(([state]) => a.counts[state] > 0)), failures: answers.filter((a) => a.error),
+    jobs: answers.filter((a) => a.job), tenants: answers.filter(hasJobs), failures: answers.filter((a) => a.error),
+    uncounted: answers.filter((a) => a.counts?.more_delayed && !hasJobs(a)),
     isPart: known.data?.isPart, isDone: Boolean(known.error || (known.data && isCurrent)), error: known.error,
   };
 }
@@ -71,8 +74,9 @@ export function Find({ session }) {
     ${all.data.total > all.data.list.length && html`<p class="soft">Only ${count(all.data.list.length)} of ${count(all.data.total)} clients were searched.</p>`}
     ${inQueues.isPart && html`<p class="soft">There are too many queues to search all of them.</p>`}
     ${inQueues.failures.length > 0 && html`<p class="soft">The jobs of <${Names} of=${inQueues.failures.map((a) => titleOfQueue(a.queue))} /> were not searched. <${Name} of=${inQueues.failures[0].error.message} most=${200} /></p>`}
+    ${inQueues.uncounted.map(({ queue, tenant }) => html`<p class="soft"><${QueueLink} of=${queue} chosen=${{ tenant, tab: "delayed" }} /> has too many schedules to search here. Open it to list those of this tenant.</p>`)}
     ${!inQueues.isDone && html`<p class="soft">Searching…</p>`}
-    ${inQueues.isDone && unsearched.length === 0 && Object.values(lists).every((list) => list.length === 0) &&
+    ${inQueues.isDone && unsearched.length + inQueues.uncounted.length === 0 && Object.values(lists).every((list) => list.length === 0) &&
       html`<${Nothing} missing=${found.missing}>Nothing has this in its name, and no job has this ref or tenant.<//>`}
     ${group("Jobs", lists.jobs.length, [
       { title: "Job", show: ({ queue, job }) => html`<${JobLink} queue=${queue} of=${job} />` },
@@ -84,7 +88,7 @@ export function Find({ session }) {
     ], (a) => queueKey(a.queue))}
     ${group("Tenants", lists.tenants.length, [
       { title: "Jobs in", show: ({ queue, tenant, counts }) => html`<${QueueLink} of=${queue} chosen=${{ tenant, tab: states.find(([state]) => counts[state] > 0)[0] }} />` },
-      ...states.filter(([state]) => lists.tenants.some((a) => a.counts[state] > 0)).map(([state, title]) => ({ title, number: true, show: (a) => count(a.counts[state]) })),
+      ...states.filter(([state]) => lists.tenants.some((a) => a.counts[state] > 0)).map(([state, title]) => ({ title, number: true, show: (a) => countInWords(a.counts, state) })),
     ], (a) => queueKey(a.queue))}
     ${group("Queues", lists.queues.length, [
       { title: "Queue", show: (q) => html`<${QueueLink} of=${q} />` },

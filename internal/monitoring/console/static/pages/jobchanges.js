@@ -3,7 +3,7 @@
 import { html } from "../lib/html.js";
 import { Change, Destroy } from "../lib/changes.js";
 import { plural, visible } from "../lib/text.js";
-import { changeAllJobs, changeJobs, countJobs, getJob, jobName } from "../data/jobs.js";
+import { changeAllJobs, changeJobs, countJobs, getJob, hasMore, jobName } from "../data/jobs.js";
 import { declaredName, titleOfQueue } from "../data/names.js";
 import { warningOfParents } from "./flowlosses.js";
 
@@ -57,8 +57,9 @@ export function ChangeAll({ session, login, queue, state, filter, done }) {
   const jobs = (n) => `${plural(n, `${inWords(state)} job`)}${chosen}`, all = visible(`All ${inWords(state)} jobs${chosen}`);
   const measure = (verb) => async () => {
     const counts = await countJobs(login, queue, filter), amount = Number(counts[state]);
+    if (hasMore(counts, state)) throw new Error(`The stream has too many schedules to count them all. There are at least ${jobs(amount)}.`);
     if (amount === 0) return { isVoid: true, text: "There are no such jobs." };
-    const parents = verb === "deletes" && await warningOfParents(login, queue, { state, ...filter });
+    const parents = verb === "deletes" && await warningOfParents(session, login, queue, { state, ...filter });
     return { amount, text: [`This ${verb} ${jobs(amount)} in the queue ${titleOfQueue(queue)}.`, state === "waiting" && forOthers(queue), parents] };
   };
   const mayRetry = isDead || (state === "retrying" && !filter.tenant && !filter.kind);

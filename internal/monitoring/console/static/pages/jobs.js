@@ -8,7 +8,7 @@ import { useLive } from "../lib/live.js";
 import { Ago, Card, Name, Panel, Tag } from "../lib/parts.js";
 import { Pager, Table, useCursor } from "../lib/table.js";
 import { count, due, plural, time, visible } from "../lib/text.js";
-import { changeJobs } from "../data/jobs.js";
+import { changeJobs, countInWords } from "../data/jobs.js";
 import { unescaped } from "../data/names.js";
 import { Attempts, endingOf } from "./attempts.js";
 
@@ -20,7 +20,7 @@ export const Counts = ({ of: n, queue, hasLetters }) => html`<div class="cards c
   ["Waiting", "waiting"], ["Delayed", "delayed"], ["Running", "running"], ["Retrying", "retrying"], ["Dead", hasLetters && "dead"],
   ...[["Waiting for children", "waiting_for_children"], ["Given up", "given_up"], ["Abandoned", "abandoned"]].filter(([, state]) => n[state] > 0),
 ].map(([title, state]) => {
-  const value = state ? `${count(n[state])}${n[`more_${state}`] ? "+" : ""}` : undefined, isListed = state && state !== "abandoned";
+  const value = state ? countInWords(n, state) : undefined, isListed = state && state !== "abandoned";
   return html`<${Card} title=${title} value=${isListed ? html`<a href=${to("queues", queue.account, queue.stream, queue.name, { tab: state })}>${value}</a>` : value} />`;
 })}</div><${Totals} of=${n} />`;
 

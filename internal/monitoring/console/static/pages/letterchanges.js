@@ -25,8 +25,8 @@ const receivers = (typed) => typed.to === "consumer" ? { to_consumer: true } : {
 const nothing = { isVoid: true, text: "There are no such dead letters." };
 
 // withParents adds to the loss of a discard what that means for flows.
-async function withParents(login, consumer, loss) {
-  return loss.isVoid ? loss : { ...loss, text: [loss.text, await warningOfParents(login, consumer, { state: "dead" })].flat() };
+async function withParents(session, login, consumer, loss) {
+  return loss.isVoid ? loss : { ...loss, text: [loss.text, await warningOfParents(session, login, consumer, { state: "dead" })].flat() };
 }
 
 // mostPages bounds what a dialog reads to count the letters that match a filter.
@@ -69,7 +69,7 @@ export function ChangeMatches({ session, login, consumer, store, request, isFilt
   return html`<${Destroy} ...${common} title="Send all back" mild measure=${() => measureMatches("sends back")} run=${sendBack}
       question="The messages go back to their stream as new ones, also those that are not shown yet."><${Receivers} /><//>
     <${Destroy} ...${common} title="Discard all" typed=${nameOf(consumer)} question="No client will process these messages, also those that are not shown yet."
-      measure=${async () => withParents(login, consumer, await (isFiltered ? measureMatches("deletes") : measureSubject()))} run=${isFiltered ? discardMatches : purge} />`;
+      measure=${async () => withParents(session, login, consumer, await (isFiltered ? measureMatches("deletes") : measureSubject()))} run=${isFiltered ? discardMatches : purge} />`;
 }
 
 // mostNamed is how many of the selected letters a dialog names.
@@ -107,7 +107,7 @@ export function ChangeSelected({ session, login, consumer, store, request, chose
   });
   const measureDiscard = async () => {
     const loss = await measure("deletes")();
-    return loss.onlyJob ? { ...loss, text: [...loss.text, loss.onlyJob.parent && "Its parent no longer waits for it."] } : withParents(login, consumer, loss);
+    return loss.onlyJob ? { ...loss, text: [...loss.text, loss.onlyJob.parent && "Its parent no longer waits for it."] } : withParents(session, login, consumer, loss);
   };
   // Only the request about the job tells the parent of a child.
   const discardChosen = (typed, loaded, loss) => {

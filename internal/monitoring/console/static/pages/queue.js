@@ -11,7 +11,7 @@ import { timeInWords } from "../lib/units.js";
 import { loginOf } from "../data/ask.js";
 import { consumer } from "../data/consumers.js";
 import { why } from "../data/consumerstate.js";
-import { countJobs, listJobs } from "../data/jobs.js";
+import { countInWords, countJobs, hasMore, listJobs } from "../data/jobs.js";
 import { titleOfQueue } from "../data/names.js";
 import { otherProblemsOf, problemsOfStream } from "../data/problems.js";
 import { ConsumerState } from "./consumers.js";
@@ -56,12 +56,13 @@ function Jobs({ session, login, queue, hasLetters }) {
   const tab = tabs.find((t) => t.name === chosen) ?? tabs[0], filter = { tenant, kind };
   const counted = useLive(async () => ({ ...await countJobs(login, queue, filter), tenant, kind }), [session, tab, tenant, kind]);
   const isCurrent = !counted.error && counted.data?.tenant === tenant && counted.data.kind === kind, counts = isCurrent ? counted.data : undefined;
-  const number = (name) => counts ? `${count(counts[name])}${counts[`more_${name}`] ? "+" : ""}` : counted.error ? "?" : "";
+  const number = (name) => counts ? countInWords(counts, name) : counted.error ? "?" : "";
   const shown = tabs.filter((t) => !t.isRare || t === tab || counts?.[t.name] > 0);
   return html`<${Tabs} here=${tab.name} of=${shown.map((t) => ({
       name: t.name, title: `${t.title} ${number(t.name)}`, href: to("queues", queue.account, queue.stream, queue.name, { tab: t.name, ...filter }),
     }))} />
     ${counted.error && html`<p class="soft">The jobs cannot be counted. <${Name} of=${counted.error.message} most=${300} /></p>`}
+    ${counts && hasMore(counts, tab.name) && html`<p class="soft">The stream has too many schedules to count them all. The list has all of them.</p>`}
     <${List} key=${tab.name} ...${{ session, login, queue, tab, filter, hasLetters }} recount=${counted.again} />
     ${counts && html`<${Totals} of=${counts} />`}`;
 }

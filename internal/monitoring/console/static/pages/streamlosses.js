@@ -4,7 +4,7 @@ import { bytes, count, plural } from "../lib/text.js";
 import { timeInWords } from "../lib/units.js";
 import { declaredName, partOfQueue } from "../data/names.js";
 import { countMessages, presentStream } from "../data/present.js";
-import { strandsParents } from "./flowlosses.js";
+import { warningOfAnyParents } from "./flowlosses.js";
 
 function queueIn(config) {
   const part = partOfQueue(config.name, config);
@@ -12,7 +12,7 @@ function queueIn(config) {
 }
 
 // Only the records of tracked jobs are of no concern to a flow.
-const parentsOf = (config) => partOfQueue(config.name, config) && !config.name.startsWith("TRACKED_") && strandsParents;
+const parentsOf = ({ session, login }, config) => partOfQueue(config.name, config) && !config.name.startsWith("TRACKED_") && warningOfAnyParents(session, login);
 
 export async function lossOfDelete({ session, login, name }) {
   const { config, state } = await presentStream(session, login, name), part = partOfQueue(name, config);
@@ -20,7 +20,7 @@ export async function lossOfDelete({ session, login, name }) {
     `This deletes the stream ${name} with ${plural(state.messages, "message")} and ${plural(state.consumer_count, "consumer")}.`,
     queueIn(config),
     part && `The queue cannot store ${part.holds} until it is declared again.`,
-    state.messages > 0 && parentsOf(config),
+    state.messages > 0 && await parentsOf({ session, login }, config),
   ] };
 }
 
@@ -30,7 +30,7 @@ export async function lossOfPurge({ session, login, name }, { filter, seq, keep 
   const matches = filter || seq ? await countMessages(session, login, name, { subjects: filter && [filter], before_seq: seq }) : Number(state.messages);
   const amount = Math.max(0, matches - Number(keep)), has = `The stream has ${plural(state.messages, "message")}.`;
   if (amount === 0) return { isVoid: true, text: `No message matches, so nothing would be deleted. ${has}` };
-  return { amount, text: [`This deletes ${plural(amount, "message")} of ${name}. ${has}`, queueIn(config), parentsOf(config)] };
+  return { amount, text: [`This deletes ${plural(amount, "message")} of ${name}. ${has}`, queueIn(config), await parentsOf({ session, login }, config)] };
 }
 
 // These settings can delete stored messages.
@@ -46,7 +46,7 @@ export async function lossOfEdit(stream, opened, typed) {
   const deletes = deleted.some((loss) => loss.amount > 0);
   losses.push(...deleted);
   const amount = losses.reduce((sum, loss) => sum + loss.amount, 0);
-  return { amount, isHarmless: amount === 0, text: [...losses.map((loss) => loss.text), losses.length > 0 && queueIn(opened), deletes && parentsOf(opened)] };
+  return { amount, isHarmless: amount === 0, text: [...losses.map((loss) => loss.text), losses.length > 0 && queueIn(opened), deletes && await parentsOf(stream, opened)] };
 }
 
 const lowers = (config, next, key) => next[key] > 0 && !(config[key] > 0 && config[key] <= next[key]);
