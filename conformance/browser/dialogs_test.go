@@ -16,7 +16,7 @@ import (
 // frozen.
 func TestDialogsOfAFrozenStream(t *testing.T) {
 	a := startBilling(t, changeable)
-	config := jetstream.StreamConfig{Name: "ORDERS", Subjects: []string{"ORDERS.>"}, Replicas: 3}
+	config := jetstream.StreamConfig{Name: "ORDERS", AllowRollup: true, Subjects: []string{"ORDERS.>"}, Replicas: 3}
 	makeStream(t, a.js, config, 5)
 	p := a.open(0, "app")
 	p.visit("#/streams/APP/ORDERS", "ORDERS")
@@ -165,7 +165,7 @@ func TestDialogsOfAConsumer(t *testing.T) {
 	take(t, mailer, 2, keepRunning)
 	p.press("Skip")
 	p.confirm("The stream deletes it, unless another consumer has to process it", "")
-	p.wait(".outcome", "Message 1 was skipped.")
+	p.wait(".outcome", "Message 1 was skipped, unless its client had just finished it.")
 	p.press("Reset")
 	p.fill(map[string]string{"seq": "41"})
 	p.wait(".loss", "This skips 39 messages that the consumer mailer has not finished. The stream deletes those")

@@ -3,6 +3,8 @@ package browser
 import (
 	"context"
 	"fmt"
+	"os/exec"
+	"strings"
 	"testing"
 	"time"
 
@@ -44,6 +46,66 @@ func TestResetAndSkipAskWhatIsThere(t *testing.T) {
 	take(t, reader, 1, jetstream.Msg.Ack)
 }
 
+// TestSkipThatMeetsAnAck holds the page's skip back until the client's ack is confirmed.
+func TestSkipThatMeetsAnAck(t *testing.T) {
+	a := startBilling(t, changeable)
+	makeStream(t, a.js, jetstream.StreamConfig{Name: "DEAD"}, 0)
+	makeStream(t, a.js, jetstream.StreamConfig{Name: "ORDERS"}, 2)
+	reader := makeConsumer(t, a.js, "ORDERS", jetstream.ConsumerConfig{
+		Durable: "reader", AckWait: time.Hour, Metadata: map[string]string{"weir.dead_letter": "DEAD.orders"},
+	})
+	held := trial.Must(reader.Next(jetstream.FetchMaxWait(waitLimit)))
+	p := a.open(0, "app")
+	p.visit("#/consumers/APP/ORDERS/reader", "reader")
+	p.wait("main button", "Skip")
+	p.freeze()
+	read[bool](p, `{
+		const send = fetch;
+		window.fetch = (to, ...rest) => to !== "api/publish" ? send(to, ...rest) : new Promise((go) => { window.release = go; window.fetch = send; }).then(() => send(to, ...rest));
+	} true`)
+	p.press("Skip")
+	p.confirm("gives up message 1", "")
+	p.until("wait for the skip", `Boolean(window.release)`)
+	if err := held.DoubleAck(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	read[bool](p, `window.release(), true`)
+	p.wait(".confirm [role=alert]", "Nothing was skipped, because message 1 was finished")
+	p.closeDialog()
+
+	take(t, reader, 1, keepRunning)
+	p.freeze() // the page continues
+	p.wait("main a[href$='seq=2']", "2")
+	p.press("Skip")
+	p.confirm("gives up message 2", "")
+	p.wait(".outcome", "Message 2 was skipped.")
+}
+
+// TestQueueWithoutFlows has no parents to warn of, and a tenant whose name is escaped in subjects.
+func TestQueueWithoutFlows(t *testing.T) {
+	a := startBilling(t, changeable)
+	a.add("later", "", jobs.AddOptions{Delay: time.Hour})
+	for _, tenant := range []string{"acme.com", "globex"} {
+		a.add("unpaid", "declined", jobs.AddOptions{Tenant: tenant})
+	}
+	a.awaitCounts(func(n jobs.Counts) bool { return n.Dead == 2 })
+	p := a.open(0, "app")
+	for _, stream := range []string{billingStream, "DEAD_billing%2Eeu"} {
+		p.visit("#/streams/APP/"+escape(stream), stream)
+		p.press("Purge")
+		p.wait(".loss", "of the queue billing.eu")
+		p.wantNo(".loss", "parents")
+		p.closeDialog()
+	}
+	p.visit(a.page("letters"), "billing.eu")
+	p.wait("td", "acme.com")
+	p.wantNo("tbody", "%2E")
+	p.inspect("letters-of-tenants")
+	p.do("filter by the tenant", typeInto("[aria-label='Filter by tenant']", "acme.com"))
+	p.wait(".selection", "Select all 1")
+	p.wait("td", "acme.com")
+}
+
 // TestLimitsThatDeleteSchedules takes an edit for a loss even if it deletes nothing at once.
 func TestLimitsThatDeleteSchedules(t *testing.T) {
 	a := startBilling(t, changeable)
@@ -74,8 +136,9 @@ func TestPublishThatDeletes(t *testing.T) {
 	trial.Must(bucket.PutString(t.Context(), "shop", "open"))
 	makeStream(t, a.js, jetstream.StreamConfig{Name: "LAST", MaxMsgs: 2}, 2)
 	makeStream(t, a.js, jetstream.StreamConfig{Name: "PLANS", AllowMsgSchedules: true}, 3)
-	makeStream(t, a.js, jetstream.StreamConfig{Name: "TIGHT", MaxMsgsPerSubject: 1, MaxBytes: 100}, 1)
-	moves := &jetstream.SubjectTransformConfig{Source: "MOVED.>", Destination: "moved.>"}
+	makeStream(t, a.js, jetstream.StreamConfig{Name: "TIGHT", MaxMsgsPerSubject: 1, MaxBytes: 150}, 1)
+	a.publish("TIGHT.other", 1)
+	moves := &jetstream.SubjectTransformConfig{Source: "MOVED.*", Destination: "moved.{{partition(3,1)}}"}
 	makeStream(t, a.js, jetstream.StreamConfig{Name: "MOVED", MaxMsgsPerSubject: 1, SubjectTransform: moves}, 1)
 	p := a.open(0, "app")
 	p.visit("#/messages/APP/KV_settings", "KV_settings")
@@ -85,7 +148,7 @@ func TestPublishThatDeletes(t *testing.T) {
 		{"PLANS.new", "Nats-Schedule: @every 1h", "this deletes 3 messages of PLANS"},
 		{"TIGHT.new", "", "TIGHT is full"},
 		{"LAST.other", "Nats-Rollup: sub", "LAST is full"},
-		{"MOVED.new", "", "MOVED changes the subject, so it is not known"},
+		{"MOVED.new", "", "MOVED changes the subject MOVED.new, so it is not known"},
 		{"PLANS.other", "Nats-Schedule-Next: purge\nNats-Scheduler: PLANS.new", "This deletes the schedule on PLANS.new"},
 		{"$KV.settings.shop", "", "This replaces the only message on $KV.settings.shop for good"},
 	} {
@@ -95,6 +158,91 @@ func TestPublishThatDeletes(t *testing.T) {
 	}
 	p.fill(map[string]string{"subject": "$KV.settings.other"})
 	p.wait(".confirm button.main", "Publish")
+}
+
+// TestPublishThatDeletesElsewhere covers the losses that the message's own subject does not show.
+func TestPublishThatDeletesElsewhere(t *testing.T) {
+	a := startBilling(t, changeable)
+	if err := charge.Repeat(t.Context(), a.queue, "nightly", invoice{}, jobs.RepeatOptions{Every: 24 * time.Hour, Tenant: "acme.com"}); err != nil {
+		t.Fatal(err)
+	}
+	trial.Must(a.js.CreateKeyValue(t.Context(), jetstream.KeyValueConfig{Bucket: "settings", History: 5}))
+	makeStream(t, a.js, jetstream.StreamConfig{Name: "PLANS", AllowMsgSchedules: true}, 200)
+	addJobs(t, a.js, "PLANS.later", 1, tomorrow("PLANS.due")...)
+	makeStream(t, a.js, jetstream.StreamConfig{Name: "FEW", AllowMsgSchedules: true, MaxMsgsPerSubject: 2, MaxMsgs: 3}, 2)
+	moves := &jetstream.SubjectTransformConfig{Source: "MOVED.old.*.>", Destination: "MOVED.{{wildcard(1)}}.>"}
+	makeStream(t, a.js, jetstream.StreamConfig{Name: "MOVED", AllowRollup: true, SubjectTransform: moves}, 4)
+	a.publish("MOVED.eu.a.b", 7)
+	makeStream(t, a.js, jetstream.StreamConfig{Name: "LAST", MaxMsgsPerSubject: 1}, 1)
+	makeStream(t, a.js, jetstream.StreamConfig{Name: "ECHO", RePublish: &jetstream.RePublish{Source: "ECHO.*", Destination: "LAST.$1"}}, 0)
+	makeStream(t, a.js, jetstream.StreamConfig{Name: "PART", AllowRollup: true}, 0)
+	makeStream(t, a.js, jetstream.StreamConfig{Name: "SUM", AllowRollup: true, Sources: []*jetstream.StreamSource{{Name: "PART"}}}, 0)
+	a.publish("SUM.own", 9)
+	p := a.open(0, "app")
+	p.visit("#/messages/APP/PLANS", "PLANS")
+	p.press("Publish")
+	const hourly = "Nats-Schedule: @every 1h\nNats-Schedule-Target: "
+	for _, c := range []struct{ subject, headers, loss string }{
+		{"queue.billing%2Eeu.later.acme%2Ecom.nightly", "", "This ends the repeat nightly of the tenant acme.com in the queue billing.eu"},
+		{"PLANS.later.00000", "", "This ends the schedule “@at "},
+		{"PLANS.other", hourly + "PLANS.later.00000", "A run of this schedule ends the schedule"},
+		{"FEW.plan", hourly + "FEW.new", "A run of this schedule replaces the oldest message on FEW.new"},
+		{"FEW.plan", hourly + "FEW.other", "FEW is full, so it deletes its oldest messages to make room, also schedules"},
+		{"MOVED.new", "Nats-Rollup: sub", "this deletes 4 messages of MOVED"},
+		{"MOVED.old.eu.a.b", "Nats-Rollup: sub", "this deletes 7 messages of MOVED"},
+		{"MOVED.new", "nats-rollup: sub\nNats-Rollup: ALL", "this deletes 11 messages of MOVED"},
+		{"ECHO.new", "", "This replaces the only message on LAST.new"},
+		{"PART.new", "Nats-Rollup: all", "SUM copies PART and allows rollups, so it loses up to 9 messages"},
+		{"PART.new", "Weir-Ack: $JS.ACK.PLANS.reader.1.1.1.1.0", "this acknowledges a delivery"},
+		{"PART.new", "Nats-Batch-Id: b\nNats-Batch-Sequence: 2\nNats-Batch-Commit: 1", "This commits a batch"},
+		{"$KV.settings.shop.eu", "KV-Operation: DEL", "This deletes the key shop.eu of the bucket settings"},
+	} {
+		p.fill(map[string]string{"subject": c.subject, "headers": c.headers})
+		p.wait(".loss", c.loss)
+		p.wait(".confirm button.danger", "Publish")
+	}
+	p.fill(map[string]string{"subject": "PLANS.new", "headers": ""})
+	p.wait(".confirm button.main", "Publish")
+
+	p.fill(map[string]string{"subject": "PLANS.plan", "headers": "Nats-Schedule: @at 2020-01-01T00:00:00Z\nNats-Schedule-Target: PLANS.new\nNats-Schedule-Rollup: sub"})
+	p.wait(".loss", "its first run deletes 200 messages of PLANS")
+	p.inspect("publish-schedule-rollup")
+	p.submit()
+	a.await("run the schedule", func(context.Context) error {
+		if n := a.stream("PLANS").State.Msgs; n != 2 {
+			return fmt.Errorf("PLANS has %d messages", n)
+		}
+		return nil
+	})
+}
+
+// TestCountsOfTooManySchedules has more schedules than the server reads for a count.
+func TestCountsOfTooManySchedules(t *testing.T) {
+	c := startCluster(t, 1, strings.Replace(withManualsQueue, `metadata { weir.tenant_by: "subject:2" }`, "", 1))
+	_, js := connect(t, c.Nodes[0], "app")
+	for i := range 130 {
+		trial.Must(js.Publish(t.Context(), fmt.Sprint("later.large.mail.", i), make([]byte, 512<<10), tomorrow("jobs.large.mail")...))
+	}
+	addJobs(t, js, "later.small.mail", 3, tomorrow("jobs.small.mail")...)
+	addJobs(t, js, "later.elsewhere", 2, tomorrow("jobs.hidden.mail")...)
+	cmd := exec.CommandContext(t.Context(), trial.Weir, "jobs")
+	cmd.Env = []string{"HOME=" + t.TempDir(), "NATS_URL=" + c.Nodes[0].URL(), "NATS_USER=app", "NATS_PASSWORD=pw"}
+	if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), " 128+ ") {
+		t.Errorf("weir jobs does not mark its count: %v\n%s", err, out)
+	}
+	p := open(t, c.Nodes[0], 1280)
+	p.login("app")
+	p.visit("#/find?text=small", "Find")
+	p.wait("td", "3+")
+	p.visit("#/find?text=hidden", "Find")
+	p.wait("main", "has too many schedules to search here")
+	p.wantNo("main", "no job has this ref or tenant")
+	p.inspect("find-uncounted")
+	p.do("open the queue", click("main p a[href*=delayed]"))
+	p.wait(".tabs", "Delayed 0+")
+	p.wait(".tabs", "Repeats 0+")
+	p.until("list both jobs", `document.querySelectorAll(".jobs tbody tr").length === 2`)
+	p.inspect("queue-uncounted")
 }
 
 // TestRemovalOfChildren warns of parents that keep waiting, which are in another queue here.
