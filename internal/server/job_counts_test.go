@@ -85,9 +85,10 @@ func (c *jobClient) wantDelayed(tenant string, want int) {
 	for req := (api.JobRequest{State: api.JobDelayed, Tenant: tenant}); ; {
 		page := c.must("READ.LIST", req)
 		got += len(page.Jobs)
-		if req.From = page.Next; req.From == "" {
+		if page.Next == "" {
 			break
 		}
+		req.From = page.Next
 	}
 	if got != want {
 		c.t.Errorf("the list of the tenant %q has %d delayed jobs, want %d", tenant, got, want)
