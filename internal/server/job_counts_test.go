@@ -110,6 +110,17 @@ func TestDelayedJobsOfASmallTenantBesideALargeOne(t *testing.T) {
 	})
 }
 
+func TestCountOfMoreDelayedJobsThanOneRequestReads(t *testing.T) {
+	basetest.Long(t)
+	virtualtest.Run(t, func(t *testing.T) {
+		q := operatorsQueue(t, "jobs.>")
+		q.delay("later.large.mail", "large", 1100, strings.Repeat("1", 64<<10))
+		q.delay("later.small.mail", "small", 3, "1")
+		q.wantChosen(api.JobRequest{}, api.QueueCounts{Delayed: 1103})
+		q.wantChosen(api.JobRequest{Tenant: "small"}, api.QueueCounts{Delayed: 3})
+	})
+}
+
 func TestSchedulesThatOnlyLookLikeTheLayout(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		q := operatorsQueue(t, "jobs.>")
