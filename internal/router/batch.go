@@ -38,6 +38,9 @@ type Mark struct {
 	generation uint64
 }
 
+// IsOf reports whether b is the batch that the receiver was last registered with.
+func (m *Mark) IsOf(b *Batch) bool { return m.batch == b }
+
 // Touch registers f to be flushed with the batch, unless its mark says that it
 // already is.
 func (b *Batch) Touch(mark *Mark, f Flusher) {

@@ -107,7 +107,7 @@ func checkStreamEnums(c *api.StreamConfig) *apierr.Error {
 		oneOf(c.Discard, api.DiscardOld, api.DiscardNew),
 		oneOf(c.Storage, api.FileStorage, api.MemoryStorage),
 		checkCompression(c.Compression),
-		oneOf(c.PersistMode, "default", "async"),
+		oneOf(c.PersistMode, api.DefaultPersistMode, api.AsyncPersistMode),
 	)
 }
 

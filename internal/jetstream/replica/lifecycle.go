@@ -104,7 +104,7 @@ func (s *Stream) open(a *meta.Assignment, initial []base.Replica, campaign bool)
 		Routine: groupstate.IsRoutine, Awaited: func(r base.ReplicaID) bool { return s.runners.load.Of(r) > 0 },
 		Verified: s.isVerified,
 	}
-	if a.Config.PersistMode == "async" { // a stream's persist mode never changes
+	if a.Config.PersistMode == api.AsyncPersistMode { // a stream's persist mode never changes
 		g.Relaxed = func(cmd []byte) bool { return groupstate.IsPublish(cmd) || groupstate.IsVolatile(cmd) }
 	} else if !s.memory {
 		g.Relaxed = groupstate.IsVolatile

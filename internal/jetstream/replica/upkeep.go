@@ -1,16 +1,24 @@
 package replica
 
 import (
+	"runtime"
+	"slices"
 	"sync"
 	"time"
 
 	"weir/internal/base"
 )
 
+// flushesAtOnce is how many streams a flush worker takes. They share its wait for other goroutines.
+const flushesAtOnce = 16
+
 // flushLoop proposes the messages and sends the deltas that streams have gathered.
 func (set *Set) flushLoop() {
 	var turn []*Stream
-	for ok := true; ok; turn, ok = set.env.flushes.Pop(turn[:0], 1) {
+	for ok := true; ok; turn, ok = set.env.flushes.Pop(turn[:0], flushesAtOnce) {
+		if slices.ContainsFunc(turn, func(s *Stream) bool { return s.ingest.ExpectsOthers() }) {
+			runtime.Gosched()
+		}
 		for _, s := range turn {
 			s.ingest.ProposeGathered()
 			s.outbox.Flush()

@@ -223,6 +223,9 @@ const (
 	FileStorage   Storage = "file"
 	MemoryStorage Storage = "memory"
 
+	DefaultPersistMode = "default"
+	AsyncPersistMode   = "async"
+
 	NoCompression Compression = "none"
 	S2Compression Compression = "s2"
 

@@ -32,8 +32,6 @@ const (
 )
 
 const (
-	persistDefault   = "default"
-	persistAsync     = "async"
 	jetStreamAPI     = "$JS.API"
 	reservedByJS     = "$JS.>"
 	advisoriesOfJS   = "$JS.EVENT.>" // a stream may store these subjects
@@ -145,7 +143,7 @@ func setDefaults(c *api.StreamConfig, limits Limits, pedantic bool) *apierr.Erro
 	unlimited(&c.MaxMsgsPer)
 	unlimited(&c.MaxMsgSize)
 	unlimited(&c.MaxConsumers)
-	if c.PersistMode == persistDefault {
+	if c.PersistMode == api.DefaultPersistMode {
 		c.PersistMode = ""
 	}
 	if len(c.Subjects) == 0 && c.Mirror == nil && len(c.Sources) == 0 {
@@ -317,7 +315,7 @@ func checkSchedules(c *api.StreamConfig, pedantic bool) *apierr.Error {
 
 func checkPersistMode(c *api.StreamConfig) *apierr.Error {
 	switch {
-	case c.PersistMode != persistAsync:
+	case c.PersistMode != api.AsyncPersistMode:
 	case c.Storage != api.FileStorage:
 		return invalid("async persist mode is only supported on file storage")
 	case c.Replicas > 1:
@@ -396,7 +394,7 @@ func requiredLevel(c *api.StreamConfig) int {
 	switch {
 	case c.AllowBatched:
 		return 4
-	case c.AllowMsgCounter || c.AllowAtomic || c.AllowMsgSchedules || c.PersistMode == persistAsync:
+	case c.AllowMsgCounter || c.AllowAtomic || c.AllowMsgSchedules || c.PersistMode == api.AsyncPersistMode:
 		return 2
 	case c.AllowMsgTTL || c.SubjectDeleteMarkerTTL > 0:
 		return 1
