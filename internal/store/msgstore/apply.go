@@ -75,29 +75,32 @@ func (v view) info(at recordPos) (msg.Info, bool, error) {
 // does, it reads a whole piece of the file at once. For linked segments, msgfile's ReadHead does
 // that.
 func (v view) headOf(at recordPos) (record, error) {
-	s := v.s
+	slot := v.s.db.ahead.slot(v.number, at.seg)
+	if b := slot.held(at); b != nil {
+		return v.s.headIn(b, at)
+	}
 	h, err := v.handleFor(at)
 	if err != nil {
 		return record{}, err
 	}
 	defer h.Release()
 	if h.File == nil || at.size > largeRecord || at.seg.isLinked() {
-		return s.readHead(h, at)
+		return v.s.readHead(h, at)
 	}
-	slot := s.db.ahead.slot(v.number, at.seg)
-	b := slot.held(at)
-	if b == nil {
-		n := min(v.fileEnd(at.seg)-at.off, aheadBytes)
-		if !slot.note(at) || n < int64(at.size) {
-			return s.readHead(h, at)
-		}
-		p := &piece{at.seg, at.off, make([]byte, n)}
-		if err := h.Read(p.b, at.off); err != nil {
-			return record{}, err
-		}
-		slot.piece.Store(p)
-		b = p.b
+	n := min(v.fileEnd(at.seg)-at.off, aheadBytes)
+	if !slot.note(at) || n < int64(at.size) {
+		return v.s.readHead(h, at)
 	}
+	p := &piece{at.seg, at.off, make([]byte, n)}
+	if err := h.Read(p.b, at.off); err != nil {
+		return record{}, err
+	}
+	slot.piece.Store(p)
+	return v.s.headIn(p.b, at)
+}
+
+// headIn parses the head of a record from bytes that have all of the record.
+func (s *Store) headIn(b []byte, at recordPos) (record, error) {
 	rec, need, err := parseHead(b)
 	if err == nil && need > 0 {
 		err = errRecordCut
