@@ -62,6 +62,9 @@ func (k Kind[T]) Subject(q *Queue, tenant string) string {
 	return q.config.Subject + tokens(tenant, string(k))
 }
 
+// namedPrefix begins the name of a named queue's stream.
+const namedPrefix = "QUEUE_"
+
 func (q *Queue) isNamed() bool { return q.layout == "" }
 
 // jobAPI returns the subject of a request about jobs, such as "USE.OPEN".

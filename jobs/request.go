@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -58,7 +59,9 @@ type request struct {
 // message returns a request about the queue's jobs.
 func (q *Queue) message(subject string, body []byte) *nats.Msg {
 	m := &nats.Msg{Subject: subject, Data: body}
-	if !q.isNamed() {
+	// Servers assume the default prefixes, unless the stream's name is that of a named queue.
+	isAssumed := q.layout == "jobs later tracked" && !strings.HasPrefix(q.config.Stream, namedPrefix)
+	if !q.isNamed() && !isAssumed {
 		m.Header = nats.Header{"Weir-Job-Layout": {q.layout}}
 	}
 	return m

@@ -43,6 +43,9 @@ const nobody =
 // A restart of a server can cause these errors.
 const passing = [codes.unavailable, codes.busy, codes.ackTimeout];
 
+/** Begins the name of a named queue's stream. */
+export const namedPrefix = "QUEUE_";
+
 const encoder = new TextEncoder();
 
 /** A request that is safe to repeat. */
@@ -170,7 +173,11 @@ export class Requests {
 
   /** Returns a request about the queue's jobs. */
   message(subject: string, data: string): Message {
-    return plainMessage(subject, data, this.isNamed ? undefined : { [names.layout]: this.layout });
+    // Servers assume the default prefixes, unless the stream's name is that of a named queue.
+    const isAssumed =
+      this.layout === "jobs later tracked" && !this.config.stream.startsWith(namedPrefix);
+    const header = this.isNamed || isAssumed ? undefined : { [names.layout]: this.layout };
+    return plainMessage(subject, data, header);
   }
 
   request(verb: string, body?: object): Message {
