@@ -46,39 +46,21 @@ func TestResetAndSkipAskWhatIsThere(t *testing.T) {
 	take(t, reader, 1, jetstream.Msg.Ack)
 }
 
-// TestSkipThatMeetsAnAck holds the page's skip back until the client's ack is confirmed.
-func TestSkipThatMeetsAnAck(t *testing.T) {
+// TestSkipWhoseLetterIsTakenAtOnce finds no dead letter afterwards, and yet the message is gone.
+func TestSkipWhoseLetterIsTakenAtOnce(t *testing.T) {
 	a := startBilling(t, changeable)
-	makeStream(t, a.js, jetstream.StreamConfig{Name: "DEAD"}, 0)
+	makeStream(t, a.js, jetstream.StreamConfig{Name: "DEAD", Retention: jetstream.WorkQueuePolicy}, 0)
+	consume(t, makeConsumer(t, a.js, "DEAD", jetstream.ConsumerConfig{Durable: "alert"}), func(m jetstream.Msg) { _ = m.Ack() })
 	makeStream(t, a.js, jetstream.StreamConfig{Name: "ORDERS"}, 2)
 	reader := makeConsumer(t, a.js, "ORDERS", jetstream.ConsumerConfig{
 		Durable: "reader", AckWait: time.Hour, Metadata: map[string]string{"weir.dead_letter": "DEAD.orders"},
 	})
-	held := trial.Must(reader.Next(jetstream.FetchMaxWait(waitLimit)))
+	take(t, reader, 1, keepRunning)
 	p := a.open(0, "app")
 	p.visit("#/consumers/APP/ORDERS/reader", "reader")
-	p.wait("main button", "Skip")
-	p.freeze()
-	read[bool](p, `{
-		const send = fetch;
-		window.fetch = (to, ...rest) => to !== "api/publish" ? send(to, ...rest) : new Promise((go) => { window.release = go; window.fetch = send; }).then(() => send(to, ...rest));
-	} true`)
 	p.press("Skip")
 	p.confirm("gives up message 1", "")
-	p.until("wait for the skip", `Boolean(window.release)`)
-	if err := held.DoubleAck(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	read[bool](p, `window.release(), true`)
-	p.wait(".confirm [role=alert]", "Nothing was skipped, because message 1 was finished")
-	p.closeDialog()
-
-	take(t, reader, 1, keepRunning)
-	p.freeze() // the page continues
-	p.wait("main a[href$='seq=2']", "2")
-	p.press("Skip")
-	p.confirm("gives up message 2", "")
-	p.wait(".outcome", "Message 2 was skipped.")
+	p.wait(".outcome", "Message 1 was skipped")
 }
 
 // TestQueueWithoutFlows has no parents to warn of, and a tenant whose name is escaped in subjects.
@@ -104,6 +86,9 @@ func TestQueueWithoutFlows(t *testing.T) {
 	p.do("filter by the tenant", typeInto("[aria-label='Filter by tenant']", "acme.com"))
 	p.wait(".selection", "Select all 1")
 	p.wait("td", "acme.com")
+	p.wait("td", "unpaid")
+	p.do("filter by another kind", typeInto("[aria-label='Filter by kind']", "refund"))
+	p.wait("main", "Nothing matches the filters. Enter whole names.")
 }
 
 // TestLimitsThatDeleteSchedules takes an edit for a loss even if it deletes nothing at once.

@@ -14,12 +14,10 @@ import (
 	"weir/internal/state/stream"
 )
 
-// Delayed jobs and repeats are schedules. The layout tells them apart by their subjects, so that
-// none has to be read. Stock clients may store one on any subject, and only its message says what
-// it is, and for which tenant and consumer.
+// Delayed jobs and repeats are schedules. In a declared queue the server has chosen their subjects,
+// which tell them apart, so that none has to be read. In other queues clients store them on any
+// subject, and only a schedule's message says what it is, and for which tenant and consumer.
 const (
-	// fewSchedules of an operator's queue are always read.
-	fewSchedules = 1000
 	// These bound what one pass over the schedules reads.
 	mostSchedules     = 100_000
 	mostScheduleBytes = 64 << 20
@@ -29,51 +27,19 @@ func (q *Queue) countLater(tokens string) (uint64, error) {
 	return q.replica.Store().Reader().NumPending(0, subject.NewFilter(q.Layout.Later+tokens))
 }
 
-// trustsLayout reports whether the queue's schedules are known by their subjects. In an operator's
-// queue it goes by the next ones that are due.
-func (q *Queue) trustsLayout() (bool, error) {
+// trustsLayout reports whether the queue's schedules are known by their subjects.
+func (q *Queue) trustsLayout() bool {
 	cfg := q.replica.AppliedConfig()
 	hasSubjects := takes(&cfg, q.Layout.Later+".t.k.id") && takes(&cfg, q.Layout.Jobs+".t.k.id")
 	filters := q.config.Filters()
 	hasAllJobs := len(filters) == 0 || slices.ContainsFunc(filters, func(f string) bool { return subject.Subset(q.Layout.Jobs+".*.*.*", f) })
-	if !hasSubjects || !hasAllJobs {
-		return false, nil
-	}
-	if q.isDeclared() {
-		return true, nil
-	}
-	seqs, err := q.replica.Schedules(fewSchedules + 1)
-	if err != nil || len(seqs) <= fewSchedules {
-		return false, err
-	}
-	var m msg.Message
-	buf := make([]byte, 4<<10)
-	for _, seq := range seqs {
-		ok, err := q.replica.Store().Reader().Load(seq, &m, buf)
-		if err != nil || (ok && !q.followsLayout(&m)) {
-			return false, err
-		}
-	}
-	return true, nil
-}
-
-// followsLayout reports whether the subject of a schedule says what its message does.
-func (q *Queue) followsLayout(m *msg.Message) bool {
-	tenant, kind, _ := split(jobSubject(m), q.Layout.Jobs)
-	if repeats(m) {
-		return subject.Match(m.Subject, q.Layout.Later+"."+tenant+".*")
-	}
-	return subject.Match(m.Subject, q.Layout.Later+"."+tenant+"."+kind+".>")
+	return q.isDeclared() && hasSubjects && hasAllJobs
 }
 
 // countSchedules counts the chosen delayed jobs and repeats, and says so if it has not read all
 // schedules.
 func (q *Queue) countSchedules(ctx context.Context, of choice, counts *api.QueueCounts) error {
-	bySubject, err := q.trustsLayout()
-	if err != nil {
-		return err
-	}
-	if bySubject {
+	if q.trustsLayout() {
 		var noDelayed, noRepeats error
 		var both sync.WaitGroup // the first count of each passes the subjects of all schedules
 		both.Go(func() { counts.Delayed, noDelayed = q.countLater("." + of.tokens() + ".>") })
@@ -150,9 +116,7 @@ func (q *Queue) schedulesOnSubjectsOf(tenant string, from uint64) (planned []uin
 
 // schedules fills the page with delayed jobs or repeats.
 func (l *lister) schedules(ctx context.Context) error {
-	switch bySubject, err := l.trustsLayout(); {
-	case err != nil:
-		return err
+	switch bySubject := l.trustsLayout(); {
 	case bySubject && l.state == api.JobRepeats:
 		return l.scan(ctx, subject.NewFilter(l.Layout.Later+"."+cmp.Or(l.Tenant, "*")+".*"))
 	case bySubject:

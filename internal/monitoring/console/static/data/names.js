@@ -31,14 +31,14 @@ export function partOfQueue(stream, config) {
 // tokenOf is the way back from unescaped.
 export const tokenOf = (text) => encodeURIComponent(text.toWellFormed()).replace(/[.!~*'()]/g, (c) => `%${c.charCodeAt(0).toString(16).toUpperCase()}`);
 
-// namesIn returns the tenant and the kind in the subject of a declared queue's job.
+// namesIn returns the tenant, the kind, and the key or else the id in the subject of a declared queue's job.
 export function namesIn(subject) {
-  const [tenant, kind] = subject.split(".").slice(3).map(unescaped);
-  return { tenant, kind };
+  const [tenant, kind, key] = subject.split(".").slice(3).map((token) => unescaped(token.replace(/^~/, "")));
+  return { tenant, kind, key };
 }
 
-// subjectsOfTenant matches the jobs of one tenant of a declared queue.
-export const subjectsOfTenant = (stream, tenant) => `queue.${stream.slice(prefix.length)}.jobs.${tokenOf(tenant)}.>`;
+// subjectsOfJobs matches the jobs of a declared queue that have a tenant, a kind, or both.
+export const subjectsOfJobs = (stream, tenant, kind) => `queue.${stream.slice(prefix.length)}.jobs.${tokenOf(tenant) || "*"}.${tokenOf(kind) || "*"}.>`;
 
 // subjectsOfParents matches the jobs of a declared queue that wait for their children.
 export const subjectsOfParents = (stream) => `queue.${stream.slice(prefix.length)}.parents.>`;

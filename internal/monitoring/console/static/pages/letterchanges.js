@@ -47,7 +47,7 @@ export function ChangeMatches({ session, login, consumer, store, request, isFilt
         return { amount: most, upTo, text: `This ${verb} between ${count(amount)} and ${letters(most)} ${ofConsumer(consumer)}. They are too many to count.` };
       }
     }
-    return amount === 0 ? nothing : { amount, upTo, text: `This ${verb} ${letters(amount)} ${ofConsumer(consumer)}${isFiltered ? ", which match the filters" : ""}.` };
+    return amount === 0 ? nothing : { amount, upTo, text: `This ${verb} ${letters(amount)} ${ofConsumer(consumer)}${isFiltered ? ", as chosen by the filters" : ""}.` };
   };
   // Without a filter, a purge of the subject deletes them, which other consumers may share.
   const measureSubject = async () => {

@@ -11,7 +11,6 @@ import { Table } from "../lib/table.js";
 import { count, fieldTime, fieldZone, readFieldTime } from "../lib/text.js";
 import { endless, isPaused, untilWhen } from "../data/consumerstate.js";
 import { holders } from "../data/holders.js";
-import { getJob } from "../data/jobs.js";
 import { nameOf, nounOf } from "../data/names.js";
 import { presentStream } from "../data/present.js";
 import { EditConsumer } from "./consumerform.js";
@@ -47,10 +46,8 @@ function Skip({ session, login, of, seq, done }) {
     const { replies } = await publish(login, { subject: `$JS.ACK.${of.stream}.${of.name}.1.${seq}.1.0.0`, data: btoa("+TERM") });
     if (replies.length === 0) throw new Error("It is not known whether the message was skipped, because the consumer has not answered.");
     if (replies[0].size > 0) throw new Error("It is not known whether the message was skipped, because the answer is not that of a consumer.");
-    // The consumer also confirms if an ack has come first. Only a dead letter tells the two apart.
-    const hasLetter = of.dead_letter ? await getJob(login, of, { seq }).then((job) => ["dead", "given_up"].includes(job?.state), () => undefined) : undefined;
-    if (hasLetter === false) throw new Error(`Nothing was skipped, because message ${count(seq)} was finished at the last moment. It has no dead letter.`);
-    return `Message ${count(seq)} was skipped${hasLetter ? "" : ", unless its client had just finished it"}.`;
+    // The consumer also confirms if an ack has come first.
+    return `Message ${count(seq)} was skipped, unless its client had just finished it.`;
   };
   return html`<${Destroy} ...${{ session, login, done, run }} title="Skip" what="message ${count(seq)}" measure=${() => lossOfSkip({ session, login, of }, seq)} />`;
 }
