@@ -21,31 +21,47 @@ const (
 	// These bound what one pass over the schedules reads.
 	mostSchedules     = 100_000
 	mostScheduleBytes = 64 << 20
+	// manyDelayed subjects of the layout take too long to read for each count.
+	manyDelayed = 20_000
 )
 
 func (q *Queue) countLater(tokens string) (uint64, error) {
 	return q.replica.Store().Reader().NumPending(0, subject.NewFilter(q.Layout.Later+tokens))
 }
 
-// trustsLayout reports whether the queue's schedules are known by their subjects.
-func (q *Queue) trustsLayout() bool {
+// hasLayout reports whether the stream has the subjects of the layout, and the consumer all jobs.
+func (q *Queue) hasLayout() bool {
 	cfg := q.replica.AppliedConfig()
 	hasSubjects := takes(&cfg, q.Layout.Later+".t.k.id") && takes(&cfg, q.Layout.Jobs+".t.k.id")
 	filters := q.config.Filters()
 	hasAllJobs := len(filters) == 0 || slices.ContainsFunc(filters, func(f string) bool { return subject.Subset(q.Layout.Jobs+".*.*.*", f) })
-	return q.isDeclared() && hasSubjects && hasAllJobs
+	return hasSubjects && hasAllJobs
+}
+
+// trustsLayout reports whether the queue's schedules are known by their subjects.
+func (q *Queue) trustsLayout() bool { return q.isDeclared() && q.hasLayout() }
+
+func (q *Queue) countBySubjects(ctx context.Context, of choice, counts *api.QueueCounts) error {
+	var noDelayed, noRepeats error
+	var both sync.WaitGroup // the first count of each passes the subjects of all schedules
+	both.Go(func() { counts.Delayed, noDelayed = q.countLater("." + of.tokens() + ".>") })
+	counts.Repeats, noRepeats = q.countRepeats(ctx, of)
+	both.Wait()
+	return cmp.Or(noDelayed, noRepeats)
 }
 
 // countSchedules counts the chosen delayed jobs and repeats, and says so if it has not read all
 // schedules.
 func (q *Queue) countSchedules(ctx context.Context, of choice, counts *api.QueueCounts) error {
 	if q.trustsLayout() {
-		var noDelayed, noRepeats error
-		var both sync.WaitGroup // the first count of each passes the subjects of all schedules
-		both.Go(func() { counts.Delayed, noDelayed = q.countLater("." + of.tokens() + ".>") })
-		counts.Repeats, noRepeats = q.countRepeats(ctx, of)
-		both.Wait()
-		return cmp.Or(noDelayed, noRepeats)
+		return q.countBySubjects(ctx, of, counts)
+	}
+	if q.hasLayout() {
+		delayed, err := q.countLater(".*.*.>")
+		if err != nil || delayed > manyDelayed {
+			counts.MoreDelayed = true
+			return cmp.Or(err, q.countBySubjects(ctx, of, counts))
+		}
 	}
 	seqs, err := q.replica.Schedules(mostSchedules + 1)
 	if err != nil {
