@@ -5,7 +5,8 @@
 // The replica that leads a stream subscribes to the stream's subjects (Ingest.Start). The router
 // calls Ingest.take with each message, which joins the command that is being filled. If no other
 // command is in flight, the publisher's goroutine proposes this one (Flush). Otherwise a worker
-// does so later (ProposeSoon). When the command is applied, Answer sends the acks.
+// does so later (ProposeSoon); see also sharing.go. When the command is applied, Answer sends the
+// acks.
 //
 // A command carries the id of the replica that proposed it, and the request number of its first
 // message. The replica that finds its own id in an applied command sends the acks. So the log holds
