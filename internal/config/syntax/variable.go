@@ -65,7 +65,7 @@ func (p *parser) environmentValue(pos Pos, name, text string) (*Value, error) {
 	}
 	p.skipVoid("")
 	if !p.done() {
-		return nil, syntaxError(pos, `the environment's %s has text after its value: put quotes into it, as in %s='"…"'`, name, name)
+		return nil, syntaxError(pos, `the environment's %s has text after its value: put quotes into it, as in %s='"…"', or the brackets of a list`, name, name)
 	}
 	return v, nil
 }
