@@ -87,8 +87,6 @@ func TestQueueWithoutFlows(t *testing.T) {
 	p.wait(".selection", "Select all 1")
 	p.wait("td", "acme.com")
 	p.wait("td", "unpaid")
-	p.do("filter by another kind", typeInto("[aria-label='Filter by kind']", "refund"))
-	p.wait("main", "Nothing matches the filters. Enter whole names.")
 }
 
 // TestLimitsThatDeleteSchedules takes an edit for a loss even if it deletes nothing at once.

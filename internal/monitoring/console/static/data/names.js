@@ -37,8 +37,8 @@ export function namesIn(subject) {
   return { tenant, kind, key };
 }
 
-// subjectsOfJobs matches the jobs of a declared queue that have a tenant, a kind, or both.
-export const subjectsOfJobs = (stream, tenant, kind) => `queue.${stream.slice(prefix.length)}.jobs.${tokenOf(tenant) || "*"}.${tokenOf(kind) || "*"}.>`;
+// subjectsOfTenant matches the jobs of one tenant of a declared queue.
+export const subjectsOfTenant = (stream, tenant) => `queue.${stream.slice(prefix.length)}.jobs.${tokenOf(tenant)}.>`;
 
 // subjectsOfParents matches the jobs of a declared queue that wait for their children.
 export const subjectsOfParents = (stream) => `queue.${stream.slice(prefix.length)}.parents.>`;

@@ -10,7 +10,7 @@ import { Filter, Table, useRows } from "../lib/table.js";
 import { count, plural, visible } from "../lib/text.js";
 import { loginOf } from "../data/ask.js";
 import { firstLetters, letters, storeOf } from "../data/letters.js";
-import { declaredName, nameOf, namesIn, pageOfConsumer, subjectsOfJobs } from "../data/names.js";
+import { declaredName, nameOf, namesIn, pageOfConsumer, subjectsOfTenant } from "../data/names.js";
 import { numberOfLetters, recountLetters } from "../data/status.js";
 import { Attempts } from "./attempts.js";
 import { ConsumerLink, ConsumerState } from "./consumers.js";
@@ -57,9 +57,9 @@ async function findLetters(session, login, stream, name) {
 const ages = [["", "Any time"], ["1", "Last hour"], ["24", "Last day"], ["168", "Last week"]];
 
 // Filters are those of weir letters. The servers apply them. A declared queue's subjects are escaped,
-// so its letters go by their tenants and kinds.
+// so its letters go by their tenants.
 const Filters = ({ hours, isDeclared }) => html`<div class="row"><${Filter} label="Filter by reason" name="reason" />
-  ${isDeclared ? html`<${Filter} label="Filter by tenant" name="tenant" /><${Filter} label="Filter by kind" name="kind" />` : html`<${Filter} label="Filter by subject, with * or >" name="subject" />`}
+  ${isDeclared ? html`<${Filter} label="Filter by tenant" name="tenant" />` : html`<${Filter} label="Filter by subject, with * or >" name="subject" />`}
   <select aria-label="Given up" value=${hours} onChange=${(e) => choose({ hours: e.target.value, page: undefined })}>${ages.map(([value, text]) => html`<option value=${value}>${text}</option>`)}</select></div>`;
 
 const subjectColumn = { title: "Subject", bare: true, wraps: true, show: (m) => html`<span class="mono"><${Name} of=${m.subject} most=${200} /></span>` };
@@ -68,9 +68,8 @@ const nameColumns = [["Tenant", "tenant"], ["Kind", "kind"], ["Key or id", "key"
 
 function List({ session, status, login, title, account, stream, name, subject, store, waiting }) {
   const [reason] = useChoice("reason"), [typed] = useChoice("subject"), [tenant] = useChoice("tenant"), [hours] = useChoice("hours"), [group] = useChoice("group");
-  const [kind] = useChoice("kind");
   const isDeclared = Boolean(declaredName(stream, name));
-  const original = isDeclared ? (tenant || kind) && subjectsOfJobs(stream, tenant, kind) : typed;
+  const original = isDeclared ? tenant && subjectsOfTenant(stream, tenant) : typed;
   const [selected, setSelected] = useState(new Set()), [opened, setOpened] = useState(), [times, setTimes] = useState(1);
   const isFiltered = Boolean(reason || group || original || hours);
   const request = () => ({ filter: subject, letters: { stream, consumer: name, reason, group: group || undefined, subject: original.trim().replace(/\.$/, ".>"),
@@ -102,7 +101,7 @@ function List({ session, status, login, title, account, stream, name, subject, s
     <${Panel}>${session.actions && html`<div class="row selection" hidden=${list.length === 0}><label><input type="checkbox" checked=${list.length > 0 && chosen.length === list.length}
         onChange=${(e) => select(list, e.target.checked)} /> ${chosen.length > 0 ? `${count(chosen.length)} of ${count(list.length)} selected` : `Select all ${count(list.length)}`}</label>
       <span class="right row"><${ChangeSelected} ...${change} request=${request} chosen=${chosen} /></span></div>`}
-    <${Table} name="Dead letters" rows=${list} ordered id=${(m) => String(m.seq)} empty=${!found.data ? "Searching…" : !found.data.done ? "There are none so far." : isFiltered ? `Nothing matches the filters.${isDeclared && original ? " Enter whole names." : ""}` : "There are none."} columns=${[
+    <${Table} name="Dead letters" rows=${list} ordered id=${(m) => String(m.seq)} empty=${!found.data ? "Searching…" : !found.data.done ? "There are none so far." : isFiltered ? `Nothing matches the filters.${isDeclared && tenant ? " Enter a tenant's whole name." : ""}` : "There are none."} columns=${[
       { title: "Letter", show: (m) => html`${session.actions && html`<input type="checkbox" aria-label="Select letter ${String(m.seq)}" checked=${selected.has(m.seq)}
           onChange=${(e) => select([m], e.target.checked)} /> `}<a href=${to("messages", account, store, { seq: String(m.seq) })}>Letter ${String(m.seq)}</a>` },
       { title: "Job", number: true, minor: true, show: (m) => String(m.stream_seq) },
