@@ -192,3 +192,20 @@ func TestImporterIsToldWhetherItHearsCancels(t *testing.T) {
 		}
 	})
 }
+
+// The stream of the result takes it only after a second, so the end of the job is known before.
+func TestWaitReturnsWhenTheResultIsStored(t *testing.T) {
+	onEachServer(t, api.QueueSettings{}, func(t *testing.T, q *jobClient) {
+		ref := q.stickResults(1, 10)[0]
+		room := time.AfterFunc(time.Second, func() {
+			if err := q.nc.PublishRequest("$JS.API.STREAM.UPDATE.OUT", nats.NewInbox(), []byte(`{"name":"OUT","subjects":["out"]}`)); err != nil {
+				t.Error(err)
+			}
+		})
+		defer room.Stop()
+		if job := q.must("READ.WAIT", api.JobRequest{Ref: ref}).Job; job == nil || job.State != api.JobDone {
+			t.Fatalf("the wait ends with %+v", job)
+		}
+		mustAPI(t, q.nc, "STREAM.MSG.GET.OUT", `{"seq":2}`)
+	})
+}

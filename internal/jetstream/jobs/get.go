@@ -45,6 +45,9 @@ func (q *Queue) get(ctx context.Context, w wanted) (*api.Job, error) {
 	if err := q.mayRead(f.Job); err != nil {
 		return nil, err
 	}
+	if f.State == api.JobDone {
+		q.awaitResult(ctx, f.Seq)
+	}
 	return f.Job, q.addProgress(ctx, f.Job)
 }
 

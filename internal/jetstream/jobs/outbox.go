@@ -134,12 +134,30 @@ func (q *Queue) outboxRoom(kind laneKind, to target) (stuck, busy error) {
 // awaitRecords waits a moment for the records that are in the outbox now, and returns those that
 // have stayed.
 func (q *Queue) awaitRecords(ctx context.Context) []*groupstate.Outgoing {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	return q.awaitMoved(ctx, time.Second, recordLane.has)
+}
+
+// resultTime is how long after its job's end a result is still expected to arrive, also between
+// regions. An older one waits for room, and holds up no answer.
+const resultTime = 5 * time.Second
+
+// awaitResult waits until the result or the follow-up of a job is in its stream, so that a caller
+// who hears that the job is done finds it there.
+func (q *Queue) awaitResult(ctx context.Context, seq uint64) {
+	q.awaitMoved(ctx, resultTime, func(o *groupstate.Outgoing) bool {
+		return o.Job == seq && resultLane.has(o) && q.Clock.Now().Sub(timeOf(o.Time)) < resultTime
+	})
+}
+
+// awaitMoved waits for the chosen entries that are in the outbox now, and returns those that have
+// stayed.
+func (q *Queue) awaitMoved(ctx context.Context, longest time.Duration, chooses func(*groupstate.Outgoing) bool) []*groupstate.Outgoing {
+	ctx, cancel := context.WithTimeout(ctx, longest)
 	defer cancel()
-	left := q.outgoing(recordLane.has)
+	left := q.outgoing(chooses)
 	for len(left) > 0 && base.Sleep(q.Clock, 2*time.Millisecond, ctx.Done()) {
 		last := left[len(left)-1].Number
-		left = q.outgoing(func(o *groupstate.Outgoing) bool { return recordLane.has(o) && o.Number <= last })
+		left = q.outgoing(func(o *groupstate.Outgoing) bool { return chooses(o) && o.Number <= last })
 	}
 	return left
 }
