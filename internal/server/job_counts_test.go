@@ -110,18 +110,20 @@ func TestDelayedJobsOfASmallTenantBesideALargeOne(t *testing.T) {
 	})
 }
 
-// The count goes by the subjects, and says so. The list still has the jobs on other subjects.
+// A library has added more than one request reads, and stock clients some on shorter subjects.
 func TestCountOfManyDelayedJobsOfAnOperatorsQueue(t *testing.T) {
 	basetest.Long(t)
 	virtualtest.Run(t, func(t *testing.T) {
 		q := operatorsQueue(t, "jobs.>")
-		q.delay("later.large.mail", "large", 1100, "1")
+		q.delay("later.large.mail", "large", 1100, strings.Repeat("1", 64<<10))
+		q.delay("later.small.mail", "small", 3, "1")
 		q.delay("later.small", "small", 50, "1")
-		q.wantChosen(api.JobRequest{}, api.QueueCounts{Delayed: 1150})
-		q.wantChosen(api.JobRequest{Tenant: "small"}, api.QueueCounts{Delayed: 50})
-		q.delay("later.large.mail.more", "large", 19_000, "1")
-		q.wantChosen(api.JobRequest{Tenant: "large"}, api.QueueCounts{Delayed: 20_100, MoreDelayed: true})
-		q.wantDelayed("small", 50)
+		q.delay("later", "small", 2, "1")
+		q.publish("later.small.0", "1") // ends that schedule
+		q.wantChosen(api.JobRequest{}, api.QueueCounts{Delayed: 1154})
+		q.wantChosen(api.JobRequest{Tenant: "small"}, api.QueueCounts{Delayed: 54})
+		q.wantChosen(api.JobRequest{Tenant: "large", Kind: "mail"}, api.QueueCounts{Delayed: 1100})
+		q.wantDelayed("small", 54)
 	})
 }
 

@@ -215,8 +215,8 @@ type QueueCounts struct {
 	// TotalDone and TotalDead count since the queue was created. A count of a tenant lacks them.
 	TotalDone uint64 `json:"total_done,omitempty"`
 	TotalDead uint64 `json:"total_dead,omitempty"`
-	// MoreDelayed means that the schedules were too many to read, so Delayed and Repeats are not
-	// exact.
+	// MoreDelayed means that the schedules were too many to read, so Delayed and Repeats may be too
+	// low.
 	MoreDelayed bool `json:"more_delayed,omitempty"`
 	AbandonedCount
 }
