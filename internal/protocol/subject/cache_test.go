@@ -76,28 +76,6 @@ func TestInboxesStayApart(t *testing.T) {
 	}
 }
 
-// The many subjects of a stream keep the table small, and a hot one still gets a slot among them.
-func TestSubjectsOfOneWildcardKeepTheTableSmall(t *testing.T) {
-	x := newIndex[int]()
-	x.Insert("events.>", "", 1)
-	for i := range 40_000 {
-		for range 2 {
-			if r := x.Match(fmt.Sprint("events.", i)); len(r.Plain) != 1 {
-				t.Fatalf("subject %d matches %v", i, r)
-			}
-		}
-	}
-	if n := x.cache.table.Load().numSlots(); n != cacheSlotsCheap {
-		t.Errorf("the table has %d slots", n)
-	}
-	for range 1 + cheapTurn {
-		x.Match("events.hot")
-	}
-	if x.cache.get("events.hot", hashOf("events.hot")) == nil {
-		t.Error("a hot subject is not cached")
-	}
-}
-
 // BenchmarkHotSubjects matches subjects in turn, after enough rounds for the cache to have grown.
 func BenchmarkHotSubjects(b *testing.B) {
 	for _, c := range []struct {

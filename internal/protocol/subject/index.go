@@ -133,8 +133,8 @@ func (x *index[T]) MatchBytes(literal []byte) *Result[T] {
 // matchSlow matches a subject that is not in the cache. It does not keep a reference to literal.
 func (x *index[T]) matchSlow(literal string, hash uint64) any {
 	x.mu.RLock()
-	r, isCheap := x.matchLocked(literal)
-	crowded := x.cache.put(literal, hash, r, isCheap)
+	r := x.matchLocked(literal)
+	crowded := x.cache.put(literal, hash, r)
 	x.mu.RUnlock()
 	if crowded {
 		x.mu.Lock()
@@ -144,11 +144,9 @@ func (x *index[T]) matchSlow(literal string, hash uint64) any {
 	return r
 }
 
-// matchLocked also reports whether the result is cheap: the one that all subjects share which only
-// one wildcard matches, or nothing.
-func (x *index[T]) matchLocked(literal string) (_ *Result[T], isCheap bool) {
+func (x *index[T]) matchLocked(literal string) *Result[T] {
 	if x.count == 0 || hasEmptyToken(literal) {
-		return &x.none, true
+		return &x.none
 	}
 	var only *node[T]
 	several := !x.root.match(literal, func(n *node[T]) bool {
@@ -160,16 +158,16 @@ func (x *index[T]) matchLocked(literal string) (_ *Result[T], isCheap bool) {
 	})
 	switch {
 	case only == nil:
-		return &x.none, true
+		return &x.none
 	case !several:
-		return only.result(), only.pattern != literal
+		return only.result()
 	}
 	r := new(Result[T])
 	x.root.match(literal, func(n *node[T]) bool {
 		n.collect(r)
 		return true
 	})
-	return r, false
+	return r
 }
 
 func (x *index[T]) HasInterest(literal string) bool {

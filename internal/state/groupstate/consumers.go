@@ -276,22 +276,14 @@ func (a *applier) startOf(cfg *api.ConsumerConfig) uint64 {
 	return first
 }
 
-// lookAhead limits how many messages startOfLasts inspects. Each watch of a bucket pays for them.
-// Before SafeChangeLevel the limit is oldLookAhead.
-const (
-	lookAhead    = 64
-	oldLookAhead = 1024
-)
+// lookAhead limits how many messages startOfLasts inspects.
+const lookAhead = 1024
 
 // startOfLasts returns the first message that matches the filter and is the last of its subject. If
 // that takes too long to find, it returns an earlier sequence.
 func (a *applier) startOfLasts(cfg *api.ConsumerConfig, from uint64) uint64 {
 	f := subject.NewFilter(cfg.Filters()...)
-	most := lookAhead
-	if a.level < SafeChangeLevel {
-		most = oldLookAhead
-	}
-	for range most {
+	for range lookAhead {
 		info, ok := a.store.NextInfo(from)
 		if !ok {
 			return max(from, a.store.State().LastSeq+1)

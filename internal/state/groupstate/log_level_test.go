@@ -80,27 +80,3 @@ func TestStoreOfUnknownLevelIsRefused(t *testing.T) {
 		t.Errorf("the store opens with %v, want an error that is no corruption", err)
 	}
 }
-
-// TestStartOfAWatch: how far the search for the first message looks is part of the state, so
-// replicas of 0.10.0 must agree with it.
-func TestStartOfAWatch(t *testing.T) {
-	for level, want := range map[int]uint64{SafeQueueLevel: 100, SafeChangeLevel: 64} {
-		w := &world{t: t}
-		w.reset(api.FileStorage)
-		cfg, refused := stream.Check(api.StreamConfig{Name: "S", Subjects: []string{"s.*"}}, stream.Limits{}, false)
-		if refused != nil {
-			t.Fatal(refused)
-		}
-		w.do(&Init{Config: cfg, Created: 1})
-		w.apply(Append(nil, Origin{}, &Raise{Level: level}))
-		cmd := AppendPublish(nil, Origin{}, 2)
-		for range 100 {
-			cmd = AppendMessage(cmd, "s.other", nil, nil)
-		}
-		w.apply(AppendMessage(cmd, "s.key", nil, nil))
-		watch := api.ConsumerConfig{Name: "W", Durable: "W", FilterSubject: "s.key", DeliverPolicy: api.DeliverLastPerSubject}
-		if got := w.do(&ConsumerCreate{Time: 3, Config: watch}).Consumer.Position(); got != want {
-			t.Errorf("at level %d the watch begins after %d, want %d", level, got, want)
-		}
-	}
-}
