@@ -68,6 +68,7 @@ func (in *Ingest) propose() (refused []string, leads bool) {
 		b.first = in.nextSeq
 		in.nextSeq += uint64(len(b.replies))
 		b.sent = in.node.Clock.Now()
+		in.sharing.noteProposed(b.begun, b.sent)
 		cmd := b.command(groupstate.Origin{Proposer: in.Replica, Seq: b.first}, in.node.Stamp(b.sent).UnixNano(), in.node.limits.Load().batches.timeout())
 		term, err := in.replica.Propose(cmd)
 		b.term = term

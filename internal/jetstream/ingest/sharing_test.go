@@ -2,7 +2,9 @@ package ingest
 
 import (
 	"testing"
+	"time"
 
+	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/protocol/api"
 	"weir/internal/router"
 )
@@ -19,7 +21,7 @@ func TestPublishersThatTakeTurnsShareACommand(t *testing.T) {
 		"file":     {func(c *api.StreamConfig) { c.Storage = api.FileStorage }, false},
 		"replicas": {func(c *api.StreamConfig) { c.Storage, c.Replicas = api.MemoryStorage, 3 }, false},
 	} {
-		t.Run(name, func(t *testing.T) {
+		virtualtest.Case(t, name, func(t *testing.T) {
 			b := newBench(t, c.change)
 			var connections [3]router.Batch
 			publish := func(from *router.Batch) {
@@ -41,4 +43,28 @@ func TestPublishersThatTakeTurnsShareACommand(t *testing.T) {
 			b.commit()
 		})
 	}
+}
+
+func TestLongWaitPausesTheSharing(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		b := newBench(t, func(c *api.StreamConfig) { c.Storage = api.MemoryStorage })
+		waits := func(workerTakes time.Duration) bool {
+			from, before := new(router.Batch), b.proposed
+			b.rt.Publish(b.acc, router.Requesting.InBatch(from), message(10))
+			from.Flush()
+			waited := b.proposed == before
+			time.Sleep(workerTakes)
+			b.commit()
+			return waited
+		}
+		if !waits(longShare/2) || !waits(2*longShare) {
+			t.Fatal("the publishers do not share")
+		}
+		if waits(2*sharePause) || waits(0) {
+			t.Error("a publisher waits again after a long wait")
+		}
+		if !waits(0) {
+			t.Error("the pause does not end")
+		}
+	})
 }
