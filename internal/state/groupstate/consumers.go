@@ -455,8 +455,19 @@ func (a *applier) delta(c *consumer.Consumer, now int64, d Delta) (consumer.Verd
 	if a.from.rest != nil {
 		a.releaseLater(a.from.rest)
 	}
+	a.releaseSuperseded(c, before+1)
 	a.dropGone(c, before+1)
 	return verdict, nil
+}
+
+// releaseSuperseded releases the messages of an interest stream that a consumer with the policy
+// last_per_subject has passed from the sequence from on. It has held them, and acknowledges none.
+func (a *applier) releaseSuperseded(c *consumer.Consumer, from uint64) {
+	last := min(c.Delivered.Stream, c.LastPerSubject)
+	hasPassed := from <= last
+	if hasPassed && a.level >= SafeChangeLevel && a.stream.Config().Retention == api.InterestRetention {
+		a.releaseLater(&interestGC{Filters: c.Filter.Subjects(), From: from, Last: last})
+	}
 }
 
 // dropGone finishes the pending messages from the sequence from on that are no longer in the
