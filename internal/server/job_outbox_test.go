@@ -193,19 +193,33 @@ func TestImporterIsToldWhetherItHearsCancels(t *testing.T) {
 	})
 }
 
-// The stream of the result takes it only after a second, so the end of the job is known before.
+// The wait is open before the job ends, so it hears of the end while the result is on its way.
 func TestWaitReturnsWhenTheResultIsStored(t *testing.T) {
-	onEachServer(t, api.QueueSettings{}, func(t *testing.T, q *jobClient) {
-		ref := q.stickResults(1, 10)[0]
-		room := time.AfterFunc(time.Second, func() {
-			if err := q.nc.PublishRequest("$JS.API.STREAM.UPDATE.OUT", nats.NewInbox(), []byte(`{"name":"OUT","subjects":["out"]}`)); err != nil {
-				t.Error(err)
+	virtualtest.Run(t, func(t *testing.T) {
+		q := distantQueue(t, api.QueueSettings{})
+		mustAPI(t, q.nc, "STREAM.CREATE.OUT", `{"name":"OUT","subjects":["out"]}`)
+		for i := range 5 {
+			ref := q.add(`{"track":true}`)
+			q.pull()
+			end := &nats.Msg{Subject: "$JS.API.JOB.USE.END.QUEUE_mail.workers", Reply: nats.NewInbox(), Header: nats.Header{api.JobResultHeader: {"out"}}}
+			end.Data = base.JSON(api.JobRequest{ID: fmt.Sprintf("end%016d", i), Ref: ref, Result: base.JSON(i)})
+			time.AfterFunc(time.Second, func() { _ = q.nc.PublishMsg(end) }) // or the wait fails
+			if job := q.must("READ.WAIT", api.JobRequest{Ref: ref}).Job; job == nil || job.State != api.JobDone {
+				t.Fatalf("the wait ends with %+v", job)
 			}
-		})
-		defer room.Stop()
-		if job := q.must("READ.WAIT", api.JobRequest{Ref: ref}).Job; job == nil || job.State != api.JobDone {
-			t.Fatalf("the wait ends with %+v", job)
+			mustAPI(t, q.nc, "STREAM.MSG.GET.OUT", fmt.Sprintf(`{"seq":%d}`, i+1))
 		}
-		mustAPI(t, q.nc, "STREAM.MSG.GET.OUT", `{"seq":2}`)
+	})
+}
+
+func TestRefusedResultHoldsUpNoRead(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		q := mailQueue(t, servertest.Connect(t, servertest.Start(t, "jetstream: enabled"), "")).declare(api.QueueSettings{})
+		ref := q.stickResults(1, 10)[0]
+		began := time.Now()
+		q.expect(ref, api.JobDone)
+		if took := time.Since(began); took > time.Second {
+			t.Errorf("the read took %v", took)
+		}
 	})
 }

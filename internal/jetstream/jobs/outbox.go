@@ -123,43 +123,54 @@ func (q *Queue) outboxRoom(kind laneKind, to target) (stuck, busy error) {
 	if size < maxStuck || (size < maxOutbox && q.outboxSizeFor(to) < maxStuck) {
 		return nil, nil
 	}
+	if stuck := q.refusalBy(kind, to); stuck != nil {
+		return stuck, nil
+	}
+	return nil, apierr.JSStreamTooManyRequests
+}
+
+// refusalBy returns why a stream has refused entries of a lane in the last round, or nil. Only the
+// leader knows.
+func (q *Queue) refusalBy(kind laneKind, to target) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if r, ok := errors.AsType[refusals](q.stuck[lane{q.replica, kind}]); ok && slices.Contains(r.streams, to) {
-		return r, nil
+		return r
 	}
-	return nil, apierr.JSStreamTooManyRequests
+	return nil
 }
 
 // awaitRecords waits a moment for the records that are in the outbox now, and returns those that
 // have stayed.
 func (q *Queue) awaitRecords(ctx context.Context) []*groupstate.Outgoing {
-	return q.awaitMoved(ctx, time.Second, recordLane.has)
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	left := q.outgoing(recordLane.has)
+	for len(left) > 0 && base.Sleep(q.Clock, 2*time.Millisecond, ctx.Done()) {
+		last := left[len(left)-1].Number
+		left = q.outgoing(func(o *groupstate.Outgoing) bool { return recordLane.has(o) && o.Number <= last })
+	}
+	return left
 }
 
 // resultTime is how long after its job's end a result is still expected to arrive, also between
-// regions. An older one waits for room, and holds up no answer.
+// regions.
 const resultTime = 5 * time.Second
 
 // awaitResult waits until the result or the follow-up of a job is in its stream, so that a caller
-// who hears that the job is done finds it there.
+// who hears that the job is done finds it there. One that waits for room holds up no answer.
 func (q *Queue) awaitResult(ctx context.Context, seq uint64) {
-	q.awaitMoved(ctx, resultTime, func(o *groupstate.Outgoing) bool {
-		return o.Job == seq && resultLane.has(o) && q.Clock.Now().Sub(timeOf(o.Time)) < resultTime
-	})
-}
-
-// awaitMoved waits for the chosen entries that are in the outbox now, and returns those that have
-// stayed.
-func (q *Queue) awaitMoved(ctx context.Context, longest time.Duration, chooses func(*groupstate.Outgoing) bool) []*groupstate.Outgoing {
-	ctx, cancel := context.WithTimeout(ctx, longest)
-	defer cancel()
-	left := q.outgoing(chooses)
-	for len(left) > 0 && base.Sleep(q.Clock, 2*time.Millisecond, ctx.Done()) {
-		last := left[len(left)-1].Number
-		left = q.outgoing(func(o *groupstate.Outgoing) bool { return chooses(o) && o.Number <= last })
+	for pause := time.Millisecond; pause < resultTime; pause *= 2 {
+		left := q.outgoing(func(o *groupstate.Outgoing) bool { return o.Job == seq && resultLane.has(o) })
+		if len(left) == 0 {
+			return
+		}
+		rest := resultTime - q.Clock.Now().Sub(timeOf(left[0].Time))
+		isExpected := rest > 0 && q.refusalBy(resultLane, q.taking(left[0].Subject)) == nil
+		if !isExpected || !base.Sleep(q.Clock, min(pause, rest), ctx.Done()) {
+			return
+		}
 	}
-	return left
 }
 
 // Move moves the entries of a queue's outbox to their streams, for as long as the replica leads. It
