@@ -64,7 +64,8 @@ func (f *features) listed(queue, state string) []jobs.JobInfo {
 }
 
 // checkRest returns nil if no job is on its way, and each parent waits for a child that needs help.
-func (f *features) checkRest(ctx context.Context) error {
+// On a far line its calls outlast the context of one try, as do those of help.
+func (f *features) checkRest(context.Context) error {
 	needsHelp := func(c jobs.ChildInfo) bool {
 		isMissing := c.State == jobs.Dead || c.State == jobs.Gone
 		isOptional := slices.ContainsFunc(f.flows, func(j *flowJob) bool { return j.ref == c.Ref && j.isOptional })
@@ -86,7 +87,7 @@ func (f *features) checkRest(ctx context.Context) error {
 		}
 	}
 	// It fails unless the status is OK.
-	out, _ := exec.CommandContext(ctx, trial.Weir, "status", "--json", "--no-context", "-s", f.cluster.URLs()).CombinedOutput()
+	out, _ := exec.CommandContext(f.ctx, trial.Weir, "status", "--json", "--no-context", "-s", f.cluster.URLs()).CombinedOutput()
 	isNamed := strings.Contains(string(out), "children_dead") || strings.Contains(string(out), "children_gone")
 	if parents > 0 && !isNamed {
 		return fmt.Errorf("%d parents wait, and the status is %s", parents, out)
@@ -112,7 +113,7 @@ func (h history) has(ref string, seq uint64) bool {
 }
 
 // help deletes the dead jobs and retries the parents. It returns nil if the queues are empty.
-func (f *features) help(ctx context.Context) error {
+func (f *features) help(context.Context) error {
 	p := f.programs[0]
 	var left uint64
 	for _, queue := range featureQueues {
@@ -120,7 +121,7 @@ func (f *features) help(ctx context.Context) error {
 		for _, parent := range f.listed(queue, "waiting_for_children") {
 			p.call("retry", with{"on": queue, "ref": parent.Ref})
 		}
-		stream, err := f.js.Stream(ctx, "QUEUE_"+queue)
+		stream, err := f.js.Stream(f.ctx, "QUEUE_"+queue)
 		if err != nil {
 			return err
 		}
