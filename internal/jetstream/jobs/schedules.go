@@ -15,8 +15,8 @@ import (
 
 // Delayed jobs and repeats are schedules. In a declared queue the server has chosen their subjects,
 // which tell them apart, so that none has to be read. In other queues clients store them on any
-// subject, and only a schedule's message says what it is, and for which tenant and consumer. All are
-// read there, except many on the long subjects that the libraries give to delayed jobs.
+// subject, and only a schedule's message says what it is, and for which tenant and consumer. All
+// are read there, except many on the long subjects that the libraries give to delayed jobs.
 const (
 	// fewSchedules on long subjects are read in any case.
 	fewSchedules = 1000
