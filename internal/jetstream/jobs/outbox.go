@@ -159,8 +159,10 @@ const resultTime = 5 * time.Second
 
 // awaitResult waits until the result or the follow-up of a job is in its stream, so that a caller
 // who hears that the job is done finds it there. One that waits for room holds up no answer.
-func (q *Queue) awaitResult(ctx context.Context, seq uint64) {
-	for pause := time.Millisecond; pause < resultTime; pause *= 2 {
+func (q *Queue) awaitResult(ctx context.Context, seq uint64, longest time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, longest)
+	defer cancel()
+	for pause := time.Millisecond; ; pause *= 2 {
 		left := q.outgoing(func(o *groupstate.Outgoing) bool { return o.Job == seq && resultLane.has(o) })
 		if len(left) == 0 {
 			return

@@ -53,6 +53,9 @@ func Wait(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 		if isBetween {
 			isOver = unsettled >= settleTime
 		}
+		if hasLeft && job.State == api.JobDone {
+			q.awaitResult(ctx, job.Seq, resultTime)
+		}
 		if hasLeft || isOver {
 			if job != nil {
 				fit(job, min(waitBytes, q.room()))
