@@ -1,10 +1,12 @@
 package server_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
 
+	"weir/internal/base/basetest"
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/protocol/api"
 	"weir/internal/router"
@@ -50,5 +52,47 @@ func TestDeliveryHasTheRandomIDOfItsJob(t *testing.T) {
 				q.answer("+ACK")
 			}
 		}
+	})
+}
+
+// TestLateOrderToForgetSparesTheJobsOwnRecord has a worker of 0.10.0, which stores its records
+// itself. One can overtake the outbox while two servers are cut off. A delayed job has a later
+// sequence than the schedule that its add has stored.
+func TestLateOrderToForgetSparesTheJobsOwnRecord(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		c := servertest.StartCluster(t, 3)
+		nc, js := c.Connect(0)
+		q := mailQueue(t, nc).declare(api.QueueSettings{})
+		for i, name := range []string{"QUEUE_mail", "TRACKED_mail"} {
+			basetest.Until(t, name+" has its own leader", func() bool {
+				s, err := js.Stream(t.Context(), name)
+				isPlaced := err == nil && s.CachedInfo().Cluster.Leader == c.Host(i).Name()
+				if !isPlaced {
+					request(t, nc, "$JS.API.STREAM.LEADER.STEPDOWN."+name, `{"placement":{"preferred":"`+c.Host(i).Name()+`"}}`)
+				}
+				return isPlaced
+			})
+		}
+		virtualtest.Network(t).SetCut(c.Host(1).Name(), c.Host(0).Name(), true)
+		virtualtest.Network(t).SetCut(c.Host(0).Name(), c.Host(1).Name(), true)
+		ref := q.add(`{"id":"A","track":true,"delay":1}`)
+		m := q.pull()
+		for m.Reply == "" { // the runner was beyond the cut
+			m = q.pull()
+		}
+		job, err := m.Metadata()
+		if err != nil {
+			t.Fatal(err)
+		}
+		request(t, nc, m.Reply, "+ACK")
+		_, beyond := c.Connect(1)
+		record := fmt.Appendf(nil, `{"ref":%q,"seq":%d,"state":"done"}`, ref, job.Sequence.Stream)
+		basetest.Until(t, "the record is stored", func() bool {
+			_, err := beyond.Publish(t.Context(), "queue.mail.tracked.acme.send.~.~A.end", record)
+			return err == nil
+		})
+		virtualtest.Network(t).Heal()
+		time.Sleep(time.Minute)
+		q.expect(ref, api.JobDone)
 	})
 }

@@ -243,7 +243,7 @@ func (s *Service) keepRecords(ctx context.Context, st *replica.Stream, entries [
 				return nil, err
 			}
 			var x record
-			if m != nil && json.Unmarshal(m.Data, &x) == nil && x.Seq != o.Job {
+			if m != nil && json.Unmarshal(m.Data, &x) == nil && x.Seq < o.Job {
 				obsolete = append(obsolete, m.Seq)
 			}
 		}

@@ -35,7 +35,7 @@ type OutgoingKind byte
 const (
 	// Record is a message that replaces the last one of its subject, so it may be stored twice.
 	Record OutgoingKind = iota
-	// Forget deletes the record on a subject, unless that is of Outgoing.Job.
+	// Forget deletes the record on a subject if that is of a job before Outgoing.Job.
 	Forget
 	// Result is a message that must be stored once. A publish holds it meanwhile; see Take.
 	Result
