@@ -1,6 +1,7 @@
 package ackpublish
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"testing"
@@ -9,7 +10,9 @@ import (
 
 	"weir/internal/base"
 	"weir/internal/base/basetest"
+	"weir/internal/protocol/apierr"
 	"weir/internal/state/consumer"
+	"weir/internal/state/groupstate"
 	"weir/internal/state/stream"
 )
 
@@ -251,4 +254,35 @@ func work(w *world, out, in *group, worker int) {
 			base.Sleep(base.SystemClock, 50*time.Millisecond, nil)
 		}
 	}
+}
+
+// deposed is a leader that has not heard of its successor, nor of the entries since.
+type deposed struct {
+	leadership
+	machine *groupstate.Machine
+}
+
+func (deposed) Confirm(context.Context) error         { return ErrNotLeader }
+func (d deposed) View(read func(*groupstate.Machine)) { read(d.machine) }
+
+// TestRepeatAtDeposedLeader: a publisher takes a lost delivery to mean that its result is not
+// stored, and that another worker has done the task.
+func TestRepeatAtDeposedLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 1, 3)
+		defer w.stop()
+		out, in, empty := w.groups[0], w.groups[1], w.groups[2]
+		in.fill(1)
+		ack, seq, _ := in.deliver(0)
+		p := result(out.id, in.id, ack, seq, true)
+		if answer, err := out.send(p); err != nil || answer.Err != nil {
+			t.Fatal(answer, err)
+		}
+		w.settled(time.Second)
+		env := out.party.env
+		env.Replica = deposed{leadership{out, out.life, out.term}, empty.machine}
+		if answer, err := New(env, 1<<20).Store(t.Context(), p); err != nil || answer.Err != apierr.WeirAckTimeout {
+			t.Errorf("the repeat gets %+v, %v", answer, err)
+		}
+	})
 }

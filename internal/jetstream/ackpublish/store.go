@@ -128,7 +128,7 @@ func (p *Party) tryAll(ctx context.Context, pub *Publish, acks []string,
 	if errors.Is(err, errContested) {
 		return nil, stream.Published{}, err
 	}
-	return nil, p.notHeld(pub, err), nil
+	return nil, p.notHeld(ctx, pub, err), nil
 }
 
 // begin opens a publish that acknowledges acks deliveries, and returns its Holder. The Holder's
@@ -249,16 +249,22 @@ func (p *Party) StoreAll(ctx context.Context, list []*Publish) []*stream.Publish
 // notHeld returns the answer for a publish whose deliveries could not be held. If the stream knows
 // the publish's message ids, an earlier attempt was stored and has acknowledged the deliveries, so
 // the answer is that of a duplicate.
-func (p *Party) notHeld(pub *Publish, why error) (result stream.Published) {
+func (p *Party) notHeld(ctx context.Context, pub *Publish, why error) stream.Published {
+	refused := cmp.Or(apierr.From(why), apierr.WeirAckTimeout)
+	if pub.Moves != nil {
+		return stream.Published{Err: refused}
+	}
+	// A leader that was replaced does not know the ids that its successor has stored.
+	if errors.Is(refused, apierr.WeirAckLost("")) && p.env.Confirm(ctx) != nil {
+		refused = apierr.WeirAckTimeout
+	}
+	result := stream.Published{Err: refused}
 	now := p.env.Clock.Now().UnixNano()
 	p.env.View(func(m *groupstate.Machine) {
-		if seq, ok := m.StoredBefore(now, pub.Body); ok && pub.Moves == nil {
+		if seq, ok := m.StoredBefore(now, pub.Body); ok {
 			result = stream.Published{Seq: seq, Duplicate: true}
 		}
 	})
-	if !result.Duplicate {
-		result.Err = cmp.Or(apierr.From(why), apierr.WeirAckTimeout)
-	}
 	return result
 }
 
