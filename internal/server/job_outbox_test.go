@@ -16,6 +16,7 @@ import (
 	"weir/internal/base/basetest"
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/protocol/api"
+	"weir/internal/protocol/apierr"
 	"weir/internal/server/servertest"
 )
 
@@ -193,33 +194,66 @@ func TestImporterIsToldWhetherItHearsCancels(t *testing.T) {
 	})
 }
 
-// The wait is open before the job ends, so it hears of the end while the result is on its way.
-func TestWaitReturnsWhenTheResultIsStored(t *testing.T) {
-	virtualtest.Run(t, func(t *testing.T) {
-		q := distantQueue(t, api.QueueSettings{})
-		mustAPI(t, q.nc, "STREAM.CREATE.OUT", `{"name":"OUT","subjects":["out"]}`)
-		for i := range 5 {
-			ref := q.add(`{"track":true}`)
-			q.pull()
-			end := &nats.Msg{Subject: "$JS.API.JOB.USE.END.QUEUE_mail.workers", Reply: nats.NewInbox(), Header: nats.Header{api.JobResultHeader: {"out"}}}
-			end.Data = base.JSON(api.JobRequest{ID: fmt.Sprintf("end%016d", i), Ref: ref, Result: base.JSON(i)})
-			time.AfterFunc(time.Second, func() { _ = q.nc.PublishMsg(end) }) // or the wait fails
-			if job := q.must("READ.WAIT", api.JobRequest{Ref: ref}).Job; job == nil || job.State != api.JobDone {
-				t.Fatalf("the wait ends with %+v", job)
-			}
-			mustAPI(t, q.nc, "STREAM.MSG.GET.OUT", fmt.Sprintf(`{"seq":%d}`, i+1))
+// endWith ends the next job, which is tracked, with a result.
+func (c *jobClient) endWith(subject string) (ref string) {
+	c.t.Helper()
+	ref = c.add(`{"track":true}`)
+	c.pull()
+	c.withHeader(api.JobResultHeader, subject).changes("USE.END", api.JobRequest{Ref: ref, Result: base.JSON(1), Output: base.JSON(2)}, 1)
+	return ref
+}
+
+func TestJobIsDoneWhenItsResultIsStored(t *testing.T) {
+	onEachServer(t, api.QueueSettings{}, func(t *testing.T, q *jobClient) {
+		mustAPI(t, q.nc, "STREAM.CREATE.OUT", `{"name":"OUT","subjects":["out"],"max_msgs":1,"discard":"new"}`)
+		request(t, q.nc, "out", "fills it")
+		oldWaiter := servertest.Subscribe(t, q.nc, "queue.mail.tracked.>", "")
+		refs := []string{q.endWith("out"), q.endWith("out")}
+		ref := refs[0]
+		if job := q.must("READ.WAIT", api.JobRequest{Ref: ref}).Job; job.State != api.JobRunning {
+			t.Fatalf("the wait ends with %+v", job)
 		}
+		began := time.Now()
+		q.expect(ref, api.JobRunning)
+		q.counts(api.QueueCounts{Running: 2})
+		q.refused("ADMIN.REMOVE", api.JobRequest{Ref: ref}, apierr.WeirJobRunning)
+		page := api.JobResponse{}
+		for _, ref := range refs {
+			page = q.must("READ.LIST", api.JobRequest{State: api.JobRunning, Limit: 1, From: page.Next})
+			if len(page.Jobs) != 1 || page.Jobs[0].Ref != ref {
+				t.Fatalf("the page of %s is %+v", ref, page)
+			}
+		}
+		ended := q.must("READ.LIST", api.JobRequest{State: api.JobEnded}).Jobs
+		heard, _, _ := oldWaiter.Pending()
+		if took := time.Since(began); took > 500*time.Millisecond || len(ended)+heard > 0 {
+			t.Errorf("the reads take %v, %d jobs have ended, and a subscriber has heard of %d", took, len(ended), heard)
+		}
+		time.AfterFunc(time.Second, func() { // or the wait fails
+			_ = q.nc.PublishRequest("$JS.API.STREAM.UPDATE.OUT", "nobody", []byte(`{"name":"OUT","subjects":["out"]}`))
+		})
+		if job := q.must("READ.WAIT", api.JobRequest{Ref: ref}).Job; job.State != api.JobDone || string(job.Output) != "2" {
+			t.Fatalf("the wait ends with %+v", job)
+		}
+		mustAPI(t, q.nc, "STREAM.MSG.GET.OUT", `{"seq":2}`)
+		untilMessages(t, q.nc, "TRACKED_mail", 2)
 	})
 }
 
-func TestRefusedResultHoldsUpNoRead(t *testing.T) {
-	virtualtest.Run(t, func(t *testing.T) {
-		q := mailQueue(t, servertest.Connect(t, servertest.Start(t, "jetstream: enabled"), "")).declare(api.QueueSettings{})
-		ref := q.stickResults(1, 10)[0]
+func TestFullStreamSlowsNoResultForAnother(t *testing.T) {
+	onEachServer(t, api.QueueSettings{}, func(t *testing.T, q *jobClient) {
+		mustAPI(t, q.nc, "STREAM.CREATE.FULL", `{"name":"FULL","subjects":["full"],"max_msgs":1,"discard":"new"}`)
+		mustAPI(t, q.nc, "STREAM.CREATE.OUT", `{"name":"OUT","subjects":["out"]}`)
+		request(t, q.nc, "full", "fills it")
+		q.endWith("full")
 		began := time.Now()
-		q.expect(ref, api.JobDone)
+		for range 10 {
+			if job := q.must("READ.WAIT", api.JobRequest{Ref: q.endWith("out")}).Job; job.State != api.JobDone {
+				t.Fatalf("the wait ends with %+v", job)
+			}
+		}
 		if took := time.Since(began); took > time.Second {
-			t.Errorf("the read took %v", took)
+			t.Errorf("the jobs take %v", took)
 		}
 	})
 }

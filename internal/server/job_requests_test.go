@@ -291,11 +291,11 @@ func TestEndStoresOutputAndResultTogetherOrNeither(t *testing.T) {
 	onEachServer(t, api.QueueSettings{Track: true}, func(t *testing.T, q *jobClient) {
 		mustAPI(t, q.nc, "STREAM.CREATE.OUT", `{"name":"OUT","subjects":["out"],"max_msgs":1,"discard":"new"}`)
 		request(t, q.nc, "out", "fills it")
-		end := func(to string, cancelled bool) {
+		end := func(to string, state api.JobState) {
 			ref := q.add("")
 			q.pull()
 			want := 1
-			if cancelled {
+			if state == api.JobCancelled {
 				q.changes("ADMIN.CANCEL", api.JobRequest{Ref: ref}, 1)
 				want = 0
 			}
@@ -303,17 +303,18 @@ func TestEndStoresOutputAndResultTogetherOrNeither(t *testing.T) {
 			for range 2 {
 				q.withHeader(api.JobResultHeader, to).changes("USE.END", req, want)
 			}
-			q.expect(ref, []api.JobState{api.JobCancelled, api.JobDone}[want])
+			q.expect(ref, state)
 		}
-		end("out", true)
-		end("out", false)
-		end("queue.mail.jobs.acme.next", true)
-		end("queue.mail.jobs.acme.next", false)
-		q.counts(api.QueueCounts{Waiting: 1, Ended: 4})
+		end("out", api.JobCancelled)
+		end("out", api.JobRunning)
+		end("queue.mail.jobs.acme.next", api.JobCancelled)
+		end("queue.mail.jobs.acme.next", api.JobDone)
+		q.counts(api.QueueCounts{Waiting: 1, Running: 1, Ended: 3})
 		time.Sleep(time.Minute)
 		mustAPI(t, q.nc, "STREAM.UPDATE.OUT", `{"name":"OUT","subjects":["out"]}`)
 		time.Sleep(time.Minute)
 		untilMessages(t, q.nc, "OUT", 2)
+		q.counts(api.QueueCounts{Waiting: 1, Ended: 4})
 	})
 }
 

@@ -2,7 +2,6 @@ package jobs
 
 import (
 	"context"
-	"time"
 
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/subject"
@@ -16,9 +15,6 @@ func Get(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 		return nil, err
 	}
 	job, err := q.get(ctx, wanted{Ref: req.Ref, Seq: req.Seq})
-	if job != nil && job.State == api.JobDone {
-		q.awaitResult(ctx, job.Seq, time.Second) // a library repeats the request after two
-	}
 	wantsChildren := req.Part == "" || req.Part == "children"
 	isParent := job != nil && job.NumChildren > 0
 	if isParent && wantsChildren && err == nil {
@@ -48,6 +44,9 @@ func (q *Queue) get(ctx context.Context, w wanted) (*api.Job, error) {
 	}
 	if err := q.mayRead(f.Job); err != nil {
 		return nil, err
+	}
+	if f.State == api.JobDone && q.isFinishing(f.Seq) {
+		showAsRunning(f.Job)
 	}
 	return f.Job, q.addProgress(ctx, f.Job)
 }

@@ -1,9 +1,11 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -32,11 +34,12 @@ const (
 	refusedPause = 250 * time.Millisecond
 )
 
-// lane is the records, the results or the notes in the outbox of a queue. Each has its own mover,
-// so that a full stream for results holds up no record.
+// lane is the records, the results or the notes in the outbox of a queue that are for one stream.
+// Each moves by itself, so that a stream that is full or silent holds up no other.
 type lane struct {
 	queue *replica.Stream
 	kind  laneKind
+	to    target
 }
 
 type laneKind byte
@@ -94,8 +97,16 @@ func (q *Queue) outboxSizeFor(to target) int {
 	}
 	sizes = map[target]int{}
 	find := q.targetFinder(q.account)
+	awaited := map[uint64]target{} // a record that waits for a result counts for the stream of that
 	for _, o := range q.outgoing(func(*groupstate.Outgoing) bool { return true }) {
-		sizes[find(o.Subject)] += o.Size()
+		to, waits := awaited[o.Job]
+		if !waits || o.Kind != groupstate.Record {
+			to = find(o.Subject)
+		}
+		if isResult(o) {
+			awaited[o.Job] = to
+		}
+		sizes[to] += o.Size()
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -108,14 +119,6 @@ func (q *Queue) outboxSizeFor(to target) int {
 	return sizes[to]
 }
 
-// refusals is the last reason why entries have stayed in a round, with all streams that had one.
-type refusals struct {
-	error
-	streams []target
-}
-
-func (r refusals) Unwrap() error { return r.error }
-
 // outboxRoom says whether the outbox takes another entry of a lane for a stream. If not, either
 // stuck has the reason why that stream takes none, or busy asks the client for a repeat.
 func (q *Queue) outboxRoom(kind laneKind, to target) (stuck, busy error) {
@@ -123,108 +126,89 @@ func (q *Queue) outboxRoom(kind laneKind, to target) (stuck, busy error) {
 	if size < maxStuck || (size < maxOutbox && q.outboxSizeFor(to) < maxStuck) {
 		return nil, nil
 	}
-	if stuck := q.refusalBy(kind, to); stuck != nil {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if stuck := q.stuck[lane{q.replica, kind, to}]; stuck != nil {
 		return stuck, nil
 	}
 	return nil, apierr.JSStreamTooManyRequests
 }
 
-// refusalBy returns why a stream has refused entries of a lane in the last round, or nil. Only the
-// leader knows.
-func (q *Queue) refusalBy(kind laneKind, to target) error {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if r, ok := errors.AsType[refusals](q.stuck[lane{q.replica, kind}]); ok && slices.Contains(r.streams, to) {
-		return r
-	}
-	return nil
-}
-
-// awaitRecords waits a moment for the records that are in the outbox now, and returns those that
+// awaitRecords waits a moment for the records that may leave the outbox now, and returns those that
 // have stayed.
 func (q *Queue) awaitRecords(ctx context.Context) []*groupstate.Outgoing {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	left := q.outgoing(recordLane.has)
+	var order precedence
+	left := q.outgoing(func(o *groupstate.Outgoing) bool { return !order.holdsBack(o) && recordLane.has(o) })
 	for len(left) > 0 && base.Sleep(q.Clock, 2*time.Millisecond, ctx.Done()) {
-		last := left[len(left)-1].Number
-		left = q.outgoing(func(o *groupstate.Outgoing) bool { return recordLane.has(o) && o.Number <= last })
+		left = q.outgoing(func(o *groupstate.Outgoing) bool {
+			_, isLeft := slices.BinarySearchFunc(left, o, func(a, b *groupstate.Outgoing) int { return cmp.Compare(a.Number, b.Number) })
+			return isLeft
+		})
 	}
 	return left
-}
-
-// resultTime is how long after its job's end a result is still expected to arrive, also between
-// regions.
-const resultTime = 5 * time.Second
-
-// awaitResult waits until the result or the follow-up of a job is in its stream, so that a caller
-// who hears that the job is done finds it there. One that waits for room holds up no answer.
-func (q *Queue) awaitResult(ctx context.Context, seq uint64, longest time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, longest)
-	defer cancel()
-	for pause := time.Millisecond; ; pause *= 2 {
-		left := q.outgoing(func(o *groupstate.Outgoing) bool { return o.Job == seq && resultLane.has(o) })
-		if len(left) == 0 {
-			return
-		}
-		rest := resultTime - q.Clock.Now().Sub(timeOf(left[0].Time))
-		isExpected := rest > 0 && q.refusalBy(resultLane, q.taking(left[0].Subject)) == nil
-		if !isExpected || !base.Sleep(q.Clock, min(pause, rest), ctx.Done()) {
-			return
-		}
-	}
 }
 
 // Move moves the entries of a queue's outbox to their streams, for as long as the replica leads. It
 // does not block.
 func (s *Service) Move(st *replica.Stream) {
-	var has [numLanes]bool
-	st.View(func(m *groupstate.Machine) {
-		entries, _ := m.Outbox()
-		for _, o := range entries {
-			has[laneOf(o)] = true
-		}
-	})
-	for kind := range numLanes {
-		l := lane{st, kind}
-		if has[kind] {
-			s.movers.Run(s.Spawn, l, func() { s.move(l) })
+	s.movers.Run(s.Spawn, st, func() { s.startRounds(st) })
+}
+
+// startRounds starts a round in each lane that has none under way. An entry that cannot move yet
+// returns with a new call of Move.
+func (s *Service) startRounds(st *replica.Stream) {
+	s.mu.Lock()
+	busy := slices.Clone(s.rounds[st]) // before the entries are read, or a round could repeat the last
+	s.mu.Unlock()
+	var loads map[lane]*load
+	if s.Context.Err() == nil && st.Ready() && s.Node.ByGroup(st.GroupID()) == st {
+		loads = s.loadsOf(st)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.stuck, func(l lane, _ error) bool { return l.queue == st && loads[l] == nil })
+	for l, x := range loads {
+		if len(x.entries) > 0 && !slices.Contains(busy, l) {
+			base.Put(&s.rounds, st, append(s.rounds[st], l))
+			s.Spawn(func() { s.moveRound(l, x.entries) })
 		}
 	}
 }
 
-// movable returns the entries of a lane that may move now. One that a publish holds returns with a
-// new call of Move if that publish fails. isWaiting means that others wait for such an entry.
-func (l lane) movable() (entries []*groupstate.Outgoing, isWaiting bool) {
-	parking := map[string]bool{} // the flows whose parents have not all arrived
-	entries = outgoingOf(l.queue, func(o *groupstate.Outgoing) bool {
-		if o.Kind == groupstate.Parked {
-			parking[string(o.Header)] = true
-		}
-		waits := o.Kind == groupstate.Job && parking[string(o.Header)]
-		isWaiting = isWaiting || (waits && l.kind == resultLane)
-		return l.kind.has(o) && !waits && o.By == consumer.Holder{}
-	})
-	return entries, isWaiting
+// load is the first entries of a lane that may move now.
+type load struct {
+	entries []*groupstate.Outgoing
+	bytes   int
 }
 
-func (s *Service) move(l lane) {
-	defer s.noteStuck(l, nil)
-	for s.Context.Err() == nil && l.queue.Ready() && s.Node.ByGroup(l.queue.GroupID()) == l.queue {
-		entries, isWaiting := l.movable()
-		if len(entries) == 0 && !isWaiting {
-			return
+func (s *Service) loadsOf(st *replica.Stream) map[lane]*load {
+	loads := map[lane]*load{}
+	var order precedence
+	var finders [numLanes]func(string) target
+	for _, o := range outgoingOf(st, func(o *groupstate.Outgoing) bool { return !order.holdsBack(o) }) {
+		kind := laneOf(o)
+		if finders[kind] == nil {
+			finders[kind] = s.targetFinder(st.Account())
 		}
-		if len(entries) == 0 {
-			base.Sleep(s.Clock, 2*time.Millisecond, s.Context.Done())
-			continue
+		l := lane{st, kind, finders[kind](o.Subject)}
+		x := loads[l]
+		if x == nil {
+			x = new(load)
+			loads[l] = x
 		}
-		moved, err := s.moveRound(l, entries)
-		s.noteStuck(l, err)
-		if moved == 0 {
-			base.Sleep(s.Clock, refusedPause, s.Context.Done())
+		most := maxMoved
+		if kind == recordLane {
+			most = maxRecords
+		}
+		isHeld := o.By != consumer.Holder{}
+		if !isHeld && len(x.entries) < most && x.bytes < maxMovedBytes {
+			x.entries = append(x.entries, o)
+			x.bytes += o.Size()
 		}
 	}
+	return loads
 }
 
 // targetFinder returns a function that finds the stream for each of many subjects. It tries the
@@ -245,43 +229,30 @@ func (s *Service) targetFinder(account string) func(literal string) target {
 	}
 }
 
-// moveRound moves the first entries for each stream, and returns the last reason why one has
-// stayed.
-func (s *Service) moveRound(l lane, entries []*groupstate.Outgoing) (moved int, failed error) {
-	type load struct {
-		entries []*groupstate.Outgoing
-		bytes   int
+func (s *Service) moveRound(l lane, entries []*groupstate.Outgoing) {
+	defer s.endRound(l)
+	send := [...]func(*replica.Stream, target, []*groupstate.Outgoing) (int, error){s.sendRecords, s.sendResults, s.sendNotes}[l.kind]
+	var moved int
+	var failed error
+	if l.to.group != 0 || l.kind == noteLane {
+		moved, failed = send(l.queue, l.to, entries)
+	} else {
+		failed = fmt.Errorf("no stream takes the subject %s", entries[0].Subject)
 	}
-	loads := map[target]*load{}
-	most := maxMoved
-	if l.kind == recordLane {
-		most = maxRecords
+	s.noteStuck(l, failed)
+	if moved == 0 {
+		base.Sleep(s.Clock, refusedPause, s.Context.Done())
 	}
-	find := s.targetFinder(l.queue.Account())
-	for _, o := range entries {
-		to := find(o.Subject)
-		if loads[to] == nil {
-			loads[to] = new(load)
-		}
-		if x := loads[to]; len(x.entries) < most && x.bytes < maxMovedBytes {
-			x.entries = append(x.entries, o)
-			x.bytes += o.Size()
-		}
+}
+
+func (s *Service) endRound(l lane) {
+	s.mu.Lock()
+	s.rounds[l.queue] = slices.DeleteFunc(s.rounds[l.queue], func(other lane) bool { return other == l })
+	if len(s.rounds[l.queue]) == 0 {
+		delete(s.rounds, l.queue)
 	}
-	var refusing []target
-	for to, x := range loads {
-		send := [...]func(*replica.Stream, target, []*groupstate.Outgoing) (int, error){s.sendRecords, s.sendResults, s.sendNotes}[l.kind]
-		n, err := 0, fmt.Errorf("no stream takes the subject %s", x.entries[0].Subject)
-		if to.group != 0 || l.kind == noteLane {
-			n, err = send(l.queue, to, x.entries)
-		}
-		moved += n
-		if err != nil {
-			refusing = append(refusing, to)
-			failed = refusals{err, refusing}
-		}
-	}
-	return moved, failed
+	s.mu.Unlock()
+	s.Move(l.queue)
 }
 
 func (s *Service) sendRecords(from *replica.Stream, to target, entries []*groupstate.Outgoing) (moved int, failed error) {
@@ -382,14 +353,19 @@ var backlogKinds = [][]groupstate.OutgoingKind{
 // lead.
 func (s *Service) Backlogs(st *replica.Stream, before time.Time) (list []Backlog) {
 	for _, kinds := range backlogKinds {
-		entries := outgoingOf(st, func(o *groupstate.Outgoing) bool { return slices.Contains(kinds, o.Kind) && o.Time < before.UnixNano() })
+		var order precedence
+		entries := outgoingOf(st, func(o *groupstate.Outgoing) bool {
+			waitsForResult := order.holdsBack(o) && recordLane.has(o)
+			return slices.Contains(kinds, o.Kind) && o.Time < before.UnixNano() && !waitsForResult
+		})
 		if len(entries) == 0 {
 			continue
 		}
 		b := Backlog{Kind: kinds[0], Entries: len(entries), Since: timeOf(entries[0].Time), Subject: entries[0].Subject}
-		_, b.Stream = s.Node.Meta().FindTaking(st.Account(), b.Subject)
+		to := s.targetFinder(st.Account())(b.Subject)
+		b.Stream = to.name
 		s.mu.Lock()
-		b.Why = s.stuck[lane{st, laneOf(entries[0])}]
+		b.Why = s.stuck[lane{st, laneOf(entries[0]), to}]
 		s.mu.Unlock()
 		list = append(list, b)
 	}

@@ -35,11 +35,13 @@ type Config struct {
 type Service struct {
 	Config
 	errands errands
-	movers  base.Coalescers[lane]
+	movers  base.Coalescers[*replica.Stream]
 	watches base.Coalescers[*replica.Stream]
 	indexes letterIndexes
 
 	mu sync.Mutex
+	// rounds has the lanes of each queue whose entries are on their way.
+	rounds map[*replica.Stream][]lane
 	// stuck has the reason why the entries of a lane cannot move.
 	stuck map[lane]error
 	// sizes has only outboxes with more than maxStuck.

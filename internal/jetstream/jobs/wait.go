@@ -53,9 +53,6 @@ func Wait(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 		if isBetween {
 			isOver = unsettled >= settleTime
 		}
-		if hasLeft && job.State == api.JobDone {
-			q.awaitResult(ctx, job.Seq, resultTime)
-		}
 		if hasLeft || isOver {
 			if job != nil {
 				fit(job, min(waitBytes, q.room()))
@@ -69,6 +66,7 @@ func Wait(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 		if !isBetween {
 			unsettled = 0
 			q.awaitEnd(waiting, job)
+			q.awaitResult(waiting, job.Seq)
 			continue
 		}
 		pause := max(unsettled, 10*time.Millisecond)

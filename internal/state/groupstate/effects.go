@@ -49,7 +49,7 @@ type Effects struct {
 	// Dead has the consumers with new dead letters to store.
 	Dead []*consumer.Consumer
 	// Ended has the jobs that a ChangeJob has ended. Outgoing means that an entry of the outbox is
-	// new or has a new holder, or that the messages of a flow may have arrived.
+	// new, has a new holder or was settled, or that the messages of a flow may have arrived.
 	Ended    []EndedJob
 	Outgoing bool
 	// ReturnedToOne means that a message may have been stored that all consumers but one pass by.

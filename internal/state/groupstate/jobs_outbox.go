@@ -163,6 +163,7 @@ func (a *applier) settleOutgoing(s Settled) {
 	case !ok || a.jobs.outbox.entries[at].By != s.By:
 	case s.Stored:
 		a.dropOutgoing(s.Seq)
+		a.out.Outgoing = true // others may have waited for it
 	default:
 		a.setHolder(at, consumer.Holder{})
 	}
