@@ -96,3 +96,20 @@ func TestLateOrderToForgetSparesTheJobsOwnRecord(t *testing.T) {
 		q.expect(ref, api.JobDone)
 	})
 }
+
+func TestQueueThatIsCreatedAgainForgetsEarlierRecords(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		q := loneQueue(t, "", api.QueueSettings{Track: true})
+		for _, options := range []string{"", `{"id":"A"}`} {
+			ref := q.add(options)
+			q.pull()
+			q.changes("USE.END", api.JobRequest{Ref: ref}, 1)
+		}
+		time.Sleep(time.Second)
+		mustAPI(t, q.nc, "STREAM.DELETE.QUEUE_mail", "")
+		ref := q.declare(api.QueueSettings{Track: true}).add(`{"id":"A"}`)
+		q.answer("+TERM")
+		time.Sleep(time.Second)
+		q.expect(ref, api.JobDead)
+	})
+}

@@ -16,7 +16,6 @@ import (
 	"weir/internal/base/basetest"
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/protocol/api"
-	"weir/internal/protocol/apierr"
 	"weir/internal/server/servertest"
 )
 
@@ -207,27 +206,14 @@ func TestJobIsDoneWhenItsResultIsStored(t *testing.T) {
 	onEachServer(t, api.QueueSettings{}, func(t *testing.T, q *jobClient) {
 		mustAPI(t, q.nc, "STREAM.CREATE.OUT", `{"name":"OUT","subjects":["out"],"max_msgs":1,"discard":"new"}`)
 		request(t, q.nc, "out", "fills it")
-		oldWaiter := servertest.Subscribe(t, q.nc, "queue.mail.tracked.>", "")
-		refs := []string{q.endWith("out"), q.endWith("out")}
-		ref := refs[0]
+		ref := q.endWith("out")
 		if job := q.must("READ.WAIT", api.JobRequest{Ref: ref}).Job; job.State != api.JobRunning {
 			t.Fatalf("the wait ends with %+v", job)
 		}
 		began := time.Now()
 		q.expect(ref, api.JobRunning)
-		q.counts(api.QueueCounts{Running: 2})
-		q.refused("ADMIN.REMOVE", api.JobRequest{Ref: ref}, apierr.WeirJobRunning)
-		page := api.JobResponse{}
-		for _, ref := range refs {
-			page = q.must("READ.LIST", api.JobRequest{State: api.JobRunning, Limit: 1, From: page.Next})
-			if len(page.Jobs) != 1 || page.Jobs[0].Ref != ref {
-				t.Fatalf("the page of %s is %+v", ref, page)
-			}
-		}
-		ended := q.must("READ.LIST", api.JobRequest{State: api.JobEnded}).Jobs
-		heard, _, _ := oldWaiter.Pending()
-		if took := time.Since(began); took > 500*time.Millisecond || len(ended)+heard > 0 {
-			t.Errorf("the reads take %v, %d jobs have ended, and a subscriber has heard of %d", took, len(ended), heard)
+		if took := time.Since(began); took > 500*time.Millisecond {
+			t.Errorf("the get takes %v", took)
 		}
 		time.AfterFunc(time.Second, func() { // or the wait fails
 			_ = q.nc.PublishRequest("$JS.API.STREAM.UPDATE.OUT", "nobody", []byte(`{"name":"OUT","subjects":["out"]}`))
@@ -236,7 +222,27 @@ func TestJobIsDoneWhenItsResultIsStored(t *testing.T) {
 			t.Fatalf("the wait ends with %+v", job)
 		}
 		mustAPI(t, q.nc, "STREAM.MSG.GET.OUT", `{"seq":2}`)
-		untilMessages(t, q.nc, "TRACKED_mail", 2)
+	})
+}
+
+// A waiter of 0.10.0 subscribes to the records, and its manual says that they follow the result.
+func TestRecordFollowsItsResult(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		q := distantQueue(t, api.QueueSettings{})
+		mustAPI(t, q.nc, "STREAM.CREATE.OUT", `{"name":"OUT","subjects":["out"]}`)
+		time.Sleep(10 * time.Second)
+		q.endWith("out")
+		var stored [2]time.Time
+		for i, name := range []string{"OUT", "TRACKED_mail"} {
+			untilMessages(t, q.nc, name, 1)
+			text := servertest.Pick(t, mustAPI(t, q.nc, "STREAM.MSG.GET."+name, `{"seq":1}`), "message", "time")
+			if err := stored[i].UnmarshalText([]byte(text)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if commit := 100 * time.Millisecond; stored[1].Sub(stored[0]) < commit {
+			t.Errorf("the result is of %v, and the record of %v", stored[0], stored[1])
+		}
 	})
 }
 

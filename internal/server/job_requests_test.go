@@ -309,12 +309,11 @@ func TestEndStoresOutputAndResultTogetherOrNeither(t *testing.T) {
 		end("out", api.JobRunning)
 		end("queue.mail.jobs.acme.next", api.JobCancelled)
 		end("queue.mail.jobs.acme.next", api.JobDone)
-		q.counts(api.QueueCounts{Waiting: 1, Running: 1, Ended: 3})
+		q.counts(api.QueueCounts{Waiting: 1, Ended: 4})
 		time.Sleep(time.Minute)
 		mustAPI(t, q.nc, "STREAM.UPDATE.OUT", `{"name":"OUT","subjects":["out"]}`)
 		time.Sleep(time.Minute)
 		untilMessages(t, q.nc, "OUT", 2)
-		q.counts(api.QueueCounts{Waiting: 1, Ended: 4})
 	})
 }
 

@@ -39,7 +39,6 @@ func Count(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 		return nil, err
 	}
 	q.addPause(counts)
-	counts.Running += uint64(len(q.finishing(&of)))
 	var noDead, noEnded error
 	var both sync.WaitGroup
 	both.Go(func() { counts.Dead, noDead = q.countDead(ctx, of) })

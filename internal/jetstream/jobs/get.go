@@ -45,8 +45,10 @@ func (q *Queue) get(ctx context.Context, w wanted) (*api.Job, error) {
 	if err := q.mayRead(f.Job); err != nil {
 		return nil, err
 	}
-	if f.State == api.JobDone && q.isFinishing(f.Seq) {
-		showAsRunning(f.Job)
+	if f.State == api.JobDone && q.resultOf(f.Seq) != nil { // whoever reads that it is done finds its result
+		f.State = api.JobRunning
+		f.Output = nil
+		f.Stream = ""
 	}
 	return f.Job, q.addProgress(ctx, f.Job)
 }

@@ -134,13 +134,7 @@ func (l *lister) list(ctx context.Context) error {
 		return l.schedules(ctx)
 	case api.JobWaitingForChildren:
 		return l.scan(ctx, subject.NewFilter(l.flowPrefix(parkedParents)+"."+l.tokens()+".*"))
-	case api.JobRunning:
-		err := l.delivered(ctx)
-		if l.mayReadRecords() == nil {
-			l.addFinishing()
-		}
-		return err
-	case api.JobRetrying, api.JobGivenUp:
+	case api.JobRunning, api.JobRetrying, api.JobGivenUp:
 		return l.delivered(ctx)
 	case api.JobDead:
 		return l.dead(ctx)

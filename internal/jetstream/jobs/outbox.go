@@ -97,16 +97,8 @@ func (q *Queue) outboxSizeFor(to target) int {
 	}
 	sizes = map[target]int{}
 	find := q.targetFinder(q.account)
-	awaited := map[uint64]target{} // a record that waits for a result counts for the stream of that
 	for _, o := range q.outgoing(func(*groupstate.Outgoing) bool { return true }) {
-		to, waits := awaited[o.Job]
-		if !waits || o.Kind != groupstate.Record {
-			to = find(o.Subject)
-		}
-		if isResult(o) {
-			awaited[o.Job] = to
-		}
-		sizes[to] += o.Size()
+		sizes[find(o.Subject)] += o.Size()
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -134,20 +126,31 @@ func (q *Queue) outboxRoom(kind laneKind, to target) (stuck, busy error) {
 	return nil, apierr.JSStreamTooManyRequests
 }
 
-// awaitRecords waits a moment for the records that may leave the outbox now, and returns those that
+// awaitRecords waits a moment for the records that are in the outbox now, and returns those that
 // have stayed.
 func (q *Queue) awaitRecords(ctx context.Context) []*groupstate.Outgoing {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	var order precedence
-	left := q.outgoing(func(o *groupstate.Outgoing) bool { return !order.holdsBack(o) && recordLane.has(o) })
+	left := q.outgoing(recordLane.has)
 	for len(left) > 0 && base.Sleep(q.Clock, 2*time.Millisecond, ctx.Done()) {
-		left = q.outgoing(func(o *groupstate.Outgoing) bool {
-			_, isLeft := slices.BinarySearchFunc(left, o, func(a, b *groupstate.Outgoing) int { return cmp.Compare(a.Number, b.Number) })
-			return isLeft
-		})
+		last := left[len(left)-1].Number
+		left = q.outgoing(func(o *groupstate.Outgoing) bool { return recordLane.has(o) && o.Number <= last })
 	}
 	return left
+}
+
+// resultOf returns the entry of the outbox with the result or the follow-up of a job, or nil.
+func (q *Queue) resultOf(seq uint64) *groupstate.Outgoing {
+	return cmp.Or(q.outgoing(func(o *groupstate.Outgoing) bool { return o.Job == seq && resultLane.has(o) })...)
+}
+
+// awaitResult returns when the outbox has no result of a job, or when ctx ends.
+func (q *Queue) awaitResult(ctx context.Context, seq uint64) {
+	result := q.resultOf(seq)
+	for pause, waits := time.Millisecond, result != nil; waits && base.Sleep(q.Clock, pause, ctx.Done()); {
+		pause = min(pause+pause/2, lookEvery)
+		q.replica.View(func(m *groupstate.Machine) { waits = m.IsInOutbox(result.Number) })
+	}
 }
 
 // Move moves the entries of a queue's outbox to their streams, for as long as the replica leads. It
@@ -161,10 +164,11 @@ func (s *Service) Move(st *replica.Stream) {
 func (s *Service) startRounds(st *replica.Stream) {
 	s.mu.Lock()
 	busy := slices.Clone(s.rounds[st]) // before the entries are read, or a round could repeat the last
+	stuck := maps.Clone(s.stuck)
 	s.mu.Unlock()
 	var loads map[lane]*load
 	if s.Context.Err() == nil && st.Ready() && s.Node.ByGroup(st.GroupID()) == st {
-		loads = s.loadsOf(st)
+		loads = s.loadsOf(st, stuck)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -183,27 +187,44 @@ type load struct {
 	bytes   int
 }
 
-func (s *Service) loadsOf(st *replica.Stream) map[lane]*load {
+// resultTime is how long after its job's end a result is still expected to arrive, also between
+// regions.
+const resultTime = 5 * time.Second
+
+// loadsOf keeps the order of the outbox where it matters. The jobs of a flow follow its parents.
+// Records and notes follow the results before them, so that a parent or a subscriber finds those,
+// unless their lane is stuck or they are overdue.
+func (s *Service) loadsOf(st *replica.Stream, stuck map[lane]error) map[lane]*load {
 	loads := map[lane]*load{}
-	var order precedence
+	parking := map[string]bool{} // the flows whose parents have not all arrived
+	overdue := s.Clock.Now().Add(-resultTime).UnixNano()
+	isResultAhead := false
 	var finders [numLanes]func(string) target
-	for _, o := range outgoingOf(st, func(o *groupstate.Outgoing) bool { return !order.holdsBack(o) }) {
+	var l lane
+	var x *load
+	for _, o := range outgoingOf(st, func(*groupstate.Outgoing) bool { return true }) {
 		kind := laneOf(o)
 		if finders[kind] == nil {
 			finders[kind] = s.targetFinder(st.Account())
 		}
-		l := lane{st, kind, finders[kind](o.Subject)}
-		x := loads[l]
-		if x == nil {
-			x = new(load)
+		if own := (lane{st, kind, finders[kind](o.Subject)}); own != l {
+			l = own
+			x = cmp.Or(loads[l], new(load))
 			loads[l] = x
+		}
+		if o.Kind == groupstate.Parked {
+			parking[string(o.Header)] = true
+		}
+		if kind == resultLane && o.Time > overdue && stuck[l] == nil {
+			isResultAhead = true
 		}
 		most := maxMoved
 		if kind == recordLane {
 			most = maxRecords
 		}
 		isHeld := o.By != consumer.Holder{}
-		if !isHeld && len(x.entries) < most && x.bytes < maxMovedBytes {
+		follows := (o.Kind == groupstate.Job && parking[string(o.Header)]) || (kind != resultLane && isResultAhead)
+		if !isHeld && !follows && len(x.entries) < most && x.bytes < maxMovedBytes {
 			x.entries = append(x.entries, o)
 			x.bytes += o.Size()
 		}
@@ -353,11 +374,7 @@ var backlogKinds = [][]groupstate.OutgoingKind{
 // lead.
 func (s *Service) Backlogs(st *replica.Stream, before time.Time) (list []Backlog) {
 	for _, kinds := range backlogKinds {
-		var order precedence
-		entries := outgoingOf(st, func(o *groupstate.Outgoing) bool {
-			waitsForResult := order.holdsBack(o) && recordLane.has(o)
-			return slices.Contains(kinds, o.Kind) && o.Time < before.UnixNano() && !waitsForResult
-		})
+		entries := outgoingOf(st, func(o *groupstate.Outgoing) bool { return slices.Contains(kinds, o.Kind) && o.Time < before.UnixNano() })
 		if len(entries) == 0 {
 			continue
 		}

@@ -243,7 +243,9 @@ func (s *Service) keepRecords(ctx context.Context, st *replica.Stream, entries [
 				return nil, err
 			}
 			var x record
-			if m != nil && json.Unmarshal(m.Data, &x) == nil && x.Seq < o.Job {
+			isOfAnother := m != nil && json.Unmarshal(m.Data, &x) == nil && x.Seq != o.Job
+			// A delayed job gets a later sequence, and a queue that is created again begins anew.
+			if isOfAnother && (x.Seq < o.Job || m.Time < o.Time) {
 				obsolete = append(obsolete, m.Seq)
 			}
 		}

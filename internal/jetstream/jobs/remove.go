@@ -83,8 +83,6 @@ func (q *Queue) removeOnce(ctx context.Context, id string, req *api.JobRequest, 
 		return q.decide(ctx, id, outcome{}, nil)
 	case f.message == nil && q.hasOldFormat():
 		return outcome{}, ErrNeedsUpgrade
-	case f.State == api.JobDone && q.isFinishing(f.Seq):
-		return q.decide(ctx, id, outcome{Running: true}, nil)
 	case f.message == nil:
 		return q.planRemoval(ctx, id, f.Job)
 	}

@@ -161,7 +161,7 @@ func (a *applier) addJob(now int64, j *NewJob, ending uint64) stream.Published {
 		a.withdrawn(replaced)
 	}
 	if j.Record != "" {
-		a.putOutgoing(Outgoing{Kind: Forget, Job: result.Seq, Pub: stream.Pub{Subject: j.Record}})
+		a.putOutgoing(Outgoing{Kind: Forget, Job: result.Seq, Time: now, Pub: stream.Pub{Subject: j.Record}})
 	}
 	for i := range j.With {
 		a.storeFollowUp(now, &j.With[i]) // CheckAll has accepted it

@@ -54,7 +54,7 @@ type Outgoing struct {
 	Number uint64 // rises with each entry; the machine sets it
 	Kind   OutgoingKind
 	Job    uint64 // the sequence of its job
-	Time   int64  // when that has ended, in Unix nanoseconds
+	Time   int64  // when that has ended, or was added for Forget, in Unix nanoseconds
 	stream.Pub
 	By consumer.Holder // zero unless a publish holds it
 }
@@ -82,6 +82,12 @@ type outbox struct {
 // not the list.
 func (m *Machine) Outbox() (entries []*Outgoing, size int) {
 	return m.jobs.outbox.entries, m.jobs.outbox.bytes
+}
+
+// IsInOutbox reports whether the entry with a number is still there.
+func (m *Machine) IsInOutbox(number uint64) bool {
+	_, ok := m.jobs.outbox.find(number)
+	return ok
 }
 
 func (b *outbox) add(o Outgoing) {
