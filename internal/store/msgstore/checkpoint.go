@@ -77,10 +77,15 @@ func (db *DB) noteDurable(applied map[StoreID]uint64) {
 	}
 }
 
-// Flush makes all committed batches durable, and the segments before them.
+// Flush makes all Commits durable, and the segments before them.
 func (db *DB) Flush() error {
 	if err := db.failure(); err != nil {
 		return err
+	}
+	for _, s := range db.openStores() {
+		if err := s.writeDeferred(); err != nil {
+			return err
+		}
 	}
 	if err := db.sync(); err != nil {
 		db.fail(err)

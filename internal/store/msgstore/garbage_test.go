@@ -47,7 +47,7 @@ func TestCheckpointWithinCommit(t *testing.T) {
 		b := newBatch(db)
 		s.sortDeletes()
 		d.must(s.writeDeletes(b))
-		s.writeSegments(b)
+		s.dropEmptySegments(b)
 		_, err = db.Checkpoint()
 		d.must(err)
 		read(gone)

@@ -75,6 +75,9 @@ func (k *keyRanges) digest(key, value []byte) uint64 {
 
 // describe fills new ranges with the committed keys of a store.
 func (k *keyRanges) describe(s *Store) error {
+	if err := s.writeDeferred(); err != nil {
+		return err
+	}
 	var previous []byte
 	each, filled, size := keysPerRange, 0, 0
 	return scanUser(s.db.p, s.number, nil, func(key, value []byte) bool {

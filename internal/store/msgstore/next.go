@@ -132,6 +132,9 @@ func (v view) scanHeads(from uint64, window int, visit func(seq uint64, literal 
 		case err != nil:
 			return 0, cost, v.s.damaged(at, err)
 		case need == 0:
+			if err := v.s.checkPlace(rec, at); err != nil {
+				return 0, cost, err
+			}
 		case cost > 0 && (!oneByOne || cost*bytesPerCost >= uint64(window)):
 			return at.seq, cost, nil
 		default:

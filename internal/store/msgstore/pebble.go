@@ -27,6 +27,7 @@ type (
 	// pebbleBatch is a *pebble.Batch.
 	pebbleBatch interface {
 		Len() int
+		Empty() bool
 		Set(key, value []byte, _ *pebble.WriteOptions) error
 		Delete(key []byte, _ *pebble.WriteOptions) error
 		DeleteRange(start, end []byte, _ *pebble.WriteOptions) error

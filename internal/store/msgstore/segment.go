@@ -29,6 +29,7 @@ type segment struct {
 	deadBytes int64
 	marked    bool      // some kindDead keys fall into [base, last]
 	dirty     bool      // the descriptor in Pebble is to be written at the next Commit
+	dropped   bool      // a Commit has taken it out of the store
 	tabled    byte      // the kind of the table that follows the records in the file
 	packed    int64     // the file's length if it is packed (see msgfile.Packer), or 0
 	erasures  []erasure // messages to overwrite; only for a packed file
@@ -37,6 +38,7 @@ type segment struct {
 	// for other segments.
 	firstPayload, lastPayload uint64
 	use                       payloadUse
+	deferred                  deferredSegment
 
 	// tab is nil while the table is not in memory. A table is dropped only with the store's mu held
 	// for writing. The tail's table is never dropped.

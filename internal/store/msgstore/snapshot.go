@@ -29,9 +29,12 @@ type Snapshot struct {
 
 // Snapshot takes a snapshot as of the last Commit. The caller must close it.
 func (s *Store) Snapshot() (*Snapshot, error) {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	if err := s.readable(); err != nil {
+		return nil, err
+	}
+	if err := s.writeDeferredLocked(); err != nil {
 		return nil, err
 	}
 	return &Snapshot{s.segmentFiles, s.db.garbage.pin(s.number), s.payloads.Pin(s.unusedPayloads()), s.committed, s.snapshotIndexLocked(), &s.closed}, nil

@@ -135,7 +135,7 @@ func (s *Store) DropStaging() error {
 
 // restartStaging replaces the store's staging by an empty one.
 func (s *Store) restartStaging(continues bool) error {
-	if err := s.DropStaging(); err != nil {
+	if err := errors.Join(s.DropStaging(), s.writeDeferred()); err != nil {
 		return err
 	}
 	staged, err := s.newStaged()

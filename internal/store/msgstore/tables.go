@@ -88,6 +88,9 @@ func (s *Store) dropTable(g *segment) bool {
 	if g.dirty {
 		return false
 	}
+	if len(g.deferred.marks) > 0 && s.writeDeferredLocked() != nil { // the next batch reports that
+		return false
+	}
 	g.tab.Store(nil)
 	return true
 }

@@ -38,7 +38,8 @@ func (u *userKeys) Unset(key []byte) {
 }
 
 // Get returns a copy of the value of key; false when it is not set.
-func (u *userKeys) Get(key []byte) ([]byte, bool, error) {
+func (s *Store) Get(key []byte) ([]byte, bool, error) {
+	u := &s.userKeys
 	if kv, ok := u.changedKeys[string(key)]; ok {
 		return append([]byte{}, kv.value...), kv.present, nil
 	}
@@ -46,19 +47,26 @@ func (u *userKeys) Get(key []byte) ([]byte, bool, error) {
 		value, ok := u.loaded.get(key)
 		return append([]byte{}, value...), ok, nil
 	}
+	if err := s.writeDeferred(); err != nil {
+		return nil, false, err
+	}
 	value, err := u.index.get(append(u.prefix, key...))
 	return value, value != nil, err
 }
 
 // ScanKeys visits the keys that start with prefix, in order, until visit returns false. Key and
 // value are valid only during the call. visit must not change any key.
-func (u *userKeys) ScanKeys(prefix []byte, visit func(key, value []byte) bool) error {
-	return u.ScanKeysFrom(prefix, prefix, visit)
+func (s *Store) ScanKeys(prefix []byte, visit func(key, value []byte) bool) error {
+	return s.ScanKeysFrom(prefix, prefix, visit)
 }
 
 // ScanKeysFrom is like ScanKeys, but starts at the key from, which must begin with prefix. If keys
 // are removed from the front of a range, that avoids a walk over their tombstones in the index.
-func (u *userKeys) ScanKeysFrom(prefix, from []byte, visit func(key, value []byte) bool) error {
+func (s *Store) ScanKeysFrom(prefix, from []byte, visit func(key, value []byte) bool) error {
+	if err := s.writeDeferred(); err != nil {
+		return err
+	}
+	u := &s.userKeys
 	var changed []string
 	for key := range u.changedKeys {
 		if len(key) >= len(prefix) && key[:len(prefix)] == string(prefix) && key >= string(from) {
@@ -124,6 +132,10 @@ func (u *userKeys) writeKeys(b batch) {
 			b.delete(u.scratch)
 		}
 	}
+	u.forgetChanges()
+}
+
+func (u *userKeys) forgetChanges() {
 	clear(u.changedKeys)
 	u.loaded, u.unsetBytes = nil, 0
 }
