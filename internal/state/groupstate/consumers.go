@@ -283,18 +283,20 @@ const lookAhead = 1024
 // that takes too long to find, it returns an earlier sequence.
 func (a *applier) startOfLasts(cfg *api.ConsumerConfig, from uint64) uint64 {
 	f := subject.NewFilter(cfg.Filters()...)
-	for range lookAhead {
+	for left := lookAhead; left > 0; {
 		info, ok := a.store.NextInfo(from)
 		if !ok {
 			return max(from, a.store.State().LastSeq+1)
 		}
-		if f.Match(info.Subject) {
-			last, _ := a.store.LastFor(info.Subject)
-			if last == info.Seq {
-				return info.Seq
-			}
-		}
+		left--
 		from = info.Seq + 1
+		if !f.Match(info.Subject) {
+			next, passed := a.store.PassOthers(from, f, left)
+			left -= passed
+			from = next
+		} else if last, _ := a.store.LastFor(info.Subject); last == info.Seq {
+			return info.Seq
+		}
 	}
 	return from
 }

@@ -42,6 +42,9 @@ type Store interface {
 	Info(seq uint64) (msg.Info, bool, error)
 	// NextInfo describes the first message with a sequence of at least from.
 	NextInfo(from uint64) (msg.Info, bool, error)
+	// PassOthers passes up to most messages from a sequence on, until one matches the filter. next
+	// is the sequence after the last one that it has passed, or from. It costs less than NextInfo.
+	PassOthers(from uint64, f subject.Filter, most int) (next uint64, passed int, err error)
 	// Load reads a message. The slices of m may point into buf, if it is large enough, or be fresh.
 	Load(seq uint64, m *msg.Message, buf []byte) (bool, error)
 	// FirstFor, LastFor and CountFor return the first sequence, the last sequence and the number of
@@ -129,6 +132,13 @@ func (a *ApplyStore) NextInfo(from uint64) (info msg.Info, ok bool) {
 		info, ok, a.err = a.Store.NextInfo(from)
 	}
 	return info, ok
+}
+
+func (a *ApplyStore) PassOthers(from uint64, f subject.Filter, most int) (next uint64, passed int) {
+	if a.err == nil {
+		next, passed, a.err = a.Store.PassOthers(from, f, most)
+	}
+	return max(next, from), passed
 }
 
 func (a *ApplyStore) Load(seq uint64, m *msg.Message) (ok bool) {

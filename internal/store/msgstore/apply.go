@@ -63,6 +63,37 @@ func (s *Store) NextInfo(from uint64) (msg.Info, bool, error) {
 	return v.info(at)
 }
 
+// PassOthers passes up to most messages from a sequence on, until one matches the filter. next is
+// the sequence after the last one that it has passed, or from.
+func (s *Store) PassOthers(from uint64, f subject.Filter, most int) (next uint64, passed int, err error) {
+	if err := s.usable(); err != nil {
+		return from, 0, err
+	}
+	if err := s.writeBuffer(); err != nil { // the scan reads only files
+		return from, 0, err
+	}
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	v := s.applyView()
+	next = from
+	visit := func(seq uint64, literal string) bool {
+		if v.isPending(seq) {
+			return true
+		}
+		if passed == most || f.Match(literal) {
+			return false
+		}
+		next = seq + 1
+		passed++
+		return true
+	}
+	// The match is often near.
+	for at, window := max(from, 1), readWindow/16; at != 0 && err == nil; window = min(2*window, readWindow) {
+		at, _, err = v.scanHeads(at, window, visit)
+	}
+	return next, passed, err
+}
+
 func (v view) info(at recordPos) (msg.Info, bool, error) {
 	rec, err := v.headOf(at)
 	if err != nil {

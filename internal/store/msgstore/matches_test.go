@@ -223,3 +223,28 @@ func (d *driver) countIndexed(from uint64, f subject.Filter) uint64 {
 	d.must(err)
 	return found.Total
 }
+
+// checkPassOthers leaves most steps alone, because the call writes the store's buffer.
+func (d *driver) checkPassOthers(f subject.Filter) {
+	d.t.Helper()
+	if d.m.last%4 != 0 {
+		return
+	}
+	from := d.m.last / 3
+	most := len(d.m.msgs) / 2
+	wantNext, want := from, 0
+	for _, m := range d.m.msgs {
+		if m.Seq < from {
+			continue
+		}
+		if want == most || f.Match(m.Subject) {
+			break
+		}
+		wantNext = m.Seq + 1
+		want++
+	}
+	next, passed, err := d.s.PassOthers(from, f, most)
+	if err != nil || next != wantNext || passed != want {
+		d.t.Fatalf("from %d, %d others are passed up to %d, want %d up to %d: %v", from, passed, next, want, wantNext, err)
+	}
+}

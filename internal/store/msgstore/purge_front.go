@@ -124,7 +124,8 @@ func (s *Store) oldestSubjects(below uint64, most int) (seqs []uint64, of []*old
 	}
 	byLiteral := func(x, y *oldSubject) int { return strings.Compare(x.literal, y.literal) }
 	for _, x := range slices.SortedFunc(maps.Values(subjects), byLiteral) {
-		if x.entry, err = s.entry(x.literal); err != nil {
+		x.entry, err = s.entry(x.literal)
+		if err != nil {
 			return nil, nil, err
 		}
 	}

@@ -165,6 +165,18 @@ func (s *Store) NextInfo(from uint64) (msg.Info, bool, error) {
 	return s.info(s.msgs[i]), true, nil
 }
 
+func (s *Store) PassOthers(from uint64, f subject.Filter, most int) (next uint64, passed int, _ error) {
+	next = from
+	for _, m := range s.msgs[s.find(from):] {
+		if passed == most || f.Match(m.Subject) {
+			break
+		}
+		next = m.Seq + 1
+		passed++
+	}
+	return next, passed, nil
+}
+
 func (s *Store) Load(seq uint64, m *msg.Message, _ []byte) (bool, error) {
 	i := s.find(seq)
 	if i == len(s.msgs) || s.msgs[i].Seq != seq {
