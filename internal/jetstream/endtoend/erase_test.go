@@ -252,3 +252,29 @@ func TestErasureRewritesOnlyTheSegmentsAroundIt(t *testing.T) {
 		}
 	})
 }
+
+// The record of an erasure outlives its segment until the next sweep, and each start repeats it.
+func TestErasureSparesTheMessagesThatFollowARestart(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		e := &erasing{t: t, APICluster: servertest.StartAPICluster(t, 3)}
+		restart := func() {
+			e.Shutdown()
+			e.StartAll()
+			e.ConnectAll(t)
+			awaitStream(e.APICluster, "S")
+		}
+		e.Stream("S", 3)
+		for range 6 { // a purge of so many drops the last segment, too
+			e.publishAround("first", 20)
+		}
+		e.Must(e.App, "STREAM.MSG.DELETE.S", `{"seq":50}`)
+		e.Must(e.App, "STREAM.PURGE.S", "")
+		restart()
+		first := e.stored + 1
+		e.publishAround("second", 30)
+		restart()
+		for seq := first; seq <= e.stored; seq++ {
+			e.Must(e.App, "STREAM.MSG.GET.S", fmt.Sprintf(`{"seq":%d}`, seq))
+		}
+	})
+}

@@ -136,6 +136,8 @@ func (s *Store) redoErasures() error {
 	err := scan(s.db.p, prefix, func(key, value []byte) (bool, error) {
 		seq, _ := uintOfKey(prefix, key)
 		x, err := decodeErasure(s.number, seq, value)
+		// The record may outlive its file, and must never meet a new one with that id.
+		s.fileID.Store(max(s.fileID.Load(), x.key.ID))
 		if g := known[x.key.ID]; err == nil && x.whole && g != nil {
 			g.erasures = append(g.erasures, x)
 		} else if err == nil {
