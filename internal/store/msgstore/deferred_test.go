@@ -1,6 +1,8 @@
 package msgstore
 
 import (
+	"bytes"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"testing"
@@ -124,6 +126,23 @@ func TestDeferredCommitsAreWrittenForThoseWhoNeedThem(t *testing.T) {
 				t.Errorf("the index is at %d of %d, and %d bytes are deferred: %v", record.applied, s.Applied(), db.deferred.Load(), err)
 			}
 		})
+	}
+}
+
+func TestRestoreDropsTheDeferredKeys(t *testing.T) {
+	db, s := openStore(t, vfs.NewMem())
+	defer db.Close()
+	w := newBucketWriter(t, s)
+	var image bytes.Buffer
+	w.put()
+	snapshot, err := s.Snapshot()
+	w.must(err)
+	_, err = snapshot.WriteTo(&image)
+	w.must(errors.Join(err, snapshot.Close()))
+	w.put()
+	w.must(s.Restore(&image))
+	if applied := w.check(s); applied != 1 || db.deferred.Load() != 0 {
+		t.Errorf("the store is at %d, and %d bytes are deferred", applied, db.deferred.Load())
 	}
 }
 
