@@ -263,3 +263,26 @@ func TestFullStreamSlowsNoResultForAnother(t *testing.T) {
 		}
 	})
 }
+
+func TestWaitByKeyKeepsItsJobWhileTheResultWaits(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		q := loneQueue(t, "", api.QueueSettings{Track: true})
+		mustAPI(t, q.nc, "STREAM.CREATE.OUT", `{"name":"OUT","subjects":["out"],"max_msgs":1,"discard":"new"}`)
+		request(t, q.nc, "out", "fills it")
+		ref := q.add(`{"key":"K","replace":true}`)
+		answers := servertest.Subscribe(t, q.nc, "_INBOX.waiter", "")
+		wait := "$JS.API.JOB.READ.WAIT.QUEUE_mail.workers"
+		published(t, q.nc, &nats.Msg{Subject: wait, Reply: answers.Subject, Data: base.JSON(api.JobRequest{Ref: ref})})
+		q.pull()
+		time.Sleep(time.Second)
+		q.withHeader(api.JobResultHeader, "out").changes("USE.END", api.JobRequest{Ref: ref, Result: base.JSON(1), Output: base.JSON("first")}, 1)
+		time.Sleep(time.Second)
+		q.add(`{"key":"K","replace":true}`)
+		q.pull()
+		q.changes("USE.END", api.JobRequest{Ref: ref, Output: base.JSON("second")}, 1)
+		mustAPI(t, q.nc, "STREAM.UPDATE.OUT", `{"name":"OUT","subjects":["out"]}`)
+		if m, err := answers.NextMsg(time.Minute); err != nil || !bytes.Contains(m.Data, []byte(`"output":"first"`)) {
+			t.Errorf("the wait ends with %v, %v", m, err)
+		}
+	})
+}
