@@ -47,7 +47,7 @@ func checkDecidedJobs(r *servertest.APICluster) {
 	}
 	for _, c := range []struct{ request, body, want string }{
 		{upgradeAdd, "the-first-bundle-id" + upgradeJobs, `"seq":1`},
-		{"JOB.READ.GET." + upgradeQueue, `{"ref":"acme.mail.ended"}`, `"output":"kept"`},
+		{"JOB.READ.GET." + upgradeQueue, `{"ref":"acme.mail.ended"}`, `"state":"running"`},
 		{upgradeAdd, "another-bundle-id" + upgradeJobs, `"duplicate":true`},
 		{"JOB.READ.COUNT." + upgradeQueue, "", `"waiting_for_children":1,"total_done":1`},
 		{"JOB.ADMIN.CANCEL." + upgradeQueue, `{"id":"the-id-of-the-cancel","ref":"default.part.~the-id-of-the-flow1"}`, `"changed":1`},
@@ -61,4 +61,7 @@ func checkDecidedJobs(r *servertest.APICluster) {
 	})
 	r.Must(r.App, "STREAM.PURGE.UPGRADEOUT", nil)
 	r.Until("the result has left the outbox", func() bool { return r.Info("UPGRADEOUT").State.LastSeq == 2 })
+	r.Until("its job is done", func() bool {
+		return bytes.Contains(r.Must(r.App, "JOB.READ.GET."+upgradeQueue, `{"ref":"acme.mail.ended"}`).Raw, []byte(`"output":"kept"`))
+	})
 }
