@@ -62,6 +62,7 @@ func checkDecidedJobs(r *servertest.APICluster) {
 	r.Must(r.App, "STREAM.PURGE.UPGRADEOUT", nil)
 	r.Until("the result has left the outbox", func() bool { return r.Info("UPGRADEOUT").State.LastSeq == 2 })
 	r.Until("its job is done", func() bool {
-		return bytes.Contains(r.Must(r.App, "JOB.READ.GET."+upgradeQueue, `{"ref":"acme.mail.ended"}`).Raw, []byte(`"output":"kept"`))
+		const first = `{"ref":"acme.mail.ended~the-first-bundle-id0"}` // its key has another job by now
+		return bytes.Contains(r.Must(r.App, "JOB.READ.GET."+upgradeQueue, first).Raw, []byte(`"output":"kept"`))
 	})
 }
