@@ -216,7 +216,7 @@ func TestJobIsDoneWhenItsResultIsStored(t *testing.T) {
 			t.Errorf("the get takes %v", took)
 		}
 		time.AfterFunc(time.Second, func() { // or the wait fails
-			_ = q.nc.PublishRequest("$JS.API.STREAM.UPDATE.OUT", "nobody", []byte(`{"name":"OUT","subjects":["out"]}`))
+			_ = q.nc.PublishRequest("$JS.API.STREAM.UPDATE.OUT", nats.NewInbox(), []byte(`{"name":"OUT","subjects":["out"]}`))
 		})
 		if job := q.must("READ.WAIT", api.JobRequest{Ref: ref}).Job; job.State != api.JobDone || string(job.Output) != "2" {
 			t.Fatalf("the wait ends with %+v", job)

@@ -223,8 +223,10 @@ func (s *Service) loadsOf(st *replica.Stream, stuck map[lane]error) map[lane]*lo
 			most = maxRecords
 		}
 		isHeld := o.By != consumer.Holder{}
-		follows := (o.Kind == groupstate.Job && parking[string(o.Header)]) || (kind != resultLane && isResultAhead)
-		if !isHeld && !follows && len(x.entries) < most && x.bytes < maxMovedBytes {
+		followsParents := o.Kind == groupstate.Job && parking[string(o.Header)]
+		followsResult := kind != resultLane && isResultAhead
+		fits := len(x.entries) < most && x.bytes < maxMovedBytes
+		if fits && !isHeld && !followsParents && !followsResult {
 			x.entries = append(x.entries, o)
 			x.bytes += o.Size()
 		}

@@ -13,7 +13,7 @@ import (
 // are most.
 //
 // The invariant: every batch of a store has all that was deferred, so the index always has the
-// state of some Commit. Whoever needs the last one there calls writeDeferred: a flush, a snapshot,
+// state of some Commit. These need the last one there, and call writeDeferred: a flush, a snapshot,
 // a catch-up, a read of user keys, a table that leaves memory, and a store that closes.
 
 // deferredKeys is guarded by Store.mu. Only a Commit that succeeds adds to it, so it can still be

@@ -54,9 +54,14 @@ func (s *Store) resetAll() {
 	}
 	s.forgetDeletes()
 	s.runs = nil
-	s.tail, s.buf, s.links = nil, s.buf[:0], s.links[:0]
-	st.Msgs, st.Bytes, st.NumSubjects = 0, 0, 0
-	st.FirstSeq, st.FirstTime = s.reset, 0
+	s.tail = nil
+	s.buf = s.buf[:0]
+	s.links = s.links[:0]
+	st.Msgs = 0
+	st.Bytes = 0
+	st.NumSubjects = 0
+	st.FirstSeq = s.reset
+	st.FirstTime = 0
 }
 
 // oldSubject is the subject of some of the messages that purgeOldest removes.
