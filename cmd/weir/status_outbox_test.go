@@ -7,38 +7,33 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"weir/internal/host/virtual/virtualtest"
-	"weir/internal/protocol/api"
 )
 
-func TestStatusNamesResultsThatFindNoRoom(t *testing.T) {
+func TestStatusNamesRecordsThatFindNoRoom(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		s := startClusterShop(t)
-		results := streamConfig{Name: "OUT", Subjects: []string{"out"}, MaxMsgs: 1, Discard: jetstream.DiscardNew}
-		_, err := s.js.CreateStream(t.Context(), results)
-		s.check(err)
-		_, err = s.js.Publish(t.Context(), "out", nil)
-		s.check(err)
 		s.askJobs("ADMIN.DECLARE.QUEUE_mail.workers", `{"track":true}`)
+		stream, err := s.js.Stream(t.Context(), "TRACKED_mail")
+		s.check(err)
+		records := stream.CachedInfo().Config
+		records.MaxMsgSize = 1
+		_, err = s.js.UpdateStream(t.Context(), records)
+		s.check(err)
 		job := s.addJob("QUEUE_mail.workers", "send", "")
 		c, err := s.js.Consumer(t.Context(), "QUEUE_mail", "workers")
 		s.check(err)
 		scene{s, "QUEUE_mail"}.take(c, 1, nil)
-		_, err = s.js.Conn().RequestMsg(&nats.Msg{
-			Subject: "$JS.API.JOB.USE.END.QUEUE_mail.workers", Header: nats.Header{api.JobResultHeader: {"out"}},
-			Data: fmt.Appendf(nil, `{"id":%q,"ref":%q,"result":1}`, rand.Text(), job.Ref),
-		}, time.Minute)
-		s.check(err)
+		s.askJobs("USE.END.QUEUE_mail.workers", fmt.Sprintf(`{"id":%q,"ref":%q}`, rand.Text(), job.Ref))
 		time.Sleep(25 * time.Second)
-		p := s.wantProblem("QUEUE_mail", "^critical Queue mail cannot store 1 result .* OUT refuses them: maximum messages")
-		if !strings.HasPrefix(p.Action, "Make room in OUT") {
+		p := s.wantProblem("QUEUE_mail", "^critical Queue mail cannot store 1 record .* TRACKED_mail refuses them: message size")
+		if !strings.HasPrefix(p.Action, "Make room in TRACKED_mail") {
 			t.Errorf("the advice is %q", p.Action)
 		}
-		results.MaxMsgs = 100
-		_, err = s.js.UpdateStream(t.Context(), results)
+		records.MaxMsgSize = -1
+		_, err = s.js.UpdateStream(t.Context(), records)
 		s.check(err)
 		time.Sleep(25 * time.Second)
 		s.wantNoProblem("QUEUE_mail")

@@ -132,6 +132,9 @@ func (c *jobCaller) heard(_ *life, rest string, m *message) {
 		return
 	}
 	call := c.calls[number]
+	if e := answer.Error; e != nil && e.Is(apierr.JSStreamMessageExceedsMaximumErr) { // like a later repeat, it has changed nothing
+		answer = api.JobResponse{}
+	}
 	if e := answer.Error; e != nil && (e.Code >= 500 || e.ErrCode == apierr.JSStreamTooManyRequests.ErrCode) {
 		return
 	}

@@ -23,6 +23,7 @@ import (
 type jobCalls struct {
 	jobCaller
 	queue, letters, records, outs api.StreamConfig
+	refuses                       api.StreamConfig // takes no result
 
 	jobs []*calledJob // by number, which is their data
 	todo []taken
@@ -49,11 +50,13 @@ func newJobCalls(w *world) side {
 	c.jobCaller = jobCaller{world: w, ear: "calls", delivered: c.take, answered: c.note}
 	c.queue, c.letters, c.records = queueStreams(w, "calls")
 	c.outs.Duplicates = 100 * time.Millisecond // so that it hides no result that is sent twice
+	c.refuses = plainStream("REFUSES", "refuses", 1)
+	c.refuses.MaxMsgSize = 1
 	return c
 }
 
 func (c *jobCalls) streams() []api.StreamConfig {
-	return []api.StreamConfig{c.queue, c.letters, c.records, c.outs}
+	return []api.StreamConfig{c.queue, c.letters, c.records, c.outs, c.refuses}
 }
 
 func (c *jobCalls) consumers() []api.ConsumerCreateRequest {
@@ -101,7 +104,8 @@ func (c *jobCalls) add(n *node) {
 	c.call(n, &jobCall{queue: "calls", verb: "USE.ADD", job: number, body: fmt.Appendf(nil, "%s\n%s\n%d\n", c.nextID(), base.JSON(o), number)})
 }
 
-// work ends, fails or forgets a job that a worker has taken. Every end has a result.
+// work ends, fails or forgets a job that a worker has taken. Every end has a result, and some
+// results are refused.
 func (c *jobCalls) work(n *node) {
 	if len(c.todo) == 0 {
 		return
@@ -114,7 +118,11 @@ func (c *jobCalls) work(n *node) {
 	switch p := c.world.rand.IntN(100); {
 	case p < 45:
 		body := base.JSON(api.JobRequest{ID: c.nextID(), Seq: t.seq, Output: data, Result: data})
-		c.call(n, &jobCall{queue: "calls", verb: "USE.END", job: t.job, header: wire.HeaderBlock(api.JobResultHeader, "outs"), body: body})
+		call := &jobCall{queue: "calls", verb: "USE.END", job: t.job, header: wire.HeaderBlock(api.JobResultHeader, "outs"), body: body}
+		if p < 8 {
+			call.header = wire.HeaderBlock(api.JobResultHeader, "refuses")
+		}
+		c.call(n, call)
 	case p < 72:
 		job.handedBack = job.handedBack || t.delivery == job.last
 		n.say(t.reply, "", nil, []byte("-NAK"))

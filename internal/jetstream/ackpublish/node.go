@@ -209,7 +209,7 @@ const storeTime = 4 * time.Second
 
 // Store asks the leader of a group to store a publish. It may be called on any node.
 func (n *Node) Store(ctx context.Context, group base.GroupID, pub *Publish) (stream.Published, error) {
-	ctx, cancel := context.WithTimeout(ctx, storeTime)
+	ctx, cancel := context.WithTimeout(ctx, storeTime+time.Duration(len(pub.Body)+len(pub.Sequel))*byteTime)
 	defer cancel()
 	for {
 		result, err := askLeader(ctx, n, methodStore, forLeader[*Publish]{Group: group, Ask: pub}, store)

@@ -21,8 +21,13 @@ const (
 	patience = 250 * time.Millisecond
 	// nearCallTime bounds one call to another stream's leader on near lines.
 	nearCallTime = time.Second
-	// maxPaid bounds the deliveries that one call settles or asks about.
-	maxPaid = 1000
+	// maxPaid bounds the deliveries that one call settles or asks about, and maxPaidBytes their
+	// sequels.
+	maxPaid      = 1000
+	maxPaidBytes = 1 << 20
+	// byteTime is the further time that a call gets for each byte of messages or sequels. It is
+	// that of a line of 2 Mbit/s.
+	byteTime = 4 * time.Microsecond
 	// maxOpen bounds the deliveries that the open publishes of one stream acknowledge together.
 	// Each delivery may need a goroutine.
 	maxOpen = 8192
@@ -33,7 +38,7 @@ type Outcome byte
 
 // The outcomes. Numbers are wire format.
 const (
-	Open      Outcome = 0 // the publish may still be stored
+	Open      Outcome = 0 // the publish may still be stored, or its sequel is on the way
 	Stored    Outcome = 1
 	NotStored Outcome = 2 // the publish is not stored, and never will be
 )
@@ -162,11 +167,15 @@ func (p *Party) callTime() time.Duration {
 // state.
 func (p *Party) pay(to base.GroupID) (more bool) {
 	var list []groupstate.Settled
-	p.env.View(func(m *groupstate.Machine) { list = m.OwedTo(to, maxPaid) })
+	p.env.View(func(m *groupstate.Machine) { list = m.OwedTo(to, maxPaid, maxPaidBytes) })
 	if len(list) == 0 {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(p.env.Context, p.callTime())
+	limit := p.callTime()
+	for _, s := range list {
+		limit += time.Duration(len(s.Sequel)) * byteTime
+	}
+	ctx, cancel := context.WithTimeout(p.env.Context, limit)
 	defer cancel()
 	if err := p.env.Settle(ctx, to, list); err != nil {
 		p.pause(patience)
@@ -243,7 +252,10 @@ func (p *Party) Outcomes(ctx context.Context, asks base.GroupID, list []consumer
 	former := false
 	p.env.View(func(m *groupstate.Machine) { // read after p.open, so that a publish that was applied in between shows as owed
 		for i, by := range list {
-			if outcomes[i] == NotStored && m.Owes(asks, by) {
+			switch {
+			case m.OwesSequel(by): // only pay settles it, which brings the sequel
+				outcomes[i] = Open
+			case outcomes[i] == NotStored && m.Owes(asks, by):
 				outcomes[i] = Stored
 			}
 			former = former || by.Term > term

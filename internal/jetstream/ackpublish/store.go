@@ -25,6 +25,7 @@ type Publish struct {
 	Moves  *groupstate.Delivery // instead of Acks: the message that this publish moves here
 	Manner groupstate.Manner
 	Body   []byte // encoded by groupstate.AppendMessage
+	Sequel []byte `json:",omitempty"` // see groupstate.StoreAndAck
 }
 
 var (
@@ -49,7 +50,7 @@ func (h *Hold) Term() uint64 { return h.by.Term }
 // Command returns the command that stores the publish and acknowledges its deliveries, or does
 // neither.
 func (h *Hold) Command(now int64) *groupstate.StoreAndAck {
-	return &groupstate.StoreAndAck{Time: now, By: h.by, Manner: h.pub.Manner, Acks: h.acks, Body: h.pub.Body}
+	return &groupstate.StoreAndAck{Time: now, By: h.by, Manner: h.pub.Manner, Acks: h.acks, Body: h.pub.Body, Sequel: h.pub.Sequel}
 }
 
 // End closes the publish. Call it when the command was applied, or when this replica will not learn
@@ -80,6 +81,11 @@ func (p *Party) Store(ctx context.Context, pub *Publish) (stream.Published, erro
 // Hold holds the deliveries of a publish. If it cannot, it returns the answer for the publisher, or
 // ErrNotTaken if another replica leads.
 func (p *Party) Hold(ctx context.Context, pub *Publish) (*Hold, stream.Published, error) {
+	if isOwn := pub.Moves != nil || pub.Sequel != nil; isOwn { // ingest checks the messages of clients
+		if refused := p.env.CheckSpace(len(pub.Body)); refused != nil {
+			return nil, stream.Published{Err: refused}, nil
+		}
+	}
 	if pub.Moves != nil {
 		return p.take(ctx, pub)
 	}
@@ -96,9 +102,6 @@ func (p *Party) Hold(ctx context.Context, pub *Publish) (*Hold, stream.Published
 
 // take is Hold for a message that moves here from another stream.
 func (p *Party) take(ctx context.Context, pub *Publish) (*Hold, stream.Published, error) {
-	if refused := p.env.CheckSpace(len(pub.Body)); refused != nil { // ingest checks this only for messages of clients
-		return nil, stream.Published{Err: refused}, nil
-	}
 	return p.tryAll(ctx, pub, nil, func(ctx context.Context, _ []string, by consumer.Holder) ([]groupstate.Delivery, error) {
 		if err := p.insist(ctx, func(ctx context.Context) error { return p.env.Take(ctx, *pub.Moves, by) }); err != nil {
 			return nil, err

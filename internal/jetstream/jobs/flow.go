@@ -190,8 +190,12 @@ func (f *flow) shareOf(ctx context.Context, queue string) (*share, error) {
 // good.
 func (f *flow) checkRoomOf(s *share) error {
 	to := f.declared(s.Stream)
-	if err := f.checkResultLane(to); err != nil {
-		return err
+	stuck, busy := f.outboxRoom(jobLane, to)
+	if stuck != nil {
+		return invalid("the jobs of earlier flows cannot be stored: %v", stuck)
+	}
+	if busy != nil {
+		return busy
 	}
 	msgs, size := s.state.Msgs, s.state.Bytes
 	for _, p := range slices.Concat(s.parked, s.leaves) {
@@ -209,36 +213,39 @@ func (f *flow) checkRoomOf(s *share) error {
 	return nil
 }
 
+// checkSize refuses a job that its stream would never take.
+func (q *Queue) checkSize(to target, job *stream.Pub) error {
+	switch cfg := q.configOf(to); {
+	case cfg.Sealed:
+		return apierr.JSStreamSealedErr
+	case cfg.MaxMsgSize >= 0 && len(job.Header)+len(job.Data) > int(cfg.MaxMsgSize):
+		return apierr.JSStreamMessageExceedsMaximumErr
+	}
+	return nil
+}
+
 // appendOutgoing adds the entry that brings messages of a flow to the builder's queue, all at once.
 func (b *builder) appendOutgoing(list []groupstate.Outgoing, kind groupstate.OutgoingKind, flow string, pubs []stream.Pub) []groupstate.Outgoing {
 	if len(pubs) == 0 {
 		return list
 	}
-	return append(list, b.outgoing(kind, flow, &groupstate.NewJob{Pub: pubs[0], With: pubs[1:], Admitted: true}))
-}
-
-// outgoing returns the entry of an outbox that brings a job to the builder's queue. flow is the id
-// of its flow, or empty.
-func (b *builder) outgoing(kind groupstate.OutgoingKind, flow string, job *groupstate.NewJob) groupstate.Outgoing {
-	return groupstate.Outgoing{Kind: kind, Time: b.now.UnixNano(), Pub: stream.Pub{
-		Subject: b.Layout.Jobs + ".t.k", Header: []byte(flow), Data: groupstate.AppendJob(nil, job),
-	}}
+	job := &groupstate.NewJob{Pub: pubs[0], With: pubs[1:], Admitted: true}
+	return append(list, groupstate.Outgoing{Kind: kind, Time: b.now.UnixNano(), Pub: stream.Pub{
+		Subject: b.Layout.Jobs + ".t.k", // it only names the queue
+		Header:  []byte(flow), Data: groupstate.AppendJob(nil, job),
+	}})
 }
 
 // awaitArrival waits a moment for the jobs that go to other queues, so that their refs find them.
 func (f *flow) awaitArrival(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	isOwn := func(o *groupstate.Outgoing) bool { return isOfFlow(o) && string(o.Header) == f.id }
+	isOwn := func(o *groupstate.Outgoing) bool { return jobLane.has(o) && string(o.Header) == f.id }
 	for pause := time.Millisecond; len(f.shares) > 1 && len(f.outgoing(isOwn)) > 0; pause *= 2 {
 		if !base.Sleep(f.Clock, pause, ctx.Done()) {
 			return
 		}
 	}
-}
-
-func isOfFlow(o *groupstate.Outgoing) bool {
-	return (o.Kind == groupstate.Job || o.Kind == groupstate.Parked) && len(o.Header) > 0
 }
 
 // describe returns the refs as a tree. Children come after their parents in jobs.

@@ -326,7 +326,7 @@ func (s *Service) lookFor(ctx context.Context, st *replica.Stream, refs []string
 // flowsInOutbox returns the ids of the flows that have jobs on their way from a queue.
 func flowsInOutbox(ctx context.Context, st *replica.Stream, _ struct{}) (flows []string, _ error) {
 	err := confirm(ctx, st)
-	for _, o := range outgoingOf(st, isOfFlow) {
+	for _, o := range outgoingOf(st, jobLane.has) {
 		flows = append(flows, string(o.Header))
 	}
 	return slices.Compact(flows), err

@@ -45,11 +45,6 @@ func (q *Queue) get(ctx context.Context, w wanted) (*api.Job, error) {
 	if err := q.mayRead(f.Job); err != nil {
 		return nil, err
 	}
-	if f.State == api.JobDone && q.resultOf(f.Seq) != nil { // a caller that reads "done" must find the result
-		f.State = api.JobRunning
-		f.Output = nil
-		f.Stream = ""
-	}
 	return f.Job, q.addProgress(ctx, f.Job)
 }
 

@@ -34,7 +34,7 @@ const (
 	refusedPause = 250 * time.Millisecond
 )
 
-// lane is the records, the results or the notes in the outbox of a queue that are for one stream.
+// lane is the records, the jobs or the notes in the outbox of a queue that are for one stream.
 // Each moves by itself, so that a stream that is full or silent holds up no other.
 type lane struct {
 	queue *replica.Stream
@@ -46,12 +46,12 @@ type laneKind byte
 
 const (
 	recordLane laneKind = iota
-	resultLane          // with the jobs for other queues
+	jobLane             // of flows
 	noteLane
 	numLanes
 )
 
-var laneNames = [numLanes]string{"records of finished jobs", "results or new jobs for other streams", "outcomes of children"}
+var laneNames = [numLanes]string{"records of finished jobs", "jobs of flows", "outcomes of children"}
 
 func laneOf(o *groupstate.Outgoing) laneKind {
 	switch o.Kind {
@@ -60,7 +60,7 @@ func laneOf(o *groupstate.Outgoing) laneKind {
 	case groupstate.Note:
 		return noteLane
 	}
-	return resultLane
+	return jobLane
 }
 
 func (k laneKind) has(o *groupstate.Outgoing) bool { return laneOf(o) == k }
@@ -139,20 +139,6 @@ func (q *Queue) awaitRecords(ctx context.Context) []*groupstate.Outgoing {
 	return left
 }
 
-// resultOf returns the entry of the outbox with the result or the follow-up of a job, or nil.
-func (q *Queue) resultOf(seq uint64) *groupstate.Outgoing {
-	return cmp.Or(q.outgoing(func(o *groupstate.Outgoing) bool { return o.Job == seq && resultLane.has(o) })...)
-}
-
-// awaitResult returns when the outbox has no result of a job, or when ctx ends.
-func (q *Queue) awaitResult(ctx context.Context, seq uint64) {
-	result := q.resultOf(seq)
-	for pause, waits := time.Millisecond, result != nil; waits && base.Sleep(q.Clock, pause, ctx.Done()); {
-		pause = min(pause+pause/2, lookEvery)
-		q.replica.View(func(m *groupstate.Machine) { waits = m.IsInOutbox(result.Number) })
-	}
-}
-
 // Move moves the entries of a queue's outbox to their streams, for as long as the replica leads. It
 // does not block.
 func (s *Service) Move(st *replica.Stream) {
@@ -164,11 +150,10 @@ func (s *Service) Move(st *replica.Stream) {
 func (s *Service) startRounds(st *replica.Stream) {
 	s.mu.Lock()
 	busy := slices.Clone(s.rounds[st]) // before the entries are read, or a round could repeat the last
-	stuck := maps.Clone(s.stuck)
 	s.mu.Unlock()
 	var loads map[lane]*load
 	if s.Context.Err() == nil && st.Ready() && s.Node.ByGroup(st.GroupID()) == st {
-		loads = s.loadsOf(st, stuck)
+		loads = s.loadsOf(st)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -187,27 +172,15 @@ type load struct {
 	bytes   int
 }
 
-// resultTime is how long after its job's end a result is still expected to arrive, also between
-// regions.
-const resultTime = 5 * time.Second
-
-// loadsOf keeps the order of the outbox where it matters. The jobs of a flow follow its parents.
-// Records and notes follow the results before them, so that a parent or a subscriber finds those,
-// unless their lane is stuck or they are overdue.
-func (s *Service) loadsOf(st *replica.Stream, stuck map[lane]error) map[lane]*load {
+// loadsOf keeps the order of the outbox where it matters: the jobs of a flow follow its parents.
+func (s *Service) loadsOf(st *replica.Stream) map[lane]*load {
 	loads := map[lane]*load{}
 	parking := map[string]bool{} // the flows whose parents have not all arrived
-	overdue := s.Clock.Now().Add(-resultTime).UnixNano()
-	isResultAhead := false
-	var finders [numLanes]func(string) target
+	find := s.targetFinder(st.Account())
 	var l lane
 	var x *load
 	for _, o := range outgoingOf(st, func(*groupstate.Outgoing) bool { return true }) {
-		kind := laneOf(o)
-		if finders[kind] == nil {
-			finders[kind] = s.targetFinder(st.Account())
-		}
-		if own := (lane{st, kind, finders[kind](o.Subject)}); own != l {
+		if own := (lane{st, laneOf(o), find(o.Subject)}); own != l {
 			l = own
 			x = cmp.Or(loads[l], new(load))
 			loads[l] = x
@@ -215,18 +188,14 @@ func (s *Service) loadsOf(st *replica.Stream, stuck map[lane]error) map[lane]*lo
 		if o.Kind == groupstate.Parked {
 			parking[string(o.Header)] = true
 		}
-		if kind == resultLane && o.Time > overdue && stuck[l] == nil {
-			isResultAhead = true
-		}
 		most := maxMoved
-		if kind == recordLane {
+		if l.kind == recordLane {
 			most = maxRecords
 		}
 		isHeld := o.By != consumer.Holder{}
 		followsParents := o.Kind == groupstate.Job && parking[string(o.Header)]
-		followsResult := kind != resultLane && isResultAhead
 		fits := len(x.entries) < most && x.bytes < maxMovedBytes
-		if fits && !isHeld && !followsParents && !followsResult {
+		if fits && !isHeld && !followsParents {
 			x.entries = append(x.entries, o)
 			x.bytes += o.Size()
 		}
@@ -234,27 +203,28 @@ func (s *Service) loadsOf(st *replica.Stream, stuck map[lane]error) map[lane]*lo
 	return loads
 }
 
-// targetFinder returns a function that finds the stream for each of many subjects. It tries the
-// last one first, which is right because the subjects of an account's streams do not overlap.
+// targetFinder returns a function that finds the stream for each of many subjects. It first tries
+// those that it has found, which is right because the subjects of an account's streams do not
+// overlap.
 func (s *Service) targetFinder(account string) func(literal string) target {
-	var last target
-	var cfg *api.StreamConfig
-	return func(literal string) target {
-		if cfg != nil && takes(cfg, literal) {
-			return last
+	var targets []target
+	var configs []*api.StreamConfig
+	return func(literal string) (to target) {
+		if i := slices.IndexFunc(configs, func(cfg *api.StreamConfig) bool { return takes(cfg, literal) }); i >= 0 {
+			return targets[i]
 		}
-		last.group, last.name = s.Node.Meta().FindTaking(account, literal)
-		cfg = nil
-		if a := s.Node.Meta().AssignmentByGroup(last.group); a != nil {
-			cfg = a.Config
+		to.group, to.name = s.Node.Meta().FindTaking(account, literal)
+		if a := s.Node.Meta().AssignmentByGroup(to.group); a != nil {
+			targets = append(targets, to)
+			configs = append(configs, a.Config)
 		}
-		return last
+		return to
 	}
 }
 
 func (s *Service) moveRound(l lane, entries []*groupstate.Outgoing) {
 	defer s.endRound(l)
-	send := [...]func(*replica.Stream, target, []*groupstate.Outgoing) (int, error){s.sendRecords, s.sendResults, s.sendNotes}[l.kind]
+	send := [...]func(*replica.Stream, target, []*groupstate.Outgoing) (int, error){s.sendRecords, s.sendJobs, s.sendNotes}[l.kind]
 	var moved int
 	var failed error
 	if l.to.group != 0 || l.kind == noteLane {
@@ -315,17 +285,14 @@ func (s *Service) sendNotes(from *replica.Stream, to target, entries []*groupsta
 	return len(entries), nil
 }
 
-func (s *Service) sendResults(from *replica.Stream, to target, entries []*groupstate.Outgoing) (moved int, failed error) {
+func (s *Service) sendJobs(from *replica.Stream, to target, entries []*groupstate.Outgoing) (moved int, failed error) {
 	var list []*ackpublish.Publish
 	for _, o := range entries {
-		p := &ackpublish.Publish{
-			Moves: &groupstate.Delivery{Group: from.GroupID(), Consumer: groupstate.FromOutbox, Seq: o.Number},
-			Body:  groupstate.AppendMessage(nil, o.Subject, o.Header, o.Data),
-		}
-		if o.Kind != groupstate.Result {
-			p.Manner = groupstate.SentJob
-		}
-		list = append(list, p)
+		list = append(list, &ackpublish.Publish{
+			Manner: groupstate.SentJob,
+			Moves:  &groupstate.Delivery{Group: from.GroupID(), Consumer: groupstate.FromOutbox, Seq: o.Number},
+			Body:   groupstate.AppendMessage(nil, o.Subject, o.Header, o.Data),
+		})
 	}
 	results, failed := s.Node.AckPublishes().StoreAll(s.Context, to.group, list)
 	for _, p := range results {
@@ -369,7 +336,7 @@ type Backlog struct {
 
 // backlogKinds has the kinds that mean the same to an operator.
 var backlogKinds = [][]groupstate.OutgoingKind{
-	{groupstate.Result}, {groupstate.Job, groupstate.Parked}, {groupstate.Note}, {groupstate.Record, groupstate.Forget},
+	{groupstate.Job, groupstate.Parked}, {groupstate.Note}, {groupstate.Record, groupstate.Forget},
 }
 
 // Backlogs returns what has been in the outbox of a queue since before a time. The replica must

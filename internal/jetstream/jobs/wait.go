@@ -65,7 +65,6 @@ func Wait(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 		}
 		if !isBetween {
 			unsettled = 0
-			q.awaitResult(waiting, job.Seq) // of a job that had ended, so w has its own ref by now
 			q.awaitEnd(waiting, job)
 			continue
 		}

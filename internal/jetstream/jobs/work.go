@@ -8,11 +8,9 @@ import (
 	"strconv"
 	"time"
 
+	"weir/internal/base"
 	"weir/internal/protocol/api"
-	"weir/internal/protocol/apierr"
 	"weir/internal/protocol/subject"
-	"weir/internal/protocol/wire"
-	"weir/internal/router"
 	"weir/internal/state/groupstate"
 	"weir/internal/state/stream"
 )
@@ -81,8 +79,8 @@ func (q *Queue) mayWriteRecords(r ref) error {
 	return q.needs(api.WriteRecordsField, q.Layout.Tracked+"."+names+".>")
 }
 
-// End answers USE.END. One entry acknowledges the job, and stores its result and its record.
-// Nothing has changed if a cancel or another attempt has ended the job first.
+// End answers USE.END. It acknowledges the job, and stores its result and its record, or does none
+// of that. Nothing has changed if a cancel or another attempt has ended the job first.
 func End(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 	req, err := q.readWork()
 	if err = cmp.Or(err, checkRequestID(req.ID)); err != nil {
@@ -108,11 +106,24 @@ func End(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 			return outcome{}, errMoved
 		}
 		change := &groupstate.ChangeJob{Consumer: q.consumerID, Seq: f.Seq, End: groupstate.Acknowledged}
-		lost, err := q.addResults(ctx, change, f, req)
+		result, err := q.resultOf(ctx, req)
 		if err != nil {
 			return outcome{}, err
 		}
-		return q.decide(ctx, id, outcome{Changed: 1, Lost: lost}, change)
+		lost, err := q.addRecords(change, f, req)
+		if err != nil {
+			return outcome{}, err
+		}
+		o := outcome{Changed: 1, Lost: lost}
+		if result != nil && result.to.group != q.replica.GroupID() {
+			change.Request = id
+			change.Outcome = base.JSON(o)
+			return o, q.endByPublish(ctx, f, result, change)
+		}
+		if result != nil {
+			change.Next = &result.NewJob
+		}
+		return q.decide(ctx, id, o, change)
 	})
 	return &api.JobResponse{Changed: o.Changed, Lost: o.Lost}, err
 }
@@ -132,20 +143,10 @@ func (q *Queue) findDelivered(w wanted) (f *found, err error) {
 	return f, nil
 }
 
-// addResults adds the result and the record of a job to the change that ends it. A record that has
-// no place must not make the job run again, so lost then says why.
-func (q *Queue) addResults(ctx context.Context, change *groupstate.ChangeJob, f *found, req *api.JobRequest) (lost string, err error) {
-	literal := headerOf(q.request.Header, api.JobResultHeader)
-	place := headerOf(q.request.Header, api.JobFollowUpHeader)
-	switch {
-	case literal != "" && place != "":
-		err = invalid("a job has either a result or a follow-up")
-	case literal != "":
-		err = q.addResult(change, literal, req)
-	case place != "":
-		err = q.addFollowUp(ctx, change, place, req)
-	}
-	if err = cmp.Or(err, q.endInFlow(change, f, note{State: api.JobDone, Output: req.Output})); err != nil {
+// addRecords adds the note and the record of a job to the change that ends it. A record that has no
+// place must not make the job run again, so lost then says why.
+func (q *Queue) addRecords(change *groupstate.ChangeJob, f *found, req *api.JobRequest) (lost string, err error) {
+	if err := q.endInFlow(change, f, note{State: api.JobDone, Output: req.Output}); err != nil {
 		return "", err
 	}
 	if !f.Tracked {
@@ -176,85 +177,6 @@ func (q *Queue) checkOutbox() (lost string, _ error) {
 		return stuck.Error(), nil
 	}
 	return "", busy
-}
-
-// checkResultLane refuses a result or a job for which the outbox has no room.
-func (q *Queue) checkResultLane(to target) error {
-	stuck, busy := q.outboxRoom(resultLane, to)
-	if stuck != nil {
-		return invalid("earlier results cannot be stored: %v", stuck)
-	}
-	return busy
-}
-
-func (q *Queue) addResult(change *groupstate.ChangeJob, literal string, req *api.JobRequest) error {
-	isSubject := len(literal) <= maxSubject && subject.ValidLiteral(literal) && router.CommandOf(literal) == router.NoCommand
-	if !isSubject || len(req.Result) == 0 {
-		return invalid("a result needs a value, and a subject without wildcards that is not the server's own")
-	}
-	if err := q.needs(api.ResultField, literal); err != nil {
-		return err
-	}
-	header := wire.HeaderBlock(headerMsgID, req.ID)
-	if subject.Match(literal, "queue.*.jobs.>") { // or the follow-up would come last
-		header = wire.AppendHeader(header, headerPriority, normalPriority)
-	}
-	if q.tracksAll() && subject.Match(literal, q.Layout.Jobs+".>") {
-		header = wire.AppendHeader(header, headerTrack, "true")
-	}
-	result := stream.Pub{Subject: literal, Header: header, Data: req.Result}
-	switch to := q.taking(literal); {
-	case to.group == q.replica.GroupID():
-		change.Next = &groupstate.NewJob{Pub: result}
-	case to.group == 0:
-		return invalid("no stream has the subject %s: create the stream, or add that to its subjects", literal)
-	default:
-		return q.sendResult(change, to, &result, groupstate.Outgoing{Kind: groupstate.Result, Pub: result})
-	}
-	return nil
-}
-
-// addFollowUp adds a job with options, in the same way as any other.
-func (q *Queue) addFollowUp(ctx context.Context, change *groupstate.ChangeJob, text string, req *api.JobRequest) error {
-	place, _ := api.ParseJobPlace(text) // mayAdd refuses a bad one
-	if err := q.mayAdd(place); err != nil {
-		return err
-	}
-	if len(req.Result) == 0 {
-		return invalid("a follow-up needs data")
-	}
-	b, err := q.builderFor(ctx, place.Queue)
-	if err != nil {
-		return err
-	}
-	job, _, err := b.build(&draft{tenant: place.Tenant, kind: place.Kind, randomID: req.ID, JobOptions: *cmp.Or(req.FollowUp, new(api.JobOptions)), data: req.Result})
-	switch {
-	case err != nil:
-		return err
-	case b.Stream == q.Stream:
-		change.Next = &job
-		return nil
-	}
-	return q.sendResult(change, q.declared(b.Stream), &job.Pub, b.outgoing(groupstate.Job, "", &job))
-}
-
-// sendResult adds the entry of the outbox that brings a message to another stream.
-func (q *Queue) sendResult(change *groupstate.ChangeJob, to target, result *stream.Pub, entry groupstate.Outgoing) error {
-	entry.Job = change.Seq
-	entry.Time = q.Clock.Now().UnixNano()
-	change.Send = append(change.Send, entry)
-	return cmp.Or(q.checkResultLane(to), q.checkSize(to, result))
-}
-
-// checkSize refuses a result that its stream would never take.
-func (q *Queue) checkSize(to target, result *stream.Pub) error {
-	switch cfg := q.configOf(to); {
-	case cfg.Sealed:
-		return apierr.JSStreamSealedErr
-	case cfg.MaxMsgSize >= 0 && len(result.Header)+len(result.Data) > int(cfg.MaxMsgSize):
-		return apierr.JSStreamMessageExceedsMaximumErr
-	}
-	return nil
 }
 
 // Progress answers USE.PROGRESS. The queue's log does not decide about it, so a value can be lost.

@@ -39,7 +39,7 @@ func (l *loader) outbox(o *backup.Outbox) error {
 		return nil
 	}
 	if l.to.Format < groupstate.SafeChangeLevel {
-		return apierr.WeirNeedsUpgrade("a backup with results of jobs needs Weir 0.11.0 on all servers, and then weir upgrade finish")
+		return apierr.WeirNeedsUpgrade("a backup with records or flows of jobs needs Weir 0.11.0 on all servers, and then weir upgrade finish")
 	}
 	for _, part := range o.Parts {
 		if err := l.propose("outbox", &groupstate.LoadOutbox{Body: part}, 0); err != nil {

@@ -67,7 +67,12 @@ func (r *Runner) takeHold(a *Ack, by consumer.Holder) error {
 		return ErrBusy
 	}
 	r.active = r.now
-	r.noteAnswer(a, new(r.pending.msgs[a.Stream]))
+	last := r.pending.msgs[a.Stream]
+	if a.Deliveries == 0 { // a request about a job names no delivery
+		a.Deliveries = uint64(last.deliveries)
+		a.Consumer = last.delivery
+	}
+	r.noteAnswer(a, &last)
 	if r.cfg.AckPolicy != api.AckExplicit {
 		return apierr.WeirAckInvalid("the consumer " + r.id.Consumer + " does not have ack policy explicit")
 	}

@@ -24,7 +24,7 @@ type Outbox struct {
 	Why             error
 }
 
-// outbox finds the results, records, new jobs and notes that do not reach their streams.
+// outbox finds the records, new jobs and notes that do not reach their streams.
 func (s *search) outbox(st *Stream) {
 	if len(st.Outbox) == 0 {
 		return
@@ -53,10 +53,8 @@ func (s *search) outbox(st *Stream) {
 // describe does not count jobs, because one entry brings all that a flow has for a queue.
 func (o *Outbox) describe() (what, effect string) {
 	switch o.Kind {
-	case groupstate.Result:
-		return counted(o.Entries, "result of a finished job", "results of finished jobs"), "Once it has no room for more results, jobs with a result fail."
 	case groupstate.Job:
-		return "new jobs in another queue", "These follow-ups or jobs of flows cannot run before they are stored."
+		return "new jobs in another queue", "These jobs of flows cannot run before they are stored."
 	case groupstate.Note:
 		return counted(o.Entries, "outcome of a child", "outcomes of children"), "The parents of these children cannot run meanwhile."
 	}

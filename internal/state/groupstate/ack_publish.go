@@ -46,6 +46,9 @@ type StoreAndAck struct {
 	Manner Manner
 	Acks   []Delivery
 	Body   []byte // encoded by AppendMessage
+	// Sequel, unless empty, is owed with the acknowledgement, of which there must be one. See
+	// EncodeSequel.
+	Sequel []byte
 }
 
 // Manner is how the messages of a StoreAndAck come to the stream.
@@ -60,8 +63,10 @@ const (
 	// ReturnedToOne is Returned for a message with the header stream.ReturnedToHeader. It is
 	// refused unless that consumer would deliver it, because all others pass it by.
 	ReturnedToOne Manner = 4
-	// SentJob is an entry of an outbox whose data is a NewJob. It needs SafeChangeLevel.
+	// SentJob is a message whose data is a NewJob. It needs SafeChangeLevel.
 	SentJob Manner = 5
+
+	hasSequel = 0x80 // is set in the byte of the manner if a block with the sequel follows
 )
 
 // Settle releases held deliveries with the outcome of their publishes.
@@ -76,7 +81,14 @@ type Settled struct {
 	Seq      uint64
 	By       consumer.Holder
 	Stored   bool
+	Sequel   []byte `json:",omitempty"` // only if Stored
 }
+
+// These are the outcomes in a Settle.
+const (
+	settledStored     = 1
+	settledWithSequel = 2 // a block follows
+)
 
 // AcksDelivered records that another stream has received the acknowledgements that it was owed.
 type AcksDelivered struct {
@@ -90,7 +102,11 @@ func (*AcksDelivered) kind() Kind { return KindAcksDelivered }
 
 func (c *StoreAndAck) append(dst []byte) []byte {
 	dst = c.By.Append(binary.AppendVarint(dst, c.Time))
-	dst = append(dst, byte(c.Manner))
+	if len(c.Sequel) == 0 {
+		dst = append(dst, byte(c.Manner))
+	} else {
+		dst = base.AppendBlock(append(dst, byte(c.Manner)|hasSequel), c.Sequel)
+	}
 	dst = binary.AppendUvarint(dst, uint64(len(c.Acks)))
 	for _, d := range c.Acks {
 		dst = binary.AppendUvarint(dst, uint64(d.Group))
@@ -103,7 +119,12 @@ func (c *Settle) append(dst []byte) []byte {
 	dst = binary.AppendVarint(dst, c.Time)
 	for _, s := range c.List {
 		dst = binary.AppendUvarint(binary.AppendUvarint(dst, s.Consumer), s.Seq)
-		dst = base.AppendBool(s.By.Append(dst), s.Stored)
+		dst = s.By.Append(dst)
+		if len(s.Sequel) == 0 {
+			dst = base.AppendBool(dst, s.Stored)
+		} else {
+			dst = base.AppendBlock(append(dst, settledWithSequel), s.Sequel)
+		}
 	}
 	return dst
 }
@@ -127,16 +148,29 @@ func (o owed) put(d Delivery, by consumer.Holder) {
 }
 
 func owedKey(to base.GroupID, by consumer.Holder) []byte {
-	key := []byte{keyOwed}
-	for _, part := range [...]uint64{uint64(to), uint64(by.Group), by.Term, by.Number} {
+	return appendHolderKey(binary.BigEndian.AppendUint64([]byte{keyOwed}, uint64(to)), by)
+}
+
+func appendHolderKey(key []byte, by consumer.Holder) []byte {
+	for _, part := range [...]uint64{uint64(by.Group), by.Term, by.Number} {
 		key = binary.BigEndian.AppendUint64(key, part)
 	}
 	return key
 }
 
+// holderInKey reads what appendHolderKey wrote.
+func holderInKey(key []byte) consumer.Holder {
+	part := func(i int) uint64 { return binary.BigEndian.Uint64(key[8*i:]) }
+	return consumer.Holder{Group: base.GroupID(part(0)), Term: part(1), Number: part(2)}
+}
+
 // decodeStoreAndAck decodes the command up to its messages, which stay in r.
 func decodeStoreAndAck(r *base.Decoder) StoreAndAck {
 	c := StoreAndAck{Time: r.Varint(), By: consumer.DecodeHolder(r), Manner: Manner(r.Byte())}
+	if c.Manner&hasSequel != 0 {
+		c.Manner &^= hasSequel
+		c.Sequel = r.Block()
+	}
 	for n := r.Uvarint(); n > 0 && !r.Bad; n-- {
 		c.Acks = append(c.Acks, Delivery{Group: base.GroupID(r.Uvarint()), Consumer: r.Uvarint(), Seq: r.Uvarint()})
 	}
@@ -155,6 +189,9 @@ func (a *applier) storeAndAck() error {
 	}
 	if c.Manner == ReturnedToOne {
 		a.raiseLevel(JobsLevel)
+	}
+	if len(c.Sequel) > 0 {
+		a.raiseLevel(SafeChangeLevel)
 	}
 	if c.By.Term != a.Term {
 		return a.reply(Reply{Late: true})
@@ -230,6 +267,7 @@ func (a *applier) owe(c *StoreAndAck) {
 		}
 		a.store.Set(owedKey(group, c.By), value)
 	}
+	a.oweSequel(c.By, c.Sequel)
 }
 
 func (a *applier) acksDelivered() error {
@@ -242,6 +280,7 @@ func (a *applier) acksDelivered() error {
 		}
 		delete(a.owed[to], by)
 		a.store.Unset(owedKey(to, by))
+		a.forgetSequel(by)
 	}
 	if len(a.owed[to]) == 0 {
 		delete(a.owed, to)
@@ -253,7 +292,12 @@ func (a *applier) settle() error {
 	r := &a.body
 	now := r.Varint()
 	for len(r.Rest) > 0 {
-		s := Settled{Consumer: r.Uvarint(), Seq: r.Uvarint(), By: consumer.DecodeHolder(r), Stored: r.Byte() == 1}
+		s := Settled{Consumer: r.Uvarint(), Seq: r.Uvarint(), By: consumer.DecodeHolder(r)}
+		outcome := r.Byte()
+		s.Stored = outcome == settledStored || outcome == settledWithSequel
+		if outcome == settledWithSequel {
+			a.applySequel(now, r.Block())
+		}
 		if !r.Bad && s.Consumer == 0 {
 			a.settleTaken(s)
 			continue
@@ -283,14 +327,18 @@ func (m *Machine) Owes(to base.GroupID, by consumer.Holder) bool {
 }
 
 // OwedTo returns acknowledgements that a group is owed. It returns only whole publishes, and at
-// most most entries unless a single publish has more.
-func (m *Machine) OwedTo(to base.GroupID, most int) (list []Settled) {
+// most most entries and mostBytes of sequels unless a single publish has more.
+func (m *Machine) OwedTo(to base.GroupID, most, mostBytes int) (list []Settled) {
+	size := 0
 	for by, deliveries := range m.owed[to] {
-		if len(list) > 0 && len(list)+len(deliveries) > most {
+		sequel := m.jobs.sequels[by]
+		size += len(sequel)
+		fits := len(list)+len(deliveries) <= most && size <= mostBytes
+		if len(list) > 0 && !fits {
 			break
 		}
 		for _, d := range deliveries {
-			list = append(list, Settled{Consumer: d.Consumer, Seq: d.Seq, By: by, Stored: true})
+			list = append(list, Settled{Consumer: d.Consumer, Seq: d.Seq, By: by, Stored: true, Sequel: sequel})
 		}
 	}
 	return list
@@ -333,8 +381,8 @@ func (m *Machine) loadOwed() error {
 		if len(key) != 33 {
 			return base.Corruptf("key of owed acknowledgements has %d bytes", len(key))
 		}
-		part := func(i int) uint64 { return binary.BigEndian.Uint64(key[1+8*i:]) }
-		to, by := base.GroupID(part(0)), consumer.Holder{Group: base.GroupID(part(1)), Term: part(2), Number: part(3)}
+		to := base.GroupID(binary.BigEndian.Uint64(key[1:]))
+		by := holderInKey(key[9:])
 		r := base.Decoder{Rest: value}
 		for len(r.Rest) > 0 {
 			m.owed.put(Delivery{Group: to, Consumer: r.Uvarint(), Seq: r.Uvarint()}, by)
@@ -365,6 +413,7 @@ func (m *Machine) hashOwed(h hash.Hash) {
 	})
 	for _, d := range list {
 		fmt.Fprint(h, d)
+		h.Write(m.jobs.sequels[d.Holder])
 	}
 }
 

@@ -1,9 +1,11 @@
 package groupstate
 
 import (
+	"cmp"
 	"hash"
 
 	"weir/internal/protocol/apierr"
+	"weir/internal/state/consumer"
 	"weir/internal/state/stream"
 )
 
@@ -15,6 +17,7 @@ import (
 type jobState struct {
 	requests *stream.Requests
 	outbox   outbox
+	sequels  map[consumer.Holder][]byte // that this stream owes
 }
 
 func (m *Machine) loadJobs() (err error) {
@@ -22,7 +25,7 @@ func (m *Machine) loadJobs() (err error) {
 	if err != nil {
 		return err
 	}
-	return m.loadOutbox()
+	return cmp.Or(m.loadOutbox(), m.loadSequels())
 }
 
 func (m *Machine) hashJobs(h hash.Hash) {

@@ -37,10 +37,10 @@ const (
 	Record OutgoingKind = iota
 	// Forget deletes the record on a subject if that is of a job before Outgoing.Job.
 	Forget
-	// Result is a message that must be stored once. A publish holds it meanwhile; see Take.
-	Result
-	// Job is a Result whose data is a NewJob, for the queue that takes its subject. It waits for
-	// the entries of the kind Parked that have the same header, unless that is empty.
+	_
+	// Job has a NewJob as its data, for the queue that takes its subject. It must be stored once,
+	// so a publish holds it meanwhile; see Take. It waits for the entries of the kind Parked that
+	// have the same header, which names their flow.
 	Job
 	// Parked is a Job that does not wait.
 	Parked
@@ -82,12 +82,6 @@ type outbox struct {
 // not the list.
 func (m *Machine) Outbox() (entries []*Outgoing, size int) {
 	return m.jobs.outbox.entries, m.jobs.outbox.bytes
-}
-
-// IsInOutbox reports whether the entry with a number is still there.
-func (m *Machine) IsInOutbox(number uint64) bool {
-	_, ok := m.jobs.outbox.find(number)
-	return ok
 }
 
 func (b *outbox) add(o Outgoing) {
@@ -153,7 +147,7 @@ func (a *applier) setHolder(at int, by consumer.Holder) {
 func (a *applier) takeOutgoing(t *Take) error {
 	at, ok := a.jobs.outbox.find(t.Seq)
 	if !ok {
-		return a.reply(Reply{Err: apierr.WeirAckLost("its result is stored")})
+		return a.reply(Reply{Err: apierr.WeirAckLost("it has arrived")})
 	}
 	if by := a.jobs.outbox.entries[at].By; by != (consumer.Holder{}) {
 		return a.reply(Reply{Late: by != t.By})

@@ -17,7 +17,7 @@ func TestOwedToIsBounded(t *testing.T) {
 		}
 	}
 	for most, want := range map[int]int{1: each, each: each, 1000: 3 * each, 5000: publishes * each} {
-		if n := len(m.OwedTo(7, most)); n != want {
+		if n := len(m.OwedTo(7, most, 0)); n != want {
 			t.Errorf("at most %d: %d acknowledgements, want %d", most, n, want)
 		}
 	}

@@ -1,0 +1,102 @@
+package server_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"weir/internal/base"
+	"weir/internal/host/virtual/virtualtest"
+	"weir/internal/protocol/api"
+	"weir/internal/server/servertest"
+)
+
+// endWith ends the next job, which is tracked, with a result.
+func (c *jobClient) endWith(subject string) (ref string) {
+	c.t.Helper()
+	ref = c.add(`{"track":true}`)
+	c.pull()
+	c.withHeader(api.JobResultHeader, subject).changes("USE.END", api.JobRequest{Ref: ref, Result: base.JSON(1), Output: base.JSON(2)}, 1)
+	return ref
+}
+
+func TestJobRunsUntilItsResultIsStored(t *testing.T) {
+	for header, to := range map[string]string{api.JobResultHeader: "queue.next.jobs.acme.send", api.JobFollowUpHeader: "next.acme.send"} {
+		t.Run(header, func(t *testing.T) {
+			onEachServer(t, api.QueueSettings{Track: true}, func(t *testing.T, q *jobClient) {
+				mustAPI(t, q.nc, "JOB.ADMIN.DECLARE.QUEUE_next.workers", `{"max_jobs":1}`)
+				request(t, q.nc, "queue.next.jobs.acme.send", "1")
+				ref := q.add(`{"key":"K"}`)
+				q.pull()
+				end := api.JobRequest{Ref: ref, Result: base.JSON(1), Output: base.JSON(2)}
+				if e := q.withHeader(header, to).try("USE.END", end).Error; e == nil || !strings.HasPrefix(e.Description, "stream QUEUE_next: maximum messages") {
+					t.Fatalf("the end gets %v", e)
+				}
+				q.expect(ref, api.JobRunning)
+				q.counts(api.QueueCounts{Running: 1})
+				if e := q.try("ADMIN.REMOVE", api.JobRequest{Ref: ref}).Error; e == nil {
+					t.Error("the job can be removed")
+				}
+				mustAPI(t, q.nc, "STREAM.PURGE.QUEUE_next", "")
+				q.withHeader(header, to).changes("USE.END", end, 1)
+				if job := q.must("READ.GET", api.JobRequest{Ref: ref}).Job; job.State != api.JobDone || string(job.Output) != "2" {
+					t.Fatalf("the job is %+v", job)
+				}
+				mustAPI(t, q.nc, "STREAM.MSG.GET.QUEUE_next", `{"seq":2}`)
+				q.counts(api.QueueCounts{Ended: 1})
+			})
+		})
+	}
+}
+
+// A waiter of 0.10.0 subscribes to the records, and its manual says that they follow the result.
+func TestRecordFollowsItsResult(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		q := distantQueue(t, api.QueueSettings{})
+		mustAPI(t, q.nc, "STREAM.CREATE.OUT", `{"name":"OUT","subjects":["out"]}`)
+		time.Sleep(10 * time.Second)
+		q.endWith("out")
+		var stored [2]time.Time
+		for i, name := range []string{"OUT", "TRACKED_mail"} {
+			untilMessages(t, q.nc, name, 1)
+			text := servertest.Pick(t, mustAPI(t, q.nc, "STREAM.MSG.GET."+name, `{"seq":1}`), "message", "time")
+			if err := stored[i].UnmarshalText([]byte(text)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if commit := 100 * time.Millisecond; stored[1].Sub(stored[0]) < commit {
+			t.Errorf("the result is of %v, and the record of %v", stored[0], stored[1])
+		}
+	})
+}
+
+// It takes seconds to find out that a stream is silent, and results keep coming meanwhile.
+func TestStuckResultsStopNoOtherJob(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		c := servertest.StartCluster(t, 3)
+		nc, _ := c.Connect(0)
+		mailQueue(t, nc).declare(api.QueueSettings{Track: true})
+		leader := servertest.Pick(t, mustAPI(t, nc, "STREAM.INFO.QUEUE_mail", ""), "cluster", "leader")
+		var home string
+		for i := 0; home == "" || home == leader; i++ {
+			if i > 0 {
+				mustAPI(t, nc, "STREAM.DELETE.OUT", "")
+			}
+			home = servertest.Pick(t, mustAPI(t, nc, "STREAM.CREATE.OUT", `{"name":"OUT","subjects":["out"],"num_replicas":1}`), "cluster", "leader")
+		}
+		nc, _ = c.Connect(int(leader[1] - '1'))
+		q := mailQueue(t, nc)
+		var refs []string
+		for range 40 {
+			refs = append(refs, q.add(""))
+			q.pull()
+		}
+		c.Host(int(home[1] - '1')).LosePower()
+		for _, ref := range refs {
+			q.withHeader(api.JobResultHeader, "out").try("USE.END", api.JobRequest{Ref: ref, Result: base.JSON(strings.Repeat("x", 1_000_000))})
+		}
+		ref := q.add("")
+		q.changes("ADMIN.CANCEL", api.JobRequest{Ref: ref}, 1)
+		q.expect(ref, api.JobCancelled)
+	})
+}
