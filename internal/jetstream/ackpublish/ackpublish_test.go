@@ -71,6 +71,40 @@ func TestCrashAtEveryStep(t *testing.T) {
 	}
 }
 
+// TestSequelComesWithTheAck crashes the output's leader at each step, on slow lines, so that the
+// input's question sometimes comes before the output's payment.
+func TestSequelComesWithTheAck(t *testing.T) {
+	sequel := groupstate.EncodeSequel(&groupstate.ChangeJob{Request: "end", Send: []groupstate.Outgoing{{Kind: groupstate.Record}}})
+	for seed := range uint64(200) {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(t, seed, 2)
+			defer w.stop()
+			out, in := w.groups[0], w.groups[1]
+			in.fill(1)
+			ack, seq, _ := in.deliver(0)
+			w.slow = true
+			w.crashAt = int(seed % 10)
+			w.crashing = w.groups[:1]
+			records := 0
+			w.applied = func() {
+				_, isPending := in.machine.Consumer("c").PendingOf(seq)
+				outbox, _ := in.machine.Outbox()
+				records = len(outbox)
+				if records > 1 || isPending == (records == 1) {
+					t.Errorf("seed %d: %d records, pending %t", seed, records, isPending)
+				}
+			}
+			p := result(out.id, in.id, ack, seq, false)
+			p.Sequel = sequel
+			_, _ = out.send(p) // the publish may get no answer
+			w.settled(time.Minute)
+			if results := out.results(in.id)[seq]; results != records {
+				t.Errorf("seed %d: %d results and %d records", seed, results, records)
+			}
+		})
+	}
+}
+
 // TestDeletedStreams deletes one of the two streams at each step of a publish. The remaining stream
 // must not keep any held deliveries or owed acks.
 func TestDeletedStreams(t *testing.T) {

@@ -22,6 +22,8 @@ import (
 // world simulates several streams whose leaders crash. Applied commands survive a crash, and so
 // does a prefix of the commands that were proposed but not yet applied.
 type world struct {
+	applied func() // unless nil, is called after each entry, with mu held
+
 	t      *testing.T
 	rand   *rand.Rand
 	mu     sync.Mutex
@@ -128,6 +130,9 @@ func (g *group) apply(c groupstate.Command, term uint64) groupstate.Reply {
 	g.machine.Term = term
 	if err := g.machine.Apply(g.index, groupstate.Append(nil, groupstate.Origin{Proposer: 1, Seq: 1}, c), &out); err != nil {
 		g.w.t.Error(err)
+	}
+	if g.w.applied != nil {
+		g.w.applied()
 	}
 	if l := g.life; l != nil && len(out.Owes)+len(out.Holders) > 0 {
 		g.w.wg.Go(func() { l.party.Began(out.Owes, out.Holders) })
