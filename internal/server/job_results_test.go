@@ -5,9 +5,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
+
 	"weir/internal/base"
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/protocol/api"
+	"weir/internal/router"
 	"weir/internal/server/servertest"
 )
 
@@ -99,4 +102,32 @@ func TestStuckResultsStopNoOtherJob(t *testing.T) {
 		q.changes("ADMIN.CANCEL", api.JobRequest{Ref: ref}, 1)
 		q.expect(ref, api.JobCancelled)
 	})
+}
+
+func TestClearedJobHasNoResult(t *testing.T) {
+	for _, state := range []api.JobState{"", api.JobRunning} {
+		virtualtest.Case(t, "state "+string(state), func(t *testing.T) {
+			q := distantQueue(t, api.QueueSettings{Track: true})
+			mustAPI(t, q.nc, "STREAM.CREATE.OUT", `{"name":"OUT","subjects":["out"]}`)
+			time.Sleep(10 * time.Second)
+			const jobs = 40
+			cleared := 0
+			for i := range jobs {
+				end := base.JSON(api.JobRequest{ID: router.NewID(), Ref: q.add(""), Result: base.JSON(i)})
+				q.pull()
+				time.AfterFunc(time.Duration(i)*25*time.Millisecond, func() { // or no job is done
+					_ = q.nc.PublishMsg(&nats.Msg{
+						Subject: "$JS.API.JOB.USE.END.QUEUE_mail.workers", Reply: nats.NewInbox(), Header: nats.Header{api.JobResultHeader: {"out"}}, Data: end,
+					})
+				})
+				cleared += q.must("ADMIN.CLEAR", api.JobRequest{Tenant: "acme", State: state}).Changed
+				time.Sleep(3 * time.Second)
+			}
+			if cleared == 0 || cleared == jobs {
+				t.Errorf("%d jobs are cleared, so none has met its end", cleared)
+			}
+			untilMessages(t, q.nc, "OUT", jobs-cleared)
+			q.counts(api.QueueCounts{Ended: uint64(jobs - cleared)})
+		})
+	}
 }

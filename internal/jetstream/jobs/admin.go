@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"weir/internal/protocol/api"
+	"weir/internal/protocol/subject"
 	"weir/internal/state/groupstate"
+	"weir/internal/state/msg"
 )
 
 // Clear answers ADMIN.CLEAR. It deletes the unfinished jobs of a tenant or of all. With a state, it
@@ -107,7 +109,8 @@ func (q *Queue) clearPage(ctx context.Context, id string, req *api.JobRequest) (
 }
 
 // purge deletes the messages that filters match, and counts them. The log remembers where the
-// stream ended, so that a repeat spares later jobs.
+// stream ended, so that a repeat spares later jobs. Like a cancel, it waits for a publish that
+// holds a job, because that may store the job's result or dead letter.
 func (q *Queue) purge(ctx context.Context, id string, filters ...string) (purged int, _ error) {
 	if err := q.committed(ctx); err != nil {
 		return 0, err
@@ -116,14 +119,31 @@ func (q *Queue) purge(ctx context.Context, id string, filters ...string) (purged
 	if err != nil || end.Seq == 0 {
 		return 0, err
 	}
-	for _, filter := range filters {
-		d, err := decisionOf(q.replica.Propose(ctx, &groupstate.Purge{Filter: filter, UpTo: end.Seq}))
-		if err != nil {
+	for {
+		var left []string
+		for _, filter := range filters {
+			d, err := decisionOf(q.replica.Propose(ctx, &groupstate.Purge{Filter: filter, UpTo: end.Seq, SparesHeld: true}))
+			if err != nil {
+				return 0, err
+			}
+			purged += d.Deleted
+			var first msg.Message
+			has, err := q.replica.Store().Reader().Next(1, subject.NewFilter(filter), &first, nil)
+			if err != nil {
+				return 0, err
+			}
+			if has && first.Seq <= end.Seq {
+				left = append(left, filter)
+			}
+		}
+		if len(left) == 0 {
+			return purged, nil
+		}
+		if err := q.pause(ctx); err != nil {
 			return 0, err
 		}
-		purged += d.Deleted
+		filters = left
 	}
-	return purged, nil
 }
 
 // forEver is the end of a pause that only a request ends.

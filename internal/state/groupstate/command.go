@@ -122,6 +122,8 @@ type Purge struct {
 	Below  uint64 `json:"below,omitempty"`
 	Keep   uint64 `json:"keep,omitempty"`
 	UpTo   uint64 `json:"up_to,omitempty"`
+	// SparesHeld needs SafeChangeLevel.
+	SparesHeld bool `json:"spares_held,omitempty"`
 }
 
 // DeleteMsg removes one message.

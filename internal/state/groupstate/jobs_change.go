@@ -140,7 +140,7 @@ func (a *applier) changeJob() error {
 	if c.SparesRunning && worker != nil {
 		c.Delete = slices.DeleteFunc(c.Delete, func(seq uint64) bool { return mayRun(worker, seq) })
 	}
-	deleted := a.deleteUntaken(c.Delete)
+	deleted := a.deleteUnheld(c.Delete)
 	if refused := a.swap(c.Time, c.Swaps); refused != nil {
 		return a.reply(Reply{Err: refused})
 	}
@@ -184,9 +184,9 @@ func (a *applier) endJob(now int64, worker *consumer.Consumer, seq uint64, how E
 	a.out.Ended = append(a.out.Ended, EndedJob{Seq: seq, AckedFor: worker.ID})
 }
 
-func (a *applier) deleteUntaken(seqs []uint64) (deleted uint64) {
+func (a *applier) deleteUnheld(seqs []uint64) (deleted uint64) {
 	for _, seq := range seqs {
-		if _, taken := a.taken[seq]; !taken && a.store.Has(seq) {
+		if !a.isHeld(seq) && a.store.Has(seq) {
 			a.deleteJob(seq)
 			deleted++
 		}

@@ -83,6 +83,7 @@ func New(store stream.Store, self base.ReplicaID) (*Machine, error) {
 	s.Interested, s.Removed, s.Purged, s.Leaving = m.wanted, m.removed, m.purged, m.leaving
 	s.Dropped, s.Unfinished = m.dropped, m.isUnfinished
 	s.Withdraw = m.withdraw
+	s.IsHeld = m.isHeld
 	s.ScheduleEnded = func(by, ended string) {
 		m.out.ScheduleEnded = EndedSchedule{By: strings.Clone(by), Subject: strings.Clone(ended)}
 	}
@@ -394,6 +395,7 @@ func (a *applier) update(c *Update) error {
 func (a *applier) purge(c *Purge) error {
 	n, done, refused := a.stream.Purge(stream.PurgeRequest{
 		Filter: c.Filter, Below: c.Below, Keep: c.Keep, UpTo: c.UpTo, Proposer: uint64(a.origin.Proposer), Request: a.origin.Seq,
+		SparesHeld: c.SparesHeld && a.level >= SafeChangeLevel,
 	})
 	a.out.Trimmed = n > 0
 	if done {

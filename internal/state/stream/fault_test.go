@@ -51,8 +51,8 @@ func (s *failingStore) Purge(below uint64, most int) (uint64, bool, error) {
 	return s.Store.Purge(below, most)
 }
 
-func (s *failingStore) PurgeMatching(pattern, from string, below, keep uint64, most int, leaving func(seq uint64) error, removed func(msg.Info)) (string, error) {
-	next, err := s.Store.PurgeMatching(pattern, from, below, keep, most, leaving, removed)
+func (s *failingStore) PurgeMatching(pattern, from string, below, keep uint64, most int, spares func(seq uint64) bool, leaving func(seq uint64) error, removed func(msg.Info)) (string, error) {
+	next, err := s.Store.PurgeMatching(pattern, from, below, keep, most, spares, leaving, removed)
 	return next, errors.Join(s.fails(), err)
 }
 

@@ -86,7 +86,7 @@ func (s *Stream) enforcePerSubject(literal string) {
 		return
 	}
 	// The limit was higher before. The sweep that the update began removes the rest.
-	s.purgeMatching(literal, "", math.MaxUint64, uint64(s.cfg.MaxMsgsPer), true)
+	s.purgeMatching(&sweep{Filter: subjectText(literal), Below: math.MaxUint64, Limit: true}, uint64(s.cfg.MaxMsgsPer))
 }
 
 // keepNewest removes the oldest message of a literal subject if it has exactly one more than keep.

@@ -17,6 +17,8 @@ type PurgeRequest struct {
 	// UpTo, unless 0, is the stream's last sequence when the request was accepted. Later messages
 	// stay.
 	UpTo uint64
+	// SparesHeld leaves the messages that a publish holds. It needs a Filter other than ">".
+	SparesHeld bool
 	// Proposer and Request identify the request; see Swept.
 	Proposer, Request uint64
 }
@@ -47,7 +49,7 @@ func (s *Stream) Purge(r PurgeRequest) (n uint64, done bool, refused *apierr.Err
 	if r.Below > 0 {
 		below = min(below, r.Below)
 	}
-	w := &sweep{Below: below, Proposer: r.Proposer, Request: r.Request}
+	w := &sweep{Below: below, SparesHeld: r.SparesHeld, Proposer: r.Proposer, Request: r.Request}
 	if !all {
 		if !subject.Valid(r.Filter) || !storable(r.Filter) {
 			return 0, true, nil

@@ -29,8 +29,9 @@ type Store interface {
 	// pattern ("" matches all), except the newest keep of each subject. It goes through the
 	// subjects in alphabetical order, starting at from, and stops after most messages. leaving,
 	// unless nil, is called before each removal, and removed afterwards. next is the subject to
-	// continue at, or "" if nothing is left.
-	PurgeMatching(pattern, from string, below, keep uint64, most int, leaving func(seq uint64) error, removed func(msg.Info)) (next string, err error)
+	// continue at, or "" if nothing is left. spares, unless nil, chooses further messages that
+	// stay. keep must then be 0.
+	PurgeMatching(pattern, from string, below, keep uint64, most int, spares func(seq uint64) bool, leaving func(seq uint64) error, removed func(msg.Info)) (next string, err error)
 	// SetLast raises State().LastSeq to seq without storing a message. time is the time of the
 	// message that was not kept (Unix nanoseconds), or 0 if there was none.
 	SetLast(seq uint64, time int64)
@@ -198,11 +199,11 @@ func (a *ApplyStore) Get(key []byte) (value []byte, ok bool) {
 }
 
 // PurgeMatching is like Store.PurgeMatching, but also stops if leaving causes an error in a.
-func (a *ApplyStore) PurgeMatching(pattern, from string, below, keep uint64, most int, leaving func(seq uint64), removed func(msg.Info)) (next string) {
+func (a *ApplyStore) PurgeMatching(pattern, from string, below, keep uint64, most int, spares func(seq uint64) bool, leaving func(seq uint64), removed func(msg.Info)) (next string) {
 	if a.err != nil {
 		return ""
 	}
-	next, err := a.Store.PurgeMatching(pattern, from, below, keep, most, func(seq uint64) error {
+	next, err := a.Store.PurgeMatching(pattern, from, below, keep, most, spares, func(seq uint64) error {
 		if leaving != nil {
 			leaving(seq)
 		}

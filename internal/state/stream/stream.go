@@ -93,6 +93,8 @@ type Stream struct {
 	Interested func(literal string, seq uint64) bool
 	// Unfinished reports whether a worker has yet to finish a job. It needs SafeQueue.
 	Unfinished func(seq uint64) bool
+	// IsHeld reports whether a publish holds a delivery of a message.
+	IsHeld func(seq uint64) bool
 	// Withdraw deletes an unfinished job with a subject unless a worker may have it, and reports
 	// whether it has.
 	Withdraw func(seq uint64, literal string) bool

@@ -36,6 +36,8 @@ type sweep struct {
 	Below uint64 `json:"below"`
 	// Limit means that the newest max_msgs_per_subject messages of each subject stay.
 	Limit bool `json:"limit,omitempty"`
+	// SparesHeld is as in PurgeRequest.
+	SparesHeld bool `json:"spares_held,omitempty"`
 	// Lifetimes and Schedules mean that the sweep removes nothing, and starts the messages' TTLs or
 	// schedules instead.
 	Lifetimes bool `json:"lifetimes,omitempty"`
@@ -117,7 +119,7 @@ func (s *Stream) step(w *sweep) (done bool) {
 		if w.Limit {
 			keep = uint64(s.cfg.MaxMsgsPer)
 		}
-		next := s.purgeMatching(string(w.Filter), string(w.From), w.Below, keep, w.Limit)
+		next := s.purgeMatching(w, keep)
 		w.From, done = subjectText(next), next == ""
 	}
 	w.Removed += before - s.store.State().Msgs
@@ -176,21 +178,26 @@ func (l *sweeps) load() error {
 func (l *sweeps) hash(h hash.Hash) {
 	for _, w := range l.list {
 		fmt.Fprint(h, w.number, w.Filter, w.Below, w.Limit, w.Lifetimes, w.Schedules, w.From, w.Next, w.Removed, w.Proposer, w.Request)
+		if w.SparesHeld {
+			fmt.Fprint(h, "spares held")
+		}
 	}
 }
 
-// purgeMatching removes the messages with a sequence less than below that match pattern ("" matches
-// all), except the newest keep of each subject, starting at the subject from. next is the subject
-// to continue at, or "" if nothing is left. evicts means that a limit causes the removal, not a
-// client.
-func (s *Stream) purgeMatching(pattern, from string, below, keep uint64, evicts bool) (next string) {
+// purgeMatching removes the next messages of a sweep, except the newest keep of each subject. next
+// is the subject to continue at, or "" if nothing is left.
+func (s *Stream) purgeMatching(w *sweep, keep uint64) (next string) {
+	var spares func(uint64) bool
+	if w.SparesHeld {
+		spares = s.IsHeld
+	}
 	var leaving func(uint64)
 	now := s.store.State().LastTime
-	if evicts {
+	if w.Limit {
 		leaving = func(seq uint64) { s.leaving(seq, now, s.perSubjectReason()) }
 	}
 	var gone []uint64
-	next = s.store.PurgeMatching(pattern, from, below, keep, s.StepMost, leaving, func(info msg.Info) {
+	next = s.store.PurgeMatching(string(w.Filter), string(w.From), w.Below, keep, s.StepMost, spares, leaving, func(info msg.Info) {
 		if s.schedules.active {
 			gone = append(gone, info.Seq)
 		}

@@ -255,7 +255,7 @@ func BenchmarkPurgeMatching(b *testing.B) {
 		b.ResetTimer()
 		for next := ""; ; {
 			var err error
-			if next, err = s.PurgeMatching("k.*.3.>", next, s.cur.state.LastSeq+1, 0, most, nil, func(msg.Info) {}); err != nil {
+			if next, err = s.PurgeMatching("k.*.3.>", next, s.cur.state.LastSeq+1, 0, most, nil, nil, func(msg.Info) {}); err != nil {
 				b.Fatal(err)
 			}
 			if err := s.Commit(s.cur.applied + 1); err != nil {

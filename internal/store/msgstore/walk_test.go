@@ -111,7 +111,7 @@ func TestWalkLeaps(t *testing.T) {
 		}
 		from, n := "", 0
 		for done := false; !done; done = from == "" {
-			from, err = s.PurgeMatching(pattern, from, seq+1, 0, 100, nil, func(info msg.Info) {
+			from, err = s.PurgeMatching(pattern, from, seq+1, 0, 100, nil, nil, func(info msg.Info) {
 				if n >= len(want) || info.Subject != want[n] {
 					t.Fatalf("%s: message %d is of %s", pattern, n, info.Subject)
 				}

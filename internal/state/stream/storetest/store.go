@@ -89,7 +89,7 @@ func (s *Store) Purge(below uint64, most int) (uint64, bool, error) {
 	return uint64(i), s.find(below) == 0, nil
 }
 
-func (s *Store) PurgeMatching(pattern, from string, below, keep uint64, most int, leaving func(seq uint64) error, removed func(msg.Info)) (next string, err error) {
+func (s *Store) PurgeMatching(pattern, from string, below, keep uint64, most int, spares func(seq uint64) bool, leaving func(seq uint64) error, removed func(msg.Info)) (next string, err error) {
 	bySubject := map[string][]uint64{}
 	for _, m := range s.msgs {
 		if m.Subject >= from && (pattern == "" || subject.Match(m.Subject, pattern)) {
@@ -101,6 +101,9 @@ func (s *Store) PurgeMatching(pattern, from string, below, keep uint64, most int
 		for i, seq := range seqs {
 			if seq >= below || uint64(len(seqs)-i) <= keep {
 				break
+			}
+			if spares != nil && spares(seq) {
+				continue
 			}
 			if most == 0 {
 				return subj, nil
