@@ -73,28 +73,33 @@ func TestRecordFollowsItsResult(t *testing.T) {
 	})
 }
 
+// queueWithLoneOut returns a queue, and a function that stops the one server of the stream OUT.
+func queueWithLoneOut(t *testing.T) (_ *jobClient, loseOut func()) {
+	c := servertest.StartCluster(t, 3)
+	nc, _ := c.Connect(0)
+	mailQueue(t, nc).declare(api.QueueSettings{Track: true})
+	leader := servertest.Pick(t, mustAPI(t, nc, "STREAM.INFO.QUEUE_mail", ""), "cluster", "leader")
+	var home string
+	for i := 0; home == "" || home == leader; i++ {
+		if i > 0 {
+			mustAPI(t, nc, "STREAM.DELETE.OUT", "")
+		}
+		home = servertest.Pick(t, mustAPI(t, nc, "STREAM.CREATE.OUT", `{"name":"OUT","subjects":["out"],"num_replicas":1}`), "cluster", "leader")
+	}
+	nc, _ = c.Connect(int(leader[1] - '1'))
+	return mailQueue(t, nc), c.Host(int(home[1] - '1')).LosePower
+}
+
 // It takes seconds to find out that a stream is silent, and results keep coming meanwhile.
 func TestStuckResultsStopNoOtherJob(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
-		c := servertest.StartCluster(t, 3)
-		nc, _ := c.Connect(0)
-		mailQueue(t, nc).declare(api.QueueSettings{Track: true})
-		leader := servertest.Pick(t, mustAPI(t, nc, "STREAM.INFO.QUEUE_mail", ""), "cluster", "leader")
-		var home string
-		for i := 0; home == "" || home == leader; i++ {
-			if i > 0 {
-				mustAPI(t, nc, "STREAM.DELETE.OUT", "")
-			}
-			home = servertest.Pick(t, mustAPI(t, nc, "STREAM.CREATE.OUT", `{"name":"OUT","subjects":["out"],"num_replicas":1}`), "cluster", "leader")
-		}
-		nc, _ = c.Connect(int(leader[1] - '1'))
-		q := mailQueue(t, nc)
+		q, loseOut := queueWithLoneOut(t)
 		var refs []string
 		for range 40 {
 			refs = append(refs, q.add(""))
 			q.pull()
 		}
-		c.Host(int(home[1] - '1')).LosePower()
+		loseOut()
 		for _, ref := range refs {
 			q.withHeader(api.JobResultHeader, "out").try("USE.END", api.JobRequest{Ref: ref, Result: base.JSON(strings.Repeat("x", 1_000_000))})
 		}
@@ -116,9 +121,7 @@ func TestClearedJobHasNoResult(t *testing.T) {
 				end := base.JSON(api.JobRequest{ID: router.NewID(), Ref: q.add(""), Result: base.JSON(i)})
 				q.pull()
 				time.AfterFunc(time.Duration(i)*25*time.Millisecond, func() { // or no job is done
-					_ = q.nc.PublishMsg(&nats.Msg{
-						Subject: "$JS.API.JOB.USE.END.QUEUE_mail.workers", Reply: nats.NewInbox(), Header: nats.Header{api.JobResultHeader: {"out"}}, Data: end,
-					})
+					_ = q.nc.PublishMsg(endOn("out", nats.NewInbox(), end))
 				})
 				cleared += q.must("ADMIN.CLEAR", api.JobRequest{Tenant: "acme", State: state}).Changed
 				time.Sleep(3 * time.Second)
@@ -129,5 +132,39 @@ func TestClearedJobHasNoResult(t *testing.T) {
 			untilMessages(t, q.nc, "OUT", jobs-cleared)
 			q.counts(api.QueueCounts{Ended: uint64(jobs - cleared)})
 		})
+	}
+}
+
+func TestClearEndsWhileAResultsStreamIsOffline(t *testing.T) {
+	for _, state := range []api.JobState{"", api.JobRunning} {
+		virtualtest.Case(t, "state "+string(state), func(t *testing.T) {
+			q, loseOut := queueWithLoneOut(t)
+			const jobs = 200
+			var ends [][]byte
+			for range jobs {
+				ends = append(ends, base.JSON(api.JobRequest{ID: router.NewID(), Ref: q.add(""), Result: base.JSON(1)}))
+				q.pull()
+			}
+			results := servertest.Subscribe(t, q.nc, nats.NewInbox(), "")
+			for _, end := range ends {
+				published(t, q.nc, endOn("out", results.Subject, end))
+				time.Sleep(10 * time.Microsecond)
+			}
+			loseOut()
+			time.Sleep(time.Second)
+			running := q.must("READ.COUNT", api.JobRequest{}).Counts.Running
+			began := time.Now()
+			q.changes("ADMIN.CLEAR", api.JobRequest{Tenant: "acme", State: state}, int(running))
+			if took := time.Since(began); took < time.Second || took > 4*time.Second {
+				t.Errorf("the clear takes %v", took)
+			}
+			q.counts(api.QueueCounts{Ended: jobs - running})
+		})
+	}
+}
+
+func endOn(subject, reply string, body []byte) *nats.Msg {
+	return &nats.Msg{
+		Subject: "$JS.API.JOB.USE.END.QUEUE_mail.workers", Reply: reply, Header: nats.Header{api.JobResultHeader: {subject}}, Data: body,
 	}
 }

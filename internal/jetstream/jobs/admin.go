@@ -94,24 +94,37 @@ func (q *Queue) clearPage(ctx context.Context, id string, req *api.JobRequest) (
 	if err := l.list(ctx); err != nil {
 		return nil, err
 	}
-	change := &groupstate.ChangeJob{Consumer: q.consumerID, SparesRunning: req.State == api.JobWaiting || req.State == api.JobRetrying}
+	var seqs []uint64
 	for _, job := range l.page.Jobs {
 		if job.Seq <= l.UpTo {
-			change.Delete = append(change.Delete, job.Seq)
+			seqs = append(seqs, job.Seq)
 		}
 	}
 	if l.page.Next > l.UpTo {
 		l.page.Next = 0
 	}
-	d, err := propose(ctx, q.replica, change)
-	q.afterClear(ctx, d.Deleted)
-	return &api.JobResponse{Changed: d.Deleted, Next: cursor(l.page.Next, l.UpTo)}, err
+	cleared, err := q.outwaitHolds(ctx, func(sparesHeld bool) (int, bool, error) {
+		change := &groupstate.ChangeJob{Consumer: q.consumerID, Delete: seqs}
+		switch {
+		case req.State == api.JobWaiting || req.State == api.JobRetrying:
+			change.Spares = groupstate.SparesRunning
+		case sparesHeld:
+			change.Spares = groupstate.SparesHeld
+		}
+		d, err := propose(ctx, q.replica, change)
+		seqs = slices.DeleteFunc(seqs, func(seq uint64) bool {
+			has, err := q.replica.Store().Reader().Has(seq)
+			return !has && err == nil
+		})
+		return d.Deleted, len(seqs) == 0 || change.Spares == groupstate.SparesRunning, err
+	})
+	q.afterClear(ctx, cleared)
+	return &api.JobResponse{Changed: cleared, Next: cursor(l.page.Next, l.UpTo)}, err
 }
 
 // purge deletes the messages that filters match, and counts them. The log remembers where the
-// stream ended, so that a repeat spares later jobs. Like a cancel, it waits for a publish that
-// holds a job, because that may store the job's result or dead letter.
-func (q *Queue) purge(ctx context.Context, id string, filters ...string) (purged int, _ error) {
+// stream ended, so that a repeat spares later jobs.
+func (q *Queue) purge(ctx context.Context, id string, filters ...string) (int, error) {
 	if err := q.committed(ctx); err != nil {
 		return 0, err
 	}
@@ -119,30 +132,46 @@ func (q *Queue) purge(ctx context.Context, id string, filters ...string) (purged
 	if err != nil || end.Seq == 0 {
 		return 0, err
 	}
-	for {
-		var left []string
+	return q.outwaitHolds(ctx, func(sparesHeld bool) (purged int, isOver bool, _ error) {
+		isOver = true
 		for _, filter := range filters {
-			d, err := decisionOf(q.replica.Propose(ctx, &groupstate.Purge{Filter: filter, UpTo: end.Seq, SparesHeld: true}))
+			d, err := decisionOf(q.replica.Propose(ctx, &groupstate.Purge{Filter: filter, UpTo: end.Seq, SparesHeld: sparesHeld}))
 			if err != nil {
-				return 0, err
+				return purged, false, err
 			}
 			purged += d.Deleted
 			var first msg.Message
 			has, err := q.replica.Store().Reader().Next(1, subject.NewFilter(filter), &first, nil)
 			if err != nil {
-				return 0, err
+				return purged, false, err
 			}
-			if has && first.Seq <= end.Seq {
-				left = append(left, filter)
-			}
+			isOver = isOver && (!has || first.Seq > end.Seq)
 		}
-		if len(left) == 0 {
-			return purged, nil
+		return purged, isOver, nil
+	})
+}
+
+// holdTime is how long a clear waits for the publishes that hold jobs. One that takes longer has
+// lost its stream, and nothing can tell whether that has the result.
+const holdTime = 3 * time.Second
+
+// outwaitHolds repeats a step that deletes jobs until it has left none, and counts them. A job
+// whose result or dead letter is being stored has ended, so only a step after holdTime deletes it.
+func (q *Queue) outwaitHolds(ctx context.Context, step func(sparesHeld bool) (deleted int, isOver bool, _ error)) (total int, _ error) {
+	var limit time.Time
+	for {
+		sparesHeld := limit.IsZero() || q.Clock.Now().Before(limit)
+		deleted, isOver, err := step(sparesHeld)
+		total += deleted
+		if err != nil || isOver || !sparesHeld {
+			return total, err
+		}
+		if limit.IsZero() {
+			limit = q.Clock.Now().Add(holdTime)
 		}
 		if err := q.pause(ctx); err != nil {
-			return 0, err
+			return total, err
 		}
-		filters = left
 	}
 }
 

@@ -363,15 +363,14 @@ func (m *Machine) Held() (list []Settled) {
 	return m.jobs.outbox.appendHeld(list)
 }
 
-// isHeld reports whether a publish holds a message, or a delivery of it.
+// isHeld reports whether a publish holds a delivery of a message.
 func (m *Machine) isHeld(seq uint64) bool {
 	for _, c := range m.holding {
 		if _, is := c.HolderOf(seq); is {
 			return true
 		}
 	}
-	_, isTaken := m.taken[seq]
-	return isTaken
+	return false
 }
 
 // noteHolding records whether publishes hold any deliveries of a consumer.

@@ -30,12 +30,21 @@ type ChangeJob struct {
 	// Delete lists further messages, which stay if a publish holds them. Reply.Purged counts those
 	// that are deleted. Sent lists entries of the outbox that have arrived.
 	Delete, Sent []uint64
-	// SparesRunning also leaves those of Delete that a worker of Consumer may have.
-	SparesRunning bool
+	Spares       Spared
 	// Swaps are independent of each other. If one is refused, the reply has Err although the rest
 	// of the command has happened.
 	Swaps []Swap
 }
+
+// Spared says which further messages of a ChangeJob's Delete stay. The values are stored in logs.
+type Spared byte
+
+const (
+	// SparesRunning leaves those that a worker of the ChangeJob's Consumer may have.
+	SparesRunning Spared = iota + 1
+	// SparesHeld leaves those whose delivery a publish holds.
+	SparesHeld
+)
 
 // Swap puts a message in the place of a schedule, unless that has fired or is deleted. It may
 // exceed the limits of a work queue.
@@ -67,7 +76,7 @@ func (c *ChangeJob) append(dst []byte) []byte {
 	if c.Next != nil {
 		dst = AppendJob(dst, c.Next)
 	}
-	dst = binary.AppendUvarint(base.AppendBool(dst, c.SparesRunning), uint64(len(c.Swaps)))
+	dst = binary.AppendUvarint(append(dst, byte(c.Spares)), uint64(len(c.Swaps)))
 	for _, s := range c.Swaps {
 		dst = AppendMessage(binary.AppendUvarint(dst, s.Seq), s.Subject, s.Header, s.Data)
 	}
@@ -91,7 +100,7 @@ func decodeChangeJob(r *base.Decoder) *ChangeJob {
 	if r.Byte() == 1 {
 		c.Next = new(decodeJob(r))
 	}
-	c.SparesRunning = r.Byte() == 1
+	c.Spares = Spared(r.Byte())
 	for n := r.Uvarint(); n > 0 && !r.Bad; n-- {
 		c.Swaps = append(c.Swaps, Swap{Seq: r.Uvarint(), Pub: decodePub(r)})
 	}
@@ -103,7 +112,7 @@ func decodeChangeJob(r *base.Decoder) *ChangeJob {
 	for len(r.Rest) > 0 {
 		c.Send = append(c.Send, decodeOutgoing(r))
 	}
-	if c.End > Acknowledged {
+	if c.End > Acknowledged || c.Spares > SparesHeld {
 		r.Fail()
 	}
 	return c
@@ -137,10 +146,13 @@ func (a *applier) changeJob() error {
 	for _, number := range c.Sent {
 		a.dropOutgoing(number)
 	}
-	if c.SparesRunning && worker != nil {
+	switch {
+	case c.Spares == SparesRunning && worker != nil:
 		c.Delete = slices.DeleteFunc(c.Delete, func(seq uint64) bool { return mayRun(worker, seq) })
+	case c.Spares == SparesHeld:
+		c.Delete = slices.DeleteFunc(c.Delete, a.isHeld)
 	}
-	deleted := a.deleteUnheld(c.Delete)
+	deleted := a.deleteUntaken(c.Delete)
 	if refused := a.swap(c.Time, c.Swaps); refused != nil {
 		return a.reply(Reply{Err: refused})
 	}
@@ -184,9 +196,9 @@ func (a *applier) endJob(now int64, worker *consumer.Consumer, seq uint64, how E
 	a.out.Ended = append(a.out.Ended, EndedJob{Seq: seq, AckedFor: worker.ID})
 }
 
-func (a *applier) deleteUnheld(seqs []uint64) (deleted uint64) {
+func (a *applier) deleteUntaken(seqs []uint64) (deleted uint64) {
 	for _, seq := range seqs {
-		if !a.isHeld(seq) && a.store.Has(seq) {
+		if _, taken := a.taken[seq]; !taken && a.store.Has(seq) {
 			a.deleteJob(seq)
 			deleted++
 		}

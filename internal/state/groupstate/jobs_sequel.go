@@ -52,7 +52,7 @@ func (a *applier) applySequel(now int64, sequel []byte) {
 		a.putOutgoing(o)
 	}
 	if a.stream.RefusesDeletes() == nil {
-		a.deleteUnheld(c.Delete)
+		a.deleteUntaken(c.Delete)
 	}
 	a.jobs.requests.Remember(now, c.Request, c.Outcome)
 }
