@@ -2,10 +2,12 @@ package server_test
 
 import (
 	"bytes"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
 
+	"weir/internal/base/basetest"
 	"weir/internal/host/virtual/virtualtest"
 	"weir/internal/protocol/api"
 	"weir/internal/protocol/apierr"
@@ -112,4 +114,38 @@ func TestFullStreamOfResultsStopsNoOtherWork(t *testing.T) {
 		}
 		untilMessages(t, q.nc, "FINE", 1)
 	})
+}
+
+func TestRulesHoldAtALeafNodeIfTheHubRenamesTheAPI(t *testing.T) {
+	for _, prefix := range []string{"A.API.", "far."} {
+		virtualtest.Case(t, prefix, func(t *testing.T) {
+			hub := servertest.Start(t, `server_name: hub, jetstream: enabled, leafnodes { listen: "127.0.0.1:-1" }, accounts {
+				A { jetstream: enabled, users: [{user: app, password: pw}], exports: [{service: "$JS.API.>"}, {service: "queue.>"}] }
+				B { users: [{user: leaf, password: pw}], imports: [
+					{service: {account: A, subject: "$JS.API.>"}, to: "`+prefix+`>"}, {service: {account: A, subject: "queue.>"}}
+				] }
+			}`)
+			app := mailQueue(t, servertest.Connect(t, hub, "app")).declare(api.QueueSettings{})
+			edge := servertest.Start(t, fmt.Sprintf(`server_name: edge, leafnodes { remotes: [{url: "nats-leaf://leaf:pw@%s"}] }
+				authorization { users: [{user: app, password: pw, permissions: {publish: {deny: ["queue.mail.jobs.globex.>", "%sSTREAM.PURGE.>"]}}}] }`,
+				hub.Leaves().Addr(), prefix))
+			basetest.Until(t, "the edge knows the import", func() bool {
+				return edge.Router().HasInterest(edge.Accounts().Account("$G"), prefix+"INFO")
+			})
+			nc := servertest.Connect(t, edge, "app")
+			for _, c := range []struct {
+				request, body string
+				isRefused     bool
+			}{
+				{"USE.ADD.QUEUE_mail.workers.acme.send", router.NewID() + "\n\n1\n", false},
+				{"USE.ADD.QUEUE_mail.workers.globex.send", router.NewID() + "\n\n1\n", true},
+				{"ADMIN.CLEAR.QUEUE_mail.workers", `{"id":"` + router.NewID() + `","all_tenants":true}`, true},
+			} {
+				if answer := request(t, nc, prefix+"JOB."+c.request, c.body).Data; bytes.Contains(answer, []byte("60012")) != c.isRefused {
+					t.Errorf("%s gets %s", c.request, answer)
+				}
+			}
+			app.counts(api.QueueCounts{Waiting: 1})
+		})
+	}
 }

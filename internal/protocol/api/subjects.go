@@ -45,6 +45,25 @@ func CutPrefix(subj string) (request string, ok bool) {
 	return request, slices.Contains(Families(), family)
 }
 
+// CutOtherPrefix is CutPrefix for a prefix that an import may have given: one that ends with the
+// token API, or any before a request about jobs.
+func CutOtherPrefix(subj string) (request string, ok bool) {
+	if !strings.Contains(subj, ".API.") && !strings.Contains(subj, ".JOB.") {
+		return "", false
+	}
+	for _, rest, more := strings.Cut(subj, "."); more; _, rest, more = strings.Cut(rest, ".") {
+		first, after, _ := strings.Cut(rest, ".")
+		second, _, _ := strings.Cut(after, ".")
+		switch {
+		case first == "API" && slices.Contains(Families(), second):
+			return after, true
+		case first == "JOB" && slices.Contains([]string{"USE", "READ", "ADMIN"}, second):
+			return rest, true
+		}
+	}
+	return "", false
+}
+
 // RequestSubjects returns patterns for all subjects that clients send to JetStream. Subjects that
 // name the domain are matched by family, because applications use the rest of that prefix, as in
 // $JS.<domain>.API.$KV.>
