@@ -39,13 +39,16 @@ func (a *applier) forgetSequel(by consumer.Holder) {
 	}
 }
 
-// applySequel does not ask whether the job is still there, because its result is stored. A sequel
-// may arrive again after its request is forgotten. Records and notes bear that.
+// applySequel is called with the ack of a held job, so once. A job that was purged meanwhile stays
+// forgotten.
 func (a *applier) applySequel(now int64, sequel []byte) {
+	if len(sequel) == 0 {
+		return
+	}
 	a.raiseLevel(SafeChangeLevel)
 	r := base.Decoder{Rest: sequel}
 	c := decodeChangeJob(&r)
-	if _, isRepeat := a.jobs.requests.Outcome(c.Request); r.Bad || isRepeat {
+	if r.Bad {
 		return
 	}
 	for _, o := range c.Send {
@@ -54,7 +57,9 @@ func (a *applier) applySequel(now int64, sequel []byte) {
 	if a.stream.RefusesDeletes() == nil {
 		a.deleteUntaken(c.Delete)
 	}
-	a.jobs.requests.Remember(now, c.Request, c.Outcome)
+	if _, isKnown := a.jobs.requests.Outcome(c.Request); !isKnown {
+		a.jobs.requests.Remember(now, c.Request, c.Outcome)
+	}
 }
 
 func (m *Machine) loadSequels() error {
