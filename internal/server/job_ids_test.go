@@ -113,3 +113,19 @@ func TestQueueThatIsCreatedAgainForgetsEarlierRecords(t *testing.T) {
 		q.expect(ref, api.JobDead)
 	})
 }
+
+func TestWaitGivesNoEarlierFailure(t *testing.T) {
+	onEachServer(t, api.QueueSettings{Track: true}, func(t *testing.T, q *jobClient) {
+		ref := q.add(`{"id":"report-17"}`)
+		q.answer("+TERM")
+		if job := q.must("READ.WAIT", api.JobRequest{Ref: ref}).Job; job == nil || job.State != api.JobDead {
+			t.Fatalf("the first wait ends with %+v", job)
+		}
+		time.Sleep(3 * time.Minute)
+		q.add(`{"id":"report-17"}`)
+		q.changes("ADMIN.CLEAR", api.JobRequest{Tenant: "acme"}, 1)
+		if job := q.must("READ.WAIT", api.JobRequest{Ref: ref}).Job; job != nil {
+			t.Errorf("the wait ends with %+v", job)
+		}
+	})
+}

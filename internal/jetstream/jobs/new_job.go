@@ -132,7 +132,7 @@ func (b *builder) build(d *draft) (job groupstate.NewJob, r ref, _ error) {
 	}
 	switch {
 	case o.ID != "":
-		h = appendLine(appendLine(h, headerID, r.id), headerMsgID, r.tenant+"."+r.kind+"."+r.id)
+		h = appendLine(appendLine(h, headerID, r.id), headerMsgID, r.msgID())
 	case d.isInFlow:
 		h = appendLine(h, headerID, r.id)
 	case o.Key == "" && due.IsZero():

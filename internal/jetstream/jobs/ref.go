@@ -90,6 +90,9 @@ func parseRef(text string) (r ref, ok bool) {
 	return r, r.seq != 0 || (r.hasNames() && r.key+r.id != "")
 }
 
+// msgID returns the Nats-Msg-Id of a job whose id was chosen.
+func (r ref) msgID() string { return r.tenant + "." + r.kind + "." + r.id }
+
 func (r ref) hasNames() bool { return r.tenant != "" && r.kind != "" }
 
 // refOf returns the ref of a job with a subject, which for a delayed job is its target.

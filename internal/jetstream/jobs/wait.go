@@ -6,7 +6,9 @@ import (
 
 	"weir/internal/base"
 	"weir/internal/protocol/api"
+	"weir/internal/protocol/wire"
 	"weir/internal/state/groupstate"
+	"weir/internal/state/stream"
 )
 
 const (
@@ -39,6 +41,9 @@ func Wait(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 		job, err := q.get(ctx, w)
 		if err != nil {
 			return nil, err
+		}
+		if job != nil && w.Seq == 0 && q.hasSuccessor(job) {
+			job = nil
 		}
 		hasLeft := job != nil && job.Stream != ""
 		if job != nil && !job.Tracked && job.State != api.JobDead {
@@ -74,6 +79,19 @@ func Wait(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 			return nil, ctx.Err()
 		}
 	}
+}
+
+// hasSuccessor reports whether a job has left the queue, and the duplicate window has a later job
+// with its id. That one may have left no record, as after a clear.
+func (q *Queue) hasSuccessor(job *api.Job) bool {
+	r, _ := parseRef(job.Ref)
+	if job.Stream == "" || r.id == "" {
+		return false
+	}
+	add := &stream.Pub{Subject: r.subject(q.Layout.Jobs), Header: wire.HeaderBlock(headerMsgID, r.msgID())}
+	var last uint64
+	q.replica.View(func(m *groupstate.Machine) { last, _ = m.Stream().UsedID(add, q.Clock.Now().UnixNano()) })
+	return last > job.Seq
 }
 
 // awaitEnd returns when a job has lost its sequence or was given up, or when ctx ends. It asks no
