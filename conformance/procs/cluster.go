@@ -186,7 +186,7 @@ func Until(ctx context.Context, what string, check func() error) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("waiting until %s: %w (%w)", what, reason, ctx.Err())
+			return fmt.Errorf("waiting until %s: %w (%w)", what, reason, context.Cause(ctx))
 		case <-tick.C:
 		}
 	}
