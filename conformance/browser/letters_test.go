@@ -148,7 +148,7 @@ func TestPagesOfAFailingQueue(t *testing.T) {
 		p.shoot(fmt.Sprint("queue-letters-", width))
 		p.press("Send all back")
 		p.do("allow changes", click(".confirm button.main"))
-		p.wait(".confirm", "match the filters")
+		p.wait(".confirm", "2 dead letters of the consumer mails, as chosen by the filters")
 		p.do("send them back", click(".confirm button.main"))
 		p.wait(".outcome", "Sent back 2 dead letters.")
 	}
