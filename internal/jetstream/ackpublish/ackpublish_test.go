@@ -105,6 +105,24 @@ func TestSequelComesWithTheAck(t *testing.T) {
 	}
 }
 
+// TestSequelOfAPurgedJob lets a repeat of the job's end be decided before the sequel arrives.
+func TestSequelOfAPurgedJob(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 1, 1)
+		defer w.stop()
+		in := w.groups[0]
+		end := &groupstate.ChangeJob{Request: "end", Outcome: []byte("done"), Send: []groupstate.Outgoing{{Kind: groupstate.Record}}}
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		in.apply(&groupstate.Raise{Level: groupstate.SafeChangeLevel}, in.term)
+		in.apply(&groupstate.ChangeJob{Request: "end", Outcome: []byte("no job")}, in.term)
+		in.apply(&groupstate.Settle{List: []groupstate.Settled{{Consumer: 1, Seq: 1, Stored: true, Sequel: groupstate.EncodeSequel(end)}}}, in.term)
+		if outbox, _ := in.machine.Outbox(); len(outbox) != 1 {
+			t.Errorf("the result is stored with %d records", len(outbox))
+		}
+	})
+}
+
 // TestDeletedStreams deletes one of the two streams at each step of a publish. The remaining stream
 // must not keep any held deliveries or owed acks.
 func TestDeletedStreams(t *testing.T) {

@@ -295,9 +295,8 @@ func (a *applier) settle() error {
 		s := Settled{Consumer: r.Uvarint(), Seq: r.Uvarint(), By: consumer.DecodeHolder(r)}
 		outcome := r.Byte()
 		s.Stored = outcome == settledStored || outcome == settledWithSequel
-		var sequel []byte
 		if outcome == settledWithSequel {
-			sequel = r.Block()
+			a.applySequel(now, r.Block())
 		}
 		if !r.Bad && s.Consumer == 0 {
 			a.settleTaken(s)
@@ -315,7 +314,6 @@ func (a *applier) settle() error {
 		if c.Settle(now, s.Seq, s.By, s.Stored, &a.from) {
 			a.touch(c)
 			a.out.Settled = append(a.out.Settled, s)
-			a.applySequel(now, sequel)
 		}
 	}
 	return a.reply(Reply{})

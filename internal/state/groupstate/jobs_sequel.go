@@ -39,16 +39,16 @@ func (a *applier) forgetSequel(by consumer.Holder) {
 	}
 }
 
-// applySequel is called with the ack of a held job, so once. A job that was purged meanwhile stays
-// forgotten.
+// applySequel does not ask whether the job is still there, because its result is stored. A sequel
+// may arrive again after its request is forgotten. Records and notes bear that.
 func (a *applier) applySequel(now int64, sequel []byte) {
-	if len(sequel) == 0 {
-		return
-	}
 	a.raiseLevel(SafeChangeLevel)
 	r := base.Decoder{Rest: sequel}
 	c := decodeChangeJob(&r)
-	if r.Bad {
+	// A repeat of the request may have found no job, and got another outcome.
+	outcome, isKnown := a.jobs.requests.Outcome(c.Request)
+	isRepeat := isKnown && bytes.Equal(outcome, c.Outcome)
+	if r.Bad || isRepeat {
 		return
 	}
 	for _, o := range c.Send {
@@ -57,7 +57,7 @@ func (a *applier) applySequel(now int64, sequel []byte) {
 	if a.stream.RefusesDeletes() == nil {
 		a.deleteUntaken(c.Delete)
 	}
-	if _, isKnown := a.jobs.requests.Outcome(c.Request); !isKnown {
+	if !isKnown {
 		a.jobs.requests.Remember(now, c.Request, c.Outcome)
 	}
 }
