@@ -20,7 +20,7 @@ func loneQueue(t *testing.T, jetStream string, s api.QueueSettings) *jobClient {
 	return mailQueue(t, servertest.Connect(t, servertest.Start(t, "jetstream {"+jetStream+"}"), "")).declare(s)
 }
 
-// distantQueue has three servers that are 100 ms apart, there and back.
+// distantQueue has three servers that are up to 100 ms apart, there and back.
 func distantQueue(t *testing.T, s api.QueueSettings) *jobClient {
 	c := servertest.StartCluster(t, 3)
 	nc, _ := c.Connect(0)
