@@ -45,6 +45,13 @@ func CutPrefix(subj string) (request string, ok bool) {
 	return request, slices.Contains(Families(), family)
 }
 
+// jobVerbs has the requests about jobs, by role.
+var jobVerbs = map[string][]string{
+	"USE":   {"ADD", "REPEAT", "FLOW", "CHILDREN", "DEAD", "HANDLED", "OPEN", "END", "PROGRESS", "ALIVE"},
+	"READ":  {"GET", "WAIT", "COUNT", "LIST"},
+	"ADMIN": {"DECLARE", "CANCEL", "REMOVE", "RETRY", "CLEAR", "PAUSE"},
+}
+
 // CutOtherPrefix is CutPrefix for a prefix that an import may have given: one that ends with the
 // token API, or any before a request about jobs.
 func CutOtherPrefix(subj string) (request string, ok bool) {
@@ -53,11 +60,12 @@ func CutOtherPrefix(subj string) (request string, ok bool) {
 	}
 	for _, rest, more := strings.Cut(subj, "."); more; _, rest, more = strings.Cut(rest, ".") {
 		first, after, _ := strings.Cut(rest, ".")
-		second, _, _ := strings.Cut(after, ".")
+		second, third, _ := strings.Cut(after, ".")
+		third, _, _ = strings.Cut(third, ".")
 		switch {
 		case first == "API" && slices.Contains(Families(), second):
 			return after, true
-		case first == "JOB" && slices.Contains([]string{"USE", "READ", "ADMIN"}, second):
+		case first == "JOB" && slices.Contains(jobVerbs[second], third):
 			return rest, true
 		}
 	}
