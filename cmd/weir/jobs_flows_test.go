@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"weir/internal/host/virtual/virtualtest"
@@ -167,18 +166,21 @@ func TestHandlersForDeadJobsAreNoQueue(t *testing.T) {
 func TestStatusNamesJobsThatCannotReachTheirQueue(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		s := startClusterShop(t)
-		mail := s.declare("mail", "{}")
-		s.declare("video", `{"max_jobs":1}`)
-		s.addJob("QUEUE_video.workers", "cut", "")
-		job := s.addJob("QUEUE_mail.workers", "send", "")
-		scene{s, "QUEUE_mail"}.take(mail, 1, nil)
-		_, err := s.js.Conn().RequestMsg(&nats.Msg{
-			Subject: "$JS.API.JOB.USE.END.QUEUE_mail.workers", Header: nats.Header{api.JobFollowUpHeader: {"video.acme.cut"}},
-			Data: fmt.Appendf(nil, `{"id":%q,"ref":%q,"result":1}`, rand.Text(), job.Ref),
-		}, time.Minute)
+		s.declare("mail", "{}")
+		workers := s.declare("video", "{}").CachedInfo().Config
+		video, err := s.js.Stream(t.Context(), "QUEUE_video")
 		s.check(err)
+		takesNoParents := video.CachedInfo().Config
+		takesNoParents.AllowMsgSchedules = false
+		s.check(s.js.DeleteStream(t.Context(), "QUEUE_video"))
+		video, err = s.js.CreateStream(t.Context(), takesNoParents)
+		s.check(err)
+		_, err = video.CreateConsumer(t.Context(), workers)
+		s.check(err)
+		const parent = `{"queue":"video","kind":"cut","data":1,"children":[{"kind":"part","data":2}]}`
+		s.askJobs("USE.FLOW.QUEUE_mail.workers", fmt.Sprintf(`{"id":%q,"job":{"kind":"report","data":0,"children":[%s]}}`, rand.Text(), parent))
 		time.Sleep(25 * time.Second)
-		s.wantProblem("QUEUE_mail", "cannot store new jobs in another queue. Stream QUEUE_video refuses them.* follow-ups")
+		s.wantProblem("QUEUE_mail", "cannot store new jobs in another queue. Stream QUEUE_video refuses them.* jobs of flows")
 		s.check(s.js.DeleteStream(t.Context(), "QUEUE_video"))
 		time.Sleep(25 * time.Second)
 		s.wantProblem("QUEUE_mail", "Stream QUEUE_video does not exist")
