@@ -61,7 +61,7 @@ var installedPage = strings.NewReplacer(
 	"You need Go 1.27 and a clone. Start", "Start",
 	" On two cores, the\nfirst build takes about two minutes:", "",
 	"go run ./cmd/weir dev\n", "weir dev\n",
-	"On two cores, the tests take about six minutes with their first build, and two after that.\n"+
+	"On two cores, the tests take about six minutes with their first build, and under four after that.\n"+
 		"`-short` makes them quicker, and `TEST_ROUNDS=1` in the environment adds the slowest ones:\n\n"+
 		"    go test ./...\n\n", "",
 	"    go run -C packaging .\n    sudo apt install ./dist/weir_*.deb\n", "",
