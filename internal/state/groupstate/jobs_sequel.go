@@ -40,7 +40,8 @@ func (a *applier) forgetSequel(by consumer.Holder) {
 }
 
 // applySequel does not ask whether the job is still there, because its result is stored. A sequel
-// may arrive again after its request is forgotten. Records and notes bear that.
+// may arrive again after its request is forgotten. Records and notes bear that, unless the id of
+// the job has been used again.
 func (a *applier) applySequel(now int64, sequel []byte) {
 	a.raiseLevel(SafeChangeLevel)
 	r := base.Decoder{Rest: sequel}
