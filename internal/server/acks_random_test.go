@@ -162,7 +162,9 @@ func (e *site) mayPublish(subj string) bool {
 // may do everything.
 func (w *fleetRun) mayAcknowledge(e *site, q queue, knowsTimestamp bool) bool {
 	ack := "$JS.ACK.ORDERS." + q.consumer + ".1.1.1.1.1"
-	mayPull := q.owner == w.hub && e.mayPublish("$JS.hub.API.CONSUMER.MSG.NEXT.ORDERS."+q.consumer)
+	pull := "API.CONSUMER.MSG.NEXT.ORDERS." + q.consumer
+	isPullDenied := matchesAny("$JS."+pull, e.deny) // that holds under every domain
+	mayPull := q.owner == w.hub && e.mayPublish("$JS.hub."+pull) && !isPullDenied
 	return !matchesAny(ack, e.deny) && (e.mayPublish(ack) || slices.Contains(w.worked[e], q) || mayPull && knowsTimestamp)
 }
 
