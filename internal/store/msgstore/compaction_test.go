@@ -48,23 +48,9 @@ func TestDiskFollowsWhatIsLive(t *testing.T) {
 		live[key] = value
 	}
 	(&driver{t: t, s: s}).rewriteAll()
-	if _, err := db.Checkpoint(); err != nil {
-		t.Fatal(err)
-	}
-	names, err := fs.List(db.files.StorePath(s.number))
-	if err != nil {
-		t.Fatal(err)
-	}
-	total := int64(0)
-	for _, name := range names {
-		info, err := fs.Stat(fs.PathJoin(db.files.StorePath(s.number), name))
-		if err != nil {
-			t.Fatal(err)
-		}
-		total += info.Size()
-	}
+	total := sizeOnDisk(t, db, s)
 	if want := int64(len(live)) * 540 * 13 / 10; total > want {
-		t.Errorf("%d bytes in %d files, want at most %d", total, len(names), want)
+		t.Errorf("%d bytes, want at most %d", total, want)
 	}
 	for key, value := range live {
 		var m msg.Message

@@ -2,8 +2,10 @@ package msgstore
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -93,6 +95,9 @@ func sizeOnDisk(t *testing.T, db *DB, s *Store) (size int64) {
 	}
 	for _, name := range names {
 		info, err := fs.Stat(fs.PathJoin(db.files.StorePath(s.number), name))
+		if errors.Is(err, os.ErrNotExist) { // the compactor has deleted it meanwhile
+			return sizeOnDisk(t, db, s)
+		}
 		if err != nil {
 			t.Fatal(err)
 		}
