@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"bytes"
 	"sort"
 	"strings"
 	"time"
@@ -31,6 +32,11 @@ import (
 // only the answers count that are for the latest delivery that its subscription has reached. A
 // message's ack wait then ends one ack wait after the worker has come to it, or has last answered.
 // A job queue gives no time at all to a job that the worker has begun or passed.
+//
+// After a reconnect, a change of runner or a redelivery, a client works through messages that no
+// connected worker is known to have. Their final answers are unclaimed, and give time to all later
+// deliveries. Otherwise the messages behind them would expire, and their copies would make the next
+// ones expire, without end. That time ends when the earlier deliveries have been answered.
 
 // buffers has a buffer for each client with pending messages. It is nil without an order by key.
 type buffers struct {
@@ -134,7 +140,9 @@ func (b *buffers) move(from, to *buffer) {
 // copy is credited to the unknown client, because its sender may have current messages further
 // back in its buffer. p is the state of the message.
 func (r *Runner) noteAnswer(a *Ack, p *pendingMsg) {
-	if x := p.worker(); x != nil && a.Deliveries == uint64(p.deliveries) {
+	x := p.worker()
+	isCurrent := x != nil && a.Deliveries == uint64(p.deliveries)
+	if isCurrent {
 		if x.answeredAt != r.elapsed {
 			r.workers.silent.Delete(x.key)
 		}
@@ -144,6 +152,9 @@ func (r *Runner) noteAnswer(a *Ack, p *pendingMsg) {
 		}
 	}
 	if r.buffers == nil {
+		if !isCurrent || x.endedAt != 0 {
+			r.noteUnclaimed(a)
+		}
 		return
 	}
 	from := p.recipient().buffer
@@ -151,6 +162,14 @@ func (r *Runner) noteAnswer(a *Ack, p *pendingMsg) {
 		from = &r.buffers.unknown
 	}
 	from.answers.note(a.Consumer, r.cfg, r.elapsed)
+}
+
+// noteUnclaimed records an answer whose worker is not known. A progress report does not count,
+// because it may be repeated for ever.
+func (r *Runner) noteUnclaimed(a *Ack) {
+	if r.workers != nil && a.Consumer != 0 && !bytes.Equal(a.Payload, ProgressWord) {
+		r.workers.unclaimed.note(a.Consumer, r.cfg, r.elapsed)
+	}
 }
 
 // restart gives every message in every buffer a whole ack wait from now. A runner calls it when it
@@ -205,16 +224,25 @@ func (r *Runner) timeInBuffer(p pendingMsg) time.Duration {
 	if to.buffer != nil {
 		return max(to.buffer.answers.left(p.delivery, wait, r.elapsed), r.buffers.unknown.answers.left(p.delivery, wait, r.elapsed))
 	}
-	if to.worker == nil || to.worker.endedAt != 0 || r.isWholeGroup(to.worker) {
+	if r.workers == nil || r.isWholeGroup(to.worker) {
 		return 0
+	}
+	unclaimed := r.workers.unclaimed.left(p.delivery, wait, r.elapsed)
+	if to.worker == nil || to.worker.endedAt != 0 {
+		if r.isJobQueue || r.acksAll() { // their messages are to come again soon, or in order
+			return 0
+		}
+		return unclaimed
 	}
 	switch before, delivery := to.progressBefore(p.delivery); {
 	case !r.isJobQueue:
-		return before.front.left(delivery, wait, r.elapsed)
-	case before.reached > 0 && delivery > before.reached:
-		return wait - (r.elapsed - before.answeredAt)
+		return max(unclaimed, before.front.left(delivery, wait, r.elapsed))
+	case delivery <= before.reached:
+		return 0
+	case before.reached > 0:
+		return max(unclaimed, wait-(r.elapsed-before.answeredAt))
 	}
-	return 0
+	return unclaimed
 }
 
 // extendInBuffer gives a message in flight its timeInBuffer. It reports whether that has moved the

@@ -45,6 +45,8 @@ type workers struct {
 	// silent has the workers that have let an ack wait end and have not answered since, with the
 	// elapsed time until which retries wait for other workers.
 	silent base.Recent[workerKey, time.Duration]
+	// unclaimed has the answers whose worker is not known; see buffers.go.
+	unclaimed answerLog
 }
 
 // workerKey identifies a worker by its connection. If that is not known, as behind a leaf node, the
