@@ -19,6 +19,7 @@ import (
 	"weir/internal/jetstream/export"
 	"weir/internal/jetstream/nodetest"
 	"weir/internal/protocol/api"
+	"weir/internal/router"
 	"weir/internal/state/meta"
 	"weir/internal/state/msg"
 	"weir/internal/store/backup"
@@ -181,6 +182,38 @@ func TestKilledServer(t *testing.T) {
 			t.Errorf("%d streams; MEMORY: %q, THERE: %q", len(got), got["MEMORY"].Absent, got["THERE"].Absent)
 		}
 	})
+}
+
+// A server that is killed has not indexed the newest subjects, and one of them is damaged. The
+// messages in its log are saved all the same.
+func TestDamagedSubject(t *testing.T) {
+	for _, n := range []int{10, 10_000} { // the damage is in the tail, or in an earlier segment
+		synctest.Test(t, func(t *testing.T) {
+			c := nodetest.StartCluster(t, 3)
+			n1 := c.All[0]
+			c.CreateStream(nodetest.StreamConfig("S", api.FileStorage, 1), n1)
+			c.Until("the subscription", c.Leader("S").Stream("S").TakesMessages)
+			for i := 1; i <= n; i++ {
+				literal := fmt.Appendf(nil, "S.%d.%0500d", i, 0)
+				n1.Router.Publish(n1.Account, router.Internal, &router.Msg{Subject: literal, Payload: make([]byte, 400)})
+				if i%1000 == 0 || i == n {
+					c.Until("the messages", func() bool { return n1.Stream("S").Store().Reader().State().Msgs == uint64(i) })
+				}
+			}
+			n1.Node.Services().Stores.Checkpoint()
+			logged := publish(c, "S", "logged")
+			fs := diskOf(t, n1)
+			for name, data := range files(t, fs, "/store/streams/segments") {
+				if strings.Contains(data, "S.5.0") {
+					check(t, hostfs.WriteFile(fs, name, []byte(strings.Replace(data, "S.5.0", "S.x.0", 1))))
+				}
+			}
+			e := exportAll(t, fs)["S"]
+			if !e.Damaged || len(e.messages) != n-1+len(logged) || !slices.Equal(e.messages[n-1:], logged) {
+				t.Errorf("%d of %d messages are saved: %+v", len(e.messages), n+len(logged), e.Result)
+			}
+		})
+	}
 }
 
 func TestDamage(t *testing.T) {

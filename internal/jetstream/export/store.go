@@ -53,6 +53,7 @@ func openStore(overlay vfs.FS, cfg *Config) (*store, error) {
 		return nil, err
 	}
 	all.FileLog.StopWaiting() // a full disk ends the export
+	all.FileDB.PassOverDamagedHeads()
 	host, err := rafthost.New(rafthost.Options{Node: anyNode, FileLog: all.FileLog, MemLog: all.MemLog, Transport: idle{}, Clock: cfg.Clock, Logger: base.NopLogger{}})
 	if err != nil {
 		return nil, errors.Join(err, all.Close())

@@ -69,21 +69,29 @@ func (v view) collect(area *openArea, g *segment) error {
 		return err
 	}
 	pos := t.seek(g.base, max(area.base, v.first))
-	return v.s.walkHeads(g, int64(t.offs[pos]), func(_ int64, rec record) error {
-		pos++
-		if pos > t.len() || t.seq(g.base, pos-1) != rec.seq {
+	err = v.s.walkHeads(g, int64(t.offs[pos]), func(_ int64, rec record) error {
+		if pos >= t.len() || t.seq(g.base, pos) != rec.seq {
 			return base.Corruptf("record %d is not where it should be", rec.seq)
 		}
-		if t.isDead(pos - 1) {
-			return nil
+		if !t.isDead(pos) {
+			area.collect(rec)
 		}
-		e := area.subjects[rec.subject()]
-		if e == nil {
-			e = area.add(rec.subject(), postedTotal{}, nil)
-		}
-		e.listed = append(e.listed, rec.seq)
+		pos++
 		return nil
 	})
+	if v.s.db.mayPassOver(err) {
+		return v.collectIntact(area, g, t, pos)
+	}
+	return err
+}
+
+// collect adds a message to an area that is being rebuilt.
+func (a *openArea) collect(rec record) {
+	e := a.subjects[rec.subject()]
+	if e == nil {
+		e = a.add(rec.subject(), postedTotal{}, nil)
+	}
+	e.listed = append(e.listed, rec.seq)
 }
 
 // loadTotals completes the entries of an area that is being rebuilt. A message is sealed exactly if

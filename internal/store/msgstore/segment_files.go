@@ -106,6 +106,9 @@ func (f *segmentFiles) scanSegment(g *segment) (*table, error) {
 		t.push(g.base, rec.seq, rec.size, rec.headerLen > 0)
 		return nil
 	})
+	if f.db.mayPassOver(err) {
+		return f.scanIntact(g, err)
+	}
 	if err != nil {
 		return nil, err
 	}
