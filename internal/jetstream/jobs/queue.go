@@ -94,10 +94,7 @@ func (q *Queue) isDeclared() bool { return q.Layout.Name != "" }
 // queueKey is in the metadata of the stream of a declared queue.
 const queueKey = api.QueueKey
 
-// trackKey is in the metadata of the consumer of a declared queue whose jobs are all tracked.
-const trackKey = "jobs.track"
-
-func (q *Queue) tracksAll() bool { return q.config != nil && q.config.Metadata[trackKey] != "" }
+func (q *Queue) tracksAll() bool { return q.config != nil && q.config.Metadata[api.TrackKey] != "" }
 
 // orderOption is the value of weir.order_by in an ordered queue.
 const orderOption = "header:" + headerGroup

@@ -11,7 +11,6 @@ import (
 
 	"weir/internal/base"
 	"weir/internal/protocol/api"
-	"weir/internal/state/consumer"
 )
 
 // configs are those of the streams and the consumer of a declared queue. They are the only place
@@ -28,7 +27,7 @@ var settings = map[string]func(*api.QueueSettings, *configs){
 	"max_running": func(s *api.QueueSettings, c *configs) { c.consumer.MaxAckPending = cmp.Or(s.MaxRunning, 1000) },
 	"rate":        func(s *api.QueueSettings, c *configs) { c.setOption("weir.rate", s.Rate) },
 	"tenant_rate": func(s *api.QueueSettings, c *configs) { c.setOption("weir.tenant_rate", s.TenantRate) },
-	"track":       func(s *api.QueueSettings, c *configs) { c.setOption(trackKey, textUnlessZero(s.Track)) },
+	"track":       func(s *api.QueueSettings, c *configs) { c.setOption(api.TrackKey, textUnlessZero(s.Track)) },
 	"tenant_max_running": func(s *api.QueueSettings, c *configs) {
 		c.setOption("weir.tenant_in_flight", textUnlessZero(s.TenantMaxRunning))
 	},
@@ -119,14 +118,12 @@ func checkSettings(s *api.QueueSettings) error {
 	return nil
 }
 
-// setOption gives the consumer's metadata a value. An empty one removes its key, which for an
-// option of Weir an update has to say.
+// setOption gives the consumer's metadata a value. An empty one removes its key, which an update
+// has to say.
 func (c *configs) setOption(key, value string) {
 	_, has := c.consumer.Metadata[key]
-	if value != "" || (has && strings.HasPrefix(key, consumer.OptionPrefix)) {
+	if value != "" || has {
 		base.Put(&c.consumer.Metadata, key, value)
-	} else {
-		delete(c.consumer.Metadata, key)
 	}
 }
 

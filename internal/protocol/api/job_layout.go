@@ -38,6 +38,9 @@ const JobAddedHeader = "Weir-Job-Added"
 // QueueKey is in the metadata of the stream of a declared queue.
 const QueueKey = "jobs.queue"
 
+// TrackKey is in the metadata of the consumer of a declared queue whose jobs are all tracked.
+const TrackKey = "jobs.track"
+
 // JobLayout says how the subjects of a queue begin: those of its jobs, of its schedules, and of the
 // records of tracked jobs.
 type JobLayout struct {

@@ -87,7 +87,7 @@ func parseCount(value string, most int) (n int, fault string) {
 
 // OptionKeys returns all metadata keys that have an effect on a consumer.
 func OptionKeys() []string {
-	keys := []string{MaxWaitOption, MaySkipOption}
+	keys := []string{MaxWaitOption, MaySkipOption, api.TrackKey}
 	for _, o := range slices.Concat(options, jobOptions) {
 		keys = append(keys, o.key)
 	}

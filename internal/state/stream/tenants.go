@@ -21,7 +21,7 @@ const TenantOption = "weir.tenant_by"
 
 // OptionKeys returns all metadata keys that have an effect on a stream.
 func OptionKeys() []string {
-	return []string{consumer.MaxWaitOption, consumer.MaySkipOption, TenantOption, SharedIDsOption}
+	return []string{consumer.MaxWaitOption, consumer.MaySkipOption, TenantOption, SharedIDsOption, api.QueueKey}
 }
 
 // tenantsOf returns nil if a configuration has no valid TenantOption. It takes no header as the
