@@ -86,47 +86,49 @@ func TestDefaultWorkersWorkOnce(t *testing.T) {
 	}
 }
 
-// TestDefaultWorkerRecovers disturbs a worker whose buffer takes longer than an ack wait. Only the
-// messages that it has at that time may come again.
+// TestDefaultWorkerRecovers disturbs a worker whose buffer takes longer than an ack wait. Messages
+// come again for some time, but that ends.
 func TestDefaultWorkerRecovers(t *testing.T) {
-	const messages, buffered = 3000, 500
+	const messages, late = 4000, 3700
+	const ackWait, work = 3 * time.Second, 20 * time.Millisecond
 	reconnect := func(q *jobQueue, w *jobWorker) { q.must(w.ForceReconnect()) }
 	for _, c := range []struct {
-		name     string
-		cfg      jetstream.ConsumerConfig
-		slowRun  int64 // this run takes longer than an ack wait
-		disturb  func(q *jobQueue, w *jobWorker)
-		repeated int64
+		name    string
+		cfg     jetstream.ConsumerConfig
+		slowRun int64 // this run takes longer than an ack wait
+		disturb func(q *jobQueue, w *jobWorker)
 	}{
 		{name: "reconnect", disturb: reconnect},
-		{name: "kill", disturb: func(q *jobQueue, _ *jobWorker) { killedRunner.happen(q) }},
 		{name: "restart", disturb: func(q *jobQueue, _ *jobWorker) { restartOfAll.happen(q) }},
-		{name: "slow message", slowRun: 100, repeated: buffered},
-		{name: "ack all", cfg: jetstream.ConsumerConfig{AckPolicy: jetstream.AckAllPolicy}, disturb: reconnect, repeated: buffered},
-		{name: "push", cfg: jetstream.ConsumerConfig{DeliverSubject: "pushed"}, disturb: reconnect, repeated: 2 * buffered},
-		{name: "job queue", cfg: jetstream.ConsumerConfig{Metadata: map[string]string{"weir.retry_after": "1s"}}, disturb: reconnect, repeated: buffered},
+		{name: "slow message", slowRun: 100},
+		{name: "ack all", cfg: jetstream.ConsumerConfig{AckPolicy: jetstream.AckAllPolicy}, disturb: reconnect},
+		{name: "push", cfg: jetstream.ConsumerConfig{DeliverSubject: "pushed"}, slowRun: 100},
+		{name: "push moves", cfg: jetstream.ConsumerConfig{DeliverSubject: "pushed"}, disturb: func(q *jobQueue, _ *jobWorker) { plannedMove.happen(q) }},
+		{name: "job queue", cfg: jetstream.ConsumerConfig{Metadata: map[string]string{"weir.retry_after": "1s"}}, disturb: reconnect},
 	} {
 		virtualtest.Case(t, c.name, func(t *testing.T) {
 			q := startJobs(t)
-			c.cfg.AckWait = defaultAckWait
+			c.cfg.AckWait = ackWait
 			q.create(c.cfg, "")
-			var runs atomic.Int64
+			var runs, lateRuns atomic.Int64
 			w := q.worker("a", 0).handle(func(d delivery) {
-				time.Sleep(200 * time.Millisecond)
+				time.Sleep(work)
 				if runs.Add(1) == c.slowRun {
-					time.Sleep(defaultAckWait + time.Second)
+					time.Sleep(ackWait + time.Second)
+				}
+				if d.seq > late {
+					lateRuns.Add(1)
 				}
 				_ = d.Ack() // a lost ack shows as a second run
 			})
-			q.add("a*3000")
-			time.Sleep(5 * time.Second)
+			q.add("a*4000")
+			time.Sleep(time.Second)
 			if c.disturb != nil {
 				c.disturb(q, w)
 			}
-			time.Sleep(14 * time.Minute)
-			const lostAcks = 10
-			if repeated := runs.Load() - messages; repeated < 0 || repeated > c.repeated+lostAcks {
-				t.Errorf("%d messages were processed %d times", messages, runs.Load())
+			time.Sleep(2 * messages * work)
+			if info := q.info(); lateRuns.Load() != messages-late || info.NumAckPending > 0 {
+				t.Errorf("the last %d messages were processed %d times, and %d lack an ack", messages-late, lateRuns.Load(), info.NumAckPending)
 			}
 		})
 	}

@@ -1,7 +1,6 @@
 package runner
 
 import (
-	"bytes"
 	"sort"
 	"strings"
 	"time"
@@ -33,10 +32,9 @@ import (
 // message's ack wait then ends one ack wait after the worker has come to it, or has last answered.
 // A job queue gives no time at all to a job that the worker has begun or passed.
 //
-// After a reconnect, a change of runner or a redelivery, a client works through messages that no
-// connected worker is known to have. Their final answers are unclaimed, and give time to all later
-// deliveries. Otherwise the messages behind them would expire, and their copies would make the next
-// ones expire, without end. That time ends when the earlier deliveries have been answered.
+// A delivery whose ack wait has ended, or whose message another delivery has answered, stays in its
+// buffer as a stale copy. Its answer counts for the worker that has it, too. Otherwise the messages
+// behind a run of copies would expire, and their copies would do that to the next, without end.
 
 // buffers has a buffer for each client with pending messages. It is nil without an order by key.
 type buffers struct {
@@ -140,21 +138,19 @@ func (b *buffers) move(from, to *buffer) {
 // copy is credited to the unknown client, because its sender may have current messages further
 // back in its buffer. p is the state of the message.
 func (r *Runner) noteAnswer(a *Ack, p *pendingMsg) {
-	x := p.worker()
-	isCurrent := x != nil && a.Deliveries == uint64(p.deliveries)
-	if isCurrent {
-		if x.answeredAt != r.elapsed {
-			r.workers.silent.Delete(x.key)
-		}
-		r.noteProgress(&x.progress, p.delivery)
-		if s := p.to.subscription; s != nil {
-			r.noteProgress(&s.progress, p.delivery)
+	if p.worker() != nil && a.Deliveries == uint64(p.deliveries) {
+		r.noteAnswerOf(p.to, p.delivery)
+	} else if r.workers != nil {
+		r.noteCopy(*p)
+		if to, ok := r.workers.copies.Get(a.Consumer, r.now); ok {
+			r.noteAnswerOf(to, a.Consumer)
 		}
 	}
+	// Outside of a group, subscribers get all deliveries, also those of earlier runners.
+	if r.hasSubscribersAsWorker() && r.cfg.DeliverGroup == "" {
+		r.noteAnswerOf(r.pushing.subscribers, a.Consumer)
+	}
 	if r.buffers == nil {
-		if !isCurrent || x.endedAt != 0 {
-			r.noteUnclaimed(a)
-		}
 		return
 	}
 	from := p.recipient().buffer
@@ -164,11 +160,22 @@ func (r *Runner) noteAnswer(a *Ack, p *pendingMsg) {
 	from.answers.note(a.Consumer, r.cfg, r.elapsed)
 }
 
-// noteUnclaimed records an answer whose worker is not known. A progress report does not count,
-// because it may be repeated for ever.
-func (r *Runner) noteUnclaimed(a *Ack) {
-	if r.workers != nil && a.Consumer != 0 && !bytes.Equal(a.Payload, ProgressWord) {
-		r.workers.unclaimed.note(a.Consumer, r.cfg, r.elapsed)
+// noteAnswerOf records that a recipient with a worker has answered a delivery.
+func (r *Runner) noteAnswerOf(to *recipient, delivery uint64) {
+	x := to.worker
+	if x.answeredAt != r.elapsed {
+		r.workers.silent.Delete(x.key)
+	}
+	r.noteProgress(&x.progress, delivery)
+	if s := to.subscription; s != nil {
+		r.noteProgress(&s.progress, delivery)
+	}
+}
+
+// noteCopy remembers who has the latest delivery of a message, before that becomes a stale copy.
+func (r *Runner) noteCopy(p pendingMsg) {
+	if x := p.worker(); x != nil && x.endedAt == 0 && p.state == inFlight {
+		r.workers.copies.Set(p.delivery, p.to, r.now)
 	}
 }
 
@@ -224,25 +231,16 @@ func (r *Runner) timeInBuffer(p pendingMsg) time.Duration {
 	if to.buffer != nil {
 		return max(to.buffer.answers.left(p.delivery, wait, r.elapsed), r.buffers.unknown.answers.left(p.delivery, wait, r.elapsed))
 	}
-	if r.workers == nil || r.isWholeGroup(to.worker) {
+	if to.worker == nil || to.worker.endedAt != 0 || r.isWholeGroup(to.worker) {
 		return 0
-	}
-	unclaimed := r.workers.unclaimed.left(p.delivery, wait, r.elapsed)
-	if to.worker == nil || to.worker.endedAt != 0 {
-		if r.isJobQueue || r.acksAll() { // their messages are to come again soon, or in order
-			return 0
-		}
-		return unclaimed
 	}
 	switch before, delivery := to.progressBefore(p.delivery); {
 	case !r.isJobQueue:
-		return max(unclaimed, before.front.left(delivery, wait, r.elapsed))
-	case delivery <= before.reached:
-		return 0
-	case before.reached > 0:
-		return max(unclaimed, wait-(r.elapsed-before.answeredAt))
+		return before.front.left(delivery, wait, r.elapsed)
+	case before.reached > 0 && delivery > before.reached:
+		return wait - (r.elapsed - before.answeredAt)
 	}
-	return unclaimed
+	return 0
 }
 
 // extendInBuffer gives a message in flight its timeInBuffer. It reports whether that has moved the

@@ -43,8 +43,7 @@ func TestAckWaitInABuffer(t *testing.T) {
 		{name: "a new runner", metadata: ordered, atSix: func(w *world) { w.takeOver(); w.settle() }, want: []int{16, 16, 16, 16, 16}},
 		{name: "without an order", atSix: answer(1, ""), want: []int{0, 16, 16, 16, 10}},
 		{name: "skipped without an order", atSix: answer(2, ""), want: []int{10, 0, 16, 16, 10}},
-		{name: "a copy without an order", want: []int{0, 16, 16, 16, 16}, atSix: func(w *world) { w.ack(2, 1, 1, "", "") }},
-		{name: "a copy in progress", want: []int{16, 10, 10, 10, 10}, atSix: func(w *world) { w.ack(2, 1, 1, "+WPI", "") }},
+		{name: "a copy counts only for its worker", atSix: func(w *world) { w.ack(2, 1, 1, "", "") }, want: []int{0, 16, 16, 16, 10}},
 		{name: "passed without an order", want: []int{0, 10, 0, 16, 10}, atSix: func(w *world) {
 			w.ack(1, 3, 3, "", "")
 			w.ack(1, 1, 1, "", "")

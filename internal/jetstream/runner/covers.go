@@ -164,7 +164,6 @@ func (r *Runner) endAckWait(seq uint64, p pendingMsg, lead uint64) {
 	if p.worker() != nil {
 		before, _ := p.to.progressBefore(p.delivery)
 		before.front = nil
-		r.workers.unclaimed = nil
 	}
 	next := p.in(inFlight, r.wall.UnixNano()-int64(lead))
 	r.change(seq, p, next)

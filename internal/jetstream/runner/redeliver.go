@@ -93,6 +93,7 @@ func (r *Runner) expireAckWaits() {
 			r.fail(seq, p, endedByDisconnect, 0)
 		default:
 			r.noteSilence(p)
+			r.noteCopy(p)
 			r.fail(seq, p, endedByAckWait, 0)
 		}
 	}

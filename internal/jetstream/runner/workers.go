@@ -45,8 +45,8 @@ type workers struct {
 	// silent has the workers that have let an ack wait end and have not answered since, with the
 	// elapsed time until which retries wait for other workers.
 	silent base.Recent[workerKey, time.Duration]
-	// unclaimed has the answers whose worker is not known; see buffers.go.
-	unclaimed answerLog
+	// copies has the recipients of stale copies, by consumer sequence; see buffers.go.
+	copies base.Recent[uint64, *recipient]
 }
 
 // workerKey identifies a worker by its connection. If that is not known, as behind a leaf node, the
@@ -84,6 +84,8 @@ func newWorkers(cfg *api.ConsumerConfig, pending *pendingSet) *workers {
 	}
 	ws := &workers{pending: pending}
 	ws.silent.Keep, ws.silent.Max = time.Hour, 1<<12
+	ws.copies.Keep = 6 * time.Hour
+	ws.copies.Max = 1 << 13
 	return ws
 }
 
