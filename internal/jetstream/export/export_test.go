@@ -185,7 +185,7 @@ func TestKilledServer(t *testing.T) {
 }
 
 // A server that is killed has not indexed the newest subjects, and one of them is damaged. The
-// messages in its log are saved all the same.
+// messages in its log are saved all the same, up to one that depends on a subject.
 func TestDamagedSubject(t *testing.T) {
 	for _, n := range []int{10, 10_000} { // the damage is in the tail, or in an earlier segment
 		synctest.Test(t, func(t *testing.T) {
@@ -202,6 +202,12 @@ func TestDamagedSubject(t *testing.T) {
 			}
 			n1.Node.Services().Stores.Checkpoint()
 			logged := publish(c, "S", "logged")
+			// The server refuses this one, and an export must not decide otherwise.
+			n1.Router.Publish(n1.Account, router.Internal, &router.Msg{
+				Subject: fmt.Appendf(nil, "S.5.%0500d", 0), Payload: []byte("refused"),
+				Header: []byte("NATS/1.0\r\nNats-Expected-Last-Subject-Sequence: 0\r\n\r\n"),
+			})
+			c.PublishData("S", []byte("after it"))
 			fs := diskOf(t, n1)
 			for name, data := range files(t, fs, "/store/streams/segments") {
 				if strings.Contains(data, "S.5.0") {
@@ -211,6 +217,9 @@ func TestDamagedSubject(t *testing.T) {
 			e := exportAll(t, fs)["S"]
 			if !e.Damaged || len(e.messages) != n-1+len(logged) || !slices.Equal(e.messages[n-1:], logged) {
 				t.Errorf("%d of %d messages are saved: %+v", len(e.messages), n+len(logged), e.Result)
+			}
+			if notes := strings.Join(e.Notes, " "); !strings.Contains(notes, "last changes are missing") {
+				t.Errorf("the export says: %s", notes)
 			}
 		})
 	}

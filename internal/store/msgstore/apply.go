@@ -194,7 +194,7 @@ func sized(buf []byte, n int) []byte {
 // new message and deletes the result, but the index keeps deleted messages until the next Commit.
 // So each search continues where the last one ended.
 func (s *Store) FirstFor(literal string) (uint64, bool, error) {
-	if err := s.usable(); err != nil {
+	if err := s.usableBySubject(); err != nil {
 		return 0, false, err
 	}
 	e, err := s.entry(literal)
@@ -210,7 +210,7 @@ func (s *Store) FirstFor(literal string) (uint64, bool, error) {
 
 // LastFor is the last message of a literal subject.
 func (s *Store) LastFor(literal string) (uint64, bool, error) {
-	if err := s.usable(); err != nil {
+	if err := s.usableBySubject(); err != nil {
 		return 0, false, err
 	}
 	if e := s.area.subjects[literal]; e != nil && e.live() == 0 {
@@ -221,7 +221,7 @@ func (s *Store) LastFor(literal string) (uint64, bool, error) {
 
 // CountFor counts the messages of a literal subject.
 func (s *Store) CountFor(literal string) (uint64, error) {
-	if err := s.usable(); err != nil {
+	if err := s.usableBySubject(); err != nil {
 		return 0, err
 	}
 	e, err := s.entry(literal)

@@ -51,6 +51,7 @@ func (s *Store) rebuildArea() error {
 	if err != nil {
 		return err
 	}
+	s.open.damage = area.damage
 	s.open.subjects = area.subjects
 	s.open.queue = area.queue
 	s.open.born = area.born
@@ -80,6 +81,7 @@ func (v view) collect(area *openArea, g *segment) error {
 		return nil
 	})
 	if v.s.db.mayPassOver(err) {
+		area.damage = err
 		return v.collectIntact(area, g, t, pos)
 	}
 	return err
