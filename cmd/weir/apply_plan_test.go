@@ -79,6 +79,13 @@ func TestApplyResetsWithNull(t *testing.T) {
 	})
 }
 
+func TestApplyTakesAnEmptyKeyOfAQueueAsNotSet(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		const file = `S { metadata { "jobs.queue": "" }, consumers { c { metadata { "jobs.track": "" } } } }`
+		startConfigured(t, t.TempDir(), "", file).applies(file, "Nothing to change.")
+	})
+}
+
 func TestApplyKeepsAStreamForDeadLetters(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		s := startConfigured(t, t.TempDir(), "", `S { consumers { c { metadata { weir.dead_letter: DEAD } } } }, DEAD { retention: interest }`)

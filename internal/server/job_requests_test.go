@@ -475,7 +475,7 @@ func TestRequestsAboutJobsGiveNoOtherRights(t *testing.T) {
 		if err := json.Unmarshal(mustAPI(t, app, "STREAM.INFO.QUEUE_mail", ""), &info); err != nil {
 			t.Fatal(err)
 		}
-		mustAPI(t, app, "STREAM.UPDATE.QUEUE_mail", strings.Replace(string(info.Config), "jobs.queue", "note", 1))
+		mustAPI(t, app, "STREAM.UPDATE.QUEUE_mail", strings.Replace(string(info.Config), `"jobs.queue":"mail"`, `"jobs.queue":""`, 1))
 		shifted := globex.withHeader(api.JobLayoutHeader, "queue.mail.jobs.globex queue.mail.later.acme tracked")
 		if got := shifted.bundle(router.NewID(), "1", `{"delay":1000}`)[0]; got.Error == nil || got.Error.ErrCode != forbidden.ErrCode {
 			t.Errorf("an add with other prefixes gets %+v", got)

@@ -101,7 +101,8 @@ func asWritten(w config.Wording, key string, value any) string {
 // their plain form.
 func isSame(key string, a, b any) bool {
 	option, isMetadata := strings.CutPrefix(key, "metadata ")
-	if isMetadata && consumer.IsAlarm(option) { // an empty one is not set
+	isOfQueue := option == api.QueueKey || option == api.TrackKey
+	if isMetadata && (consumer.IsAlarm(option) || isOfQueue) { // an empty one is not set
 		a, b = cmp.Or[any](a, ""), cmp.Or[any](b, "")
 	}
 	if isMetadata && a != nil && b != nil {
