@@ -8,9 +8,10 @@ import (
 )
 
 // PassOverDamagedHeads lets the stores take changes although the heads of some messages are
-// damaged. That is only for an export, whose changes are thrown away: it applies the log to save the
-// messages in it. Every question about subjects still fails, and so does a read or delete of such a
-// message. So an entry has the outcome that it had before, or fails. Call it before any read.
+// damaged. That is only for an export, whose changes are thrown away: it applies the log to save
+// the messages in it. Every question about subjects still fails, and so does a read or delete of
+// such a message. So an entry has the outcome that it had before, or fails.
+// Call it before any store is read.
 func (db *DB) PassOverDamagedHeads() { db.passesOverDamage.Store(true) }
 
 // mayPassOver reports whether an error is damage that the caller should work around.
