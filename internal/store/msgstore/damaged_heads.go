@@ -35,41 +35,69 @@ func (v view) collectIntact(area *openArea, g *segment, t *table, from int) erro
 	return nil
 }
 
-// scanIntact is scanSegment for a segment with damaged heads. It searches for the next intact head,
-// and shares the bytes before it among the sequences that are missing. Reading those then fails.
+// intactHead is a record that a search has found, or the end of its segment.
+type intactHead struct {
+	record
+	skipped int // damaged bytes before it
+}
+
+// intactHeads searches the bytes of a segment's records for intact heads. It appends one for the
+// end.
+func intactHeads(g *segment, b []byte) (heads []intactHead) {
+	next, skipped := g.base, 0
+	for len(b) > 0 {
+		rec, need, err := parseHead(b)
+		isWhole := err == nil && need == 0 && rec.size <= len(b)
+		isInOrder := rec.seq >= next && rec.seq <= g.last
+		if !isWhole || !isInOrder {
+			b = b[1:]
+			skipped++
+			continue
+		}
+		heads = append(heads, intactHead{rec, skipped})
+		b = b[rec.size:]
+		next = rec.seq + 1
+		skipped = 0
+	}
+	return append(heads, intactHead{record{seq: g.last + 1}, skipped})
+}
+
+// scanIntact is scanSegment for a segment with damaged heads. The records that it does not find
+// share the damaged bytes, so reading them fails. They get the first sequences that are free there.
 func (f *segmentFiles) scanIntact(g *segment, damage error) (*table, error) {
 	h, err := f.db.files.Open(f.file(g))
 	if err != nil {
 		return nil, errors.Join(damage, err)
 	}
 	defer h.Release()
-	b := make([]byte, g.size)
-	if err := h.Read(b[msgfile.HeadSize:], msgfile.HeadSize); err != nil {
+	b := make([]byte, g.size-msgfile.HeadSize)
+	if err := h.Read(b, msgfile.HeadSize); err != nil {
 		return nil, errors.Join(damage, err)
 	}
+	heads := intactHeads(g, b)
+	spare := g.count - (len(heads) - 1) // the missing records beyond one for each damaged place
+	for _, head := range heads {
+		spare -= min(head.skipped, 1)
+	}
 	t := &table{offs: []uint32{msgfile.HeadSize}}
-	next := g.base // the lowest sequence that may follow
-	end := func() int { return int(t.offs[t.len()]) }
-	fillUpTo := func(off int, seq uint64) {
-		for ; end() < off && next < seq && t.len() < g.count; next++ {
-			t.push(g.base, next, (off-end())/int(seq-next), false)
+	next := g.base
+	for _, head := range heads {
+		if head.skipped > 0 {
+			missing := int(min(head.seq-next, uint64(max(spare, 0)+1)))
+			spare -= missing - 1
+			for ; missing > 0; missing-- {
+				size := head.skipped / missing
+				t.push(g.base, next, size, false)
+				head.skipped -= size
+				next++
+			}
 		}
-	}
-	for off := end(); off < len(b); {
-		rec, need, err := parseHead(b[off:])
-		isIntact := err == nil && need == 0
-		isInOrder := rec.seq >= next && rec.seq <= g.last
-		if !isIntact || !isInOrder {
-			off++
-			continue
+		if head.size > 0 {
+			t.push(g.base, head.seq, head.size, head.headerLen > 0)
 		}
-		fillUpTo(off, rec.seq)
-		t.push(g.base, rec.seq, rec.size, rec.headerLen > 0)
-		next = rec.seq + 1
-		off += rec.size
+		next = head.seq + 1
 	}
-	fillUpTo(len(b), g.last+1)
-	if t.len() != g.count || end() != len(b) {
+	if t.len() != g.count || int64(t.offs[t.len()]) != g.size {
 		return nil, damage
 	}
 	return t, nil
