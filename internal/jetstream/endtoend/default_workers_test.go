@@ -134,6 +134,56 @@ func TestDefaultWorkerRecovers(t *testing.T) {
 	}
 }
 
+// The acks of deliveries from before a reset say nothing of how far a subscriber has come.
+func TestSubscriberWorksOnceAfterAReset(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		q := startJobs(t)
+		q.create(jetstream.ConsumerConfig{AckWait: time.Second, DeliverSubject: "pushed"}, "")
+		var runs atomic.Int64
+		w := q.worker("a", 0).handle(func(d delivery) {
+			if d.seq > 500 {
+				time.Sleep(20 * time.Millisecond)
+			}
+			runs.Add(1)
+			_ = d.Ack() // a lost ack shows as a second run
+		})
+		q.add("a*520")
+		time.Sleep(100 * time.Millisecond)
+		_, err := w.Request("$JS.API.CONSUMER.RESET.JOBS.pool", []byte(`{"seq":521}`), time.Minute)
+		q.must(err)
+		time.Sleep(time.Second)
+		q.add("a*200")
+		time.Sleep(30 * time.Second)
+		if runs.Load() != 720 {
+			t.Errorf("720 messages were processed %d times", runs.Load())
+		}
+	})
+}
+
+// A worker whose naks come after the ack wait is still silent, and gets no retries.
+func TestLateNaksKeepRetriesFromAWorker(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		q := startJobs(t)
+		q.create(jetstream.ConsumerConfig{AckWait: 3 * time.Second, Metadata: map[string]string{"weir.retry_after": "100ms"}}, "")
+		var retries atomic.Int64
+		q.worker("bad", 0).handle(func(d delivery) {
+			if m, _ := d.Metadata(); m.NumDelivered > 1 {
+				retries.Add(1)
+			}
+			time.AfterFunc(4*time.Second, func() { _ = d.Nak() })
+		})
+		q.worker("good", 1).handle(func(d delivery) { _ = d.Ack() })
+		for range 100 {
+			q.add("a")
+			time.Sleep(100 * time.Millisecond)
+		}
+		time.Sleep(20 * time.Second)
+		if retries.Load() > 0 {
+			t.Errorf("the bad worker has got %d retries", retries.Load())
+		}
+	})
+}
+
 // TestDefaultWorkerLosesMessages checks when the messages come again that a worker does not answer.
 func TestDefaultWorkerLosesMessages(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {

@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"bytes"
 	"sort"
 	"strings"
 	"time"
@@ -134,20 +135,23 @@ func (b *buffers) move(from, to *buffer) {
 	}
 }
 
-// noteAnswer records that a client has sent any kind of ack for a delivery. The answer to a stale
-// copy is credited to the unknown client, because its sender may have current messages further
-// back in its buffer. p is the state of the message.
+// noteAnswer records that a client has sent any kind of ack for a delivery. With an order by key,
+// the answer to a stale copy is credited to the unknown client, because its sender may have current
+// messages further back in its buffer. p is the state of the message.
 func (r *Runner) noteAnswer(a *Ack, p *pendingMsg) {
 	if p.worker() != nil && a.Deliveries == uint64(p.deliveries) {
+		r.workers.silent.Delete(p.worker().key)
 		r.noteAnswerOf(p.to, p.delivery)
 	} else if r.workers != nil {
 		r.noteCopy(*p)
-		if to, ok := r.workers.copies.Get(a.Consumer, r.now); ok {
+		to, ok := r.workers.copies.Get(a.Consumer, r.now)
+		if ok && !bytes.HasPrefix(a.Payload, nakWord) { // a worker that only fails late stays silent
 			r.noteAnswerOf(to, a.Consumer)
 		}
 	}
 	// Outside of a group, subscribers get all deliveries, also those of earlier runners.
-	if r.hasSubscribersAsWorker() && r.cfg.DeliverGroup == "" {
+	isOneBuffer := r.hasSubscribersAsWorker() && r.cfg.DeliverGroup == ""
+	if isOneBuffer && a.Consumer <= r.state.Delivered.Consumer { // others are from before a reset
 		r.noteAnswerOf(r.pushing.subscribers, a.Consumer)
 	}
 	if r.buffers == nil {
@@ -162,11 +166,7 @@ func (r *Runner) noteAnswer(a *Ack, p *pendingMsg) {
 
 // noteAnswerOf records that a recipient with a worker has answered a delivery.
 func (r *Runner) noteAnswerOf(to *recipient, delivery uint64) {
-	x := to.worker
-	if x.answeredAt != r.elapsed {
-		r.workers.silent.Delete(x.key)
-	}
-	r.noteProgress(&x.progress, delivery)
+	r.noteProgress(&to.worker.progress, delivery)
 	if s := to.subscription; s != nil {
 		r.noteProgress(&s.progress, delivery)
 	}
