@@ -159,7 +159,7 @@ func cluster(doc map[string]any) any {
 		switch list, isList := v.([]any); {
 		case k == "leader" || k == "leader_since": // there may be no leader at the moment
 		case k == "replicas" && isList:
-			out[k] = followers(list, doc["leader"])
+			out[k] = len(list)
 		case k == "raft_group":
 			out[k] = presence(v)
 		default:
@@ -167,17 +167,6 @@ func cluster(doc map[string]any) any {
 		}
 	}
 	return out
-}
-
-// followers counts the replicas beside the leader. Just after an election, nats-server may list all
-// three servers of a group.
-func followers(replicas []any, leader any) int {
-	isLeader := func(replica any) bool { return replica.(map[string]any)["name"] == leader }
-	listsAll := slices.ContainsFunc(replicas, isLeader) || (leader == nil && len(replicas) == 3)
-	if listsAll {
-		return len(replicas) - 1
-	}
-	return len(replicas)
 }
 
 // state normalizes the state of a stream. For a stream that never had a message, it drops the first

@@ -97,13 +97,14 @@ func TestDefaultWorkerRecovers(t *testing.T) {
 		cfg     jetstream.ConsumerConfig
 		slowRun int64 // this run takes longer than an ack wait
 		disturb func(q *jobQueue, w *jobWorker)
+		isCalm  bool // no message comes again
 	}{
 		{name: "reconnect", disturb: reconnect},
 		{name: "restart", disturb: func(q *jobQueue, _ *jobWorker) { restartOfAll.happen(q) }},
 		{name: "slow message", slowRun: 100},
 		{name: "ack all", cfg: jetstream.ConsumerConfig{AckPolicy: jetstream.AckAllPolicy}, disturb: reconnect},
 		{name: "push", cfg: jetstream.ConsumerConfig{DeliverSubject: "pushed"}, slowRun: 100},
-		{name: "push moves", cfg: jetstream.ConsumerConfig{DeliverSubject: "pushed"}, disturb: func(q *jobQueue, _ *jobWorker) { plannedMove.happen(q) }},
+		{name: "push moves", cfg: jetstream.ConsumerConfig{DeliverSubject: "pushed"}, disturb: func(q *jobQueue, _ *jobWorker) { plannedMove.happen(q) }, isCalm: true},
 		{name: "job queue", cfg: jetstream.ConsumerConfig{Metadata: map[string]string{"weir.retry_after": "1s"}}, disturb: reconnect},
 	} {
 		virtualtest.Case(t, c.name, func(t *testing.T) {
@@ -129,6 +130,9 @@ func TestDefaultWorkerRecovers(t *testing.T) {
 			time.Sleep(2 * messages * work)
 			if info := q.info(); lateRuns.Load() != messages-late || info.NumAckPending > 0 {
 				t.Errorf("the last %d messages were processed %d times, and %d lack an ack", messages-late, lateRuns.Load(), info.NumAckPending)
+			}
+			if c.isCalm && runs.Load() != messages {
+				t.Errorf("%d messages were processed %d times", messages, runs.Load())
 			}
 		})
 	}
@@ -165,8 +169,9 @@ func TestLateNaksKeepRetriesFromAWorker(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		q := startJobs(t)
 		q.create(jetstream.ConsumerConfig{AckWait: 3 * time.Second, Metadata: map[string]string{"weir.retry_after": "100ms"}}, "")
-		var retries atomic.Int64
+		var taken, retries atomic.Int64
 		q.worker("bad", 0).handle(func(d delivery) {
+			taken.Add(1)
 			if m, _ := d.Metadata(); m.NumDelivered > 1 {
 				retries.Add(1)
 			}
@@ -178,8 +183,8 @@ func TestLateNaksKeepRetriesFromAWorker(t *testing.T) {
 			time.Sleep(100 * time.Millisecond)
 		}
 		time.Sleep(20 * time.Second)
-		if retries.Load() > 0 {
-			t.Errorf("the bad worker has got %d retries", retries.Load())
+		if taken.Load() == 0 || retries.Load() > 0 {
+			t.Errorf("the bad worker has got %d jobs, of which %d were retries", taken.Load(), retries.Load())
 		}
 	})
 }

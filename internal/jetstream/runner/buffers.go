@@ -172,7 +172,7 @@ func (r *Runner) noteAnswerOf(to *recipient, delivery uint64) {
 	}
 }
 
-// noteCopy remembers who has the latest delivery of a message, before that becomes a stale copy.
+// noteCopy remembers the recipient of a delivery that is about to become a stale copy.
 func (r *Runner) noteCopy(p pendingMsg) {
 	if x := p.worker(); x != nil && x.endedAt == 0 && p.state == inFlight {
 		r.workers.copies.Set(p.delivery, p.to, r.now)

@@ -9,9 +9,9 @@ import (
 
 // PassOverDamagedHeads lets the stores take changes although the heads of some messages are
 // damaged. That is only for an export, whose changes are thrown away: it applies the log to save
-// the messages in it. Every question about subjects still fails, and so does a read or delete of
-// such a message. So an entry has the outcome that it had before, or fails.
-// Call it before any store is read.
+// the messages in it. An entry fails if it asks the subject index, or reads such a message. Beside
+// a gap in the sequences, that of a damaged message is a guess (scanIntact), so a delete may miss
+// it. Call it before any store is read.
 func (db *DB) PassOverDamagedHeads() { db.passesOverDamage.Store(true) }
 
 // mayPassOver reports whether an error is damage that the caller should work around.
