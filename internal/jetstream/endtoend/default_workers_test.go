@@ -138,6 +138,48 @@ func TestDefaultWorkerRecovers(t *testing.T) {
 	}
 }
 
+// TestDeliverGroupRecovers disturbs a group whose buffers take longer than an ack wait. That repeats
+// the pending messages at most once.
+func TestDeliverGroupRecovers(t *testing.T) {
+	const messages, pending = 1000, 300
+	const ackWait, work = 3 * time.Second, 100 * time.Millisecond
+	for _, c := range []struct {
+		name    string
+		slowRun int64 // this run takes longer than an ack wait
+		disturb func(q *jobQueue, w *jobWorker)
+	}{
+		{name: "reconnect", disturb: func(q *jobQueue, w *jobWorker) { q.must(w.ForceReconnect()) }},
+		{name: "kill", disturb: func(q *jobQueue, _ *jobWorker) { killedRunner.happen(q) }},
+		{name: "restart", disturb: func(q *jobQueue, _ *jobWorker) { restartOfAll.happen(q) }},
+		{name: "slow message", slowRun: 20},
+	} {
+		virtualtest.Case(t, c.name, func(t *testing.T) {
+			q := startJobs(t)
+			q.create(jetstream.ConsumerConfig{DeliverSubject: "pushed", DeliverGroup: "g", AckWait: ackWait, MaxAckPending: pending}, "")
+			var runs atomic.Int64
+			handler := func(d delivery) {
+				time.Sleep(work)
+				if runs.Add(1) == c.slowRun {
+					time.Sleep(ackWait + time.Second)
+				}
+				_ = d.Ack() // a lost ack shows as a second run
+			}
+			w := q.worker("a", 0).handle(handler)
+			q.worker("b", 2).handle(handler)
+			time.Sleep(moment)
+			q.add("a*1000")
+			time.Sleep(time.Second)
+			if c.disturb != nil {
+				c.disturb(q, w)
+			}
+			time.Sleep(messages * work)
+			if info := q.info(); runs.Load() > messages+pending || info.NumAckPending > 0 {
+				t.Errorf("%d messages were processed %d times, and %d lack an ack", messages, runs.Load(), info.NumAckPending)
+			}
+		})
+	}
+}
+
 // The acks of deliveries from before a reset say nothing of how far a subscriber has come.
 func TestSubscriberWorksOnceAfterAReset(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {

@@ -167,7 +167,7 @@ func (r *Runner) deliverOne(w *request, now time.Time) outcome {
 	}
 	gated := r.mustGate(m.Seq, again)
 	r.noteDelivery(m, was, w, gated)
-	if w == nil && r.pushing.asksForReceipt(&was) {
+	if w == nil && r.pushing.asksForReceipt() {
 		m.Header = wire.SetHeader(m.Header, router.ReceiptHeader, r.cfg.DeliverGroup)
 	}
 	r.put(w, reply, m, size, gated)

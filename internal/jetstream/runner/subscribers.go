@@ -43,19 +43,54 @@ func (s *pushState) changeSubscribers(haveLeft bool) {
 	s.subscribers = r.subscribersRecipient(x.key.subscribers + 1)
 }
 
+func (r *Runner) pushesToGroup() bool { return r.pushing != nil && r.cfg.DeliverGroup != "" }
+
 // isWholeGroup reports whether a worker stands for any members of a deliver group. An answer of one
 // says nothing of the messages of the others.
 func (r *Runner) isWholeGroup(x *worker) bool {
 	return x != nil && x.key.subscribers != 0 && r.cfg.DeliverGroup != ""
 }
 
+// isUnknownMember reports whether the sender of an answer, which may be nil, could be any member of
+// a deliver group. A client whose connection has ended may have another one now.
+func (r *Runner) isUnknownMember(x *worker) bool {
+	return r.pushesToGroup() && (x == nil || x.key.subscribers != 0 || x.endedAt != 0)
+}
+
+// timeWithMember is timeInBuffer for a known member of a deliver group.
+func (s *pushState) timeWithMember(p pendingMsg, wait time.Duration) time.Duration {
+	switch x := p.worker(); {
+	case p.deliveries > 1 && s.hasFreeMember(wait):
+		// Members are chosen at random. The message has waited already, and must not stay at the end
+		// of a long buffer.
+		return 0
+	case x.reached == 0:
+		// The member may still work on what an earlier runner or connection has given it.
+		return s.unknownAnswers.left(p.delivery, wait, s.r.elapsed)
+	default:
+		return x.front.left(p.delivery, wait, s.r.elapsed)
+	}
+}
+
+// hasFreeMember reports whether a member has answered all its messages within the last two ack
+// waits. One that has been idle for longer may have unsubscribed.
+func (s *pushState) hasFreeMember(wait time.Duration) bool {
+	for _, x := range s.r.workers.byKey {
+		hasJustAnswered := x.reached > 0 && s.r.elapsed-x.answeredAt < 2*wait
+		if x.messages == 0 && hasJustAnswered {
+			return true
+		}
+	}
+	return false
+}
+
 // receiptWindow is the time in which a deliver group asks for maxPlainReceipts receipts, if it
 // needs them only for its ack waits. A faster group empties its buffers in time.
 const receiptWindow = 5 * time.Second
 
-// asksForReceipt is called for each delivery, with the message's state before. It reports whether
-// the server of the receiver is to say which connection that is.
-func (s *pushState) asksForReceipt(was *pendingMsg) bool {
+// asksForReceipt is called for each delivery. It reports whether the server of the receiver is to
+// say which connection that is.
+func (s *pushState) asksForReceipt() bool {
 	switch r := s.r; {
 	case r.jobs.WatchesClients:
 		return true
@@ -63,10 +98,6 @@ func (s *pushState) asksForReceipt(was *pendingMsg) bool {
 		return false
 	case r.acksAll():
 		return true
-	case was.ending == unanswered:
-		// Members are chosen at random. The message has waited already, and must not be kept at the
-		// end of a long buffer while another member is free.
-		return false
 	case r.elapsed >= s.receiptsUntil && r.buffers == nil && !strings.HasPrefix(r.cfg.DeliverSubject, mqttSubjects):
 		s.receiptsLeft, s.receiptsUntil = maxPlainReceipts, r.elapsed+receiptWindow
 	case s.receiptsLeft == 0:
