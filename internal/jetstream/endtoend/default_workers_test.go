@@ -138,8 +138,8 @@ func TestDefaultWorkerRecovers(t *testing.T) {
 	}
 }
 
-// TestDeliverGroupRecovers disturbs a group whose buffers take longer than an ack wait. That repeats
-// the pending messages at most once.
+// TestDeliverGroupRecovers disturbs a group whose buffers take longer than an ack wait. That
+// repeats the pending messages at most once.
 func TestDeliverGroupRecovers(t *testing.T) {
 	const messages, pending = 1000, 300
 	const ackWait, work = 3 * time.Second, 100 * time.Millisecond

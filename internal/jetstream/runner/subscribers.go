@@ -61,8 +61,8 @@ func (r *Runner) isUnknownMember(x *worker) bool {
 func (s *pushState) timeWithMember(p pendingMsg, wait time.Duration) time.Duration {
 	switch x := p.worker(); {
 	case p.deliveries > 1 && s.hasFreeMember(wait):
-		// Members are chosen at random. The message has waited already, and must not stay at the end
-		// of a long buffer.
+		// Members are chosen at random. The message has waited already, and must not stay at the
+		// end of a long buffer.
 		return 0
 	case x.reached == 0:
 		// The member may still work on what an earlier runner or connection has given it.
