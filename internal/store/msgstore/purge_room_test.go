@@ -23,6 +23,10 @@ func (c *crashingIndex) putLongKeys(n int) {
 		c.must(c.s.Append(&msg.Message{Seq: uint64(i), Time: 1, Subject: fmt.Sprintf("%x", key)}))
 	}
 	c.save(0, 0)
+	c.forget()
+	if keys := c.countKeys(kindTotal); keys < n-1 {
+		c.t.Fatalf("%d of %d subjects are sealed", keys, n)
+	}
 	c.must(pebbleOf(c.s.db).Compact(c.t.Context(), []byte{0}, []byte{255}, false))
 	synctest.Wait()
 }
