@@ -187,7 +187,8 @@ func TestKilledServer(t *testing.T) {
 // A server that is killed has not indexed the newest subjects, and one of them is damaged. The
 // messages in its log are saved all the same, up to one that depends on a subject.
 func TestDamagedSubject(t *testing.T) {
-	for _, n := range []int{10, 10_000} { // the damage is in the tail, or in an earlier segment
+	// The damage is in the tail, or in the last chunk of an earlier segment.
+	for n, damaged := range map[int]int{10: 5, 10_000: 8300} {
 		synctest.Test(t, func(t *testing.T) {
 			c := nodetest.StartCluster(t, 3)
 			n1 := c.All[0]
@@ -204,14 +205,14 @@ func TestDamagedSubject(t *testing.T) {
 			logged := publish(c, "S", "logged")
 			// The server refuses this one, and an export must not decide otherwise.
 			n1.Router.Publish(n1.Account, router.Internal, &router.Msg{
-				Subject: fmt.Appendf(nil, "S.5.%0500d", 0), Payload: []byte("refused"),
+				Subject: fmt.Appendf(nil, "S.%d.%0500d", damaged, 0), Payload: []byte("refused"),
 				Header: []byte("NATS/1.0\r\nNats-Expected-Last-Subject-Sequence: 0\r\n\r\n"),
 			})
 			c.PublishData("S", []byte("after it"))
 			fs := diskOf(t, n1)
 			for name, data := range files(t, fs, "/store/streams/segments") {
-				if strings.Contains(data, "S.5.0") {
-					check(t, hostfs.WriteFile(fs, name, []byte(strings.Replace(data, "S.5.0", "S.x.0", 1))))
+				if head := fmt.Sprintf("S.%d.0", damaged); strings.Contains(data, head) {
+					check(t, hostfs.WriteFile(fs, name, []byte(strings.Replace(data, head, "x"+head[1:], 1))))
 				}
 			}
 			e := exportAll(t, fs)["S"]

@@ -16,6 +16,7 @@ import (
 	"weir/internal/protocol/api"
 	"weir/internal/router"
 	"weir/internal/state/meta"
+	"weir/internal/state/msg"
 	"weir/internal/store/msgstore"
 )
 
@@ -69,6 +70,39 @@ func TestLogIsBoundedBesideDamagedReplica(t *testing.T) {
 		h.Until("a short log", func() bool { return h.Node.Services().Stores.FileLog.Stats().Segments <= 4 })
 		if !h.LogKnows(s.GroupID(), s.Replica()) {
 			t.Error("the damaged replica's log is gone")
+		}
+	})
+}
+
+// The only replica of a stream with many subjects works after a crash, although the head of a
+// message whose subject is not yet sealed is damaged.
+func TestOnlyReplicaOpensWithADamagedHead(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const n = 10_000
+		h := nodetest.StartNode(t, vfs.NewCrashableMem())
+		h.Until("meta leader", func() bool { return h.Node.MetaLeader().Here })
+		s := h.CreateStream(nodetest.StreamConfig("S", api.FileStorage, 1))
+		for i := 1; i <= n; i++ {
+			h.Router.Publish(h.Account, router.Internal, &router.Msg{Subject: fmt.Appendf(nil, "S.%d.%0500d", i, 0), Payload: make([]byte, 400)})
+			if i%1000 == 0 {
+				h.Until("the messages", func() bool { return s.Store().Reader().State().Msgs == uint64(i) })
+			}
+		}
+		h.Node.Services().Stores.Checkpoint()
+		h.Crash()
+		flipIn(t, h.FS, "store/streams/segments", []byte("S.5.0"))
+		h = nodetest.StartNode(t, h.FS)
+		defer h.Stop()
+		h.Until("the stream", func() bool { return h.Stream("S") != nil && h.Stream("S").TakesMessages() })
+		h.Fill(h.Stream("S"), 1)
+		reader := h.Stream("S").Store().Reader()
+		var m msg.Message
+		if ok, err := reader.LoadLast(fmt.Sprintf("S.6.%0500d", 0), &m, nil); !ok || m.Seq != 6 {
+			t.Errorf("the intact message is %d: %v", m.Seq, err)
+		}
+		if _, err := reader.LoadLast(fmt.Sprintf("S.5.%0500d", 0), &m, nil); !base.IsCorrupt(err) {
+			t.Errorf("the damaged message is read with the result %v", err)
 		}
 	})
 }
@@ -237,8 +271,8 @@ func TestDamageWhereSpaceIsGivenBack(t *testing.T) {
 	})
 }
 
-// After a crash, the subjects of the newest messages are read from their records. One of those is
-// damaged. Its replica is filled again.
+// After a crash, the subjects of the newest messages are read from their records. One in the last
+// chunk is damaged. Its replica is filled again.
 func TestDamagedSubjectOfAnOpenMessage(t *testing.T) {
 	t.Parallel()
 	const n = 10_000 // more than a segment
@@ -258,7 +292,7 @@ func TestDamagedSubjectOfAnOpenMessage(t *testing.T) {
 		old := h.Stream("S").Replica()
 		h.Node.Services().Stores.Checkpoint()
 		c.Kill(h)
-		flipIn(t, h.FS, h.FS.PathJoin("store", "streams", "segments"), []byte("S.200.0"))
+		flipIn(t, h.FS, h.FS.PathJoin("store", "streams", "segments"), []byte("S.8300.0"))
 		c.Start(h)
 		c.UntilHealthy()
 		c.Publish("S")

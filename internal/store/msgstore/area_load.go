@@ -8,9 +8,9 @@ import (
 	"weir/internal/base"
 )
 
-// loadArea rebuilds the open area from the segments, once. If they are damaged, no subject can be
-// trusted to have all its messages. Then it notes that in the area, and returns nil, so that
-// messages can still be read by their sequences.
+// loadArea rebuilds the open area from the segments, once. If a damaged head has no copy, no
+// subject can be trusted to have all its messages. Then it notes that in the area, and returns nil,
+// so that messages can still be read by their sequences.
 func (s *Store) loadArea() error {
 	if s.areaLoaded.Load() {
 		return nil
@@ -44,6 +44,9 @@ func (s *Store) rebuildArea() error {
 			return err
 		}
 	}
+	if err := s.loadCopies(); err != nil {
+		return err
+	}
 	hasTotals, err := s.loadPrefix(area)
 	if err == nil && hasTotals {
 		err = s.loadTotals(area)
@@ -75,25 +78,62 @@ func (v view) collect(area *openArea, g *segment) error {
 			return base.Corruptf("record %d is not where it should be", rec.seq)
 		}
 		if !t.isDead(pos) {
-			area.collect(rec)
+			area.collect(rec.seq, rec.subject())
 		}
 		pos++
 		return nil
 	})
-	if v.s.db.mayPassOver(err) {
-		area.damage = err
-		return v.collectIntact(area, g, t, pos)
+	if base.IsCorrupt(err) {
+		return v.collectBesideDamage(area, g, t, pos)
 	}
 	return err
 }
 
-// collect adds a message to an area that is being rebuilt.
-func (a *openArea) collect(rec record) {
-	e := a.subjects[rec.subject()]
-	if e == nil {
-		e = a.add(rec.subject(), postedTotal{}, nil)
+// collectBesideDamage is collect from a position on, for a segment with damaged heads. It takes
+// their subjects from the copies.
+func (v view) collectBesideDamage(area *openArea, g *segment, t *table, from int) error {
+	h, err := v.open(g)
+	if err != nil {
+		return err
 	}
-	e.listed = append(e.listed, rec.seq)
+	defer h.Release()
+	var copied map[uint64]string
+	var copiedEnd uint64 // of its chunk
+	for pos := t.nextLive(from); pos < t.len(); pos = t.nextLive(pos + 1) {
+		at := placeAt(g, t, pos)
+		rec, headErr := v.s.readHead(h, at)
+		if headErr == nil {
+			area.collect(at.seq, rec.subject())
+			continue
+		}
+		if !base.IsCorrupt(headErr) {
+			return headErr
+		}
+		if at.seq >= copiedEnd {
+			copiedEnd = endOf(chunkOf(at.seq))
+			copied, err = v.s.copiedSubjects(chunkOf(at.seq))
+			if err != nil {
+				return err
+			}
+		}
+		if subj, ok := copied[at.seq]; ok {
+			area.collect(at.seq, subj)
+		} else if v.s.db.mayPassOver(headErr) {
+			area.damage = headErr
+		} else {
+			return headErr
+		}
+	}
+	return nil
+}
+
+// collect adds a message to an area that is being rebuilt.
+func (a *openArea) collect(seq uint64, subj string) {
+	e := a.subjects[subj]
+	if e == nil {
+		e = a.add(subj, postedTotal{}, nil)
+	}
+	e.listed = append(e.listed, seq)
 }
 
 // loadTotals completes the entries of an area that is being rebuilt. A message is sealed exactly if

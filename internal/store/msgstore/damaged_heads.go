@@ -17,24 +17,6 @@ func (db *DB) PassOverDamagedHeads() { db.passesOverDamage.Store(true) }
 // mayPassOver reports whether an error is damage that the caller should work around.
 func (db *DB) mayPassOver(err error) bool { return base.IsCorrupt(err) && db.passesOverDamage.Load() }
 
-// collectIntact is collect from a position on, for a segment with damaged heads.
-func (v view) collectIntact(area *openArea, g *segment, t *table, from int) error {
-	h, err := v.open(g)
-	if err != nil {
-		return err
-	}
-	defer h.Release()
-	for pos := t.nextLive(from); pos < t.len(); pos = t.nextLive(pos + 1) {
-		rec, err := v.s.readHead(h, placeAt(g, t, pos))
-		if err == nil {
-			area.collect(rec)
-		} else if !base.IsCorrupt(err) {
-			return err
-		}
-	}
-	return nil
-}
-
 // intactHead is a record that a search has found, or the end of its segment.
 type intactHead struct {
 	record

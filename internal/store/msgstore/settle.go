@@ -22,12 +22,16 @@ const bytesPerOpen = 512
 // and a total, each with the subject.
 const roomPerOpen = 2 * bytesPerOpen
 
+// lateFormat is the first format in which stores seal late, because that needs subjectCopies.
+const lateFormat = 11
+
 func (s *Store) hasManySubjects() bool { return len(s.area.queue) > s.db.lateFrom }
 
 // isLate reports whether the store puts sealing off.
 func (s *Store) isLate() bool {
 	measuresRoom := s.staged || s.IsMerging() // see round_room.go
-	return s.hasManySubjects() && !measuresRoom && !s.savesNothing() && !s.db.isShortOfRoom.Load()
+	mayPutOff := !measuresRoom && !s.db.isShortOfRoom.Load() && s.db.opts.Layout() >= lateFormat
+	return s.hasManySubjects() && mayPutOff && !s.savesNothing()
 }
 
 // savesNothing reports whether sealing late would cost memory and save no key. That is so if most
@@ -159,8 +163,7 @@ func (s *Store) Settle() (more bool, err error) {
 }
 
 // SettleAll seals the complete chunks of all stores, whose apply sides must have stopped. The next
-// start is then quick, and need not read the subjects of so many messages, which may be damaged by
-// then. A store that fails stays as it is.
+// start is then quick. A store that fails stays as it is.
 func (db *DB) SettleAll() {
 	for _, s := range db.openStores() {
 		for more := s.committed.isBehind(); more; {

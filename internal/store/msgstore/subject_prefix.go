@@ -24,13 +24,17 @@ func (s *Store) updatePrefix(subj string) {
 		return
 	}
 	if common != nil {
-		n := 0
-		for n < min(len(subj), len(*common)) && subj[n] == (*common)[n] {
-			n++
-		}
-		subj = subj[:n]
+		subj = subj[:sharedLength(subj, *common)]
 	}
 	s.common.Store(&subj)
+}
+
+// sharedLength returns the length of the common prefix of two subjects.
+func sharedLength(a, b string) (n int) {
+	for n < min(len(a), len(b)) && a[n] == b[n] {
+		n++
+	}
+	return n
 }
 
 // loadPrefix computes the common prefix when a store is opened. For the index, the alphabetically
