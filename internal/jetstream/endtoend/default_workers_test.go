@@ -180,6 +180,33 @@ func TestDeliverGroupRecovers(t *testing.T) {
 	}
 }
 
+// A member that hangs gets no time from the others, which work on what they got before a failover.
+func TestHungMemberLosesMessagesAfterAFailover(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		const ackWait = 3 * time.Second
+		q := startJobs(t)
+		q.create(jetstream.ConsumerConfig{DeliverSubject: "pushed", DeliverGroup: "g", AckWait: ackWait}, "")
+		q.worker("working", 0).handle(func(d delivery) {
+			time.Sleep(100 * time.Millisecond)
+			_ = d.Ack() // the test may have ended
+		})
+		var taken atomic.Int64
+		q.worker("hung", 2).handle(func(d delivery) {
+			if d.count > 3 {
+				taken.Add(1)
+			}
+		})
+		time.Sleep(moment)
+		q.add("a*1000")
+		time.Sleep(time.Second)
+		killedRunner.happen(q)
+		time.Sleep(5 * ackWait)
+		if taken.Load() == 0 {
+			t.Error("no message has come three more times")
+		}
+	})
+}
+
 // The acks of deliveries from before a reset say nothing of how far a subscriber has come.
 func TestSubscriberWorksOnceAfterAReset(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {

@@ -23,6 +23,8 @@ import (
 type ackList struct {
 	d   *Dispatcher
 	acc *account.Account
+	// sender is the client's connection.
+	sender runner.Client
 	// prefix is the part of the acks' subjects before the numbers. It names the consumer.
 	prefix []byte
 	run    *runner.Runner  // nil if the consumer runs on another node
@@ -35,9 +37,11 @@ type ackList struct {
 var ackLists = sync.Pool{New: func() any { return new(ackList) }}
 
 const (
-	// ackListVersion takes the place of requestVersion in a frame with a list of acks. The account,
-	// the prefix and the encoded acks follow it.
-	ackListVersion = 2
+	// ackListVersion takes the place of requestVersion in a frame with a list of acks. The id of
+	// the connection, the account, the prefix and the encoded acks follow it.
+	ackListVersion = 6
+	// compat(0.10.0): its lists lack the id.
+	anonymousListVersion = 2
 	// maxAckListBytes is the size of the encoded acks at which a list is sent. The list must fit
 	// into lastSent.
 	maxAckListBytes = maxLastSentBytes / 2
@@ -58,6 +62,7 @@ func (d *Dispatcher) gatherAck(sub *router.Sub, from router.Source, m *router.Ms
 			if l = d.newAckList(sub.Account(), base.View(m.Subject)); l == nil {
 				return false
 			}
+			l.sender = runner.Client{Node: d.edge.node, ID: from.Connection()}
 			batch.Gather(l)
 		}
 		if l.add(base.View(m.Subject[len(l.prefix):])) {
@@ -97,6 +102,7 @@ func (l *ackList) add(numbers string) bool {
 		return false
 	}
 	if l.run != nil {
+		a.Sender = l.sender
 		return l.run.QueueAck(a)
 	}
 	// Each number is encoded as its difference from the ack before.
@@ -140,7 +146,11 @@ func (l *ackList) Flush() <-chan struct{} {
 func (l *ackList) send() {
 	d := l.d
 	list := Request{Account: l.acc.Name(), Subject: string(l.prefix), Body: bytes.Clone(l.acks), Origin: d.edge.node, isAckList: true, runner: l.place.Runner}
-	l.frame = append(base.AppendBlock(base.AppendBlock(append(l.frame[:0], ackListVersion), list.Account), l.prefix), l.acks...)
+	l.frame = binary.AppendUvarint(append(l.frame[:0], ackListVersion), l.sender.ID)
+	if d.at.Protocol(l.place.Node) <= base.OldestProtocol { // compat(0.10.0)
+		l.frame = append(l.frame[:0], anonymousListVersion)
+	}
+	l.frame = append(base.AppendBlock(base.AppendBlock(l.frame, list.Account), l.prefix), l.acks...)
 	l.acks, l.last = l.acks[:0], runner.Ack{}
 	d.sent.acks.note(&list, l.place.Node, d.cfg.Clock.Now())
 	if d.cfg.Links.SendRequest(l.place.Node, frameRequest, l.frame) != nil {
@@ -157,6 +167,10 @@ func (r *Request) single(a runner.Ack) *Request {
 // run here, each ack goes back as a request of its own.
 func (d *Dispatcher) takeAckList(from base.NodeID, frame []byte) {
 	in := base.Decoder{Rest: frame[1:]}
+	sender := runner.Client{Node: from}
+	if frame[0] == ackListVersion { // compat(0.10.0)
+		sender.ID = in.Uvarint()
+	}
 	acc, prefix := in.Block(), in.Block()
 	if in.Bad || !bytes.HasPrefix(prefix, []byte(api.AckPrefix)) {
 		return
@@ -165,6 +179,7 @@ func (d *Dispatcher) takeAckList(from base.NodeID, frame []byte) {
 	s, _ := runner.ReadSubject(runner.Ack{}.Subject(list.Subject))
 	_, run := d.localRunner(list.Account, s.Stream, s.Consumer)
 	eachAck(in.Rest, func(a runner.Ack) {
+		a.Sender = sender
 		if run == nil || !run.QueueAck(a) {
 			d.Handle(list.single(a))
 		}

@@ -66,6 +66,18 @@ func TestAcksTravelTogether(t *testing.T) {
 	})
 }
 
+// compat(0.10.0): that release reads only lists without the sender.
+func TestAckListForTheLastRelease(t *testing.T) {
+	withAckingClient(t, func(w *world) {
+		w.cluster.Set(func(p *routetest.Places) { p.AreOlder = true })
+		w.read(acksOf("C", 3)...)
+		version := w.cluster.Sent()[0].Body[0]
+		if got := w.unpacked(); version != anonymousListVersion || !slices.Equal(got, acksOf("C", 3)) {
+			t.Errorf("a frame of version %d has %q", version, got)
+		}
+	})
+}
+
 // When the runner's node is lost, the next runner gets the acks of all lists again.
 func TestAckListsAreRepeated(t *testing.T) {
 	withAckingClient(t, func(w *world) {

@@ -103,6 +103,7 @@ type Locator interface {
 	Peers() []base.NodeID
 	Linked(node base.NodeID) bool
 	IsDraining(node base.NodeID) bool
+	Protocol(node base.NodeID) int
 	HasStream(account, stream string) bool
 	Replicas(account, stream string) []base.NodeID
 	Stream(account, stream string) *replica.Stream
@@ -196,7 +197,7 @@ func (d *Dispatcher) HandleFrame(from base.NodeID, kind byte, frame []byte) {
 	case kind == frameRedirect:
 		d.redirected(from, frame)
 	case kind != frameRequest || len(frame) == 0:
-	case frame[0] == ackListVersion:
+	case frame[0] == ackListVersion || frame[0] == anonymousListVersion:
 		d.takeAckList(from, frame)
 	case frame[0] == watchVersion:
 		d.watched.add(&d.cfg, from, frame, d.sendNews)

@@ -82,7 +82,7 @@ func (e *edge) read(sub *router.Sub, from router.Source, m *router.Msg, subj str
 	switch id := from.Connection(); {
 	case c != nil && !isData(r.Subject):
 		r.Client = e.describe(c, r.Account)
-	case id != 0 && (strings.HasPrefix(r.Subject, api.NextPrefix) || isAck(r) && needsSender(r.Body)):
+	case id != 0 && (strings.HasPrefix(r.Subject, api.NextPrefix) || isAck(r)):
 		r.Client = strconv.AppendUint(nil, id, 10)
 	case from.LeafLink() != 0 && strings.HasPrefix(r.Subject, api.NextPrefix):
 		r.Client = strconv.AppendUint([]byte(leafMark), from.LeafLink(), 10)
@@ -90,10 +90,11 @@ func (e *edge) read(sub *router.Sub, from router.Source, m *router.Msg, subj str
 	return r
 }
 
-// needsSender reports whether the runner has to know who sent an ack: one that keeps a message,
-// or asks for the next.
-func needsSender(payload []byte) bool {
-	return bytes.Equal(payload, runner.ProgressWord) || bytes.HasPrefix(payload, runner.NextWord)
+// needsConnection reports whether the runner needs the way to an ack's sender. Such an ack says who
+// has a message, or asks for the next.
+func needsConnection(payload []byte) bool {
+	saysWho := bytes.Equal(payload, runner.ProgressWord) || bytes.HasPrefix(payload, runner.ReceiptWord)
+	return saysWho || bytes.HasPrefix(payload, runner.NextWord)
 }
 
 // concerns reports whether a request that crosses an import is for this account. An API request is

@@ -17,7 +17,7 @@ import (
 // client's own node. It is a fast path of handleData that needs no Request. It returns false in all
 // other cases, which are left to handleData.
 func (d *Dispatcher) ackHere(sub *router.Sub, from router.Source, m *router.Msg, subj string) bool {
-	if !strings.HasPrefix(subj, api.AckPrefix) || sub.Imported(m) || from.Crossed() || needsSender(m.Payload) || len(m.Header) > 0 {
+	if !strings.HasPrefix(subj, api.AckPrefix) || sub.Imported(m) || from.Crossed() || needsConnection(m.Payload) || len(m.Header) > 0 {
 		return false
 	}
 	s, _ := runner.ReadSubject(subj)
@@ -30,6 +30,7 @@ func (d *Dispatcher) ackHere(sub *router.Sub, from router.Source, m *router.Msg,
 	}
 	a, ok := runner.ParseAckTokens(s.Rest)
 	a.Reply, a.Payload, a.Remote = string(m.Reply), append([]byte(nil), m.Payload...), from.IsRemote()
+	a.Sender = runner.Client{Node: d.edge.node, ID: from.Connection()}
 	return ok && run.Ack(a)
 }
 
@@ -137,7 +138,8 @@ func (d *Dispatcher) deliver(st *replica.Stream, run *runner.Runner, r *Request,
 		}
 		a.Reply, a.Payload, a.StampBytes = r.Reply, r.Body, run.StampBytes(r.Header)
 		a.ReadHeader(r.Header)
-		if len(r.Client) > 0 {
+		a.Sender = runner.Client{Node: r.Origin, ID: r.connection()}
+		if needsConnection(r.Body) {
 			a.From = d.pathOf(r).connection()
 		}
 		return run.Ack(a)

@@ -24,9 +24,9 @@ type Request struct {
 	Reply   string
 	Header  []byte
 	Body    []byte
-	// Client describes the client in JSON (api.ClientInfo). For a pull, a receipt and some acks
-	// (see needsSender) it is instead the id of the client's connection on Origin, if Origin's
-	// version sends that. For a pull from a leaf node it is leafMark and the id of that link.
+	// Client describes the client in JSON (api.ClientInfo). For a pull, a receipt and an ack it is
+	// instead the id of the client's connection on Origin, if Origin's version sends that. For a
+	// pull from a leaf node it is leafMark and the id of that link.
 	Client []byte
 	// Origin is the node that the client is connected to.
 	Origin base.NodeID

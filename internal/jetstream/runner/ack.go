@@ -24,6 +24,8 @@ type Ack struct {
 	// From is the connection that has sent a progress report, a receipt or a pull; nil if it is not
 	// known.
 	From Connection
+	// Sender is the connection that has sent any kind of ack. Its ID is 0 if that is not known.
+	Sender Client
 	// Remote means that the ack has come over a link or from another account.
 	Remote bool
 	// StampBytes is PullRequest.StampBytes for an ack that pulls.

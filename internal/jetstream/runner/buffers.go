@@ -139,29 +139,18 @@ func (b *buffers) move(from, to *buffer) {
 // the answer to a stale copy is credited to the unknown client, because its sender may have current
 // messages further back in its buffer. p is the state of the message.
 func (r *Runner) noteAnswer(a *Ack, p *pendingMsg) {
-	var sender *worker
 	if p.worker() != nil && a.Deliveries == uint64(p.deliveries) {
-		sender = p.worker()
-		r.workers.silent.Delete(sender.key)
+		r.workers.silent.Delete(p.worker().key)
 		r.noteAnswerOf(p.to, p.delivery)
 	} else if r.workers != nil {
 		r.noteCopy(*p)
 		to, ok := r.workers.copies.Get(a.Consumer, r.now)
-		if ok {
-			sender = to.worker
-		}
 		if ok && !bytes.HasPrefix(a.Payload, nakWord) { // a worker that only fails late stays silent
 			r.noteAnswerOf(to, a.Consumer)
 		}
 	}
-	// Only acks that end a message count, so that a repeated one cannot give time for ever.
-	if r.isUnknownMember(sender) && p.state == inFlight && IsPlainAck(a.Payload) {
-		r.pushing.unknownAnswers.note(a.Consumer, r.cfg, r.elapsed)
-	}
-	// Outside of a group, subscribers get all deliveries, also those of earlier runners.
-	isOneBuffer := r.hasSubscribersAsWorker() && r.cfg.DeliverGroup == ""
-	if isOneBuffer && a.Consumer <= r.state.Delivered.Consumer { // others are from before a reset
-		r.noteAnswerOf(r.pushing.subscribers, a.Consumer)
+	if r.workers != nil && (r.hasSubscribersAsWorker() || r.pushesToGroup()) {
+		r.noteAnswerOfSubscriber(a)
 	}
 	if r.buffers == nil {
 		return
@@ -244,8 +233,9 @@ func (r *Runner) timeInBuffer(p pendingMsg) time.Duration {
 		return 0
 	}
 	switch before, delivery := to.progressBefore(p.delivery); {
-	case !r.isJobQueue && r.pushesToGroup():
-		return r.pushing.timeWithMember(p, wait)
+	case !r.isJobQueue && r.pushesToGroup() && p.deliveries > 1 && r.hasFreeMember(wait):
+		// Members are chosen at random. The message has waited already, and must not stay at the
+		// end of a long buffer.
 	case !r.isJobQueue:
 		return before.front.left(delivery, wait, r.elapsed)
 	case before.reached > 0 && delivery > before.reached:

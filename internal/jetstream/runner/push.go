@@ -76,8 +76,6 @@ type pushState struct {
 	// receiptsLeft is for how many receipts it may ask until the elapsed time receiptsUntil.
 	receiptsLeft  int
 	receiptsUntil time.Duration
-	// unknownAnswers has the answers of a deliver group whose member is not known.
-	unknownAnswers answerLog
 }
 
 func (s *pushState) isBound() bool { return s != nil && s.bound }

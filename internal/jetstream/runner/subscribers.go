@@ -51,32 +51,30 @@ func (r *Runner) isWholeGroup(x *worker) bool {
 	return x != nil && x.key.subscribers != 0 && r.cfg.DeliverGroup != ""
 }
 
-// isUnknownMember reports whether the sender of an answer, which may be nil, could be any member of
-// a deliver group. A client whose connection has ended may have another one now.
-func (r *Runner) isUnknownMember(x *worker) bool {
-	return r.pushesToGroup() && (x == nil || x.key.subscribers != 0 || x.endedAt != 0)
-}
-
-// timeWithMember is timeInBuffer for a known member of a deliver group.
-func (s *pushState) timeWithMember(p pendingMsg, wait time.Duration) time.Duration {
-	switch x := p.worker(); {
-	case p.deliveries > 1 && s.hasFreeMember(wait):
-		// Members are chosen at random. The message has waited already, and must not stay at the
-		// end of a long buffer.
-		return 0
-	case x.reached == 0:
-		// The member may still work on what an earlier runner or connection has given it.
-		return s.unknownAnswers.left(p.delivery, wait, s.r.elapsed)
-	default:
-		return x.front.left(p.delivery, wait, s.r.elapsed)
+// noteAnswerOfSubscriber credits an answer to its sender, also if the recipient of the delivery is
+// not known: an earlier runner may have made it, or the client may have reconnected since.
+func (r *Runner) noteAnswerOfSubscriber(a *Ack) {
+	if a.Consumer > r.state.Delivered.Consumer {
+		return // it is from before a reset
+	}
+	if !r.pushesToGroup() { // all subscribers get all deliveries
+		r.noteAnswerOf(r.pushing.subscribers, a.Consumer)
+		return
+	}
+	x := r.workers.byKey[workerKey{Client: a.Sender}]
+	if x == nil {
+		x = r.workers.byKey[workerKey{Client: a.Sender, unwatched: true}]
+	}
+	if x != nil {
+		r.noteProgress(&x.progress, a.Consumer)
 	}
 }
 
 // hasFreeMember reports whether a member has answered all its messages within the last two ack
 // waits. One that has been idle for longer may have unsubscribed.
-func (s *pushState) hasFreeMember(wait time.Duration) bool {
-	for _, x := range s.r.workers.byKey {
-		hasJustAnswered := x.reached > 0 && s.r.elapsed-x.answeredAt < 2*wait
+func (r *Runner) hasFreeMember(wait time.Duration) bool {
+	for _, x := range r.workers.byKey {
+		hasJustAnswered := x.reached > 0 && r.elapsed-x.answeredAt < 2*wait
 		if x.messages == 0 && hasJustAnswered {
 			return true
 		}

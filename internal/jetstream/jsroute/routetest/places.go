@@ -27,7 +27,8 @@ type Cluster struct {
 type Places struct {
 	Meta, Stream, Consumer jetstream.Place
 	// NoLink makes every send fail.
-	NoLink bool
+	NoLink   bool
+	AreOlder bool // the other nodes have the last release
 }
 
 // Frame is a frame that was sent to another node.
@@ -83,4 +84,11 @@ func (c *Cluster) StreamLeader(_, _ string) jetstream.Place         { return c.g
 func (c *Cluster) DirectReader(_, _ string, _ bool) jetstream.Place { return c.get().Stream }
 func (c *Cluster) ConsumerRunner(_, _, _ string, _ base.NodeID) jetstream.Place {
 	return c.get().Consumer
+}
+
+func (c *Cluster) Protocol(base.NodeID) int {
+	if c.get().AreOlder {
+		return base.OldestProtocol
+	}
+	return base.Protocol
 }
