@@ -180,6 +180,32 @@ func TestDeliverGroupRecovers(t *testing.T) {
 	}
 }
 
+// The retry after a nak waits in the buffer of a slow member as any other message does.
+func TestRetriesInADeliverGroupRunOnce(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		q := startJobs(t)
+		q.create(jetstream.ConsumerConfig{DeliverSubject: "pushed", DeliverGroup: "g", AckWait: 3 * time.Second}, "")
+		var done atomic.Int64
+		for i, work := range []time.Duration{50 * time.Millisecond, 5 * time.Millisecond} {
+			q.worker(work.String(), i).handle(func(d delivery) {
+				time.Sleep(work)
+				if d.seq%10 == 0 && d.count == 1 {
+					_ = d.Nak() // a lost answer shows in the count
+					return
+				}
+				done.Add(1)
+				_ = d.Ack()
+			})
+		}
+		time.Sleep(moment)
+		q.add("a*1000")
+		time.Sleep(time.Minute)
+		if done.Load() != 1000 {
+			t.Errorf("1000 messages were done %d times", done.Load())
+		}
+	})
+}
+
 // A member that hangs gets no time from the others, which work on what they got before a failover.
 func TestHungMemberLosesMessagesAfterAFailover(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {

@@ -233,7 +233,7 @@ func (r *Runner) timeInBuffer(p pendingMsg) time.Duration {
 		return 0
 	}
 	switch before, delivery := to.progressBefore(p.delivery); {
-	case !r.isJobQueue && r.pushesToGroup() && p.deliveries > 1 && r.hasFreeMember(wait):
+	case !r.isJobQueue && r.pushesToGroup() && p.followsSilence && r.hasFreeMember(wait):
 		// Members are chosen at random. The message has waited already, and must not stay at the
 		// end of a long buffer.
 	case !r.isJobQueue:

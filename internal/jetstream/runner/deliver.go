@@ -270,6 +270,7 @@ func (r *Runner) noteDelivery(m *msg.Message, was pendingMsg, w *request, gated 
 	cseq, first := r.state.Delivered.Consumer, was.state == notPending
 	p := pendingMsg{consumer: was.consumer, delivery: cseq, stored: m.Time, deliveries: r.usedDeliveries(was) + 1, state: atGate, alone: was.alone}
 	p.wasPutOff = was.wasPutOff
+	p.followsSilence = was.ending == unanswered
 	if first {
 		p.consumer = cseq
 		r.firstInTurn++

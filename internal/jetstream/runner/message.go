@@ -53,6 +53,8 @@ type pendingMsg struct {
 	ending             ending // of the last delivery, while the message awaits its retry
 	// uncounted means that the last delivery was put off, and wasPutOff that any was.
 	uncounted, wasPutOff bool
+	// followsSilence means that the delivery before the last one got no answer.
+	followsSilence bool
 	// postdated means that the deadline follows from a delivery in the future that was adopted.
 	postdated bool
 	// adopted means that the deadline follows from a time that an earlier runner has stored; see
