@@ -36,6 +36,9 @@ func (s *Store) loadArea() error {
 func (s *Store) rebuildArea() error {
 	area := newOpenArea(s.committed.openBase)
 	v := s.readView()
+	if err := s.findCopies(); err != nil {
+		return err
+	}
 	for _, g := range s.segs[s.segmentFor(area.base):] {
 		if g.live() == 0 {
 			continue
@@ -43,9 +46,6 @@ func (s *Store) rebuildArea() error {
 		if err := v.collect(area, g); err != nil {
 			return err
 		}
-	}
-	if err := s.loadCopies(); err != nil {
-		return err
 	}
 	hasTotals, err := s.loadPrefix(area)
 	if err == nil && hasTotals {
@@ -69,6 +69,9 @@ func (s *Store) rebuildArea() error {
 // collect adds the messages of a segment to an area that is being rebuilt, all as open ones.
 func (v view) collect(area *openArea, g *segment) error {
 	t, err := v.s.loadTable(g)
+	if base.IsCorrupt(err) {
+		return v.s.collectCopied(area, g, err)
+	}
 	if err != nil {
 		return err
 	}
@@ -97,8 +100,10 @@ func (v view) collectBesideDamage(area *openArea, g *segment, t *table, from int
 		return err
 	}
 	defer h.Release()
-	var copied map[uint64]string
-	var copiedEnd uint64 // of its chunk
+	copied, err := v.s.copiedSubjects(g)
+	if err != nil {
+		return err
+	}
 	for pos := t.nextLive(from); pos < t.len(); pos = t.nextLive(pos + 1) {
 		at := placeAt(g, t, pos)
 		rec, headErr := v.s.readHead(h, at)
@@ -108,13 +113,6 @@ func (v view) collectBesideDamage(area *openArea, g *segment, t *table, from int
 		}
 		if !base.IsCorrupt(headErr) {
 			return headErr
-		}
-		if at.seq >= copiedEnd {
-			copiedEnd = endOf(chunkOf(at.seq))
-			copied, err = v.s.copiedSubjects(chunkOf(at.seq))
-			if err != nil {
-				return err
-			}
 		}
 		if subj, ok := copied[at.seq]; ok {
 			area.collect(at.seq, subj)

@@ -22,15 +22,17 @@ const bytesPerOpen = 512
 // and a total, each with the subject.
 const roomPerOpen = 2 * bytesPerOpen
 
-// lateFormat is the first format in which stores seal late, because that needs subjectCopies.
+// lateFormat is the first format in which stores seal late, because that needs copies of subjects.
 const lateFormat = 11
 
 func (s *Store) hasManySubjects() bool { return len(s.area.queue) > s.db.lateFrom }
 
+// measuresRoom reports whether the store is being filled by a catch-up; see round_room.go.
+func (s *Store) measuresRoom() bool { return s.staged || s.IsMerging() }
+
 // isLate reports whether the store puts sealing off.
 func (s *Store) isLate() bool {
-	measuresRoom := s.staged || s.IsMerging() // see round_room.go
-	mayPutOff := !measuresRoom && !s.db.isShortOfRoom.Load() && s.db.opts.Layout() >= lateFormat
+	mayPutOff := !s.measuresRoom() && !s.db.isShortOfRoom.Load() && s.db.opts.Layout() >= lateFormat
 	return s.hasManySubjects() && mayPutOff && !s.savesNothing()
 }
 

@@ -1,107 +1,115 @@
 package msgstore
 
 import (
-	"encoding/binary"
+	"maps"
+	"slices"
 
 	"weir/internal/base"
 )
 
 // The subject of an open message is stored only in its head. If that is damaged, the area cannot be
-// rebuilt. So a store that seals late writes a copy of the subjects of each chunk, as one key. It
-// is read only in place of a damaged head, and deleted when the chunk is sealed or gone.
+// rebuilt. So each complete chunk that has to wait for its sealing gets a copy of its subjects, as
+// one key. A copy is read only in place of damaged heads, and deleted when its chunk is sealed or
+// gone. Store.copied lists the chunks that have one.
 //
 // For each message a copy has the distance from the previous sequence, how many bytes the subject
-// shares with the previous one, and the rest of the subject. It may list deleted messages, too.
-type subjectCopies struct {
-	stored []uint64 // the chunks that have a copy in Pebble, ascending
+// shares with the previous one, and the rest of the subject. It has all live messages of its chunk,
+// and those that were deleted after it was made.
 
-	// value is the copy that is being made, or empty. seq and subject are of its last message.
-	value   []byte
-	seq     uint64
-	subject string
+// copySubjects adds the copies that are due to a Commit. It follows planSealing.
+func (s *Store) copySubjects(b batch) error {
+	end := s.cur.completeEnd()
+	from := max(s.area.base, s.cur.state.FirstSeq)
+	sealsAtOnce := s.area.sealing.to == end && from+chunkSize >= end
+	if n := len(s.copied); n > 0 {
+		from = max(from, endOf(s.copied[n-1]))
+	}
+	mayBeLate := s.hasManySubjects() && s.db.opts.Layout() >= lateFormat && !s.measuresRoom()
+	if from >= end || sealsAtOnce || !mayBeLate || s.db.opts.Memory || s.area.damage != nil {
+		return nil
+	}
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	for v := s.applyView(); from < end; from = endOf(chunkOf(from)) {
+		at, ok, err := v.nextLive(from)
+		if err != nil || !ok || at.seq >= end {
+			return err
+		}
+		from = at.seq
+		s.scratch, err = v.appendCopy(s.scratch[:0], from)
+		if err != nil {
+			return err
+		}
+		b.set(appendUintKey(nil, s.number, kindCopy, chunkOf(from)), s.scratch)
+		s.copied = append(s.copied, chunkOf(from))
+	}
+	return nil
 }
 
-func (c *subjectCopies) add(seq uint64, subj string) {
-	if len(c.value) == 0 {
-		c.value = append(c.value, metaVersion)
-		c.seq = chunkOf(seq) << chunkBits
-		c.subject = ""
-	}
-	shared := sharedLength(subj, c.subject)
-	c.value = binary.AppendVarint(c.value, int64(seq-c.seq))
-	c.value = binary.AppendUvarint(c.value, uint64(shared))
-	c.value = base.AppendBlock(c.value, subj[shared:])
-	c.seq = seq
-	c.subject = subj
-}
-
-// begin adds the open messages of one chunk, up to the sequence last.
-func (c *subjectCopies) begin(area *openArea, last uint64) {
-	for _, e := range area.queue {
-		seqs := upTo(e.open(), last)
-		for i := len(seqs) - 1; i >= 0 && chunkOf(seqs[i]) == chunkOf(last); i-- {
-			c.add(seqs[i], e.subject)
+// appendCopy encodes the subjects from a sequence to the end of its chunk.
+func (v view) appendCopy(dst []byte, from uint64) (_ []byte, err error) {
+	end := endOf(chunkOf(from))
+	last := end - chunkSize
+	var previous []byte
+	dst = append(dst, metaVersion)
+	add := func(seq uint64, subj string) bool {
+		if seq >= end {
+			return false
 		}
+		shared := sharedLength(subj, base.View(previous))
+		dst = base.AppendBlock(appendUints(dst, seq-last, uint64(shared)), subj[shared:])
+		previous = append(previous[:shared], subj[shared:]...)
+		last = seq
+		return true
 	}
-}
-
-// copySubjects adds the messages of a Commit to the copies. It needs no lock.
-func (s *Store) copySubjects(b batch) {
-	c := &s.copies
-	isNeeded := s.isLate() && !s.db.opts.Memory
-	if len(c.value) == 0 && isNeeded && len(s.appended) > 0 {
-		c.begin(s.area, s.committed.state.LastSeq)
+	for from != 0 && err == nil {
+		from, _, err = v.scanHeads(from, readWindow, add)
 	}
-	for _, m := range s.appended {
-		if chunk := chunkOf(c.seq); len(c.value) > 0 && chunk != chunkOf(m.seq) {
-			if isNeeded {
-				b.set(appendUintKey(nil, s.number, kindCopy, chunk), c.value)
-				c.stored = append(c.stored, chunk)
-			}
-			c.value = c.value[:0]
-		}
-		// A copy that has begun goes on to the end of its chunk, because begin visits all entries.
-		if isNeeded || len(c.value) > 0 {
-			c.add(m.seq, m.entry.subject)
-		}
-	}
+	return dst, err
 }
 
 // dropCopies deletes the copies of chunks without open messages.
 func (s *Store) dropCopies(b batch) {
-	c := &s.copies
-	for len(c.stored) > 0 && endOf(c.stored[0]) <= max(s.area.base, s.cur.state.FirstSeq) {
-		b.delete(appendUintKey(nil, s.number, kindCopy, c.stored[0]))
-		c.stored = c.stored[1:]
+	for len(s.copied) > 0 && endOf(s.copied[0]) <= max(s.area.base, s.cur.state.FirstSeq) {
+		b.delete(appendUintKey(nil, s.number, kindCopy, s.copied[0]))
+		s.copied = s.copied[1:]
 	}
 }
 
-// loadCopies finds the copies of a store that is being opened.
-func (s *Store) loadCopies() error {
-	s.copies.stored = nil
+// findCopies fills Store.copied when the store is opened.
+func (s *Store) findCopies() error {
+	s.copied = nil
 	if !s.committed.isBehind() {
 		return nil
 	}
 	prefix := appendPrefix(nil, s.number, kindCopy)
 	return scan(s.db.p, prefix, func(key, _ []byte) (bool, error) {
 		chunk, _ := uintOfKey(prefix, key)
-		s.copies.stored = append(s.copies.stored, chunk)
+		s.copied = append(s.copied, chunk)
 		return true, nil
 	})
 }
 
-// copiedSubjects returns the subjects that the copy of a chunk has, by sequence.
-func (s *Store) copiedSubjects(chunk uint64) (map[uint64]string, error) {
+// copiedSubjects returns the subjects that the copies have of a segment, by sequence.
+func (s *Store) copiedSubjects(g *segment) (map[uint64]string, error) {
 	subjects := map[uint64]string{}
-	value, err := s.db.get(appendUintKey(nil, s.number, kindCopy, chunk))
-	if value == nil {
-		return subjects, err
-	}
+	prefix := appendPrefix(nil, s.number, kindCopy)
+	lower := appendUintKey(nil, s.number, kindCopy, chunkOf(g.base))
+	upper := appendUintKey(nil, s.number, kindCopy, chunkOf(g.last)+1)
+	err := scanRange(s.db.p, lower, upper, func(key, value []byte) (bool, error) {
+		chunk, _ := uintOfKey(prefix, key)
+		return true, decodeCopy(value, chunk, subjects)
+	})
+	maps.DeleteFunc(subjects, func(seq uint64, _ string) bool { return seq < g.base || seq > g.last })
+	return subjects, err
+}
+
+func decodeCopy(value []byte, chunk uint64, subjects map[uint64]string) error {
 	d := decodeRecord(value)
 	seq := chunk << chunkBits
 	subj := ""
 	for len(d.Rest) > 0 {
-		seq += uint64(d.Varint())
+		seq += d.Uvarint()
 		shared := d.Uvarint()
 		if shared > uint64(len(subj)) {
 			d.Fail()
@@ -111,7 +119,40 @@ func (s *Store) copiedSubjects(chunk uint64) (map[uint64]string, error) {
 		subjects[seq] = subj
 	}
 	if d.Bad {
-		return nil, base.Corruptf("the copy of the subjects of chunk %d does not decode", chunk)
+		return base.Corruptf("the copy of the subjects of chunk %d does not decode", chunk)
 	}
-	return subjects, nil
+	return nil
+}
+
+// collectCopied is collect for a segment whose table cannot be loaded. It returns damage unless the
+// copies tell exactly which open messages the segment has.
+func (s *Store) collectCopied(area *openArea, g *segment, damage error) error {
+	subjects, err := s.copiedSubjects(g)
+	if err != nil {
+		return err
+	}
+	first := s.committed.state.FirstSeq
+	maps.DeleteFunc(subjects, func(seq uint64, _ string) bool { return seq < max(area.base, first) })
+	prefix := appendPrefix(nil, s.number, kindDead)
+	lower := appendUintKey(nil, s.number, kindDead, g.base)
+	upper := appendUintKey(nil, s.number, kindDead, g.last+1)
+	err = scanRange(s.db.p, lower, upper, func(key, _ []byte) (bool, error) {
+		seq, _ := uintOfKey(prefix, key)
+		delete(subjects, seq)
+		return true, nil
+	})
+	if err != nil {
+		return err
+	}
+	// A rewrite drops the marks of deleted messages, which the copies may still have. The count
+	// shows that, if no message is missing instead.
+	hasSealed := area.base > max(g.base, first)
+	isCopied := slices.Contains(s.copied, chunkOf(g.last))
+	if hasSealed || !isCopied || len(subjects) != g.live() {
+		return damage
+	}
+	for _, seq := range slices.Sorted(maps.Keys(subjects)) {
+		area.collect(seq, subjects[seq])
+	}
+	return nil
 }

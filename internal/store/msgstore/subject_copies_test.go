@@ -2,7 +2,9 @@ package msgstore
 
 import (
 	"errors"
+	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"testing"
 
@@ -13,7 +15,7 @@ import (
 )
 
 // Damaged heads in the chunks that wait to be sealed do no more harm than in sealed ones. The store
-// is reopened within a chunk and at the end of one, which loses the copy that is being made.
+// is reopened within a chunk and at the end of one.
 func TestDamagedHeadsHaveCopies(t *testing.T) {
 	fs := vfs.NewMem()
 	var e eventStore
@@ -65,6 +67,115 @@ func TestDamagedHeadsHaveCopies(t *testing.T) {
 		t.Errorf("%d copies of sealed chunks are left", n)
 	}
 	e.must(e.s.db.Close())
+}
+
+// checkCopies checks that each message of a complete chunk is in a copy, unless its chunk is the
+// only open one and is being sealed.
+func (d *driver) checkCopies() {
+	d.t.Helper()
+	s := d.s
+	from := max(s.area.base, s.State().FirstSeq)
+	if s.area.sealing.to != 0 && from+chunkSize >= s.cur.completeEnd() {
+		return
+	}
+	subjects, err := s.copiedSubjects(&segment{base: from, last: s.State().LastSeq})
+	d.must(err)
+	for seq := from; seq < s.cur.completeEnd(); seq++ {
+		info, ok, err := s.Info(seq)
+		d.must(err)
+		if ok && subjects[seq] != info.Subject {
+			d.t.Fatalf("message %d has the subject %q, and its copy %q", seq, info.Subject, subjects[seq])
+		}
+	}
+}
+
+// checkCopiedChunks checks that each copy has all open messages of the model in its chunk.
+func (d *driver) checkCopiedChunks() {
+	d.t.Helper()
+	subjects, err := d.s.copiedSubjects(&segment{last: d.m.last})
+	d.must(err)
+	for _, m := range d.m.msgs {
+		isCopied := m.Seq >= d.s.area.base && slices.Contains(d.s.copied, chunkOf(m.Seq))
+		if isCopied && subjects[m.Seq] != m.Subject {
+			d.t.Fatalf("message %d has the subject %q, and its copy %q", m.Seq, m.Subject, subjects[m.Seq])
+		}
+	}
+}
+
+// A stream whose subjects are all new stops being late when it outgrows the window. The chunks that
+// it gets during its long round have copies, too.
+func TestCopiesWhileAStreamOutgrowsTheWindow(t *testing.T) {
+	const window = 16 * chunkSize
+	e := newEventStore(t, lateDB(t, vfs.NewMem(), window), 1, 1, math.MaxUint64)
+	e.publish(window - chunkSize)
+	for range 8 {
+		e.publish(chunkSize)
+		e.checkCopies()
+	}
+	if e.s.area.base < window || e.countKeys(kindCopy) > 0 {
+		t.Errorf("the area begins at %d, and has %d copies", e.s.area.base, e.countKeys(kindCopy))
+	}
+}
+
+// A put that replaces a sealed value is sealed at once, but its head is read all the same.
+func TestCopiesOfABucket(t *testing.T) {
+	const keys = 2*chunkSize - 1
+	fs := vfs.NewMem()
+	e := newEventStore(t, lateDB(t, fs, 8*chunkSize), 1, 1, math.MaxUint64)
+	put := func(from, to int) {
+		for key := from; key < to; key++ {
+			subj := fmt.Sprint("kv.", key)
+			old, isReplaced, err := e.s.FirstFor(subj)
+			e.must(errors.Join(err, e.s.Append(&msg.Message{Seq: e.s.State().LastSeq + 1, Subject: subj})))
+			if isReplaced {
+				_, _, err = e.s.Delete(old, false)
+			}
+			e.must(errors.Join(err, e.s.Commit(e.s.State().LastSeq)))
+		}
+	}
+	put(0, keys)
+	e.settle()
+	put(0, 1000)
+	e.must(e.s.db.CloseStore(1, 1))
+	e = newEventStore(t, e.s.db, 1, 1, math.MaxUint64)
+	put(1000, keys)
+	e.checkCopies()
+}
+
+// The copies also stand in for a whole segment, if they tell exactly which messages it has.
+func TestCopiesOfALostSegment(t *testing.T) {
+	for _, isRewritten := range []bool{false, true} {
+		fs := vfs.NewMem()
+		options := Options{FS: fs, Dir: "node", SegmentSize: 32 << 10, MemTableSize: 1 << 20, OpenMessages: 8 * chunkSize}
+		db, err := Open(options)
+		if err != nil {
+			t.Fatal(err)
+		}
+		e := newEventStore(t, db, 1, 1, math.MaxUint64)
+		e.publish(2 * chunkSize)
+		for _, seq := range []uint64{1, 5, 6} {
+			_, _, err = e.s.Delete(seq, false)
+			e.must(errors.Join(err, e.s.Commit(2*chunkSize+seq)))
+		}
+		g := e.s.segs[0]
+		if isRewritten { // which leaves no mark of a deleted message
+			e.must(db.Flush())
+			b := newBatch(db)
+			b.delete(appendUintKey(nil, e.s.number, kindDead, 5))
+			e.must(errors.Join(b.commit(), b.Close()))
+		}
+		e.must(errors.Join(db.Close(), fs.Remove(db.files.Path(e.s.file(g)))))
+		db, err = Open(options)
+		e.must(err)
+		e = newEventStore(t, db, 1, 1, math.MaxUint64)
+		if err := e.s.scrubIndex(); isRewritten != base.IsCorrupt(err) || !isRewritten && err != nil {
+			t.Errorf("rewritten: %v; the index has the result %v", isRewritten, err)
+		}
+		if err := e.s.usable(); isRewritten == (err == nil) {
+			t.Errorf("rewritten: %v; the store has the result %v", isRewritten, err)
+		}
+		e.must(db.Close())
+	}
 }
 
 // A stream at its limit that fits into the window never seals, and its copies go with the messages.
