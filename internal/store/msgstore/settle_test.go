@@ -41,6 +41,7 @@ func (d *driver) checkArea() {
 	d.t.Helper()
 	s := d.s
 	d.must(s.usable())
+	d.checkCopiedChunks()
 	v := s.applyView()
 	subjects := map[string]bool{}
 	for i := range d.m.msgs {
