@@ -16,7 +16,8 @@ import (
 // shares with the previous one, and the rest of the subject. It has all live messages of its chunk,
 // and those that were deleted after it was made.
 
-// copySubjects adds the copies that are due to a Commit. It follows planSealing.
+// copySubjects adds the copies that are due to a Commit. It follows planSealing. It stops at a
+// chunk whose heads it cannot read.
 func (s *Store) copySubjects(b batch) error {
 	end := s.cur.completeEnd()
 	from := max(s.area.base, s.cur.state.FirstSeq)
@@ -144,11 +145,12 @@ func (s *Store) collectCopied(area *openArea, g *segment, damage error) error {
 	if err != nil {
 		return err
 	}
-	// A rewrite drops the marks of deleted messages, which the copies may still have. The count
-	// shows that, if no message is missing instead.
-	hasSealed := area.base > max(g.base, first)
+	// A rewrite drops deleted messages with their marks, and the copies may still have them. It
+	// leaves gaps, and then only a count can tell.
+	hasGaps := uint64(g.count) <= g.last-g.base
+	isCounted := area.base <= max(g.base, first) && len(subjects) == g.live()
 	isCopied := slices.Contains(s.copied, chunkOf(g.last))
-	if hasSealed || !isCopied || len(subjects) != g.live() {
+	if !isCopied || hasGaps && !isCounted {
 		return damage
 	}
 	for _, seq := range slices.Sorted(maps.Keys(subjects)) {

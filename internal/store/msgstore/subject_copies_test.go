@@ -144,38 +144,58 @@ func TestCopiesOfABucket(t *testing.T) {
 
 // The copies also stand in for a whole segment, if they tell exactly which messages it has.
 func TestCopiesOfALostSegment(t *testing.T) {
-	for _, isRewritten := range []bool{false, true} {
-		fs := vfs.NewMem()
-		options := Options{FS: fs, Dir: "node", SegmentSize: 32 << 10, MemTableSize: 1 << 20, OpenMessages: 8 * chunkSize}
-		db, err := Open(options)
-		if err != nil {
-			t.Fatal(err)
-		}
-		e := newEventStore(t, db, 1, 1, math.MaxUint64)
-		e.publish(2 * chunkSize)
-		for _, seq := range []uint64{1, 5, 6} {
-			_, _, err = e.s.Delete(seq, false)
-			e.must(errors.Join(err, e.s.Commit(2*chunkSize+seq)))
-		}
-		g := e.s.segs[0]
-		if isRewritten { // which leaves no mark of a deleted message
-			e.must(db.Flush())
-			b := newBatch(db)
-			b.delete(appendUintKey(nil, e.s.number, kindDead, 5))
-			e.must(errors.Join(b.commit(), b.Close()))
-		}
-		e.must(errors.Join(db.Close(), fs.Remove(db.files.Path(e.s.file(g)))))
-		db, err = Open(options)
-		e.must(err)
-		e = newEventStore(t, db, 1, 1, math.MaxUint64)
-		if err := e.s.scrubIndex(); isRewritten != base.IsCorrupt(err) || !isRewritten && err != nil {
-			t.Errorf("rewritten: %v; the index has the result %v", isRewritten, err)
-		}
-		if err := e.s.usable(); isRewritten == (err == nil) {
-			t.Errorf("rewritten: %v; the store has the result %v", isRewritten, err)
-		}
-		e.must(db.Close())
+	for _, c := range []struct {
+		name                   string
+		hasSealed, isRewritten bool
+	}{{name: "open"}, {name: "partly sealed", hasSealed: true}, {name: "rewritten", isRewritten: true}} {
+		t.Run(c.name, func(t *testing.T) {
+			fs := vfs.NewMem()
+			options := Options{FS: fs, Dir: "node", SegmentSize: 32 << 10, MemTableSize: 1 << 20, OpenMessages: 8 * chunkSize}
+			db, err := Open(options)
+			if err != nil {
+				t.Fatal(err)
+			}
+			e := newEventStore(t, db, 1, 1, math.MaxUint64)
+			e.publish(chunkSize)
+			if c.hasSealed {
+				e.settle()
+			}
+			e.publish(2 * chunkSize)
+			for seq := uint64(1); seq < 2*chunkSize; seq++ {
+				if seq%chunkSize == 1 || c.isRewritten && seq%4 != 0 {
+					_, _, err = e.s.Delete(seq, false)
+					e.must(errors.Join(err, e.s.Commit(3*chunkSize+seq)))
+				}
+			}
+			if c.isRewritten {
+				e.rewriteAll()
+			}
+			g := e.s.segs[e.s.segmentFor(chunkSize)]
+			e.must(errors.Join(db.Close(), fs.Remove(db.files.Path(e.s.file(g)))))
+			db, err = Open(options)
+			e.must(err)
+			defer db.Close()
+			err = newEventStore(t, db, 1, 1, math.MaxUint64).s.scrubIndex()
+			if c.isRewritten != base.IsCorrupt(err) || !c.isRewritten && err != nil {
+				t.Errorf("the index has the result %v", err)
+			}
+		})
 	}
+}
+
+// A head is damaged while the store is open, before its chunk is copied.
+func TestChunkThatCannotBeCopiedIsSealed(t *testing.T) {
+	db := lateDB(t, vfs.NewMem(), 8*chunkSize)
+	e := newEventStore(t, db, 1, 1, math.MaxUint64)
+	e.publish(1000)
+	at, _, err := e.s.readView().find(50)
+	e.must(errors.Join(err, e.s.writeTo(at.seg, "X", at.off+int64(at.size)-1)))
+	e.publish(3 * chunkSize)
+	if e.s.area.base != chunkSize {
+		t.Errorf("the area begins at %d", e.s.area.base)
+	}
+	e.checkCopies()
+	e.must(e.s.scrubIndex())
 }
 
 // A stream at its limit that fits into the window never seals, and its copies go with the messages.
