@@ -17,7 +17,12 @@ import (
 // client's own node. It is a fast path of handleData that needs no Request. It returns false in all
 // other cases, which are left to handleData.
 func (d *Dispatcher) ackHere(sub *router.Sub, from router.Source, m *router.Msg, subj string) bool {
-	if !strings.HasPrefix(subj, api.AckPrefix) || sub.Imported(m) || from.Crossed() || needsConnection(m.Payload) || len(m.Header) > 0 {
+	if !strings.HasPrefix(subj, api.AckPrefix) {
+		return false
+	}
+	isFromOtherAccount := sub.Imported(m) || from.Crossed()
+	needsRequest := needsConnection(m.Payload) || len(m.Header) > 0
+	if isFromOtherAccount || needsRequest {
 		return false
 	}
 	s, _ := runner.ReadSubject(subj)

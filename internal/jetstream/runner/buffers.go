@@ -232,10 +232,13 @@ func (r *Runner) timeInBuffer(p pendingMsg) time.Duration {
 	if to.worker == nil || to.worker.endedAt != 0 || r.isWholeGroup(to.worker) {
 		return 0
 	}
+	// Members are chosen at random. A message that has waited already must not stay at the end of a
+	// long buffer while another member is free.
+	hasWaitedInGroup := p.followsSilence && r.pushesToGroup() && !r.isJobQueue
+	if hasWaitedInGroup && r.hasFreeMember(wait) {
+		return 0
+	}
 	switch before, delivery := to.progressBefore(p.delivery); {
-	case !r.isJobQueue && r.pushesToGroup() && p.followsSilence && r.hasFreeMember(wait):
-		// Members are chosen at random. The message has waited already, and must not stay at the
-		// end of a long buffer.
 	case !r.isJobQueue:
 		return before.front.left(delivery, wait, r.elapsed)
 	case before.reached > 0 && delivery > before.reached:

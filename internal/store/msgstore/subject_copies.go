@@ -26,7 +26,9 @@ func (s *Store) copySubjects(b batch) error {
 		from = max(from, endOf(s.copied[n-1]))
 	}
 	mayBeLate := s.hasManySubjects() && s.db.opts.Layout() >= lateFormat && !s.measuresRoom()
-	if from >= end || sealsAtOnce || !mayBeLate || s.db.opts.Memory || s.area.damage != nil {
+	isDue := from < end && mayBeLate && !sealsAtOnce
+	isWholeOnDisk := !s.db.opts.Memory && s.area.damage == nil
+	if !isDue || !isWholeOnDisk {
 		return nil
 	}
 	s.mu.RLock()
@@ -150,7 +152,8 @@ func (s *Store) collectCopied(area *openArea, g *segment, damage error) error {
 	hasGaps := uint64(g.count) <= g.last-g.base
 	isCounted := area.base <= max(g.base, first) && len(subjects) == g.live()
 	isCopied := slices.Contains(s.copied, chunkOf(g.last))
-	if !isCopied || hasGaps && !isCounted {
+	isExact := !hasGaps || isCounted
+	if !isCopied || !isExact {
 		return damage
 	}
 	for _, seq := range slices.Sorted(maps.Keys(subjects)) {
