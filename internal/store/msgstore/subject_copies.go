@@ -13,8 +13,9 @@ import (
 // gone. Store.copied lists the chunks that have one.
 //
 // For each message a copy has the distance from the previous sequence, how many bytes the subject
-// shares with the previous one, and the rest of the subject. It has all live messages of its chunk,
-// and those that were deleted after it was made.
+// shares with the previous one, and the rest of the subject. It has all live messages of its chunk.
+// It may also have deleted ones, but none that a rewrite has dropped. Chunks are copied in order,
+// and those without a live message are left out, except for the last.
 
 // copySubjects adds the copies that are due to a Commit. It follows planSealing. It stops at a
 // chunk whose heads it cannot read.
@@ -35,10 +36,13 @@ func (s *Store) copySubjects(b batch) error {
 	defer s.mu.RUnlock()
 	for v := s.applyView(); from < end; from = endOf(chunkOf(from)) {
 		at, ok, err := v.nextLive(from)
-		if err != nil || !ok || at.seq >= end {
+		if err != nil {
 			return err
 		}
-		from = at.seq
+		from = end - 1
+		if ok {
+			from = min(from, at.seq)
+		}
 		s.scratch, err = v.appendCopy(s.scratch[:0], from)
 		if err != nil {
 			return err
@@ -49,26 +53,56 @@ func (s *Store) copySubjects(b batch) error {
 	return nil
 }
 
+// copyWriter encodes a copy.
+type copyWriter struct {
+	value    []byte
+	last     uint64
+	previous []byte
+}
+
+func newCopyWriter(dst []byte, chunk uint64) copyWriter {
+	return copyWriter{value: append(dst, metaVersion), last: chunk << chunkBits}
+}
+
+func (w *copyWriter) add(seq uint64, subj string) {
+	shared := sharedLength(subj, base.View(w.previous))
+	w.value = base.AppendBlock(appendUints(w.value, seq-w.last, uint64(shared)), subj[shared:])
+	w.previous = append(w.previous[:shared], subj[shared:]...)
+	w.last = seq
+}
+
 // appendCopy encodes the subjects from a sequence to the end of its chunk.
 func (v view) appendCopy(dst []byte, from uint64) (_ []byte, err error) {
 	end := endOf(chunkOf(from))
-	last := end - chunkSize
-	var previous []byte
-	dst = append(dst, metaVersion)
+	w := newCopyWriter(dst, chunkOf(from))
 	add := func(seq uint64, subj string) bool {
-		if seq >= end {
-			return false
+		if seq < end {
+			w.add(seq, subj)
 		}
-		shared := sharedLength(subj, base.View(previous))
-		dst = base.AppendBlock(appendUints(dst, seq-last, uint64(shared)), subj[shared:])
-		previous = append(previous[:shared], subj[shared:]...)
-		last = seq
-		return true
+		return seq < end
 	}
 	for from != 0 && err == nil {
 		from, _, err = v.scanHeads(from, readWindow, add)
 	}
-	return dst, err
+	return w.value, err
+}
+
+// trimCopies removes the messages that a rewrite drops from the copies. Their marks go with them.
+func (c *compaction) trimCopies(b batch, fresh *segment) error {
+	first := c.run[0].base
+	last := c.run[len(c.run)-1].last
+	t := fresh.tab.Load()
+	return c.s.scanSubjectCopies(first, last, func(chunk uint64, value []byte) error {
+		w := newCopyWriter(nil, chunk)
+		err := decodeCopy(value, chunk, func(seq uint64, subj string) {
+			_, isKept := t.find(fresh.base, seq)
+			if isKept || seq < first || seq > last {
+				w.add(seq, subj)
+			}
+		})
+		b.set(appendUintKey(nil, c.number, kindCopy, chunk), w.value)
+		return err
+	})
 }
 
 // dropCopies deletes the copies of chunks without open messages.
@@ -93,21 +127,31 @@ func (s *Store) findCopies() error {
 	})
 }
 
+// scanSubjectCopies visits the copies of the chunks from one sequence to another.
+func (s *Store) scanSubjectCopies(first, last uint64, visit func(chunk uint64, value []byte) error) error {
+	prefix := appendPrefix(nil, s.number, kindCopy)
+	lower := appendUintKey(nil, s.number, kindCopy, chunkOf(first))
+	upper := appendUintKey(nil, s.number, kindCopy, chunkOf(last)+1)
+	return scanRange(s.db.p, lower, upper, func(key, value []byte) (bool, error) {
+		chunk, _ := uintOfKey(prefix, key)
+		return true, visit(chunk, value)
+	})
+}
+
 // copiedSubjects returns the subjects that the copies have of a segment, by sequence.
 func (s *Store) copiedSubjects(g *segment) (map[uint64]string, error) {
 	subjects := map[uint64]string{}
-	prefix := appendPrefix(nil, s.number, kindCopy)
-	lower := appendUintKey(nil, s.number, kindCopy, chunkOf(g.base))
-	upper := appendUintKey(nil, s.number, kindCopy, chunkOf(g.last)+1)
-	err := scanRange(s.db.p, lower, upper, func(key, value []byte) (bool, error) {
-		chunk, _ := uintOfKey(prefix, key)
-		return true, decodeCopy(value, chunk, subjects)
+	err := s.scanSubjectCopies(g.base, g.last, func(chunk uint64, value []byte) error {
+		return decodeCopy(value, chunk, func(seq uint64, subj string) {
+			if seq >= g.base && seq <= g.last {
+				subjects[seq] = subj
+			}
+		})
 	})
-	maps.DeleteFunc(subjects, func(seq uint64, _ string) bool { return seq < g.base || seq > g.last })
 	return subjects, err
 }
 
-func decodeCopy(value []byte, chunk uint64, subjects map[uint64]string) error {
+func decodeCopy(value []byte, chunk uint64, visit func(seq uint64, subj string)) error {
 	d := decodeRecord(value)
 	seq := chunk << chunkBits
 	subj := ""
@@ -119,7 +163,7 @@ func decodeCopy(value []byte, chunk uint64, subjects map[uint64]string) error {
 			break
 		}
 		subj = subj[:shared] + string(d.Block())
-		subjects[seq] = subj
+		visit(seq, subj)
 	}
 	if d.Bad {
 		return base.Corruptf("the copy of the subjects of chunk %d does not decode", chunk)
@@ -128,8 +172,11 @@ func decodeCopy(value []byte, chunk uint64, subjects map[uint64]string) error {
 }
 
 // collectCopied is collect for a segment whose table cannot be loaded. It returns damage unless the
-// copies tell exactly which open messages the segment has.
+// copies reach the segment's end.
 func (s *Store) collectCopied(area *openArea, g *segment, damage error) error {
+	if n := len(s.copied); n == 0 || s.copied[n-1] < chunkOf(g.last) {
+		return damage
+	}
 	subjects, err := s.copiedSubjects(g)
 	if err != nil {
 		return err
@@ -146,15 +193,6 @@ func (s *Store) collectCopied(area *openArea, g *segment, damage error) error {
 	})
 	if err != nil {
 		return err
-	}
-	// A rewrite drops deleted messages with their marks, and the copies may still have them. It
-	// leaves gaps, and then only a count can tell.
-	hasGaps := uint64(g.count) <= g.last-g.base
-	isCounted := area.base <= max(g.base, first) && len(subjects) == g.live()
-	isCopied := slices.Contains(s.copied, chunkOf(g.last))
-	isExact := !hasGaps || isCounted
-	if !isCopied || !isExact {
-		return damage
 	}
 	for _, seq := range slices.Sorted(maps.Keys(subjects)) {
 		area.collect(seq, subjects[seq])

@@ -19,13 +19,7 @@ import (
 func TestDamagedHeadsHaveCopies(t *testing.T) {
 	fs := vfs.NewMem()
 	var e eventStore
-	reopen := func() {
-		db, err := Open(Options{FS: fs, Dir: "node", SegmentSize: 32 << 10, MemTableSize: 1 << 20, OpenMessages: 8 * chunkSize})
-		if err != nil {
-			t.Fatal(err)
-		}
-		e = newEventStore(t, db, 1, 3, math.MaxUint64)
-	}
+	reopen := func() { e = newEventStore(t, smallSegmentsDB(t, fs), 1, 3, math.MaxUint64) }
 	for _, last := range []int{chunkSize + 500, 3*chunkSize - 1} {
 		reopen()
 		e.publish(last - int(e.s.State().LastSeq))
@@ -100,6 +94,37 @@ func (d *driver) checkCopiedChunks() {
 			d.t.Fatalf("message %d has the subject %q, and its copy %q", m.Seq, m.Subject, subjects[m.Seq])
 		}
 	}
+	d.must(d.s.writeDeferred())
+	d.s.mu.RLock()
+	defer d.s.mu.RUnlock()
+	for _, g := range d.s.segs {
+		d.checkCopiedSegment(g)
+	}
+}
+
+// checkCopiedSegment checks that the copies give the open messages of a segment, and no others.
+func (d *driver) checkCopiedSegment(g *segment) {
+	d.t.Helper()
+	area := newOpenArea(d.s.area.base)
+	notCopied := errors.New("not copied")
+	err := d.s.collectCopied(area, g, notCopied)
+	if errors.Is(err, notCopied) {
+		return
+	}
+	d.must(err)
+	var got, want []uint64
+	for _, e := range area.queue {
+		got = append(got, e.listed...)
+	}
+	slices.Sort(got)
+	for _, m := range d.m.msgs {
+		if m.Seq >= max(area.base, g.base) && m.Seq <= g.last {
+			want = append(want, m.Seq)
+		}
+	}
+	if !slices.Equal(got, want) {
+		d.t.Fatalf("the copies of segment %d have %v, want %v", g.id, got, want)
+	}
 }
 
 // A stream whose subjects are all new stops being late when it outgrows the window. The chunks that
@@ -142,20 +167,19 @@ func TestCopiesOfABucket(t *testing.T) {
 	e.checkCopies()
 }
 
-// The copies also stand in for a whole segment, if they tell exactly which messages it has.
+// The copies also stand in for a whole segment.
 func TestCopiesOfALostSegment(t *testing.T) {
 	for _, c := range []struct {
 		name                   string
 		hasSealed, isRewritten bool
-	}{{name: "open"}, {name: "partly sealed", hasSealed: true}, {name: "rewritten", isRewritten: true}} {
+	}{
+		{name: "open"},
+		{name: "partly sealed", hasSealed: true},
+		{name: "rewritten", isRewritten: true},
+		{name: "partly sealed and rewritten", hasSealed: true, isRewritten: true},
+	} {
 		t.Run(c.name, func(t *testing.T) {
-			fs := vfs.NewMem()
-			options := Options{FS: fs, Dir: "node", SegmentSize: 32 << 10, MemTableSize: 1 << 20, OpenMessages: 8 * chunkSize}
-			db, err := Open(options)
-			if err != nil {
-				t.Fatal(err)
-			}
-			e := newEventStore(t, db, 1, 1, math.MaxUint64)
+			e := newEventStore(t, smallSegmentsDB(t, vfs.NewMem()), 1, 1, math.MaxUint64)
 			e.publish(chunkSize)
 			if c.hasSealed {
 				e.settle()
@@ -163,24 +187,48 @@ func TestCopiesOfALostSegment(t *testing.T) {
 			e.publish(2 * chunkSize)
 			for seq := uint64(1); seq < 2*chunkSize; seq++ {
 				if seq%chunkSize == 1 || c.isRewritten && seq%4 != 0 {
-					_, _, err = e.s.Delete(seq, false)
+					_, _, err := e.s.Delete(seq, false)
 					e.must(errors.Join(err, e.s.Commit(3*chunkSize+seq)))
 				}
 			}
 			if c.isRewritten {
 				e.rewriteAll()
 			}
-			g := e.s.segs[e.s.segmentFor(chunkSize)]
-			e.must(errors.Join(db.Close(), fs.Remove(db.files.Path(e.s.file(g)))))
-			db, err = Open(options)
-			e.must(err)
-			defer db.Close()
-			err = newEventStore(t, db, 1, 1, math.MaxUint64).s.scrubIndex()
-			if c.isRewritten != base.IsCorrupt(err) || !c.isRewritten && err != nil {
-				t.Errorf("the index has the result %v", err)
-			}
+			e.checkLostSegment(chunkSize)
 		})
 	}
+}
+
+// One job stays in a work queue while all later ones are done at once.
+func TestCopiesOfChunksWithoutMessages(t *testing.T) {
+	e := newEventStore(t, smallSegmentsDB(t, vfs.NewMem()), 1, 1, math.MaxUint64)
+	e.publish(chunkSize - 1)
+	for seq := uint64(chunkSize); seq <= 3*chunkSize; seq++ {
+		e.publish(1)
+		_, _, err := e.s.Delete(seq, false)
+		e.must(errors.Join(err, e.s.Commit(e.s.Applied())))
+	}
+	e.checkLostSegment(chunkSize - 1)
+}
+
+func smallSegmentsDB(t *testing.T, fs vfs.FS) *DB {
+	db, err := Open(Options{FS: fs, Dir: "node", SegmentSize: 32 << 10, MemTableSize: 1 << 20, OpenMessages: 8 * chunkSize})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return db
+}
+
+// checkLostSegment reopens the store without the segment of a message, and checks its index.
+func (e eventStore) checkLostSegment(seq uint64) {
+	fs := e.s.db.opts.FS
+	var path string
+	withoutCompactor(e.s.db, func() { path = e.s.db.files.Path(e.s.file(e.s.segs[e.s.segmentFor(seq)])) })
+	e.must(errors.Join(e.s.db.Close(), fs.Remove(path)))
+	t := e.t.(*testing.T)
+	db := smallSegmentsDB(t, fs)
+	defer db.Close()
+	e.must(newEventStore(t, db, 1, 1, math.MaxUint64).s.scrubIndex())
 }
 
 // A head is damaged while the store is open, before its chunk is copied.
