@@ -80,9 +80,18 @@ func (p *Pair) createStream(t *testing.T, replicas int) {
 	}
 }
 
-// compareTalks runs talk with each server, and compares the documents that it returns.
+// compareTalks runs talk with each server, and compares the documents that it returns. While a
+// group of nats-server has no leader, its answers list all three servers as replicas. Then only
+// nats-server is asked again.
 func (p *Pair) compareTalks(t *testing.T, name string, talk func(*testing.T, *nats.Conn) object) {
-	t.Run(name, func(t *testing.T) { reportUnchosen(t, talk(t, p.Weir[""]), talk(t, p.Nats[""])) })
+	t.Run(name, func(t *testing.T) {
+		weir := talk(t, p.Weir[""])
+		other := talk(t, p.Nats[""])
+		for again := 0; again < 3 && strings.Contains(encoded(other), `"replicas":3`); again++ {
+			other = talk(t, p.Nats[""])
+		}
+		reportUnchosen(t, weir, other)
+	})
 }
 
 // reportUnchosen fails the test for each difference that has no reason in accepted.go.
