@@ -69,11 +69,8 @@ func (s *Store) rebuildArea() error {
 // collect adds the messages of a segment to an area that is being rebuilt, all as open ones.
 func (v view) collect(area *openArea, g *segment) error {
 	t, err := v.s.loadTable(g)
-	if base.IsCorrupt(err) {
-		return v.s.collectCopied(area, g, err)
-	}
 	if err != nil {
-		return err
+		return v.s.collectCopied(area, g, err)
 	}
 	pos := t.seek(g.base, max(area.base, v.first))
 	err = v.s.walkHeads(g, int64(t.offs[pos]), func(_ int64, rec record) error {
@@ -86,43 +83,43 @@ func (v view) collect(area *openArea, g *segment) error {
 		pos++
 		return nil
 	})
-	if base.IsCorrupt(err) {
+	if err != nil {
 		return v.collectBesideDamage(area, g, t, pos)
 	}
-	return err
+	return nil
 }
 
-// collectBesideDamage is collect from a position on, for a segment with damaged heads. It takes
-// their subjects from the copies.
+// collectBesideDamage is collect from a position on, for a segment with heads that cannot be read.
+// It reads only those that have no copy, because each read of a bad sector may take seconds.
 func (v view) collectBesideDamage(area *openArea, g *segment, t *table, from int) error {
-	h, err := v.open(g)
-	if err != nil {
-		return err
-	}
-	defer h.Release()
 	copied, err := v.s.copiedSubjects(g)
 	if err != nil {
 		return err
 	}
 	for pos := t.nextLive(from); pos < t.len(); pos = t.nextLive(pos + 1) {
 		at := placeAt(g, t, pos)
-		rec, headErr := v.s.readHead(h, at)
-		if headErr == nil {
-			area.collect(at.seq, rec.subject())
-			continue
-		}
-		if !base.IsCorrupt(headErr) {
-			return headErr
-		}
 		if subj, ok := copied[at.seq]; ok {
 			area.collect(at.seq, subj)
-		} else if v.s.db.mayPassOver(headErr) {
-			area.damage = headErr
-		} else {
-			return headErr
+		} else if err := v.collectHead(area, at); v.s.db.mayPassOver(err) {
+			area.damage = err
+		} else if err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+func (v view) collectHead(area *openArea, at recordPos) error {
+	h, err := v.open(at.seg)
+	if err != nil {
+		return err
+	}
+	defer h.Release()
+	rec, err := v.s.readHead(h, at)
+	if err == nil {
+		area.collect(at.seq, rec.subject())
+	}
+	return err
 }
 
 // collect adds a message to an area that is being rebuilt.

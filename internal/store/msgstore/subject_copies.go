@@ -3,14 +3,15 @@ package msgstore
 import (
 	"maps"
 	"slices"
+	"strings"
 
 	"weir/internal/base"
 )
 
 // The subject of an open message is stored only in its head. If that is damaged, the area cannot be
 // rebuilt. So each complete chunk that has to wait for its sealing gets a copy of its subjects, as
-// one key. A copy is read only in place of damaged heads, and deleted when its chunk is sealed or
-// gone. Store.copied lists the chunks that have one.
+// one key. A copy stands in for heads that are damaged or cannot be read. It is deleted when its
+// chunk is sealed or gone. Store.copied lists the chunks that have one.
 //
 // For each message a copy has the distance from the previous sequence, how many bytes the subject
 // shares with the previous one, and the rest of the subject. It has all live messages of its chunk.
@@ -94,13 +95,18 @@ func (c *compaction) trimCopies(b batch, fresh *segment) error {
 	t := fresh.tab.Load()
 	return c.s.scanSubjectCopies(first, last, func(chunk uint64, value []byte) error {
 		w := newCopyWriter(nil, chunk)
+		isTrimmed := false
 		err := decodeCopy(value, chunk, func(seq uint64, subj string) {
 			_, isKept := t.find(fresh.base, seq)
 			if isKept || seq < first || seq > last {
 				w.add(seq, subj)
+			} else {
+				isTrimmed = true
 			}
 		})
-		b.set(appendUintKey(nil, c.number, kindCopy, chunk), w.value)
+		if isTrimmed {
+			b.set(appendUintKey(nil, c.number, kindCopy, chunk), w.value)
+		}
 		return err
 	})
 }
@@ -144,17 +150,18 @@ func (s *Store) copiedSubjects(g *segment) (map[uint64]string, error) {
 	err := s.scanSubjectCopies(g.base, g.last, func(chunk uint64, value []byte) error {
 		return decodeCopy(value, chunk, func(seq uint64, subj string) {
 			if seq >= g.base && seq <= g.last {
-				subjects[seq] = subj
+				subjects[seq] = strings.Clone(subj)
 			}
 		})
 	})
 	return subjects, err
 }
 
+// decodeCopy visits the messages of a copy. A subject is valid only during its visit.
 func decodeCopy(value []byte, chunk uint64, visit func(seq uint64, subj string)) error {
 	d := decodeRecord(value)
 	seq := chunk << chunkBits
-	subj := ""
+	var subj []byte
 	for len(d.Rest) > 0 {
 		seq += d.Uvarint()
 		shared := d.Uvarint()
@@ -162,8 +169,8 @@ func decodeCopy(value []byte, chunk uint64, visit func(seq uint64, subj string))
 			d.Fail()
 			break
 		}
-		subj = subj[:shared] + string(d.Block())
-		visit(seq, subj)
+		subj = append(subj[:shared], d.Block()...)
+		visit(seq, base.View(subj))
 	}
 	if d.Bad {
 		return base.Corruptf("the copy of the subjects of chunk %d does not decode", chunk)

@@ -6,12 +6,16 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"weir/internal/base"
 	"weir/internal/state/msg"
+	"weir/internal/store/msgfile"
 )
 
 // Damaged heads in the chunks that wait to be sealed do no more harm than in sealed ones. The store
@@ -195,6 +199,37 @@ func TestCopiesOfALostSegment(t *testing.T) {
 				e.rewriteAll()
 			}
 			e.checkLostSegment(chunkSize)
+		})
+	}
+}
+
+// A bad sector gives an error, and no bytes that a checksum could refuse.
+func TestCopiesOfAnUnreadableSegment(t *testing.T) {
+	for name, fails := range map[string]func(op errorfs.Op) bool{
+		"every call": func(errorfs.Op) bool { return true },
+		"records":    func(op errorfs.Op) bool { return op.Kind == errorfs.OpFileReadAt && op.Offset == msgfile.HeadSize },
+	} {
+		t.Run(name, func(t *testing.T) {
+			fs := vfs.NewMem()
+			e := newEventStore(t, smallSegmentsDB(t, fs), 1, 1, math.MaxUint64)
+			e.publish(3 * chunkSize)
+			path := e.s.db.files.Path(e.s.file(e.s.segs[1]))
+			e.must(e.s.db.Close())
+			var failures atomic.Int64
+			db := smallSegmentsDB(t, errorfs.Wrap(fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
+				if op.Path != path || !fails(op) {
+					return nil
+				}
+				failures.Add(1)
+				return syscall.EIO
+			})))
+			defer db.Close()
+			e = newEventStore(t, db, 1, 1, math.MaxUint64)
+			e.publish(100)
+			e.must(e.s.scrubIndex())
+			if n := failures.Load(); n < 1 || n > 2 {
+				t.Errorf("%d calls have failed, want one or two for the whole segment", n)
+			}
 		})
 	}
 }
