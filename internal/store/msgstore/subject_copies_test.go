@@ -203,21 +203,32 @@ func TestCopiesOfALostSegment(t *testing.T) {
 	}
 }
 
-// A bad sector gives an error, and no bytes that a checksum could refuse.
+// A bad sector gives an error, and no bytes that a checksum could refuse. The store must not open
+// without the subjects that have no copy.
 func TestCopiesOfAnUnreadableSegment(t *testing.T) {
-	for name, fails := range map[string]func(op errorfs.Op) bool{
-		"every call": func(errorfs.Op) bool { return true },
-		"records":    func(op errorfs.Op) bool { return op.Kind == errorfs.OpFileReadAt && op.Offset == msgfile.HeadSize },
+	for _, c := range []struct {
+		name                    string
+		hasTable, isInLastChunk bool
+	}{
+		{name: "file"},
+		{name: "records", hasTable: true},
+		{name: "file without a copy", isInLastChunk: true},
+		{name: "records without a copy", hasTable: true, isInLastChunk: true},
 	} {
-		t.Run(name, func(t *testing.T) {
+		t.Run(c.name, func(t *testing.T) {
 			fs := vfs.NewMem()
 			e := newEventStore(t, smallSegmentsDB(t, fs), 1, 1, math.MaxUint64)
-			e.publish(3 * chunkSize)
-			path := e.s.db.files.Path(e.s.file(e.s.segs[1]))
+			e.publish(4*chunkSize - 200)
+			g := e.s.segs[1]
+			if c.isInLastChunk {
+				g = e.s.segs[e.s.segmentFor(3*chunkSize)]
+			}
+			path := e.s.db.files.Path(e.s.file(g))
 			e.must(e.s.db.Close())
 			var failures atomic.Int64
 			db := smallSegmentsDB(t, errorfs.Wrap(fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
-				if op.Path != path || !fails(op) {
+				readsRecords := op.Kind == errorfs.OpFileReadAt && op.Offset >= msgfile.HeadSize && op.Offset < g.size
+				if op.Path != path || c.hasTable && !readsRecords {
 					return nil
 				}
 				failures.Add(1)
@@ -225,6 +236,12 @@ func TestCopiesOfAnUnreadableSegment(t *testing.T) {
 			})))
 			defer db.Close()
 			e = newEventStore(t, db, 1, 1, math.MaxUint64)
+			if c.isInLastChunk {
+				if err := e.s.loadArea(); !errors.Is(err, syscall.EIO) {
+					t.Errorf("the area is loaded with the result %v", err)
+				}
+				return
+			}
 			e.publish(100)
 			e.must(e.s.scrubIndex())
 			if n := failures.Load(); n < 1 || n > 2 {
