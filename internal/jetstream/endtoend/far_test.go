@@ -55,6 +55,11 @@ func TestServerBeyondASatellite(t *testing.T) {
 			life := func(at int) uint64 { return r.Servers[at].Node().Status(n3).Life }
 			return life(0) == life(2) && life(1) == life(2)
 		})
+		// Until then a call may give up too early, and its repetition takes the create beyond 5 s.
+		r.Until("the distances to n3 are measured", func() bool {
+			knows := func(at, of int) bool { return r.Servers[at].Node().Distance(r.Servers[of].Node().ID()) > 0 }
+			return knows(0, 2) && knows(1, 2) && knows(2, 0) && knows(2, 1)
+		})
 		r.Stream("S", 1, func(c *api.StreamConfig) { c.Placement = &api.Placement{Tags: excludes("n1", "n2")} })
 		r.Publish("S.x", 1)
 		r.Update("S", func(c *api.StreamConfig) { c.Placement = &api.Placement{Tags: excludes("n2", "n3")} })
