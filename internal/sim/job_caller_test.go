@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -20,9 +21,8 @@ import (
 // jobCaller sends the requests about jobs for a side, and repeats each through any server, also
 // after it was answered. All answers to a request that changes a job must be equal.
 type jobCaller struct {
-	world      *world
-	ear        string
-	isComplete bool
+	world *world
+	ear   string
 	// These are called with mu held: for each delivery, and for the first answer to each request.
 	delivered func(taken)
 	answered  func(*jobCall, *api.JobResponse)
@@ -68,18 +68,18 @@ func queueConsumer(name string) api.ConsumerCreateRequest {
 	}}
 }
 
-// exists reports whether the queues are complete, as they are for a program that has declared them.
+// exists reports whether the creates of the queues were answered, as they are for a program that
+// has declared them. A follower may have the consumer before its leader, whose disk hangs.
 func (c *jobCaller) exists(streams []api.StreamConfig) bool {
-	has := map[string]bool{}
-	for _, cfg := range streams {
-		c.world.eachReplica(cfg.Name, func(_ *node, s *replica.Stream) {
-			if !strings.HasPrefix(cfg.Name, api.QueueStreamPrefix) || s.HasConsumer(api.QueueConsumer) {
-				has[cfg.Name] = true
-			}
-		})
+	h := &c.world.history
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	isOpen := func(subject string) bool {
+		return slices.ContainsFunc(h.asks, func(a *ask) bool { return a.subject == subject && a.done.IsZero() })
 	}
-	c.isComplete = c.isComplete || len(has) == len(streams)
-	return c.isComplete
+	return !slices.ContainsFunc(streams, func(cfg api.StreamConfig) bool {
+		return isOpen("STREAM.CREATE."+cfg.Name) || isOpen("CONSUMER.CREATE."+cfg.Name+"."+api.QueueConsumer)
+	})
 }
 
 func (c *jobCaller) nextID() string { return fmt.Sprintf("request-%09d-", len(c.calls)) }
