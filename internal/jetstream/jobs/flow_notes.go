@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -292,9 +293,24 @@ func Children(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 	if err := q.committed(ctx); err != nil {
 		return nil, err
 	}
-	f, err := q.findDelivered(wanted{Ref: req.Ref, Seq: req.Seq, IsDue: true})
+	w := wanted{Ref: req.Ref, Seq: req.Seq, IsDue: true}
+	answer, err := q.pageOfChildren(w, from)
+	if err == nil && lacksNote(answer.Children) {
+		return q.pageOfChildren(w, from)
+	}
+	return answer, err
+}
+
+// lacksNote reports whether a child had neither a slot nor a note. These go with the end of their
+// parent, which may have come after the parent was read. A second read finds that it has ended.
+func lacksNote(children []*api.JobChild) bool {
+	return slices.ContainsFunc(children, func(c *api.JobChild) bool { return c.Ref == "" })
+}
+
+func (q *Queue) pageOfChildren(w wanted, from int) (*api.JobResponse, error) {
+	f, err := q.findDelivered(w)
 	if f == nil {
-		return nil, errOr(err, invalid("the job %.200q is no longer in the queue", req.Ref))
+		return nil, errOr(err, invalid("the job %.200q is no longer in the queue", w.Ref))
 	}
 	answer := new(api.JobResponse)
 	children := familyOf(f.message.Header)

@@ -14,11 +14,9 @@ func Get(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 	if err != nil {
 		return nil, err
 	}
-	job, err := q.get(ctx, wanted{Ref: req.Ref, Seq: req.Seq})
-	wantsChildren := req.Part == "" || req.Part == "children"
-	isParent := job != nil && job.NumChildren > 0
-	if isParent && wantsChildren && err == nil {
-		job.Children, err = q.describeChildren(ctx, job)
+	job, err := q.getWithChildren(ctx, req)
+	if job != nil && err == nil && lacksNote(job.Children) {
+		job, err = q.getWithChildren(ctx, req)
 	}
 	switch {
 	case job == nil || err != nil:
@@ -28,6 +26,17 @@ func Get(ctx context.Context, q *Queue) (*api.JobResponse, error) {
 		fit(job, q.room())
 	}
 	return &api.JobResponse{Job: job}, err
+}
+
+// getWithChildren is get, with the children of a parent unless the request is for another part.
+func (q *Queue) getWithChildren(ctx context.Context, req *api.JobRequest) (*api.Job, error) {
+	job, err := q.get(ctx, wanted{Ref: req.Ref, Seq: req.Seq})
+	wantsChildren := req.Part == "" || req.Part == "children"
+	isParent := job != nil && job.NumChildren > 0
+	if isParent && wantsChildren && err == nil {
+		job.Children, err = q.describeChildren(ctx, job)
+	}
+	return job, err
 }
 
 // get returns a job with its progress for a user who may read it, or nil.
