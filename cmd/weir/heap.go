@@ -35,7 +35,7 @@ func adaptGrowth(current int) {
 // growthOf returns the growth in per cent for a heap of which the collector scans a part. It rounds
 // up to steps of five, because each change stops the program for a moment.
 func growthOf(live, scanned uint64) int {
-	room := max(freeGrowth, 4*scanned+live/8)
+	room := max(freeGrowth, 2*scanned+live/8)
 	if room >= live {
 		return usualGrowth
 	}
