@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"math"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -56,53 +55,90 @@ func (l *BacklogLimits) bytes() int { return cmp.Or(l.Bytes, defaultBacklogBytes
 
 func (l *BacklogLimits) ofAll() int { return cmp.Or(l.OfAll, math.MaxInt) }
 
-// sharedCount counts open batches, or their bytes, for one account and for the whole node.
-type sharedCount struct{ own, all *atomic.Int64 }
+// nodeCount counts open batches, or their bytes, for a node and for each account on it. The two
+// numbers change together, because a limit depends on both.
+type nodeCount struct {
+	mu        sync.Mutex
+	all       int
+	byAccount map[string]int // without the accounts that have none
+}
+
+func (n *nodeCount) total() int {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.all
+}
+
+// sharedCount is an account's view of a nodeCount.
+type sharedCount struct {
+	node    *nodeCount
+	account string
+}
 
 // reserveDivisor says which part of a node's limit for batches each account may use although other
 // accounts have reached that limit.
 const reserveDivisor = 20
 
-// add changes the count, and reports whether the result is within the node's limit or within the
-// account's reserve.
-func (c sharedCount) add(n, limit int) (within bool) {
-	own, all := c.own.Add(int64(n)), c.all.Add(int64(n))
-	return all <= int64(limit) || own <= int64(limit/reserveDivisor)
+// fitsLocked reports whether n more are within the node's limit or within the account's reserve.
+func (c sharedCount) fitsLocked(n, limit int) bool {
+	return c.node.all+n <= limit || c.node.byAccount[c.account]+n <= limit/reserveDivisor
+}
+
+func (c sharedCount) addLocked(n int) {
+	c.node.all += n
+	own := c.node.byAccount[c.account] + n
+	if own == 0 {
+		delete(c.node.byAccount, c.account)
+		return
+	}
+	if c.node.byAccount == nil {
+		c.node.byAccount = make(map[string]int)
+	}
+	c.node.byAccount[c.account] = own
+}
+
+// add changes the count whatever the limit, and reports whether the change fitted.
+func (c sharedCount) add(n, limit int) (fitted bool) {
+	c.node.mu.Lock()
+	defer c.node.mu.Unlock()
+	fitted = c.fitsLocked(n, limit)
+	c.addLocked(n)
+	return fitted
 }
 
 // open counts one more batch. It returns false, and counts nothing, if too many are open already.
 func (c sharedCount) open(limit int) bool {
-	within := c.add(1, limit)
-	if !within {
-		c.remove(1)
+	c.node.mu.Lock()
+	defer c.node.mu.Unlock()
+	if !c.fitsLocked(1, limit) {
+		return false
 	}
-	return within
+	c.addLocked(1)
+	return true
 }
 
 // hasRoom reports whether open would succeed.
 func (c sharedCount) hasRoom(limit int) bool {
-	return c.all.Load() < int64(limit) || c.own.Load() < int64(limit/reserveDivisor)
+	c.node.mu.Lock()
+	defer c.node.mu.Unlock()
+	return c.fitsLocked(1, limit)
 }
 
 func (c sharedCount) remove(n int) { c.add(-n, 0) }
 
-// batchCounts are the counts of open batches, of a node or of one account on it.
-type batchCounts struct {
-	atomic, fast atomic.Int64
-	bytes        atomic.Int64 // of staged atomic batches
-}
-
 // openBatches counts the batches that are open on a node.
 type openBatches struct {
-	batchCounts
-	accounts sync.Map // the *batchCounts of each account, by its name
+	atomic, fast nodeCount
+	bytes        nodeCount // of staged atomic batches
 }
 
 // accountBatches is an account's view of openBatches.
 type accountBatches struct{ atomic, fast, bytes sharedCount }
 
 func (o *openBatches) of(account string) accountBatches {
-	found, _ := o.accounts.LoadOrStore(account, new(batchCounts))
-	own := found.(*batchCounts)
-	return accountBatches{sharedCount{&own.atomic, &o.atomic}, sharedCount{&own.fast, &o.fast}, sharedCount{&own.bytes, &o.bytes}}
+	return accountBatches{
+		atomic: sharedCount{&o.atomic, account},
+		fast:   sharedCount{&o.fast, account},
+		bytes:  sharedCount{&o.bytes, account},
+	}
 }

@@ -22,8 +22,8 @@ func TestOpenBatchesOfManyStreams(t *testing.T) {
 		})
 	}
 	streams.Wait()
-	if opened.Load() != total || batches.atomic.Load() != total {
-		t.Errorf("%d batches opened, %d counted, want %d", opened.Load(), batches.atomic.Load(), total)
+	if opened.Load() != total || batches.atomic.total() != total {
+		t.Errorf("%d batches opened, %d counted, want %d", opened.Load(), batches.atomic.total(), total)
 	}
 }
 
