@@ -14,6 +14,7 @@ import (
 
 	"weir/internal/base"
 	"weir/internal/base/basetest"
+	"weir/internal/host/limits"
 	"weir/internal/protocol/subject"
 	"weir/internal/state/msg"
 )
@@ -177,6 +178,25 @@ func TestWindowGoesToOneOfTwoStreams(t *testing.T) {
 	sealed := []uint64{both[0].s.area.sealed, both[1].s.area.sealed}
 	if slices.Min(sealed) > 0 || slices.Max(sealed) < limit-2*chunkSize {
 		t.Errorf("%v messages are sealed", sealed)
+	}
+}
+
+// The entries of a growing memory stream stay within half of the machine's window.
+func TestMemoryStreamsHaveHalfTheWindow(t *testing.T) {
+	db, err := Open(Options{FS: vfs.NewMem(), Dir: "node", Memory: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close()
+	half := limits.Sizes().OpenMessages / 2
+	e := newEventStore(t, db, 1, 1, math.MaxUint64)
+	most := 0
+	for range half * 3 / 2 / chunkSize {
+		e.publish(chunkSize)
+		most = max(most, len(e.s.area.queue))
+	}
+	if most > half+2*chunkSize {
+		t.Errorf("the store had %d entries, want about %d", most, half)
 	}
 }
 
