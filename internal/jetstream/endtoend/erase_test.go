@@ -187,6 +187,13 @@ func TestErasedMessageLeavesTheLogOfARemovedReplica(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			erase()
 		},
+		"deleted beside many streams": func(e *erasing, erase func()) {
+			for i := range 24 { // so that one change is no reason to save the meta state
+				e.Stream(fmt.Sprint("OTHER", i), 1)
+			}
+			time.Sleep(time.Minute)
+			e.Must(e.App, "STREAM.DELETE.S", nil)
+		},
 		"deleted before a restart": func(e *erasing, erase func()) {
 			erase()
 			e.Must(e.App, "STREAM.DELETE.S", nil)
