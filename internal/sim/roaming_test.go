@@ -2,6 +2,7 @@ package sim
 
 import (
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,8 +14,8 @@ import (
 // roaming has all clients of the main stream at one node, which changes now and then.
 type roaming struct {
 	*world
-	at    int             // the index of that node
-	moves map[*life]int64 // the consumers that each life has moved to their workers
+	at    int                     // the index of that node
+	moves map[*life]*atomic.Int64 // each life's counter of moves to workers
 }
 
 // workFor has the clients work for a time, as long as their node runs.
@@ -31,7 +32,7 @@ func (r *roaming) workFor(d time.Duration) {
 			}
 		}
 		for _, n := range r.upNodes() {
-			r.moves[n.life] = n.life.js().Measures().Moves[replica.MoveWorkers].Load()
+			r.moves[n.life] = &n.life.js().Measures().Moves[replica.MoveWorkers]
 		}
 	}
 	r.checks.look()
@@ -62,7 +63,7 @@ func (r *roaming) changeNode() { r.at = r.otherThan(r.at) }
 
 func (r *roaming) moved() (sum int) {
 	for _, n := range r.moves {
-		sum += int(n)
+		sum += int(n.Load())
 	}
 	return sum
 }
@@ -160,7 +161,7 @@ func TestRoamingWorkers(t *testing.T) {
 				return w.history.made(all)
 			}
 			if w.startAll() && w.form() && w.eventually(formTime, made) {
-				(&roaming{world: w, moves: map[*life]int64{}}).play()
+				(&roaming{world: w, moves: map[*life]*atomic.Int64{}}).play()
 			} else {
 				w.fail("the consumers were not made")
 			}
