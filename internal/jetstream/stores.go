@@ -55,7 +55,7 @@ func (n storedReplicas) Group(id msgstore.StoreID) *rafthost.Group {
 // SaveMeta is the part of a checkpoint that concerns the meta group. It also deletes the saved
 // consumers of memory streams that are no longer assigned to this node, which is known only after
 // the meta log was replayed.
-func (n storedReplicas) SaveMeta(isNeeded bool) error {
+func (n storedReplicas) SaveMeta() error {
 	g := n.MetaReplica()
 	if g == nil {
 		return nil
@@ -64,7 +64,7 @@ func (n storedReplicas) SaveMeta(isNeeded bool) error {
 		g.View(n.env.Durables.Sweep)
 		n.stores.ForgetSavedConsumers(func(id base.GroupID) bool { return !g.Assigns(id, n.cfg.Identity.Node) })
 	}
-	if isNeeded || g.IsSaveDue() {
+	if g.IsSaveDue() {
 		return g.Save()
 	}
 	return nil

@@ -187,13 +187,6 @@ func TestErasedMessageLeavesTheLogOfARemovedReplica(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			erase()
 		},
-		"deleted beside many streams": func(e *erasing, erase func()) {
-			for i := range 24 { // so that one change is no reason to save the meta state
-				e.Stream(fmt.Sprint("OTHER", i), 1)
-			}
-			time.Sleep(time.Minute)
-			e.Must(e.App, "STREAM.DELETE.S", nil)
-		},
 		"deleted before a restart": func(e *erasing, erase func()) {
 			erase()
 			e.Must(e.App, "STREAM.DELETE.S", nil)
@@ -213,6 +206,28 @@ func TestErasedMessageLeavesTheLogOfARemovedReplica(t *testing.T) {
 			}
 		})
 	}
+}
+
+// No majority is needed, also if the server was killed just after it had removed a replica.
+func TestErasureOnAServerThatRestartsAlone(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		e := &erasing{t: t, APICluster: servertest.StartAPICluster(t, 3)}
+		e.Stream("S", 1, func(cfg *api.StreamConfig) { cfg.Placement = &api.Placement{Tags: []string{"!n2", "!n3"}} })
+		e.Stream("DELETED", 3)
+		seq := e.publishAround(secretText, 20)
+		e.Must(e.App, "STREAM.DELETE.DELETED", nil)
+		time.Sleep(50 * time.Millisecond)
+		for i := range 3 {
+			e.Kill(i)
+		}
+		e.Start(0)
+		time.Sleep(30 * time.Second)
+		e.Must(e.At(t, 0), "STREAM.MSG.DELETE.S", fmt.Sprintf(`{"seq":%d}`, seq))
+		time.Sleep(5 * time.Minute)
+		if found := e.copies(0); len(found) > 0 {
+			t.Errorf("the secret is still in %v", found)
+		}
+	})
 }
 
 // The payload also has the entry of a publish that the stream has dropped as a duplicate.

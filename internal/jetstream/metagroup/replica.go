@@ -96,7 +96,10 @@ func (r *Replica) Open(m *storedir.Membership) (err error) {
 	if m.Replaced {
 		r.replayed = max(r.replayed, 1) // so that Restore calls Earlier
 	}
-	r.group, err = r.cfg.Host.Open(rafthost.GroupConfig{ID: base.MetaGroup, Name: "JetStream meta group", Replica: r.id, Members: m.Initial, Machine: r})
+	r.group, err = r.cfg.Host.Open(rafthost.GroupConfig{
+		ID: base.MetaGroup, Name: "JetStream meta group", Replica: r.id, Members: m.Initial, Machine: r,
+		KeepsCommit: true, // so that no restart forgets why a replica was removed
+	})
 	if err != nil {
 		return fmt.Errorf("open meta group: %w", err)
 	}

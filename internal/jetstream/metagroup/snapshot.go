@@ -52,12 +52,15 @@ const changesPerSave = 8
 // IsSaveDue reports whether a checkpoint should write the snapshot. Usually it need not: the log
 // has the entries that the snapshot lacks, and replaying a few entries is cheaper than writing
 // thousands of streams. But those entries must not keep the log, which all groups share, from being
-// released. A standalone server always saves, because no other server can repair its log.
+// released. A standalone server always saves, because no other server can repair its log. So does
+// one that retires the log's files: their tombstones keep removed replicas closed during a replay.
 func (r *Replica) IsSaveDue() bool {
 	r.mu.RLock()
 	streams, changes := r.state.Len(), r.state.Applied()-r.written
 	r.mu.RUnlock()
-	return r.cfg.Alone || changes > uint64(streams/changesPerSave) || slices.Contains(r.cfg.Log.Pressure(), base.MetaGroup)
+	hasManyChanges := changes > uint64(streams/changesPerSave)
+	holdsLog := r.cfg.Log.IsRetiring() || slices.Contains(r.cfg.Log.Pressure(), base.MetaGroup)
+	return r.cfg.Alone || hasManyChanges || holdsLog
 }
 
 // Save writes the snapshot to the store, not yet durably, for a checkpoint.

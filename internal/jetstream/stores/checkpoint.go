@@ -136,7 +136,7 @@ func (s *Stores) save() error {
 	s.lastSaved.Store(int64(s.cfg.Clock.Elapsed()))
 	s.unsaved.Store(0)
 	s.savedLog.Store(s.FileLog.Stats().BytesWritten)
-	if err := s.cfg.Replicas.SaveMeta(s.sweeper.followsRemoval.Load()); err != nil {
+	if err := s.cfg.Replicas.SaveMeta(); err != nil {
 		return err
 	}
 	return errors.Join(s.saveStreams(false, false), s.saveMemory(false))

@@ -4,7 +4,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/internal/base"
 	"weir/internal/store/msgstore"
 )
 
@@ -30,11 +29,6 @@ type sweeper struct {
 	// covers its erasures.
 	lastDurable atomic.Pointer[map[msgstore.StoreID]uint64]
 	durable     map[msgstore.StoreID]uint64
-	// followsRemoval means that the retired files may have the tombstone of a replica. Only that
-	// keeps the replica closed until the meta state that removes it is saved. The meta group's
-	// entries come before the tombstone, and hold its file back. So such a sweep does not renew
-	// them, but has the checkpoints save the meta state.
-	followsRemoval atomic.Bool
 }
 
 // sweep takes the next step of a sweep, if one is due.
@@ -46,8 +40,7 @@ func (s *Stores) sweep() error {
 			return nil
 		}
 		w.erased = s.FileDB.TakeErased()
-		w.followsRemoval.Store(s.FileLog.HasRemoved())
-		if w.erased == nil && w.followsRemoval.Load() {
+		if w.erased == nil && s.FileLog.HasRemoved() {
 			w.erased = new(msgstore.Erased) // a removed replica no longer learns what is erased
 		}
 		if w.erased != nil {
@@ -63,7 +56,6 @@ func (s *Stores) sweep() error {
 	if done {
 		erased := w.erased
 		w.erased = nil
-		w.followsRemoval.Store(false)
 		return s.FileDB.ForgetErased(erased)
 	}
 	if last := w.lastDurable.Load(); w.durable == nil && last != nil {
@@ -75,13 +67,9 @@ func (s *Stores) sweep() error {
 	for _, log := range holders {
 		group, replica := log.Key()
 		id := msgstore.StoreID{Group: group, Replica: replica}
-		first, err := log.FirstIndex()
-		switch {
-		case group == base.MetaGroup && w.followsRemoval.Load():
-			s.compact(false, id, (*w.lastDurable.Load())[id], true)
-		case err != nil || first <= w.durable[id]:
+		if first, err := log.FirstIndex(); err != nil || first <= w.durable[id] {
 			s.compact(false, id, w.durable[id], true)
-		default:
+		} else {
 			log.Renew() // the rest is not applied, perhaps because the group has no majority
 		}
 	}

@@ -56,9 +56,8 @@ type Replicas interface {
 	EndTail(msgstore.StoreID)
 	// Settle makes a stream write what its subject index has put off.
 	Settle(msgstore.StoreID)
-	// SaveMeta saves the meta group's state. It is the first step of a checkpoint. Unless the save
-	// is needed, a few changes may stay only in the log.
-	SaveMeta(isNeeded bool) error
+	// SaveMeta saves the meta group's state. It is the first step of a checkpoint.
+	SaveMeta() error
 	// Consumers returns the current consumers of a memory stream in order of creation, or false if
 	// they are unknown.
 	Consumers(base.GroupID) (ConsumerList, bool)

@@ -238,3 +238,17 @@ func (n *raftNode) saveCommit() {
 	n.written = n.hard
 	n.g.write(raftlog.Batch{Group: n.id, Replica: n.replica, HardState: n.hard}, nil)
 }
+
+// keepCommit implements GroupConfig.KeepsCommit for entries that are about to be applied. The log
+// has them already, which may not be true of the latest commit index.
+func (n *raftNode) keepCommit(entries []*pb.Entry) {
+	if !n.g.keepsCommit || len(entries) == 0 {
+		return
+	}
+	last := entries[len(entries)-1].GetIndex()
+	if last <= n.written.GetCommit() {
+		return
+	}
+	n.written = &pb.HardState{Term: new(n.written.GetTerm()), Vote: new(n.written.GetVote()), Commit: &last}
+	n.g.write(raftlog.Batch{Group: n.id, Replica: n.replica, HardState: n.written}, nil)
+}

@@ -22,14 +22,15 @@ import (
 // apply worker at a time calls the Machine, without a lock. Lock order: raftMu, then mu.
 type Group struct {
 	identity
-	machine  Machine
-	relaxed  func(data []byte) bool    // GroupConfig.Relaxed
-	early    func(data []byte) bool    // GroupConfig.Early
-	routine  func(data []byte) bool    // GroupConfig.Routine
-	awaited  func(base.ReplicaID) bool // GroupConfig.Awaited
-	verified func() bool               // GroupConfig.Verified
-	node     raftNode
-	conf     confMarks
+	machine     Machine
+	relaxed     func(data []byte) bool    // GroupConfig.Relaxed
+	early       func(data []byte) bool    // GroupConfig.Early
+	routine     func(data []byte) bool    // GroupConfig.Routine
+	awaited     func(base.ReplicaID) bool // GroupConfig.Awaited
+	verified    func() bool               // GroupConfig.Verified
+	keepsCommit bool                      // GroupConfig.KeepsCommit
+	node        raftNode
+	conf        confMarks
 
 	mu   sync.Mutex
 	cond sync.Cond // on mu: a worker has released the group

@@ -66,6 +66,10 @@ type GroupConfig struct {
 	// must not call the host.
 	Routine func(data []byte) bool
 	Awaited func(base.ReplicaID) bool
+	// KeepsCommit makes the replica write its commit index before it applies entries. If a later
+	// write of any group to the same log survives a crash, the replica then applies them again
+	// without a leader. It does not go together with Early.
+	KeepsCommit bool
 }
 
 // storage implements raft.Storage. It has the log, the state at the start, and the metadata of a
@@ -120,6 +124,7 @@ func (h *Host) Open(c GroupConfig) (*Group, error) {
 	g := &Group{
 		identity: identity{h: h, id: c.ID, name: cmp.Or(c.Name, c.ID.String()), account: c.Account, replica: c.Replica, logs: logs, log: logs.Group(c.ID, c.Replica)},
 		machine:  c.Machine, relaxed: c.Relaxed, early: c.Early, routine: c.Routine, awaited: c.Awaited, verified: c.Verified,
+		keepsCommit: c.KeepsCommit,
 	}
 	g.cond.L = &g.mu
 	g.node.identity, g.node.g = g.identity, g

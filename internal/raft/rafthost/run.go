@@ -23,7 +23,8 @@ type raftNode struct {
 	storage *storage
 	members *members
 	// hard is Raft's latest hard state, and written the last hard state that went to the log. A
-	// change of only the commit index is written when the group is idle (saveCommit).
+	// change of only the commit index is written when the group is idle (saveCommit), or by
+	// keepCommit.
 	hard, written *pb.HardState
 	soft          raft.SoftState
 	ticks         uint64 // since the replica was opened
@@ -334,6 +335,7 @@ func (n *raftNode) drain(w *worker) error {
 			case m.GetTo() == raft.LocalAppendThread:
 				toAppend = m
 			case m.GetTo() == raft.LocalApplyThread:
+				n.keepCommit(m.GetEntries())
 				n.g.enqueueApply(applyTask{entries: m.GetEntries(), committed: n.h.o.Clock.Now(), responses: m.GetResponses()})
 			case asksForVote(m):
 				questions = append(questions, m)

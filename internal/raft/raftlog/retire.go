@@ -19,6 +19,9 @@ func (l *Log) Retire() {
 // HasRemoved reports whether files that are not retired may have entries of a removed replica.
 func (l *Log) HasRemoved() bool { return l.hasRemoved.Load() }
 
+// IsRetiring reports whether the work of Retire is under way.
+func (l *Log) IsRetiring() bool { return l.retirement.Load() != notRetiring }
+
 // Retiring lets the work of Retire continue, and reports whether all retired files are deleted.
 // Until then it lists the replicas whose entries hold such files back. Their owners must compact or
 // renew them.
