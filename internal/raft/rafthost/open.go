@@ -66,9 +66,9 @@ type GroupConfig struct {
 	// must not call the host.
 	Routine func(data []byte) bool
 	Awaited func(base.ReplicaID) bool
-	// KeepsCommit makes the replica write its commit index before it applies entries. If a later
-	// write of any group to the same log survives a crash, the replica then applies them again
-	// without a leader. It does not go together with Early.
+	// KeepsCommit makes the replica write its commit index before it applies entries, without
+	// waiting for the disk. The log's next sync covers it, unless it waits behind a large entry. It
+	// does not go together with Early.
 	KeepsCommit bool
 }
 
