@@ -12,6 +12,7 @@ import (
 	"weir/internal/jetstream/nodetest"
 	"weir/internal/jetstream/stores"
 	"weir/internal/protocol/api"
+	"weir/internal/router"
 )
 
 // TestLogIsBounded publishes many times the size limit of the Raft log while the stream moves
@@ -115,4 +116,113 @@ func payloadFiles(h *nodetest.Server) (n int) {
 		h.T.Fatalf("no payloads: %v", err)
 	}
 	return n
+}
+
+// A group without a majority has an entry that it cannot commit. That must not keep the files which
+// a stream of one replica goes on to write.
+func TestLogIsBoundedWithoutAMajority(t *testing.T) {
+	t.Parallel()
+	basetest.Long(t)
+	for _, test := range []struct {
+		name    string
+		storage api.Storage
+		size    int // of the messages of the stream with one replica
+		// leader returns the server that is left, and propose gives its group another entry.
+		leader  func(*nodetest.Cluster) *nodetest.Server
+		propose func(*nodetest.Server)
+	}{
+		{"file stream", api.FileStorage, 16 << 10, stuckLeader, publishStuck},
+		{"memory stream", api.MemoryStorage, 128 << 10, stuckLeader, publishStuck},
+		{"meta group", api.FileStorage, 16 << 10, (*nodetest.Cluster).MetaLeader, func(h *nodetest.Server) {
+			h.Router.Publish(h.Account, router.Internal, nodetest.Message("$JS.API.STREAM.DELETE.STUCK", "reply"))
+		}},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := smallLogCluster(t)
+				c.CreateStream(nodetest.StreamConfig("STUCK", test.storage, 3), c.All...)
+				c.Publish("STUCK")
+				left := test.leader(c)
+				cfg := nodetest.StreamConfig("S", test.storage, 1)
+				cfg.MaxMsgs = 20
+				c.CreateStream(cfg, left)
+				c.Publish("S")
+				loseMajority(c, left, test.propose)
+				payload := bytes.Repeat([]byte{'x'}, test.size)
+				for range 400 {
+					c.PublishData("S", payload)
+				}
+				log := left.Node.Services().Stores.Log(test.storage == api.MemoryStorage)
+				c.Until("the log is compacted", func() bool { return len(log.Pressure()) == 0 })
+			})
+		})
+	}
+}
+
+// Entries that cannot be committed may fill more files than the log should have. An idle server
+// must not move them forever.
+func TestIdleLogRestsWithoutAMajority(t *testing.T) {
+	t.Parallel()
+	basetest.Long(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := smallLogCluster(t)
+		left := c.All[0]
+		var names []string
+		for i := 0; len(names) < 10; i++ {
+			name := fmt.Sprint("STUCK", i)
+			c.CreateStream(nodetest.StreamConfig(name, api.FileStorage, 3), c.All...)
+			c.Publish(name)
+			if c.Leader(name) == left {
+				names = append(names, name)
+			}
+		}
+		loseMajority(c, left, func(h *nodetest.Server) {
+			for _, name := range names {
+				for range 160 {
+					h.Router.Publish(h.Account, router.Internal, &router.Msg{Subject: []byte(name + ".x"), Payload: make([]byte, 1<<10)})
+				}
+				time.Sleep(time.Millisecond)
+			}
+		})
+		log := left.Node.Services().Stores.FileLog
+		time.Sleep(time.Minute)
+		before := log.Stats().BytesWritten
+		time.Sleep(time.Minute)
+		if len(log.Pressure()) == 0 {
+			t.Fatalf("the entries fit into the log: %+v", log.Stats())
+		}
+		if n := log.Stats().BytesWritten - before; n > 0 {
+			t.Errorf("the idle server wrote %d bytes in a minute", n)
+		}
+	})
+}
+
+func smallLogCluster(t *testing.T) *nodetest.Cluster {
+	c := nodetest.NewCluster(t, 3)
+	c.LogSegment = 256 << 10
+	c.LargeFrom = 1 << 20 // all entries stay in the log
+	c.TrimInterval = time.Second
+	for i := range 3 {
+		c.Add(fmt.Sprint("n", i))
+	}
+	c.UntilHealthy()
+	return c
+}
+
+func stuckLeader(c *nodetest.Cluster) *nodetest.Server { return c.Leader("STUCK") }
+
+func publishStuck(h *nodetest.Server) {
+	h.Router.Publish(h.Account, router.Internal, &router.Msg{Subject: []byte("STUCK.x")})
+}
+
+// loseMajority kills all servers but one, which does not learn that they got its last proposals.
+func loseMajority(c *nodetest.Cluster, left *nodetest.Server, propose func(*nodetest.Server)) {
+	c.SetDeaf(left.Node.ID())
+	propose(left)
+	time.Sleep(100 * time.Millisecond)
+	for _, h := range c.All {
+		if h != left {
+			c.Kill(h)
+		}
+	}
 }

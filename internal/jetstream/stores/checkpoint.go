@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"weir/internal/base"
+	"weir/internal/raft/raftlog"
 	"weir/internal/store/msgstore"
 )
 
@@ -160,6 +161,9 @@ func (s *Stores) saveStreams(memory, patient bool) error {
 		pressed[id] = true
 	}
 	durable, err := s.DB(memory).Checkpoint()
+	if err == nil && !patient {
+		s.renewStuck(memory, durable)
+	}
 	for id, index := range durable {
 		if !patient || pressed[id.Group] {
 			s.compact(memory, id, index, pressed[id.Group] && !patient)
@@ -178,6 +182,28 @@ func (s *Stores) saveStreams(memory, patient bool) error {
 		}
 	}
 	return err
+}
+
+// renewStuck moves entries that hold back the oldest file to the end of the log, if no checkpoint
+// can release them, as when their group has no majority. The log of streams with one replica would
+// otherwise fill the disk or the memory.
+func (s *Stores) renewStuck(memory bool, durable map[msgstore.StoreID]uint64) {
+	for _, log := range s.Log(memory).Blocking() {
+		if isStuck(log, durable[storeOf(log)]) {
+			log.Renew()
+		}
+	}
+}
+
+// isStuck reports whether a log has no entry whose effect is durable.
+func isStuck(log *raftlog.Group, durable uint64) bool {
+	first, err := log.FirstIndex()
+	return err == nil && first > durable
+}
+
+func storeOf(log *raftlog.Group) msgstore.StoreID {
+	group, replica := log.Key()
+	return msgstore.StoreID{Group: group, Replica: replica}
 }
 
 // compact releases a group's log up to index. pressed means that the group holds back the log's

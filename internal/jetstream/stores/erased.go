@@ -65,12 +65,10 @@ func (s *Stores) sweep() error {
 		return nil
 	}
 	for _, log := range holders {
-		group, replica := log.Key()
-		id := msgstore.StoreID{Group: group, Replica: replica}
-		if first, err := log.FirstIndex(); err != nil || first <= w.durable[id] {
-			s.compact(false, id, w.durable[id], true)
+		if id := storeOf(log); isStuck(log, w.durable[id]) {
+			log.Renew()
 		} else {
-			log.Renew() // the rest is not applied, perhaps because the group has no majority
+			s.compact(false, id, w.durable[id], true)
 		}
 	}
 	return nil

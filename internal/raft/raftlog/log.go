@@ -445,25 +445,45 @@ func (l *Log) SpaceErr() error {
 // Pressure lists the groups whose entries hold back the oldest files while there are more than
 // Options.PressureSegments files. These groups should be checkpointed first.
 func (l *Log) Pressure() []base.GroupID {
-	l.segmentsMu.Lock()
-	var excess uint64
-	if n := len(l.segments) - l.opts.PressureSegments; n > 0 {
-		excess = l.segments[n-1].number
-	}
-	l.segmentsMu.Unlock()
-	if excess == 0 {
-		return nil
-	}
 	var ids []base.GroupID
-	for _, g := range l.allGroups() {
-		g.mu.Lock()
-		if s := cmp.Or(g.held, g.pinnedLocked()); s != nil && s.number <= excess {
+	if _, excess := l.pressedFiles(); excess > 0 {
+		for _, g := range l.holders(excess) {
 			ids = append(ids, g.key.group)
 		}
-		g.mu.Unlock()
 	}
 	slices.Sort(ids)
 	return slices.Compact(ids)
+}
+
+// Blocking lists those replicas under Pressure that hold back the oldest file, and so all others.
+func (l *Log) Blocking() []*Group {
+	if oldest, excess := l.pressedFiles(); excess > 0 {
+		return l.holders(oldest)
+	}
+	return nil
+}
+
+// pressedFiles returns the numbers of the oldest and the newest file that must go for the pressure
+// to end. Both are 0 without pressure.
+func (l *Log) pressedFiles() (oldest, newest uint64) {
+	l.segmentsMu.Lock()
+	defer l.segmentsMu.Unlock()
+	if n := len(l.segments) - l.opts.PressureSegments; n > 0 {
+		return l.segments[0].number, l.segments[n-1].number
+	}
+	return 0, 0
+}
+
+// holders lists the replicas that hold back a file up to that number.
+func (l *Log) holders(number uint64) (groups []*Group) {
+	for _, g := range l.allGroups() {
+		g.mu.Lock()
+		if s := cmp.Or(g.held, g.pinnedLocked()); s != nil && s.number <= number {
+			groups = append(groups, g)
+		}
+		g.mu.Unlock()
+	}
+	return groups
 }
 
 // Rotated is signalled when the log has begun another file, which is when Pressure can arise.

@@ -1,7 +1,6 @@
 package raftlog
 
 import (
-	"cmp"
 	"errors"
 
 	"weir/internal/base"
@@ -34,14 +33,7 @@ func (l *Log) Retiring() (holders []*Group, done bool) {
 	if firstFresh == retireAsked {
 		return nil, false
 	}
-	for _, g := range l.allGroups() {
-		g.mu.Lock()
-		if s := cmp.Or(g.held, g.pinnedLocked()); s != nil && int64(s.number) < firstFresh {
-			holders = append(holders, g)
-		}
-		g.mu.Unlock()
-	}
-	return holders, false
+	return l.holders(uint64(firstFresh) - 1), false
 }
 
 // These are values of Log.retirement. Any other is the number of the first file that is not

@@ -10,6 +10,10 @@ import (
 // old files. It is meant for a replica that is not running or has no majority, whose entries cannot
 // be compacted and would otherwise keep the files of all other groups from being recycled. It does
 // not wait for the writer. If the entries do not fit into one file, they stay where they are.
+//
+// Renewals handle no more bytes than other batches write, apart from about two files. Beyond that,
+// Renew only moves entries out of retired files. Otherwise entries that fill many files would push
+// each other to the front of an idle log forever.
 func (g *Group) Renew() { g.log.enqueue(pending{g: g, renew: true}) }
 
 // renew rewrites the entries of g in a single record, so that a crash leaves either the old or the
@@ -25,12 +29,17 @@ func (w *writer) renew(g *Group) error {
 	if err != nil || len(runs) == 0 || runs[0].seg == w.seg {
 		return nil
 	}
+	isRetired := runs[0].seg.number < w.spare.firstFresh
+	if w.renewed >= w.l.opts.SegmentSize && !isRetired {
+		return nil
+	}
 	entries, err := g.readRuns(runs, first, last.index+1, uint64(w.seg.size), true)
 	if base.IsCorrupt(err) {
 		g.damage(err, first+uint64(len(entries)))
 	}
 	b := Batch{Entries: entries}
 	size := sizeBound(&b, nil, nil)
+	w.renewed += int64(size)
 	if err != nil || first+uint64(len(entries)) != last.index+1 || dataStart+recordSize(size)+recordSize(checkpointBound(len(w.file))) > w.seg.size {
 		return nil
 	}

@@ -46,6 +46,8 @@ type writer struct {
 	sealed                uint64
 	// trimmed is the end of the log at the last call of Trim.
 	trimmed written
+	// renewed is how many bytes renewals have read and other batches have not yet written since.
+	renewed int64
 
 	// buf holds the records of the next write. batches lists the batches that the write completes,
 	// in order.
@@ -218,6 +220,7 @@ func (w *writer) add(p *pending) error {
 	begin := w.begin()
 	w.buf = appendBatch(w.buf, b, conf, p.refs)
 	w.payloads += p.payloads
+	w.renewed = max(w.renewed-int64(len(w.buf)-begin), 0)
 	w.end(begin, kindBatch, p.g)
 	w.placed = append(w.placed, placed{g: p.g, at: w.off + int64(begin), wrote: wrote})
 	return nil
