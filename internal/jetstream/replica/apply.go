@@ -249,7 +249,7 @@ func (s *Stream) reportEffects() {
 			"Give each schedule a subject of its own", s.account, s.name, ended.Subject, ended.By)
 	}
 	if a.changed {
-		s.compress()
+		s.configureStore()
 		s.saveConsumers()
 		s.ingest.ConfigChanged()
 		s.reconcileSoon()

@@ -131,7 +131,7 @@ func (s *Stream) loadMachine() error {
 		s.noteStoredSchedules(c)
 	}
 	s.mu.Unlock()
-	s.compress()
+	s.configureStore()
 	return nil
 }
 

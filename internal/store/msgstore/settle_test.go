@@ -181,6 +181,32 @@ func TestWindowGoesToOneOfTwoStreams(t *testing.T) {
 	}
 }
 
+// A stream with a subject for each message keeps a large area only if deletes may save its keys.
+func TestStoreThatOnlyGrowsSealsEarly(t *testing.T) {
+	const window, unlimited = 32 * chunkSize, math.MaxInt64
+	for name, c := range map[string]struct {
+		maxMsgs, maxBytes int64
+		deletesFrom       uint64
+		isLate            bool
+	}{
+		"no limit":             {unlimited, unlimited, unlimited, false},
+		"distant limits":       {2 * window, 2 * window * bytesPerOpen, unlimited, false},
+		"max_msgs":             {window, unlimited, unlimited, true},
+		"max_bytes":            {unlimited, window * bytesPerOpen, unlimited, true},
+		"no limit, but expiry": {unlimited, unlimited, 2 * chunkSize, true},
+	} {
+		e := newEventStore(t, lateDB(t, vfs.NewMem(), window), 1, 1, c.deletesFrom)
+		e.s.KeepsUpTo(c.maxMsgs, c.maxBytes)
+		e.publish(window / 2)
+		if isLate := e.s.area.sealed == 0; isLate != c.isLate {
+			t.Errorf("%s: %d of %d messages are sealed", name, e.s.area.sealed, e.s.State().Msgs)
+		}
+		if entries := len(e.s.area.queue); !c.isLate && entries > window/4 {
+			t.Errorf("%s: %d entries", name, entries)
+		}
+	}
+}
+
 // The entries of a growing memory stream stay within half of the machine's window.
 func TestMemoryStreamsHaveHalfTheWindow(t *testing.T) {
 	db, err := Open(Options{FS: vfs.NewMem(), Dir: "node", Memory: true})
