@@ -133,6 +133,11 @@ func TestLogIsBoundedWithoutAMajority(t *testing.T) {
 	}{
 		{"file stream", api.FileStorage, 16 << 10, stuckLeader, publishStuck},
 		{"memory stream", api.MemoryStorage, 128 << 10, stuckLeader, publishStuck},
+		{"memory stream with several files of entries", api.MemoryStorage, 256 << 10, stuckLeader, func(h *nodetest.Server) {
+			for range 12 {
+				h.Router.Publish(h.Account, router.Internal, &router.Msg{Subject: []byte("STUCK.x"), Payload: make([]byte, 800<<10)})
+			}
+		}},
 		{"meta group", api.FileStorage, 16 << 10, (*nodetest.Cluster).MetaLeader, func(h *nodetest.Server) {
 			h.Router.Publish(h.Account, router.Internal, nodetest.Message("$JS.API.STREAM.DELETE.STUCK", "reply"))
 		}},

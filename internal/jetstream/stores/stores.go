@@ -156,7 +156,7 @@ func (s *Stores) openFile() (err error) {
 
 func (s *Stores) openMemory() (err error) {
 	mem := memfs.New()
-	s.MemLog, err = raftlog.Open(raftlog.Options{FS: mem, Dir: "raft", Logger: s.cfg.Logger, SegmentSize: memorySegment})
+	s.MemLog, err = raftlog.Open(raftlog.Options{FS: mem, Dir: "raft", Logger: s.cfg.Logger, SegmentSize: memorySegment, RenewBytes: memoryRenewal})
 	if err != nil {
 		return fmt.Errorf("open raft log in memory: %w", err)
 	}
@@ -172,6 +172,9 @@ const largeMessage = 512
 
 // memorySegment is the segment size of the log of memory streams.
 const memorySegment = 4 << 20
+
+// memoryRenewal is twice what a group may propose without a commit; see rafthost.Options.
+const memoryRenewal = 64 << 20
 
 // Close closes everything that is open.
 func (s *Stores) Close() error {

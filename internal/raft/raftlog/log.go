@@ -50,6 +50,9 @@ type Options struct {
 	// PressureSegments is how many files may be in use before Pressure names the groups that hold
 	// back the oldest files. The default is 4, or 16 with the default SegmentSize.
 	PressureSegments int
+	// RenewBytes lets Group.Renew move so many bytes of entries, although they overfill a file. It
+	// is for a log in memory; on a disk, only the room of the file is certain.
+	RenewBytes int64
 	// CacheBytes limits the written entries that are kept in memory; the default is 64 MiB.
 	// GroupCacheBytes limits the applied entries that one group keeps in memory; the default is 8
 	// MiB.

@@ -9,11 +9,12 @@ import (
 // Renew writes the replica's entries again at the end of the log, so that they no longer hold back
 // old files. It is meant for a replica that is not running or has no majority, whose entries cannot
 // be compacted and would otherwise keep the files of all other groups from being recycled. It does
-// not wait for the writer. If the entries do not fit into one file, they stay where they are.
+// not wait for the writer. If the entries fit neither into one file nor into Options.RenewBytes,
+// they stay where they are.
 //
-// Renewals handle no more bytes than other batches write, apart from about two files. Beyond that,
-// Renew only moves entries out of retired files. Otherwise entries that fill many files would push
-// each other to the front of an idle log forever.
+// Renewals handle no more bytes than other batches write, apart from a file and one renewal. Beyond
+// that, Renew only moves entries out of retired files. Otherwise entries that fill many files would
+// push each other to the front of an idle log forever.
 func (g *Group) Renew() { g.log.enqueue(pending{g: g, renew: true}) }
 
 // renew rewrites the entries of g in a single record, so that a crash leaves either the old or the
@@ -33,14 +34,17 @@ func (w *writer) renew(g *Group) error {
 	if w.renewed >= w.l.opts.SegmentSize && !isRetired {
 		return nil
 	}
-	entries, err := g.readRuns(runs, first, last.index+1, uint64(w.seg.size), true)
+	room := max(w.seg.size, w.l.opts.RenewBytes)
+	entries, err := g.readRuns(runs, first, last.index+1, uint64(room), true)
 	if base.IsCorrupt(err) {
 		g.damage(err, first+uint64(len(entries)))
 	}
 	b := Batch{Entries: entries}
 	size := sizeBound(&b, nil, nil)
 	w.renewed += int64(size)
-	if err != nil || first+uint64(len(entries)) != last.index+1 || dataStart+recordSize(size)+recordSize(checkpointBound(len(w.file))) > w.seg.size {
+	isWhole := err == nil && first+uint64(len(entries)) == last.index+1
+	fits := dataStart+recordSize(size)+recordSize(checkpointBound(len(w.file))) <= room
+	if !isWhole || !fits {
 		return nil
 	}
 	if err := w.reserve(size); err != nil {
