@@ -41,25 +41,15 @@ func (s *Store) isLate() bool {
 func (s *Store) savesNothing() bool {
 	need := s.committed.leastWindow()
 	others := s.db.areas.late.Load() - s.areaUse.late.Load()
-	return need > 0 && (need+others > int64(s.db.opts.OpenMessages) || s.onlyGrows())
+	return need > 0 && (s.outgrows.Load() || need+others > int64(s.db.opts.OpenMessages))
 }
 
 // KeepsUpTo tells the store that its stream keeps messages until it has so many, or so many bytes.
 // Without a call, they may leave at any time. It changes no result, only when subjects are sealed.
 func (s *Store) KeepsUpTo(msgs, bytes int64) {
 	window := int64(s.db.opts.OpenMessages)
-	s.mayOutgrow.Store(msgs > window && bytes > window*bytesPerOpen)
+	s.outgrows.Store(msgs > window && bytes > window*bytesPerOpen)
 }
-
-// onlyGrows reports whether the store is likely to outgrow the window: no limit prevents that, and
-// it has filled an eighth of the window since its last delete.
-func (s *Store) onlyGrows() bool {
-	added := s.committed.state.LastSeq - s.lastDelete
-	return s.mayOutgrow.Load() && added > uint64(s.db.opts.OpenMessages/8)
-}
-
-// deleted counts the sequences without a message.
-func (m *meta) deleted() uint64 { return m.state.LastSeq - m.state.Msgs }
 
 // leastWindow returns how much of the window a store needs to gain from sealing late. It is 0 if
 // subjects have several messages, because one key then stands for them all.

@@ -181,21 +181,19 @@ func TestWindowGoesToOneOfTwoStreams(t *testing.T) {
 	}
 }
 
-// A stream with a subject for each message keeps a large area only if deletes may save its keys.
-func TestStoreThatOnlyGrowsSealsEarly(t *testing.T) {
+// A stream with a subject for each message keeps a large area only if a limit may save its keys.
+func TestStoreThatOutgrowsTheWindowSealsAtOnce(t *testing.T) {
 	const window, unlimited = 32 * chunkSize, math.MaxInt64
 	for name, c := range map[string]struct {
 		maxMsgs, maxBytes int64
-		deletesFrom       uint64
 		isLate            bool
 	}{
-		"no limit":             {unlimited, unlimited, unlimited, false},
-		"distant limits":       {2 * window, 2 * window * bytesPerOpen, unlimited, false},
-		"max_msgs":             {window, unlimited, unlimited, true},
-		"max_bytes":            {unlimited, window * bytesPerOpen, unlimited, true},
-		"no limit, but expiry": {unlimited, unlimited, 2 * chunkSize, true},
+		"no limit":       {unlimited, unlimited, false},
+		"distant limits": {2 * window, 2 * window * bytesPerOpen, false},
+		"max_msgs":       {window, unlimited, true},
+		"max_bytes":      {unlimited, window * bytesPerOpen, true},
 	} {
-		e := newEventStore(t, lateDB(t, vfs.NewMem(), window), 1, 1, c.deletesFrom)
+		e := newEventStore(t, lateDB(t, vfs.NewMem(), window), 1, 1, unlimited)
 		e.s.KeepsUpTo(c.maxMsgs, c.maxBytes)
 		e.publish(window / 2)
 		if isLate := e.s.area.sealed == 0; isLate != c.isLate {
