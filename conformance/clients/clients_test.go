@@ -118,7 +118,12 @@ func compare(t *testing.T, program, part, kind string) {
 	}
 	weir := begin(programs["weir"])
 	want, got := oracle(), <-weir
-	skipWithoutTools(t, errors.Join(want.err, got.err))
+	skipWithoutTools(t, got.err)
+	if want.err != nil { // a new cluster of nats-server may take a healthy peer for offline
+		t.Logf("the run on nats-server is repeated: %v", want.err)
+		want = oracle()
+	}
+	skipWithoutTools(t, want.err)
 	if len(want.lines) == 0 {
 		t.Fatal("no steps were done")
 	}
