@@ -109,8 +109,9 @@ func acceptedTalk(steps []*step, d difference) bool {
 		return true // both limits are reached, and either may be named
 	case s.header["Nats-Required-Api-Level"] != nil && strings.Contains(d.path, ".error."):
 		return true // nats-server looks for the stream first
-	case d.place() == "[1]" && d.weir == none && strings.Contains(d.nats, "invalid JSON"):
-		return true // two servers of a nats-server cluster may refuse the same request
+	case strings.HasPrefix(s.subject, "$JS.API.CONSUMER.CREATE."):
+		// A cluster of nats-server may answer twice that the JSON is invalid.
+		return d.place() == "[1]" && d.weir == none && strings.Contains(d.nats, "invalid JSON")
 	case strings.HasPrefix(s.subject, "$JS.API.CONSUMER.RESET."):
 		// nats-server does not answer for a missing consumer, and its ack floor, from which a reset
 		// begins, may differ.

@@ -119,7 +119,7 @@ func payloadFiles(h *nodetest.Server) (n int) {
 }
 
 // A group without a majority has an entry that it cannot commit. That must not keep the files which
-// a stream of one replica goes on to write.
+// a stream of one replica writes afterwards.
 func TestLogIsBoundedWithoutAMajority(t *testing.T) {
 	t.Parallel()
 	basetest.Long(t)

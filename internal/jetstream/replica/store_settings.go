@@ -26,7 +26,8 @@ const longAge = time.Hour
 // keptUpTo returns how many messages and bytes a stream gathers before it deletes some by itself.
 func keptUpTo(cfg *api.StreamConfig) (msgs, bytes int64) {
 	replaces := cfg.MaxMsgsPer > 0 || cfg.AllowRollup
-	expiresSoon := cfg.AllowMsgTTL || cfg.MaxAge > 0 && cfg.MaxAge < longAge
+	hasShortAge := cfg.MaxAge > 0 && cfg.MaxAge < longAge
+	expiresSoon := hasShortAge || cfg.AllowMsgTTL
 	if cfg.Retention != api.LimitsRetention || replaces || expiresSoon {
 		return 0, 0
 	}
