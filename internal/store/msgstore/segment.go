@@ -29,7 +29,6 @@ type segment struct {
 	deadBytes int64
 	marked    bool      // some kindDead keys fall into [base, last]
 	dirty     bool      // the descriptor in Pebble is to be written at the next Commit
-	dropped   bool      // a Commit has taken it out of the store
 	tabled    byte      // the kind of the table that follows the records in the file
 	packed    int64     // the file's length if it is packed (see msgfile.Packer), or 0
 	erasures  []erasure // messages to overwrite; only for a packed file
@@ -46,6 +45,8 @@ type segment struct {
 	loading sync.Mutex
 	// uncacheable means that a fetch has not helped, so all readers wait for the disk.
 	uncacheable atomic.Bool
+	// dropped means that a Commit or a rewrite has taken the segment out of the store.
+	dropped atomic.Bool
 }
 
 // note counts a record as the segment's next.

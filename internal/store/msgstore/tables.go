@@ -12,9 +12,9 @@ type tableBudget struct {
 	max  int64
 	used atomic.Int64
 
-	mu     sync.Mutex
-	loaded []loadedTable // oldest first
-	closed int           // stores that were closed since storeClosed last dropped their tables
+	mu       sync.Mutex
+	loaded   []loadedTable // oldest first
+	outdated int           // calls of noteOutdated since its last pass
 }
 
 type loadedTable struct {
@@ -22,6 +22,8 @@ type loadedTable struct {
 	g     *segment
 	bytes int64
 }
+
+func (t loadedTable) isOutdated() bool { return t.s.closed.Load() || t.g.dropped.Load() }
 
 func (b *tableBudget) add(s *Store, g *segment, t *table) {
 	if s.staged {
@@ -34,23 +36,23 @@ func (b *tableBudget) add(s *Store, g *segment, t *table) {
 	b.used.Add(n)
 }
 
-// storeClosed is called when a store was closed. Its loaded tables would keep the whole store in
-// memory. Finding them takes a pass over all tables, so storeClosed waits until there is one closed
-// store for every four loaded tables.
-func (b *tableBudget) storeClosed() {
+// noteOutdated is called when a store was closed or a segment dropped. Their tables would stay in
+// memory until the budget is used up, and so would the whole store. Finding them takes a pass over
+// all tables, so that waits until there has been one call for every four tables.
+func (b *tableBudget) noteOutdated() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.closed++
-	if 4*b.closed < len(b.loaded) {
+	b.outdated++
+	if 4*b.outdated < len(b.loaded) {
 		return
 	}
-	b.closed = 0
+	b.outdated = 0
 	b.loaded = slices.DeleteFunc(b.loaded, func(t loadedTable) bool {
-		closed := t.s.closed.Load()
-		if closed {
+		isOutdated := t.isOutdated()
+		if isOutdated {
 			b.used.Add(-t.bytes)
 		}
-		return closed
+		return isOutdated
 	})
 }
 
@@ -69,7 +71,7 @@ func (b *tableBudget) trim() {
 		oldest := b.loaded[0]
 		b.loaded = b.loaded[1:]
 		b.mu.Unlock()
-		if !oldest.s.closed.Load() && !oldest.s.dropTable(oldest.g) {
+		if !oldest.isOutdated() && !oldest.s.dropTable(oldest.g) {
 			b.mu.Lock()
 			b.loaded = append(b.loaded, oldest)
 			b.mu.Unlock()

@@ -1,6 +1,14 @@
 package msgstore
 
-import "testing"
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"weir/internal/state/msg"
+)
 
 // TestClosedStoresAreReleased closes stores that have tables in memory, and leaves one open.
 func TestClosedStoresAreReleased(t *testing.T) {
@@ -14,9 +22,45 @@ func TestClosedStoresAreReleased(t *testing.T) {
 	}
 	for _, s := range stores[1:] {
 		s.closed.Store(true)
-		b.storeClosed()
+		b.noteOutdated()
 	}
 	if n, used := len(b.loaded), b.used.Load(); n != 2 || used != 20 {
 		t.Errorf("%d tables with %d bytes are left, want 2 with 20", n, used)
+	}
+}
+
+// A store that does not grow must not gather the tables of the segments that it has had.
+func TestTablesOfDroppedSegmentsLeaveMemory(t *testing.T) {
+	const kept, rounds = 4000, 40
+	for name, replaced := range map[string]func(seq uint64) uint64{
+		"oldest message": func(seq uint64) uint64 { return seq % kept },
+		"some key":       func(seq uint64) uint64 { return seq * 0x9e3779b97f4a7c15 >> 40 % (kept + seq%7*kept/8) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l := newLimitedStore(t, vfs.NewMem(), 0)
+				for range rounds {
+					for range kept {
+						l.put(fmt.Sprint("key.", replaced(l.s.State().LastSeq+1)))
+					}
+					l.must(l.s.Commit(l.s.Applied() + 1))
+					l.checkpoint()
+				}
+				if loaded, segments := len(l.s.db.tables.loaded), len(l.s.segs); loaded > 2*segments {
+					t.Errorf("%d tables are in memory for %d segments", loaded, segments)
+				}
+			})
+		})
+	}
+}
+
+// put stores a message in the place of its subject's earlier one.
+func (l limitedStore) put(subject string) {
+	earlier, isReplaced, err := l.s.FirstFor(subject)
+	l.must(err)
+	l.must(l.s.Append(&msg.Message{Seq: l.s.State().LastSeq + 1, Subject: subject}))
+	if isReplaced {
+		_, _, err = l.s.Delete(earlier, false)
+		l.must(err)
 	}
 }
