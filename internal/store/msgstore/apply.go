@@ -198,10 +198,10 @@ func (s *Store) FirstFor(literal string) (uint64, bool, error) {
 		return 0, false, err
 	}
 	e, err := s.entry(literal)
-	if err != nil || e.live() == 0 {
+	if err != nil || s.live(e) == 0 {
 		return 0, false, err
 	}
-	seq, ok, err := s.applyView().firstOf(literal, e.posted, e.listed, e.from)
+	seq, ok, err := s.applyView().firstOf(literal, e.posted(), e.listed, e.from)
 	if ok {
 		e.from = seq
 	}
@@ -213,7 +213,7 @@ func (s *Store) LastFor(literal string) (uint64, bool, error) {
 	if err := s.usableBySubject(); err != nil {
 		return 0, false, err
 	}
-	if e := s.area.subjects[literal]; e != nil && e.live() == 0 {
+	if e := s.area.subjects[literal]; e != nil && s.live(e) == 0 {
 		return 0, false, nil
 	}
 	return s.applyView().lastFor(literal, s.cur.state.LastSeq)
@@ -228,7 +228,7 @@ func (s *Store) CountFor(literal string) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	return e.live(), nil
+	return s.live(e), nil
 }
 
 // LastMatching is the last message up to a sequence whose subject the filter

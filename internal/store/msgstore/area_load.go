@@ -142,9 +142,9 @@ func (s *Store) loadTotals(area *openArea) (err error) {
 		if err != nil {
 			return err
 		}
-		total := entry{posted: posted, listed: listed, sealed: uint8(len(listed))}
+		total := entry{sum: &posted, listed: listed, sealed: uint8(len(listed))}
 		isSealed := len(upTo(e.listed, total.lastSealed()))
-		e.posted = posted
+		e.setPosted(posted)
 		e.listed = slices.Replace(e.listed, 0, isSealed, listed...)
 		e.sealed = total.sealed
 	}

@@ -50,7 +50,7 @@ func (a *openArea) preserve(e *entry) {
 	for _, c := range a.scans {
 		isSeen := e.born <= c.born && c.filter.Match(e.subject)
 		if isSeen && c.saved[e.subject] == nil {
-			base.Put(&c.saved, e.subject, newEntry(e.subject, e.posted, upTo(e.listed, c.last)))
+			base.Put(&c.saved, e.subject, newEntry(e.subject, e.posted(), upTo(e.listed, c.last)))
 		}
 	}
 }
@@ -67,7 +67,7 @@ func (c *areaScan) entry(subj string) *entry {
 	if e == nil || e.born > c.born {
 		return nil
 	}
-	c.copied.posted = e.posted
+	c.copied.setPosted(e.posted())
 	c.copied.listed = append(c.copied.listed[:0], upTo(e.listed, c.last)...)
 	return &c.copied
 }

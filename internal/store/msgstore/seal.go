@@ -79,15 +79,17 @@ func (s *Store) sealEntry(b batch, e *entry, n int) (postings int) {
 	s.area.sealed += uint64(n)
 	e.dirty = true
 	seqs := e.listed[:int(e.sealed)+n]
-	if e.posted.count == 0 && len(seqs) <= s.db.longestList() {
+	posted := e.posted()
+	if posted.count == 0 && len(seqs) <= s.db.longestList() {
 		e.sealed = uint8(len(seqs))
 		return 0
 	}
-	if e.posted.count == 0 {
-		e.posted.first = seqs[0]
+	if posted.count == 0 {
+		posted.first = seqs[0]
 	}
-	e.posted.count += uint64(len(seqs))
-	e.posted.last = seqs[len(seqs)-1]
+	posted.count += uint64(len(seqs))
+	posted.last = seqs[len(seqs)-1]
+	e.setPosted(posted)
 	postings = s.writePostings(b, e.subject, seqs)
 	e.listed = slices.Delete(e.listed, 0, len(seqs))
 	e.sealed = 0

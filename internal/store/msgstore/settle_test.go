@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"reflect"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -59,7 +60,7 @@ func (d *driver) checkArea() {
 		var gotPosted postedTotal
 		var gotListed []uint64
 		if e := s.area.subjects[subj]; e != nil {
-			gotPosted, gotListed = e.posted, e.listed[:e.sealed]
+			gotPosted, gotListed = e.posted(), e.listed[:e.sealed]
 		} else {
 			gotPosted, gotListed, err = s.lookup.total(s, subj)
 			d.must(err)
@@ -589,5 +590,13 @@ func TestNarrowScansOfALargeArea(t *testing.T) {
 				t.Fatalf("search %d finds %d messages: %v", i, n, err)
 			}
 		}
+	}
+}
+
+// The size of an entry decides most of the memory of a stream that seals late.
+func TestEntryStaysSmall(t *testing.T) {
+	const sizeClass = 80
+	if size := reflect.TypeFor[entry]().Size(); size > sizeClass {
+		t.Errorf("an entry has %d bytes, want at most %d", size, sizeClass)
 	}
 }

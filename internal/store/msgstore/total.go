@@ -86,8 +86,8 @@ func (s *Store) writeTotal(b batch, e *entry) {
 	s.written = append(s.written, e)
 	s.key = appendSubjectKey(s.key[:0], s.number, kindTotal, e.subject)
 	switch {
-	case e.posted.count > 0:
-		s.scratch = e.posted.encode(s.scratch[:0])
+	case e.posted().count > 0:
+		s.scratch = e.posted().encode(s.scratch[:0])
 		b.set(s.key, s.scratch)
 	case e.sealed > 0:
 		s.scratch = appendListed(s.scratch[:0], e.listed[:e.sealed])

@@ -12,18 +12,28 @@ import (
 // shrunkEntry is a subject that has lost messages since the last Commit.
 type shrunkEntry struct {
 	*entry
+	gone int      // how many
 	seqs []uint64 // those messages, ascending; set by sortDeletes
 }
 
 // noteDelete records a pending delete of one of the entry's messages.
 func (s *Store) noteDelete(e *entry, v pendingDelete) {
-	if e.gone == 0 {
-		e.shrunk = uint32(len(s.shrunk))
+	if e.shrunk == 0 {
 		s.shrunk = append(s.shrunk, shrunkEntry{entry: e})
+		e.shrunk = uint32(len(s.shrunk))
 	}
-	e.gone++
-	v.shrunk = e.shrunk
+	v.shrunk = e.shrunk - 1
+	s.shrunk[v.shrunk].gone++
 	s.victims = append(s.victims, v)
+}
+
+// gone counts the pending deletes of a subject. It is for the apply side, and not for unindex,
+// which puts Store.shrunk in another order.
+func (s *Store) gone(e *entry) uint64 {
+	if e.shrunk == 0 {
+		return 0
+	}
+	return uint64(s.shrunk[e.shrunk-1].gone)
 }
 
 // sortDeletes sorts the pending deletes, and gives each subject its own. It is the first step of a
@@ -46,7 +56,7 @@ func (s *Store) sortDeletes() {
 // forgetDeletes clears the pending deletes.
 func (s *Store) forgetDeletes() {
 	for _, x := range s.shrunk {
-		x.gone = 0
+		x.shrunk = 0
 		x.inRun = false
 	}
 	clear(s.shrunk)
@@ -62,7 +72,7 @@ func (s *Store) unindex(b batch) error {
 	for i, x := range s.shrunk {
 		s.area.preserve(x.entry)
 		s.unlist(x.entry, x.seqs)
-		if x.dirty || x.seqs[0] <= x.posted.last {
+		if x.dirty || x.seqs[0] <= x.posted().last {
 			s.shrunk[i], s.shrunk[writing] = s.shrunk[writing], x
 			writing++
 		}
@@ -70,7 +80,7 @@ func (s *Store) unindex(b batch) error {
 	changed := s.shrunk[:writing]
 	slices.SortFunc(changed, func(x, y shrunkEntry) int { return strings.Compare(x.subject, y.subject) })
 	for _, x := range changed {
-		if err := s.unpost(b, x.entry, upTo(x.seqs, x.posted.last)); err != nil {
+		if err := s.unpost(b, x.entry, upTo(x.seqs, x.posted().last)); err != nil {
 			return err
 		}
 	}
@@ -90,7 +100,7 @@ func (s *Store) unindex(b batch) error {
 
 // unlist removes those of a subject's deleted messages that no posting has. gone is ascending.
 func (s *Store) unlist(e *entry, gone []uint64) {
-	gone = gone[len(upTo(gone, e.posted.last)):]
+	gone = gone[len(upTo(gone, e.posted().last)):]
 	if sealed := upTo(gone, e.lastSealed()); len(sealed) > 0 {
 		e.sealed -= uint8(len(sealed))
 		s.area.sealed -= uint64(len(sealed))
@@ -141,7 +151,7 @@ func (s *Store) unpost(b batch, e *entry, gone []uint64) (err error) {
 	if len(gone) == 0 {
 		return nil
 	}
-	t := &e.posted
+	t := e.sum
 	last := t.last
 	count := t.count - uint64(len(gone))
 	if count > 0 && gone[len(gone)-1] == last {
@@ -177,7 +187,8 @@ func (s *Store) unpost(b batch, e *entry, gone []uint64) (err error) {
 // may have other messages, because readers ignore sequences below FirstSeq. Such a stale posting is
 // in the chunk of posted.first, and is deleted together with the subject's next message.
 func (s *Store) updatePostings(b batch, e *entry, gone []uint64, count, last uint64) (err error) {
-	t, first := &e.posted, s.cur.state.FirstSeq
+	t := e.sum
+	first := s.cur.state.FirstSeq
 	drop := func(chunk uint64) { b.delete(appendPostingKey(nil, s.number, e.subject, chunk)) }
 	if old := chunkOf(t.first); t.first&chunkMask != 0 && old < chunkOf(gone[0]) && (count <= 1 || endOf(old) <= first) {
 		drop(old)
@@ -219,11 +230,11 @@ func (s *Store) updatePosting(b batch, e *entry, chunk uint64, gone []uint64, la
 		base.Assert(p.has(seq), "message %d of %q is not indexed", seq, e.subject)
 		p.drop(seq)
 	}
-	if chunkOf(e.posted.first) == chunk {
+	if chunkOf(e.sum.first) == chunk {
 		if off := p.next(0); off >= 0 {
-			e.posted.first = chunk<<chunkBits + uint64(off)
+			e.sum.first = chunk<<chunkBits + uint64(off)
 		} else {
-			e.posted.first = min(endOf(chunk), last)
+			e.sum.first = min(endOf(chunk), last)
 		}
 	}
 	if p.next(0) < 0 {
