@@ -38,6 +38,9 @@ func (s *Store) switchTo(staged *Store) error {
 	err = s.db.discard(old, catalogKey(s.id), binary.BigEndian.AppendUint32(nil, staged.number))
 	if err == nil {
 		s.db.deferred.Add(-s.deferred.bytes)
+		for _, g := range s.segs {
+			s.db.tables.drop(g)
+		}
 		s.core = staged.core
 		s.lookup.unflushed = staged.lookup.unflushed
 		s.selections.Clear()

@@ -45,7 +45,7 @@ type segment struct {
 	loading sync.Mutex
 	// uncacheable means that a fetch has not helped, so all readers wait for the disk.
 	uncacheable atomic.Bool
-	// dropped means that a Commit or a rewrite has taken the segment out of the store.
+	// dropped means that the segment has left its store.
 	dropped atomic.Bool
 }
 

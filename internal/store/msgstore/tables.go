@@ -12,9 +12,11 @@ type tableBudget struct {
 	max  int64
 	used atomic.Int64
 
-	mu       sync.Mutex
-	loaded   []loadedTable // oldest first
-	outdated int           // calls of noteOutdated since its last pass
+	mu     sync.Mutex
+	loaded []loadedTable // oldest first
+	// These count the calls of noteOutdated since its last pass, and their bytes.
+	outdated      int
+	outdatedBytes int64
 }
 
 type loadedTable struct {
@@ -36,17 +38,32 @@ func (b *tableBudget) add(s *Store, g *segment, t *table) {
 	b.used.Add(n)
 }
 
-// noteOutdated is called when a store was closed or a segment dropped. Their tables would stay in
-// memory until the budget is used up, and so would the whole store. Finding them takes a pass over
-// all tables, so that waits until there has been one call for every four tables.
-func (b *tableBudget) noteOutdated() {
+// drop marks a segment that has left its store.
+func (b *tableBudget) drop(g *segment) {
+	g.dropped.Store(true)
+	if t := g.tab.Load(); t != nil {
+		b.noteOutdated(t.bytes())
+	}
+}
+
+// outdatedParts bounds the tables of dropped segments to one such part of the budget.
+const outdatedParts = 16
+
+// noteOutdated is called when a store was closed, or a segment dropped whose table has so many
+// bytes. Their tables would stay in memory until the budget is used up, and so would the whole
+// store. Finding them takes a pass over all tables, so that waits until they are many or large.
+func (b *tableBudget) noteOutdated(bytes int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.outdated++
-	if 4*b.outdated < len(b.loaded) {
+	b.outdatedBytes += bytes
+	areFew := 4*b.outdated < len(b.loaded)
+	areSmall := b.outdatedBytes < b.max/outdatedParts
+	if areFew && areSmall {
 		return
 	}
 	b.outdated = 0
+	b.outdatedBytes = 0
 	b.loaded = slices.DeleteFunc(b.loaded, func(t loadedTable) bool {
 		isOutdated := t.isOutdated()
 		if isOutdated {

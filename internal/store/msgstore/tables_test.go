@@ -1,7 +1,10 @@
 package msgstore
 
 import (
+	"bytes"
+	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"testing/synctest"
 
@@ -12,7 +15,7 @@ import (
 
 // TestClosedStoresAreReleased closes stores that have tables in memory, and leaves one open.
 func TestClosedStoresAreReleased(t *testing.T) {
-	var b tableBudget
+	b := tableBudget{max: 1 << 20}
 	var stores []*Store
 	for range 100 {
 		s := new(Store)
@@ -22,7 +25,7 @@ func TestClosedStoresAreReleased(t *testing.T) {
 	}
 	for _, s := range stores[1:] {
 		s.closed.Store(true)
-		b.noteOutdated()
+		b.noteOutdated(0)
 	}
 	if n, used := len(b.loaded), b.used.Load(); n != 2 || used != 20 {
 		t.Errorf("%d tables with %d bytes are left, want 2 with 20", n, used)
@@ -52,6 +55,43 @@ func TestTablesOfDroppedSegmentsLeaveMemory(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The tables of other stores do not put that off for long, however many they are.
+func TestTablesOfDroppedSegmentsLeaveBesideOthers(t *testing.T) {
+	b := tableBudget{max: 1 << 20}
+	s := new(Store)
+	for range 1000 {
+		b.add(s, new(segment), newTable())
+	}
+	others := b.used.Load()
+	for range 100 {
+		g := new(segment)
+		g.tab.Store(&table{offs: make([]uint32, 2000)})
+		b.add(s, g, g.tab.Load())
+		b.drop(g)
+		if kept := b.used.Load() - others; kept > b.max/outdatedParts {
+			t.Fatalf("the tables of dropped segments have %d bytes", kept)
+		}
+	}
+}
+
+func TestTablesLeaveMemoryAtARestore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLimitedStore(t, vfs.NewMem(), 20_000)
+		l.publish(1, 20_000)
+		var image bytes.Buffer
+		snapshot, err := l.s.Snapshot()
+		l.must(err)
+		_, err = snapshot.WriteTo(&image)
+		l.must(errors.Join(err, snapshot.Close()))
+		l.must(l.s.Restore(&image))
+		for _, loaded := range l.s.db.tables.loaded {
+			if !slices.Contains(l.s.segs, loaded.g) {
+				t.Errorf("the table of the former segment %d is in memory", loaded.g.id)
+			}
+		}
+	})
 }
 
 // put stores a message in the place of its subject's earlier one.
