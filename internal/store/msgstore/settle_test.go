@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"reflect"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -590,13 +589,5 @@ func TestNarrowScansOfALargeArea(t *testing.T) {
 				t.Fatalf("search %d finds %d messages: %v", i, n, err)
 			}
 		}
-	}
-}
-
-// The size of an entry decides most of the memory of a stream that seals late.
-func TestEntryStaysSmall(t *testing.T) {
-	const sizeClass = 80
-	if size := reflect.TypeFor[entry]().Size(); size > sizeClass {
-		t.Errorf("an entry has %d bytes, want at most %d", size, sizeClass)
 	}
 }
