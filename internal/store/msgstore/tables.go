@@ -41,16 +41,24 @@ func (b *tableBudget) add(s *Store, g *segment, t *table) {
 // drop marks a segment that has left its store.
 func (b *tableBudget) drop(g *segment) {
 	g.dropped.Store(true)
-	if t := g.tab.Load(); t != nil {
-		b.noteOutdated(t.bytes())
-	}
+	b.noteOutdated(tableBytes(g))
 }
 
-// outdatedParts bounds the tables of dropped segments to one such part of the budget.
+// tableBytes returns the size of those tables of the segments that are in memory.
+func tableBytes(segments ...*segment) (bytes int64) {
+	for _, g := range segments {
+		if t := g.tab.Load(); t != nil {
+			bytes += t.bytes()
+		}
+	}
+	return bytes
+}
+
+// outdatedParts bounds the outdated tables to one such part of the budget.
 const outdatedParts = 16
 
-// noteOutdated is called when a store was closed, or a segment dropped whose table has so many
-// bytes. Their tables would stay in memory until the budget is used up, and so would the whole
+// noteOutdated is called when a store was closed or a segment dropped, with the bytes of its
+// tables. Those would stay in memory until the budget is used up, and so would the whole
 // store. Finding them takes a pass over all tables, so that waits until they are many or large.
 func (b *tableBudget) noteOutdated(bytes int64) {
 	b.mu.Lock()
@@ -86,6 +94,7 @@ func (b *tableBudget) trim() {
 			return
 		}
 		oldest := b.loaded[0]
+		b.loaded[0] = loadedTable{} // or the array would keep the segment in memory
 		b.loaded = b.loaded[1:]
 		b.mu.Unlock()
 		if !oldest.isOutdated() && !oldest.s.dropTable(oldest.g) {

@@ -4,9 +4,11 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"testing"
 	"testing/synctest"
+	"weak"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -92,6 +94,36 @@ func TestTablesLeaveMemoryAtARestore(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestTablesLeaveMemoryWithTheirStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLimitedStore(t, vfs.NewMem(), 20_000)
+		l.publish(1, 20_000)
+		tables := &l.s.db.tables
+		tables.max = 2 * tables.used.Load()
+		l.must(l.s.db.Remove(1, 1))
+		if len(tables.loaded) > 0 {
+			t.Errorf("%d tables are in memory", len(tables.loaded))
+		}
+	})
+}
+
+func TestTrimmedTablesLeaveMemory(t *testing.T) {
+	var b tableBudget
+	s := new(Store)
+	g := new(segment)
+	g.tab.Store(newTable())
+	g.dropped.Store(true)
+	b.add(s, g, g.tab.Load())
+	b.add(s, new(segment), new(table))
+	trimmed := weak.Make(g.tab.Load())
+	b.trim()
+	runtime.GC()
+	if trimmed.Value() != nil {
+		t.Error("the table is still in memory")
+	}
+	runtime.KeepAlive(&b)
 }
 
 // put stores a message in the place of its subject's earlier one.
