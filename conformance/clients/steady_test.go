@@ -113,9 +113,6 @@ var outages = []outage{
 	}},
 	{"kill behind a leaf node of nats-server", foreignLeaf, func(s *scene) {
 		s.progress.allow("asks for too much") // the hub cuts the pull: TestBufferBehindForeignLeaf
-		// A fetch of nats-py that has no message yet waits on after the status. Only a server that
-		// counts its messages can repeat its pull.
-		s.progress.allowBackoff(30*time.Second, "python-fetcher")
 		s.Nodes[0].Kill()
 	}},
 	{"lost hub", "leaf", func(s *scene) {
