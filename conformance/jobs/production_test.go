@@ -347,7 +347,7 @@ func prefetch(s *scene) {
 	p := s.start()
 	p.refused("work", with{"prefetch": 20}, "oncurrency beside")
 	s.fill(40, "mail", `{"wait": true}`)
-	p.work(with{"concurrency": 2, "prefetch": 20})
+	p.work(with{"concurrency": 2, "prefetch": 20}).await(2, "started")
 	p.awaitCounts(jobs.Counts{Waiting: 18, Running: 22})
 	p.call("stop", nil)
 	p.awaitCounts(jobs.Counts{Waiting: 18, Running: 2, Retrying: 20})
@@ -365,6 +365,7 @@ func prefetch(s *scene) {
 func prefetchWithoutConnection(s *scene) {
 	s.fill(10, "mail", `{"wait": true}`)
 	p := s.start().work(with{"concurrency": 1, "prefetch": 20})
+	p.await(1, "started") // the server counts a job as running before it arrives
 	p.awaitCounts(jobs.Counts{Running: 10})
 	p.call("close", nil)
 	s.hold(200 * time.Millisecond) // in which the worker learns of it
