@@ -194,6 +194,7 @@ type progress struct {
 	// See allow.
 	idle      []string
 	complaint string
+	excuses   map[actor]actor // see excuse; a line stands in the place of a role
 }
 
 func newProgress() *progress {
@@ -211,6 +212,8 @@ func (p *progress) note(a actor) {
 	defer p.mu.Unlock()
 	if last, expected := p.last[a]; expected {
 		p.last[a], p.longest[a] = time.Now(), max(p.longest[a], time.Since(last))
+	} else if excused, ok := p.excuses[a]; ok {
+		p.last[excused] = time.Now()
 	} else if p.complaint == "" || !strings.Contains(a.role, p.complaint) {
 		p.failures[a.client] = a.role
 	}
@@ -221,6 +224,13 @@ func (p *progress) allow(complaint string, idle ...string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.complaint, p.idle = complaint, idle
+}
+
+// excuse lets the pause of an actor begin anew when its client prints a line.
+func (p *progress) excuse(a actor, line string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.excuses = map[actor]actor{{a.client, line}: a}
 }
 
 func (p *progress) allowBackoff(most time.Duration, actors ...string) {

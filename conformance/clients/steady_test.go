@@ -113,6 +113,8 @@ var outages = []outage{
 	}},
 	{"kill behind a leaf node of nats-server", foreignLeaf, func(s *scene) {
 		s.progress.allow("asks for too much") // the hub cuts the pull: TestBufferBehindForeignLeaf
+		// Only a client's own server can repeat a pull. The hub still has to end it with a status.
+		s.progress.excuse(actor{"python", "fetcher"}, "the fetch has waited after the end of its pulls")
 		s.Nodes[0].Kill()
 	}},
 	{"lost hub", "leaf", func(s *scene) {

@@ -3,6 +3,7 @@ import asyncio
 import contextlib
 import os
 import sys
+import time
 
 import nats
 
@@ -10,10 +11,17 @@ import nats
 async def fetch(js):
     sub = await js.pull_subscribe_bind("python-fetcher", "JOBS")
     while True:
+        before = sub.delivered
+        began = time.monotonic()
+        batch = []
         with contextlib.suppress(asyncio.TimeoutError):
-            for m in await sub.fetch(10, timeout=30):
-                await m.ack()
-                print("fetcher", m.data.decode())
+            batch = await sub.fetch(10, timeout=30)
+        has_two_statuses = not batch and sub.delivered - before >= 2  # a fetch sends two pulls
+        if has_two_statuses and time.monotonic() - began > 29:
+            print("the fetch has waited after the end of its pulls")
+        for m in batch:
+            await m.ack()
+            print("fetcher", m.data.decode())
 
 
 async def watch(js):
