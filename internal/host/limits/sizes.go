@@ -34,17 +34,12 @@ var memoryAtStart = sync.OnceValue(Size)
 // third of it if messages have 1 MiB.
 const memoryOfProcessor = 32 << 20
 
-// memoryOfOpenMessage is what an open message takes if its subject is new, with the room for the
-// garbage collector. That comes out of the index's share of the memory.
-const memoryOfOpenMessage = 256
-
 // sizesFor takes a memory of 0 for one that is not known.
 func sizesFor(processors int, memory int64) Sizing {
 	// A small container without a limit on processors sees all those of its host.
 	limit := cmp.Or(memory, math.MaxInt64)
 	processors = int(min(int64(processors), max(limit/memoryOfProcessor, 2)))
 	index := min(max(memory/128, 256<<20), max(limit/4, 8<<20))
-	open := min(limit/4096, 256<<10)
 	// A pool has further workers for the other accounts.
 	pool := func(ofAccount, further int) Pool { return Pool{ofAccount + max(further, ofAccount/4), ofAccount} }
 	most, half := processors-processors/8, max(processors/2, 1)
@@ -60,9 +55,9 @@ func sizesFor(processors int, memory int64) Sizing {
 		FlushWorkers: max(processors/4, 2),
 
 		ReadAheadSlots: max(4*processors, 8),
-		OpenMessages:   int(open),
+		OpenMessages:   int(min(limit/4096, 256<<10)),
 		ReadAhead:      limit / 32,
-		IndexCache:     index - open*memoryOfOpenMessage,
+		IndexCache:     index,
 		MemTable:       min(index/8, 32<<20),
 		Tables:         min(max(memory/512, 64<<20), max(limit/16, 2<<20)),
 	}

@@ -4,7 +4,7 @@ import "testing"
 
 func TestSizesGrowWithTheMachine(t *testing.T) {
 	small, large := sizesFor(2, 0), sizesFor(16, 128<<30)
-	if small.Executors != (Pool{3, 2}) || small.IndexCache != 192<<20 || large.Executors.OfAccount < 12 || large.IndexCache != 960<<20 {
+	if small.Executors != (Pool{3, 2}) || small.IndexCache != 256<<20 || large.Executors.OfAccount < 12 || large.IndexCache != 1<<30 {
 		t.Errorf("small %+v, large %+v", small, large)
 	}
 	for processors := 1; processors <= 256; processors++ {
@@ -22,11 +22,7 @@ func TestSizesAreSharesOfASmallMemory(t *testing.T) {
 		s := sizesFor(128, memory)
 		// A turn keeps three buffers for a large message, and a fetcher of each pool one.
 		buffers := int64(3*(s.Executors.Size+s.Searchers.Size)+2*s.Fetchers.Size) << 20
-		index := s.IndexCache + int64(s.OpenMessages)*memoryOfOpenMessage
-		if index > memory/4 {
-			t.Errorf("the index takes %d MiB of %d", index>>20, memory>>20)
-		}
-		if sum := buffers + s.ReadAhead + index + s.Tables; sum > memory || 4*s.MemTable > s.IndexCache {
+		if sum := buffers + s.ReadAhead + s.IndexCache + s.Tables; sum > memory || 4*s.MemTable > s.IndexCache {
 			t.Errorf("%d MiB of %d: %+v", sum>>20, memory>>20, s)
 		}
 	}
