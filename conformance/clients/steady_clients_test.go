@@ -136,7 +136,7 @@ func (s *scene) startGo(urls string) {
 	}
 	fetched := s.consumer(js, actor{"go", "fetcher"})
 	s.repeat(func() {
-		ctx, cancel := context.WithTimeout(s.ctx, 30*time.Second)
+		ctx, cancel := context.WithTimeout(s.ctx, fetchTimeout)
 		defer cancel()
 		batch, err := fetched.Fetch(50, jetstream.FetchContext(ctx))
 		if err == nil {
@@ -194,7 +194,9 @@ type progress struct {
 	// See allow.
 	idle      []string
 	complaint string
-	excuses   map[actor]actor // see excuse; a line stands in the place of a role
+	// See excuse. isExcused means that the line has come.
+	excuseLine, excused actor
+	isExcused           bool
 }
 
 func newProgress() *progress {
@@ -212,8 +214,8 @@ func (p *progress) note(a actor) {
 	defer p.mu.Unlock()
 	if last, expected := p.last[a]; expected {
 		p.last[a], p.longest[a] = time.Now(), max(p.longest[a], time.Since(last))
-	} else if excused, ok := p.excuses[a]; ok {
-		p.last[excused] = time.Now()
+	} else if a == p.excuseLine {
+		p.isExcused = true
 	} else if p.complaint == "" || !strings.Contains(a.role, p.complaint) {
 		p.failures[a.client] = a.role
 	}
@@ -226,11 +228,15 @@ func (p *progress) allow(complaint string, idle ...string) {
 	p.complaint, p.idle = complaint, idle
 }
 
-// excuse lets the pause of an actor begin anew when its client prints a line.
+// fetchTimeout is how long the fetchers wait for messages.
+const fetchTimeout = 30 * time.Second
+
+// excuse lets an actor pause for one more fetchTimeout if its client prints a line.
 func (p *progress) excuse(a actor, line string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.excuses = map[actor]actor{{a.client, line}: a}
+	p.excused = a
+	p.excuseLine = actor{a.client, line}
 }
 
 func (p *progress) allowBackoff(most time.Duration, actors ...string) {
@@ -282,7 +288,11 @@ func (p *progress) judge(t *testing.T, client string, roles []string, margin tim
 		}
 		pause := p.longest[actor{client, role}]
 		report += fmt.Sprintf(", %s %.2f s", role, pause.Seconds())
-		if pause > needed+margin+p.backoff[actor{client, role}.String()] {
+		allowed := needed + margin + p.backoff[actor{client, role}.String()]
+		if p.isExcused && p.excused == (actor{client, role}) {
+			allowed += fetchTimeout
+		}
+		if pause > allowed {
 			t.Errorf("the %s pauses for too long", role)
 		}
 	}
