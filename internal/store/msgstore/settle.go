@@ -19,7 +19,7 @@ type areaUse struct {
 const bytesPerOpen = 512
 
 // opensPerEntry is for how many open messages an entry counts if its store outlives the window.
-// Such a store saves keys only where subjects repeat, and its entries have lists of sealed messages.
+// Such a store saves keys only where subjects repeat, and its entries also list sealed messages.
 const opensPerEntry = 16
 
 // roomPerOpen is the most bytes that sealing writes for what counts as one open message: a posting
