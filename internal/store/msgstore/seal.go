@@ -10,7 +10,6 @@ type sealing struct {
 	to      uint64   // the area's base once all subjects are sealed; 0: no sealing is under way
 	waiting []*entry // subjects that had open sequences below to
 	sorted  int      // how many of the first are in order
-	born    uint64   // openArea.born when it began
 }
 
 // A Commit writes sealStep keys for sealing, or sealPace for each of its new messages. So the area
@@ -32,7 +31,6 @@ func (s *Store) planSealing(isDue bool) {
 	w := &a.sealing
 	if end := s.cur.completeEnd(); w.to == 0 && isDue && end > a.base {
 		w.to = end
-		w.born = a.born
 		for _, e := range a.queue {
 			if open := e.open(); len(open) > 0 && open[0] < end {
 				w.waiting = append(w.waiting, e)
@@ -69,7 +67,6 @@ func (s *Store) seal(b batch, keys int) {
 	w.sorted -= n
 	if len(w.waiting) == 0 {
 		s.area.base = w.to
-		s.area.sealedBorn = w.born
 		s.cur.openBase = w.to
 		*w = sealing{}
 	}

@@ -18,10 +18,6 @@ type areaUse struct {
 // bytesPerOpen bytes of a message count as one more open message, because a restart reads them.
 const bytesPerOpen = 512
 
-// opensPerEntry is for how many open messages an entry counts if its store outlives the window.
-// Such a store saves keys only where subjects repeat, and its entries also list sealed messages.
-const opensPerEntry = 16
-
 // roomPerOpen is the most bytes that sealing writes for what counts as one open message: a posting
 // and a total, each with the subject.
 const roomPerOpen = 2 * bytesPerOpen
@@ -46,12 +42,6 @@ func (s *Store) savesNothing() bool {
 	need := s.committed.leastWindow()
 	others := s.db.areas.late.Load() - s.areaUse.late.Load()
 	return need > 0 && (s.outgrows.Load() || need+others > int64(s.db.opts.OpenMessages))
-}
-
-// outlivesWindow reports whether most messages of the store are sealed before they are deleted.
-func (s *Store) outlivesWindow() bool {
-	m := &s.committed
-	return s.outgrows.Load() || int64(m.state.Msgs)*m.openWeight() > int64(s.db.opts.OpenMessages)
 }
 
 // KeepsUpTo tells the store that its stream keeps messages until it has so many, or so many bytes.
@@ -92,12 +82,9 @@ func (db *DB) checkRoomToSeal() {
 }
 
 // spareEntries returns how many entries the store has beyond those that it keeps in any case, and
-// those that its open messages may need. It is for committed changes.
+// one for each open message. It is for committed changes.
 func (s *Store) spareEntries() int {
 	open := int(s.committed.state.Msgs - s.open.sealed)
-	if s.outlivesWindow() {
-		open = min(open, max(s.db.opts.OpenMessages/opensPerEntry, chunkSize))
-	}
 	return max(len(s.open.queue)-open-s.db.keptEntries, 0)
 }
 
@@ -122,11 +109,7 @@ func (s *Store) lateMessages() int64 {
 		return 0
 	}
 	span := m.state.LastSeq + 1 - max(m.openBase, m.state.FirstSeq)
-	late := max(int64(min(span, uint64(s.db.opts.OpenMessages)))*m.openWeight(), m.leastWindow())
-	if s.outlivesWindow() {
-		late = max(late, int64(s.open.born-s.open.sealedBorn)*opensPerEntry)
-	}
-	return late
+	return max(int64(min(span, uint64(s.db.opts.OpenMessages)))*m.openWeight(), m.leastWindow())
 }
 
 // isUnsettled reports whether Settle has work. The caller holds mu.
