@@ -73,6 +73,10 @@ func TestOperatorsCommandsLikeNatsServer(t *testing.T) {
 	for _, command := range operatorsReports {
 		t.Run(command, func(t *testing.T) {
 			own, theirs := both[0].run(ctx, t, command), both[1].run(ctx, t, command)
+			// The health check of nats-server gives up after 1 ms, which a busy machine exceeds.
+			for strings.Contains(theirs, "failed to be ready for connections") && ctx.Err() == nil {
+				theirs = both[1].run(ctx, t, command)
+			}
 			if own, theirs := shapes(own), shapes(theirs); !slices.Equal(own, theirs) {
 				t.Errorf("got\n%s\nwant\n%s", strings.Join(own, "\n"), strings.Join(theirs, "\n"))
 			}
