@@ -18,6 +18,9 @@ type areaUse struct {
 // bytesPerOpen bytes of a message count as one more open message, because a restart reads them.
 const bytesPerOpen = 512
 
+// wideWeight is for how many open messages one of a wide store counts; see Store.isWide.
+const wideWeight = 16
+
 // roomPerOpen is the most bytes that sealing writes for what counts as one open message: a posting
 // and a total, each with the subject.
 const roomPerOpen = 2 * bytesPerOpen
@@ -42,6 +45,14 @@ func (s *Store) savesNothing() bool {
 	need := s.committed.leastWindow()
 	others := s.db.areas.late.Load() - s.areaUse.late.Load()
 	return need > 0 && (s.outgrows.Load() || need+others > int64(s.db.opts.OpenMessages))
+}
+
+// isWide reports whether the store has several messages a subject, on so many subjects that a full
+// window need not have any twice. It gains only where a subject's messages are close together, and
+// a part of the window is enough for that. All of it would fill with entries and their lists.
+func (s *Store) isWide() bool {
+	m := &s.committed
+	return m.leastWindow() == 0 && 2*int64(m.state.NumSubjects) > int64(s.db.opts.OpenMessages)
 }
 
 // KeepsUpTo tells the store that its stream keeps messages until it has so many, or so many bytes.
@@ -109,7 +120,11 @@ func (s *Store) lateMessages() int64 {
 		return 0
 	}
 	span := m.state.LastSeq + 1 - max(m.openBase, m.state.FirstSeq)
-	return max(int64(min(span, uint64(s.db.opts.OpenMessages)))*m.openWeight(), m.leastWindow())
+	weight := m.openWeight()
+	if s.isWide() {
+		weight = max(weight, wideWeight)
+	}
+	return max(int64(min(span, uint64(s.db.opts.OpenMessages)))*weight, m.leastWindow())
 }
 
 // isUnsettled reports whether Settle has work. The caller holds mu.
