@@ -48,8 +48,8 @@ func (s *Store) savesNothing() bool {
 }
 
 // isWide reports whether the store has several messages a subject, on so many subjects that a full
-// window need not have any twice. It gains only where a subject's messages are close together, and
-// a part of the window is enough for that. All of it would fill with entries and their lists.
+// window need not have any twice. It could fill the window with entries and their lists. So it gets
+// only a part, which saves keys where a subject's messages are close together.
 func (s *Store) isWide() bool {
 	m := &s.committed
 	return m.leastWindow() == 0 && 2*int64(m.state.NumSubjects) > int64(s.db.opts.OpenMessages)
