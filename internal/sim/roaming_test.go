@@ -23,6 +23,7 @@ func (r *roaming) workFor(d time.Duration) {
 	h, n := &r.history, r.nodes[r.at]
 	for end := now().Add(d); now().Before(end); sleep(r.between(200*time.Millisecond, 600*time.Millisecond)) {
 		if n.runs() {
+			h.publisher.retry(n) // a run may last longer than the stream's duplicate window
 			for range size(1, 3) {
 				h.publisher.publish(n)
 			}
